@@ -8,6 +8,7 @@
 
 #include "command/table.h"
 #include "sim/model/model.h"
+#include "sim/oracle/units.h"
 #include "sim/run/run.h"
 #include "sim/workload/program.h"
 
@@ -21,12 +22,14 @@ struct known {
 /* What a node has from before its start is learnt from its answers. */
 enum presence { PRESENCE_UNKNOWN, PRESENCE_NO, PRESENCE_YES };
 
+#define BANK_FUNCTION (2 * PROGRAM_LIBRARIES)
+
 struct evals {
-    enum presence functions[2 * PROGRAM_LIBRARIES]; /* by version */
+    enum presence functions[BANK_FUNCTION + 1]; /* the programs by version */
     struct known *known;
     size_t count, capacity;
     uint64_t uses;
-    bool wrote, killed; /* the script that is under way; ... SCRIPT KILL said so */
+    uint64_t killed; /* the session whose script SCRIPT KILL has ended, or 0 */
 };
 
 struct call {
@@ -91,6 +94,7 @@ static struct known function_named(struct slice name)
     char text[PROGRAM_TEXT_MAX];
     struct known function = {.is_function = true};
     int version = digit_of(name, 'f', 2 * PROGRAM_LIBRARIES);
+    function.shape.has_flags = is_word(name, "transfer"); /* the bank's */
     if (version < 0) return function;
     function.shape = program_shape(program_library(version, text));
     memcpy(function.name, name.ptr, name.len);
@@ -160,8 +164,14 @@ const char *evals_called(struct link *link, const struct execution *x)
     remember(link->evals, x);
     if (link->evals->calls[0].now_ms != x->now_ms) return "time has gone on in a script";
     if (!writes(x->argv, x->argc)) return NULL;
-    node->wrote = true;
-    return node->killed ? "a script has written after SCRIPT KILL had ended it" : NULL;
+    return node->killed == link->session_id ? "a script has written after SCRIPT KILL had ended it" : NULL;
+}
+
+static bool has_written(const struct link *link)
+{
+    for (size_t i = 0; link->evals && i < link->evals->count; i++)
+        if (writes(link->evals->calls[i].argv, link->evals->calls[i].argc)) return true;
+    return false;
 }
 
 static void close_calls(struct link *link)
@@ -456,9 +466,23 @@ static struct known *find_word(const struct evals *node, struct slice word)
     return find(node, name);
 }
 
-/* SCRIPT LOAD, EXISTS, FLUSH, KILL */
-static const char *judge_command(const struct run *run, struct evals *node, const struct op *op, const struct value *reply)
+/* Several confined scripts may be under way. KILL ends the one that is announced. */
+static const char *judge_kill(const struct run *run, const struct process *process)
 {
+    process->evals->killed = units_announced_script(process);
+    if (!process->evals->killed) return "KILL succeeded, but not for exactly one script";
+    for (const struct link *link = run->links; link; link = link->next)
+        if (link->process == process && link->life == process->life && link->session_id == process->evals->killed &&
+            has_written(link))
+            return "a script was killed that has written";
+    return NULL;
+}
+
+/* SCRIPT LOAD, EXISTS, FLUSH, KILL */
+static const char *judge_command(const struct run *run, const struct process *process, const struct op *op,
+                                 const struct value *reply)
+{
+    struct evals *node = process->evals;
     if (value_is_error(reply) || op->argc < 2) return NULL;
     if (is_word(op->argv[1], "FLUSH")) node->count = 0;
     if (is_word(op->argv[1], "LOAD")) {
@@ -468,9 +492,7 @@ static const char *judge_command(const struct run *run, struct evals *node, cons
     for (int i = 2; i < op->argc && is_word(op->argv[1], "EXISTS"); i++)
         if (reply->items[i - 2].integer != (find_word(node, op->argv[i]) != NULL))
             return "which scripts the node knows is something else";
-    if (!is_word(op->argv[1], "KILL")) return NULL;
-    node->killed = true;
-    return node->wrote ? "a script was killed that has written" : NULL;
+    return is_word(op->argv[1], "KILL") ? judge_kill(run, process) : NULL;
 }
 
 /* ---- the functions that a node has ---- */
@@ -493,6 +515,7 @@ static const char *judge_library(const struct evals *node, int library, bool exi
 static const char *judge_load(struct evals *node, const struct op *op, const struct value *reply)
 {
     struct program_shape shape = program_shape(op->argv[op->argc - 1]);
+    if (op->family == FAMILY_BANK && !value_is_error(reply)) node->functions[BANK_FUNCTION] = PRESENCE_YES;
     if (!shape.is_program || op->argc > 4 || (op->argc == 4 && !is_word(op->argv[2], "REPLACE"))) return NULL;
     if (op->argc == 3 && begins_with(reply, "ERR Library")) return judge_library(node, shape.version / 2, true);
     if (value_is_error(reply)) return "a good library was refused";
@@ -518,8 +541,8 @@ static const char *judge_function_command(struct evals *node, const struct op *o
 
 static const char *judge_lookup(struct evals *node, const struct known *function, bool is_found)
 {
-    if (!function->shape.is_program) return is_found ? "there is no such function" : NULL;
-    enum presence *presence = &node->functions[function->shape.version];
+    if (!function->shape.has_flags) return is_found ? "there is no such function" : NULL;
+    enum presence *presence = &node->functions[function->shape.is_program ? function->shape.version : BANK_FUNCTION];
     if (*presence == (is_found ? PRESENCE_NO : PRESENCE_YES))
         return is_found ? "this function was replaced or deleted" : "this function was loaded";
     *presence = is_found ? PRESENCE_YES : PRESENCE_NO;
@@ -578,8 +601,8 @@ static const char *judge_script(struct run *run, struct link *link, const struct
     if (!script) return model_matches(&no_script, reply) ? NULL : "no script of this name is known";
     script->used = ++node->uses;
     bool is_killed = begins_with(reply, "ERR Script killed by user"), stops = process->stop_asked_us != 0;
-    if (is_killed && !node->killed && !stops) return "nobody has killed this script";
-    if (is_killed && node->wrote && !stops) return "a script was killed that has written";
+    if (is_killed && node->killed != link->session_id && !stops) return "nobody has killed this script";
+    if (is_killed && has_written(link) && !stops) return "a script was killed that has written";
     if (!script->shape.is_program) return NULL;
     struct course c = begin_course(run, link, op, script, out, size);
     c.was_killed = is_killed;
@@ -602,10 +625,10 @@ const char *evals_executed(struct run *run, struct link *link, const struct op *
     struct evals *node = link->process->evals;
     if (is_word(op->argv[0], "FUNCTION") && op->argc > 1 && !is_word(op->argv[1], "KILL"))
         return judge_function_command(node, op, reply);
-    if (!runs_script(op)) return judge_command(run, node, op, reply);
+    if (!runs_script(op)) return judge_command(run, link->process, op, reply);
     const char *wrong = op->argc < 3 ? NULL : judge_script(run, link, op, resp, reply, out, size);
     close_calls(link);
-    node->wrote = node->killed = false;
+    if (node->killed == link->session_id) node->killed = 0;
     return wrong;
 }
 
@@ -623,7 +646,7 @@ bool evals_fits(struct run *run, const struct link *link, const struct op *op)
     struct course c = begin_course(run, link, op, &script, out, sizeof out);
     struct op begun = *op;
     if (evals_is_open(link)) begun.db = link->evals->calls[0].db; /* not known yet */
-    c.was_killed = link->process->evals->killed || link->process->stop_asked_us;
+    c.was_killed = link->process->evals->killed == link->session_id || link->process->stop_asked_us;
     run_course(&c, &begun);
     return !*out;
 }

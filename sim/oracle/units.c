@@ -150,6 +150,17 @@ static bool is_in_exec(const struct process *process)
     return false;
 }
 
+uint64_t units_announced_script(const struct process *process)
+{
+    uint64_t id = 0;
+    for (int i = 0; i < process->shards_end; i++) {
+        const struct session *session = process->running[i] ? eval_announced(process->node->shards[i]) : NULL;
+        if (session && id) return 0;
+        if (session) id = session->id;
+    }
+    return id;
+}
+
 void units_check_script(struct process *process)
 {
     struct run *run = process->run;

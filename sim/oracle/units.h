@@ -38,4 +38,7 @@ void units_check_sleep(struct process *process);
 void units_check_pending(struct process *process, const struct shard *shard); /* after its cron */
 void units_check_rest(struct process *process);
 
+/* The id of the session whose script SCRIPT KILL would end; 0 unless there is exactly one. */
+uint64_t units_announced_script(const struct process *process);
+
 #endif

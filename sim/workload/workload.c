@@ -668,11 +668,26 @@ static void draw_bank(struct draw *d)
         "for i = 1, tonumber(ARGV[2]) do end\n"
         "redis.call('SET', KEYS[2], to + ARGV[1])\n"
         "return 'done'";
-    static const char confined[] = /* needs only the locks of its keys */
-        "local from, to = redis.call('GET', KEYS[1]) or 0, redis.call('GET', KEYS[2]) or 0\n"
+    static const char straying[] = /* the proof loses its second key, so it locks all partitions */
+        "local other = tostring(KEYS[2])\n"
+        "local from, to = redis.call('GET', KEYS[1]) or 0, redis.call('GET', other) or 0\n"
+        "for i = 1, tonumber(ARGV[2]) do end\n"
         "redis.call('SET', KEYS[1], from - ARGV[1])\n"
-        "redis.call('SET', KEYS[2], to + ARGV[1])\n"
+        "for i = 1, tonumber(ARGV[2]) do end\n"
+        "redis.call('SET', other, to + ARGV[1])\n"
         "return 'done'";
+    static const char library[] =
+        "#!lua name=bank\n"
+        "local function add(key, amount, delay)\n"
+        "  local balance = redis.call('GET', key) or 0\n"
+        "  for i = 1, tonumber(delay) do end\n"
+        "  redis.call('SET', key, balance + amount)\n"
+        "end\n"
+        "redis.register_function('transfer', function(keys, args)\n"
+        "  add(keys[1], -args[1], args[2])\n"
+        "  add(keys[2], args[1], args[2])\n"
+        "  return 'done'\n"
+        "end)";
     uint64_t from = below(d, BANK_ACCOUNTS), to = (from + 1 + below(d, BANK_ACCOUNTS - 1)) % BANK_ACCOUNTS;
     int64_t amount = 1 + (int64_t)below(d, 1000);
     d->unit->family = FAMILY_BANK;
@@ -683,9 +698,17 @@ static void draw_bank(struct draw *d)
     bool by_script = chance(d, 50), asks = d->workload->families & FAMILY_NODE && chance(d, 30);
     d->unit->is_transaction = !by_script;
     begin_command(d);
+    if (by_script && amount % 30 == 0) {
+        put_text(d, "FUNCTION");
+        put_text(d, "LOAD");
+        put_text(d, "REPLACE");
+        put_text(d, library);
+        return;
+    }
     if (by_script) {
-        put_text(d, "EVAL");
-        put_text(d, amount % 2 ? transfer : confined);
+        const char *const ways[] = {"transfer", transfer, straying};
+        put_text(d, amount % 3 ? "EVAL" : "FCALL");
+        put_text(d, ways[amount % 3]);
         put_text(d, "2");
         put_number(d, "account:", (int64_t)from);
         put_number(d, "account:", (int64_t)to);

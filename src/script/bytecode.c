@@ -8,6 +8,9 @@
 
 #define HEADER_LEN 12
 #define JUMP_BIAS  131071
+#define HAS_ARG    1 /* a bit of the variadic flags */
+
+_Static_assert(BYTECODE_UPVALUES_MAX == LUAI_MAXUPVALUES, "as Lua was configured");
 
 static int append(lua_State *L, const void *bytes, size_t len, void *buffer)
 {
@@ -38,43 +41,86 @@ static struct slice take_constant(struct slice *rest)
     take(rest, &type, 1);
     if (type == LUA_TSTRING) return take_string(rest);
     if (type != LUA_TNIL) take(rest, NULL, type == LUA_TNUMBER ? sizeof(lua_Number) : 1);
-    return (struct slice){NULL, 0};
+    return SLICE("");
 }
 
-static bool parse(struct bytecode *bytecode)
+static unsigned take_count(struct slice *rest)
 {
-    struct slice rest = {(const char *)bytecode->dump.begin, buffer_len(&bytecode->dump)};
-    uint8_t counts[4]; /* upvalues, parameters, whether it takes more, registers */
-    take(&rest, NULL, HEADER_LEN);
-    take_string(&rest);
-    take(&rest, NULL, 2 * sizeof(int)); /* its first and last line */
-    take(&rest, counts, sizeof counts);
-    bytecode->register_count = counts[3];
-    take(&rest, &bytecode->count, sizeof(int));
-    bytecode->code = take(&rest, NULL, bytecode->count * sizeof(uint32_t));
-    take(&rest, &bytecode->constant_count, sizeof(int));
-    bytecode->constants = calloc(bytecode->constant_count + 1, sizeof *bytecode->constants);
-    for (unsigned i = 0; bytecode->constants && i < bytecode->constant_count; i++)
-        bytecode->constants[i] = take_constant(&rest);
-    return bytecode->constants != NULL;
+    unsigned count;
+    take(rest, &count, sizeof count);
+    return count;
 }
 
-bool bytecode_compile(struct bytecode *bytecode, struct slice text)
+/* NULL: no memory. */
+static struct slice *take_array(struct slice *rest, struct slice (*take_item)(struct slice *rest))
 {
-    *bytecode = (struct bytecode){0};
+    const unsigned count = take_count(rest);
+    struct slice *items = calloc(count + 1, sizeof *items);
+    for (unsigned i = 0; items && i < count; i++) items[i] = take_item(rest);
+    return items;
+}
+
+static void skip_lines_and_locals(struct slice *rest)
+{
+    take(rest, NULL, take_count(rest) * sizeof(int));
+    for (unsigned left = take_count(rest); left; left--) {
+        take_string(rest);
+        take(rest, NULL, 2 * sizeof(int));
+    }
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): Lua limits the nesting */
+static bool parse(struct slice *rest, struct prototype *prototype)
+{
+    uint8_t head[4];
+    take_string(rest);
+    take(rest, NULL, 2 * sizeof(int)); /* its first and last line */
+    take(rest, head, sizeof head);
+    *prototype = (struct prototype){.upvalue_count = head[0],
+                                    .parameter_count = head[1],
+                                    .is_variadic = head[2],
+                                    .has_arg_table = head[2] & HAS_ARG,
+                                    .register_count = head[3],
+                                    .count = take_count(rest)};
+    prototype->code = take(rest, NULL, prototype->count * sizeof(uint32_t));
+    prototype->constants = take_array(rest, take_constant);
+    if (!prototype->constants) return false;
+    const unsigned child_count = take_count(rest);
+    prototype->children = calloc(child_count + 1, sizeof *prototype->children);
+    if (!prototype->children) return false;
+    while (prototype->child_count < child_count)
+        if (!parse(rest, &prototype->children[prototype->child_count++])) return false;
+    skip_lines_and_locals(rest);
+    prototype->upvalue_names = take_array(rest, take_string);
+    return prototype->upvalue_names != NULL;
+}
+
+bool bytecode_parse(struct slice dump, struct prototype *prototype)
+{
+    take(&dump, NULL, HEADER_LEN);
+    return parse(&dump, prototype);
+}
+
+bool bytecode_dump(lua_State *L, struct buffer *dump)
+{
+    return !lua_dump(L, append, dump) && !dump->failed;
+}
+
+bool bytecode_compile(struct slice text, struct buffer *dump)
+{
     lua_State *L = text.len && text.ptr[0] != LUA_SIGNATURE[0] ? luaL_newstate() : NULL;
     if (!L) return false;
-    const bool is_dumped =
-        !luaL_loadbuffer(L, text.ptr, text.len, "") && !lua_dump(L, append, &bytecode->dump);
+    lua_gc(L, LUA_GCSTOP, 0); /* L3 in script.h */
+    const bool is_dumped = !luaL_loadbuffer(L, text.ptr, text.len, "") && bytecode_dump(L, dump);
     lua_close(L);
-    return is_dumped && !bytecode->dump.failed && parse(bytecode);
+    return is_dumped;
 }
 
-struct instruction bytecode_at(const struct bytecode *bytecode, unsigned index)
+struct instruction bytecode_at(const struct prototype *prototype, unsigned index)
 {
     uint32_t word;
-    CHECK(index < bytecode->count);
-    memcpy(&word, bytecode->code + index * sizeof word, sizeof word);
+    CHECK(index < prototype->count);
+    memcpy(&word, prototype->code + index * sizeof word, sizeof word);
     return (struct instruction){.op = word & 63,
                                 .a = word >> 6 & 255,
                                 .b = word >> 23,
@@ -83,8 +129,11 @@ struct instruction bytecode_at(const struct bytecode *bytecode, unsigned index)
                                 .jump = (int)(word >> 14) - JUMP_BIAS};
 }
 
-void bytecode_free(struct bytecode *bytecode)
+/* NOLINTNEXTLINE(misc-no-recursion): Lua limits the nesting */
+void bytecode_free(struct prototype *prototype)
 {
-    buffer_free(&bytecode->dump);
-    free(bytecode->constants);
+    for (unsigned i = 0; i < prototype->child_count; i++) bytecode_free(&prototype->children[i]);
+    free(prototype->children);
+    free(prototype->constants);
+    free(prototype->upvalue_names);
 }

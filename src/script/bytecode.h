@@ -1,6 +1,5 @@
-/* The instructions and string constants of a script's main function, as Lua 5.1 compiles it. Lua does not
- * publish its structures, so they are read from what lua_dump() writes. Tests:
- * test/unit/script_confined_test.c. */
+/* Functions as Lua 5.1 compiles them. Lua does not publish its structures, so they are read from what
+ * lua_dump() writes. Tests: test/unit/script_confined_test.c. */
 #ifndef WEFT_SCRIPT_BYTECODE_H
 #define WEFT_SCRIPT_BYTECODE_H
 
@@ -26,17 +25,28 @@ struct instruction {
     int jump;      /* the same with a sign */
 };
 
-struct bytecode {
-    struct buffer dump;
+#define BYTECODE_UPVALUES_MAX 60
+
+struct prototype {
     const char *code;
-    struct slice *constants; /* ptr NULL: it is no string */
-    unsigned count, constant_count, register_count;
+    struct slice *constants; /* empty if it is no string */
+    struct slice *upvalue_names;
+    struct prototype *children;
+    unsigned count, child_count, upvalue_count, parameter_count, register_count;
+    bool is_variadic;
+    bool has_arg_table; /* the register after the parameters is Lua 5.0's `arg` */
 };
 
-/* Needs a stack that is large enough for Lua. False: a syntax error, or no memory. It has to be freed either
- * way. */
-bool bytecode_compile(struct bytecode *bytecode, struct slice text);
-struct instruction bytecode_at(const struct bytecode *bytecode, unsigned index);
-void bytecode_free(struct bytecode *bytecode);
+struct lua_State;
+
+/* These append to `dump`: the Lua function on top, or a text, which needs a stack that is large enough for
+ * Lua. False: a syntax error, or no memory. */
+bool bytecode_dump(struct lua_State *L, struct buffer *dump);
+bool bytecode_compile(struct slice text, struct buffer *dump);
+
+/* The prototype points into `dump`. False: no memory. It has to be freed either way. */
+bool bytecode_parse(struct slice dump, struct prototype *prototype);
+void bytecode_free(struct prototype *prototype);
+struct instruction bytecode_at(const struct prototype *prototype, unsigned index);
 
 #endif

@@ -1,6 +1,7 @@
 /* The scripts that a node knows; see cache.h. */
 #include "script/cache.h"
 
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -199,6 +200,24 @@ static void link_eval(struct script_cache *cache, struct script *script)
     *(cache->newest ? &cache->newest->newer : &cache->oldest) = script;
     cache->newest = script;
     cache->eval_count++;
+    script->linked_at = atomic_load_explicit(&cache->clock, memory_order_relaxed) + 1;
+    atomic_store_explicit(&cache->clock, script->linked_at, memory_order_relaxed);
+    atomic_store_explicit(&script->used_at, script->linked_at, memory_order_relaxed);
+}
+
+/* The search ends with the first script that has not been touched since it was linked. */
+static struct script *least_recently_used(const struct script_cache *cache)
+{
+    struct script *least = cache->oldest;
+    for (struct script *at = least->newer; at && at->linked_at < least->used_at; at = at->newer)
+        if (at->used_at < least->used_at) least = at;
+    return least;
+}
+
+void script_cache_touch(struct script_cache *cache, struct script *script)
+{
+    if (script->loaded || script->used_at == cache->clock) return;
+    atomic_store_explicit(&script->used_at, atomic_fetch_add(&cache->clock, 1) + 1, memory_order_relaxed);
 }
 
 /* Those that stood behind it because its place was taken move up. */
@@ -218,7 +237,7 @@ bool script_cache_add(struct script_cache *cache, struct script *script, bool lo
 {
     if (!make_room(cache)) return false;
     while (!loaded && cache->eval_count >= SCRIPT_EVAL_MAX) {
-        struct script *oldest = MUTANT(forgets_newest_script) ? cache->newest : cache->oldest;
+        struct script *oldest = MUTANT(forgets_newest_script) ? cache->newest : least_recently_used(cache);
         unlink_eval(cache, oldest);
         remove_from_table(cache, place(cache, oldest->name));
         script_discard(cache, oldest);
@@ -235,7 +254,7 @@ bool script_cache_add(struct script_cache *cache, struct script *script, bool lo
 
 void script_cache_use(struct script_cache *cache, struct script *script, bool loaded)
 {
-    if (script->loaded || (!loaded && cache->newest == script)) return;
+    if (script->loaded || (!loaded && script->used_at == cache->clock)) return;
     unlink_eval(cache, script);
     script->loaded = loaded;
     if (!loaded) link_eval(cache, script);

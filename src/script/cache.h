@@ -3,7 +3,7 @@
  * SCRIPT FLUSH.
  *
  * There is one cache for all shards. Changing it needs every partition of the node, and reading it any one
- * of them, so no word of it is atomic. An engine keeps what it has compiled by `slot` and `id`
+ * of them. Only the times of use are atomic. An engine keeps what it has compiled by `slot` and `id`
  * (engine.c).
  *
  * Cost: a look-up is one probe of a table that is at most three quarters full. Memory: the text and about 150
@@ -36,7 +36,13 @@ enum script_flag {
 const char *script_flag_name(int bit);
 
 /* Many scripts run only once, so it is the second run that looks for a proof (confined.h). */
-enum script_reach { SCRIPT_IS_NEW, SCRIPT_HAS_RUN, SCRIPT_IS_CONFINED, SCRIPT_MAY_STRAY };
+enum script_reach {
+    SCRIPT_IS_NEW,
+    SCRIPT_HAS_RUN,
+    SCRIPT_IS_CONFINED,
+    SCRIPT_IS_CONFINED_BY_TAGS, /* it appends to its keys, so it is confined if each has a hash tag */
+    SCRIPT_MAY_STRAY,
+};
 
 struct script {
     char name[SCRIPT_NAME_LEN + 1]; /* its SHA1, in small letters */
@@ -45,7 +51,9 @@ struct script {
     uint64_t id;                  /* no other script ever had it */
     bool loaded;                  /* by SCRIPT LOAD */
     uint8_t reach;                /* enum script_reach */
-    struct script *older, *newer; /* of those by EVAL: by their last use */
+    struct script *older, *newer; /* of those by EVAL: by `linked_at` */
+    uint64_t linked_at;           /* on the cache's clock */
+    _Atomic uint64_t used_at;     /* the same, or later after script_cache_touch() */
     size_t code_at;               /* where Lua begins: at the end of the line with the flags */
     size_t len;
     char text[];
@@ -58,8 +66,9 @@ struct script_cache {
     uint32_t *free_slots; /* as many as the table has places */
     uint32_t free_count, next_slot;
     uint64_t next_id, evicted;
-    uint64_t flushes; /* engines that have compiled before the last one begin anew */
-    size_t bytes;     /* of everything */
+    _Atomic uint64_t clock; /* counts uses */
+    uint64_t flushes;       /* engines that have compiled before the last one begin anew */
+    size_t bytes;           /* of everything */
 };
 
 void script_cache_free(struct script_cache *cache);
@@ -84,10 +93,8 @@ struct script *script_cache_find(const struct script_cache *cache, struct slice 
 bool script_cache_add(struct script_cache *cache, struct script *script, bool loaded);
 /* It was used, or is loaded now (which EVAL does not take back). */
 void script_cache_use(struct script_cache *cache, struct script *script, bool loaded);
-static inline bool script_cache_use_changes(const struct script_cache *cache, const struct script *script)
-{
-    return !script->loaded && cache->newest != script;
-}
+/* It was used. Several threads may call this at once, with one partition each. */
+void script_cache_touch(struct script_cache *cache, struct script *script);
 void script_cache_flush(struct script_cache *cache);
 
 #endif

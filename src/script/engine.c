@@ -199,6 +199,8 @@ static void close_state(struct script_engine *engine)
     free(engine->compiled);
     engine->compiled = NULL;
     engine->compiled_count = 0;
+    memset(engine->copies, 0, sizeof engine->copies);
+    engine->json_changed = false;
 }
 
 static bool come_to_life(struct script_engine *engine)
@@ -242,6 +244,11 @@ void script_engine_set_context(struct script_engine *engine, void *context)
 uint64_t script_engine_generation(const struct script_engine *engine)
 {
     return engine->generation;
+}
+
+bool script_engine_has_default_json(const struct script_engine *engine)
+{
+    return !engine->json_changed;
 }
 
 void script_engine_reset(struct script_engine *engine)
@@ -458,19 +465,21 @@ static int run(lua_State *L)
 {
     struct run *r = lua_touserdata(L, 1);
     struct script_engine *engine = script_engine_of(L);
-    if (r->function) {
+    if (engine->is_for_functions) {
         lua_rawgeti(L, LUA_REGISTRYINDEX, r->function->callback);
+    } else if (r->function) {
+        script_push_copy(L, r->function->copy);
     } else if (!push_compiled(L, engine, r->script)) {
         reply_errorf(r->reply, "ERR Error compiling script (new function): %s", lua_tostring(L, -1));
         r->is_refused = true;
         return 0;
     }
     if (r->compiles_only) return 0;
+    if (UNLIKELY(engine->json_changed) && !engine->is_for_functions) script_reset_json(engine);
     if (r->function) {
         push_array(L, r->argv, r->key_count);
         push_array(L, r->argv + r->key_count, r->argc - r->key_count);
     } else {
-        if (UNLIKELY(engine->json_changed)) script_reset_json(engine);
         set_array(L, UPVALUE_KEYS, r->argv, r->key_count);
         set_array(L, UPVALUE_ARGV, r->argv + r->key_count, r->argc - r->key_count);
     }
@@ -550,7 +559,7 @@ void script_call_function(struct script_engine *engine, const struct script_func
                     .key_count = key_count,
                     .argc = argc,
                     .reply = reply};
-    DCHECK(function->generation == engine->generation);
+    DCHECK(engine->is_for_functions ? function->generation == engine->generation : function->copy != NULL);
     protect(engine, &r);
     script_engine_tidy(engine);
 }

@@ -285,18 +285,22 @@ static void fail(lua_State *L, int status, const char *prefix)
     loading->result = SCRIPT_LOAD_REFUSED;
 }
 
+struct slice script_library_body(struct slice code)
+{
+    const char *end = memchr(code.ptr, '\n', code.len);
+    return end ? (struct slice){end, code.len - (size_t)(end - code.ptr)} : code;
+}
+
 /* Protected: raises when memory runs out. */
 static int load(lua_State *L)
 {
     struct script_loading *loading = script_engine_of(L)->loading;
-    const char *code = memchr(loading->code.ptr, '\n', loading->code.len); /* lines keep their numbers */
-    if (!code) code = loading->code.ptr;
+    const struct slice body = script_library_body(loading->code);
     lua_newtable(L);
     lua_setfield(L, LUA_REGISTRYINDEX, LOAD_NAMES);
     lua_getfield(L, LUA_REGISTRYINDEX, LOAD_GLOBALS);
     const int globals = lua_gettop(L);
-    int status =
-        script_load(L, code, loading->code.len - (size_t)(code - loading->code.ptr), "@user_function");
+    int status = script_load(L, body.ptr, body.len, "@user_function");
     if (status) {
         fail(L, status, "ERR Error compiling function: ");
         return 0;
@@ -344,6 +348,7 @@ void script_free_functions(struct script_engine *engine, struct script_function 
         struct script_function *next = functions->next;
         if (functions->generation == engine->generation)
             luaL_unref(engine->L, LUA_REGISTRYINDEX, functions->callback);
+        free(functions->copy);
         free(functions);
         functions = next;
     }

@@ -29,7 +29,9 @@ struct script_function {
     uint32_t flags;                 /* enum script_flag, always with SCRIPT_HAS_FLAGS */
     int callback;                   /* a reference in Lua's registry */
     uint64_t generation;            /* of the engine when it was registered */
-    char text[];                    /* begins with the name and a NUL */
+    struct function_copy *copy;     /* owned; NULL unless it is confined */
+    enum script_reach reach;
+    char text[]; /* begins with the name and a NUL */
 };
 
 static inline size_t script_function_bytes(const struct script_function *function)
@@ -54,7 +56,8 @@ enum script_load_result script_load_functions(struct script_engine *engine, stru
                                               struct reply *error);
 void script_free_functions(struct script_engine *engine, struct script_function *functions);
 
-/* Like script_run(). The function must be of the engine's current generation. */
+/* Like script_run(). The function must be of the engine's current generation. An engine for scripts runs its
+ * copy. */
 void script_call_function(struct script_engine *engine, const struct script_function *function,
                           const struct slice *argv, int key_count, int argc, struct reply *reply);
 

@@ -25,6 +25,8 @@ enum script_stock {
     STOCK_COUNT
 };
 
+#define SCRIPT_CACHED_COPIES 128
+
 struct script_compiled {
     uint64_t id;  /* 0: none */
     int function; /* in the registry */
@@ -71,6 +73,8 @@ struct script_engine {
     char (*numbers)[32];   /* … those that are numbers */
     int argv_capacity;
     uint32_t resumes; /* of coroutines */
+
+    struct script_compiled copies[SCRIPT_CACHED_COPIES]; /* of functions, by their id */
 };
 
 struct script_engine *script_engine_of(lua_State *L);
@@ -84,6 +88,12 @@ void script_engine_tidy(struct script_engine *engine); /* after any Lua has run:
 /* ---- function.c ---- */
 void script_open_load_globals(lua_State *L); /* keeps them in the registry */
 void script_check_load_time(lua_State *L);   /* instead of the host's look(); may raise an error */
+/* Its Lua code: all but the text of the first line, so that lines keep their numbers. */
+struct slice script_library_body(struct slice code);
+
+/* ---- function_copy.c ---- */
+struct function_copy;
+void script_push_copy(lua_State *L, const struct function_copy *copy); /* raises when memory runs out */
 
 /* ---- library.c ---- */
 /* Raises "stack overflow" when less than `bytes` is left of the C stack. */

@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "base/hash.h"
+#include "script/confined.h"
 
 #define HASH_PIECE_BYTES 64
 
@@ -27,7 +28,7 @@ static void unlink_functions(struct script_registry *registry, struct script_fun
 {
     for (struct script_function *function = first; function && function->library; function = function->next) {
         chain_remove(&registry->functions, &function->link);
-        registry->bytes -= script_function_bytes(function);
+        registry->bytes -= script_function_bytes(function) + (function->copy ? function->copy->bytes : 0);
     }
 }
 
@@ -139,16 +140,28 @@ static bool wins_over(const struct script_function *a, const struct script_funct
     return slice_compare(a->library->name, b->library->name) < 0;
 }
 
-const struct script_function *script_registry_function(const struct script_registry *registry,
-                                                       struct slice name)
+struct script_function *script_registry_function(const struct script_registry *registry, struct slice name)
 {
-    const struct script_function *best = NULL;
-    for (const struct chain_node *at = chain_find(&registry->functions, hash_name(name)); at;
+    struct script_function *best = NULL;
+    for (struct chain_node *at = chain_find(&registry->functions, hash_name(name)); at;
          at = chain_find_next(at)) {
-        const struct script_function *function = (const struct script_function *)at;
+        struct script_function *function = (struct script_function *)at;
         if (has_name(function, name) && (!best || wins_over(function, best))) best = function;
     }
     return best;
+}
+
+void script_registry_find_reach(struct script_registry *registry, struct script_function *function,
+                                struct slice library, uint64_t id)
+{
+    struct function_copy *copy = function_copy_create(registry->engine, function, library, id);
+    function->reach = copy ? script_find_function_reach(copy) : SCRIPT_MAY_STRAY;
+    if (function->reach == SCRIPT_MAY_STRAY) {
+        free(copy);
+        return;
+    }
+    function->copy = copy;
+    registry->bytes += copy->bytes;
 }
 
 const struct script_function *script_registry_clash(const struct script_registry *registry,

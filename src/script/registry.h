@@ -5,7 +5,7 @@
  * is to replace, and several libraries may register one function name: then the library with the smallest
  * name wins, whatever the order in which they came. Function names ignore letter case; library names do not.
  *
- * One thread at a time. Tests: test/unit/script_registry_test.c. */
+ * One thread at a time, or several that only look up. Tests: test/unit/script_registry_test.c. */
 #ifndef WEFT_SCRIPT_REGISTRY_H
 #define WEFT_SCRIPT_REGISTRY_H
 
@@ -47,8 +47,11 @@ struct script_library *script_registry_walk(const struct script_registry *regist
                                             const struct script_library *after);
 
 /* The function that FCALL runs, or NULL. */
-const struct script_function *script_registry_function(const struct script_registry *registry,
-                                                       struct slice name);
+struct script_function *script_registry_function(const struct script_registry *registry, struct slice name);
+/* Sets the function's reach and, if it is confined, its copy. The arguments are those of
+ * function_copy_create(). */
+void script_registry_find_reach(struct script_registry *registry, struct script_function *function,
+                                struct slice library, uint64_t id);
 /* A function of the same name as one of `library`, in another library that is not obsolete; or NULL. */
 const struct script_function *script_registry_clash(const struct script_registry *registry,
                                                     const struct script_library *library);

@@ -50,7 +50,8 @@ struct script_engine *script_engine_create(const struct script_host *host, size_
 /* For function.h only. It keeps its Lua state for as long as it can. */
 struct script_engine *script_engine_create_for_functions(const struct script_host *host, size_t limit_bytes);
 void script_engine_set_context(struct script_engine *engine, void *context); /* replaces the host's */
-uint64_t script_engine_generation(const struct script_engine *engine); /* rises when a state is given up */
+uint64_t script_engine_generation(const struct script_engine *engine);   /* rises when a state is given up */
+bool script_engine_has_default_json(const struct script_engine *engine); /* cjson was not configured */
 void script_engine_destroy(struct script_engine *engine);
 size_t script_engine_bytes(const struct script_engine *engine); /* that it takes now */
 

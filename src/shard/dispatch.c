@@ -721,29 +721,26 @@ static enum verdict run_scatter(struct shard *shard, struct session *session, co
     return DONE;
 }
 
-static void run_confined(struct shard *shard, struct session *session, const struct request *request,
-                         const struct slice *argv)
+static enum verdict run_confined(struct shard *shard, struct session *session, const struct request *request,
+                                 const struct slice *argv)
 {
     const size_t before = reply_len(&session->out);
-    const bool is_over = eval_run(shard, session, request->command, argv, (int)request->argc, request);
-    CHECK(is_over);
+    if (!eval_run(shard, session, request->command, argv, (int)request->argc, request)) return WAIT;
     end_command(session, request->command, before, false);
     if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
     take_end(shard, session);
+    session->gathers_since_us = 0; /* a pause has set it */
+    return DONE;
 }
 
 static enum verdict run_script(struct shard *shard, struct session *session, const struct request *request,
                                const struct slice *argv)
 {
-    struct bitmap256 all = bitmap_all(), of_keys = {0};
+    struct bitmap256 all = bitmap_all();
     if (!session->gathers_since_us) session->gathers_all = false;
-    if (!session->gathers_all && eval_seems_confined(shard, request, argv, &of_keys)) {
-        if (!wait_take(shard, session, &of_keys)) return WAIT;
-        if (eval_confine(shard, request->command, argv)) {
-            run_confined(shard, session, request, argv);
-            return DONE;
-        }
-    }
+    const enum eval_locks locks = eval_lock_keys(shard, session, request, argv);
+    if (locks != EVAL_NEEDS_ALL)
+        return locks == EVAL_WAITS ? WAIT : run_confined(shard, session, request, argv);
     if (!session->gathers_all) take_give_up(shard, session);
     session->gathers_all = true;
     /* Then it marks them when it has to stand still. */

@@ -27,6 +27,8 @@ size_t shard_inspect_size(const struct node *node);             /* of one shard,
 const char *shard_inspect_message_name(uint8_t kind);           /* of a message between shards */
 
 bool eval_is_under_way(const struct shard *shard, const struct session *session);
+/* The client whose script SCRIPT KILL would end, if it is on this shard. */
+const struct session *eval_announced(const struct shard *shard);
 size_t eval_bytes(const struct shard *shard); /* of the Lua state, as it is counted */
 
 #endif

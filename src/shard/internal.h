@@ -252,11 +252,11 @@ uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *ar
  * False: it stands still, and the session waits. */
 bool eval_run(struct shard *shard, struct session *session, const struct command *command,
               const struct slice *argv, int argc, const struct request *request);
-/* Might the request need only these partitions? If so, and they are held, eval_confine() says whether it
- * does. After true, eval_run() has to follow, and does not stand still. */
-bool eval_seems_confined(const struct shard *shard, const struct request *request, const struct slice *argv,
-                         struct bitmap256 *partitions);
-bool eval_confine(struct shard *shard, const struct command *command, const struct slice *argv);
+/* Locks only the partitions of its keys, if the script is confined. After EVAL_HAS_KEYS, eval_run() has to
+ * follow. */
+enum eval_locks { EVAL_HAS_KEYS, EVAL_WAITS, EVAL_NEEDS_ALL };
+enum eval_locks eval_lock_keys(struct shard *shard, struct session *session, const struct request *request,
+                               const struct slice *argv);
 const struct command *eval_command(const struct shard *shard); /* EVAL or its sister, while it runs */
 /* Partitions that the last script has used, if it has not stood still. */
 struct bitmap256 eval_touched(const struct shard *shard);

@@ -166,6 +166,7 @@ struct node_functions {
     _Atomic uint64_t version; /* of the sources, that `loaded` and the counts reflect */
     _Atomic uint64_t library_count, function_count;
     _Atomic uint64_t library_bytes, engine_bytes;
+    uint64_t last_copy_id; /* script/function_copy.h */
 };
 
 /* What is loaded at the start (load.h), and what INFO tells of it later. */
@@ -223,6 +224,7 @@ struct node {
     _Atomic uint16_t gathered_shards; /* clients belong on the first so many (clients/gather.h); 0: on all */
     _Atomic bool stop, resharding;
     struct node_loading loading;
+    _Atomic uint64_t closed_shards;   /* a bit for each that has closed its clients, as the node stops */
     _Atomic uint16_t stopped;         /* actors that have nothing left to do */
     _Atomic uint16_t reshard_waiting; /* actors that have not answered its present phase yet */
     _Atomic uint32_t client_count;

@@ -398,6 +398,7 @@ bool stop_step(struct shard *shard)
         next = s->all_next;
         if (!hooks_keep_own_session(s)) clients_close(shard, s);
     }
+    atomic_fetch_or(&node->closed_shards, UINT64_C(1) << shard->index);
     if (reshards) return false;
     shard->stopping = true;
     if (!shard->stopped && !shard->sessions && !hooks_delay_stop(shard) &&

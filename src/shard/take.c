@@ -196,6 +196,14 @@ bool take_several(struct shard *shard, struct session *session, const struct bit
     return true;
 }
 
+void take_all_free(struct shard *shard, struct session *session)
+{
+    MARK("take.all_free");
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (!bitmap_has(&session->held, p) && try_marked(shard, shard->node->partitions[p]))
+            hold(shard, session, p);
+}
+
 bool take_gathers(const struct shard *shard, const struct session *session)
 {
     return session->gathers_since_us && session != shard->executing && !session->scatter && !session->carry &&

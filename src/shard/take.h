@@ -50,6 +50,8 @@ void take_wake(struct shard *shard);
 /* ---- several ---- */
 /* True: the session holds all of `wanted`. False: it waits, and perhaps holds some already. */
 bool take_several(struct shard *shard, struct session *session, const struct bitmap256 *wanted);
+/* Adds every partition that is free now to those that the session holds. It does not wait (T1). */
+void take_all_free(struct shard *shard, struct session *session);
 /* Has its command waited for partitions, and not begun yet? */
 bool take_gathers(const struct shard *shard, const struct session *session);
 /* ... then it has to be let in again. */

@@ -115,7 +115,9 @@ static void as_a_naive_one(void **state)
         bool loads = prng_below(&prng, 100) == 0;
         struct script *script = find(&cache, i);
         assert_int_equal(script != NULL, used[i] != 0);
-        if (script)
+        if (script && !loads && now % 2)
+            script_cache_touch(&cache, script);
+        else if (script)
             script_cache_use(&cache, script, loads);
         else
             add(&cache, i, loads);

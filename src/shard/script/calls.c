@@ -51,7 +51,8 @@ static bool holds_keys(const struct shard *shard, const struct command *command,
 {
     const struct eval *eval = shard->eval;
     struct bitmap256 used = {0};
-    if (command->route == COMMAND_ROUTE_KEY && slice_equal(argv[command->key_first], eval->request->key.name))
+    if (command->route == COMMAND_ROUTE_KEY && eval->request &&
+        slice_equal(argv[command->key_first], eval->request->key.name))
         return true;
     dispatch_partitions(shard, eval->session, command, argv, argc, &used);
     return command->route != COMMAND_ROUTE_SCATTER && bitmap_covers(eval->session->held, used);
@@ -87,7 +88,7 @@ static const char *reason_to_refuse(struct shard *shard, const struct command *c
         const char *reason = hooks_refuse_flags(shard, command->flags);
         if (reason) return reason;
     }
-    if (eval->confined && !holds_keys(shard, command, argv, argc))
+    if (eval_is_confined(eval) && !holds_keys(shard, command, argv, argc))
         return "ERR Script attempted to access a key that is not in KEYS, although it was found not to";
     return LIKELY(eval->slot == EVAL_ANY_SLOTS) ? NULL : reason_by_slot(eval, command, argv, argc, text);
 }

@@ -1,15 +1,16 @@
-/* Runs a confined script (script/confined.h) under the locks of its keys alone, so that shards run such
- * scripts side by side.
+/* Runs a confined script or function (script/confined.h) under the locks of its keys alone, so that shards
+ * run them in parallel.
  *
- * Reading the script cache needs a lock already. So each shard keeps hints: hashes of the names and texts
- * that it has found to be confined while it held all partitions. A hint only decides which locks are tried
- * first.
+ * Reading the script cache or the libraries needs a lock already. So each shard keeps hints: hashes of the
+ * names and texts that it has found to be confined while it held all partitions. A hint only decides which
+ * locks are tried first.
  *
  * Tests: test/blackbox/confined_scripts_test.py, and the simulator's bank. */
 #include "base/hash.h"
 #include "base/mark.h"
 #include "script/confined.h"
 #include "shard/script/run.h"
+#include "shard/take.h"
 
 /* One shard needs no locks. Renamed commands and home keys are beyond what the proof knows. */
 static bool may_confine(const struct shard *shard)
@@ -17,55 +18,121 @@ static bool may_confine(const struct shard *shard)
     return !shard->alone && !shard->config.rename_count && !shard->ctx.home_keys;
 }
 
+/* No suffix changes the slot of such a key. */
+static bool has_hash_tag(struct slice key)
+{
+    const char *open = memchr(key.ptr, '{', key.len);
+    const char *close = open ? memchr(open, '}', key.len - (size_t)(open - key.ptr)) : NULL;
+    return close && close > open + 1;
+}
+
+static bool is_confined(enum script_reach reach, const struct slice *argv, int64_t key_count)
+{
+    if (reach != SCRIPT_IS_CONFINED_BY_TAGS) return reach == SCRIPT_IS_CONFINED;
+    for (int64_t i = 0; i < key_count; i++)
+        if (!has_hash_tag(argv[EVAL_FIRST_KEY + i])) return false;
+    return true;
+}
+
+/* ---- hints ---- */
+
 static uint64_t hint_of(struct slice script)
 {
     return hash_bytes(script.ptr, script.len, 0) | UINT64_C(1) << 63;
 }
 
-void eval_note_reach(struct shard *shard, struct script *script, struct slice as_sent)
+/* NULL if the shard does not have it. */
+static uint64_t *find_hint(struct eval *eval, uint64_t hint)
 {
-    if (!may_confine(shard) || script->reach == SCRIPT_MAY_STRAY) return;
-    if (script->reach == SCRIPT_IS_NEW) {
-        script->reach = SCRIPT_HAS_RUN;
-        return;
-    }
+    uint64_t *set = eval->hints[hint % EVAL_HINT_SETS];
+    for (int way = 0; way < EVAL_HINT_WAYS; way++)
+        if (set[way] == hint) return &set[way];
+    return NULL;
+}
+
+static void add_hint(struct eval *eval, struct slice script)
+{
+    const uint64_t hint = hint_of(script);
+    uint64_t *set = eval->hints[hint % EVAL_HINT_SETS];
+    if (find_hint(eval, hint)) return;
+    memmove(set + 1, set, (EVAL_HINT_WAYS - 1) * sizeof *set);
+    set[0] = hint;
+}
+
+void eval_note_script(const struct command_context *ctx, struct script *script, int key_count)
+{
+    if (!key_count || !may_confine(ctx->shard)) return;
     const struct slice code = {script->text + script->code_at, script->len - script->code_at};
-    if (script->reach == SCRIPT_HAS_RUN)
-        script->reach = script_is_confined(code) ? SCRIPT_IS_CONFINED : SCRIPT_MAY_STRAY;
-    const uint64_t hint = hint_of(as_sent);
-    if (script->reach == SCRIPT_IS_CONFINED) shard->eval->hints[hint % EVAL_HINTS] = hint;
+    if (script->reach == SCRIPT_HAS_RUN) script->reach = (uint8_t)script_find_reach(code);
+    if (script->reach == SCRIPT_IS_NEW) script->reach = SCRIPT_HAS_RUN;
+    if (is_confined(script->reach, ctx->argv, key_count)) add_hint(ctx->shard->eval, ctx->argv[1]);
 }
 
-bool eval_seems_confined(const struct shard *shard, const struct request *request, const struct slice *argv,
-                         struct bitmap256 *partitions)
+void eval_note_function(const struct command_context *ctx, struct script_function *function, int key_count)
 {
-    const struct eval *eval = shard->eval;
-    int64_t key_count;
-    if (!eval || eval->session || !request->staged || !may_confine(shard)) return false;
-    if (request->command->handler != cmd_evalsha && request->command->handler != cmd_eval) return false;
-    const uint64_t hint = hint_of(argv[1]);
-    if (eval->hints[hint % EVAL_HINTS] != hint || !number_parse_i64(argv[2].ptr, argv[2].len, &key_count) ||
-        key_count < 1 || key_count > request->argc - EVAL_FIRST_KEY)
-        return false;
-    bitmap_add(partitions, request->partition);
-    for (int64_t i = 1; i < key_count; i++)
-        bitmap_add(partitions, partition_of_key(argv[EVAL_FIRST_KEY + i]));
-    return true;
+    if (!key_count || !may_confine(ctx->shard) || !functions_may_run_copies(ctx->shard->node)) return;
+    if (function->reach == SCRIPT_IS_NEW) functions_find_reach(ctx->shard, function);
+    if (is_confined(function->reach, ctx->argv, key_count)) add_hint(ctx->shard->eval, ctx->argv[1]);
 }
 
-bool eval_confine(struct shard *shard, const struct command *command, const struct slice *argv)
+/* ---- locking ---- */
+
+static bool confine_script(struct shard *shard, bool has_text, const struct slice *argv, int64_t key_count)
 {
-    const struct script_cache *cache = &shard->node->scripts;
     char name[SCRIPT_NAME_LEN];
-    const bool has_text = command->handler == cmd_eval;
     if (has_text) script_name(argv[1], name);
-    const struct script *script =
-        script_cache_find(cache, has_text ? (struct slice){name, sizeof name} : argv[1]);
-    if (!script || script->reach != SCRIPT_IS_CONFINED || script_cache_use_changes(cache, script)) {
-        shard->eval->hints[hint_of(argv[1]) % EVAL_HINTS] = 0;
-        return false;
-    }
+    struct script *script =
+        script_cache_find(&shard->node->scripts, has_text ? (struct slice){name, sizeof name} : argv[1]);
+    if (!script || !is_confined(script->reach, argv, key_count)) return false;
     MARK("eval.confined");
-    shard->eval->confined = script;
+    shard->eval->confined.script = script;
     return true;
+}
+
+static bool confine_function(struct shard *shard, const struct slice *argv, int64_t key_count)
+{
+    const struct script_function *function = functions_peek(shard->node, argv[1]);
+    if (!function || !is_confined(function->reach, argv, key_count)) return false;
+    MARK("eval.confined_function");
+    shard->eval->confined.function = function;
+    return true;
+}
+
+/* A shard runs one script at a time, so the session waits for a partition of the one that has paused. */
+static void wait_for_paused_script(struct shard *shard, struct session *session)
+{
+    MARK("eval.waits_for_engine");
+    session->also = (struct bitmap256){0};
+    take_give_up(shard, session);
+    const bool waits = take_wait(shard, session, (uint16_t)bitmap_next(&shard->eval->session->held, 0));
+    CHECK(waits);
+}
+
+enum eval_locks eval_lock_keys(struct shard *shard, struct session *session, const struct request *request,
+                               const struct slice *argv)
+{
+    struct eval *eval = shard->eval;
+    int64_t key_count;
+    if (!eval) return EVAL_NEEDS_ALL;
+    if (eval->session == session) return eval_is_confined(eval) ? EVAL_HAS_KEYS : EVAL_NEEDS_ALL;
+    if (session->gathers_all || !request->staged || !may_confine(shard)) return EVAL_NEEDS_ALL;
+    uint64_t *hint = find_hint(eval, hint_of(argv[1]));
+    if (!hint || !number_parse_i64(argv[2].ptr, argv[2].len, &key_count) || key_count < 1 ||
+        key_count > request->argc - EVAL_FIRST_KEY)
+        return EVAL_NEEDS_ALL;
+    if (eval->session) {
+        wait_for_paused_script(shard, session);
+        return EVAL_WAITS;
+    }
+    struct bitmap256 partitions = {0};
+    bitmap_add(&partitions, request->partition);
+    for (int64_t i = 1; i < key_count; i++)
+        bitmap_add(&partitions, partition_of_key(argv[EVAL_FIRST_KEY + i]));
+    if (!wait_take(shard, session, &partitions)) return EVAL_WAITS;
+    if (request->command->handler == cmd_fcall
+            ? confine_function(shard, argv, key_count)
+            : confine_script(shard, request->command->handler == cmd_eval, argv, key_count))
+        return EVAL_HAS_KEYS;
+    *hint = 0;
+    return EVAL_NEEDS_ALL;
 }

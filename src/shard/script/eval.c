@@ -8,12 +8,15 @@
  * none, on this shard, too. When it has taken longer than busy-reply-threshold, who needs one is refused
  * with BUSY and SCRIPT KILL ends it, whatever it is doing: its stack is dropped and its Lua state given up.
  *
- * A confined script (confined_runs.c) holds only its keys' partitions, and never stands still.
+ * A confined script (confined_runs.c) holds only its keys' partitions, also while it pauses, so each shard
+ * may have one that has paused. One of them at a time is *announced* in node->script: BUSY and SCRIPT KILL
+ * refer to it. Once it is busy it locks every partition that is free, so that clients get BUSY whatever their
+ * keys.
  *
  * No partition is marked for another script that ends within its slice, if nobody keeps one (take.h): nobody
  * else runs meanwhile. It does before the script stands still.
  *
- * What other shards know of the one script that may stand still on a node is in node->script. Time stands
+ * What other shards know of the announced script is in node->script. Time stands
  * still for a script's commands, as in EXEC. Tests: test/scripts/eval*.script, test/blackbox/eval_test.py.
  * */
 #include "shard/pubsub/pubsub.h"
@@ -32,30 +35,36 @@
 
 /* ---- standing still ---- */
 
-/* It pauses for the first time, and its arguments are about to go. */
+/* Does nothing while another script is announced. */
 static void announce(struct shard *shard)
 {
     struct eval *eval = shard->eval;
-    uint32_t state = NODE_SCRIPT_RUNS | (eval->wrote ? NODE_SCRIPT_WROTE : 0);
-    if (eval->function_engine) {
-        uint64_t bytes;
-        state |= NODE_SCRIPT_FUNCTION;
-        eval->arguments = session_copy_arguments(eval->ctx.argv, eval->ctx.argc, &bytes);
-        eval->argument_count = eval->arguments ? eval->ctx.argc : 0;
-    }
-    atomic_store(&shard->node->script, state);
+    const uint32_t state = NODE_SCRIPT_RUNS | (eval->wrote ? NODE_SCRIPT_WROTE : 0) |
+                           (eval->function_engine ? NODE_SCRIPT_FUNCTION : 0);
+    uint32_t none = 0;
+    eval->is_announced = atomic_compare_exchange_strong(&shard->node->script, &none, state);
+    if (!eval->is_announced) MARK("eval.pauses_beside_another");
+}
+
+static void mark_all(struct shard *shard, struct session *session)
+{
+    struct bitmap256 all = bitmap_all();
+    if (shard->excludes) take_mark_all(shard, session);
+    bool has_all = MUTANT(script_marks_none) || take_several(shard, session, &all); /* the unmarked ones */
+    CHECK(has_all);
 }
 
 void eval_stand_still(struct shard *shard, enum session_block why)
 {
     struct eval *eval = shard->eval;
-    struct bitmap256 all = bitmap_all();
-    CHECK(!eval->confined);
-    if (shard->excludes) take_mark_all(shard, eval->session);
-    bool has_all =
-        MUTANT(script_marks_none) || take_several(shard, eval->session, &all); /* the unmarked ones */
-    CHECK(has_all);
-    if (!atomic_load(&shard->node->script)) announce(shard);
+    if (!eval_is_confined(eval)) mark_all(shard, eval->session);
+    if (!eval->has_paused && eval->function_engine) { /* its arguments are about to go */
+        uint64_t bytes;
+        eval->arguments = session_copy_arguments(eval->ctx.argv, eval->ctx.argc, &bytes);
+        eval->argument_count = eval->arguments ? eval->ctx.argc : 0;
+    }
+    eval->has_paused = true;
+    if (!eval->is_announced) announce(shard);
     eval->block = (uint8_t)why;
     fiber_stop(eval->fiber);
     eval->looks = 0;
@@ -65,7 +74,6 @@ void eval_look(void *context)
 {
     struct shard *shard = context;
     struct eval *eval = shard->eval;
-    if (eval->confined) return;
     int64_t took_us = io_monotonic_us(shard->io) - eval->slice_us;
     if (++eval->looks < LIMIT(script_looks) && took_us < EVAL_SLICE_US) return;
     MARK("eval.gives_way");
@@ -77,7 +85,7 @@ void eval_note_first_write(struct shard *shard)
 {
     struct eval *eval = shard->eval;
     _Atomic uint32_t *state = &shard->node->script;
-    for (uint32_t seen = atomic_load(state); seen;) {
+    for (uint32_t seen = eval->is_announced ? atomic_load(state) : 0; seen;) {
         if (seen & NODE_SCRIPT_KILLED) {
             eval_stand_still(shard, SESSION_WAITS_SCRIPT); /* and never goes on */
         } else if (atomic_compare_exchange_weak(state, &seen, seen | NODE_SCRIPT_WROTE)) {
@@ -104,7 +112,7 @@ static int64_t clock_us(void *context)
 void eval_count_engine(struct shard *shard)
 {
     struct eval *eval = shard->eval;
-    size_t bytes = script_engine_bytes(eval->engine);
+    size_t bytes = sizeof *eval + script_engine_bytes(eval->engine);
     memory_change(shard, (int64_t)(bytes - eval->counted_bytes));
     eval->counted_bytes = bytes;
 }
@@ -167,7 +175,7 @@ static bool begin(struct shard *shard, struct session *session, const struct com
     struct eval *eval = shard->eval;
     struct fiber *fiber = is_ready ? fiber_begin(eval->fibers, run_on_fiber, eval) : NULL;
     if (!fiber) {
-        if (eval) eval->confined = NULL;
+        if (eval) eval->confined = (struct eval_confined){0};
         dispatch_context(shard, session, command, argv, argc);
         command_out_of_memory(&shard->ctx);
         return false;
@@ -187,7 +195,7 @@ static bool begin(struct shard *shard, struct session *session, const struct com
     eval->ctx.reply = &session->out;
     eval->touched = (struct bitmap256){0};
     eval->memory_is_full = shard->config.maxmemory_bytes && shard->memory_is_full;
-    eval->wrote = false;
+    eval->wrote = eval->has_paused = false;
     eval->looks = 0;
     eval->now_us = shard->now_us;
     shard->script_told_us = 0;
@@ -202,19 +210,22 @@ static void end(struct shard *shard, size_t reply_start, uint32_t errors)
     struct eval *eval = shard->eval;
     struct session *session = eval->session;
     struct command_context *ctx = &eval->ctx;
-    const bool has_stood_still = !eval->confined && !bitmap_is_empty(&session->held);
-    eval->confined = NULL;
+    const bool was_confined = eval_is_confined(eval);
+    const bool has_stood_still = was_confined ? eval->has_paused : !bitmap_is_empty(&session->held);
+    if (eval->confined.script) script_cache_touch(&shard->node->scripts, eval->confined.script);
+    eval->confined = (struct eval_confined){0};
     if (!MUTANT(script_selects_on)) session->db = eval->db;
     eval->session = NULL;
     pubsub_send(shard); /* what has been published weighs nothing on the partitions */
     if (bitmap_is_empty(&session->held))
         for (int p = bitmap_next(&eval->touched, 0); p >= 0; p = bitmap_next(&eval->touched, (unsigned)p + 1))
             take_account(shard, shard->node->partitions[p]);
-    else if (has_stood_still && !MUTANT(busy_for_good))
+    else if (eval->is_announced && !MUTANT(busy_for_good))
         atomic_store(&shard->node->script, 0);
+    eval->is_announced = false;
     eval_count_engine(shard);
     if (eval->function_engine) {
-        functions_count_engine(shard);
+        if (!was_confined) functions_count_engine(shard);
         free(eval->arguments);
         eval->arguments = NULL;
     }
@@ -226,6 +237,21 @@ static void end(struct shard *shard, size_t reply_start, uint32_t errors)
     const struct node_host *host = &shard->node->host;
     if (UNLIKELY(host->executed != NULL)) host->executed(host->context, shard, session, ctx, reply_start);
     users_unit_ends(shard, session);
+}
+
+static uint64_t all_shards(const struct shard *shard)
+{
+    return shard->actors < 64 ? (UINT64_C(1) << shard->actors) - 1 : UINT64_MAX;
+}
+
+/* Dropping a script as the node stops ends all logging. Beside a confined script, other shards may still
+ * acknowledge writes until they have closed their clients. */
+static bool must_drop(const struct shard *shard)
+{
+    const struct node *node = shard->node;
+    if (shard->eval->is_announced && atomic_load(&node->script) & NODE_SCRIPT_KILLED) return true;
+    return atomic_load(&node->stop) &&
+           (!eval_is_confined(shard->eval) || !(all_shards(shard) & ~atomic_load(&node->closed_shards)));
 }
 
 /* Its stack never goes on. */
@@ -247,7 +273,9 @@ static void tell_busy(struct shard *shard)
     int64_t threshold_ms = shard->config.busy_reply_threshold_ms,
             took_us = shard->span.start_us - shard->eval->began_us;
     uint32_t state = atomic_load(&shard->node->script);
-    if (state & NODE_SCRIPT_BUSY || threshold_ms <= 0 || took_us / 1000 < threshold_ms) return;
+    if (!shard->eval->is_announced || threshold_ms <= 0 || took_us / 1000 < threshold_ms) return;
+    if (eval_is_confined(shard->eval)) take_all_free(shard, shard->eval->session);
+    if (state & NODE_SCRIPT_BUSY) return;
     char line[300];
     snprintf(
         line, sizeof line,
@@ -256,7 +284,7 @@ static void tell_busy(struct shard *shard)
         (long long)(took_us / 1000), state & NODE_SCRIPT_FUNCTION ? "FUNCTION" : "SCRIPT", shard->eval->name);
     eval_log(shard, CONFIG_LOG_WARNING, line);
     atomic_fetch_or(&shard->node->script, NODE_SCRIPT_BUSY);
-    node_knock(shard->node, shard->actors < 64 ? (UINT64_C(1) << shard->actors) - 1 : UINT64_MAX);
+    node_knock(shard->node, all_shards(shard));
 }
 
 /* Who waits for what it has changed is served when its unit ends. */
@@ -301,8 +329,7 @@ bool eval_run(struct shard *shard, struct session *session, const struct command
     if (!MUTANT(script_time_goes_on)) shard_set_time(shard, eval->now_us);
     if (UNLIKELY(is_unit)) mutate_unit_begin(&shard->env);
     bool is_over = true;
-    if (UNLIKELY(goes_on &&
-                 (atomic_load(&shard->node->script) & NODE_SCRIPT_KILLED || atomic_load(&shard->node->stop))))
+    if (UNLIKELY(goes_on && must_drop(shard)))
         drop(shard);
     else
         is_over = fiber_go_on(eval->fiber);
@@ -335,6 +362,11 @@ int64_t eval_began_us(const struct shard *shard)
 bool eval_is_under_way(const struct shard *shard, const struct session *session)
 {
     return shard->eval && shard->eval->session == session;
+}
+
+const struct session *eval_announced(const struct shard *shard)
+{
+    return shard->eval && shard->eval->is_announced ? shard->eval->session : NULL;
 }
 
 bool eval_finish(struct shard *shard, struct session *session)

@@ -1,7 +1,8 @@
 /* The node's loaded libraries, and FCALL.
  *
- * All shards share one Lua state for functions. That costs no further lock, since a function holds all
- * partitions anyway, and it gives a library one set of local variables, as in Redis.
+ * All shards share one Lua state for functions, which gives a library one set of local variables, as in
+ * Redis. Using it needs all partitions. A confined function has no state, so each shard runs a copy of it
+ * (script/function_copy.h) in its own engine.
  *
  * The registry is a cache of the libraries' sources, which may change without any command. It is reconciled
  * before each use, and by cron for INFO's counts. It then accepts what FUNCTION LOAD would refuse: a library
@@ -169,7 +170,7 @@ struct script_registry *functions_registry(struct shard *shard)
 }
 
 /* For a lookup: reconciles, and counts the result. *function is NULL if there is none. False: no memory. */
-static bool find(struct shard *shard, struct slice name, const struct script_function **function)
+static bool find(struct shard *shard, struct slice name, struct script_function **function)
 {
     const struct node_functions *all = &shard->node->functions;
     const bool was_current = is_current(all);
@@ -190,7 +191,7 @@ struct flags_query {
 static void answer_query(void *argument)
 {
     struct flags_query *query = argument;
-    const struct script_function *function;
+    struct script_function *function;
     if (find(query->shard, query->name, &function) && function) query->flags = function->flags;
     functions_count_engine(query->shard);
 }
@@ -211,25 +212,51 @@ void functions_refresh(struct shard *shard)
     take_leave_everything(shard, &(struct bitmap256){0});
 }
 
+/* ---- copies ---- */
+
+void functions_find_reach(struct shard *shard, struct script_function *function)
+{
+    struct node_functions *all = &shard->node->functions;
+    const struct script_source *source = script_sources_find(&all->sources, function->library->name);
+    script_registry_find_reach(&all->loaded->registry, function, source->code, ++all->last_copy_id);
+    functions_count(shard);
+}
+
+bool functions_may_run_copies(const struct node *node)
+{
+    const struct node_functions *all = &node->functions;
+    return all->loaded && is_current(all) && script_engine_has_default_json(all->loaded->registry.engine);
+}
+
+const struct script_function *functions_peek(const struct node *node, struct slice name)
+{
+    return functions_may_run_copies(node) ? script_registry_function(&node->functions.loaded->registry, name)
+                                          : NULL;
+}
+
 /* ---- FCALL, FCALL_RO: on the script's stack ---- */
 
 void cmd_fcall(struct command_context *ctx)
 {
     struct eval *eval = ctx->shard->eval;
-    const struct script_function *function;
+    struct script_function *shared = NULL;
     int64_t keys;
-    if (!find(ctx->shard, ctx->argv[1], &function)) {
+    if (!eval->confined.function && !find(ctx->shard, ctx->argv[1], &shared)) {
         command_out_of_memory(ctx);
         return;
     }
+    const struct script_function *function = shared ? shared : eval->confined.function;
     if (!function) {
         reply_error(ctx->reply, "ERR Function not found");
         return;
     }
     eval->name = function->text;
-    eval->function_engine = ctx->shard->node->functions.loaded->registry.engine;
-    if (command_arg_int_error(ctx, 2, &keys, "ERR Bad number of keys provided") &&
-        eval_check_key_count(ctx, keys) && eval_admit(ctx, function->flags, (int)keys))
+    eval->function_engine = shared ? ctx->shard->node->functions.loaded->registry.engine : eval->engine;
+    if (!command_arg_int_error(ctx, 2, &keys, "ERR Bad number of keys provided") ||
+        !eval_check_key_count(ctx, keys))
+        return;
+    if (shared) eval_note_function(ctx, shared, (int)keys);
+    if (eval_admit(ctx, function->flags, (int)keys))
         script_call_function(eval->function_engine, function, ctx->argv + EVAL_FIRST_KEY, (int)keys,
                              ctx->argc - EVAL_FIRST_KEY, ctx->reply);
 }

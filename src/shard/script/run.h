@@ -10,27 +10,35 @@
  *   function_commands.c  the other FUNCTION commands
  *   libraries.c          the sources, for the services that store and replicate them
  *
- * The script cache and the loaded libraries belong to whoever holds all partitions. */
+ * The script cache and the loaded libraries may be changed with all partitions, and read with any one. */
 #ifndef WEFT_SHARD_SCRIPT_RUN_H
 #define WEFT_SHARD_SCRIPT_RUN_H
 
 #include "script/registry.h"
 #include "shard/internal.h"
 
-#define EVAL_SLICE_US 1000
-#define EVAL_HINTS    64
-#define EVAL_OOM      "OOM command not allowed when used memory > 'maxmemory'."
+#define EVAL_SLICE_US  1000
+#define EVAL_HINT_SETS 32
+#define EVAL_HINT_WAYS 4
+#define EVAL_OOM       "OOM command not allowed when used memory > 'maxmemory'."
 
 /* With cluster-enabled: the slot to which a script is confined, or one of these. */
 enum { EVAL_ANY_SLOTS = -2, EVAL_FIRST_SLOT = -1 /* that of the first key it uses */ };
 
+/* What is about to run, or runs, with its keys' partitions alone. At most one is set. */
+struct eval_confined {
+    struct script *script;
+    const struct script_function *function;
+};
+
 struct eval {
     struct script_engine *engine;
     struct fibers *fibers;
-    uint64_t flushes;              /* of the node's cache when the engine began */
-    size_t counted_bytes;          /* of the engine, in the shard's memory */
-    uint64_t hints[EVAL_HINTS];    /* confined_runs.c */
-    const struct script *confined; /* it is about to run, or runs, with its keys' partitions alone; or NULL */
+    uint64_t flushes;     /* of the node's cache when the engine began */
+    size_t counted_bytes; /* of this and the engine, in the shard's memory */
+
+    uint64_t hints[EVAL_HINT_SETS][EVAL_HINT_WAYS]; /* confined_runs.c */
+    struct eval_confined confined;
     /* of the script that runs; session NULL: none does */
     struct session *session;
     struct fiber *fiber;
@@ -46,11 +54,17 @@ struct eval {
     struct follow_ready ready;     /* keys that it has changed, while it stands still */
     struct session_unit unit;      /* ... and what the log has to hear of it */
     bool memory_is_full;           /* was, before it began */
-    bool wrote;
+    bool wrote, has_paused;
+    bool is_announced; /* node->script describes this script */
     uint8_t db, block; /* the session's, before it; why it stands still */
     uint32_t looks;
     int64_t now_us, began_us, slice_us; /* its time; monotonic: its begin, that of its slice */
 };
+
+static inline bool eval_is_confined(const struct eval *eval)
+{
+    return eval->confined.script || eval->confined.function;
+}
 
 /* ---- eval.c ---- */
 bool eval_make_ready(struct shard *shard); /* creates shard->eval. False: no memory */
@@ -70,8 +84,9 @@ void eval_call(void *context, const struct slice *argv, int argc, struct reply *
 enum script_may eval_may_call(void *context, const struct slice *argv, int argc);
 
 /* ---- confined_runs.c ---- */
-/* It is about to run with all partitions. `as_sent`: its name or text, as in the command. */
-void eval_note_reach(struct shard *shard, struct script *script, struct slice as_sent);
+/* It is about to run with all partitions. These find out whether later runs need fewer. */
+void eval_note_script(const struct command_context *ctx, struct script *script, int key_count);
+void eval_note_function(const struct command_context *ctx, struct script_function *function, int key_count);
 
 /* ---- flags.c ---- */
 /* Checks the number of keys of EVAL or FCALL. False: replied what is wrong. */
@@ -91,6 +106,12 @@ void functions_count(struct shard *shard);
 void functions_count_engine(struct shard *shard); /* after a function has run */
 /* The flags of a function, or 0 if there is none of that name. All partitions are held. */
 uint32_t functions_flags(struct shard *shard, struct slice name);
+void functions_find_reach(struct shard *shard,
+                          struct script_function *function); /* all partitions are held */
+/* These two need one partition. Copies may run while the registry is current and cjson has its defaults. */
+bool functions_may_run_copies(const struct node *node);
+const struct script_function *functions_peek(const struct node *node,
+                                             struct slice name); /* NULL if they may not */
 
 /* How much of a name a message shows. */
 static inline int functions_shown(struct slice name)

@@ -53,12 +53,12 @@ void cmd_function_kill(struct command_context *ctx)
 
 /* ---- FUNCTION STATS ---- */
 
-/* Only the shard that runs a function writes something. */
+/* Only the shard that runs the announced function writes something. */
 static void describe_function(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct eval *eval = shard->eval;
     struct reply *out = &part->bytes;
-    if (!eval || !eval->session || !eval->function_engine) return;
+    if (!eval || !eval->is_announced || !eval->function_engine) return;
     reply_map(out, 3);
     reply_bulk_text(out, "name");
     reply_bulk_text(out, eval->name);

@@ -77,9 +77,8 @@ static void run_script(struct command_context *ctx, bool by_name)
         return;
     }
     if (!command_arg_int(ctx, 2, &keys) || !eval_check_key_count(ctx, keys)) return;
-    struct script *found = eval->confined ? NULL : find_script(ctx, by_name);
-    const struct script *script = found ? found : eval->confined;
-    if (found && keys) eval_note_reach(ctx->shard, found, ctx->argv[1]);
+    struct script *script = eval->confined.script ? eval->confined.script : find_script(ctx, by_name);
+    if (script && !eval->confined.script) eval_note_script(ctx, script, (int)keys);
     if (!script || !eval_admit(ctx, script->flags, (int)keys)) return;
     eval->name = script->name;
     script_run(eval->engine, script, ctx->argv + EVAL_FIRST_KEY, (int)keys, ctx->argc - EVAL_FIRST_KEY,
