@@ -259,6 +259,23 @@ static void fill_node(struct program *p, const struct options *o, struct workloa
     }
 }
 
+static void run_setup(struct program *p, const char *line)
+{
+    struct client_in_memory *c = allocate(sizeof *c);
+    const size_t len = strlen(line) + 2;
+    c->peer = (struct memory_peer){client_next, client_take, client_closed};
+    c->bytes = allocate(len + 1 + IO_RECV_SLACK);
+    snprintf((char *)c->bytes, len + 1, "%s\r\n", line);
+    c->batches = allocate(sizeof *c->batches);
+    c->batches[c->count++] = (struct batch){.len = len, .requests = 1};
+    c->once = true;
+    reply_scan_init(&c->scan);
+    client_connect(p, c);
+    client_await(c);
+    if (c->errors) fail(c->scan.first_error);
+    client_free_in_memory(c);
+}
+
 void in_process_run(const struct options *o, struct workload *w, struct workload *fill,
                     uint64_t fill_requests, struct result *result)
 {
@@ -267,6 +284,7 @@ void in_process_run(const struct options *o, struct workload *w, struct workload
     struct client_in_memory **clients = allocate(o->connections * sizeof(void *));
     uint64_t each = PREPARED / o->connections / o->pipeline * o->pipeline;
     node_start(&p, o);
+    if (o->setup) run_setup(&p, o->setup);
     if (fill) fill_node(&p, o, fill, fill_requests);
     for (uint32_t i = 0; i < o->connections; i++) {
         stream_init(&stream, o->seed, i);

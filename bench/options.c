@@ -62,6 +62,7 @@ static const char help[] =
     "                           it scales; needs --shards. Reports no latency, and cannot be combined\n"
     "                           with --open-rate, --requests, --auth, --db, --resp or --tls\n"
     "  --config FILE            configuration file for the --in-process node\n"
+    "  --setup LINE             an inline command that the --in-process node runs first\n"
     "Report\n"
     "  --server-pid P           also report the CPU time per request of this server process\n"
     "  --allow-errors           count error replies, but do not fail because of them\n"
@@ -154,6 +155,7 @@ enum {
     OPT_SHARDS,
     OPT_IN_PROCESS,
     OPT_CONFIG,
+    OPT_SETUP,
     OPT_SERVER_PID,
     OPT_ALLOW_ERRORS,
     OPT_DIGEST,
@@ -199,6 +201,7 @@ static const struct option long_options[] = {
     {"shards", required_argument, NULL, OPT_SHARDS},
     {"in-process", no_argument, NULL, OPT_IN_PROCESS},
     {"config", required_argument, NULL, OPT_CONFIG},
+    {"setup", required_argument, NULL, OPT_SETUP},
     {"server-pid", required_argument, NULL, OPT_SERVER_PID},
     {"allow-errors", no_argument, NULL, OPT_ALLOW_ERRORS},
     {"digest", no_argument, NULL, OPT_DIGEST},
@@ -297,6 +300,7 @@ static void read_option(struct options *o, int option, const char *name, const c
     case OPT_OPEN_RATE: o->open_rate = read_positive(name, arg); break;
     case OPT_IN_PROCESS: o->in_process = true; break;
     case OPT_CONFIG: o->config = optarg; break;
+    case OPT_SETUP: o->setup = optarg; break;
     case OPT_SERVER_PID: o->server_pid = (pid_t)read_count(name, arg, 1, INT32_MAX); break;
     case OPT_ALLOW_ERRORS: o->allow_errors = true; break;
     case OPT_DIGEST: o->digest = true; break;
@@ -322,6 +326,9 @@ void options_parse(struct options *o, int argc, char **argv)
     if (o->locality == LOCALITY_ANY && o->in_process != (o->shards > 0))
         refuse("shards", "", "and --in-process must be used together, unless --locality is given");
     if (o->config != NULL && !o->in_process) refuse("config", o->config, "needs --in-process");
+    if (o->setup != NULL && (!o->setup[strspn(o->setup, " \t")] || strpbrk(o->setup, "\r\n")))
+        refuse("setup", o->setup, "must be one command on one line");
+    if (o->setup != NULL && !o->in_process) refuse("setup", o->setup, "needs --in-process");
     if (o->in_process &&
         (o->open_rate > 0 || o->requests != UINT64_MAX || o->password || o->db || o->resp != 2 || o->tls))
         refuse("in-process", "",

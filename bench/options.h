@@ -47,6 +47,7 @@ struct options {
     bool tags;
     bool in_process; /* a node of `shards` shards in this process, instead of a server */
     char *config;    /* ... its configuration file; NULL: none */
+    char *setup;     /* ... an inline command that it runs first; NULL: none */
 
     pid_t server_pid; /* 0: unknown */
     bool allow_errors, digest, json, quiet;

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """What a script costs: server CPU for each EVALSHA and FCALL, 50 connections, 16 in flight each, 64-byte values.
-And how long others wait beside scripts, which take everything: p99.9 of 10,000 GETs a second by 20 connections,
+And how long others wait beside scripts: p99.9 of 10,000 GETs a second by 20 connections,
 while nobody runs scripts, while others run 10,000 short ones a second, and while they run 100 of a thousand
 commands each. There weft has one shard and two, and all servers may use all cores.
 
@@ -8,14 +8,21 @@ commands each. There weft has one shard and two, and all servers may use all cor
 
 Rounds of all servers are interleaved, the median counts. Behind each script stands weft's median divided by the best
 peer's.
+
+    bench/scripts.py [--rounds 5] [--seconds 1] scaling
+
+Rate limiters on two shards against one, in weft-bench's own process. It needs two idle cores, and takes 45 s.
 """
 import argparse
 import contextlib
+import hashlib
+import json
 import statistics
+import subprocess
 import threading
 import time
 
-from servers import ALL_CORES, Server, find_peers, weft_spec
+from servers import ALL_CORES, BENCH, Server, find_peers, weft_spec
 
 LOAD = ['--pipeline', 16, '--keys', 10000]
 
@@ -34,14 +41,18 @@ LONG = "for i = 1, 1000 do redis.call('INCR', KEYS[1]) end"
 BESIDE = {'nothing': None, 'short scripts': (SCRIPTS['rate limiter'], 10000), 'long scripts': (LONG, 100)}
 STORM_LEAD_S = 0.3
 
+LOOPING_LIMITER = ("local function hit(key) local n = redis.call('INCR', key) "
+                   "if n == 1 then redis.call('PEXPIRE', key, 60000) end return n end "
+                   "local most = 0 for _, key in ipairs(KEYS) do most = math.max(most, hit(key)) end return most")
+LIBRARY = "#!lua name=bench\nredis.register_function('bench', function(KEYS) %s end)"
+
 
 def load_script(server, text):
     return server.ask('SCRIPT', 'LOAD', text).split('\r\n')[1]
 
 
 def load_function(server: Server, text: str) -> str:
-    server.ask('FUNCTION', 'LOAD', 'REPLACE',
-               "#!lua name=bench\nredis.register_function('bench', function(KEYS) %s end)" % text)
+    server.ask('FUNCTION', 'LOAD', 'REPLACE', LIBRARY % text)
     if not server.ask('FUNCTION', 'LIST').startswith('*1'):
         raise RuntimeError('%s has not loaded the function' % server.name)
     return 'bench'
@@ -84,6 +95,29 @@ def measure(servers, names, rounds, take):
         yield name, {who: statistics.median(values) for who, values in figures.items()}
 
 
+def in_process_rate(shards: int, setup: str, command: str, seconds: float) -> float:
+    words = [BENCH, '--in-process', '--shards', shards, '--json', '--quiet', *LOAD, '--warmup', 0.2,
+             '--duration', seconds, '--setup', setup, '--command', command]
+    output = subprocess.run([str(word) for word in words], stdout=subprocess.PIPE, check=True).stdout
+    return float(json.loads(output)['run']['requests_per_s'])
+
+
+def scaling(rounds: int, seconds: float) -> None:
+    def script(text: str, keys: str) -> tuple[str, str]:
+        return 'SCRIPT LOAD ' + json.dumps(text), 'EVALSHA %s %s' % (hashlib.sha1(text.encode()).hexdigest(), keys)
+
+    limiter = SCRIPTS['rate limiter']
+    cases = {'script': script(limiter, '1 limit:__key__'),
+             'function': ('FUNCTION LOAD ' + json.dumps(LIBRARY % limiter), 'FCALL bench 1 limit:__key__'),
+             'loop, 2 keys': script(LOOPING_LIMITER, '2 user:__key__ address:__key__')}
+    for name, (setup, command) in cases.items():
+        pairs = [[in_process_rate(shards, setup, command, seconds) for shards in (1, 2)] for _ in range(rounds)]
+        ratios = [two / one for one, two in pairs]
+        one, two = (statistics.median(rates) for rates in zip(*pairs))
+        print('%-13s 1 shard %8.0f/s   2 shards %8.0f/s   ratio %.2f (%.2f to %.2f)'
+              % (name, one, two, statistics.median(ratios), min(ratios), max(ratios)), flush=True)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--peers', default='redis8,valkey9')
@@ -92,6 +126,9 @@ def main():
     parser.add_argument('--shards', type=int, default=1)
     parser.add_argument('names', nargs='*', default=[*SCRIPTS, *(AS_FUNCTION + name for name in SCRIPTS), 'waiting'])
     options = parser.parse_args()
+    if options.names == ['scaling']:
+        scaling(options.rounds, options.seconds)
+        return
     peers = find_peers(options.peers.split(','))
     names = [name for name in options.names if name != 'waiting']
     with contextlib.ExitStack() as stack:

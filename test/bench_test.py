@@ -420,6 +420,13 @@ class InProcess(unittest.TestCase):
 
     WORDS = ('--in-process', '--preload', '--keys', 20000, '--duration', 0.3, '--warmup', 0.1)
 
+    def test_setup_runs_first(self):
+        library = r"#!lua name=l\nredis.register_function('f', function() end)"
+        got = run('--in-process', '--shards', 2, '--duration', 0.3, '--setup', 'FUNCTION LOAD "%s"' % library,
+                  '--command', 'FCALL f 0')['run']
+        self.assertEqual(got['errors'], 0)
+        self.assertGreater(got['requests'], 0)
+
     def test_any_number_of_shards(self):
         for shards, pipeline, mix in ((1, 16, 'get'), (2, 1, 'set'), (4, 16, 'get:80,set:20'),
                                       (3, 7, 'mset,incr,hgetall')):
