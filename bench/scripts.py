@@ -11,7 +11,7 @@ peer's.
 
     bench/scripts.py [--rounds 5] [--seconds 1] scaling
 
-Rate limiters on two shards against one, in weft-bench's own process. It needs two idle cores, and takes 45 s.
+Rate limiters on two shards against one, in weft-bench's own process. It needs two idle cores, and takes 40 s.
 """
 import argparse
 import contextlib
@@ -95,11 +95,13 @@ def measure(servers, names, rounds, take):
         yield name, {who: statistics.median(values) for who, values in figures.items()}
 
 
-def in_process_rate(shards: int, setup: str, command: str, seconds: float) -> float:
+def in_process(shards: int, setup: str, command: str, seconds: float) -> tuple[float, float]:
+    """Requests per second, and the cores that it used."""
     words = [BENCH, '--in-process', '--shards', shards, '--json', '--quiet', *LOAD, '--warmup', 0.2,
              '--duration', seconds, '--setup', setup, '--command', command]
     output = subprocess.run([str(word) for word in words], stdout=subprocess.PIPE, check=True).stdout
-    return float(json.loads(output)['run']['requests_per_s'])
+    run = json.loads(output)['run']
+    return run['requests_per_s'], run['server_cpu_share']
 
 
 def scaling(rounds: int, seconds: float) -> None:
@@ -111,11 +113,13 @@ def scaling(rounds: int, seconds: float) -> None:
              'function': ('FUNCTION LOAD ' + json.dumps(LIBRARY % limiter), 'FCALL bench 1 limit:__key__'),
              'loop, 2 keys': script(LOOPING_LIMITER, '2 user:__key__ address:__key__')}
     for name, (setup, command) in cases.items():
-        pairs = [[in_process_rate(shards, setup, command, seconds) for shards in (1, 2)] for _ in range(rounds)]
+        runs = [[in_process(shards, setup, command, seconds) for shards in (1, 2)] for _ in range(rounds)]
+        pairs = [(one, two) for (one, _), (two, _) in runs]
+        cores = statistics.median(used for _, (_, used) in runs)
         ratios = [two / one for one, two in pairs]
         one, two = (statistics.median(rates) for rates in zip(*pairs))
-        print('%-13s 1 shard %8.0f/s   2 shards %8.0f/s   ratio %.2f (%.2f to %.2f)'
-              % (name, one, two, statistics.median(ratios), min(ratios), max(ratios)), flush=True)
+        print('%-13s 1 shard %8.0f/s   2 shards %8.0f/s on %.2f cores   ratio %.2f (%.2f to %.2f)'
+              % (name, one, two, cores, statistics.median(ratios), min(ratios), max(ratios)), flush=True)
 
 
 def main():
