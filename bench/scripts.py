@@ -17,6 +17,8 @@ import argparse
 import contextlib
 import hashlib
 import json
+import os
+import pathlib
 import statistics
 import subprocess
 import threading
@@ -95,11 +97,26 @@ def measure(servers, names, rounds, take):
         yield name, {who: statistics.median(values) for who, values in figures.items()}
 
 
+def pin_shards(process: subprocess.Popen[bytes], count: int) -> None:
+    """Gives each shard its own core. In a short run the kernel may leave both on one."""
+    threads: list[int] = []
+    while len(threads) < count and process.poll() is None:
+        time.sleep(0.01)
+        names = pathlib.Path('/proc/%d/task' % process.pid).glob('*/comm')
+        threads = [int(name.parent.name) for name in names if 'shard' in name.read_text()]
+    for thread, core in zip(threads, sorted(os.sched_getaffinity(0))):
+        os.sched_setaffinity(thread, {core})
+
+
 def in_process(shards: int, setup: str, command: str, seconds: float) -> tuple[float, float]:
     """Requests per second, and the cores that it used."""
     words = [BENCH, '--in-process', '--shards', shards, '--json', '--quiet', *LOAD, '--warmup', 0.2,
              '--duration', seconds, '--setup', setup, '--command', command]
-    output = subprocess.run([str(word) for word in words], stdout=subprocess.PIPE, check=True).stdout
+    with subprocess.Popen([str(word) for word in words], stdout=subprocess.PIPE) as process:
+        pin_shards(process, shards)
+        output = process.communicate()[0]
+    if process.returncode:
+        raise RuntimeError('weft-bench failed with status %d' % process.returncode)
     run = json.loads(output)['run']
     return run['requests_per_s'], run['server_cpu_share']
 
