@@ -4,7 +4,7 @@ And how long others wait beside scripts: p99.9 of 10,000 GETs a second by 20 con
 while nobody runs scripts, while others run 10,000 short ones a second, and while they run 100 of a thousand
 commands each. There weft has one shard and two, and all servers may use all cores.
 
-    bench/scripts.py [--peers redis8,valkey9] [--rounds 5] [--seconds 1] [--shards 1] [name ... | waiting]
+    bench/scripts.py [--peers redis,valkey] [--rounds 5] [--seconds 1] [--shards 1] [name ... | waiting]
 
 Rounds of all servers are interleaved, the median counts. Behind each script stands weft's median divided by the best
 peer's.
@@ -141,7 +141,7 @@ def scaling(rounds: int, seconds: float) -> None:
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--peers', default='redis8,valkey9')
+    parser.add_argument('--peers', default='redis,valkey')
     parser.add_argument('--rounds', type=int, default=5)
     parser.add_argument('--seconds', type=float, default=1)
     parser.add_argument('--shards', type=int, default=1)
