@@ -11,7 +11,8 @@ class Group:
     fill: Words
     loads: dict[str, Words]
     server_words: tuple[str, ...] = ()
-    shards: tuple[int, ...] = ()  # weft runs with each of these numbers, and all servers on all cores
+    shards: tuple[int, ...] = ()  # weft runs with each of these numbers
+    uses_all_cores: bool = False
 
 
 def at_depth(depth: int, keys: int, *words: object) -> Words:
@@ -31,6 +32,7 @@ KEYS = 500000
 STRINGS = ('--preload=string', '--keys', KEYS)
 ELEMENTS = ('--collections', 1000, '--elements', 100, '--value-size', 16)
 CACHE = ('--dist', 'zipf:0.99', '--value-size', '20-2000', '--ttl', '10-99')
+LIGHT = at_depth(1, KEYS, '--mix', 'get:80,set:20', '--open-rate', 20000)
 GROUPS = [
     Group('strings', STRINGS, {
         **gets_and_sets('', 16, KEYS), **gets_and_sets('', 1, KEYS),
@@ -53,7 +55,9 @@ GROUPS = [
         'PFCOUNT of two, P=16': at_depth(16, 20, '--command', 'PFCOUNT h:__key__ h:__key__'),
         'PFMERGE of two, P=16': at_depth(16, 20, '--command', 'PFMERGE all h:__key__ h:__key__')}),
     Group('shards', STRINGS, {
-        'all cores: 20,000 requests/s': at_depth(1, KEYS, '--mix', 'get:80,set:20', '--open-rate', 20000),
+        'all cores: 20,000 requests/s': LIGHT,
         'all cores: GET, P=1': at_depth(1, KEYS, '--mix', 'get'),
-        'all cores: GET, P=16': at_depth(16, KEYS, '--mix', 'get')}, shards=(1, 2, 4)),
+        'all cores: GET, P=16': at_depth(16, KEYS, '--mix', 'get')}, shards=(1, 2, 4), uses_all_cores=True),
+    # At a light load, a server that the scheduler puts on the client's core needs half the CPU. This rules that out.
+    Group('light', STRINGS, {'one core: 20,000 requests/s': LIGHT}, shards=(1, 2, 4)),
 ]

@@ -7,7 +7,7 @@
     SET       quick (default) or full: how much of each section
     SECTIONS  of: lead speed memory shards scale growth idle types streams. Default: lead memory scale idle, and
               all if full
-    LOADS     groups of lead, of: strings types 20KB 64KB 1MB 8MB cache bits hll shards. Default: all
+    LOADS     groups of lead, of: strings types 20KB 64KB 1MB 8MB cache bits hll shards light. Default: all
     ROUNDS    interleaved rounds per figure, of which the median counts [3]
     SECONDS   length of one slice [2]
     OLD       another weft-server, to be measured in lead and shards; and in scale, if a weft-bench stands beside it
@@ -219,7 +219,7 @@ def specs_for(group, specs):
     out += [Spec(s.name, s.binary, s.args, s.is_weft) for s in specs if not (group.shards and s.is_weft)]
     for spec in out:
         spec.args += group.server_words
-        spec.cores = servers.ALL_CORES if group.shards else spec.cores
+        spec.cores = servers.ALL_CORES if group.uses_all_cores else spec.cores
     return out
 
 
