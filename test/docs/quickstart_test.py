@@ -374,6 +374,15 @@ def clients_by_language(t, reader, python, javascript, ruby, c):
             true('expire' in str(watcher.read()), command + ' sets the key with a TTL')
 
 
+@follows('docs/scripts.md', 'local function hit')
+def scripts(t, reader, limiter):
+    reader.start('weft-server')
+    with resp.Conn(reader.ports[6379]) as c:
+        equal([c('EVAL', limiter.text, 2, *keys, 3600000) for keys in ('ab', 'ca', 'cd', 'ab')], [1, 2, 2, 3])
+        true(c('PTTL', 'd') > 0, 'a counter gets a TTL')
+    reader.typed.update(limiter.commands)  # EVAL has run all its lines
+
+
 @follows('docs/clients.md', 'SET session', 'SESSION TOKEN', 'SET lock', 'EVAL', 'XGROUP', 'XREADGROUP')
 def clients_recipes(t, reader, session, token, lock, unlock, produce, work):
     reader.start('weft-server')
