@@ -13,7 +13,7 @@ from unittest import mock
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', 'blackbox'), os.path.join(HERE, '..', 'clients')]
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, wait_home, wait_voters  # noqa: E402
+from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
 from node_test import install  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
@@ -51,8 +51,11 @@ def ask(driver, text):
 def wait_followed(cluster, drivers, text, but=None):
     home = cluster.nodes[wait_home(cluster, but=but)]
     for name, driver in drivers.items():
-        wait_until(lambda: ask(driver, text) == b'%d' % home.port and insist(home, 'GET', 'by:' + name) == text, 120,
-                   '%s works at the home %s' % (name, text.decode()), 0.2)
+        def has_followed():
+            answer = ask(driver, text)
+            true(answer != b'error: Connection is closed.', '%s still reconnects %s' % (name, text.decode()))
+            return answer == b'%d' % home.port and insist(home, 'GET', 'by:' + name) == text
+        wait_until(has_followed, 120, '%s works at the home %s' % (name, text.decode()), 0.2)
 
 
 @suite.test
@@ -82,6 +85,33 @@ def clients_follow_the_home(t):
         old = wait_home(cluster)
         equal(cluster.nodes[old].conn()('SENTINEL', 'FAILOVER', 'mymaster'), b'OK')
         wait_followed(cluster, {'ioredis': drivers['ioredis']}, b'after +switch-master', old)
+
+
+@suite.test
+def ioredis_survives_a_time_without_a_home(t):
+    """It gives up for good if +switch-master arrives while it is asking for the master."""
+    install(os.path.join(HERE, '..', 'clients', 'node'), NODE)
+    with mock.patch.object(servers.Server, 'conn', log_in), \
+            homed(t, 3, '--requirepass', PASSWORD, keys='*') as cluster:
+        settings = [PASSWORD, *(str(server.port) for server in cluster.nodes.values())]
+        with started(NODE, ['node', 'sentinel_driver.js', *settings], settings) as driver:
+            wait_followed(cluster, {'ioredis': driver}, b'at first')
+            old = wait_home(cluster)
+            left = [cluster.nodes[node] for node in others(cluster, old)]
+            wait_until(lambda: all(s.info()['pubsub_channels'] == '1' for s in left), 60, 'ioredis has subscribed')
+            listener = left[0].conn()
+            listener('SUBSCRIBE', '+switch-master')
+            cluster.network.cut(*others(cluster, old))
+            cluster.nodes.pop(old).kill()
+            wait_until(lambda: all(s.info('cluster')['cluster_home'] == '0' for s in left), 60, 'there is no home')
+
+            def lookups():
+                return left[0].info('commandstats').get('cmdstat_sentinel|get-master-addr-by-name')
+            before = lookups()
+            wait_until(lambda: lookups() != before, 60, 'ioredis asks for the master')
+            cluster.network.heal()
+            equal(resp.plain(listener.read())[:2], [b'message', b'+switch-master'])
+            wait_followed(cluster, {'ioredis': driver}, b'after the election', old)
 
 
 if __name__ == '__main__':

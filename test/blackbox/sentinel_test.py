@@ -118,6 +118,18 @@ def any_node_starts_a_failover_and_all_announce_it(t):
 
 
 @suite.test
+def clients_get_time_to_reconnect_before_the_announcement(t):
+    with homed(t, 3) as cluster:
+        old = wait_home(cluster)
+        listener = cluster.nodes[others(cluster, old)[0]].conn()
+        listener('SUBSCRIBE', '+switch-master')
+        before_stop = time.monotonic()
+        cluster.nodes.pop(old).stop()
+        equal(resp.plain(listener.read())[2].split()[3:], address(cluster.nodes[wait_home(cluster, but=old)]))
+        true(time.monotonic() - before_stop >= 1.5, 'the message is delayed')
+
+
+@suite.test
 def failovers_in_a_row_give_clients_no_error(t):
     """They go on for longer than a command waits for one election."""
     script = ('EVAL', "return redis.call('INCR', KEYS[1])", 1, 'h:n')

@@ -11,10 +11,15 @@
 #define RETRY_US      1000
 #define ADDRESS_BYTES (MEMBER_ADDRESS_HOST_MAX + 8) /* with its port */
 
+/* Clients that have lost the old home are asking for the new one, and ioredis stops reconnecting for good if
+ * the message arrives during that search. It asks at least once a second, so the message waits for longer. */
+#define DELAY_US 1500000
+
 struct switches {
-    uint64_t term;   /* the newest whose home has been dealt with */
-    unsigned master; /* the last that was named; 0: none yet */
-    bool is_waiting; /* for the channel's partition */
+    uint64_t term;      /* the newest whose home has been dealt with */
+    unsigned master;    /* the last that was named; 0: none yet */
+    unsigned previous;  /* the master before it; 0: there is nothing to publish */
+    int64_t publish_us; /* the earliest time for the message */
 };
 
 static void append_address(const struct shard *shard, unsigned node, struct buffer *out)
@@ -50,24 +55,37 @@ static bool publish(struct shard *shard, unsigned from, unsigned to)
     return true;
 }
 
-static void background(struct shard *shard)
+static void watch_home(const struct shard *shard, struct switches *own)
 {
-    struct switches *own = service_state(shard, &sentinel_service);
     const uint64_t term = atomic_load(&shard_node(shard)->cluster->home.serving_term);
-    own->is_waiting = false;
     if (LIKELY(term == own->term)) return;
     const unsigned master = sentinel_home(shard);
     if (!master) return;
-    own->is_waiting = own->master && own->master != master && !publish(shard, own->master, master);
-    if (own->is_waiting) return;
+    if (own->master && own->master != master) {
+        own->previous = own->master;
+        own->publish_us = io_monotonic_us(shard_io(shard)) + DELAY_US;
+    }
     own->master = master;
     own->term = term;
+}
+
+static void background(struct shard *shard)
+{
+    struct switches *own = service_state(shard, &sentinel_service);
+    watch_home(shard, own);
+    if (LIKELY(!own->previous)) return;
+    const int64_t now_us = io_monotonic_us(shard_io(shard));
+    if (now_us < own->publish_us) return;
+    if (publish(shard, own->previous, own->master))
+        own->previous = 0;
+    else
+        own->publish_us = now_us + RETRY_US;
 }
 
 static int64_t due_us(const struct shard *shard)
 {
     const struct switches *own = service_state(shard, &sentinel_service);
-    return own->is_waiting ? io_monotonic_us(shard_io(shard)) + RETRY_US : INT64_MAX;
+    return own->previous ? own->publish_us : INT64_MAX;
 }
 
 static void start(struct shard *shard)
