@@ -5,6 +5,7 @@
  * score, their first members. In the leaf it halves the codes and reads items only where codes are equal.
  * Tests: test/unit/zset_tree_test.c.
  */
+#include "types/table.h"
 #include "types/zset_node.h"
 
 /* Is the item at or behind the bound? */
@@ -190,7 +191,7 @@ slab_handle zset_tree_item(const struct zset_tree_pos *pos)
 static void prefetch_item(const struct slab *slab, struct leaf *leaf, unsigned at)
 {
     if (at < leaf->count) __builtin_prefetch(slab_ptr(slab, leaf_items(leaf)[at]));
-    __asm__ volatile(""); /* or gcc drops the call as one without effects */
+    TABLE_KEEP_PREFETCH();
 }
 
 /* Goes down from the child that pos stands on at `level` to its first or last element. */
