@@ -86,6 +86,8 @@ void reshard_follow(struct shard *shard, uint16_t phase, const uint64_t *words)
         return;
     case PHASE_FORGET:
         shard->actors = (uint16_t)words[0];
+        /* It is a sum over the shards, and a sum over fewer may equal it despite new keys. */
+        if (!MUTANT(spent_outlives_shards)) shard->spent_at = 0;
         shard->settles = true;
         return;
     case PHASE_DISMISS: shard->dismissed = shard->leaving = shard->moving_asked = true; return;

@@ -81,6 +81,7 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
                                           .partitions = node->partitions,
                                           .shard = shard,
                                           .reply_large = clients_reply_large};
+    memory_tell_changes(shard); /* replaces the count of an earlier shard with this index */
     configure_core(shard);
     users_begin(shard);
     tracking_start(shard);
