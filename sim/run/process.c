@@ -217,6 +217,7 @@ static void host_executed(void *context, const struct shard *shard, const struct
     struct process *process = context;
     struct heap *heap = heap_use(NULL);
     struct slice reply = {ctx->reply->begin + reply_start, reply_len(ctx->reply) - reply_start};
+    process->executed_us = run_now_us(process->run);
     statistics_count(process->statistics, ctx, reply_start);
     units_executed(process, shard, session, ctx, reply_start);
     if (process->run->promises) promises_executed(process, ctx->argv, ctx->argc);

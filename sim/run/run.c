@@ -352,6 +352,14 @@ static bool is_anybody_paused(const struct run *run)
     return false;
 }
 
+/* A slow node may still be running pipelines that were sent earlier, also those of clients that have left. */
+static bool has_backlog(const struct run *run)
+{
+    for (int i = 0; i < run->plan.nodes; i++)
+        if (run->processes[i].executed_us > run_now_us(run) - GRACE_US / 2) return true;
+    return false;
+}
+
 static void heal(struct run *run)
 {
     run->healing = true;
@@ -361,7 +369,10 @@ static void heal(struct run *run)
     if (run->depot) depot_judge(run);
     /* A connection that a fault has broken without telling is given up by its client. */
     int64_t grace = run_now_us(run) + GRACE_US;
-    for (int64_t next = run_now_us(run); goes_on(run) && run_now_us(run) < grace; next += SECOND_US) {
+    const int64_t backlog_end = run_now_us(run) + HEAL_US;
+    for (int64_t next = run_now_us(run);
+         goes_on(run) && (run_now_us(run) < grace || (run_now_us(run) < backlog_end && has_backlog(run)));
+         next += SECOND_US) {
         limits_lift(run);
         while (goes_on(run) && run_now_us(run) < next) schedule_step(run, next);
         if (is_anybody_paused(run)) grace = run_now_us(run) + GRACE_US;

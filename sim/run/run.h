@@ -138,6 +138,7 @@ struct process {
     struct statistics *statistics; /* since its start */
     struct figures *figures;       /* sim/oracle/figures.h; NULL: it has no telemetry */
     bool few_keys;
+    int64_t executed_us;       /* when it last ran a command */
     int64_t few_keys_us;       /* when hardly any were left, lately; see plan.demands_room */
     bool memory_faults;        /* an allocation may have failed */
     struct partition *failing; /* its slab fails, until */
