@@ -369,10 +369,7 @@ static void heal(struct run *run)
     if (run->depot) depot_judge(run);
     /* A connection that a fault has broken without telling is given up by its client. */
     int64_t grace = run_now_us(run) + GRACE_US;
-    const int64_t backlog_end = run_now_us(run) + HEAL_US;
-    for (int64_t next = run_now_us(run);
-         goes_on(run) && (run_now_us(run) < grace || (run_now_us(run) < backlog_end && has_backlog(run)));
-         next += SECOND_US) {
+    for (int64_t next = run_now_us(run); goes_on(run) && run_now_us(run) < grace; next += SECOND_US) {
         limits_lift(run);
         while (goes_on(run) && run_now_us(run) < next) schedule_step(run, next);
         if (is_anybody_paused(run)) grace = run_now_us(run) + GRACE_US;
@@ -390,7 +387,11 @@ static void heal(struct run *run)
         if (client->state == CLIENT_OPEN && (broken || client->finished || client->is_cut))
             client_cut(client);
     }
+    const int64_t backlog_end = run_now_us(run) + HEAL_US;
+    const bool had_backlog = has_backlog(run);
     settle(run, "after healing");
+    while (had_backlog && goes_on(run) && has_backlog(run) && run_now_us(run) < backlog_end)
+        schedule_step(run, run_now_us(run) + SECOND_US);
     if (goes_on(run)) tell_all(run, "CONFIG SET maxmemory 0");
     if (goes_on(run)) tell_all(run, "DEBUG SET-ACTIVE-EXPIRE 1");
     bool reloads = goes_on(run) && run->plan.seed % 4 == 0 && !run->plan.is_cluster;
