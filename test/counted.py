@@ -15,6 +15,8 @@ module = importlib.util.module_from_spec(spec)
 sys.modules['counted'] = module
 spec.loader.exec_module(module)
 result = unittest.TextTestRunner(verbosity=1).run(unittest.defaultTestLoader.loadTestsFromModule(module))
+for test, reason in result.skipped:
+    print('skipped %s: %s' % (test.id().removeprefix('counted.'), reason), flush=True)
 failed = len(result.failures) + len(result.errors)
 print('%d passed, %d failed' % (result.testsRun - failed - len(result.skipped), failed), flush=True)
 sys.exit(failed > 0)

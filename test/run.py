@@ -2,10 +2,12 @@
 """Runs everything that `make test` promises: the unit programs, then the black-box suites, and counts.
 
     test/run.py [--server PATH] [--jobs N] [--list] [name ...]        a name runs the suites whose name starts so
+    test/run.py --cut --server PATH [--unit-dir DIR]                  only CUT, for another build of the server
 
 SUITES below is the one table of suites. Every suite is a program that ends with a line "N passed, N failed" and a
 status other than 0 if something failed; a program that does not is counted as one failure. Logs go to
-build/test-logs/. The last line is "N passed, N failed", the sum.
+build/test-logs/. A suite reports what it cannot test in lines that start with "skipped", and the summary repeats them
+all. The last line is "N passed, N failed", the sum.
 
 Each suite runs once, beside others: a failure is never retried, and no suite may depend on having a CPU to itself.
 """
@@ -186,6 +188,22 @@ SUITES = [
     ('reshard', 10, 'test/blackbox/reshard_test.py --server {server}'),
 ]
 assert all(len(row) == 3 for row in SUITES), 'a row of SUITES is (name, seconds, command)'
+# These run on epoll, which is what a container gets. The others use io_uring where the kernel allows it.
+ON_EPOLL = {
+    'acl-1', 'apps', 'apps-sentinel', 'archive-cluster', 'blocking-4', 'client-benchmark', 'client-cluster',
+    'client-redis-py', 'cluster-1', 'cluster-causal', 'concurrency-1', 'console', 'differential-1',
+    'differential-valkey9', 'eval-4', 'events-4', 'export', 'followers-1', 'forwarding-moves', 'gather', 'home-clients',
+    'home-storage', 'limits', 'links', 'load', 'member-files', 'migrate', 'network', 'placement', 'prometheus',
+    'pubsub-1', 'replica', 'restart', 'server-commands-1', 'slots', 'stop-start', 'tracking', 'wire-differential',
+}
+# For the server with sanitizers and the one in the package: a broad choice that takes little CPU time. Here each suite
+# gets the I/O backend that it does not get in `make test`.
+CUT = {
+    'acl-4', 'archive-cluster', 'blocking-4', 'client-redis-py', 'cluster-1', 'config', 'differential-valkey9', 'dump',
+    'eval-4', 'eviction', 'forwarding', 'functions', 'home-clients', 'hot-replicas', 'http', 'import', 'large-values',
+    'member-files', 'pubsub-4', 'released-stored', 'round-trip', 'server-commands-4', 'tls', 'tracking', 'wire',
+}
+assert ON_EPOLL | CUT <= {row[0] for row in SUITES}, 'ON_EPOLL and CUT name rows of SUITES'
 UNIT_SECONDS = 5
 HUNG_S = 1200     # a program that runs this long is killed and counts as failed
 PORTS_PER_JOB = 1000
@@ -242,10 +260,12 @@ def run_unit(path):
     return Result(name, passed, failed, text, seconds, cpu_s)
 
 
-def run_suite(suite, server, port_base):
+def run_suite(suite, server, port_base, on_epoll):
     name, _, words = suite
     words = [PY] + [w.format(server=server) for w in words.split()]
     env = dict(os.environ, WEFT_TEST_PORT=str(port_base), PYTHONUNBUFFERED='1', PYTHONHASHSEED='0')
+    if on_epoll:
+        env.setdefault('WEFT_IO', 'epoll')
     text, status, trouble, seconds, cpu_s = run_program(name, words, env)
     counts = COUNT.findall(text)
     last = text.strip().split('\n')[-1] if text.strip() else ''
@@ -264,11 +284,15 @@ def run_suite(suite, server, port_base):
 def show(result, failures):
     print('%-34s %6d passed %4d failed %7.1f s %6.1f s of CPU' % (
         result.name, result.passed, result.failed, result.seconds, result.cpu_s), flush=True)
-    skipped = [line.strip() for line in result.text.split('\n') if line.strip().startswith('skipped')]
-    for line in skipped[:10]:
-        print('    ' + line[:180], flush=True)
     if result.failed:
         failures.append(result)
+
+
+def skips_of(result):
+    """What a program has skipped, each once. cmocka gives names without reasons, and they share a line."""
+    lines = re.findall(r'^[ \t]*skipped:? (.*)', result.text, re.M)
+    cmocka = dict.fromkeys(re.findall(r'^\[  SKIPPED \] (\w+)$', result.text, re.M))
+    return list(dict.fromkeys(lines)) + ([', '.join(cmocka)] if cmocka else [])
 
 
 def main():
@@ -276,20 +300,23 @@ def main():
     parser.add_argument('--server', default=os.path.join(ROOT, 'build', 'weft-server'))
     parser.add_argument('--jobs', type=int, default=min(MAX_JOBS, 3 * len(os.sched_getaffinity(0))),
                         help='programs at a time; three per CPU by default, since many suites mostly wait')
-    parser.add_argument('--unit-dir', default=os.path.join(ROOT, 'build', 'release', 'test', 'unit'))
+    parser.add_argument('--unit-dir', help='the unit programs of another build mode')
+    parser.add_argument('--cut', action='store_true', help='only the suites of CUT, and the programs of --unit-dir')
     parser.add_argument('--list', action='store_true')
     parser.add_argument('names', nargs='*')
     options = parser.parse_args()
-    # Beside them those that the simulator's build has: with drawn limits (src/types/limits.h).
-    limited = os.path.join(ROOT, 'build', 'sim', 'test', 'unit', '*_test')
-    units = sorted(p for p in glob.glob(os.path.join(options.unit_dir, '*_test')) + glob.glob(limited)
-                   if os.access(p, os.X_OK))
+    # The simulator's build has some unit programs again, with drawn limits (src/types/limits.h).
+    regular = [] if options.cut else [os.path.join(ROOT, 'build', mode, 'test', 'unit') for mode in ('release', 'sim')]
+    folders = [os.path.abspath(options.unit_dir)] if options.unit_dir else regular
+    units = sorted(p for folder in folders for p in glob.glob(os.path.join(folder, '*_test')) if os.access(p, os.X_OK))
+    if options.unit_dir and not units:
+        parser.error('no unit programs in ' + options.unit_dir)
 
     def wanted(name):
         return not options.names or any(name.startswith(n) for n in options.names)
 
     units = [u for u in units if wanted('unit-' + os.path.basename(u))]
-    suites = [s for s in SUITES if wanted(s[0])]
+    suites = [s for s in SUITES if wanted(s[0]) and (s[0] in CUT or not options.cut)]
     if options.list:
         print('\n'.join(['unit-' + os.path.basename(u) for u in units] + [s[0] for s in suites]))
         return 0
@@ -315,7 +342,7 @@ def main():
 
     def run_beside_others(suite):
         ports = free_ports.get()
-        result = run_suite(suite, os.path.abspath(options.server), ports)
+        result = run_suite(suite, os.path.abspath(options.server), ports, (suite[0] in ON_EPOLL) != options.cut)
         free_ports.put(ports)
         return result
 
@@ -330,6 +357,9 @@ def main():
         lines = result.text.strip().split('\n')
         log = os.path.relpath(os.path.join(LOGS, result.name + '.log'), ROOT)
         print('\n======== %s failed; %s\n%s' % (result.name, log, '\n'.join(lines[-120:])))
+    skips = ['    %s: %s' % (r.name, line) for r in sorted(results) for line in skips_of(r)]
+    if skips:
+        print('\nSkipped:\n' + '\n'.join(skips))
     passed, failed = sum(r.passed for r in results), sum(r.failed for r in results)
     print('\n%d suites and unit programs, %.0f s, %.0f s of CPU' % (
         len(results), time.monotonic() - began, sum(r.cpu_s for r in results)))

@@ -342,7 +342,7 @@ static inline int suite_main_upto(enum suite_backend last, const char *name, enu
     if (world != NULL) io_world_destroy(world);
     for (*backend = SUITE_EPOLL; *backend <= last; (*backend)++) {
         if (*backend >= SUITE_URING && *backend <= SUITE_URING_SINGLE && world == NULL) {
-            printf("io_uring is refused here (%d): not tested\n", error);
+            printf("skipped: io_uring is refused here (%d)\n", error);
             continue;
         }
         snprintf(title, sizeof(title), "%s over %s", name, labels[*backend]);
