@@ -19,7 +19,7 @@ from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from resp import ConnectionClosed, ReplyError  # noqa: E402
 from server import ServerFailed  # noqa: E402
 
-suite = Suite('access control', args=['--save', ''])
+suite = Suite('access control')
 DECISIONS = int(os.environ.get('WEFT_ACL_DECISIONS', '40000'))
 SEED = int(os.environ.get('WEFT_ACL_SEED', '1'))
 
@@ -219,7 +219,7 @@ def texts(t):
                 c('ACL', 'DELUSER', 't1', 't2', 't3')
 
 
-@suite.test
+@suite.spread_test
 def rights_change_under_load(t):
     """Who has been told that a right is gone never sees anybody use it again, on any shard."""
     server = t.server
@@ -252,9 +252,9 @@ def rights_change_under_load(t):
     equal(problems[:3], [])
 
 
-@suite.test
+@suite.spread_test
 def deleted_users_are_gone(t):
-    server = t.start(args=['--save', ''])
+    server = t.start()
     admin = server.conn()
     for i in range(30):
         admin('ACL SETUSER gone on >old +@all ~*')
@@ -268,7 +268,7 @@ def deleted_users_are_gone(t):
     wait_until(lambda: b'connected_clients:1\r' in admin('INFO', 'clients'), 5, 'all are gone')
 
 
-@suite.test
+@suite.spread_test
 def who_removes_himself(t):
     """He is answered, also within a transaction that has to ask all shards afterwards."""
     admin = t.server.conn()
@@ -282,9 +282,9 @@ def who_removes_himself(t):
         equal(admin('SET', 'k', '2'), b'OK')
 
 
-@suite.test
+@suite.spread_test
 def log(t):
-    server = t.start(args=['--save', ''])
+    server = t.start()
     admin, c = server.conn(), server.conn()
     admin('ACL SETUSER u on >x ~a* +@all -set')
     c('AUTH', 'u', 'x')
@@ -322,7 +322,7 @@ def log(t):
 
 @suite.test
 def secrets_are_not_shown(t):
-    server = t.start(args=['--save', '', '--slowlog-log-slower-than', '0', '--masterauth', 'topsecret6'])
+    server = t.start(args=['--slowlog-log-slower-than', '0', '--masterauth', 'topsecret6'])
     admin, watcher = server.conn(), server.conn()
     watcher('MONITOR')
     with open('/proc/%d/cmdline' % server.process.pid, encoding='latin-1') as f:
@@ -348,7 +348,7 @@ def users(c):
 
 @suite.test
 def acl_file(t):
-    server = t.start(start=False, args=['--save', '', '--aclfile', 'users.acl'])
+    server = t.start(start=False, args=['--aclfile', 'users.acl'])
     path = os.path.join(server.dir, 'users.acl')
 
     def write(text):
@@ -448,7 +448,7 @@ LMPOP 2 own:a secret LEFT|XREAD STREAMS own:a secret 0 0|MGET own:a secret""".re
 @suite.test
 def an_attacker(t):
     """A client with few rights tries what it can."""
-    server = t.start(args=['--save', ''])
+    server = t.start()
     admin, c = server.conn(), server.conn()
     admin('SET', 'secret', 'x')
     admin('ACL SETUSER weak on >x ~own:* &own:* +@read +@write +@connection +@transaction +@scripting +@pubsub '

@@ -182,7 +182,7 @@ def a_snapshot_of_redis_is_loaded_only_beside_an_empty_archive(t):
         s.kill()
 
 
-@suite.test
+@suite.spread_test
 def machines_are_lost_under_load(t):
     """What comes back is a state in which the node was, and not older than INFO has said. Sometimes the disk stays."""
     bucket = Bucket(t, *SMALL, '--archive-image-after', '100kb', '--archive-keep-images', 2, '--archive-grace', '400ms')

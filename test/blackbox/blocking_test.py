@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from harness import Suite, equal, goes_on_until, true, wait_until  # noqa: E402
 from resp import PATIENCE_S, ConnectionClosed, encode  # noqa: E402
 
-suite = Suite('blocking')
+suite = Suite('blocking', spread=True)
 SECONDS = float(os.environ.get('WEFT_BLOCKING_S', '0'))
 
 

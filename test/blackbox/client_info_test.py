@@ -29,7 +29,7 @@ def only_client_list_has_a_field_that_redis_lacks(t):
         equal(line[b'shard'], line[b'io-thread'])
 
 
-@suite.test
+@suite.spread_test
 def clients_are_found_by_id_while_others_leave_and_shards_change(t):
     s = t.start(shards=1)
     c = s.conn()

@@ -532,6 +532,7 @@ def a_server_with_data_joins(t):
             both = cluster.wait_equal()
             if join == 'merge':
                 equal(both[b'x'][3], [(b'g', b'5-5', [b'own'], [(b'5-5', b'own', 1)])])
+            t.stop_all()    # while node 2 has its directory
 
 
 @suite.test
@@ -663,7 +664,7 @@ def effects_come_after_their_causes(t):
             wait_until(has_both, 20, 'both come through node 2', 0.001)
 
 
-@suite.test
+@suite.spread_test
 def transactions_of_others_appear_at_once(t):
     keys = ['k%d' % i for i in range(20)]
     with Cluster(t, 2, ['--consistency', 'causal']) as cluster, cluster.nodes[1].conn() as c:
@@ -695,7 +696,7 @@ def transactions_of_others_appear_at_once(t):
         cluster.wait_equal()
 
 
-@suite.test
+@suite.spread_test
 def messages_reach_all_nodes(t):
     with Cluster(t, 3) as cluster:
         listeners = [s.conn() for s in cluster.nodes.values()]

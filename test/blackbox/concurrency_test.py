@@ -21,7 +21,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 
-suite = Suite('concurrency')
+suite = Suite('concurrency', spread=True)
 SECONDS = float(os.environ.get('WEFT_CONCURRENCY_S', '0'))
 ROUNDS = 300
 

@@ -124,7 +124,7 @@ def spread_conns(t, count=24):
     return [t.server.conn() for _ in range(count)]
 
 
-@suite.test
+@suite.spread_test
 def every_shard_knows(t):
     conns = spread_conns(t)
     conns[0]('CONFIG', 'SET', 'hash-max-listpack-entries', '77', 'save', '', 'maxmemory', '5gb')
@@ -136,7 +136,7 @@ def every_shard_knows(t):
         equal(pairs(c, 'hash-max-listpack-entries')['hash-max-listpack-entries'], '128')
 
 
-@suite.test
+@suite.spread_test
 def concurrent_changes_agree(t):
     """Whatever interleaving: afterwards all shards have the same, and it is what somebody set."""
     conns = spread_conns(t, 8)

@@ -10,7 +10,7 @@ from cluster import Cluster
 from harness import Suite, equal, true, wait_until
 from resp import plain
 
-suite = Suite('confined-scripts')
+suite = Suite('confined-scripts', spread=True)
 
 TRANSFER = ("local a, b = redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2]) "
             "redis.call('SET', KEYS[1], a - 1) redis.call('SET', KEYS[2], b + 1)")
@@ -186,7 +186,7 @@ def replies_are_those_of_one_shard(t):
 
 @suite.test
 def a_stop_keeps_the_writes_beside_a_script_and_none_of_its_own(t):
-    s, (spinner, c) = spread(t, 2, args=['--appendonly', 'yes', '--save', ''])
+    s, (spinner, c) = spread(t, 2, args=['--appendonly', 'yes'])
     spinner.send([('EVALSHA', warmed(spinner, SPIN, 1, 'a'), 1, 'a', 'write')])
     wait_until(lambda: b'cmdstat_set:' in c('INFO', 'commandstats'), 30, 'it has written')
     c('SET', 'b', 'beside')

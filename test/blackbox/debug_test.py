@@ -107,7 +107,7 @@ def loadaof_is_refused_on_a_replica(t):
 
 @suite.test
 def a_rewrite_is_accepted_during_the_initial_snapshot(t):
-    server = t.start(args=['--save', ''])
+    server = t.start()
     c = server.conn()
     c('DEBUG', 'POPULATE', 200000)
     c('CONFIG', 'SET', 'appendonly', 'yes')

@@ -19,7 +19,7 @@ from concurrency_test import Crowd  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 
-suite = Suite('scripts', ['--enable-debug-command', 'yes'])
+suite = Suite('scripts', ['--enable-debug-command', 'yes'], spread=True)
 COMMANDS = int(os.environ.get('WEFT_EVAL_COMMANDS', '10000'))
 SEED = int(os.environ.get('WEFT_EVAL_SEED', '1'))
 

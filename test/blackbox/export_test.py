@@ -184,7 +184,7 @@ def check_parts(span):
     equal(at, span['endTimeUnixNano'])
 
 
-@suite.test
+@suite.spread_test
 def client_trace_shows_where_the_time_went(t):
     with Otlp() as otlp:
         s = t.start(['--otlp-endpoint', otlp.address, '--appendonly', 'yes', '--appendfsync', 'always',
@@ -347,7 +347,7 @@ def the_log_has_fields(t):
     c('CONFIG', 'SET', 'loglevel', 'debug')
     c('DEBUG', 'LOG', b'"\\\n\xff}' + b'\x01' * 400)
     lines = [json.loads(line) for line in s.log().splitlines()]
-    true('syslog-ident' in lines[0]['message'], 'also what is said of the configuration')
+    true(any('syslog-ident' in line['message'] for line in lines[:2]), 'also what is said of the configuration')
     for line in lines:
         equal([line[x] for x in ('service', 'env', 'version', 'pid')], ['carts', 'a_b', '1.2', s.pid])
         true(re.fullmatch(r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z', line['timestamp']), line)

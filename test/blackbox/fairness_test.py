@@ -20,7 +20,7 @@ from concurrency_test import Crowd  # noqa: E402
 from harness import Suite, true, wait_until  # noqa: E402
 from resp import encode, plain  # noqa: E402
 
-suite = Suite('fairness')
+suite = Suite('fairness', spread=True)
 EVERYWHERE = [['MULTI'], ['DBSIZE'], ['INCR', 'transactions'], ['EXEC']]  # DBSIZE needs every partition
 HOT_KEYS = (50, [['SET', 'hot:%d' % (i % 3), 'x' * 20] for i in range(100)], b'+OK\r\n' * 100)
 TRANSACTIONS = (1, [['MULTI'], ['DBSIZE'], ['SET', 'a', '1'], ['EXEC']] * 20,

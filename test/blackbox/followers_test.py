@@ -221,7 +221,7 @@ def redis_8_and_valkey_9_follow(t):
     migrate(t, ['redis8', 'valkey9'], True)
 
 
-@suite.test
+@suite.spread_test
 def weft_follows_weft_and_redis_follows_that(t):
     """Who follows a replica copies anew when that does."""
     master = t.start()
@@ -351,7 +351,7 @@ def deadlines_of_fields_are_not_lost_on_redis_7(t):
     equal(same(master, server), 2)
 
 
-@suite.test
+@suite.spread_test
 def redis_cli_gets_a_snapshot_of_one_moment(t):
     master = t.start(args=['--requirepass', 'secret'])
     c = master.conn()
@@ -525,7 +525,7 @@ def without_followers_nothing_is_left(t):
 
 @suite.test
 def rights_limits_and_a_disk_that_fails(t):
-    master = t.start(args=['--enable-protected-configs', 'yes'])
+    master = t.start(args=['--enable-protected-configs', 'yes', '--save', ''])
     c = master.conn()
     c('ACL', 'SETUSER', 'reader', 'on', 'nopass', '~*', '+@all', '-@dangerous')
     c('ACL', 'SETUSER', 'replica', 'on', '>word', '+psync', '+replconf', '+ping')

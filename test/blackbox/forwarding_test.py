@@ -287,7 +287,7 @@ def blocked_clients_and_connections(t):
         equal(admin.pipeline([('STRLEN', far), ('QUIT',)]), [(':', len(value)), OK])
 
 
-@suite.test
+@suite.spread_test
 def the_number_of_shards_changes_on_both_sides(t):
     with placed(t, 2, 1) as cluster:
         far = key_on(cluster, 2)
@@ -372,7 +372,7 @@ def count_up(server, name, goes_on):
     return dict.fromkeys(keys, rounds)
 
 
-@suite.test
+@suite.spread_test
 def partitions_move_under_clients(t):
     with placed(t, 3, 1) as cluster:
         moving = key_on(cluster, 2)

@@ -130,7 +130,7 @@ def garbage_is_returned_and_local_variables_stay(t):
         equal(c('FCALL', 'waste', 0), 2)
 
 
-@suite.test
+@suite.spread_test
 def all_shards_share_local_variables(t):
     clients = [t.server.conn() for _ in range(8)]
     clients[0]('FUNCTION', 'LOAD',

@@ -14,12 +14,16 @@ A test gets a context: t.server is shared by the suite's tests and emptied befor
 server which is stopped after the test. Every server must be alive at the end, end with status 0 on SIGTERM, and
 leave no sanitizer report. Command line: [--server PATH] [--shards N] [name ...]. The last line is the count.
 
+By default weft serves a light load from one shard. A test about clients on several shards is registered with
+`@suite.spread_test`, or belongs to a `Suite(..., spread=True)`; its servers then run with `gather-clients no`.
+
 A test that has nothing to say about the server at hand (CONFIG SET shards on a Redis) raises Skip. The module
 `random` is seeded with the test's name. No test judges wall-clock time (docs/testing.md).
 """
 import argparse
 import os
 import random
+import shutil
 import sys
 import time
 import traceback
@@ -109,17 +113,23 @@ def stays_open(limit_s, since, action):
 
 
 class Context:
-    def __init__(self, suite, options):
+    def __init__(self, suite, options, spread=False):
         self.suite = suite
         self.options = options
+        self.spread = spread or suite.spread
         self.started = []
+        self._own = None
 
     @property
     def server(self):
-        return self.suite.shared(self.options)
+        if self.spread == self.suite.spread:
+            return self.suite.shared(self.options)
+        self._own = self._own or self.start(self.suite.args)
+        return self._own
 
     def start(self, args=(), **kw):
         kw.setdefault('shards', self.options.shards)
+        kw.setdefault('spread', self.spread)
         s = servers.Server(kw.pop('binary', self.options.server), args=args, **kw)
         self.started.append(s)
         return s
@@ -127,34 +137,42 @@ class Context:
     def stop_all(self):
         """Stops what the test started; the first problem is raised after all are stopped."""
         problem = None
-        for s in self.started:
+        running, self.started = [s for s in self.started if s.process], []
+        for s in running:
             try:
-                s.stop()
+                s.stop(keeps_dir=True)      # a later one may be using it, and saves when it stops
             except servers.ServerFailed as e:
                 problem = problem or e
-        self.started = []
         if problem:
             raise problem
+        for s in running:
+            shutil.rmtree(s.dir, ignore_errors=True)
 
 
 class Suite:
-    def __init__(self, title, args=()):
+    def __init__(self, title, args=(), spread=False):
         self.title = title
         self.args = list(args)
+        self.spread = spread
         self.tests = []
+        self._spread_tests = set()
         self._shared = None
 
     def test(self, function):
         self.tests.append(function)
         return function
 
+    def spread_test(self, function):
+        self._spread_tests.add(function)
+        return self.test(function)
+
     def shared(self, options):
         if self._shared is None or not self._shared.alive():
-            self._shared = servers.Server(options.server, shards=options.shards, args=self.args)
+            self._shared = servers.Server(options.server, shards=options.shards, args=self.args, spread=self.spread)
         return self._shared
 
     def run_one(self, function, options):
-        context = Context(self, options)
+        context = Context(self, options, function in self._spread_tests)
         random.seed(function.__name__)
         if self._shared is not None and self._shared.alive():
             with self._shared.conn() as c:

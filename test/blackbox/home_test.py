@@ -57,7 +57,7 @@ def any_node_answers_like_one_server(t):
         wait_same_digest(cluster, cluster.nodes)
 
 
-@suite.test
+@suite.spread_test
 def counters_locks_and_pops_are_exact(t):
     with homed(t, 3) as cluster:
         numbers = on_each(cluster, lambda c: [n for _ in range(20) for _, n in c.pipeline([('INCR', 'h:id')] * 20)])
@@ -162,8 +162,10 @@ def a_killed_home_loses_nothing(t):
 @suite.test
 def a_rolling_restart_gives_clients_no_error(t):
     with homed(t, 3) as cluster:
-        for _ in range(3):
+        for turn in range(3):
             home = wait_voters(cluster)
+            if turn == 0:
+                cluster.nodes[home].conn()('CONFIG', 'SET', 'save', '')     # this one returns without data
             c, stops = cluster.nodes[others(cluster, home)[0]].conn(), []
             before = c('INCR', 'h:n')
 

@@ -32,7 +32,7 @@ def replicas(c):
     return [dict(zip(row[::2], row[1::2])) for row in dict(zip(top[::2], top[1::2]))[b'replicas']]
 
 
-@suite.test
+@suite.spread_test
 def a_write_through_the_node_is_seen_by_the_next_read(t):
     with placed(t, 2, 1) as cluster:
         reader, writer, three = (cluster.nodes[1].conn() for _ in range(3))
@@ -59,7 +59,7 @@ def a_write_through_the_node_is_seen_by_the_next_read(t):
         equal(three('TOP', 'HOTKEYS')[b'replicas'], [])
 
 
-@suite.test
+@suite.spread_test
 def readers_on_all_shards_see_each_acknowledged_write(t):
     with placed(t, 2, 1) as cluster:
         key, written = key_on(cluster, 2), 0

@@ -88,7 +88,7 @@ def replies_to_writes(server, client):
         return c.pipeline(lines) if client % 2 else [c.pipeline([line]) for line in lines]
 
 
-@suite.test
+@suite.spread_test
 def concurrent_writes_store_what_redis_stores(t):
     with reference().conn() as c:
         c('FLUSHALL')

@@ -11,7 +11,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from harness import Suite, equal, stays_open, true, wait_until  # noqa: E402
 from resp import PATIENCE_S, ConnectionClosed  # noqa: E402
 
-suite = Suite('limits', args=['--save', '', '--enable-debug-command', 'yes'])
+suite = Suite('limits', args=['--enable-debug-command', 'yes'])
 MB = 1 << 20
 
 
@@ -34,7 +34,7 @@ def grows_by(server, most_mb, action):
 
 @suite.test
 def replies_end_at_the_hard_limit(t):
-    s = t.start(['--client-output-buffer-limit', 'normal 5mb 0 0', '--save', ''])
+    s = t.start(['--client-output-buffer-limit', 'normal 5mb 0 0'])
     c = s.conn()
     c.call('SET', 'v', b'v' * MB)
     c.call('SADD', 's', *[b'member:%d' % i for i in range(1000)])
@@ -68,7 +68,7 @@ def receive(c, count):
 
 @suite.test
 def a_soft_limit_forgives_who_reads(t):
-    s = t.start(['--client-output-buffer-limit', 'normal 0 5mb 2', '--save', ''])
+    s = t.start(['--client-output-buffer-limit', 'normal 0 5mb 2'])
     admin = s.conn()
     admin('SET', 'large', b'x' * (30 << 20))
     admin('SET', 'larger', b'x' * (60 << 20))
@@ -110,7 +110,7 @@ def a_soft_limit_forgives_who_reads(t):
 @suite.test
 def a_pipeline_may_be_written_whole(t):
     """Most clients write all of it before they read the first reply."""
-    c = t.start(['--save', '']).conn()
+    c = t.start().conn()
     c.send([['SET', 'k', b'v' * 1000, 'GET']] * 40000)
     true(all(len(c.read()[1] or b'') in (0, 1000) for _ in range(40000)), 'the replies')
 
@@ -118,7 +118,7 @@ def a_pipeline_may_be_written_whole(t):
 @suite.test
 def an_exec_of_nothing_at_the_limit(t):
     limit = 100000
-    s = t.start(['--client-output-buffer-limit', 'normal %d 0 0' % limit, '--save', ''])
+    s = t.start(['--client-output-buffer-limit', 'normal %d 0 0' % limit])
     admin = s.conn()
     for size in range(limit + 32768 - 90, limit + 32768):     # weft lets a client have that much more
         admin('SET', 'k', b'x' * size)
@@ -132,7 +132,7 @@ def an_exec_of_nothing_at_the_limit(t):
 @suite.test
 def who_does_not_read_waits(t):
     """Without a limit: replies do not pile up, and what was taken in runs when the client goes."""
-    s = t.start(['--save', ''])
+    s = t.start()
     s.conn().call('SET', 'v', b'v' * MB)
     c = s.conn()
     c.sock.setblocking(False)
@@ -163,9 +163,9 @@ def who_does_not_read_waits(t):
     wait_until(lambda: other.call('GET', 'n') == ('$', b'100'), 5, 'what was sent has run')
 
 
-@suite.test
+@suite.spread_test
 def clients_that_take_most_are_evicted(t):
-    s = t.start(['--save', '', '--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru', '--maxmemory-clients',
+    s = t.start(['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru', '--maxmemory-clients',
                  '20%'])
     control = s.conn()
     control.call('CLIENT', 'NO-EVICT', 'on')
@@ -203,7 +203,7 @@ def what_is_over_counts_no_more(t):
 
 @suite.test
 def a_new_policy_makes_room(t):
-    c = t.start(['--save', '']).conn()
+    c = t.start().conn()
     for before in 'noeviction', 'volatile-lru':
         c('CONFIG', 'SET', 'maxmemory', 0, 'maxmemory-policy', before)
         c.pipeline([['SET', 'k%d' % i, b'v' * MB] for i in range(20)])

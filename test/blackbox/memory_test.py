@@ -181,7 +181,7 @@ def nearest_deadline_goes_first(t):
     true(late > 1.5 * soon, 'of the early ones %d are left, of the late ones %d' % (soon, late))
 
 
-@suite.test
+@suite.spread_test
 def writes_wait_for_other_shards(t):
     """One shard holds nearly everything, all writes come to the other: it has nothing to evict, but none is refused."""
     s = t.start(['--maxmemory', 8 * MB, '--maxmemory-policy', 'allkeys-lru'], shards=2)
@@ -197,7 +197,7 @@ def writes_wait_for_other_shards(t):
             equal(reply, ('+', b'OK'), 'the other shard makes room')
 
 
-@suite.test
+@suite.spread_test
 def closed_clients_make_room(t):
     """What clients hold that do not read evicts all keys; as soon as they are closed there is room again."""
     s = t.start(['--maxmemory', 11 * MB, '--maxmemory-policy', 'allkeys-lru'], shards=2)

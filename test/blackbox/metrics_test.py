@@ -32,7 +32,7 @@ def await_sum(c, name, wanted):
     equal(sum(history(c, name)[name]), wanted, name)
 
 
-@suite.test
+@suite.spread_test
 def seconds_add_up_to_info(t):
     """Also while shards come and go, and with more commands in use than one sample has histograms of."""
     server = t.start(shards=4)

@@ -189,7 +189,7 @@ def an_interrupted_migration_deletes_nothing(t):
         server.stop()
 
 
-@suite.test
+@suite.spread_test
 def links_are_reused_and_outlive_a_change_of_shards(t):
     server, other = t.start(shards=3), t.start()
     clients = [server.conn() for _ in range(3)]

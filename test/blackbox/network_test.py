@@ -240,7 +240,7 @@ class Faults:
             raise
 
 
-@suite.test
+@suite.spread_test
 def nothing_is_lost_and_nothing_counts_twice(t):
     network = wires.Wires if wires.enter() else Network
     print('    links: %s' % network.__module__, flush=True)

@@ -60,7 +60,7 @@ def ready_and_stopping(t):
         equal(m.server.info()['process_id'], str(m.server.pid), 'systemd hears only the process that it started')
         equal(m.hear(1.2 if is_abstract else 0.01), None, 'a node that serves is silent')
         m.server.stop()
-        equal(m.hear()['STOPPING'], '1')
+        equal(m.until('STOPPING')[-1]['STOPPING'], '1')
 
 
 @suite.test

@@ -206,7 +206,7 @@ def kills(t, fsync, rounds, disk=None):
         got = check(again(s), promised)
 
 
-@suite.test
+@suite.spread_test
 def killed_under_load_always(t):
     kills(t, 'always', ROUNDS)
 
@@ -241,7 +241,7 @@ def power_cuts(t, way):
         disk.close()
 
 
-@suite.test
+@suite.spread_test
 def power_cuts_over_fuse(t):
     power_cuts(t, 'fuse')
 
@@ -421,7 +421,7 @@ def stopped_before_the_first_image(t):
         equal(s.conn()('GET', 'last'), b'%d' % i)
 
 
-@suite.test
+@suite.spread_test
 def units_that_stand_still(t):
     """A script that writes for long, beside transactions that ask all shards."""
     s = start(t, '--appendonly', 'yes', '--appendfsync', 'always')

@@ -102,7 +102,7 @@ def keys_are_missing_also_if_their_holder_was_away_since_the_start(t):
 
 @suite.test
 def a_stop_that_loses_the_only_copy_is_logged(t):
-    with placed(t, 3, 2) as cluster:
+    with placed(t, 3, 2, '--save', '') as cluster:
         true(b'may be lost' not in stop_and_read_log(cluster, 3), 'each partition has another holder')
         call(cluster, 1, 'CONFIG', 'SET', 'cluster-replication-factor', 1)
         wait_placed(cluster, 1)

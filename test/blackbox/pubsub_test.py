@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 
-suite = Suite('pubsub', args=['--save', ''])
+suite = Suite('pubsub', spread=True)
 MB = 1 << 20
 SECONDS = float(os.environ.get('WEFT_PUBSUB_S', '0'))     # the least that each storm lasts
 
@@ -126,7 +126,7 @@ def all_see_every_message_in_one_order(t):
 def subscribers_move_to_other_shards(t):
     if not t.server.is_weft:
         raise Skip('only weft changes its number of shards')
-    s = t.start(args=['--save', ''], shards=2)
+    s = t.start(shards=2)
 
     def change(stop):
         with s.conn() as c:
@@ -229,7 +229,7 @@ def what_a_transaction_did_is_there_when_its_message_comes(t):
 @suite.test
 def who_does_not_read_is_closed(t):
     """Snapchat/KeyDB#961: 100 MB to a subscriber that may have 8 MB, and one that reads."""
-    s = t.start(['--save', '', '--client-output-buffer-limit', 'pubsub 8mb 0 0'])
+    s = t.start(['--client-output-buffer-limit', 'pubsub 8mb 0 0'])
     deaf, reader, writer, crowd, texts = s.conn(), s.conn(), s.conn(), Crowd(), []
     subscribe(deaf, 'c')
     subscribe(reader, 'c')
@@ -251,7 +251,7 @@ def who_does_not_read_is_closed(t):
 @suite.test
 def clients_come_and_go_at_any_time(t):
     """With channels, patterns and shard channels, inside a transaction or not; in the end nobody is left."""
-    s, crowd, sent = t.start(args=['--save', '']), Crowd(), {}
+    s, crowd, sent = t.start(), Crowd(), {}
     topics = ['a', 'b', '__keyspace@0__:a', 'c{a}']
 
     def come_and_go(seed):
@@ -317,7 +317,7 @@ def many_channels_of_one_client(t):
 @suite.test
 def a_long_command_does_not_lose_messages(t):
     """The shard of a subscriber is busy while others publish."""
-    s = t.start(args=['--save', '', '--enable-debug-command', 'yes'])
+    s = t.start(args=['--enable-debug-command', 'yes'])
     listeners = [s.conn() for _ in range(4)]
     for c in listeners:
         subscribe(c, 'c')

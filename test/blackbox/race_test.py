@@ -52,7 +52,7 @@ LISTENS = [
     'SUNSUBSCRIBE', 'PUBLISH {k} {v}', 'PUBSUB CHANNELS', 'RESET', 'HELLO 3',
 ]
 
-suite = Suite('data races', args=['--maxmemory', '4mb', '--maxmemory-policy', 'allkeys-lru'])
+suite = Suite('data races', args=['--maxmemory', '4mb', '--maxmemory-policy', 'allkeys-lru'], spread=True)
 
 
 def words(template):

@@ -380,7 +380,7 @@ def options_that_newer_servers_repeat_are_played(t):
     equal(c('HPEXPIRETIME', 'h', 'FIELDS', 1, 'f'), [4000000000000])
 
 
-@suite.test
+@suite.spread_test
 def transactions_are_whole(t):
     """For readers on all shards, and when the link breaks in the middle of one."""
     puppet, node, c = linked(t)

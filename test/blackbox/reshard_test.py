@@ -14,7 +14,7 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from harness import Skip, Suite, equal, wait_until  # noqa: E402
 
-suite = Suite('reshard')
+suite = Suite('reshard', spread=True)
 KEYS = int(os.environ.get('WEFT_RESHARD_KEYS', '100000'))
 
 

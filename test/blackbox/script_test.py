@@ -226,7 +226,7 @@ def play_section(section, binary, shards):
             shards = int(pair[1])
         elif is_weft or pair[0] not in ('--pipeline-order',):
             options += pair
-    server = servers.Server(binary, shards=shards, args=options, start=False)
+    server = servers.Server(binary, shards=shards, args=options, start=False, spread=True)
     if section.file:
         server.config = os.path.join(server.dir, 'weft.conf')
         with open(server.config, 'w', encoding='utf-8') as file:

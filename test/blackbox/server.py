@@ -7,6 +7,9 @@ Each server gets a free port of its own, a private working folder, and its outpu
 up when its log says "Ready to accept connections" and it answers PING. stop() sends SIGTERM and demands an exit
 status of 0 and a log without a sanitizer's report; a server which died on its own fails the test that used it.
 
+weft runs with its default settings, except that DEBUG is enabled: it saves when it stops, and keeps a light load on one
+shard. A test that needs something else asks for it, with `--save ""` or `spread`.
+
 The same class runs weft and any Redis-like peer; `is_weft` tells them apart (--version names the program).
 Servers are signalled by pid only. WEFT_TEST_PORT and WEFT_TEST_PORT_COUNT move the range of ports; WEFT_KEEP keeps the
 folders.
@@ -124,12 +127,6 @@ def version(binary):
     return out.stdout.decode('utf-8', 'replace').strip().split('\n')[0]
 
 
-@functools.cache
-def can_gather(binary):
-    with open(binary, 'rb') as f:
-        return b'gather-clients' in f.read()
-
-
 def find_reference():
     """The real server to compare with: WEFT_REFERENCE, else Redis 8.0 of tools/peers.sh, else an installed one."""
     if os.environ.get('WEFT_REFERENCE'):
@@ -152,7 +149,7 @@ def find_peer(name):
     if name == 'redis8':
         return find_reference()
     if name == 'redis88' and not any(map(shutil.which, ('micromamba', 'mamba', 'conda'))):
-        print('NOT COMPARED with Redis 8.8: it comes from conda-forge, and no micromamba, mamba or conda is in PATH')
+        print('skipped: Redis 8.8 comes from conda-forge, and no micromamba, mamba or conda is in PATH')
         return None
     got = subprocess.run(['sh', os.path.join(ROOT, 'tools', 'peers.sh'), name], capture_output=True, text=True)
     if got.returncode:
@@ -162,14 +159,15 @@ def find_peer(name):
 
 class Server:
     """One server process. args: further command line words; shards is passed on to weft only. host: where clients reach
-    it."""
+    it. spread: weft gives new connections to all shards in turn."""
 
     def __init__(self, binary=WEFT, shards=None, args=(), port=None, config=None, start=True, timeout=60,
-                 defaults=True, env=None, host='127.0.0.1', prefix=(), awaits_data=True):
+                 defaults=True, env=None, host='127.0.0.1', prefix=(), awaits_data=True, spread=False):
         self.binary = os.path.abspath(binary)
         self.version = version(self.binary)
         self.is_weft = 'weft' in self.version.lower()
         self.shards = shards if self.is_weft else None
+        self.spread = spread and self.is_weft
         self.dir = tempfile.mkdtemp(prefix='weft-test-')
         _folders.add(self.dir)
         self.log_path = os.path.join(self.dir, 'server.log')
@@ -191,12 +189,12 @@ class Server:
         if self.config:
             words.append(self.config)
         if self.defaults:
-            words += ['--port', str(self.port), '--dir', self.dir, '--save', '', '--appendonly', 'no',
-                      '--enable-debug-command', 'yes', '--daemonize', 'no']
+            words += ['--port', str(self.port), '--dir', self.dir, '--enable-debug-command', 'yes']
+            words += [] if self.is_weft else ['--save', '']
         if self.shards is not None:
             words += ['--shards', str(self.shards)]
-        if self.defaults and self.shards is not None and can_gather(self.binary):
-            words += ['--gather-clients', 'no']  # or no test would have clients on several shards
+        if self.spread:
+            words += ['--gather-clients', 'no']
         return words + self.args
 
     def launch(self):
@@ -334,7 +332,7 @@ class Server:
 
     # -- the end
 
-    def stop(self, how=signal.SIGTERM, timeout=PATIENCE_S):
+    def stop(self, how=signal.SIGTERM, timeout=PATIENCE_S, keeps_dir=False):
         """Ends it politely; raises ServerFailed unless it exits with status 0 and without a sanitizer's report."""
         if self.process is None:
             return
@@ -361,7 +359,8 @@ class Server:
         tail = self.log_tail(80)
         if problem:
             raise ServerFailed('%s (port %s) %s:\n%s' % (self.binary, self.port, problem, tail))
-        shutil.rmtree(self.dir, ignore_errors=True)
+        if not keeps_dir:
+            shutil.rmtree(self.dir, ignore_errors=True)
 
     def restart(self, without_data=False):
         """Stops it and starts it again where it was."""

@@ -18,7 +18,7 @@ import masters  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
 
-suite = Suite('server commands')
+suite = Suite('server commands', spread=True)
 OK = ('+', b'OK')
 KEYS = [b'key:%d' % i for i in range(64)]    # on every shard of up to 16, for sure
 

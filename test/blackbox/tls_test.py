@@ -323,7 +323,7 @@ class Load:
             raise self.error
 
 
-@suite.test
+@suite.spread_test
 def new_certificates_under_load(t):
     make('one', 'two')
     s = start(t)
@@ -346,7 +346,7 @@ def new_certificates_under_load(t):
         wait_until(lambda: load.done > 20 or load.error, 20, 'the clients go on')
 
 
-@suite.test
+@suite.spread_test
 def shards_change_under_load(t):
     s = start(t)
     if not s.is_weft:
@@ -498,7 +498,7 @@ def links_between_nodes(t):
                                **more), timeout=timeout)
     first = node(1)
     wait_until(lambda: first.conn().call('SET', 'k', 1) == ('+', b'OK'), 10, 'it serves')
-    second = node(2)
+    second = node(2, save='')  # without data it ceases to be a member when it stops
     wait_until(lambda: second.conn().call('GET', 'k') == ('$', b'1'), 10, 'it has joined')
     writer = second.conn()  # WAIT covers the writes of its own connection
     equal(writer('INCR', 'k'), 2)

@@ -9,7 +9,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 import resp  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 
-suite = Suite('top')
+suite = Suite('top', spread=True)
 SLOW = "local t = 0 for i = 1, 6e6 do t = t + i end return 1"   # holds all keys for some 30 ms, or more
 
 

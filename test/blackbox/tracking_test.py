@@ -14,7 +14,7 @@ from hot_replicas_test import heat  # noqa: E402
 from placement_test import set_factor  # noqa: E402
 from resp import ConnectionClosed, plain  # noqa: E402
 
-suite = Suite('tracking')
+suite = Suite('tracking', spread=True)
 
 FLUSH = None
 
