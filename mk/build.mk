@@ -42,7 +42,7 @@ $(LIB) $(SIMLIB) $(SIMIO):
 	$(call SHOW,AR)
 	$(Q)rm -f $@ && ar rcs $@ $^
 
-$(OUT)/weft-server: $(OUT)/src/server/main.o $(LIB)
+$(OUT)/weft-server: $(OUT)/src/server/main.o $(OUT)/build/gen/commit.o $(LIB)
 	$(call LINK,-ljansson)
 $(OUT)/weft-bench: $(patsubst %.c,$(OUT)/%.o,$(wildcard bench/*.c)) $(LIB)
 	$(call LINK)

@@ -9,7 +9,7 @@ all: $(MANUALS)
 # These two pages include their program's --help.
 build/man/weft-bench.1: build/weft-bench
 build/man/weft-tune.1: build/weft-tune
-build/man/%: docs/man/%.in tools/gen_man.py tools/gen_config.py src/config/directives.json src/command/command.h | deps
+build/man/%: docs/man/%.in tools/gen_man.py tools/gen_config.py src/config/directives.json src/base/version.h | deps
 	$(call SHOW,GEN)
 	@mkdir -p $(@D)
 	$(Q)$(PY) tools/gen_man.py $< build/$(basename $*) > $@.new && mv $@.new $@

@@ -107,7 +107,7 @@ static struct trace *open_trace(const struct hunt_options *hunt)
     char replay[1000];
     plan_draw(&plan, &hunt->run.plan);
     trace_world(trace, plan.seed, plan.nodes, plan.shards[0], plan.nodes * (plan.clients + 1),
-                hunt_replay(hunt, plan.seed, replay, sizeof replay), COMMAND_WEFT_VERSION);
+                hunt_replay(hunt, plan.seed, replay, sizeof replay), WEFT_VERSION);
     plan_describe(&plan, trace_line, &(struct traced){trace});
     return trace;
 }

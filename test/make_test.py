@@ -164,6 +164,26 @@ class Make(unittest.TestCase):
         self.assertEqual(sorted(re.findall(r'GEN +build/gen/(.*)', out)),
                          ['command_table.c', 'config_table.c', 'console_files.c', 'metric_table.c'])
 
+    def test_the_server_gets_the_commit(self):
+        def git(*words):
+            return subprocess.check_output(['git', '-c', 'user.name=test', '-c', 'user.email=test@example.com', *words],
+                                           cwd=self.tree, text=True).strip()
+
+        def commit(*words):
+            self.make('build/weft-server', *words)
+            with open(self.path('build/gen/commit.c')) as f:
+                return f.read().split('"')[1]
+        self.assertEqual(commit(), 'unknown')
+        self.assertEqual(commit('REVISION=abc123'), 'abc123')
+        git('init', '-q')
+        git('add', 'src')
+        git('commit', '-qm', 'Begin')
+        git('tag', '-am', 'A tag is no commit', 'v1')
+        self.assertEqual(commit(), git('rev-parse', '--short=12', 'HEAD'))
+        self.assertNotIn('LD', self.make('build/weft-server'))
+        os.remove(self.path('src/base/check.c'))
+        self.assertEqual(commit(), git('rev-parse', '--short=12', 'HEAD') + '-dirty')
+
     def test_sources_move_under_an_old_build_directory(self):
         self.make('-j2', 'build/weft-server')
         # As with `git mv`, the moved files keep their old modification times.

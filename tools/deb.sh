@@ -11,7 +11,7 @@ umask 022
 export WEFT_SOURCE="$PWD"
 out=${1:-build}
 time=$(git log -1 --format=%ct 2>/dev/null || stat -c %Y build/optimized/weft-server)
-version=$(sed -n 's/^#define COMMAND_WEFT_VERSION *"\(.*\)"/\1/p' src/command/command.h)
+version=$(/usr/bin/python3 tools/version.py)
 version=${DEB_VERSION:-$version+$(date -u -d "@$time" +%Y%m%d.%H%M%S)}
 
 rm -rf "$out/deb" "$out"/weft_*.deb

@@ -15,17 +15,13 @@ import subprocess
 import sys
 
 import gen_config
+from version import version
 
 
 def roff(text):
     text = text.replace('\\', r'\e').replace('-', r'\-').replace('…', '...').replace('"', r'\(dq')
     text = ''.join(c if c.isascii() else r'\[u%04X]' % ord(c) for c in text.replace('`', ''))
     return r'\&' + text if text.startswith(('.', "'")) else text
-
-
-def version():
-    with open(os.path.join(gen_config.ROOT, 'src/command/command.h'), encoding='utf-8') as f:
-        return re.search(r'COMMAND_WEFT_VERSION +"(.*)"', f.read())[1]
 
 
 def directives():

@@ -11,7 +11,7 @@ set -eu
 cd "$(dirname "$0")/.."
 umask 022
 name=${IMAGE:-weft}
-version=$(sed -n 's/^#define COMMAND_WEFT_VERSION *"\(.*\)"/\1/p' src/command/command.h)
+version=$(/usr/bin/python3 tools/version.py)
 
 die() { echo "image.sh: $*" >&2; exit 1; }
 

@@ -18,7 +18,7 @@ static void write_head(const struct examination *e, const struct node *node, str
     examination_print(out,
                       "# weft %s: DOCTOR REPORT\nThis report contains no keys, values, names, addresses, "
                       "paths or secrets.\n",
-                      COMMAND_WEFT_VERSION);
+                      WEFT_VERSION);
     examination_print(out, "time: %s\nup: %s\nsystem: %s\nio: %s\ncompiler: %d.%d.%d\nmemory: %" PRId64 "\n",
                       moment_write((e->zero_us + e->c.now_us) / 1000, moment),
                       doctor_time(e->c.now_us - node->started_monotonic_us).text, node->os, node->io_name,

@@ -89,7 +89,7 @@ void cmd_lolwut(struct command_context *ctx)
         text[n++] = '\n';
     }
     n += (size_t)snprintf(text + n, sizeof text - n, "\nWarp and weft. Redis ver. %s, weft %s\n",
-                          COMMAND_REDIS_VERSION, COMMAND_WEFT_VERSION);
+                          COMMAND_REDIS_VERSION, WEFT_VERSION);
     reply_verbatim(ctx->reply, "txt", text, n);
 }
 

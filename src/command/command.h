@@ -23,6 +23,7 @@
 #include "base/bitmap.h"
 #include "base/number.h"
 #include "base/slice.h"
+#include "base/version.h"
 #include "command/home_keys.h"
 #include "command/table.h"
 #include "config/config.h"
@@ -32,9 +33,8 @@
 #include "store/mutate/mutate.h"
 #include "store/partition.h"
 
-/* The Redis that clients shall take us for, and what we are. */
+/* The Redis that clients shall take us for. */
 #define COMMAND_REDIS_VERSION "8.4.0"
-#define COMMAND_WEFT_VERSION  "0.1.0"
 
 #define COMMAND_LARGE_REPLY_BYTES 16000
 

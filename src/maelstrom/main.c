@@ -310,7 +310,7 @@ int main(int argc, char **argv)
              "g-counter, pn-counter or txn-rw-register with --workload.\n"
              "Several nodes form a cluster. See docs/testing.md.");
     else if (arguments.action == CONFIG_SHOW_VERSION)
-        puts("weft v=" COMMAND_WEFT_VERSION " redis=" COMMAND_REDIS_VERSION);
+        puts("weft v=" WEFT_VERSION " redis=" COMMAND_REDIS_VERSION);
     else
         status = run(&arguments, workload);
     config_arguments_free(&arguments);

@@ -220,7 +220,7 @@ void script_open_log_and_version(lua_State *L, const char *table)
     script_set_named(L, table, "log", redis_log);
     for (int level = 0; level < (int)ARRAY_LEN(levels); level++) set_integer(L, levels[level], level);
     set_version(L, "REDIS_VERSION", "REDIS_VERSION_NUM", COMMAND_REDIS_VERSION);
-    set_version(L, "WEFT_VERSION", "WEFT_VERSION_NUM", COMMAND_WEFT_VERSION);
+    set_version(L, "WEFT_VERSION", "WEFT_VERSION_NUM", WEFT_VERSION);
     lua_pushliteral(L, "weft");
     lua_setfield(L, -2, "SERVER_NAME");
 }

@@ -498,7 +498,7 @@ int main(int argc, char **argv, char **environment)
         fputs(text, stdout);
         free(text);
     } else if (arguments.action == CONFIG_SHOW_VERSION) {
-        puts("weft v=" COMMAND_WEFT_VERSION " redis=" COMMAND_REDIS_VERSION);
+        printf("weft v=" WEFT_VERSION " redis=" COMMAND_REDIS_VERSION " commit=%s\n", weft_commit);
     } else {
         status = run(&arguments, environment);
     }

@@ -113,8 +113,9 @@ static void log_start_lines(const struct config *config, const struct config_arg
 {
     bool has_variables = memchr(config->from_environment, true, sizeof config->from_environment);
     server_log(CONFIG_LOG_NOTICE, "oO0OoO0OoO0Oo weft is starting oO0OoO0OoO0Oo");
-    server_log(CONFIG_LOG_NOTICE, "weft version=%s, redis_version=%s, bits=64, pid=%lld, just started",
-               COMMAND_WEFT_VERSION, COMMAND_REDIS_VERSION, (long long)the_log.process_id);
+    server_log(CONFIG_LOG_NOTICE,
+               "weft version=%s, redis_version=%s, bits=64, commit=%s, pid=%lld, just started", WEFT_VERSION,
+               COMMAND_REDIS_VERSION, weft_commit, (long long)the_log.process_id);
     if (arguments->file || arguments->options.len || has_variables)
         server_log(CONFIG_LOG_NOTICE, "Configuration loaded");
     else

@@ -81,5 +81,5 @@ void identity_read(struct identity *identity, char *const *environment)
     while (identity_next_pair(&list, name, sizeof name, value, sizeof value))
         identity_add(identity, name, value);
     identity_add(identity, "service", "weft");
-    identity_add(identity, "version", COMMAND_WEFT_VERSION);
+    identity_add(identity, "version", WEFT_VERSION);
 }

@@ -551,7 +551,9 @@ def identity(t):
     true(info['redis_version'].startswith('8.4.' if t.server.is_weft else '8.0.'), info['redis_version'])
     equal(info['redis_mode'], 'standalone')
     if t.server.is_weft:
-        true('weft_version' in info, 'weft_version')
+        with open(os.path.join(servers.ROOT, 'src/base/version.h')) as f:
+            true('#define WEFT_VERSION "%s"' % info['weft_version'] in f.read(), info['weft_version'])
+        equal(t.server.version, 'weft v=%(weft_version)s redis=%(redis_version)s commit=%(weft_commit)s' % info)
         equal(info['tcp_port'], str(t.server.port))
 
 

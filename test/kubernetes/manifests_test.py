@@ -168,7 +168,8 @@ def the_overlay_of_the_docs_does_what_they_say(t):
     container = container_of(objects)
     equal((container['image'], container['resources']['limits'], find(objects, 'StatefulSet')['spec']['replicas'],
            find(objects, 'ConfigMap')['data']['WEFT_MAXMEMORY'], find(objects, 'PodMonitor')['metadata']['name']),
-          ('registry.example.com/weft:0.1.0', {'cpu': '4', 'memory': '4Gi'}, 5, '2560mb', 'weft'))
+          ('registry.example.com/weft:' + t.server.info()['weft_version'], {'cpu': '4', 'memory': '4Gi'}, 5, '2560mb',
+           'weft'))
 
 
 @suite.test

@@ -7,7 +7,7 @@ resources:
   - disruption-budget.yaml
 images:
   - name: weft
-    newTag: 0.1.0
+    newTag: 0.3.0
 configMapGenerator:
   # Any directive, as WEFT_<DIRECTIVE>. The name gets a hash, so a change restarts the pods one by one.
   - name: weft

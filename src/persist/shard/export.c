@@ -59,7 +59,7 @@ void export_write_head(struct rdb_file_writer *writer, const struct node *node, 
                        uint16_t version)
 {
     rdb_file_write_begin(writer, version, true);
-    rdb_file_write_note(writer, SLICE("weft-ver"), SLICE(COMMAND_WEFT_VERSION));
+    rdb_file_write_note(writer, SLICE("weft-ver"), SLICE(WEFT_VERSION));
     write_number(writer, SLICE("ctime"), now_us / 1000000);
     write_number(writer, SLICE("used-mem"), node_memory(node));
 }

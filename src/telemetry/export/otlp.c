@@ -289,8 +289,8 @@ static void send_body(struct push *push, enum push_way way)
     struct http_text text = HTTP_TEXT(head);
     http_print(&text, "POST %s/v1/%s HTTP/1.1\r\nhost: ", o->url.path, signals[way].path);
     http_print_host(&text, &o->url);
-    http_print(&text, "\r\ncontent-type: application/x-protobuf\r\nuser-agent: weft/%s\r\n%s",
-               COMMAND_WEFT_VERSION, o->headers);
+    http_print(&text, "\r\ncontent-type: application/x-protobuf\r\nuser-agent: weft/%s\r\n%s", WEFT_VERSION,
+               o->headers);
     c->is_out = true;
     http_begin(&c->client, &(struct http_request){&o->url, o->tls, head, c->body.bytes.begin,
                                                   buffer_len(&c->body.bytes), ANSWER_BYTES, SILENCE_US});

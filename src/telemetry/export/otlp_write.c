@@ -180,7 +180,7 @@ size_t otlp_write_head(struct buffer *out, const struct identity *identity, cons
             at = put_texts(at, RESOURCE_ATTRIBUTE, identity_otel_name(&all, i), all.tags[i].value);
     size_t head = written(out, begin(end(resource, at), RESOURCE_SCOPE));
     uint8_t *scope = begin((uint8_t *)out->at, SCOPE_ITSELF);
-    at = put_text(put_text(scope, SCOPE_NAME, "weft"), SCOPE_VERSION, COMMAND_WEFT_VERSION);
+    at = put_text(put_text(scope, SCOPE_NAME, "weft"), SCOPE_VERSION, WEFT_VERSION);
     written(out, end(scope, at));
     return head;
 }
