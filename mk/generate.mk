@@ -20,10 +20,11 @@ build/gen/metric_ids.h: build/gen/metric_table.c ;
 # The commit, for --version and INFO. A tree without git history takes it from REVISION. The file is replaced only when
 # its text changes, so that nothing is linked needlessly.
 REVISION ?= $(shell [ ! -e .git ] || git describe --always --dirty --abbrev=12 --exclude='*' 2>/dev/null)
-build/gen/commit.c: FORCE
+COMMIT_C := const char weft_commit[] = "$(or $(REVISION),unknown)";
+build/gen/commit.c: $(if $(findstring $(COMMIT_C),$(file <build/gen/commit.c)),,FORCE)
+	$(call SHOW,GEN)
 	@mkdir -p $(@D)
-	@text='const char weft_commit[] = "$(or $(REVISION),unknown)";'; \
-	    [ "$$text" = "$$(cat $@ 2>/dev/null)" ] || echo "$$text" > $@
+	$(Q)echo '$(COMMIT_C)' > $@
 
 # The web console, which is compiled into the server.
 build/gen/console_files.c: tools/gen_console.py src/config/directives.json $(wildcard src/console/pages/*) | deps

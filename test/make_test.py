@@ -162,7 +162,7 @@ class Make(unittest.TestCase):
     def test_simulator_build_generates_each_file_once(self):
         out = self.make('-j8', 'build/weft-sim', 'build/weft-server')
         self.assertEqual(sorted(re.findall(r'GEN +build/gen/(.*)', out)),
-                         ['command_table.c', 'config_table.c', 'console_files.c', 'metric_table.c'])
+                         ['command_table.c', 'commit.c', 'config_table.c', 'console_files.c', 'metric_table.c'])
 
     def test_the_server_gets_the_commit(self):
         def git(*words):
