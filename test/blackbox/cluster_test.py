@@ -235,7 +235,7 @@ def a_newcomer_joins_under_load(t):
 
 @suite.test
 def who_joins_does_not_wait_for_the_dead(t):
-    with Cluster(t, 4, ['--cluster-start-wait-ms', 500], first=3) as cluster:
+    with Cluster(t, 4, ['--cluster-start-wait-ms', 500, '--save', ''], first=3) as cluster:
         with cluster.nodes[1].conn() as one, cluster.nodes[3].conn() as away:
             for i in range(100):
                 away('INCR', 'n')

@@ -314,7 +314,7 @@ def wait_for_count(cluster, count):
 
 @suite.test
 def who_was_away_hears_of_lives_that_have_ended(t):
-    with Cluster(t, 3) as cluster:
+    with Cluster(t, 3, ['--save', '']) as cluster:
         cluster.network.isolate(3)
         for _ in range(2):
             count_in_a_new_life(cluster, 2)
@@ -324,7 +324,7 @@ def who_was_away_hears_of_lives_that_have_ended(t):
 
 @suite.test
 def two_starts_that_know_nothing_of_each_other_both_count(t):
-    with Cluster(t, 3) as cluster:
+    with Cluster(t, 3, ['--save', '']) as cluster:
         cluster.network.isolate(3)
         count_in_a_new_life(cluster, 2)
         cluster.network.isolate(1)
@@ -336,7 +336,7 @@ def two_starts_that_know_nothing_of_each_other_both_count(t):
 
 @suite.test
 def a_node_restarts_often_while_another_is_away(t):
-    with Cluster(t, 3) as cluster:
+    with Cluster(t, 3, ['--save', '']) as cluster:
         cluster.network.isolate(3)
         for _ in range(10):
             count_in_a_new_life(cluster, 2)

@@ -97,7 +97,8 @@ def either_site_can_be_lost(t):
 
 @suite.test
 def it_stays_a_member_until_it_is_drained(t):
-    with witnessed(t, 3) as cluster:
+    """Any other node without persistence leaves when it stops."""
+    with witnessed(t, 3, '--save', '') as cluster:
         cluster.nodes.pop(3).stop()
         wait_until(lambda: 'link=down' in cluster.info(1).get('peer3', ''), 60, 'it is a member without a link')
         equal(insist(cluster.nodes[1], 'SET', 'h:a', 'kept'), b'OK')
