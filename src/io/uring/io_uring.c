@@ -86,12 +86,9 @@ static int handle(struct uring_io *u, const struct io_uring_cqe *cqe, struct io_
 /* Takes completions from the queue while `out` has room. */
 static int harvest(struct uring_io *u, struct io_completion *out, int n, int max)
 {
-    struct io_uring_cq *cq = &u->ring.cq;
-    unsigned head = *cq->khead;
     for (unsigned ready = uring_ready(u); ready > 0 && n < max; ready--) {
-        struct io_uring_cqe cqe = cq->cqes[head & cq->ring_mask];
-        io_uring_smp_store_release(cq->khead,
-                                   ++head); /* a handler may enter the kernel, which may need the place */
+        struct io_uring_cqe cqe;
+        uring_take(u, &cqe);
         n = handle(u, &cqe, out, n, max);
     }
     return n;
@@ -108,7 +105,7 @@ static int uring_turn(struct io *io, int64_t deadline_us, struct io_completion *
 {
     struct uring_io *u = uring_of(io);
     CHECK(max > 0);
-    if (u->thread == 0) CHECK(uring_enable(u) == 0);
+    if (!u->enabled) CHECK(uring_enable(u) == 0);
     u->woken = false;
     prepare(u);
     int n = uring_put_done(u, &u->done, out, 0, max);

@@ -44,7 +44,7 @@ struct uring_io {
     bool multishot;
     bool probing; /* an error of io_uring_enter() is an answer, not a reason to stop */
     struct wake wake;
-    pid_t thread; /* the one that the ring belongs to since it was enabled; 0 before */
+    bool enabled; /* the ring belongs to the thread that enabled it */
     bool woken;   /* the eventfd made an edge */
     bool wake_armed;
     int64_t now_us;          /* monotonic clock as last read in this turn; 0: not read */
@@ -64,7 +64,7 @@ struct uring_io {
      * They are the first `wanted`, and any behind these that the kernel has not given back yet. */
     struct io_uring_buf_ring *buffer_ring;
     uint8_t *buffers;
-    uint16_t buffer_tail;
+    int unpublished; /* added to buffer_ring, but not yet visible to the kernel */
     int live, wanted, used_count;
     size_t asked_bytes; /* base.receive_bytes as it was followed last */
     bool circulates[URING_BUFFERS_MAX];
@@ -123,7 +123,16 @@ int uring_enter(struct uring_io *u, int64_t timeout_us);
 void uring_prepare_recv(struct uring_io *u, int fd, uint64_t user_data, bool is_short);
 static inline unsigned uring_ready(const struct uring_io *u)
 {
-    return io_uring_smp_load_acquire(u->ring.cq.ktail) - *u->ring.cq.khead;
+    return io_uring_cq_ready(&u->ring);
+}
+/* Removes the first completion, of which there must be one. It is copied because its handler may enter the
+ * kernel, which may need its slot. */
+static inline void uring_take(struct uring_io *u, struct io_uring_cqe *copy)
+{
+    struct io_uring_cqe *first = NULL;
+    CHECK(io_uring_peek_cqe(&u->ring, &first) == 0);
+    *copy = *first;
+    io_uring_cq_advance(&u->ring, 1);
 }
 void uring_buffers_recycle(struct uring_io *u);                 /* those of the last turn */
 void uring_buffers_fit(struct uring_io *u, size_t bytes);       /* so many circulate from now on */

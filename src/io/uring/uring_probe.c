@@ -43,9 +43,8 @@ static int wait_for(struct uring_io *u, int result, unsigned flags)
         n = uring_ready(u) > 0 ? 0 : uring_enter(u, 100000);
         if (n < 0 && n != -ETIME && n != -EINTR) return n;
         while (uring_ready(u) > 0) {
-            unsigned head = *u->ring.cq.khead;
-            struct io_uring_cqe cqe = u->ring.cq.cqes[head & u->ring.cq.ring_mask];
-            io_uring_smp_store_release(u->ring.cq.khead, head + 1);
+            struct io_uring_cqe cqe;
+            uring_take(u, &cqe);
             if (cqe.flags & IORING_CQE_F_BUFFER)
                 uring_buffer_used(u, (int)(cqe.flags >> IORING_CQE_BUFFER_SHIFT), cqe.res);
             uring_buffers_recycle(u);

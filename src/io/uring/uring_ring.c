@@ -6,17 +6,14 @@
  * Buffers: the kernel takes them in the order in which they were published and we give them back in the order
  * in which they were used, so a long receive gets neighbours in memory and its completions can be joined
  * (uring_on_recv). Only a few are in circulation until more are needed: what circulates stays in the cache.
+ *
+ * Only liburing's functions touch `struct io_uring`: its fields change their meaning between versions.
  */
 #include "io/uring/uring.h"
 
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
-#include <sys/syscall.h>
-
-#ifndef IORING_ENTER_REGISTERED_RING
-#define IORING_ENTER_REGISTERED_RING (1U << 4)
-#endif
 
 static int make_ring(struct io_uring *ring, unsigned sq_entries, unsigned cq_entries)
 {
@@ -50,16 +47,14 @@ static void *map(size_t len)
 
 static void publish(struct uring_io *u, uint16_t bid)
 {
-    struct io_uring_buf *b = &u->buffer_ring->bufs[u->buffer_tail & (URING_BUFFERS_MAX - 1)];
-    b->addr = (uintptr_t)(u->buffers + (size_t)bid * URING_BUFFER_BYTES);
-    b->len = URING_BUFFER_BYTES;
-    b->bid = bid;
-    u->buffer_tail++;
+    io_uring_buf_ring_add(u->buffer_ring, u->buffers + (size_t)bid * URING_BUFFER_BYTES, URING_BUFFER_BYTES,
+                          bid, io_uring_buf_ring_mask(URING_BUFFERS_MAX), u->unpublished++);
 }
 
 static void publish_end(struct uring_io *u)
 {
-    io_uring_smp_store_release(&u->buffer_ring->tail, u->buffer_tail);
+    io_uring_buf_ring_advance(u->buffer_ring, u->unpublished);
+    u->unpublished = 0;
 }
 
 int uring_open(struct uring_io *u)
@@ -83,9 +78,6 @@ int uring_open(struct uring_io *u)
 
 void uring_close(struct uring_io *u)
 {
-    /* The registered descriptor belongs to the thread that enabled the ring; another thread's number of the
-     * same value is another ring. A thread that has ended took its registration with it. */
-    if (u->thread != (pid_t)syscall(SYS_gettid)) u->ring.int_flags = 0;
     io_uring_queue_exit(&u->ring);
     if (u->buffer_ring != NULL) munmap(u->buffer_ring, buffer_ring_bytes());
     if (u->buffers != NULL) munmap(u->buffers, buffers_bytes());
@@ -93,47 +85,27 @@ void uring_close(struct uring_io *u)
 
 int uring_enable(struct uring_io *u)
 {
-    /* liburing 2.3 declares io_uring_enable_rings() but does not export it. */
-    if (syscall(SYS_io_uring_register, u->ring.ring_fd, IORING_REGISTER_ENABLE_RINGS, NULL, 0) < 0)
-        return -errno;
-    u->thread = (pid_t)syscall(SYS_gettid);
-    io_uring_register_ring_fd(&u->ring); /* saves a look-up per call; without it all works as well */
-    return 0;
-}
-
-static unsigned flush(struct io_uring *ring)
-{
-    struct io_uring_sq *sq = &ring->sq;
-    unsigned tail = *sq->ktail;
-    unsigned pending = sq->sqe_tail - sq->sqe_head;
-    for (; sq->sqe_head != sq->sqe_tail; sq->sqe_head++)
-        sq->array[tail++ & sq->ring_mask] = sq->sqe_head & sq->ring_mask;
-    if (pending > 0) io_uring_smp_store_release(sq->ktail, tail);
-    return tail - io_uring_smp_load_acquire(sq->khead); /* with what an earlier call could not submit */
-}
-
-static int enter(struct io_uring *ring, unsigned submit, unsigned wait, unsigned flags, int64_t timeout_us)
-{
-    struct __kernel_timespec t = {timeout_us / 1000000, timeout_us % 1000000 * 1000};
-    struct io_uring_getevents_arg arg = {.sigmask_sz = _NSIG / 8, .ts = timeout_us >= 0 ? (uintptr_t)&t : 0};
-    if (ring->enter_ring_fd != ring->ring_fd) flags |= IORING_ENTER_REGISTERED_RING;
-    long n = syscall(SYS_io_uring_enter, ring->enter_ring_fd, submit, wait, flags | IORING_ENTER_EXT_ARG,
-                     &arg, sizeof(arg));
-    return n < 0 ? -errno : (int)n;
+#ifdef IO_URING_VERSION_MAJOR
+    int error = io_uring_enable_rings(&u->ring);
+#else
+    /* liburing 2.3, the last without version macros, declares that function but does not export it. */
+    int error = io_uring_register((unsigned)u->ring.ring_fd, IORING_REGISTER_ENABLE_RINGS, NULL, 0);
+#endif
+    u->enabled = error == 0;
+    return error;
 }
 
 struct io_uring_sqe *uring_entry(struct uring_io *u, int op, int fd, uint64_t user_data)
 {
-    struct io_uring_sq *sq = &u->ring.sq;
-    for (int tries = 0; sq->sqe_tail + 1 - io_uring_smp_load_acquire(sq->khead) > sq->ring_entries; tries++) {
+    struct io_uring_sqe *sqe;
+    for (int tries = 0; (sqe = io_uring_get_sqe(&u->ring)) == NULL; tries++) {
         CHECK(tries < 1000); /* the kernel takes nothing any more */
-        if (u->thread == 0) CHECK(uring_enable(u) == 0);
-        int n = enter(&u->ring, flush(&u->ring), 0, 0, -1);
+        if (!u->enabled) CHECK(uring_enable(u) == 0);
+        int n = io_uring_submit(&u->ring);
         CHECK(n >= 0 || n == -EINTR || n == -EAGAIN || n == -EBUSY);
         /* Busy: the kernel has completions that the queue has no room for and wants us to make it. */
-        if (n == -EBUSY || n == -EAGAIN) enter(&u->ring, 0, 0, IORING_ENTER_GETEVENTS, -1);
+        if (n == -EBUSY || n == -EAGAIN) io_uring_get_events(&u->ring);
     }
-    struct io_uring_sqe *sqe = &sq->sqes[sq->sqe_tail++ & sq->ring_mask];
     memset(sqe, 0, sizeof(*sqe));
     sqe->opcode = (uint8_t)op;
     sqe->fd = fd;
@@ -153,13 +125,22 @@ void uring_prepare_recv(struct uring_io *u, int fd, uint64_t user_data, bool is_
     sqe->ioprio = u->multishot && !is_short ? IORING_RECV_MULTISHOT : IORING_RECVSEND_POLL_FIRST;
 }
 
+/* At most one system call. */
+static int submit(struct io_uring *ring, int64_t timeout_us)
+{
+    if (timeout_us < 0) return io_uring_submit_and_wait(ring, 1);
+    if (timeout_us > 0) {
+        struct io_uring_cqe *first;
+        struct __kernel_timespec timeout = {timeout_us / 1000000, timeout_us % 1000000 * 1000};
+        return io_uring_submit_and_wait_timeout(ring, &first, 1, &timeout, NULL);
+    }
+    /* With nothing to submit, io_uring_submit() enters the kernel only if that has deferred work. */
+    return io_uring_sq_ready(ring) > 0 ? io_uring_submit_and_get_events(ring) : io_uring_submit(ring);
+}
+
 int uring_enter(struct uring_io *u, int64_t timeout_us)
 {
-    unsigned submit = flush(&u->ring);
-    unsigned kernel = IORING_SQ_TASKRUN | IORING_SQ_CQ_OVERFLOW;
-    if (timeout_us == 0 && submit == 0 && !(IO_URING_READ_ONCE(*u->ring.sq.kflags) & kernel)) return 0;
-    int n = enter(&u->ring, submit, timeout_us == 0 ? 0 : 1, IORING_ENTER_GETEVENTS,
-                  timeout_us == 0 ? -1 : timeout_us);
+    int n = submit(&u->ring, timeout_us);
     if (n >= 0 || n == -EAGAIN || n == -EBUSY)
         return 0; /* busy: take completions, submit the rest next time */
     CHECK(n == -ETIME || n == -EINTR || u->probing);
