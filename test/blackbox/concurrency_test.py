@@ -21,7 +21,8 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 
-suite = Suite('concurrency', spread=True)
+# With save rules, each of the thousands of FLUSHALLs would wait for a snapshot.
+suite = Suite('concurrency', ['--save', ''], spread=True)
 SECONDS = float(os.environ.get('WEFT_CONCURRENCY_S', '0'))
 ROUNDS = 300
 
