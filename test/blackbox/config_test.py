@@ -57,7 +57,10 @@ def pairs(c, *patterns):
 @suite.test
 def same_directives(t):
     """Every directive of a real server is here, with its default."""
-    theirs, ours = pairs(real(), '*'), pairs(t.server.conn(), '*')
+    port = servers.free_port()
+    redis = t.start(['--port', port, '--enable-debug-command', 'yes', *suite.args], port=port, defaults=False,
+                    binary=reference(wanted='v=8.').binary)
+    theirs, ours = pairs(redis.conn(), '*'), pairs(t.server.conn(), '*')
     own = {r['name'] for r in rows() if r['group'] == 'weft'}
     equal(sorted(set(theirs) - set(ours)), [], 'missing')
     equal(sorted(set(ours) - set(theirs) - own), sorted(NEWER_DEFAULTS), 'extra')
