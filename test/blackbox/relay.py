@@ -135,8 +135,6 @@ class Network:
             ready = select.select(taken, [], [], wait)[0]
             for way in there, back:
                 if way.source in ready:
-                    if way.name in self.rates:      # or the kernel may buffer tens of megabytes before a slow line
-                        way.source.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
                     data = way.source.recv(int(min(1 << 18, self.rates.get(way.name, float('inf')) / 20)))
                     if not data:
                         return
