@@ -1,12 +1,14 @@
 #!/usr/bin/python3
 """Data races: a server built with ThreadSanitizer, and everything at once that makes its shards meet: commands on one
 key and on many, transactions, watches, eviction, expiry, a changing number of shards, settings, statistics, MONITOR,
-clients that come, go and are killed, and a stop in the middle of it. Checked is that the server ends well, without a
-report.
+clients that come, go and are killed, and a stop in the middle of it. Further tests add scripts, client-side caching,
+forwarding, hot replicas and home keys, and go on until each has been used. Checked is that the server ends well,
+without a report.
 
 What is meant to race says so in the source (RACES in src/store/partition.c). Without --server it builds that
 server; where ThreadSanitizer does not run it says so. WEFT_RACE_S: least seconds of each test.
 """
+import collections
 import contextlib
 import os
 import random
@@ -21,7 +23,10 @@ import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster, Writers  # noqa: E402
 from concurrency_test import Crowd, reshard  # noqa: E402
-from harness import Suite, equal  # noqa: E402
+from forwarding_test import key_on, placed  # noqa: E402
+from harness import Suite, equal, wait_until  # noqa: E402
+from homes import homed, others, wait_home  # noqa: E402
+from placement_test import number  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 
 SECONDS = float(os.environ.get('WEFT_RACE_S', '2'))
@@ -57,8 +62,8 @@ suite = Suite('data races', args=['--maxmemory', '4mb', '--maxmemory-policy', 'a
 
 def words(template):
     k, l, m = (b.decode() for b in random.sample(KEYS, 3))
-    number = '{m}' in template and 'CONFIG' in template
-    return template.format(k=k, l=l, m=random.randrange(2, 5) if number else m,
+    is_setting = '{m}' in template and 'CONFIG' in template
+    return template.format(k=k, l=l, m=random.randrange(2, 5) if is_setting else m,
                            v='x' * random.choice([1, 9, 90, 900, 9000])).split()
 
 
@@ -163,7 +168,7 @@ def browse(c, stop, server):
 
 @suite.test
 def everything_by_http(t):
-    server = web.start(t)
+    server = web.start(t, spread=False)
     crowd = Crowd(server, ROUNDS)
     crowd.add('work', work)
     crowd.add('reshard', reshard)
@@ -187,7 +192,7 @@ def follow(c, stop):
 
 @suite.test
 def everything_while_following(t):
-    crowd = Crowd(t.start(args=['--appendonly', 'yes', '--replica-read-only', 'no']), ROUNDS)
+    crowd = Crowd(t.start(args=['--appendonly', 'yes', '--replica-read-only', 'no', '--io', 'epoll']), ROUNDS)
     for body in (work, work, look, listen, follow):
         crowd.add(body.__name__, body)
     crowd.add('reshard', reshard)
@@ -233,6 +238,161 @@ def everything_in_a_cluster(t):
         crowd.add('shake', shake)
         crowd.run(SECONDS)
         cluster.wait_joined(120)
+
+
+SWAP = "local v = redis.pcall('GET', KEYS[1]) redis.call('SET', KEYS[1], 'x') return redis.call('DEL', %s)"
+LIBRARY = """#!lua name=races
+local calls = 0
+redis.register_function('swap', function(KEYS) calls = calls + 1 %s end)""" % (SWAP % 'KEYS[2]')
+SCRIPTS = ['script', 'script with an undeclared key', 'function']
+TRACKING = {'invalidation': [], 'broadcast': ['BCAST', 'PREFIX', 'k'], 'redirected invalidation': ['REDIRECT']}
+
+
+def run_scripts(c, stop, seen):
+    """Counts in `seen` those that have run to their end. Now and then all shards have to compile them again."""
+    n = 0
+    while not stop.is_set():
+        if n % 8 == 0:
+            c.pipeline([('FUNCTION', 'LOAD', 'REPLACE', LIBRARY), ('SCRIPT', 'FLUSH')])
+        a, b = random.sample(KEYS, 2)
+        replies = c.pipeline([('EVAL', SWAP % 'KEYS[2]', 2, a, b), ('EVAL', SWAP % 'ARGV[1]', 1, a, b),
+                              ('FCALL', 'swap', 2, a, b)] * 2)
+        seen.update(name for name, (kind, _) in zip(SCRIPTS * 2, replies) if kind == ':')
+        n += 1
+    return n
+
+
+def cache(c, stop, server, seen, name):
+    """Reads with one kind of TRACKING, and counts its invalidations in `seen`."""
+    def drain(conn):
+        conn.send([['ECHO', 'end']])
+        while (reply := conn.read()) != ('$', b'end'):
+            seen[name] += reply[0] == '>'
+
+    n = 0
+    with server.conn() as other:
+        for conn in c, other:
+            conn('HELLO', 3)
+        options = TRACKING[name] + ([other('CLIENT', 'ID')] if 'REDIRECT' in TRACKING[name] else [])
+        while not stop.is_set():
+            if n % 32 == 0:
+                c.send([['CLIENT', 'TRACKING', 'OFF'], ['CLIENT', 'TRACKING', 'ON', *options]])
+            c.send([['GET', key] for key in random.sample(KEYS, 4)])
+            drain(c)
+            drain(other)
+            n += 1
+    return n
+
+
+def go_on_until(crowd, name, count, least=ROUNDS):
+    """Keeps the crowd running until count() has grown by `least`. The test fails if it never does."""
+    def watch(c, stop):
+        wanted = count() + least
+        wait_until(lambda: stop.event.is_set() or count() >= wanted, 60, '%d times: %s' % (least, name), 0.1)
+        return not stop.event.is_set()
+    crowd.add(name, watch)
+
+
+def add_scripts_and_caches(crowd, tracking=tuple(TRACKING), wrap=lambda body: body):
+    seen = collections.Counter()
+    for _ in range(2):
+        crowd.add('scripts', wrap(run_scripts), seen)
+    for name in tracking:
+        crowd.add('cache', wrap(cache), crowd.server, seen, name)
+    for name in [*SCRIPTS, *tracking]:
+        go_on_until(crowd, name, lambda name=name: seen[name])
+
+
+def on(server, body):
+    """The same client, on another node than its crowd."""
+    def run(_, stop, *args):
+        with server.conn() as c:
+            return body(c, stop, *args)
+    return run
+
+
+def reshard_a_while(c, stop):
+    return reshard(c, Limited(stop, 4 * SECONDS))
+
+
+@suite.test
+def scripts_and_caches(t):
+    crowd = Crowd(t.start(args=['--tracking-table-max-keys', 8]), ROUNDS)
+    for body in (work, work, reshard):
+        crowd.add(body.__name__, body)
+    add_scripts_and_caches(crowd)
+    crowd.run(SECONDS / 2)
+
+
+def read_hot_key(c, stop, key):
+    n = 0
+    while not stop.is_set():
+        c.pipeline([('GET', key)] * 10)
+        if n % 16 == 0:
+            c.pipeline([('TOP', 'HOTKEYS'), ('INFO', 'cluster')])
+        n += 1
+    return n
+
+
+def write_hot_key(c, stop, key):
+    n = 0
+    while not stop.wait(0.1):
+        c.call('INCR', key)
+        n += 1
+    return n
+
+
+@suite.test
+def forwarding_and_hot_replicas(t):
+    """Each of two nodes holds half of the keys."""
+    with placed(t, 2, 1) as cluster:
+        holder, key = cluster.nodes[2], key_on(cluster, 2, prefix='hot')
+        crowd = Crowd(cluster.nodes[1], ROUNDS)
+        for body in (work, work, on(holder, work)):
+            crowd.add('work', body)
+        for _ in range(2):
+            crowd.add('read hot key', read_hot_key, key)
+        for body in (write_hot_key, on(holder, write_hot_key)):
+            crowd.add('write hot key', body, key, rounds=4)
+        for body in (reshard_a_while, on(holder, reshard_a_while)):
+            crowd.add('reshard', body)
+        add_scripts_and_caches(crowd, ['invalidation', 'redirected invalidation'])      # such a node refuses BCAST
+        for node, field in (1, 'forwarded_commands'), (2, 'forwards_served'), (1, 'hot_replica_hits'):
+            go_on_until(crowd, field, lambda node=node, field=field: number(cluster, node, field), 100)
+        crowd.run(SECONDS / 2)
+
+
+def reconnecting(server, body):
+    """A client is disconnected when its reply is lost with a home, whose lease may lapse on a busy machine."""
+    def run(_, stop, *args):
+        while True:
+            with contextlib.suppress(ConnectionClosed, ConnectionError):
+                return on(server, body)(None, stop, *args) or 1
+    return run
+
+
+@suite.test
+def home_keys_and_a_handover(t):
+    """All keys are home keys. Clients use the home and a follower, and the home changes under them."""
+    with homed(t, 3, '--appendonly', 'yes', '--io', 'epoll', keys='*') as cluster:
+        home = wait_home(cluster)
+        follower = others(cluster, home)[0]
+        crowd = Crowd(cluster.nodes[follower], ROUNDS)
+        for node in home, follower:
+            crowd.add('work', reconnecting(cluster.nodes[node], work))
+            crowd.add('reshard', on(cluster.nodes[node], reshard_a_while))
+        add_scripts_and_caches(crowd, wrap=lambda body: reconnecting(crowd.server, body))
+
+        def hand_over(c, stop):
+            def has_moved():
+                c.call('SENTINEL', 'FAILOVER', 'mymaster')
+                return wait_home(cluster) != home
+            stop.event.wait(SECONDS / 4)
+            wait_until(has_moved, 60, 'the home has moved', 0.5)
+            return 1
+        crowd.add('hand over', hand_over)
+        go_on_until(crowd, 'replicated changes', lambda: number(cluster, follower, 'home_index'), 100)
+        crowd.run(SECONDS / 2)
 
 
 @suite.test
