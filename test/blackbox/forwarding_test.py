@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from placement_test import local_keys, number, set_factor, wait_placed  # noqa: E402
-from resp import plain  # noqa: E402
+from resp import encode, plain  # noqa: E402
 
 suite = Suite('forwarding')
 
@@ -347,11 +347,15 @@ def a_blocked_client_outlasts_a_holder_that_stops(t):
 @suite.test
 def clients_wait_for_a_congested_link(t):
     with placed(t, 2, 1, '--cluster-hot-replicas-percent', 0) as cluster:
-        far, value = key_on(cluster, 2), b'v' * (1 << 20)
+        far, value = key_on(cluster, 2), random.randbytes(1 << 20)     # links compress
         conns = [cluster.nodes[1].conn() for _ in range(40)]
         cluster.network.rates[1, 2] = 200e3
         for i, c in enumerate(conns):
-            c.send([('SET', far + str(i), value), ('GET', far + str(i))])
+            c.sock.sendall(encode(('SET', far + str(i), value))[:-2])
+        cluster.nodes[1].settle()
+        with cluster.nodes[1].suspended():      # all commands become complete in one iteration
+            for i, c in enumerate(conns):
+                c.sock.sendall(b'\r\n' + encode(('GET', far + str(i))))
         cluster.nodes[1].settle(cpu_s=0.1)
         true(number(cluster, 1, 'forwarded_commands') < len(conns), 'not all commands are queued on the link')
         cluster.network.rates.clear()

@@ -189,6 +189,7 @@ struct forward_shard {
     struct forward_client **windows, **proxies; /* FORWARD_BUCKETS each, by ID; NULL before the first */
     size_t window_count, proxy_count;
     struct forward_client *unsealed;
+    size_t unsealed_bytes; /* of their requests; void while there are none */
     struct forward_outbox *outboxes;
     struct forward_user {
         struct buffer rules;

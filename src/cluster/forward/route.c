@@ -161,6 +161,8 @@ static enum service_forward check_way(struct forward_shard *own, struct forward_
 {
     struct session *session = client->session;
     const struct forward_proxy *proxy = &client->proxy;
+    /* The requests of this iteration reach their links only at its end. */
+    const bool has_enough = own->unsealed && own->unsealed_bytes > TRANSIT_CONGESTED_BYTES;
     if (client->window) nodes &= ~client->window->nodes;
     if (!client->window && (session->flags & (SESSION_MOVING | SESSION_MUTE)) == SESSION_MOVING)
         return forward_retry(own, session, FORWARD_LATER_US); /* a session with a window cannot move */
@@ -172,7 +174,7 @@ static enum service_forward check_way(struct forward_shard *own, struct forward_
         if (proxy->hops > 1 &&
             shard_monotonic_us(own->shard) < proxy->began_us + (int64_t)proxy->hops * HOP_US)
             return forward_retry(own, session, FORWARD_LATER_US);
-        if (batch_is_congested(own, forward_first(nodes)))
+        if (batch_is_congested(own, forward_first(nodes)) || has_enough)
             return forward_retry(own, session, FORWARD_SOON_US);
     }
     return SERVICE_RUNS_HERE;

@@ -30,6 +30,7 @@ static bool create(struct forward_shard *own, struct forward_client *client)
     own->windows[forward_bucket(client->id)] = client;
     own->window_count++;
     client->window->watch_node = (uint8_t)client->watch.node;
+    if (!own->unsealed) own->unsealed_bytes = 0;
     client->window->next_unsealed = own->unsealed;
     own->unsealed = client;
     return true;
@@ -102,9 +103,11 @@ enum service_forward window_add(struct forward_client *client, struct forward_ho
     hole.offset = reply_len(&session->out) - client->relay.held_at;
     hole.is_silent |= (session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP)) != 0;
     buffer_append(&window->holes, &hole, sizeof hole);
-    client->relay.request_bytes = 0;
+    size_t request_bytes = 0;
     for (uint64_t left = window->nodes; left; left &= left - 1)
-        client->relay.request_bytes += reply_len(&window->streams[forward_first(left)]->bytes);
+        request_bytes += reply_len(&window->streams[forward_first(left)]->bytes);
+    forward_state(session->shard)->unsealed_bytes += request_bytes - client->relay.request_bytes;
+    client->relay.request_bytes = request_bytes;
     if (window->holes.failed || window->key_nodes.failed) {
         clients_close(session->shard, session);
         return SERVICE_FORWARD_DONE;
