@@ -241,6 +241,22 @@ class Profiles(unittest.TestCase):
             for each in load, dataclasses.replace(load.varied(random.Random(1)), server={'maxmemory': '1000'}):
                 self.assertEqual(profile.parse(each.text()), each)
 
+    def test_a_file_is_read_however_it_was_saved(self):
+        text = '# f\u00fcr uns\nkeys 5000\nmix get:1,set:3\n'
+        saved = [(mark + text).replace('\n', end).encode(encoding)
+                 for encoding in ('utf-8', 'utf-16-le', 'utf-16-be') for mark in ('', '\ufeff')
+                 for end in ('\n', '\r\n', '\r')]
+        saved += [text.encode('latin-1'), text.encode('utf-32'), text.encode() + b'\x1a',
+                  b''.join(line.encode('utf-8-sig') for line in text.splitlines(True))]
+        with tempfile.TemporaryDirectory() as folder:
+            for data in saved:
+                with open(folder + '/load', 'wb') as file:
+                    file.write(data)
+                self.assertEqual(profile.read(folder + '/load'), profile.Profile(keys=5000, mix='get:1,set:3'), data)
+            with open(folder + '/load', 'wb') as file:
+                file.write('# mine\r\nkeys none\r\n'.encode('utf-16'))
+            self.assertRaisesRegex(Failure, 'load:2: keys needs', profile.read, folder + '/load')
+
     def test_faults_name_their_line(self):
         for line in ('keys', 'keys 0', 'keys 1 2', 'mix get:0', 'mix eval', 'dist normal', 'host example', 'rate -1',
                      'server cluster-seeds example:1', 'server maxmemory 1gb', 'server io --dir', 'server io'):

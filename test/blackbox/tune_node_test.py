@@ -99,6 +99,12 @@ def finds_the_load_again(server):
     return got, text
 
 
+def write(path, data):
+    with open(path, 'wb') as file:
+        file.write(data)
+    return path
+
+
 @suite.test
 def records_weft(t):
     got, text = finds_the_load_again(t.start(['--batch-commands', 16, '--maxmemory', '1gb', '--appendonly', 'yes',
@@ -154,6 +160,10 @@ def passwords_tls_and_few_rights(t):
         words = ['--record', '127.0.0.1:%d' % port, '--seconds', 0.1, '--cert', folder + '/ada.crt', '--key',
                  folder + '/ada.key']
         true('certificate' in tune(*words, password='sesame', status=1), 'an unknown authority is believed')
+        true('ada.ext is not in PEM' in tune(*words, '--cacert', write(folder + '/ada.ext', b'x'), status=1), 'no name')
+        for name, encoding in ('ca.crt', 'utf-16'), ('ada.crt', 'utf-8-sig'), ('ada.key', 'utf-16'):
+            with open(os.path.join(folder, name)) as file:
+                write(file.name, file.read().replace('\n', '\r\n').encode(encoding))
         words += ['--cacert', folder + '/ca.crt']
         true('REDISCLI_AUTH' in tune(*words, status=1), 'no hint')
         true('WRONGPASS' in tune(*words, password='barley', status=1), 'no reason')

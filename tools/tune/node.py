@@ -4,7 +4,7 @@ import contextlib
 import os
 import ssl
 
-from . import Failure
+from . import Failure, files
 from .resp import Connection, Refused
 
 PASSWORD = 'REDISCLI_AUTH'  # no option: every process of the machine can read a command line
@@ -20,13 +20,22 @@ def address(text):
     return host.strip('[]'), int(port)
 
 
+def _tls_context(options: argparse.Namespace) -> ssl.SSLContext:
+    with contextlib.ExitStack() as stack:
+        paths = options.cacert, options.cert, options.key
+        cacert, cert, key = (stack.enter_context(files.as_pem(path)) if path else None for path in paths)
+        try:
+            context = ssl.create_default_context(cafile=cacert)
+            if cert:
+                context.load_cert_chain(cert, key)
+        except ssl.SSLError as error:
+            raise Failure('cannot load %s: %s' % (', '.join(filter(None, paths)), error)) from None
+    return context
+
+
 def connect(where, options):
     """A connection that is logged in."""
-    context = None
-    if options.tls or options.cacert or options.cert:
-        context = ssl.create_default_context(cafile=options.cacert)
-        if options.cert:
-            context.load_cert_chain(options.cert, options.key)
+    context = _tls_context(options) if options.tls or options.cacert or options.cert else None
     password = os.environ.get(PASSWORD)
     if options.user and password is None:
         raise Failure('--user needs a password in the variable %s' % PASSWORD)

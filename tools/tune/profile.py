@@ -6,7 +6,7 @@ import dataclasses
 import math
 import re
 
-from . import Failure
+from . import Failure, files
 from .knobs import KNOBS
 
 # weft-bench's names, by the keys that they use.
@@ -161,5 +161,4 @@ def parse(text, source='profile'):
 
 
 def read(path):
-    with open(path, encoding='utf-8', errors='replace') as file:
-        return parse(file.read(), path)
+    return parse(files.read_text(path), path)
