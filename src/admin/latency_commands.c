@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "shard/meter/report.h"
+#include "command/introspection.h"
 
 /* ---- LATEST, HISTORY, RESET ---- */
 
@@ -248,7 +249,7 @@ void cmd_latency_histogram(struct command_context *ctx)
     for (uint16_t id = 0; ctx->argc == 2 && id < command_count(); id++)
         commands += reply_command(ctx->reply, report, command_at(id));
     for (int i = 2; i < ctx->argc; i++) {
-        const struct command *command = command_lookup_full(ctx->argv[i].ptr, ctx->argv[i].len);
+        const struct command *command = introspection_find(ctx->config, ctx->argv[i]);
         if (!command) continue;
         commands += reply_command(ctx->reply, report, command);
         for (uint16_t sub = 0; sub < command->subcommand_count; sub++)

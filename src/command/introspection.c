@@ -1,7 +1,7 @@
 /* COMMAND and its subcommands but DOCS (introspection_docs.c), and the HELP of every container: the command
  * table as clients see it.
  *
- * Only supported commands are shown: a client that looks a command up here may call it. Shapes and error
+ * Only commands that are supported, and that rename-command has not removed, are shown. Shapes and error
  * texts are those of Redis 8.0 in RESP2 and RESP3; the order of the commands is the table's (by name), which
  * clients must not rely on, since Redis's own is random. Everything is read from constant data: no key, no
  * session. Cost: O(commands shown). Tests: test/unit/command_introspection_test.c,
@@ -9,23 +9,47 @@
 #include "command/command.h"
 #include "command/introspection.h"
 
+#include <stdio.h>
+
 #include "base/check.h"
 #include "base/glob.h"
+#include "config/config_text.h"
 
 /* ---- which rows a client sees ---- */
 
-const struct command *introspection_find(struct slice name)
+const struct command *introspection_find(const struct config *config, struct slice name)
 {
-    const struct command *row = command_lookup_full(name.ptr, name.len);
+    const char *bar = name.len ? memchr(name.ptr, '|', name.len) : NULL;
+    const size_t len = bar ? (size_t)(bar - name.ptr) : name.len;
+    const struct command *container;
+    const struct command *row =
+        command_resolve_renamed(config, &(struct slice){name.ptr, len}, 1, &container);
+    if (row && bar) row = command_lookup_sub(row, bar + 1, name.len - len - 1);
     return row != NULL && row->status == COMMAND_SUPPORTED ? row : NULL;
 }
 
-uint64_t introspection_count(const struct command *container)
+bool introspection_shows(const struct config *config, const struct command *row)
 {
-    const struct command *row = container ? container->subcommands : command_at(0);
-    uint16_t count = container ? container->subcommand_count : command_top_count();
+    struct slice name = config_slice((row->container ? row->container : row)->name);
+    for (size_t i = 0; i < config->rename_count; i++)
+        if (slice_is_word(name, config->renames[i].from.ptr))
+            name = config_text_slice(&config->renames[i].to);
+    return row->status == COMMAND_SUPPORTED && name.len > 0;
+}
+
+uint64_t introspection_count(const struct config *config)
+{
+    uint64_t shown = 0;
+    for (uint16_t id = 0; id < command_top_count(); id++)
+        shown += introspection_shows(config, command_at(id));
+    return shown;
+}
+
+uint64_t introspection_count_subcommands(const struct command *container)
+{
     uint64_t supported = 0;
-    for (uint16_t i = 0; i < count; i++) supported += row[i].status == COMMAND_SUPPORTED;
+    for (uint16_t i = 0; i < container->subcommand_count; i++)
+        supported += container->subcommands[i].status == COMMAND_SUPPORTED;
     return supported;
 }
 
@@ -118,7 +142,7 @@ static void reply_info(struct reply *reply, const struct command *row)
     reply_set(reply, row->key_spec_count);
     for (uint8_t i = 0; i < row->key_spec_count; i++) reply_key_spec(reply, &row->key_specs[i]);
     /* Redis sends an empty set when there are none, yet an array of them when there are. */
-    uint64_t count = row->subcommand_count > 0 ? introspection_count(row) : 0;
+    uint64_t count = introspection_count_subcommands(row);
     if (count == 0) {
         reply_set(reply, 0);
         return;
@@ -132,16 +156,16 @@ static void reply_info(struct reply *reply, const struct command *row)
 /* COMMAND */
 void cmd_command(struct command_context *ctx)
 {
-    reply_array(ctx->reply, introspection_count(NULL));
+    reply_array(ctx->reply, introspection_count(ctx->config));
     for (uint16_t id = 0; id < command_top_count(); id++) {
-        if (command_at(id)->status == COMMAND_SUPPORTED) reply_info(ctx->reply, command_at(id));
+        if (introspection_shows(ctx->config, command_at(id))) reply_info(ctx->reply, command_at(id));
     }
 }
 
 /* COMMAND COUNT */
 void cmd_command_count(struct command_context *ctx)
 {
-    reply_integer(ctx->reply, (int64_t)introspection_count(NULL));
+    reply_integer(ctx->reply, (int64_t)introspection_count(ctx->config));
 }
 
 /* COMMAND INFO [name ...] */
@@ -153,7 +177,7 @@ void cmd_command_info(struct command_context *ctx)
     }
     reply_array(ctx->reply, (uint64_t)ctx->argc - 2);
     for (int i = 2; i < ctx->argc; i++) {
-        const struct command *row = introspection_find(ctx->argv[i]);
+        const struct command *row = introspection_find(ctx->config, ctx->argv[i]);
         if (row)
             reply_info(ctx->reply, row);
         else
@@ -167,7 +191,6 @@ enum list_filter { FILTER_NONE, FILTER_MODULE, FILTER_CATEGORY, FILTER_PATTERN }
 
 static bool passes(const struct command *row, enum list_filter filter, struct slice arg, uint32_t category)
 {
-    if (row->status != COMMAND_SUPPORTED) return false;
     switch (filter) {
     case FILTER_NONE: return true;
     case FILTER_MODULE: return false; /* there are no modules */
@@ -204,7 +227,7 @@ void cmd_command_list(struct command_context *ctx)
     size_t mark = reply_defer(ctx->reply, 100);
     for (uint16_t id = 0; id < command_count(); id++) {
         const struct command *row = command_at(id);
-        if (!passes(row, filter, arg, category)) continue;
+        if (!introspection_shows(ctx->config, row) || !passes(row, filter, arg, category)) continue;
         reply_bulk(ctx->reply, row->full_name, row->full_name_len);
         count++;
     }
@@ -218,7 +241,7 @@ static void reply_keys(struct command_context *ctx, bool with_flags)
     const struct slice *argv = ctx->argv + 2;
     size_t argc = (size_t)ctx->argc - 2;
     const struct command *container;
-    const struct command *row = command_resolve(argv, argc, &container);
+    const struct command *row = command_resolve_renamed(ctx->config, argv, argc, &container);
     struct command_keys keys;
     if (row == NULL || row->status != COMMAND_SUPPORTED) {
         reply_error(ctx->reply, "ERR Invalid command specified");
@@ -317,9 +340,11 @@ void cmd_container_help(struct command_context *ctx)
     const struct command *container = ctx->command->container;
     CHECK(container != NULL);
     struct line line = {.len = 0};
-    put_upper(&line, container->name);
+    char called[64]; /* rename-command may have given it another name */
+    snprintf(called, sizeof called, "%.*s", (int)ctx->argv[0].len, ctx->argv[0].ptr);
+    put_upper(&line, strpbrk(called, "\r\n") ? container->name : called);
     put(&line, " <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
-    uint64_t others = introspection_count(container) - 1;
+    uint64_t others = introspection_count_subcommands(container) - 1;
     reply_array(ctx->reply, 1 + 2 * others + 2);
     reply_status(ctx->reply, line.text);
     for (uint16_t i = 0; i < container->subcommand_count; i++) {

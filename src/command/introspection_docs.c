@@ -67,7 +67,7 @@ static void reply_docs(struct reply *reply, const struct command *row)
 {
     const struct command_doc *doc = row->doc;
     bool deprecated = doc->deprecated_since != NULL;
-    uint64_t subcommands = row->subcommand_count > 0 ? introspection_count(row) : 0;
+    uint64_t subcommands = introspection_count_subcommands(row);
     uint64_t pairs = 4;
     pairs += deprecated || doc->syscmd;
     pairs += deprecated;
@@ -108,20 +108,20 @@ static void reply_docs(struct reply *reply, const struct command *row)
 void cmd_command_docs(struct command_context *ctx)
 {
     if (ctx->argc == 2) {
-        reply_map(ctx->reply, introspection_count(NULL));
+        reply_map(ctx->reply, introspection_count(ctx->config));
         for (uint16_t id = 0; id < command_top_count(); id++) {
             const struct command *row = command_at(id);
-            if (row->status != COMMAND_SUPPORTED) continue;
+            if (!introspection_shows(ctx->config, row)) continue;
             reply_bulk(ctx->reply, row->full_name, row->full_name_len);
             reply_docs(ctx->reply, row);
         }
         return;
     }
     uint64_t count = 0;
-    for (int i = 2; i < ctx->argc; i++) count += introspection_find(ctx->argv[i]) != NULL;
+    for (int i = 2; i < ctx->argc; i++) count += introspection_find(ctx->config, ctx->argv[i]) != NULL;
     reply_map(ctx->reply, count);
     for (int i = 2; i < ctx->argc; i++) {
-        const struct command *row = introspection_find(ctx->argv[i]);
+        const struct command *row = introspection_find(ctx->config, ctx->argv[i]);
         if (row == NULL) continue;
         reply_bulk(ctx->reply, row->full_name, row->full_name_len);
         reply_docs(ctx->reply, row);

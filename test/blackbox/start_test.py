@@ -490,6 +490,35 @@ def rename_command(t):
 
 
 @suite.test
+def renamed_commands_are_described_as_in_redis(t):
+    """The expected replies are those of Redis 8.0."""
+    renames = ('FLUSHDB', ''), ('OBJECT', ''), ('GET', 'FETCH'), ('CONFIG', 'MyConf'), ('SET', 'X1'), ('X1', 'X2')
+    c = t.start([word for pair in renames for word in ('--rename-command', *pair)]).conn()
+    for name in 'flushdb', 'object|freq', 'get', 'config', 'config|get', 'set', 'x1', '', '|':
+        equal((c('COMMAND', 'INFO', name), c('COMMAND', 'DOCS', name)), ([None], []))
+    for name, shown in ('fetch', b'get'), ('myconf', b'config'), ('MYCONF|get', b'config|get'), ('x2', b'set'):
+        equal((c('COMMAND', 'INFO', name)[0][0], c('COMMAND', 'DOCS', name)[0]), (shown, shown))
+    everything = {row[0] for row in t.server.conn()('COMMAND')}
+    left = everything - {b'flushdb', b'object'}
+    equal({row[0] for row in c('COMMAND')}, left)
+    equal(set(c('COMMAND', 'DOCS')[::2]), left)
+    equal({name.partition(b'|')[0] for name in c('COMMAND', 'LIST')}, left)
+    equal(c('COMMAND', 'COUNT'), len(everything) - 2)
+    equal(c('COMMAND', 'LIST', 'FILTERBY', 'PATTERN', 'fetch'), [])
+    true(b'flushdb' not in c('COMMAND', 'LIST', 'FILTERBY', 'ACLCAT', 'dangerous'), 'a filter shows it')
+    equal(c('COMMAND', 'GETKEYS', 'fetch', 'k'), [b'k'])
+    for words in ('GETKEYS', 'get', 'k'), ('GETKEYSANDFLAGS', 'object', 'freq', 'k'):
+        equal(c.call('COMMAND', *words), ('-', b'ERR Invalid command specified'))
+    true(c('MYCONF', 'HELP')[0].startswith(b'MYCONF <subcommand>'), 'the help has the name to type')
+    c('FETCH', 'k')
+    equal((c('LATENCY', 'HISTOGRAM', 'fetch')[::2], c('LATENCY', 'HISTOGRAM', 'get')), ([b'get'], []))
+    # ACL rules keep the original names.
+    true({b'flushdb', b'config|get'} <= set(c('ACL', 'CAT', 'dangerous')), 'ACL CAT leaves one out')
+    equal(c('ACL', 'SETUSER', 'u', '+flushdb', '+get'), b'OK')
+    equal(c.call('ACL', 'SETUSER', 'u', '+fetch')[0], '-')
+
+
+@suite.test
 def config_set_and_rewrite(t):
     s = t.start(start=False)
     conf = os.path.join(s.dir, 'rewrite.conf')

@@ -9,12 +9,15 @@
 
 #include "command/command.h"
 #include "command/introspection.h"
+#include "config/config.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { ARGS_MAX = 16 };
+
+static const struct config no_renames;
 
 /* Runs a command line (words separated by spaces) into a fresh reply; *len is its length. */
 static char *run(const char *line, uint8_t resp, size_t *len)
@@ -33,7 +36,8 @@ static char *run(const char *line, uint8_t resp, size_t *len)
     assert_non_null(row);
     assert_non_null(row->handler);
     assert_true(command_arity_fits(row, (size_t)argc));
-    struct command_context ctx = {.argv = argv, .argc = argc, .command = row, .reply = &reply};
+    struct command_context ctx = {
+        .argv = argv, .argc = argc, .command = row, .reply = &reply, .config = &no_renames};
     row->handler(&ctx);
     assert_false(reply.failed);
     size_t capacity;
@@ -127,7 +131,7 @@ static void unsupported_commands_are_hidden(void **state)
         const struct command *row = command_at(id);
         struct slice name = {row->full_name, row->full_name_len};
         bool seen = row->status == COMMAND_SUPPORTED;
-        assert_ptr_equal(introspection_find(name), seen ? row : NULL);
+        assert_ptr_equal(introspection_find(&no_renames, name), seen ? row : NULL);
         supported += seen && row->container == NULL;
         char line[128];
         snprintf(line, sizeof line, "COMMAND INFO %s", row->full_name);
@@ -135,7 +139,7 @@ static void unsupported_commands_are_hidden(void **state)
         assert_int_equal(strcmp(shown, "*1 _ ") != 0, seen);
         free(shown);
     }
-    assert_int_equal(introspection_count(NULL), supported);
+    assert_int_equal(introspection_count(&no_renames), supported);
     char wanted[32];
     snprintf(wanted, sizeof wanted, ":%u ", (unsigned)supported);
     expect_both("COMMAND COUNT", wanted);
