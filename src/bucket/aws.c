@@ -88,7 +88,7 @@ int aws_setting(const struct aws *aws, const char *name, char *value, size_t roo
 bool aws_trust(struct aws *aws, char error[TLS_ERROR_MAX])
 {
     const char *file = aws->ca_file[0] ? aws->ca_file : aws_variable(aws, "AWS_CA_BUNDLE");
-    if (!aws->tls) aws->tls = http_trust(aws->io, file, aws->environment, error);
+    if (!aws->tls) aws->tls = http_trust_create(aws->io, file, aws->environment, error);
     return aws->tls != NULL;
 }
 

@@ -6,7 +6,7 @@
 
 #include "base/slice.h"
 #include "http/text.h"
-#include "io/tls/tls.h"
+#include "http/trust.h"
 
 #define AWS_REGION_MAX 64
 #define AWS_TOKEN_MAX  8192
@@ -18,7 +18,7 @@ struct aws {
     char *const *environment;
     char region[AWS_REGION_MAX];
     char ca_file[HTTP_PATH_MAX]; /* "": what the variables say, or the system's */
-    struct tls_context *tls;     /* NULL until it is needed; the owner releases it */
+    struct http_trust *tls;      /* NULL until it is needed; the owner destroys it */
     int64_t clock_error_s;       /* the store's clock minus ours, since it has complained */
 };
 

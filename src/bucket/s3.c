@@ -534,7 +534,7 @@ static void s3_destroy(struct bucket *bucket)
     struct s3 *s = (struct s3 *)bucket;
     http_free(&s->credentials.http);
     for (int i = 0; i < BUCKET_AT_ONCE; i++) http_free(&s->tries[i].http);
-    if (s->aws.tls) tls_context_release(s->aws.tls);
+    http_trust_destroy(s->aws.tls);
     free(s);
 }
 

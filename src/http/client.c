@@ -5,7 +5,6 @@
  * so a send that fails ends nothing, what is received does. */
 #include "http/client.h"
 #include "base/check.h"
-#include "base/environment.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -18,19 +17,6 @@
 #define IDLE_US        15000000     /* after more, who knows whether the way to the server is still there */
 #define FIRST_BODY_MAX 4096         /* room at first, when the length is not told */
 
-struct tls_context *http_trust(struct io *io, const char *file, char *const *environment,
-                               char error[TLS_ERROR_MAX])
-{
-    static const char *const systems[] = {"/etc/ssl/certs/ca-certificates.crt",
-                                          "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem",
-                                          "/etc/ssl/cert.pem"};
-    if (!file) file = environment_get(environment, "SSL_CERT_FILE");
-    for (size_t i = 0; !file && i < ARRAY_LEN(systems); i++)
-        if (io_file_size(io, systems[i]) > 0) file = systems[i];
-    struct tls_settings settings = {.ca_cert_file = file ? file : systems[0], .checks_name = true};
-    return tls_context_create_client(io, &settings, error);
-}
-
 static void close_link(struct http_client *c)
 {
     if (c->link != HTTP_CONNECTING && c->link != HTTP_OPEN) return;
@@ -40,11 +26,17 @@ static void close_link(struct http_client *c)
 
 static void fail(struct http_client *c, int error, const char *why)
 {
+    const bool is_open = c->link == HTTP_CONNECTING || c->link == HTTP_OPEN;
+    const char *tls_failure =
+        is_open && error != -EKEYREJECTED && error != -ECANCELED ? io_tls_explain(c->conn) : NULL;
     close_link(c);
     if (c->step != HTTP_WAITING && c->step != HTTP_RUNNING) return;
     c->step = HTTP_ENDED;
     c->answer.error = error;
     c->answer.why = why ? why : strerror(-error);
+    if (!tls_failure) return;
+    snprintf(c->tls_why, sizeof c->tls_why, "the TLS handshake or connection failed: %s", tls_failure);
+    c->answer.why = c->tls_why;
 }
 
 /* ---- the parser's calls: anything but 0 stops it ---- */
@@ -155,7 +147,7 @@ static void go_on(struct http_client *c)
     int error = 0;
     if (c->step != HTTP_WAITING) return;
     if (c->link == HTTP_NONE) {
-        c->conn = c->url.tls ? io_tls_connect(c->io, c->request.tls, c->url.host, c->url.port, c, &error)
+        c->conn = c->url.tls ? http_trust_connect(c->request.tls, c->url.host, c->url.port, c, &error)
                              : io_connect(c->io, c->url.host, c->url.port, c, &error);
         if (!c->conn) return fail(c, error, NULL);
         c->link = HTTP_CONNECTING;
@@ -203,8 +195,8 @@ static void on_received(struct http_client *c, const struct io_completion *done)
 static void on_connected(struct http_client *c, int error)
 {
     const char *distrust = error == -EPROTO && c->url.tls ? io_tls_distrust(c->conn) : NULL;
-    if (distrust) return fail(c, -EKEYREJECTED, distrust);
-    if (error == -EPROTO) return fail(c, error, "the TLS handshake failed");
+    const char *bad_file = distrust ? http_trust_error(c->request.tls) : NULL;
+    if (distrust) return fail(c, -EKEYREJECTED, bad_file ? bad_file : distrust);
     if (error) return fail(c, error, error == -EHOSTUNREACH ? "the host is unknown or unreachable" : NULL);
     c->link = HTTP_OPEN;
     note_moved(c, 0);

@@ -13,7 +13,7 @@
 #define WEFT_HTTP_CLIENT_H
 
 #include "http/text.h"
-#include "io/tls/tls.h"
+#include "http/trust.h"
 
 #include <http_parser.h>
 
@@ -23,7 +23,7 @@
 
 struct http_request {
     const struct http_url *url; /* whom to ask; its path is not looked at. Copied */
-    struct tls_context *tls;    /* if the url wants it; must stay until the answer */
+    struct http_trust *tls;     /* if the url wants it; must stay until the answer */
     const char *head;           /* the request line (not HEAD) and all fields but Content-Length; copied */
     const void *body;           /* NULL: none, not even an empty one. Must stay until the answer */
     size_t body_len;
@@ -35,7 +35,7 @@ struct http_answer {
     /* 0, or -errno: of the connection; -ETIMEDOUT; -ECANCELED; -EKEYREJECTED: the server's certificate;
      * -EBADMSG: it was not HTTP; -EFBIG: the body is above the limit. Then only the next two count. */
     int error;
-    const char *why; /* the error in words; static */
+    const char *why; /* the error in words */
     bool was_sent;   /* the server may have got the request */
     int status;
     char *body; /* with a NUL behind; malloc'ed: who takes it sets NULL here */
@@ -58,12 +58,8 @@ struct http_client {
     int64_t begun_us, moved_us;
     http_parser parser;
     struct http_answer answer;
+    char tls_why[160];
 };
-
-/* For `tls`: trusts the authorities in `file`, or (NULL) those of SSL_CERT_FILE or of the system. NULL with a
- * sentence. */
-struct tls_context *http_trust(struct io *io, const char *file, char *const *environment,
-                               char error[TLS_ERROR_MAX]);
 
 void http_begin(struct http_client *client, const struct http_request *request);
 void http_take(struct http_client *client, const struct io_completion *done);

@@ -50,7 +50,7 @@ struct http_call {
 struct http_server {
     struct io *io;
     struct http_handler handler;
-    struct tls_context *tls;
+    struct tls_slot *tls; /* NULL: plain */
     struct http_server_stats stats;
     struct http_call calls[SLOTS];
 };
@@ -420,7 +420,7 @@ static void on_accepted(struct http_server *server, io_socket plain)
 {
     struct http_call *c = server->calls;
     while (c < server->calls + SLOTS && c->state != FREE) c++;
-    io_socket socket = server->tls ? io_tls_accept(server->tls, plain) : plain;
+    io_socket socket = tls_slot_accept(server->tls, plain);
     if (socket == IO_SOCKET_NONE) return io_discard(server->io, plain);
     struct io_conn *conn = c < server->calls + SLOTS ? io_attach(server->io, socket, c) : NULL;
     if (!conn) return io_discard(server->io, socket);
@@ -512,10 +512,9 @@ int http_server_listen_unix(struct http_server *server, const char *path)
     return io_listen_unix(server->io, path, 0, BACKLOG, server, &listener);
 }
 
-void http_server_secure(struct http_server *server, struct tls_context *context)
+void http_server_secure(struct http_server *server, struct tls_slot *slot)
 {
-    tls_context_release(server->tls);
-    server->tls = context;
+    server->tls = slot;
 }
 
 const struct http_server_stats *http_server_stats(const struct http_server *server)
@@ -528,6 +527,5 @@ void http_server_destroy(struct http_server *server)
     if (!server) return;
     for (struct http_call *c = server->calls; c < server->calls + SLOTS; c++)
         if (c->state != FREE) vacate(c);
-    tls_context_release(server->tls);
     free(server);
 }

@@ -20,6 +20,7 @@
 
 #include "base/slice.h"
 #include "io/tls/tls.h"
+#include "io/tls/tls_slot.h"
 
 #define HTTP_SERVER_CONNS_MAX   128
 #define HTTP_SERVER_HEAD_MAX    16384
@@ -52,8 +53,8 @@ struct http_server *http_server_create(struct io *io,
 int http_server_listen(struct http_server *server, const char *address, uint16_t port);
 /* The same at a Unix socket, which those may use whom the umask allows it. 0 or -errno. */
 int http_server_listen_unix(struct http_server *server, const char *path);
-/* Who comes from now on speaks TLS. Takes the caller's reference. */
-void http_server_secure(struct http_server *server, struct tls_context *context);
+/* Who comes from now on speaks TLS, with the slot's context. The slot must outlive the server. */
+void http_server_secure(struct http_server *server, struct tls_slot *slot);
 bool http_server_take(struct http_server *server, const struct io_completion *done); /* false: not its own */
 /* Once a turn. Returns when the next one is due: monotonic; INT64_MAX: never. */
 int64_t http_server_step(struct http_server *server);

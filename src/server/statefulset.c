@@ -126,7 +126,7 @@ enum statefulset_verdict statefulset_ask(struct io *io, const struct statefulset
     if (!find_server(pod->environment, &url, why) || !write_head(io, pod, &url, &head, why))
         return STATEFULSET_REFUSED;
     snprintf(authority, sizeof authority, "%s/ca.crt", pod->account);
-    struct tls_context *tls = http_trust(io, authority, pod->environment, error);
+    struct http_trust *tls = http_trust_create(io, authority, pod->environment, error);
     if (!tls) {
         http_print(why, "%s\n", error);
         return STATEFULSET_REFUSED;
@@ -134,6 +134,6 @@ enum statefulset_verdict statefulset_ask(struct io *io, const struct statefulset
     struct http_request request = {
         .url = &url, .tls = tls, .head = head.at, .limit = OBJECT_MAX, .silence_us = SILENCE_US};
     enum statefulset_verdict verdict = exchange(io, &request, pod, why);
-    tls_context_release(tls);
+    http_trust_destroy(tls);
     return verdict;
 }

@@ -109,8 +109,7 @@ struct shard {
     struct session *pause_waiters, *reshard_waiters, *turn_waiters;
     /* shard 0 only */
     struct shard_door entrances[DOOR_KINDS];
-    struct tls_context *tls; /* for whom it accepts at the TLS port; NULL: there is none */
-    int64_t tls_warn_at_us;  /* when to look whether its certificate ends soon */
+    int64_t tls_warn_at_us; /* when to look whether a certificate ends soon; 0: never */
     uint64_t next_client_id;
     struct reshard *reshard;
     /* execution */

@@ -93,6 +93,7 @@ void node_destroy(struct node *node)
     tracking_destroy(node);
     script_cache_free(&node->scripts);
     functions_free(node);
+    for (int use = 0; use < NODE_TLS_USES; use++) tls_slot_set(&node->tls[use], NULL);
     acl_release(node->acl);
     for (int i = 0; i < SHARDS_MAX; i++) acl_release(atomic_load(&node->doors[i].acl));
     for (int from = 0; from < SHARDS_MAX; from++)

@@ -16,6 +16,7 @@
 #include "base/inbox.h"
 #include "base/ring.h"
 #include "config/config.h"
+#include "io/tls/tls_slot.h"
 #include "script/cache.h"
 #include "script/sources.h"
 #include "store/home.h"
@@ -23,6 +24,13 @@
 
 #define SHARDS_MAX 64 /* one word has a bit for each */
 #define MAIL_SLOTS 16
+
+enum node_tls_use {
+    NODE_TLS_CLIENTS,  /* accepts at tls-port, and at http-port with http-tls */
+    NODE_TLS_PEERS,    /* accepts at cluster-port */
+    NODE_TLS_OUTGOING, /* connects to peers, to a primary and to the targets of MIGRATE */
+    NODE_TLS_USES
+};
 
 struct acl;
 struct archive;
@@ -262,7 +270,6 @@ struct node {
     struct node_console {         /* console.h */
         struct inbox arrivals;
         _Atomic uint32_t count;
-        _Atomic(struct tls_context *) tls;
     } console;
     _Atomic(struct followers *) followers; /* NULL: there have been none */
     _Atomic uint32_t role;         /* does it follow a master? replica.h; all three are shard 0's to write */
@@ -279,9 +286,10 @@ struct node {
     const char *io_name;
     int compiler[3]; /* its version; 0.0.0 where a run must not depend on it */
     char os[128];
-    char executable[1024];           /* absolute path */
-    _Atomic uint16_t port, tls_port; /* that it listens on */
-    _Atomic int64_t tls_expires_s;   /* when the certificate ends: seconds since 1970; 0: there is none */
+    char executable[1024];              /* absolute path */
+    _Atomic uint16_t port, tls_port;    /* that it listens on */
+    _Atomic int64_t tls_expires_s;      /* when the certificate ends: seconds since 1970; 0: there is none */
+    struct tls_slot tls[NODE_TLS_USES]; /* filled by clients/secure.c; empty where the use is off */
 };
 
 /* Allocates partitions; NULL without memory. `shards` rings are made by node_add_shard. */

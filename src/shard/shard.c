@@ -109,7 +109,6 @@ void shard_destroy(struct shard *shard)
     meter_free(shard);
     users_end(shard);
     monitor_free(shard);
-    tls_context_release(shard->tls);
     config_free(&shard->config);
     command_stats_destroy(shard->command_stats);
     free(shard);
@@ -252,7 +251,7 @@ static void cron(struct shard *shard)
     eval_forget(shard);
     functions_refresh(shard);
     HOOKS_CALL(shard, tick, shard);
-    if (shard->tls && shard->now_monotonic_us >= shard->tls_warn_at_us) secure_warn(shard);
+    if (shard->tls_warn_at_us && shard->now_monotonic_us >= shard->tls_warn_at_us) secure_warn(shard);
     shard->span.start_us = io_monotonic_us(shard->io); /* what is read last counts as the turn's end */
     shard->stats.cron_us += (uint64_t)(shard->span.start_us - start_us);
 }

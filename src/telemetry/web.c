@@ -290,9 +290,7 @@ static bool open_port(struct telemetry *t, char *error, size_t error_len)
         snprintf(error, error_len, "Cannot listen on http-port: out of memory");
         return false;
     }
-    struct tls_context *tls = console_take_tls(t->node);
-    CHECK((tls != NULL) == t->config.http_tls);
-    http_server_secure(web->server, tls);
+    if (t->config.http_tls) http_server_secure(web->server, &t->node->tls[NODE_TLS_CLIENTS]);
     int count = 0;
     struct slice word;
     for (const char *list = t->config.http_bind.ptr; next_word(&list, &word);) {
@@ -323,10 +321,7 @@ bool web_start(struct telemetry *t, char *error, size_t error_len)
 bool web_take(struct telemetry *t, const struct io_completion *done)
 {
     if (t->web && t->web->probes && http_server_take(t->web->probes, done)) return true;
-    if (!t->web || !t->web->server) return false;
-    struct tls_context *tls = done->op == IO_ACCEPT ? console_take_tls(t->node) : NULL;
-    if (tls) http_server_secure(t->web->server, tls);
-    return http_server_take(t->web->server, done);
+    return t->web && t->web->server && http_server_take(t->web->server, done);
 }
 
 void web_step(struct telemetry *t)

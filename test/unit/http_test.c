@@ -257,10 +257,10 @@ static void checks_who_the_server_is(void **state)
         struct caller *c = caller_create(suite_create(backend, 1));
         char error[TLS_ERROR_MAX];
         struct tls_settings server = tls_settings_of("server");
-        struct tls_settings client = {.ca_cert_file = tls_file(cases[i].trusted), .checks_name = true};
         server.auth = TLS_AUTH_NO;
         c->web->s->tls = tls_context_create(c->client.io, &server, error);
-        c->request.tls = c->web->s->tls_client = tls_context_create_client(c->client.io, &client, error);
+        struct http_trust *trust = http_trust_create(c->client.io, tls_file(cases[i].trusted), NULL, error);
+        c->request.tls = trust;
         c->url.tls = true;
         strcpy(c->url.host, cases[i].host);
         web_say(c->web, HELLO);
@@ -269,6 +269,7 @@ static void checks_who_the_server_is(void **state)
         assert_int_equal(answer->was_sent, !cases[i].why);
         assert_has(answer->error ? answer->why : answer->body, cases[i].why ? cases[i].why : "hello");
         caller_destroy(c);
+        http_trust_destroy(trust);
     }
 }
 

@@ -71,7 +71,8 @@ struct tls_conn {
     bool mute : 1;    /* nothing more can be sent; what the peer has sent still comes */
     bool end_due : 1; /* the owner has to hear of the end */
     bool below_paused : 1, below_detaching : 1;
-    bool over : 1; /* the backend has let go of it */
+    bool answered : 1; /* the peer has sent a byte */
+    bool over : 1;     /* the backend has let go of it */
 };
 
 static struct tls_conn *of_base(struct io_conn *conn)
@@ -351,6 +352,7 @@ static int received(struct tls_layer *t, struct tls_conn *c, const struct io_com
     }
     const uint8_t *data = completion->data;
     size_t len = (size_t)completion->result;
+    c->answered = true;
     if (c->secured && c->kept_len == 0) {
         t->wire.in = data;
         t->wire.in_len = len;
@@ -820,6 +822,29 @@ const char *io_tls_distrust(struct io_conn *conn)
     return c->end != NULL ? c->context->cipher->distrust(c->end) : NULL;
 }
 
+const char *io_tls_failure(struct io_conn *conn)
+{
+    if (conn->io->ops != &conn_ops) return NULL;
+    const struct tls_conn *c = of_base(conn);
+    return c->end != NULL ? c->context->cipher->failure(c->end) : NULL;
+}
+
+const char *io_tls_explain(struct io_conn *conn)
+{
+    if (conn->io->ops != &conn_ops) return NULL;
+    const struct tls_conn *c = of_base(conn);
+    if (c->end != NULL && !c->answered) return "the peer did not answer, so that port may not use TLS";
+    return io_tls_failure(conn);
+}
+
+bool io_tls_is_opening(const uint8_t *bytes, size_t len, bool has_connected)
+{
+    const size_t alert_len = sizeof TLS_PLAIN_PEER_ALERT - 1;
+    if (has_connected) return len == alert_len && memcmp(bytes, TLS_PLAIN_PEER_ALERT, alert_len) == 0;
+    /* A handshake record of version 3.x, whose first message is a ClientHello. */
+    return len > 5 && bytes[0] == 0x16 && bytes[1] == 3 && bytes[5] == 1;
+}
+
 bool io_tls_is_quiet(struct io_conn *conn)
 {
     return conn->io->ops != &conn_ops || of_base(conn)->flying == NULL;
@@ -851,6 +876,11 @@ bool io_tls_peer_name(struct io_conn *conn, enum tls_name which, char *buf, size
 int64_t tls_context_expires_s(const struct tls_context *context)
 {
     return context->expires_s;
+}
+
+bool tls_context_has_ca(const struct tls_context *context)
+{
+    return context->has_ca;
 }
 
 struct tls_context *tls_context_retain(struct tls_context *context)

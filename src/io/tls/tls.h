@@ -36,7 +36,8 @@ struct tls_settings {
     const char *ciphers, *ciphersuites;
     enum tls_auth auth; /* must a client show a certificate? */
     bool prefer_server_ciphers, session_caching;
-    bool checks_name; /* a client: tells its host (SNI), which must be in the certificate */
+    bool checks_name;        /* a client: tells its host (SNI), which must be in the certificate */
+    bool alerts_plain_peers; /* a server: answers plain text with an alert (io_tls_is_opening) */
     int64_t session_cache_size, session_cache_timeout_s;
 };
 
@@ -56,6 +57,8 @@ struct tls_context *tls_context_retain(struct tls_context *context);
 void tls_context_release(struct tls_context *context);
 /* When the certificate ends: seconds since 1970. */
 int64_t tls_context_expires_s(const struct tls_context *context);
+/* Whether it has loaded at least one CA certificate. */
+bool tls_context_has_ca(const struct tls_context *context);
 
 /* The accepted socket as one that speaks TLS; IO_SOCKET_NONE (and the socket is still the caller's) without
  * memory. */
@@ -66,6 +69,15 @@ struct io_conn *io_tls_connect(struct io *io, struct tls_context *context, const
 
 /* After IO_CONNECT with -EPROTO: what is wrong with the peer's certificate; static. NULL: it was not that. */
 const char *io_tls_distrust(struct io_conn *conn);
+/* Why TLS has failed on a connection that is not closed yet, as a static clause such as "the peer's
+ * certificate has expired". NULL: it has not, or the connection is plain. */
+const char *io_tls_failure(struct io_conn *conn);
+/* The same for a connection that has ended or timed out. Also names a peer that accepted the connection and
+ * never answered the handshake: a server without TLS does that, but so does a proxy whose server is down. */
+const char *io_tls_explain(struct io_conn *conn);
+/* For the first bytes received on a plain connection: are they a TLS client's hello or, if this side has
+ * connected, the alert of `alerts_plain_peers`? */
+bool io_tls_is_opening(const uint8_t *bytes, size_t len, bool has_connected);
 
 /* Is nothing of the layer's own on its way out? Else io_detach() waits for a peer that may never read it.
  * True for plain connections. */

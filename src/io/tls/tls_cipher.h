@@ -12,6 +12,8 @@
 #define TLS_RECORD_MORE  256   /* what encryption adds to it, at most */
 #define TLS_BUFFER_BYTES (4 * (TLS_RECORD_BYTES + TLS_RECORD_MORE))
 
+#define TLS_PLAIN_PEER_ALERT "\x15\x03\x03\x00\x02\x02\x46" /* a record: fatal alert, protocol_version */
+
 /* Encrypted bytes on their way out. */
 struct tls_buffer {
     struct tls_buffer *next; /* of those that are free */
@@ -32,6 +34,7 @@ struct tls_end;
 struct tls_context {
     const struct tls_cipher *cipher;
     int64_t expires_s; /* tls_context_expires_s() */
+    bool has_ca;
     _Atomic int users;
 };
 
@@ -50,6 +53,7 @@ struct tls_cipher {
     bool (*peer_name)(struct tls_end *end, enum tls_name which, char *buf, size_t size);
     const char *(*distrust)(
         struct tls_end *end); /* what is wrong with the peer's certificate; NULL: nothing */
+    const char *(*failure)(struct tls_end *end); /* io_tls_failure() */
 };
 
 /* For both ends. NULL: no memory. */

@@ -3,6 +3,7 @@
  * thread's queue of errors empty, as SSL_get_error() looks into it. */
 #include "io/backend.h"
 #include "io/tls/tls_cipher.h"
+#include "io/tls/tls_failure.h"
 #include "base/calendar.h"
 #include "base/check.h"
 
@@ -24,7 +25,7 @@ struct openssl_context {
     struct tls_context base;
     SSL_CTX *ssl;
     BIO_METHOD *wire;
-    bool checks_name;
+    bool checks_name, alerts_plain_peers;
 };
 
 static struct openssl_context *of_context(const struct tls_context *context)
@@ -123,8 +124,20 @@ static int outcome(SSL *ssl, int result)
 {
     int error = SSL_get_error(ssl, result);
     if (error == SSL_ERROR_WANT_READ) return -EAGAIN;
+    if (error != SSL_ERROR_ZERO_RETURN && SSL_get_app_data(ssl) == NULL)
+        SSL_set_app_data(ssl, (uintptr_t)tls_failure_text(ERR_peek_error(), SSL_get_verify_result(ssl)));
     ERR_clear_error();
     return error == SSL_ERROR_ZERO_RETURN ? 0 : -EPROTO;
+}
+
+/* OpenSSL hangs up on plain text without a word, which the peer cannot tell from a crash. */
+static void alert_plain_peer(SSL *ssl)
+{
+    const struct openssl_context *of = SSL_CTX_get_app_data(SSL_get_SSL_CTX(ssl));
+    if (!of->alerts_plain_peers || !tls_failure_is_plain_text(ERR_peek_error())) return;
+    BIO *bio = SSL_get_rbio(ssl);
+    ((struct tls_wire *)BIO_get_data(bio))->out->len = 0; /* in place of any alert of the library */
+    wire_write(bio, TLS_PLAIN_PEER_ALERT, sizeof TLS_PLAIN_PEER_ALERT - 1);
 }
 
 static int openssl_shake(struct tls_end *end)
@@ -134,6 +147,7 @@ static int openssl_shake(struct tls_end *end)
         ERR_clear_error(); /* also a success may leave some */
         return 1;
     }
+    alert_plain_peer(ssl_of(end));
     return outcome(ssl_of(end), result) == -EAGAIN ? 0 : -EPROTO;
 }
 
@@ -207,6 +221,11 @@ static const char *openssl_distrust(struct tls_end *end)
     return result == X509_V_OK ? NULL : X509_verify_cert_error_string(result);
 }
 
+static const char *openssl_failure(struct tls_end *end)
+{
+    return SSL_get_app_data(ssl_of(end));
+}
+
 static void openssl_destroy(struct tls_context *context)
 {
     struct openssl_context *of = of_context(context);
@@ -226,6 +245,7 @@ static const struct tls_cipher openssl_cipher = {
     .finish = openssl_finish,
     .peer_name = openssl_peer_name,
     .distrust = openssl_distrust,
+    .failure = openssl_failure,
 };
 
 /* ---- contexts ---- */
@@ -236,6 +256,7 @@ struct builder {
     const struct tls_settings *settings;
     SSL_CTX *ssl;
     int64_t expires_s; /* of the certificate */
+    bool has_ca;
     char *error;
 };
 
@@ -356,6 +377,7 @@ static bool trust_file(struct builder *b, const char *path)
     if (trusted == 0) refuse(b, "Failed to load CA certificates %s", path);
     ERR_clear_error();
     unload(bio, text);
+    b->has_ca |= trusted > 0;
     return trusted > 0;
 }
 
@@ -498,11 +520,14 @@ static struct tls_context *context_create(struct io *io, const struct tls_settin
     b.ssl = of->ssl = SSL_CTX_new(TLS_method());
     of->wire = wire_method();
     of->checks_name = settings->checks_name;
+    of->alerts_plain_peers = settings->alerts_plain_peers;
     if (of->ssl == NULL || of->wire == NULL || !fill(&b)) {
         openssl_destroy(&of->base);
         return NULL;
     }
+    SSL_CTX_set_app_data(of->ssl, of);
     of->base.expires_s = b.expires_s;
+    of->base.has_ca = b.has_ca;
     return &of->base;
 }
 

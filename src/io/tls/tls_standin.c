@@ -184,12 +184,14 @@ static const struct tls_cipher standin_cipher = {
     .finish = standin_finish,
     .peer_name = standin_peer_name,
     .distrust = standin_distrust,
+    .failure = standin_distrust,
 };
 
 struct tls_context *tls_standin_create(void)
 {
     struct tls_context *context = calloc(1, sizeof(*context));
     if (context != NULL)
-        *context = (struct tls_context){.cipher = &standin_cipher, .users = 1, .expires_s = INT64_MAX};
+        *context = (struct tls_context){
+            .cipher = &standin_cipher, .users = 1, .expires_s = INT64_MAX, .has_ca = true};
     return context;
 }

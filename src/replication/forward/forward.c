@@ -241,14 +241,10 @@ static struct upstream *dial(struct forwarder *forwarder, const struct replica_s
                              uint64_t client)
 {
     struct shard *shard = forwarder->shard;
-    char why[TLS_ERROR_MAX];
+    struct tls_slot *tls = target->uses_tls ? &shard_node(shard)->tls[NODE_TLS_OUTGOING] : NULL;
     int error = 0;
     struct upstream *up = calloc(1, sizeof *up);
-    struct tls_context *tls = target->uses_tls ? secure_to_master(shard, shard_config(shard), why) : NULL;
-    if (up && tls) up->conn = io_tls_connect(shard_io(shard), tls, target->host, target->port, up, &error);
-    if (up && !target->uses_tls)
-        up->conn = io_connect(shard_io(shard), target->host, target->port, up, &error);
-    tls_context_release(tls);
+    if (up) up->conn = tls_slot_connect(tls, shard_io(shard), target->host, target->port, up, &error);
     if (!up || !up->conn) {
         free(up);
         return NULL;

@@ -56,6 +56,7 @@ struct replica {
     int64_t due_us, dial_us, heard_us, hungry_us, spoken_us, down_us;
     int64_t stream_awaited_us; /* since then the master may be waiting for an ACK; 0: it is not */
     char why[REPLICA_WHY_MAX];
+    const char *tls_failure; /* of the last connection; static. NULL: none */
     uint64_t bytes_in, copies, resumes, left_out;
 };
 

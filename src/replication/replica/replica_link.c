@@ -85,6 +85,7 @@ static bool can_send(const struct replica *r)
 static void lose(struct replica *r, int error)
 {
     if (!r->lost) r->lost = error;
+    if (r->conn && !r->closes) r->tls_failure = io_tls_explain(r->conn);
     close_conn(r);
 }
 
@@ -221,21 +222,18 @@ void replica_begin(struct shard *shard)
 static void dial(struct replica *r)
 {
     struct shard *shard = r->shard;
-    const struct config *config = shard_config(shard);
     const struct replica_source primary = replica_primary(shard);
-    char why[TLS_ERROR_MAX] = "out of memory";
+    struct tls_slot *tls = primary.uses_tls ? &shard_node(shard)->tls[NODE_TLS_OUTGOING] : NULL;
     int error = 0;
     r->dial_us = shard_monotonic_us(shard) + REDIAL_US;
     if (!r->session) r->session = r->player.session = session_create(shard, 0, shard_monotonic_us(shard));
-    struct tls_context *tls = primary.uses_tls ? secure_to_master(shard, config, why) : NULL;
-    if (!r->session || (primary.uses_tls && !tls)) {
-        tls_context_release(tls);
-        fail(r, "%s", why);
+    if (!r->session) {
+        fail(r, "out of memory");
         return;
     }
-    r->conn = tls ? io_tls_connect(shard_io(shard), tls, primary.host, primary.port, r, &error)
-                  : io_connect(shard_io(shard), primary.host, primary.port, r, &error);
-    tls_context_release(tls);
+    if (r->tls_failure) secure_reload_outgoing(shard); /* the files may have been renewed */
+    r->tls_failure = NULL;
+    r->conn = tls_slot_connect(tls, shard_io(shard), primary.host, primary.port, r, &error);
     r->is_paused = false;
     r->lost = -error;
     r->greeting = 0;
@@ -465,12 +463,22 @@ static void judge_silence(struct replica *r)
 {
     const struct shard *shard = r->shard;
     int64_t timeout_s = shard_config(shard)->repl_timeout_s;
-    if (r->lost == LOST_AT_END)
+    const bool is_late =
+        !shard_has_stalled(shard) && shard_monotonic_us(shard) - r->hungry_us > timeout_s * 1000000;
+    const bool is_cut_at_once = r->state == REPLICA_GREETS && r->greeting == ASK_PING &&
+                                (r->lost == LOST_AT_END || r->lost == ECONNRESET);
+    if (is_late && r->conn && !r->closes) r->tls_failure = io_tls_explain(r->conn);
+    if (r->tls_failure)
+        fail(r, "the TLS handshake or connection failed: %s", r->tls_failure);
+    else if (is_cut_at_once && !replica_primary(r->shard).uses_tls)
+        fail(r, "the primary closed the connection without a reply; if that is its TLS port, set "
+                "tls-replication yes");
+    else if (r->lost == LOST_AT_END)
         fail(r, "the primary closed the connection");
     else if (r->lost)
         fail(r, "%s",
-             r->lost == EPROTO ? "the TLS handshake failed, or a TLS record was invalid" : strerror(r->lost));
-    else if (!shard_has_stalled(shard) && shard_monotonic_us(shard) - r->hungry_us > timeout_s * 1000000)
+             r->lost == ENOKEY ? "TLS requires tls-ca-cert-file or tls-ca-cert-dir" : strerror(r->lost));
+    else if (is_late)
         fail(r, "the primary sent nothing for %" PRId64 " s (repl-timeout)", timeout_s);
 }
 

@@ -98,7 +98,7 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
         return;
     }
     io_socket plain = socket;
-    if (door == DOOR_TLS) socket = shard->tls ? io_tls_accept(shard->tls, plain) : IO_SOCKET_NONE;
+    if (door == DOOR_TLS) socket = tls_slot_accept(&node->tls[NODE_TLS_CLIENTS], plain);
     if (socket == IO_SOCKET_NONE) {
         io_discard(shard->io, plain);
         return;

@@ -34,11 +34,6 @@ void console_post(struct node *node, struct io *io, io_socket socket, char *inpu
     io_wake(node->shards[0]->io);
 }
 
-struct tls_context *console_take_tls(struct node *node)
-{
-    return atomic_exchange(&node->console.tls, NULL);
-}
-
 /* C2. NULL: it is not. */
 static const char *why_refused(const struct shard *shard, const struct session *s,
                                const struct arrival *arrival)
@@ -108,5 +103,4 @@ void console_take_in(struct shard *shard)
 void console_end(struct node *node, struct io *io)
 {
     take_all(node, io, NULL);
-    tls_context_release(console_take_tls(node));
 }

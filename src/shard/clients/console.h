@@ -28,8 +28,6 @@
 void console_post(struct node *node, struct io *io, io_socket socket, char *input, size_t len,
                   bool is_relayed);
 bool console_has_room(const struct node *node);
-/* The keys for the HTTP port, if shard 0 has read new ones since the last call; the caller's reference. */
-struct tls_context *console_take_tls(struct node *node);
 void console_end(struct node *node, struct io *io); /* no shard runs any more: drops what has not arrived */
 
 /* ---- shard 0 ---- */

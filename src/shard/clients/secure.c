@@ -1,6 +1,6 @@
-/* TLS as the configuration wants it: keys and certificates, which shard 0 gives to each connection that it
- * accepts at the TLS port, and hands on for the HTTP port. CONFIG SET of any tls- directive, also to the
- * value that it has, reads the files again; clients that are connected keep what they began with. */
+/* The node's TLS contexts (node->tls), as the tls- directives describe them. CONFIG SET of any of those, also
+ * to the value that it has, reads the files again and replaces all contexts, or none if one is bad.
+ * Connections that are open keep what they began with. */
 #include "shard/internal.h"
 
 #include <stdio.h>
@@ -30,17 +30,35 @@ static struct tls_settings settings_of(const struct config *config)
     };
 }
 
-static struct tls_context *create(struct shard *shard, const struct config *config, char error[TLS_ERROR_MAX])
+static bool has_ca(const struct config *config)
 {
-    struct tls_settings settings = settings_of(config);
-    return tls_context_create(shard->io, &settings, error);
+    return config->tls_ca_cert_file.len || config->tls_ca_cert_dir.len;
 }
 
-/* For connections that this node opens. */
-static struct tls_context *create_client(struct io *io, const struct config *config,
-                                         char error[TLS_ERROR_MAX])
+static bool is_needed(const struct config *config, enum node_tls_use use)
+{
+    if (use == NODE_TLS_CLIENTS) return config->tls_port || (config->http_port && config->http_tls);
+    if (use == NODE_TLS_PEERS) return config->tls_cluster && config->cluster_node_id;
+    /* A member without a plain port follows a member of 0.1.0 over TLS. */
+    const bool is_tls_only_member = config->cluster_node_id && config->tls_port && !config->port;
+    return config->tls_replication || (has_ca(config) && (config->tls_cluster || is_tls_only_member));
+}
+
+static struct tls_context *create(struct io *io, const struct config *config, enum node_tls_use use,
+                                  char error[TLS_ERROR_MAX])
 {
     struct tls_settings settings = settings_of(config);
+    if (use == NODE_TLS_CLIENTS) return tls_context_create(io, &settings, error);
+    if (!has_ca(config)) {
+        snprintf(error, TLS_ERROR_MAX, "%s requires tls-ca-cert-file or tls-ca-cert-dir",
+                 use == NODE_TLS_PEERS ? "tls-cluster" : "tls-replication");
+        return NULL;
+    }
+    if (use == NODE_TLS_PEERS) {
+        settings.auth = TLS_AUTH_YES; /* nodes know each other by their certificates, too */
+        settings.alerts_plain_peers = true;
+        return tls_context_create(io, &settings, error);
+    }
     if (config->tls_client_cert_file.len) {
         settings.cert_file = config->tls_client_cert_file.ptr;
         settings.key_file = config->tls_client_key_file.ptr;
@@ -49,35 +67,67 @@ static struct tls_context *create_client(struct io *io, const struct config *con
     return tls_context_create_client(io, &settings, error);
 }
 
-struct tls_context *secure_to_master(struct shard *shard, const struct config *config,
-                                     char error[TLS_ERROR_MAX])
-{
-    if (config->tls_ca_cert_file.len || config->tls_ca_cert_dir.len)
-        return create_client(shard->io, config, error);
-    snprintf(error, TLS_ERROR_MAX, "tls-replication requires tls-ca-cert-file or tls-ca-cert-dir");
-    return NULL;
-}
-
-static bool can_reach_master(struct shard *shard, const struct config *config, char error[TLS_ERROR_MAX])
-{
-    struct tls_context *context = config->tls_replication ? secure_to_master(shard, config, error) : NULL;
-    tls_context_release(context);
-    return context || !config->tls_replication;
-}
-
 bool secure_links(struct io *io, const struct config *config, struct tls_context **in,
                   struct tls_context **out, char *error, size_t error_len)
 {
     char reason[TLS_ERROR_MAX];
     if (!config->tls_cluster) return true;
-    struct tls_settings settings = settings_of(config);
-    settings.auth = TLS_AUTH_YES; /* nodes know each other by their certificates, too */
-    *in = tls_context_create(io, &settings, reason);
-    *out = *in ? create_client(io, config, reason) : NULL;
+    *in = create(io, config, NODE_TLS_PEERS, reason);
+    *out = *in ? create(io, config, NODE_TLS_OUTGOING, reason) : NULL;
     if (*out) return true;
     snprintf(error, error_len, "tls-cluster: %s", reason);
     tls_context_release(*in);
     return false;
+}
+
+static const char *certificate_file(const struct config *config, enum node_tls_use use)
+{
+    const bool is_client = use == NODE_TLS_OUTGOING && config->tls_client_cert_file.len;
+    return is_client ? config->tls_client_cert_file.ptr : config->tls_cert_file.ptr;
+}
+
+/* A context that no peer would accept, or that would accept no peer, must not replace one that works. */
+static bool may_replace(struct shard *shard, const struct config *config, enum node_tls_use use,
+                        const struct tls_context *fresh, char error[TLS_ERROR_MAX])
+{
+    struct tls_context *old = tls_slot_get(&shard->node->tls[use]);
+    if (!old) return true;
+    const int64_t now_s = io_realtime_us(shard->io) / 1000000;
+    const bool expires = tls_context_expires_s(fresh) <= now_s && tls_context_expires_s(old) > now_s;
+    const bool loses_ca = has_ca(config) && !tls_context_has_ca(fresh) && tls_context_has_ca(old);
+    tls_context_release(old);
+    if (expires)
+        snprintf(error, TLS_ERROR_MAX, "The certificate %.400s has expired", certificate_file(config, use));
+    else if (loses_ca)
+        snprintf(error, TLS_ERROR_MAX,
+                 "%.400s has no CA certificates under the names that `openssl rehash` gives",
+                 config->tls_ca_cert_dir.ptr);
+    return !expires && !loses_ca;
+}
+
+/* NULL: `error`. */
+static struct tls_context *load(struct shard *shard, const struct config *config, enum node_tls_use use,
+                                char error[TLS_ERROR_MAX])
+{
+    struct tls_context *context = create(shard->io, config, use, error);
+    if (!context || may_replace(shard, config, use, context, error)) return context;
+    tls_context_release(context);
+    return NULL;
+}
+
+/* Gives NULL for each use that is off. False: `error`, and there is nothing to release. */
+static bool load_all(struct shard *shard, const struct config *config,
+                     struct tls_context *contexts[NODE_TLS_USES], char *error, size_t error_len)
+{
+    char reason[TLS_ERROR_MAX];
+    for (enum node_tls_use use = 0; use < NODE_TLS_USES; use++) {
+        contexts[use] = is_needed(config, use) ? load(shard, config, use, reason) : NULL;
+        if (contexts[use] || !is_needed(config, use)) continue;
+        while (use > 0) tls_context_release(contexts[--use]);
+        snprintf(error, error_len, "Failed to configure TLS: %s", reason);
+        return false;
+    }
+    return true;
 }
 
 static void log_line(struct shard *shard, enum config_log level, const char *line)
@@ -86,55 +136,71 @@ static void log_line(struct shard *shard, enum config_log level, const char *lin
     if (host->log) host->log(host->context, level, line);
 }
 
-void secure_warn(struct shard *shard)
+/* Seconds since 1970; 0: that use is off, or has no certificate. */
+static int64_t expiry_s(struct node *node, enum node_tls_use use)
+{
+    struct tls_context *context = tls_slot_get(&node->tls[use]);
+    const int64_t expires_s = context ? tls_context_expires_s(context) : 0;
+    tls_context_release(context);
+    return use == NODE_TLS_OUTGOING && expires_s == INT64_MAX ? 0 : expires_s;
+}
+
+static void warn_of_expiry(struct shard *shard, int64_t expires_s, const char *what, const char *directive)
 {
     char line[256];
-    int64_t left_s = tls_context_expires_s(shard->tls) - shard->now_us / 1000000;
-    shard->tls_warn_at_us = shard->now_monotonic_us + WARN_EVERY_US;
-    if (left_s > WARN_DAYS * DAY_S) return;
+    const int64_t left_s = expires_s - shard->now_us / 1000000;
+    if (!expires_s || left_s > WARN_DAYS * DAY_S) return;
     if (left_s <= 0)
         snprintf(line, sizeof line,
-                 "The TLS certificate has expired, and clients will reject it. Renew it and reload it with "
-                 "CONFIG SET tls-cert-file");
+                 "The TLS %s has expired, and clients and peers will reject it. Renew it and reload it with "
+                 "CONFIG SET %s",
+                 what, directive);
     else
-        snprintf(line, sizeof line, "The TLS certificate expires in %lld days", (long long)(left_s / DAY_S));
+        snprintf(line, sizeof line, "The TLS %s expires in %lld days", what, (long long)(left_s / DAY_S));
     log_line(shard, CONFIG_LOG_WARNING, line);
 }
 
-/* Has it a port that speaks TLS to clients? */
-static bool is_served(const struct config *config)
+void secure_warn(struct shard *shard)
 {
-    return config->tls_port || (config->http_port && config->http_tls);
+    const bool has_client_file = shard->config.tls_client_cert_file.len > 0;
+    const int64_t served_s = atomic_load(&shard->node->tls_expires_s);
+    const int64_t outgoing_s = expiry_s(shard->node, NODE_TLS_OUTGOING);
+    shard->tls_warn_at_us = shard->now_monotonic_us + WARN_EVERY_US;
+    warn_of_expiry(shard, served_s || has_client_file ? served_s : outgoing_s, "certificate",
+                   "tls-cert-file");
+    if (has_client_file) warn_of_expiry(shard, outgoing_s, "client certificate", "tls-client-cert-file");
 }
 
 bool secure_configure(struct shard *shard, char *error, size_t error_len)
 {
-    char reason[TLS_ERROR_MAX];
-    bool is_good = can_reach_master(shard, &shard->config, reason);
-    struct tls_context *context =
-        is_good && is_served(&shard->config) ? create(shard, &shard->config, reason) : NULL;
-    if (!is_good || (is_served(&shard->config) && !context)) {
-        snprintf(error, error_len, "Failed to configure TLS: %s", reason);
-        return false;
-    }
-    tls_context_release(shard->tls);
-    shard->tls = context;
-    if (shard->config.http_port && shard->config.http_tls)
-        tls_context_release(atomic_exchange(&shard->node->console.tls, tls_context_retain(context)));
-    shard->tls_warn_at_us = context ? 1 : INT64_MAX;
-    atomic_store(&shard->node->tls_expires_s, context ? tls_context_expires_s(context) : 0);
+    struct node *node = shard->node;
+    struct tls_context *contexts[NODE_TLS_USES];
+    if (!load_all(shard, &shard->config, contexts, error, error_len)) return false;
+    const enum node_tls_use served = contexts[NODE_TLS_CLIENTS] ? NODE_TLS_CLIENTS : NODE_TLS_PEERS;
+    shard->tls_warn_at_us = contexts[served] || contexts[NODE_TLS_OUTGOING] ? 1 : 0;
+    for (enum node_tls_use use = 0; use < NODE_TLS_USES; use++) tls_slot_set(&node->tls[use], contexts[use]);
+    atomic_store(&node->tls_expires_s, expiry_s(node, served));
     return true;
+}
+
+void secure_reload_outgoing(struct shard *shard)
+{
+    char reason[TLS_ERROR_MAX];
+    if (!is_needed(&shard->config, NODE_TLS_OUTGOING)) return;
+    struct tls_context *context = load(shard, &shard->config, NODE_TLS_OUTGOING, reason);
+    if (context) tls_slot_set(&shard->node->tls[NODE_TLS_OUTGOING], context);
 }
 
 bool secure_judge(struct shard *shard, const struct config *next)
 {
-    char reason[TLS_ERROR_MAX], line[TLS_ERROR_MAX + 32];
-    struct tls_context *context = is_served(next) ? create(shard, next, reason) : NULL;
-    tls_context_release(context);
-    if ((context || !is_served(next)) && can_reach_master(shard, next, reason)) return true;
-    snprintf(line, sizeof line, "Failed to configure TLS: %s", reason);
-    log_line(shard, CONFIG_LOG_WARNING, line);
-    return false;
+    char error[TLS_ERROR_MAX + 32];
+    struct tls_context *contexts[NODE_TLS_USES];
+    if (!load_all(shard, next, contexts, error, sizeof error)) {
+        log_line(shard, CONFIG_LOG_WARNING, error);
+        return false;
+    }
+    for (enum node_tls_use use = 0; use < NODE_TLS_USES; use++) tls_context_release(contexts[use]);
+    return true;
 }
 
 void secure_let_in(struct session *session)

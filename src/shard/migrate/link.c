@@ -64,10 +64,13 @@ void migrate_link_close(struct shard *shard, struct migrate_link *link)
 
 static void fail(struct shard *shard, struct migrate_link *link)
 {
-    if (link->migration)
-        set_error(link->migration, link->state == LINK_CONNECTING ? cannot_connect
-                                   : link->is_sending             ? cannot_write
-                                                      : "IOERR error or timeout reading to target instance");
+    const char *error = link->state == LINK_CONNECTING ? cannot_connect
+                        : link->is_sending             ? cannot_write
+                                                       : "IOERR error or timeout reading to target instance";
+    const char *tls_failure = io_tls_explain(link->conn);
+    if (link->migration && tls_failure && !reply_len(&link->migration->error))
+        reply_errorf(&link->migration->error, "%s: TLS failed: %s", error, tls_failure);
+    if (link->migration) set_error(link->migration, error);
     migrate_link_close(shard, link);
 }
 
@@ -221,18 +224,11 @@ static bool is_address(const struct migrate_request *request)
 /* As in Redis, tls-cluster decides whether it is encrypted. */
 static struct io_conn *connect_to(struct shard *shard, struct migrate_link *link, struct migration *migration)
 {
-    struct tls_context *in = NULL;
-    struct tls_context *out = NULL;
-    char reason[TLS_ERROR_MAX + 32];
-    int error;
-    if (!secure_links(shard->io, &shard->config, &in, &out, reason, sizeof reason)) {
-        reply_errorf(&migration->error, "IOERR %s", reason);
-        return NULL;
-    }
-    struct io_conn *conn = out ? io_tls_connect(shard->io, out, link->host, link->port, link, &error)
-                               : io_connect(shard->io, link->host, link->port, link, &error);
-    tls_context_release(in);
-    tls_context_release(out);
+    struct tls_slot *tls = shard->config.tls_cluster ? &shard->node->tls[NODE_TLS_OUTGOING] : NULL;
+    int error = 0;
+    struct io_conn *conn = tls_slot_connect(tls, shard->io, link->host, link->port, link, &error);
+    if (!conn && error == -ENOKEY)
+        set_error(migration, "IOERR tls-cluster requires tls-ca-cert-file or tls-ca-cert-dir");
     return conn;
 }
 

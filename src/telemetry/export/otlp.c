@@ -52,7 +52,7 @@ struct channel {
 
 struct otlp {
     struct http_url url;
-    struct tls_context *tls;
+    struct http_trust *tls;
     char headers[HEADERS_BYTES]; /* may be secret */
     struct prng prng;
     int64_t told_us; /* wall clock: metrics, last */
@@ -118,7 +118,7 @@ bool otlp_open(struct push *push, const struct config *config, char *error, size
         return false;
     }
     const char *authority = environment_get(environment, "OTEL_EXPORTER_OTLP_CERTIFICATE");
-    if (o->url.tls && !(o->tls = http_trust(push->io, authority, environment, why))) {
+    if (o->url.tls && !(o->tls = http_trust_create(push->io, authority, environment, why))) {
         snprintf(error, error_len, "otlp-endpoint: %s", why);
         return false;
     }
@@ -158,7 +158,7 @@ void otlp_close(struct push *push)
         buffer_free(&c->body.bytes);
     }
     deltas_destroy(o->deltas);
-    if (o->tls) tls_context_release(o->tls);
+    http_trust_destroy(o->tls);
     free(o);
 }
 
