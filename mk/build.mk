@@ -18,10 +18,11 @@ all: build/weft-server build/weft-bench build/weft-tune build/weft-maelstrom bui
 debug asan tsan: deps-test ; $(Q)$(MAKE) MODE=$@ server unit
 server: $(OUT)/weft-server
 
-# The recipe for a program. Its optional argument names more libraries.
+# The recipe for a program. Its optional argument names more libraries. They form a group because Lua calls back
+# into libweft.a (src/script/intern.h).
 define LINK
 $(call SHOW,LD)
-$(Q)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $1 $(LDLIBS)
+$(Q)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ -Wl,--start-group $^ $1 $(LDLIBS) -Wl,--end-group
 endef
 
 # Packages and generated headers must exist before anything is compiled.
@@ -43,14 +44,14 @@ $(LIB) $(SIMLIB) $(SIMIO):
 	$(Q)rm -f $@ && ar rcs $@ $^
 
 $(OUT)/weft-server: $(OUT)/src/server/main.o $(OUT)/build/gen/commit.o $(LIB)
-	$(call LINK,-ljansson)
+	$(call LINK)
 $(OUT)/weft-bench: $(patsubst %.c,$(OUT)/%.o,$(wildcard bench/*.c)) $(LIB)
 	$(call LINK)
 $(OUT)/weft-maelstrom: $(OUT)/src/maelstrom/main.o $(LIB)
-	$(call LINK,-ljansson)
+	$(call LINK)
 # Checks recorded histories of operations for consistency.
 $(OUT)/history-check: $(patsubst %.c,$(OUT)/%.o,$(wildcard sim/history/*.c)) $(LIB)
-	$(call LINK,-ljansson)
+	$(call LINK)
 # Checks recorded commands and replies against the simulator's model of Redis.
 $(OUT)/model-check: $(patsubst %.c,$(OUT)/%.o,test/sim/model_check.c $(wildcard sim/model/*.c)) $(LIB)
 	$(call LINK)

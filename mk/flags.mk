@@ -2,8 +2,16 @@
 
 CC ?= gcc
 
-WARN     := -Wall -Wextra -Werror -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wno-unused-parameter
-CPPFLAGS := -Isrc -I. -Ibuild/gen -D_GNU_SOURCE -MMD -MP
+# Warnings are errors for developers and CI. They are not for the goals that users build, because every new compiler
+# brings new warnings. WERROR= or WERROR=-Werror overrides that, and a nested make inherits it.
+USER_GOALS := all run cluster clean install optimized deb image
+ifeq ($(origin WERROR),undefined)
+WERROR := $(if $(filter-out $(USER_GOALS),$(MAKECMDGOALS)),-Werror)
+endif
+export WERROR
+
+WARN     := -Wall -Wextra $(WERROR) -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wno-unused-parameter
+CPPFLAGS  = -Isrc -I. -Ibuild/gen -D_GNU_SOURCE -MMD -MP $(LIBRARY_CFLAGS)
 HARDEN   := -fstack-protector-strong -fstack-clash-protection -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
 
 # Clear structs of a few hundred bytes with vector stores. By default gcc uses "rep stos", which takes 20 ns.
@@ -12,7 +20,13 @@ CLEARS := -mmemset-strategy=vector_loop:256:noalign,libcall:-1:noalign
 # reads this file. For the same reason, the variables that contain the answer are defined with "=" and not exported.
 PROBE_CLEARS = $(shell $(CC) $(CLEARS) -x c -c /dev/null -o /dev/null 2>/dev/null && echo "$(CLEARS)")
 USED_CLEARS  = $(eval USED_CLEARS := $(PROBE_CLEARS))$(USED_CLEARS)
-unexport CFLAGS LDFLAGS
+unexport CPPFLAGS CFLAGS LDFLAGS LDLIBS
+
+# The libraries' flags are also asked for at their first use, after the packages are installed.
+FIND_LIBRARIES = $(shell CC='$(CC) $(EXTRA_CFLAGS)' tools/libraries.sh $1)$(if $(filter 0,$(.SHELLSTATUS)),, \
+    $(error tools/libraries.sh failed; see docs/install.md))
+LIBRARY_CFLAGS = $(eval LIBRARY_CFLAGS := $$(call FIND_LIBRARIES,cflags))$(LIBRARY_CFLAGS)
+LIBRARY_LIBS   = $(eval LIBRARY_LIBS := $$(call FIND_LIBRARIES,libs))$(LIBRARY_LIBS)
 
 CFLAGS.release    = -O2 -g -fno-plt -fno-semantic-interposition $(HARDEN) $(USED_CLEARS)
 # See optimize.mk. The same -dumpbase makes both modes use the same file of counts. Threads race for the counters, which
@@ -45,5 +59,4 @@ ARCH    ?= $(if $(filter x86_64,$(MACHINE)),-march=x86-64-v2,-fsigned-char -ffp-
 
 CFLAGS  = -std=gnu17 $(WARN) $(ARCH) $(CFLAGS.$(MODE)) $(EXTRA_CFLAGS)
 LDFLAGS = -Wl,-z,now $(filter -fsanitize=% --coverage,$(CFLAGS.$(MODE)))
-# Lua is linked statically, so the installed server needs no Lua package. src/script/intern.h explains the --wrap.
-LDLIBS := -luring -lssl -lcrypto -lxxhash -lzstd -lhttp_parser -l:liblua5.1.a -Wl,--wrap=luaS_newlstr -lm -lpthread
+LDLIBS  = $(LIBRARY_LIBS) -lm -lpthread

@@ -21,9 +21,10 @@ PROGRAMS = {
     # Nothing is installed before apt-get has run.
     'dpkg-query': '[ -e $T/there ] || exit 1\nshift 3\nfor p in "$@"; do echo "ii $p"; done',
     'apt-get': 'echo "$@" >>$T/apt\ncase "$*" in *install*) sleep 1; touch $T/there ;; esac',
-    'sudo': 'case "$1" in env) shift 2; "$@" ;; apt-get) "$@" ;; tee) cat >/dev/null ;; esac',
+    'sudo': 'case "$1" in env) "$@" ;; tee) cat >/dev/null ;; esac',
     'id': 'echo 1000',
     'compiler': '[ -e $T/there ] || { echo "liburing.h: No such file" >&2; exit 1; }\n'
+                'case "$*" in *-print-file-name=*) exec cc "$@" ;; esac\n'
                 'while [ "$1" != -o ]; do shift; done\necho "#!/bin/sh" >"$2"; chmod +x "$2"',
 }
 

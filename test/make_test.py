@@ -50,6 +50,7 @@ FILES = {
                             'open("build/gen/metric_table.c", "w")\n',
     'tools/gen_console.py': '',
     'tools/deps.sh': '#!/bin/sh\necho "start $1" >>installed\necho "end $1" >>installed\n',
+    'tools/libraries.sh': '#!/bin/sh\n[ -e installed ]\n',
     'bin/nproc': '#!/bin/sh\necho 3\n',
     # Does not exist until the packages are installed, and compiles nothing until three copies have started.
     'bin/meeting-cc': '''#!/bin/sh
@@ -118,6 +119,18 @@ class Make(unittest.TestCase):
         out = self.make('run', status=2)
         self.assertRegex(out, r'src/base/check.c:1:\d+: error: .*missing')
         self.assertNotIn('answer 42', out)
+
+    def test_warning_stops_developers_but_not_users(self):
+        self.write('src/base/check.c', 'static int unused;\n')
+        self.assertIn('-Werror', self.make('build/weft-server', status=2))
+        self.assertIn('-Werror', self.make('run', 'WERROR=-Werror', status=2))
+        self.assertRegex(self.make('run'), r'(?s)warning: .*unused.*answer 42')
+
+    def test_missing_library_stops_the_build(self):
+        self.write('tools/libraries.sh', '#!/bin/sh\necho no liburing >&2\nexit 1\n')
+        out = self.make('run', status=2)
+        self.assertIn('no liburing', out)
+        self.assertFalse(os.path.exists(self.path('build/release/src/base/answer.o')))
 
     def test_run_installs_and_then_builds_in_parallel(self):
         out = self.make('run', 'CC=meeting-cc')

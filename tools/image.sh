@@ -26,7 +26,9 @@ compile() {
     else
         tools/deps.sh "cross-$arch"
         system=$(WEFT_PEERS=$PWD/build/image tools/peers.sh "sysroot-$arch") program=build/$arch/weft-server
-        make $jobs "$program" OUT="build/$arch" MACHINE="$machine" CC="$triplet-gcc" EXTRA_CFLAGS="--sysroot=$system"
+        PKG_CONFIG_SYSROOT_DIR=$system PKG_CONFIG_LIBDIR=$system/usr/lib/$triplet/pkgconfig:$system/usr/share/pkgconfig \
+            make $jobs "$program" OUT="build/$arch" MACHINE="$machine" CC="$triplet-gcc" WERROR= \
+            EXTRA_CFLAGS="--sysroot=$system"
     fi
 }
 

@@ -243,7 +243,7 @@ provide_sysroot() {
         [ ! -e "$cache/sysroot-$arch/done" ] || exit 0
         release=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
         prepare "sysroot-$arch" "$release" "$release-security" || exit 1
-        download "$top" $(grep '^build=' "$(dirname "$0")/deps.sh" | grep -o 'lib[a-z0-9.-]*-dev') && : >"$top/done"
+        download "$top" $("$(dirname "$0")/deps.sh" list-libraries) && : >"$top/done"
     ) 9>"$cache/sysroot-$arch.lock" || return 1
     echo "$cache/sysroot-$arch/root"
 }

@@ -7,6 +7,7 @@
     directory  every directory has a layer, and at most 30 C files
     symbol     no object outside src/io needs a symbol that reaches the system (`nm -u` of build/release against
                PURE_SYMBOLS): the sim can run all of it only then
+    internals  no use of what a library keeps private: the fields of liburing's ring, unstable APIs, unpublished symbols
     state      no object has writable data: no globals, no function statics, no thread-locals
     line       at most 110 columns (scripts: 120); no tab, no blank at the end, a newline at the end
     function   at most 100 lines
@@ -39,7 +40,7 @@ PURE_HEADERS = set('''
     assert.h ctype.h errno.h float.h inttypes.h limits.h math.h stdalign.h stdarg.h stdatomic.h stdbool.h stddef.h
     stdint.h stdio.h stdlib.h string.h strings.h
     emmintrin.h immintrin.h nmmintrin.h smmintrin.h tmmintrin.h arm_neon.h
-    sanitizer/asan_interface.h xxhash.h zstd.h jansson.h http_parser.h lua5.1/lauxlib.h lua5.1/lua.h lua5.1/lualib.h
+    sanitizer/asan_interface.h xxhash.h zstd.h jansson.h http_parser.h llhttp.h lauxlib.h lua.h lualib.h
     openssl/sha.h
 '''.split())
 PURE_SYMBOLS = set('''
@@ -60,8 +61,15 @@ PURE_SYMBOLS = set('''
 # Of OpenSSL only these: its other digest functions allocate, and read its configuration file.
 PURE_SYMBOLS |= set('SHA1_Init SHA1_Update SHA1_Final SHA256_Init SHA256_Update SHA256_Final'.split())
 PURE_PREFIXES = ('XXH', 'ZSTD_', 'json_', 'http_parser_', 'http_should_keep_alive', 'lua_', 'luaL_', 'luaopen_',
-                 '__atomic_', '__cpu_model', '__popcount', '__clz', '__ctz', '__mul', '__div', '__udiv', '__umod',
-                 '__float', '__fix', '__ext', '__trunc')
+                 'llhttp_', '__atomic_', '__cpu_model', '__popcount', '__clz', '__ctz', '__mul', '__div', '__udiv',
+                 '__umod', '__float', '__fix', '__ext', '__trunc')
+# What a library may change in any version. Each pattern is searched in the code of src/, without its comments.
+INTERNALS = {
+    'a field of liburing\'s ring': r'\bring(?:\.|->)(\w+)',
+    'an internal of liburing': r'\b(io_uring_smp_\w+|IO_URING_(?:READ|WRITE)_ONCE|_+io_uring_\w+|io_uring_[sc]q)\b',
+    'an unstable API': r'\b(\w+_STATIC_LINKING_ONLY|ZSTD_c_experimental\w+|ossl_\w+)\b',
+    'a symbol that no header declares': r'\b__asm__\("(\w+)"\)',
+}
 LINE_MAX = 110        # of C
 SCRIPT_LINE_MAX = 120 # of Python and shell
 FUNCTION_MAX = 100
@@ -164,6 +172,15 @@ def check_lines(report, path, lines):
         report.fault('line', path, len(lines), 'no newline at the end')
 
 
+def check_internals(report, path, lines):
+    code = re.sub(r'/\*.*?\*/', lambda comment: '\n' * comment[0].count('\n'), '\n'.join(lines), flags=re.S)
+    for what, pattern in INTERNALS.items():
+        if 'liburing' in what and not path.startswith('src/io/uring/'):
+            continue
+        for m in re.finditer(pattern, code):
+            report.fault('internals', path, code.count('\n', 0, m.start()) + 1, '%s is %s' % (m[1], what), m[1])
+
+
 def check_functions(report, path, lines):
     """A function begins with a '{' alone in column 0 and ends with a '}' there."""
     begin = name = None
@@ -221,6 +238,7 @@ def check_text(report):
         if path in sources:
             check_includes(report, path, lines, used)
             check_shape(report, path, lines)
+            check_internals(report, path, lines)
         else:
             used |= set(re.findall(r'#include "([^"]+)"', '\n'.join(lines)))
     for path in files('tools/*.py', 'tools/*/*.py', 'tools/*.sh', 'test/*.py', 'test/*/*.py', 'bench/*.py',

@@ -3,7 +3,6 @@
 #include "base/calendar.h"
 
 #include <ctype.h>
-#include <http_parser.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -65,25 +64,42 @@ const char *http_find_field(const char *fields, size_t len, const char *name)
     return NULL;
 }
 
+int64_t http_content_length(const char *fields, size_t len)
+{
+    const char *value = http_find_field(fields, len, "content-length");
+    if (!value || http_find_field(fields, len, "transfer-encoding")) return -1;
+    return strtoll(value, NULL, 10);
+}
+
+/* Copies a name, an IPv4 address or an IPv6 address in brackets. Returns what follows; NULL: there is none. */
+static const char *take_host(const char *at, char host[HTTP_HOST_MAX])
+{
+    static const char name[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_";
+    const bool is_ipv6 = *at == '[';
+    at += is_ipv6;
+    size_t len = strspn(at, is_ipv6 ? "0123456789abcdefABCDEF:." : name);
+    if (is_ipv6 && len > 0 && at[len] == '%') len += 1 + strspn(at + len + 1, name); /* its zone */
+    if (len == 0 || len >= HTTP_HOST_MAX || (is_ipv6 && at[len] != ']')) return NULL;
+    memcpy(host, at, len);
+    host[len] = 0;
+    return at + len + is_ipv6;
+}
+
 bool http_url_parse(const char *text, struct http_url *url)
 {
-    struct http_parser_url parts;
-    size_t len = strlen(text);
     *url = (struct http_url){.tls = strncmp(text, "https://", 8) == 0};
     if (!url->tls && strncmp(text, "http://", 7) != 0) return false;
-    http_parser_url_init(&parts);
-    if (len > HTTP_HOST_MAX + HTTP_PATH_MAX || !http_is_word(text) ||
-        http_parser_parse_url(text, len, 0, &parts))
-        return false;
-    if (parts.field_set & (1 << UF_USERINFO | 1 << UF_FRAGMENT)) return false;
-    const char *host = text + parts.field_data[UF_HOST].off, *path = host + strcspn(host, "/?");
-    size_t host_len = parts.field_data[UF_HOST].len;
-    if (host_len == 0 || host_len >= HTTP_HOST_MAX || *path == '?' || strlen(path) >= HTTP_PATH_MAX)
-        return false;
-    memcpy(url->host, host, host_len);
-    strcpy(url->path, path);
-    url->port = parts.field_set & 1 << UF_PORT ? parts.port : url->tls ? 443 : 80;
-    return url->port != 0;
+    if (!http_is_word(text) || strchr(text, '#')) return false;
+    const char *at = take_host(text + (url->tls ? 8 : 7), url->host);
+    if (!at) return false;
+    unsigned port = url->tls ? 443 : 80;
+    if (*at == ':')
+        for (port = 0, at++; isdigit((uint8_t)*at) && port <= UINT16_MAX; at++)
+            port = 10 * port + (*at - '0');
+    if (port == 0 || port > UINT16_MAX || (*at && *at != '/') || strlen(at) >= HTTP_PATH_MAX) return false;
+    url->port = (uint16_t)port;
+    strcpy(url->path, at);
+    return true;
 }
 
 void http_print_host(struct http_text *text, const struct http_url *url)

@@ -27,6 +27,8 @@ bool http_is_word(const char *text);
 /* In `len` bytes "name NUL value NUL … value", with a NUL behind: the first value of that name, in whatever
  * case. NULL: there is none. */
 const char *http_find_field(const char *fields, size_t len, const char *name);
+/* The body's length according to such fields, which a reader has accepted. -1: they do not give one. */
+int64_t http_content_length(const char *fields, size_t len);
 
 #define HTTP_HOST_MAX 256
 #define HTTP_PATH_MAX 512

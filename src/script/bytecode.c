@@ -1,14 +1,13 @@
 /* See bytecode.h. */
 #include "script/bytecode.h"
 
-#include <lua5.1/lauxlib.h>
+#include <lauxlib.h>
 #include <stdlib.h>
 
 #include "base/check.h"
 
-#define HEADER_LEN 12
-#define JUMP_BIAS  131071
-#define HAS_ARG    1 /* a bit of the variadic flags */
+#define JUMP_BIAS 131071
+#define HAS_ARG   1 /* a bit of the variadic flags */
 
 _Static_assert(BYTECODE_UPVALUES_MAX == LUAI_MAXUPVALUES, "as Lua was configured");
 
@@ -97,7 +96,22 @@ static bool parse(struct slice *rest, struct prototype *prototype)
 
 bool bytecode_parse(struct slice dump, struct prototype *prototype)
 {
-    take(&dump, NULL, HEADER_LEN);
+    /* Version 5.1, the official format, and this machine's byte order and sizes. */
+    static const char header[] = {'\033',
+                                  'L',
+                                  'u',
+                                  'a',
+                                  0x51,
+                                  0,
+                                  __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+                                  sizeof(int),
+                                  sizeof(size_t),
+                                  sizeof(uint32_t),
+                                  sizeof(lua_Number),
+                                  0};
+    *prototype = (struct prototype){0};
+    if (dump.len < sizeof header || memcmp(dump.ptr, header, sizeof header) != 0) return false;
+    take(&dump, NULL, sizeof header);
     return parse(&dump, prototype);
 }
 

@@ -44,7 +44,8 @@ struct lua_State;
 bool bytecode_dump(struct lua_State *L, struct buffer *dump);
 bool bytecode_compile(struct slice text, struct buffer *dump);
 
-/* The prototype points into `dump`. False: no memory. It has to be freed either way. */
+/* The prototype points into `dump`. False: no memory, or the header names another format, and then the
+ * caller assumes nothing about the function. It has to be freed either way. */
 bool bytecode_parse(struct slice dump, struct prototype *prototype);
 void bytecode_free(struct prototype *prototype);
 struct instruction bytecode_at(const struct prototype *prototype, unsigned index);

@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "base/mutant.h"
 #include "script/function.h"
-#include "script/intern.h"
 #include "types/limits.h"
 
 #define KEPT_BYTES         65536      /* of buffers, from one script to the next */
@@ -155,7 +154,6 @@ static void push_runner(lua_State *L)
 /* Protected: raises when memory runs out. Leaves what the stack begins with in the registry. */
 static int open_state(lua_State *L)
 {
-    CHECK(script_intern_fits(L));
     script_open_library(L);
     static const struct {
         const char *name;

@@ -41,6 +41,8 @@ void lua_rehash_strings(lua_State *L, int chain_count) __asm__("luaS_resize");
 struct interned *lua_intern(lua_State *L, const char *text, size_t len) __asm__("__real_luaS_newlstr");
 struct interned *script_intern(lua_State *L, const char *text, size_t len) __asm__("__wrap_luaS_newlstr");
 
+static bool is_active; /* written only before main() */
+
 static struct lua_globals *globals_of(lua_State *L)
 {
     return ((struct lua_thread *)L)->globals;
@@ -102,37 +104,77 @@ static __attribute__((noinline)) struct interned *intern_long(lua_State *L, cons
 
 struct interned *script_intern(lua_State *L, const char *text, size_t len)
 {
-    return len <= LIBRARY_HASHES_ALL ? lua_intern(L, text, len) : intern_long(L, text, len);
+    return len <= LIBRARY_HASHES_ALL || !is_active ? lua_intern(L, text, len) : intern_long(L, text, len);
 }
 
 /* ---- checks ---- */
+
+struct arena {
+    _Alignas(16) char bytes[16384]; /* a new state takes 3 KB */
+    size_t used;
+};
+
+static void *arena_allocate(void *context, void *old, size_t old_bytes, size_t bytes)
+{
+    struct arena *arena = context;
+    if (bytes <= old_bytes) return bytes ? old : NULL;
+    if (bytes > sizeof arena->bytes - arena->used) return NULL;
+    void *block = arena->bytes + arena->used;
+    arena->used += (bytes + 15) & ~(size_t)15;
+    return old ? memcpy(block, old, old_bytes) : block;
+}
+
+static bool lies_in(const void *memory, size_t memory_len, const void *object, size_t len)
+{
+    const uintptr_t offset = (uintptr_t)object - (uintptr_t)memory;
+    return offset <= memory_len && len <= memory_len - offset && (uintptr_t)object % sizeof(void *) == 0;
+}
 
 /* Makes a new string through Lua's API, and looks for it where and as this file would have put it. */
 static bool makes_expected_string(lua_State *L, const char *text)
 {
     const struct lua_globals *globals = globals_of(L);
-    size_t len = strlen(text);
-    uint32_t count = globals->count;
+    const size_t len = strlen(text);
+    const uint32_t count = globals->count;
     lua_pushlstring(L, text, len);
-    const struct interned *string = find(globals, text, len, hash_of(text, len));
-    bool is_expected = string && (const char *)(string + 1) == lua_tostring(L, -1) &&
-                       lua_objlen(L, -1) == len && string->type == LUA_TSTRING && string->keyword == 0 &&
+    const struct interned *string = (const struct interned *)lua_tostring(L, -1) - 1;
+    bool is_expected = string == *chain_of(globals, hash_of(text, len)) &&
+                       string->hash == hash_of(text, len) && string->len == len &&
+                       string->type == LUA_TSTRING && string->keyword == 0 &&
                        string->colour == (globals->current_white & WHITE_BITS) && globals->count == count + 1;
     lua_pop(L, 1);
     return is_expected;
 }
 
-bool script_intern_fits(lua_State *L)
+bool script_intern_fits(lua_State *L, const void *memory, size_t len)
 {
     void *context = NULL;
-    lua_Alloc allocate = lua_getallocf(L, &context);
-    if (((struct lua_thread *)L)->type != LUA_TTHREAD) return false;
-    if (globals_of(L)->allocate != allocate || globals_of(L)->allocate_context != context) return false;
+    const lua_Alloc allocate = lua_getallocf(L, &context);
+    const struct lua_thread *thread = (const struct lua_thread *)L;
+    if (!lies_in(memory, len, thread, sizeof *thread) || thread->type != LUA_TTHREAD) return false;
+    const struct lua_globals *globals = thread->globals;
+    if (!lies_in(memory, len, globals, sizeof *globals)) return false;
+    return globals->allocate == allocate && globals->allocate_context == context &&
+           globals->chain_count > 0 &&
+           lies_in(memory, len, globals->chains, (size_t)globals->chain_count * sizeof(void *));
+}
+
+/* Runs before any thread or Lua state exists, because a state must use one hash for all of its life. */
+static __attribute__((constructor)) void activate_if_lua_fits(void)
+{
+    struct arena arena = {0};
+    lua_State *L = lua_newstate(arena_allocate, &arena);
+    if (!L) return;
     lua_gc(L, LUA_GCSTOP, 0); /* it would change the count */
-    bool fits = makes_expected_string(L, "31 bytes, interned by Lua alone") &&
-                makes_expected_string(L, "a longer string, which the library must hand to this file");
-    lua_gc(L, LUA_GCRESTART, 0);
-    return fits;
+    is_active = script_intern_fits(L, &arena, sizeof arena) &&
+                makes_expected_string(L, "31 bytes, interned by Lua alone");
+    if (is_active) is_active = makes_expected_string(L, "a longer string, which Lua must hand to this file");
+    lua_close(L);
+}
+
+bool script_intern_is_active(void)
+{
+    return is_active;
 }
 
 size_t script_intern_longest_chain(lua_State *L)

@@ -2,9 +2,9 @@
 #ifndef WEFT_SCRIPT_INTERNAL_H
 #define WEFT_SCRIPT_INTERNAL_H
 
-#include <lua5.1/lauxlib.h>
-#include <lua5.1/lua.h>
-#include <lua5.1/lualib.h>
+#include <lauxlib.h>
+#include <lua.h>
+#include <lualib.h>
 
 #include "base/buffer.h"
 #include "script/pool.h"

@@ -5,11 +5,12 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <cmocka.h>
-#include <lua5.1/lauxlib.h>
-#include <lua5.1/lualib.h>
+#include <lauxlib.h>
+#include <lualib.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "script/bytecode.h"
 #include "script/intern.h"
 
 struct fixture {
@@ -65,7 +66,49 @@ static void run(const struct fixture *f, const char *text)
 
 static void the_library_has_the_expected_layout(void **state)
 {
-    assert_true(script_intern_fits(((struct fixture *)*state)->L));
+    assert_true(script_intern_is_active());
+}
+
+struct region {
+    _Alignas(16) char bytes[16384];
+    size_t used;
+};
+
+static void *allocate_in_region(void *context, void *old, size_t old_bytes, size_t bytes)
+{
+    struct region *region = context;
+    void *block = region->bytes + region->used;
+    region->used += (bytes + 15) & ~(size_t)15;
+    assert_true(region->used <= sizeof region->bytes);
+    if (old) memcpy(block, old, old_bytes < bytes ? old_bytes : bytes);
+    return bytes ? block : NULL;
+}
+
+/* With another layout, what the check takes for a pointer may point anywhere. */
+static void a_pointer_out_of_the_state_is_refused(void **state)
+{
+    static struct region region;
+    lua_State *L = lua_newstate(allocate_in_region, &region);
+    assert_true(script_intern_fits(L, &region, sizeof region));
+    assert_false(script_intern_fits(L, &region, 64));  /* the global state lies outside */
+    assert_false(script_intern_fits(L, &region, 256)); /* the string table does */
+}
+
+static void a_dump_in_another_format_is_refused(void **state)
+{
+    struct buffer dump = {0};
+    struct prototype chunk;
+    assert_true(bytecode_compile(SLICE("return 1"), &dump));
+    const struct slice bytes = {dump.begin, buffer_len(&dump)};
+    assert_true(bytecode_parse(bytes, &chunk));
+    bytecode_free(&chunk);
+    for (size_t i = 0; i < 12; i++) {
+        dump.begin[i] ^= 2;
+        assert_false(bytecode_parse(bytes, &chunk));
+        bytecode_free(&chunk);
+        dump.begin[i] ^= 2;
+    }
+    buffer_free(&dump);
 }
 
 /* Lua's own function hashes none of the bytes in which those of 1,000 bytes differ. */
@@ -115,9 +158,12 @@ static void running_out_of_memory_is_an_error_of_lua(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {
-        TEST(the_library_has_the_expected_layout), TEST(similar_strings_spread_over_the_table),
-        TEST(equal_strings_are_one_however_they_are_made),
-        TEST(garbage_that_is_used_again_survives_the_sweep), TEST(running_out_of_memory_is_an_error_of_lua)};
+    const struct CMUnitTest tests[] = {TEST(the_library_has_the_expected_layout),
+                                       TEST(a_pointer_out_of_the_state_is_refused),
+                                       TEST(a_dump_in_another_format_is_refused),
+                                       TEST(similar_strings_spread_over_the_table),
+                                       TEST(equal_strings_are_one_however_they_are_made),
+                                       TEST(garbage_that_is_used_again_survives_the_sweep),
+                                       TEST(running_out_of_memory_is_an_error_of_lua)};
     return cmocka_run_group_tests_name("long Lua strings", tests, NULL, NULL);
 }

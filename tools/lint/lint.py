@@ -18,8 +18,9 @@ import released
 
 LANGUAGES = {'.c': 'c', '.h': 'c', '.py': 'python', '.sh': 'shell', '.js': 'javascript', '.mjs': 'javascript'}
 INTERPRETERS = {rb'\bpython3?\b': 'python', rb'\b(ba|da)?sh\b': 'shell', rb'\bnode\b': 'javascript'}
+LIBRARIES = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'libraries.sh')
 C_FLAGS = ('-xc -std=gnu17 -Isrc -I. -Ibuild/gen -isystem /usr/include/fuse3 -D_GNU_SOURCE -DWEFT_DEBUG=1 '
-           '-Wno-everything').split()
+           '-Wno-everything ' + subprocess.run([LIBRARIES, 'cflags'], stdout=subprocess.PIPE, text=True).stdout).split()
 CLANG_DIAGNOSTIC = re.compile(r'(.+?):\d+:\d+: (?:warning|error): ')
 
 
