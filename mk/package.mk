@@ -15,7 +15,7 @@ build/man/%: docs/man/%.in tools/gen_man.py tools/gen_config.py src/config/direc
 	$(Q)$(PY) tools/gen_man.py $< build/$(basename $*) > $@.new && mv $@.new $@
 
 #= Install and package
-.PHONY: install uninstall deb deb-test image image-test newcomer
+.PHONY: install uninstall deb deb-test image image-test newcomer portable
 #: install             install what `make` built under PREFIX=/usr/local, with a systemd unit; takes DESTDIR
 install: ; @$(INSTALL)
 #: uninstall           remove the installed files, but keep configuration and data
@@ -42,3 +42,8 @@ image-test: deps-test build/weft-server
 newcomer: deps
 	@tools/deps.sh newcomer && tools/deps.sh podman
 	$(PY) test/newcomer.py $(ARGS)
+
+#: portable            build and serve in fresh roots of Debian 12, 13 and testing; takes ARGS='13 --test'; needs root
+portable: deps
+	@tools/deps.sh portable
+	$(PY) test/portable.py $(ARGS)

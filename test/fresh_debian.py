@@ -1,10 +1,11 @@
 """A Debian with nothing but apt and systemd, for the tests that must begin on an empty machine. Needs root.
 
 It is made once by mmdebstrap, from this machine's mirror, and kept as build/debian-root.tar (WEFT_DEBIAN_ROOT names
-another place).
+another place). Another release than this machine's has no systemd, and its name is part of the file's.
 """
 import os
 import platform
+import re
 import subprocess
 import sys
 
@@ -23,16 +24,23 @@ def run(*words, status=0, timeout=900, **how):
     return got.stdout.strip()
 
 
-def unpack(root):
+def apt_settings():
+    """The lines of this machine's apt configuration that it takes to reach the mirror."""
+    return re.findall(r'^Acquire::(?:https?::|Check-).*', run('apt-config', 'dump'), re.M)
+
+
+def unpack(root, release=None):
     """Makes the folder `root`, with the system in it."""
     path = os.environ.get('WEFT_DEBIAN_ROOT') or os.path.join(ROOT, 'build', 'debian-root.tar')
+    if release:
+        path = '%s-%s.tar' % (os.path.splitext(path)[0], release)
     if not os.path.exists(path):
         os.makedirs(os.path.dirname(path), exist_ok=True)
-        release = platform.freedesktop_os_release()['VERSION_CODENAME']
+        own = platform.freedesktop_os_release()['VERSION_CODENAME']
         run('apt-get', 'update', status=None)
-        mirror = run('apt-get', 'indextargets', '--format', '$(REPO_URI)', 'Origin: Debian', 'Codename: ' + release)
-        run('mmdebstrap', '--variant=apt', '--include=systemd-sysv,dbus', '--format=tar', release, path + '.new',
-            mirror.split()[0])
+        mirror = run('apt-get', 'indextargets', '--format', '$(REPO_URI)', 'Origin: Debian', 'Codename: ' + own)
+        run('mmdebstrap', '--variant=apt', '--include=' + ('mount' if release else 'systemd-sysv,dbus'), '--format=tar',
+            *('--aptopt=' + line for line in apt_settings()), release or own, path + '.new', mirror.split()[0])
         os.rename(path + '.new', path)
     os.mkdir(root)
     run('tar', '-C', root, '-xf', path)

@@ -20,7 +20,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), 'docs'))
 import manual  # noqa: E402
-from fresh_debian import ENGINE, ROOT, boot, run, true, unpack  # noqa: E402
+from fresh_debian import ENGINE, ROOT, apt_settings, boot, run, true, unpack  # noqa: E402
 
 # The commands are taken from the manual on import, so `make test` notices when a page no longer has them.
 GET_MAKE = manual.replace(manual.inline('README.md', 'apt-get update'), 'install', 'install -y')
@@ -74,13 +74,12 @@ class Machine:
         self.env = {'PATH': '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin', 'HOME': '/root',
                     'DEBIAN_FRONTEND': 'noninteractive'}
 
-    def create(self):
-        unpack(self.root)
+    def create(self, release=None):
+        unpack(self.root, release)
         run('git', 'clone', '--quiet', '--depth', '1', 'file://' + ROOT, self.root + '/root/weft')
         for path in '/etc/resolv.conf', '/etc/hosts':
             shutil.copy(path, self.root + path)
-        settings = re.findall(r'^Acquire::(?:https?::|Check-).*\n', run('apt-config', 'dump') + '\n', re.M)
-        self.write('/etc/apt/apt.conf.d/99host', ''.join(settings))
+        self.write('/etc/apt/apt.conf.d/99host', ''.join(line + '\n' for line in apt_settings()))
         self.write('/usr/local/bin/apt-get', TIMED_APT, 0o755)
         self.sh('installing', GET_MAKE)
 
