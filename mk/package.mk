@@ -26,9 +26,9 @@ deb:
 	@tools/deps.sh deb
 	$(Q)$(MAKE) $(if $(filter -j%,$(MAKEFLAGS)),,-j$(shell nproc)) optimized $(MANUALS)
 	@tools/deb.sh
-#: deb-test            check the package with lintian, then install and purge it on a fresh Debian; needs root
+#: deb-test            check the package and its server, then install and purge it on a fresh Debian; needs root
 deb-test: deb
-	@tools/deps.sh deb-test && tools/deps.sh podman
+	@tools/deps.sh test && tools/deps.sh deb-test && tools/deps.sh podman
 	$(PY) test/deb_test.py
 
 #: image               build the container image IMAGE=weft with Podman or Docker; takes IMAGE_ARCH='amd64 arm64'

@@ -8,6 +8,7 @@ import glob
 import os
 import re
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
@@ -61,6 +62,13 @@ def the_manual_is_whole_and_the_licence_named(work):
     equal(run('tools/check_docs.py', installed), '')
     with open(os.path.join(ROOT, 'LICENSE')) as licence, open(installed + '/copyright') as notices:
         true(licence.read() in notices.read(), 'the copyright file has the licence')
+
+
+@step
+def its_server_passes_a_cut_of_the_suites(work):
+    """The optimized and stripped program of the package, run on this machine."""
+    cut = subprocess.run([ROOT + '/test/run.py', '--cut', '--server', work + '/files/usr/bin/weft-server'])
+    equal(cut.returncode, 0, 'the status of test/run.py')
 
 
 @step
