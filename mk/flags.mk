@@ -35,8 +35,9 @@ GUIDED            = $(CFLAGS.release) -fno-strict-aliasing -w $(if $(filter %.o,
 CFLAGS.training   = $(GUIDED) -g0 -fprofile-generate -fprofile-update=single
 CFLAGS.optimized  = $(GUIDED) -fprofile-use -fprofile-correction -fprofile-partial-training -flto=auto
 CFLAGS.debug     := -O0 -g3 -DWEFT_DEBUG=1
-# With sanitizers, -Og -g1 builds in half the time of -O1 -g, and their reports need only line numbers.
-CFLAGS.asan      := -Og -g1 -Wno-format-truncation -Wno-maybe-uninitialized -DWEFT_DEBUG=1 \
+# With sanitizers, -Og -g1 builds in half the time of -O1 -g, and their reports need only line numbers. At -Og,
+# gcc cannot inline all that xxhash.h demands.
+CFLAGS.asan      := -Og -g1 -Wno-format-truncation -Wno-maybe-uninitialized -DXXH_NO_INLINE_HINTS=1 -DWEFT_DEBUG=1 \
     -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 CFLAGS.tsan      := -O1 -g -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
 # For test/blackbox/race_test.py. Without optimization, it builds in less than half the time of tsan.

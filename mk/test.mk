@@ -11,6 +11,12 @@ ifneq ($(filter release sim,$(MODE)),)
 $(UNIT:%=%.o): CFLAGS += $(QUICK)
 $(UNIT): LDFLAGS += -Wl,--strip-debug
 endif
+# The tests' own code keeps the guards around its buffers, but is not checked for undefined behaviour.
+ifeq ($(MODE),asan)
+$(UNIT:%=%.o): CFLAGS += -O0 -fno-sanitize=undefined
+endif
+# Where gold is installed, it links these many programs in less than half the time.
+$(UNIT): LDFLAGS += $(if $(wildcard /usr/bin/ld.gold),-fuse-ld=gold)
 
 $(OUT)/test/unit/sim_%_test: $(OUT)/test/unit/sim_%_test.o $(SIMLIB) $(LIB)
 	$(call LINK,-lcmocka)
@@ -54,12 +60,19 @@ TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build
 
 #= Test
 .PHONY: test test-long tcl client-suites network upgrade migration archive s3 console kubernetes tls-scan spin fuzz
-.PHONY: tcl-valkey queues
+.PHONY: tcl-valkey queues sanitize
 #: test                build with JOBS=2 jobs and run all regular suites; the last line has the totals
 test: deps-test
 	$(Q)$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
 	$(Q)$(MAKE) -j$(JOBS) MODE=sim $(LIMITED)
 	$(PY) test/run.py $(TEST_ARGS)
+
+# The simulator's own unit tests are left out: they would need all of sim/ built once more.
+SANITIZED := $(filter-out build/asan/test/unit/sim_%,$(UNIT:$(OUT)/%=build/asan/%))
+#: sanitize            run the unit tests and a cut of the suites under ASan and UBSan; builds with JOBS=2 jobs
+sanitize: deps-test
+	$(Q)$(MAKE) -j$(JOBS) MODE=asan server $(SANITIZED)
+	$(PY) test/run.py --cut --server build/asan/weft-server --unit-dir build/asan/test/unit $(TEST_ARGS)
 
 #: test-long           run the suites that `make test` shortens at full size, with random input from SEED
 test-long: deps-test build/weft-server build/weft-maelstrom build/history-check
