@@ -129,6 +129,7 @@ SUITES = [
     ('stream-group', 10, 'test/blackbox/stream_group_test.py --server {server} --shards 2'),
     ('make', 5, 'test/counted.py test/make_test.py'),
     ('install', 30, 'test/counted.py test/install_test.py'),
+    ('deps', 2, 'test/counted.py test/deps_test.py'),
     ('kubernetes-manifests', 10, 'test/kubernetes/manifests_test.py --server {server}'),
     ('kubernetes-spreading', 1, 'test/kubernetes/spreading_test.py --server {server}'),
     ('kubernetes-pre-stop', 15, 'test/kubernetes/pre_stop_test.py --server {server} --shards 1'),
