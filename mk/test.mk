@@ -19,10 +19,9 @@ endif
 $(UNIT): LDFLAGS += $(if $(wildcard /usr/bin/ld.gold),-fuse-ld=gold)
 
 $(OUT)/test/unit/sim_%_test: $(OUT)/test/unit/sim_%_test.o $(SIMLIB) $(LIB)
-	$(call LINK,-lcmocka)
+	$(call LINK,$$(pkg-config --libs cmocka))
 $(OUT)/test/unit/%: $(OUT)/test/unit/%.o $(SIMIO) $(LIB)
-	$(call LINK,-lcmocka)
-$(OUT)/test/unit/maelstrom_%: LDLIBS += -ljansson
+	$(call LINK,$$(pkg-config --libs cmocka))
 
 # Some tests replace functions with the linker's --wrap. STARVED lists those that test/unit/starve.h replaces.
 COMMA   := ,
@@ -45,7 +44,7 @@ $(OUT)/test/unit/log_recover_test: LDLIBS += -Wl,--wrap=io_dir_list,--wrap=io_fi
 build/disk/fuse: test/disk/fuse.c test/disk/disk.c test/disk/disk.h | deps-test
 	$(call SHOW,CC)
 	@mkdir -p $(@D)
-	$(Q)$(CC) -D_GNU_SOURCE -I/usr/include/fuse3 -std=gnu17 $(WARN) -O2 -o $@ $(filter %.c,$^) -lfuse3 -lpthread
+	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -o $@ $(filter %.c,$^) $$(pkg-config --cflags --libs fuse3) -lpthread
 build/disk/preload.so: test/disk/preload.c test/disk/disk.c test/disk/disk.h | deps-test
 	$(call SHOW,CC)
 	@mkdir -p $(@D)
@@ -152,5 +151,4 @@ fuzz-%: build/fuzz/%_fuzz
 	    build/fuzz/corpus/$* test/fuzz/seeds/$*
 $(FUZZERS:%=build/fuzz/%_fuzz): build/fuzz/%_fuzz: build/fuzz/test/fuzz/%_fuzz.o build/fuzz/libweft-sim-io.a \
     build/fuzz/libweft.a
-	$(call SHOW,LD)
-	$(Q)$(CC) $(CFLAGS) -fsanitize=fuzzer,address,undefined -o $@ $^ $(LDLIBS)
+	$(call LINK,-fsanitize=fuzzer)

@@ -59,26 +59,25 @@ static int add_to_fields(struct http_client *c, bool ends, const char *at, size_
     return 0;
 }
 
-static int on_begin(http_parser *parser)
+static int on_begin(void *user)
 {
-    struct http_client *c = parser->data;
-    if (c->is_complete) return -1;
+    struct http_client *c = user;
     c->answer.fields_len = c->answer.body_len = 0;
     c->is_in_value = false;
     return 0;
 }
 
-static int on_name(http_parser *parser, const char *at, size_t len)
+static int on_name(void *user, const char *at, size_t len)
 {
-    struct http_client *c = parser->data;
+    struct http_client *c = user;
     bool ends = c->is_in_value;
     c->is_in_value = false;
     return add_to_fields(c, ends, at, len);
 }
 
-static int on_value(http_parser *parser, const char *at, size_t len)
+static int on_value(void *user, const char *at, size_t len)
 {
-    struct http_client *c = parser->data;
+    struct http_client *c = user;
     bool ends = !c->is_in_value;
     c->is_in_value = true;
     return add_to_fields(c, ends, at, len);
@@ -98,20 +97,19 @@ static int make_room(struct http_client *c, uint64_t len, uint64_t wish)
     return 0;
 }
 
-static int on_head(http_parser *parser)
+static int on_head(void *user)
 {
-    struct http_client *c = parser->data;
-    int status = c->answer.status = (int)parser->status_code;
-    if (status < 100 || status == 101 || parser->upgrade) return -1;
-    if (status < 200 || status == 204 || status == 304) return make_room(c, 0, 0) ? -1 : 1; /* no body */
-    bool is_told = (parser->flags & (F_CONTENTLENGTH | F_CHUNKED)) == F_CONTENTLENGTH;
-    return is_told ? make_room(c, parser->content_length, parser->content_length)
-                   : make_room(c, 0, FIRST_BODY_MAX);
+    struct http_client *c = user;
+    int status = c->answer.status = c->reader.status;
+    if (status < 100 || status == 101 || c->reader.is_upgrade) return -1;
+    if (status < 200 || status == 204 || status == 304) return make_room(c, 0, 0) ? -1 : HTTP_READER_NO_BODY;
+    int64_t len = http_content_length(c->answer.fields, c->answer.fields_len);
+    return len >= 0 ? make_room(c, (uint64_t)len, (uint64_t)len) : make_room(c, 0, FIRST_BODY_MAX);
 }
 
-static int on_body(http_parser *parser, const char *at, size_t len)
+static int on_body(void *user, const char *at, size_t len)
 {
-    struct http_client *c = parser->data;
+    struct http_client *c = user;
     size_t all = c->answer.body_len + len;
     if (make_room(c, all, 2 * all)) return -1;
     memcpy(c->answer.body + c->answer.body_len, at, len);
@@ -119,13 +117,19 @@ static int on_body(http_parser *parser, const char *at, size_t len)
     return 0;
 }
 
-static int on_end(http_parser *parser)
+static bool on_end(void *user)
 {
-    struct http_client *c = parser->data;
+    struct http_client *c = user;
     c->is_complete = c->answer.status >= 200;
-    c->may_stay = http_should_keep_alive(parser);
-    return 0;
+    return c->is_complete;
 }
+
+static const struct http_reader_calls calls = {.on_begin = on_begin,
+                                               .on_name = on_name,
+                                               .on_value = on_value,
+                                               .on_head = on_head,
+                                               .on_body = on_body,
+                                               .on_end = on_end};
 
 /* ---- the exchange ---- */
 
@@ -152,8 +156,7 @@ static void go_on(struct http_client *c)
         if (!c->conn) return fail(c, error, NULL);
         c->link = HTTP_CONNECTING;
     } else if (c->link == HTTP_OPEN) {
-        http_parser_init(&c->parser, HTTP_RESPONSE);
-        c->parser.data = c;
+        http_reader_init(&c->reader, HTTP_READS_RESPONSES, &calls, c);
         c->step = HTTP_RUNNING;
         c->answer.was_sent = true;
         send_piece(c, true);
@@ -168,23 +171,17 @@ static void note_moved(struct http_client *c, size_t bytes)
 
 static void on_received(struct http_client *c, const struct io_completion *done)
 {
-    static const http_parser_settings calls = {.on_message_begin = on_begin,
-                                               .on_header_field = on_name,
-                                               .on_header_value = on_value,
-                                               .on_headers_complete = on_head,
-                                               .on_body = on_body,
-                                               .on_message_complete = on_end};
     if (c->step != HTTP_RUNNING) return close_link(c); /* it has ended, or talks unasked */
     if (done->result < 0) return fail(c, (int)done->result, NULL);
     size_t len = (size_t)done->result;
-    size_t parsed = http_parser_execute(&c->parser, &calls, len ? (const char *)done->data : "", len);
-    bool is_clean = len > 0 && parsed == len && HTTP_PARSER_ERRNO(&c->parser) == HPE_OK;
+    size_t parsed = http_reader_feed(&c->reader, (const char *)done->data, len);
+    bool is_clean = len > 0 && parsed == len && !c->reader.has_failed;
     note_moved(c, c->answer.status >= 200 ? len : 0);
     if (c->step != HTTP_RUNNING) return;
     if (c->is_complete) {
         c->step = HTTP_ENDED;
         c->answer.body[c->answer.body_len] = 0;
-        if (!is_clean || !c->may_stay || c->is_sending) close_link(c);
+        if (!is_clean || !c->reader.keeps_alive || c->is_sending) close_link(c);
     } else if (len == 0) {
         fail(c, -ECONNRESET, "the connection was closed before the response was complete");
     } else if (!is_clean) {

@@ -4,7 +4,7 @@
  *     http_begin() … http_take() for each completion, http_answer() each turn until it gives one
  *
  * The connection is kept for the next exchange with the same host, and is made anew when need be. Nothing is
- * tried again, no redirection is followed, no proxy is used. libhttp-parser parses.
+ * tried again, no redirection is followed, no proxy is used. reader.h parses.
  *
  * Bounds: an answer's fields have HTTP_FIELDS_MAX bytes, its body `limit`. An exchange ends when nothing has
  * moved for `silence_us`, or when it creeps at less than HTTP_RATE_MIN.
@@ -12,10 +12,9 @@
 #ifndef WEFT_HTTP_CLIENT_H
 #define WEFT_HTTP_CLIENT_H
 
+#include "http/reader.h"
 #include "http/text.h"
 #include "http/trust.h"
-
-#include <http_parser.h>
 
 #define HTTP_FIELDS_MAX    8192
 #define HTTP_COMPLAINT_MAX 65536 /* of a body, when the status is 300 or more */
@@ -54,9 +53,9 @@ struct http_client {
     struct http_request request;
     char *head;
     size_t body_sent, body_room, moved_bytes;
-    bool is_sending, is_in_value, is_complete, may_stay;
+    bool is_sending, is_in_value, is_complete;
     int64_t begun_us, moved_us;
-    http_parser parser;
+    struct http_reader reader;
     struct http_answer answer;
     char tls_why[160];
 };

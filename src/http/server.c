@@ -4,9 +4,9 @@
  * are twice as many as may be in use: those that were closed for room take a turn to go. */
 #include "http/server.h"
 #include "base/check.h"
+#include "http/reader.h"
 #include "http/text.h"
 
-#include <http_parser.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -38,7 +38,7 @@ struct http_call {
     struct bytes early; /* what has come behind the request that is being answered */
     struct bytes body, answer;
     /* the request */
-    http_parser parser;
+    struct http_reader reader;
     enum { IN_PATH, IN_NAME, IN_VALUE } part;
     bool is_complete;
     int refusal;     /* its status, if the parser stops */
@@ -189,7 +189,7 @@ static void answer(struct http_call *c, int status, const char *fields, struct s
     CHECK(!head.is_cut);
     c->server->stats.requests++;
     c->server->stats.refused += status / 100 == 4;
-    if (c->parser.method == HTTP_HEAD || status == 304) body.len = 0;
+    if (c->reader.method == HTTP_METHOD_HEAD || status == 304) body.len = 0;
     if (then != LEAVES) drop(c, &c->body);
     if (!reserve(c, &c->answer, head.len + body.len)) return cut_off(c);
     append(c, &c->answer, bytes, head.len);
@@ -201,10 +201,7 @@ static void answer(struct http_call *c, int status, const char *fields, struct s
 
 void http_respond(struct http_call *c, int status, const char *fields, struct slice body)
 {
-    answer(c, status, fields, body,
-           !c->is_complete                      ? LINGERS
-           : http_should_keep_alive(&c->parser) ? RESTS
-                                                : CLOSES);
+    answer(c, status, fields, body, !c->is_complete ? LINGERS : c->reader.keeps_alive ? RESTS : CLOSES);
 }
 
 void http_say(struct http_call *c, int status, const char *fields, const char *sentence)
@@ -241,9 +238,8 @@ static int stop_parser(struct http_call *c, int status)
     return -1;
 }
 
-static int add_to_head(http_parser *parser, unsigned part, const char *at, size_t len)
+static int add_to_head(struct http_call *c, unsigned part, const char *at, size_t len)
 {
-    struct http_call *c = parser->data;
     if (len + 2 > HTTP_SERVER_HEAD_MAX - c->head_len) return stop_parser(c, 431);
     if (memchr(at, 0, len)) return stop_parser(c, 400);
     c->head_len += part != c->part;
@@ -254,55 +250,61 @@ static int add_to_head(http_parser *parser, unsigned part, const char *at, size_
     return 0;
 }
 
-static int on_path(http_parser *parser, const char *at, size_t len)
+static int on_path(void *user, const char *at, size_t len)
 {
-    return add_to_head(parser, IN_PATH, at, len);
+    return add_to_head(user, IN_PATH, at, len);
 }
 
-static int on_name(http_parser *parser, const char *at, size_t len)
+static int on_name(void *user, const char *at, size_t len)
 {
-    return add_to_head(parser, IN_NAME, at, len);
+    return add_to_head(user, IN_NAME, at, len);
 }
 
-static int on_value(http_parser *parser, const char *at, size_t len)
+static int on_value(void *user, const char *at, size_t len)
 {
-    return add_to_head(parser, IN_VALUE, at, len);
+    return add_to_head(user, IN_VALUE, at, len);
 }
 
-static int on_head(http_parser *parser)
+static int on_head(void *user)
 {
-    struct http_call *c = parser->data;
-    uint64_t len = parser->flags & F_CONTENTLENGTH ? parser->content_length : 0;
-    if (parser->http_major != 1) return stop_parser(c, 400);
-    if (http_call_field(c, "transfer-encoding") || parser->flags & F_CHUNKED) return stop_parser(c, 411);
-    if (len > HTTP_SERVER_BODY_MAX) return stop_parser(c, 413);
+    struct http_call *c = user;
+    int64_t len = http_content_length(c->head + c->fields_at, c->head_len - c->fields_at);
+    if (c->reader.major != 1) return stop_parser(c, 400);
+    if (http_call_field(c, "transfer-encoding")) return stop_parser(c, 411);
+    if (len > (int64_t)HTTP_SERVER_BODY_MAX) return stop_parser(c, 413);
     c->head[strcspn(c->head, "?")] = 0;
     const char *expect = http_call_field(c, "expect");
-    if (expect && parser->http_minor > 0 && strncasecmp(expect, "100-continue", strlen("100-continue")) == 0)
+    if (expect && c->reader.minor > 0 && strncasecmp(expect, "100-continue", strlen("100-continue")) == 0)
         c->interim = INTERIM_WANTED;
-    return reserve(c, &c->body, len) ? 0 : stop_parser(c, 503);
+    return len <= 0 || reserve(c, &c->body, (size_t)len) ? 0 : stop_parser(c, 503);
 }
 
-static int on_body(http_parser *parser, const char *at, size_t len)
+static int on_body(void *user, const char *at, size_t len)
 {
-    struct http_call *c = parser->data;
+    struct http_call *c = user;
     if (len > c->body.room - c->body.len) return stop_parser(c, 400);
     return append(c, &c->body, at, len) ? 0 : -1;
 }
 
-static int on_end(http_parser *parser)
+static bool on_end(void *user)
 {
-    ((struct http_call *)parser->data)->is_complete = true;
-    http_parser_pause(parser, 1);
-    return 0;
+    ((struct http_call *)user)->is_complete = true;
+    return true;
 }
+
+static const struct http_reader_calls calls = {.on_path = on_path,
+                                               .on_name = on_name,
+                                               .on_value = on_value,
+                                               .on_head = on_head,
+                                               .on_body = on_body,
+                                               .on_end = on_end};
 
 /* ---- requests ---- */
 
 enum http_verb http_call_verb(const struct http_call *c)
 {
-    if (c->parser.method == HTTP_GET || c->parser.method == HTTP_HEAD) return HTTP_VERB_GET;
-    return c->parser.method == HTTP_POST ? HTTP_VERB_POST : HTTP_VERB_OTHER;
+    if (c->reader.method == HTTP_METHOD_GET || c->reader.method == HTTP_METHOD_HEAD) return HTTP_VERB_GET;
+    return c->reader.method == HTTP_METHOD_POST ? HTTP_VERB_POST : HTTP_VERB_OTHER;
 }
 
 const char *http_call_path(const struct http_call *c)
@@ -325,8 +327,7 @@ static bool begin_request(struct http_call *c)
     c->head = malloc(HTTP_SERVER_HEAD_MAX);
     if (!c->head) return false;
     enter(c, READS);
-    http_parser_init(&c->parser, HTTP_REQUEST);
-    c->parser.data = c;
+    http_reader_init(&c->reader, HTTP_READS_REQUESTS, &calls, c);
     c->part = IN_PATH;
     c->is_complete = false;
     c->interim = INTERIM_NONE;
@@ -339,19 +340,13 @@ static bool begin_request(struct http_call *c)
 /* It RESTS or READS. Returns how much of these bytes belongs to the request. */
 static size_t parse(struct http_call *c, const char *data, size_t len)
 {
-    static const http_parser_settings calls = {.on_url = on_path,
-                                               .on_header_field = on_name,
-                                               .on_header_value = on_value,
-                                               .on_headers_complete = on_head,
-                                               .on_body = on_body,
-                                               .on_message_complete = on_end};
     const struct http_handler *handler = &c->server->handler;
     if (c->state == RESTS && !begin_request(c)) {
         cut_off(c);
         return len;
     }
-    size_t parsed = http_parser_execute(&c->parser, &calls, data, len);
-    if (!c->is_complete && HTTP_PARSER_ERRNO(&c->parser) == HPE_OK) {
+    size_t parsed = http_reader_feed(&c->reader, data, len);
+    if (!c->is_complete && !c->reader.has_failed) {
         if (c->interim == INTERIM_WANTED) send_interim(c);
         return len;
     }

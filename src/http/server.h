@@ -1,5 +1,5 @@
 /* An HTTP/1.1 server on its owner's io and thread. It knows requests and answers, and nothing of what they
- * mean. libhttp-parser parses.
+ * mean. reader.h parses.
  *
  *     accept ──▶ READS ──▶ handler ──▶ ANSWERS ──▶ READS, the next request
  *                                         ├──▶ LINGERS: the peer gets time to read a refusal ──▶ closed

@@ -1,10 +1,10 @@
 /* libFuzzer target for all that a client may send to the HTTP server. The first byte is the size of its
  * pieces and how it ends; the rest are its bytes. What comes back must be well-formed answers, the bounds
  * must hold, and in the end the server has to hold nothing. */
-#include <http_parser.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "http/reader.h"
 #include "http/server.h"
 #include "sim/io/world.h"
 
@@ -17,7 +17,7 @@ struct client {
     size_t piece;
     bool leaves, is_closing; /* when it has sent all */
     bool has_no_body;        /* some answer has, perhaps: its parser cannot follow */
-    http_parser parser;
+    struct http_reader reader;
 };
 
 static void serve(void *context, struct http_call *call)
@@ -48,13 +48,12 @@ static void hang_up(struct client *c)
 
 static void client_take(struct client *c, const struct io_completion *done)
 {
-    static const http_parser_settings calls;
     if (c->is_closing) return;
     if (done->result < 0 || (done->op == IO_RECV && done->result == 0)) return hang_up(c);
     if (done->op == IO_RECV) {
         size_t len = (size_t)done->result;
         CHECK(c->has_no_body ||
-              http_parser_execute(&c->parser, &calls, (const char *)done->data, len) == len);
+              (http_reader_feed(&c->reader, (const char *)done->data, len) == len && !c->reader.has_failed));
     } else if (c->unsent.len) {
         size_t len = c->unsent.len < c->piece ? c->unsent.len : c->piece;
         io_send(c->conn, &(struct io_slice){c->unsent.ptr, len}, 1);
@@ -77,7 +76,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                        .piece = (size_t)1 << (data[0] & 15),
                        .leaves = data[0] & 16,
                        .has_no_body = memmem(data, size, "HEAD", 4) != NULL};
-    http_parser_init(&c.parser, HTTP_RESPONSE);
+    static const struct http_reader_calls calls;
+    http_reader_init(&c.reader, HTTP_READS_RESPONSES, &calls, NULL);
     CHECK(http_server_listen(server, "*", 80) == 80);
     c.conn = io_connect(c.io, "127.0.0.1", 80, &c, &error);
     do {
