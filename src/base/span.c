@@ -96,7 +96,7 @@ void span_free(struct span *span)
 
 /* ---- ids as text ---- */
 
-static const char digits[16] = "0123456789abcdef";
+static const char digits[] = "0123456789abcdef";
 
 void span_hex(const uint8_t *id, size_t len, char *out)
 {
@@ -107,7 +107,7 @@ void span_hex(const uint8_t *id, size_t len, char *out)
 static bool read_hex(const char *text, uint8_t *id, size_t len)
 {
     for (size_t i = 0; i < 2 * len; i++) {
-        const char *digit = memchr(digits, text[i], sizeof digits);
+        const char *digit = memchr(digits, text[i], sizeof digits - 1);
         if (!digit) return false;
         id[i / 2] = (uint8_t)((i % 2 ? id[i / 2] << 4 : 0) | (digit - digits));
     }

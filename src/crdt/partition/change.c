@@ -142,8 +142,9 @@ static bool index_cells(struct joining *joining, struct slice cells)
 static bool join_with_theirs(void *context, enum item_type type, struct slice name, struct cell *mine)
 {
     const struct joining *joining = context;
-    const struct named_cell *named = bsearch(&(struct named_cell){.type = type, .name = name},
-                                             joining->theirs, joining->count, sizeof *named, compare_named);
+    const struct named_cell wanted = {.type = type, .name = name};
+    const struct named_cell *named =
+        bsearch(&wanted, joining->theirs, joining->count, sizeof *named, compare_named);
     if (!named) return cell_join(mine, joining->known, NULL, joining->their_seen, joining->scope);
     struct cell theirs;
     cell_init(&theirs, mine->origins);

@@ -82,8 +82,7 @@ int uring_listen_tcp(struct io *io, const char *address, uint16_t port, int back
 {
     uint16_t bound = 0;
     int fd = posix_listen_tcp(address, port, backlog, &bound);
-    return fd < 0 ? fd
-                  : listener_create(uring_of(io), fd, bound, (struct posix_socket_file){NULL}, user, out);
+    return fd < 0 ? fd : listener_create(uring_of(io), fd, bound, (struct posix_socket_file){0}, user, out);
 }
 
 int uring_listen_unix(struct io *io, const char *path, uint32_t mode, int backlog, void *user,
