@@ -1,9 +1,8 @@
 # Sidekiq: app.rb PORT. Jobs that fail at first and that wait; a worker that has to go gives back what it has begun.
 require 'sidekiq'
 require 'sidekiq/api'
-require 'sidekiq/scheduled'
+require_relative 'versions'
 
-Redis.silence_deprecations = true
 PORT = Integer(ENV['WEFT_APP_PORT'] ||= ARGV[0])
 Sidekiq.configure_client { |config| config.redis = { port: PORT } }
 Sidekiq.configure_server { |config| config.redis = { port: PORT } }
@@ -68,10 +67,10 @@ def main
     call('LLEN', 'failed') == 10
   end
   wait_for('the delayed job') do
-    Sidekiq::Scheduled::Enq.new.enqueue_jobs
+    scheduler.enqueue_jobs
     call('LLEN', 'results') == 301
   end
-  began = call('HGETALL', 'began').each_slice(2).to_h
+  began = as_map(call('HGETALL', 'began'))
   check('begun', began.reject { |name, times| times == (name.start_with?('failing') ? '3' : '1') }, {})
   check('results', call('LRANGE', 'results', 0, -1).map(&:to_i).sort, (0..300).map { |n| 2 * n })
 

@@ -1,7 +1,7 @@
 # Sidekiq on one node of a cluster; see ../cluster_test.py.
 require 'sidekiq'
+require_relative 'versions'
 
-Redis.silence_deprecations = true
 PORT = Integer(ENV['WEFT_APP_PORT'])
 
 def record(what) = File.write(ENV['WEFT_APP_JOURNAL'], "#{what} #{PORT}\n", mode: 'a')
@@ -26,7 +26,7 @@ if $PROGRAM_NAME == __FILE__
   exec('sidekiq', '-r', "./#{File.basename(__FILE__)}", '-c', '2') if ARGV.shift == 'work'
   ARGV.each do |n|
     Recording.perform_async(n)
-  rescue Redis::BaseError => e
+  rescue REDIS_ERROR => e
     warn e.message
     sleep 0.05
     retry

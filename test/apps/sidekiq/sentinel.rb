@@ -1,7 +1,7 @@
 # A Sidekiq worker and producer with Sentinel settings: see ../sentinel_test.py.
 require 'sidekiq'
+require_relative 'versions'
 
-Redis.silence_deprecations = true
 password, *ports = ENV['WEFT_APP_SENTINELS'].split
 SETTINGS = { url: 'redis://mymaster', role: :master, password: password,
              sentinels: ports.map { |port| { host: '127.0.0.1', port: Integer(port), password: password } } }
@@ -20,8 +20,8 @@ if $PROGRAM_NAME == __FILE__
   $stdout.sync = true
   $stdin.each_line(chomp: true) do |line|
     Noting.perform_async(line)
-    puts Sidekiq.redis { |r| r.config(:get, 'port')['port'] }
-  rescue Redis::BaseError => e
+    puts as_map(Sidekiq.redis { |r| r.call('CONFIG', 'GET', 'port') })['port']
+  rescue REDIS_ERROR => e
     puts "error: #{e.message}"
   end
 end
