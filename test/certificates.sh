@@ -8,7 +8,8 @@ cd "$1"
 shift
 exec 2>openssl.log
 curve='-newkey ec -pkeyopt ec_paramgen_curve:prime256v1'
-[ -e ca.crt ] || openssl req -x509 $curve -nodes -keyout ca.key -out ca.crt -days 30 -subj /CN=authority
+[ -e ca.crt ] || openssl req -x509 $curve -nodes -keyout ca.key -out ca.crt -days 30 -subj /CN=authority \
+    -addext keyUsage=critical,keyCertSign,cRLSign
 for wanted in "$@"; do
     IFS=: read -r name days bits <<EOT
 $wanted

@@ -59,7 +59,7 @@ def check_server(machine, server, compiler, backend):
     said = machine.sh('starting', SERVE % (server, backend.removeprefix('io_')))
     true(said.split() == ['multiplexing_api:' + backend, '20100'], said)
     versions = machine.sh('starting', '%s --version | head -1; echo liburing $(pkg-config --modversion liburing); '
-                          'ldd %s | grep -oE "lib(llhttp|http_parser|lua)\\S* "' % (compiler, server))
+                          'ldd %s | grep -oE "lib(llhttp|http_parser|lua)\\S* " | uniq' % (compiler, server))
     print('    serves on %s: %s' % (backend, ', '.join(line.strip() for line in versions.split('\n'))), flush=True)
 
 

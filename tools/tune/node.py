@@ -26,6 +26,8 @@ def _tls_context(options: argparse.Namespace) -> ssl.SSLContext:
         cacert, cert, key = (stack.enter_context(files.as_pem(path)) if path else None for path in paths)
         try:
             context = ssl.create_default_context(cafile=cacert)
+            # Python 3.13 would refuse a CA without keyUsage, which redis-cli and the server accept.
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             if cert:
                 context.load_cert_chain(cert, key)
         except ssl.SSLError as error:
