@@ -825,7 +825,7 @@ static void judge_monitor_line(struct run *run, struct link *link, const struct 
         complain(run, ORACLE_WIRE, link, NULL, "a line of MONITOR came to a client that is none");
         return;
     }
-    static_assert(IO_ADDRESS_MAX > 60, "the width below");
+    _Static_assert(IO_ADDRESS_MAX > 60, "the width below");
     if (sscanf(text, "%lld.%6u [%u %60[^]]] %c", &seconds, &micros, &db, address, &quote) != 5 ||
         quote != '"') {
         complain(run, ORACLE_WIRE, link, NULL, "a line of MONITOR is malformed");
