@@ -9,7 +9,7 @@ import tempfile
 import unittest
 
 TOOLS = pathlib.Path(__file__).resolve().parent.parent / 'tools'
-OTHER_CHECKS = ('gen_commands.py', 'gen_config.py', 'gen_metrics.py', 'check_docs.py')
+OTHER_CHECKS = ('gen_commands.py', 'gen_config.py', 'gen_metrics.py', 'check_docs.py', 'version.py')
 SOUND = {
     'src/base/low.h': 'int low(void);',
     'src/base/low.c': '#include "base/low.h"\nint low(void) { return 1; }',
@@ -81,6 +81,13 @@ class Layers(unittest.TestCase):
     def test_private_header_in_a_public_header(self):
         self.check({'src/shard/shard.h': '#include "shard/internal.h"'},
                    ['src/shard/shard.h: a public header includes the private shard/internal.h [include]'])
+
+    def test_internals_of_a_library(self):
+        self.check({'src/io/uring/peek.c': '/* u->ring.flags */\n\nint x(void) { return u->ring.sq.array[0]; }',
+                    'src/base/zip.c': '#define ZSTD_STATIC_LINKING_ONLY\nvoid f(void) __asm__("luaC_step");'},
+                   ['src/base/zip.c:2: ZSTD_STATIC_LINKING_ONLY is an unstable API [internals]',
+                    'src/base/zip.c:3: luaC_step is a symbol that no header declares [internals]',
+                    "src/io/uring/peek.c:4: sq is a field of liburing's ring [internals]"])
 
     def test_unlisted_directory(self):
         self.check({'src/shard/new/new.c': 'int x(void);'},

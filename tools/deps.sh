@@ -30,8 +30,8 @@ s3="radosgw ceph-mon ceph-osd openssl"
 test="$test libfaketime $s3"
 test="$test prometheus python3-prometheus-client python3-yaml curl"
 lint="git clang-tidy flake8 mypy shellcheck eslint"
-test="$test $lint"
-dev="$test clang clang-format"
+test="$test $lint clang-format"
+dev="$test clang"
 scan="$build openssl testssl.sh"
 case "${1:-build}" in
 build) want=$build ;;
