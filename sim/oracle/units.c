@@ -67,7 +67,7 @@ void units_executed(struct process *process, const struct shard *shard, const st
                     const struct command_context *ctx, size_t reply_start)
 {
     judge_isolation(process, session, ctx);
-    size_t unread = reply_start + session->sending_len - session->sending_at;
+    size_t unread = reply_size(ctx->reply) - reply_size_since(ctx->reply, reply_start) + session->sending_left;
     if (ctx->in_multi || ctx->command->handler == cmd_exec || session->flags & SESSION_MUTE ||
         ctx->command->route == COMMAND_ROUTE_SCRIPT || /* it may have got messages since it began */
         unread <= shard_inspect(shard).unread_max)

@@ -1,6 +1,7 @@
 /* Processes: the production node on the simulated world, and what can happen to a process. */
 #include "base/crc.h"
 #include "sim/oracle/evals.h"
+#include "sim/oracle/reply_text.h"
 #include "sim/oracle/listen.h"
 #include "sim/oracle/clocks.h"
 #include "sim/oracle/peers.h"
@@ -216,7 +217,8 @@ static void host_executed(void *context, const struct shard *shard, const struct
 {
     struct process *process = context;
     struct heap *heap = heap_use(NULL);
-    struct slice reply = {ctx->reply->begin + reply_start, reply_len(ctx->reply) - reply_start};
+    char *copy;
+    struct slice reply = reply_text(ctx->reply, reply_start, &copy);
     process->executed_us = run_now_us(process->run);
     statistics_count(process->statistics, ctx, reply_start);
     units_executed(process, shard, session, ctx, reply_start);
@@ -249,6 +251,7 @@ static void host_executed(void *context, const struct shard *shard, const struct
     process->made[shard_index(shard)] = (struct kept_change){0};
     if (process->memory_faults) note_room(process); /* what clients hold may come and go within a turn */
     if (ctx->command->handler == cmd_config_set && session->scatter) check_config_set(process, session, ctx);
+    free(copy);
     heap_use(heap);
 }
 

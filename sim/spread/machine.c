@@ -12,6 +12,7 @@
 #include "io/fiber.h"
 #include "persist/shard/persist.h"
 #include "persist/wal/log.h"
+#include "sim/oracle/reply_text.h"
 #include "server/start.h"
 #include "sim/spread/caching.h"
 #include "sim/spread/home.h"
@@ -94,8 +95,10 @@ static void host_log(void *context, enum config_log level, const char *sentence)
 static void host_executed(void *context, const struct shard *shard, const struct session *session,
                           const struct command_context *ctx, size_t reply_start)
 {
-    (((struct machine *)context)->fleet->home ? home_clients_executed : ledger_executed)(
-        context, ctx, (struct slice){ctx->reply->begin + reply_start, reply_len(ctx->reply) - reply_start});
+    char *copy;
+    const struct slice reply = reply_text(ctx->reply, reply_start, &copy);
+    (((struct machine *)context)->fleet->home ? home_clients_executed : ledger_executed)(context, ctx, reply);
+    free(copy);
 }
 
 /* ---- the start ---- */

@@ -30,8 +30,11 @@
  *     What nobody reuses goes with slab_decay. A hoarding slab (slab_hoard) keeps up to HOARD_MAX.
  *  6. While a compaction is under way, spans and mixed pages that it empties are marked LEAVING and stand in
  *     the list `leaving`, in no other: nothing new is put there.
+ *  7. The first entry of a large run counts its pins, and has RETIRED once the run was freed with pins. Who
+ *     removes the last pin of a retired run pushes it on the stack `unpinned`. Other threads touch nothing
+ *     else, and the page table has left page 0 before the first pin.
  *
- * Compaction. After a churn of mixed sizes a partition has a few objects left in each of up to 224 classes,
+ * Compaction. After a churn of mixed sizes a partition has a few objects left in each of up to 223 classes,
  * each alone in its page. Denser spans alone would not help: a page per class is more than all the objects
  * take. So what is moved goes to a dense span of its class or, while the class has less than DENSE_UNITS
  * there, to mixed pages. Only these moves fill mixed pages so far: spans are faster to allocate from.
@@ -62,14 +65,14 @@
 #define UNPOISON(p, len) ((void)0)
 #endif
 
-#define PAGE_BYTES    4096u
+#define PAGE_BYTES    SLAB_PAGE_BYTES
 #define PAGE_UNITS    512u /* handles count units of 8 bytes */
 #define PAGES_MAX     (1u << 23)
 #define SPAN_PAGES    16u /* longest span */
 #define SMALL_CLASS   128u
 #define MID_CLASS     176u /* up to 4 KiB */
-#define CLASSES       225u /* up to 16 KiB; class 0 is unused */
-#define SPAN_MAX      16384u
+#define CLASSES       224u /* up to SPAN_MAX; class 0 is unused */
+#define SPAN_MAX      SLAB_RUN_ABOVE
 #define BINS          104u
 #define RUN_TRIES     8u
 #define EARLY_PAGES   32u  /* page table entries inside page 0 */
@@ -97,15 +100,24 @@
 #define HUGE_BYTES (2u << 20)
 /* More than is needed: reservations are neighbours. If they were a multiple of a large power of two apart,
  * the same pages of all slabs would share few places in TLBs, and their page tables few in caches. */
-#define STAGGER (33u * HUGE_BYTES + 37u * PAGE_BYTES)
-#define NO_SLOT 0xffffu
+#define STAGGER  (33u * HUGE_BYTES + 37u * PAGE_BYTES)
+#define NO_SLOT  0xffffu
+#define RETIRED  (1u << 31) /* in `pins` */
+#define PINS_MAX (1u << 28) /* leaves room for slab_pin_again */
 
-/* 1..224: head of a span of that class. Entries that have gone back themselves read as KIND_GONE. */
+/* 1..223: head of a span of that class. Entries that have gone back themselves read as KIND_GONE. */
 enum { KIND_GONE = 0, KIND_FREE = 249, KIND_LARGE, KIND_MIXED, KIND_INNER };
 
 struct page {
-    uint32_t next, prev; /* circular: spans of a class with room, free runs of a bin, mixed pages. Gone run:
-                            the next one (0: none), and its ticket */
+    union {
+        struct {
+            uint32_t next, prev; /* circular: spans of a class with room, free runs of a bin, mixed pages.
+                                    Gone run: the next one (0: none), and its ticket */
+        };
+        struct {
+            uint32_t pins, next_unpinned; /* large run: invariant 7 */
+        };
+    };
     union {
         struct {
             uint16_t free; /* span: first free slot in units from its start, or NO_SLOT. Mixed: smallest size
@@ -146,6 +158,7 @@ struct slab_state {
     uint32_t loose_pages; /* what a compaction could not save */
     uint32_t fill_at;     /* where compaction looks for free runs next; the first page of a run */
     uint32_t high;        /* what lies at or above this page moves down */
+    uint32_t unpinned;    /* invariant 7; 0: none */
     uint64_t fail_after;  /* allocations until the injected failure + 1; 0: none */
     bool fail_forever;
     bool hoards;
@@ -160,7 +173,7 @@ struct slab_state {
     uint32_t partial[CLASSES]; /* first span with room; 0: none */
     uint16_t spans[CLASSES];   /* saturating; while 0, small objects go to mixed pages */
     uint16_t mixed_units[MID_CLASS + 1];
-    struct page early[EARLY_PAGES];
+    _Alignas(8) struct page early[EARLY_PAGES];
 };
 _Static_assert(sizeof(struct slab_state) <= PAGE_BYTES - 1024, "page 0 must leave room for a small table");
 
@@ -328,20 +341,25 @@ static void prepare_huge(struct slab *slab)
     state->memory.prepare(next, HUGE_BYTES);
 }
 
+/* From page 0 to the end of the reservation, where it stays. */
+static void table_move(struct slab *slab)
+{
+    struct slab_state *state = slab->state;
+    struct page *table = (struct page *)(slab->base + (size_t)state->page_limit * PAGE_BYTES);
+    memcpy(table, state->early, state->top * sizeof(struct page));
+    state->pages = table;
+    unsigned from = offsetof(struct slab_state, early) / 8, units = sizeof(state->early) / 8;
+    map_fill(state->mixed_map, from, units, false); /* objects may have the place */
+    POISON(state->early, sizeof(state->early));
+    state->pages[0].free = NO_SLOT;
+}
+
 /* Makes [top, top + pages) usable; entries of fresh pages start clean. */
 static void top_extend(struct slab *slab, uint32_t pages)
 {
     struct slab_state *state = slab->state;
     uint32_t top = state->top + pages;
-    if (state->pages == state->early && top > EARLY_PAGES) {
-        struct page *table = (struct page *)(slab->base + (size_t)state->page_limit * PAGE_BYTES);
-        memcpy(table, state->early, state->top * sizeof(struct page));
-        state->pages = table;
-        unsigned from = offsetof(struct slab_state, early) / 8, units = sizeof(state->early) / 8;
-        map_fill(state->mixed_map, from, units, false); /* objects may have the place */
-        POISON(state->early, sizeof(state->early));
-        state->pages[0].free = NO_SLOT;
-    }
+    if (state->pages == state->early && top > EARLY_PAGES) table_move(slab);
     memset(&state->pages[state->top], 0, pages * sizeof(struct page));
     state->top = top;
     if (state->huge && state->memory.prepare) prepare_huge(slab);
@@ -627,6 +645,7 @@ static slab_handle large_alloc(struct slab *slab, size_t size)
     state->pages[run + pages - 1].kind = KIND_INNER;
     state->pages[run].kind = KIND_LARGE;
     state->pages[run].run_pages = pages;
+    state->pages[run].pins = 0;
     held_add(slab, (int64_t)pages - dirty);
     slab->used_bytes += (uint64_t)pages * PAGE_BYTES;
     return run * PAGE_UNITS;
@@ -655,7 +674,79 @@ static void large_free(struct slab *slab, slab_handle handle, size_t size)
     uint32_t run = handle / PAGE_UNITS, pages = run_pages_of(size);
     CHECK(handle % PAGE_UNITS == 0 && run < state->top);
     CHECK(state->pages[run].kind == KIND_LARGE && state->pages[run].run_pages == pages);
-    large_give(slab, run, pages);
+    const uint32_t pins = __atomic_fetch_or(&state->pages[run].pins, RETIRED, __ATOMIC_ACQ_REL);
+    CHECK(!(pins & RETIRED));
+    if (pins)
+        slab->retired_pages += pages;
+    else
+        large_give(slab, run, pages);
+}
+
+/* ---- pins ---- */
+
+static uint32_t pins_of(const struct slab_state *state, uint32_t run)
+{
+    return __atomic_load_n(&state->pages[run].pins, __ATOMIC_ACQUIRE);
+}
+
+bool slab_pin(struct slab *slab, const void *start, struct slab_pin *pin)
+{
+    struct slab_state *state = slab->state;
+    const size_t run = ((uintptr_t)start - (uintptr_t)slab->base) / PAGE_BYTES;
+    CHECK(run < state->top && state->pages[run].kind == KIND_LARGE);
+    if (UNLIKELY(state->pages == state->early)) table_move(slab);
+    *pin = (struct slab_pin){state, (uint32_t)run};
+    if (pins_of(state, pin->run) >= PINS_MAX) return false;
+    slab_pin_again(*pin);
+    return true;
+}
+
+void slab_pin_again(struct slab_pin pin)
+{
+    __atomic_fetch_add(&pin.state->pages[pin.run].pins, 1, __ATOMIC_RELAXED);
+}
+
+bool slab_unpin(struct slab_pin pin)
+{
+    struct page *head = &pin.state->pages[pin.run];
+    if (__atomic_sub_fetch(&head->pins, 1, __ATOMIC_ACQ_REL) != RETIRED) return false;
+    uint32_t first = __atomic_load_n(&pin.state->unpinned, __ATOMIC_RELAXED);
+    do {
+        head->next_unpinned = first;
+    } while (!__atomic_compare_exchange_n(&pin.state->unpinned, &first, pin.run, true, __ATOMIC_RELEASE,
+                                          __ATOMIC_RELAXED));
+    return true;
+}
+
+bool slab_run_is_pinned(const struct slab *slab, slab_handle handle)
+{
+    return pins_of(slab->state, handle / PAGE_UNITS) != 0;
+}
+
+bool slab_has_pins(const struct slab *slab)
+{
+    const struct slab_state *state = slab->state;
+    for (uint32_t page = 1; page < state->top; page += pages_from(&state->pages[page]))
+        if (state->pages[page].kind == KIND_LARGE && pins_of(state, page)) return true;
+    return false;
+}
+
+RACES bool slab_can_collect(const struct slab *slab)
+{
+    return *(const volatile uint32_t *)&slab->retired_pages &&
+           __atomic_load_n(&slab->state->unpinned, __ATOMIC_RELAXED);
+}
+
+void slab_collect(struct slab *slab)
+{
+    struct slab_state *state = slab->state;
+    if (!slab->retired_pages) return;
+    for (uint32_t run = __atomic_exchange_n(&state->unpinned, 0, __ATOMIC_ACQUIRE), next; run; run = next) {
+        const uint32_t pages = state->pages[run].run_pages;
+        next = state->pages[run].next_unpinned;
+        slab->retired_pages -= pages;
+        large_give(slab, run, pages);
+    }
 }
 
 /* ---- mixed pages ---- */
@@ -1107,7 +1198,7 @@ slab_handle slab_relocate(struct slab *slab, slab_handle handle, size_t size)
     struct slab_state *state = slab->state;
     uint32_t page = handle / PAGE_UNITS;
     bool large = size > SPAN_MAX;
-    if (large && (page < state->high || size > MOVED_MAX)) return handle;
+    if (large && (page < state->high || size > MOVED_MAX || pins_of(state, page))) return handle;
     if (state->pages[page].kind == KIND_INNER) page -= state->pages[page].extent;
     if (!large && !(state->pages[page].extent & LEAVING)) {
         if (!is_sparse(state, page)) return handle;
@@ -1259,6 +1350,8 @@ int slab_init_like(struct slab *slab, const struct slab *other)
 void slab_destroy(struct slab *slab)
 {
     if (!slab->base) return;
+    slab_collect(slab);
+    DCHECK(!slab_has_pins(slab));
     struct slab_state *state = slab->state;
     struct slab_memory memory = state->memory;
     void *reserved = state->reserved;
@@ -1271,6 +1364,7 @@ void slab_destroy(struct slab *slab)
 void slab_reset(struct slab *slab)
 {
     struct slab_state *state = slab->state;
+    DCHECK(!slab_has_pins(slab));
     state_init(slab);
     uint32_t free = 1, dirty = 0; /* where the run begins that is free now, and its dirty pages */
     for (uint32_t page = 1, pages; page < state->top; page += pages) {

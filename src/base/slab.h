@@ -3,8 +3,8 @@
  *
  * An allocation is a 32-bit handle in units of 8 bytes from the slab's base (32 GiB at most); 0 is "none".
  * Frees are sized: the caller knows the size, the slab stores none. Sizes are exact to 8 bytes up to
- * SLAB_SMALL_MAX; to 64 bytes up to 4 KiB and to 256 up to 16 KiB; larger ones take runs of 4 KiB pages. An
- * allocation is 8-byte aligned, and 64-byte aligned when its size is a multiple of 64 (slab_alloc_aligned64
+ * SLAB_SMALL_MAX; to 64 bytes up to 4 KiB and to 256 up to SLAB_RUN_ABOVE; larger ones take runs of 4 KiB
+ * pages. An allocation is 8-byte aligned, and 64-byte aligned when its size is a multiple of 64 (slab_alloc_aligned64
  * checks that it is).
  *
  * Threading: owned by whoever holds the partition; no locks. Pointers from slab_ptr stay valid until
@@ -33,7 +33,9 @@ struct slab_memory {
     void (*prepare)(void *ptr, size_t len);       /* it will be touched soon; may be NULL */
 };
 
-#define SLAB_SMALL_MAX 1024
+#define SLAB_PAGE_BYTES 4096u
+#define SLAB_SMALL_MAX  1024
+#define SLAB_RUN_ABOVE  16128u /* a larger allocation has whole pages to itself, and can be pinned */
 
 struct slab {
     uint8_t *base;            /* first member: slab_ptr is one load and one add */
@@ -41,6 +43,7 @@ struct slab {
     uint64_t held_bytes;      /* pages taken from the address space and not given back: what RSS sees soon */
     struct slab_state *state; /* slab.c's own */
     bool has_meta;            /* its owner's to set while it is empty: see types/meta.h */
+    uint32_t retired_pages;   /* of used_bytes: freed, but kept for pins */
 };
 
 int slab_init(struct slab *slab, const struct slab_memory *memory, size_t limit_bytes); /* 0 or -1 */
@@ -93,6 +96,41 @@ slab_handle slab_relocate(struct slab *slab, slab_handle handle, size_t size);
 /* `was_quiet`: nothing was allocated or freed since the beginning. What is loose still cannot be
  * helped, and slab_is_loose waits for more. */
 void slab_compaction_end(struct slab *slab, bool was_quiet);
+
+/* Pins let an allocation be read without the partition's lock. While it has a pin, it is not relocated, its
+ * owner must not change the bytes that are being read, and slab_free() only retires it: it stays in
+ * used_bytes until the last pin is gone and the owner has called slab_collect(). A slab with pins must not be
+ * reset or destroyed. */
+struct slab_pin {
+    struct slab_state *state;
+    uint32_t run;
+};
+
+/* For the owner. `start` points into the first page of an allocation of more than SLAB_RUN_ABOVE bytes.
+ * False: it has too many pins. */
+bool slab_pin(struct slab *slab, const void *start, struct slab_pin *pin);
+bool slab_run_is_pinned(const struct slab *slab, slab_handle handle);
+static inline bool slab_is_pinned(const struct slab *slab, slab_handle handle, size_t size)
+{
+    return size > SLAB_RUN_ABOVE && slab_run_is_pinned(slab, handle);
+}
+bool slab_has_pins(const struct slab *slab); /* or retired allocations; walks all pages */
+void slab_collect(struct slab *slab);        /* frees the retired allocations that have no pin left */
+
+/* For any thread. */
+void slab_pin_again(struct slab_pin pin); /* it then takes one more slab_unpin() */
+bool slab_unpin(struct slab_pin pin);     /* true: slab_collect() now has work */
+bool slab_can_collect(const struct slab *slab);
+
+static inline uint64_t slab_retired_bytes(const struct slab *slab)
+{
+    return (uint64_t)slab->retired_pages * SLAB_PAGE_BYTES;
+}
+/* What the owner has allocated and not freed. */
+static inline uint64_t slab_live_bytes(const struct slab *slab)
+{
+    return slab->used_bytes - slab_retired_bytes(slab);
+}
 
 /* For tests and the simulator: the `after`-th allocation from now fails (1: the next), and with `forever` all
  * that follow. after = 0 ends it. */

@@ -36,8 +36,6 @@
 /* The Redis that clients shall take us for. */
 #define COMMAND_REDIS_VERSION "8.4.0"
 
-#define COMMAND_LARGE_REPLY_BYTES 16000
-
 struct command_context;
 struct key_window;
 struct session; /* session/session.h */
@@ -89,10 +87,6 @@ struct command_context {
     const struct bitmap256 *served;
     /* Routes "all" and "scan": those that the command covers, none outside `served`; NULL: all. */
     const struct bitmap256 *visible;
-    /* Makes a large value the command's whole reply, without a copy if it can
-     * (shard/clients/direct_reply.c). */
-    void (*reply_large)(struct command_context *ctx, struct slice value); /* may be NULL */
-    size_t sent_len;                   /* what of the reply has gone that way, until the statistics have it */
     const struct home_keys *home_keys; /* NULL: there are none */
     bool uses_home;                    /* the command may use home keys (shard/home_access.h) */
 };

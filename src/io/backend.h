@@ -39,8 +39,6 @@ struct io_ops {
     void (*recv_resume)(struct io_conn *conn);
     size_t (*recv_now)(struct io_conn *conn, void *buf, size_t len); /* may be NULL */
     void (*send)(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);
-    size_t (*send_now)(struct io_conn *conn, const struct io_slice *slices, int count,
-                       bool more); /* may be NULL */
     int (*set_keepalive)(struct io_conn *conn, int seconds);
     void (*peer_address)(struct io_conn *conn, char *buf);
     void (*local_address)(struct io_conn *conn, char *buf);

@@ -102,10 +102,6 @@ void io_send_lazy(struct io_conn *conn, const struct io_slice *slices, int count
 {
     conn->io->ops->send(conn, slices, count, true);
 }
-size_t io_send_now(struct io_conn *conn, const struct io_slice *slices, int count, bool more)
-{
-    return conn->io->ops->send_now ? conn->io->ops->send_now(conn, slices, count, more) : 0;
-}
 int io_set_keepalive(struct io_conn *conn, int seconds)
 {
     return conn->io->ops->set_keepalive(conn, seconds);

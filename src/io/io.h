@@ -126,16 +126,12 @@ void io_recv_resume(struct io_conn *conn);
  * has returned. 0: nothing, or the backend cannot do this now. An end or an error is left for an IO_RECV. */
 size_t io_recv_now(struct io_conn *conn, void *buf, size_t len);
 /* Sends all of it in order; IO_SENT follows. `count` <= IO_SEND_SLICES_MAX; the slice array is copied. */
-#define IO_SEND_SLICES_MAX 16
+#define IO_SEND_SLICES_MAX 33 /* sixteen large values, and the protocol around them */
 void io_send(struct io_conn *conn, const struct io_slice *slices, int count);
 /* The same for a reply that nothing waits behind: its IO_SENT alone does not end the sleep of io_wait(), it
  * comes with whatever comes next (errors come at once). Saves the loop a turn without work for each request.
  * Not for a send that the caller means to follow with another one or with io_close(). */
 void io_send_lazy(struct io_conn *conn, const struct io_slice *slices, int count);
-/* Sends at once what the socket has room for, and returns how many bytes that was. Nothing completes, and no
- * other send may be in flight. 0 also for an error, which the next io_send() reports, and where a backend
- * cannot do this. `more`: another send follows, for which the last packet may wait. */
-size_t io_send_now(struct io_conn *conn, const struct io_slice *slices, int count, bool more);
 int io_set_keepalive(struct io_conn *conn, int seconds); /* 0 switches it off; not while connecting */
 /* "127.0.0.1:6379", "[::1]:6379" or "/path/socket:0"; never more than IO_ADDRESS_MAX bytes with the NUL. */
 #define IO_ADDRESS_MAX 128

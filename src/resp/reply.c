@@ -36,12 +36,14 @@ void reply_init(struct reply *r, uint8_t resp)
 
 void reply_free(struct reply *r)
 {
+    if (r->refs.count) reply_drop_refs(r, 0);
     free(r->begin);
     r->at = r->end = r->begin = NULL;
 }
 
 char *reply_detach(struct reply *r, size_t *len, size_t *capacity)
 {
+    DCHECK(!r->refs.count);
     char *buffer = r->begin;
     *len = reply_len(r);
     *capacity = (size_t)(r->end - r->begin);
@@ -115,6 +117,8 @@ void reply_close_header(struct reply *r, size_t mark, char kind, uint64_t count)
         char *place = r->begin + mark;
         memmove(place + needed, place + reserved, elements);
         r->at = place + needed + elements;
+        for (uint32_t i = r->refs.count; i > 0 && r->refs.items[i - 1].offset > mark; i--)
+            r->refs.items[i - 1].offset += needed - reserved;
     }
     memcpy(r->begin + mark, header, needed);
 }

@@ -7,6 +7,11 @@
  * between the protocol versions is decided here by `resp` (2 or 3), so handlers say what they mean (map,
  * double, null).
  *
+ * References: a large stored value is not copied. Its header and line end are in the buffer, and `refs` says
+ * which pinned bytes (base/slab.h) belong between them. Lengths, marks and offsets count the buffer alone;
+ * reply_size() counts both. Only a reply that has `needs_collection` makes references, so the others can be
+ * read as plain bytes.
+ *
  * Memory: the buffer is malloc'ed and belongs to the struct until reply_detach. When it cannot grow, the
  * write is dropped whole and `failed` set: from then on the bytes are no valid stream and the connection must
  * be closed. Errors are counted and the last one's place kept, for the statistics of the executor. Cost: a
@@ -17,6 +22,7 @@
 #define WEFT_RESP_REPLY_H
 
 #include "base/check.h"
+#include "base/slab.h"
 #include "base/slice.h"
 
 #include <stddef.h>
@@ -24,13 +30,27 @@
 #include <stdbool.h>
 #include <stdarg.h>
 
+struct reply_ref {
+    size_t offset; /* the bytes go before this byte of the buffer */
+    struct slice bytes;
+    struct slab_pin pin;
+};
+
+struct reply_refs {
+    size_t bytes;            /* of all items */
+    struct reply_ref *items; /* by ascending offset; malloc'ed, or NULL if there are none */
+    uint32_t count, capacity;
+};
+
 struct reply {
     char *at, *end, *begin;
-    uint8_t resp;        /* 2 or 3 */
-    bool failed;         /* out of memory, or over the limit: close the connection */
-    uint32_t errors;     /* error replies written so far; wraps */
-    size_t limit;        /* the buffer does not grow beyond it; 0: no limit */
-    size_t error_offset; /* where the last of them starts ('-'), counted from `begin` */
+    struct reply_refs refs;
+    bool *needs_collection; /* set when a dropped reference leaves work for slab_collect(); may be NULL */
+    uint8_t resp;           /* 2 or 3 */
+    bool failed;            /* out of memory, or over the limit: close the connection */
+    uint32_t errors;        /* error replies written so far; wraps */
+    size_t limit;           /* the buffer does not grow beyond it; 0: no limit */
+    size_t error_offset;    /* where the last of them starts ('-'), counted from `begin` */
 };
 
 /* ---- the buffer ---- */
@@ -40,9 +60,22 @@ static inline size_t reply_len(const struct reply *r)
 {
     return (size_t)(r->at - r->begin);
 }
+/* Bytes on the wire. */
+static inline size_t reply_size(const struct reply *r)
+{
+    return reply_len(r) + r->refs.bytes;
+}
+size_t reply_referenced_since(const struct reply *r, size_t len);
+/* The same for what was written after `len` was the length. */
+static inline size_t reply_size_since(const struct reply *r, size_t len)
+{
+    return reply_len(r) - len + (UNLIKELY(r->refs.count) ? reply_referenced_since(r, len) : 0);
+}
+void reply_drop_refs(struct reply *r, size_t len); /* the slow path of reply_truncate */
 /* Empties it and keeps the memory; `failed` is cleared. */
 static inline void reply_clear(struct reply *r)
 {
+    if (UNLIKELY(r->refs.count)) reply_drop_refs(r, 0);
     r->at = r->begin;
     r->failed = false;
 }
@@ -50,10 +83,15 @@ static inline void reply_clear(struct reply *r)
 static inline void reply_truncate(struct reply *r, size_t len)
 {
     DCHECK(len <= reply_len(r));
+    if (UNLIKELY(r->refs.count)) reply_drop_refs(r, len);
     r->at = r->begin + len;
 }
+/* Appends the whole replies that another one has between two of its lengths. References stay references. */
+void reply_append(struct reply *r, const struct reply *from, size_t start, size_t end);
+/* Copies the reply_size_since(r, len) bytes to `out`. */
+void reply_flatten(const struct reply *r, size_t len, char *out);
 /* Hands the buffer over: the caller frees it with free(). NULL when there is none; *len is its filled part.
- */
+ * The caller has taken or dropped the references. */
 char *reply_detach(struct reply *r, size_t *len, size_t *capacity);
 /* Makes the struct write into `buffer` (malloc'ed, now its own) from the start; it must have none. */
 void reply_attach(struct reply *r, char *buffer, size_t capacity);
@@ -142,6 +180,16 @@ static inline void reply_bulk(struct reply *r, const void *ptr, size_t len)
 static inline void reply_bulk_slice(struct reply *r, struct slice s)
 {
     reply_bulk(r, s.ptr, s.len);
+}
+void reply_bulk_pinned(struct reply *r, struct slice s, struct slab *slab, const void *start);
+/* For bytes of a stored value, whose owner checks slab_is_pinned() before it changes them. `start` is as for
+ * slab_pin(), and is ignored for a short value. */
+static inline void reply_bulk_stored(struct reply *r, struct slice s, struct slab *slab, const void *start)
+{
+    if (UNLIKELY(s.len > SLAB_RUN_ABOVE))
+        reply_bulk_pinned(r, s, slab, start);
+    else
+        reply_bulk_slice(r, s);
 }
 static inline void reply_bulk_text(struct reply *r, const char *s)
 {

@@ -4,6 +4,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "session/relay.h"
+#include "session/sending.h"
 #include "session/waiter.h"
 #include <stdlib.h>
 
@@ -34,7 +35,7 @@ void session_destroy(struct session *s)
     buffer_free(&s->tracking.prefixes);
     resp_parser_reset(&s->parser);
     reply_free(&s->out);
-    free(s->sending);
+    free(sending_end(s));
     if (s->tail) free(s->tail - s->tail_at);
     acl_user_release(s->user);
     free((char *)(uintptr_t)s->name.ptr);
@@ -157,14 +158,21 @@ bool session_keep_input(struct session *s)
 
 uint64_t session_output_bytes(const struct session *s)
 {
-    return s->sending_len - s->sending_at + reply_len(&s->out) + reply_len(&s->multi.aside) +
-           reply_len(&s->multi.later) + (s->relay ? s->relay->reply_bytes : 0);
+    return s->sending_left + reply_size(&s->out) + reply_size(&s->multi.aside) + reply_len(&s->multi.later) +
+           (s->relay ? s->relay->reply_bytes : 0);
 }
 
 uint64_t session_memory(const struct session *s)
 {
+    return session_own_memory(s) + s->out.refs.bytes + s->multi.aside.refs.bytes + s->sending_refs.bytes;
+}
+
+uint64_t session_own_memory(const struct session *s)
+{
     uint64_t bytes = sizeof *s + s->tail_capacity + s->sending_capacity + resp_parser_bytes(&s->parser);
     bytes += (size_t)(s->out.end - s->out.begin) + reply_len(&s->multi.aside);
+    bytes += ((size_t)s->out.refs.capacity + s->multi.aside.refs.capacity + s->sending_refs.capacity) *
+             sizeof(struct reply_ref);
     if (s->waiter) bytes += s->waiter->bytes;
     if (s->relay) bytes += s->relay->request_bytes + s->relay->reply_bytes;
     bytes += s->name.len + s->library_name.len + s->library_version.len;

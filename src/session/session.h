@@ -186,7 +186,10 @@ struct session {
     /* output */
     struct reply out;
     char *sending;
-    size_t sending_len, sending_at, sending_capacity; /* ... of which so much has gone */
+    size_t sending_left; /* bytes that io has not confirmed, including referenced ones */
+    size_t sending_len, sending_at, sending_capacity; /* of the buffer, and how much of it has gone */
+    struct reply_refs sending_refs;                   /* like the buffer, they count until all has gone */
+    uint32_t sending_ref_at;                          /* so many of them have gone */
     int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */
     int64_t over_soft_limit_since_us;
     uint64_t shown; /* the newest epoch of the log that its output shows, while answers wait for that */
@@ -265,9 +268,12 @@ void session_drop_tail(struct session *session,
 /* Is more than `max` bytes unread? Then it gets no more replies, and runs nothing, until it has read. */
 static inline bool session_has_to_read(const struct session *s, size_t max)
 {
-    return UNLIKELY(reply_len(&s->out) + s->sending_len - s->sending_at > max) && !(s->flags & SESSION_MUTE);
+    return UNLIKELY(reply_size(&s->out) + s->sending_left > max) && !(s->flags & SESSION_MUTE);
 }
 uint64_t session_output_bytes(const struct session *session);
+/* What it has allocated. Stored values that its replies refer to are counted by their partitions. */
+uint64_t session_own_memory(const struct session *session);
+/* With those values, which it would keep allocated if their keys were deleted. */
 uint64_t session_memory(const struct session *session);
 
 /* ---- transaction ---- */

@@ -132,7 +132,7 @@ void dispatch_context(struct shard *shard, struct session *session, const struct
 
 static inline bool moved_much(const struct command_context *ctx, size_t reply_before, uint64_t memory_before)
 {
-    if (ctx->sent_len || reply_len(ctx->reply) - reply_before > METER_MUCH_BYTES ||
+    if (reply_size_since(ctx->reply, reply_before) > METER_MUCH_BYTES ||
         ctx->argv[ctx->argc - 1].len > METER_MUCH_BYTES)
         return true;
     return ctx->partition &&

@@ -66,7 +66,7 @@ static void tell(struct shard *shard, const struct session *session, struct repl
 static void set_aside(struct session *session, struct reply *reply)
 {
     struct session_multi *multi = &session->multi;
-    reply_raw(&multi->aside, reply->begin + multi->reply_start, reply_len(reply) - multi->reply_start);
+    reply_append(&multi->aside, reply, multi->reply_start, reply_len(reply));
     if (multi->aside.failed) session->out.failed = true;
     reply_truncate(reply, multi->reply_start);
 }
@@ -75,7 +75,7 @@ static void take_back(struct session *session, struct reply *reply)
 {
     struct session_multi *multi = &session->multi;
     multi->reply_start = reply_len(reply);
-    reply_raw(reply, multi->aside.begin, reply_len(&multi->aside));
+    reply_append(reply, &multi->aside, 0, reply_len(&multi->aside));
     reply_free(&multi->aside);
     reply_init(&multi->aside, 2);
 }
@@ -189,7 +189,7 @@ bool exec_run(struct shard *shard, struct session *session, const struct slice *
             return false;
         }
         /* A write's reply is never cut, but here many of them may come together. */
-        bool is_too_long = shard->reply_limit && reply_len(reply) > shard->reply_limit;
+        bool is_too_long = shard->reply_limit && reply_size(reply) > shard->reply_limit;
         if (UNLIKELY(reply->failed || is_too_long)) drop_replies(session, reply);
     }
     if (UNLIKELY(reply->failed)) drop_replies(session, reply); /* there may be no command */

@@ -361,8 +361,6 @@ void clients_cut(struct shard *shard, struct session *session); /* closes it: it
 void clients_count_received(struct shard *shard, struct session *session, size_t len);
 /* After its tail has grown. False: that is too much, and it has been closed. */
 bool clients_limit_input(struct shard *shard, struct session *session);
-void clients_count_sent(struct shard *shard, struct session *session, size_t len);
-void clients_reply_large(struct command_context *ctx, struct slice value); /* direct_reply.c */
 void clients_flush_output(struct shard *shard);
 void clients_release_if_done(struct shard *shard, struct session *session);
 void clients_cron(struct shard *shard);

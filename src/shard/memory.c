@@ -53,7 +53,7 @@ void memory_account_home(struct shard *shard)
 static void free_some_at_home(struct shard *shard, const struct partition *partition, uint32_t work)
 {
     struct partition *home = open_home(shard, partition);
-    if (!home || !home->pending) return;
+    if (!home || !partition_has_pending(home)) return;
     partition_free_some(home, work);
     memory_account_home(shard);
 }
@@ -122,7 +122,7 @@ static uint64_t changes(const struct shard *shard)
 static bool reclaim_from(const struct shard *shard, struct partition *partition,
                          const struct evict_candidate *candidate)
 {
-    if (partition->pending) {
+    if (partition->pending || slab_can_collect(&partition->slab)) {
         partition_free_some(partition, FREE_WORK);
         return true;
     }
@@ -176,7 +176,7 @@ static bool free_some(struct shard *shard, uint32_t work)
         uint16_t p = (uint16_t)((shard->free_cursor + (unsigned)i) % PARTITION_COUNT);
         struct partition *partition = shard->node->partitions[p];
         if (!has_pending(partition) || !take_try(shard, partition)) continue;
-        if (partition->pending) partition_free_some(partition, work);
+        partition_free_some(partition, work);
         free_some_at_home(shard, partition, work);
         take_leave(shard, partition);
         shard->free_cursor = p;

@@ -76,11 +76,8 @@ struct shard *shard_create(struct node *node, uint16_t index, struct io *io, con
                                     .expiry_ms = node->expiry_ms,
                                     .next_expiry_ms = INT64_MAX};
     for (int i = 0; i < SHARDS_MAX; i++) reply_init(&shard->feed[i], 2);
-    shard->ctx = (struct command_context){.env = &shard->env,
-                                          .config = &shard->config,
-                                          .partitions = node->partitions,
-                                          .shard = shard,
-                                          .reply_large = clients_reply_large};
+    shard->ctx = (struct command_context){
+        .env = &shard->env, .config = &shard->config, .partitions = node->partitions, .shard = shard};
     memory_tell_changes(shard); /* replaces the count of an earlier shard with this index */
     configure_core(shard);
     users_begin(shard);

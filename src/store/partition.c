@@ -192,6 +192,7 @@ RACES void partition_read_tally(const struct partition *partition, uint8_t db, s
                                     .timed_hashes = keyspace.timed_hashes,
                                     .table_bytes = table_memory(&keyspace.table),
                                     .used_bytes = seen->slab.used_bytes,
+                                    .retired_bytes = (uint64_t)seen->slab.retired_pages * SLAB_PAGE_BYTES,
                                     .held_bytes = seen->slab.held_bytes,
                                     .pending_objects = seen->pending_objects};
 }
@@ -213,7 +214,8 @@ RACES uint64_t partition_count_hint(const struct partition *partition, bool only
 RACES bool partition_has_pending(const struct partition *partition)
 {
     const volatile struct partition *seen = partition;
-    return seen->pending || seen->pending_objects; /* the value that is being freed is off the stack */
+    /* The value that is being freed is off the stack. */
+    return seen->pending || seen->pending_objects || slab_can_collect(&partition->slab);
 }
 
 void partition_reserve_keys(struct partition *partition, uint8_t db, uint32_t count)

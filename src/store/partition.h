@@ -322,7 +322,7 @@ static inline int64_t partition_next_expiry_ms(const struct partition *partition
  * now, each for itself. */
 struct partition_tally {
     uint64_t keys, expires, deadline_sum_ms, timed_hashes, table_bytes;
-    uint64_t used_bytes, held_bytes, pending_objects;
+    uint64_t used_bytes, retired_bytes, held_bytes, pending_objects;
 };
 void partition_read_tally(const struct partition *partition, uint8_t db, struct partition_tally *out);
 /* Keys of a database, also for those who do not hold the partition: then it is a hint. */

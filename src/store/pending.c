@@ -1,7 +1,8 @@
 /* Values that wait to be freed. What is large would stall its shard for as long as it has elements, so it
  * only moves here, and is freed in slices by whoever holds the partition: a collection that loses its key
  * (DEL, UNLINK, expiry, eviction, a value set over it), what is cut off a list or stream, and the keyspace of
- * a flush. A string is one allocation, which goes at once however long it is.
+ * a flush. A string is one allocation, which goes at once however long it is, unless a reply has pinned it
+ * (base/slab.h).
  *
  * What waits stands in a stack of nodes in the partition's own slab: it is counted in the partition's memory
  * until it is freed, moves with the partition, and goes with the slab when that is reset or given back. A
@@ -159,6 +160,7 @@ static bool reset(struct partition *partition)
     if (slab->held_bytes > RESET_MAX) return false;
     for (uint16_t db = 0; db < partition->databases; db++)
         if (table_count(&partition_keyspace(partition, (uint8_t)db)->table)) return false;
+    if (slab_has_pins(slab)) return false;
     for (slab_handle node = partition->pending; node;) {
         const struct pending *pending = slab_ptr(slab, node);
         if (pending->kind != PENDING_KEYSPACE) partition->env->stats.lazyfreed += pending->objects;
@@ -194,6 +196,7 @@ bool partition_free_some(struct partition *partition, uint32_t work)
 {
     struct slab *slab = &partition->slab;
     CHECK(partition->env); /* P1 */
+    slab_collect(slab);
     if (!partition->pending || reset(partition)) return false;
     slab_hoard(slab, true);
     while (partition->pending) {

@@ -25,7 +25,7 @@ void memory_figures_take(struct memory_figures *m, const struct node *node, cons
     m->backlog = followers_memory(node);
     m->cluster = node->cluster ? cluster_memory_bytes(node->cluster) : 0;
     m->cluster_links = node->cluster ? atomic_load(&node->cluster->link_bytes) : 0;
-    m->clients = total->client_bytes;
+    m->clients = total->client_bytes + total->retired_bytes;
     m->scripts = atomic_load(&node->script_bytes);
     m->functions = atomic_load(&node->functions.library_bytes);
     m->function_engine = atomic_load(&node->functions.engine_bytes);

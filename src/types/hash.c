@@ -54,7 +54,8 @@ static void item_write(uint8_t *to, const struct hash_field *field, const struct
         to += HASH_ITEM_DEADLINE;
     }
     if (field->field.len) memcpy(to, field->field.ptr, field->field.len);
-    if (field->value.len) memcpy(to + field->field.len, field->value.ptr, field->value.len);
+    if (field->value.len && (const char *)to + field->field.len != field->value.ptr)
+        memcpy(to + field->field.len, field->value.ptr, field->value.len);
     if (UNLIKELY(meta != NULL)) meta_write(to + field->field.len + field->value.len, *meta);
 }
 
@@ -108,7 +109,11 @@ static int root_replace(struct hash_root *root, struct slab *slab, slab_handle *
            rounded = slab_rounded(size);
     bool has = field->deadline_ms != HASH_NO_DEADLINE, had = old.deadline != NULL;
     uint32_t place = had ? hash_item_place(&old) : 0;
-    if (has == had && rounded == old_rounded) {
+    /* A reply still refers to the old value, so its memory is neither reused nor freed yet. */
+    const bool old_stays =
+        slab_is_pinned(slab, handle, old.size) &&
+        (field->value.ptr != old.field.value.ptr || field->value.len != old.field.value.len);
+    if (has == had && rounded == old_rounded && !old_stays) {
         struct hash_field fresh = *field;
         fresh.field = old.field.field; /* stays where it is, or moves by a byte of the value's length */
         uint8_t *begin = slab_ptr(slab, handle);
@@ -119,7 +124,8 @@ static int root_replace(struct hash_root *root, struct slab *slab, slab_handle *
         if (has) memcpy(begin + head - 4, &place, 4);
     } else {
         /* Only growing may fail. */
-        slab_handle fresh = rounded <= old_rounded ? slab_alloc_smaller(slab, size) : slab_alloc(slab, size);
+        const bool grows = rounded > old_rounded || old_stays;
+        slab_handle fresh = grows ? slab_alloc(slab, size) : slab_alloc_smaller(slab, size);
         if (!fresh) return VALUE_NO_MEMORY;
         item_write(slab_ptr(slab, fresh), field, meta);
         if (has && !had && !deadlines_add(&root->deadlines, slab, item_moved, field->deadline_ms, fresh)) {

@@ -56,12 +56,12 @@ static struct large large_read(const struct value *list)
                           .tag = root.tag,
                           .lp = root.lp_low | (uint64_t)root.lp_high << 32,
                           .bytes = root.bytes_low | (uint64_t)root.bytes_high << 32,
-                          .used = list->slab->used_bytes};
+                          .used = slab_live_bytes(list->slab)};
 }
 
 static void large_write(struct value *list, const struct large *large)
 {
-    uint64_t bytes = large->bytes + (list->slab->used_bytes - large->used);
+    uint64_t bytes = large->bytes + (slab_live_bytes(list->slab) - large->used);
     struct root root = {.tag = large->tag,
                         .height = large->tree.height,
                         .tree = large->tree.root,
@@ -115,7 +115,8 @@ static bool small_splice(struct value *list, uint32_t at, uint32_t old, uint32_t
 /* Makes a small list a large one of one chunk (of none when it is empty). */
 static int become_large(struct value *list)
 {
-    struct large large = {.tag = (uint8_t)(list->bytes[0] | TAG_CHUNKED), .used = list->slab->used_bytes};
+    struct large large = {.tag = (uint8_t)(list->bytes[0] | TAG_CHUNKED),
+                          .used = slab_live_bytes(list->slab)};
     uint32_t count = small_count(list), used = list->len - LIST_EMPTY_AREA;
     slab_handle handle = 0;
     if (count > 0) {
@@ -128,12 +129,12 @@ static int become_large(struct value *list)
         large.tree = list_tree_single(list->slab, handle);
         large.lp = chunk->lp;
     }
-    uint64_t grown = list->slab->used_bytes - large.used;
+    uint64_t grown = slab_live_bytes(list->slab) - large.used;
     if (!list->resize(list, sizeof(struct root))) {
         if (handle != 0) chunk_free(list->slab, handle);
         return VALUE_NO_MEMORY;
     }
-    large.used = list->slab->used_bytes - grown; /* the area's own change does not count */
+    large.used = slab_live_bytes(list->slab) - grown; /* the area's own change does not count */
     large_write(list, &large);
     return VALUE_OK;
 }
@@ -602,7 +603,7 @@ bool list_cut(struct value *list, uint32_t index, uint32_t *n, uint8_t part[LIST
     struct list_tree cut = list_tree_cut(&large.tree, list->slab, &path, most);
     if (cut.root == 0) return false;
     struct list_sum sum = list_tree_sum(&cut, list->slab);
-    struct large gone = {cut, TAG_CHUNKED, sum.lp, sum.bytes, list->slab->used_bytes};
+    struct large gone = {cut, TAG_CHUNKED, sum.lp, sum.bytes, slab_live_bytes(list->slab)};
     large_write(&(struct value){.slab = list->slab, .bytes = part}, &gone);
     large.lp -= sum.lp;
     large.bytes -= sum.bytes;

@@ -3,13 +3,17 @@
 import concurrent.futures
 import contextlib
 import random
+import re
 import socket
 
+import tls_test
+from forwarding_test import key_on, placed
 from harness import Suite, equal, reference, true, wait_until
+from homes import homed, wait_home
 from resp import plain
 
 suite = Suite('large-values')
-SIZES = [16000, 16001, 32768, 32769, 65536, 1000000, 9000000]
+SIZES = [16128, 16129, 32768, 32769, 65536, 1000000, 9000000]
 
 
 def random_lines(rng):
@@ -51,7 +55,7 @@ def replies_are_those_of_redis(t):
 
 @suite.test
 def pipelines_get_the_replies_of_redis(t):
-    """Each batch arrives in one piece, so its values share packets."""
+    """Each batch arrives in one piece, so its values are sent together."""
     def replies(server):
         rng = random.Random(1)
         others = [('PING',), ('GET', 'none'), ('BLPOP', 'none', 0.001), ('SETRANGE', 1, 5, 'changed'), ('INCR', 1)]
@@ -129,6 +133,163 @@ def statistics_count_them(t):
     c.send([('GET', 'k')] * 100)
     c.close()
     wait_until(lambda: s.info('clients')['connected_clients'] == '2', 30, 'a client that leaves is closed')
+
+
+# ---- slow readers ----
+
+LARGE = random.Random(0).randbytes(8 << 20)  # more than the sockets' buffers take
+CACHE = ['--maxmemory', '64mb', '--maxmemory-policy', 'allkeys-lru']
+
+
+def figure(server, name):
+    return int(server.info('everything')[name])
+
+
+def ask(c, *lines):
+    """Sends them and leaves the replies unread."""
+    c.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 131072)
+    c.send(lines)
+    return c
+
+
+def last_reply(c, count=1):
+    return [plain(c.read()) for _ in range(count)][-1]
+
+
+def wait_unread(server, count):
+    """So many clients have a large reply that they have not read."""
+    with server.conn() as c:
+        wait_until(lambda: len(re.findall(rb' omem=\d{7}', c('CLIENT', 'LIST'))) == count, 60,
+                   '%d clients have large replies' % count)
+
+
+def wait_released(server):
+    wait_until(lambda: figure(server, 'mem_clients_normal') < len(LARGE) // 2, 60, 'no reply holds a value')
+
+
+def readers_share(server, connect, key, write, lines, wanted):
+    """Sixteen of them neither take memory nor evict keys, and get the value although it changes."""
+    with server.conn() as c:
+        c.pipeline([('SET', 'small:%d' % i, 'v') for i in range(50)] + [write])
+        readers = [ask(connect(), *lines) for _ in range(16)]
+        wait_unread(server, len(readers))
+        true(figure(server, 'mem_clients_normal') < len(LARGE), 'the replies to %r share the value' % lines)
+        equal(c('DEL', key), 1)
+        c('SET', key, bytes(len(LARGE)))
+        equal(figure(server, 'evicted_keys'), 0)
+        for reader in readers[:2]:
+            true(last_reply(reader, len(lines)) == wanted, 'the reply to %r' % lines)
+        for reader in readers:
+            reader.close()
+        c('DEL', key)
+        wait_released(server)
+
+
+def readers_share_string(server, connect=None, key='k'):
+    readers_share(server, connect or server.conn, key, ('SET', key, LARGE), [('GET', key)], LARGE)
+
+
+@suite.test
+def slow_readers_share_a_value(t):
+    s = t.start(CACHE)
+    string, field, element = ('SET', 'k', LARGE), ('HSET', 'k', 'f', LARGE), ('RPUSH', 'k', LARGE)
+    for write, lines, wanted in [
+            (string, [('MGET', 'none', 'k')], [None, LARGE]), (string, [('GETEX', 'k', 'EX', 999)], LARGE),
+            (string, [('GETRANGE', 'k', 5000, -2)], LARGE[5000:-1]), (string, [('SET', 'k', 1, 'NX', 'GET')], LARGE),
+            (string, [('HELLO', 3), ('CLIENT', 'TRACKING', 'ON'), ('GET', 'k')], LARGE),
+            (string, [('MULTI',), ('GET', 'k'), ('CONFIG', 'RESETSTAT'), ('EXEC',)], [LARGE, b'OK']),
+            (field, [('HGET', 'k', 'f')], LARGE), (field, [('HGETALL', 'k')], [b'f', LARGE]),
+            (element, [('LRANGE', 'k', 0, -1)], [LARGE])]:
+        readers_share(s, s.conn, 'k', write, lines, wanted)
+
+
+@suite.test
+def slow_readers_share_with_any_settings(t):
+    for words in (['--io', 'auto'], ['--io', 'epoll'], ['--appendonly', 'yes', '--appendfsync', 'always'],
+                  ['--client-output-buffer-limit', 'normal 20mb 0 0', '--maxmemory-clients', '1gb']):
+        readers_share_string(t.start(CACHE + words))
+    s = tls_test.start(t, maxmemory='64mb', maxmemory_policy='allkeys-lru')
+    readers_share_string(s, lambda: tls_test.Conn(s))
+
+
+@suite.test
+def slow_readers_share_in_a_cluster(t):
+    with homed(t, 3, keys='home:*') as cluster:
+        s = cluster.nodes[wait_home(cluster)]
+        for key in ('k', 'home:k'):
+            readers_share_string(s, key=key)
+
+
+@suite.test
+def local_values_keep_their_place_among_forwarded_ones(t):
+    with placed(t, 2, 1) as cluster:
+        values = {key_on(cluster, node, prefix=prefix): random.Random(node + size).randbytes(size)
+                  for node in (1, 2) for prefix, size in (('a', 9), ('b', 20000), ('c', 300000))}
+        c, rng = cluster.nodes[1].conn(), random.Random(1)
+        c.pipeline([('SET', *pair) for pair in values.items()])
+        for _ in range(20):
+            keys = rng.choices(list(values), k=12)
+            replies = c.pipeline([('GET', key) for key in keys] + [('MGET', *keys)])
+            wanted = [values[key] for key in keys]
+            true([plain(reply) for reply in replies] == wanted + [wanted], keys)
+
+
+@suite.test
+def a_value_outlasts_its_key(t):
+    s = t.start(['--enable-debug-command', 'yes', '--maxmemory-policy', 'allkeys-lru'])
+    c = s.conn()
+    for changes in ([('SET', 'k', bytes(len(LARGE)))], [('SETRANGE', 'k', len(LARGE) - 9, 'changed')],
+                    [('FLUSHALL',), ('MEMORY', 'PURGE')], [('DEBUG', 'RELOAD')],
+                    [('CONFIG', 'SET', 'maxmemory', 1), ('CONFIG', 'SET', 'maxmemory', 0)]):
+        c('SET', 'k', LARGE)
+        reader = ask(s.conn(), ('GET', 'k'))
+        wait_unread(s, 1)
+        for change in changes:
+            c(*change)
+        true(figure(s, 'mem_clients_normal') >= len(LARGE), 'the old value is counted after %r' % changes[0][0])
+        true(last_reply(reader) == LARGE, changes[0][0])
+        wait_released(s)
+
+
+@suite.test
+def readers_move_are_killed_and_see_the_shutdown(t):
+    s = t.start(['--shards', 3, '--gather-clients', 'no'])
+    c = s.conn()
+    c('SET', 'k', LARGE)
+    readers = [ask(s.conn(), ('GET', 'k')) for _ in range(4)]
+    wait_unread(s, len(readers))
+    c('DEL', 'k')
+    c.send([('CONFIG', 'SET', 'shards', 1)])
+    true(all(last_reply(reader) == LARGE for reader in readers), 'the value, while shards leave')
+    equal(last_reply(c), b'OK')
+    for end in (lambda: (c('CLIENT', 'KILL', 'TYPE', 'normal'), wait_released(s)), s.stop):
+        c('SET', 'k', LARGE)
+        reader = ask(s.conn(), ('GETDEL', 'k'))
+        wait_unread(s, 1)
+        end()
+
+
+@suite.test
+def limits_count_shared_values(t):
+    for words, closed in ((['--client-output-buffer-limit', 'normal 6mb 0 0'],
+                           'client_output_buffer_limit_disconnections'),
+                          (['--client-output-buffer-limit', 'normal 0 1mb 1'],
+                           'client_output_buffer_limit_disconnections'),
+                          (['--maxmemory-clients', '6mb'], 'evicted_clients')):
+        s = t.start(words)
+        s.conn()('SETRANGE', 'k', len(LARGE), 'x')
+        with ask(s.conn(), ('GETDEL', 'k')):
+            wait_until(lambda: figure(s, closed) == 1, 60, 'the reader is closed')
+            wait_released(s)
+
+
+@suite.test
+def silenced_replies_hold_nothing(t):
+    s = t.start()
+    with s.conn() as c:
+        c.send([('CLIENT', 'REPLY', 'OFF'), *[('SETRANGE', 'k', len(LARGE), 'x'), ('GETDEL', 'k')] * 3])
+        equal(c('CLIENT', 'REPLY', 'ON'), b'OK')
+        wait_released(s)
 
 
 if __name__ == '__main__':

@@ -180,8 +180,10 @@ def clients_that_take_most_are_evicted(t):
     s.settle()
     stats = s.info('everything')
     equal(stats['evicted_keys'], '0')
-    true(int(stats['mem_clients_normal']) <= 21 * MB, 'what is left fits: ' + stats['mem_clients_normal'])
-    true(int(stats['mem_clients_normal']) >= 10 * MB, 'no more than needed: ' + stats['mem_clients_normal'])
+    # With the value that they share, which counts for each of them.
+    left = sum(int(word[8:]) for word in control('CLIENT', 'LIST').split() if word.startswith(b'tot-mem='))
+    true(left <= 21 * MB, 'what is left fits: %d' % left)
+    true(left >= 10 * MB, 'no more than needed: %d' % left)
     equal(small.call('PING'), ('+', b'PONG'))
     equal(control.call('DBSIZE'), (':', 50))
 

@@ -182,14 +182,15 @@ static void small_slices_share_a_record(void **state)
     RELAY_UNTIL(r, r->client->connects == 1 && r->server->secured == 1);
     for (int i = 0; i < 50; i++) relay_turn(r); /* tickets */
     struct io_slice slices[IO_SEND_SLICES_MAX];
-    uint8_t *bytes = pattern(1600, 1);
+    const size_t len = 100 * IO_SEND_SLICES_MAX;
+    uint8_t *bytes = pattern(len, 1);
     for (int i = 0; i < IO_SEND_SLICES_MAX; i++) slices[i] = (struct io_slice){bytes + 100 * i, 100};
     size_t before = r->ways[1].seen;
     r->server->sending = true;
     io_send(r->server->conn, slices, IO_SEND_SLICES_MAX);
-    RELAY_UNTIL(r, r->client->in_len == 1600);
-    assert_memory_equal(r->client->in, bytes, 1600);
-    assert_in_range(r->ways[1].seen - before, 1600, 1630);
+    RELAY_UNTIL(r, r->client->in_len == len);
+    assert_memory_equal(r->client->in, bytes, len);
+    assert_in_range(r->ways[1].seen - before, len, len + 30);
     free(bytes);
     relay_destroy(r);
     suite_destroy(s);

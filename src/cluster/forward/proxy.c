@@ -68,11 +68,21 @@ static void refuse(struct forward_shard *own, const struct forward_source *sourc
     write_byte(out, 0);
 }
 
+/* As write_string() would. */
+static void write_replies(struct buffer *out, const struct reply *replies)
+{
+    const size_t size = reply_size(replies);
+    write_varint(out, size);
+    if (!size || !buffer_room(out, size)) return;
+    reply_flatten(replies, 0, out->at);
+    out->at += size;
+}
+
 static void send_reply(struct forward_shard *own, struct forward_client *client, enum reply_state state)
 {
     struct session *session = client->session;
     struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, state);
-    if (out) write_string(out, (struct slice){session->out.begin, reply_len(&session->out)});
+    if (out) write_replies(out, &session->out);
     reply_clear(&session->out);
     if (state < REPLY_DONE) return;
     client->proxy.is_running = false;
@@ -113,7 +123,7 @@ void proxy_deliver(struct session *session)
         own->has_stalled = true;
         return;
     }
-    if (reply_len(&session->out) >= FORWARD_RECORD_MAX) {
+    if (reply_size(&session->out) >= FORWARD_RECORD_MAX) {
         clients_close(own->shard, session);
         return;
     }

@@ -218,7 +218,7 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
     const size_t start = client->relay.held_at;
     const size_t len = reply_len(&session->out) - start;
     reply_clear(local);
-    if (len) reply_raw(local, session->out.begin + start, len);
+    reply_append(local, &session->out, start, start + len);
     session->out.failed = local->failed;
     session->out.limit = 0;
     reply_truncate(&session->out, start);
@@ -226,7 +226,7 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
         const size_t next = hole + 1 < end ? hole[1].offset : len;
         fill(&splice, hole);
         if (hole->kind == HOLE_MGET) splice.key_at += hole->number;
-        if (next > hole->offset) reply_raw(&session->out, local->begin + hole->offset, next - hole->offset);
+        if (next > hole->offset) reply_append(&session->out, local, hole->offset, next);
     }
-    if (reply_len(local) > SCRATCH_KEPT) reply_free(local);
+    if (reply_len(local) > SCRATCH_KEPT || local->refs.count) reply_free(local);
 }

@@ -209,7 +209,7 @@ static void reply_field(struct command_context *ctx, struct entry *entry, struct
 {
     struct hash_field field;
     if (hash_get(ctx, entry, name, &field))
-        reply_bulk_slice(ctx->reply, field.value);
+        hash_reply_value(ctx->reply, &entry->value, &field);
     else
         reply_null(ctx->reply);
 }
@@ -285,7 +285,7 @@ static void reply_all(struct command_context *ctx, unsigned parts)
     for (hash_iter_begin(&iter, &entry.value); hash_iter_next(&iter, &field);) {
         if (hash_field_is_due(&field, now_ms)) continue;
         if (parts & WITH_FIELDS) reply_bulk_slice(ctx->reply, field.field);
-        if (parts & WITH_VALUES) reply_bulk_slice(ctx->reply, field.value);
+        if (parts & WITH_VALUES) hash_reply_value(ctx->reply, &entry.value, &field);
     }
 }
 

@@ -22,4 +22,11 @@ void hash_drop_due_among(struct command_context *ctx, struct entry *entry, int f
 /* Before a command looks at the fields that `count` arguments name: those that are due give one event. */
 void hash_drop_due_together(struct command_context *ctx, struct entry *entry, int first, int count);
 
+/* The value of a field as it is stored in this hash. */
+static inline void hash_reply_value(struct reply *reply, const struct value *hash,
+                                    const struct hash_field *field)
+{
+    reply_bulk_stored(reply, field->value, hash->slab, field->field.ptr);
+}
+
 #endif

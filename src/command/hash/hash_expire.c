@@ -264,7 +264,7 @@ void cmd_hgetdel(struct command_context *ctx)
             reply_null(ctx->reply);
             continue;
         }
-        reply_bulk_slice(ctx->reply, field.value);
+        hash_reply_value(ctx->reply, &entry.value, &field);
         mutate_hash_remove(&entry, ctx->argv[4 + i], RECORD_DELETED);
         removed = true;
     }
@@ -287,7 +287,7 @@ static void get_and_expire(struct command_context *ctx, struct entry *entry, int
             reply_null(ctx->reply);
             continue;
         }
-        reply_bulk_slice(ctx->reply, field.value);
+        hash_reply_value(ctx->reply, &entry->value, &field);
         changed |= deadline_ms != field.deadline_ms;
         if (deadline_ms != HASH_NO_DEADLINE)
             expire_field(ctx, entry, ctx->argv[i], deadline_ms, ALWAYS);
@@ -333,7 +333,7 @@ void cmd_hgetex(struct command_context *ctx)
     for (int i = 0; i < count; i++) {
         struct hash_field field;
         if (hash_get(ctx, &entry, ctx->argv[at + 2 + i], &field))
-            reply_bulk_slice(ctx->reply, field.value);
+            hash_reply_value(ctx->reply, &entry.value, &field);
         else
             reply_null(ctx->reply);
     }

@@ -50,7 +50,7 @@ void list_reply_range(struct reply *reply, const struct value *list, uint32_t fr
     list_iter_seek(list, backward ? from + n : from, &iter);
     while (n-- > 0) {
         CHECK(backward ? list_iter_prev(&iter, &element) : list_iter_next(&iter, &element));
-        reply_bulk_slice(reply, element);
+        reply_bulk_stored(reply, element, list->slab, element.ptr);
     }
 }
 
@@ -167,10 +167,12 @@ void cmd_lindex(struct command_context *ctx)
         return;
     }
     if (!command_arg_int(ctx, 2, &index)) return;
-    if (index_within(index, list_count(&entry.value), &at))
-        reply_bulk_slice(ctx->reply, list_get(&entry.value, at));
-    else
+    if (!index_within(index, list_count(&entry.value), &at)) {
         reply_null(ctx->reply);
+        return;
+    }
+    const struct slice element = list_get(&entry.value, at);
+    reply_bulk_stored(ctx->reply, element, entry.value.slab, element.ptr);
 }
 
 void cmd_lset(struct command_context *ctx)

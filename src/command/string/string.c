@@ -11,42 +11,41 @@
 
 /* ---- reading ---- */
 
-/* Replies the value at argv[1], or null. False: wrong type, replied. */
-static bool reply_value(struct command_context *ctx, struct entry *entry)
+static inline void reply_string(struct command_context *ctx, const struct entry *entry)
 {
     char scratch[SCRATCH];
+    const struct slice value = entry_string(entry, scratch);
+    reply_bulk_stored(ctx->reply, value, entry->value.slab, value.ptr);
+}
+
+/* Replies the value at argv[1], or null. False: wrong type, replied. */
+static inline bool reply_value(struct command_context *ctx, struct entry *entry)
+{
     if (!command_open_read_typed(ctx, 1, ITEM_STRING, entry)) return false;
     if (!entry->item)
         reply_null(ctx->reply);
     else
-        reply_bulk_slice(ctx->reply, entry_string(entry, scratch));
+        reply_string(ctx, entry);
     return true;
 }
 
 void cmd_get(struct command_context *ctx)
 {
     struct entry entry;
-    char scratch[SCRATCH];
     if (!command_open_read_typed(ctx, 1, ITEM_STRING, &entry)) return;
-    if (!entry.item) {
-        reply_null(ctx->reply);
-        return;
-    }
-    const struct slice value = entry_string(&entry, scratch);
-    if (UNLIKELY(value.len > COMMAND_LARGE_REPLY_BYTES) && ctx->reply_large)
-        ctx->reply_large(ctx, value);
+    if (entry.item)
+        reply_string(ctx, &entry);
     else
-        reply_bulk_slice(ctx->reply, value);
+        reply_null(ctx->reply);
 }
 
 void cmd_mget(struct command_context *ctx)
 {
     struct entry entry;
-    char scratch[SCRATCH];
     reply_array(ctx->reply, (uint64_t)ctx->argc - 1);
     for (int i = 1; i < ctx->argc; i++) {
         if (command_open_read(ctx, i, &entry) && item_type(entry.item) == ITEM_STRING)
-            reply_bulk_slice(ctx->reply, entry_string(&entry, scratch));
+            reply_string(ctx, &entry);
         else
             reply_null(ctx->reply);
     }
@@ -78,7 +77,8 @@ void cmd_getrange(struct command_context *ctx)
         reply_bulk(ctx->reply, "", 0);
         return;
     }
-    reply_bulk(ctx->reply, value.ptr + start, (size_t)(end - start + 1));
+    const struct slice range = {value.ptr + start, (size_t)(end - start + 1)};
+    reply_bulk_stored(ctx->reply, range, entry.value.slab, value.ptr);
 }
 
 /* ---- SET, MSETEX and GETEX: the options they share ---- */
@@ -330,7 +330,6 @@ void cmd_getex(struct command_context *ctx)
 {
     struct options options = {0};
     struct entry entry;
-    char scratch[SCRATCH];
     int64_t deadline_ms;
     const char *event = NULL;
     int result = VALUE_OK;
@@ -342,7 +341,7 @@ void cmd_getex(struct command_context *ctx)
     }
     if (!parse_deadline(ctx, &options, &deadline_ms)) return;
     size_t reply_start = reply_len(ctx->reply);
-    reply_bulk_slice(ctx->reply, entry_string(&entry, scratch));
+    reply_string(ctx, &entry);
     if (deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx))
         event = "del";
     else if (options.deadline_at)

@@ -177,7 +177,6 @@ static const struct io_ops epoll_ops = {
     .recv_pause = epoll_recv_pause,
     .recv_resume = epoll_recv_resume,
     .send = epoll_send,
-    .send_now = posix_send_now,
     .set_keepalive = epoll_set_keepalive,
     .peer_address = epoll_peer_address,
     .local_address = epoll_local_address,

@@ -48,7 +48,6 @@ int posix_socket(int family, bool nonblocking); /* TCP_NODELAY set unless AF_UNI
 /* As posix_parse_address; with a '/' in it the path of a unix socket; "@name": an abstract one. */
 int posix_connect_address(const char *address, uint16_t port, union posix_address *out, socklen_t *len);
 size_t posix_recv_now(int fd, void *buf, size_t len, int *error); /* sets *error only on a failure */
-size_t posix_send_now(struct io_conn *conn, const struct io_slice *slices, int count, bool more);
 int posix_set_keepalive(int fd, int seconds);
 void posix_peer_address(int fd, char *buf);
 void posix_local_address(int fd, char *buf);

@@ -227,15 +227,3 @@ size_t posix_recv_now(int fd, void *buf, size_t len, int *error)
     if (received < 0 && errno != EAGAIN && errno != EINTR) *error = -errno;
     return received > 0 ? (size_t)received : 0;
 }
-
-size_t posix_send_now(struct io_conn *conn, const struct io_slice *slices, int count, bool more)
-{
-    struct iovec pieces[IO_SEND_SLICES_MAX];
-    CHECK(count <= IO_SEND_SLICES_MAX);
-    for (int i = 0; i < count; i++)
-        pieces[i] = (struct iovec){(void *)(uintptr_t)slices[i].ptr, slices[i].len};
-    const struct msghdr message = {.msg_iov = pieces, .msg_iovlen = (size_t)count};
-    const ssize_t sent =
-        sendmsg((int)io_conn_fd(conn), &message, MSG_NOSIGNAL | MSG_DONTWAIT | (more ? MSG_MORE : 0));
-    return sent > 0 ? (size_t)sent : 0;
-}

@@ -188,7 +188,6 @@ static const struct io_ops uring_ops = {
     .recv_pause = uring_recv_pause,
     .recv_resume = uring_recv_resume,
     .send = uring_send,
-    .send_now = posix_send_now,
     .set_keepalive = uring_set_keepalive,
     .peer_address = uring_peer_address,
     .local_address = uring_local_address,

@@ -13,6 +13,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "session/relay.h"
+#include "session/sending.h"
 #include "types/limits.h"
 #include <errno.h>
 #include <stdio.h>
@@ -143,6 +144,7 @@ static void link_session(struct shard *shard, struct session *s)
 {
     stop_not_yet(shard);
     s->shard = shard;
+    s->out.needs_collection = &shard->env.pending;
     s->all_previous = NULL;
     s->all_next = shard->sessions;
     if (shard->sessions) shard->sessions->all_previous = s;
@@ -349,6 +351,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     bool counted = s->id != 0;
     if (s->out.begin) {
         size_t len, capacity;
+        reply_clear(&s->out);
         char *buffer = reply_detach(&s->out, &len, &capacity);
         buffer_put(shard, buffer, capacity);
     }
@@ -357,18 +360,17 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     if (counted) uncount(shard);
 }
 
-static void forget_sending(struct session *s)
+static inline void end_sending(struct shard *shard, struct session *s)
 {
-    s->sending = NULL;
-    s->sending_len = s->sending_at = s->sending_capacity = 0;
+    const size_t capacity = s->sending_capacity;
+    buffer_put(shard, sending_end(s), capacity);
 }
 
 void clients_closed(struct shard *shard, struct session *s)
 {
     s->conn = NULL;
     s->flags |= SESSION_CLOSED;
-    if (s->sending) buffer_put(shard, s->sending, s->sending_capacity);
-    forget_sending(s);
+    if (s->sending) end_sending(shard, s);
     if (s->flags & SESSION_MUTE && !(s->flags & SESSION_CLOSING)) {
         shard_want_output(shard, s);
         return;
@@ -527,29 +529,28 @@ static void evict_clients(struct shard *shard)
  * keep nobody waiting. */
 #define SMALL_PIECE_BYTES (LIMIT(piece_bytes) < METER_MUCH_BYTES ? LIMIT(piece_bytes) : METER_MUCH_BYTES)
 
-static inline size_t piece_len(const struct session *s)
+static void send_piece(struct session *s)
 {
-    size_t left = s->sending_len - s->sending_at;
-    if (LIKELY(left <= SMALL_PIECE_BYTES)) return left;
-    if (s->sends_report) return SMALL_PIECE_BYTES;
-    return left < LIMIT(piece_bytes) ? left : LIMIT(piece_bytes);
+    struct io_slice slices[IO_SEND_SLICES_MAX];
+    io_send(s->conn, slices,
+            sending_next(s, s->sends_report ? SMALL_PIECE_BYTES : LIMIT(piece_bytes), slices));
 }
 
-static inline void send_piece(struct session *s)
+/* What stands behind a reply that another node owes stays in `out`. */
+static __attribute__((noinline)) void begin_sending_before_held(struct session *s)
 {
-    struct io_slice slice = {s->sending + s->sending_at, piece_len(s)};
-    io_send(s->conn, &slice, 1);
-}
-
-/* What stands behind a reply that another node owes goes back to `out`. */
-static void keep_held_output(struct session *s)
-{
-    reply_raw(&s->out, s->sending + s->relay->held_at, s->sending_len - s->relay->held_at);
-    s->sending_len = s->relay->held_at;
+    struct reply held;
+    reply_init(&held, s->out.resp);
+    reply_append(&held, &s->out, s->relay->held_at, reply_len(&s->out));
+    reply_truncate(&s->out, s->relay->held_at);
+    sending_begin(s);
+    reply_append(&s->out, &held, 0, reply_len(&held));
+    s->out.failed |= held.failed;
+    reply_free(&held);
     s->relay->held_at = 0;
 }
 
-void clients_count_sent(struct shard *shard, struct session *s, size_t len)
+static void count_sent(struct shard *shard, struct session *s, size_t len)
 {
     s->bytes_out += len;
     shard->stats.bytes_out += len;
@@ -569,15 +570,19 @@ static void send_output(struct shard *shard, struct session *s)
         s->relay->calls->deliver(s);
         if (s->way.open) way_sent(shard, s);
     } else if (!s->sending && reply_len(&s->out)) {
-        s->sending = reply_detach(&s->out, &s->sending_len, &s->sending_capacity);
-        if (UNLIKELY(s->flags & SESSION_OWED)) keep_held_output(s);
+        if (UNLIKELY(s->flags & SESSION_OWED))
+            begin_sending_before_held(s);
+        else
+            sending_begin(s);
         s->sending_since_us = shard->now_monotonic_us;
-        clients_count_sent(shard, s, s->sending_len);
-        if (UNLIKELY(s->sending_len > SMALL_PIECE_BYTES)) {
+        count_sent(shard, s, s->sending_left);
+        if (LIKELY(s->sending_left <= SMALL_PIECE_BYTES && !s->sending_refs.count)) {
+            io_send(s->conn, &(struct io_slice){s->sending, s->sending_len}, 1);
+        } else {
             s->sends_report = s->out_has_report;
             s->out_has_report = false;
+            send_piece(s);
         }
-        send_piece(s);
     } else if (!s->sending && s->flags & SESSION_CLOSE_AFTER_REPLY && !s->multi.running) {
         clients_close(shard, s);
     } else if (!s->sending && s->out.begin && !s->block) { /* its reply has not needed the buffer */
@@ -640,17 +645,15 @@ void clients_flush_output(struct shard *shard)
 void clients_sent(struct shard *shard, struct session *s, int64_t result)
 {
     if (result >= 0 && !MUTANT(idle_though_answered)) s->last_active_us = shard->now_monotonic_us;
-    if (UNLIKELY(s->sending_len - s->sending_at > piece_len(s)) && result >= 0 &&
-        !(s->flags & (SESSION_CLOSING | SESSION_MUTE))) {
-        s->sending_at += piece_len(s);
+    if (UNLIKELY((uint64_t)result < s->sending_left) && !(s->flags & (SESSION_CLOSING | SESSION_MUTE))) {
+        sending_advance(s, (size_t)result);
         send_piece(s);
         return;
     }
-    buffer_put(shard, s->sending, s->sending_capacity);
-    forget_sending(s);
+    end_sending(shard, s);
     /* A large buffer that has been sent must not cause evictions or -OOM until the next periodic count. */
-    if (UNLIKELY(s->weight > HEAVY_BYTES) && session_memory(s) < s->weight)
-        set_weight(shard, s, session_memory(s));
+    if (UNLIKELY(s->weight > HEAVY_BYTES) && session_own_memory(s) < s->weight)
+        set_weight(shard, s, session_own_memory(s));
     if (UNLIKELY(s->way.open != NULL)) way_sent(shard, s);
     client_eviction_weigh(shard, s);
     if (result < 0) mute(shard, s);
@@ -846,7 +849,7 @@ void clients_cron(struct shard *shard)
         else if (!(s->flags & (SESSION_CLOSING | SESSION_MUTE)) && !MUTANT(soft_limit_idle))
             enforce_output_limit(shard, s);
         s->has_just_moved = false;
-        set_weight(shard, s, s->flags & SESSION_CLOSING ? 0 : session_memory(s));
+        set_weight(shard, s, s->flags & SESSION_CLOSING ? 0 : session_own_memory(s));
         client_eviction_weigh(shard, s);
         clients_release_if_done(shard, s);
     }

@@ -138,7 +138,7 @@ void meter_spike(struct shard *shard, enum latency_event event, int64_t took_us)
 
 static uint64_t reply_bytes(const struct command_context *ctx, size_t reply_start)
 {
-    return ctx->sent_len + (reply_len(ctx->reply) > reply_start ? reply_len(ctx->reply) - reply_start : 0);
+    return reply_len(ctx->reply) > reply_start ? reply_size_since(ctx->reply, reply_start) : 0;
 }
 
 void meter_notable(struct shard *shard, const struct command_context *ctx, size_t reply_start,
@@ -203,7 +203,6 @@ void meter_look(struct shard *shard, const struct command_context *ctx, size_t r
         hotkeys_count(shard, ctx, is_big ? 0 : stands_for, is_big ? (uint64_t)own_us * 1000 : usual_ns,
                       reply_bytes(ctx, reply_start));
     if (is_big || span->watches) meter_notable(shard, ctx, reply_start, own_us);
-    shard->ctx.sent_len = 0;
 }
 
 /* A command has run outside of any span. */
@@ -247,7 +246,6 @@ void meter_call_alone(struct shard *shard, struct command_context *ctx)
     bool is_heavy = took_us >= HEAVY_US || replied > METER_MUCH_BYTES;
     if (is_heavy || times) hotkeys_count(shard, ctx, is_heavy ? 0 : times, (uint64_t)took_us * 1000, replied);
     meter_notable(shard, ctx, reply_start, took_us);
-    ctx->sent_len = 0;
 }
 
 void meter_script(struct shard *shard, const struct command_context *ctx, size_t reply_start,

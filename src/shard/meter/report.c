@@ -40,7 +40,7 @@ static void count_sessions(struct shard *shard, struct report_numbers *out, stru
     for (struct session *s = shard->output; s; s = s->output_next) client_eviction_weigh(shard, s);
     client_eviction_settle(shard);
     for (struct session *s = shard->sessions; s; s = s->all_next) {
-        s->weight = s->id && !(s->flags & SESSION_CLOSING) ? session_memory(s) : 0;
+        s->weight = s->id && !(s->flags & SESSION_CLOSING) ? session_own_memory(s) : 0;
         if (s->id == 0) continue;
         clients++;
         bytes += s->weight;
@@ -91,8 +91,12 @@ static void count_tables(const struct partition *partition, uint16_t database_co
         databases[db].table_bytes += tally.table_bytes;
         out->keys += tally.keys;
     }
-    out->data_bytes += tally.used_bytes;
-    out->held_bytes += tally.held_bytes;
+    /* Read without the lock, the counters may be of different moments. */
+    uint64_t retired = tally.retired_bytes < tally.used_bytes ? tally.retired_bytes : tally.used_bytes;
+    if (retired > tally.held_bytes) retired = tally.held_bytes;
+    out->retired_bytes += retired;
+    out->data_bytes += tally.used_bytes - retired;
+    out->held_bytes += tally.held_bytes - retired;
     out->pending_objects += tally.pending_objects;
 }
 

@@ -37,6 +37,7 @@ struct report_numbers {
     uint64_t awaited_keys, awaited_absences; /* that clients wait for; ... some of them also to go */
     uint64_t clients_of_node;                /* those on their way between shards included */
     uint64_t data_bytes, held_bytes;         /* of its partitions: in use, and taken from the system */
+    uint64_t retired_bytes; /* ... and apart from both: values that only replies still hold */
     uint64_t keys, slow_commands, migrate_links;
     uint64_t script_bytes;               /* of its Lua state */
     uint64_t pending_objects;            /* large values that wait to be freed */

@@ -139,6 +139,7 @@ static bool overwrite_large(struct entry *entry, struct slice value, int64_t dea
     const bool overlaps = (uintptr_t)value.ptr - (uintptr_t)bytes < large.capacity;
     if (overlaps || value.len > ITEM_STRING_MAX || slab_rounded(value.len) != slab_rounded(large.capacity))
         return false;
+    if (slab_is_pinned(&entry->partition->slab, large.bytes, large.capacity)) return false;
     entry_replaces(entry);
     copy_large(bytes, value, is_cold);
     large.len = large.capacity = (uint32_t)value.len;
@@ -245,8 +246,9 @@ static size_t grown_capacity(size_t len)
 }
 
 /* Makes the string `len` bytes long (never shorter than it is) in a representation whose bytes can be edited:
- * RAW or LARGE. New bytes are zero. Returns where the bytes are, or NULL without memory. */
-static uint8_t *make_editable(struct entry *entry, size_t len)
+ * RAW or LARGE. New bytes are zero. Those from `offset` on may then be changed: a value that replies refer to is
+ * copied for that. Returns where the bytes are, or NULL without memory. */
+static uint8_t *make_editable(struct entry *entry, size_t offset, size_t len)
 {
     struct slab *slab = &entry->partition->slab;
     char scratch[NUMBER_I64_MAX + 1];
@@ -270,8 +272,9 @@ static uint8_t *make_editable(struct entry *entry, size_t len)
     if (representation == ITEM_LARGE) {
         struct item_large large;
         memcpy(&large, entry->value.bytes, sizeof large);
-        if (len > large.capacity) {
-            size_t capacity = grown_capacity(len);
+        if (len > large.capacity ||
+            (offset < large.len && slab_is_pinned(slab, large.bytes, large.capacity))) {
+            size_t capacity = len > large.capacity ? grown_capacity(len) : large.capacity;
             slab_handle bytes = slab_alloc(slab, capacity);
             if (!bytes) return NULL;
             memcpy(slab_ptr(slab, bytes), slab_ptr(slab, large.bytes), large.len);
@@ -313,7 +316,7 @@ static int write_as(struct entry *entry, enum record_op op, uint64_t offset, str
                     struct slice mask)
 {
     entry_adds(entry, SLICE(""));
-    uint8_t *target = make_editable(entry, offset + bytes.len);
+    uint8_t *target = make_editable(entry, offset, offset + bytes.len);
     if (!target) return VALUE_NO_MEMORY;
     memcpy(target + offset, bytes.ptr, bytes.len);
     int64_t at = (int64_t)offset;
@@ -342,7 +345,7 @@ int mutate_string_write_bits(struct entry *entry, uint64_t offset, struct slice 
 int mutate_string_prepare(struct entry *entry, uint64_t len)
 {
     if (!entry->item || len > entry_string_len(entry)) entry_adds(entry, SLICE(""));
-    return make_editable(entry, len) ? VALUE_OK : VALUE_NO_MEMORY;
+    return make_editable(entry, 0, len) ? VALUE_OK : VALUE_NO_MEMORY;
 }
 
 int mutate_string_add(struct entry *entry, int64_t delta, int64_t result)
