@@ -772,6 +772,7 @@ void persist_stop(struct node *node)
 void persist_close(struct node *node)
 {
     if (node->found) log_found_free(node->found);
+    if (node->found && !node->log) free(node->found->place.tail); /* otherwise the log owns it */
     free(node->found);
     if (node->archive) {
         node->host.io_destroy(node->host.context, archive_io(node->archive));
