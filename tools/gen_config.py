@@ -23,7 +23,7 @@ The table is a list of rows, one a line, in the order of --help:
     change        mutable | immutable | protected | fixed (weft's own: may be set to what it is, so that a client
                   can write back all that CONFIG GET told it)
     flags         hidden, sensitive, multi, deny-loading, unset-if-empty, start-only, list (a string that a
-                  file may give as several words)
+                  file may give as several words), shared (its value belongs to the cluster)
     state         effect | idle | pending (src/config/config.h says what they mean)
     field         the member of struct config; idle rows may have one (for INFO), else they get a slot, as pending do
     reason        idle: ends "no effect here because ..."; pending: the error
@@ -52,7 +52,7 @@ PAGE = os.path.join(ROOT, 'docs/reference/configuration.md')
 KINDS = 'bool int memory memory-or-percent octal enum string special file'.split()
 CHANGES = 'mutable immutable protected fixed'.split()
 STATES = 'effect idle pending'.split()
-FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only list'.split()
+FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only list shared'.split()
 KEYS = set('name alias valkey group kind default min max values enum words change flags state field reason help '
            'readers tune also'.split())
 # Members of struct config that a special directive fills, for --check.

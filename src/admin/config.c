@@ -1,4 +1,4 @@
-/* CONFIG SET and CONFIG REWRITE.
+/* CONFIG GET, SET and REWRITE.
  *
  * Every shard has its own copy of the configuration. CONFIG SET is judged on the session's shard, on a copy;
  * then what can fail in the outside world is done or tried (directory, open files, ports, a reshard that
@@ -9,6 +9,7 @@
 #include "admin/config.h"
 
 #include "cluster/shard/home.h"
+#include "cluster/shard/shared_config.h"
 #include "persist/shard/persist.h"
 #include "replication/replica/replica.h"
 
@@ -36,6 +37,28 @@ enum {
     PART_RESHARDS,
     PART_SNAPSHOT /* that brings the data to a new `dir` */
 };                /* numbers of shard 0's part */
+
+/* ---- CONFIG GET ---- */
+
+void cmd_config_get(struct command_context *ctx)
+{
+    struct config in_force;
+    struct config_matches matches;
+    const bool has_matches = shared_config_copy(&in_force, ctx->config, shard_node(ctx->shard)->cluster) &&
+                             config_get(&in_force, ctx->argv + 2, (size_t)ctx->argc - 2, &matches);
+    config_free(&in_force);
+    if (!has_matches) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    reply_map(ctx->reply, matches.count);
+    for (size_t i = 0; i < matches.count; i++) {
+        const struct config_match *match = &matches.items[i];
+        reply_bulk(ctx->reply, match->name.ptr, match->name.len);
+        reply_bulk(ctx->reply, match->value.ptr, match->value.len);
+    }
+    config_matches_free(&matches);
+}
 
 /* ---- on every shard ---- */
 
@@ -278,7 +301,7 @@ int shard_rewrite_config(struct shard *shard, bool force)
     int error = 0;
     char *old = io_file_load(shard_io(shard), config->file.ptr, CONFIG_FILE_MAX, &len, &error);
     if (!old && error != -ENOENT) return error;
-    size_t fresh_len;
+    size_t fresh_len = 0;
     struct buffer users;
     buffer_init(&users);
     /* An included file may declare `default`; then it must be compared with that, even as a fresh user,
@@ -294,8 +317,12 @@ int shard_rewrite_config(struct shard *shard, bool force)
         free(old);
         return -ENOMEM;
     }
-    char *fresh = config_rewrite(config, (struct slice){users.begin, buffer_len(&users)},
-                                 (struct slice){old ? old : "", len}, force, &fresh_len);
+    struct config in_force;
+    char *fresh = NULL;
+    if (shared_config_copy(&in_force, config, shard_node(shard)->cluster))
+        fresh = config_rewrite(&in_force, (struct slice){users.begin, buffer_len(&users)},
+                               (struct slice){old ? old : "", len}, force, &fresh_len);
+    config_free(&in_force);
     buffer_free(&users);
     error = fresh ? io_file_store_atomic(shard_io(shard), config->file.ptr, fresh, fresh_len) : -ENOMEM;
     free(fresh);

@@ -309,6 +309,7 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
                                          .seeds = seeds,
                                          .factor = (uint8_t)config->cluster_replication_factor};
     if (config->cluster_zone.len) memcpy(options.zone, config->cluster_zone.ptr, config->cluster_zone.len);
+    options.factor_author = config_author_of(config, "cluster-replication-factor");
     options.endpoint = own_endpoint(config);
     options.is_witness = config->cluster_witness;
     atomic_store(&t->shared->home.is_witness, config->cluster_witness);

@@ -31,6 +31,8 @@ static void follow_table(struct cluster_thread *t)
         for (struct replog *log = t->all_logs; log; log = log->next) log->acked[node] = 0;
         atomic_store(&t->shared->nodes[node].acked, 0);
     }
+    atomic_store(&t->shared->spread.table_factor, t->status->table.factor);
+    atomic_store(&t->shared->home.view.is_upgraded, t->status->is_upgraded);
     t->has_unsaved_table = true;
     t->spread.is_due = true;
     /* A starting node takes all partitions until it knows the members, and changes follow their table. */
@@ -110,8 +112,19 @@ static void report(struct cluster_thread *t, const struct membership_effect *eff
         cluster_complain(t, "%s", text);
 }
 
+static void warn_of_unused_factor(struct cluster_thread *t)
+{
+    const unsigned own = t->status->table.entries[t->shared->node].factor;
+    if (own && own != t->status->table.factor)
+        cluster_say(t, CONFIG_LOG_WARNING,
+                    "This node was started with cluster-replication-factor %u, but takes the cluster's "
+                    "factor, which differs. To change that, use CONFIG SET",
+                    own);
+}
+
 static void say_serving(struct cluster_thread *t)
 {
+    warn_of_unused_factor(t);
     if (t->status->linked || !(member_table_nodes(&t->status->table) & ~node_id_bit(t->shared->node)))
         cluster_say(t, CONFIG_LOG_NOTICE, "Serving as node %u of the cluster", t->shared->node);
     else

@@ -304,9 +304,10 @@ static void take_wishes(struct cluster_thread *t)
 {
     struct spread_shared *shared = &t->shared->spread;
     const bool drains = atomic_load(&shared->drains);
-    if (atomic_load(&shared->wanted_factor) != SPREAD_NO_FACTOR) {
-        const int factor = atomic_exchange(&shared->wanted_factor, SPREAD_NO_FACTOR);
+    for (int factor; (factor = atomic_load(&shared->wanted_factor)) != SPREAD_NO_FACTOR;) {
         cluster_tell(t, (struct membership_event){.kind = ON_FACTOR, .factor = (unsigned)factor});
+        atomic_store(&shared->table_factor, t->status->table.factor);
+        atomic_compare_exchange_strong(&shared->wanted_factor, &factor, SPREAD_NO_FACTOR);
     }
     if (drains != t->status->drains)
         cluster_tell(t, (struct membership_event){.kind = ON_DRAIN, .drains = drains});

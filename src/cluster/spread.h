@@ -28,6 +28,7 @@ struct spread_shared {
     _Atomic bool drains;
     _Atomic int64_t grace_ms;
     /* To the shards. */
+    _Atomic int table_factor;     /* for CONFIG GET; the map follows it a little later */
     struct shared_bitmap ignored; /* partitions that take no changes, repairs or reports */
     struct shared_bitmap drops;
     /* For the archive: partitions without data, or whose data other nodes have confirmed. */

@@ -36,6 +36,7 @@ bool spread_create(struct cluster_thread *t, const struct config *config)
             node_id_bit(node), node_id_bit(node), 0, (uint8_t)node, (uint8_t)node, (uint8_t)node};
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&t->shared->shards[i].map_version, UINT64_MAX);
     atomic_init(&shared->wanted_factor, SPREAD_NO_FACTOR);
+    atomic_init(&shared->table_factor, (int)config->cluster_replication_factor);
     return replace_map(t);
 }
 

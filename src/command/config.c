@@ -1,23 +1,6 @@
-/* CONFIG GET, and rename-command. What CONFIG GET shows is the copy of the actor that runs it; CONFIG SET and
- * REWRITE, which concern the whole node, are in admin/config.c. The logic of both is config/. */
+/* rename-command: finds a command by the name that the configuration has given it. */
 #include "command/command.h"
 #include "config/config_text.h"
-
-void cmd_config_get(struct command_context *ctx)
-{
-    struct config_matches matches;
-    if (!config_get(ctx->config, ctx->argv + 2, (size_t)ctx->argc - 2, &matches)) {
-        command_out_of_memory(ctx);
-        return;
-    }
-    reply_map(ctx->reply, matches.count);
-    for (size_t i = 0; i < matches.count; i++) {
-        const struct config_match *match = &matches.items[i];
-        reply_bulk(ctx->reply, match->name.ptr, match->name.len);
-        reply_bulk(ctx->reply, match->value.ptr, match->value.len);
-    }
-    config_matches_free(&matches);
-}
 
 /* Each rename took a name away and gave another; going back, the newest first, leads to the table's name. */
 static __attribute__((noinline)) const struct command *resolve_by_new_names(const struct config *config,

@@ -107,6 +107,13 @@ const char *config_database_error(const struct config *config, int64_t number)
                : "ERR DB index is out of range";
 }
 
+enum config_author config_author_of(const struct config *config, const char *name)
+{
+    const struct config_row *row = find_value(config_slice(name));
+    CHECK(row && row->flags & CONFIG_FLAG_SHARED);
+    return (enum config_author)config->authors[row - config_rows];
+}
+
 /* ---- what was asked for ---- */
 
 /* The one of this row, or behind the last. */

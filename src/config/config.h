@@ -152,6 +152,20 @@ struct config_asked {
 };
 #define CONFIG_ASKED_MAX 6
 
+/* Who has written a value that the server starts with. It matters for *shared* directives, whose value
+ * belongs to the cluster: a start may change that only if an operator has edited the configuration. */
+enum config_author {
+    CONFIG_BY_OPERATOR, /* an option, a variable, an included file, or the default */
+    CONFIG_BY_FILE,     /* an operator too, or else the CONFIG REWRITE of release 0.2.0, which left no note */
+    CONFIG_BY_REWRITE,  /* a copy of the cluster's value, which may have changed since */
+};
+
+/* `is_upgraded`: the node's last start was of release 0.2.0. */
+static inline bool config_may_be_rewritten(enum config_author author, bool is_upgraded)
+{
+    return author == CONFIG_BY_REWRITE || (author == CONFIG_BY_FILE && is_upgraded);
+}
+
 struct config {
     /* weft */
     int64_t shards; /* 0: one per CPU */
@@ -297,6 +311,7 @@ struct config {
     /* What variables have set, and CONFIG REWRITE leaves to them: directives; users' names, one a line. */
     bool from_environment[CONFIG_ROWS_MAX];
     struct config_text environment_users;
+    uint8_t authors[CONFIG_ROWS_MAX]; /* enum config_author, of the values at the start */
 };
 
 void config_init(struct config *config); /* the defaults */
@@ -307,6 +322,8 @@ void config_text_set(struct config_text *text, struct slice value);
 /* The error reply for a database number that does not exist. */
 const char *config_database_error(const struct config *config, int64_t number);
 bool config_is_host(struct slice word); /* can this be an address or a host's name? */
+
+enum config_author config_author_of(const struct config *config, const char *name);
 
 /* Sets a directive to what its value comes to on this machine: 0 shards to the count of CPUs, a relative path
  * to an absolute one. CONFIG GET shows that; CONFIG REWRITE writes what was asked for, until CONFIG SET asks

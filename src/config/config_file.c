@@ -219,6 +219,12 @@ static bool set_list(struct load *load, const struct config_row *row, const stru
     return set;
 }
 
+static enum config_author find_author(const struct load *load)
+{
+    if (load->is_noted) return CONFIG_BY_REWRITE;
+    return load->source == CONFIG_SOURCE_FILE ? CONFIG_BY_FILE : CONFIG_BY_OPERATOR;
+}
+
 static bool apply_value_row(struct load *load, const struct config_row *row, const struct config_words *words)
 {
     bool set;
@@ -237,6 +243,7 @@ static bool apply_value_row(struct load *load, const struct config_row *row, con
         set = set_words(load, row, words->items + 1, words->count - 1);
     }
     load->config->from_environment[row - config_rows] = load->in_environment;
+    load->config->authors[row - config_rows] = (uint8_t)find_author(load);
     load->is_given[row - config_rows] = true;
     if (set && row->state == CONFIG_IDLE) note_idle(load, row, config_row_is_default(load->config, row));
     return set;
@@ -326,8 +333,12 @@ static bool load_text(struct load *load, struct slice text, const char *place)
                  place, why);
     bool loaded = !why;
     struct config_lines lines = config_lines_of(config_text_slice(&decoded));
+    struct slice noted = SLICE("");
     for (struct slice line; loaded && config_lines_next(&lines, &line);) {
-        loaded = line.len == 0 || line.ptr[0] == '#' || apply_line(load, line);
+        if (config_read_note(line, &noted) || line.len == 0 || line.ptr[0] == '#') continue;
+        load->is_noted = slice_equal(line, noted);
+        loaded = apply_line(load, line);
+        load->is_noted = false;
         if (!loaded) fail_at(load, lines.number, place, line);
     }
     config_text_free(&decoded);

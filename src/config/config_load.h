@@ -22,6 +22,7 @@ struct load {
     int depth, files;
     enum config_source source;
     bool save_seen;
+    bool is_noted;        /* the line follows its CONFIG_REWRITE_NOTE */
     bool in_environment;  /* a variable is being followed, or a file that one includes */
     size_t idle_defaults; /* idle directives that the configuration gives, each at its default */
     bool is_given[CONFIG_ROWS_MAX];

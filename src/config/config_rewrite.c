@@ -5,8 +5,8 @@
  * (not the default), behind a marker. Places that were not taken become empty lines, runs of which shrink to
  * one. Comments, order, and lines that only files have (include, rename-command) stay, but for those of
  * users; a line that does not parse or names nothing known becomes a comment. What a variable has set is not
- * written, and its lines stay as they are. A user of an included file is written only if it has changed. The
- * result is UTF-8 with LF. Pure; time O(lines * directives' places).
+ * written, and its lines stay as they are. A user of an included file is written only if it has changed. A
+ * shared directive gets a CONFIG_REWRITE_NOTE. The result is UTF-8 with LF. Pure; time O(lines * directives' places).
  * Tests: test/unit/config_rewrite_test.c.
  */
 #include "config/config.h"
@@ -72,8 +72,28 @@ static bool is_of_a_variable(const struct rewrite *rewrite, struct slice name)
     return rewrite->default_is_of_a_variable && slice_equal(name, SLICE("default"));
 }
 
+bool config_read_note(struct slice line, struct slice *copy)
+{
+    const struct slice note = SLICE(CONFIG_REWRITE_NOTE);
+    if (line.len <= note.len || memcmp(line.ptr, note.ptr, note.len) != 0) return false;
+    *copy = (struct slice){line.ptr + note.len, line.len - note.len};
+    return true;
+}
+
+/* The note of a line that is about to be written anew. */
+static bool is_outdated_note(const struct rewrite *rewrite, struct slice text)
+{
+    struct slice copy;
+    if (!config_read_note(text, &copy)) return false;
+    const char *space = memchr(copy.ptr, ' ', copy.len);
+    const struct config_row *row =
+        space ? config_row_find((struct slice){copy.ptr, (size_t)(space - copy.ptr)}) : NULL;
+    return row && !rewrite->config->from_environment[row - config_rows];
+}
+
 static void read_line(struct rewrite *rewrite, struct slice text)
 {
+    if (is_outdated_note(rewrite, text)) return;
     if (text.len == 0 || text.ptr[0] == '#') {
         push(rewrite, SLICE(""), text, NULL);
         rewrite->marked |= slice_equal(text, SLICE(MARKER));
@@ -109,6 +129,18 @@ static void put(void *context, struct config_text *text, bool force)
     if (!rewrite->marked) push(rewrite, SLICE(""), SLICE(MARKER), NULL);
     rewrite->marked = true;
     push(rewrite, SLICE(""), config_text_slice(text), NULL);
+}
+
+static void put_shared(void *context, struct config_text *text, bool force)
+{
+    struct rewrite *rewrite = context;
+    struct config_text both;
+    if (text == NULL) return;
+    rewrite->no_memory |= config_text_failed(text);
+    config_text_init_fallible(&both);
+    config_text_format(&both, CONFIG_REWRITE_NOTE "%s\n%s", text->ptr, text->ptr);
+    put(rewrite, &both, force);
+    config_text_free(&both);
 }
 
 static char *join(struct rewrite *rewrite, size_t *len)
@@ -226,7 +258,8 @@ char *config_rewrite(const struct config *config, struct slice users, struct sli
         rewrite.row = &config_rows[i];
         rewrite.searched = 0;
         rewrite.placed = false;
-        if (!config->from_environment[i]) config_row_lines(&asked, rewrite.row, put, &rewrite);
+        const config_put_fn put_row = rewrite.row->flags & CONFIG_FLAG_SHARED ? put_shared : put;
+        if (!config->from_environment[i]) config_row_lines(&asked, rewrite.row, put_row, &rewrite);
     }
     put_users(&rewrite, users);
     config_free(&asked);

@@ -35,8 +35,13 @@ enum {
     CONFIG_FLAG_UNSET_IF_EMPTY = 16, /* REWRITE leaves it out while empty */
     CONFIG_FLAG_START_ONLY = 32,     /* ... always: it is done when the server runs */
     CONFIG_FLAG_TUNABLE = 64,        /* changes speed, never meaning or durability */
-    CONFIG_FLAG_LIST = 128           /* a string; several words in a file are joined by spaces */
+    CONFIG_FLAG_LIST = 128,          /* a string; several words in a file are joined by spaces */
+    CONFIG_FLAG_SHARED = 256         /* its value belongs to the cluster: see enum config_author */
 };
+/* REWRITE puts this, and a copy of the line, before the line of a shared directive. An edit makes the two
+ * differ. It is a comment, so that older releases can read the file. */
+#define CONFIG_REWRITE_NOTE "# CONFIG REWRITE copied the cluster's setting: "
+bool config_read_note(struct slice line, struct slice *copy); /* false: it is none, and `copy` is unchanged */
 enum config_special {
     CONFIG_SPECIAL_NONE,
     CONFIG_SPECIAL_BIND,
@@ -68,7 +73,8 @@ struct config_row {
     int64_t min;
     uint64_t max;
     uint32_t offset; /* of the value in struct config */
-    uint8_t kind, store, change, state, flags, special;
+    uint16_t flags;
+    uint8_t kind, store, change, state, special;
     int8_t words_min, words_max; /* of CONFIG_KIND_FILE; -1: any number */
 };
 

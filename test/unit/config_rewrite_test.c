@@ -66,6 +66,10 @@ static void rewrites(void **state)
           "replica 1gb 1 1"},
          MARKER
          "client-output-buffer-limit replica 1gb 1 1\nlatency-tracking-info-percentiles \"\"\nsave \"\"\n"},
+        /* a shared directive has one note */
+        {CONFIG_REWRITE_NOTE "cluster-replication-factor 1\nhz 10\ncluster-replication-factor 2\n",
+         {"cluster-replication-factor", "3", NULL},
+         "hz 10\n" CONFIG_REWRITE_NOTE "cluster-replication-factor 3\ncluster-replication-factor 3\n"},
         /* what only files have stays; what nobody knows becomes a comment */
         {"include x.conf\nrename-command A b\n", {NULL}, "include x.conf\nrename-command A b\n"},
         /* the marker is put once; values that need it are quoted */
@@ -246,6 +250,31 @@ static void loads_to_the_same(void **state)
     config_free(&config);
 }
 
+static void a_note_marks_only_the_line_that_it_repeats(void **state)
+{
+#define LINE  "cluster-home-keys \"a:* b:*\""
+#define NOTED CONFIG_REWRITE_NOTE LINE
+    static const struct {
+        const char *text;
+        bool is_rewritten;
+    } rows[] = {
+        {NOTED "\n" LINE "\n", true},
+        {"  " NOTED "\r\n# a remark\r\n\r\nhz 20\r\n\t" LINE " \r\n", true},
+        {NOTED "\ncluster-home-keys a:*\n", false},
+        {NOTED "\n" LINE "\ncluster-home-keys a:*\n", false},
+        {NOTED "\n", false},
+        {LINE "\n", false},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct config config;
+        char fatal[CONFIG_FATAL_MAX];
+        assert_true(load(&config, rows[i].text, fatal));
+        assert_int_equal(config_author_of(&config, "cluster-home-keys") == CONFIG_BY_REWRITE,
+                         rows[i].is_rewritten);
+        config_free(&config);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -253,6 +282,7 @@ int main(void)
         cmocka_unit_test(derived_values_stay_out),
         cmocka_unit_test(keeps_what_it_does_not_know),
         cmocka_unit_test(loads_to_the_same),
+        cmocka_unit_test(a_note_marks_only_the_line_that_it_repeats),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -223,12 +223,16 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
     STEP(.kind = ON_LOADED);
     uint64_t link = greet(0x202, 1);
     gossip_entry(
-        link, (struct member_entry){10, SELF - ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}, 0, "", {0}});
+        link,
+        (struct member_entry){
+            MEMBER_VERSION_NOTES + 10, SELF - ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}, 0, "", {0}});
     assert_int_equal(only(DO_REPORT)->cause, CAUSE_DUPLICATE_ID);
     assert_int_equal(count(DO_RENUMBER), 0);
     now_ms += 1000;
     gossip_entry(
-        link, (struct member_entry){20, SELF + ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}, 0, "", {0}});
+        link,
+        (struct member_entry){
+            MEMBER_VERSION_NOTES + 20, SELF + ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}, 0, "", {0}});
     assert_in_range(only(DO_RENUMBER)->node, 2, 63);
 }
 
@@ -238,8 +242,8 @@ static unsigned factor_after_start(int earlier, uint8_t configured)
     struct member_table table = {.factor_version = 5, .factor = 3};
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
     if (earlier >= 0)
-        table.entries[1] =
-            (struct member_entry){.version = 9, .origin = SELF + ORIGIN_NODES, .factor = (uint8_t)earlier};
+        table.entries[1] = (struct member_entry){
+            .version = MEMBER_VERSION_NOTES + 9, .origin = SELF + ORIGIN_NODES, .factor = (uint8_t)earlier};
     const struct slice encoded = {(const char *)bytes, member_table_encode(&table, bytes)};
     membership_destroy(m);
     m = membership_create(
@@ -249,6 +253,27 @@ static unsigned factor_after_start(int earlier, uint8_t configured)
     const uint64_t link = greet(0x202, 1);
     STEP(.kind = ON_GOSSIP, .link = link, .state = MEMBERSHIP_SERVING, .table = encoded);
     return membership_status(m)->table.factor;
+}
+
+/* The stored table has the factor 3, and says that the node was last started with 2. Now it has 1. */
+static unsigned factor_after_restart(uint64_t version, enum config_author author)
+{
+    struct member_table table = {.factor_version = 5, .factor = 3};
+    uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
+    table.entries[1] = (struct member_entry){.version = version, .origin = SELF + ORIGIN_NODES, .factor = 2};
+    membership_destroy(m);
+    m = membership_create(&(struct membership_options){
+        .origin = SELF, .cluster_id = 1, .databases = 16, .factor = 1, .factor_author = author});
+    STEP(.kind = ON_LOADED, .table = {(const char *)bytes, member_table_encode(&table, bytes)});
+    return membership_status(m)->table.factor;
+}
+
+static void a_rewritten_factor_is_no_edit(void **state)
+{
+    assert_int_equal(factor_after_restart(MEMBER_VERSION_NOTES, CONFIG_BY_REWRITE), 3);
+    assert_int_equal(factor_after_restart(MEMBER_VERSION_NOTES, CONFIG_BY_FILE), 1);
+    assert_int_equal(factor_after_restart(9, CONFIG_BY_OPERATOR), 1);
+    assert_int_equal(factor_after_restart(9, CONFIG_BY_FILE), 3); /* after release 0.2.0 */
 }
 
 static void only_an_edited_factor_overrides_the_clusters(void **state)
@@ -302,6 +327,7 @@ int main(void)
         TEST(a_node_that_leaves_does_not_claim_its_entry_again),
         TEST(only_a_repair_that_nothing_calls_for_is_anti_entropy),
         TEST(only_an_edited_factor_overrides_the_clusters),
+        TEST(a_rewritten_factor_is_no_edit),
         TEST(of_two_automatic_ids_only_the_lower_origin_yields),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -94,25 +94,34 @@ static void hear_gossip(struct membership *m, struct link *link, const struct me
     link->peer_state = event->state;
 }
 
-static void set_factor(struct membership *m, uint8_t factor)
+/* Version 1 is left to the factors that nodes without a table start with, so that any change beats them. */
+static void change_factor(struct membership *m, uint8_t factor)
 {
     struct member_table *table = &m->status.table;
     CHECK(factor < ORIGIN_NODES);
+    if (!table->factor_version) table->factor_version = 1;
     table->factor_version += table->factor_version < INT64_MAX;
     table->factor = factor;
     m->generation++;
 }
 
-/* A configured factor counts if the cluster has none, or if it has been edited since this node's last start.
- * So a restart does not undo a CONFIG SET, and a new node takes the cluster's factor. */
+/* A configured factor counts if the cluster has none, or if an operator has edited it since this node's last
+ * start. So a restart does not undo a CONFIG SET, and a new node takes the cluster's factor. */
 static void propose_factor(struct membership *m)
 {
-    const struct member_entry *known = &m->status.table.entries[own_node(m)];
-    const bool has_started_before = known->version && known->origin != m->status.origin;
-    const bool is_edited =
-        has_started_before && !m->has_compared_factor && known->factor != m->options.factor;
-    m->has_compared_factor |= has_started_before;
-    if (is_edited || (m->options.factor && !m->status.table.factor_version)) set_factor(m, m->options.factor);
+    struct member_table *table = &m->status.table;
+    const struct member_entry *known = &table->entries[own_node(m)];
+    if (known->version && known->origin != m->status.origin && !m->has_compared_factor) {
+        m->has_compared_factor = true;
+        m->status.is_upgraded = known->version < MEMBER_VERSION_NOTES;
+        if (known->factor != m->options.factor &&
+            !config_may_be_rewritten(m->options.factor_author, m->status.is_upgraded))
+            change_factor(m, m->options.factor);
+    }
+    if (!m->options.factor || table->factor_version) return;
+    table->factor_version = 1;
+    table->factor = m->options.factor;
+    m->generation++;
 }
 
 /* Two processes with one ID overwrite each other's entry for as long as both live, so that is paced. */
@@ -150,6 +159,8 @@ static void claim_entry(struct membership *m)
     for (unsigned i = 0; i < m->link_end && known->flags & MEMBER_IS_FORGOTTEN; i++)
         m->links[i].gossiped_ms = 0;
     own.version += own.version < INT64_MAX;
+    if (own.flags & MEMBER_IS_SERVING && own.version < MEMBER_VERSION_NOTES)
+        own.version = MEMBER_VERSION_NOTES;
     *known = own;
     m->generation++;
 }
@@ -160,6 +171,8 @@ static void forget(struct membership *m, unsigned node)
     struct member_entry *entry = &m->status.table.entries[node];
     if (!entry->version || entry->flags & MEMBER_IS_FORGOTTEN) return;
     entry->flags |= MEMBER_IS_FORGOTTEN;
+    if (entry->version < MEMBER_VERSION_NOTES)
+        entry->version = MEMBER_VERSION_NOTES; /* it may have got there */
     if (entry->version < INT64_MAX - FORGET_LEAD) entry->version += FORGET_LEAD;
     m->generation++;
 }
@@ -295,7 +308,7 @@ static void handle(struct membership *m, const struct membership_event *event)
         break;
     case ON_LOADED: load(m, event); break;
     case ON_FORGET: forget(m, event->node); break;
-    case ON_FACTOR: set_factor(m, (uint8_t)event->factor); break;
+    case ON_FACTOR: change_factor(m, (uint8_t)event->factor); break;
     case ON_DRAIN: m->status.drains = event->drains; break;
     case ON_LEAVE:
         m->has_left = true;

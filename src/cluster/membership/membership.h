@@ -46,6 +46,7 @@
 #define WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
 
 #include "cluster/membership/table.h"
+#include "config/config.h"
 
 #define MEMBERSHIP_SEEDS_MAX 64
 #define MEMBERSHIP_TICK_MS   100 /* a step is due at least this often */
@@ -99,6 +100,7 @@ struct membership_options {
     const struct member_address *seeds; /* copied */
     unsigned seed_count;
     uint8_t factor; /* as configured; 0: all */
+    enum config_author factor_author;
     char zone[MEMBER_ZONE_MAX];
     struct member_endpoint endpoint;
 };
@@ -196,6 +198,7 @@ struct membership_status {
     uint64_t nodes, forgotten;        /* by the table */
     bool has_all_seeds;               /* each has sent its table, has left, or is this node */
     bool drains;
+    bool is_upgraded; /* this node's last start was of release 0.2.0 */
     struct member_table table;
 };
 

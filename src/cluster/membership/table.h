@@ -20,6 +20,9 @@
 #define MEMBER_ADDRESS_HOST_MAX 256 /* with the NUL */
 #define MEMBER_ZONE_MAX         64  /* with the NUL */
 #define MEMBER_TABLE_BYTES_MAX  (32 + ORIGIN_NODES * (52 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
+/* A process of release 0.3.0 or later raises its entry's version to this when it serves. So the next one can
+ * tell, in the encoding of 0.2.0, whether its predecessor's CONFIG REWRITE would have left a note. */
+#define MEMBER_VERSION_NOTES (UINT64_C(1) << 20)
 
 struct member_address {
     uint16_t port, client_port; /* `port` is for links */

@@ -95,7 +95,7 @@ static void send_status(struct home_shard *own)
     write_byte(&message, has_strays && !moves->task.state);
     write_byte(&message, home_view_get_request(own->shared, &request));
     write_string(&message, home_text_slice(&request));
-    write_string(&message, home_text_slice(&view->configured));
+    write_string(&message, home_settings_proposal(own));
     move_send(own, home, &message);
 }
 

@@ -200,6 +200,7 @@ void move_orphans_step(struct home_shard *own);
 
 /* ---- home_settings.c ---- */
 void home_settings_put(struct home_shard *own, struct home_settings *settings); /* at the home, locked */
+struct slice home_settings_proposal(const struct home_shard *own); /* the configured value of MOVE_STATUS */
 /* At the home: the settings that the members' requests and configured values call for. False: no others. */
 bool home_settings_choose(struct home_shard *own, struct home_settings *settings);
 

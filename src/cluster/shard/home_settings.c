@@ -10,6 +10,7 @@
 bool home_settings_open(struct home_shared *shared, const struct config *config)
 {
     shared->work->moves = calloc(1, sizeof *shared->work->moves);
+    shared->view.author = config_author_of(config, "cluster-home-keys");
     return home_view_open(shared, config_text_slice(&config->cluster_home_keys)) && shared->work->moves;
 }
 
@@ -50,14 +51,13 @@ void home_settings_begin_term(struct home_shard *own)
 static void compare_with_own(struct home_shard *own)
 {
     struct home_moves *moves = moves_of(own);
-    const struct slice value = config_text_slice(&shard_config(own->shard)->cluster_home_keys);
+    const struct slice value = home_text_slice(&own->shared->view.configured);
     const bool differs = value.len && !home_text_is(&moves->settings.next, value);
     if (differs && !moves->has_warned)
-        move_say(
-            own, CONFIG_LOG_WARNING,
-            "This node's cluster-home-keys differs from the cluster's, which is \"%.*s\". To change that, "
-            "use CONFIG SET, or start all members with the same new value",
-            SHOWN(moves->settings.next));
+        move_say(own, CONFIG_LOG_WARNING,
+                 "The cluster-home-keys that this node was started with differs from the cluster's, which is "
+                 "\"%.*s\". To change that, use CONFIG SET, or start all members with the same new value",
+                 SHOWN(moves->settings.next));
     moves->has_warned = differs;
 }
 
@@ -85,6 +85,18 @@ void home_settings_changed(struct home_shard *own)
 
 /* ---- the home's choice ---- */
 
+/* An outdated copy from CONFIG REWRITE asks for nothing, and so repeats the last agreement. One that is in
+ * force is harmless, and lets a later edit back to the agreed value count. */
+struct slice home_settings_proposal(const struct home_shard *own)
+{
+    const struct home_view *view = &own->shared->view;
+    const struct home_settings *settings = &moves_of(own)->settings;
+    const struct slice configured = home_text_slice(&view->configured);
+    const bool is_outdated = view->author == CONFIG_BY_REWRITE && settings->written.term &&
+                             !home_text_is(&settings->next, configured);
+    return is_outdated ? home_text_slice(&settings->agreed) : configured;
+}
+
 /* NULL: it has not reported to this home, or has lost its link since. */
 static struct move_member *reporter(const struct home_shard *own, unsigned node)
 {
@@ -94,7 +106,7 @@ static struct move_member *reporter(const struct home_shard *own, unsigned node)
 
 static bool find_agreement(const struct home_shard *own, struct slice *value)
 {
-    *value = home_text_slice(&own->shared->view.configured);
+    *value = home_settings_proposal(own);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct move_member *member = reporter(own, node);
         if (cluster_has_member(move_cluster(own), node) &&
@@ -136,7 +148,10 @@ bool home_settings_choose(struct home_shard *own, struct home_settings *settings
         if (!find_request(own, &next) && !is_configured) return false;
     } else if (!find_request(own, &next)) {
         if (!find_agreement(own, &agreed) || home_text_is(&old->agreed, agreed)) return false;
-        next = agreed;
+        /* A value that may come from the CONFIG REWRITE of 0.2.0 is recorded as agreed, but not applied. */
+        const struct home_view *view = &own->shared->view;
+        const bool is_edit = !config_may_be_rewritten(view->author, atomic_load(&view->is_upgraded));
+        next = is_edit ? agreed : home_text_slice(&old->patterns);
     } else if (home_text_is(&old->patterns, next)) {
         return false;
     }
