@@ -231,6 +231,7 @@ struct cluster_host {
     void (*wake_keepers)(void *context, const struct bitmap256 *partitions);
     void (*wake_shards)(void *context, uint64_t shards);
     void (*say)(void *context, enum config_log level, const char *sentence);
+    void (*set_extent)(void *context, bool is_share); /* does this node lack some of the cluster's keys? */
     /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */
     uint64_t (*ask_to_store)(void *context);
     enum cluster_storing (*look_at_storing)(void *context, uint64_t ticket);

@@ -114,6 +114,8 @@ void spread_map_publish(struct cluster_thread *t, const struct spread_counts *co
                sizeof spread->draft - COMPARED_AT) != 0;
     if (has_changed && !replace_map(t)) spread->is_due = true;
     say_changes(t, counts, unserved);
+    if (spread->has_started || spread->is_partial)
+        t->host.set_extent(t->host.context, !bitmap_covers(spread->serves, bitmap_all()) || counts->missing);
     atomic_store(&shared->factor, t->status->table.factor);
     atomic_store(&shared->assigned, counts->assigned);
     atomic_store(&shared->served, bitmap_count(&spread->serves));

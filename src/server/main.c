@@ -14,6 +14,7 @@
 #include "io/world.h"
 #include "cluster/cluster.h"
 #include "persist/wal/log.h"
+#include "persist/wal/recover.h"
 #include "server/health.h"
 #include "server/import.h"
 #include "server/notify.h"
@@ -25,6 +26,7 @@
 #include "persist/shard/load.h"
 #include "shard/node.h"
 #include "cluster/shard/peers.h"
+#include "cluster/shard/stored_share.h"
 #include "persist/shard/persist.h"
 #include "shard/shard.h"
 #include "telemetry/export/push.h"
@@ -36,6 +38,7 @@ struct server {
     struct io_world *world;
     struct io_thread *threads[SHARDS_MAX], *log, *cluster, *archive, *telemetry, *other;
     struct server_process process;
+    unsigned node_id; /* as configured, also for --export */
 };
 
 /* ---- how shards become threads ---- */
@@ -286,6 +289,25 @@ static bool is_joining(const struct node *node)
     return node->cluster && !cluster_takes_clients(node->cluster);
 }
 
+/* For a member's files that were loaded without its cluster. */
+static void look_for_share(const struct server *server, struct node *node, const struct config *config)
+{
+    if (node->cluster || !atomic_load(&node->loading.has_dots) ||
+        !stored_share_exists(shard_io(node->shards[0]), config->dir.ptr, server->node_id))
+        return;
+    node->found->is_share = true;
+    if (!config->export_file.len) server_log(CONFIG_LOG_WARNING, "The data directory " EXPORT_SHARE_ADVICE);
+}
+
+/* Whoever runs an export may not read its log file. */
+static void warn_of_exported_share(const struct config *config)
+{
+    const char *path = config->export_file.ptr;
+    server_log(CONFIG_LOG_WARNING, "%.500s " EXPORT_SHARE_ADVICE, path);
+    if (config->logfile.len || config->loglevel > CONFIG_LOG_WARNING)
+        fprintf(stderr, "weft: %s " EXPORT_SHARE_ADVICE "\n", path);
+}
+
 static void end_loading(struct server *server, struct node *node, const struct config *config, struct io *io)
 {
     bool is_foreign = node->loading.plan && !node->found->count;
@@ -363,12 +385,13 @@ static int serve(struct server *server, struct node *node, const struct config *
     for (uint16_t i = 1; i < config->shards; i++)
         if (!host_start(server, node->shards[i])) exit(1); /* the others run: nothing can be taken apart */
     while (shard_turn(first, 100000)) {
-        if (export) export_step(export);
-        if (!loaded && !export && !load_is_under_way(node)) {
-            end_loading(server, node, config, io);
+        if (!loaded && !load_is_under_way(node)) {
+            look_for_share(server, node, config);
+            if (!export) end_loading(server, node, config, io);
             loaded = true;
         }
-        if (!ready && loaded && !is_joining(node)) {
+        if (export) export_step(export);
+        if (!ready && loaded && !export && !is_joining(node)) {
             log_ready(config);
             ready = true;
         }
@@ -383,6 +406,7 @@ static int serve(struct server *server, struct node *node, const struct config *
         if (server->threads[i]) io_thread_join(server->threads[i]);
     peers_stop(node);
     persist_stop(node);
+    if (export && node->exit_status == 0 && node->found->is_share) warn_of_exported_share(config);
     export_end(export);
     return node->exit_status;
 }
@@ -405,6 +429,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     if (!load_config(&config, io, arguments, environment, &notes)) return 1;
     choose_shards(&config);
     server_locate(&config);
+    server.node_id = (unsigned)config.cluster_node_id;
     if (config.export_file.len) config.cluster_node_id = 0; /* the file has no home keys and no dots */
     bool is_job = config.export_file.len || config.verify_archive;
     /* Who asked for a job waits for it, and a container ends with its first process. */

@@ -43,6 +43,13 @@ static void say(void *context, enum config_log level, const char *sentence)
     if (node->host.log) node->host.log(node->host.context, level, sentence);
 }
 
+static void set_extent(void *context, bool is_share)
+{
+    struct log *log = ((const struct node *)context)->log;
+    const enum log_extent extent = is_share ? LOG_EXTENT_SHARE : LOG_EXTENT_WHOLE;
+    if (log && atomic_exchange(&log->extent, extent) != extent) log_wake(log);
+}
+
 /* A ticket is twice an epoch of the WAL, or twice a snapshot's number plus one. 0: nothing is stored. */
 static uint64_t ask_to_store(void *context)
 {
@@ -133,6 +140,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .wake_keepers = wake_keepers,
                                 .wake_shards = wake_shards,
                                 .say = say,
+                                .set_extent = set_extent,
                                 .ask_to_store = ask_to_store,
                                 .look_at_storing = look_at_storing};
     int code = 0;
@@ -141,6 +149,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
         snprintf(error, error_len, "cluster-home-keys: %s", reason);
         return false;
     }
+    if (config->export_file.len) return true; /* it reads a member's files without joining */
     if (!config->cluster_node_id && config->cluster_seeds.len)
         say(node, CONFIG_LOG_WARNING, "cluster-seeds" RUNS_ALONE);
     else if (!config->cluster_node_id && config->cluster_replication_factor)

@@ -41,6 +41,7 @@ struct backup {
     struct rdb_file_writer writer;
     uint64_t written, synced;
     bool has_timed_hashes;
+    bool is_share;            /* as of the snapshot's end */
     char why[LOG_REASON_MAX]; /* what has failed; "": nothing */
 };
 
@@ -253,6 +254,7 @@ static bool write_all(struct backup *b)
     uint16_t version = b->has_timed_hashes ? RDB_FILE_VERSION_DEADLINES : export_version(b->node);
     if (b->config.stream_export_extended) version = RDB_FILE_VERSION_STREAMS;
     export_write_head(&b->writer, b->node, node_time_us(b->node, b->io), version);
+    if (b->is_share) export_write_share(&b->writer);
     bool good = true;
     for (unsigned p = 0; p < PARTITION_COUNT && good; p += step)
         good = pass(b, memory, p, p + step < PARTITION_COUNT ? p + step : PARTITION_COUNT);
@@ -307,6 +309,8 @@ static void tell(struct backup *b)
     atomic_store(&node->log->report.backup_failed, b->why[0] != 0);
     if (node->host.log)
         node->host.log(node->host.context, b->why[0] ? CONFIG_LOG_WARNING : CONFIG_LOG_NOTICE, line);
+    if (node->host.log && !b->why[0] && b->is_share)
+        node->host.log(node->host.context, CONFIG_LOG_WARNING, BACKUP_FILE " " EXPORT_SHARE_ADVICE);
 }
 
 static void end(struct backup *b)
@@ -352,6 +356,7 @@ bool backup_begin(struct node *node)
         .config = &b->config, .prng = &b->prng, .hash_seed = node->hash_seed, .next_expiry_ms = INT64_MAX};
     snprintf(b->folder, sizeof b->folder, "%s", log->folder);
     b->place = log->place;
+    b->is_share = log->noted_extent == LOG_EXTENT_SHARE;
     atomic_store(&log->backup_ends, false);
     atomic_store(&log->backup_runs, true);
     b->io = node->host.io_create(node->host.context, &error);

@@ -2,6 +2,7 @@
 #include "persist/shard/export.h"
 
 #include "persist/shard/load.h"
+#include "persist/wal/recover.h"
 #include "shard/script/libraries.h"
 #include "shard/take.h"
 #include "store/rdb/rdb_entry.h"
@@ -118,6 +119,7 @@ static void write_out(struct export *e)
         const bool is_extended = shard_config(e->shard)->stream_export_extended;
         export_write_head(&e->writer, node, shard_now_us(e->shard),
                           is_extended ? RDB_FILE_VERSION_STREAMS : export_version(node));
+        if (node->found->is_share) export_write_share(&e->writer);
         libraries_write_items(&node->functions.sources, &e->writer.out);
     }
     e->next = write_some(e) ? WRITE : SYNC;

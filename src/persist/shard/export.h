@@ -24,6 +24,19 @@ void export_end(struct export *export); /* the node has stopped */
  * of Redis's versions that can have all of the node. */
 struct partition_tally export_count(const struct node *node, uint8_t db);
 uint16_t export_version(const struct node *node);
+
+/* An RDB file that lacks some of its cluster's keys has this auxiliary field. Whoever writes or loads one logs
+ * a warning that ends in EXPORT_SHARE_ADVICE. */
+#define EXPORT_SHARE_FIELD "weft-share"
+#define EXPORT_SHARE_ADVICE                                                                                  \
+    "holds only one node's share of a cluster's keys. A whole backup needs a file from every member, or "    \
+    "the archive: see \"Back up and restore\" in the manual"
+
+static inline void export_write_share(struct rdb_file_writer *writer)
+{
+    rdb_file_write_note(writer, SLICE(EXPORT_SHARE_FIELD), SLICE("1"));
+}
+
 /* How a snapshot of the node begins: its version, what it says of itself, functions. */
 void export_write_head(struct rdb_file_writer *writer, const struct node *node, int64_t now_us,
                        uint16_t version);

@@ -4,7 +4,9 @@
 #include "persist/shard/load.h"
 
 #include "shard/control.h"
+#include "persist/shard/export.h"
 #include "persist/shard/losses.h"
+#include "persist/wal/recover.h"
 #include "shard/script/libraries.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/rdb/rdb_file.h"
@@ -132,6 +134,14 @@ static void take_sizes(void *context, uint64_t db, uint64_t keys)
         partition_reserve_keys(node->partitions[p], (uint8_t)db, (uint32_t)each);
 }
 
+static void warn_of_share(struct node *node)
+{
+    if (node->found) node->found->is_share = true;
+    if (node->host.log)
+        node->host.log(node->host.context, CONFIG_LOG_WARNING,
+                       "The RDB file that is being loaded " EXPORT_SHARE_ADVICE);
+}
+
 static void take_note(void *context, struct slice name, struct slice value)
 {
     struct load_snapshot *r = context;
@@ -143,6 +153,8 @@ static void take_note(void *context, struct slice name, struct slice value)
     bool says_aof = slice_equal(name, SLICE("aof-base")) || slice_equal(name, SLICE("aof-preamble"));
     if (says_aof && slice_equal(value, SLICE("1")) && shard_node(r->shard)->loading.then)
         r->is_aof_base = shard_env(r->shard)->expiry_paused = true; /* until take() returns */
+    if (slice_equal(name, SLICE(EXPORT_SHARE_FIELD)) && shard_index(r->shard) == 0)
+        warn_of_share(shard_node(r->shard));
     bool is_version = slice_equal(name, SLICE("redis-ver")) || slice_equal(name, SLICE("valkey-ver"));
     if (!is_version || shard_index(r->shard) != 0 || !host->log) return;
     snprintf(line, sizeof line, "Loading RDB produced by version %.*s", value.len > 32 ? 32 : (int)value.len,

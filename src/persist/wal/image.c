@@ -104,6 +104,7 @@ static void closed(struct log *log, int64_t result)
     log->place.image_bytes = log->image.bytes;
     log->is_moving = false;
     log_note_mode(log, atomic_load(&log->wanted) ? LOG_MODE_WAL : LOG_MODE_SNAPSHOT);
+    log_note_extent(log);
     log_set_synced(log, log->synced);
     log_set_gates(log);
     if (atomic_exchange(&log->error, 0) && atomic_load(&log->wanted))

@@ -500,6 +500,12 @@ void log_note_mode(struct log *log, enum log_mode mode)
     log_mode_write(log->io, log->folder, log->base.run, mode);
 }
 
+void log_note_extent(struct log *log)
+{
+    log->noted_extent = atomic_load(&log->extent);
+    if (log->host.owner) log_extent_write(log->io, log->folder, log->noted_extent);
+}
+
 static void begin_run(struct log *log)
 {
     int error = log_claim_folder(log);
@@ -553,7 +559,10 @@ static void steer(struct log *log)
     if (stops) log_image_fail(log, "the server is stopping", -ECANCELED);
     if (moves) log_image_postpone(log);
     log->is_moving = is_on(&log->wanted) && (log->is_moving || (moves && !atomic_load(&log->error)));
-    if (log->state == LOG_ON && log->has_base && is_on(&log->wanted)) log_note_mode(log, LOG_MODE_WAL);
+    if (log->state == LOG_ON && log->has_base && is_on(&log->wanted)) {
+        log_note_mode(log, LOG_MODE_WAL);
+        if (atomic_load(&log->extent) != log->noted_extent) log_note_extent(log);
+    }
     switch (log->state) {
     case LOG_OFF:
         if (!needed) atomic_store(&log->follows, false);     /* rest() may have left it on */

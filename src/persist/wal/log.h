@@ -139,6 +139,7 @@ struct log {
     _Atomic int image_state;                       /* enum log_image_state */
     _Atomic bool image_broken;                     /* a shard could not tell all */
     _Atomic bool backs_up;                         /* `save-rdb` */
+    _Atomic enum log_extent extent;                /* set by the cluster thread */
     _Atomic bool backs_up_extended;                /* `stream-export-extended` */
     _Atomic int64_t idmp_duration_s, idmp_maxsize; /* `stream-idmp-*`, which that file records */
     _Atomic bool backup_runs, backup_ends;         /* ends: it shall give up */
@@ -187,6 +188,7 @@ struct log {
     } base;
     uint32_t noted_run; /* what was last written to LOG_MODE */
     enum log_mode noted_mode;
+    enum log_extent noted_extent;
     struct log_trash trash;
     uint64_t cleaned_from; /* kept_from, when it has looked for trash */
     bool looks_again;      /* at once */

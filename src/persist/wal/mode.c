@@ -48,3 +48,22 @@ uint32_t log_mode_read_run(struct io *io, const char *folder)
     uint32_t run;
     return load(io, folder, &run) == LOG_MODE_UNKNOWN ? 0 : run;
 }
+
+void log_extent_write(struct io *io, const char *folder, enum log_extent extent)
+{
+    char path[LOG_PATH_MAX];
+    const bool is_share = extent == LOG_EXTENT_SHARE;
+    if (extent == LOG_EXTENT_UNKNOWN || is_share == log_extent_is_share(io, folder)) return;
+    snprintf(path, sizeof path, "%s/" LOG_SHARE, folder);
+    if (is_share)
+        io_file_store_atomic(io, path, "", 0);
+    else
+        io_file_remove(io, path);
+}
+
+bool log_extent_is_share(struct io *io, const char *folder)
+{
+    char path[LOG_PATH_MAX];
+    snprintf(path, sizeof path, "%s/" LOG_SHARE, folder);
+    return io_file_size(io, path) >= 0;
+}

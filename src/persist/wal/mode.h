@@ -21,4 +21,13 @@ enum log_mode log_mode_read(struct io *io, const char *folder, uint32_t run);
 /* The run that the file speaks of, which had a snapshot when the file was written; 0: none. */
 uint32_t log_mode_read_run(struct io *io, const char *folder);
 
+/* Another hint: the empty file LOG_SHARE says that the directory has only a share of a cluster's keys. */
+#define LOG_SHARE "share" /* in LOG_FOLDER */
+
+enum log_extent { LOG_EXTENT_UNKNOWN, LOG_EXTENT_WHOLE, LOG_EXTENT_SHARE };
+
+void log_extent_write(struct io *io, const char *folder,
+                      enum log_extent extent); /* UNKNOWN changes nothing */
+bool log_extent_is_share(struct io *io, const char *folder);
+
 #endif
