@@ -117,7 +117,7 @@ def the_newest_data_goes_first(t):
 @suite.test
 def a_stop_before_its_turn_changes_no_file(t):
     s = Members(t, 2, *DURABLE, '--save', '3600 1').nodes[0]
-    stored.unpack('member-1', s.dir)
+    stored.unpack('0.1.0/member-1', s.dir)
     before = data_files(s)
     true(before, 'there are files')
     for stop in end, servers.Server.kill:
@@ -126,14 +126,14 @@ def a_stop_before_its_turn_changes_no_file(t):
             true(c.call('DBSIZE')[1].startswith(b'LOADING'), 'it waits for its former peer')
         stop(s)
         equal(data_files(s), before)
-    stored.assert_holds(start(s, '--cluster-upgrade-source', 'yes'), 'member-1')
+    stored.assert_holds(start(s, '--cluster-upgrade-source', 'yes'), '0.1.0/member-1')
 
 
 @suite.test
 def a_former_member_that_comes_late_reapplies_its_own_changes_once(t):
     first, late = Members(t, 2, *DURABLE, *PATIENT).nodes
-    stored.unpack('member-1', first.dir)
-    stored.unpack('member-2', late.dir)
+    stored.unpack('0.1.0/member-1', first.dir)
+    stored.unpack('0.1.0/member-2', late.dir)
     start(first, *HASTY, '--cluster-upgrade-source', 'yes')
     counter = int(run(first, 'GET string:int')[0])
     run(first, 'DEL list:large', 'HSET hash:small from-2 newer')
@@ -145,7 +145,7 @@ def a_former_member_that_comes_late_reapplies_its_own_changes_once(t):
     late.kill()
     for name in data_files(late):  # as if it had crashed before its first snapshot was complete
         os.remove(os.path.join(late.dir, 'weft-data', name))
-    stored.unpack('member-2', late.dir)
+    stored.unpack('0.1.0/member-2', late.dir)
     equal(start(late).info('cluster')['cluster_returned_changes'], '0')
     late.kill()
     start(late)

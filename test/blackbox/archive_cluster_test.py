@@ -226,17 +226,17 @@ def a_member_far_from_the_bucket_starts_beside_a_busy_writer(t):
 @suite.test
 def a_cluster_restores_an_archive_of_the_first_release(t):
     bucket = Bucket(t, *LEASE)
-    stored.unpack('cluster-archive', os.path.dirname(bucket.path))
+    stored.unpack('0.1.0/cluster-archive', os.path.dirname(bucket.path))
     with Cluster(t, 2, args=[*bucket.args, '--durable']) as cluster:
         for s in cluster.nodes.values():
-            stored.assert_holds(s, 'cluster-archive')
+            stored.assert_holds(s, '0.1.0/cluster-archive')
         shipped_by(cluster)
         for node in 1, 2:
             lose(cluster, node)
         at_once(cluster.add, (1, 2))   # these restore what the first two have archived
         cluster.wait_linked()
         for s in cluster.nodes.values():
-            stored.assert_holds(s, 'cluster-archive')
+            stored.assert_holds(s, '0.1.0/cluster-archive')
 
 
 if __name__ == '__main__':

@@ -17,7 +17,7 @@ def interleave(first, second):
     return [item for pair in zip(first, second) for item in pair]
 
 
-CREATE = script('''
+CREATE_SMALL = script('''
     SET flushed-by-flushall 1
     FLUSHALL
     MSET string:int 12345 string:negative -9223372036854775808 string:short hello string:empty '' '' empty-name
@@ -55,7 +55,9 @@ CREATE = script('''
     SELECT 15
     SET last-database 15 PXAT FAR
     SELECT 0
-''') + [
+''')
+
+CREATE = CREATE_SMALL + [
     ['SET', b'binary:\x00\xff\r\n', bytes(range(256))],
     ['SET', 'long-name:' + 'k' * 300, 'v'],
     ['SET', 'string:medium', 'm' * 500],
@@ -126,6 +128,32 @@ CHANGE = script('''
     FLUSHDB
     SET after-flushdb 1
     SELECT 0
+''')
+
+
+def load_library(name, value):
+    code = f"#!lua name={name}\nredis.register_function('{name}', function() return {value} end)"
+    return ['FUNCTION', 'LOAD', 'REPLACE', code]
+
+
+# What release 0.1.0 lacks: function libraries, and the state that streams have since Redis 8.6.
+CREATE_NEWER = [load_library(name, 1) for name in ('kept', 'replaced', 'deleted_early', 'deleted_late')] + script('''
+    FUNCTION DELETE deleted_early
+    XADD stream:newer 7258118400000-1 a 1
+    XCFGSET stream:newer IDMP-DURATION 86400 IDMP-MAXSIZE 2
+    XADD stream:newer IDMP producer first * a 2
+    XGROUP CREATE stream:newer workers 0
+    XREADGROUP GROUP workers alice STREAMS stream:newer >
+    XNACK stream:newer workers FAIL IDS 1 7258118400000-1
+''')
+
+CHANGE_NEWER = [load_library('replaced', 2), load_library('added', 3)] + script('''
+    FUNCTION DELETE deleted_late
+    XADD stream:newer IDMP producer second * a 3
+    XADD stream:newer IDMP producer second * a 3
+    XADD stream:newer IDMP producer third * a 4
+    XNACK stream:newer workers FATAL IDS 1 7258118400000-2
+    XDELEX stream:newer DELREF IDS 1 7258118400000-3
 ''')
 
 # Not available in a cluster.

@@ -8,6 +8,7 @@ import server as servers
 import web
 from cluster import Cluster
 from harness import wait_until
+from homes import wait_voters
 
 
 class ClusterWithHttp(Cluster):
@@ -33,6 +34,35 @@ def deployment(t):
             yield [member, cluster.nodes[2], replica]
             for server in (replica, *cluster.nodes.values()):
                 server.kill()
+
+
+@contextlib.contextmanager
+def deployment_with_a_factor(t):
+    """Two members with a replication factor, home keys and archive shares, and a witness."""
+    with tempfile.TemporaryDirectory() as bucket:
+        args = ['--shards', 2, '--appendonly', 'yes', '--save-rdb', 'yes', '--archive-url', 'file://' + bucket,
+                '--archive-lease', '1s', '--archive-interval', '200ms', '--cluster-replication-factor', 1,
+                '--cluster-home-keys', 'home:*', '--cluster-zone', 'zone', '--availability-zone', 'zone']
+        with ClusterWithHttp(t, 3, args, first=2) as cluster:
+            cluster.add(3, '--cluster-witness', 'yes')
+            cluster.wait_linked()
+            wait_voters(cluster)
+            wait_until(lambda: all(s.info()['archive_state'] == 'shipping' for s in cluster.nodes.values()), 60,
+                       'all shares are archived')
+            for server in cluster.nodes.values():
+                with server.conn() as c:
+                    c.pipeline([('INCR', key) for key in ('home:counter', *'abcdefgh')])
+            yield list(cluster.nodes.values())
+            for server in cluster.nodes.values():
+                server.kill()
+
+
+DEPLOYMENTS = deployment, deployment_with_a_factor
+
+
+def flags(help_text):
+    """Those in the usage lines of --help."""
+    return {'flag ' + flag for flag in re.findall(r'--[a-z][a-z-]+', help_text.split('\n\n')[1])}
 
 
 def commands(server):

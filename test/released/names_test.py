@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Every public name of release 0.1.0 (0.1.0/names.txt) is still accepted or shown. The other programs are taken
+"""Every public name of each release (VERSION/names.txt) is still accepted or shown. The other programs are taken
 from build/.
 
     test/released/names_test.py [--server PATH] [name ...]
@@ -16,16 +16,18 @@ import server as servers
 import web
 from harness import Suite, equal, true, wait_until
 
-suite = Suite('names of release 0.1.0')
-# Values for the directives that CONFIG GET does not show. The release refuses `loadmodule` and `sentinel`.
+suite = Suite('names of releases')
+# Values for the directives that CONFIG GET does not show; 1 will do for the others. None: its release refuses it.
 FILE_DIRECTIVES = {'include': [os.devnull], 'rename-command': ['LOLWUT', 'RENAMED'], 'user': ['someone', 'off'],
-                   'io-threads-do-reads': ['no'], 'list-max-ziplist-entries': [1], 'list-max-ziplist-value': [1],
-                   'lua-replicate-commands': ['yes'], 'loadmodule': None, 'sentinel': None}
+                   'io-threads-do-reads': ['no'], 'lua-replicate-commands': ['yes'],
+                   **dict.fromkeys(('loadmodule', 'sentinel', 'storage-provider', 'tls-allowlist'))}
 
 
 def lines(*kinds):
-    with open(os.path.join(stored.FIXTURES, 'names.txt')) as file:
-        found = {line for line in file.read().splitlines() if line.split()[0] in kinds}
+    found = set()
+    for release in stored.RELEASES:
+        with open(os.path.join(stored.HERE, release, 'names.txt')) as file:
+            found |= {line for line in file.read().splitlines() if line.split()[0] in kinds}
     equal({line.split()[0] for line in found}, set(kinds), 'kinds in names.txt')
     return found
 
@@ -52,8 +54,9 @@ def info_fields_and_metrics(t):
         missing.difference_update(names.info_fields(nodes), names.metrics(nodes))
         return not missing
 
-    with names.deployment(t) as nodes, contextlib.suppress(AssertionError):
-        wait_until(all_were_seen, 10, 'all names', 0.3)  # metrics follow once a second
+    with names.deployment(t) as one, names.deployment_with_a_factor(t) as other, contextlib.suppress(AssertionError):
+        nodes = one + other
+        wait_until(all_were_seen, 30, 'all names', 0.3)  # metrics follow once a second
     equal(sorted(missing), [], 'missing')
 
 
@@ -76,8 +79,8 @@ def directives(t):
         if value and name not in ('port', 'dir'):
             flags += ['--' + name, value.decode()]
     for name in released('file-directive'):
-        if FILE_DIRECTIVES[name]:
-            flags += ['--' + name, *FILE_DIRECTIVES[name]]
+        if words := FILE_DIRECTIVES.get(name, [1]):
+            flags += ['--' + name, *words]
     with t.start(flags).conn() as c:
         true(b'someone' in c('ACL', 'USERS'), 'the last flag took effect')
 
@@ -102,8 +105,17 @@ def variables(t):
 
 
 @suite.test
+def variables_of_other_programs(t):
+    """The server still has their names. What they do is tested with their features."""
+    with open(t.options.server, 'rb') as file:
+        program = file.read()
+    equal([name for name in released('foreign-variable') if name.encode() + b'\0' not in program], [], 'missing')
+
+
+@suite.test
 def server_flags(t):
     """Those that are not directives. stored_test.py uses --verify-archive."""
+    equal(sorted(lines('flag') - names.flags(run(t.options.server, '--help').stdout)), [], 'missing')
     for flag, text in (('--help', 'Usage'), ('-h', 'Usage'), ('--version', 'weft v='), ('-v', 'weft v=')):
         done = run(t.options.server, flag)
         equal((done.returncode, text in done.stdout), (0, True), flag)

@@ -1,12 +1,15 @@
 #!/usr/bin/python3
-"""Writes the fixtures of a release. This is run once, with that release's programs; see docs/testing.md.
+"""Writes the fixtures of a release into a new directory, which the suites then check too. See docs/testing.md.
 
-    test/released/record.py --server RELEASE/build/weft-server
-"""
-import glob
+    test/released/record.py VERSION COMMIT [--server PATH]
+
+Without --server it builds the commit's server first."""
+import argparse
 import json
 import os
 import re
+import shutil
+import subprocess
 import tarfile
 import tempfile
 import time
@@ -14,10 +17,18 @@ import time
 import history
 import names
 import stored
+import server as servers
+from archive_shares_test import archived
 from cluster import Cluster
 from harness import Suite, true, wait_until
+from home_moves_test import change
+from placement_test import set_factor, wait_placed
+from shared_config_test import Configured
 
 suite = Suite('record the fixtures of a release')
+CREATE, CHANGE = history.CREATE + history.CREATE_NEWER, history.CHANGE + history.CHANGE_NEWER
+# A member's files have its peers' addresses. Nothing listens on this one, so a test finds its peers by its seeds.
+UNUSED_ADDRESS = ['--cluster-announce-ip', '127.0.2.1']
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 
 
@@ -28,7 +39,7 @@ def play(server, commands):
 
 
 def write_expected(name, lines):
-    with open(os.path.join(stored.FIXTURES, name), 'w') as file:
+    with open(os.path.join(stored.HERE, name), 'w') as file:
         file.writelines(line + '\n' for line in lines)
 
 
@@ -37,7 +48,7 @@ def pack(name, directory, member):
         entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, '', ''
         return entry
 
-    with tarfile.open(os.path.join(stored.FIXTURES, name + '.tar.xz'), 'w:xz') as archive:
+    with tarfile.open(os.path.join(stored.HERE, name + '.tar.xz'), 'w:xz') as archive:
         archive.add(os.path.join(directory, member), member, filter=anonymous)
 
 
@@ -52,21 +63,21 @@ def let_the_archive_catch_up():
 
 @suite.test
 def snapshot(t):
-    s = t.start(['--save-rdb', 'yes'], shards=2)
-    play(s, history.CREATE + history.CHANGE + history.CHANGE_ALONE)
+    s = t.start(['--save', '', '--save-rdb', 'yes'], shards=2)
+    play(s, CREATE + CHANGE + history.CHANGE_ALONE)
     save(s)
-    write_expected('snapshot.jsonl', stored.contents(s))
+    write_expected(f'{t.options.release}/snapshot.jsonl', stored.contents(s))
     s.kill()
-    pack('snapshot', s.dir, 'weft-data')
+    pack(f'{t.options.release}/snapshot', s.dir, 'weft-data')
 
 
 @suite.test
 def wal(t):
     s = t.start(DURABLE, shards=2)
-    play(s, history.CREATE + history.CHANGE + history.CHANGE_ALONE)
-    write_expected('wal.jsonl', stored.contents(s))
+    play(s, CREATE + CHANGE + history.CHANGE_ALONE)
+    write_expected(f'{t.options.release}/wal.jsonl', stored.contents(s))
     s.kill()
-    pack('wal', s.dir, 'weft-data')
+    pack(f'{t.options.release}/wal', s.dir, 'weft-data')
 
 
 @suite.test
@@ -75,23 +86,23 @@ def snapshot_wal_and_archive(t):
     with tempfile.TemporaryDirectory() as directory:
         os.mkdir(directory + '/bucket')
         s = t.start(DURABLE, shards=2)
-        play(s, history.CREATE)
+        play(s, CREATE)
         save(s)
         s.args += ['--archive-url', f'file://{directory}/bucket', '--archive-object-size', '16384',
                    '--archive-grace', '4s']  # so that the WAL is soon merged into packs
         s.restart()
-        write_expected('node-earlier.jsonl', stored.contents(s))
+        write_expected(f'{t.options.release}/node-earlier.jsonl', stored.contents(s))
         let_the_archive_catch_up()
-        write_expected('node-earlier.time', [str(int(time.time()) - 1)])
-        play(s, history.CHANGE)
+        write_expected(f'{t.options.release}/node-earlier.time', [str(int(time.time()) - 1)])
+        play(s, CHANGE)
         let_the_archive_catch_up()
         s.restart()
         play(s, history.CHANGE_ALONE)
-        write_expected('node.jsonl', stored.contents(s))
+        write_expected(f'{t.options.release}/node.jsonl', stored.contents(s))
         let_the_archive_catch_up()
         s.kill()
-        pack('node', s.dir, 'weft-data')
-        pack('node-archive', directory, 'bucket')
+        pack(f'{t.options.release}/node', s.dir, 'weft-data')
+        pack(f'{t.options.release}/node-archive', directory, 'bucket')
 
 
 @suite.test
@@ -99,59 +110,136 @@ def cluster(t):
     """Both members are killed during a partition, each with writes that only its own WAL has."""
     with tempfile.TemporaryDirectory() as directory:
         os.mkdir(directory + '/bucket')
-        with Cluster(t, 2, DURABLE + ['--shards', 2, '--archive-url', f'file://{directory}/bucket']) as members:
+        archive = ['--archive-url', f'file://{directory}/bucket']
+        with Cluster(t, 2, DURABLE + UNUSED_ADDRESS + archive + ['--shards', 2]) as members:
             one, two = members.nodes[1], members.nodes[2]
-            play(one, history.CREATE)
+            play(one, CREATE)
             members.wait_equal()
             save(one)
-            play(two, history.CHANGE)
+            play(two, CHANGE)
             members.wait_equal()
+            wait_until(lambda: 'shipping' in (s.info()['archive_state'] for s in (one, two)), 60, 'there is a writer')
             let_the_archive_catch_up()
-            writer = next(s for s in (one, two) if s.info()['archive_state'] != 'standby')
-            write_expected('cluster-archive.jsonl', stored.contents(writer))
-            pack('cluster-archive', directory, 'bucket')
+            writer = next(s for s in (one, two) if s.info()['archive_state'] == 'shipping')
+            write_expected(f'{t.options.release}/cluster-archive.jsonl', stored.contents(writer))
+            pack(f'{t.options.release}/cluster-archive', directory, 'bucket')
             members.network.cut(1, 2)
             for number, s in members.nodes.items():
                 play(s, history.APART[number])
-                write_expected(f'member-{number}.jsonl', stored.contents(s))
+                write_expected(f'{t.options.release}/member-{number}.jsonl', stored.contents(s))
             time.sleep(1)
             for number, s in members.nodes.items():
-                pack(f'member-{number}', s.dir, 'weft-data')  # of an idle node: what a kill would leave
+                pack(f'{t.options.release}/member-{number}', s.dir, 'weft-data')  # what a kill would leave
             # What the members come to without a restart is also what they must come to after one.
             members.network.heal()
             members.wait_equal()
             true(any('only-on-2' in line for line in stored.contents(one)), 'the partition has healed')
-            write_expected('members-merged.jsonl', stored.contents(one))
+            write_expected(f'{t.options.release}/members-merged.jsonl', stored.contents(one))
+        t.stop_all()  # before their bucket is removed
 
 
 @suite.test
-def public_names(t):
-    """The release's source tree is the one that its server was built in."""
-    source = os.path.dirname(os.path.dirname(os.path.abspath(t.options.server)))
+def cluster_with_a_factor(t):
+    """Three members that have moved partitions and home keys, and whose CONFIG REWRITE is outdated."""
+    with tempfile.TemporaryDirectory() as directory:
+        os.mkdir(directory + '/bucket')
+        archive = ['--archive-url', f'file://{directory}/bucket', '--archive-lease', '1s',
+                   '--archive-interval', '200ms']
+        with Configured(t, 3, DURABLE + UNUSED_ADDRESS + archive + ['--shards', 2]) as members:
+            one = members.nodes[1]
+            play(one, history.CREATE_SMALL + history.CREATE_NEWER + history.CHANGE)
+            members.wait_equal()
+            for node, s in members.nodes.items():
+                set_factor(members, node, 1)
+                change(members, node, 'hash:*')
+            members.rewrite()
+            wait_placed(members, 1)
+            set_factor(members, 2, 2)
+            change(members, 2, 'hash:* stream:* only-on-*')
+            wait_placed(members, 2)
+            save(one)
+            play(one, history.CHANGE_NEWER)
+            for node, commands in history.APART.items():
+                play(members.nodes[node], commands)
+            members.wait_equal()
+            members.wait_stable()
+            archived(members)
+            write_expected(f'{t.options.release}/factor.jsonl', stored.contents(one))
+            with one.suspended(), members.nodes[2].suspended(), members.nodes[3].suspended():
+                pack(f'{t.options.release}/factor-archive', directory, 'bucket')
+                for node, s in members.nodes.items():
+                    pack(f'{t.options.release}/factor-{node}', s.dir, 'weft-data')
+            rewritten = members.file(1).read_text().splitlines()
+            write_expected(f'{t.options.release}/factor.conf',
+                           [line for line in rewritten if re.search('cluster-(replication-factor|home-keys) ', line)])
+        t.stop_all()  # before their bucket is removed
 
+
+def git(*words):
+    return subprocess.run(['git', *words], cwd=servers.ROOT, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def names_in_source(commit):
     def read(path):
-        with open(os.path.join(source, path)) as file:
-            return file.read()
+        return git('show', f'{commit}:{path}')
 
-    page, = glob.glob('docs/**/metrics.md', root_dir=source, recursive=True)  # it has moved since 0.1.0
-    found = names.documented_metrics(read(page))
-    with names.deployment(t) as servers:
-        time.sleep(3)  # for the first samples
-        found |= names.commands(servers[0]) | names.info_fields(servers) | names.metrics(servers)
+    found = names.documented_metrics(read('docs/reference/metrics.md'))
     for row in json.loads(read('src/config/directives.json')):
         for name in filter(None, (row['name'], row.get('alias'), row.get('valkey'))):
             variable = 'WEFT_' + name.upper().replace('-', '_')
             found |= {('file-directive ' if row['kind'] == 'file' else 'directive ') + name, 'variable ' + variable}
             if 'sensitive' in row.get('flags', ()) or name in ('user', 'rename-command'):
                 found.add(f'variable {variable}_FILE')
+    quoted = git('grep', '-ohE', '"(REDIS|AWS|DD|OTEL|SSL)_[A-Z0-9_]*[A-Z0-9]"', commit, '--', 'src/*.c',
+                 ':!src/script')
+    found |= {'foreign-variable ' + name.strip('"') for name in quoted.split()}
     for program, path, pattern in (('weft-bench', 'bench/options.c', r'\{"([\w-]+)", \w+_argument'),
                                    ('weft-sim', 'sim/main.c', r'\{"([\w-]+)", [01], 0,'),
                                    ('weft-tune', 'tools/tune/main.py', r"\('--([\w-]+)'")):
         found |= {f'{program} --{flag}' for flag in re.findall(pattern, read(path))}
-    found |= {'route GET ' + path for path in ('/', '/metrics', '/health/live', '/health/ready')}
-    write_expected('names.txt', sorted(found | {'route POST /api/run'}))
+    routes = re.findall(r'\{"(/[\w/]+)", HTTP_VERB_(\w+)', read('src/telemetry/web.c'))
+    return found | {'route GET /'} | {f'route {method} {path}' for path, method in routes}
+
+
+@suite.test
+def public_names(t):
+    found = names_in_source(t.options.commit)
+    found |= names.flags(subprocess.check_output([t.options.server, '--help'], text=True))
+    for deployment in names.DEPLOYMENTS:
+        with deployment(t) as nodes:
+            time.sleep(3)  # for the first samples
+            found |= names.commands(nodes[0]) | names.info_fields(nodes) | names.metrics(nodes)
+    write_expected(f'{t.options.release}/names.txt', sorted(found))
+
+
+def build(commit, directory):
+    git('archive', '--output', directory + '/source.tar', commit)
+    subprocess.run(['tar', '-xf', 'source.tar'], cwd=directory, check=True)
+    subprocess.run(['make', '-s', f'-j{os.cpu_count()}', 'build/weft-server'], cwd=directory, check=True)
+    return directory + '/build/weft-server'
+
+
+def main():
+    parser = argparse.ArgumentParser(description=suite.title)
+    parser.add_argument('release', metavar='VERSION')
+    parser.add_argument('commit', metavar='COMMIT')
+    parser.add_argument('--server', type=os.path.abspath, help='a server that was built from that commit')
+    parser.set_defaults(shards=None)
+    options = parser.parse_args()
+    fixtures = os.path.join(stored.HERE, options.release)
+    if not re.fullmatch(r'\d+\.\d+\.\d+', options.release) or os.path.exists(fixtures):
+        parser.error('VERSION must look like 1.2.3, and must not have been recorded yet')
+    with tempfile.TemporaryDirectory() as directory:
+        options.server = options.server or build(options.commit, directory)
+        os.mkdir(fixtures)
+        try:
+            for step in suite.tests:
+                print(step.__name__, flush=True)
+                suite.run_one(step, options)
+        except BaseException:
+            shutil.rmtree(fixtures)
+            raise
 
 
 if __name__ == '__main__':
-    os.makedirs(stored.FIXTURES, exist_ok=True)
-    suite.main()
+    main()

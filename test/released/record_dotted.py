@@ -15,7 +15,7 @@ from homes import homed, others, wait_home
 from record import DURABLE, pack, play, save, write_expected
 
 suite = Suite('record the fixture of dotted records')
-NAME = '../version-3/member'
+NAME = 'version-3/member'
 
 
 @suite.test
@@ -56,10 +56,10 @@ def shares(t):
             play(s, history.APART[number])
         archived(members)
         with members.nodes[1].suspended(), members.nodes[2].suspended():
-            pack('../version-3/shares', os.path.dirname(bucket.path), 'bucket')
+            pack('version-3/shares', os.path.dirname(bucket.path), 'bucket')
         members.network.heal()
         members.wait_equal()
-        write_expected('../version-3/shares.jsonl', stored.contents(members.nodes[1]))
+        write_expected('version-3/shares.jsonl', stored.contents(members.nodes[1]))
 
 
 @suite.test
@@ -79,10 +79,10 @@ def home(t):
         members.wait_equal()
         play(leader, history.CHANGE)
         members.wait_equal()
-        write_expected('../version-3/home.jsonl', stored.contents(leader))
+        write_expected('version-3/home.jsonl', stored.contents(leader))
         follower.conn()('WAITAOF', 1, 0, 0)
         follower.kill()
-        pack('../version-3/home', follower.dir, 'weft-data')
+        pack('version-3/home', follower.dir, 'weft-data')
 
 
 if __name__ == '__main__':

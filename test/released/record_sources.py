@@ -21,7 +21,7 @@ def libraries(t):
     load(s, replaced=2, logged=3)
     call(s, 'FUNCTION', 'DELETE', 'late')
     s.kill()
-    pack('../version-4/libraries', s.dir, 'weft-data')
+    pack('version-4/libraries', s.dir, 'weft-data')
 
 
 if __name__ == '__main__':

@@ -1,4 +1,6 @@
-"""What record.py and stored_test.py share: reading all data from a server, and starting servers on a fixture."""
+"""What record.py and stored_test.py share: reading all data from a server, and starting servers on a fixture.
+A fixture's name is its path below this directory without the extension, such as 0.1.0/wal."""
+import glob
 import hashlib
 import json
 import os
@@ -9,7 +11,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
 from harness import equal  # noqa: E402
 
-FIXTURES = os.path.join(HERE, '0.1.0')
+RELEASES = sorted(os.path.dirname(path) for path in glob.glob('*/names.txt', root_dir=HERE))
 DATABASES = 16
 SHOWN_MAX = 700  # of a value's JSON; a longer one is represented by its SHA-256
 
@@ -50,7 +52,7 @@ READERS = {
 
 
 def contents(server):
-    """One line of JSON for each key: database, name, type, expiry time, value."""
+    """One line of JSON for each key: database, name, type, expiry time, value. Then one for each library."""
     lines = []
     with server.conn() as c:
         for database in range(DATABASES):
@@ -61,11 +63,19 @@ def contents(server):
                 if len(json.dumps(value)) > SHOWN_MAX:
                     value = {'sha256': hashlib.sha256(json.dumps(value).encode()).hexdigest()}
                 lines.append(json.dumps([database, as_text(key), kind, c('PEXPIRETIME', key), value]))
-    return lines
+        libraries = c('FUNCTION', 'LIST', 'WITHCODE')
+    return lines + sorted(json.dumps(as_text(pick(library, 'library_name', 'library_code'))) for library in libraries)
+
+
+def having(fixture):
+    """That fixture of each release that has it."""
+    found = [f'{release}/{fixture}' for release in RELEASES if os.path.exists(f'{HERE}/{release}/{fixture}.tar.xz')]
+    assert found, 'no release has ' + fixture
+    return found
 
 
 def expected(name):
-    with open(os.path.join(FIXTURES, name + '.jsonl')) as file:
+    with open(os.path.join(HERE, name + '.jsonl')) as file:
         return file.read().splitlines()
 
 
@@ -75,6 +85,6 @@ def assert_holds(server, name):
 
 
 def unpack(name, directory):
-    with tarfile.open(os.path.join(FIXTURES, name + '.tar.xz')) as archive:
+    with tarfile.open(os.path.join(HERE, name + '.tar.xz')) as archive:
         archive.extractall(directory)
     return directory

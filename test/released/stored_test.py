@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""What release 0.1.0 stored (0.1.0/*.tar.xz) opens with every key, value, expiry time and pending entry.
+"""What each release stored (VERSION/*.tar.xz) opens with every key, value, expiry time, pending entry and library.
 
     test/released/stored_test.py [--server PATH] [name ...]
 """
 import os
+import pathlib
 import subprocess
 import tempfile
 
@@ -11,11 +12,39 @@ import stored
 import server as servers
 from cluster import Cluster
 from harness import Suite, equal, wait_until
+from home_moves_test import wait_patterns
+from homes import wait_voters
+from placement_test import wait_placed
+from restart_test import restart_all
 
-SHARES = '../version-3/shares'  # written by record_dotted.py, not by 0.1.0
-
-suite = Suite('data of release 0.1.0')
+suite = Suite('data of releases')
 DURABLE = ['--appendonly', 'yes']
+SHARES = 'version-3/shares'  # written by record_dotted.py, not by a release
+
+
+def beside(fixture, name):
+    return os.path.join(os.path.dirname(fixture), name)
+
+
+def archives():
+    """Each with the name of its contents."""
+    return [(SHARES, SHARES), *((fixture, fixture) for fixture in stored.having('cluster-archive')),
+            *((fixture, fixture.removesuffix('-archive'))
+              for fixture in stored.having('node-archive') + stored.having('factor-archive'))]
+
+
+class Restarted(Cluster):
+    """Node N starts with the files of the fixture PREFIX-N, and with PREFIX.conf if there is one."""
+
+    def __init__(self, t, size, prefix):
+        self.prefix = prefix
+        super().__init__(t, size, DURABLE + ['--shards', 2])
+
+    def add(self, node, *args, **how):
+        config = pathlib.Path(stored.HERE, self.prefix + '.conf')
+        s = super().add(node, *args, start=False, config=str(config) if config.exists() else None, **how)
+        stored.unpack(f'{self.prefix}-{node}', s.dir)
+        return s.start()
 
 
 def start_on(t, fixture, args, shards):
@@ -42,32 +71,36 @@ def archive_flags(fixture, directory):
 
 @suite.test
 def snapshot(t):
-    for shards in (1, 3):
-        stored.assert_holds(start_on(t, 'snapshot', ['--save', '3600 1'], shards), 'snapshot')
+    for fixture in stored.having('snapshot'):
+        for shards in (1, 3):
+            stored.assert_holds(start_on(t, fixture, ['--save', '3600 1'], shards), fixture)
 
 
 @suite.test
 def rdb_file(t):
     """The file that `save-rdb yes` writes, restored from a backup as dump.rdb."""
-    s = t.start(start=False)
-    with tempfile.TemporaryDirectory(dir=s.dir) as directory:
-        os.rename(stored.unpack('snapshot', directory) + '/weft-data/weft.rdb', s.dir + '/dump.rdb')
-    stored.assert_holds(s.start(), 'snapshot')
+    for fixture in stored.having('snapshot'):
+        s = t.start(start=False)
+        with tempfile.TemporaryDirectory(dir=s.dir) as directory:
+            os.rename(stored.unpack(fixture, directory) + '/weft-data/weft.rdb', s.dir + '/dump.rdb')
+        stored.assert_holds(s.start(), fixture)
 
 
 @suite.test
 def wal(t):
-    assert_keeps(start_on(t, 'wal', DURABLE, 3), 'wal')
+    for fixture in stored.having('wal'):
+        assert_keeps(start_on(t, fixture, DURABLE, 3), fixture)
 
 
 @suite.test
 def snapshot_and_wal(t):
-    assert_keeps(start_on(t, 'node', DURABLE, 1), 'node')
+    for fixture in stored.having('node'):
+        assert_keeps(start_on(t, fixture, DURABLE, 1), fixture)
 
 
 @suite.test
 def archives_are_restored(t):
-    for fixture, name in (('node-archive', 'node'), ('cluster-archive', 'cluster-archive'), (SHARES, SHARES)):
+    for fixture, name in archives():
         with tempfile.TemporaryDirectory() as directory:
             s = t.start(archive_flags(fixture, directory), shards=2)
             stored.assert_holds(s, name)
@@ -76,29 +109,32 @@ def archives_are_restored(t):
 
 @suite.test
 def a_node_goes_on_with_its_archive(t):
-    with tempfile.TemporaryDirectory() as directory:
-        s = start_on(t, 'node', DURABLE + archive_flags('node-archive', directory), 2)
-        wait_until(lambda: s.info()['archive_state'] == 'shipping', 10, 'the node writes the archive')
-        with s.conn() as c:
-            c('SET', 'added', 1)
-        with s.restart(without_data=True).conn() as c:
-            equal(c('DEL', 'added'), 1)
-        stored.assert_holds(s, 'node')
-        s.stop()
+    for fixture in stored.having('node'):
+        with tempfile.TemporaryDirectory() as directory:
+            s = start_on(t, fixture, DURABLE + archive_flags(fixture + '-archive', directory), 2)
+            wait_until(lambda: s.info()['archive_state'] == 'shipping', 10, 'the node writes the archive')
+            with s.conn() as c:
+                c('SET', 'added', 1)
+            with s.restart(without_data=True).conn() as c:
+                equal(c('DEL', 'added'), 1)
+            stored.assert_holds(s, fixture)
+            s.stop()
 
 
 @suite.test
 def an_earlier_time_is_restored(t):
-    with tempfile.TemporaryDirectory() as directory, open(stored.FIXTURES + '/node-earlier.time') as file:
-        flags = archive_flags('node-archive', directory) + ['--archive-read-only', 'yes']
-        s = t.start(flags + ['--restore-at', file.read().strip()], shards=2)
-        stored.assert_holds(s, 'node-earlier')
-        s.stop()
+    for fixture in stored.having('node-archive'):
+        earlier = beside(fixture, 'node-earlier')
+        with tempfile.TemporaryDirectory() as directory, open(f'{stored.HERE}/{earlier}.time') as file:
+            flags = archive_flags(fixture, directory) + ['--archive-read-only', 'yes']
+            s = t.start(flags + ['--restore-at', file.read().strip()], shards=2)
+            stored.assert_holds(s, earlier)
+            s.stop()
 
 
 @suite.test
 def archives_are_verified(t):
-    for fixture in ('node-archive', 'cluster-archive', SHARES):
+    for fixture, _ in archives():
         with tempfile.TemporaryDirectory() as directory:
             done = subprocess.run([os.path.abspath(t.options.server), *archive_flags(fixture, directory),
                                    '--verify-archive'], cwd=directory, capture_output=True, text=True,
@@ -108,8 +144,8 @@ def archives_are_verified(t):
 
 @suite.test
 def dotted_files_open_with_and_without_a_cluster(t):
-    """Written by record_dotted.py, not by 0.1.0."""
-    name, port = '../version-3/member', servers.free_port()
+    """Written by record_dotted.py, not by a release."""
+    name, port = 'version-3/member', servers.free_port()
     for flags in ([], ['--cluster-node-id', 2, '--cluster-port', port, '--cluster-seeds', f'127.0.0.1:{port}',
                        '--cluster-secret', 'shared', '--cluster-start-wait-ms', 0]):
         assert_keeps(start_on(t, name, DURABLE + flags, 3), name)
@@ -117,8 +153,8 @@ def dotted_files_open_with_and_without_a_cluster(t):
 
 @suite.test
 def home_keys_open_with_and_without_a_cluster(t):
-    """Written by record_dotted.py, not by 0.1.0."""
-    name, port = '../version-3/home', servers.free_port()
+    """Written by record_dotted.py, not by a release."""
+    name, port = 'version-3/home', servers.free_port()
     assert_keeps(start_on(t, name, DURABLE, 3), name)
     s = t.start(DURABLE + ['--cluster-node-id', 9, '--cluster-port', port, '--cluster-secret', 'shared',
                            '--cluster-home-keys', '*', '--cluster-start-wait-ms', 0], shards=2, start=False)
@@ -130,8 +166,8 @@ def home_keys_open_with_and_without_a_cluster(t):
 
 @suite.test
 def source_records_open(t):
-    """Written by record_sources.py, not by 0.1.0."""
-    with start_on(t, '../version-4/libraries', DURABLE, 3).conn() as c:
+    """Written by record_sources.py, not by a release."""
+    with start_on(t, 'version-4/libraries', DURABLE, 3).conn() as c:
         equal({library[1]: c('FCALL', library[1], 0) for library in c('FUNCTION', 'LIST')},
               {b'saved': 1, b'replaced': 2, b'logged': 3})
 
@@ -139,26 +175,45 @@ def source_records_open(t):
 @suite.test
 def a_member_starts_alone(t):
     for number in (1, 2):
-        port = servers.free_port()
-        flags = ['--cluster-node-id', number, '--cluster-port', port, '--cluster-seeds', f'127.0.0.1:{port}',
-                 '--cluster-secret', 'shared']
-        stored.assert_holds(start_on(t, f'member-{number}', DURABLE + flags, 2), f'member-{number}')
+        for fixture in stored.having(f'member-{number}'):
+            port = servers.free_port()
+            flags = ['--cluster-node-id', number, '--cluster-port', port, '--cluster-seeds', f'127.0.0.1:{port}',
+                     '--cluster-secret', 'shared']
+            if not fixture.startswith('0.1.0/'):  # its files name the other member
+                flags += ['--cluster-start-wait-ms', 0]
+            stored.assert_holds(start_on(t, fixture, DURABLE + flags, 2), fixture)
 
 
 @suite.test
 def members_merge_what_only_their_own_wal_has(t):
-    class Restarted(Cluster):
-        def add(self, node, *args, **how):
-            s = super().add(node, *args, start=False, **how)
-            stored.unpack(f'member-{node}', s.dir)
-            return s.start()
+    for fixture in stored.having('member-1'):
+        converts = fixture.startswith('0.1.0/')
+        for _ in range(5 if converts else 1):  # how the second member learns that the first has converted varies
+            with Restarted(t, 2, beside(fixture, 'member')) as cluster:
+                if converts:
+                    wait_until(lambda: any(int(cluster.info(n)['cluster_returned_changes']) for n in (1, 2)), 20,
+                               'the rejoin')
+                cluster.wait_equal()
+                for s in cluster.nodes.values():
+                    stored.assert_holds(s, beside(fixture, 'members-merged'))
+            t.stop_all()
 
-    for _ in range(5):  # how the second member learns that the first has finished differs from run to run
-        with Restarted(t, 2, DURABLE + ['--shards', 2]) as cluster:
-            wait_until(lambda: any(int(cluster.info(n)['cluster_returned_changes']) for n in (1, 2)), 20, 'the rejoin')
-            cluster.wait_equal()
-            for s in cluster.nodes.values():
-                stored.assert_holds(s, 'members-merged')
+
+@suite.test
+def members_keep_their_factor_and_home_keys(t):
+    """Their configuration is what the release's CONFIG REWRITE wrote before both settings changed again."""
+    for fixture in stored.having('factor-1'):
+        name = beside(fixture, 'factor')
+        with Restarted(t, 3, name) as cluster:
+            for start in 'first', 'second':
+                if start == 'second':
+                    restart_all(cluster, in_order=True)
+                wait_voters(cluster)
+                wait_placed(cluster, 2)
+                for s in cluster.nodes.values():
+                    stored.assert_holds(s, name)
+                wait_patterns(cluster, 'hash:* stream:* only-on-*')
+                equal([s.log().count(b'Changing cluster-home-keys') for s in cluster.nodes.values()], [0] * 3, start)
         t.stop_all()
 
 
