@@ -281,7 +281,7 @@ void client_flood(struct client *client, bool query, int64_t until_us)
     io_recv_pause(client->conn);
     client->link->was_slow = true;
     for (int i = 0; i < count; i++) client_send(client, (struct slice[]){echo, {text, len}}, 2);
-    if (query) client_send(client, &(struct slice)SLICE("PING"), 1); /* waits until it reads */
+    if (query) client_send(client, &SLICE("PING"), 1); /* waits until it reads */
     free(text);
 }
 
