@@ -109,8 +109,9 @@ def run_tests(machine, suites):
         machine.write('/etc/resolv.conf', 'nameserver 10.0.2.3\n')    # slirp4netns forwards that
     try:
         with own_network() as prefix:
-            return subprocess.run([*prefix, 'unshare', '--mount', '--pid', '--uts', '--ipc', '--kill-child', 'sh', '-ec',
-                                   ENTER, machine.root, 'make test TEST_ARGS=%s; exit' % shlex.quote(suites)],
+            unshare = 'unshare --mount --pid --uts --ipc --kill-child'.split()
+            script = 'make test TEST_ARGS=%s; exit' % shlex.quote(suites)    # the shell stays, to reap orphans
+            return subprocess.run([*prefix, *unshare, 'sh', '-ec', ENTER, machine.root, script],
                                   stdin=subprocess.DEVNULL, env=env).returncode
     finally:
         machine.write('/etc/resolv.conf', resolver)

@@ -26,7 +26,8 @@ compile() {
     else
         tools/deps.sh "cross-$arch"
         system=$(WEFT_PEERS=$PWD/build/image tools/peers.sh "sysroot-$arch") program=build/$arch/weft-server
-        PKG_CONFIG_SYSROOT_DIR=$system PKG_CONFIG_LIBDIR=$system/usr/lib/$triplet/pkgconfig:$system/usr/share/pkgconfig \
+        modules=$system/usr/lib/$triplet/pkgconfig:$system/usr/share/pkgconfig
+        PKG_CONFIG_SYSROOT_DIR=$system PKG_CONFIG_LIBDIR=$modules \
             make $jobs "$program" OUT="build/$arch" MACHINE="$machine" CC="$triplet-gcc" WERROR= \
             EXTRA_CFLAGS="--sysroot=$system"
     fi
