@@ -105,7 +105,8 @@ update_lists() {
 
 # One start script $1 that runs program $3 (as argv[0] $4) of root $2 through that root's own loader.
 write_wrapper() {
-    loader=$(find "$2/lib64/" "$2/usr/lib64/" "$2/lib/" "$2/usr/lib/" -name 'ld-linux*.so.*' 2>/dev/null | head -n 1)
+    # Not a link: Debian 12's is absolute, and would lead to this machine's loader.
+    loader=$(find "$2/lib/" "$2/usr/lib/" -type f -name 'ld-linux*.so.*' 2>/dev/null | head -n 1)
     [ -n "$loader" ] || { say "no dynamic loader in $2"; return 1; }
     libs=
     for dir in "$2"/usr/lib/*-linux-gnu* "$2"/lib/*-linux-gnu* "$2"/usr/lib "$2"/lib; do
