@@ -41,8 +41,9 @@ def verify(folder, model, define):
     # The searches are short: an optimizer takes longer than it saves.
     subprocess.run([os.environ.get('CC', 'gcc'), '-O0', '-w', '-DSAFETY', '-DCOLLAPSE', '-DMEMLIM=1500', '-o', 'pan',
                     'pan.c'], cwd=folder, check=True)
-    out = subprocess.run(['./pan', '-m20000', '-w20'], cwd=folder, check=True, timeout=120, stdout=subprocess.PIPE,
-                         text=True).stdout
+    # The limit is on CPU time, so that a busy machine does not reach it.
+    out = subprocess.run(['prlimit', '--cpu=120', './pan', '-m20000', '-w20'], cwd=folder, check=True,
+                         stdout=subprocess.PIPE, text=True).stdout
     errors = int(re.search(r'errors: (\d+)', out).group(1))
     if not errors and ('Search not completed' in out or 'max search depth too small' in out):
         raise RuntimeError('the search is not complete')
