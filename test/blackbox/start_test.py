@@ -5,6 +5,7 @@ import glob
 import os
 import re
 import resource
+import shutil
 import signal
 import socket
 import subprocess
@@ -44,6 +45,13 @@ def run_server(t, *args, data=None, timeout=60):
     got = subprocess.run([t.options.server] + [str(a) for a in args], input=data, stdout=subprocess.PIPE,
                          stderr=subprocess.STDOUT, timeout=timeout)
     return got.returncode, got.stdout.decode('utf-8', 'replace')
+
+
+def public_copy(t):
+    """The server's program where any user may run it, which they may not under /root."""
+    folder = t.start(start=False).dir
+    os.chmod(folder, 0o755)
+    return shutil.copy(t.options.server, folder)
 
 
 @suite.test
@@ -164,11 +172,13 @@ def without_standard_descriptors(t):
 
 @suite.test
 def few_open_files(t):
+    program = public_copy(t)
+
     def limited(files, *words, meanwhile=None):
         script = 'ulimit -n %d; exec "$0" "$@"' % files
         how = {'user': 65534} if os.getuid() == 0 else {}      # root may raise the limit
         try:
-            p = subprocess.Popen(['timeout', '90', 'sh', '-c', script, t.options.server] + list(words), cwd='/', **how,
+            p = subprocess.Popen(['timeout', '90', 'sh', '-c', script, program] + list(words), cwd='/', **how,
                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
             if b'Permission denied' in (first := p.stdout.readline()):
                 raise PermissionError
@@ -378,8 +388,8 @@ def odd_configuration_files(t):
     path = os.path.join(s.dir, 'odd.conf')
     wanted = "can't open config file '%s': %%s" % path
 
-    def refuses(why, **how):
-        got = subprocess.run([t.options.server, path], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60,
+    def refuses(why, program=t.options.server, **how):
+        got = subprocess.run([program, path], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60,
                              stdin=subprocess.DEVNULL, **how)
         true(got.returncode == 1 and wanted % why in got.stdout.decode(), got.stdout[-300:])
     os.mkdir(path)
@@ -393,9 +403,8 @@ def odd_configuration_files(t):
     refuses('File too large')
     os.chmod(path, 0o600)
     os.chmod(s.dir, 0o755)
-    if os.getuid() == 0 and subprocess.run([t.options.server, '-v'], user=65534, stdout=subprocess.DEVNULL,
-                                           stderr=subprocess.DEVNULL).returncode == 0:
-        refuses('Permission denied', user=65534)
+    if os.getuid() == 0:
+        refuses('Permission denied', public_copy(t), user=65534)
     for text, line, why in ((b'port 0\nmaxmemory 1\x00mb\n', 2, 'NUL byte'), (b'port 0\r\n\r\nhz "1\r\n', 3, 'quotes'),
                             (b'port 0\ninclude %s' % path.encode(), None, '16 deep')):
         with open(path, 'wb') as f:
