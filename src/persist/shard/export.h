@@ -25,8 +25,8 @@ void export_end(struct export *export); /* the node has stopped */
 struct partition_tally export_count(const struct node *node, uint8_t db);
 uint16_t export_version(const struct node *node);
 
-/* An RDB file that lacks some of its cluster's keys has this auxiliary field. Whoever writes or loads one logs
- * a warning that ends in EXPORT_SHARE_ADVICE. */
+/* An RDB file that lacks some of its cluster's keys has this auxiliary field. Whoever writes or loads one
+ * logs a warning that ends in EXPORT_SHARE_ADVICE. */
 #define EXPORT_SHARE_FIELD "weft-share"
 #define EXPORT_SHARE_ADVICE                                                                                  \
     "holds only one node's share of a cluster's keys. A whole backup needs a file from every member, or "    \
