@@ -264,9 +264,9 @@ def readers_move_are_killed_and_see_the_shutdown(t):
     equal(last_reply(c), b'OK')
     for end in (lambda: (c('CLIENT', 'KILL', 'TYPE', 'normal'), wait_released(s)), s.stop):
         c('SET', 'k', LARGE)
-        reader = ask(s.conn(), ('GETDEL', 'k'))
-        wait_unread(s, 1)
-        end()
+        with ask(s.conn(), ('GETDEL', 'k')):
+            wait_unread(s, 1)
+            end()
 
 
 @suite.test
