@@ -64,6 +64,7 @@ SUITES = [
     ('wire', 10, 'test/blackbox/wire_test.py --server {server} --shards 2'),
     ('wire-differential', 10, 'test/blackbox/wire_differential_test.py --server {server} --shards 2'),
     ('tls', 25, 'test/blackbox/tls_test.py --server {server} --shards 2'),
+    ('tls-links', 60, 'test/blackbox/tls_links_test.py --server {server} --shards 2'),
     ('http', 10, 'test/blackbox/http_test.py --server {server} --shards 2'),
     ('prometheus', 10, 'test/blackbox/prometheus_test.py --server {server} --shards 2'),
     ('concurrency-1', 10, 'test/blackbox/concurrency_test.py --server {server} --shards 1'),

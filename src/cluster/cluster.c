@@ -77,6 +77,7 @@ static void tick(struct cluster_thread *t)
     cluster_save_table(t);
     subscribers_tick(t);
     claims_tick(t);
+    tls_watch_tick(t);
     trouble_step(t);
 }
 
@@ -443,8 +444,6 @@ void cluster_destroy(struct cluster *cluster)
     buffer_free(&t->round_positions);
     counts_destroy(cluster->subscribers);
     membership_destroy(t->membership);
-    tls_context_release(t->host.tls_in);
-    tls_context_release(t->host.tls_out);
     free(atomic_load(&cluster->table_path));
     free(t->table_path);
     claims_free(&cluster->claims);

@@ -41,7 +41,9 @@
 #include "cluster/vectors.h"
 #include "config/config.h"
 #include "crdt/partition/crdt.h"
+#include "cluster/tls_watch.h"
 #include "io/tls/tls.h"
+#include "io/tls/tls_slot.h"
 #include "persist/archive/coverage.h"
 
 struct adoption;
@@ -218,6 +220,7 @@ struct cluster {
     _Atomic unsigned voters_in_reach;
     _Atomic unsigned trouble_count;
     _Atomic bool has_duplicate_id; /* another process runs with this node's ID */
+    struct tls_watch_report tls_report;
     struct cluster_trouble troubles[CLUSTER_TROUBLES];
 };
 
@@ -225,9 +228,9 @@ enum cluster_storing { CLUSTER_STORES, CLUSTER_HAS_STORED, CLUSTER_CANNOT_STORE 
 
 struct cluster_host {
     void *context;
-    struct spans *spans;                  /* NULL: nobody takes them */
-    struct tls_context *tls_in, *tls_out; /* owned by the cluster; NULL: links are plain */
-    const int64_t *expiry_ms;             /* node->expiry_ms */
+    struct spans *spans;               /* NULL: nobody takes them */
+    struct tls_slot *tls_in, *tls_out; /* the node's; NULL: links are plain */
+    const int64_t *expiry_ms;          /* node->expiry_ms */
     void (*wake_keepers)(void *context, const struct bitmap256 *partitions);
     void (*wake_shards)(void *context, uint64_t shards);
     void (*say)(void *context, enum config_log level, const char *sentence);

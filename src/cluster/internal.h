@@ -89,6 +89,7 @@ struct cluster_link {
     enum link_state state;
     bool is_dialled, has_failed;
     enum membership_cause failure;
+    struct member_address address; /* that was dialled, or the host that has connected */
     struct link_greeting own, theirs;
     struct span *span; /* of its making, or of frames that are not acknowledged yet; or NULL */
     uint64_t traced_position;
@@ -234,6 +235,7 @@ struct cluster_thread {
     enum membership_health logged_health;
     uint64_t logged_links; /* node IDs */
     struct notice_allowance notices[ORIGIN_NODES];
+    struct tls_watch tls_watch;
 };
 
 /* ---- cluster.c ---- */

@@ -13,6 +13,7 @@
  * link. */
 #include "cluster/internal.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 #include "base/crc.h"
@@ -65,8 +66,8 @@ void link_dial(struct cluster_thread *t, const struct membership_effect *effect)
     struct cluster_link *link = create(t, effect);
     if (!link) return;
     link->is_dialled = true;
-    link->conn = t->host.tls_out ? io_tls_connect(t->io, t->host.tls_out, host, port, link, &error)
-                                 : io_connect(t->io, host, port, link, &error);
+    link->address = *effect->address;
+    link->conn = tls_slot_connect(t->host.tls_out, t->io, host, port, link, &error);
     if (!link->conn) link_fail(link, CAUSE_NETWORK);
     if (!spans_are_on(t->host.spans)) return;
     link->span = span_begin(t->host.spans, SPAN_CLIENT, SLICE("peer.connect"), t->now_us, 256);
@@ -80,12 +81,13 @@ void link_admit(struct cluster_thread *t, const struct membership_effect *effect
 {
     struct cluster_link *link = create(t, effect);
     if (!link) return;
-    io_socket secured = t->host.tls_in ? io_tls_accept(t->host.tls_in, t->accepted) : t->accepted;
+    io_socket secured = tls_slot_accept(t->host.tls_in, t->accepted);
     if (secured != IO_SOCKET_NONE) {
         t->accepted = secured;
         link->conn = io_attach(t->io, secured, link);
     }
     link->state = LINK_GREETING;
+    if (link->conn) tls_watch_caller(link->conn, &link->address);
     if (link->conn)
         t->accepted = IO_SOCKET_NONE;
     else
@@ -402,9 +404,26 @@ static void take_block(struct cluster_link *link, struct slice block)
         peer_receive(link, message, sizeof link->inner.head + link->inner.head.len);
 }
 
+/* Fails the link if TLS is what is wrong with it. `first`: see tls_watch_diagnose(). */
+static void check_tls(struct cluster_link *link, struct slice first)
+{
+    const char *why =
+        takes_input(link) ? tls_watch_diagnose(link->thread, link->conn, link->is_dialled, first) : NULL;
+    if (!why) return;
+    if (link->state != LINK_OPEN) tls_watch_note(link->thread, &link->address, link->is_dialled, why);
+    if (first.len && !link->is_dialled) { /* any message shows the peer that this is not TLS */
+        link_message_end(&link->out, link_message_begin(&link->out, LINK_REFUSAL));
+        send_more(link);
+    }
+    link_end_span(link, why);
+    link_fail(link, CAUSE_TLS);
+}
+
 static void receive(struct cluster_link *link, struct slice data)
 {
     const struct message_head *head = &link->outer.head;
+    if (link->state == LINK_GREETING && !link->outer.have && !link->thread->host.tls_out)
+        check_tls(link, data);
     link->has_heard = true;
     link->quiet_ticks = 0;
     atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
@@ -454,6 +473,7 @@ static void connected(struct cluster_link *link, int error)
 void link_complete(const struct io_completion *completion)
 {
     struct cluster_link *link = completion->user;
+    if (completion->result == -EPROTO) check_tls(link, SLICE(""));
     switch ((enum io_op)completion->op) {
     case IO_CONNECT:
         if (takes_input(link)) connected(link, (int)-completion->result);

@@ -80,6 +80,7 @@ static const struct {
     [DOCTOR_PAUSED] = {"paused", doctor_paused},
     [DOCTOR_STARVED_CPU] = {"starved-cpu", doctor_starved_cpu},
     [DOCTOR_ORIGIN_LIMIT] = {"origin-limit", doctor_origin_limit},
+    [DOCTOR_LINK_TLS] = {"link-tls", doctor_link_tls},
     [DOCTOR_DEAD_MEMBER] = {"dead-member", doctor_dead_member},
     [DOCTOR_MISSING_KEYS] = {"missing-keys", doctor_missing_keys},
     [DOCTOR_NO_HOLDER] = {"no-holder", doctor_no_holder},

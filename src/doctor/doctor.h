@@ -180,6 +180,9 @@ struct doctor_case {
     unsigned silent_node, unheard_node; /* 0: none is */
     int64_t unheard_us;                 /* of that node: the longest */
     unsigned peers, dead_peers;
+    const char *tls_failure; /* why TLS fails on links now; NULL: it does not */
+    int64_t tls_failure_since_us;
+    unsigned tls_failure_node; /* 0: the peer is no known member */
     unsigned unserved_partitions;
     bool has_factor;
     struct doctor_claims claims;
@@ -200,6 +203,7 @@ enum doctor_cause {
     DOCTOR_PAUSED,
     DOCTOR_STARVED_CPU,
     DOCTOR_ORIGIN_LIMIT,
+    DOCTOR_LINK_TLS,
     DOCTOR_DEAD_MEMBER,
     DOCTOR_MISSING_KEYS,
     DOCTOR_NO_HOLDER,

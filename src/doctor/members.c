@@ -48,6 +48,27 @@ void doctor_far_behind(const struct doctor_case *c, struct doctor_finding *f)
         "check this node's load and memory, and the bandwidth of its links.";
 }
 
+void doctor_link_tls(const struct doctor_case *c, struct doctor_finding *f)
+{
+    if (!c->tls_failure) return;
+    f->severity = DOCTOR_WARNING;
+    f->since_us = c->tls_failure_since_us;
+    if (c->tls_failure_node) {
+        f->explains = CAUSE(MISSING_KEYS) | CAUSE(NO_HOLDER) | CAUSE(NO_HOME) | CAUSE(PEER_LAG) |
+                      CAUSE(CUT_OFF) | CAUSE(SILENT_MEMBER);
+        doctor_set_subject(f, ABOUT_PEER, &(struct doctor_name){.number = c->tls_failure_node});
+        doctor_say(f, "Node %u answers, but TLS fails on the link to it: %s.", c->tls_failure_node,
+                   c->tls_failure);
+    } else {
+        if (!c->peers) f->explains = CAUSE(CUT_OFF);
+        doctor_say(f, "TLS fails on connections between this node and another: %s.", c->tls_failure);
+    }
+    f->advice =
+        "The trouble lines of INFO cluster have the addresses. All nodes need the same tls-cluster, and "
+        "valid certificates from a CA that the others trust. After replacing files, reload them with "
+        "CONFIG SET tls-cert-file.";
+}
+
 void doctor_dead_member(const struct doctor_case *c, struct doctor_finding *f)
 {
     const bool hears_nobody = c->peers > 1 && c->dead_peers == c->peers;

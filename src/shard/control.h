@@ -76,9 +76,6 @@ size_t secure_find_change(const struct slice *words, size_t count);
 bool secure_judge(struct shard *shard, const struct config *next);
 /* Shard 0: reads the files, and replaces all contexts in node->tls. False: `error`, and nothing has changed. */
 bool secure_configure(struct shard *shard, char *error, size_t error_len);
-/* Contexts for links between nodes; both stay NULL if these are not encrypted. False: `error`. */
-bool secure_links(struct io *io, const struct config *config, struct tls_context **in,
-                  struct tls_context **out, char *error, size_t error_len);
 /* Shard 0: the same for NODE_TLS_OUTGOING alone. The old context stays if the files are bad. */
 void secure_reload_outgoing(struct shard *shard);
 

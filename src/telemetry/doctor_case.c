@@ -332,6 +332,11 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     c->voters = (unsigned)__builtin_popcountll(atomic_load(&cluster->home.voters));
     c->voters_in_reach = atomic_load(&cluster->voters_in_reach);
     c->has_factor = atomic_load(&cluster->spread.factor) != 0;
+    c->tls_failure = atomic_load(&cluster->tls_report.why);
+    c->tls_failure_since_us = atomic_load(&cluster->tls_report.since_us);
+    c->tls_failure_node = atomic_load(&cluster->tls_report.node);
+    const uint64_t fail_at_tls =
+        atomic_load(&cluster->tls_report.nodes);       /* these answer, so they are not dead */
     const bool serves = atomic_load(&cluster->serves); /* until then it may not have tried to link */
     for (uint16_t r = 1; r < ORIGIN_NODES; r++) {
         const struct cluster_member *report = &cluster->nodes[r];
@@ -341,7 +346,8 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
             skew_ms = its_skew_ms;
             c->skewed_node = r;
         }
-        const int64_t unheard_us = serves ? (int64_t)atomic_load(&report->unheard_ms) * 1000 : 0;
+        const int64_t unheard_us =
+            serves && !(fail_at_tls >> r & 1) ? (int64_t)atomic_load(&report->unheard_ms) * 1000 : 0;
         c->peers += r != cluster->node;
         c->dead_peers += unheard_us >= DOCTOR_DEAD_US;
         if (unheard_us > c->unheard_us) {

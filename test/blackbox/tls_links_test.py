@@ -11,7 +11,8 @@ import tempfile
 import threading
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from harness import Suite, equal, wait_until  # noqa: E402
+from cluster import Cluster  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('tls_links')
@@ -50,9 +51,115 @@ def install(ca, directory):
     return directory
 
 
+def troubles(s):
+    return '\n'.join(text for name, text in s.info('cluster').items() if name.startswith('trouble'))
+
+
+def findings(s):
+    with s.conn() as c:
+        rows = [dict(zip(row[::2], row[1::2])) for row in c('DOCTOR', 'FINDINGS')]
+    return {row[b'cause'].decode(): row[b'summary'].decode() for row in rows}
+
+
+def wait_named(s, cause):
+    wait_until(lambda: cause in troubles(s), 20, 'INFO cluster says: ' + cause, 0.1)
+    wait_until(lambda: 'link-tls' in findings(s), 20, 'DOCTOR finds it', 0.1)
+    wait_until(lambda: cause.encode() in s.log(), 20, 'the log says: ' + cause)
+
+
+def break_links(cluster):
+    """The relay cannot tell who dials under TLS, so this cuts every connection that it has seen."""
+    def losses():
+        return [s.log().count(b'Lost the link') for s in cluster.nodes.values()]
+    before = losses()
+    cluster.network.cuts = set(cluster.network.bytes)
+    cluster.network.close_cut_links()
+    cluster.network.heal()
+    wait_until(lambda: all(now > then for now, then in zip(losses(), before)), 10, 'both nodes lose the link')
+
+
 def tls_server(t, ca, *args):
     port = servers.free_port()
     return t.start(['--tls-port', port, *options(ca), *args]), port
+
+
+# ---- cluster links ----
+
+@suite.test
+def replaced_files_reach_links_and_a_failure_is_named_until_then(t):
+    live = install(OLD, new_directory())
+    with Cluster(t, 2, ['--tls-cluster', 'yes', *options(live)]) as cluster:
+        one, two = cluster.nodes.values()
+        true(int(one.info('server')['tls_server_cert_expires_in_seconds']) > 0, 'no expiry time without tls-port')
+        install(NEW, live)
+        equal(one.conn().call('CONFIG', 'SET', 'tls-cert-file', live + '/node.crt'), OK)
+        break_links(cluster)
+        for node, other in (one, 2), (two, 1):
+            wait_named(node, 'Node %d at %s: TLS failed: %s' % (other, cluster.network.address(other), UNTRUSTED))
+            wait_named(node, 'to the cluster port: TLS failed: ' + DISTRUSTED)
+        wait_until(lambda: int(cluster.peer(1, 2)['unheard_ms']) > 17000, 20, 'a dead node would be reported', 0.5)
+        found = findings(one)
+        true('dead-member' not in found and UNTRUSTED in found['link-tls'], found)
+        true(one.log().count(b'TLS failed') <= 6, 'each attempt is logged')
+        equal(two.conn().call('CONFIG', 'SET', 'tls-cert-file', live + '/node.crt'), OK)
+        cluster.wait_linked()
+        wait_until(lambda: not any(troubles(s) or 'link-tls' in findings(s) for s in (one, two)), 20, 'it clears', 0.5)
+
+
+@suite.test
+def bad_files_leave_links_working(t):
+    empty = new_directory()
+    with Cluster(t, 2, ['--tls-cluster', 'yes', *options(OLD)]) as cluster:
+        one = cluster.nodes[1]
+        for words, cause in (
+                (['tls-cert-file', empty + '/none'], 'No such file'),
+                (['tls-key-file', NEW + '/node.key'], 'Failed to load private key'),
+                (['tls-ca-cert-file', OLD + '/node.key'], 'Failed to load CA certificates'),
+                (['tls-ca-cert-file', ''], 'tls-cluster requires tls-ca-cert-file'),
+                (['tls-ca-cert-file', '', 'tls-ca-cert-dir', empty], 'has no CA certificates'),
+                ([*files(NEW), 'tls-client-cert-file', empty + '/client'], empty + '/client'),
+                (['tls-protocols', 'TLSv9'], 'Invalid tls-protocols'),
+                (files(OLD, 'expired'), 'expired.crt has expired')):
+            true(b'Unable to update TLS' in one.conn().call('CONFIG', 'SET', *words)[1], words)
+            wait_until(lambda cause=cause: cause.encode() in one.log(), 10, cause)
+        break_links(cluster)
+        cluster.wait_linked()
+        true(b'TLS failed' not in one.log() + cluster.nodes[2].log(), 'a part of a bad change is in force')
+
+
+@suite.test
+def protocols_and_ciphers_reach_links(t):
+    with Cluster(t, 2, ['--tls-cluster', 'yes', *options(OLD)]) as cluster:
+        one, two = (s.conn() for s in cluster.nodes.values())
+        one('CONFIG', 'SET', 'tls-protocols', 'TLSv1.2')
+        two('CONFIG', 'SET', 'tls-protocols', 'TLSv1.3')
+        break_links(cluster)
+        for s in cluster.nodes.values():
+            wait_named(s, 'no TLS version in common')
+        two('CONFIG', 'SET', 'tls-ciphersuites', 'TLS_AES_128_GCM_SHA256')
+        one('CONFIG', 'SET', 'tls-protocols', 'TLSv1.3', 'tls-ciphersuites', 'TLS_AES_256_GCM_SHA384')
+        for s in cluster.nodes.values():
+            wait_named(s, "accepts none of this node's ciphers")
+        one('CONFIG', 'SET', 'tls-ciphersuites', '')
+        cluster.wait_linked()
+
+
+@suite.test
+def both_ends_name_the_cause_when_a_node_cannot_join(t):
+    """Only the new node dials, so the member knows of it by its incoming connections alone."""
+    tls, plain = ['--tls-cluster', 'yes', *options(OLD)], []
+    mixed = 'the peer does not use TLS', 'the peer uses TLS, and this node has tls-cluster no'
+    cases = [(tls, plain, *mixed), (plain, tls, *reversed(mixed)),
+             (tls, ['--tls-cluster', 'yes', *options(OLD, 'expired')],
+              "the peer's certificate, or that of its CA, has expired", "rejects this node's certificate as expired")]
+    for member_args, new_args, member_says, new_says in cases:
+        port = servers.free_port()
+        common = ['--bind', '127.0.0.1', '--cluster-secret', 'shared', '--cluster-seeds', '127.0.0.1:%d' % port]
+        member = t.start([*common, '--cluster-node-id', 1, '--cluster-port', port, *member_args])
+        new = t.start([*common, '--cluster-node-id', 2, '--cluster-port', servers.free_port(), *new_args],
+                      awaits_data=False)
+        wait_named(member, member_says)
+        wait_named(new, new_says)
 
 
 # ---- replication, MIGRATE and HTTPS ----

@@ -305,6 +305,19 @@ static void take_messages(struct survey *survey, struct survey_call *call, struc
     }
 }
 
+/* Reports it if so. */
+static bool fails_at_tls(const struct survey *survey, struct survey_call *call, bool is_dialled)
+{
+    const struct slice received = {call->in.begin, buffer_len(&call->in)};
+    const char *why = tls_watch_diagnose(survey->thread, call->conn, is_dialled, received);
+    if (!why) return false;
+    tls_watch_note(survey->thread, &call->address, is_dialled, why);
+    /* Any message shows the peer that this is not TLS. */
+    if (!is_dialled && !survey->thread->host.tls_in && !call->is_sending)
+        send_message(call, LINK_REFUSAL, "", 0);
+    return true;
+}
+
 static void complete(struct survey *survey, struct survey_call *call, struct survey_seed *seed,
                      const struct io_completion *completion)
 {
@@ -319,7 +332,8 @@ static void complete(struct survey *survey, struct survey_call *call, struct sur
     if (completion->op == IO_RECV && completion->result > 0)
         buffer_append(&call->in, completion->data, (size_t)completion->result);
     const bool has_ended = completion->result < 0 || (completion->op == IO_RECV && completion->result == 0);
-    if (has_ended || call->in.failed || buffer_len(&call->in) > (seed ? BASIS_BYTES_MAX : HELLO_MAX)) {
+    if (fails_at_tls(survey, call, seed != NULL) || has_ended || call->in.failed ||
+        buffer_len(&call->in) > (seed ? BASIS_BYTES_MAX : HELLO_MAX)) {
         if (seed) seed->result = completion->result == -ECONNREFUSED ? SURVEY_DOWN : SURVEY_SILENT;
         hang_up(call);
     } else if (completion->op == IO_CONNECT) {
@@ -347,10 +361,11 @@ void survey_accept(struct survey *survey, io_socket socket)
     const struct cluster_thread *t = survey->thread;
     struct survey_call *call = survey->callers;
     while (call < survey->callers + SURVEY_CALLERS_MAX - 1 && call->conn) call++;
-    const io_socket secured = t->host.tls_in ? io_tls_accept(t->host.tls_in, socket) : socket;
+    const io_socket secured = tls_slot_accept(t->host.tls_in, socket);
     if (!call->conn && secured != IO_SOCKET_NONE) {
         call->began_us = t->now_us;
         call->conn = io_attach(t->io, secured, call);
+        if (call->conn) tls_watch_caller(call->conn, &call->address);
         if (call->conn) return;
     }
     io_discard(t->io, secured == IO_SOCKET_NONE ? socket : secured);
@@ -362,9 +377,8 @@ static void dial(const struct survey *survey, struct survey_seed *seed, const st
     struct survey_call *call = &seed->call;
     int error = 0;
     call->began_us = t->now_us;
-    call->conn = t->host.tls_out
-                     ? io_tls_connect(t->io, t->host.tls_out, address->host, address->port, call, &error)
-                     : io_connect(t->io, address->host, address->port, call, &error);
+    call->address = *address;
+    call->conn = tls_slot_connect(t->host.tls_out, t->io, address->host, address->port, call, &error);
     if (!call->conn) seed->result = error == -ECONNREFUSED ? SURVEY_DOWN : SURVEY_SILENT;
 }
 

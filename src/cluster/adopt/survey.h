@@ -40,6 +40,7 @@ struct survey_call {
     struct io_conn *conn; /* NULL: the slot is free */
     bool is_closing, is_sending, has_proved;
     int64_t began_us;
+    struct member_address address; /* that was dialled, or the host that has connected */
     uint8_t nonce[16];
     struct buffer in, out;
 };

@@ -9,6 +9,7 @@ static const char *const texts[CAUSE_COUNT] = {
     [CAUSE_MALFORMED] =
         "It sent an invalid message, and its link was closed. Check its version and the network",
     [CAUSE_DATABASES] = "It has another number of databases, and is not linked. Set the same on all nodes",
+    [CAUSE_TLS] = "TLS failed on it",
     [CAUSE_TIMEOUT] = "It did not answer in time",
     [CAUSE_SELF] = "The address is this node's own",
     [CAUSE_OTHER_NODE] = "The address belongs to another node by now",

@@ -118,7 +118,7 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
     if (is_trouble && !is_forgotten(m, link->target))
         report(m, cause, link->origin ? origin_node(link->origin) : wanted_node(link->target),
                link->target && link->phase == LINK_GREETING ? &m->targets[link->target].address : NULL);
-    if (is_trouble && link->target >= FIRST_SEED && link->target < FIRST_MEET)
+    if ((is_trouble || cause == CAUSE_TLS) && link->target >= FIRST_SEED && link->target < FIRST_MEET)
         m->targets[link->target].reached_ms = m->now_ms; /* a seed that refuses is not unreachable as well */
     if (link->phase == LINK_OPEN)
         routes_remove_link(m, link);

@@ -87,6 +87,7 @@ enum membership_cause {
     CAUSE_WAITS_FOR_DATA,
     CAUSE_WAITS_FOR_RESTORER,
     CAUSE_SILENT_MEMBER,
+    CAUSE_TLS, /* the caller finds it, and reports it */
     CAUSE_COUNT,
 };
 

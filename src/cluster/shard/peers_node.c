@@ -168,8 +168,11 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
         snprintf(error, error_len, "no descriptors for the cluster");
         return false;
     }
-    if (secure_links(io, config, &host.tls_in, &host.tls_out, error, error_len))
-        node->cluster = cluster_create(&host, io, config, error, error_len);
+    if (config->tls_cluster) { /* shard 0 fills these before the cluster thread starts */
+        host.tls_in = &node->tls[NODE_TLS_PEERS];
+        host.tls_out = &node->tls[NODE_TLS_OUTGOING];
+    }
+    node->cluster = cluster_create(&host, io, config, error, error_len);
     if (!node->cluster) {
         node->host.io_destroy(node->host.context, io);
         return false;

@@ -67,19 +67,6 @@ static struct tls_context *create(struct io *io, const struct config *config, en
     return tls_context_create_client(io, &settings, error);
 }
 
-bool secure_links(struct io *io, const struct config *config, struct tls_context **in,
-                  struct tls_context **out, char *error, size_t error_len)
-{
-    char reason[TLS_ERROR_MAX];
-    if (!config->tls_cluster) return true;
-    *in = create(io, config, NODE_TLS_PEERS, reason);
-    *out = *in ? create(io, config, NODE_TLS_OUTGOING, reason) : NULL;
-    if (*out) return true;
-    snprintf(error, error_len, "tls-cluster: %s", reason);
-    tls_context_release(*in);
-    return false;
-}
-
 static const char *certificate_file(const struct config *config, enum node_tls_use use)
 {
     const bool is_client = use == NODE_TLS_OUTGOING && config->tls_client_cert_file.len;
