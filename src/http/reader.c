@@ -1,6 +1,8 @@
 /* See reader.h. The library's parser lives in `library`, and its `data` points back to the reader. */
 #include "http/reader.h"
 
+#include <string.h>
+
 #ifdef WEFT_LLHTTP
 #include <llhttp.h>
 typedef llhttp_t parser_t;
@@ -30,8 +32,6 @@ static enum http_reader_method method_of(unsigned method)
 static void start(parser_t *parser, enum http_reader_kind kind, const settings_t *settings)
 {
     llhttp_init(parser, kind == HTTP_READS_REQUESTS ? HTTP_REQUEST : HTTP_RESPONSE, settings);
-    /* A bare LF ends a line, as with http-parser. Health checks made with echo and nc send those. */
-    llhttp_set_lenient_optional_cr_before_lf(parser, 1);
 }
 
 static void describe(struct http_reader *reader, parser_t *parser)
@@ -53,12 +53,26 @@ static int pause_in_callback(parser_t *parser)
     return HPE_PAUSED;
 }
 
+/* Health checks made with echo and nc end their lines with a bare LF, which http-parser accepts. llhttp's
+ * lenient modes mistake that at the end of a request line, so it gets a head line by line, with each CR. */
 static size_t execute(parser_t *parser, const settings_t *settings, const char *data, size_t len,
                       bool *failed)
 {
-    llhttp_errno_t error = len ? llhttp_execute(parser, data, len) : llhttp_finish(parser);
+    struct http_reader *reader = parser->data;
+    llhttp_errno_t error = len ? HPE_OK : llhttp_finish(parser);
+    size_t parsed = 0;
+    while (parsed < len && error == HPE_OK) {
+        const char *piece = data + parsed;
+        const char *lf = reader->is_in_body ? NULL : memchr(piece, '\n', len - parsed);
+        const size_t piece_len = !lf ? len - parsed : lf == piece ? 1 : (size_t)(lf - piece);
+        if (lf == piece && !reader->is_after_cr) error = llhttp_execute(parser, "\r", 1);
+        if (error != HPE_OK) break;
+        reader->is_after_cr = piece[piece_len - 1] == '\r';
+        error = llhttp_execute(parser, piece, piece_len);
+        parsed += error == HPE_OK ? piece_len : (size_t)(llhttp_get_error_pos(parser) - piece);
+    }
     *failed = error != HPE_OK && error != HPE_PAUSED;
-    return error == HPE_OK || len == 0 ? len : (size_t)(llhttp_get_error_pos(parser) - data);
+    return parsed;
 }
 
 #else
@@ -129,6 +143,7 @@ static int on_head(parser_t *parser)
 {
     struct http_reader *reader = parser->data;
     describe(reader, parser);
+    reader->is_in_body = true;
     return reader->calls->on_head ? reader->calls->on_head(reader->user) : 0;
 }
 
@@ -142,6 +157,7 @@ static int on_end(parser_t *parser)
 {
     struct http_reader *reader = parser->data;
     reader->keeps_alive = keeps_alive(parser);
+    reader->is_in_body = false;
     return reader->calls->on_end && reader->calls->on_end(reader->user) ? pause_in_callback(parser) : 0;
 }
 

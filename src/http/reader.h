@@ -36,6 +36,7 @@ struct http_reader {
     /* private */
     const struct http_reader_calls *calls;
     void *user;
+    bool is_in_body, is_after_cr;
     _Alignas(uint64_t) unsigned char library[128];
 };
 

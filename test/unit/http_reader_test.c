@@ -94,6 +94,7 @@ static void requests(void **state)
         {"POST / HTTP/1.1\r\nContent-Length: 2\r\nContent-Length: 3\r\n\r\nabc", NULL},
         {"POST / HTTP/1.1\r\nContent-Length: -1\r\n\r\n", NULL},
         {"POST / HTTP/1.1\r\nContent-Length: 2\r\n\r\na", NULL},
+        {"POST / HTTP/1.1\nContent-Length: 3\n\na\nb\n", "@/|Content-Length=3>a\nb keep\n"},
         {"*1\r\n$4\r\nPING\r\n", NULL},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
@@ -111,6 +112,7 @@ static void responses(void **state)
         {"HTTP/1.1 304 Not Modified\r\nContent-Length: 9\r\n\r\n", "|Content-Length=9 keep"},
         {"HTTP/1.1 500 Refused by the callback\r\nContent-Length: 0\r\n\r\n", NULL},
         {"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", NULL},
+        {"HTTP/1.0 200 OK\nA:\n\nb\n", "|A=>b\n close"},
         {"-ERR unknown command\r\n", NULL},
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
