@@ -54,6 +54,7 @@ SUITES = [
     ('client-cluster', 20, 'test/clients/cluster_test.py --server {server} --shards 2'),
     ('slots', 10, 'test/blackbox/slots_test.py --server {server} --shards 2'),
     ('sentinel', 25, 'test/blackbox/sentinel_test.py --server {server} --shards 2'),
+    ('waitaof', 20, 'test/blackbox/waitaof_test.py --server {server} --shards 2'),
     ('witness', 30, 'test/blackbox/witness_test.py --server {server} --shards 2'),
     ('home-observe', 20, 'test/blackbox/home_observe_test.py --server {server} --shards 2'),
     ('apps-sentinel', 30, 'test/apps/sentinel_test.py --server {server} --shards 2'),

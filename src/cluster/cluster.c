@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/version.h"
 #include "cluster/adopt/adoption.h"
 #include "config/config_text.h"
 #include "cluster/seeds.h"
@@ -110,6 +111,7 @@ static void step(struct cluster_thread *t)
     repair_pass_step(t);
     home_step(t);
     transit_step(t);
+    wal_sync_step(t);
     link_step_all(t);
     status_publish_lag(t);
 }
@@ -182,7 +184,7 @@ static int64_t next_look_us(const struct cluster_thread *t)
     if (t->cutting) return t->now_us + BUSY_US;
     if (t->now_us < t->active_us + ACTIVE_US) return t->now_us + POLL_US;
     bool is_waiting = t->repair.link || t->crowded_us || t->stop_us || t->wants_round || owes_ack(t, false) ||
-                      causal_is_waiting(t) || t->spread.is_due;
+                      causal_is_waiting(t) || t->spread.is_due || t->sync.stage != WAL_SYNC_IDLE;
     return is_waiting && t->now_us + SLOW_POLL_US < t->tick_us ? t->now_us + SLOW_POLL_US : t->tick_us;
 }
 
@@ -296,6 +298,14 @@ static struct member_endpoint own_endpoint(const struct config *config)
     return endpoint;
 }
 
+static uint32_t own_release(void)
+{
+    char *end;
+    const unsigned major = (unsigned)strtoul(WEFT_VERSION, &end, 10);
+    const unsigned minor = (unsigned)strtoul(end + 1, &end, 10);
+    return release_number(major, minor, (unsigned)strtoul(end + 1, NULL, 10));
+}
+
 /* NULL, or what is wrong. The cluster's ID grows with the clock, so that a new node takes the older one. */
 static const char *begin_membership(struct cluster_thread *t, const struct config *config)
 {
@@ -312,6 +322,9 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
     if (config->cluster_zone.len) memcpy(options.zone, config->cluster_zone.ptr, config->cluster_zone.len);
     options.factor_author = config_author_of(config, "cluster-replication-factor");
     options.endpoint = own_endpoint(config);
+    options.protocol = PROTOCOL_NEWEST;
+    options.newest_rule = PROTOCOL_NEWEST_RULE;
+    options.release = own_release();
     options.is_witness = config->cluster_witness;
     atomic_store(&t->shared->home.is_witness, config->cluster_witness);
     bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
@@ -359,6 +372,8 @@ static void begin_shared(struct cluster *cluster, struct io *io, const struct co
     atomic_init(&cluster->epochs.now, 1);
     atomic_init(&cluster->causal.joins, CAUSAL_MAY_JOIN);
     atomic_init(&cluster->members, UINT64_MAX);
+    atomic_init(&cluster->protocol, PROTOCOL_OLDEST);
+    atomic_init(&cluster->rules, PROTOCOL_OLDEST);
     atomic_init(&cluster->backlog_limit, BACKLOG_MIN);
     shared_merge(&cluster->changed, bitmap_all());
 }

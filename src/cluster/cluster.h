@@ -88,6 +88,7 @@ struct cluster_check {
 struct cluster_shard {
     _Alignas(64) _Atomic int64_t since_ms; /* of its iteration; INT64_MAX between two */
     int64_t floor_ms;                      /* the shard's own copy */
+    _Atomic uint32_t iterations;           /* that have ended */
     _Atomic uint64_t position;             /* of its last operation that has changed anything */
     _Atomic uint64_t lost_position;        /* ... that it had no memory to put into its lane */
     _Atomic(struct placement_map *) map;   /* one that it has not taken yet; a reference */
@@ -109,6 +110,9 @@ struct cluster_member {
         version;                    /* of its entry in the member table; `origin` is 0 once it is forgotten */
     _Atomic uint64_t final_version; /* all that peers have of origins that had ended by then is here */
     _Atomic uint64_t acked;         /* this origin's position that is complete there */
+    _Atomic uint64_t synced;        /* its WAL has this origin's positions below this (wal_sync.h) */
+    _Atomic uint64_t synced_home_term, synced_home_index;      /* ... and the home keys up to this entry */
+    _Atomic uint32_t release;                                  /* release_number(); 0: unknown */
     _Atomic uint64_t behind_frames, behind_changes, behind_us; /* what it has not acknowledged */
     _Atomic int64_t trip_us, skew_ms;
 };
@@ -159,6 +163,7 @@ struct cluster {
     struct inbox parcels, meetings;
     _Atomic uint64_t forgets;                       /* node IDs */
     _Atomic uint64_t ack_waiters, position_waiters; /* shards with clients in WAIT; in SESSION WAIT */
+    _Atomic uint64_t sync_waiters;                  /* ... in WAITAOF */
     _Atomic int64_t backlog_limit;                  /* bytes */
     _Atomic bool evicts;                            /* this node's policy may evict keys */
     _Atomic bool is_logged;                         /* it has a WAL */
@@ -173,6 +178,7 @@ struct cluster {
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
     _Atomic bool serves;
+    _Atomic unsigned rules;       /* member_table_rules() */
     _Atomic bool forwards;        /* it serves through a member of 0.1.0 (adopt/adoption.h) */
     _Atomic bool is_eager;        /* wake the thread when a frame has been applied */
     struct shared_bitmap work;    /* partitions that need a visit */
@@ -203,6 +209,7 @@ struct cluster {
     /* For INFO. */
     _Atomic uint64_t id;           /* of the cluster; 0: none yet */
     _Atomic uint8_t state, health; /* enum membership_state, enum membership_health */
+    _Atomic unsigned protocol;     /* member_table_protocol() */
     struct cluster_member nodes[ORIGIN_NODES];
     _Atomic uint64_t backlog_bytes, side_bytes, side_records;
     _Atomic int64_t staged_bytes,
@@ -238,6 +245,9 @@ struct cluster_host {
     /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */
     uint64_t (*ask_to_store)(void *context);
     enum cluster_storing (*look_at_storing)(void *context, uint64_t ticket);
+    /* The same for the WAL alone, by its epoch. Only while `is_logged`. */
+    uint64_t (*sync_wal)(void *context);
+    enum cluster_storing (*look_at_wal)(void *context, uint64_t epoch);
 };
 
 /* Before any shard runs. The caller makes the partitions' CRDTs. NULL: `error`. */
@@ -315,7 +325,10 @@ static inline int64_t cluster_iteration_begins(struct cluster *cluster, unsigned
 
 static inline void cluster_iteration_ends(struct cluster *cluster, unsigned index, int64_t open_ms)
 {
-    atomic_store_explicit(&cluster->shards[index].since_ms, open_ms, memory_order_release);
+    struct cluster_shard *shard = &cluster->shards[index];
+    const uint32_t iterations = atomic_load_explicit(&shard->iterations, memory_order_relaxed);
+    atomic_store_explicit(&shard->iterations, iterations + 1, memory_order_release);
+    atomic_store_explicit(&shard->since_ms, open_ms, memory_order_release);
 }
 
 #endif

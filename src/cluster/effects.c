@@ -30,6 +30,9 @@ static void follow_table(struct cluster_thread *t)
         t->entries_acked[node] = 0;
         for (struct replog *log = t->all_logs; log; log = log->next) log->acked[node] = 0;
         atomic_store(&t->shared->nodes[node].acked, 0);
+        atomic_store(&t->shared->nodes[node].synced, 0);
+        atomic_store(&t->shared->nodes[node].synced_home_term, 0);
+        atomic_store(&t->shared->nodes[node].release, 0);
     }
     atomic_store(&t->shared->spread.table_factor, t->status->table.factor);
     atomic_store(&t->shared->home.view.is_upgraded, t->status->is_upgraded);
@@ -85,7 +88,8 @@ void cluster_save_table(struct cluster_thread *t)
     if (!t->has_unsaved_table || !t->table_path || !atomic_load(&t->shared->is_stored)) return;
     if (t->status->state == MEMBERSHIP_LOADING || (t->now_us < t->saves_after_us && !t->stop_us)) return;
     if (!atomic_load(&t->shared->is_logged)) make_table_directory(t);
-    size_t len = member_table_encode(&t->status->table, table);
+    /* In the oldest format that a member may need, so that this node can go back to such a version. */
+    size_t len = member_table_encode(&t->status->table, member_table_rules(&t->status->table), table);
     t->has_unsaved_table =
         !cluster_save_timeline(t) || io_file_store_atomic(t->io, t->table_path, table, len) != 0;
     t->saves_after_us = t->now_us + (t->has_unsaved_table ? SAVE_RETRY_US : 0);

@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "base/squeeze.h"
 #include "cluster/cluster.h"
+#include "cluster/wal_sync.h"
 
 #define LINK_NONCE_BYTES 16
 #define REPORT_FRESH_US  3000000    /* an origin whose last report is older is out of reach */
@@ -91,6 +92,7 @@ struct cluster_link {
     enum membership_cause failure;
     struct member_address address; /* that was dialled, or the host that has connected */
     struct link_greeting own, theirs;
+    uint16_t protocol; /* that both ends speak, once they have greeted each other */
     struct span *span; /* of its making, or of frames that are not acknowledged yet; or NULL */
     uint64_t traced_position;
     /* input */
@@ -125,7 +127,13 @@ struct cluster_link {
     uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
     bool was_catching_up;
     uint32_t told_patterns; /* the version of home/view.h */
+    struct wal_sync_link sync;
 };
+
+static inline bool link_understands(const struct cluster_link *link, enum link_message kind)
+{
+    return link_message_protocol(kind) <= link->protocol;
+}
 
 /* ---- catching up ---- */
 
@@ -221,6 +229,7 @@ struct cluster_thread {
     uint64_t exchanges;
     struct causal_order causal;
     struct spread spread;
+    struct wal_sync sync;
     /* clock.c */
     struct cluster_clock clocks[ORIGIN_NODES];
     int64_t compared_us; /* 0: there is a new reading */

@@ -8,6 +8,8 @@
  * A proof is an HMAC-SHA256 by the secret over both greetings and the side that gives it, so it is good for
  * this connection and direction only. Before it, nobody gets memory for more than a greeting.
  *
+ * Each greeting names a range of protocols, and the link speaks the newest that is in both.
+ *
  * Compression is up to the sender: all that goes at once is cut into blocks. The next block is made when the
  * last has gone, so a large value neither blocks the thread nor is in memory twice. A wrong checksum ends the
  * link. */
@@ -21,12 +23,10 @@
 #include "cluster/adopt/adoption.h"
 #include "io/hmac.h"
 
-#define VERSION        9
-#define VERSION_OLDEST 9
-#define FAR_US         5000 /* a round trip from which `auto` compresses */
-#define GREETING_MAX   512
-#define QUIET_TICKS    (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
-#define KEPT_BYTES     (256U << 10)                /* of an output buffer between two sends */
+#define FAR_US       5000 /* a round trip from which `auto` compresses */
+#define GREETING_MAX 512
+#define QUIET_TICKS  (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
+#define KEPT_BYTES   (256U << 10)                /* of an output buffer between two sends */
 
 void link_end_span(struct cluster_link *link, const char *failure)
 {
@@ -45,10 +45,10 @@ static struct cluster_link *create(struct cluster_thread *t, const struct member
     if (!link) return NULL;
     link->thread = t;
     link->id = effect->link;
-    link->own = (struct link_greeting){.version = VERSION,
+    link->own = (struct link_greeting){.version = PROTOCOL_NEWEST,
                                        .node = (uint16_t)origin_node(effect->hello.origin),
                                        .origin = effect->hello.origin,
-                                       .oldest_version = VERSION_OLDEST,
+                                       .oldest_version = (uint16_t)member_table_rules(&t->status->table),
                                        .databases = (uint16_t)effect->hello.databases,
                                        .link = effect->hello.link,
                                        .wanted = (uint16_t)effect->hello.wanted};
@@ -180,6 +180,8 @@ static void send_more(struct cluster_link *link)
     if (link->state == LINK_OPEN) peer_fill(link);
     if (link->out.failed) link_fail(link, CAUSE_NETWORK);
     if (link->has_failed || (!buffer_len(&link->out) && !link->sending_count)) return;
+    CHECK(link->state != LINK_OPEN ||
+          link_messages_belong_to((struct slice){link->out.begin, buffer_len(&link->out)}, link->protocol));
     const struct buffer empty = link->sending;
     link->sending = link->out;
     link->out = empty;
@@ -255,8 +257,9 @@ static bool take_greeting(struct cluster_link *link, struct slice body)
 {
     const struct link_greeting *theirs = &link->theirs;
     memcpy(&link->theirs, body.ptr, body.len < sizeof *theirs ? body.len : sizeof *theirs);
-    return body.len >= sizeof *theirs && theirs->version >= VERSION_OLDEST &&
-           theirs->oldest_version <= VERSION;
+    link->protocol = theirs->version < PROTOCOL_NEWEST ? theirs->version : PROTOCOL_NEWEST;
+    return body.len >= sizeof *theirs && link->protocol >= link->own.oldest_version &&
+           link->protocol >= theirs->oldest_version;
 }
 
 /* Anybody may connect, so this is reported only on the side that has dialled. */

@@ -1,4 +1,4 @@
-/* The messages of a link, protocol 9. Each has a head and a body. Numbers without a width are varints.
+/* The messages of a link (membership/protocol.h). Each has a head and a body. Numbers without a width are varints.
  *
  * Origins are named by the sender's aliases (u16), which MESSAGE_ALIASES introduces first. */
 #ifndef WEFT_CLUSTER_MESSAGE_H
@@ -40,6 +40,9 @@ enum link_message {
     LINK_HOME,           /* home/internal.h */
     LINK_PATTERNS,       /* home/settings.h */
     LINK_MOVE,           /* shard/home_move.h */
+    /* PROTOCOL_0_3 */
+    LINK_ASK_SYNC, /* wal_sync.h */
+    LINK_SYNCED,   /* position | home term u64 | home index */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */
@@ -48,6 +51,11 @@ struct message_head {
     uint8_t kind;
     uint32_t body_sum, head_sum;
 } __attribute__((packed));
+
+/* The first protocol that has this kind of message. */
+unsigned link_message_protocol(enum link_message kind);
+/* Does `protocol` have each of these whole messages? */
+bool link_messages_belong_to(struct slice messages, unsigned protocol);
 
 /* The body is appended to `out` between these two. */
 size_t link_message_begin(struct buffer *out, enum link_message kind);

@@ -66,12 +66,14 @@ static void send_position(struct cluster_link *link, enum link_message kind, con
 void peer_gossip(struct cluster_link *link)
 {
     const struct membership_status *status = link->thread->status;
-    if (buffer_len(&link->out) > LINK_OUT_MAX) return;
+    if (link->protocol < member_table_rules(&status->table))
+        link_fail(link, CAUSE_VERSION); /* since it opened */
+    if (link->has_failed || buffer_len(&link->out) > LINK_OUT_MAX) return;
     clock_tell(link);
     size_t begun = begin(link, LINK_GOSSIP);
     uint8_t table[MEMBER_TABLE_BYTES_MAX];
     write_byte(&link->out, status->state);
-    buffer_append(&link->out, table, member_table_encode(&status->table, table));
+    buffer_append(&link->out, table, member_table_encode(&status->table, link->protocol, table));
     link_message_end(&link->out, begun);
 }
 
@@ -399,7 +401,7 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
                             .end = message + len,
                             .aliases = link->route->aliases,
                             .last_alias = link->last_alias};
-    switch (kind) {
+    switch (link_understands(link, kind) ? kind : LINK_REFUSAL) {
     case LINK_FRAME:
     case LINK_PART_FRAME: take_frame(link, message, len, kind == LINK_PART_FRAME); return;
     case LINK_SOURCES:
@@ -426,6 +428,8 @@ void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
     case LINK_PARCEL: take_parcel(link, &reader); break;
     case LINK_REPAIRED: atomic_fetch_add(&link->thread->shared->repairs_given, 1); break;
     case LINK_SUBSCRIBERS: subscribers_take(link, read_log(link, &reader), &reader); break;
+    case LINK_ASK_SYNC: wal_sync_take_question(link); break;
+    case LINK_SYNCED: wal_sync_take_answer(link, &reader); break;
     default: reader.failed = true;
     }
     if (reader.failed || reader.at != reader.end) link_fail(link, CAUSE_MALFORMED);

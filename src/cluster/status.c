@@ -60,10 +60,13 @@ void status_publish_table(struct cluster_thread *t)
         atomic_store(&member->client_port, entry->address.client_port);
         atomic_store(&member->origin, t->origins[node]);
         atomic_store(&member->version, entry->version);
+        if (entry->release) atomic_store(&member->release, entry->release);
         atomic_store(&member->state, !t->origins[node]                  ? CLUSTER_NO_MEMBER
                                      : entry->flags & MEMBER_IS_SERVING ? CLUSTER_MEMBER_SERVES
                                                                         : CLUSTER_MEMBER_JOINS);
     }
+    atomic_store(&t->shared->protocol, member_table_protocol(&t->status->table));
+    atomic_store(&t->shared->rules, member_table_rules(&t->status->table));
     atomic_store(&t->shared->id, t->status->table.cluster_id);
     atomic_store(&t->shared->state, (uint8_t)t->status->state);
 }
@@ -196,6 +199,9 @@ void status_publish_rest(struct cluster_thread *t)
         if (link->state != LINK_OPEN) continue;
         atomic_store(&cluster->nodes[link->log->node].is_compressed, link_compresses(link));
         atomic_store(&cluster->nodes[link->log->node].trip_us, link->trip_us);
+        /* That release does not put its version into the member table. */
+        if (link->protocol == PROTOCOL_0_2 && t->origins[link->log->node] == link->log->origin)
+            atomic_store(&cluster->nodes[link->log->node].release, release_number(0, 2, 0));
     }
     publish_horizon(t);
     publish_final_versions(t);

@@ -63,8 +63,16 @@ bool wait_unit_ends(struct shard *shard, const struct bitmap256 *held);
 void wait_answer_now(struct shard *shard, struct waiter *waiter, const char *text);
 /* A blocked command stops waiting and is dispatched anew, unless it is served first. */
 void wait_restart(struct shard *shard, struct session *session);
-/* For WAIT: the sum of all services' count_copies. */
-int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset);
+
+/* ---- WAIT and WAITAOF (copies.c) ---- */
+
+/* Replies at once if there are enough copies or the client cannot block, and otherwise makes it wait.
+ * `is_uncommitted`: its transaction or script has changes, of which there can be no copy yet. */
+void copies_wait(struct command_context *ctx, struct command_wait *wants, bool is_uncommitted);
+bool copies_answer_if_enough(struct shard *shard, struct session *session); /* one that waits so */
+/* The copies that there are now, however few. */
+void copies_reply(struct shard *shard, const struct session *session, const struct command_wait *wants,
+                  struct reply *reply);
 
 /* ---- scripts that run on another node; the shard holds no partition ---- */
 

@@ -42,8 +42,10 @@ struct service {
     void (*report)(const struct shard *shard, void *out);           /* fill in its part; not aligned */
     /* A client starts to wait, perhaps for this service: WAIT, WAITAOF, SAVE, SESSION WAIT. */
     void (*client_waits)(struct shard *shard, const struct command_wait *wants);
-    /* For WAIT: the other servers that have the session's changes, or everything before `offset`. */
-    int64_t (*count_copies)(const struct node *node, const struct session *session, uint64_t offset);
+    /* For WAIT and WAITAOF: the other servers that have the session's changes, as `wants` defines that. */
+    int64_t (*count_copies)(const struct node *node, const struct session *session,
+                            const struct command_wait *wants);
+    bool (*is_durable)(const struct shard *shard, uint64_t epoch); /* for WAITAOF: is this node's WAL? */
     int64_t (*buffered_bytes)(const struct node *node); /* memory that causes no eviction; any thread */
     int64_t (*adjust_clock_us)(const struct node *node, struct io *io, int64_t wall_us); /* any thread */
     void (*free_node)(struct node *node); /* after all shards are destroyed */

@@ -426,6 +426,7 @@ static void answer(struct shard *shard, struct session *session, const struct wa
         reply_raw(reply, w->reply.begin, reply_len(&w->reply));
         reply->failed |= w->reply.failed;
         home_shown_raise(&session->home_shown, w->home_shown);
+        if (w->command->flags & COMMAND_WRITE) session->logged = UINT64_MAX;
         if (w->home_shown.term && w->command->flags & COMMAND_WRITE)
             session->home_written = w->home_shown.index;
     } else {
@@ -434,8 +435,8 @@ static void answer(struct shard *shard, struct session *session, const struct wa
         if (w->with_error) {
             reply_error(reply, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
             count_error(shard, w->command, reply);
-        } else if (w->wants.peers) {
-            reply_integer(reply, wait_count_copies(shard->node, session, w->wants.offset));
+        } else if (w->wants.peers || w->wants.counts_wals) {
+            copies_reply(shard, session, &w->wants, reply);
         } else if (w->wants.too_late) {
             reply_raw(reply, w->wants.too_late, strlen(w->wants.too_late));
         } else {
@@ -476,14 +477,6 @@ bool wait_answer(struct shard *shard, struct session *session)
     }
     take_end(shard, session);
     return over;
-}
-
-int64_t wait_count_copies(const struct node *node, const struct session *session, uint64_t offset)
-{
-    int64_t count = 0;
-    for (const struct service *const *at = node->services; *at; at++)
-        if ((*at)->count_copies) count += (*at)->count_copies(node, session, offset);
-    return count;
 }
 
 bool wait_forget(struct shard *shard, struct session *session)

@@ -534,6 +534,8 @@ const PARTS = {
     async cluster() {
         await visit('nodes');
         await shows(/2 of 2[^]*no difference found/);
+        const version = cli('INFO server').match(/weft_version:(\S+)/)[1];
+        await shows(new RegExp(`version ${version}[^]*serving\\s+${version}[^]*serving\\s+${version}`));
         await press('Add a node');
         await answer('Meet', { Host: '127.0.0.1', 'Cluster port': String(given.link) });
         process.kill(given.third, 'SIGKILL');

@@ -146,7 +146,7 @@ static void open_side(struct side *side, const uint8_t *challenge)
     hmac_make(SECRET, strlen(SECRET), &text, sizeof text, proof);
     say(side, LINK_PROOF, proof, sizeof proof);
     say(side, LINK_ALIASES, origins, sizeof origins);
-    say(side, LINK_GOSSIP, gossip, 1 + member_table_encode(&table, gossip + 1));
+    say(side, LINK_GOSSIP, gossip, 1 + member_table_encode(&table, PROTOCOL_NEWEST, gossip + 1));
     side->is_open = true;
 }
 

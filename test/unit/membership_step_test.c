@@ -47,7 +47,7 @@ static uint64_t greet(uint64_t origin, uint64_t their_link)
 static void gossip(uint64_t link, enum membership_state state)
 {
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
-    size_t len = member_table_encode(&membership_status(m)->table, bytes);
+    size_t len = member_table_encode(&membership_status(m)->table, PROTOCOL_NEWEST, bytes);
     STEP(.kind = ON_GOSSIP, .link = link, .state = state, .table = {(const char *)bytes, len});
 }
 
@@ -195,14 +195,14 @@ static void gossip_entry(uint64_t link, struct member_entry entry)
     struct member_table table = {0};
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
     table.entries[origin_node(entry.origin)] = entry;
-    size_t len = member_table_encode(&table, bytes);
+    size_t len = member_table_encode(&table, PROTOCOL_NEWEST, bytes);
     STEP(.kind = ON_GOSSIP, .link = link, .state = MEMBERSHIP_SERVING, .table = {(const char *)bytes, len});
 }
 
 static void a_new_entry_ends_the_back_off(void **state)
 {
     uint64_t link = greet(0x202, 1);
-    gossip_entry(link, (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}, 0, "", {0}});
+    gossip_entry(link, (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}, 0, "", {0}, 0, 0});
     for (int dials = 0; dials < 6; dials++) {
         STEP(.kind = ON_CLOSED, .link = only(DO_DIAL)->link);
         while (dials < 5 && !count(DO_DIAL)) {
@@ -211,7 +211,7 @@ static void a_new_entry_ends_the_back_off(void **state)
         }
     }
     now_ms += MEMBERSHIP_TICK_MS;
-    gossip_entry(link, (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}, 0, "", {0}});
+    gossip_entry(link, (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}, 0, "", {0}, 0, 0});
     assert_string_equal(only(DO_DIAL)->address->host, "new");
 }
 
@@ -222,17 +222,29 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
         .origin = SELF, .cluster_id = 1, .has_automatic_id = true, .databases = 16});
     STEP(.kind = ON_LOADED);
     uint64_t link = greet(0x202, 1);
-    gossip_entry(
-        link,
-        (struct member_entry){
-            MEMBER_VERSION_NOTES + 10, SELF - ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}, 0, "", {0}});
+    gossip_entry(link, (struct member_entry){MEMBER_VERSION_NOTES + 10,
+                                             SELF - ORIGIN_NODES,
+                                             SELF,
+                                             MEMBER_HAS_AUTOMATIC_ID,
+                                             {0},
+                                             0,
+                                             "",
+                                             {0},
+                                             0,
+                                             0});
     assert_int_equal(only(DO_REPORT)->cause, CAUSE_DUPLICATE_ID);
     assert_int_equal(count(DO_RENUMBER), 0);
     now_ms += 1000;
-    gossip_entry(
-        link,
-        (struct member_entry){
-            MEMBER_VERSION_NOTES + 20, SELF + ORIGIN_NODES, SELF, MEMBER_HAS_AUTOMATIC_ID, {0}, 0, "", {0}});
+    gossip_entry(link, (struct member_entry){MEMBER_VERSION_NOTES + 20,
+                                             SELF + ORIGIN_NODES,
+                                             SELF,
+                                             MEMBER_HAS_AUTOMATIC_ID,
+                                             {0},
+                                             0,
+                                             "",
+                                             {0},
+                                             0,
+                                             0});
     assert_in_range(only(DO_RENUMBER)->node, 2, 63);
 }
 
@@ -244,7 +256,7 @@ static unsigned factor_after_start(int earlier, uint8_t configured)
     if (earlier >= 0)
         table.entries[1] = (struct member_entry){
             .version = MEMBER_VERSION_NOTES + 9, .origin = SELF + ORIGIN_NODES, .factor = (uint8_t)earlier};
-    const struct slice encoded = {(const char *)bytes, member_table_encode(&table, bytes)};
+    const struct slice encoded = {(const char *)bytes, member_table_encode(&table, PROTOCOL_NEWEST, bytes)};
     membership_destroy(m);
     m = membership_create(
         &(struct membership_options){.origin = SELF, .cluster_id = 1, .databases = 16, .factor = configured});
@@ -264,7 +276,8 @@ static unsigned factor_after_restart(uint64_t version, enum config_author author
     membership_destroy(m);
     m = membership_create(&(struct membership_options){
         .origin = SELF, .cluster_id = 1, .databases = 16, .factor = 1, .factor_author = author});
-    STEP(.kind = ON_LOADED, .table = {(const char *)bytes, member_table_encode(&table, bytes)});
+    STEP(.kind = ON_LOADED,
+         .table = {(const char *)bytes, member_table_encode(&table, PROTOCOL_NEWEST, bytes)});
     return membership_status(m)->table.factor;
 }
 
@@ -283,6 +296,54 @@ static void only_an_edited_factor_overrides_the_clusters(void **state)
     assert_int_equal(factor_after_start(2, 2), 3);
     assert_int_equal(factor_after_start(2, 1), 1);
     assert_int_equal(factor_after_start(2, 0), 0);
+}
+
+/* A later version, which speaks protocol 13 and has a rule of protocol 12. */
+static void start_later_version(unsigned seed_count)
+{
+    static const struct member_address seed = {.port = 7, .host = "seed"};
+    membership_destroy(m);
+    m = membership_create(&(struct membership_options){.origin = SELF,
+                                                       .cluster_id = 1,
+                                                       .databases = 16,
+                                                       .seeds = &seed,
+                                                       .seed_count = seed_count,
+                                                       .protocol = 13,
+                                                       .newest_rule = 12});
+    STEP(.kind = ON_LOADED);
+    assert_int_equal(membership_status(m)->state, MEMBERSHIP_SERVING);
+}
+
+static unsigned rules_after(uint64_t link, unsigned node, uint16_t protocol)
+{
+    const uint64_t version = membership_status(m)->table.entries[node].version + 1;
+    gossip_entry(link,
+                 (struct member_entry){.version = version, .origin = 0x200 + node, .protocol = protocol});
+    return member_table_rules(&membership_status(m)->table);
+}
+
+static void a_new_rule_starts_when_all_members_have_it_and_stays(void **state)
+{
+    start_later_version(0);
+    STEP(.kind = ON_TICK);
+    assert_int_equal(member_table_rules(&membership_status(m)->table), PROTOCOL_OLDEST); /* alone */
+    const uint64_t link = greet(0x202, 1);
+    assert_int_equal(rules_after(link, 3, 0), PROTOCOL_OLDEST); /* of 0.2.0, and not linked */
+    assert_int_equal(rules_after(link, 4, 11), PROTOCOL_OLDEST);
+    assert_int_equal(rules_after(link, 2, 13), PROTOCOL_OLDEST);
+    assert_int_equal(rules_after(link, 3, 13), 11);
+    assert_int_equal(count(DO_SAVE), 1);
+    STEP(.kind = ON_FORGET, .node = 4);
+    assert_int_equal(member_table_rules(&membership_status(m)->table), 12);
+    assert_int_equal(member_table_protocol(&membership_status(m)->table), 13);
+    assert_int_equal(rules_after(link, 3, 0), 12);
+}
+
+static void a_new_rule_waits_for_a_seed_that_may_be_older(void **state)
+{
+    start_later_version(1);
+    assert_int_equal(rules_after(greet(0x202, 1), 2, 13), PROTOCOL_OLDEST);
+    assert_int_equal(member_table_protocol(&membership_status(m)->table), 13);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -325,6 +386,8 @@ int main(void)
         TEST(a_route_that_advances_is_left_alone),
         TEST(a_new_entry_ends_the_back_off),
         TEST(a_node_that_leaves_does_not_claim_its_entry_again),
+        TEST(a_new_rule_starts_when_all_members_have_it_and_stays),
+        TEST(a_new_rule_waits_for_a_seed_that_may_be_older),
         TEST(only_a_repair_that_nothing_calls_for_is_anti_entropy),
         TEST(only_an_edited_factor_overrides_the_clusters),
         TEST(a_rewritten_factor_is_no_edit),

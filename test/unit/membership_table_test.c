@@ -33,7 +33,10 @@ static struct member_table draw_table(struct prng *prng)
         memset(entry->endpoint.hostname, 'n', prng_below(prng, 2));
         entry->factor = (uint8_t)prng_below(prng, 2);
         memset(entry->zone, 'z', prng_below(prng, 2));
+        entry->protocol = (uint16_t)prng_below(prng, 2);
+        entry->release = (uint32_t)prng_below(prng, 2);
     }
+    table.rules = (uint16_t)prng_below(prng, PROTOCOL_NEWEST + 1);
     return table;
 }
 
@@ -49,16 +52,17 @@ static bool are_equal(const struct member_table *a, const struct member_table *b
         if (x->version != y->version || x->origin != y->origin || x->replaces != y->replaces ||
             x->flags != y->flags || memcmp(&x->address, &y->address, sizeof x->address) ||
             memcmp(&x->endpoint, &y->endpoint, sizeof x->endpoint) || x->factor != y->factor ||
-            strcmp(x->zone, y->zone) != 0)
+            strcmp(x->zone, y->zone) != 0 || x->protocol != y->protocol || x->release != y->release)
             return false;
     }
-    return a->cluster_id == b->cluster_id && a->factor_version == b->factor_version && a->factor == b->factor;
+    return a->cluster_id == b->cluster_id && a->factor_version == b->factor_version &&
+           a->factor == b->factor && a->rules == b->rules;
 }
 
 static struct member_table join(const struct member_table *a, const struct member_table *b)
 {
     struct member_table both = *a;
-    enum member_join result = join_bytes(&both, member_table_encode(b, bytes));
+    enum member_join result = join_bytes(&both, member_table_encode(b, PROTOCOL_NEWEST, bytes));
     assert_int_equal(result, are_equal(a, &both) ? MEMBER_TABLE_UNCHANGED : MEMBER_TABLE_CHANGED);
     return both;
 }
@@ -103,8 +107,8 @@ static void the_encoding_is_fixed(void **state)
 {
     struct member_table expected = {.cluster_id = 9}, table = {0};
     expected.entries[2] =
-        (struct member_entry){5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}};
-    assert_int_equal(member_table_encode(&expected, bytes), SAMPLE_LEN + 4);
+        (struct member_entry){5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}, 0, 0};
+    assert_int_equal(member_table_encode(&expected, PROTOCOL_0_2, bytes), SAMPLE_LEN + 4);
     assert_memory_equal(bytes, sample, SAMPLE_LEN);
     assert_int_equal(join_bytes(&table, seal(SAMPLE_LEN)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
@@ -119,13 +123,45 @@ static void the_encoding_of_a_factor_and_a_zone_is_fixed(void **state)
                                  "\x02\x04west";
     struct member_table expected = {.cluster_id = 9, .factor_version = 4, .factor = 3};
     struct member_table table = {0};
-    expected.entries[2] = (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}};
-    assert_int_equal(member_table_encode(&expected, bytes), sizeof placed - 1 + 4);
+    expected.entries[2] =
+        (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}, 0, 0};
+    assert_int_equal(member_table_encode(&expected, PROTOCOL_0_2, bytes), sizeof placed - 1 + 4);
     assert_memory_equal(bytes, placed, sizeof placed - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
     bytes[sizeof placed - 2] = ',';
     assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_INVALID);
+}
+
+static void the_encoding_of_versions_is_fixed(void **state)
+{
+    static const char versioned[] = "\x03\x09\0\0\0\0\0\0\0"
+                                    "\0\0\x0a" /* no factor; the rules */
+                                    "\x42\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
+                                    "\x05\0\x01\x02\0" /* version, flags, ports, host */
+                                    "\x0b\x81\x06";    /* protocol, release */
+    struct member_table expected = {.cluster_id = 9, .rules = 10};
+    struct member_table table = {0};
+    expected.entries[2] =
+        (struct member_entry){5, 0x42, 0, 0, {1, 2, ""}, 0, "", {0}, 11, release_number(0, 3, 1)};
+    assert_int_equal(member_table_encode(&expected, PROTOCOL_0_3, bytes), sizeof versioned - 1 + 4);
+    assert_memory_equal(bytes, versioned, sizeof versioned - 1);
+    assert_int_equal(join_bytes(&table, seal(sizeof versioned - 1)), MEMBER_TABLE_CHANGED);
+    assert_true(are_equal(&table, &expected));
+}
+
+static void an_older_peer_that_relays_an_entry_does_not_erase_its_version(void **state)
+{
+    struct member_table known = {0};
+    struct member_table relayed = {0};
+    known.entries[2] =
+        (struct member_entry){.version = 5, .origin = 0x42, .protocol = PROTOCOL_0_3, .release = 7};
+    const size_t len = member_table_encode(&known, PROTOCOL_0_2, bytes);
+    assert_int_equal(join_bytes(&known, len), MEMBER_TABLE_UNCHANGED);
+    assert_int_equal(join_bytes(&relayed, len), MEMBER_TABLE_CHANGED);
+    assert_int_equal(member_table_protocol(&relayed), PROTOCOL_0_2);
+    relayed = join(&relayed, &known);
+    assert_int_equal(member_table_protocol(&relayed), PROTOCOL_0_3);
 }
 
 static void assert_refused(size_t len)
@@ -169,13 +205,15 @@ static void the_largest_table_fits(void **state)
     struct member_table table = {.cluster_id = UINT64_MAX, .factor_version = INT64_MAX}, empty = {0};
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         table.entries[node] =
-            (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}};
+            (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}, 0, 0};
         memset(table.entries[node].zone, 'z', MEMBER_ZONE_MAX - 1);
         memset(table.entries[node].address.host, 'h', MEMBER_ADDRESS_HOST_MAX - 1);
         table.entries[node].endpoint = (struct member_endpoint){UINT16_MAX, UINT16_MAX, 1, ""};
+        table.entries[node].protocol = UINT16_MAX;
+        table.entries[node].release = UINT32_MAX;
         memset(table.entries[node].endpoint.hostname, 'n', MEMBER_ADDRESS_HOST_MAX - 1);
     }
-    assert_true(member_table_encode(&table, bytes) <= MEMBER_TABLE_BYTES_MAX);
+    assert_true(member_table_encode(&table, PROTOCOL_NEWEST, bytes) <= MEMBER_TABLE_BYTES_MAX);
     struct member_table copy = join(&empty, &table);
     assert_true(are_equal(&copy, &table));
 }
@@ -198,6 +236,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(join_obeys_the_lattice_laws),
         cmocka_unit_test(the_encoding_is_fixed),
+        cmocka_unit_test(the_encoding_of_versions_is_fixed),
+        cmocka_unit_test(an_older_peer_that_relays_an_entry_does_not_erase_its_version),
         cmocka_unit_test(the_encoding_of_a_factor_and_a_zone_is_fixed),
         cmocka_unit_test(invalid_tables_change_nothing),
         cmocka_unit_test(the_largest_table_fits),

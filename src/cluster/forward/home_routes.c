@@ -76,6 +76,7 @@ void home_routes_begin(struct forward_shard *own)
 static bool has_moved(const struct forward_shard *own, const struct session *session)
 {
     const struct waiter *waiter = session->waiter;
+    if (waiter->wants.counts_wals) return false;
     if (waiter->wants.peers) return home_routes_has_far_write(own, session);
     const unsigned use = home_use_of_call(own->home_keys, waiter->command, waiter->argv, waiter->argc);
     if (use & HOME_MOVING || waiter->uses_home != ((use & HOME_NEEDED) != 0)) return true;

@@ -105,6 +105,7 @@ struct home_shared {
     _Atomic bool wants_home, is_witness, is_stopping, hands_over, wants_events;
     _Atomic uint64_t
         applied; /* the index up to which shard 0 has applied entries, and given them to the WAL */
+    _Atomic uint64_t applied_term; /* of that entry. Set after `applied` */
 
     /* To shard 0. */
     _Alignas(64) struct inbox to_shard;
@@ -155,6 +156,8 @@ bool home_create(struct cluster *cluster); /* false: no memory */
 void home_destroy(struct cluster *cluster);
 void home_step(struct cluster_thread *t); /* before the links send */
 int64_t home_due_us(const struct cluster_thread *t);
+/* The term and index of the newest entry that the shards have applied, or made. */
+struct home_mark home_applied_mark(const struct cluster_thread *t);
 void home_fill(struct cluster_link *link);
 void home_take_lease(struct cluster_link *link, struct reader *reader);   /* LINK_LEASE */
 void home_take_message(struct cluster_link *link, struct reader *reader); /* LINK_HOME */

@@ -82,6 +82,15 @@ bool home_leads(const struct home_thread *own, uint64_t term)
     return is_leading(own->status) && own->status->term == term && own->ring.newest.term == term;
 }
 
+struct home_mark home_applied_mark(const struct cluster_thread *t)
+{
+    const struct home_shared *home = &t->shared->home;
+    const struct home_thread *own = home->thread;
+    if (own->lease && home_leads(own, own->ring.newest.term)) return own->ring.newest;
+    const uint64_t term = atomic_load(&home->applied_term); /* first: the index is then no older */
+    return (struct home_mark){.term = term, .index = atomic_load(&home->applied)};
+}
+
 /* A node whose keys are void is like one that has just started. False: no memory. */
 static bool begin_lease(struct cluster_thread *t, struct home_mark mark)
 {

@@ -128,9 +128,18 @@ static void propose_factor(struct membership *m)
 static void claim_entry(struct membership *m)
 {
     struct member_entry *known = &m->status.table.entries[own_node(m)];
-    struct member_entry own = {
-        known->version,     m->status.origin, known->replaces, 0, m->announced, m->options.factor, "",
-        m->options.endpoint};
+    struct member_entry own = {known->version,
+                               m->status.origin,
+                               known->replaces,
+                               0,
+                               m->announced,
+                               m->options.factor,
+                               "",
+                               m->options.endpoint,
+                               0,
+                               0};
+    own.protocol = m->options.protocol;
+    own.release = m->options.release;
     memcpy(own.zone, m->options.zone, sizeof own.zone);
     if (m->status.drains) own.flags |= MEMBER_IS_DRAINING;
     if (m->options.is_witness) own.flags |= MEMBER_IS_WITNESS;
@@ -162,6 +171,19 @@ static void claim_entry(struct membership *m)
     if (own.flags & MEMBER_IS_SERVING && own.version < MEMBER_VERSION_NOTES)
         own.version = MEMBER_VERSION_NOTES;
     *known = own;
+    m->generation++;
+}
+
+/* A node that has not heard from all its seeds may not know of an older member, and one that is alone may
+ * yet be introduced to some. */
+static void start_new_rules(struct membership *m)
+{
+    struct member_table *table = &m->status.table;
+    if (m->options.newest_rule <= member_table_rules(table) || m->status.state != MEMBERSHIP_SERVING) return;
+    if (!m->status.has_all_seeds || !(m->status.nodes & ~node_bit(own_node(m)))) return;
+    const unsigned common = member_table_protocol(table);
+    if (common == member_table_rules(table)) return;
+    table->rules = common < m->options.newest_rule ? (uint16_t)common : m->options.newest_rule;
     m->generation++;
 }
 
@@ -369,6 +391,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
         links_dial(m);
         links_gossip(m);
         update_status(m);
+        start_new_rules(m);
         if (m->saved != m->generation) emit(m, DO_SAVE, NULL);
         m->saved = m->generation;
     }

@@ -40,6 +40,7 @@
  *  2. Every route has an open link, and an origin with an open link is routed over it.
  *  3. At most one repair runs, over an open link.
  *  4. Compaction leaves out a member only after the side table has outgrown the backlog size.
+ *  5. This node raises the table's `rules` only to a protocol that all members speak (protocol.h).
  *
  * One thread at a time. Tests: test/unit/membership_*_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
@@ -104,6 +105,8 @@ struct membership_options {
     enum config_author factor_author;
     char zone[MEMBER_ZONE_MAX];
     struct member_endpoint endpoint;
+    uint16_t protocol, newest_rule; /* PROTOCOL_NEWEST and PROTOCOL_NEWEST_RULE, except in tests */
+    uint32_t release;
 };
 
 /* What the two ends of a link exchange while they prove the secret. */

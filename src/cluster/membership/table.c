@@ -1,6 +1,7 @@
 /* The order of member entries, and the encoding and join of their table. See table.h. */
 #include "cluster/membership/table.h"
 
+#include "base/check.h"
 #include "base/crc.h"
 #include "crdt/lattice/codec.h"
 
@@ -11,7 +12,7 @@
 #define HAS_ENDPOINT  32
 #define HAS_CONSOLE   64
 
-enum { FORMAT_PLAIN = 1, FORMAT_WITH_FACTOR };
+enum { FORMAT_PLAIN = 1, FORMAT_WITH_FACTOR, FORMAT_WITH_VERSIONS };
 
 static bool is_word(const char *text, size_t len)
 {
@@ -49,7 +50,10 @@ int member_entry_compare(const struct member_entry *a, const struct member_entry
         if (fields[i][0] != fields[i][1]) return fields[i][0] < fields[i][1] ? -1 : 1;
     int order = strcmp(a->address.host, b->address.host);
     if (!order) order = strcmp(a->zone, b->zone);
-    return order ? order : strcmp(a->endpoint.hostname, b->endpoint.hostname);
+    if (!order) order = strcmp(a->endpoint.hostname, b->endpoint.hostname);
+    /* Last, so that nodes which do not know these fields order all else in the same way. */
+    if (!order) order = a->protocol - b->protocol;
+    return order ? order : (a->release > b->release) - (a->release < b->release);
 }
 
 static uint8_t *put(uint8_t *at, const void *bytes, size_t len)
@@ -64,11 +68,15 @@ static uint8_t *put_endpoint(uint8_t *at, const struct member_endpoint *endpoint
     return put(varint_put(varint_put(at, endpoint->tls_port), len), endpoint->hostname, len);
 }
 
-size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX])
+size_t member_table_encode(const struct member_table *table, unsigned protocol,
+                           uint8_t out[MEMBER_TABLE_BYTES_MAX])
 {
-    out[0] = table->factor_version ? FORMAT_WITH_FACTOR : FORMAT_PLAIN;
+    CHECK(protocol >= member_table_rules(table));
+    const bool has_versions = protocol >= PROTOCOL_0_3;
+    out[0] = has_versions ? FORMAT_WITH_VERSIONS : table->factor_version ? FORMAT_WITH_FACTOR : FORMAT_PLAIN;
     uint8_t *at = put(out + 1, &table->cluster_id, sizeof table->cluster_id);
-    if (table->factor_version) at = put(varint_put(at, table->factor_version), &table->factor, 1);
+    if (out[0] != FORMAT_PLAIN) at = put(varint_put(at, table->factor_version), &table->factor, 1);
+    if (has_versions) at = varint_put(at, table->rules);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct member_entry *entry = &table->entries[node];
         if (!entry->version) continue;
@@ -86,9 +94,11 @@ size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_
         at = put(varint_put(at, host_len), entry->address.host, host_len);
         if (has_placement) at = put(varint_put(put(at, &entry->factor, 1), zone_len), entry->zone, zone_len);
         if (has_endpoint) at = put_endpoint(at, endpoint);
-        if (!endpoint->console_port) continue;
-        at = varint_put(at, endpoint->console_port);
-        *at++ = (uint8_t)endpoint->console_has_tls;
+        if (endpoint->console_port) {
+            at = varint_put(at, endpoint->console_port);
+            *at++ = (uint8_t)endpoint->console_has_tls;
+        }
+        if (has_versions) at = varint_put(varint_put(at, entry->protocol), entry->release);
     }
     uint32_t checksum = crc32c(0, out, (size_t)(at - out));
     return (size_t)(put(at, &checksum, sizeof checksum) - out);
@@ -140,7 +150,14 @@ static void read_console(struct reader *reader, struct member_entry *entry)
     reader_require(reader, entry->endpoint.console_port && entry->endpoint.console_has_tls <= 1);
 }
 
-static void read_entry(struct reader *reader, struct member_entry *entry)
+static uint64_t read_at_most(struct reader *reader, uint64_t most)
+{
+    const uint64_t number = read_varint(reader);
+    reader_require(reader, number <= most);
+    return number;
+}
+
+static void read_entry(struct reader *reader, uint8_t format, struct member_entry *entry)
 {
     *entry = (struct member_entry){.origin = read_word(reader)};
     entry->replaces = read_word(reader);
@@ -152,15 +169,19 @@ static void read_entry(struct reader *reader, struct member_entry *entry)
     if (entry->flags & HAS_PLACEMENT) read_placement(reader, entry);
     if (entry->flags & HAS_ENDPOINT) read_endpoint(reader, entry);
     if (entry->flags & HAS_CONSOLE) read_console(reader, entry);
+    if (format == FORMAT_WITH_VERSIONS) {
+        entry->protocol = (uint16_t)read_at_most(reader, UINT16_MAX);
+        entry->release = (uint32_t)read_at_most(reader, UINT32_MAX);
+    }
     reader_require(reader, !(entry->flags & ~ALL_FLAGS));
     reader_require(reader, entry->version > 0 && entry->version <= INT64_MAX);
 }
 
-static bool are_entries_valid(struct reader reader)
+static bool are_entries_valid(struct reader reader, uint8_t format)
 {
     struct member_entry entry;
     for (unsigned previous = 0; reader_has_more(&reader); previous = origin_node(entry.origin)) {
-        read_entry(&reader, &entry);
+        read_entry(&reader, format, &entry);
         reader_require(&reader, origin_node(entry.origin) > previous);
     }
     return !reader.failed;
@@ -185,17 +206,21 @@ enum member_join member_table_join(struct member_table *table, struct slice enco
     const uint8_t format = read_byte(&reader);
     reader_require(&reader, checksum == crc32c(0, encoded.ptr, encoded.len));
     uint64_t cluster_id = read_word(&reader);
-    const uint64_t factor_version = format == FORMAT_WITH_FACTOR ? read_varint(&reader) : 0;
-    const uint8_t factor = format == FORMAT_WITH_FACTOR ? read_factor(&reader) : 0;
-    reader_require(&reader, format == FORMAT_PLAIN || (factor_version > 0 && factor_version <= INT64_MAX));
-    if (!are_entries_valid(reader)) return MEMBER_TABLE_INVALID;
+    const uint64_t factor_version = format != FORMAT_PLAIN ? read_at_most(&reader, INT64_MAX) : 0;
+    const uint8_t factor = format != FORMAT_PLAIN ? read_factor(&reader) : 0;
+    const uint16_t rules = format == FORMAT_WITH_VERSIONS ? (uint16_t)read_at_most(&reader, UINT16_MAX) : 0;
+    reader_require(&reader, format >= FORMAT_PLAIN && format <= FORMAT_WITH_VERSIONS);
+    reader_require(&reader, factor_version || (format != FORMAT_WITH_FACTOR && !factor));
+    if (!are_entries_valid(reader, format)) return MEMBER_TABLE_INVALID;
 
     bool has_changed = cluster_id && (!table->cluster_id || cluster_id < table->cluster_id);
     if (has_changed) table->cluster_id = cluster_id;
     has_changed |= join_factor(table, factor_version, factor);
+    has_changed |= rules > table->rules;
+    if (rules > table->rules) table->rules = rules;
     while (reader_has_more(&reader)) {
         struct member_entry entry;
-        read_entry(&reader, &entry);
+        read_entry(&reader, format, &entry);
         struct member_entry *known = &table->entries[origin_node(entry.origin)];
         if (member_entry_compare(&entry, known) <= 0) continue;
         *known = entry;
@@ -211,6 +236,18 @@ uint64_t member_table_nodes(const struct member_table *table)
         if (table->entries[node].version && !(table->entries[node].flags & MEMBER_IS_FORGOTTEN))
             nodes |= UINT64_C(1) << node;
     return nodes;
+}
+
+unsigned member_table_protocol(const struct member_table *table)
+{
+    const unsigned rules = member_table_rules(table);
+    unsigned least = 0;
+    for (uint64_t left = member_table_nodes(table); left; left &= left - 1) {
+        const unsigned protocol = table->entries[__builtin_ctzll(left)].protocol;
+        if (protocol <= rules) return rules;
+        if (!least || protocol < least) least = protocol;
+    }
+    return least ? least : rules;
 }
 
 unsigned member_table_free_id(const struct member_table *table, uint64_t random)

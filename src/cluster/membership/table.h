@@ -3,23 +3,26 @@
  * Entries are totally ordered, by version first, and a join keeps the greater one. So tables may arrive in
  * any order and any number of times. Versions are logical: no clock is involved.
  *
- *     table   format u8 | cluster ID u64 | [ factor's version | factor u8 ] | entries, by ascending node ID |
- *             CRC32C u32 of all that
+ *     table   format u8 | cluster ID u64 | [ factor's version | factor u8 ] | [ rules ] |
+ *             entries, by ascending node ID | CRC32C u32 of all that
  *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host |
  *             [ factor u8 | zone length | zone ] | [ TLS port | host name length | host name ] |
- *             [ console port | console has TLS u8 ]
+ *             [ console port | console has TLS u8 ] | [ protocol | release ]
  *
- * A table has format 2, and the factor, once one has been set. An entry has its optional parts if flags 8, 32
- * and 64 are set. Numbers without a width are varints. Pure. Tests: test/unit/membership_table_test.c. */
+ * Format 3 needs PROTOCOL_0_3, and has the factor, the rules and each entry's protocol and release. Otherwise
+ * a table has format 2, and the factor, once one has been set. An entry has its other optional parts if flags
+ * 8, 32 and 64 are set. Numbers without a width are varints. Pure. Tests:
+ * test/unit/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 #define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 
 #include "base/slice.h"
+#include "cluster/membership/protocol.h"
 #include "crdt/lattice/dot.h"
 
 #define MEMBER_ADDRESS_HOST_MAX 256 /* with the NUL */
 #define MEMBER_ZONE_MAX         64  /* with the NUL */
-#define MEMBER_TABLE_BYTES_MAX  (32 + ORIGIN_NODES * (52 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
+#define MEMBER_TABLE_BYTES_MAX  (36 + ORIGIN_NODES * (60 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
 /* A process of release 0.3.0 or later raises its entry's version to this when it serves. So the next one can
  * tell, in the encoding of 0.2.0, whether its predecessor's CONFIG REWRITE would have left a note. */
 #define MEMBER_VERSION_NOTES (UINT64_C(1) << 20)
@@ -54,6 +57,9 @@ struct member_entry {
     uint8_t factor;                /* in the configuration that the process started with; 0: all */
     char zone[MEMBER_ZONE_MAX];
     struct member_endpoint endpoint;
+    /* Both are 0 if the entry has come in an older format; the same entry with them is the greater one. */
+    uint16_t protocol; /* the newest that the process speaks */
+    uint32_t release;  /* release_number() */
 };
 
 /* All zeros is an empty table. */
@@ -61,6 +67,7 @@ struct member_table {
     uint64_t cluster_id;     /* for CLUSTER MYID and CLUSTER NODES; the lowest wins. 0: none yet */
     uint64_t factor_version; /* the highest wins, and of equal ones the larger factor. 0: never set */
     uint8_t factor;          /* the replication factor; 0: all */
+    uint16_t rules;          /* see protocol.h; the highest wins. Read it with member_table_rules() */
     struct member_entry entries[ORIGIN_NODES];
 };
 
@@ -76,7 +83,17 @@ bool member_host_is_valid(const char host[MEMBER_ADDRESS_HOST_MAX]);
 bool member_zone_is_valid(struct slice zone); /* by the same rules */
 int member_entry_compare(const struct member_entry *a, const struct member_entry *b);
 
-size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX]);
+/* The protocol whose rules of merging and voting are in force. Every member speaks at least this one. */
+static inline unsigned member_table_rules(const struct member_table *table)
+{
+    return table->rules > PROTOCOL_OLDEST ? table->rules : PROTOCOL_OLDEST;
+}
+
+/* The newest protocol that all members are known to speak. */
+unsigned member_table_protocol(const struct member_table *table);
+/* For a reader that speaks `protocol`, which is at least member_table_rules(). */
+size_t member_table_encode(const struct member_table *table, unsigned protocol,
+                           uint8_t out[MEMBER_TABLE_BYTES_MAX]);
 /* Joins an encoded table. If any part of it is invalid, nothing changes. */
 enum member_join member_table_join(struct member_table *table, struct slice encoded);
 /* A bit for each node that has an entry and is not forgotten. */

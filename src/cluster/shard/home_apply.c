@@ -174,9 +174,10 @@ void home_apply_some(struct home_shard *own)
     if (shard_env(shard)->has_effects) wait_unit_ends(shard, &held);
     memory_account_home(shard);
     memory_note_arrival(shard);
-    const uint64_t applied = own->store->mark.index;
+    const struct home_mark applied = own->store->mark;
     take_leave(shard, locked);
-    atomic_store(&own->shared->applied, applied);
+    atomic_store(&own->shared->applied, applied.index);
+    atomic_store(&own->shared->applied_term, applied.term);
     if (own->first || has_more)
         own->due_us = SERVICE_AT_ONCE;
     else if (!own->has_copies)

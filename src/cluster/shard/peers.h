@@ -50,7 +50,7 @@ struct peers_shard {
     bool has_reopened; /* the node serves again, and blocked clients have not looked at their keys */
     struct peers_difference difference;
     /* clients in WAIT and SESSION WAIT */
-    bool awaits_acks, awaits_positions, has_new_waiter;
+    bool awaits_acks, awaits_syncs, awaits_positions, has_new_waiter;
 };
 
 static inline struct peers_shard *peers_state(const struct shard *shard)
@@ -135,7 +135,8 @@ void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t 
 void peers_sources_run(struct shard *shard); /* on shard 0, after its visits */
 
 /* ---- peers_wait.c ---- */
-int64_t peers_count_copies(const struct node *node, const struct session *session, uint64_t offset);
+int64_t peers_count_copies(const struct node *node, const struct session *session,
+                           const struct command_wait *wants);
 void peers_client_waits(struct shard *shard, const struct command_wait *wants);
 void peers_answer_waiters(struct peers_shard *own);
 

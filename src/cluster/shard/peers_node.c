@@ -50,15 +50,29 @@ static void set_extent(void *context, bool is_share)
     if (log && atomic_exchange(&log->extent, extent) != extent) log_wake(log);
 }
 
+static uint64_t sync_wal(void *context)
+{
+    const struct node *node = context;
+    const uint64_t epoch = log_await(node->log);
+    log_wake(node->log);
+    return epoch;
+}
+
+static enum cluster_storing look_at_wal(void *context, uint64_t epoch)
+{
+    const struct node *node = context;
+    if (atomic_load(&node->log->durable) >= epoch && atomic_load(&node->log->has_base))
+        return CLUSTER_HAS_STORED;
+    return atomic_load(&node->cluster->is_logged) ? CLUSTER_STORES : CLUSTER_CANNOT_STORE;
+}
+
 /* A ticket is twice an epoch of the WAL, or twice a snapshot's number plus one. 0: nothing is stored. */
 static uint64_t ask_to_store(void *context)
 {
     const struct node *node = context;
     if (!atomic_load(&node->cluster->is_stored)) return 0;
     if (!atomic_load(&node->cluster->is_logged)) return 2 * (uint64_t)log_ask_image(node->log) + 1;
-    const uint64_t epoch = log_await(node->log);
-    log_wake(node->log);
-    return 2 * epoch;
+    return 2 * sync_wal(context);
 }
 
 static enum cluster_storing look_at_storing(void *context, uint64_t ticket)
@@ -71,9 +85,7 @@ static enum cluster_storing look_at_storing(void *context, uint64_t ticket)
     }
     const bool has_factor = atomic_load(&node->cluster->spread.factor) != 0;
     if (node->archive && !archive_has_secured(node->archive, ticket / 2, has_factor)) return CLUSTER_STORES;
-    if (!ticket || (atomic_load(&log->durable) >= ticket / 2 && atomic_load(&log->has_base)))
-        return CLUSTER_HAS_STORED;
-    return atomic_load(&node->cluster->is_logged) ? CLUSTER_STORES : CLUSTER_CANNOT_STORE;
+    return ticket ? look_at_wal(context, ticket / 2) : CLUSTER_HAS_STORED;
 }
 
 /* ---- settings ---- */
@@ -141,6 +153,8 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .wake_shards = wake_shards,
                                 .say = say,
                                 .set_extent = set_extent,
+                                .sync_wal = sync_wal,
+                                .look_at_wal = look_at_wal,
                                 .ask_to_store = ask_to_store,
                                 .look_at_storing = look_at_storing};
     int code = 0;

@@ -28,7 +28,7 @@ async function summary() {
     const i = await info(), peers = infoRows(i, 'peer'), down = peers.filter((p) => p.link !== 'up').length;
     const relayed = Number(i.cluster_relayed_peers), missing = [down > relayed && `${down - relayed} unreachable`, relayed && `${relayed} relayed`];
     return [Object.keys(i).filter((field) => /^trouble\d/.test(field)).map((field) => h('p.trouble', readable(i[field]))), tiles([
-        ['This node', i.cluster_node_id, `${HEALTH[i.cluster_health] ?? i.cluster_state}, ${i.cluster_consistency}`],
+        ['This node', i.cluster_node_id, `${HEALTH[i.cluster_health] ?? i.cluster_state}, ${i.cluster_consistency}, version ${i.weft_version}`],
         ['Peers', `${peers.length - down} of ${peers.length}`, missing.filter(Boolean).join(', ') || 'all connected'],
         ['Maximum lag', millis(Math.max(0, ...peers.map((p) => p.lag_ms))), `${size(i.cluster_backlog_bytes)} of backlog`],
         ['Replication memory', size(i.cluster_memory_bytes), `confirmed by all ${millis(i.cluster_horizon_age_ms)} ago`]])];
@@ -36,7 +36,7 @@ async function summary() {
 
 const peers = async () => table('Peers', [
     ['Node', (p) => h('b', p.id)], ['Address', (p) => address(p.host, p.port), 'code'],
-    ['State', state, 'tight'],
+    ['State', state, 'tight'], ['Version', (p) => p.version],
     ['Lag', (p) => millis(p.lag_ms), 'number'], ['Changes behind', (p) => count(p.lag_changes), 'number'],
     ['Round trip', (p) => micros(p.round_trip_us), 'number'], ['Clock skew', (p) => millis(p.skew_ms), 'number'],
     ['Actions', (p) => p.link !== 'up' && p.relayed !== 'yes' && button('Forget', () => forget(p), '.small', `Forget node ${p.id}`), 'actions'],

@@ -31,6 +31,7 @@ struct persist_shard {
     struct node *node;
     struct log_lane *lane;     /* NULL: the node keeps nothing */
     struct bitmap256 changed;  /* partitions, by the unit that runs */
+    uint64_t last_epoch;       /* of the operation that it committed last */
     uint64_t durable;          /* as it was when it looked last */
     uint64_t answered_durable; /* ... and at the last look at the clients that wait */
     uint64_t dirty_told;       /* of env.stats.dirty */
@@ -139,6 +140,9 @@ static void commit(struct shard *shard, void *state)
     } else {
         epoch = log_lane_end(&node->log->epochs, lane);
     }
+    struct session *session = dispatch_current_session(shard);
+    if (session) session->logged = epoch;
+    own->last_epoch = epoch;
     for (unsigned word = 0; word < 4; word++) {
         for (uint64_t bits = own->changed.words[word]; bits; bits &= bits - 1) {
             unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
@@ -240,6 +244,23 @@ uint64_t persist_await(struct shard *shard)
     return log_await(shard_node(shard)->log);
 }
 
+bool persist_is_durable(const struct shard *shard, uint64_t epoch)
+{
+    struct log *log = shard_node(shard)->log;
+    return log && shard_config(shard)->appendonly && own_state(shard)->follows &&
+           atomic_load(&log->durable) >= epoch && atomic_load(&log->has_base);
+}
+
+uint64_t persist_last_epoch(const struct shard *shard)
+{
+    return own_state(shard)->last_epoch;
+}
+
+void persist_wake_after_sync(struct shard *shard)
+{
+    atomic_fetch_or(&shard_node(shard)->log_waiters, UINT64_C(1) << shard_index(shard));
+}
+
 void persist_count_changes(struct shard *shard)
 {
     uint64_t dirty = shard_env(shard)->stats.dirty;
@@ -322,7 +343,7 @@ static void stop(struct shard *shard)
 static void client_waits(struct shard *shard, const struct command_wait *wants)
 {
     struct persist_shard *own = own_state(shard);
-    if (wants->epoch || wants->image) own->awaits_log = own->awaits_log_anew = true;
+    if (wants->needs_wal || wants->image) own->awaits_log = own->awaits_log_anew = true;
 }
 
 /* The client of a SHUTDOWN is closed with all others, unless the stop has failed or was aborted. */
@@ -352,15 +373,15 @@ static void answer_waiters(struct shard *shard, struct persist_shard *own)
         const struct command_wait *wants = &s->waiter->wants;
         if (s->waiter->command->handler == cmd_shutdown)
             answer_shutdown(shard, s->waiter);
-        else if (wants->epoch && !shard_config(shard)->appendonly)
+        else if (wants->needs_wal && !shard_config(shard)->appendonly)
             wait_answer_now(shard, s->waiter, "-" PERSIST_NO_LOG "\r\n");
-        else if (wants->epoch && wants->epoch <= durable)
-            wait_answer_now(shard, s->waiter, "*2\r\n:1\r\n:0\r\n");
+        else if (wants->needs_wal)
+            own->awaits_log |= !copies_answer_if_enough(shard, s);
         else if (wants->image && (int32_t)(done - wants->image) >= 0)
             wait_answer_now(shard, s->waiter,
                             atomic_load(&log->report.image_failed) ? "-ERR\r\n" : "+OK\r\n");
         else
-            own->awaits_log |= wants->epoch || wants->image;
+            own->awaits_log |= wants->image != 0;
     }
 }
 
@@ -557,6 +578,7 @@ const struct service persist_service = {
     .stop = stop,
     .absorb = absorb,
     .client_waits = client_waits,
+    .is_durable = persist_is_durable,
     .sources_changed = take_sources,
     .buffered_bytes = persist_buffered_bytes,
     .due_us = due_us,

@@ -90,6 +90,9 @@ void persist_report(const struct node *node, struct persist_report *out);
 int64_t persist_buffered_bytes(const struct node *node); /* that wait for the WAL */
 int64_t persist_saved_s(const struct node *node);        /* wall clock: the last image, or the start */
 uint64_t persist_await(struct shard *shard); /* all that is done now becomes durable soon: up to this epoch */
+uint64_t persist_last_epoch(const struct shard *shard); /* of the last change that this shard has logged */
+bool persist_is_durable(const struct shard *shard, uint64_t epoch); /* never without `appendonly yes` */
+void persist_wake_after_sync(struct shard *shard); /* the next one. Call it before persist_is_durable() */
 
 /* For the simulator: the partitions that the running operation has changed and not committed yet. */
 struct bitmap256 persist_uncommitted(const struct shard *shard);

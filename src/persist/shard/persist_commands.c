@@ -1,4 +1,4 @@
-/* SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE, WAITAOF; `save` rules and what makes a log be written anew; saving
+/* SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE; `save` rules and what makes a log be written anew; saving
  * before a stop. An image serves them all: persist/wal/log.h. Tests: test/blackbox/persistence_test.py. */
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
@@ -95,26 +95,6 @@ bool persist_has_files(const struct node *node)
 void cmd_lastsave(struct command_context *ctx)
 {
     reply_integer(ctx->reply, persist_saved_s(shard_node(ctx->shard)));
-}
-
-/* WAITAOF numlocal numreplicas timeout. Replicas are not counted: who asks for some waits until the time is
- * over. */
-void cmd_waitaof(struct command_context *ctx)
-{
-    static const char none[] = "*2\r\n:0\r\n:0\r\n";
-    int64_t local, replicas, timeout_ms;
-    if (!command_arg_range(ctx, 1, 0, 1, &local, NULL) ||
-        !command_arg_range(ctx, 2, 0, INT64_MAX, &replicas, NULL) ||
-        !command_arg_timeout_ms(ctx, 3, &timeout_ms))
-        return;
-    if (local && !ctx->config->appendonly) {
-        reply_error(ctx->reply,
-                    "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
-        return;
-    }
-    struct command_wait wait = {.timeout_ms = timeout_ms, .too_late = none};
-    if (local && !replicas) wait.epoch = persist_await(ctx->shard);
-    if (!(local || replicas) || !command_wait(ctx, &wait)) reply_raw(ctx->reply, none, sizeof none - 1);
 }
 
 /* ---- rules ---- */

@@ -164,15 +164,6 @@ uint64_t followers_offset(const struct node *node)
     return all ? feed_order_offset(&all->order) : 0;
 }
 
-int64_t followers_with(const struct node *node, uint64_t offset)
-{
-    const struct followers *all = followers_of(node);
-    int64_t count = 0;
-    if (!all || atomic_load(&all->order.loss) != FEED_WHOLE) return 0; /* what is lost has no offset */
-    for (int i = 0; i < FOLLOWERS_MAX; i++) count += atomic_load(&all->of[i].confirmed) >= (int64_t)offset;
-    return count;
-}
-
 int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us)
 {
     const struct followers *all = followers_of(node);
@@ -185,9 +176,15 @@ int64_t followers_count_good(const struct node *node, const struct config *confi
     return count;
 }
 
-static int64_t count_copies(const struct node *node, const struct session *session, uint64_t offset)
+static int64_t count_copies(const struct node *node, const struct session *session,
+                            const struct command_wait *wants)
 {
-    return followers_with(node, offset);
+    const struct followers *all = followers_of(node);
+    int64_t count = 0;
+    if (!all || atomic_load(&all->order.loss) != FEED_WHOLE) return 0; /* what is lost has no offset */
+    for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
+        count += atomic_load(wants->counts_wals ? &f->synced : &f->confirmed) >= (int64_t)wants->offset;
+    return count;
 }
 
 static void client_waits(struct shard *shard, const struct command_wait *wants)
@@ -199,7 +196,6 @@ static void client_waits(struct shard *shard, const struct command_wait *wants)
 static void answer_waiters(struct shard *shard, struct followers *all)
 {
     struct followers_lane *own = &all->lanes[shard_index(shard)];
-    char text[24];
     atomic_fetch_or(&all->waiters, UINT64_C(1) << shard_index(shard)); /* before it looks */
     uint32_t news = atomic_load(&all->news);
     if (!followers_state(shard)->awaits_followers_anew && news == own->answered) return;
@@ -211,12 +207,7 @@ static void answer_waiters(struct shard *shard, struct followers *all)
     followers_state(shard)->awaits_followers = followers_state(shard)->awaits_followers_anew = false;
     for (struct session *s = shard_sessions(shard); s; s = s->all_next) {
         if (s->block != SESSION_WAITS_KEYS || !s->waiter->wants.peers) continue;
-        int64_t count = wait_count_copies(shard_node(shard), s, s->waiter->wants.offset);
-        snprintf(text, sizeof text, ":%lld\r\n", (long long)count);
-        if (count >= s->waiter->wants.peers)
-            wait_answer_now(shard, s->waiter, text);
-        else
-            followers_state(shard)->awaits_followers = true;
+        if (!copies_answer_if_enough(shard, s)) followers_state(shard)->awaits_followers = true;
     }
 }
 

@@ -35,8 +35,6 @@ void followers_begin_all(struct shard *shard);
 void followers_repeat(const struct command_context *ctx, const struct slice *argv, int argc);
 /* Of the stream: all that has been changed is before it. */
 uint64_t followers_offset(const struct node *node);
-/* How many have said that they have all before this offset. */
-int64_t followers_with(const struct node *node, uint64_t offset);
 /* How many say how far they are, and were heard within min-replicas-max-lag. */
 int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us);
 

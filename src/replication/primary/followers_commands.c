@@ -25,6 +25,10 @@ static void take_ack(struct command_context *ctx, struct slice text)
     if (offset > atomic_load(&follower->acked)) atomic_store(&follower->acked, offset);
     atomic_store(&follower->heard_us, shard_monotonic_us(ctx->shard));
     ctx->session->wish->has_acked = true;
+    uint64_t synced;
+    if (ctx->argc > 4 && command_arg_is(ctx, 3, "fack") &&
+        number_parse_u64(ctx->argv[4].ptr, ctx->argv[4].len, &synced) && synced <= offset)
+        ctx->session->wish->synced_below = synced + 1;
 }
 
 /* It stands in lines of INFO and of the log. */

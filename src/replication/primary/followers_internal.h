@@ -19,6 +19,7 @@ struct follower_wish {
     bool only_snapshot;
     bool counts;               /* PSYNC: it knows offsets, and says how far it is */
     bool has_acked;            /* ... and has done so */
+    uint64_t synced_below;     /* its last FACK plus 1; 0: there was none */
     char id[NODE_ID_LEN + 1];  /* of the history that it would go on with; "": none */
     int64_t offset;            /* ... of which it has all before this */
     struct follower *follower; /* NULL: it has no place */
@@ -47,6 +48,7 @@ struct follower {
     _Atomic int state;         /* enum follower_state */
     _Atomic uint64_t acked;    /* offset */
     _Atomic int64_t confirmed; /* ... or more, where nothing has changed since; -1: it has not said any */
+    _Atomic int64_t synced;    /* the same for what is in its synced AOF or WAL */
     _Atomic int64_t heard_us;
     _Atomic uint64_t host[FOLLOWER_HOST_MAX / 8];
     _Atomic uint16_t port;

@@ -45,6 +45,7 @@ static void release(struct follower *f, bool may_return)
     struct session *session = f->session;
     may_return &= follower_is(f, FOLLOWER_ONLINE) && session->wish->counts;
     atomic_store(&f->confirmed, -1);
+    atomic_store(&f->synced, -1);
     atomic_store(&f->state, may_return ? FOLLOWER_AWAY : FOLLOWER_NONE);
     atomic_store(&f->heard_us, shard_monotonic_us(session->shard));
     if (!f->reading) leave_copy(session->shard, f);
@@ -317,7 +318,10 @@ static struct followers *create(struct shard *shard)
     snprintf(all->name, sizeof all->name, "temp-%.16s.backlog", shard_node(shard)->run_id);
     all->backlog_wait.done = backlog_has_done;
     all->backlog = (struct backlog){.io = shard_io(shard), .user = &all->backlog_wait, .name = all->name};
-    for (int i = 0; i < FOLLOWERS_MAX; i++) atomic_init(&all->of[i].confirmed, -1);
+    for (int i = 0; i < FOLLOWERS_MAX; i++) {
+        atomic_init(&all->of[i].confirmed, -1);
+        atomic_init(&all->of[i].synced, -1);
+    }
     atomic_store_explicit(&shard_node(shard)->followers, all, memory_order_release);
     service_activate_everywhere(shard_node(shard), &followers_service);
     return all;
@@ -420,15 +424,20 @@ static void send_stream(struct shard *shard, struct backlog *backlog, struct fol
 }
 
 /* What has changed nothing needs no confirmation. */
-static void confirm(struct shard *shard, struct followers *all, struct follower *f)
+static void raise_to(struct shard *shard, struct followers *all, _Atomic int64_t *known, uint64_t offset)
 {
-    uint64_t acked = atomic_load(&f->acked);
-    int64_t confirmed =
-        (int64_t)(acked >= all->changed && acked < all->backlog.end ? all->backlog.end : acked);
-    if (!f->session->wish->has_acked || confirmed <= atomic_load(&f->confirmed)) return;
-    atomic_store(&f->confirmed, confirmed);
+    if (offset >= all->changed && offset < all->backlog.end) offset = all->backlog.end;
+    if ((int64_t)offset <= atomic_load(known)) return;
+    atomic_store(known, (int64_t)offset);
     atomic_fetch_add(&all->news, 1);
     node_knock(shard_node(shard), atomic_exchange(&all->waiters, 0));
+}
+
+static void confirm(struct shard *shard, struct followers *all, struct follower *f)
+{
+    const struct follower_wish *wish = f->session->wish;
+    if (wish->has_acked) raise_to(shard, all, &f->confirmed, atomic_load(&f->acked));
+    if (wish->synced_below) raise_to(shard, all, &f->synced, wish->synced_below - 1);
 }
 
 /* Why the stream has nothing for it any more; NULL: it has. */

@@ -52,6 +52,11 @@ struct replica {
     struct reply out; /* is being sent, unless empty */
     /* the stream */
     struct player player;
+    struct {                   /* for the primary's WAITAOF; all zeros while the link is down */
+        int64_t synced_below;  /* the WAL has the stream up to an offset: that plus 1 */
+        int64_t awaited_below; /* ... and will have this much at `epoch` */
+        uint64_t epoch;
+    } wal;
     /* monotonic */
     int64_t due_us, dial_us, heard_us, hungry_us, spoken_us, down_us;
     int64_t stream_awaited_us; /* since then the master may be waiting for an ACK; 0: it is not */

@@ -9,6 +9,7 @@
 #include "replication/replica/replica_internal.h"
 
 #include "config/config_text.h"
+#include "persist/shard/persist.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -492,6 +493,25 @@ static int64_t next_ack_us(const struct replica *r)
     return r->spoken_us + (interval_us < WORD_US ? interval_us : WORD_US);
 }
 
+/* Reports progress of the WAL without delay. Unlike a client's WAITAOF, it leaves syncs to `appendfsync`. */
+static void follow_wal(struct replica *r)
+{
+    if (!shard_config(r->shard)->appendonly || replica_role(r->shard) & REPLICA_DOWN) {
+        memset(&r->wal, 0, sizeof r->wal);
+        return;
+    }
+    while (r->wal.synced_below <= r->place.offset) {
+        if (r->wal.awaited_below == r->wal.synced_below) {
+            r->wal.awaited_below = r->place.offset + 1;
+            r->wal.epoch = persist_last_epoch(r->shard);
+        }
+        persist_wake_after_sync(r->shard);
+        if (!persist_is_durable(r->shard, r->wal.epoch)) return;
+        r->wal.synced_below = r->wal.awaited_below;
+        r->owes_word = true;
+    }
+}
+
 /* How far it has come; while a snapshot is loaded only that it lives. */
 static void give_word(struct replica *r)
 {
@@ -501,6 +521,8 @@ static void give_word(struct replica *r)
     if (r->copy && replica_role(r->shard) & REPLICA_DOWN) {
         REPLY_RAW_LITERAL(&r->out, "\n");
         send_out(r);
+    } else if (r->wal.synced_below) {
+        send_words(r, "REPLCONF ACK %" PRId64 " FACK %" PRId64, r->place.offset, r->wal.synced_below - 1);
     } else {
         send_words(r, "REPLCONF ACK %" PRId64, r->place.offset);
     }
@@ -533,6 +555,7 @@ void replica_step(struct shard *shard)
         r->hungry_us = now_us;
     else if (is_linked(r))
         judge_silence(r);
+    follow_wal(r);
     give_word(r);
     control_flow(r, pace == REPLICA_HUNGERS);
     if (pace == REPLICA_GOES_ON || (pace == REPLICA_HUNGERS && !is_linked(r)))
