@@ -105,8 +105,10 @@ queues: deps-test build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster
 network: deps-test build/weft-server
 	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/network_test.py --shards 2
 
-#: upgrade             test upgrades of a cluster of release 0.1.0, which it builds once
-upgrade: deps-test build/weft-server ; $(PY) test/blackbox/upgrade_test.py --shards 2
+#: upgrade             test upgrades of clusters of the releases 0.2.0 and 0.1.0, which it builds once
+upgrade: deps-test build/weft-server
+	$(PY) test/blackbox/rolling_upgrade_test.py --shards 2
+	$(PY) test/blackbox/upgrade_test.py --shards 2
 
 #: migration           migrate live from and to Redis 7.0, 8.0 and Valkey 9, with COMMANDS=500000 each, from SEED
 migration: COMMANDS ?= 500000

@@ -1,13 +1,9 @@
 #!/usr/bin/python3
 """Upgrades of a cluster of real 0.1.0 processes: rolling under load, and after a full stop with unequal disks.
 
-    test/blackbox/upgrade_test.py [--server PATH] [name ...]        make upgrade
-
-Release 0.1.0 is built once, into build/old/, unless WEFT_OLD_SERVER names its weft-server."""
+    test/blackbox/upgrade_test.py [--server PATH] [name ...]        make upgrade"""
 import collections
-import functools
 import os
-import shutil
 import subprocess
 import tempfile
 import threading
@@ -17,47 +13,16 @@ import resp
 import tls_test
 from cluster import Cluster, at_once
 from forward_test import check_forwarding, is_upgraded
-from harness import Skip, Suite, equal, true, wait_until
-from server import PATIENCE_S, ROOT, free_port
+from harness import Suite, equal, true, wait_until
+from releases import begin, end, released_server, replace
+from server import free_port
 
 suite = Suite('upgrade')
-RELEASE = '606ba13'
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 
 
-@functools.cache
 def old_server():
-    if os.environ.get('WEFT_OLD_SERVER'):
-        return os.environ['WEFT_OLD_SERVER']
-    folder = os.path.join(ROOT, 'build', 'old', RELEASE)
-    binary, source = os.path.join(folder, 'weft-server'), os.path.join(folder, 'source')
-    if not os.path.exists(binary):
-        if subprocess.run(['git', 'cat-file', '-e', RELEASE], cwd=ROOT, stderr=subprocess.DEVNULL).returncode:
-            raise Skip('this clone lacks the commit of release 0.1.0')
-        shutil.rmtree(source, ignore_errors=True)
-        os.makedirs(source)
-        subprocess.run('git archive %s | tar -x -C %s' % (RELEASE, source), shell=True, cwd=ROOT, check=True)
-        subprocess.run(['make', '-s', '-j2', '-C', source, 'build/weft-server'], check=True)
-        shutil.copy(os.path.join(source, 'build', 'weft-server'), binary)
-        shutil.rmtree(source)
-    return binary
-
-
-def end(s):
-    s.process.terminate()
-    equal(s.process.wait(PATIENCE_S), 0, s.log_tail())
-    s.kill()
-
-
-def begin(s, binary):
-    s.binary = os.path.abspath(binary)
-    os.replace(s.log_path, s.log_path + '.before')
-    s.start()
-
-
-def replace(s, binary):
-    end(s)
-    begin(s, binary)
+    return released_server('0.1.0')
 
 
 def run(s, *commands):
