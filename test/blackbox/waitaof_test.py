@@ -98,6 +98,18 @@ def replicas_count_if_they_have_synced(t):
 
 
 @suite.test
+def a_primary_that_becomes_a_replica_ends_the_wait(t):
+    s = t.start()
+    for words in ('WAITAOF', 0, 1, 0), ('WAIT', 1, 0):
+        c = s.conn()
+        c('REPLICAOF', 'NO', 'ONE')
+        c.send([words])
+        wait_until(lambda: s.info('clients')['blocked_clients'] == '1', 10, 'it waits')
+        s.conn()('REPLICAOF', '127.0.0.1', t.server.port)
+        true(c.read()[1].startswith(b'UNBLOCKED'), words)
+
+
+@suite.test
 def a_redis_primary_counts_weft_once_the_write_is_on_its_disk(t):
     disk = Disk('preload')
     primary = masters.real(t, 'redis8')

@@ -40,11 +40,12 @@ bool replica_is_heard(const struct shard *shard)
     return true;
 }
 
-/* They would take away what the master's next command counts on. */
+/* They would take away what the master's next command counts on, or wait for replicas in vain. */
 static void unblock_writers(struct shard *shard)
 {
     for (struct session *s = shard_sessions(shard); s; s = s->all_next)
-        if (s->block == SESSION_WAITS_KEYS && s->waiter->command->flags & COMMAND_WRITE)
+        if (s->block == SESSION_WAITS_KEYS &&
+            (s->waiter->command->flags & COMMAND_WRITE || s->waiter->wants.peers))
             wait_answer_now(shard, s->waiter,
                             "-UNBLOCKED force unblock from blocking operation, instance state changed "
                             "(master -> replica?)\r\n");
