@@ -19,7 +19,8 @@ static size_t next_capacity(const struct buffer *buffer, size_t room)
     if (needed < room || (buffer->limit && needed > buffer->limit)) return 0;
     capacity += capacity / 2;
     if (capacity < CAPACITY_MIN) capacity = CAPACITY_MIN;
-    return capacity < needed || (buffer->limit && capacity > buffer->limit) ? needed : capacity;
+    if (buffer->limit && capacity > buffer->limit) capacity = buffer->limit;
+    return capacity < needed ? needed : capacity;
 }
 
 bool buffer_grow(struct buffer *buffer, size_t room)

@@ -64,7 +64,7 @@ bool reply_grow(struct reply *r, size_t room)
     size_t wanted = capacity + capacity / 2;
     if (wanted < len + room) wanted = len + room;
     if (wanted < REPLY_CAPACITY_MIN) wanted = REPLY_CAPACITY_MIN;
-    if (r->limit && wanted > r->limit) wanted = len + room;
+    if (r->limit && wanted > r->limit && len + room <= r->limit) wanted = r->limit;
     bool is_too_much = wanted < room || (r->limit && wanted > r->limit);
     char *buffer = r->failed || is_too_much ? NULL : realloc(r->begin, wanted);
     if (buffer == NULL) {

@@ -21,6 +21,19 @@ static void keeps_its_contents_while_it_grows(void **state)
     assert_int_equal(buffer_len(&buffer), 0);
 }
 
+static void grows_seldom_near_its_limit(void **state)
+{
+    struct buffer buffer = {.limit = 100000};
+    unsigned growths = 0;
+    for (size_t i = 0; i < buffer.limit; i++) {
+        growths += buffer.at == buffer.end;
+        BUFFER_APPEND_LITERAL(&buffer, "x");
+    }
+    assert_int_equal(buffer_len(&buffer), buffer.limit);
+    assert_in_range(growths, 1, 30);
+    buffer_free(&buffer);
+}
+
 static void stops_at_its_limit(void **state)
 {
     struct buffer buffer = {.limit = 6};
@@ -50,8 +63,8 @@ static void refuses_a_size_that_overflows(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(keeps_its_contents_while_it_grows),
-                                       cmocka_unit_test(stops_at_its_limit),
-                                       cmocka_unit_test(refuses_a_size_that_overflows)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(keeps_its_contents_while_it_grows), cmocka_unit_test(stops_at_its_limit),
+        cmocka_unit_test(grows_seldom_near_its_limit), cmocka_unit_test(refuses_a_size_that_overflows)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
