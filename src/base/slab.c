@@ -490,6 +490,8 @@ static void gone_collect(struct slab_state *state)
         state->gone = first->next;
         state->gone_pages -= first->run_pages;
         if (first->listed && run + first->run_pages == state->top) {
+            /* slab_destroy() unpoisons only up to the top. */
+            UNPOISON((uint8_t *)state + (size_t)run * PAGE_BYTES, (size_t)first->run_pages * PAGE_BYTES);
             state->top = run;
             if (state->fill_at > run) state->fill_at = run;
         } else {

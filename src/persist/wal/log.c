@@ -780,6 +780,12 @@ void log_destroy(struct log *log)
         log_chunks_free(&log->epochs, &log->lanes[i].open);
         for (int e = 0; e < 2; e++) log_chunks_free(&log->epochs, &log->lanes[i].ended[e]);
     }
+    for (struct letter *letter = inbox_take(&log->inbox), *next; letter; letter = next) {
+        next = letter->next;
+        log_chunk_free(&log->epochs, OWNER_OF(letter, struct log_chunk, letter));
+    }
+    log_chunks_free(&log->epochs, &log->segment.chunks);
+    log_chunks_free(&log->epochs, &log->image.chunks);
     log_epochs_free(&log->epochs);
     io_dir_free(log->trash.entries, log->trash.count);
     free(atomic_load(&log->moves_to));
