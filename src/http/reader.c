@@ -64,8 +64,9 @@ static size_t execute(parser_t *parser, const settings_t *settings, const char *
     while (parsed < len && error == HPE_OK) {
         const char *piece = data + parsed;
         const char *lf = reader->is_in_body ? NULL : memchr(piece, '\n', len - parsed);
-        const size_t piece_len = !lf ? len - parsed : lf == piece ? 1 : (size_t)(lf - piece);
-        if (lf == piece && !reader->is_after_cr) error = llhttp_execute(parser, "\r", 1);
+        const bool is_lf = lf && *piece == '\n';
+        const size_t piece_len = !lf ? len - parsed : is_lf ? 1 : (size_t)(lf - piece);
+        if (is_lf && !reader->is_after_cr) error = llhttp_execute(parser, "\r", 1);
         if (error != HPE_OK) break;
         reader->is_after_cr = piece[piece_len - 1] == '\r';
         error = llhttp_execute(parser, piece, piece_len);

@@ -71,7 +71,7 @@ int64_t http_content_length(const char *fields, size_t len)
     return strtoll(value, NULL, 10);
 }
 
-/* Copies a name, an IPv4 address or an IPv6 address in brackets. Returns what follows; NULL: there is none. */
+/* Copies a name, an IPv4 address or an IPv6 address in brackets. Returns what follows; NULL: no host. */
 static const char *take_host(const char *at, char host[HTTP_HOST_MAX])
 {
     static const char name[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_";
