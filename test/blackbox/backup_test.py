@@ -281,7 +281,7 @@ def go_back(t, older_server):
 
 @suite.test
 def exports_take_a_cluster_back(t):
-    go_back(t, os.environ.get('WEFT_OLDER_SERVER', t.options.server))
+    go_back(t, t.options.server)
 
 
 if __name__ == '__main__':

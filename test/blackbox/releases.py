@@ -30,14 +30,19 @@ def _build(commit, into):
 
 
 @functools.cache
-def released_server(version):
-    """The path of that release's weft-server. It runs on epoll, because these releases crash with liburing 2.6."""
-    directory = cached('weft-' + COMMITS[version], functools.partial(_build, COMMITS[version]))
-    script = os.path.join(ROOT, 'build', 'weft-server-' + version)
+def server_of_commit(commit):
+    """The path of that commit's weft-server. It runs on epoll, because releases up to 0.2.0 crash with liburing 2.6."""
+    directory = cached('weft-' + commit, functools.partial(_build, commit))
+    script = os.path.join(ROOT, 'build', 'weft-server-' + commit)
+    os.makedirs(os.path.dirname(script), exist_ok=True)
     with open(script, 'w') as f:
         f.write('#!/bin/sh\nWEFT_IO=epoll exec "%s/weft-server" "$@"\n' % directory)
     os.chmod(script, 0o755)
     return script
+
+
+def released_server(version):
+    return server_of_commit(COMMITS[version])
 
 
 def end(s):

@@ -10,6 +10,7 @@ import time
 import resp
 from archive_shares_test import archived
 from archive_test import Bucket
+from backup_test import go_back
 from cluster import Cluster, Writers, at_once
 from harness import Suite, equal, true, wait_until
 from homes import homed, insist, wait_voters
@@ -144,6 +145,11 @@ def a_cluster_with_default_persistence_rolls_forward_and_back(t):
         first = next(words for words in load.acknowledged[1] if words[0] == 'SET')
         cluster.nodes[1].conn()('DEL', first[1])
         equal(load.problems(cluster.nodes[1]), [('lost', first)], 'the check would notice a loss')
+
+
+@suite.test
+def exports_take_a_cluster_with_a_factor_back(t):
+    go_back(t, released_server(LAST))
 
 
 @suite.test

@@ -23,6 +23,7 @@ from cluster import Cluster
 from harness import Suite, true, wait_until
 from home_moves_test import change
 from placement_test import set_factor, wait_placed
+from releases import server_of_commit
 from shared_config_test import Configured
 
 suite = Suite('record the fixtures of a release')
@@ -212,13 +213,6 @@ def public_names(t):
     write_expected(f'{t.options.release}/names.txt', sorted(found))
 
 
-def build(commit, directory):
-    git('archive', '--output', directory + '/source.tar', commit)
-    subprocess.run(['tar', '-xf', 'source.tar'], cwd=directory, check=True)
-    subprocess.run(['make', '-s', f'-j{os.cpu_count()}', 'build/weft-server'], cwd=directory, check=True)
-    return directory + '/build/weft-server'
-
-
 def main():
     parser = argparse.ArgumentParser(description=suite.title)
     parser.add_argument('release', metavar='VERSION')
@@ -229,16 +223,15 @@ def main():
     fixtures = os.path.join(stored.HERE, options.release)
     if not re.fullmatch(r'\d+\.\d+\.\d+', options.release) or os.path.exists(fixtures):
         parser.error('VERSION must look like 1.2.3, and must not have been recorded yet')
-    with tempfile.TemporaryDirectory() as directory:
-        options.server = options.server or build(options.commit, directory)
-        os.mkdir(fixtures)
-        try:
-            for step in suite.tests:
-                print(step.__name__, flush=True)
-                suite.run_one(step, options)
-        except BaseException:
-            shutil.rmtree(fixtures)
-            raise
+    options.server = options.server or server_of_commit(options.commit)
+    os.mkdir(fixtures)
+    try:
+        for step in suite.tests:
+            print(step.__name__, flush=True)
+            suite.run_one(step, options)
+    except BaseException:
+        shutil.rmtree(fixtures)
+        raise
 
 
 if __name__ == '__main__':
