@@ -352,9 +352,13 @@ static bool is_anybody_paused(const struct run *run)
     return false;
 }
 
-/* A slow node may still be running pipelines that were sent earlier, also those of clients that have left. */
-static bool has_backlog(const struct run *run)
+/* A slow node may still be running pipelines that were sent earlier, also those of clients that have left.
+ * A CLIENT PAUSE among them only interrupts that. */
+static bool has_backlog(struct run *run)
 {
+    for (int i = 0; i < run->plan.nodes; i++)
+        if (run->processes[i].up && process_is_paused(&run->processes[i]))
+            run->processes[i].executed_us = run_now_us(run);
     for (int i = 0; i < run->plan.nodes; i++)
         if (run->processes[i].executed_us > run_now_us(run) - GRACE_US / 2) return true;
     return false;
