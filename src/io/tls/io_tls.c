@@ -863,7 +863,10 @@ size_t io_tls_memory(const struct io *io)
     const struct tls_layer *t = io->tls;
     if (t == NULL) return 0;
     size_t buffers = (size_t)t->free_count + (t->wire.out != NULL);
-    return sizeof(*t) + ARENA_BYTES + buffers * sizeof(struct tls_buffer);
+    size_t bytes = sizeof(*t) + ARENA_BYTES + buffers * sizeof(struct tls_buffer);
+    for (const struct list *at = t->conns.next; at != &t->conns; at = at->next)
+        bytes += sizeof(struct tls_conn);
+    return bytes;
 }
 
 bool io_tls_peer_name(struct io_conn *conn, enum tls_name which, char *buf, size_t size)

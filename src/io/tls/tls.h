@@ -87,8 +87,8 @@ bool io_tls_is_quiet(struct io_conn *conn);
  * received and not decrypted yet. 0 for plain connections. */
 size_t io_tls_backlog(struct io_conn *conn);
 
-/* Bytes that an io holds ready for its TLS connections, beside their own; 0 when it has none. Its thread
- * only. */
+/* Bytes that an io holds for its TLS connections, beside their backlogs and their ciphers' state; 0 when it
+ * has none. Its thread only. */
 size_t io_tls_memory(const struct io *io);
 
 enum tls_name { TLS_NAME_CN, TLS_NAME_URI };
