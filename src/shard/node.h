@@ -37,6 +37,7 @@ struct archive;
 struct cluster;
 struct crdt_node;
 struct followers;
+struct shared_values;
 struct log;
 struct log_saves;
 struct node;
@@ -271,7 +272,8 @@ struct node {
         struct inbox arrivals;
         _Atomic uint32_t count;
     } console;
-    _Atomic(struct followers *) followers; /* NULL: there have been none */
+    _Atomic(struct followers *) followers;           /* NULL: there have been none */
+    struct shared_values *shared_values[SHARDS_MAX]; /* cluster/forward/shared_values.h; each may be NULL */
     _Atomic uint32_t role;         /* does it follow a master? replica.h; all three are shard 0's to write */
     _Atomic uint8_t master_state;  /* of the link there */
     _Atomic int64_t master_offset; /* in its stream: so far it is played */

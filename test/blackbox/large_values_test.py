@@ -10,6 +10,7 @@ import tls_test
 from forwarding_test import key_on, placed
 from harness import Suite, equal, reference, true, wait_until
 from homes import homed, wait_home
+from hot_replicas_test import heat
 from resp import plain
 
 suite = Suite('large-values')
@@ -218,6 +219,39 @@ def slow_readers_share_in_a_cluster(t):
         s = cluster.nodes[wait_home(cluster)]
         for key in ('k', 'home:k'):
             readers_share_string(s, key=key)
+
+
+@suite.test
+def slow_readers_share_a_value_of_another_node(t):
+    with placed(t, 2, 1, *CACHE, '--cluster-hot-replicas-percent', 0) as cluster:
+        s, key = cluster.nodes[1], key_on(cluster, 2)
+        readers_share_string(s, key=key)
+        readers_share(s, s.conn, key, ('HSET', key, 'f', LARGE), [('HGETALL', key)], [b'f', LARGE])
+        other = LARGE[:-1] + b'?'
+        readers_share(s, s.conn, key, ('MSET', key, LARGE, key + '2', other), [('MGET', key + '2', 'none', key)],
+                      [other, None, LARGE])
+        wait_until(lambda: figure(s, 'used_memory') < len(LARGE), 10, 'the shared copies are freed')
+        equal(figure(cluster.nodes[2], 'evicted_keys'), 0)
+
+
+@suite.test
+def slow_readers_share_a_hot_replica_and_outlive_their_shard(t):
+    with placed(t, 2, 1) as cluster:
+        s, key, value = cluster.nodes[1], key_on(cluster, 2), LARGE[:20000]
+        c = s.conn()
+        c('CONFIG', 'SET', 'shards', 4, 'gather-clients', 'no')
+        c('SET', key, value)
+        equal(heat(cluster, c, 'GET', key), ('$', value))
+        readers = [ask(s.conn(), *[('GET', key)] * 400) for _ in range(8)]
+
+        def unread():
+            return [int(x) for x in re.findall(rb' omem=(\d{6,})', c('CLIENT', 'LIST'))]
+        wait_until(lambda: len(unread()) == len(readers), 60, 'the sockets are full')
+        s.settle()
+        true(figure(s, 'mem_clients_normal') < sum(unread()) / 2, 'the replies share the value')
+        c('CONFIG', 'SET', 'shards', 1)
+        for reader in readers:
+            true(last_reply(reader, 400) == value, 'the reply')
 
 
 @suite.test

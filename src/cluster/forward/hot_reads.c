@@ -136,7 +136,9 @@ bool hot_reads_answer(struct forward_shard *own, struct forward_client *client,
                                   .key_hash = hot_key_hash(call->argv[1]),
                                   .link = (uint32_t)forward_link(own, plan->node),
                                   .now_us = shard_monotonic_us(own->shard),
-                                  .now_ms = shard_env(own->shard)->now_ms};
+                                  .now_ms = shard_env(own->shard)->now_ms,
+                                  .append = shared_values_append,
+                                  .shard = own->shard};
     const enum hot_answer answer = hot_answer(copies, &read, &session->out);
     if (answer == HOT_STALE || (answer == HOT_UNKNOWN && becomes_hot(own->sketch, &read)))
         plan->hole.fetch = hot_begin_fetch(copies, &read, budget_of(own));

@@ -187,8 +187,12 @@ static void tick(struct shard *shard)
         shard_monotonic_us(shard) >= own->sweep_us || atomic_load(&shard_node(shard)->resharding);
     own->sweeps |= own->is_engaged && is_due;
     hot_reads_tick(own);
-    for (unsigned lane = shard_count_running(shard); own->lane == 0 && lane < TRANSIT_LANES; lane++)
-        if (!shard_node(shard)->shards[lane]) batch_receive_all(own, &own->transit->shards[lane].inbox);
+    shared_values_sweep(shard, own->lane);
+    for (unsigned lane = shard_count_running(shard); own->lane == 0 && lane < TRANSIT_LANES; lane++) {
+        if (shard_node(shard)->shards[lane]) continue;
+        batch_receive_all(own, &own->transit->shards[lane].inbox);
+        shared_values_sweep(shard, lane);
+    }
 }
 
 static void add_count(_Atomic uint64_t *total, uint64_t *count)
@@ -254,6 +258,7 @@ const struct service forwarding_service = {
     .start = start,
     .stop = stop,
     .buffered_bytes = buffered_bytes,
+    .free_node = shared_values_free,
     .session_outlives_stop = session_outlives_stop,
     .invalidate_remote = tracked_reads_invalidate,
     .due_us = due_us,

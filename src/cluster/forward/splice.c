@@ -67,7 +67,7 @@ struct splice {
 
 static void put(const struct splice *splice, struct slice bytes)
 {
-    reply_raw(splice->out, bytes.ptr, bytes.len);
+    shared_values_append(splice->own->shard, splice->out, bytes);
 }
 
 static void put_number(struct splice *splice, const struct forward_hole *hole)
@@ -194,7 +194,7 @@ static void fill(struct splice *splice, const struct forward_hole *hole)
         put_loss(splice, hole, lost);
     } else if (error.len && cause.len) {
         REPLY_RAW_LITERAL(splice->out, "-EXECABORT Transaction discarded because of: ");
-        put(splice, (struct slice){cause.ptr + 1, cause.len - 1});
+        reply_raw(splice->out, cause.ptr + 1, cause.len - 1);
     } else if (error.len) {
         put(splice, error);
     } else {

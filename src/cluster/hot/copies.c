@@ -162,7 +162,11 @@ enum hot_answer hot_answer(struct hot_copies *copies, const struct hot_read *rea
     const enum hot_answer answer = copy ? judge(copies, copy, read) : HOT_UNKNOWN;
     if (copy) atomic_fetch_add_explicit(&copy->reads, 1, memory_order_relaxed);
     if (answer == HOT_ANSWERED) {
-        reply_raw(out, copy->bytes + copy->request_len, copy->reply_len);
+        const struct slice reply = {copy->bytes + copy->request_len, copy->reply_len};
+        if (read->append)
+            read->append(read->shard, out, reply);
+        else
+            reply_raw(out, reply.ptr, reply.len);
         atomic_fetch_add_explicit(&copy->hits, 1, memory_order_relaxed);
         atomic_store_explicit(&copy->was_used, true, memory_order_relaxed);
     }

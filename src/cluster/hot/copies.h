@@ -48,6 +48,8 @@ struct hot_copies {
     _Atomic uint64_t hits;
 };
 
+struct shard;
+
 /* A read, and the circumstances in which it arrives. */
 struct hot_read {
     struct slice request; /* begins with the key; equal requests get equal replies */
@@ -57,6 +59,9 @@ struct hot_read {
     uint32_t link;     /* to the holder */
     int64_t now_us;    /* monotonic */
     int64_t now_ms;    /* by which keys expire */
+    /* If set, a copy's reply is appended by this and not by reply_raw(). */
+    void (*append)(struct shard *shard, struct reply *out, struct slice reply);
+    struct shard *shard;
 };
 
 /* Names a fetch that is under way. */
