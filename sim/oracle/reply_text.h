@@ -12,7 +12,8 @@ static inline struct slice reply_text(const struct reply *reply, size_t start, c
     const size_t size = reply_size_since(reply, start);
     *copy = NULL;
     if (size == reply_len(reply) - start) return (struct slice){reply->begin + start, size};
-    CHECK((*copy = malloc(size)) != NULL);
+    *copy = malloc(size);
+    CHECK(*copy != NULL);
     reply_flatten(reply, start, *copy);
     return (struct slice){*copy, size};
 }

@@ -4,8 +4,8 @@
  * An allocation is a 32-bit handle in units of 8 bytes from the slab's base (32 GiB at most); 0 is "none".
  * Frees are sized: the caller knows the size, the slab stores none. Sizes are exact to 8 bytes up to
  * SLAB_SMALL_MAX; to 64 bytes up to 4 KiB and to 256 up to SLAB_RUN_ABOVE; larger ones take runs of 4 KiB
- * pages. An allocation is 8-byte aligned, and 64-byte aligned when its size is a multiple of 64 (slab_alloc_aligned64
- * checks that it is).
+ * pages. An allocation is 8-byte aligned, and 64-byte aligned when its size is a multiple of 64
+ * (slab_alloc_aligned64 checks that it is).
  *
  * Threading: owned by whoever holds the partition; no locks. Pointers from slab_ptr stay valid until
  * that handle is freed or relocated (the base never moves). Bound: `limit_bytes` of address space,

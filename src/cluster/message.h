@@ -1,4 +1,5 @@
-/* The messages of a link (membership/protocol.h). Each has a head and a body. Numbers without a width are varints.
+/* The messages of a link (membership/protocol.h). Each has a head and a body. Numbers without a width are
+ * varints.
  *
  * Origins are named by the sender's aliases (u16), which MESSAGE_ALIASES introduces first. */
 #ifndef WEFT_CLUSTER_MESSAGE_H

@@ -1,11 +1,12 @@
 /* Names the TLS failures of connections between nodes, which would otherwise look like a dead peer.
  *
- * A failure is reported only on evidence: an error of the TLS library, or TLS bytes on a plain connection. A
- * peer that merely hangs up may be a proxy in front of a dead node. So that both sides have evidence when only
- * one uses TLS, each answers the other's first bytes with something that the other recognizes.
+ * A failure is reported only on evidence: an error of the TLS library, or TLS bytes on a plain connection.
+ * A peer that merely hangs up may be a proxy in front of a dead node. So that both sides have evidence when
+ * only one uses TLS, each answers the other's first bytes with something that the other recognizes.
  *
- * Each failure becomes a trouble (trouble.c). Anybody can connect to the cluster port, so incoming connections
- * get one trouble at a time, and only for a failure that repeats. For the cluster thread, except as noted. */
+ * Each failure becomes a trouble (trouble.c). Anybody can connect to the cluster port, so incoming
+ * connections get one trouble at a time, and only for a failure that repeats. For the cluster thread,
+ * except as noted. */
 #ifndef WEFT_CLUSTER_TLS_WATCH_H
 #define WEFT_CLUSTER_TLS_WATCH_H
 

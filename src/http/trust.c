@@ -1,4 +1,5 @@
-/* See trust.h. Parsing a system's bundle takes far longer than reading it, so only a changed file is parsed. */
+/* See trust.h. Parsing a system's bundle takes far longer than reading it, so only a changed file is
+ * parsed. */
 #include "http/trust.h"
 
 #include <stdio.h>

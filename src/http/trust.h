@@ -1,5 +1,5 @@
-/* The CAs that an HTTPS client trusts. Their file is read again for each new connection, so replacing it needs
- * no command and no restart. While the file is bad, the CAs that it had before stay in force.
+/* The CAs that an HTTPS client trusts. Their file is read again for each new connection, so replacing it
+ * needs no command and no restart. While the file is bad, the CAs that it had before stay in force.
  *
  * For the thread of its io. */
 #ifndef WEFT_HTTP_TRUST_H

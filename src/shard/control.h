@@ -74,7 +74,8 @@ int listen_again(struct shard *shard, const struct config *old);
 size_t secure_find_change(const struct slice *words, size_t count);
 /* Would the TLS settings of `next` work? If not, the server log says why. */
 bool secure_judge(struct shard *shard, const struct config *next);
-/* Shard 0: reads the files, and replaces all contexts in node->tls. False: `error`, and nothing has changed. */
+/* Shard 0: reads the files, and replaces all contexts in node->tls. False: `error`, and nothing has
+ * changed. */
 bool secure_configure(struct shard *shard, char *error, size_t error_len);
 /* Shard 0: the same for NODE_TLS_OUTGOING alone. The old context stays if the files are bad. */
 void secure_reload_outgoing(struct shard *shard);

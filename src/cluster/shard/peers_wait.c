@@ -1,5 +1,5 @@
-/* Clients that wait for other nodes: WAIT, WAITAOF, SESSION TOKEN and SESSION WAIT. All go by complete positions
- * (cluster/cluster.h). */
+/* Clients that wait for other nodes: WAIT, WAITAOF, SESSION TOKEN and SESSION WAIT. All go by complete
+ * positions (cluster/cluster.h). */
 #include "cluster/shard/peers.h"
 
 #include "cluster/shard/home.h"

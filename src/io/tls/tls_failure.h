@@ -1,4 +1,5 @@
-/* Words for OpenSSL's failures, which tell an operator on which side to look. Only src/io/tls includes this. */
+/* Words for OpenSSL's failures, which tell an operator on which side to look. Only src/io/tls includes
+ * this. */
 #ifndef WEFT_IO_TLS_TLS_FAILURE_H
 #define WEFT_IO_TLS_TLS_FAILURE_H
 

@@ -245,9 +245,9 @@ static size_t grown_capacity(size_t len)
     return len < (1u << 20) ? len * 2 : len + (1u << 20);
 }
 
-/* Makes the string `len` bytes long (never shorter than it is) in a representation whose bytes can be edited:
- * RAW or LARGE. New bytes are zero. Those from `offset` on may then be changed: a value that replies refer to is
- * copied for that. Returns where the bytes are, or NULL without memory. */
+/* Makes the string `len` bytes long (never shorter than it is) in a representation whose bytes can be
+ * edited: RAW or LARGE. New bytes are zero. Those from `offset` on may then be changed: a value that
+ * replies refer to is copied for that. Returns where the bytes are, or NULL without memory. */
 static uint8_t *make_editable(struct entry *entry, size_t offset, size_t len)
 {
     struct slab *slab = &entry->partition->slab;
