@@ -425,12 +425,12 @@ def a_large_reply_is_slow(t):
     """A command that is usually timed with others is seen when it takes long, and its neighbours are not blamed."""
     need_weft(t)
     c = t.server.conn()
-    c('SET', 'big', b'x' * (96 << 20))
+    c('RPUSH', 'big', b'x' * (96 << 20))        # LPOP copies it, which GET does not
     c('CONFIG', 'SET', 'slowlog-log-slower-than', 5000)
     try:
         c('SLOWLOG', 'RESET')
-        c.pipeline([['SET', 'a', '1'], ['GET', 'a'], ['GET', 'big'], ['GET', 'a']])
-        equal([e[3] for e in c('SLOWLOG', 'GET')], [[b'GET', b'big']])
+        c.pipeline([['SET', 'a', '1'], ['GET', 'a'], ['LPOP', 'big'], ['GET', 'a']])
+        equal([e[3] for e in c('SLOWLOG', 'GET')], [[b'LPOP', b'big']])
     finally:
         c('CONFIG', 'SET', 'slowlog-log-slower-than', 10000)
         c('DEL', 'big')
