@@ -235,7 +235,7 @@ def slow_readers_share_a_value_of_another_node(t):
 
 
 @suite.test
-def slow_readers_share_a_hot_replica_and_outlive_their_shard(t):
+def slow_readers_share_a_hot_replica_while_shards_leave(t):
     with placed(t, 2, 1) as cluster:
         s, key, value = cluster.nodes[1], key_on(cluster, 2), LARGE[:20000]
         c = s.conn()
@@ -249,9 +249,10 @@ def slow_readers_share_a_hot_replica_and_outlive_their_shard(t):
         wait_until(lambda: len(unread()) == len(readers), 60, 'the sockets are full')
         s.settle()
         true(figure(s, 'mem_clients_normal') < sum(unread()) / 2, 'the replies share the value')
-        c('CONFIG', 'SET', 'shards', 1)
+        c.send([('CONFIG', 'SET', 'shards', 1)])
         for reader in readers:
             true(last_reply(reader, 400) == value, 'the reply')
+        equal(last_reply(c), b'OK')
 
 
 @suite.test

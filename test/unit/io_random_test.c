@@ -302,7 +302,8 @@ static void run(struct random_run *totals)
 static void random_use(void **state)
 {
     struct random_run totals = {0};
-    for (seed = 1; seed <= 24; seed++)
+    /* Whether a close meets a send in flight depends on the kernel's timing, so go on until one has. */
+    for (seed = 1; seed <= 24 || (!only_seed && !totals.cancelled && seed <= 240); seed++)
         if (only_seed == 0 || seed == only_seed) run(&totals);
     if (only_seed > 24) {
         seed = only_seed;

@@ -119,14 +119,14 @@ static void receive_buffer(void **state)
 static uint64_t pooled_after_a_long_reply(const char *size)
 {
     ask("CONFIG SET reply-buffer-size %s", size);
-    ask("GET long");
+    ask("MGET half half"); /* too short to be referred to */
     script_node_wait(&node, SCRIPT_QUIET_US);
     return shard_inspect_pooled_bytes(shard);
 }
 
 static void reply_buffer(void **state)
 {
-    ask("SETRANGE long 30000 x");
+    ask("SETRANGE half 15000 x");
     assert_int_equal(pooled_after_a_long_reply("32kb"), 32768);
     assert_int_equal(pooled_after_a_long_reply("1kb"), 0);
     assert_int_equal(pooled_after_a_long_reply("128kb"), 131072);
