@@ -31,7 +31,8 @@ class LintTest(unittest.TestCase):
             shutil.copy(os.path.join(ROOT, name), self.root)
         # mypy needs seconds to read the standard library's types unless it has them cached.
         os.makedirs(os.path.join(ROOT, 'build', 'mypy'), exist_ok=True)
-        self.env = dict(os.environ, MYPY_CACHE_DIR=os.path.join(ROOT, 'build', 'mypy'), GIT_CONFIG_GLOBAL=os.devnull)
+        self.env = dict(os.environ, MYPY_CACHE_DIR=os.path.join(ROOT, 'build', 'mypy'), GIT_CONFIG_GLOBAL=os.devnull,
+                        XDG_CACHE_HOME=os.path.join(self.root, '.git'))
         self.git('init', '-q')
         self.write({'src/old.h': OLD_HEADER, 'src/base/a.h': '', 'src/base/b.h': '', 'test/old.py': script('old')})
         self.commit()
@@ -82,6 +83,15 @@ class LintTest(unittest.TestCase):
         self.assertIn('1 files checked, clean', self.lint(0))
         self.write({'src/base/a.h': None})
         self.assertIn('file not found', self.lint(1))
+
+    def test_a_clean_file_is_checked_again_when_a_header_changes(self):
+        self.write({'src/new.c': '#include "base/a.h"\nint f(int *p) { return *POINTER; }\n',
+                    'src/base/a.h': '#define POINTER p\n'})
+        self.lint(0)
+        self.assertEqual(len(os.listdir(os.path.join(self.root, '.git', 'weft-lint'))), 1)
+        self.write({'src/base/a.h': '#define POINTER (p = 0)\n'})
+        for _ in range(2):
+            self.assertIn('NullDereference', self.lint(1))
 
     def test_released_files_stay_exempt_when_they_move(self):
         self.commit({'test/old.py': script('rewritten')})

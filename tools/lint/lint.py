@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import released
+import verdicts
 
 LANGUAGES = {'.c': 'c', '.h': 'c', '.py': 'python', '.sh': 'shell', '.js': 'javascript', '.mjs': 'javascript'}
 INTERPRETERS = {rb'\bpython3?\b': 'python', rb'\b(ba|da)?sh\b': 'shell', rb'\bnode\b': 'javascript'}
@@ -92,6 +93,17 @@ def run_job(job: Job, exempt: set[str]) -> str:
     return done.stdout + done.stderr or f'exit status {done.returncode}\n'
 
 
+def run_unless_clean(job: Job, exempt: set[str]) -> str:
+    """run_job(), except for a C file that was clean before and has not changed since."""
+    verdict = verdicts.marker(job.command[2], job.command[4:], exempt) if job.linter == 'clang-tidy' else None
+    if verdict and verdict.exists():
+        return ''
+    findings = run_job(job, exempt)
+    if verdict and not findings:
+        verdicts.remember(verdict)
+    return findings
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--release', default=released.RELEASE, help='the commit whose files are exempt')
@@ -115,7 +127,7 @@ def main() -> int:
     jobs = plan_jobs(files)
     failed = set()
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-        for job, findings in zip(jobs, pool.map(lambda job: run_job(job, exempt), jobs)):
+        for job, findings in zip(jobs, pool.map(lambda job: run_unless_clean(job, exempt), jobs)):
             if findings:
                 print(f'== {job.linter}\n{findings.rstrip()}', flush=True)
                 failed.add(job.linter)

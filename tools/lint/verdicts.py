@@ -1,0 +1,45 @@
+"""Remembers the C files in which clang-tidy has found nothing, since it takes seconds for each.
+
+A verdict is an empty file in ~/.cache/weft-lint. Its name is a hash of all that the verdict depends on: the command,
+clang-tidy's version and configuration, the exempt files, and the text of the file and of everything that it includes.
+"""
+import contextlib
+import functools
+import hashlib
+import os
+import pathlib
+import subprocess
+
+DIRECTORY = pathlib.Path(os.environ.get('XDG_CACHE_HOME') or os.path.expanduser('~/.cache'), 'weft-lint')
+
+
+@functools.cache
+def _digest(path: str) -> str:
+    return hashlib.sha256(pathlib.Path(path).read_bytes()).hexdigest()
+
+
+def _output(*command: str) -> str:
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+
+@functools.cache
+def _settings(directory: str) -> str:
+    any_file = os.path.join(directory, 'any.c')
+    return _output('clang-tidy', '--version') + _output('clang-tidy', '--dump-config', any_file, '--')
+
+
+def marker(path: str, flags: list[str], exempt: set[str]) -> pathlib.Path | None:
+    """The file that exists if `path` is known to be clean. None if its inputs cannot be listed."""
+    try:
+        rule = _output('cc', '-M', *flags, path)
+        inputs = [(name, _digest(name)) for name in rule.replace('\\\n', ' ').split()[1:]]
+        key = repr((flags, _settings(os.path.dirname(path)), sorted(exempt), inputs))
+    except (OSError, subprocess.CalledProcessError):
+        return None
+    return DIRECTORY / hashlib.sha256(key.encode()).hexdigest()
+
+
+def remember(verdict: pathlib.Path) -> None:
+    with contextlib.suppress(OSError):
+        DIRECTORY.mkdir(parents=True, exist_ok=True)
+        verdict.touch()
