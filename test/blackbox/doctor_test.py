@@ -374,7 +374,12 @@ def report_and_rights_keep_secrets(t):
     c('SETRANGE', 'hush:big', 12000000, 'hush9')
     c.call('EVAL', 'return redis.error_reply("HUSH10 hush")', 0)
     began = time.monotonic()
-    c('EVAL', 'local t = os.clock() repeat until os.clock() > t + 0.6', 1, 'hush:slow')
+
+    def is_blamed():
+        """On a busy machine one run is not enough, as DOCTOR deducts the time that it has waited for a CPU."""
+        c('EVAL', 'local t = os.clock() repeat until os.clock() > t + 0.6', 1, 'hush:slow')
+        return 'slow-command' in {f['cause'] for f in findings(c)}
+    wait_until(is_blamed, PATIENCE_S, 'the script is slow', 0.2)
     c('CONFIG', 'SET', 'requirepass', 'hush11')
     c('AUTH', 'hush11')
     reader = s.conn()

@@ -225,7 +225,7 @@ def info_fields(c, section):
 
 
 # What only weft has, and as many as there are shards. Whether the fields tell the truth: server_commands_test.py.
-INFO_OWN = ('weft_version', 'io_thread_')
+INFO_OWN = ('weft_version', 'weft_commit', 'io_thread_')
 # What weft has from Valkey, by section.
 INFO_VALKEY = {'Clients': ['paused_actions', 'paused_reason', 'paused_timeout_milliseconds'],
                'Stats': ['expired_fields', 'acl_access_denied_db'], 'CPU': ['used_active_time_main_thread']}
