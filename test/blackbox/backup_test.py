@@ -11,9 +11,10 @@ import shutil
 import subprocess
 import sys
 import tempfile
-import textwrap
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+sys.path.insert(1, os.path.join(os.path.dirname(sys.path[0]), 'docs'))
+import manual  # noqa: E402
 from archive_shares_test import archived, contents, new_bucket  # noqa: E402
 from cluster import Cluster, at_once  # noqa: E402
 from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
@@ -21,12 +22,13 @@ from home_moves_test import change, wait_patterns  # noqa: E402
 from homes import wait_voters  # noqa: E402
 from placement_test import call, fill, local_keys, number, set_factor, wait_placed  # noqa: E402
 from restart_test import end, heal  # noqa: E402
-from server import PATIENCE_S, ROOT  # noqa: E402
+from server import PATIENCE_S  # noqa: E402
 from shared_config_test import QUICK, Configured  # noqa: E402
 
 HOLDERS, WITNESS = (1, 2, 3), 4
 WARNING, MARK = b"only one node's share", b'weft-share'
 LIBRARY = "#!lua name=kept\nredis.register_function('kept', function() return 7 end)"
+GOING_BACK = manual.block('docs/upgrades.md', 'weft-server /etc/weft/weft.conf --export').text
 
 suite = Suite('backup')
 
@@ -201,8 +203,8 @@ def an_archive_gives_all_keys_or_says_so(t):
 
 def commands(page, heading):
     """The first block of commands under that heading."""
-    text = pathlib.Path(ROOT, 'docs', page).read_text().split('# %s\n' % heading)[1].split('\n#')[0]
-    return textwrap.dedent(re.search(r'\n\n((?:    .*\n)+)', text)[1])
+    page = 'docs/' + page
+    return next(block.text for block in manual.parse(page, manual.read(page)) if block.heading == heading)
 
 
 def follow(cluster, node, script):
@@ -273,7 +275,7 @@ def go_back(t, older_server):
         cluster.rewrite()
         stop_all(cluster)
         for node in HOLDERS:
-            follow(cluster, node, commands('upgrades.md', 'Going back'))
+            follow(cluster, node, GOING_BACK)
         for s in cluster.nodes.values():
             s.binary = os.path.abspath(older_server)
         restore_rdb_files(cluster, 1)

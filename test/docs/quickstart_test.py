@@ -86,7 +86,7 @@ def wait_for_upload(reader):
 
 @suite.test
 def every_quick_start_is_run_by_a_test(t):
-    for name in LONG_TESTS:
+    for name in *LONG_TESTS, 'backup_test':
         importlib.import_module(name)
     blocks = [x for page in manual.pages() for x in manual.quick_starts(page, manual.read(page))]
     equal(['%s:%d' % (x.page, x.line) for x in blocks if x not in manual.taken], [], 'blocks that no test runs')

@@ -5,9 +5,10 @@
 #include "io_suite.h"
 #include "base/prng.h"
 
-#define LINKS     12
-#define IOS       3
-#define SEND_MOST 500000 /* more than a unix socket whose reader pauses takes */
+#define USUAL_SEEDS 24
+#define LINKS       12
+#define IOS         3
+#define SEND_MOST   500000 /* more than a unix socket whose reader pauses takes */
 
 static enum suite_backend backend;
 static uint64_t only_seed, seed;
@@ -189,8 +190,9 @@ static void act(struct random_run *r, struct end *e, bool may_close)
         io_detach(e->conn);
         e->state = END_DETACHING;
         break;
-    default:
-        if (!may_close || prng_below(&r->g, 12) != 0) break;
+    default:;
+        const bool aims_at_send = seed > USUAL_SEEDS && e->sending && e->buffer_len > 100000;
+        if (!aims_at_send && (!may_close || prng_below(&r->g, 12) != 0)) break;
         io_close(e->conn);
         e->state = END_CLOSING;
         r->closes++;
@@ -303,9 +305,9 @@ static void random_use(void **state)
 {
     struct random_run totals = {0};
     /* Whether a close meets a send in flight depends on the kernel's timing, so go on until one has. */
-    for (seed = 1; seed <= 24 || (!only_seed && !totals.cancelled && seed <= 240); seed++)
+    for (seed = 1; seed <= USUAL_SEEDS || (!only_seed && !totals.cancelled && seed <= 240); seed++)
         if (only_seed == 0 || seed == only_seed) run(&totals);
-    if (only_seed > 24) {
+    if (only_seed > USUAL_SEEDS) {
         seed = only_seed;
         run(&totals);
     }
