@@ -30,7 +30,8 @@ static void digests_are_right_while_openssl_has_no_memory(void **state)
                         SHA1_BYTES);
     assert_string_equal(hex, "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855");
 
-    assert_null(OPENSSL_malloc(1)); /* the hook is in effect */
+    /* The hook is in effect. With a file and line, OpenSSL 3.5 would hang recording the failure. */
+    assert_null(CRYPTO_malloc(1, NULL, 0));
     assert_int_equal(allocations, 1);
 }
 
