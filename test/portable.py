@@ -48,6 +48,7 @@ def prepare(root, release):
     shallow = ['--unshallow'] if os.path.exists(root + '/root/weft/.git/shallow') else []
     run(*git, 'fetch', '--quiet', *shallow, 'file://' + ROOT, 'HEAD')
     run(*git, 'reset', '--quiet', '--hard', 'FETCH_HEAD')
+    shutil.rmtree(root + '/root/weft/weft-data', ignore_errors=True)    # an earlier run's session has saved its keys
     # A mirror or proxy may have a certificate of this machine's own authorities.
     os.makedirs(root + AUTHORITIES, exist_ok=True)
     for path in glob.glob(AUTHORITIES + '/*.crt'):

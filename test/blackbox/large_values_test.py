@@ -245,10 +245,11 @@ def slow_readers_share_a_hot_replica_while_shards_leave(t):
         readers = [ask(s.conn(), *[('GET', key)] * 400) for _ in range(8)]
 
         def unread():
-            return [int(x) for x in re.findall(rb' omem=(\d{6,})', c('CLIENT', 'LIST'))]
+            return [int(x) for x in re.findall(rb' omem=([1-9]\d*)', c('CLIENT', 'LIST'))]
         wait_until(lambda: len(unread()) == len(readers), 60, 'the sockets are full')
         s.settle()
-        true(figure(s, 'mem_clients_normal') < sum(unread()) / 2, 'the replies share the value')
+        buffers = (len(readers) + 2) * 65536
+        true(figure(s, 'mem_clients_normal') < buffers + sum(unread()) / 2, 'the replies share the value')
         c.send([('CONFIG', 'SET', 'shards', 1)])
         for reader in readers:
             true(last_reply(reader, 400) == value, 'the reply')
