@@ -48,6 +48,7 @@ class Cluster:
         self.nodes = {}
         self.first = range(1, (first or size) + 1)
         at_once(self.add, self.first)
+        self.nodes = dict(sorted(self.nodes.items()))   # they were added in the order in which they came up
         self.wait_linked()
 
     def add(self, node, *args, **how):
