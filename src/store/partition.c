@@ -96,14 +96,18 @@ __attribute__((always_inline)) static inline bool key_matches(void *context, sla
            slice_same_name(item_key_bytes(item), key->name.ptr, key->name.len);
 }
 
-RACES static const struct keyspace *seen_keyspace(const struct partition *partition, uint8_t db)
+/* Prefetching may read a directory or a bucket that the lock's holder has just freed. The slab stays
+ * mapped, and the result only chooses what to prefetch, so AddressSanitizer is told that this is meant. */
+#define MAY_SEE_FREED RACES __attribute__((no_sanitize("address")))
+
+MAY_SEE_FREED static const struct keyspace *seen_keyspace(const struct partition *partition, uint8_t db)
 {
     uint8_t at = *(const volatile uint8_t *)&partition->keyspace_of_db[db];
     return at ? &partition->others[at - 1] : &partition->first;
 }
 
 /* The pointer to the key's word in the directory, or to the table's only word. */
-RACES static const void *seen_segment_word(const struct key_lookup *lookup)
+MAY_SEE_FREED static const void *seen_segment_word(const struct key_lookup *lookup)
 {
     const struct partition *partition = lookup->partition;
     const volatile struct table *table = &seen_keyspace(partition, lookup->db)->table;
@@ -115,7 +119,7 @@ RACES static const void *seen_segment_word(const struct key_lookup *lookup)
     return partition->slab.base + at;
 }
 
-RACES static struct table_segment read_segment_word(const void *place)
+MAY_SEE_FREED static struct table_segment read_segment_word(const void *place)
 {
     struct table_segment segment;
     uint64_t word;
@@ -127,8 +131,8 @@ RACES static struct table_segment read_segment_word(const void *place)
 }
 
 /* NULL: the word is nonsense, or the table is empty. */
-RACES static const struct table_bucket *seen_bucket(const struct partition *partition,
-                                                    struct table_segment segment, uint32_t index)
+MAY_SEE_FREED static const struct table_bucket *seen_bucket(const struct partition *partition,
+                                                            struct table_segment segment, uint32_t index)
 {
     const uint64_t at = ((uint64_t)segment.buckets << 3) + index * sizeof(struct table_bucket);
     if (!segment.homes || at % sizeof(struct table_bucket) || at >= partition->limit_bytes) return NULL;
@@ -144,7 +148,8 @@ struct detours {
     } items[64];
 };
 
-RACES static void add_detours(struct detours *detours, const struct key_lookup *lookup, unsigned control)
+MAY_SEE_FREED static void add_detours(struct detours *detours, const struct key_lookup *lookup,
+                                      unsigned control)
 {
     const struct table_segment segment = read_segment_word(seen_segment_word(lookup));
     const uint32_t after = table_home(segment, lookup->hash) + 1;
@@ -159,7 +164,7 @@ RACES static void add_detours(struct detours *detours, const struct key_lookup *
     }
 }
 
-RACES void partition_prefetch_keys(struct key_lookup *lookups, size_t count)
+MAY_SEE_FREED void partition_prefetch_keys(struct key_lookup *lookups, size_t count)
 {
     struct key_lookup *const end = lookups + count;
     struct detours detours;
