@@ -1,7 +1,7 @@
 # Objects, libraries and programs. Every C file in src/, except the main programs, goes into the mode's libweft.a.
 
 MAINS := src/server/main.c src/maelstrom/main.c
-SRC   := $(filter-out $(MAINS),$(wildcard src/*/*.c src/*/*/*.c)) $(TABLES)
+SRC   := $(filter-out $(MAINS),$(wildcard src/*/*.c src/*/*/*.c src/*/*/*/*.c)) $(TABLES)
 OBJ   := $(SRC:%.c=$(OUT)/%.o) $(OUT)/build/gen/console_files.o
 LIB   := $(OUT)/libweft.a
 

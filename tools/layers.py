@@ -1,6 +1,8 @@
 """The layers of src/: which directory may use which. tools/tidy.py checks includes and linker symbols against them."""
 import os
 
+# Each has its code for the cluster thread at its top, and its code for the shards in shard/.
+CLUSTER_FEATURES = tuple('cluster/' + name for name in 'stream repair causal placement home adopt'.split())
 # A directory may use the directories of its own row and of the rows above it. Every directory with C files is listed.
 ROWS = (
     'base',
@@ -30,10 +32,10 @@ ROWS = (
     'replication/forward',
     'replication/primary',
     'cluster/membership',
-    'cluster/placement',
-    'cluster/lease',
-    'cluster cluster/adopt cluster/hot cluster/home',
-    'cluster/shard',
+    'cluster/placement/rules',
+    'cluster/home/lease',
+    ' '.join(('cluster', 'cluster/link', 'cluster/hot', *CLUSTER_FEATURES)),
+    ' '.join(directory + '/shard' for directory in ('cluster', *CLUSTER_FEATURES)),
     'cluster/slots',
     'cluster/sentinel',
     'cluster/forward',

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/crc.h"
-#include "cluster/token.h"
+#include "cluster/causal/token.h"
 #include "persist/wal/log.h"
 #include "shard/inspect.h"
 #include "shard/take.h"

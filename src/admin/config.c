@@ -8,7 +8,7 @@
  */
 #include "admin/config.h"
 
-#include "cluster/shard/home.h"
+#include "cluster/home/shard/service.h"
 #include "cluster/shard/shared_config.h"
 #include "persist/shard/persist.h"
 #include "replication/replica/replica.h"

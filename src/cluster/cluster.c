@@ -7,7 +7,7 @@
 #include "base/version.h"
 #include "cluster/adopt/adoption.h"
 #include "config/config_text.h"
-#include "cluster/seeds.h"
+#include "cluster/link/seeds.h"
 #include "shard/pubsub/counts.h"
 
 #define POLL_US      1500  /* while changes flow it looks for more, */

@@ -6,14 +6,15 @@
  * The data converges by the join of crdt/partition/crdt.h alone. Everything here only decides how a node gets
  * what it lacks, and when it may forget:
  *
- *  - Frames (frame.h) carry changes. Each origin's frames have rising positions, and every node keeps recent
- *    ones of all origins, to resume a link or to relay around a broken one (replog.c).
- *  - Vector reports (vectors.h) say what a node has seen in each partition. A report is checked against each
- *    partition; it counts once this node has all that it names. Compaction goes by counted reports that agree
- *    on the running origins (roster.c).
- *  - A report that frames do not satisfy starts a repair of the partitions that fall short (catch_up.c).
+ *  - Frames (stream/frame.h) carry changes. Each origin's frames have rising positions, and every node keeps
+ *    recent ones of all origins, to resume a link or to relay around a broken one (stream/replog.c).
+ *  - Vector reports (stream/vectors.h) say what a node has seen in each partition. A report is checked
+ *    against each partition; it counts once this node has all that it names. Compaction goes by counted
+ *    reports that agree on the running origins (stream/roster.c).
+ *  - A report that frames do not satisfy starts a repair of the partitions that fall short
+ *    (repair/catch_up.c).
  *  - Whom to link with, follow and wait for is decided by membership/membership.h.
- *  - Which partitions a node holds is decided by spread.h.
+ *  - Which partitions a node holds is decided by placement/spread.h.
  *
  * A position is *complete* on a node that has all the origin's frames up to it, and their causes. That is
  * learnt from frames, or from a counted report. WAIT and session tokens go by complete positions. They are
@@ -28,20 +29,20 @@
 
 #include <stdlib.h>
 
-#include "cluster/causal.h"
-#include "cluster/claims.h"
-#include "cluster/frame.h"
+#include "cluster/causal/causal.h"
+#include "cluster/home/claims.h"
+#include "cluster/stream/frame.h"
 #include "cluster/home/home.h"
 #include "cluster/hot/subscriptions.h"
 #include "cluster/membership/membership.h"
-#include "cluster/parcel.h"
+#include "cluster/repair/parcel.h"
 #include "cluster/shared_bitmap.h"
-#include "cluster/spread.h"
+#include "cluster/placement/spread.h"
 #include "cluster/transit.h"
-#include "cluster/vectors.h"
+#include "cluster/stream/vectors.h"
 #include "config/config.h"
 #include "crdt/partition/crdt.h"
-#include "cluster/tls_watch.h"
+#include "cluster/link/tls_watch.h"
 #include "io/tls/tls.h"
 #include "io/tls/tls_slot.h"
 #include "persist/archive/coverage.h"
@@ -110,7 +111,7 @@ struct cluster_member {
         version;                    /* of its entry in the member table; `origin` is 0 once it is forgotten */
     _Atomic uint64_t final_version; /* all that peers have of origins that had ended by then is here */
     _Atomic uint64_t acked;         /* this origin's position that is complete there */
-    _Atomic uint64_t synced;        /* its WAL has this origin's positions below this (wal_sync.h) */
+    _Atomic uint64_t synced;        /* its WAL has this origin's positions below this (stream/wal_sync.h) */
     _Atomic uint64_t synced_home_term, synced_home_index;      /* ... and the home keys up to this entry */
     _Atomic uint32_t release;                                  /* release_number(); 0: unknown */
     _Atomic uint64_t behind_frames, behind_changes, behind_us; /* what it has not acknowledged */
@@ -200,7 +201,7 @@ struct cluster {
     struct hot_copies hot_copies;
     struct hot_subscribers hot_subscribers;
 
-    /* For the archive's thread (shard/peers_archive.c). */
+    /* For the archive's thread (shard/archive.c). */
     _Atomic uint64_t timeline; /* persist/archive/timeline.h */
     struct shared_bitmap archive_wants;
     struct member_vectors archive_vectors;

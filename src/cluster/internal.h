@@ -6,7 +6,7 @@
 #include "base/mutant.h"
 #include "base/squeeze.h"
 #include "cluster/cluster.h"
-#include "cluster/wal_sync.h"
+#include "cluster/stream/wal_sync.h"
 
 #define LINK_NONCE_BYTES 16
 #define REPORT_FRESH_US  3000000    /* an origin whose last report is older is out of reach */
@@ -19,7 +19,7 @@ static inline uint64_t node_id_bit(unsigned node)
 
 /* ---- replication logs ---- */
 
-/* The state of this node's copy of an origin's subscriber counts (subscribers.c). */
+/* The state of this node's copy of an origin's subscriber counts (stream/subscribers.c). */
 struct subscriber_copy {
     bool exists, is_partial;
     uint64_t refused_at_bytes, refused_at_limit; /* when it last left out a name */
@@ -116,7 +116,7 @@ struct cluster_link {
     uint64_t readings;
     int64_t ahead_us; /* the peer's monotonic clock, at least */
     int64_t trip_us;  /* the shortest round trip */
-    /* peer.c, while it is open */
+    /* link/peer.c, while it is open */
     struct replog *log; /* the peer's own */
     struct parcel_route *route;
     uint32_t last_alias, told_aliases;
@@ -137,7 +137,7 @@ static inline bool link_understands(const struct cluster_link *link, enum link_m
 
 /* ---- catching up ---- */
 
-/* See roster.c. */
+/* See stream/roster.c. */
 struct roster {
     uint64_t stated;          /* in this round; may be CRDT_NO_ROSTER */
     uint64_t last;            /* that was stated */
@@ -164,7 +164,7 @@ struct repair_pass {
     uint64_t round;                 /* it ends when a report of this round has been counted; 0: the next */
     struct bitmap256 todo, running; /* `todo` is for anti-entropy */
     struct bitmap256 tried;         /* for the report under check */
-    struct bitmap256 staged;        /* no longer running, and not joined yet (causal.h) */
+    struct bitmap256 staged;        /* no longer running, and not joined yet (causal/causal.h) */
     unsigned exchanges;             /* that have ended well */
     int64_t began_us;
 };
@@ -262,13 +262,13 @@ void cluster_save_table(struct cluster_thread *t);      /* if it is due */
 /* Is it the origin of a member, or at the other end of a link? */
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
 
-/* ---- timeline.c ---- */
+/* ---- link/timeline.c ---- */
 void cluster_load_timeline(struct cluster_thread *t);
 bool cluster_save_timeline(struct cluster_thread *t); /* false: the file cannot be written */
 void cluster_greet_timeline(const struct cluster_thread *t, struct link_greeting *greeting);
 bool cluster_check_timeline(struct cluster_link *link); /* after the proof. False: the link has failed */
 
-/* ---- link.c ---- */
+/* ---- link/link.c ---- */
 void link_dial(struct cluster_thread *t, const struct membership_effect *effect);
 void link_admit(struct cluster_thread *t, const struct membership_effect *effect);
 struct cluster_link *link_find(const struct cluster_thread *t, uint64_t id); /* NULL: it is closed */
@@ -281,7 +281,7 @@ bool link_compresses(const struct cluster_link *link);
 bool link_awaits_frame(const struct cluster_link *link); /* one has begun to arrive */
 void link_end_span(struct cluster_link *link, const char *failure);
 
-/* ---- peer.c: the messages of an open link ---- */
+/* ---- link/peer.c: the messages of an open link ---- */
 void peer_open(struct cluster_link *link, uint64_t origin);
 void peer_close(struct cluster_link *link);
 /* Takes a malloc'ed message with its head. */
@@ -294,18 +294,18 @@ void peer_send_parcel(struct cluster_link *link, const struct parcel *parcel);
 void peer_send_repaired(struct cluster_link *link);
 void peer_ask_round(struct cluster_link *link, uint64_t question);
 
-/* ---- subscribers.c ---- */
+/* ---- stream/subscribers.c ---- */
 void subscribers_send(struct cluster_link *link, struct link_follow *follow); /* if anything is due */
 void subscribers_end_follow(struct link_follow *follow);
 void subscribers_take(struct cluster_link *link, struct replog *log,
                       struct reader *reader); /* log may be NULL */
 void subscribers_tick(struct cluster_thread *t);
 
-/* ---- claims_exchange.c ---- */
+/* ---- home/claims_exchange.c ---- */
 void claims_tick(struct cluster_thread *t);
 void claims_take(struct cluster_link *link, struct reader *reader);
 
-/* ---- replog.c ---- */
+/* ---- stream/replog.c ---- */
 static inline bool replog_is_heard(const struct cluster_thread *t, const struct replog *log)
 {
     return log->report && t->now_us < log->report_us + REPORT_FRESH_US;
@@ -327,7 +327,7 @@ uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *
 void replog_step(struct cluster_thread *t); /* notes what has been applied, and keeps the bounds */
 void replog_free_all(struct cluster_thread *t);
 
-/* ---- publish.c: this node's frames and reports ---- */
+/* ---- stream/publish.c: this node's frames and reports ---- */
 void publish_changes(struct cluster_thread *t, bool is_urgent);
 void publish_report(struct cluster_thread *t); /* begins or ends a round, if that is due */
 /* The partitions that have something to compact or to expire, so that they need every report. */
@@ -335,13 +335,13 @@ void roster_begin_round(struct cluster_thread *t);
 struct bitmap256 publish_unsettled(const struct cluster_thread *t);
 uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or heard through a relay */
 
-/* ---- catch_up.c: others' reports ---- */
+/* ---- repair/catch_up.c: others' reports ---- */
 void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report);
 void catch_up_step(struct cluster_thread *t);
 void catch_up_tick(struct cluster_thread *t);
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link);
 
-/* ---- repair_pass.c ---- */
+/* ---- repair/pass.c ---- */
 void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy);
 void repair_pass_cancel(struct cluster_thread *t);
 void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report */
@@ -349,7 +349,7 @@ void repair_pass_fail(struct cluster_thread *t);    /* it is tried again later, 
 void repair_pass_step(struct cluster_thread *t);    /* also sends the shards' parcels */
 void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel);
 
-/* ---- causal.c, causal_frames.c ---- */
+/* ---- causal/causal.c, causal/frames.c ---- */
 void causal_step(struct cluster_thread *t); /* of a causal node, around replog_step() */
 bool causal_is_waiting(const struct cluster_thread *t);
 bool causal_stages(const struct cluster_thread *t); /* do repairs stop before their join? */
@@ -362,7 +362,7 @@ void causal_free_job(struct causal_job *job);                          /* may be
 void causal_release_unordered(struct cluster_thread *t);
 void causal_drop_blocked(struct cluster_thread *t);
 
-/* ---- spread.c, spread_map.c, handover.c ---- */
+/* ---- placement/spread.c, placement/spread_map.c, placement/handover.c ---- */
 struct spread_counts {
     unsigned assigned, held, moving; /* partitions */
     unsigned awaited, missing;       /* assigned and not served yet; served without their data */

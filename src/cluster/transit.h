@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 #include "base/inbox.h"
-#include "cluster/message.h"
+#include "cluster/link/message.h"
 #include "script/sources.h"
 
 #define TRANSIT_LANES           64
@@ -28,7 +28,7 @@ struct transit_batch {
     size_t len;
 };
 
-/* Function libraries and scripts (shard/peers_sources.c). */
+/* Function libraries and scripts (shard/sources.c). */
 struct transit_sources {
     struct inbox inbox;             /* to shard 0 */
     _Atomic int64_t unmerged_bytes; /* requests wait while there are any */

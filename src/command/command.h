@@ -51,13 +51,13 @@ struct command_wait {
     const char *too_late; /* the answer then, as RESP; NULL: a null array */
     void *state;          /* malloc'ed, for the next time (what XREAD's "$" was); or NULL */
     uint32_t image;       /* that has to be written; 0: none */
-    int64_t peers;        /* so many have to have what the session has changed (peers_wait.c) */
+    int64_t peers;        /* so many have to have what the session has changed (WAIT) */
     uint64_t offset;      /* ... followers: all before this (replication/primary/followers.h) */
     bool counts_wals;     /* WAITAOF: only copies in a synced WAL count */
     bool needs_wal;       /* ... and this node's has to be one */
     uint64_t epoch;       /* ... which it is when it is durable up to this */
     uint64_t position;    /* ... as a member's is with this node's frames up to this (cluster/cluster.h) */
-    uint32_t seen;        /* `state` has so many entries of a token (cluster/token.h): all has to be here */
+    uint32_t seen; /* `state` has so many entries of a token (cluster/causal/token.h): all has to be here */
 };
 
 struct command_context {

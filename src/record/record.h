@@ -99,7 +99,7 @@ enum record_op {
                                 change, and in no log: only for other nodes */
     RECORD_HEARD,            /* all changes up to `stamp` and `seen` are in what came before. In place
                                 of a key: which of them others may lack. With arguments: what one
-                                change was (cluster/shard/adopt_history.c) */
+                                change was (cluster/adopt/shard/history.c) */
     RECORD_STRING_APPEND,    /* as STRING_WRITE, but where the string ended; told where peers merge it */
     RECORD_STRING_BITS,      /* as STRING_WRITE, and which bits of the bytes were meant: the same */
     RECORD_STRING_JOIN,      /* a HyperLogLog, to whose registers the value's are raised: the same */

@@ -3,8 +3,8 @@
 
 #include "cluster/forward/forward.h"
 #include "cluster/sentinel/sentinel.h"
-#include "cluster/shard/adopt.h"
-#include "cluster/shard/home.h"
+#include "cluster/adopt/shard/service.h"
+#include "cluster/home/shard/service.h"
 #include "cluster/shard/peers.h"
 #include "cluster/slots/redirect.h"
 #include "persist/shard/load.h"

@@ -26,7 +26,7 @@
 #include "persist/shard/load.h"
 #include "shard/node.h"
 #include "cluster/shard/peers.h"
-#include "cluster/shard/stored_share.h"
+#include "cluster/placement/shard/stored_share.h"
 #include "persist/shard/persist.h"
 #include "shard/shard.h"
 #include "telemetry/export/push.h"

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""DOCTOR and the server log name the keys that need a home (src/cluster/claims.h). DOCTOR reports a lost home."""
+"""DOCTOR and the server log name the keys that need a home (src/cluster/home/claims.h). DOCTOR reports a lost home."""
 import os
 import sys
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""`consistency causal` across repairs, restarts and unreachable nodes (src/cluster/causal.h)."""
+"""`consistency causal` across repairs, restarts and unreachable nodes (src/cluster/causal/causal.h)."""
 import concurrent.futures
 import os
 import random

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A repair of one large partition, which is joined in slices (src/cluster/shard/peers_receiver.c)."""
+"""A repair of one large partition, which is joined in slices (src/cluster/repair/shard/receiver.c)."""
 import os
 import sys
 

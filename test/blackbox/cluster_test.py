@@ -781,7 +781,7 @@ def crc32c(data):
 
 
 def message(kind, body):
-    """As in src/cluster/message.h."""
+    """As in src/cluster/link/message.h."""
     head = struct.pack('<IBI', len(body), kind, crc32c(body))
     return head + struct.pack('<I', crc32c(head)) + body
 

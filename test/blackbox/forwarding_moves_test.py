@@ -17,7 +17,7 @@ from relay import Network  # noqa: E402
 
 suite = Suite('forwarding during moves')
 
-HEAD_BYTES, LINK_REQUESTS = 13, 50  # src/cluster/message.h
+HEAD_BYTES, LINK_REQUESTS = 13, 50  # src/cluster/link/message.h
 KIND_AT, HOPS_AT, REQUEST_RUN = 2, 5, 0  # in a batch whose first client has a small ID: src/cluster/forward/internal.h
 HOPS_MAX = 8
 

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Changes of cluster-home-keys (src/cluster/shard/home_move.h): no key is lost or doubled on its way."""
+"""Changes of cluster-home-keys (src/cluster/home/shard/move.h): no key is lost or doubled on its way."""
 import concurrent.futures
 import os
 import sys

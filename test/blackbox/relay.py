@@ -8,7 +8,7 @@
     net.rates[1, 2] = 1e6        # bytes a second
     net.damage = 0.01            # of what passes is changed
 
-Who has connected is read from its greeting (src/cluster/link.c): the relay is no part of the protocol."""
+Who has connected is read from its greeting (src/cluster/link/link.c): the relay is no part of the protocol."""
 import collections
 import contextlib
 import random

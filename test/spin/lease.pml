@@ -1,4 +1,4 @@
-/* The lease (src/cluster/lease): elections, grants, restarts and changes of voters.
+/* The lease (src/cluster/home/lease): elections, grants, restarts and changes of voters.
  *
  * Checked: two nodes never have a lease at once. A committed entry is in the log of each later home with a lease,
  * unless a majority of the voters has lost its log or is forgotten at one time.

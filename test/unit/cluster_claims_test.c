@@ -5,7 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "cluster/claims.h"
+#include "cluster/home/claims.h"
 
 #include <stdio.h>
 

@@ -1,4 +1,4 @@
-/* Frames and vector reports (cluster/frame.h, vectors.h): what several lanes have changed comes out by
+/* Frames and vector reports (cluster/stream/frame.h, vectors.h): what several lanes have changed comes out by
  * partition, in order, with the receiver's aliases. A message that is cut short or damaged is refused, or is
  * a valid one, and nothing outside its bytes is read. */
 #include <stdarg.h>
@@ -10,8 +10,8 @@
 #include <stdlib.h>
 
 #include "base/prng.h"
-#include "cluster/frame.h"
-#include "cluster/vectors.h"
+#include "cluster/stream/frame.h"
+#include "cluster/stream/vectors.h"
 #include "crdt/partition/shortcut.h"
 
 #define LANES      3

@@ -1,4 +1,4 @@
-/* Tokens of sessions (cluster/token.h): what is written is read back, in letters that need no quotes
+/* Tokens of sessions (cluster/causal/token.h): what is written is read back, in letters that need no quotes
  * anywhere; no other text is taken for a token, and none of another cluster. */
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/prng.h"
-#include "cluster/token.h"
+#include "cluster/causal/token.h"
 
 #define CLUSTER 0x123456789abcdef
 

@@ -1,7 +1,7 @@
 /* Lease state machines with a model of their caller: a log, its writer, streams, copies and links.
  * Every step checks the invariants of lease.h. Include cmocka first. */
 #include "base/prng.h"
-#include "cluster/lease/internal.h"
+#include "cluster/home/lease/internal.h"
 
 #define NODES        5
 #define ENTRIES_MAX  2048

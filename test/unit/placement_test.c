@@ -8,8 +8,8 @@
 
 #include <stdio.h>
 
-#include "cluster/placement/holding.h"
-#include "cluster/placement/ranking.h"
+#include "cluster/placement/rules/holding.h"
+#include "cluster/placement/rules/ranking.h"
 
 #define NODE(id) (UINT64_C(1) << (id))
 

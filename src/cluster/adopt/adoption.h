@@ -18,7 +18,7 @@
  *     SPREADS  waits until its peers have what it wrote, so that the next node finds it.
  *
  * The cluster thread leaves SURVEYS, JOINS and SPREADS (turn.c). Shard 0 leaves the others
- * (shard/adopt_service.c).
+ * (shard/service.c).
  *
  * Invariants
  *  A1 Before JOINS the partitions are passive, and no other node sees them.

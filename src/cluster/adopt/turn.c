@@ -3,7 +3,7 @@
 #include "cluster/adopt/survey.h"
 
 #include "cluster/internal.h"
-#include "cluster/seeds.h"
+#include "cluster/link/seeds.h"
 
 #define MAJORITY_US 10000000 /* data of 0.1.0 waits so long for all seeds, as that release did */
 #define OLD_DIAL_US 1000000  /* a member of 0.1.0 dials a peer that it misses more often than this */

@@ -1,4 +1,4 @@
-/* Forwarding: any client can use any node, even if that holds only some partitions (placement/map.h).
+/* Forwarding: any client can use any node, even if that holds only some partitions (placement/rules/map.h).
  *
  *              entry node                                     holder
  *     client ─▶ route.c ─▶ window.c ── one request ──▶ proxy.c ─▶ a session without a socket

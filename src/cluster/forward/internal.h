@@ -5,7 +5,7 @@
 #include "base/crc.h"
 #include "cluster/forward/forward.h"
 #include "cluster/forward/shared_values.h"
-#include "cluster/shard/home.h"
+#include "cluster/home/shard/service.h"
 #include "session/relay.h"
 #include "shard/home_access.h"
 

@@ -10,7 +10,7 @@
 
 /* ---- sweeps: a look at every session, after a change ---- */
 
-/* M1 of placement/map.h, for what was admitted by an older map. */
+/* M1 of placement/rules/map.h, for what was admitted by an older map. */
 static void follow_map(const struct forward_shard *own, struct session *session, bool is_new)
 {
     const struct bitmap256 *served = &own->map->served;

@@ -25,7 +25,7 @@
 
 #include "base/inbox.h"
 #include "cluster/home/view.h"
-#include "cluster/lease/lease.h"
+#include "cluster/home/lease/lease.h"
 #include "command/home_keys.h"
 #include "io/mutex.h"
 #include "persist/wal/home_entry.h"
@@ -139,7 +139,7 @@ struct home_shared {
 
     const struct home_store *store; /* for the holder of its lock */
     struct home_thread *thread;
-    struct home_work *work; /* cluster/shard/home.h */
+    struct home_work *work; /* cluster/home/shard/service.h */
 };
 
 /* Any thread. The shards use these patterns from their next iteration on. Takes the reference. */

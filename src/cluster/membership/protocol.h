@@ -1,7 +1,7 @@
 /* Versions of the link protocol, and what each one adds. A change to the protocol is one of two kinds:
  *
  *  - A new message, or a new form of one. Each link speaks the lower of its two ends' versions, so a node
- *    sends only what that peer understands. message.c lists the version of each kind of message.
+ *    sends only what that peer understands. link/message.c lists the version of each kind of message.
  *  - A new rule of merging or voting, or a new form of frames and reports, which any member may relay. These
  *    must not differ between members. Raise PROTOCOL_NEWEST_RULE, and apply the rule only once the member
  *    table's `rules` have reached that version. That happens when all members speak it. It is never undone:

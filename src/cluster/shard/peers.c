@@ -3,8 +3,8 @@
 
 #include "base/crc.h"
 #include "base/mutant.h"
-#include "cluster/shard/adopt.h"
-#include "cluster/shard/home.h"
+#include "cluster/adopt/shard/service.h"
+#include "cluster/home/shard/service.h"
 #include "command/string/msetex.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
@@ -236,7 +236,7 @@ static bool reserve(const struct shard *shard, const struct session *session,
 {
     struct cluster *cluster = shard_node(shard)->cluster;
     struct bitmap256 partitions = {0};
-    if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(ctx)) return false; /* M1 of placement/map.h */
+    if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(ctx)) return false; /* M1 of map.h */
     if (UNLIKELY(ctx->uses_home) && !ctx->env->peers) return true;               /* it has only home keys */
     if ((ctx->command->flags & COMMAND_CLAIMS || ctx->in_script) && is_claim(ctx)) note_claims(shard, ctx);
     if (ctx->partition) return crdt_reserve(cluster->partitions[ctx->partition->id].crdt);

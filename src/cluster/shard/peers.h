@@ -1,7 +1,7 @@
 /* The shards' part of replication (cluster/cluster.h).
  *
  * A client's write becomes a change in the shard's lane (peers.c). All other work on a partition is done in
- * *visits* by the shard that maintains it (peers_visit.c): it locks the partition as a command would, applies
+ * *visits* by the shard that maintains it (visit.c): it locks the partition as a command would, applies
  * other nodes' changes, runs repairs, checks reports and compacts. So whatever arrives wakes blocked clients,
  * fires events, and reaches the WAL and Redis replicas.
  *
@@ -10,7 +10,7 @@
 #define WEFT_CLUSTER_SHARD_PEERS_H
 
 #include "cluster/cluster.h"
-#include "cluster/token.h"
+#include "cluster/causal/token.h"
 #include "persist/archive/archive.h"
 #include "shard/control.h"
 #include "shard/execute.h"
@@ -18,7 +18,7 @@
 
 extern const struct service peers_service;
 
-/* The first key that a comparison has changed (peers_difference.c). */
+/* The first key that a comparison has changed (repair/shard/difference.c). */
 struct peers_difference {
     char name[101]; /* printable */
     uint8_t database;
@@ -45,7 +45,7 @@ struct peers_shard {
     struct bitmap256 pinned; /* partitions that it keeps locked for a repair */
     struct buffer scratch;
     uint64_t joined_keys, joined_hash; /* that a join has changed visibly; the last one's */
-    /* peers_causal.c */
+    /* causal/shard/jobs.c */
     unsigned busy_tries;
     bool has_reopened; /* the node serves again, and blocked clients have not looked at their keys */
     struct peers_difference difference;
@@ -65,7 +65,7 @@ static inline bool peers_redirects(const struct session *session)
            !(session->flags & (SESSION_CONSOLE | SESSION_PROXY));
 }
 
-/* ---- peers_node.c ---- */
+/* ---- node.c ---- */
 /* Start-up, before there are shards. False: `error`. Nothing happens without cluster-node-id. */
 bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len);
 void peers_configure(struct cluster *cluster, const struct config *config); /* what CONFIG SET can change */
@@ -74,7 +74,7 @@ const char *peers_find_fixed(const struct node *node, const struct config *old, 
 void peers_stop(struct node *node);  /* the shards have ended: the others get what they have changed */
 void peers_close(struct node *node); /* no thread runs any more */
 
-/* ---- peers_archive.c ---- */
+/* ---- archive.c ---- */
 struct archive_standing peers_standing(void *context);                 /* for persist_open(), with the node */
 void peers_serve_archive(struct cluster *cluster, unsigned partition); /* in each visit */
 
@@ -83,15 +83,15 @@ void peers_emit(void *context, struct crdt *crdt, struct slice change, struct sl
 /* The partition has gained state that no frame carries: this node's later frames say so. It is held. */
 void peers_add_barrier(struct peers_shard *own, unsigned partition);
 
-/* ---- peers_spread.c ---- */
+/* ---- placement/shard/partitions.c ---- */
 void peers_take_map(struct peers_shard *own);               /* if there is a new one */
 void peers_return_map(struct peers_shard *own);             /* the shard ends */
 void peers_set_factor(struct shard *shard, int64_t factor); /* CONFIG SET: for the whole cluster */
 
-/* ---- peers_visit.c ---- */
+/* ---- visit.c ---- */
 void peers_visit_some(struct shard *shard);
 
-/* ---- peers_apply.c; the partition is held ---- */
+/* ---- stream/shard/apply.c; the partition is held ---- */
 void peers_enqueue(struct cluster_partition *part, struct frame_batch *batch);
 enum peers_progress {
     PEERS_IDLE,  /* until something arrives */
@@ -99,13 +99,13 @@ enum peers_progress {
     PEERS_MORE,  /* its time is up */
 };
 enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us);
-enum peers_progress peers_drop(struct peers_shard *own, unsigned partition); /* all of it: peers_spread.c */
+enum peers_progress peers_drop(struct peers_shard *own, unsigned partition); /* all of it */
 void peers_drop_waiting(struct peers_shard *own, unsigned partition);
 /* From the first entry that is not done. False: it has to wait; *is_short says that it is for memory. */
 bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool *is_short);
 void peers_end_batch(struct peers_shard *own, struct frame_batch *batch); /* it is no longer valid then */
 
-/* ---- peers_repair.c, peers_receiver.c; the partition is held ---- */
+/* ---- repair/shard/exchange.c, repair/shard/receiver.c; the partition is held ---- */
 void peers_take_parcel(struct peers_shard *own, struct parcel *parcel);
 enum peers_progress peers_repair(struct peers_shard *own, unsigned partition, int64_t until_us);
 bool peers_repair_holds_writes(const struct cluster_partition *part);
@@ -120,21 +120,21 @@ bool peers_repair_is_staged(const struct cluster_partition *part, uint64_t first
 bool peers_repair_can_join(const struct cluster_partition *part);    /* one that is staged */
 bool peers_repair_join(struct peers_shard *own, unsigned partition); /* false: it has failed */
 
-/* ---- peers_causal.c ---- */
+/* ---- causal/shard/jobs.c ---- */
 void peers_causal_run(struct peers_shard *own); /* on shard 0, after its visits */
 /* `serves` of the cluster has changed. Returns whether this shard serves. */
 bool peers_causal_follow_gate(struct peers_shard *own, bool serves);
 bool peers_causal_may_join(struct cluster *cluster, unsigned source); /* by partition; it is counted */
 
-/* ---- peers_difference.c ---- */
+/* ---- repair/shard/difference.c ---- */
 void peers_note_joined_key(struct peers_shard *own, const struct record *record);
 void peers_log_difference(struct peers_shard *own, unsigned peer); /* if the join has changed a key */
 
-/* ---- peers_sources.c ---- */
+/* ---- sources.c ---- */
 void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t id);
 void peers_sources_run(struct shard *shard); /* on shard 0, after its visits */
 
-/* ---- peers_wait.c ---- */
+/* ---- stream/shard/wait.c ---- */
 int64_t peers_count_copies(const struct node *node, const struct session *session,
                            const struct command_wait *wants);
 void peers_client_waits(struct shard *shard, const struct command_wait *wants);

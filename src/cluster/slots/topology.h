@@ -10,7 +10,7 @@
 #ifndef WEFT_CLUSTER_SLOTS_TOPOLOGY_H
 #define WEFT_CLUSTER_SLOTS_TOPOLOGY_H
 
-#include "cluster/shard/peers_names.h"
+#include "cluster/shard/names.h"
 
 /* Sets of nodes have a bit for each node ID. */
 struct topology {

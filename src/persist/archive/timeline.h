@@ -1,8 +1,8 @@
 /* Timelines keep a cluster that was restored to a point in time apart from members with the later data.
  *
  * Any two states merge, so one such member would bring back all that the restore has dropped. Each
- * `--restore-at` therefore starts a timeline, and only members of the same one link (cluster/timeline.c) or
- * write its archive (member.c). Timeline 0 is that of data which was never restored to a point in time.
+ * `--restore-at` therefore starts a timeline, and only members of the same one link (cluster/link/timeline.c)
+ * or write its archive (member.c). Timeline 0 is that of data which was never restored to a point in time.
  *
  * A member keeps the ID in its data directory (word_file.h).
  * Tests: test/blackbox/archive_cluster_test.py. */

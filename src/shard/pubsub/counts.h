@@ -2,8 +2,8 @@
  * none.
  *
  * There is a table for each origin: this node's own, which the shards update, and copies of the others',
- * which the cluster thread keeps current (cluster/subscribers.c). A table lists its entries in the order of
- * their last change, and each peer that follows it has a cursor:
+ * which the cluster thread keeps current (cluster/stream/subscribers.c). A table lists its entries in the
+ * order of their last change, and each peer that follows it has a cursor:
  *
  *     live      a:2 ─ b:1 ─ c:7 ─ d:1     a change moves the entry to the end, so a slow peer
  *     removed   x:0 ─ y:0   ▲             needs no queue, and a new one starts at the head

@@ -1,0 +1,84 @@
+/* The shards' part of an adoption (cluster/adopt/adoption.h).
+ *
+ *     files of 0.1.0 ─▶ history ─┐
+ *     the partition's keys ──────┴─▶ stash: commands ─▶ (the node catches up) ─▶ handlers
+ *
+ * Each function takes a partition that its caller holds. */
+#ifndef WEFT_CLUSTER_ADOPT_SHARD_SERVICE_H
+#define WEFT_CLUSTER_ADOPT_SHARD_SERVICE_H
+
+#include "cluster/adopt/adoption.h"
+#include "cluster/adopt/basis.h"
+#include "replication/replica/replica.h"
+
+#define HISTORY_WRITES 256 /* of a partition that a basis remembers */
+
+extern const struct service adopt_service;
+
+/* What the files of a member of 0.1.0 say about one partition. */
+struct history {
+    bool is_member, is_half_copied;
+    struct buffer stamps;       /* the newest of each origin */
+    struct basis_write *writes; /* a ring of the last HISTORY_WRITES; or NULL */
+    uint64_t write_count;
+    /* This node's changes, as records whose keyspace is a database. Amounts are text. Values that the
+     * partition has are left out. */
+    struct buffer own;
+    uint64_t dropped;         /* the newest stamp that had no room there */
+    struct history_standing { /* as 0.1.0 stored it */
+        int64_t aside_ms;     /* since when it was cut off from most members; 0: it was not */
+        uint64_t nodes, lineage;
+        int64_t since_ms;
+    } standing;
+};
+
+struct stash {
+    struct buffer commands;
+    size_t done; /* bytes */
+    uint16_t db; /* how far the keys have been read */
+    uint64_t cursor;
+};
+
+struct adoption_work {
+    struct store_peers load_hooks;
+    struct history histories[PARTITION_COUNT];
+    struct stash stashes[PARTITION_COUNT];
+};
+
+/* ---- service.c; no partition ---- */
+bool adopt_open(struct cluster *cluster); /* before there are shards. False: no memory */
+void adopt_close(struct cluster *cluster);
+/* May the command run, although the node has not joined? Then the service forwards it if it needs data. */
+bool adopt_lets_in(const struct shard *shard, const struct command *command);
+
+/* ---- history.c ---- */
+void history_set_hooks(struct cluster *cluster);
+void history_take_record(struct cluster *cluster, const struct partition *partition); /* env->applied */
+uint64_t history_name(uint8_t db, struct slice key, const struct slice *element);
+bool history_has_element(const struct record *record); /* as its first argument */
+void history_free(struct history *history);
+
+/* ---- stash.c ---- */
+struct stash_counts {
+    uint64_t written, skipped;
+};
+bool stash_some_keys(struct shard *shard, struct partition *partition, struct stash *stash); /* true: more */
+/* The changes of `history` that the basis lacks. */
+void stash_changes(struct shard *shard, struct partition *partition, const struct history *history,
+                   const struct basis *basis, struct stash *stash, struct stash_counts *counts);
+/* Runs about `bytes` of the commands. A write of a peer after `written_ms` wins. False: no memory. */
+bool stash_write(struct shard *shard, struct crdt *crdt, struct stash *stash, size_t bytes,
+                 int64_t written_ms, struct stash_counts *counts);
+
+/* ---- follow.c; shard 0, no partition ---- */
+struct following {
+    uint32_t source;  /* as in struct adoption */
+    int64_t began_us; /* monotonic */
+    bool has_served;
+};
+struct replica_source adopt_source(const struct shard *shard, uint32_t source);
+void adopt_follow(struct shard *shard, struct following *following); /* a step in ADOPTION_FOLLOWS */
+void adopt_say(const struct shard *shard, enum config_log level, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
+#endif

@@ -1,0 +1,101 @@
+/* `consistency causal`: a node shows only states that are causally closed, and other nodes' frames whole.
+ *
+ * The cluster thread (causal.c) holds frames until their predecessors and causes are complete, and passes
+ * them to shard 0 as a job. That shard (shard/jobs.c) locks all partitions, and applies each frame
+ * whole or not at all.
+ *
+ * A repair reads its partitions at different moments of the source, so they are no consistent cut. Their
+ * exchanges stop before the join. A report that the source has begun after the last of them is the *target*:
+ * it covers the causes of all that they bring. One job joins them, with the frames that reach the target. If
+ * that is not possible, the node stops serving and catches up by partition, as it does at its start:
+ *
+ *               the repair cannot be staged                no shard serves
+ *     ORDERED ────────────────────────────────▶ CLOSING ────────────────────▶ CATCHING_UP ◀── start
+ *        ▲                                         ▲                              │
+ *        │ all that went by partition is complete  │ as from ORDERED              │ reports that were begun
+ *        └───────────────────────────────────── SETTLING ◀────────────────────────┘ after the last join count
+ *
+ * Clients are served only in ORDERED. Only in CATCHING_UP do frames and joins go by partition. No state waits
+ * for a peer to serve, so two causal nodes never wait for each other.
+ *
+ * Tests: test/blackbox/cluster_causal_test.py, the simulator. */
+#ifndef WEFT_CLUSTER_CAUSAL_CAUSAL_H
+#define WEFT_CLUSTER_CAUSAL_CAUSAL_H
+
+#include "cluster/stream/frame.h"
+#include "cluster/stream/vectors.h"
+
+struct causal_step {
+    struct frame *frame;         /* a reference */
+    uint64_t complete;           /* its origin's position that needs no frame of this job */
+    bool is_applied, is_blocked; /* set by the shard; neither: its time was up */
+};
+
+enum causal_outcome {
+    CAUSAL_WAITS, /* the target is out of reach, and nothing has changed */
+    CAUSAL_DONE,
+    CAUSAL_CANNOT_STAGE,
+};
+
+/* The cluster thread makes and frees it. Shard 0 has it from `todo` to `done`. */
+struct causal_job {
+    /* To join a staged repair. References; otherwise NULL. The steps count on the positions of `base`. */
+    struct vector_report *base, *target;
+    uint64_t first_exchange, last_exchange; /* those that precede the target */
+    /* Set by the shard. */
+    enum causal_outcome outcome;
+    struct bitmap256 used;
+    /* Each frame comes after its predecessor and its causes. */
+    size_t count;
+    struct causal_step steps[];
+};
+
+#define CAUSAL_MAY_JOIN 1 /* in `joins`: by partition */
+#define CAUSAL_ONE_JOIN 2
+
+struct causal_shared {
+    _Atomic(struct causal_job *) todo, done;
+    _Atomic uint64_t joins;          /* a shard counts a join by partition before it makes it */
+    _Atomic uint64_t sources;        /* the node IDs that these came from */
+    _Atomic uint64_t serving_shards; /* those that may be running clients' commands */
+};
+
+/* ---- the cluster thread's own ---- */
+
+enum causal_state { CAUSAL_CATCHING_UP, CAUSAL_SETTLING, CAUSAL_ORDERED, CAUSAL_CLOSING };
+
+/* Why it has last stopped serving. */
+enum causal_reason {
+    CAUSAL_STARTS,
+    CAUSAL_MANY_KEYS,
+    CAUSAL_MANY_FRAMES,
+    CAUSAL_OVERTAKEN,
+    CAUSAL_LACKS_MEMORY,
+};
+
+struct causal_order {
+    enum causal_state state;
+    enum causal_reason reason;
+    bool has_job, has_served;
+    bool has_given_up; /* it has once begun to serve without all causes */
+    uint32_t drop_round;
+    uint64_t joins, sources; /* as last seen */
+    uint64_t question;       /* numbers the requests for a new report */
+    int64_t waits_since_us;  /* to catch up or to settle, with no repair under way; 0: not yet */
+    /* the repair that is being staged */
+    uint64_t asked_after; /* the last exchange before the question; 0: it has not been asked */
+    struct vector_report *target;
+    int64_t asked_us, target_us, retry_us;
+    unsigned failures; /* in a row */
+};
+
+/* What it keeps of one origin. */
+struct causal_origin {
+    uint64_t released;  /* its frames up to here are no longer held */
+    uint64_t unordered; /* its last frame that went by partition */
+    uint64_t planned;   /* while a job is made: complete once that has run */
+    size_t next;        /* ... the index of its first frame that is not in it */
+    int64_t retry_us;   /* not 0: its first held frame had to wait for a repair */
+};
+
+#endif

@@ -1,0 +1,278 @@
+/* Shard 0's part of `consistency causal` (cluster/causal/causal.h): it runs jobs while it holds all
+ * partitions, as a script does. Whether a frame or a repair can be shown whole is decided on vectors alone,
+ * before anything changes. */
+#include "cluster/shard/peers.h"
+
+#include "crdt/lattice/vector.h"
+#include "shard/take.h"
+#include "store/follow.h"
+
+#define SLICE_US    500 /* of one hold, unless it joins a repair */
+#define EAGER_TRIES 32  /* to get all partitions, before it sleeps between tries */
+#define RETRY_US    1000
+#define STOPS_MAX   64
+
+/* The origins of which a frame had to wait, and how far they have got. */
+struct stops {
+    unsigned count;
+    uint16_t aliases[STOPS_MAX];
+    uint64_t positions[STOPS_MAX];
+};
+
+/* What the partitions would have seen after a job, beyond what they have. */
+struct outlook {
+    struct vector gained[PARTITION_COUNT];
+    struct bitmap256 staged;
+};
+
+/* ---- what can be applied ---- */
+
+/* `outlook` may be NULL. */
+static bool will_cover(const struct cluster *cluster, const struct outlook *outlook, unsigned p, uint64_t dot)
+{
+    return (outlook && vector_covers(&outlook->gained[p], dot)) ||
+           crdt_has_seen(cluster->partitions[p].crdt, (struct slice){(const char *)&dot, sizeof dot});
+}
+
+/* `last_dot` is of the last change that the same batch brings before, or 0. */
+static bool will_have_seen(const struct cluster *cluster, const struct outlook *outlook, unsigned p,
+                           struct slice seen, uint64_t last_dot)
+{
+    for (struct reader reader = reader_of(seen); reader_has_more(&reader);) {
+        const uint64_t dot = read_dot(&reader);
+        const bool is_brought = dot_alias(dot) == dot_alias(last_dot) && dot_time(dot) <= dot_time(last_dot);
+        if (!is_brought && !will_cover(cluster, outlook, p, dot)) return false;
+    }
+    return true;
+}
+
+/* A repair's receiver holds back other nodes' changes until it has joined. */
+static bool can_apply_batch(struct peers_shard *own, const struct outlook *outlook,
+                            const struct frame_batch *batch, uint64_t *last_dot)
+{
+    const struct cluster *cluster = own->cluster;
+    const unsigned p = batch->partition;
+    const bool is_held = cluster->partitions[p].receiver && !(outlook && bitmap_has(&outlook->staged, p));
+    struct frame_reader reader = frame_reader_of(batch, &own->scratch);
+    struct frame_entry entry;
+    *last_dot = 0;
+    while (frame_next(&reader, &entry)) {
+        const bool is_change = entry.kind == FRAME_CHANGE;
+        if (!is_change && entry.kind != FRAME_BARRIER) continue;
+        if (is_change && will_cover(cluster, outlook, p, reader.last_dot)) continue;
+        if ((is_change && is_held) || !will_have_seen(cluster, outlook, p, entry.seen, *last_dot))
+            return false;
+        if (!crdt_can_unfold(cluster->partitions[p].crdt, outlook ? &outlook->gained[p] : NULL, entry.seen))
+            return false;
+        if (is_change) *last_dot = reader.last_dot;
+    }
+    return !reader.bytes.failed;
+}
+
+/* If it can, an outlook gains its changes. */
+static bool can_apply(struct peers_shard *own, struct outlook *outlook, const struct frame *frame)
+{
+    uint64_t last_dots[PARTITION_COUNT];
+    for (uint32_t i = 0; i < frame->batch_count; i++)
+        if (!can_apply_batch(own, outlook, &frame->batches[i], &last_dots[i])) return false;
+    for (uint32_t i = 0; outlook && i < frame->batch_count; i++)
+        if (last_dots[i]) vector_add(&outlook->gained[frame->batches[i].partition], last_dots[i]);
+    return true;
+}
+
+static bool is_stopped_before(const struct stops *stops, uint16_t alias, uint64_t position)
+{
+    for (unsigned i = 0; i < stops->count; i++)
+        if (stops->aliases[i] == alias) return stops->positions[i] < position;
+    return false;
+}
+
+/* Does it need a frame of the job that had to wait? */
+static bool is_stopped(const struct stops *stops, const struct causal_step *step)
+{
+    uint16_t alias;
+    uint64_t position;
+    if (LIKELY(!stops->count)) return false;
+    if (stops->count == STOPS_MAX || is_stopped_before(stops, step->frame->alias, UINT64_MAX)) return true;
+    for (struct reader reader = reader_of(step->frame->causes); positions_next(&reader, &alias, &position);)
+        if (is_stopped_before(stops, alias, position)) return true;
+    return false;
+}
+
+static void stop_at(struct stops *stops, const struct causal_step *step)
+{
+    if (stops->count == STOPS_MAX || is_stopped_before(stops, step->frame->alias, UINT64_MAX)) return;
+    stops->aliases[stops->count] = step->frame->alias;
+    stops->positions[stops->count++] = step->complete;
+}
+
+/* ---- frames ---- */
+
+/* False: it has run out of memory, and the next try goes on from there. */
+static bool apply_frame(struct peers_shard *own, struct causal_job *job, struct frame *frame)
+{
+    struct bitmap256 used = {0};
+    bool is_whole = true;
+    bool is_short = false;
+    for (uint32_t i = 0; i < frame->batch_count; i++) bitmap_add(&used, frame->batches[i].partition);
+    take_use(own->shard, &used);
+    job->used = bitmap_or(job->used, used);
+    for (uint32_t i = 0; is_whole && i < frame->batch_count; i++)
+        is_whole = peers_apply_batch(own, &frame->batches[i], &is_short);
+    /* Not earlier: a report of this node covers the causes that its frames name. */
+    if (frame->batch_count) cluster_expose(own->cluster, frame->alias, frame->position);
+    return is_whole;
+}
+
+static void apply_frames(struct peers_shard *own, struct causal_job *job)
+{
+    struct io *io = shard_io(own->shard);
+    const int64_t until_us = io_monotonic_us(io) + SLICE_US;
+    struct stops stops = {0};
+    for (size_t i = 0; i < job->count; i++) {
+        struct causal_step *step = &job->steps[i];
+        step->is_applied = !is_stopped(&stops, step) && can_apply(own, NULL, step->frame) &&
+                           apply_frame(own, job, step->frame);
+        step->is_blocked = !step->is_applied;
+        if (step->is_blocked) stop_at(&stops, step);
+        if (step->is_applied && io_monotonic_us(io) >= until_us) break;
+    }
+    job->outcome = CAUSAL_DONE;
+}
+
+/* ---- a staged repair ---- */
+
+static bool will_have_report(const struct cluster *cluster, const struct outlook *outlook,
+                             const struct vector_report *report)
+{
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (!will_have_seen(cluster, outlook, p, report->parts[p].seen, 0)) return false;
+    return true;
+}
+
+/* Marks the steps that follow the join as applied. */
+static enum causal_outcome foresee(struct peers_shard *own, struct causal_job *job, struct outlook *outlook)
+{
+    const struct cluster *cluster = own->cluster;
+    const uint32_t last_alias = origins_last_alias(&cluster->crdt.origins);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        const struct cluster_partition *part = &cluster->partitions[p];
+        struct slice seen;
+        if (!vector_reserve(&outlook->gained[p], last_alias)) return CAUSAL_CANNOT_STAGE;
+        if (!peers_repair_is_staged(part, job->first_exchange, job->last_exchange, &seen)) continue;
+        if (!peers_repair_can_join(part)) return CAUSAL_CANNOT_STAGE;
+        bitmap_add(&outlook->staged, p);
+        vector_read(&outlook->gained[p], seen);
+    }
+    if (!will_have_report(cluster, outlook, job->base)) return CAUSAL_WAITS;
+    struct stops stops = {0};
+    for (struct causal_step *step = job->steps; step < job->steps + job->count; step++) {
+        step->is_applied = !is_stopped(&stops, step) && can_apply(own, outlook, step->frame);
+        if (!step->is_applied) stop_at(&stops, step);
+    }
+    return will_have_report(cluster, outlook, job->target) ? CAUSAL_DONE : CAUSAL_WAITS;
+}
+
+static void join_repair(struct peers_shard *own, struct causal_job *job)
+{
+    struct outlook outlook = {0};
+    job->used = bitmap_all();
+    take_use(own->shard, &job->used);
+    job->outcome = foresee(own, job, &outlook);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        vector_free(&outlook.gained[p]);
+        if (job->outcome == CAUSAL_DONE && bitmap_has(&outlook.staged, p) && !peers_repair_join(own, p))
+            job->outcome = CAUSAL_CANNOT_STAGE;
+    }
+    for (struct causal_step *step = job->steps; step < job->steps + job->count; step++) {
+        if (job->outcome == CAUSAL_DONE && step->is_applied && !apply_frame(own, job, step->frame))
+            job->outcome = CAUSAL_CANNOT_STAGE;
+        step->is_applied &= job->outcome == CAUSAL_DONE;
+    }
+}
+
+/* ---- clients that stayed blocked while the node did not serve ---- */
+
+struct followed_db {
+    struct partition *partition;
+    uint8_t db;
+};
+
+static bool wake_key(void *context, struct slice key, uint64_t hash)
+{
+    const struct followed_db *at = context;
+    follow_wake(at->partition->follows, &at->partition->env->ready, key, hash, at->db);
+    return false;
+}
+
+static void wake_blocked(struct peers_shard *own)
+{
+    struct store_env *env = shard_env(own->shard);
+    const struct bitmap256 all = bitmap_all();
+    take_use(own->shard, &all);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        struct partition *partition = shard_node(own->shard)->partitions[p];
+        for (unsigned db = 0; partition->follows && db < partition->databases; db++)
+            follow_each(partition->follows, &env->ready, (uint8_t)db, wake_key,
+                        &(struct followed_db){partition, (uint8_t)db});
+    }
+    env->has_effects = true;
+    own->has_reopened = false;
+}
+
+/* ---- an iteration ---- */
+
+void peers_causal_run(struct peers_shard *own)
+{
+    struct shard *shard = own->shard;
+    struct causal_shared *shared = &own->cluster->causal;
+    struct causal_job *job = atomic_load(&shared->todo);
+    if ((!job && !own->has_reopened) || atomic_load(&shard_node(shard)->stop)) return;
+    if (shard_has_mode(shard, SHARD_LOADING) || !take_everything(shard)) {
+        const int64_t due_us =
+            ++own->busy_tries < EAGER_TRIES ? SERVICE_AT_ONCE : shard_monotonic_us(shard) + RETRY_US;
+        if (due_us < own->due_us) own->due_us = due_us;
+        return;
+    }
+    own->busy_tries = 0;
+    own->is_visiting = true;
+    if (job && job->target) join_repair(own, job);
+    if (job && !job->target) apply_frames(own, job);
+    if (own->has_reopened) wake_blocked(own);
+    struct bitmap256 used = job ? job->used : (struct bitmap256){0};
+    if (UNLIKELY(shard_env(shard)->has_effects)) {
+        used = bitmap_all(); /* a blocked client may move what has arrived */
+        take_use(shard, &used);
+        wait_unit_ends(shard, &used);
+    }
+    memory_note_arrival(shard);
+    take_leave_everything(shard, &used);
+    own->is_visiting = false;
+    if (!job) return;
+    atomic_store(&shared->todo, NULL);
+    atomic_store(&shared->done, job);
+    own->lane->wakes = true;
+}
+
+/* It says that it serves before it looks again, so the cluster thread cannot miss it. */
+bool peers_causal_follow_gate(struct peers_shard *own, bool serves)
+{
+    _Atomic uint64_t *serving = &own->cluster->causal.serving_shards;
+    const uint64_t bit = UINT64_C(1) << shard_index(own->shard);
+    if (serves) atomic_fetch_or(serving, bit);
+    serves = serves && atomic_load(&own->cluster->serves);
+    if (!serves) atomic_fetch_and(serving, ~bit);
+    own->has_reopened = serves && shard_index(own->shard) == 0;
+    own->lane->wakes |= !serves;
+    return serves;
+}
+
+bool peers_causal_may_join(struct cluster *cluster, unsigned source)
+{
+    struct causal_shared *shared = &cluster->causal;
+    for (uint64_t joins = atomic_load(&shared->joins); joins & CAUSAL_MAY_JOIN;) {
+        atomic_fetch_or(&shared->sources, UINT64_C(1) << source);
+        if (atomic_compare_exchange_weak(&shared->joins, &joins, joins + CAUSAL_ONE_JOIN)) return true;
+    }
+    return false;
+}

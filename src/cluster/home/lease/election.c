@@ -1,0 +1,141 @@
+/* Elections, and the founding of a group, which is an election among empty logs.
+ *
+ * Nodes without a home tell each other their state all the time. So a node knows whether it could win before
+ * it starts a term, which does the work of a pre-vote. */
+#include "cluster/home/lease/internal.h"
+
+static bool is_founding(const struct lease *lease)
+{
+    return !lease->status.group;
+}
+
+/* The log of another group counts as empty. Nobody founds a group while a log exists. */
+static struct home_mark log_in_group(const struct lease *lease, const struct home_mark *log)
+{
+    return is_founding(lease) || log->group == lease->status.group ? *log : (struct home_mark){0};
+}
+
+/* Positive if the peer's log is more advanced than this node's, and negative if it is less so. */
+static int lead_of(const struct lease *lease, const struct peer *peer)
+{
+    struct home_mark ours = log_in_group(lease, &lease->facts.log),
+                     theirs = log_in_group(lease, &peer->said.log);
+    return home_mark_is_before(&ours, &theirs) - home_mark_is_before(&theirs, &ours);
+}
+
+static void vote(struct lease *lease)
+{
+    FOR_EACH_NODE(node, lease->heard) {
+        const struct peer *peer = &lease->peers[node];
+        const struct node_state *state = &peer->said.state;
+        if (state->role != LEASE_CANDIDATE || state->group != lease->status.group) continue;
+        if (state->term <= lease->promised || state->term < lease->campaign || lead_of(lease, peer) < 0)
+            continue;
+        /* A campaign that began during the wait may be older than a vote that this node has forgotten. */
+        if (!lease->is_trusted && peer->echoed_us < lease->ready_us) continue;
+        lease_become_follower(lease);
+        lease->voted = lease->promised = state->term;
+        lease->promised_us = lease->now_us;
+        lease->vote_ends_us = lease->now_us + CAMPAIGN_US;
+    }
+    const struct node_state *candidate = &lease->peers[home_of_term(lease->voted)].said.state;
+    if (!lease->voted || candidate->term != lease->voted) lease->vote_ends_us = LONG_AGO_US;
+}
+
+static bool would_vote(const struct lease *lease, const struct peer *peer)
+{
+    const struct node_state *state = &peer->said.state;
+    if (!says(peer, NODE_IS_FREE) || state->group != lease->status.group || lead_of(lease, peer) > 0)
+        return false;
+    if (is_founding(lease) && !says(peer, NODE_HAS_ALL_SEEDS)) return false;
+    if (lease->campaign) return state->promised <= lease->campaign && state->term < lease->campaign;
+    return !state->vote && !state->term;
+}
+
+/* With the votes of `peers` and its own. */
+static bool wins_with(const struct lease *lease, uint64_t peers)
+{
+    const struct lease_facts *facts = &lease->facts;
+    uint64_t self = bit_of(lease->origin), with_state = self;
+    if (is_founding(lease))
+        return facts->wants_home && facts->has_all_seeds &&
+               is_everybody(lease, peers | self, facts->members & ~facts->forgotten);
+    if (facts->log.group != lease->status.group) return false;
+    FOR_EACH_NODE(node, peers) {
+        if (says(&lease->peers[node], NODE_MAY_VOTE)) with_state |= bit_of(node);
+    }
+    return (lease->status.may_vote && is_majority(with_state, facts->log.voters)) ||
+           is_everybody(lease, peers | self, facts->log.voters);
+}
+
+/* Among equal logs, the node with the highest rank campaigns first. */
+static unsigned rank_of(const struct lease *lease, uint64_t node, bool is_witness, uint64_t successors)
+{
+    bool is_successor = successors & bit_of(node);
+    bool is_voter = lease->facts.log.voters & ~lease->facts.forgotten & bit_of(node);
+    return (4U * is_successor + 2U * is_voter + !is_witness + 1) * ORIGIN_NODES - (unsigned)node;
+}
+
+static bool hears_better_candidate(const struct lease *lease)
+{
+    uint64_t successors = bit_of(lease->successor);
+    FOR_EACH_NODE(node, lease->heard) successors |= bit_of(lease->peers[node].said.state.successor);
+    unsigned own = rank_of(lease, lease->origin % ORIGIN_NODES, lease->facts.is_witness, successors);
+    FOR_EACH_NODE(node, lease->heard) {
+        const struct peer *peer = &lease->peers[node];
+        if (says(peer, NODE_IS_STOPPING) || (lease->status.may_vote && !says(peer, NODE_MAY_VOTE))) continue;
+        if (is_founding(lease) && !says(peer, NODE_WANTS_HOME)) continue;
+        /* A successor has the whole log, but followers report new entries only to the home. */
+        if (successors == bit_of(node)) return true;
+        int lead = lead_of(lease, peer);
+        if (lead ? lead > 0 : rank_of(lease, node, says(peer, NODE_IS_WITNESS), successors) > own)
+            return true;
+    }
+    return false;
+}
+
+static bool can_win(const struct lease *lease)
+{
+    if (!is_free(lease) || lease->facts.is_stopping || lease->now_us < lease->vote_ends_us) return false;
+    uint64_t willing = 0;
+    FOR_EACH_NODE(node, lease->heard) {
+        if (would_vote(lease, &lease->peers[node])) willing |= bit_of(node);
+    }
+    return wins_with(lease, willing);
+}
+
+/* A candidate promises nothing before it wins, so after a failure it can follow the old home at once. */
+static void become_candidate(struct lease *lease)
+{
+    uint64_t round = (lease->highest_term >> TERM_ORIGIN_BITS) + 1;
+    lease->campaign = lease->highest_term = round << TERM_ORIGIN_BITS | (lease->origin & TERM_ORIGIN_MASK);
+    lease->status.role = LEASE_CANDIDATE;
+    lease->role_ends_us = lease->now_us + CAMPAIGN_US;
+}
+
+static void count_votes(struct lease *lease)
+{
+    uint64_t votes = 0;
+    FOR_EACH_NODE(node, lease->heard) {
+        const struct peer *peer = &lease->peers[node];
+        if (peer->said.state.vote == lease->campaign && would_vote(lease, peer)) votes |= bit_of(node);
+    }
+    if (wins_with(lease, votes)) lease_become_home(lease);
+}
+
+void lease_elect(struct lease *lease)
+{
+    if (is_free(lease)) vote(lease);
+    if (lease->campaign && (lease->now_us >= lease->role_ends_us || !can_win(lease))) {
+        lease_become_follower(lease);
+        lease->could_win = false;
+    }
+    if (!lease->campaign) {
+        bool could_win = can_win(lease);
+        if (could_win && !lease->could_win) lease->defers_until_us = lease->now_us + DEFER_US;
+        lease->could_win = could_win;
+        if (!could_win || (lease->now_us < lease->defers_until_us && hears_better_candidate(lease))) return;
+        become_candidate(lease);
+    }
+    count_votes(lease);
+}

@@ -1,0 +1,76 @@
+/* Which group a node belongs to. Groups that were founded apart have unrelated logs. When they meet, the one
+ * with more voters wins, or else the older one; but a node moves only to a group that can have a home. */
+#include "cluster/home/lease/internal.h"
+
+/* What this node hears of a group. */
+struct claim {
+    uint64_t group;
+    struct home_mark log; /* the most advanced */
+    bool has_home;
+};
+
+static void add_to_claim(struct claim *claim, const struct home_mark *log, uint64_t role, uint64_t group)
+{
+    if (log->group == claim->group && home_mark_is_before(&claim->log, log)) claim->log = *log;
+    claim->has_home |= role_leads(role) && group == claim->group;
+}
+
+static struct claim claim_of(const struct lease *lease, uint64_t group)
+{
+    struct claim claim = {.group = group};
+    add_to_claim(&claim, &lease->facts.log, lease->status.role, lease->status.group);
+    FOR_EACH_NODE(node, lease->heard) {
+        const struct lease_message *said = &lease->peers[node].said;
+        add_to_claim(&claim, &said->log, said->state.role, said->state.group);
+    }
+    return claim;
+}
+
+static bool outranks(const struct claim *a, const struct claim *b)
+{
+    /* One continues the other, whose voters have come back. They must not undo what was written since. */
+    if (home_groups_are_related(a->group, b->group) && !(a->has_home && b->has_home))
+        return a->has_home != b->has_home ? a->has_home : home_mark_is_before(&b->log, &a->log);
+    int more = count_of(a->log.voters) - count_of(b->log.voters);
+    return more ? more > 0 : a->group < b->group;
+}
+
+/* A node without a log stays in its group as long as something is left of that. */
+static uint64_t own_group(const struct lease *lease)
+{
+    if (lease->facts.log.group) return lease->facts.log.group;
+    if (lease->status.term || lease->facts.writer_term) return lease->status.group;
+    return claim_of(lease, lease->status.group).log.group;
+}
+
+static uint64_t best_group(const struct lease *lease)
+{
+    uint64_t best = own_group(lease), up = lease->facts.linked | bit_of(lease->origin);
+    FOR_EACH_NODE(node, lease->heard) {
+        const struct lease_message *said = &lease->peers[node].said;
+        uint64_t group = role_leads(said->state.role) ? said->state.group : said->log.group;
+        if (!group || group == best) continue;
+        struct claim theirs = claim_of(lease, group), ours = claim_of(lease, best);
+        if (!theirs.has_home && !is_everybody(lease, up, theirs.log.voters)) continue;
+        bool is_hopeless = !ours.has_home && !is_majority(~lease->facts.forgotten, ours.log.voters);
+        if (is_hopeless || outranks(&theirs, &ours)) best = group;
+    }
+    return best;
+}
+
+void lease_choose_group(struct lease *lease)
+{
+    uint64_t group = best_group(lease);
+    if (group == lease->status.group) return;
+    lease_become_follower(lease);
+    if (lease->status.group) {
+        /* It forgets its promises as in a restart, and may return to the group that it made them in. */
+        lease_lose_log(lease);
+        lease->is_trusted = false;
+        lease->ready_us = lease->now_us + LEASE_US;
+        lease->promised = lease->voted = 0;
+    }
+    lease->status.group = group;
+    if (lease->facts.log.group == group && lease->promised < lease->facts.log.term)
+        lease->promised = lease->facts.log.term;
+}

@@ -1,0 +1,171 @@
+/* What the home does: it extends its lease, commits entries, changes the voters and hands over. */
+#include "cluster/home/lease/internal.h"
+
+void lease_become_home(struct lease *lease)
+{
+    struct lease_status *status = &lease->status;
+    const struct lease_facts *facts = &lease->facts;
+    CHECK(status->role == LEASE_CANDIDATE && is_free(lease) && lease->campaign > lease->promised);
+    status->voters = status->group ? facts->log.voters : facts->members & ~facts->forgotten;
+    if (!status->group) status->group = facts->new_group;
+    status->role = LEASE_HOME;
+    status->term = lease->promised = lease->campaign;
+    status->wants_writer = status->may_vote = lease->is_trusted = true;
+    lease->promised_us = lease->now_us;
+    lease->role_ends_us = lease->now_us + CAMPAIGN_US;
+    lease->campaign = lease->successor = 0;
+    lease->could_win = false;
+}
+
+static bool is_in_term(const struct lease *lease, const struct home_mark *log)
+{
+    return log->term == lease->status.term && log->group == lease->status.group;
+}
+
+static bool takes_term(const struct lease *lease, const struct peer *peer)
+{
+    return peer->said.state.term == lease->status.term && peer->said.to == lease->origin;
+}
+
+/* Returns the peers that follow, answer and have caught up. */
+static uint64_t update_peers(struct lease *lease)
+{
+    uint64_t current = 0;
+    FOR_EACH_NODE(node, lease->known) {
+        const struct peer *peer = &lease->peers[node];
+        struct lease_peer *shown = &lease->status.peers[node];
+        shown->log = peer->said.log;
+        shown->may_vote = says(peer, NODE_MAY_VOTE);
+        if (takes_term(lease, peer) && shown->may_vote && is_in_term(lease, &shown->log))
+            current |= bit_of(node);
+    }
+    return current & lease->heard;
+}
+
+/* The highest value that a majority of the voters has reached, or `none`. Only `nodes` have one. */
+static int64_t majority_value(const int64_t values[ORIGIN_NODES], uint64_t nodes, uint64_t voters,
+                              int64_t none)
+{
+    int64_t best = none;
+    FOR_EACH_NODE(node, nodes & voters) {
+        if (values[node] <= best) continue;
+        uint64_t reached = 0;
+        for (uint64_t rest = nodes & voters; rest; rest &= rest - 1)
+            if (values[__builtin_ctzll(rest)] >= values[node]) reached |= rest & -rest;
+        if (is_majority(reached, voters)) best = values[node];
+    }
+    return best;
+}
+
+static int64_t granted_until_us(const struct lease *lease, uint64_t voters)
+{
+    int64_t until_us[ORIGIN_NODES];
+    uint64_t nodes = bit_of(lease->origin);
+    until_us[lease->origin % ORIGIN_NODES] = lease->now_us + SERVE_US;
+    FOR_EACH_NODE(node, lease->known) {
+        const struct peer *peer = &lease->peers[node];
+        if (!takes_term(lease, peer) || !says(peer, NODE_IS_TRUSTED)) continue;
+        until_us[node] = peer->echoed_us + SERVE_US;
+        nodes |= bit_of(node);
+    }
+    return majority_value(until_us, nodes, voters, 0);
+}
+
+static void commit(struct lease *lease)
+{
+    const struct home_mark *log = &lease->facts.log;
+    int64_t indexes[ORIGIN_NODES];
+    uint64_t nodes = bit_of(lease->origin);
+    indexes[lease->origin % ORIGIN_NODES] = (int64_t)log->index;
+    FOR_EACH_NODE(node, lease->known) {
+        const struct lease_peer *peer = &lease->status.peers[node];
+        if (!peer->may_vote || !is_in_term(lease, &peer->log)) continue;
+        indexes[node] = (int64_t)(peer->log.index < log->index ? peer->log.index : log->index);
+        nodes |= bit_of(node);
+    }
+    lease->status.committed =
+        (uint64_t)majority_value(indexes, nodes, log->voters, (int64_t)lease->status.committed);
+}
+
+/* No change is made that would leave the nodes which work without a majority. */
+static void change_voters(struct lease *lease, uint64_t current)
+{
+    const struct lease_facts *facts = &lease->facts;
+    uint64_t voters = facts->log.voters, self = bit_of(lease->origin);
+    if (lease->status.voters != voters || lease->status.committed < facts->log.voters_index) return;
+    uint64_t to_add = facts->members & ~facts->forgotten & ~voters & (current | self);
+    uint64_t to_remove = facts->forgotten & voters & ~self;
+    FOR_EACH_NODE(node, to_add | to_remove) {
+        if (!is_majority(current | self, voters ^ bit_of(node))) continue;
+        lease->status.voters = voters ^ bit_of(node);
+        return;
+    }
+}
+
+/* Witnesses only if there is no other, and `takes_witness`. */
+static uint64_t possible_successors(const struct lease *lease, uint64_t current, bool takes_witness)
+{
+    uint64_t witnesses = 0, others = 0;
+    FOR_EACH_NODE(node, current & lease->facts.log.voters & lease->status.voters & ~lease->facts.forgotten) {
+        const struct peer *peer = &lease->peers[node];
+        if (!says(peer, NODE_IS_STOPPING))
+            *(says(peer, NODE_IS_WITNESS) ? &witnesses : &others) |= bit_of(node);
+    }
+    return others || !takes_witness ? others : witnesses;
+}
+
+static bool should_resign(const struct lease *lease, uint64_t current)
+{
+    const struct lease_facts *facts = &lease->facts;
+    if (facts->is_stopping || facts->hands_over) return possible_successors(lease, current, true);
+    if (lease->now_us < lease->handover_after_us) return false;
+    if (facts->forgotten & bit_of(lease->origin)) return possible_successors(lease, current, true);
+    return facts->is_witness && possible_successors(lease, current, false);
+}
+
+/* Followers are released when they hear that their home is free. After a stall it may win again, but in
+ * a new term: shards never resume one. */
+static void hand_over(struct lease *lease, uint64_t current)
+{
+    const struct lease_facts *facts = &lease->facts;
+    bool is_drained = !facts->writer_term && lease->status.committed == facts->log.index;
+    FOR_EACH_NODE(node, is_drained ? possible_successors(lease, current, true) : 0) {
+        if (lease->status.peers[node].log.index != facts->log.index) continue;
+        lease->successor = (unsigned)node;
+        lease->successor_ends_us = lease->now_us + CAMPAIGN_US;
+        /* The caller sees `committed` in this step, and the lease is released in the next. */
+        lease->role_ends_us = lease->now_us;
+        return;
+    }
+}
+
+void lease_lead(struct lease *lease)
+{
+    struct lease_status *status = &lease->status;
+    const struct home_mark *log = &lease->facts.log;
+    if (status->role == LEASE_RESIGNING && lease->now_us >= lease->role_ends_us) {
+        if (!lease->successor) lease->handover_after_us = lease->now_us + HANDOVER_RETRY_US;
+        lease_become_follower(lease);
+        return;
+    }
+    uint64_t current = update_peers(lease);
+    int64_t granted_us = granted_until_us(lease, is_in_term(lease, log) ? log->voters : status->voters);
+    if (granted_us > status->serves_until_us) status->serves_until_us = granted_us;
+    if (lease->now_us >= (status->serves_until_us ? status->serves_until_us : lease->role_ends_us)) {
+        lease_become_follower(lease);
+        return;
+    }
+    if (is_in_term(lease, log)) commit(lease);
+    if (!status->committed || !status->serves_until_us) return;
+
+    if (status->role == LEASE_HOME && should_resign(lease, current)) {
+        status->role = LEASE_RESIGNING;
+        status->wants_writer = false;
+        lease->role_ends_us = lease->now_us + HANDOVER_US;
+    }
+    status->serving_term = status->role == LEASE_HOME ? status->term : 0;
+    if (status->role == LEASE_RESIGNING)
+        hand_over(lease, current);
+    else if (granted_us == status->serves_until_us)
+        change_voters(lease, current);
+}

@@ -1,0 +1,81 @@
+/* Batches of keys that move, and the locks for them. See move.h. */
+#include "cluster/home/shard/move.h"
+
+#include "shard/take.h"
+#include "store/rdb/rdb_entry.h"
+
+struct partition *move_lock(struct home_shard *own, unsigned partition)
+{
+    struct partition *locked = shard_node(own->shard)->partitions[partition];
+    return take_try(own->shard, locked) || take_insist(own->shard, locked) ? locked : NULL;
+}
+
+struct partition *move_lock_home(struct home_shard *own)
+{
+    return move_lock(own, HOME_PARTITION) ? home_store_open(own->store, shard_env(own->shard)) : NULL;
+}
+
+void move_unlock(struct home_shard *own, unsigned partition)
+{
+    struct shard *shard = own->shard;
+    struct bitmap256 held = {0};
+    bitmap_add(&held, partition);
+    if (shard_env(shard)->has_effects) wait_unit_ends(shard, &held);
+    memory_note_arrival(shard);
+    take_leave(shard, shard_node(shard)->partitions[partition]);
+}
+
+bool move_has_time(const struct home_shard *own)
+{
+    return io_monotonic_us(shard_io(own->shard)) < own->moves_until_us;
+}
+
+struct collection {
+    const struct move_filter *filter;
+    struct buffer *batch;
+};
+
+static void collect_key(void *context, struct entry *entry)
+{
+    const struct move_filter *filter = ((struct collection *)context)->filter;
+    struct buffer *batch = ((struct collection *)context)->batch;
+    const struct slice name = entry->key.name;
+    const bool leaves = !(home_keys_classify(filter->keys, name) & KEY_ENTERS_HOME);
+    if (leaves != filter->leaves || batch->failed) return;
+    if (filter->partitions &&
+        !bitmap_has(filter->partitions, PARTITION_OF_SLOT(key_slot(name.ptr, name.len))))
+        return;
+    size_t len = 0;
+    char *payload = filter->omits_values ? NULL : rdb_object_dump_as(entry, false, &len);
+    write_byte(batch, entry->key.db);
+    write_string(batch, name);
+    write_word(batch, (uint64_t)item_deadline(entry->item));
+    write_string(batch, payload ? (struct slice){payload, len} : SLICE(""));
+    batch->failed |= !payload && !filter->omits_values;
+    free(payload);
+}
+
+bool move_collect(struct home_shard *own, struct partition *partition, struct move_scan *scan,
+                  const struct move_filter *filter, struct buffer *batch)
+{
+    struct collection collection = {filter, batch};
+    for (unsigned steps = 1; scan->db < partition->databases; steps++) {
+        if (buffer_len(batch) >= MOVE_BATCH_BYTES || (steps % 64 == 0 && !move_has_time(own))) return true;
+        scan->cursor = partition_scan(partition, (uint8_t)scan->db, scan->cursor, collect_key, &collection);
+        scan->db += !scan->cursor;
+    }
+    *scan = (struct move_scan){0};
+    return false;
+}
+
+size_t move_key_read(struct home_shard *own, const struct buffer *batch, size_t offset, struct move_key *key)
+{
+    struct reader reader = reader_of((struct slice){batch->begin + offset, buffer_len(batch) - offset});
+    key->key.db = read_byte(&reader);
+    key->key.name = read_string(&reader);
+    key->expiry_ms = (int64_t)read_word(&reader);
+    key->payload = read_string(&reader);
+    if (reader.failed || key->key.db >= own->store->partition.databases) return 0;
+    key->key.hash = key_hash(shard_env(own->shard), key->key.name);
+    return buffer_len(batch) - read_rest(&reader).len;
+}

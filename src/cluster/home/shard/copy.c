@@ -1,0 +1,114 @@
+/* Copies of the home keys for followers, made in slices while the keys change. See service.h. */
+#include "cluster/home/shard/service.h"
+
+#include "base/mutant.h"
+#include "store/replay/image.h"
+
+#define PART_BYTES  (64U << 10)
+#define BEHIND_MOST (256U << 20) /* bytes of changes that wait for the follower */
+
+struct home_copy {
+    struct home_copy *next;
+    struct image image;
+    struct buffer records;
+    uint64_t id;
+    unsigned node;
+};
+
+static void add_record(void *context, const struct record *record)
+{
+    struct buffer *records = &((struct home_copy *)context)->records;
+    records->failed |= buffer_len(records) > BEHIND_MOST;
+    if (!records->failed && buffer_room(records, record_size_max(record)))
+        records->at += record_encode(record, (uint8_t *)records->at);
+}
+
+/* False: no memory. */
+static bool post(struct home_shard *own, enum home_letter_kind kind, unsigned node, uint64_t id,
+                 const struct buffer *bytes)
+{
+    struct home_letter *letter =
+        bytes->failed ? NULL : home_letter_create(kind, buffer_contents(bytes), SLICE(""));
+    if (!letter) return false;
+    letter->node = node;
+    letter->copy = id;
+    letter->mark = own->store->mark;
+    atomic_fetch_add(&own->shared->part_bytes[node], (int64_t)letter->len);
+    inbox_push(&own->shared->to_thread, &letter->letter);
+    own->wakes_cluster = true;
+    return true;
+}
+
+static void post_failure(struct home_shard *own, unsigned node, uint64_t id)
+{
+    if (!post(own, HOME_COPY_FAILED, node, id, &(struct buffer){0})) home_break(own);
+}
+
+void home_copy_begin(struct home_shard *own, unsigned node, uint64_t id)
+{
+    struct home_work *work = own->shared->work;
+    home_copy_cancel(work, UINT64_C(1) << node);
+    struct home_copy *copy = work->is_broken ? NULL : malloc(sizeof *copy);
+    if (!copy) {
+        post_failure(own, node, id);
+        return;
+    }
+    *copy = (struct home_copy){.next = work->copies, .id = id, .node = node};
+    image_begin(&copy->image, &own->store->partition, add_record, copy);
+    work->copies = copy;
+}
+
+void home_copy_cancel(struct home_work *work, uint64_t nodes)
+{
+    for (struct home_copy **at = &work->copies; *at;) {
+        struct home_copy *copy = *at;
+        if (!(nodes >> copy->node & 1)) {
+            at = &copy->next;
+            continue;
+        }
+        *at = copy->next;
+        image_end(&copy->image);
+        buffer_free(&copy->records);
+        free(copy);
+    }
+}
+
+void home_copy_follow(struct home_work *work, const struct record *record)
+{
+    if (MUTANT(home_copy_misses_changes)) return;
+    for (struct home_copy *copy = work->copies; copy; copy = copy->next) image_follow(&copy->image, record);
+}
+
+static bool post_end(struct home_shard *own, struct home_copy *copy)
+{
+    const struct home_entry entry = home_entry_of_state(own->store);
+    home_entry_write_head(&copy->records, &entry);
+    return post(own, HOME_COPY_END, copy->node, copy->id, &copy->records);
+}
+
+/* False: the copy is over, and gone. */
+static bool go_on(struct home_shard *own, struct home_copy *copy)
+{
+    const unsigned node = copy->node;
+    const uint64_t id = copy->id;
+    const bool has_more = image_some(&copy->image, PART_BYTES);
+    bool works = post(own, HOME_COPY_PART, node, id, &copy->records);
+    buffer_clear(&copy->records);
+    if (works && has_more) return true;
+    works = works && post_end(own, copy);
+    home_copy_cancel(own->shared->work, UINT64_C(1) << node);
+    if (!works) post_failure(own, node, id);
+    return false;
+}
+
+bool home_copy_some(struct home_shard *own)
+{
+    bool has_more = false;
+    for (struct home_copy *copy = own->shared->work->copies; copy; copy = copy->next) {
+        if (atomic_load(&own->shared->part_bytes[copy->node]) > HOME_PARTS_BYTES && !copy->records.failed)
+            continue;
+        if (!go_on(own, copy)) return own->shared->work->copies != NULL;
+        has_more = true;
+    }
+    return has_more;
+}

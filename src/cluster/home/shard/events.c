@@ -1,0 +1,30 @@
+/* Keyspace events of home keys. The home records all classes with each entry, whatever its own settings. Each
+ * node publishes those that it is configured for, once the entry is committed (cluster/home/events.c).
+ *
+ *     event   number of its class's bit u8 | database u8 | name, with its zero byte and its length | key */
+#include "cluster/home/shard/service.h"
+
+void home_events_record(const struct entry *entry, uint32_t event_class, const char *event)
+{
+    struct home_shard *own = home_state(shard_of_env(entry->partition->env));
+    struct buffer *out = &own->shared->work->events;
+    if (!own->store->writer_term) return;
+    write_byte(out, (unsigned)__builtin_ctz(event_class));
+    write_byte(out, entry->key.db);
+    write_string(out, (struct slice){event, strlen(event) + 1});
+    write_string(out, entry->key.name);
+    home_begin_entry(own);
+}
+
+void home_events_publish(struct home_shard *own, struct slice events)
+{
+    struct store_env *env = shard_env(own->shard);
+    for (struct reader reader = reader_of(events); reader_has_more(&reader);) {
+        const unsigned class_bit = read_byte(&reader);
+        const uint8_t db = read_byte(&reader);
+        const struct slice name = read_string(&reader);
+        const struct slice key = read_string(&reader);
+        if (reader.failed || class_bit >= 32 || !name.len || name.ptr[name.len - 1]) return;
+        if (env->event_classes >> class_bit & 1) env->notify(env, name.ptr, key, db);
+    }
+}

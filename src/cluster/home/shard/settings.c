@@ -1,0 +1,195 @@
+/* Who sets the patterns of the home keys, and how the settings get into the home log. See move.h. */
+#include "cluster/home/shard/move.h"
+
+#include <stdio.h>
+
+#include "config/config_text.h"
+
+#define SHOWN(text) (int)((text).len < 150 ? (text).len : 150), (text).bytes
+
+bool home_settings_open(struct home_shared *shared, const struct config *config)
+{
+    shared->work->moves = calloc(1, sizeof *shared->work->moves);
+    shared->view.author = config_author_of(config, "cluster-home-keys");
+    return home_view_open(shared, config_text_slice(&config->cluster_home_keys)) && shared->work->moves;
+}
+
+void home_settings_close(struct home_work *work)
+{
+    struct home_moves *moves = work->moves;
+    if (!moves) return;
+    move_round_end(&moves->round);
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) {
+        buffer_free(&moves->round.members[node].request);
+        buffer_free(&moves->round.members[node].configured);
+    }
+    buffer_free(&moves->task.batch);
+    buffer_free(&moves->orphans.keys);
+    home_keys_release(moves->keys);
+    free(moves);
+}
+
+/* ---- the log ---- */
+
+void home_settings_put(struct home_shard *own, struct home_settings *settings)
+{
+    const struct home_mark *mark = &own->store->mark;
+    settings->written =
+        (struct home_mark){.group = mark->group, .term = mark->term, .index = mark->index + 1};
+    buffer_clear(&own->store->settings);
+    home_settings_write(&own->store->settings, settings);
+    own->shared->work->has_new_settings = true;
+    home_begin_entry(own);
+}
+
+void home_settings_begin_term(struct home_shard *own)
+{
+    struct home_settings settings = moves_of(own)->settings;
+    if (settings.written.term) home_settings_put(own, &settings);
+}
+
+static void compare_with_own(struct home_shard *own)
+{
+    struct home_moves *moves = moves_of(own);
+    const struct slice value = home_text_slice(&own->shared->view.configured);
+    const bool differs = value.len && !home_text_is(&moves->settings.next, value);
+    if (differs && !moves->has_warned)
+        move_say(own, CONFIG_LOG_WARNING,
+                 "The cluster-home-keys that this node was started with differs from the cluster's, which is "
+                 "\"%.*s\". To change that, use CONFIG SET, or start all members with the same new value",
+                 SHOWN(moves->settings.next));
+    moves->has_warned = differs;
+}
+
+void home_settings_changed(struct home_shard *own)
+{
+    struct home_moves *moves = moves_of(own);
+    const struct home_settings *settings = &moves->settings;
+    struct home_keys *keys = NULL;
+    if (home_settings_read(buffer_contents(&own->store->settings), &moves->settings)) {
+        if (!settings->written.term) return;
+        keys = home_keys_create(home_text_slice(&settings->patterns), home_text_slice(&settings->next));
+    }
+    if (!keys) {
+        home_break(own);
+        return;
+    }
+    home_keys_release(moves->keys);
+    moves->keys = keys;
+    own->store->may_evict = own->store->writer_term && keys->has_all && !keys->has_moving;
+    home_view_take_logged(own->shared, settings);
+    compare_with_own(own);
+    moves->has_news = own->wakes_shards = own->wakes_cluster = true;
+    moves->next_us = 0;
+}
+
+/* ---- the home's choice ---- */
+
+/* An outdated copy from CONFIG REWRITE asks for nothing, and so repeats the last agreement. One that is in
+ * force is harmless, and lets a later edit back to the agreed value count. */
+struct slice home_settings_proposal(const struct home_shard *own)
+{
+    const struct home_view *view = &own->shared->view;
+    const struct home_settings *settings = &moves_of(own)->settings;
+    const struct slice configured = home_text_slice(&view->configured);
+    const bool is_outdated = view->author == CONFIG_BY_REWRITE && settings->written.term &&
+                             !home_text_is(&settings->next, configured);
+    return is_outdated ? home_text_slice(&settings->agreed) : configured;
+}
+
+/* NULL: it has not reported to this home, or has lost its link since. */
+static struct move_member *reporter(const struct home_shard *own, unsigned node)
+{
+    struct move_member *member = &moves_of(own)->round.members[node];
+    return member->term == own->term && member->link == move_link_to(own, node) ? member : NULL;
+}
+
+static bool find_agreement(const struct home_shard *own, struct slice *value)
+{
+    *value = home_settings_proposal(own);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const struct move_member *member = reporter(own, node);
+        if (cluster_has_member(move_cluster(own), node) &&
+            (!member || !slice_equal(buffer_contents(&member->configured), *value)))
+            return false;
+    }
+    return true;
+}
+
+static bool find_request(const struct home_shard *own, struct slice *value)
+{
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        struct move_member *member = reporter(own, node);
+        if (!member || !member->has_request) continue;
+        member->has_request = false;
+        *value = buffer_contents(&member->request);
+        return true;
+    }
+    return false;
+}
+
+static bool find_configured(const struct home_shard *own, struct slice *value)
+{
+    *value = home_text_slice(&own->shared->view.configured);
+    for (unsigned node = 1; node < ORIGIN_NODES && !value->len; node++)
+        if (reporter(own, node)) *value = buffer_contents(&reporter(own, node)->configured);
+    return value->len != 0;
+}
+
+bool home_settings_choose(struct home_shard *own, struct home_settings *settings)
+{
+    const struct home_settings *old = &moves_of(own)->settings;
+    struct slice agreed = home_text_slice(&old->agreed);
+    struct slice next;
+    if (home_settings_are_moving(old)) return false;
+    if (!old->written.term) {
+        const bool is_configured = find_configured(own, &agreed);
+        next = agreed;
+        if (!find_request(own, &next) && !is_configured) return false;
+    } else if (!find_request(own, &next)) {
+        if (!find_agreement(own, &agreed) || home_text_is(&old->agreed, agreed)) return false;
+        /* A value that may come from the CONFIG REWRITE of 0.2.0 is recorded as agreed, but not applied. */
+        const struct home_view *view = &own->shared->view;
+        const bool is_edit = !config_may_be_rewritten(view->author, atomic_load(&view->is_upgraded));
+        next = is_edit ? agreed : home_text_slice(&old->patterns);
+    } else if (home_text_is(&old->patterns, next)) {
+        return false;
+    }
+    *settings = *old;
+    home_text_set(&settings->agreed, agreed);
+    home_text_set(&settings->next, next);
+    if (home_settings_are_moving(settings))
+        move_say(own, CONFIG_LOG_NOTICE, "Changing cluster-home-keys from \"%.*s\" to \"%.*s\"",
+                 SHOWN(settings->patterns), SHOWN(settings->next));
+    return true;
+}
+
+/* ---- CONFIG SET ---- */
+
+bool home_settings_allow(const struct node *node, struct slice text, char *error, size_t error_len)
+{
+    struct cluster *cluster = node->cluster;
+    struct home_text in_force;
+    struct home_text next;
+    if (!cluster) return true;
+    const bool is_moving = home_patterns(&cluster->home, &in_force, &next);
+    if (home_text_is(&next, text)) return true;
+    for (unsigned id = 1; id < ORIGIN_NODES; id++) {
+        if (id == cluster->node || !cluster_has_member(cluster, id) ||
+            atomic_load(&cluster->transit.links[id]))
+            continue;
+        snprintf(error, error_len, "node %u is unreachable, and a change needs all members", id);
+        return false;
+    }
+    if (is_moving) snprintf(error, error_len, "keys are still being moved for the last change; try again");
+    return !is_moving;
+}
+
+void home_settings_request(struct shard *shard, struct slice text)
+{
+    struct home_shard *own = home_state(shard);
+    if (!own->shared) return;
+    home_view_request(own->shared, text);
+    moves_of(own)->has_news = own->wakes_shards = own->wakes_cluster = true;
+    moves_of(own)->next_us = 0;
+}

@@ -1,0 +1,76 @@
+/* See message.h. */
+#include "cluster/link/message.h"
+
+#include "base/crc.h"
+#include "cluster/membership/protocol.h"
+
+unsigned link_message_protocol(enum link_message kind)
+{
+    _Static_assert(LINK_MOVE == 58, "released kinds keep their numbers: add new ones at the end");
+    return kind <= LINK_MOVE ? PROTOCOL_0_2 : kind <= LINK_SYNCED ? PROTOCOL_0_3 : UINT16_MAX;
+}
+
+bool link_messages_belong_to(struct slice messages, unsigned protocol)
+{
+    struct message_head head;
+    for (size_t at = 0; at < messages.len; at += sizeof head + head.len) {
+        memcpy(&head, messages.ptr + at, sizeof head);
+        if (link_message_protocol(head.kind) > protocol) return false;
+    }
+    return true;
+}
+
+static uint32_t sum_head(const struct message_head *head)
+{
+    return crc32c(0, head, offsetof(struct message_head, head_sum));
+}
+
+struct message_head link_message_head(enum link_message kind, struct slice body)
+{
+    CHECK(body.len <= UINT32_MAX);
+    struct message_head head = {
+        .len = (uint32_t)body.len, .kind = (uint8_t)kind, .body_sum = crc32c(0, body.ptr, body.len)};
+    head.head_sum = sum_head(&head);
+    return head;
+}
+
+bool link_message_head_is_sound(const struct message_head *head)
+{
+    return head->head_sum == sum_head(head);
+}
+
+void link_message_seal(uint8_t *message, size_t len, enum link_message kind)
+{
+    struct message_head head;
+    head = link_message_head(kind, (struct slice){(const char *)message + sizeof head, len - sizeof head});
+    memcpy(message, &head, sizeof head);
+}
+
+size_t link_message_begin(struct buffer *out, enum link_message kind)
+{
+    const struct message_head head = {.kind = (uint8_t)kind};
+    size_t begun = buffer_len(out);
+    buffer_append(out, &head, sizeof head);
+    return begun;
+}
+
+void link_message_end(struct buffer *out, size_t begun)
+{
+    out->failed |= buffer_len(out) - begun > UINT32_MAX;
+    if (out->failed) return;
+    uint8_t *message = (uint8_t *)out->begin + begun;
+    link_message_seal(message, buffer_len(out) - begun, message[offsetof(struct message_head, kind)]);
+}
+
+uint16_t read_alias(struct reader *reader)
+{
+    uint16_t alias = 0;
+    struct slice bytes = read_bytes(reader, sizeof alias);
+    if (bytes.len) memcpy(&alias, bytes.ptr, sizeof alias);
+    if (!reader->aliases) return alias;
+    reader_require(reader, alias && alias <= reader->last_alias && reader->aliases[alias]);
+    if (reader->failed) return 0;
+    alias = reader->aliases[alias];
+    memcpy((char *)bytes.ptr, &alias, sizeof alias);
+    return alias;
+}

@@ -1,0 +1,77 @@
+/* The messages of a link (membership/protocol.h). Each has a head and a body. Numbers without a width are
+ * varints.
+ *
+ * Origins are named by the sender's aliases (u16), which MESSAGE_ALIASES introduces first. */
+#ifndef WEFT_CLUSTER_LINK_MESSAGE_H
+#define WEFT_CLUSTER_LINK_MESSAGE_H
+
+#include "crdt/lattice/codec.h"
+
+/* The head, and the kinds up to REFUSAL, are the same in all versions. */
+enum link_message {
+    LINK_HELLO = 1,      /* greeting (link.c) */
+    LINK_CHALLENGE,      /* greeting | proof */
+    LINK_PROOF,          /* proof */
+    LINK_REFUSAL = 5,    /* text */
+    LINK_STANDINGS = 31, /* the answer to a survey (adopt/survey.h) */
+    LINK_BLOCK = 32,     /* other messages, compressed (base/squeeze.h); they may go on in the next block */
+    LINK_CLOCK,          /* a reading (clock.c) */
+    LINK_GOSSIP,         /* state u8 | member table */
+    LINK_ALIASES,        /* the origin u64 of each further alias */
+    LINK_FOLLOW,         /* alias | position: send the frames after it, and the origin's reports */
+    LINK_UNFOLLOW,       /* alias */
+    LINK_FRAME,          /* stream/frame.h */
+    LINK_GAP,            /* alias | position: no frames up to it will come */
+    LINK_REPORT,         /* stream/vectors.h */
+    LINK_ASK,            /* position: acknowledge the sender's frames up to it without delay */
+    LINK_ACK,            /* position: the receiver's frames up to it are complete */
+    LINK_PARCEL,         /* kind u8 | partition u8 | exchange | bytes (repair/parcel.h) */
+    LINK_REPAIRED,       /* the sender has ended a repair from the receiver */
+    LINK_SUBSCRIBERS,    /* stream/subscribers.c */
+    LINK_ASK_ROUND,      /* question: begin a report without delay */
+    LINK_ROUND,          /* question | round | is catching up u8: the first report that begins after it */
+    LINK_PART_FRAME,     /* the partitions whose changes are left out, 32 bytes | frame */
+    LINK_TAKEN,          /* round | partitions, 32 bytes: the sender has stored what that report has sealed */
+    LINK_REQUESTS,       /* lane u8 | forwarded commands (transit.h, forward/internal.h) */
+    LINK_REPLIES,        /* lane u8 | their replies */
+    LINK_CLAIMS,         /* hash u64 | key, for each sample (home/claims.h) */
+    LINK_HOT,            /* hot/subscriptions.h */
+    LINK_SOURCES,        /* function libraries or scripts (shard/sources.c) */
+    LINK_LEASE,          /* home/lease/lease.h */
+    LINK_HOME,           /* home/internal.h */
+    LINK_PATTERNS,       /* home/settings.h */
+    LINK_MOVE,           /* home/shard/move.h */
+    /* PROTOCOL_0_3 */
+    LINK_ASK_SYNC, /* stream/wal_sync.h */
+    LINK_SYNCED,   /* position | home term u64 | home index */
+};
+
+/* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */
+struct message_head {
+    uint32_t len; /* of the body */
+    uint8_t kind;
+    uint32_t body_sum, head_sum;
+} __attribute__((packed));
+
+/* The first protocol that has this kind of message. */
+unsigned link_message_protocol(enum link_message kind);
+/* Does `protocol` have each of these whole messages? */
+bool link_messages_belong_to(struct slice messages, unsigned protocol);
+
+/* The body is appended to `out` between these two. */
+size_t link_message_begin(struct buffer *out, enum link_message kind);
+void link_message_end(struct buffer *out, size_t begun);
+/* Fills in the head in front of a body. */
+void link_message_seal(uint8_t *message, size_t len, enum link_message kind);
+struct message_head link_message_head(enum link_message kind, struct slice body);
+bool link_message_head_is_sound(const struct message_head *head);
+
+static inline void write_alias(struct buffer *out, uint16_t alias)
+{
+    buffer_append(out, &alias, sizeof alias);
+}
+
+/* A reader with aliases rewrites it in place, like a dot. */
+uint16_t read_alias(struct reader *reader);
+
+#endif

@@ -1,0 +1,28 @@
+/* See seeds.h. */
+#include "cluster/link/seeds.h"
+
+#include <stdlib.h>
+
+static bool parse_seed(const char *at, size_t len, struct member_address *seed)
+{
+    const char *colon = memrchr(at, ':', len);
+    if (!colon) return false;
+    const size_t brackets = *at == '[' && colon[-1] == ']';
+    const size_t host_len = (size_t)(colon - at) - 2 * brackets;
+    const long port = strtol(colon + 1, NULL, 10);
+    if (!host_len || host_len >= sizeof seed->host || port < 1 || port > UINT16_MAX) return false;
+    memcpy(seed->host, at + brackets, host_len);
+    seed->port = (uint16_t)port;
+    return !strpbrk(seed->host, "/|\"'[]=@"); /* a URL, or another separator */
+}
+
+bool seeds_parse(const char *text, struct member_address seeds[MEMBERSHIP_SEEDS_MAX], unsigned *count)
+{
+    *count = 0;
+    for (const char *at = text; at && *at;) {
+        const size_t len = strcspn(at, ",; \t\r\n");
+        if (len && (*count == MEMBERSHIP_SEEDS_MAX || !parse_seed(at, len, &seeds[(*count)++]))) return false;
+        at += len ? len : 1;
+    }
+    return true;
+}

@@ -1,0 +1,56 @@
+/* How the ends of a repair (crdt/repair/repair.h), which run on shards, use a link of the cluster thread. */
+#ifndef WEFT_CLUSTER_REPAIR_PARCEL_H
+#define WEFT_CLUSTER_REPAIR_PARCEL_H
+
+#include "base/inbox.h"
+#include "base/slice.h"
+#include "crdt/lattice/dot.h"
+
+#define PARCEL_CONGESTED_BYTES (1 << 20)
+
+/* The part of a link that shards may use. It outlives the link while they refer to it. */
+struct parcel_route {
+    _Atomic uint32_t references;
+    _Atomic bool is_closed;
+    _Atomic int64_t unsent_bytes; /* of parcels */
+    uint64_t link;
+    unsigned node;
+    uint16_t aliases[ORIGINS_MAX]; /* the peer's to ours. Each is written once, before a parcel counts it */
+};
+
+enum parcel_kind {
+    PARCEL_OPEN,    /* receiver to source: the first messages of an exchange */
+    PARCEL_REQUEST, /* ... further ones */
+    PARCEL_CANCEL,
+    PARCEL_REPLY, /* source to receiver */
+    PARCEL_ABORT,
+    PARCEL_START,   /* the cluster thread to a partition: receive what the peer's report shows it to lack */
+    PARCEL_COMPARE, /* ... receive in any case: anti-entropy */
+    PARCEL_DONE,    /* a partition to the cluster thread: one of these two has ended */
+    PARCEL_SKIPPED,
+    PARCEL_FAILED, /* the bytes say why */
+    PARCEL_STALE,  /* it was staged, and has to be made again */
+    PARCEL_STAGED, /* it waits before its join (causal/causal.h); one of the four above follows */
+};
+
+struct parcel {
+    struct letter letter;
+    struct parcel_route *route; /* a reference */
+    uint64_t exchange;          /* numbered by the receiver's node */
+    uint32_t last_alias;        /* of `route`, when it arrived */
+    enum parcel_kind kind;
+    uint16_t partition;
+    size_t len;
+    char bytes[];
+};
+
+struct parcel_route *parcel_route_create(uint64_t link, unsigned node); /* NULL: no memory */
+struct parcel_route *parcel_route_retain(struct parcel_route *route);
+void parcel_route_release(struct parcel_route *route); /* may be NULL */
+
+/* NULL: no memory. */
+struct parcel *parcel_create(struct parcel_route *route, enum parcel_kind kind, uint16_t partition,
+                             uint64_t exchange, struct slice bytes);
+void parcel_free(struct parcel *parcel);
+
+#endif

@@ -1,0 +1,220 @@
+/* A repair from one peer: which partitions exchange digests and keys with it, and when it is over.
+ *
+ * To catch up, these are the partitions that lack something of the peer's report, and the repair is over when
+ * that report counts. Anti-entropy compares the partitions that are idle, and have the same vector on both
+ * sides: any difference there is one that nothing else would find. The exchanges run on the shards
+ * (shard/exchange.c). */
+#include "cluster/internal.h"
+
+#include <inttypes.h>
+
+#include "crdt/lattice/vector.h"
+
+#define EXCHANGES_MAX     16 /* at a time; only one while much is staged */
+#define IDLE_ROUNDS       3
+#define CACHE_KEYS_MOST   2000 /* in one turn, */
+#define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
+#define CACHE_US_PER_BYTE 50   /* 20 KB a second from each peer */
+
+static bool is_idle(const struct vector_report *report, unsigned partition)
+{
+    const struct vector_part *part = &report->parts[partition];
+    return part->seen.len && part->round + IDLE_ROUNDS <= report->round;
+}
+
+static bool is_comparable(const struct cluster_thread *t, const struct vector_report *theirs, unsigned p)
+{
+    const struct origins *origins = &t->shared->crdt.origins;
+    const struct vector_report *own = t->own->report;
+    return bitmap_has(&t->spread.serves, p) && theirs->parts[p].holding == HOLDING_SERVES &&
+           is_idle(own, p) && is_idle(theirs, p) &&
+           vector_digest(origins, own->parts[p].seen) == vector_digest(origins, theirs->parts[p].seen);
+}
+
+/* Caches differ by what each has evicted, and to compare them is never cheap. So their partitions take turns,
+ * a few at a time, and the next turn waits until the bytes of this one are paid for. */
+static void choose_comparable(struct cluster_thread *t, const struct vector_report *theirs, unsigned node)
+{
+    const bool evicts = atomic_load(&t->shared->evicts);
+    const unsigned first = t->cache_turns[node];
+    bool has_room = t->now_us >= t->caches_rest_until_us[node];
+    uint64_t keys = 0;
+    for (unsigned i = 0; i < PARTITION_COUNT; i++) {
+        const unsigned p = (first + i) % PARTITION_COUNT;
+        if (!is_comparable(t, theirs, p)) continue;
+        if (theirs->parts[p].has_missing || (evicts && t->own->report->parts[p].has_missing)) {
+            if (!has_room) continue;
+            keys +=
+                CACHE_KEYS_LEAST + partition_count_hint(crdt_partition(t->shared->partitions[p].crdt), false);
+            has_room = keys < CACHE_KEYS_MOST;
+            t->cache_turns[node] = (uint8_t)(p + 1);
+            t->repair.has_caches = true;
+        }
+        bitmap_add(&t->repair.todo, p);
+    }
+}
+
+void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy)
+{
+    CHECK(!t->repair.link);
+    t->repair = (struct repair_pass){.link = link, .is_anti_entropy = is_anti_entropy, .began_us = t->now_us};
+    t->repair.received_before = atomic_load(&t->shared->received_bytes);
+    if (is_anti_entropy && link->log->report) choose_comparable(t, link->log->report, link->log->node);
+}
+
+void repair_pass_cancel(struct cluster_thread *t)
+{
+    atomic_store(&t->shared->first_exchange, t->exchanges + 1);
+    atomic_store(&t->shared->partitions_lacking, 0);
+    cluster_visit(t, bitmap_or(t->repair.running, t->repair.staged));
+    t->repair = (struct repair_pass){0};
+}
+
+void repair_pass_restart(struct cluster_thread *t)
+{
+    const struct repair_pass pass = t->repair;
+    repair_pass_cancel(t);
+    t->repair = (struct repair_pass){.link = pass.link, .has_stalled = true, .began_us = pass.began_us};
+}
+
+void repair_pass_fail(struct cluster_thread *t)
+{
+    const uint64_t link = t->repair.link->id;
+    repair_pass_cancel(t);
+    cluster_tell(t, (struct membership_event){.kind = ON_REPAIR_FAILED, .link = link});
+}
+
+void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
+{
+    struct bitmap256 partition = {0};
+    bitmap_add(&partition, parcel->partition);
+    t->repair.has_progress |= parcel->kind == PARCEL_REPLY;
+    parcel->letter.kind = CLUSTER_PARCEL;
+    atomic_fetch_add(&t->shared->parcel_bytes, (int64_t)(sizeof *parcel + parcel->len));
+    inbox_push(&t->shared->partitions[parcel->partition].inbox, &parcel->letter);
+    cluster_visit(t, partition);
+}
+
+/* ---- from the shards ---- */
+
+static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
+{
+    struct repair_pass *pass = &t->repair;
+    if (!pass->link || parcel->exchange < atomic_load(&t->shared->first_exchange)) return;
+    bitmap_drop(&pass->running, parcel->partition);
+    bitmap_drop(&pass->staged, parcel->partition);
+    if (parcel->kind == PARCEL_STAGED) bitmap_add(&pass->staged, parcel->partition);
+    if (parcel->kind == PARCEL_STALE) bitmap_drop(&pass->tried, parcel->partition);
+    pass->has_progress |= parcel->kind != PARCEL_FAILED; /* or time-outs would keep the pass alive */
+    pass->exchanges += parcel->kind == PARCEL_DONE;
+    if (parcel->kind != PARCEL_FAILED) return;
+    pass->has_failed = true;
+    cluster_notify(t, 0, CONFIG_LOG_NOTICE,
+                   "The repair of partition %u from node %u has failed, and is tried again: %.*s",
+                   parcel->partition, parcel->route->node, (int)parcel->len, parcel->bytes);
+}
+
+static void take_parcels(struct cluster_thread *t)
+{
+    if (inbox_is_empty(&t->shared->parcels)) return;
+    for (struct letter *letter = inbox_take(&t->shared->parcels), *next; letter; letter = next) {
+        struct parcel *parcel = OWNER_OF(letter, struct parcel, letter);
+        struct cluster_link *link = link_find(t, parcel->route->link);
+        next = letter->next;
+        if (parcel->kind > PARCEL_ABORT)
+            end_exchange(t, parcel);
+        else if (link)
+            peer_send_parcel(link, parcel);
+        parcel_free(parcel);
+    }
+}
+
+/* ---- the pass ---- */
+
+static void start_exchanges(struct cluster_thread *t, struct bitmap256 wanted)
+{
+    struct repair_pass *pass = &t->repair;
+    const bool is_full = atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4;
+    wanted = bitmap_without(wanted, bitmap_or(pass->tried, bitmap_or(pass->running, pass->staged)));
+    for (int p = bitmap_next(&wanted, 0);
+         p >= 0 && bitmap_count(&pass->running) < (is_full ? 1 : EXCHANGES_MAX);
+         p = bitmap_next(&wanted, (unsigned)p + 1)) {
+        struct parcel *parcel =
+            parcel_create(pass->link->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START,
+                          (uint16_t)p, ++t->exchanges, SLICE(""));
+        if (!parcel) return;
+        bitmap_add(&pass->tried, (unsigned)p);
+        bitmap_add(&pass->running, (unsigned)p);
+        repair_pass_deliver(t, parcel);
+    }
+}
+
+/* These two return true when the pass is over. */
+static bool compare(struct cluster_thread *t)
+{
+    struct repair_pass *pass = &t->repair;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && catch_up_is_stalled(t, link))
+            pass->todo = pass->tried; /* it yields */
+    start_exchanges(t, pass->todo);
+    return bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, pass->todo);
+}
+
+/* Frames have to lead on from the report for which a repair is staged, so it must not be an old one. */
+static bool awaits_newer_report(struct cluster_thread *t)
+{
+    struct repair_pass *pass = &t->repair;
+    const unsigned node = pass->link->log->node;
+    struct cluster_check *shared = &t->shared->checks[node];
+    if (!causal_stages(t) || (pass->round && t->checks[node].report->round >= pass->round)) return false;
+    if (pass->round && !atomic_exchange(&shared->is_abandoned, true))
+        cluster_visit(t, shared_load(&shared->todo));
+    return true;
+}
+
+static bool catch_up(struct cluster_thread *t)
+{
+    struct repair_pass *pass = &t->repair;
+    const struct replog *log = pass->link->log;
+    const struct report_check *check = &t->checks[log->node];
+    if (!pass->round && log->report && log->report_us >= pass->link->opened_us)
+        pass->round = log->report->round;
+    if (pass->round && log->counted_round >= pass->round) return bitmap_is_empty(&pass->running);
+    if (!check->report || check->report->alias != log->alias) return false;
+    const struct bitmap256 lacking = shared_load(&t->shared->checks[log->node].todo);
+    atomic_store(&t->shared->partitions_lacking, bitmap_count(&lacking));
+    pass->has_progress |= check->progress_us == t->now_us;
+    const bool is_stalled = catch_up_is_stalled(t, pass->link);
+    pass->has_stalled |= is_stalled && causal_stages(t);
+    if (pass->has_stalled && awaits_newer_report(t)) return false;
+    if (!bitmap_is_empty(&pass->tried) || is_stalled || pass->has_stalled) start_exchanges(t, lacking);
+    /* The partitions that have failed wait for the next pass, and do not hold up the others. */
+    return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);
+}
+
+static void finish(struct cluster_thread *t)
+{
+    const struct repair_pass pass = t->repair;
+    const bool has_failed =
+        pass.has_failed && !pass.is_anti_entropy && pass.link->log->counted_round < pass.round;
+    const int64_t received = (int64_t)(atomic_load(&t->shared->received_bytes) - pass.received_before);
+    if (pass.has_caches)
+        t->caches_rest_until_us[pass.link->log->node] = t->now_us + received * CACHE_US_PER_BYTE;
+    repair_pass_cancel(t);
+    if (!pass.is_anti_entropy && pass.exchanges && !has_failed) {
+        atomic_fetch_add(&t->shared->repairs_taken, 1);
+        peer_send_repaired(pass.link);
+        cluster_notify(t, pass.link->log->node, CONFIG_LOG_NOTICE,
+                       "Repaired %u partitions from node %u in %" PRId64 " ms", pass.exchanges,
+                       pass.link->log->node, (t->now_us - pass.began_us) / 1000);
+    }
+    cluster_tell(t, (struct membership_event){.kind = has_failed ? ON_REPAIR_FAILED : ON_REPAIR_DONE,
+                                              .link = pass.link->id});
+}
+
+void repair_pass_step(struct cluster_thread *t)
+{
+    take_parcels(t);
+    if (!t->repair.link || t->repair.link->state != LINK_OPEN || t->stop_us) return;
+    if (t->repair.is_anti_entropy ? compare(t) : catch_up(t)) finish(t);
+}

@@ -1,0 +1,49 @@
+/* One end of a partition's repair (crdt/repair/repair.h), for exchange.c and receiver.c. The
+ * partition is held. */
+#ifndef WEFT_CLUSTER_REPAIR_SHARD_EXCHANGE_H
+#define WEFT_CLUSTER_REPAIR_SHARD_EXCHANGE_H
+
+#include "cluster/shard/peers.h"
+#include "crdt/repair/repair.h"
+
+#define STEP_WORK 128
+
+struct cluster_exchange {
+    struct cluster_exchange *next;
+    struct cluster *cluster;
+    struct parcel *first; /* that has begun it; a receiver sends it back with the result */
+    struct repair_source *source;
+    struct repair_receiver *receiver;
+    enum repair_status status;
+    struct buffer out;
+    int64_t heard_us, holds_since_us;
+    /* a source's parcels that wait while the link is congested */
+    struct letter *input, *input_last;
+    size_t input_at;
+    /* a receiver's */
+    bool has_opened, is_reported; /* the cluster thread knows that it is staged */
+    struct buffer spool;
+    bool has_news;        /* the source has seen changes that this node has not */
+    bool has_missing;     /* the source may lack keys, or this node by its eviction policy */
+    uint64_t joined_keys; /* that have changed visibly */
+};
+
+/* ---- exchange.c ---- */
+struct cluster_exchange *exchange_create(struct peers_shard *own, unsigned p); /* NULL: no memory */
+void exchange_destroy(struct cluster_exchange *exchange);
+bool exchange_is_congested(const struct cluster_exchange *exchange);
+bool exchange_is_abandoned(const struct peers_shard *own, const struct cluster_exchange *exchange);
+void exchange_post(struct peers_shard *own, struct parcel *parcel); /* to the cluster thread */
+/* False: no memory. If a CANCEL or an ABORT is lost, the other end times out. */
+bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parcel_kind kind,
+                     struct slice bytes);
+void exchange_flush(struct peers_shard *own, struct cluster_exchange *exchange);
+
+/* ---- receiver.c ---- */
+void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part,
+                         struct parcel *parcel); /* takes it */
+void peers_receiver_feed(struct peers_shard *own, struct cluster_partition *part,
+                         const struct parcel *parcel);
+enum peers_progress peers_receiver_run(struct peers_shard *own, unsigned p, int64_t until_us);
+
+#endif

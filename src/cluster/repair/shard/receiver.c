@@ -1,0 +1,278 @@
+/* The receiving end of a partition's repair (exchange.h).
+ *
+ * It stages the keys that differ in memory, and joins them in slices. The partition stays locked from the
+ * first slice to the last, and the WAL's replay ignores a join without its end. */
+#include "cluster/repair/shard/exchange.h"
+
+#define COMPARED_MAX_BYTES (64U << 20)
+#define APPLY_US           500
+#define HOLD_US            500000 /* plus four round trips: so long clients may be kept from the partition */
+
+static bool spool_append(void *context, const void *bytes, size_t len)
+{
+    struct cluster_exchange *exchange = context;
+    buffer_append(&exchange->spool, bytes, len);
+    if (!exchange->spool.failed) atomic_fetch_add(&exchange->cluster->staged_bytes, (int64_t)len);
+    return !exchange->spool.failed;
+}
+
+static bool spool_flush(void *context)
+{
+    return !((struct cluster_exchange *)context)->spool.failed;
+}
+
+static bool spool_read(void *context, uint64_t offset, void *bytes, size_t len)
+{
+    const struct cluster_exchange *exchange = context;
+    CHECK(offset + len <= buffer_len(&exchange->spool));
+    memcpy(bytes, exchange->spool.begin + offset, len);
+    return true;
+}
+
+static void send_result(struct peers_shard *own, struct parcel *first, enum parcel_kind kind, const char *why)
+{
+    if (why && exchange_answer(own, first, kind, (struct slice){why, strlen(why)})) {
+        parcel_free(first);
+        return;
+    }
+    first->kind = kind;
+    exchange_post(own, first);
+}
+
+void peers_repair_give_up(struct peers_shard *own, unsigned partition, const char *why)
+{
+    struct cluster_partition *part = &own->cluster->partitions[partition];
+    struct cluster_exchange *exchange = part->receiver;
+    if (!exchange) return;
+    CHECK(!peers_repair_is_joining(part));
+    if (exchange->has_opened) exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
+    send_result(own, exchange->first, PARCEL_FAILED, why);
+    exchange->first = NULL;
+    exchange_destroy(exchange);
+    part->receiver = NULL;
+}
+
+void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part, struct parcel *parcel)
+{
+    const struct cluster_check *check = &own->cluster->checks[parcel->route->node];
+    peers_repair_give_up(own, parcel->partition, "another has begun");
+    if (shared_has(&own->cluster->spread.ignored, parcel->partition)) {
+        send_result(own, parcel, PARCEL_SKIPPED, NULL);
+        return;
+    }
+    /* Changes that have arrived come first: a shard that is slow to apply them needs no repair. */
+    if (parcel->kind == PARCEL_START && !own->cluster->is_causal && !part->receiver &&
+        peers_apply(own, parcel->partition, io_monotonic_us(shard_io(own->shard)) + APPLY_US) == PEERS_MORE) {
+        send_result(own, parcel, PARCEL_STALE, NULL);
+        return;
+    }
+    /* A busy shard may not have looked at the report yet. `report` is valid while the bit is set. */
+    if (parcel->kind == PARCEL_START &&
+        (!shared_has(&check->todo, parcel->partition) ||
+         crdt_has_seen(part->crdt, check->report->parts[parcel->partition].seen))) {
+        send_result(own, parcel, PARCEL_SKIPPED, NULL);
+        return;
+    }
+    struct cluster_exchange *exchange = exchange_create(own, parcel->partition);
+    if (exchange)
+        exchange->receiver = repair_receiver_create(
+            part->tree, &(struct repair_spool){spool_append, spool_flush, spool_read, exchange});
+    if (!exchange || !exchange->receiver) {
+        if (exchange) exchange_destroy(exchange);
+        send_result(own, parcel, PARCEL_FAILED, "there is no memory");
+        return;
+    }
+    repair_receiver_stop_before_join(exchange->receiver);
+    exchange->first = parcel;
+    part->receiver = exchange;
+}
+
+void peers_receiver_feed(struct peers_shard *own, struct cluster_partition *part, const struct parcel *parcel)
+{
+    struct cluster_exchange *exchange = part->receiver;
+    const struct repair_aliases aliases = {&own->cluster->crdt.origins, parcel->route->aliases,
+                                           parcel->last_alias};
+    struct slice message;
+    exchange->heard_us = shard_monotonic_us(own->shard);
+    for (struct slice rest = {parcel->bytes, parcel->len}; rest.len && exchange->status < REPAIR_DONE;) {
+        exchange->status =
+            repair_take_message(&rest, &message)
+                ? repair_receiver_receive(exchange->receiver, message, &aliases, &exchange->out)
+                : REPAIR_FAILED;
+    }
+}
+
+static enum peers_progress step_receiver(struct peers_shard *own, struct cluster_exchange *exchange,
+                                         int64_t until_us)
+{
+    while (exchange->status < REPAIR_STAGED) {
+        if (exchange_is_congested(exchange)) return PEERS_LATER;
+        exchange->status = repair_receiver_step(exchange->receiver, STEP_WORK, &exchange->out);
+        if (exchange->status != REPAIR_WORKING) break;
+        exchange->heard_us = shard_monotonic_us(own->shard);
+        if (io_monotonic_us(shard_io(own->shard)) >= until_us) return PEERS_MORE;
+    }
+    return PEERS_IDLE;
+}
+
+static void end_receiver(struct peers_shard *own, struct cluster_partition *part, enum parcel_kind result)
+{
+    struct cluster_exchange *exchange = part->receiver;
+    send_result(own, exchange->first, result, NULL);
+    exchange->first = NULL;
+    exchange_destroy(exchange);
+    part->receiver = NULL;
+}
+
+/* False: it has failed. */
+static bool finish_receiver(struct peers_shard *own, unsigned p)
+{
+    struct cluster_partition *part = &own->cluster->partitions[p];
+    const bool is_done = part->receiver->status == REPAIR_DONE;
+    const char *why = repair_receiver_error(part->receiver->receiver);
+    if (is_done)
+        end_receiver(own, part, PARCEL_DONE);
+    else
+        peers_repair_give_up(own, p, why ? why : "a message could not be sent or read");
+    return is_done;
+}
+
+bool peers_repair_is_staged(const struct cluster_partition *part, uint64_t first, uint64_t last,
+                            struct slice *seen)
+{
+    const struct cluster_exchange *exchange = part->receiver;
+    if (!exchange || exchange->status != REPAIR_STAGED) return false;
+    *seen = repair_receiver_source_seen(exchange->receiver);
+    return exchange->first->exchange >= first && exchange->first->exchange <= last;
+}
+
+bool peers_repair_can_join(const struct cluster_partition *part)
+{
+    return repair_receiver_can_join(part->receiver->receiver);
+}
+
+/* Keys that change although the vector does not were made different by eviction, forced compaction, or a
+ * bug. */
+static void count_join(struct peers_shard *own, const struct cluster_exchange *exchange)
+{
+    struct cluster *cluster = own->cluster;
+    shared_add(&cluster->changed, exchange->first->partition);
+    if (exchange->has_news) peers_add_barrier(own, exchange->first->partition);
+    atomic_fetch_add(&cluster->repaired_keys, exchange->joined_keys);
+    if (exchange->first->kind != PARCEL_COMPARE) return;
+    atomic_fetch_add(&cluster->compared_partitions, 1);
+    if (exchange->has_news || exchange->has_missing || !own->joined_keys) return;
+    if (!own->has_served) return; /* it still shows the expired hash fields that its peers have freed */
+    atomic_fetch_add(&cluster->differing_keys, own->joined_keys);
+    peers_log_difference(own, exchange->first->route->node);
+}
+
+static bool has_news(const struct cluster_partition *part)
+{
+    return !crdt_has_seen(part->crdt, repair_receiver_source_seen(part->receiver->receiver));
+}
+
+/* Begins the join or goes on with it. A blocked client must not be served from a half-joined partition, so
+ * one that clients wait on or watch is joined without a pause. So are the few keys of anti-entropy. */
+static void join(struct peers_shard *own, unsigned p, int64_t until_us)
+{
+    struct cluster_partition *part = &own->cluster->partitions[p];
+    struct cluster_exchange *exchange = part->receiver;
+    const bool may_pause = exchange->first->kind == PARCEL_START && !crdt_partition(part->crdt)->follows;
+    if (exchange->status == REPAIR_STAGED) {
+        exchange->has_news = has_news(part);
+        exchange->has_missing = atomic_load(&own->cluster->evicts) && crdt_has_missing(part->crdt);
+        exchange->status = repair_receiver_resume(exchange->receiver, &exchange->out);
+        if (exchange->first->kind == PARCEL_COMPARE) crdt_repair_keep_evicted(part->crdt);
+        exchange->has_missing |= crdt_repair_source_has_missing(part->crdt);
+    }
+    own->joined_keys = own->joined_hash = 0;
+    while (exchange->status == REPAIR_WORKING) {
+        exchange->status = repair_receiver_step(exchange->receiver, STEP_WORK, &exchange->out);
+        if (may_pause && io_monotonic_us(shard_io(own->shard)) >= until_us) break;
+    }
+    exchange->joined_keys += own->joined_keys;
+    CHECK(exchange->status != REPAIR_TORN); /* the spool is in memory */
+    if (exchange->status == REPAIR_DONE) count_join(own, exchange);
+}
+
+bool peers_repair_join(struct peers_shard *own, unsigned partition)
+{
+    join(own, partition, INT64_MAX);
+    return finish_receiver(own, partition);
+}
+
+/* On a causal node, a join that brings no new change keeps the order as it is. Anti-entropy leaves any other
+ * to the frames. */
+static void run_staged(struct peers_shard *own, unsigned p, int64_t until_us)
+{
+    struct cluster_partition *part = &own->cluster->partitions[p];
+    struct cluster_exchange *exchange = part->receiver;
+    const bool needs_order = own->cluster->is_causal && has_news(part);
+    if (needs_order && exchange->first->kind == PARCEL_COMPARE) {
+        end_receiver(own, part, PARCEL_SKIPPED);
+    } else if (needs_order && !peers_causal_may_join(own->cluster, exchange->first->route->node)) {
+        if (!exchange->is_reported)
+            exchange->is_reported = exchange_answer(own, exchange->first, PARCEL_STAGED, SLICE(""));
+    } else if (peers_repair_can_join(part)) {
+        join(own, p, until_us);
+    } else {
+        end_receiver(own, part, PARCEL_STALE);
+    }
+}
+
+static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t until_us)
+{
+    struct cluster_partition *part = &own->cluster->partitions[p];
+    struct cluster_exchange *exchange = part->receiver;
+    const bool is_cancelled = exchange->first->exchange < atomic_load(&own->cluster->first_exchange);
+    if (exchange->status < REPAIR_DONE && (is_cancelled || exchange_is_abandoned(own, exchange))) {
+        peers_repair_give_up(own, p, "the source does not answer");
+        return PEERS_IDLE;
+    }
+    if (exchange->first->kind == PARCEL_COMPARE && buffer_len(&exchange->spool) > COMPARED_MAX_BYTES &&
+        crdt_has_missing(part->crdt)) {
+        peers_repair_give_up(own, p, "eviction has made more of it differ than anti-entropy takes at once");
+        return PEERS_IDLE;
+    }
+    const enum peers_progress progress = step_receiver(own, exchange, until_us);
+    exchange_flush(own, exchange);
+    if (!peers_repair_holds_writes(part))
+        exchange->holds_since_us = 0;
+    else if (!exchange->holds_since_us)
+        exchange->holds_since_us = shard_monotonic_us(own->shard);
+    if (exchange->status == REPAIR_STAGED) run_staged(own, p, until_us);
+    return progress;
+}
+
+enum peers_progress peers_receiver_run(struct peers_shard *own, unsigned p, int64_t until_us)
+{
+    struct cluster_partition *part = &own->cluster->partitions[p];
+    enum peers_progress progress = PEERS_IDLE;
+    if (peers_repair_is_joining(part))
+        join(own, p, until_us);
+    else
+        progress = compare(own, p, until_us);
+    if (part->receiver && part->receiver->status >= REPAIR_DONE) finish_receiver(own, p);
+    return peers_repair_is_joining(part) ? PEERS_MORE : progress;
+}
+
+bool peers_repair_is_joining(const struct cluster_partition *part)
+{
+    return UNLIKELY(part->receiver != NULL) &&
+           repair_receiver_hold(part->receiver->receiver) == REPAIR_HOLD_ALL;
+}
+
+bool peers_repair_holds_writes(const struct cluster_partition *part)
+{
+    return UNLIKELY(part->receiver != NULL) &&
+           (repair_receiver_hold(part->receiver->receiver) == REPAIR_HOLD_WRITES ||
+            peers_repair_is_joining(part));
+}
+
+bool peers_repair_may_hold(const struct peers_shard *own, const struct cluster_partition *part)
+{
+    const struct cluster_exchange *exchange = part->receiver;
+    const int64_t trip_us = atomic_load(&own->cluster->nodes[exchange->first->route->node].trip_us);
+    return shard_monotonic_us(own->shard) < exchange->holds_since_us + HOLD_US + 4 * trip_us;
+}

@@ -1,0 +1,78 @@
+/* CLUSTER MEET and FORGET, and the names of nodes (names.h).
+ * Tests: test/blackbox/cluster_test.py, links_test.py. */
+#include "cluster/shard/names.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define BUS_OFFSET 10000 /* from the port of clients to that of links, as in Redis Cluster */
+
+void peers_write_id(const struct cluster *cluster, unsigned node, char id[PEERS_ID_LEN + 1])
+{
+    snprintf(id, PEERS_ID_LEN + 1, "%016" PRIx64 "%024x", atomic_load(&cluster->id), node);
+}
+
+unsigned peers_arg_node(struct command_context *ctx, int index)
+{
+    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
+    const struct slice name = ctx->argv[index];
+    char id[PEERS_ID_LEN + 1];
+    int64_t number;
+    for (unsigned node = 1; cluster && node < ORIGIN_NODES; node++) {
+        if (!cluster_has_member(cluster, node)) continue;
+        peers_write_id(cluster, node, id);
+        if (slice_is_word(name, id) || (number_parse_i64(name.ptr, name.len, &number) && number == node))
+            return node;
+    }
+    reply_errorf(ctx->reply, "ERR Unknown node %.*s", (int)(name.len < 64 ? name.len : 64), name.ptr);
+    return 0;
+}
+
+static struct cluster *cluster_of(struct command_context *ctx)
+{
+    struct cluster *cluster = shard_node(ctx->shard)->cluster;
+    if (!cluster && ctx->config->cluster_enabled)
+        reply_error(ctx->reply, "ERR This server runs alone. To join other nodes, start it with "
+                                "cluster-node-id, cluster-port and cluster-secret");
+    else if (!cluster)
+        cmd_cluster_refused(ctx);
+    return cluster;
+}
+
+/* CLUSTER MEET host port [cluster-port] */
+void cmd_cluster_meet(struct command_context *ctx)
+{
+    struct cluster *cluster = cluster_of(ctx);
+    struct slice host = ctx->argv[2];
+    int64_t port, offset = ctx->argc == 4 ? BUS_OFFSET : 0;
+    if (!cluster || !command_arg_int(ctx, 3, &port) || (!offset && !command_arg_int(ctx, 4, &port))) return;
+    if (ctx->argc > 5 || !host.len || host.len >= MEMBER_ADDRESS_HOST_MAX || port < 1 ||
+        port > UINT16_MAX - offset) {
+        reply_error(ctx->reply, "ERR Invalid node address specified");
+        return;
+    }
+    struct cluster_meeting *meeting = calloc(1, sizeof *meeting);
+    if (!meeting) {
+        command_out_of_memory(ctx);
+        return;
+    }
+    memcpy(meeting->address.host, host.ptr, host.len);
+    meeting->address.port = (uint16_t)(port + offset);
+    inbox_push(&cluster->meetings, &meeting->letter);
+    cluster_wake(cluster);
+    reply_ok(ctx->reply);
+}
+
+void cmd_cluster_forget(struct command_context *ctx)
+{
+    struct cluster *cluster = cluster_of(ctx);
+    const unsigned node = cluster ? peers_arg_node(ctx, 2) : 0;
+    if (!node) return;
+    if (node == cluster->node) {
+        reply_error(ctx->reply, "ERR I tried hard but I can't forget myself...");
+        return;
+    }
+    atomic_fetch_or(&cluster->forgets, UINT64_C(1) << node);
+    cluster_wake(cluster);
+    reply_ok(ctx->reply);
+}

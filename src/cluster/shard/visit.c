@@ -1,0 +1,301 @@
+/* Visits: a shard locks those of its partitions for which there is work, and does it. See peers.h. */
+#include "cluster/shard/peers.h"
+
+#include "base/mutant.h"
+#include "crdt/repair/repair.h"
+#include "cluster/stream/shard/prefetch.h"
+#include "shard/take.h"
+#include "store/follow.h"
+#include "store/hidden.h"
+
+#define SLICE_US       500  /* of one iteration */
+#define RETRY_US       1000 /* until a partition that was busy is tried again */
+#define POLL_US        5000 /* between two steps of an exchange that waits */
+#define WHEEL_AHEAD_MS 1000
+#define COMPACT_WORK   256
+#define COMPACT_GAP_US 50000
+#define REST_US_PER_RECORD                                                                                   \
+    (INT64_C(5) * PARTITION_COUNT) /* so that passes in vain take about a tenth of a core */
+
+/* ---- the parts of a visit ---- */
+
+static void take_letters(struct peers_shard *own, struct cluster_partition *part)
+{
+    if (inbox_is_empty(&part->inbox)) return;
+    for (struct letter *letter = inbox_take(&part->inbox), *next; letter; letter = next) {
+        next = letter->next;
+        if (letter->kind == CLUSTER_BATCH)
+            peers_enqueue(part, OWNER_OF(letter, struct frame_batch, letter));
+        else
+            peers_take_parcel(own, OWNER_OF(letter, struct parcel, letter));
+    }
+}
+
+static void follow_members(const struct cluster *cluster, struct cluster_partition *part)
+{
+    const uint32_t round = atomic_load(&cluster->members_round);
+    if (LIKELY(round == part->members_round)) return;
+    part->members_round = round;
+    part->compacts_after_us = 0;
+    const uint64_t holders = ~atomic_load(&part->outsiders);
+    crdt_set_away(part->crdt, atomic_load(&cluster->away) & holders);
+    crdt_set_members(part->crdt, atomic_load(&cluster->members) & holders,
+                     atomic_load(&cluster->silent) & holders);
+}
+
+/* A scan's entry is only for reading. */
+static void refile(void *context, struct entry *scanned)
+{
+    struct key key = scanned->key;
+    struct entry entry;
+    if (!item_has_expiry(scanned->item) || item_is_hidden(scanned->item)) return;
+    key.hash = key_hash(scanned->partition->env, key.name);
+    if (entry_find(&entry, scanned->partition, &key)) entry_refile(&entry);
+}
+
+/* Keys may have been filed by a wrong clock, before the node took its cluster's time. */
+static void correct_wheel(struct partition *partition)
+{
+    const int64_t now_ms = partition->env->now_ms;
+    if (LIKELY(partition->wheel.now_ms <= now_ms + WHEEL_AHEAD_MS) || !partition->wheel.slots) return;
+    wheel_turn_back(&partition->wheel, &partition->slab, now_ms);
+    const bool was_paused = partition->env->expiry_paused;
+    partition->env->expiry_paused = true; /* nothing is removed during the scan */
+    for (unsigned db = 0; db < partition->databases; db++) {
+        uint64_t cursor = 0;
+        do cursor = partition_scan(partition, (uint8_t)db, cursor, refile, NULL);
+        while (cursor);
+    }
+    partition->env->expiry_paused = was_paused;
+}
+
+/* True: a report has been counted here. */
+static bool check_reports(struct peers_shard *own, unsigned p)
+{
+    struct cluster *cluster = own->cluster;
+    struct crdt *crdt = cluster->partitions[p].crdt;
+    bool has_counted = false;
+    for (uint64_t nodes = atomic_load(&cluster->checking); nodes; nodes &= nodes - 1) {
+        struct cluster_check *check = &cluster->checks[__builtin_ctzll(nodes)];
+        if (!shared_has(&check->todo, p)) continue;
+        if (!atomic_load(&check->is_abandoned) && !shared_has(&cluster->spread.ignored, p)) {
+            const struct vector_report *report = check->report;
+            if (!crdt_has_seen(crdt, report->parts[p].seen) && !MUTANT(report_counts_early)) continue;
+            has_counted |=
+                crdt_hear(crdt, report->alias, report->parts[p].seen, report->clock_ms, report->roster);
+        }
+        if (shared_drop(&check->todo, p)) own->lane->wakes |= !shared_count(&check->todo);
+    }
+    return has_counted;
+}
+
+static void collect(struct peers_shard *own, unsigned p)
+{
+    struct cluster *cluster = own->cluster;
+    struct cluster_partition *part = &cluster->partitions[p];
+    if (!shared_has(&cluster->collect, p)) return;
+    buffer_clear(&part->collected);
+    crdt_export_seen(part->crdt, &part->collected);
+    part->has_missing = crdt_has_missing(part->crdt);
+    if (shared_drop(&cluster->collect, p)) own->lane->wakes |= !shared_count(&cluster->collect);
+}
+
+/* A pass that is not due yet is asked for again by the next report. */
+static enum peers_progress compact(struct peers_shard *own, unsigned p, bool is_wanted, int64_t until_us)
+{
+    struct cluster_partition *part = &own->cluster->partitions[p];
+    const int64_t now_us = shard_monotonic_us(own->shard);
+    if (shared_has(&own->cluster->compact, p)) {
+        shared_drop(&own->cluster->compact, p);
+        is_wanted = true;
+    }
+    if (!part->is_compacting && (!is_wanted || now_us < part->compacts_after_us)) return PEERS_IDLE;
+    if (!part->is_compacting) part->records_at_pass = crdt_side_records(part->crdt);
+    do {
+        part->is_compacting = crdt_compact(part->crdt, COMPACT_WORK);
+    } while (part->is_compacting && io_monotonic_us(shard_io(own->shard)) < until_us);
+    if (part->is_compacting) return PEERS_MORE;
+    const uint64_t left = crdt_side_records(part->crdt);
+    const bool was_in_vain = left > part->records_at_pass / 2;
+    part->compacts_after_us =
+        now_us + (left ? COMPACT_GAP_US : 0) + (was_in_vain ? (int64_t)left * REST_US_PER_RECORD : 0);
+    return PEERS_IDLE;
+}
+
+static enum peers_progress most(enum peers_progress first, enum peers_progress second)
+{
+    return first > second ? first : second;
+}
+
+static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t until_us)
+{
+    struct cluster *cluster = own->cluster;
+    struct cluster_partition *part = &cluster->partitions[p];
+    enum peers_progress progress = PEERS_IDLE;
+    if (UNLIKELY(!part->is_active)) {
+        part->is_active = true;
+        shard_env(own->shard)->peers =
+            &cluster->crdt.hooks; /* adopt/shard/service.c may not have looked yet */
+        crdt_set_passive(part->crdt, false);
+        peers_add_barrier(own, p);
+    }
+    if (peers_repair_is_joining(part)) peers_repair(own, p, until_us);
+    if (peers_repair_is_joining(part)) return PEERS_MORE;
+    const uint32_t drop_round = atomic_load(&cluster->drop_round);
+    correct_wheel(shard_node(own->shard)->partitions[p]);
+    follow_members(cluster, part);
+    take_letters(own, part);
+    const bool is_exchanging = shared_has(&cluster->exchanging, p);
+    if (UNLIKELY(is_exchanging)) progress = peers_repair(own, p, until_us);
+    if (peers_repair_is_joining(part)) return PEERS_MORE;
+    if (UNLIKELY(shared_has(&cluster->spread.drops, p))) progress = peers_drop(own, p);
+    const enum peers_progress applied = part->receiver ? PEERS_IDLE : peers_apply(own, p, until_us);
+    if (UNLIKELY(drop_round != part->drop_round) && applied != PEERS_MORE) {
+        part->drop_round = drop_round;
+        peers_drop_waiting(own, p);
+    }
+    const bool has_counted = check_reports(own, p);
+    collect(own, p);
+    peers_serve_archive(cluster, p);
+    if (!peers_repair_holds_writes(part)) progress = most(progress, compact(own, p, has_counted, until_us));
+    atomic_store_explicit(&part->side_bytes, crdt_side_bytes(part->crdt), memory_order_relaxed);
+    if (part->tree && (is_exchanging || has_counted)) /* it grows only in exchanges */
+        atomic_store_explicit(&part->tree_bytes, repair_tree_bytes(part->tree), memory_order_relaxed);
+    atomic_store_explicit(&part->side_records, crdt_side_records(part->crdt), memory_order_relaxed);
+    return most(progress, applied);
+}
+
+/* ---- locks ---- */
+
+static void leave(struct peers_shard *own, const struct bitmap256 *held)
+{
+    for (int p = bitmap_next(held, 0); p >= 0; p = bitmap_next(held, (unsigned)p + 1)) {
+        struct partition *partition = shard_node(own->shard)->partitions[p];
+        const bool was_pinned = bitmap_has(&own->pinned, (unsigned)p);
+        const bool stays = own->is_visiting && peers_repair_holds_writes(&own->cluster->partitions[p]);
+        if (LIKELY(!was_pinned && !stays)) {
+            take_leave(own->shard, partition);
+        } else if (stays || !own->is_visiting) {
+            take_pin(own->shard, partition, was_pinned);
+            bitmap_add(&own->pinned, (unsigned)p);
+        } else {
+            take_unpin(own->shard, partition);
+            bitmap_drop(&own->pinned, (unsigned)p);
+        }
+    }
+}
+
+/* With those into which blocked clients may move what arrives (BLMOVE). False: one is busy, none is held. */
+static bool lock(struct peers_shard *own, unsigned first, struct bitmap256 *held)
+{
+    struct bitmap256 wanted = {0};
+    *held = wanted;
+    bitmap_add(&wanted, first);
+    for (struct bitmap256 left = wanted; !bitmap_is_empty(&left); left = bitmap_without(wanted, *held)) {
+        const unsigned p = (unsigned)bitmap_next(&left, 0);
+        struct partition *partition = shard_node(own->shard)->partitions[p];
+        if (!(p == first && bitmap_has(&own->pinned, p)) && !take_try(own->shard, partition)) {
+            leave(own, held);
+            return false;
+        }
+        bitmap_add(held, p);
+        const struct bitmap256 *targets = follow_targets(partition->follows);
+        if (UNLIKELY(targets != NULL)) wanted = bitmap_or(wanted, *targets);
+        targets = partition->home ? follow_targets(partition->home->follows) : NULL;
+        if (UNLIKELY(targets != NULL)) wanted = bitmap_or(wanted, *targets);
+    }
+    return true;
+}
+
+static enum peers_progress lock_and_visit(struct peers_shard *own, unsigned p, int64_t until_us)
+{
+    struct shard *shard = own->shard;
+    struct bitmap256 held;
+    if (!lock(own, p, &held)) return PEERS_LATER;
+    shared_drop(&own->cluster->work, p); /* what comes from now on is news */
+    own->is_visiting = true;
+    const enum peers_progress progress = visit(own, p, until_us);
+    if (progress != PEERS_IDLE) shared_add(&own->cluster->work, p);
+    if (UNLIKELY(shard_env(shard)->has_effects)) wait_unit_ends(shard, &held);
+    memory_note_arrival(shard);
+    leave(own, &held);
+    own->is_visiting = false;
+    return progress;
+}
+
+/* A lock must not be kept across a change of the shards, a stop, or for long. */
+static void release_pins(struct peers_shard *own)
+{
+    const struct node *node = shard_node(own->shard);
+    const bool must_end = atomic_load(&node->stop) || atomic_load(&node->resharding);
+    for (int p = bitmap_next(&own->pinned, 0); p >= 0; p = bitmap_next(&own->pinned, (unsigned)p + 1)) {
+        const struct cluster_partition *part = &own->cluster->partitions[p];
+        if (must_end && peers_repair_is_joining(part)) lock_and_visit(own, (unsigned)p, INT64_MAX);
+        if (peers_repair_is_joining(part) || !bitmap_has(&own->pinned, (unsigned)p)) continue;
+        if (!must_end && peers_repair_may_hold(own, part)) continue;
+        peers_repair_give_up(own, (unsigned)p, "it has kept clients waiting for too long");
+        take_unpin(own->shard, node->partitions[p]);
+        bitmap_drop(&own->pinned, (unsigned)p);
+        shared_add(&own->cluster->work, (unsigned)p);
+    }
+}
+
+/* ---- an iteration ---- */
+
+static struct bitmap256 own_share(const struct shard *shard)
+{
+    struct bitmap256 share = {0};
+    unsigned first;
+    unsigned end;
+    shard_share(shard, &first, &end);
+    for (unsigned word = first / 64; word * 64 < end; word++) {
+        share.words[word] = first > word * 64 ? UINT64_MAX << (first % 64) : UINT64_MAX;
+        if (end < word * 64 + 64) share.words[word] &= ~(UINT64_MAX << (end % 64));
+    }
+    return share;
+}
+
+static void visit_all(struct peers_shard *own, struct bitmap256 todo)
+{
+    struct io *io = shard_io(own->shard);
+    const int64_t now_us = io_monotonic_us(io);
+    unsigned fetched = 0;
+    for (unsigned visited = 1; !bitmap_is_empty(&todo); visited++) {
+        int p = bitmap_next(&todo, own->cursor);
+        if (p < 0) p = bitmap_next(&todo, 0);
+        if (visited > fetched) fetched += peers_prefetch_visits(own, &todo, (unsigned)p);
+        bitmap_drop(&todo, (unsigned)p);
+        own->cursor = (unsigned)p + 1;
+        const enum peers_progress progress = lock_and_visit(own, (unsigned)p, now_us + SLICE_US);
+        if (progress == PEERS_LATER && now_us + RETRY_US < own->due_us) own->due_us = now_us + RETRY_US;
+        if (progress == PEERS_MORE || (visited % 8 == 0 && io_monotonic_us(io) >= now_us + SLICE_US)) {
+            own->due_us = SERVICE_AT_ONCE;
+            return;
+        }
+    }
+}
+
+void peers_visit_some(struct shard *shard)
+{
+    struct peers_shard *own = peers_state(shard);
+    struct cluster *cluster = own->cluster;
+    own->due_us = INT64_MAX;
+    if (UNLIKELY(!bitmap_is_empty(&own->pinned))) release_pins(own);
+    struct bitmap256 todo = shared_load(&cluster->work);
+    struct bitmap256 exchanging = shared_load(&cluster->exchanging);
+    if (LIKELY(bitmap_is_empty(&todo) && bitmap_is_empty(&exchanging)) ||
+        atomic_load(&shard_node(shard)->stop))
+        return;
+    if (shard_has_mode(shard, SHARD_LOADING) || !atomic_load(&cluster->is_loaded)) {
+        own->due_us = shard_monotonic_us(shard) + RETRY_US;
+        return;
+    }
+    const struct bitmap256 share = own_share(shard);
+    if (shard_monotonic_us(shard) >= own->poll_us) {
+        own->poll_us = shard_monotonic_us(shard) + POLL_US;
+        todo = bitmap_or(todo, exchanging);
+    }
+    visit_all(own, bitmap_and(todo, share));
+    exchanging = bitmap_or(bitmap_and(shared_load(&cluster->exchanging), share), own->pinned);
+    if (!bitmap_is_empty(&exchanging) && own->poll_us < own->due_us) own->due_us = own->poll_us;
+}
