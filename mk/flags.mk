@@ -45,11 +45,10 @@ CFLAGS.race      := -O0 -g1 -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsa
 CFLAGS.fuzz      := -O1 -g -Wno-missing-field-initializers -DWEFT_DEBUG=1 -fsanitize=fuzzer-no-link,address,undefined \
     -fno-sanitize-recover=all
 # -g1 records only line numbers, which saves a quarter of the build time. Use sim-O0 with a debugger.
-CFLAGS.sim       := -O2 -g1 -DWEFT_DEBUG=1 -DWEFT_SIM=1
-CFLAGS.sim-O0    := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
+CFLAGS.sim       := -O2 -g1 -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
+CFLAGS.sim-O0    := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
 CFLAGS.sim-clang := $(CFLAGS.sim)
 CFLAGS.coverage  := -O0 -g --coverage -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
-CFLAGS.mutants   := -O2 -g -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
 
 # Added for test code, which takes longer to compile than to run. `make debug` builds the tests for a debugger.
 QUICK := -O1 -g0 -Wno-format-truncation -Wno-maybe-uninitialized

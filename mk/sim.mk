@@ -43,9 +43,7 @@ trace-page: deps-test build/weft-sim ; $(PY) test/sim/trace_page_test.py
 
 # For ARGS, see `tools/mutants.py --help` and `tools/mutate.py --help`.
 #: mutants             report which deliberate bugs in src/base/mutants.def the simulator catches
-mutants: deps
-	$(Q)$(MAKE) MODE=mutants build/mutants/weft-sim
-	$(PY) tools/mutants.py $(ARGS)
+mutants: build/weft-sim ; $(PY) tools/mutants.py $(ARGS)
 
 #: mutants-mechanical  do the same for COUNT=300 random changes to src/, chosen by SEED, with SEEDS=5 runs each
 mutants-mechanical: COUNT ?= 300

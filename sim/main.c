@@ -76,7 +76,7 @@ static const char usage[] =
     "  --no-oracle NAME     disable a checker: model, linear, transactions, order, memory, wire, ttl,\n"
     "                       liveness, audit, limits, config, litmus, listen, eval, bank, durability,\n"
     "                       peers or archive\n"
-    "  --mutant NAME        enable a deliberate bug from src/base/mutants.def (needs MODE=mutants)\n"
+    "  --mutant NAME        enable a deliberate bug from src/base/mutants.def\n"
     "  --canary             fail one reply's check on purpose, to test that failures are reported\n"
     "\n"
     "Debugging:\n"
@@ -300,7 +300,7 @@ static void take_option(struct hunt_options *hunt, int key)
 #ifdef WEFT_MUTANTS
         if (!mutant_choose(optarg)) refuse("unknown mutant:", optarg);
 #else
-        refuse("--mutant needs a build with MODE=mutants, so cannot enable", optarg);
+        refuse("--mutant needs a build with MODE=sim, so cannot enable", optarg);
 #endif
         break;
     }

@@ -5,7 +5,7 @@
                      [--ways] [--then "WORDS"]… [--then-seeds N] [--kept sim/seeds.txt]
                      [--without-oracle NAME]… [--without-faults GROUP]… [--ablate] [--ablation-seeds N] [--list]
 
-The mutants are those of src/base/mutants.def, compiled into build/mutants/weft-sim (make MODE=mutants). A run is
+The mutants are those of src/base/mutants.def, compiled into build/weft-sim. A run is
 `weft-sim --mutant NAME --seed S`: status 0 says that every oracle held, 1 that one failed (its name is on the line
 "oracle: NAME"), anything else that the program died ("check" when a CHECK stopped it, else "crash"); one that does
 not end in time is a "hang", one that takes more than --memory is "memory". A seed that fails without any mutant counts
@@ -375,7 +375,7 @@ def ablation_markdown(found):
 
 def parse(words):
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument('--sim', default=os.path.join(ROOT, 'build', 'mutants', 'weft-sim'))
+    parser.add_argument('--sim', default=os.path.join(ROOT, 'build', 'weft-sim'))
     parser.add_argument('--sim-args', default='', help='more words for every run, e.g. "--minutes 1"')
     parser.add_argument('--mutants', default=DEF, help='another list of mutants')
     parser.add_argument('--only', default='', help='names or areas, separated by commas')
@@ -424,7 +424,7 @@ def main(words):
             print('%-28s %-12s %s%s' % (m.name, m.area, m.defect, '  ' + m.link if m.link else ''))
         return 0
     if not os.access(options.sim, os.X_OK):
-        sys.exit('%s: not there; `make MODE=mutants build/mutants/weft-sim` builds it' % options.sim)
+        sys.exit('%s: not there; `make build/weft-sim` builds it' % options.sim)
     extra = [word for name in options.without_oracle for word in ('--no-oracle', name)]
     extra += [word for group in options.without_faults for word in ('--no-faults', group)]
     hunt = Hunt(options, mutants, extra)

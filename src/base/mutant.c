@@ -17,16 +17,15 @@ static const struct mutant_row rows[] = {
 #include "base/mutants.def"
 #undef M
 };
-_Static_assert(ARRAY_LEN(rows) == MUTANT_END - 1, "a row for each mutant");
 
-enum mutant mutant_chosen = MUTANT_NONE;
+const char *mutant_chosen;
 
 bool mutant_choose(const char *name)
 {
-    mutant_chosen = MUTANT_NONE;
+    mutant_chosen = NULL;
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
-        if (strcmp(rows[i].name, name) == 0) mutant_chosen = (enum mutant)(i + 1);
-    return mutant_chosen != MUTANT_NONE;
+        if (strcmp(rows[i].name, name) == 0) mutant_chosen = rows[i].name;
+    return mutant_chosen != NULL;
 }
 
 int mutant_count(void)

@@ -4,7 +4,7 @@
  *     uint32_t next = at + !MUTANT(ring_off_by_one);
  *     if (item->deadline_ms <= now_ms || MUTANT(expires_early)) …
  *
- * the constant `false` in every build but the one with -DWEFT_MUTANTS (make MODE=mutants), so that it leaves
+ * the constant `false` in every build but the one with -DWEFT_MUTANTS (the simulator's), so that it leaves
  * nothing behind; there it is true when that mutant is the chosen one. What each does, and which published
  * bug it re-creates, stands in base/mutants.def.
  *
@@ -18,17 +18,10 @@
 
 #ifdef WEFT_MUTANTS
 
-#define M(name, area, defect, link) MUTANT_##name,
-enum mutant {
-    MUTANT_NONE,
-#include "base/mutants.def"
-    MUTANT_END
-};
-#undef M
+extern const char *mutant_chosen; /* or NULL; read by MUTANT() only */
 
-extern enum mutant mutant_chosen; /* read by MUTANT() only */
-
-#define MUTANT(name) (__builtin_expect(mutant_chosen == MUTANT_##name, 0))
+/* By name, so that a new row of mutants.def rebuilds only one file. */
+#define MUTANT(name) (__builtin_expect(!!mutant_chosen, 0) && !__builtin_strcmp(mutant_chosen, #name))
 
 /* Makes MUTANT(name) true from now on. False: there is no such mutant, and none is chosen. */
 bool mutant_choose(const char *name);

@@ -62,7 +62,7 @@ static void the_list_is_whole(void **state)
     assert_true(mutant_count() >= 45);
     for (int i = 0; i < mutant_count(); i++) {
         assert_true(mutant_choose(mutant_name(i)));
-        assert_int_equal(mutant_chosen, i + 1);
+        assert_string_equal(mutant_chosen, mutant_name(i));
         assert_true(strlen(mutant_area(i)) > 0 && strlen(mutant_defect(i)) > 10);
         published += strncmp(mutant_link(i), "https://", 8) == 0;
         for (int j = 0; j < i; j++) assert_string_not_equal(mutant_name(i), mutant_name(j));
