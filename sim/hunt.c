@@ -166,6 +166,7 @@ int hunt_one(const struct hunt_options *hunt)
                     failed ? result.finding.complaint : "every oracle held");
     if (!hunt->quiet) {
         print_counts(&result);
+        oracle_counts_print(&result.counts);
         printf("took      %.3f s of CPU time; virtual time ran %.0f times as fast\n", seconds,
                (double)result.virtual_us / 1e6 / seconds);
     }
@@ -193,6 +194,7 @@ struct totals {
     uint64_t process_fired[PROCESS_FAULTS], world_fired[IO_SIM_FAULT_COUNT];
     uint64_t marks[MARKS_MAX], marked[MARKS_MAX]; /* how often, in how many seeds */
     uint64_t litmus_played[LITMUS_TESTS_MAX];
+    struct oracle_counts counts;
     double *ratios;
 };
 
@@ -252,6 +254,7 @@ static void add(struct totals *totals, const struct told *told)
     totals->ratios = realloc(totals->ratios, (totals->seeds + 1) * sizeof *totals->ratios);
     CHECK(totals->ratios);
     totals->ratios[totals->seeds++] = (double)r->virtual_us / 1e6 / told->seconds;
+    oracle_counts_add(&totals->counts, &r->counts);
     totals->commands += r->commands;
     totals->errors += r->errors;
     totals->steps += r->steps;
@@ -288,6 +291,7 @@ static void report(struct totals *totals)
            " loop iterations; %" PRIu64 " histories undecided\n",
            totals->commands + totals->errors, totals->errors, totals->steps, totals->turns,
            totals->undecided);
+    oracle_counts_print(&totals->counts);
     printf("faults fired:\n");
     for (int i = 0; i < PROCESS_FAULTS; i++)
         printf("  %-24s %" PRIu64 "\n", process_fault_kinds[i].name, totals->process_fired[i]);

@@ -32,10 +32,6 @@
 
 #define STACK_BYTES (256 * 1024) /* of a shard */
 
-const char *const oracle_names[ORACLES] = {"model", "linear",   "transactions", "order",  "memory", "wire",
-                                           "ttl",   "liveness", "audit",        "limits", "config", "litmus", "listen",
-                                           "eval", "bank", "durability", "peers", "archive"};
-
 void run_fail(struct run *run, enum oracle oracle, const struct trace_place *place, const char *format, ...)
 {
     struct finding *finding = &run->result.finding;

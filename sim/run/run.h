@@ -16,6 +16,7 @@
 #include "sim/oracle/kept.h"
 #include "sim/oracle/limits.h"
 #include "sim/oracle/litmus.h"
+#include "sim/oracle/oracle.h"
 #include "sim/run/heap.h"
 #include "sim/run/plan.h"
 #include "sim/trace/trace.h"
@@ -41,30 +42,6 @@ struct fiber;
 struct fibers;
 
 /* ---- findings ---- */
-
-enum oracle {
-    ORACLE_MODEL,        /* 1: a reply is what the naive model says */
-    ORACLE_LINEAR,       /* 2: registers are linearizable, as clients saw them */
-    ORACLE_TRANSACTIONS, /* 2: list-append transactions are strictly serializable; EXEC is atomic, WATCH right
-                          */
-    ORACLE_ORDER,        /* a session's commands run in the order in which they were sent */
-    ORACLE_MEMORY,       /* 7 */
-    ORACLE_WIRE,         /* 8: replies = requests, in order, on their connection, valid RESP */
-    ORACLE_TTL,          /* 9: nothing expires early, nothing due is seen or kept */
-    ORACLE_LIVENESS,     /* 12 */
-    ORACLE_AUDIT,        /* at the end contents equal the model's */
-    ORACLE_LIMITS,       /* clients are refused and closed by limits as they are set, and not otherwise */
-    ORACLE_CONFIG,       /* shards agree on the configuration */
-    ORACLE_LITMUS,       /* litmus tests have allowed outcomes only */
-    ORACLE_LISTEN,       /* who listens hears every message once and in order: listen.h */
-    ORACLE_EVAL,         /* scripts call what they say, and answer what became of it: evals.h */
-    ORACLE_BANK,         /* money and jobs are neither made nor lost: bank.h */
-    ORACLE_DURABILITY,   /* a restart finds what was promised: kept.h */
-    ORACLE_PEERS,        /* nodes of a cluster come to the same, and nothing is lost: peers.h */
-    ORACLE_ARCHIVE,      /* the bucket is whole, and restores what was shipped: archived.h, sim/run/depot.h */
-    ORACLES
-};
-extern const char *const oracle_names[ORACLES];
 
 struct finding {
     bool found;
@@ -453,6 +430,7 @@ struct run_result {
     uint64_t process_fired[PROCESS_FAULTS], world_fired[IO_SIM_FAULT_COUNT];
     uint64_t executed[RUN_SHARDS_MAX];
     struct finding finding;
+    struct oracle_counts counts;
     uint32_t units[RUN_CLIENTS_MAX];          /* that clients drew */
     uint64_t undecided;                       /* keys whose history the checker gave up on */
     uint64_t litmus_played[LITMUS_TESTS_MAX]; /* instances played to their end */
