@@ -32,7 +32,7 @@ import time
 
 from servers import ALL_CORES, ROOT, Server, free_port, weft_spec
 
-sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
 from relay import Network  # noqa: E402
 from resp import Conn  # noqa: E402
 

@@ -21,7 +21,7 @@ import sys
 import time
 from typing import Callable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
 import server as servers  # noqa: E402
 
 Request = tuple[int, int]  # database, key number

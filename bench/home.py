@@ -22,7 +22,7 @@ from collections.abc import Iterator
 from typing import Any
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path[:0] = [os.path.join(ROOT, 'test', 'apps'), os.path.join(ROOT, 'test', 'blackbox')]
+sys.path[:0] = [os.path.join(ROOT, 'test', 'apps'), os.path.join(ROOT, 'test', 'support')]
 from harness import wait_until  # noqa: E402
 from homes import insist  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402

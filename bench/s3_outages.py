@@ -12,8 +12,9 @@ import os
 import statistics
 import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
 import radosgw  # noqa: E402
+import suite_paths  # noqa: E402, F401
 import s3_test  # noqa: E402
 import server as servers  # noqa: E402
 

@@ -18,7 +18,8 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
+import suite_paths  # noqa: E402, F401
 import expiry_test  # noqa: E402
 import fairness_test  # noqa: E402
 import lazyfree_test  # noqa: E402

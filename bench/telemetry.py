@@ -38,7 +38,7 @@ import urllib.request
 from servers import free_port
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.append(os.path.join(ROOT, 'test', 'blackbox'))
+sys.path.append(os.path.join(ROOT, 'test', 'support'))
 import resp  # noqa: E402
 
 PRELOAD = 'build/bench/counted.so'

@@ -14,7 +14,7 @@ import time
 import types
 from collections.abc import Callable
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
 import server as servers  # noqa: E402
 from cluster import Cluster  # type: ignore[attr-defined]  # noqa: E402 (the tests' module, not bench/cluster.py)
 from harness import Context  # noqa: E402

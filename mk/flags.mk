@@ -40,7 +40,7 @@ CFLAGS.debug     := -O0 -g3 -DWEFT_DEBUG=1
 CFLAGS.asan      := -Og -g1 -Wno-format-truncation -Wno-maybe-uninitialized -DXXH_NO_INLINE_HINTS=1 -DWEFT_DEBUG=1 \
     -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 CFLAGS.tsan      := -O1 -g -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
-# For test/blackbox/race_test.py. Without optimization, it builds in less than half the time of tsan.
+# For test/blackbox/shards/race_test.py. Without optimization, it builds in less than half the time of tsan.
 CFLAGS.race      := -O0 -g1 -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
 CFLAGS.fuzz      := -O1 -g -Wno-missing-field-initializers -DWEFT_DEBUG=1 -fsanitize=fuzzer-no-link,address,undefined \
     -fno-sanitize-recover=all

@@ -1,29 +1,33 @@
 # Unit tests, helper programs for tests, and the targets that run tests. See docs/testing.md.
 
-UNIT := $(patsubst test/unit/%.c,$(OUT)/test/unit/%,$(wildcard test/unit/*_test.c))
+# test/unit/<feature>/<name>_test.c becomes $(OUT)/test/unit/<name>_test, so names are unique across the features.
+UNIT_SRC := $(wildcard test/unit/*/*_test.c)
+UNIT_OBJ := $(UNIT_SRC:%.c=$(OUT)/%.o)
+UNIT     := $(patsubst %.c,$(OUT)/test/unit/%,$(notdir $(UNIT_SRC)))
 # The unit tests that also run with random size limits (src/types/limits.h), which only the sim mode supports.
-LIMITED := $(patsubst test/unit/%.c,build/sim/test/unit/%,$(shell grep -sl drawn_limits.h test/unit/*_test.c))
+LIMITED := $(patsubst %.c,build/sim/test/unit/%,$(notdir $(shell grep -sl drawn_limits.h test/unit/*/*_test.c)))
 
 .PHONY: unit
 unit: $(UNIT)
-$(UNIT:%=%.o): | deps-test
+$(UNIT_OBJ): | deps-test
 ifneq ($(filter release sim,$(MODE)),)
-$(UNIT:%=%.o): CFLAGS += $(QUICK)
+$(UNIT_OBJ): CFLAGS += $(QUICK)
 $(UNIT): LDFLAGS += -Wl,--strip-debug
 endif
 # The tests' own code keeps the guards around its buffers, but is not checked for undefined behaviour.
 ifeq ($(MODE),asan)
-$(UNIT:%=%.o): CFLAGS += -O0 -fno-sanitize=undefined
+$(UNIT_OBJ): CFLAGS += -O0 -fno-sanitize=undefined
 endif
 # Where gold is installed, it links these many programs in less than half the time.
 $(UNIT): LDFLAGS += $(if $(wildcard /usr/bin/ld.gold),-fuse-ld=gold)
 
-$(OUT)/test/unit/sim_%_test: $(OUT)/test/unit/sim_%_test.o $(SIMLIB) $(LIB)
-	$(call LINK,$$(pkg-config --libs cmocka))
-$(OUT)/test/unit/%: $(OUT)/test/unit/%.o $(SIMIO) $(LIB)
+# The simulator's tests link all of it, and the others only its I/O backend.
+$(foreach object,$(UNIT_OBJ),$(eval $(OUT)/test/unit/$(notdir $(object:.o=)): $(object) \
+    $(if $(findstring /unit/sim/,$(object)),$(SIMLIB),$(SIMIO)) $(LIB)))
+$(UNIT):
 	$(call LINK,$$(pkg-config --libs cmocka))
 
-# Some tests replace functions with the linker's --wrap. STARVED lists those that test/unit/starve.h replaces.
+# Some tests replace functions with the linker's --wrap. STARVED lists those that test/unit/support/starve.h replaces.
 COMMA   := ,
 STARVED := malloc calloc realloc aligned_alloc free io_wait io_attach io_send io_send_lazy io_close io_wake
 STARVED_TESTS := script load log_cases log_recover client_pause replica service tunable crdt_repair_faults \
@@ -79,11 +83,11 @@ test-long: deps-test build/weft-server build/weft-maelstrom build/history-check
 	WEFT_RESHARD_KEYS=1000000 WEFT_LAZYFREE_COUNT=2000000 WEFT_MEMORY_KEYS=120000 WEFT_BENCHMARK_REQUESTS=20000 \
 	WEFT_EVAL_COMMANDS=20000 WEFT_EVAL_SEED=$(SEED) WEFT_ACL_DECISIONS=100000 WEFT_ACL_SEED=$(SEED) \
 	    $(PY) test/run.py concurrency blocking pubsub race expiry reshard lazyfree memory client-benchmark eval acl
-	$(PY) test/blackbox/wire_differential_test.py --shards 2 --seed $(SEED) --streams 20000
-	$(PY) test/blackbox/script_test.py --timed
+	$(PY) test/blackbox/clients/wire_differential_test.py --shards 2 --seed $(SEED) --streams 20000
+	$(PY) test/blackbox/commands/script_test.py --timed
 	for shards in 1 4; do for words in '--commands 55000' '--events --commands 12000'; do \
 	    $(PY) test/differential/run.py --shards $$shards --seed $(SEED) --lenient-encodings $$words || exit 1; done; done
-	$(PY) test/blackbox/cluster_test.py --shards 1
+	$(PY) test/blackbox/cluster/cluster_test.py --shards 1
 	$(PY) test/apps/run.py
 	$(PY) test/maelstrom/cluster.py --seed $(SEED)
 
@@ -103,29 +107,30 @@ queues: deps-test build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster
 
 #: network             kill nodes of a cluster and break its network at random for MINUTES=10, from SEED
 network: deps-test build/weft-server
-	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/network_test.py --shards 2
+	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/cluster/network_test.py --shards 2
 
 #: upgrade             test upgrades of clusters of the releases 0.2.0 and 0.1.0, which it builds once
 upgrade: deps-test build/weft-server
-	$(PY) test/blackbox/rolling_upgrade_test.py --shards 2
-	$(PY) test/blackbox/upgrade_test.py --shards 2
+	$(PY) test/blackbox/upgrade/rolling_upgrade_test.py --shards 2
+	$(PY) test/blackbox/upgrade/upgrade_test.py --shards 2
 
 #: migration           migrate live from and to Redis 7.0, 8.0 and Valkey 9, with COMMANDS=500000 each, from SEED
 migration: COMMANDS ?= 500000
 migration: deps-test build/weft-server
-	WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) $(PY) test/blackbox/replica_test.py --shards 4
+	WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) \
+	    $(PY) test/blackbox/migration/replica_test.py --shards 4
 	for shards in 1 4; do WEFT_MIGRATION_COMMANDS=$(COMMANDS) WEFT_MIGRATION_SEED=$(SEED) \
-	    $(PY) test/blackbox/followers_test.py --shards $$shards || exit 1; done
+	    $(PY) test/blackbox/migration/followers_test.py --shards $$shards || exit 1; done
 
 #: archive             run the archive tests at full size: restore after 100 machines are lost under load
 archive: deps-test build/weft-server
-	WEFT_KILLS=100 $(PY) test/blackbox/archive_test.py --shards 2
-	WEFT_SHARES_ROUNDS=100 $(PY) test/blackbox/archive_shares_test.py --shards 2
+	WEFT_KILLS=100 $(PY) test/blackbox/archive/archive_test.py --shards 2
+	WEFT_SHARES_ROUNDS=100 $(PY) test/blackbox/archive/archive_shares_test.py --shards 2
 
 #: s3                  test the archive against Ceph's S3 gateway, killing and pausing its daemons ROUNDS=5 times
 ROUNDS ?= 5
 s3: deps-test build/weft-server build/weft-bench
-	WEFT_S3_ROUNDS=$(ROUNDS) $(PY) test/blackbox/s3_test.py --shards 1
+	WEFT_S3_ROUNDS=$(ROUNDS) $(PY) test/blackbox/archive/s3_test.py --shards 1
 
 #: console             test the web console in Chromium, with three nodes, 10 million keys and 10,000 clients
 console: deps-test build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.py

@@ -20,7 +20,7 @@ import unittest
 import xml.etree.ElementTree
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
 import server as servers  # noqa: E402
 
 BENCH = os.environ.get('WEFT_BENCH', os.path.join(ROOT, 'build', 'weft-bench'))

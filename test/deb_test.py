@@ -14,7 +14,7 @@ import tempfile
 import time
 import traceback
 
-sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), name) for name in ('blackbox', 'docs')]
+sys.path[:0] = [os.path.join(os.path.dirname(os.path.abspath(__file__)), name) for name in ('support', 'docs')]
 import manual  # noqa: E402
 from fresh_debian import ENGINE, ROOT, boot, run, unpack  # noqa: E402
 from harness import equal, true, wait_until  # noqa: E402

@@ -10,7 +10,7 @@ import subprocess
 import sys
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
 from harness import true, wait_until  # noqa: E402
 
 ENGINE = os.path.join(ROOT, 'tools', 'engine.sh')

@@ -16,7 +16,7 @@ import tempfile
 import threading
 import uuid
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), 'support'))
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402

@@ -13,7 +13,7 @@ import sys
 import tempfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, 'blackbox'))
+sys.path.insert(0, os.path.join(HERE, 'support'))
 import server as servers  # noqa: E402
 
 GRAVE = ('MEDIUM', 'HIGH', 'CRITICAL', 'FATAL')

@@ -16,7 +16,7 @@ import tempfile
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
 from relay import Network  # noqa: E402
 from resp import Conn, ReplyError  # noqa: E402
 

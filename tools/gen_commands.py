@@ -43,7 +43,7 @@ such commands. A row (also of "subcommands"):
 
 Anything unknown or inconsistent stops the generator with a sentence that names the row. The first and last
 key and the step that dispatch uses, the movablekeys flag and the implied ACL categories are derived here as
-Redis derives them; test/blackbox/command_table_test.py compares them with a real server's.
+Redis derives them; test/blackbox/commands/command_table_test.py compares them with a real server's.
 """
 import argparse
 import json

@@ -231,7 +231,7 @@ def check_text(report):
     used = set()
     sources = files('src/**/*.[ch]')
     check_directories(report, sources)
-    for path in sources + files('sim/io/*.[ch]', 'test/unit/*.[ch]', 'test/fuzz/*.[ch]', 'bench/*.[ch]'):
+    for path in sources + files('sim/io/*.[ch]', 'test/unit/*/*.[ch]', 'test/fuzz/*.[ch]', 'bench/*.[ch]'):
         lines = lines_of(path)
         check_lines(report, path, lines)
         check_functions(report, path, lines)
@@ -241,8 +241,8 @@ def check_text(report):
             check_internals(report, path, lines)
         else:
             used |= set(re.findall(r'#include "([^"]+)"', '\n'.join(lines)))
-    for path in files('tools/*.py', 'tools/*/*.py', 'tools/*.sh', 'test/*.py', 'test/*/*.py', 'bench/*.py',
-                      'bench/*.sh', 'bench/*/*.py', 'bench/*/*.sh'):
+    for path in files('tools/*.py', 'tools/*/*.py', 'tools/*.sh', 'test/*.py', 'test/*/*.py', 'test/blackbox/*/*.py',
+                      'bench/*.py', 'bench/*.sh', 'bench/*/*.py', 'bench/*/*.sh'):
         check_lines(report, path, lines_of(path))
     for path in sources:
         if path.endswith('.h') and os.path.relpath(path, 'src') not in used:
@@ -297,7 +297,7 @@ def check_objects(report):
 # ---- what other programs say ----
 
 def check_format(report):
-    sources = files('src/**/*.[ch]', 'sim/io/*.[ch]', 'bench/*.[ch]', 'test/unit/*.[ch]', 'test/fuzz/*.[ch]')
+    sources = files('src/**/*.[ch]', 'sim/io/*.[ch]', 'bench/*.[ch]', 'test/unit/*/*.[ch]', 'test/fuzz/*.[ch]')
     try:
         out = run('clang-format', '--dry-run', *sources).stdout
     except FileNotFoundError:

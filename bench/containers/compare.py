@@ -22,7 +22,7 @@ import time
 
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from servers import BENCH, ROOT, Spec  # noqa: E402
-sys.path.append(os.path.join(ROOT, 'test', 'blackbox'))
+sys.path.append(os.path.join(ROOT, 'test', 'support'))
 from archive import wait_shipped  # noqa: E402
 from container import Container, Limits, engine, redis_image, weft_image  # noqa: E402
 from durability import sync_us, with_log  # noqa: E402

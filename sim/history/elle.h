@@ -19,7 +19,7 @@
  * executed otherwise. Independent of src/ but for base/check.h. Pure, deterministic.
  *
  * Cost: O(n log n) for n appends, reads and values read; nothing is quadratic, real time costs two edges per
- * transaction. Tests: test/unit/sim_elle_test.c. */
+ * transaction. Tests: test/unit/sim/sim_elle_test.c. */
 #ifndef WEFT_SIM_HISTORY_ELLE_H
 #define WEFT_SIM_HISTORY_ELLE_H
 

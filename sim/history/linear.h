@@ -16,7 +16,7 @@
  * Cost: 10,000 operations on 50 keys take about 20,000 steps and a few ms, with 5 % of the replies lost
  * thrice that. What costs is many operations of one key in flight at a time (two dozen are fine, five dozen
  * are not), many lost replies on one key, and few different values: let each write write another one. Memory:
- * about 300 bytes per operation, and 50 per step at most. Tests: test/unit/sim_linear_test.c. */
+ * about 300 bytes per operation, and 50 per step at most. Tests: test/unit/sim/sim_linear_test.c. */
 #ifndef WEFT_SIM_HISTORY_LINEAR_H
 #define WEFT_SIM_HISTORY_LINEAR_H
 

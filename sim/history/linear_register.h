@@ -1,6 +1,6 @@
 /* linear_register: the small state machine that histories are compared with, and what an operation tells by
  * its reply alone. Inside of the checker of linear.h. Values are interned, so that a state is a number: 0 is
- * absent. Pure. Tests: test/unit/sim_linear_test.c. */
+ * absent. Pure. Tests: test/unit/sim/sim_linear_test.c. */
 #ifndef WEFT_SIM_HISTORY_LINEAR_REGISTER_H
 #define WEFT_SIM_HISTORY_LINEAR_REGISTER_H
 

@@ -1,5 +1,5 @@
 /* linear_search: whether one key's history, or a prefix of it, is linearizable. Inside of the checker of
- * linear.h; the algorithm is described in linear_search.c. Pure. Tests: test/unit/sim_linear_test.c. */
+ * linear.h; the algorithm is described in linear_search.c. Pure. Tests: test/unit/sim/sim_linear_test.c. */
 #ifndef WEFT_SIM_HISTORY_LINEAR_SEARCH_H
 #define WEFT_SIM_HISTORY_LINEAR_SEARCH_H
 

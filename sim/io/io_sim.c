@@ -20,7 +20,7 @@
  * nothing to do.
  *
  * Files: sim_net.c (sockets), sim_file.c (disks), sim_fault.c (faults); this one is world, time and turn.
- * Tests: test/unit/io_*_test.c run over every backend; io_sim_test.c has what is special here.
+ * Tests: test/unit/io/io_*_test.c run over every backend; io_sim_test.c has what is special here.
  */
 #include "sim/io/sim.h"
 #include "base/hash.h"

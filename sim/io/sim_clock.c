@@ -1,6 +1,6 @@
 /* The nodes' wall clocks. Monotonic time is the world's virtual time on every node and never goes back; wall
  * time is that plus an offset, which steps, drifts, and may stand still for a while. Tests:
- * test/unit/sim_fault_test.c. */
+ * test/unit/sim/sim_fault_test.c. */
 #include "sim/io/sim.h"
 
 int64_t sim_clock_realtime_us(const struct sim_node *node)

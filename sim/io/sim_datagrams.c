@@ -3,7 +3,7 @@
  *
  * As on a real machine: a unix socket that is full or gone says so, and so does a UDP port of the own node
  * that nobody has. All else that is lost is lost in silence: a full UDP receiver, a way that is cut or
- * clogged, net.loss. Tests: test/unit/io_datagrams_test.c. */
+ * clogged, net.loss. Tests: test/unit/io/io_datagrams_test.c. */
 #include "sim/io/sim_net.h"
 #include "base/hash.h"
 

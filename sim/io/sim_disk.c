@@ -14,7 +14,7 @@
  * A power loss takes durable and lays over it those writes and changes that the faults leave: all of them, if
  * none is on. Of a content at most WRITES_MAX writes or WRITE_BYTES_MAX bytes wait; the older half then
  * becomes durable, as a kernel writes back in its own time. Within a directory changes of names become
- * durable in order. Tests: test/unit/sim_disk_test.c.
+ * durable in order. Tests: test/unit/sim/sim_disk_test.c.
  */
 #include "sim/io/sim.h"
 

@@ -3,7 +3,7 @@
  * Each fault has a stream of its own, seeded from the world's seed and its name: whether and how another one
  * is on does not shift its draws. The tick is an event every IO_SIM_TICK_US that exists only while some fault
  * of unit TICK or NODE_TICK is on. The faults themselves are where they strike: sim_net.c, sim_net_fault.c,
- * sim_file.c, sim_disk.c, sim_clock.c, and sim/s3/server.c. Tests: test/unit/sim_fault_test.c. */
+ * sim_file.c, sim_disk.c, sim_clock.c, and sim/s3/server.c. Tests: test/unit/sim/sim_fault_test.c. */
 #include "sim/io/sim.h"
 #include "base/hash.h"
 

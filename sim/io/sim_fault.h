@@ -5,14 +5,14 @@
  * A fault has a rate per million of its unit: SEGMENT means "of every million segments sent, so many meet
  * it". Rates are 0 at first, and then nothing here has any effect: not on bytes, not on delays, not on the
  * trace. Each fault draws from a random stream of its own, so that switching one on does not shift what the
- * others do. docs/reference/simulator-faults.md is the same table for people; test/unit/sim_fault_test.c
+ * others do. docs/reference/simulator-faults.md is the same table for people; test/unit/sim/sim_fault_test.c
  * compares the two.
  *
  * Rates belong to nodes. A fault of a connection is drawn with the rate of the node that sends (SEGMENT),
  * receives (RECEIVE), connects (CONNECT), or has the listener (ACCEPT); NODE_TICK with that of the node it
  * begins at, TICK with that of "node-0".
  *
- * Tests: test/unit/sim_fault_test.c, sim_disk_test.c, sim_store_test.c. */
+ * Tests: test/unit/sim/sim_fault_test.c, sim_disk_test.c, sim_store_test.c. */
 #ifndef WEFT_SIM_IO_SIM_FAULT_H
 #define WEFT_SIM_IO_SIM_FAULT_H
 

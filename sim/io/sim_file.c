@@ -5,7 +5,7 @@
  * node's disk stream, so operations that were submitted together may take effect in any order, as on a real
  * machine. The functions "at once" take effect at once, by the same steps. As with the real backends a
  * completed rename has made the directory of its target durable, a create or unlink has not, and neither has
- * a sync of the file. Tests: test/unit/io_file_test.c, sim_disk_test.c.
+ * a sync of the file. Tests: test/unit/io/io_file_test.c, sim_disk_test.c.
  */
 #include "sim/io/sim.h"
 

@@ -6,7 +6,7 @@
  *
  * A connect is a request that travels to the listener and an answer that travels back. A request over a cut
  * or clogged way is sent again after 1, 2, 4 … s; in the end the connect gets ETIMEDOUT. Tests:
- * test/unit/io_listen_test.c, sim_fault_test.c.
+ * test/unit/io/io_listen_test.c, sim_fault_test.c.
  */
 #include "sim/io/sim_net.h"
 

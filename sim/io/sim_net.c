@@ -14,7 +14,7 @@
  * Faults strike where a segment's fate is decided, where something arrives (sim_net_intercepts: it may have
  * to wait, or get lost), and where a receive is cut. TCP hides loss, duplicates and reordering: only delays
  * are left of them. Files: sim_listen.c (listeners, connects), sim_net_fault.c (ways between nodes, crashes).
- * Tests: test/unit/io_*_test.c, sim_fault_test.c.
+ * Tests: test/unit/io/io_*_test.c, sim_fault_test.c.
  */
 #include "sim/io/sim_net.h"
 

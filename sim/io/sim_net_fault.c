@@ -4,7 +4,8 @@
  * Ways are a matrix [from][to] of counts, so that faults may overlap: each fault that closes a way opens it
  * again by an event of its own, unless faults were frozen in between (`epoch`). The high bit of a count is
  * the harness's own. What comes over a closed way is held, in order, at the end where it would arrive
- * (sim_net_intercepts), and delivered all at once when the way is open. Tests: test/unit/sim_fault_test.c.
+ * (sim_net_intercepts), and delivered all at once when the way is open.
+ * Tests: test/unit/sim/sim_fault_test.c.
  */
 #include "sim/io/sim_net.h"
 

@@ -11,8 +11,8 @@
  *
  * A key is *open* if only the nodes' agreement can be checked. That is so for edited strings, fields with a TTL,
  * concurrent sums that round, a LINSERT beside a concurrent insertion, a key begun beside a concurrent TTL, and
- * where a limit of docs/replication.md applies (struct fold_limits). test/unit/crdt_oracle.h follows the first
- * five, and consumer groups. */
+ * where a limit of docs/replication.md applies (struct fold_limits). test/unit/crdt/crdt_oracle.h follows the
+ * first five, and consumer groups. */
 #ifndef WEFT_SIM_ORACLE_FOLD_H
 #define WEFT_SIM_ORACLE_FOLD_H
 

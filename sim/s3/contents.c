@@ -1,6 +1,6 @@
 /* Objects in an array sorted by key, each with its bytes of now and a short history of its etags, so that a
  * listing of some seconds ago can be made. An etag is a 128-bit hash in hexadecimal as S3's is, but not MD5.
- * Tests: test/unit/sim_store_test.c. */
+ * Tests: test/unit/sim/sim_store_test.c. */
 #include "sim/s3/contents.h"
 #include "base/check.h"
 #include "base/hash.h"

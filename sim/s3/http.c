@@ -1,5 +1,5 @@
 /* HTTP/1.1 and XML as far as the simulated object store needs them. Strict where a client must be right
- * (Content-Length, CRLF), silent about what it does not know. Tests: test/unit/sim_store_test.c. */
+ * (Content-Length, CRLF), silent about what it does not know. Tests: test/unit/sim/sim_store_test.c. */
 #include "sim/s3/internal.h"
 #include "base/calendar.h"
 #include "base/check.h"

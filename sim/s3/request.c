@@ -1,6 +1,6 @@
 /* What the requests to the simulated object store mean: objects, conditions, listings, uploads in parts. No
  * fault is drawn here but those of listings, which are about what a listing says. Facts about real stores:
- * AWS's S3 API reference and measurements on Ceph's radosgw. Tests: test/unit/sim_store_test.c. */
+ * AWS's S3 API reference and measurements on Ceph's radosgw. Tests: test/unit/sim/sim_store_test.c. */
 #include "sim/s3/internal.h"
 #include "base/check.h"
 #include "sim/io/sim_fault.h"

@@ -7,7 +7,7 @@
  *
  * Invariant: between turns io's deadline is the earliest of all connections' and late changes' times.
  * Files: http.c (HTTP, XML), request.c (what requests mean), contents.c (contents). Tests:
- * test/unit/sim_store_test.c.
+ * test/unit/sim/sim_store_test.c.
  */
 #include "sim/s3/internal.h"
 #include "base/check.h"

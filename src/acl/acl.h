@@ -8,7 +8,7 @@
  * Both are counted references: a change makes a new acl that shares all other users with the old one
  * (shard/users.h says how shards come by it). Whatever needs memory can fail, and leaves what there was.
  *
- * Pure; editing on one thread at a time, the rest on any. Tests: test/unit/acl_test.c,
+ * Pure; editing on one thread at a time, the rest on any. Tests: test/unit/command/acl_test.c,
  * test/differential/acl.py, test/scripts/acl*.script. */
 #ifndef WEFT_ACL_ACL_H
 #define WEFT_ACL_ACL_H

@@ -1,5 +1,5 @@
 /* The databases of a selector: Valkey's rules `db=`, `alldbs` and `resetdbs`, and which databases a command
- * uses. Tests: test/blackbox/valkey_test.py. */
+ * uses. Tests: test/blackbox/clients/valkey_test.py. */
 #include <stdlib.h>
 
 #include "acl/internal.h"

@@ -2,7 +2,7 @@
  *
  *     user default on nopass sanitize-payload ~* &* +@all
  *
- * Pure. Tests: test/unit/acl_test.c, test/blackbox/acl_test.py. */
+ * Pure. Tests: test/unit/command/acl_test.c, test/blackbox/clients/acl_test.py. */
 #ifndef WEFT_ACL_FILE_H
 #define WEFT_ACL_FILE_H
 

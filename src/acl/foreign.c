@@ -2,7 +2,7 @@
  *
  * ACL files of those servers may name them. Such a rule allows or forbids nothing here, so it is accepted and
  * kept. Any other unknown name is still refused, as it may be a misspelt restriction.
- * Tests: test/blackbox/config_files_test.py. */
+ * Tests: test/blackbox/config/config_files_test.py. */
 #include "acl/internal.h"
 #include "base/check.h"
 #include "config/config_text.h"

@@ -6,7 +6,7 @@
  *
  * Invariant: counting one more than its users, no subtree weighs more than three times its sibling.
  *
- * Pure; any thread. Tests: test/unit/acl_users_test.c. */
+ * Pure; any thread. Tests: test/unit/command/acl_users_test.c. */
 #ifndef WEFT_ACL_USER_TREE_H
 #define WEFT_ACL_USER_TREE_H
 

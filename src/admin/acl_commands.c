@@ -1,6 +1,6 @@
 /* ACL: what clients ask about users, and how they change them. What changes users is done by shard 0
  * (users.c); the log is what all shards have refused. Tests: test/scripts/acl*.script,
- * test/blackbox/acl_test.py. */
+ * test/blackbox/clients/acl_test.py. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

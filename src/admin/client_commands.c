@@ -1,6 +1,6 @@
 /* CLIENT subcommands that look at sessions of every shard: LIST, INFO, KILL, PAUSE, UNPAUSE. Each shard
  * answers for the sessions it serves; a session that is on its way between two shards is answered for by
- * neither. Tests: test/blackbox/server_commands_test.py. */
+ * neither. Tests: test/blackbox/commands/server_commands_test.py. */
 #include "admin/client_filter.h"
 #include "shard/control.h"
 #include "replication/replica/replica.h"

@@ -1,7 +1,7 @@
 /* The filters of CLIENT LIST and CLIENT KILL: those of Redis 8.0, and Valkey 9.1's further ones.
  *
  * A filter is parsed on the caller's shard and then only read, by all shards. It points into nothing but its
- * own storage. Tests: test/blackbox/valkey_test.py. */
+ * own storage. Tests: test/blackbox/clients/valkey_test.py. */
 #ifndef WEFT_ADMIN_CLIENT_FILTER_H
 #define WEFT_ADMIN_CLIENT_FILTER_H
 

@@ -1,5 +1,5 @@
 /* DOCTOR, for people, and DOCTOR FINDINGS, for programs (docs/troubleshooting.md).
- * Tests: test/blackbox/doctor_test.py. */
+ * Tests: test/blackbox/telemetry/doctor_test.py. */
 #include <stdio.h>
 
 #include "base/calendar.h"

@@ -2,7 +2,7 @@
  *
  * It is made of numbers and of weft's own words. No byte of it comes from a client, nor from a directive that
  * takes free text: so a directive or metric that is added later cannot bring a secret in.
- * Tests: test/blackbox/doctor_test.py. */
+ * Tests: test/blackbox/telemetry/doctor_test.py. */
 #include <inttypes.h>
 #include <stdlib.h>
 

@@ -1,5 +1,5 @@
 /* TOP HOTKEYS, and HOTKEYS START, STOP, GET, RESET as Redis 8.6 has them (shard/meter/hotkeys.h). Tests:
- * test/blackbox/top_test.py. */
+ * test/blackbox/telemetry/top_test.py. */
 #include <stdlib.h>
 
 #include "cluster/cluster.h"

@@ -1,7 +1,7 @@
 /* INFO: sections and fields are Redis 8.0's, in its order, then weft's own; metrics.json has them. The values
  * are summed over the shards (shard/meter/report.h). What weft has no counterpart of (forks, modules) is
  * there with the value that says so: tools look the fields up by name. Tests:
- * test/blackbox/server_commands_test.py. */
+ * test/blackbox/commands/server_commands_test.py. */
 #include "admin/info.h"
 
 #include <inttypes.h>

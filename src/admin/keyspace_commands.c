@@ -1,6 +1,6 @@
 /* Commands on whole databases: DBSIZE, FLUSHALL, FLUSHDB, SWAPDB. They run with every partition held (route
  * "all"), so they are exact and atomic on any number of shards, and right inside MULTI. Tests:
- * test/blackbox/server_commands_test.py. */
+ * test/blackbox/commands/server_commands_test.py. */
 #include "replication/primary/followers.h"
 #include "shard/control.h"
 #include "shard/tracking/tracking.h"

@@ -1,6 +1,6 @@
 /* LATENCY LATEST, HISTORY, RESET, GRAPH, DOCTOR, HISTOGRAM. Series and histograms are kept per shard
  * (shard/meter/latency.h, shard/meter/stats.h) and merged here. Tests:
- * test/blackbox/server_commands_test.py. */
+ * test/blackbox/commands/server_commands_test.py. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* MEMORY USAGE, STATS, DOCTOR, MALLOC-STATS (PURGE: admin/server_commands.c). Tests:
- * test/blackbox/server_commands_test.py. */
+ * test/blackbox/commands/server_commands_test.py. */
 #include <inttypes.h>
 #include <stdio.h>
 

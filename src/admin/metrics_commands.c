@@ -1,5 +1,5 @@
 /* METRICS LIST and HISTORY: the flight recorder, read by the telemetry actor (docs/monitoring.md).
- * Tests: test/blackbox/metrics_test.py. */
+ * Tests: test/blackbox/telemetry/metrics_test.py. */
 #include <stdlib.h>
 
 #include "telemetry/recorder.h"

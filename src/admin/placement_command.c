@@ -1,5 +1,5 @@
 /* CLUSTER PLACEMENT: the members and their partitions as this node sees them, for operators and the console.
- * Test: test/blackbox/cluster_map_test.py. */
+ * Test: test/blackbox/placement/cluster_map_test.py. */
 #include <stdio.h>
 
 #include "cluster/shard/peers.h"

@@ -1,5 +1,5 @@
 /* Commands about the process: TIME, ROLE, LOLWUT, SHUTDOWN, CONFIG RESETSTAT, MEMORY PURGE. Tests:
- * test/blackbox/server_commands_test.py. */
+ * test/blackbox/commands/server_commands_test.py. */
 #include "replication/primary/followers.h"
 #include "cluster/shard/peers.h"
 #include "persist/shard/persist.h"

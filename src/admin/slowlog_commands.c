@@ -1,6 +1,6 @@
 /* SLOWLOG and COMMANDLOG: GET, LEN, RESET. Each shard keeps what its own sessions sent
  * (shard/meter/slowlog.h); here the newest of all. With several shards their lists may hold more in all than
- * a log may have; the oldest beyond it are not shown. Tests: test/blackbox/server_commands_test.py,
+ * a log may have; the oldest beyond it are not shown. Tests: test/blackbox/commands/server_commands_test.py,
  * top_test.py. */
 #include "shard/control.h"
 #include "shard/rows.h"

@@ -1,5 +1,5 @@
 /* TOP BIGKEYS, PREFIXES, CLIENTS (HOTKEYS: hotkeys_commands.c). No key is looked at because somebody asks:
- * these tell what the shards know (shard/meter/census.h). Tests: test/blackbox/top_test.py. */
+ * these tell what the shards know (shard/meter/census.h). Tests: test/blackbox/telemetry/top_test.py. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -1,5 +1,5 @@
 /* Bitwise operations on runs of bytes. The compiler's vector types become SSE2 or NEON instructions, and
- * plain ones on other processors. Tests: test/unit/base_bits_test.c. */
+ * plain ones on other processors. Tests: test/unit/base/base_bits_test.c. */
 #ifndef WEFT_BASE_BITS_H
 #define WEFT_BASE_BITS_H
 

@@ -4,7 +4,7 @@
  *   |  contents  |   room    |
  *
  * All zeros is an empty buffer. If it cannot grow, the write is dropped whole and `failed` is set, so a
- * caller may write many pieces and check once. One thread at a time. Tests: test/unit/buffer_test.c. */
+ * caller may write many pieces and check once. One thread at a time. Tests: test/unit/base/buffer_test.c. */
 #ifndef WEFT_BASE_BUFFER_H
 #define WEFT_BASE_BUFFER_H
 

@@ -1,4 +1,4 @@
-/* The Gregorian calendar, in UTC and without leap seconds. Pure. Tests: test/unit/http_test.c. */
+/* The Gregorian calendar, in UTC and without leap seconds. Pure. Tests: test/unit/http/http_test.c. */
 #ifndef WEFT_BASE_CALENDAR_H
 #define WEFT_BASE_CALENDAR_H
 

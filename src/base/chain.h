@@ -5,7 +5,7 @@
  *              |       `-> node -> node
  *              `-> node
  *
- * An empty chain is all zeros and owns no memory. Tests: test/unit/chain_test.c. */
+ * An empty chain is all zeros and owns no memory. Tests: test/unit/base/chain_test.c. */
 #ifndef WEFT_BASE_CHAIN_H
 #define WEFT_BASE_CHAIN_H
 

@@ -1,4 +1,4 @@
-/* Copying large values to memory that is not in the CPU's caches. Tests: test/unit/vector_test.c. */
+/* Copying large values to memory that is not in the CPU's caches. Tests: test/unit/base/vector_test.c. */
 #ifndef WEFT_BASE_COPY_H
 #define WEFT_BASE_COPY_H
 

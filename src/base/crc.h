@@ -1,5 +1,5 @@
 /* CRC16 (XMODEM: the hash slots), CRC64 (Jones: the footer of a serialised value), CRC32C (Castagnoli:
- * blocks of the log), eight bytes at a time. Pure. Tests: test/unit/base_test.c. */
+ * blocks of the log), eight bytes at a time. Pure. Tests: test/unit/base/base_test.c. */
 #ifndef WEFT_BASE_CRC_H
 #define WEFT_BASE_CRC_H
 

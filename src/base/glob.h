@@ -4,7 +4,7 @@
  * Redis's meaning to the byte, its corner cases included: an unclosed class ends with the pattern, reversed
  * ranges are swapped, range bounds compare as signed bytes, "*" does not match the empty string, a pattern
  * with more than 1000 separate stars matches nothing unless it ends within them. Pure; time O(pattern *
- * string), no recursion. Tests: test/unit/glob_test.c. */
+ * string), no recursion. Tests: test/unit/base/glob_test.c. */
 #ifndef WEFT_BASE_GLOB_H
 #define WEFT_BASE_GLOB_H
 

@@ -2,7 +2,7 @@
  * their owners' structs: the least key first, no memory of its own, so nothing here can fail.
  *
  * Cost: push O(1), remove O(log n) amortised. Equal keys come in any order, but always in the same one.
- * Threading: none of its own. Tests: test/unit/heap_test.c. */
+ * Threading: none of its own. Tests: test/unit/base/heap_test.c. */
 #ifndef WEFT_BASE_HEAP_H
 #define WEFT_BASE_HEAP_H
 

@@ -1,6 +1,7 @@
 /* A log-linear histogram of non-negative integers (latencies): 16 linear steps per power of two, so a value
  * is known to within 1/16. Values of 2^40 and above count as 2^40 - 1. 4.6 KiB, no allocation; adding costs
- * ~2 ns. Owned by one thread; merge() adds up the histograms of several. Tests: test/unit/base_test.c. */
+ * ~2 ns. Owned by one thread; merge() adds up the histograms of several.
+ * Tests: test/unit/base/base_test.c. */
 #ifndef WEFT_BASE_HISTOGRAM_H
 #define WEFT_BASE_HISTOGRAM_H
 

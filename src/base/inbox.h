@@ -2,7 +2,7 @@
  * and its owner empties in one go, so that no letter comes back while somebody compares with it.
  *
  * Letters stand in their senders' structs: pushing cannot fail, and a bound is the sender's business. All
- * that was written before a push is seen by who takes the letter. Tests: test/unit/inbox_test.c. */
+ * that was written before a push is seen by who takes the letter. Tests: test/unit/base/inbox_test.c. */
 #ifndef WEFT_BASE_INBOX_H
 #define WEFT_BASE_INBOX_H
 

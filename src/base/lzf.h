@@ -4,7 +4,7 @@
  *   LLLooooo oooooooo             L + 2 bytes from `o + 1` bytes back, L in 1..6
  *   111ooooo LLLLLLLL oooooooo    L + 9 bytes
  *
- * Pure, any thread. Tests: test/unit/rdb_test.c, test/fuzz/rdb_fuzz.c. */
+ * Pure, any thread. Tests: test/unit/persist/rdb_test.c, test/fuzz/rdb_fuzz.c. */
 #ifndef WEFT_BASE_LZF_H
 #define WEFT_BASE_LZF_H
 

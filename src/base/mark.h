@@ -6,7 +6,8 @@
  * the list needs no registration. One in an inline function appears once per file that uses it, with the same
  * name, file and line: add them up. Names are "part.what", lower case; one name per place.
  *
- * Threading: counters are plain; the simulator runs everything in one thread. Tests: test/unit/mutant_test.c.
+ * Threading: counters are plain; the simulator runs everything in one thread.
+ * Tests: test/unit/base/mutant_test.c.
  */
 #ifndef WEFT_BASE_MARK_H
 #define WEFT_BASE_MARK_H

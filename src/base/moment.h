@@ -1,4 +1,4 @@
-/* Moments and durations as people write them. Pure. Tests: test/unit/archive_test.c. */
+/* Moments and durations as people write them. Pure. Tests: test/unit/persist/archive_test.c. */
 #ifndef WEFT_BASE_MOMENT_H
 #define WEFT_BASE_MOMENT_H
 

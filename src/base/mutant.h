@@ -9,7 +9,8 @@
  * bug it re-creates, stands in base/mutants.def.
  *
  * The choice is the one global variable of the project: it is set once at start, before anything else runs,
- * never changes again, and exists in that build only. Tests: test/unit/mutant_test.c, test/mutants_test.py.
+ * never changes again, and exists in that build only.
+ * Tests: test/unit/base/mutant_test.c, test/mutants_test.py.
  */
 #ifndef WEFT_BASE_MUTANT_H
 #define WEFT_BASE_MUTANT_H

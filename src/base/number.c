@@ -5,7 +5,7 @@
  * one of a thousand doubles its digits are one longer than need be, and clients compare bytes. Which cached
  * power of ten is taken changes the digits too, so that choice follows the same rule. Parsing has a fast path
  * for what clients really send (at most 19 digits, a small exponent: exact in one multiplication or division)
- * before strtod. Cost: integer 3-6 ns, double 20-60 ns. Tests: test/unit/number_test.c. */
+ * before strtod. Cost: integer 3-6 ns, double 20-60 ns. Tests: test/unit/base/number_test.c. */
 #include "base/number.h"
 
 #include "base/check.h"

@@ -2,7 +2,7 @@
  *
  * Parsers take a slice (no NUL needed), accept the whole of it or nothing, and leave *out alone on refusal.
  * Formatters write no NUL, return the length, and never need more than the NUMBER_*_MAX of their kind.
- * Pure functions, any thread. Tests: test/unit/number_test.c. */
+ * Pure functions, any thread. Tests: test/unit/base/number_test.c. */
 #ifndef WEFT_BASE_NUMBER_H
 #define WEFT_BASE_NUMBER_H
 

@@ -1,5 +1,5 @@
 /* A small seeded generator: xoshiro256** (Blackman, Vigna). Not for secrets. The caller owns the state, so
- * that the same seed always gives the same run. Pure. Tests: test/unit/base_test.c. */
+ * that the same seed always gives the same run. Pure. Tests: test/unit/base/base_test.c. */
 #ifndef WEFT_BASE_PRNG_H
 #define WEFT_BASE_PRNG_H
 

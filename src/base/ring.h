@@ -10,7 +10,7 @@
  *  R3  The payload of a published message belongs to the consumer.
  *
  * Each side caches the other's index, so an idle check costs one shared load. Model: test/spin/ring.pml.
- * Tests: test/unit/ring_test.c (two threads, under ThreadSanitizer).
+ * Tests: test/unit/base/ring_test.c (two threads, under ThreadSanitizer).
  */
 #ifndef WEFT_BASE_RING_H
 #define WEFT_BASE_RING_H

@@ -1,5 +1,5 @@
 /* SHA-1 (FIPS 180-4): DEBUG DIGEST, and the names of scripts. Not for secrets. Pure: it does not
- * allocate and cannot fail. Tests: test/unit/sha1_test.c. */
+ * allocate and cannot fail. Tests: test/unit/base/sha1_test.c. */
 #ifndef WEFT_BASE_SHA1_H
 #define WEFT_BASE_SHA1_H
 

@@ -1,5 +1,5 @@
 /* SHA-256 (FIPS 180-4): the passwords of configuration files that Redis has written. Pure.
- * Tests: test/unit/sha256_test.c. */
+ * Tests: test/unit/base/sha256_test.c. */
 #ifndef WEFT_BASE_SHA256_H
 #define WEFT_BASE_SHA256_H
 

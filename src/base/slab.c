@@ -41,7 +41,7 @@
  *
  * Cost: alloc and free of a small object ~5 ns when its span's entry is cached; a new span or run ~100 ns;
  * the search for a run looks at two bitmap words and at most RUN_TRIES entries. Page table: 0.4 % of what is
- * held, not counted in it. Threading: see slab.h. Tests: test/unit/slab_test.c.
+ * held, not counted in it. Threading: see slab.h. Tests: test/unit/base/slab_test.c.
  */
 #include "base/slab.h"
 #include "base/check.h"

@@ -8,7 +8,7 @@
  * own.
  *
  * Times are monotonic microseconds. Names of attributes and parts are static; a part's has 32 bytes at most.
- * A span belongs to one thread at a time; `struct spans` to all. Tests: test/unit/push_test.c. */
+ * A span belongs to one thread at a time; `struct spans` to all. Tests: test/unit/telemetry/push_test.c. */
 #ifndef WEFT_BASE_SPAN_H
 #define WEFT_BASE_SPAN_H
 

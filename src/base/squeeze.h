@@ -8,7 +8,7 @@
  * What is read is not trusted. A reader takes less than 1 MB, and no block gives more than SQUEEZE_BLOCK
  * bytes, or SQUEEZE_RATIO times its own: the writer adds zeros for that.
  *
- * Pure. Tests: test/unit/squeeze_test.c. */
+ * Pure. Tests: test/unit/base/squeeze_test.c. */
 #ifndef WEFT_BASE_SQUEEZE_H
 #define WEFT_BASE_SQUEEZE_H
 

@@ -1,6 +1,6 @@
 /* What is common to talking with S3 and with those who give out its credentials: variables and profiles, whom
  * to trust, values in XML and JSON, and signatures (version 4). The thread of the io.
- * Tests: test/unit/aws_test.c, test/fuzz/bucket_fuzz.c. */
+ * Tests: test/unit/persist/aws_test.c, test/fuzz/bucket_fuzz.c. */
 #ifndef WEFT_BUCKET_AWS_H
 #define WEFT_BUCKET_AWS_H
 

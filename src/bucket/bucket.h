@@ -22,7 +22,7 @@
  *  6. A listing is a hint: it may be old, leave out a name, or have a garbled one. Only a get proves.
  *
  * Names are 1 to BUCKET_NAME_MAX - 1 of a-z A-Z 0-9 . _ - and '/' between folders; no part begins with a dot.
- * Tests: test/unit/sim_bucket_test.c. */
+ * Tests: test/unit/sim/sim_bucket_test.c. */
 #ifndef WEFT_BUCKET_BUCKET_H
 #define WEFT_BUCKET_BUCKET_H
 

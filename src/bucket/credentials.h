@@ -8,7 +8,7 @@
  *
  * They are fetched when they are wanted. When half of their time is over new ones are fetched beside their
  * use, so that no request waits and a source may fail for a while. Shares the io and the thread of the store.
- * Tests: test/unit/aws_test.c, sim_bucket_test.c. */
+ * Tests: test/unit/persist/aws_test.c, sim_bucket_test.c. */
 #ifndef WEFT_BUCKET_CREDENTIALS_H
 #define WEFT_BUCKET_CREDENTIALS_H
 

@@ -1,5 +1,5 @@
 /* What a store's response reveals about how it wants to be addressed. Pure.
- * Tests: test/unit/s3_stores_test.c. */
+ * Tests: test/unit/persist/s3_stores_test.c. */
 #ifndef WEFT_BUCKET_S3_HINTS_H
 #define WEFT_BUCKET_S3_HINTS_H
 

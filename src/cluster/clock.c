@@ -12,7 +12,7 @@
  *     or one of two, moves nothing.
  *  C2 A node that starts takes the time of the cluster that it finds, before it gives any stamp.
  *
- * Tests: sim/oracle/clocks.h, test/unit/cluster_clock_test.c, test/blackbox/links_test.py. */
+ * Tests: sim/oracle/clocks.h, test/unit/cluster/cluster_clock_test.c, test/blackbox/cluster/links_test.py. */
 #include "cluster/internal.h"
 
 #define HEARD_US       5000000 /* so long a reading counts */

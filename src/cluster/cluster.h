@@ -23,7 +23,7 @@
  * Bounds: the logs and the side tables share `cluster-backlog-size`. Frames that shards have not applied stop
  * the reading of links; if that lasts, their waiting changes are dropped, and a repair brings them.
  *
- * Tests: test/unit/cluster_*_test.c, test/blackbox/cluster_test.py, the simulator. */
+ * Tests: test/unit/cluster/cluster_*_test.c, test/blackbox/cluster/cluster_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_CLUSTER_H
 #define WEFT_CLUSTER_CLUSTER_H
 

@@ -1,6 +1,7 @@
 /* The error for commands of Redis Cluster that this server does not run. Without `cluster-enabled` it is
  * Redis's to the letter: redis-cli, for one, sends READONLY and goes on only after that text. The rows with
- * status "refused" in the command table end here. Tests: test/blackbox/parity_test.py, slots_test.py. */
+ * status "refused" in the command table end here.
+ * Tests: test/blackbox/commands/parity_test.py, slots_test.py. */
 #include "command/command.h"
 
 void cmd_cluster_refused(struct command_context *ctx)

@@ -15,7 +15,7 @@
  *  3. Deadlines are absolute milliseconds; the time is ctx->now_ms, never a clock.
  *  4. argv slices point into the request; they live until the handler returns.
  *
- * Tests: test/unit/command_*_test.c and the differential test against a real Redis.
+ * Tests: test/unit/command/command_*_test.c and the differential test against a real Redis.
  */
 #ifndef WEFT_COMMAND_COMMAND_H
 #define WEFT_COMMAND_COMMAND_H

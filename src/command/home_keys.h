@@ -3,7 +3,7 @@
  * The text has words with spaces between. A word is a glob pattern, or `@` and the name of a preset. While
  * the patterns change, a key that only the old or only the new ones match is *moving*: commands wait for it.
  *
- * Immutable and counted, so any thread may use it. Tests: test/unit/home_keys_test.c. */
+ * Immutable and counted, so any thread may use it. Tests: test/unit/cluster/home_keys_test.c. */
 #ifndef WEFT_COMMAND_HOME_KEYS_H
 #define WEFT_COMMAND_HOME_KEYS_H
 

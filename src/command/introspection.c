@@ -4,8 +4,8 @@
  * Only commands that are supported, and that rename-command has not removed, are shown. Shapes and error
  * texts are those of Redis 8.0 in RESP2 and RESP3; the order of the commands is the table's (by name), which
  * clients must not rely on, since Redis's own is random. Everything is read from constant data: no key, no
- * session. Cost: O(commands shown). Tests: test/unit/command_introspection_test.c,
- * test/blackbox/command_table_test.py. */
+ * session. Cost: O(commands shown). Tests: test/unit/command/command_introspection_test.c,
+ * test/blackbox/commands/command_table_test.py. */
 #include "command/command.h"
 #include "command/introspection.h"
 

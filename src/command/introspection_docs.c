@@ -1,5 +1,6 @@
 /* COMMAND DOCS: the documentation in the command table, in the shape of Redis 8.0. The sentences are weft's
- * own. Tests: test/unit/command_introspection_test.c, test/blackbox/command_table_test.py. */
+ * own.
+ * Tests: test/unit/command/command_introspection_test.c, test/blackbox/commands/command_table_test.py. */
 #include "command/command.h"
 #include "command/introspection.h"
 

@@ -2,7 +2,7 @@
  * cache misses overlap. A command with more keys than fit moves the window along as it opens them.
  *
  * It only saves time: a key that is not in the window is looked up as usual. Tests:
- * test/blackbox/string_test.py, the simulator. */
+ * test/blackbox/commands/string_test.py, the simulator. */
 #ifndef WEFT_COMMAND_KEY_WINDOW_H
 #define WEFT_COMMAND_KEY_WINDOW_H
 

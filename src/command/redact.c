@@ -1,4 +1,4 @@
-/* Secrets in command lines; see redact.h. Tests: test/blackbox/server_commands_test.py. */
+/* Secrets in command lines; see redact.h. Tests: test/blackbox/commands/server_commands_test.py. */
 #include "command/redact.h"
 
 #include "command/command.h"

@@ -1,6 +1,6 @@
 /* Look-up in the generated command table, and the names of its bits. See table.h for the contract and
  * table_data.h for the hash. Pure functions over constant data: any thread.
- * Tests: test/unit/command_table_test.c. */
+ * Tests: test/unit/command/command_table_test.c. */
 #include "command/table_data.h"
 
 #include <strings.h>

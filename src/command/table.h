@@ -4,7 +4,7 @@
  * The facts live in src/command/table/<group>.json; tools/gen_commands.py turns them into constant data
  * (build/gen/command_table.c), so everything here is read-only, lives for ever and may be used by any thread
  * without a lock. The form of the data files is described in that tool. Tests:
- * test/unit/command_table_test.c, test/unit/command_keys_test.c.
+ * test/unit/command/command_table_test.c, test/unit/command/command_keys_test.c.
  *
  * Cost: command_lookup() takes about 10 ns and touches two small tables and one row (perfect hash over the
  * name's bytes, no allocation, any letter case); command_lookup_sub() compares with each subcommand, at

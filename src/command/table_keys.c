@@ -15,8 +15,8 @@
  *  1. No argument at or beyond argc is read and no range reaches beyond it, whatever the arguments are.
  *  2. Ranges come in the order of the specs.
  *
- * Pure, any thread. Tests: test/unit/command_keys_test.c, and against a real server
- * test/blackbox/command_table_test.py. */
+ * Pure, any thread. Tests: test/unit/command/command_keys_test.c, and against a real server
+ * test/blackbox/commands/command_table_test.py. */
 #include "command/table_data.h"
 
 #include "base/check.h"

@@ -6,7 +6,7 @@
  *  3. A value that config_get() shows is one that config_set() takes.
  *
  * Cost: a copy counts about 150 references; look-up by name is a linear pass over some 250 names. Control
- * plane. Tests: test/unit/config_set_test.c.
+ * plane. Tests: test/unit/config/config_set_test.c.
  */
 #include "config/config.h"
 

@@ -13,8 +13,8 @@
  * belongs to one actor; actors hand each other copies. Copies share their strings, so making one needs no
  * memory. Loading the configuration stops the process when malloc fails; CONFIG GET, SET and REWRITE report
  * it.
- * Tests: test/unit/config_*_test.c, test/fuzz/config_fuzz.c,
- * test/blackbox/config_test.py.
+ * Tests: test/unit/config/config_*_test.c, test/fuzz/config_fuzz.c,
+ * test/blackbox/config/config_test.py.
  */
 #ifndef WEFT_CONFIG_CONFIG_H
 #define WEFT_CONFIG_CONFIG_H

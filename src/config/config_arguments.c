@@ -8,7 +8,7 @@
  * "--save" without a value means "".
  * "--durable" is short for the log that most want: "appendonly yes", "appendfsync everysec". In the
  * same way "--verify-archive" needs no "yes". The directives become lines of a file, so that there is one
- * parser. Pure. Tests: test/unit/config_file_test.c.
+ * parser. Pure. Tests: test/unit/config/config_file_test.c.
  */
 #include "config/config.h"
 

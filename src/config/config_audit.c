@@ -1,7 +1,7 @@
 /* Warnings about settings that ask for a password or for TLS, but will not have that effect, and about
  * a tiny maxmemory. None shows a secret. The users' passwords are judged when they are read, in
  * shard/clients/users.c.
- * Tests: test/blackbox/config_files_test.py, config_warnings_test.py. */
+ * Tests: test/blackbox/config/config_files_test.py, config_warnings_test.py. */
 #include "base/check.h"
 #include "config/config_encoding.h"
 #include "config/config_environment.h"

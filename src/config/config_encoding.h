@@ -1,6 +1,6 @@
 /* Text files as editors and shells save them: byte-order marks, UTF-16, and the line ends of every system.
  * Configuration files, ACL files and secret files are all read through here. Pure, any thread.
- * Tests: test/unit/config_encoding_test.c. */
+ * Tests: test/unit/config/config_encoding_test.c. */
 #ifndef WEFT_CONFIG_CONFIG_ENCODING_H
 #define WEFT_CONFIG_CONFIG_ENCODING_H
 

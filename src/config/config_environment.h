@@ -9,7 +9,7 @@
  *     client's.
  *
  * `environment` is as main() gets it, or NULL; an `entry` is one "NAME=value" of it. Pure.
- * Tests: test/unit/config_file_test.c, test/blackbox/environment_test.py. */
+ * Tests: test/unit/config/config_file_test.c, test/blackbox/config/environment_test.py. */
 #ifndef WEFT_CONFIG_CONFIG_ENVIRONMENT_H
 #define WEFT_CONFIG_CONFIG_ENVIRONMENT_H
 

@@ -6,7 +6,7 @@
  * begin at `dir` if that was set before. The first `save` of all drops the default save points, further ones
  * add to them. Bounds: CONFIG_DEPTH_MAX nested files, CONFIG_FILES_MAX files in all, the loader's own limit
  * on size. Any error ends the start with a message that names place, line and reason (in Redis's form). Pure.
- * Tests: test/unit/config_file_test.c, test/fuzz/config_fuzz.c.
+ * Tests: test/unit/config/config_file_test.c, test/fuzz/config_fuzz.c.
  */
 #include "config/config.h"
 

@@ -1,5 +1,5 @@
 /* The likely cause of a line that was refused. It follows the error, which stays as Redis words it. A hint
- * never repeats a value, because that may be a secret. Tests: test/unit/config_file_test.c. */
+ * never repeats a value, because that may be a secret. Tests: test/unit/config/config_file_test.c. */
 #include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* What of a configuration may be shown to strangers. Pure. Tests: test/blackbox/doctor_test.py. */
+/* What of a configuration may be shown to strangers. Pure. Tests: test/blackbox/telemetry/doctor_test.py. */
 #ifndef WEFT_CONFIG_CONFIG_PUBLIC_H
 #define WEFT_CONFIG_CONFIG_PUBLIC_H
 

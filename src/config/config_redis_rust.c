@@ -3,7 +3,7 @@
  * REDIS_REQUIRE_PASS is always read, and counts when nothing else sets a password. The other names are common
  * in environment files that many programs share, so they count only after CONFIG_REDIS_RUST_OPT_IN=yes.
  * As in redis-rust, a certificate makes the main port speak TLS, and a verified client certificate's CN names
- * the user. Tests: test/blackbox/config_files_test.py. */
+ * the user. Tests: test/blackbox/config/config_files_test.py. */
 #include <stdio.h>
 
 #include "base/check.h"

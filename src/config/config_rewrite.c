@@ -7,7 +7,7 @@
  * users; a line that does not parse or names nothing known becomes a comment. What a variable has set is not
  * written, and its lines stay as they are. A user of an included file is written only if it has changed. A
  * shared directive gets a CONFIG_REWRITE_NOTE. The result is UTF-8 with LF.
- * Pure; time O(lines * directives' places). Tests: test/unit/config_rewrite_test.c.
+ * Pure; time O(lines * directives' places). Tests: test/unit/config/config_rewrite_test.c.
  */
 #include "config/config.h"
 

@@ -1,8 +1,8 @@
 /* The directives whose value is a list: bind, client-output-buffer-limit, latency-tracking-info-percentiles,
  * notify-keyspace-events, oom-score-adj-values, replicaof, save. Each has its own set, get and lines; error
  * texts are Redis's. A failing set changes nothing. Every list has a bound (config.h). Pure; control plane
- * only. Tests: test/unit/config_set_test.c, and compared with a real server by
- * test/blackbox/config_test.py.
+ * only. Tests: test/unit/config/config_set_test.c, and compared with a real server by
+ * test/blackbox/config/config_test.py.
  */
 #include "config/config_table.h"
 

@@ -1,4 +1,5 @@
-/* What the directive `supervised` comes to in this process. Pure. Tests: test/blackbox/notify_test.py. */
+/* What the directive `supervised` comes to in this process. Pure.
+ * Tests: test/blackbox/config/notify_test.py. */
 #ifndef WEFT_CONFIG_CONFIG_SUPERVISED_H
 #define WEFT_CONFIG_CONFIG_SUPERVISED_H
 

@@ -1,5 +1,5 @@
 /* Owned strings and the splitting and quoting of configuration lines; see config_text.h. Cost: one allocation
- * per string and two per line; the control plane only. Tests: test/unit/config_text_test.c. */
+ * per string and two per line; the control plane only. Tests: test/unit/config/config_text_test.c. */
 #include "config/config_text.h"
 
 #include <stdarg.h>

@@ -2,7 +2,7 @@
  * thread.
  *
  * A line is split at blanks; "..." knows \n \r \t \a \b \\ \" \xHH, '...' knows \' only; a closing quote must
- * be followed by a blank or the end. Tests: test/unit/config_text_test.c.
+ * be followed by a blank or the end. Tests: test/unit/config/config_text_test.c.
  */
 #ifndef WEFT_CONFIG_CONFIG_TEXT_H
 #define WEFT_CONFIG_CONFIG_TEXT_H

@@ -3,7 +3,7 @@
  * Each is checked where it stands, so that an error names its line, and compiled at the end, because
  * acl-pubsub-default may follow it. One user may be declared once in each source (enum config_source): CONFIG
  * REWRITE has to be able to store a user of an included file or of the command line in the main file.
- * Tests: test/blackbox/config_files_test.py. */
+ * Tests: test/blackbox/config/config_files_test.py. */
 #include <stdio.h>
 #include <stdlib.h>
 

@@ -5,7 +5,8 @@
  *
  * Pure: it reads no clock and takes no memory, and one case always has the same findings. Who gathers the
  * case: telemetry/doctor_case.c. The rules in words: docs/troubleshooting.md. Cost: rules times seconds.
- * Tests: test/unit/doctor_test.c, test/blackbox/doctor_test.py; its judge is the simulator, sim/doctor/. */
+ * Tests: test/unit/telemetry/doctor_test.c, test/blackbox/telemetry/doctor_test.py; its judge is the
+ * simulator, sim/doctor/. */
 #ifndef WEFT_DOCTOR_DOCTOR_H
 #define WEFT_DOCTOR_DOCTOR_H
 

@@ -8,7 +8,7 @@
  *
  * Bounds: an answer's fields have HTTP_FIELDS_MAX bytes, its body `limit`. An exchange ends when nothing has
  * moved for `silence_us`, or when it creeps at less than HTTP_RATE_MIN.
- * Tests: test/unit/http_test.c, test/fuzz/bucket_fuzz.c. */
+ * Tests: test/unit/http/http_test.c, test/fuzz/bucket_fuzz.c. */
 #ifndef WEFT_HTTP_CLIENT_H
 #define WEFT_HTTP_CLIENT_H
 

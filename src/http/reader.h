@@ -1,6 +1,6 @@
 /* Parses HTTP/1.1 messages as their bytes arrive, with llhttp or else its predecessor, http-parser.
  * tools/libraries.sh chooses, and only reader.c sees the difference. It allocates nothing, so the caller
- * bounds what it keeps. Tests: test/unit/http_reader_test.c. */
+ * bounds what it keeps. Tests: test/unit/http/http_reader_test.c. */
 #ifndef WEFT_HTTP_READER_H
 #define WEFT_HTTP_READER_H
 

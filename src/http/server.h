@@ -14,7 +14,7 @@
  *  3. A request has HTTP_SERVER_PATIENCE_US from its first byte to its last, an answer as long to be taken.
  *  4. One request at a time: while a connection is answered, nothing more is read from it.
  *
- * Tests: test/unit/http_server_test.c, test/fuzz/http_fuzz.c, test/blackbox/http_test.py. */
+ * Tests: test/unit/http/http_server_test.c, test/fuzz/http_fuzz.c, test/blackbox/telemetry/http_test.py. */
 #ifndef WEFT_HTTP_SERVER_H
 #define WEFT_HTTP_SERVER_H
 

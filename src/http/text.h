@@ -1,5 +1,5 @@
 /* The small texts of HTTP: addresses, percent signs, dates, and a buffer to write a request into. Pure.
- * Tests: test/unit/http_test.c. */
+ * Tests: test/unit/http/http_test.c. */
 #ifndef WEFT_HTTP_TEXT_H
 #define WEFT_HTTP_TEXT_H
 

@@ -7,7 +7,7 @@
  * Each stack lies above a page that nobody may touch; of its memory only what was used counts. Stacks are
  * used again: a program needs as many as stood still at the same time, and one. No global state; one thread
  * per `struct fibers`. Nothing depends on addresses. Who: scripts (shard/script/), and the simulator for
- * whole shards. Tests: test/unit/fiber_test.c.
+ * whole shards. Tests: test/unit/base/fiber_test.c.
  */
 #ifndef WEFT_IO_FIBER_H
 #define WEFT_IO_FIBER_H

@@ -8,7 +8,7 @@
  *  2. No more than FLOW_WINDOW of them are under way, so there is room for all that arrives. Who does not
  *     read holds up who writes.
  *
- * Zeroed is new. Pure. Tests: test/unit/maelstrom_flow_test.c. */
+ * Zeroed is new. Pure. Tests: test/unit/maelstrom/maelstrom_flow_test.c. */
 #ifndef WEFT_MAELSTROM_FLOW_H
 #define WEFT_MAELSTROM_FLOW_H
 

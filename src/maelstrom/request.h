@@ -23,7 +23,7 @@
  * Errors, as Maelstrom numbers them: 10 no such request · 11 certainly not done, try again · 12 malformed ·
  * 13 may have been done or not · 20 no such key · 22 another value was there.
  *
- * Tests: test/unit/maelstrom_request_test.c. */
+ * Tests: test/unit/maelstrom/maelstrom_request_test.c. */
 #ifndef WEFT_MAELSTROM_REQUEST_H
 #define WEFT_MAELSTROM_REQUEST_H
 

@@ -12,7 +12,7 @@
  *  2. Whoever speaks of a tunnel that is not there hears "end". So an "end" may be lost.
  *  3. What was written before a socket was closed is still carried, for a second.
  *
- * A part of the bridge, on its thread and its io. Tests: test/unit/maelstrom_bridge_test.c,
+ * A part of the bridge, on its thread and its io. Tests: test/unit/maelstrom/maelstrom_bridge_test.c,
  * test/maelstrom/cluster.py. */
 #ifndef WEFT_MAELSTROM_TUNNEL_H
 #define WEFT_MAELSTROM_TUNNEL_H

@@ -1,7 +1,7 @@
 /* wire: RESP as a client sees it, with replies as JSON values. Commands go out as arrays of bulk strings; of
  * a reply, status and bulk strings become strings, integers integers, nil null, arrays arrays, and an error
  * an object {"error": text}. What weft-maelstrom stores is JSON text, thus UTF-8; bulk strings that are not
- * become an error object. Pure. Tests: test/unit/maelstrom_request_test.c. */
+ * become an error object. Pure. Tests: test/unit/maelstrom/maelstrom_request_test.c. */
 #ifndef WEFT_MAELSTROM_WIRE_H
 #define WEFT_MAELSTROM_WIRE_H
 

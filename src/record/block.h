@@ -11,7 +11,7 @@
  * number up to which blocks were known to be synced when this one was made: that tells a torn tail, which a
  * crash leaves, from damage.
  *
- * All integers little endian. Pure; any thread. Tests: test/unit/log_recover_test.c. */
+ * All integers little endian. Pure; any thread. Tests: test/unit/persist/log_recover_test.c. */
 #ifndef WEFT_RECORD_BLOCK_H
 #define WEFT_RECORD_BLOCK_H
 

@@ -6,7 +6,7 @@
  * A plain record (record.h) says what a key shows. These carry replicated state, which is opaque here: the
  * payloads are defined in crdt/partition/durable.h and crdt/journal/journal.h.
  *
- * Pure; any thread. Tests: test/unit/crdt_journal_test.c. */
+ * Pure; any thread. Tests: test/unit/crdt/crdt_journal_test.c. */
 #ifndef WEFT_RECORD_DOTTED_H
 #define WEFT_RECORD_DOTTED_H
 

@@ -18,7 +18,7 @@
  *
  * Chunks become blocks of the log as they are (block.h). Bound: who wants to write asks log_is_behind()
  * before it takes partitions. Threading: a lane's functions belong to its shard, lanes_take() to the writer.
- * Explored in test/spin/epoch.pml. Tests: test/unit/log_lane_test.c. */
+ * Explored in test/spin/epoch.pml. Tests: test/unit/persist/log_test.c. */
 #ifndef WEFT_RECORD_LANE_H
 #define WEFT_RECORD_LANE_H
 

@@ -34,7 +34,7 @@
  * A whole unit is applied before anybody looks (store/replay/apply.h): the caller holds all its partitions
  * meanwhile.
  *
- * Pure; any thread. Encoding costs about 15 ns + copying. Tests: test/unit/record_test.c.
+ * Pure; any thread. Encoding costs about 15 ns + copying. Tests: test/unit/persist/record_test.c.
  */
 #ifndef WEFT_RECORD_RECORD_H
 #define WEFT_RECORD_RECORD_H

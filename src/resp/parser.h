@@ -16,7 +16,7 @@
  *
  * Arguments stay valid as long as both the bytes and the resp_args they came to (inline arguments with quotes
  * are unescaped into memory of the resp_args). Cost: ~30 ns for a three-argument SET. One thread. Tests:
- * test/unit/resp_test.c, test/fuzz/resp_fuzz.c.
+ * test/unit/resp/resp_test.c, test/fuzz/resp_fuzz.c.
  */
 #ifndef WEFT_RESP_PARSER_H
 #define WEFT_RESP_PARSER_H

@@ -16,7 +16,7 @@
  * write is dropped whole and `failed` set: from then on the bytes are no valid stream and the connection must
  * be closed. Errors are counted and the last one's place kept, for the statistics of the executor. Cost: a
  * short bulk is one capacity check, a header from a table, one copy (~5 ns). One thread. Tests:
- * test/unit/reply_test.c.
+ * test/unit/resp/reply_test.c.
  */
 #ifndef WEFT_RESP_REPLY_H
 #define WEFT_RESP_REPLY_H

@@ -1,4 +1,4 @@
-/* References from a reply to large stored values; see reply.h. Tests: test/unit/reply_refs_test.c. */
+/* References from a reply to large stored values; see reply.h. Tests: test/unit/resp/reply_refs_test.c. */
 #include "resp/reply.h"
 
 #include <stdlib.h>

@@ -1,5 +1,5 @@
 /* Functions as Lua 5.1 compiles them. Lua does not publish its structures, so they are read from what
- * lua_dump() writes. Tests: test/unit/script_confined_test.c. */
+ * lua_dump() writes. Tests: test/unit/script/script_confined_test.c. */
 #ifndef WEFT_SCRIPT_BYTECODE_H
 #define WEFT_SCRIPT_BYTECODE_H
 

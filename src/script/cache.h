@@ -7,7 +7,7 @@
  * (engine.c).
  *
  * Cost: a look-up is one probe of a table that is at most three quarters full. Memory: the text and about 150
- * bytes a script. Tests: test/unit/script_cache_test.c, test/scripts/eval.script.
+ * bytes a script. Tests: test/unit/script/script_cache_test.c, test/scripts/eval.script.
  */
 #ifndef WEFT_SCRIPT_CACHE_H
 #define WEFT_SCRIPT_CACHE_H

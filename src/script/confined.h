@@ -9,7 +9,7 @@
  * It says nothing about how long the code runs.
  *
  * Both functions need a stack that is large enough for Lua. They return SCRIPT_MAY_STRAY also if the proof
- * takes too long, or without memory. Tests: test/unit/script_confined_test.c,
+ * takes too long, or without memory. Tests: test/unit/script/script_confined_test.c,
  * script_confined_random_test.c. */
 #ifndef WEFT_SCRIPT_CONFINED_H
 #define WEFT_SCRIPT_CONFINED_H

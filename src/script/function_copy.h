@@ -4,8 +4,8 @@
  * number, a string or another such function, and no function of the library may assign an upvalue of its
  * name.
  *
- * A copy is immutable, so any thread may read it. Tests: test/unit/script_confined_random_test.c,
- * test/blackbox/confined_scripts_test.py. */
+ * A copy is immutable, so any thread may read it. Tests: test/unit/script/script_confined_random_test.c,
+ * test/blackbox/scripting/confined_scripts_test.py. */
 #ifndef WEFT_SCRIPT_FUNCTION_COPY_H
 #define WEFT_SCRIPT_FUNCTION_COPY_H
 

@@ -10,7 +10,7 @@
  * it has not checked. If they differ, Lua's own function interns every string: scripts still work, but such
  * strings are slow. The same holds with a shared library, for which intern.c is not linked at all.
  *
- * Threading: the thread of the Lua state. Tests: test/unit/script_intern_test.c. */
+ * Threading: the thread of the Lua state. Tests: test/unit/script/script_intern_test.c. */
 #ifndef WEFT_SCRIPT_INTERN_H
 #define WEFT_SCRIPT_INTERN_H
 

@@ -1,6 +1,6 @@
 /* pool: small blocks for one Lua state, which makes and drops many of them in each script. They are cut from
  * chunks and kept in lists, one for each size, until pool_trim() or pool_free(). One thread. Tests:
- * test/unit/script_engine_test.c, script_pool_test.c. */
+ * test/unit/script/script_engine_test.c, script_pool_test.c. */
 #ifndef WEFT_SCRIPT_POOL_H
 #define WEFT_SCRIPT_POOL_H
 

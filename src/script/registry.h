@@ -5,7 +5,7 @@
  * is to replace, and several libraries may register one function name: then the library with the smallest
  * name wins, whatever the order in which they came. Function names ignore letter case; library names do not.
  *
- * One thread at a time, or several that only look up. Tests: test/unit/script_registry_test.c. */
+ * One thread at a time, or several that only look up. Tests: test/unit/script/script_registry_test.c. */
 #ifndef WEFT_SCRIPT_REGISTRY_H
 #define WEFT_SCRIPT_REGISTRY_H
 

@@ -17,7 +17,7 @@
  *  L3 The collector stands still while Lua compiles: the parser holds strings that nothing refers to.
  *
  * One thread at a time per engine. Tests: test/scripts/eval*.script,
- * test/unit/script_engine_test.c.
+ * test/unit/script/script_engine_test.c.
  */
 #ifndef WEFT_SCRIPT_SCRIPT_H
 #define WEFT_SCRIPT_SCRIPT_H

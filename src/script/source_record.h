@@ -6,7 +6,7 @@
  *
  * They belong to no partition and have no sequence number, because their order does not matter.
  *
- * Pure; any thread. Tests: test/unit/script_sources_test.c. */
+ * Pure; any thread. Tests: test/unit/script/script_sources_test.c. */
 #ifndef WEFT_SCRIPT_SOURCE_RECORD_H
 #define WEFT_SCRIPT_SOURCE_RECORD_H
 

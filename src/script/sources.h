@@ -7,7 +7,7 @@
  *
  * Entries never change, and their ids rise in the order in which they came. So whatever is derived from them
  * can be brought up to date later. Any thread may read `version`. Reading the rest needs one partition, and
- * a change needs all. Tests: test/unit/script_sources_test.c. */
+ * a change needs all. Tests: test/unit/script/script_sources_test.c. */
 #ifndef WEFT_SCRIPT_SOURCES_H
 #define WEFT_SCRIPT_SOURCES_H
 

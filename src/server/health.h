@@ -1,6 +1,6 @@
 /* health: `weft-server --health [ready|live]` asks a running server what /health/ready or /health/live would
  * say, at the `health-socket` that WEFT_HEALTH_SOCKET names. So it needs to know nothing else of that server:
- * no port, no password, no certificate. Tests: test/blackbox/environment_test.py. */
+ * no port, no password, no certificate. Tests: test/blackbox/config/environment_test.py. */
 #ifndef WEFT_SERVER_HEALTH_H
 #define WEFT_SERVER_HEALTH_H
 

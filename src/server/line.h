@@ -1,4 +1,4 @@
-/* line: one line of the log, in each `log-format`. Pure. Tests: test/unit/server_test.c.
+/* line: one line of the log, in each `log-format`. Pure. Tests: test/unit/server/server_test.c.
  *
  *   legacy  123:M 23 Nov 2026 04:05:06.789 * Saved
  *   logfmt  timestamp="2026-11-23T04:05:06.789Z" level="notice" pid=123 service="weft" … message="Saved"

@@ -1,6 +1,6 @@
 /* verify: `weft-server --archive-url URL --verify-archive` proves that an archive can be restored, by doing
  * it in memory. It listens nowhere, writes nothing, and may run beside the archive's writer.
- * Tests: test/blackbox/archive_test.py. */
+ * Tests: test/blackbox/archive/archive_test.py. */
 #ifndef WEFT_SERVER_VERIFY_H
 #define WEFT_SERVER_VERIFY_H
 

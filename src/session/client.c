@@ -1,5 +1,5 @@
 /* CLIENT subcommands that concern the own session only, and how a session is described. Those that look at
- * other sessions are in admin/client_commands.c. Tests: test/blackbox/server_commands_test.py. */
+ * other sessions are in admin/client_commands.c. Tests: test/blackbox/commands/server_commands_test.py. */
 #include "session/client.h"
 
 /* ---- describing a session ---- */

@@ -1,7 +1,7 @@
 /* The output that a session has handed to io: a buffer, and the stored values that belong between its bytes
  * (resp/reply.h). It is sent in pieces, and each value is unpinned as soon as it has gone.
  *
- * Tests: test/unit/reply_refs_test.c. */
+ * Tests: test/unit/resp/reply_refs_test.c. */
 #ifndef WEFT_SESSION_SENDING_H
 #define WEFT_SESSION_SENDING_H
 

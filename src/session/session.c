@@ -1,4 +1,4 @@
-/* Sessions: life, input tail, ordered output; see session.h. Tests: test/unit/session_test.c. */
+/* Sessions: life, input tail, ordered output; see session.h. Tests: test/unit/resp/session_test.c. */
 #include "session/session.h"
 
 #include "base/mark.h"

@@ -1,7 +1,7 @@
 /* A round: up to batch-commands requests from the sessions that have input.
  *
  * All of them are parsed, hashed and prefetched before the first one runs (dispatch.c), so that their cache
- * and TLB misses overlap. Tests: test/blackbox/wire_test.py, the simulator. */
+ * and TLB misses overlap. Tests: test/blackbox/clients/wire_test.py, the simulator. */
 #include "shard/clients/console.h"
 #include "shard/clients/direct_input.h"
 #include "shard/hooks.h"

@@ -28,7 +28,7 @@
  *  T5 A partition's exchange and the look at node->exclusive, and the other way round, are in one total order
  *     (seq_cst): one of the two sees the other.
  *
- * Model: test/spin/take.pml. Tests: test/blackbox/concurrency_test.py, the simulator.
+ * Model: test/spin/take.pml. Tests: test/blackbox/shards/concurrency_test.py, the simulator.
  */
 #ifndef WEFT_SHARD_TAKE_H
 #define WEFT_SHARD_TAKE_H

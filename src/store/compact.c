@@ -8,7 +8,7 @@
  * record or the memory count can see is touched.
  *
  * Cost: ~50 ns for what stays, ~200 ns for what moves; nothing while the slab is dense. Threading: the
- * partition's holder, between commands. Tests: test/unit/store_compact_test.c. */
+ * partition's holder, between commands. Tests: test/unit/store/store_compact_test.c. */
 #include "store/internal.h"
 
 #include "base/mark.h"

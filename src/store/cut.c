@@ -5,7 +5,7 @@
  *
  * Invariant: nobody looks at the partition meanwhile, so neither the set's slot nor its ranks change. So all
  * is done at once where something follows in the same unit: other commands of an EXEC or a script, clients
- * that wait for the key. Threading: the partition's holder. Tests: test/unit/store_cut_test.c. */
+ * that wait for the key. Threading: the partition's holder. Tests: test/unit/store/store_cut_test.c. */
 #include "store/internal.h"
 
 #include "types/zset.h"

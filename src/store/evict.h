@@ -11,7 +11,8 @@
  *   partition_evict_candidate
  *
  * A candidate is only a hint: it is checked again before it is evicted. A pool belongs to one thread, starts
- * as zeros and owns no memory. Tests: test/unit/store_evict_test.c, test/blackbox/eviction_test.py. */
+ * as zeros and owns no memory.
+ * Tests: test/unit/store/store_evict_test.c, test/blackbox/memory/eviction_test.py. */
 #ifndef WEFT_STORE_EVICT_H
 #define WEFT_STORE_EVICT_H
 

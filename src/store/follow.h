@@ -13,7 +13,7 @@
  * when it ends (shard/wait.c).
  *
  * A chained hash table (malloc: control plane). Threading: the partition's holder. Tests:
- * test/unit/store_follow_test.c.
+ * test/unit/store/store_follow_test.c.
  */
 #ifndef WEFT_STORE_FOLLOW_H
 #define WEFT_STORE_FOLLOW_H

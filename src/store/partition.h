@@ -17,7 +17,7 @@
  *      ones (hidden.h) count in keyspaces[k].hidden instead.
  *  P5  keyspaces[k].timed_hashes == number of its hashes with a field that has a deadline.
  *
- * An empty partition costs less than 4 KiB. Tests: test/unit/store_*_test.c.
+ * An empty partition costs less than 4 KiB. Tests: test/unit/store/store_*_test.c.
  */
 #ifndef WEFT_STORE_PARTITION_H
 #define WEFT_STORE_PARTITION_H

@@ -12,7 +12,7 @@
  *
  * Invariant: nothing but this file sees what waits; items of a keyspace that waits may still be filed in the
  * wheel (whoever takes an item from there must expect one that no table knows). Cost of putting something
- * here: ~100 ns. Threading: the partition's holder. Tests: test/unit/store_pending_test.c. */
+ * here: ~100 ns. Threading: the partition's holder. Tests: test/unit/store/store_pending_test.c. */
 #include "store/internal.h"
 
 #include "types/hash.h"

@@ -1,7 +1,7 @@
 /* How much memory several changes may take at most, so that a slab can promise it before the first one is
  * made (mutate_reserve_* in store/mutate/mutate.h). The bounds are generous, since a promise costs no memory:
  * only a slab near the end of its address space refuses by them what might have fitted. Debug builds check in
- * each allocation that a promise is kept (slab.c). Tests: test/unit/store_atomic_test.c. */
+ * each allocation that a promise is kept (slab.c). Tests: test/unit/store/store_atomic_test.c. */
 #include "store/internal.h"
 #include "types/meta.h"
 #include "types/stream_group.h"

@@ -15,7 +15,7 @@
  *
  * Invariant: usage_refresh sees every item about once in USAGE_REFRESH_MS. It moves an old time to a coarser
  * scale and applies the decay, so no field wraps. Thread: the partition's holder.
- * Tests: test/unit/store_usage_test.c. */
+ * Tests: test/unit/store/store_usage_test.c. */
 #ifndef WEFT_STORE_USAGE_H
 #define WEFT_STORE_USAGE_H
 

@@ -3,7 +3,7 @@
  *
  * What is wrong with the partition's own books comes back as a sentence; what is wrong inside a table or a
  * value stops the process in that type's own <type>_verify, whose CHECK names it.
- * Tests: test/unit/store_verify_test.c. */
+ * Tests: test/unit/store/store_verify_test.c. */
 #include "store/internal.h"
 
 #include <stdarg.h>

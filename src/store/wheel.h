@@ -17,7 +17,7 @@
  *
  * The first item of a list carries ITEM_WHEEL_HEAD and the slot's number in `previous`.
  * Threading: the partition's holder. Memory: 1.5 KB from the slab from the first TTL until the last one
- * expired or was evicted. Tests: test/unit/wheel_test.c, store_expiry_test.c.
+ * expired or was evicted. Tests: test/unit/store/wheel_test.c, store_expiry_test.c.
  */
 #ifndef WEFT_STORE_WHEEL_H
 #define WEFT_STORE_WHEEL_H

@@ -5,7 +5,7 @@
  *     version   DD_VERSION                        else weft's
  *     others    DD_TAGS (a:b,c:d or a:b c:d), OTEL_RESOURCE_ATTRIBUTES (a=b,c=d), also for the three
  *
- * What is said first here counts. Pure. Tests: test/unit/push_test.c. */
+ * What is said first here counts. Pure. Tests: test/unit/telemetry/push_test.c. */
 #ifndef WEFT_TELEMETRY_IDENTITY_H
 #define WEFT_TELEMETRY_IDENTITY_H
 

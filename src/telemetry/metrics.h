@@ -8,7 +8,7 @@
  *     while (metric_next(snapshot, id, &series)) …
  *
  * With 64 shards and every command in use there are fewer than 3,000 series, buckets included.
- * Tests: test/blackbox/metrics_test.py. */
+ * Tests: test/blackbox/telemetry/metrics_test.py. */
 #ifndef WEFT_TELEMETRY_METRICS_H
 #define WEFT_TELEMETRY_METRICS_H
 

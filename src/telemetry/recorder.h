@@ -8,7 +8,7 @@
  *
  * Each scale is a ring. The actor writes; any thread reads, without a lock: it looks afterwards whether the
  * writer has come round meanwhile, and leaves out what that may have touched. Memory is reserved at once, and
- * touched row by row. Tests: test/unit/recorder_test.c. */
+ * touched row by row. Tests: test/unit/telemetry/recorder_test.c. */
 #ifndef WEFT_TELEMETRY_RECORDER_H
 #define WEFT_TELEMETRY_RECORDER_H
 

@@ -9,7 +9,7 @@
  *     the questions that shards hand in (shard/scatter.c).
  *  O3 What it keeps has a bound, whatever receivers do; what does not fit is dropped and counted.
  *
- * Tests: test/blackbox/metrics_test.py; the simulator with --telemetry. */
+ * Tests: test/blackbox/telemetry/metrics_test.py; the simulator with --telemetry. */
 #ifndef WEFT_TELEMETRY_TELEMETRY_H
 #define WEFT_TELEMETRY_TELEMETRY_H
 

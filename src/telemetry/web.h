@@ -15,7 +15,7 @@
  *     granted, and no Origin but the console's own.
  *  W3 There are no cookies and no tokens: every request logs in by itself.
  *
- * Tests: test/blackbox/http_test.py, prometheus_test.py. */
+ * Tests: test/blackbox/telemetry/http_test.py, prometheus_test.py. */
 #ifndef WEFT_TELEMETRY_WEB_H
 #define WEFT_TELEMETRY_WEB_H
 

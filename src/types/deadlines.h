@@ -4,7 +4,7 @@
  *
  * Cost: 12 bytes each; adding what is due last O(1), anything else O(log4 n) moves. Adding returns false for
  * want of memory and has then changed nothing; nothing else fails. Lives in roots: position independent, zero
- * is empty. Threading: the slab's owner. Tests: test/unit/deadlines_test.c.
+ * is empty. Threading: the slab's owner. Tests: test/unit/types/deadlines_test.c.
  */
 #ifndef WEFT_TYPES_DEADLINES_H
 #define WEFT_TYPES_DEADLINES_H

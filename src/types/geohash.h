@@ -10,7 +10,8 @@
  * The cells, their order and every rounding are Redis's, since clients see them: unsorted results come in
  * this order. Longitude 180 is the one place with more than 52 bits.
  *
- * Pure functions, any thread. Tests: test/unit/geohash_test.c, and test/differential beside a real Redis. */
+ * Pure functions, any thread.
+ * Tests: test/unit/types/geohash_test.c, and test/differential beside a real Redis. */
 #ifndef WEFT_TYPES_GEOHASH_H
 #define WEFT_TYPES_GEOHASH_H
 

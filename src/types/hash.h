@@ -24,7 +24,7 @@
  * A fresh area is HASH_EMPTY_AREA zero bytes. Slices handed out live until the next change of the hash or its
  * item; slices given to a mutator must not point into the hash. At most 2^32 - 1 fields. Mutators return
  * VALUE_OK or VALUE_NO_MEMORY (then nothing has changed); removing and shortening never fail. Pure;
- * threading: whoever holds the slab. Tests: test/unit/hash_test.c.
+ * threading: whoever holds the slab. Tests: test/unit/types/hash_test.c.
  */
 #ifndef WEFT_TYPES_HASH_H
 #define WEFT_TYPES_HASH_H

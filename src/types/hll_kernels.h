@@ -1,7 +1,7 @@
 /* The loops over all registers of a HyperLogLog, portable and for AVX2. Pure.
  *
  * `registers` has a byte below 64 for each of the HLL_REGISTERS. `packed` has 6 bits for each, and follows
- * the header of a dense string, which may be read too. Tests: test/unit/vector_test.c. */
+ * the header of a dense string, which may be read too. Tests: test/unit/base/vector_test.c. */
 #ifndef WEFT_TYPES_HLL_KERNELS_H
 #define WEFT_TYPES_HLL_KERNELS_H
 

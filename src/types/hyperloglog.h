@@ -13,8 +13,8 @@
  * algorithms for HyperLogLog sketches", 2017).
  *
  * Strings come from clients, who can write anything: every function takes any string that hll_is() and says
- * when it is corrupt. Pure functions, any thread. Tests: test/unit/hyperloglog_test.c, and test/differential
- * beside a real Redis. */
+ * when it is corrupt. Pure functions, any thread.
+ * Tests: test/unit/types/hyperloglog_test.c, and test/differential beside a real Redis. */
 #ifndef WEFT_TYPES_HYPERLOGLOG_H
 #define WEFT_TYPES_HYPERLOGLOG_H
 

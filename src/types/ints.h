@@ -4,7 +4,7 @@
  *
  * The area's length is exact. A fresh area is two bytes: the tag and a width of 2. Look-up: binary search;
  * insertion and removal move the tail (an area is a few KiB at most). Insertion returns false for want of
- * memory and has then changed nothing. Pure. Tests: test/unit/set_test.c.
+ * memory and has then changed nothing. Pure. Tests: test/unit/types/set_test.c.
  */
 #ifndef WEFT_TYPES_INTS_H
 #define WEFT_TYPES_INTS_H

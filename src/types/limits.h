@@ -13,7 +13,7 @@
  * ENCODING shows (Redis's, and configured), the slab's classes.
  *
  * The struct is global, like the chosen mutant (base/mutant.h), and exists in that build only. Tests: who
- * includes test/unit/drawn_limits.h. */
+ * includes test/unit/support/drawn_limits.h. */
 #ifndef WEFT_TYPES_LIMITS_H
 #define WEFT_TYPES_LIMITS_H
 

@@ -4,7 +4,7 @@
  * the end of the chunk before it, in a new chunk. In the middle of a full chunk it first splits that one at
  * the index, a step that changes no element, so that failing afterwards still leaves the list what it was.
  * The large form comes from the small one in the same way: first the same elements in one chunk, then the
- * change. Tests: test/unit/list_test.c.
+ * change. Tests: test/unit/types/list_test.c.
  */
 #include "types/list.h"
 

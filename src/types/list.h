@@ -15,7 +15,7 @@
  * Indices are 0-based from the head and checked by the caller. Slices handed out live until the next change
  * of the list or its item; slices given to a mutator must not point into the list. At most 2^32 - 1 elements.
  * Mutators return VALUE_OK or VALUE_NO_MEMORY (then the list holds what it held); removing never fails.
- * Pure; threading: whoever holds the slab. Tests: test/unit/list_test.c.
+ * Pure; threading: whoever holds the slab. Tests: test/unit/types/list_test.c.
  */
 #ifndef WEFT_TYPES_LIST_H
 #define WEFT_TYPES_LIST_H

@@ -1,4 +1,5 @@
-/* list_chunk: entries and chunks of a list (layout and contract: list_chunk.h). Tests: test/unit/list_test.c.
+/* list_chunk: entries and chunks of a list (layout and contract: list_chunk.h).
+ * Tests: test/unit/types/list_test.c.
  */
 #include "types/list_chunk.h"
 #include "base/number.h"

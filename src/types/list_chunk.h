@@ -24,7 +24,7 @@
  * Offsets count from the chunk's start. A small list is a bare run of entries in its key's item (list.c); the
  * entry functions serve both.
  *
- * Nothing here but chunk_new, chunk_new_big and chunk_regrow allocates. Tests: test/unit/list_test.c.
+ * Nothing here but chunk_new, chunk_new_big and chunk_regrow allocates. Tests: test/unit/types/list_test.c.
  */
 #ifndef WEFT_TYPES_LIST_CHUNK_H
 #define WEFT_TYPES_LIST_CHUNK_H

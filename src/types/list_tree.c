@@ -1,7 +1,8 @@
 /* list_tree: counted B+tree over a list's chunks (layout, invariants and contract: list_tree.h).
  *
  * A full node splits in halves, but at the edges of the tree, where pushes come in, it stays whole and the
- * newcomer begins a node of its own: a list built by pushes has full nodes. Tests: test/unit/list_test.c.
+ * newcomer begins a node of its own: a list built by pushes has full nodes.
+ * Tests: test/unit/types/list_test.c.
  */
 #include "types/list_tree.h"
 

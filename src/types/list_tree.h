@@ -11,7 +11,7 @@
  *  3. cap is a multiple of LIST_NODE_STEP, count <= cap <= LIST_NODE_MAX.
  *
  * list_tree_insert reserves first; removal never fails (merging is given up when there is no memory). Cost:
- * O(log n), three levels for a million elements of 20 bytes. Tests: test/unit/list_test.c.
+ * O(log n), three levels for a million elements of 20 bytes. Tests: test/unit/types/list_test.c.
  */
 #ifndef WEFT_TYPES_LIST_TREE_H
 #define WEFT_TYPES_LIST_TREE_H

@@ -12,7 +12,7 @@
  * insertion and deletion move the tail (a blob is about VALUE_PACKED_MAX bytes at most). Offsets and entries
  * handed out are good until the next change of the area. Slices given to a mutator must not point into the
  * area. Mutators return false only for want of memory and have then changed nothing. Pure. Tests:
- * test/unit/packed_test.c.
+ * test/unit/types/packed_test.c.
  */
 #ifndef WEFT_TYPES_PACKED_H
 #define WEFT_TYPES_PACKED_H

@@ -21,7 +21,7 @@
  * A fresh area is SET_EMPTY_AREA zero bytes. Slices handed out live until the next change of the set or its
  * item, or as long as the caller's scratch space; slices given to a mutator must not point into the set. At
  * most 2^32 - 1 members. Mutators return VALUE_OK or VALUE_NO_MEMORY (then nothing has changed); removing
- * never fails. Pure; threading: whoever holds the slab. Tests: test/unit/set_test.c.
+ * never fails. Pure; threading: whoever holds the slab. Tests: test/unit/types/set_test.c.
  */
 #ifndef WEFT_TYPES_SET_H
 #define WEFT_TYPES_SET_H

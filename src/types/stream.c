@@ -3,7 +3,7 @@
  * Chunk and directory carry their own sizes. A chunk's `begin` moves up as entries leave at the front, so
  * that trimming moves nothing. An append reserves in this order: the small form becomes a large one with the
  * same entries, the directory gets a free slot, the chunk is made; failing at any of these leaves the same
- * stream. Tests: test/unit/stream_test.c.
+ * stream. Tests: test/unit/types/stream_test.c.
  */
 #include "types/stream.h"
 

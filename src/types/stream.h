@@ -25,7 +25,7 @@
  *
  * A stream may be empty: it still has its last ID, the highest ID deleted and the number of entries ever
  * added; and its consumer groups (types/stream_group.h). Contract of values: types/value.h. Pure. Tests:
- * test/unit/stream_test.c.
+ * test/unit/types/stream_test.c.
  */
 #ifndef WEFT_TYPES_STREAM_H
 #define WEFT_TYPES_STREAM_H

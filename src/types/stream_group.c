@@ -5,7 +5,7 @@
  * trees know them, behind their fields: an item's handle is that of the allocation plus the fields' size. A
  * pending entry is its own item, with its fields behind the member.
  *
- * Tests: test/unit/stream_group_test.c.
+ * Tests: test/unit/types/stream_group_test.c.
  */
 #include "types/stream_group.h"
 

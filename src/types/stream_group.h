@@ -12,7 +12,7 @@
  * Pointers are good until what they point to is removed or the partition is compacted, which happens between
  * commands only. Their scalar fields may be written; names and trees are this module's. Everything is
  * O(log n). What allocates returns NULL or VALUE_NO_MEMORY and has then changed nothing; removing never
- * fails. Pure; threading: whoever holds the slab. Tests: test/unit/stream_group_test.c.
+ * fails. Pure; threading: whoever holds the slab. Tests: test/unit/types/stream_group_test.c.
  */
 #ifndef WEFT_TYPES_STREAM_GROUP_H
 #define WEFT_TYPES_STREAM_GROUP_H

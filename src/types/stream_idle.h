@@ -1,7 +1,7 @@
 /* stream_idle: pending entries in the order in which XREADGROUP CLAIM takes them: released ones as they were
  * released, then the others by delivery time and ID. There is no index for that order, which would cost
  * memory in every group, so a search reads the whole tree. A group's `earliest_ms` spares most searches that
- * would find nothing. Pure. Tests: test/blackbox/stream_newer_test.py. */
+ * would find nothing. Pure. Tests: test/blackbox/commands/stream_newer_test.py. */
 #ifndef WEFT_TYPES_STREAM_IDLE_H
 #define WEFT_TYPES_STREAM_IDLE_H
 

@@ -7,7 +7,7 @@
  *
  * Nothing here expires or evicts: store/mutate/mutate_producers.h does. Pointers are good until what they
  * point to is removed or the partition is compacted. Everything is O(log n). Pure; threading: whoever holds
- * the slab. Tests: test/unit/stream_producers_test.c. */
+ * the slab. Tests: test/unit/types/stream_producers_test.c. */
 #ifndef WEFT_TYPES_STREAM_PRODUCERS_H
 #define WEFT_TYPES_STREAM_PRODUCERS_H
 

@@ -40,7 +40,7 @@
  * Cost: a look-up of a present item reads the directory word, one bucket (two or three in ~7 % of the cases
  * at high load) and the item; ~5 ns when all is in the cache. Threading: the slab's owner. A table is
  * position independent (no pointers) and may be copied with memcpy as long as only one copy is used.
- * Tests: test/unit/table_test.c.
+ * Tests: test/unit/types/table_test.c.
  */
 #ifndef WEFT_TYPES_TABLE_H
 #define WEFT_TYPES_TABLE_H

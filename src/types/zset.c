@@ -5,7 +5,7 @@
  *  2. root.bytes is what items, table and tree take in the slab.
  *
  * A set never goes back to the small form. Adding reserves in the order item, table, tree; each step undoes
- * those before it. Tests: test/unit/zset_test.c.
+ * those before it. Tests: test/unit/types/zset_test.c.
  */
 #include "types/zset_form.h"
 #include "base/hash.h"

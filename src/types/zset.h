@@ -17,7 +17,7 @@
  * Slices handed out live until the next change of the set or its item; slices given to a mutator must not
  * point into the set. Mutators return VALUE_OK or VALUE_NO_MEMORY (then nothing has changed); removing never
  * fails. Cost: O(log n) where large; 1 M members of 17-20 bytes take about 49 bytes each, all in. Pure;
- * threading: whoever holds the slab. Tests: test/unit/zset_test.c.
+ * threading: whoever holds the slab. Tests: test/unit/types/zset_test.c.
  */
 #ifndef WEFT_TYPES_ZSET_H
 #define WEFT_TYPES_ZSET_H

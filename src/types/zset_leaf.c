@@ -3,7 +3,7 @@
  * Changing a leaf's base or coarsening its codes is arithmetic on the codes alone: with the old base a
  * multiple of 1 << old shift, and the new one of 1 << new shift >= old shift, the low bits that the old codes
  * do not hold cannot matter. Only leaf_refine reads items, and it runs when a leaf is split or merged, not
- * when it is searched. Nothing here allocates or fails. Tests: test/unit/zset_tree_test.c.
+ * when it is searched. Nothing here allocates or fails. Tests: test/unit/types/zset_tree_test.c.
  */
 #include "types/zset_node.h"
 

@@ -1,5 +1,5 @@
 /* zset_range: the questions a sorted set answers about places: spans by score and by member, walking,
- * scanning (contract: zset.h). Nothing here changes a set. Tests: test/unit/zset_test.c.
+ * scanning (contract: zset.h). Nothing here changes a set. Tests: test/unit/types/zset_test.c.
  */
 #include "types/zset_form.h"
 

@@ -3,7 +3,7 @@
  *
  * A search halves the orders of an inner node, then, only where several children begin with the very same
  * score, their first members. In the leaf it halves the codes and reads items only where codes are equal.
- * Tests: test/unit/zset_tree_test.c.
+ * Tests: test/unit/types/zset_tree_test.c.
  */
 #include "types/table.h"
 #include "types/zset_node.h"

@@ -13,7 +13,7 @@
  * Cost: O(log n) for everything but iteration; about 6 bytes per element beside the item itself.
  * Failure: insert and update reserve first; when they return false (out of memory) nothing has changed.
  * Removal never fails. Any mutation ends the life of every zset_tree_pos.
- * Threading: whoever holds the slab. Tests: test/unit/zset_tree_test.c.
+ * Threading: whoever holds the slab. Tests: test/unit/types/zset_tree_test.c.
  */
 #ifndef WEFT_TYPES_ZSET_TREE_H
 #define WEFT_TYPES_ZSET_TREE_H

@@ -12,7 +12,7 @@
  * A score update that leaves the element in its leaf moves it there, without allocation. Otherwise the
  * element enters its new place first (which may fail) and leaves the old one by rank: by then its item holds
  * the new score, so the old place could not be found by comparing. The two leaves are different ones, hence
- * nothing that the insertion reads lies in the old one. Tests: test/unit/zset_tree_test.c.
+ * nothing that the insertion reads lies in the old one. Tests: test/unit/types/zset_tree_test.c.
  */
 #include "types/value.h"
 #include "types/zset_node.h"

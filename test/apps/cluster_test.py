@@ -16,7 +16,7 @@ import sys
 import tempfile
 import time
 
-from run import install  # first: it adds test/blackbox to the path
+from run import install  # first: it adds test/support to the path
 
 from harness import Skip, Suite, equal, true, wait_until
 from homes import homed, insist, others, wait_home

@@ -28,7 +28,7 @@ import tempfile
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [os.path.join(HERE, '..', 'blackbox'), os.path.join(HERE, '..', 'tcl')]
+sys.path[:0] = [os.path.join(HERE, '..', 'support'), os.path.join(HERE, '..', 'tcl')]
 import server as servers  # noqa: E402
 import suite  # noqa: E402
 

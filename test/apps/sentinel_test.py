@@ -11,7 +11,7 @@ import sys
 from unittest import mock
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [os.path.join(HERE, '..', 'blackbox'), os.path.join(HERE, '..', 'clients')]
+sys.path[:0] = [os.path.join(HERE, '..', 'support'), os.path.join(HERE, '..', 'clients')]
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
 from node_test import install  # noqa: E402

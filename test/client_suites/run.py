@@ -22,7 +22,7 @@ import sys
 from xml.etree import ElementTree
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [os.path.dirname(HERE), os.path.join(os.path.dirname(HERE), 'blackbox')]
+sys.path[:0] = [os.path.dirname(HERE), os.path.join(os.path.dirname(HERE), 'support')]
 import debian_archive  # noqa: E402
 import libraries  # noqa: E402
 import server as servers  # noqa: E402

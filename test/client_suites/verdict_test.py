@@ -3,7 +3,7 @@
 import os
 import sys
 
-sys.path.append(os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'blackbox'))
+sys.path.append(os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 from harness import Suite, equal  # noqa: E402
 from verdict import FAILED, PASSED, SKIPPED, compare, read_differences  # noqa: E402
 

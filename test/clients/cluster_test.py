@@ -11,7 +11,7 @@ import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, '..', 'blackbox'))
+sys.path.insert(0, os.path.join(HERE, '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import node_test  # noqa: E402
 import redis  # noqa: E402

@@ -13,7 +13,7 @@ import subprocess
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, '..', 'blackbox'))
+sys.path.insert(0, os.path.join(HERE, '..', 'support'))
 import server as servers  # noqa: E402
 
 RUNS = [('ioredis_test.js',), ('node_redis_test.js', '2'), ('node_redis_test.js', '3')]

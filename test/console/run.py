@@ -24,7 +24,7 @@ import threading
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
 import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster  # noqa: E402

@@ -13,7 +13,7 @@ import sys
 
 import versions
 
-sys.path.insert(0, __file__.rsplit('/', 2)[0] + '/blackbox')
+sys.path.insert(0, __file__.rsplit('/', 2)[0] + '/support')
 from resp import show  # noqa: E402
 
 CLOCK_LAG_MS = 100    # a server may have read its clock that long before it read our command

@@ -1,7 +1,7 @@
 """The stream commands of Redis 8.2 to 8.8, for `run.py --peer redis88`.
 
 Replies that hold times or generated IDs cannot be compared word for word. So XREADGROUP CLAIM appears here only where
-it claims nothing, and XADD IDMP only where it fails; test/blackbox/stream_newer_test.py compares the rest.
+it claims nothing, and XADD IDMP only where it fails; test/blackbox/commands/stream_newer_test.py compares the rest.
 """
 TABLES = {'redis88': '''
 stream 3 XADD <x> [NOMKSTREAM] (KEEPREF|DELREF|ACKED) [(MAXLEN|MINID) [=] <slen>] <sid> <m> <v>

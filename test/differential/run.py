@@ -23,7 +23,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
 
 import commands  # noqa: E402
 import compare  # noqa: E402

@@ -1,5 +1,5 @@
-/* disk: a folder on a disk whose power can be cut. It remembers what has been synced; blackbox/disk.py cuts the
- * power, which brings back that much and no more.
+/* disk: a folder on a disk whose power can be cut. It remembers what has been synced; support/disk.py cuts
+ * the power, which brings back that much and no more.
  *
  *   FOLDER/now         what everybody sees
  *   FOLDER/data/INO    content of now's file with this inode number, as of its last sync

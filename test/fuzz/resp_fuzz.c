@@ -1,10 +1,10 @@
-/* Request parser, as a session uses it (test/unit/resp_turns.h): the first four bytes choose limits, how
+/* Request parser, as a session uses it (test/unit/resp/resp_turns.h): the first four bytes choose limits, how
  * the stream is cut into turns and how often a command has to wait and is parsed again. Whatever the rest
  * is, this must give the same commands and the same error as the whole stream at once, and no argument may
  * lie outside the bytes received. */
 #include "base/hash.h"
 #include "base/prng.h"
-#include "test/unit/resp_turns.h"
+#include "test/unit/resp/resp_turns.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

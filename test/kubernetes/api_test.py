@@ -20,7 +20,7 @@ import tempfile
 import time
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path[:0] = [os.path.join(TESTS, name) for name in ('blackbox', 'docs')]
+sys.path[:0] = [os.path.join(TESTS, name) for name in ('support', 'docs')]
 import manual  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402

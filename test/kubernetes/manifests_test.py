@@ -15,7 +15,7 @@ import sys
 
 import yaml
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 import server as servers  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
 from manifests import (HERE, OVERLAYS, ROOT, container_of, find, pod_of, port_of, render, render_own,  # noqa: E402

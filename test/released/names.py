@@ -3,7 +3,7 @@ import contextlib
 import re
 import tempfile
 
-import stored  # noqa: F401 (it puts test/blackbox on the path)
+import stored  # noqa: F401 (it puts test/support on the path)
 import server as servers
 import web
 from cluster import Cluster

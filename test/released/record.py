@@ -18,6 +18,7 @@ import history
 import names
 import stored
 import server as servers
+import suite_paths  # noqa: E402, F401
 from archive_shares_test import archived
 from cluster import Cluster
 from harness import Suite, true, wait_until

@@ -8,6 +8,7 @@ import os
 
 import history
 import stored
+import suite_paths  # noqa: E402, F401
 from archive_shares_test import archived, new_bucket, new_cluster, wait_placed
 from cluster import Cluster
 from harness import Suite, wait_until

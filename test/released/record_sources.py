@@ -5,6 +5,7 @@
 """
 import stored  # noqa: F401 (it finds the black-box modules)
 from harness import Suite
+import suite_paths  # noqa: E402, F401
 from libraries_test import call, load
 from record import DURABLE, pack, save
 

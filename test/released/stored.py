@@ -8,7 +8,7 @@ import sys
 import tarfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
 from harness import equal  # noqa: E402
 
 RELEASES = sorted(os.path.dirname(path) for path in glob.glob('*/names.txt', root_dir=HERE))

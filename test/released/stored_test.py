@@ -12,6 +12,7 @@ import stored
 import server as servers
 from cluster import Cluster
 from harness import Suite, equal, wait_until
+import suite_paths  # noqa: E402, F401
 from home_moves_test import wait_patterns
 from homes import wait_voters
 from placement_test import wait_placed

@@ -31,7 +31,7 @@ import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 sys.path.insert(0, os.path.join(ROOT, 'test', 'differential'))
-sys.path.insert(0, os.path.join(ROOT, 'test', 'blackbox'))
+sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
 import commands as language  # noqa: E402
 import model_scripts  # noqa: E402
 import resp  # noqa: E402

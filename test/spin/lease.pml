@@ -13,7 +13,7 @@
  *   its promise; a home may step down at any time, which covers handovers, and that releases its followers.
  * - A home steps down when its shards have stopped. Its entries are the first of its term and changes of voters.
  * - There is one group, already founded, and one member table. Forgotten nodes may go on, but are no majority.
- * test/unit/lease_test.c runs the C code with clocks, late messages, member tables and several groups.
+ * test/unit/cluster/lease_test.c runs the C code with clocks, late messages, member tables and several groups.
  *
  * Seeded bugs: NO_WAIT a node votes right after a start; VOTES_BOUND ... or while its grant lasts; BREAKS_PROMISE it
  * follows a lower term than it voted for; TRUSTS_AT_ONCE its grants count right after a start; VOTES_EMPTY its vote

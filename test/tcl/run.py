@@ -38,7 +38,7 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
-sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'blackbox'))
+sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
 import homes  # noqa: E402
 import server as servers  # noqa: E402
 import suite  # noqa: E402

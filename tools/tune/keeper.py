@@ -2,7 +2,7 @@
 
 It learns of that from the end of a pipe, so however weft-tune ends, also by SIGKILL, the same code runs. As it makes
 the changes itself, one after the other, none can arrive behind its taking back. It never overwrites a value that
-another client has set. Tests: test/blackbox/tune_node_test.py.
+another client has set. Tests: test/blackbox/config/tune_node_test.py.
 """
 import contextlib
 import json

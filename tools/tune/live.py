@@ -5,7 +5,7 @@ a glance, then a verdict on new windows, and at the end all that was won is trie
 then does anything stay (keeper.py). The node does not know how long its clients wait, so latency is that of PINGs which
 wait in the same turns as their commands do. The guard rails are listed in docs/tuning.md.
 
-Tests: test/blackbox/tune_node_test.py.
+Tests: test/blackbox/config/tune_node_test.py.
 """
 import collections
 import contextlib

@@ -6,7 +6,7 @@
     MONITOR, briefly   skew; lengths of keys, members and written values; keys per MGET; elements per range
 
 Only INFO is needed: what the user may not run leaves a guess, and a comment that says so. Keys and values pass through
-this process; nothing but numbers and the names of commands is written. Tests: test/blackbox/tune_node_test.py.
+this process; nothing but numbers and the names of commands is written. Tests: test/blackbox/config/tune_node_test.py.
 """
 import collections
 import contextlib

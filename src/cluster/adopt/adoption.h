@@ -26,7 +26,7 @@
  *  A3 A key is written in one operation, and so are a partition's changes. A second attempt skips those that
  *     the cluster has from the first.
  *
- * Tests: test/blackbox/adoption_test.py, upgrade_test.py, test/released/stored_test.py. */
+ * Tests: test/blackbox/cluster/adoption_test.py, upgrade_test.py, test/released/stored_test.py. */
 #ifndef WEFT_CLUSTER_ADOPT_ADOPTION_H
 #define WEFT_CLUSTER_ADOPT_ADOPTION_H
 

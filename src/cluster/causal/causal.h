@@ -18,7 +18,7 @@
  * Clients are served only in ORDERED. Only in CATCHING_UP do frames and joins go by partition. No state waits
  * for a peer to serve, so two causal nodes never wait for each other.
  *
- * Tests: test/blackbox/cluster_causal_test.py, the simulator. */
+ * Tests: test/blackbox/cluster/cluster_causal_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_CAUSAL_CAUSAL_H
 #define WEFT_CLUSTER_CAUSAL_CAUSAL_H
 

@@ -6,7 +6,7 @@
  * The checksum also covers the cluster's ID, so what is no token, or another cluster's, is found out. A
  * made-up token can only make its client wait.
  *
- * Pure. Tests: test/unit/cluster_token_test.c. */
+ * Pure. Tests: test/unit/cluster/cluster_token_test.c. */
 #ifndef WEFT_CLUSTER_CAUSAL_TOKEN_H
 #define WEFT_CLUSTER_CAUSAL_TOKEN_H
 

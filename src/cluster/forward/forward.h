@@ -24,7 +24,7 @@
  *  F4 A client has one window, which is bounded in commands and bytes. No window begins, and no proxy
  *     replies, on a congested link.
  *
- * Tests: test/blackbox/forwarding_test.py. */
+ * Tests: test/blackbox/placement/forwarding_test.py. */
 #ifndef WEFT_CLUSTER_FORWARD_FORWARD_H
 #define WEFT_CLUSTER_FORWARD_FORWARD_H
 

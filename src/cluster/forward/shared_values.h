@@ -5,7 +5,7 @@
  *
  * The copies count towards `maxmemory`. They belong to the node, because a client may outlive its shard.
  *
- * Tests: test/blackbox/large_values_test.py. */
+ * Tests: test/blackbox/clients/large_values_test.py. */
 #ifndef WEFT_CLUSTER_FORWARD_SHARED_VALUES_H
 #define WEFT_CLUSTER_FORWARD_SHARED_VALUES_H
 

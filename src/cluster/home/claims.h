@@ -8,7 +8,7 @@
  * All tables have a fixed size. A newer hash replaces an older one, so a rare conflict among very many other
  * claims may be missed. Hashes have 48 bits, so false conflicts are negligible.
  *
- * Tests: test/unit/cluster_claims_test.c, test/blackbox/claims_test.py. */
+ * Tests: test/unit/cluster/cluster_claims_test.c, test/blackbox/home/claims_test.py. */
 #ifndef WEFT_CLUSTER_HOME_CLAIMS_H
 #define WEFT_CLUSTER_HOME_CLAIMS_H
 

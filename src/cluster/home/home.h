@@ -17,7 +17,7 @@
  * Bounds: the ring has a quarter of `cluster-backlog-size`. Commands wait while HOME_WINDOW_BYTES are not
  * committed, and so much may be on its way to a follower.
  *
- * Tests: test/blackbox/home_test.py, the simulator. */
+ * Tests: test/blackbox/home/home_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_HOME_HOME_H
 #define WEFT_CLUSTER_HOME_HOME_H
 

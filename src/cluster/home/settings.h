@@ -2,7 +2,7 @@
  *
  *     settings   format u8 | group u64 | term u64 | index | patterns | next | agreed      texts have a length
  *
- * Pure. Tests: test/unit/home_settings_test.c. */
+ * Pure. Tests: test/unit/cluster/home_settings_test.c. */
 #ifndef WEFT_CLUSTER_HOME_SETTINGS_H
 #define WEFT_CLUSTER_HOME_SETTINGS_H
 

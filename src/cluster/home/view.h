@@ -5,7 +5,7 @@
  *  - a value from CONFIG SET that the home has not taken up yet, whose keys are moving already;
  *  - without settings, its configured value, whose keys are moving too.
  *
- * Any thread. Tests: test/blackbox/home_moves_test.py. */
+ * Any thread. Tests: test/blackbox/home/home_moves_test.py. */
 #ifndef WEFT_CLUSTER_HOME_VIEW_H
 #define WEFT_CLUSTER_HOME_VIEW_H
 

@@ -16,7 +16,7 @@
  *
  * Any thread. Each partition has a readers-writer lock, for which nobody waits long: a read that does not get
  * it is forwarded, and a change that does not get it voids the whole partition.
- * Tests: test/blackbox/hot_replicas_test.py. */
+ * Tests: test/blackbox/placement/hot_replicas_test.py. */
 #ifndef WEFT_CLUSTER_HOT_COPIES_H
 #define WEFT_CLUSTER_HOT_COPIES_H
 

@@ -42,7 +42,7 @@
  *  4. Compaction leaves out a member only after the side table has outgrown the backlog size.
  *  5. This node raises the table's `rules` only to a protocol that all members speak (protocol.h).
  *
- * One thread at a time. Tests: test/unit/membership_*_test.c. */
+ * One thread at a time. Tests: test/unit/cluster/membership_*_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
 #define WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
 

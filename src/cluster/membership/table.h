@@ -12,7 +12,7 @@
  * Format 3 needs PROTOCOL_0_3, and has the factor, the rules and each entry's protocol and release. Otherwise
  * a table has format 2, and the factor, once one has been set. An entry has its other optional parts if flags
  * 8, 32 and 64 are set. Numbers without a width are varints. Pure. Tests:
- * test/unit/membership_table_test.c. */
+ * test/unit/cluster/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 #define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 

@@ -11,7 +11,7 @@
  * While the cluster is *partial*, a peer gets only the batches of partitions that it takes, and a position is
  * complete on a node that has the origin's changes to those partitions.
  *
- * Tests: test/blackbox/placement_test.py. */
+ * Tests: test/blackbox/placement/placement_test.py. */
 #ifndef WEFT_CLUSTER_PLACEMENT_SPREAD_H
 #define WEFT_CLUSTER_PLACEMENT_SPREAD_H
 

@@ -4,7 +4,7 @@
  * master, and clients then ask the next one, which may be on the majority's side. Without home keys a node
  * names itself. Witnesses are never named. All functions run on a shard's thread.
  *
- * Tests: test/blackbox/sentinel_test.py, test/apps/sentinel_test.py. */
+ * Tests: test/blackbox/cluster/sentinel_test.py, test/apps/sentinel_test.py. */
 #ifndef WEFT_CLUSTER_SENTINEL_SENTINEL_H
 #define WEFT_CLUSTER_SENTINEL_SENTINEL_H
 

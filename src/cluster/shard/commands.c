@@ -1,5 +1,5 @@
 /* CLUSTER MEET and FORGET, and the names of nodes (names.h).
- * Tests: test/blackbox/cluster_test.py, links_test.py. */
+ * Tests: test/blackbox/cluster/cluster_test.py, links_test.py. */
 #include "cluster/shard/names.h"
 
 #include <inttypes.h>

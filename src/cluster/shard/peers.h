@@ -5,7 +5,7 @@
  * other nodes' changes, runs repairs, checks reports and compacts. So whatever arrives wakes blocked clients,
  * fires events, and reaches the WAL and Redis replicas.
  *
- * Functions with a shard run on its thread. Tests: test/blackbox/cluster_test.py, the simulator. */
+ * Functions with a shard run on its thread. Tests: test/blackbox/cluster/cluster_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_SHARD_PEERS_H
 #define WEFT_CLUSTER_SHARD_PEERS_H
 

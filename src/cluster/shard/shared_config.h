@@ -9,7 +9,7 @@
  * The note tells the next start that nobody has edited that line (enum config_author). Its value then counts
  * only for a cluster that has none, such as one that has restarted without persistence.
  *
- * Any thread. Tests: test/blackbox/shared_config_test.py. */
+ * Any thread. Tests: test/blackbox/cluster/shared_config_test.py. */
 #ifndef WEFT_CLUSTER_SHARD_SHARED_CONFIG_H
 #define WEFT_CLUSTER_SHARD_SHARED_CONFIG_H
 

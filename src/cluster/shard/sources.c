@@ -8,7 +8,7 @@
  * They travel with forwarded commands (transit.h), and a change is sent by the command that makes it. The
  * receiver holds later commands back until shard 0 has merged it, so a forwarded FCALL finds its library.
  *
- * Tests: test/blackbox/libraries_test.py. */
+ * Tests: test/blackbox/scripting/libraries_test.py. */
 #include "cluster/shard/peers.h"
 
 #include "persist/shard/load.h"

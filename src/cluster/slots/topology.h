@@ -6,7 +6,7 @@
  *
  * A server without cluster-node-id is the primary of every slot. All functions run on a shard's thread.
  *
- * Tests: test/blackbox/slots_test.py, test/clients/cluster_test.py. */
+ * Tests: test/blackbox/cluster/slots_test.py, test/clients/cluster_test.py. */
 #ifndef WEFT_CLUSTER_SLOTS_TOPOLOGY_H
 #define WEFT_CLUSTER_SLOTS_TOPOLOGY_H
 

@@ -10,7 +10,7 @@
  * that change. A change's vector may be folded (crdt/lattice/context.h).
  *
  * Pure. What is read comes from another machine, and is validated whole. Tests:
- * test/unit/cluster_frame_test.c. */
+ * test/unit/cluster/cluster_frame_test.c. */
 #ifndef WEFT_CLUSTER_STREAM_FRAME_H
 #define WEFT_CLUSTER_STREAM_FRAME_H
 

@@ -11,7 +11,7 @@
  * origin has made before that time. The positions name each running origin that it knows, even at 0.
  *
  * A report is immutable; only the cluster thread counts its references. Pure. Tests:
- * test/unit/cluster_frame_test.c. */
+ * test/unit/cluster/cluster_frame_test.c. */
 #ifndef WEFT_CLUSTER_STREAM_VECTORS_H
 #define WEFT_CLUSTER_STREAM_VECTORS_H
 

@@ -11,7 +11,7 @@
  * A shard reports a change as applied before it commits it to the WAL, but in the same iteration. That is the
  * reason for COMMITTING.
  *
- * The cluster thread only. Tests: test/blackbox/waitaof_test.py. */
+ * The cluster thread only. Tests: test/blackbox/persistence/waitaof_test.py. */
 #ifndef WEFT_CLUSTER_STREAM_WAL_SYNC_H
 #define WEFT_CLUSTER_STREAM_WAL_SYNC_H
 

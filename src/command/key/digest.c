@@ -1,5 +1,6 @@
 /* Digests; see digest.h. Two ways to take a piece of data in: `mix` keeps the order of pieces, `blend`
- * (exclusive or) does not. Tests: test/blackbox/server_commands_test.py compares with a real Redis. */
+ * (exclusive or) does not.
+ * Tests: test/blackbox/commands/server_commands_test.py compares with a real Redis. */
 #include "command/key/digest.h"
 #include "store/home.h"
 

@@ -1,6 +1,6 @@
 /* DUMP and RESTORE: values in Redis's own payload format, to and from a real Redis. The format is the store's
  * matter (store/rdb/rdb.h); here are arguments, order of checks and replies. Compared with a real Redis by
- * test/blackbox/dump_test.py. */
+ * test/blackbox/commands/dump_test.py. */
 #include "command/command.h"
 #include "command/losses.h"
 #include "store/usage.h"

@@ -15,7 +15,7 @@
  * which of the two tables it is in.
  *
  * The dispatcher reads the low byte and runs the command where that partition is. Compared with a real Redis
- * by test/differential; test/unit/command_scan_test.c.
+ * by test/differential; test/unit/command/command_scan_test.c.
  */
 #include "command/command.h"
 

@@ -10,7 +10,7 @@
  *  2. A call must not end before scan_cursor_advances(): otherwise such an element alone could satisfy
  *     COUNT 1, and the client would get its own cursor back for ever.
  *
- * Tests: test/unit/command_scan_test.c, test/scripts/cursors.script. */
+ * Tests: test/unit/command/command_scan_test.c, test/scripts/cursors.script. */
 #ifndef WEFT_COMMAND_KEY_SCAN_CURSOR_H
 #define WEFT_COMMAND_KEY_SCAN_CURSOR_H
 

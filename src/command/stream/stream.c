@@ -1,5 +1,5 @@
 /* Streams: adding, trimming, deleting, ranges, XSETID. Values change through store/mutate/mutate_stream.h
- * only. Compared with a real Redis by test/blackbox/stream_test.py. */
+ * only. Compared with a real Redis by test/blackbox/commands/stream_test.py. */
 #include "command/stream/stream.h"
 
 #include "store/mutate/mutate_producers.h"

@@ -1,5 +1,5 @@
 /* XCLAIM and XAUTOCLAIM: pending entries get another consumer. Entries that the stream has lost meanwhile are
- * settled on the way. Compared with a real Redis by test/blackbox/stream_group_test.py. */
+ * settled on the way. Compared with a real Redis by test/blackbox/commands/stream_group_test.py. */
 #include "command/stream/stream.h"
 #include "base/mutant.h"
 #include "store/mutate/mutate_group.h"

@@ -1,5 +1,5 @@
 /* Consumer groups: XGROUP, XACK, XPENDING. What claims entries is in stream_claim.c, what reads them in
- * stream_read.c. Compared with a real Redis by test/blackbox/stream_group_test.py. */
+ * stream_read.c. Compared with a real Redis by test/blackbox/commands/stream_group_test.py. */
 #include "command/stream/stream.h"
 #include "store/mutate/mutate_group.h"
 

@@ -1,5 +1,5 @@
 /* XINFO: what there is to say about a stream, its groups and their consumers. Compared with a real Redis by
- * test/blackbox/stream_group_test.py. */
+ * test/blackbox/commands/stream_group_test.py. */
 #include "command/stream/stream.h"
 #include "store/mutate/mutate_producers.h"
 

@@ -1,5 +1,5 @@
 /* XREAD and XREADGROUP. All arguments, keys and groups are checked before the first entry is delivered.
- * Compared with a real Redis by test/blackbox/stream_group_test.py. */
+ * Compared with a real Redis by test/blackbox/commands/stream_group_test.py. */
 #include "command/stream/stream.h"
 
 #include <stdlib.h>

@@ -2,7 +2,8 @@
  *
  * All operations are parsed before the first one runs. Then the string is made long enough for all of them,
  * as Redis does it, and each runs on the up to nine bytes it touches. After the first growth nothing needs
- * memory any more. Compared with a real Redis by test/differential and test/blackbox/string_test.py. */
+ * memory any more. Compared with a real Redis by test/differential and
+ * test/blackbox/commands/string_test.py. */
 #include "command/string/bitmap.h"
 
 #include "base/mutant.h"

@@ -1,6 +1,6 @@
 /* Bits of strings: SETBIT GETBIT BITCOUNT BITPOS BITOP; BITFIELD is in bitfield.c. Bit 0 is the highest of
  * the first byte. Ranges, order of checks and texts are Redis's. Compared with a real Redis by
- * test/differential and test/blackbox/string_test.py. */
+ * test/differential and test/blackbox/commands/string_test.py. */
 #include "command/string/bitmap.h"
 
 #include <stdlib.h>

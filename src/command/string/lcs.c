@@ -1,7 +1,7 @@
 /* LCS: the longest common subsequence of two strings, as text, length, or matching ranges. The classic table
  * of lengths; which of several longest ones is found, and where ranges are cut, follows from the order of the
  * walk back, which therefore is Redis's. O(a * b) time and 4 bytes each; the table's size is bounded by
- * proto-max-bulk-len. Compared with a real Redis by test/blackbox/string_test.py. */
+ * proto-max-bulk-len. Compared with a real Redis by test/blackbox/commands/string_test.py. */
 #include "command/command.h"
 
 #include <stdlib.h>

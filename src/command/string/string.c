@@ -1,6 +1,6 @@
 /* Strings: GET, SET and their kin (LCS: lcs.c, bits: bitmap.c). Values are read with entry_string() and
  * changed by the string mutators only. Order of checks and texts are Redis's. Compared with a real Redis by
- * test/differential and test/blackbox/string_test.py. */
+ * test/differential and test/blackbox/commands/string_test.py. */
 #include "command/command.h"
 
 #include "base/mutant.h"

@@ -10,7 +10,7 @@
  *
  * With first alias 1 it begins a new table, as after each restart. Other payloads: crdt/partition/durable.h.
  *
- * Threading: whoever holds the partition. Tests: test/unit/crdt_journal_test.c. */
+ * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_journal_test.c. */
 #ifndef WEFT_CRDT_JOURNAL_JOURNAL_H
 #define WEFT_CRDT_JOURNAL_JOURNAL_H
 

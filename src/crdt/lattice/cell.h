@@ -6,7 +6,7 @@
  * tombstone. What a client sees is a function of the entries alone (show.h).
  *
  * Pure. Payloads are borrowed: a cell owns only its array, and whatever a join or a fold has computed. If it
- * runs out of memory it sets `failed`, and is of no further use. Tests: test/unit/lattice_test.c. */
+ * runs out of memory it sets `failed`, and is of no further use. Tests: test/unit/crdt/lattice_test.c. */
 #ifndef WEFT_CRDT_LATTICE_CELL_H
 #define WEFT_CRDT_LATTICE_CELL_H
 

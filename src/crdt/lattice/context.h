@@ -8,7 +8,7 @@
  * exactly. Otherwise it cannot read the context, and gets the change by a repair. So a sender may fold any
  * entries, but should fold only those that others have too and that no longer change.
  *
- * An encoded vector is a context without a fold. Pure. Tests: test/unit/crdt_context_test.c. */
+ * An encoded vector is a context without a fold. Pure. Tests: test/unit/crdt/crdt_context_test.c. */
 #ifndef WEFT_CRDT_LATTICE_CONTEXT_H
 #define WEFT_CRDT_LATTICE_CONTEXT_H
 

@@ -6,7 +6,7 @@
  *     | ms since DOT_EPOCH_MS: 41 bits | ticks: 11 bits | alias of the origin: 12 bits |
  *
  * Aliases are local to a node. Dots are ordered by time, then by the origin's ID, never by its alias. 0 is no
- * dot, and comes before all. Tests: test/unit/lattice_test.c. */
+ * dot, and comes before all. Tests: test/unit/crdt/lattice_test.c. */
 #ifndef WEFT_CRDT_LATTICE_DOT_H
 #define WEFT_CRDT_LATTICE_DOT_H
 

@@ -10,7 +10,7 @@
  * Changes, keys, summaries and vectors are encoded with the aliases of the node that made them. The receiver
  * passes them through crdt_localize() first, which also validates them.
  *
- * Threading: whoever holds the partition. Tests: test/unit/crdt_*_test.c. */
+ * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_*_test.c. */
 #ifndef WEFT_CRDT_PARTITION_CRDT_H
 #define WEFT_CRDT_PARTITION_CRDT_H
 

@@ -5,7 +5,7 @@
  *     a field   leaves its hash, and its cell waits in the side table
  *
  * A join that moves the expiry time into the future shows either again. A member that is away holds back only
- * the keys that it may have had when it was last heard. Tests: test/unit/crdt_expiry_test.c. */
+ * the keys that it may have had when it was last heard. Tests: test/unit/crdt/crdt_expiry_test.c. */
 #include "crdt/partition/internal.h"
 
 #include "store/event.h"

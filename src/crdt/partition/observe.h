@@ -1,5 +1,5 @@
 /* What clients and operators are told about other nodes' changes. None of it has a bearing on the state.
- * Tests: test/unit/crdt_observe_test.c. */
+ * Tests: test/unit/crdt/crdt_observe_test.c. */
 #ifndef WEFT_CRDT_PARTITION_OBSERVE_H
 #define WEFT_CRDT_PARTITION_OBSERVE_H
 

@@ -51,7 +51,8 @@
  * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX, by the size of the tree,
  * and by the side table (R6).
  *
- * Threading: whoever holds the partition, between atomic operations. Tests: test/unit/crdt_repair*_test.c. */
+ * Threading: whoever holds the partition, between atomic operations.
+ * Tests: test/unit/crdt/crdt_repair*_test.c. */
 #ifndef WEFT_CRDT_REPAIR_REPAIR_H
 #define WEFT_CRDT_REPAIR_REPAIR_H
 

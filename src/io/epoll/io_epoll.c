@@ -17,7 +17,7 @@
  *  4. Received bytes are in `arena`, which restarts at each io_wait() (rule 2 of io.h). When it is used up,
  *     connections stay in `readable`: flow control.
  *
- * Threading: one thread, except wake(). Tests: test/unit/io_conn_test.c, io_listen_test.c, io_file_test.c,
+ * Threading: one thread, except wake(). Tests: test/unit/io/io_conn_test.c, io_listen_test.c, io_file_test.c,
  * io_thread_test.c run over every backend.
  */
 #include "io/epoll/epoll.h"

@@ -12,7 +12,7 @@
  * Producers make no system call, not even to wake the helper: it looks every millisecond while there is
  * something to do, less and less often up to NAP_MAX_MS while there is not.
  *
- * Without the helper (simulator, unit tests) pages go back at once. Tests: test/unit/io_process_test.c. */
+ * Without the helper (simulator, unit tests) pages go back at once. Tests: test/unit/io/io_process_test.c. */
 #include "io/world.h"
 #include "base/check.h"
 

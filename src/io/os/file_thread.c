@@ -1,4 +1,4 @@
-/* The helper thread for file operations, see file_thread.h. Tests: test/unit/io_file_test.c. */
+/* The helper thread for file operations, see file_thread.h. Tests: test/unit/io/io_file_test.c. */
 #include "io/os/file_thread.h"
 #include "io/os/posix.h"
 #include "io/world.h"

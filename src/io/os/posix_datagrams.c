@@ -1,6 +1,6 @@
 /* Datagrams of the real backends: a connected socket that never blocks, so there is nothing to submit or to
- * wait for. It is made by the first send, and again after each failure. Tests: test/unit/io_datagrams_test.c,
- * io_names_test.c. */
+ * wait for. It is made by the first send, and again after each failure.
+ * Tests: test/unit/io/io_datagrams_test.c, io_names_test.c. */
 #include "io/backend.h"
 #include "io/os/route.h"
 

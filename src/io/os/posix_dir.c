@@ -1,4 +1,4 @@
-/* Directories and free space for the real backends. Tests: test/unit/io_file_test.c, io_refused_test.c. */
+/* Directories and free space for the real backends. Tests: test/unit/io/io_file_test.c, io_refused_test.c. */
 #include "io/os/posix.h"
 
 #include <dirent.h>

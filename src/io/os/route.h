@@ -11,7 +11,7 @@
  * There are as many such threads as names are asked for; one that is wanted no more ends when the resolver
  * gives up.
  *
- * All functions belong to the io's thread. Tests: test/unit/io_names_test.c. */
+ * All functions belong to the io's thread. Tests: test/unit/io/io_names_test.c. */
 #ifndef WEFT_IO_OS_ROUTE_H
 #define WEFT_IO_OS_ROUTE_H
 

@@ -13,8 +13,8 @@
  * A connection that fails gives IO_RECV with -EPROTO (or -ETIMEDOUT) and has to be closed.
  *
  * A connection without TLS pays nothing: it has the backend's own functions, and an io looks for encrypted
- * ones among its completions only from its first on. Tests: test/unit/io_tls_test.c,
- * test/blackbox/tls_test.py.
+ * ones among its completions only from its first on. Tests: test/unit/io/io_tls_test.c,
+ * test/blackbox/clients/tls_test.py.
  */
 #ifndef WEFT_IO_TLS_TLS_H
 #define WEFT_IO_TLS_TLS_H

@@ -16,7 +16,7 @@
  *  4. What did not fit into the caller's array stays in the completion queue or in `done`.
  *
  * Files: uring_ring.c (ring, buffers, probe), uring_conn.c, uring_listen.c, uring_cancel.c, uring_file.c;
- * this one is the turn. Threading: one thread, except wake(). Tests: test/unit/io_*_test.c run over every
+ * this one is the turn. Threading: one thread, except wake(). Tests: test/unit/io/io_*_test.c run over every
  * backend.
  */
 #include "io/uring/uring.h"

@@ -17,7 +17,7 @@
  *   cluster ══ io_connect() ══▶ io_lines_take_calls() of the bridge
  *
  * Threads: an io that listens belongs to its actor; io_lines_connect(), io_lines_link() and io_lines_input()
- * to one other thread. Tests: test/unit/io_lines_test.c, test/maelstrom/. */
+ * to one other thread. Tests: test/unit/io/io_lines_test.c, test/maelstrom/. */
 #ifndef WEFT_IO_VIRTUAL_LINES_H
 #define WEFT_IO_VIRTUAL_LINES_H
 

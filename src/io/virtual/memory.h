@@ -5,7 +5,7 @@
  *
  * An io of this world has clocks, sleep and io_wake(); listens (to io_memory_connect() alone); accepts,
  * moves, serves and closes connections. It has no files and connects to nobody. A send completes at once.
- * Tests: test/unit/io_memory_test.c. */
+ * Tests: test/unit/io/io_memory_test.c. */
 #ifndef WEFT_IO_VIRTUAL_MEMORY_H
 #define WEFT_IO_VIRTUAL_MEMORY_H
 

@@ -20,7 +20,7 @@
  *
  * Memory: three objects (archive-object-size) while it ships, ARCHIVE_WINDOW more while it reads.
  * Threading: what is declared here says who may call it; the rest is the actor's.
- * Tests: test/blackbox/archive_test.py, test/unit/archive_test.c, the simulator. */
+ * Tests: test/blackbox/archive/archive_test.py, test/unit/persist/archive_test.c, the simulator. */
 #ifndef WEFT_PERSIST_ARCHIVE_ARCHIVE_H
 #define WEFT_PERSIST_ARCHIVE_ARCHIVE_H
 

@@ -8,7 +8,7 @@
  *
  * One more entry, whose origin is COVERAGE_HOME, has the term and the index of the home keys.
  *
- * Pure. Tests: test/unit/archive_coverage_test.c. */
+ * Pure. Tests: test/unit/persist/archive_coverage_test.c. */
 #ifndef WEFT_PERSIST_ARCHIVE_COVERAGE_H
 #define WEFT_PERSIST_ARCHIVE_COVERAGE_H
 

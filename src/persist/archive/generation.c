@@ -9,7 +9,7 @@
  *
  * Until a generation is complete, a restore gives the state before it. A restore opens one too (regroup.c).
  *
- * Tests: test/blackbox/archive_shares_test.py. */
+ * Tests: test/blackbox/archive/archive_shares_test.py. */
 #include "persist/archive/internal.h"
 
 #define WARN_OPEN_US 60000000 /* between two warnings that a generation is not complete */

@@ -26,7 +26,7 @@
  * A *term* is the number of the manifest by which a process has become the writer.
  *
  * All integers little endian; times are milliseconds of the writer's wall clock. Pure.
- * Tests: test/unit/archive_test.c. */
+ * Tests: test/unit/persist/archive_test.c. */
 #ifndef WEFT_PERSIST_ARCHIVE_MANIFEST_H
 #define WEFT_PERSIST_ARCHIVE_MANIFEST_H
 

@@ -15,7 +15,7 @@
  * With a replication factor no member has all the data, and the writer only looks after shares
  * (generation.c).
  *
- * Tests: test/blackbox/archive_cluster_test.py, the simulator. */
+ * Tests: test/blackbox/archive/archive_cluster_test.py, the simulator. */
 #include "persist/archive/internal.h"
 
 #include <stdio.h>

@@ -6,7 +6,7 @@
  * The join is a repair between two private partitions, so the result is the one that the members would have
  * reached over a link. Memory: the result, the wanted part of one more state, and the spool of one partition.
  *
- * No I/O. One thread. Tests: test/blackbox/archive_shares_test.py. */
+ * No I/O. One thread. Tests: test/blackbox/archive/archive_shares_test.py. */
 #ifndef WEFT_PERSIST_ARCHIVE_MERGE_H
 #define WEFT_PERSIST_ARCHIVE_MERGE_H
 

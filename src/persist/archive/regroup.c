@@ -11,7 +11,7 @@
  * any restart, and no node serves before it has a link to all restorers. The old generation is never changed,
  * and stays the archive's newest state until the new one is complete.
  *
- * Tests: test/blackbox/archive_shares_test.py. */
+ * Tests: test/blackbox/archive/archive_shares_test.py. */
 #include "persist/archive/internal.h"
 
 #include "base/moment.h"

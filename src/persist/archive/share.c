@@ -8,7 +8,7 @@
  * restore may have read the share before. A WAL epoch is therefore *secured* only when the share has it, and
  * the root still names the same generation afterwards.
  *
- * Tests: test/blackbox/archive_shares_test.py. */
+ * Tests: test/blackbox/archive/archive_shares_test.py. */
 #include "persist/archive/internal.h"
 
 #include "base/moment.h"

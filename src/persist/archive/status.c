@@ -3,7 +3,7 @@
  *
  * Progress counts compressed bytes as they arrive. Objects are fetched in parallel and on a slow link all
  * complete at about the same time, so a count of unpacked bytes would stand still until the end.
- * Tests: test/blackbox/cloud_test.py. */
+ * Tests: test/blackbox/archive/cloud_test.py. */
 #include "persist/archive/internal.h"
 
 #include <inttypes.h>

@@ -4,7 +4,7 @@
  * before it has the partition, and the old one after the drop. A survey is therefore repeated until no share
  * has given up a partition since the last one. By A7 all that was dropped before is in another share by then.
  *
- * Tests: test/blackbox/archive_shares_test.py. */
+ * Tests: test/blackbox/archive/archive_shares_test.py. */
 #include "persist/archive/internal.h"
 
 #include "base/moment.h"

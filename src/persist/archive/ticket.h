@@ -6,7 +6,7 @@
  * tickets, and ends the one that it was taken under too soon, whatever is written to it afterwards.
  *
  * The file (LOG_TICKETS) has a line for each: ticket and block, in hexadecimal. Control plane.
- * Tests: test/blackbox/archive_test.py. */
+ * Tests: test/blackbox/archive/archive_test.py. */
 #ifndef WEFT_PERSIST_ARCHIVE_TICKET_H
 #define WEFT_PERSIST_ARCHIVE_TICKET_H
 

@@ -5,7 +5,7 @@
  * or write its archive (member.c). Timeline 0 is that of data which was never restored to a point in time.
  *
  * A member keeps the ID in its data directory (word_file.h).
- * Tests: test/blackbox/archive_cluster_test.py. */
+ * Tests: test/blackbox/archive/archive_cluster_test.py. */
 #ifndef WEFT_PERSIST_ARCHIVE_TIMELINE_H
 #define WEFT_PERSIST_ARCHIVE_TIMELINE_H
 

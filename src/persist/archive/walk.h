@@ -2,7 +2,7 @@
  * checks that they are the blocks that have to come (record/block.h). Who ships and who restores walk alike,
  * so nothing gets into a bucket that would not come out of it.
  *
- * Pure; no memory is taken. Tests: test/unit/archive_test.c. */
+ * Pure; no memory is taken. Tests: test/unit/persist/archive_test.c. */
 #ifndef WEFT_PERSIST_ARCHIVE_WALK_H
 #define WEFT_PERSIST_ARCHIVE_WALK_H
 

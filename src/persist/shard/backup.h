@@ -8,7 +8,7 @@
  *
  * Threading: a thread with an io of its own, which gives way to all others. Only who waits for the save waits
  * for it; and no other image begins meanwhile, since that would remove what is read here.
- * Tests: test/blackbox/persistence_test.py. */
+ * Tests: test/blackbox/persistence/persistence_test.py. */
 #ifndef WEFT_PERSIST_SHARD_BACKUP_H
 #define WEFT_PERSIST_SHARD_BACKUP_H
 

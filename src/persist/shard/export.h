@@ -4,7 +4,7 @@
  *
  * Written by shard 0's io, a buffer at a time, into a file beside it that takes the name when it is whole. A
  * file that is there already is left alone. Memory: the buffer, and one value. Threading: shard 0's, between
- * its turns. Tests: test/blackbox/load_test.py. */
+ * its turns. Tests: test/blackbox/persistence/load_test.py. */
 #ifndef WEFT_PERSIST_SHARD_EXPORT_H
 #define WEFT_PERSIST_SHARD_EXPORT_H
 

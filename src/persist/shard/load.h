@@ -14,8 +14,8 @@
  * all that the shards load together is there.
  *
  * A file that cannot be read to its end stops the node, with exit status 1 and a sentence in the log.
- * Memory: two pieces a shard, and what the format keeps. Tests: test/unit/load_test.c,
- * test/blackbox/load_test.py. */
+ * Memory: two pieces a shard, and what the format keeps. Tests: test/unit/persist/load_test.c,
+ * test/blackbox/persistence/load_test.py. */
 #ifndef WEFT_PERSIST_SHARD_LOAD_H
 #define WEFT_PERSIST_SHARD_LOAD_H
 

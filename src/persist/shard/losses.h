@@ -1,6 +1,6 @@
 /* The warning for keys that an import has kept without the metadata that a module had attached to them.
  * Snapshots and RESTORE log it in the same words. A `struct losses` belongs to one thread. Tests:
- * test/blackbox/import_test.py. */
+ * test/blackbox/migration/import_test.py. */
 #ifndef WEFT_PERSIST_SHARD_LOSSES_H
 #define WEFT_PERSIST_SHARD_LOSSES_H
 

@@ -1,5 +1,6 @@
 /* SAVE, BGSAVE, BGREWRITEAOF, LASTSAVE; `save` rules and what makes a log be written anew; saving
- * before a stop. An image serves them all: persist/wal/log.h. Tests: test/blackbox/persistence_test.py. */
+ * before a stop. An image serves them all: persist/wal/log.h.
+ * Tests: test/blackbox/persistence/persistence_test.py. */
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
 #include "shard/control.h"

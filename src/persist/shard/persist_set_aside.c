@@ -4,7 +4,7 @@
  * Nothing would update an old WAL, so every start would bring back keys that have long been deleted. It is
  * loaded once; then, before the node serves, its files move to weft-data/set-aside-TIME-RUN/weft-data, where
  * a server can be started on them. Nothing is deleted. A snapshot that was saved without a WAL stays, as
- * Redis's dump.rdb does. Tests: test/blackbox/stop_start_test.py. */
+ * Redis's dump.rdb does. Tests: test/blackbox/persistence/stop_start_test.py. */
 #include "persist/shard/persist.h"
 
 #include <stdio.h>

@@ -12,8 +12,8 @@
  *  Y2 A transaction runs when its EXEC has arrived, with all its partitions locked. If one of its commands
  *     fails, those before it have run.
  *
- * Thread: its shard's. Memory: one transaction. Tests: test/blackbox/import_test.py, replica_test.py,
- * test/unit/replica_test.c. */
+ * Thread: its shard's. Memory: one transaction.
+ * Tests: test/blackbox/migration/import_test.py, replica_test.py, test/unit/server/replica_test.c. */
 #ifndef WEFT_PERSIST_SHARD_PLAYER_H
 #define WEFT_PERSIST_SHARD_PLAYER_H
 

@@ -4,7 +4,7 @@
  * keys then enter through the mutators, which keeps the WAL and replicas in step. It needs memory for a
  * second copy of the data and for the largest file, and nothing else is served meanwhile.
  *
- * Tests: test/blackbox/debug_test.py. */
+ * Tests: test/blackbox/commands/debug_test.py. */
 #ifndef WEFT_PERSIST_SHARD_RELOAD_H
 #define WEFT_PERSIST_SHARD_RELOAD_H
 

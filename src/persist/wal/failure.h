@@ -1,5 +1,5 @@
 /* What to tell the operator when a data file cannot be written. Pure; the strings are static.
- * Tests: test/blackbox/data_directory_test.py. */
+ * Tests: test/blackbox/persistence/data_directory_test.py. */
 #ifndef WEFT_PERSIST_WAL_FAILURE_H
 #define WEFT_PERSIST_WAL_FAILURE_H
 

@@ -3,7 +3,7 @@
  *     entry   mark | has settings u8 | [ settings, with their length ] | change records
  *     mark    group u64 | term u64 | index | voters | voters' index        without a width: varints
  *
- * No I/O. Whoever applies one holds the store's partition. Tests: test/blackbox/home_storage_test.py. */
+ * No I/O. Whoever applies one holds the store's partition. Tests: test/blackbox/home/home_storage_test.py. */
 #ifndef WEFT_PERSIST_WAL_HOME_ENTRY_H
 #define WEFT_PERSIST_WAL_HOME_ENTRY_H
 

@@ -3,7 +3,7 @@
  * A member reads them into its own store. Any other reader has no home, and *folds* them: it collects those
  * whose names belong to its partitions in a private store, and in the end makes them ordinary keys.
  *
- * One thread, which holds the partitions. Tests: test/blackbox/home_storage_test.py. */
+ * One thread, which holds the partitions. Tests: test/blackbox/home/home_storage_test.py. */
 #ifndef WEFT_PERSIST_WAL_HOME_REPLAY_H
 #define WEFT_PERSIST_WAL_HOME_REPLAY_H
 

@@ -1,7 +1,7 @@
 /* The home keys in a member's snapshot. They go into the stream of HOME_PARTITION, as HOME_RECORDS and a last
  * HOME_ENTRY, and are complete at the same moment as that partition.
  *
- * Threading: whoever holds the partition. Tests: test/blackbox/home_storage_test.py, the simulator. */
+ * Threading: whoever holds the partition. Tests: test/blackbox/home/home_storage_test.py, the simulator. */
 #ifndef WEFT_PERSIST_WAL_HOME_SNAPSHOT_H
 #define WEFT_PERSIST_WAL_HOME_SNAPSHOT_H
 

@@ -18,7 +18,7 @@
  *     has its image.
  *
  * Threading: shards use their lane, the atomics and what is declared for them below; the rest is the actor's.
- * Tests: test/unit/log_test.c, test/blackbox/persistence_test.py. */
+ * Tests: test/unit/persist/log_test.c, test/blackbox/persistence/persistence_test.py. */
 #ifndef WEFT_PERSIST_WAL_LOG_H
 #define WEFT_PERSIST_WAL_LOG_H
 

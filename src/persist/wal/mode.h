@@ -4,7 +4,7 @@
  * differently: it loads a saved snapshot every time, and an old WAL only once. The file LOG_MODE says which
  * it is, as "wal RUN" or "snapshot RUN". It is a hint: no data depends on it, and release 0.1.0 wrote none.
  *
- * All functions block on the disk. Tests: test/blackbox/stop_start_test.py. */
+ * All functions block on the disk. Tests: test/blackbox/persistence/stop_start_test.py. */
 #ifndef WEFT_PERSIST_WAL_MODE_H
 #define WEFT_PERSIST_WAL_MODE_H
 

@@ -8,7 +8,7 @@
  * Two things prove that a run once had a snapshot. The mode file (mode.h) names it; or its first segment, the
  * only one with `before` 0, is gone, although segments are deleted only after some snapshot is complete.
  *
- * Tests: test/unit/log_recover_test.c, test/blackbox/data_directory_test.py. */
+ * Tests: test/unit/persist/log_recover_test.c, test/blackbox/persistence/data_directory_test.py. */
 #ifndef WEFT_PERSIST_WAL_ORPHANS_H
 #define WEFT_PERSIST_WAL_ORPHANS_H
 

@@ -5,7 +5,7 @@
  * they stop the start. Then each block of these files, in their order, is given to log_replay(), by each
  * shard for the partitions it keeps house for: it applies records of these and skips the others.
  *
- * Tests: test/unit/log_test.c. */
+ * Tests: test/unit/persist/log_test.c. */
 #ifndef WEFT_PERSIST_WAL_RECOVER_H
 #define WEFT_PERSIST_WAL_RECOVER_H
 

@@ -1,6 +1,6 @@
 /* save: a partition becomes a part of the log's image, some at a time, by whoever holds it. What is changed
  * in it meanwhile is told to the image, too. See store/replay/image.h and log.h. Tests:
- * test/unit/log_test.c. */
+ * test/unit/persist/log_test.c. */
 #ifndef WEFT_PERSIST_WAL_SAVE_H
 #define WEFT_PERSIST_WAL_SAVE_H
 

@@ -10,7 +10,7 @@
  *  F2 Nothing is sent twice. If the connection ends before a command was sent, the client gets an error. If
  *     it ends later, or while keys are watched, the client is closed, as if its own server had stopped.
  *
- * One forwarder for each shard, on its thread. Tests: test/blackbox/forward_test.py. */
+ * One forwarder for each shard, on its thread. Tests: test/blackbox/upgrade/forward_test.py. */
 #ifndef WEFT_REPLICATION_FORWARD_FORWARD_H
 #define WEFT_REPLICATION_FORWARD_FORWARD_H
 

@@ -10,7 +10,7 @@
  *
  * Bounds: limits.memory_bytes, and while the disk is slow BACKLOG_LATE_BYTES and the longest unit more; of
  * the disk limits.disk_bytes, or half of what was free. Threading: the actor of its io.
- * Tests: test/blackbox/followers_test.py. */
+ * Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_BACKLOG_H
 #define WEFT_REPLICATION_PRIMARY_BACKLOG_H
 

@@ -16,7 +16,7 @@
  *  F2 A snapshot has exactly the units before its offset.
  *  F3 Who does not know deadlines of fields is never sent one: it is refused, or closed before that unit.
  *
- * Nothing here exists before the first follower. Tests: test/blackbox/followers_test.py. */
+ * Nothing here exists before the first follower. Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
 #define WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
 

@@ -10,7 +10,7 @@
  * Bounds: FEED_UNIT_BYTES of one unit; FEED_ORDER_BYTES on their way, and the longest unit more. Beyond them,
  * and without memory, units are lost: then `loss` is set before anything can be read that came after them.
  * Threading: a lane belongs to its shard; feed_order_gather() and _next() to the reader.
- * Tests: test/blackbox/followers_test.py. */
+ * Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_ORDER_H
 #define WEFT_REPLICATION_PRIMARY_ORDER_H
 

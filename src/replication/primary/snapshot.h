@@ -12,7 +12,7 @@
  * and it fails at SNAPSHOT_LATE_BYTES above the longest string; then one partition, with its largest value
  * once more, and the home keys.
  * Threading: an image belongs to its partition's holder. snapshot_run() is a thread's, with an io of its own.
- * Tests: test/blackbox/followers_test.py. */
+ * Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 #define WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 

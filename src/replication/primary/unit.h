@@ -14,7 +14,7 @@
  *     comes late, from a peer
  *
  * The SELECT in front of a unit is left to who knows the unit before it (replication/primary/order.h).
- * Pure; the shard that runs the unit. Tests: test/blackbox/followers_test.py. */
+ * Pure; the shard that runs the unit. Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_UNIT_H
 #define WEFT_REPLICATION_PRIMARY_UNIT_H
 

@@ -20,7 +20,7 @@
  *  R5 Nobody sees half a snapshot: clients hear -LOADING, and the log rests, so that a restart finds what was
  *     there before, or all.
  *
- * Tests: test/blackbox/replica_test.py. */
+ * Tests: test/blackbox/migration/replica_test.py. */
 #ifndef WEFT_REPLICATION_REPLICA_REPLICA_H
 #define WEFT_REPLICATION_REPLICA_REPLICA_H
 

@@ -1,4 +1,4 @@
-/* The log of refusals of a shard; see acl_log.h. Tests: test/blackbox/acl_test.py. */
+/* The log of refusals of a shard; see acl_log.h. Tests: test/blackbox/clients/acl_test.py. */
 #include "shard/clients/acl_log.h"
 
 #include <stdlib.h>

@@ -10,7 +10,7 @@
  * Who is above the limit and has none as heavy as another shard's knocks there. Who closes a client first
  * takes its load off the sum, if that is still too much: two shards never close two where one would do. A
  * new limit is looked at when all shards have weighed theirs. Loads are kept only while there is a limit.
- * Tests: test/blackbox/limits_test.py, unit/client-eviction of Redis's suite. */
+ * Tests: test/blackbox/clients/limits_test.py, unit/client-eviction of Redis's suite. */
 #include "shard/internal.h"
 
 #include "base/mark.h"

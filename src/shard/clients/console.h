@@ -14,7 +14,7 @@
  *  C5 A user without a password cannot log in by AUTH, unless "default" is open: what guards him, `bind` or a
  *     certificate, may not guard this port.
  *
- * Tests: test/blackbox/http_test.py. */
+ * Tests: test/blackbox/telemetry/http_test.py. */
 #ifndef WEFT_SHARD_CLIENTS_CONSOLE_H
 #define WEFT_SHARD_CLIENTS_CONSOLE_H
 

@@ -3,7 +3,7 @@
  * That saves the copy out of io's receive buffers. And since one client's request is completed and run before
  * the next one's is read, they all reuse one allocation, which stays in the CPU's caches.
  *
- * Tests: test/blackbox/large_values_test.py, the simulator. */
+ * Tests: test/blackbox/clients/large_values_test.py, the simulator. */
 #ifndef WEFT_SHARD_CLIENTS_DIRECT_INPUT_H
 #define WEFT_SHARD_CLIENTS_DIRECT_INPUT_H
 

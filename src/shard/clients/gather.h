@@ -4,7 +4,7 @@
  * (gather_policy.h), and each shard gives away the connections that it has too many, as in a change of
  * `shards`. All shards go on with their share of the background work.
  *
- * Tests: test/blackbox/gather_test.py. The simulator sets the number of used shards at random. */
+ * Tests: test/blackbox/shards/gather_test.py. The simulator sets the number of used shards at random. */
 #ifndef WEFT_SHARD_CLIENTS_GATHER_H
 #define WEFT_SHARD_CLIENTS_GATHER_H
 

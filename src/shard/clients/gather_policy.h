@@ -7,7 +7,7 @@
  *   fewer   by one, when they wait for CPUs more than they gain from them. It then waits before it
  *           tries more again, longer each time
  *
- * Tests: test/unit/gather_policy_test.c. */
+ * Tests: test/unit/server/gather_policy_test.c. */
 #ifndef WEFT_SHARD_CLIENTS_GATHER_POLICY_H
 #define WEFT_SHARD_CLIENTS_GATHER_POLICY_H
 

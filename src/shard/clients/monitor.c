@@ -9,7 +9,7 @@
  * Who feeds whom: MONITOR asks all shards by a scatter, so that nothing that follows its OK is missed. When
  * the last monitor of a shard has gone, or one has moved here, or a shard is new, monitor_step tells the
  * others (MESSAGE_MONITOR) by the same lane, so that on and off keep their order. Tests:
- * test/blackbox/server_commands_test.py.
+ * test/blackbox/commands/server_commands_test.py.
  */
 #include "shard/internal.h"
 

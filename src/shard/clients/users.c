@@ -11,7 +11,7 @@
  * A session refers to its user as he was when its shard has looked last. One whose user may everything has no
  * SESSION_RESTRICTED, and dispatch tests nothing more for it.
  *
- * Tests: test/scripts/acl*.script, test/blackbox/acl_test.py, test/differential/acl.py. */
+ * Tests: test/scripts/acl*.script, test/blackbox/clients/acl_test.py, test/differential/acl.py. */
 #include <stdio.h>
 #include <stdlib.h>
 

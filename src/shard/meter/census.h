@@ -12,7 +12,7 @@
  * digit ends them. Of a name without a colon the prefix ends with its first one of . _ - / | #, or is empty.
  *
  * Nothing here changes a partition, or counts as a use of a key. Memory is fixed: 125 KB a shard. Owned by
- * the shard's thread. Tests: test/blackbox/top_test.py, bench/truth.py. */
+ * the shard's thread. Tests: test/blackbox/telemetry/top_test.py, bench/truth.py. */
 #ifndef WEFT_SHARD_METER_CENSUS_H
 #define WEFT_SHARD_METER_CENSUS_H
 

@@ -9,7 +9,8 @@
  * reads of a socket, but at least one in 64. Slices begin at the same monotonic times on all shards.
  *
  * It reads no clock, and draws from a generator of its own. Memory is fixed: 245 KB a shard, and 90 KB more
- * after HOTKEYS START. Owned by the shard's thread. Tests: test/blackbox/top_test.py, bench/truth.py. */
+ * after HOTKEYS START. Owned by the shard's thread.
+ * Tests: test/blackbox/telemetry/top_test.py, bench/truth.py. */
 #ifndef WEFT_SHARD_METER_HOTKEYS_H
 #define WEFT_SHARD_METER_HOTKEYS_H
 

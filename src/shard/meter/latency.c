@@ -1,4 +1,4 @@
-/* Latency series; see latency.h. Tests: test/unit/stats_test.c. */
+/* Latency series; see latency.h. Tests: test/unit/telemetry/stats_test.c. */
 #include "shard/meter/latency.h"
 
 #include <string.h>

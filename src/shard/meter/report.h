@@ -1,6 +1,6 @@
 /* report: what all shards know about themselves, gathered by a scatter and added up: the source of INFO,
  * MEMORY STATS, LATENCY. A snapshot per shard, each taken between two commands; not one moment for all.
- * Control plane: malloc'ed. Tests: test/blackbox/server_commands_test.py. */
+ * Control plane: malloc'ed. Tests: test/blackbox/commands/server_commands_test.py. */
 #ifndef WEFT_SHARD_METER_REPORT_H
 #define WEFT_SHARD_METER_REPORT_H
 

@@ -11,7 +11,7 @@
  *  A2 At most SAMPLES_WAITING_MAX wait. Beyond that, and without memory, a second is left out: counters are
  *     totals, so nothing is lost.
  *
- * Tests: test/blackbox/metrics_test.py, sim/oracle/metrics.h. */
+ * Tests: test/blackbox/telemetry/metrics_test.py, sim/oracle/metrics.h. */
 #ifndef WEFT_SHARD_METER_SAMPLE_H
 #define WEFT_SHARD_METER_SAMPLE_H
 

@@ -1,4 +1,5 @@
-/* The command logs of a shard; see slowlog.h. Tests: test/blackbox/server_commands_test.py, top_test.py. */
+/* The command logs of a shard; see slowlog.h.
+ * Tests: test/blackbox/commands/server_commands_test.py, top_test.py. */
 #include "shard/meter/slowlog.h"
 
 #include <stdio.h>

@@ -7,7 +7,8 @@
  * moved much data ends the span: what is above the others' usual time is its own. So the sums are right, a
  * slow command is always seen as such, and a fast one costs one store.
  *
- * Owned by the shard's thread. Tests: test/unit/stats_test.c, test/blackbox/server_commands_test.py.
+ * Owned by the shard's thread.
+ * Tests: test/unit/telemetry/stats_test.c, test/blackbox/commands/server_commands_test.py.
  */
 #ifndef WEFT_SHARD_METER_STATS_H
 #define WEFT_SHARD_METER_STATS_H

@@ -11,7 +11,7 @@
  *  Y2 A name that weighs more than a quarter of its set has a place: one with 0.2 % of every measure, or
  *     0.6 % of one, if it is the only heavy one there. Beside others it needs more.
  *
- * Pure. Tests: test/unit/tally_test.c. */
+ * Pure. Tests: test/unit/telemetry/tally_test.c. */
 #ifndef WEFT_SHARD_METER_TALLY_H
 #define WEFT_SHARD_METER_TALLY_H
 

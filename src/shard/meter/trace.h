@@ -7,7 +7,7 @@
  *
  * Cost: a subtraction for each round, and nothing for a request unless its session has SESSION_TRACED: it has
  * a parent or a sampled request, or had one.
- * Tests: test/blackbox/export_test.py. */
+ * Tests: test/blackbox/telemetry/export_test.py. */
 #ifndef WEFT_SHARD_METER_TRACE_H
 #define WEFT_SHARD_METER_TRACE_H
 

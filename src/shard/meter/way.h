@@ -8,7 +8,7 @@
  * traces). So times are as fine as the shard reads its clock: at the begin of a turn, and behind each span
  * (stats.h). What bytes have spent in the system before the turn that read them, nobody sees.
  *
- * Owned by the session's shard. Tests: test/blackbox/top_test.py. */
+ * Owned by the session's shard. Tests: test/blackbox/telemetry/top_test.py. */
 #ifndef WEFT_SHARD_METER_WAY_H
 #define WEFT_SHARD_METER_WAY_H
 

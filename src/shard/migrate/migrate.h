@@ -6,7 +6,7 @@
  *      the target has accepted and that have not changed since step 1.
  *
  * So a write is never lost: a key that changes on its way stays here, and the client gets an error. A session
- * stays on its shard while it has a migration. Tests: test/blackbox/migrate_test.py. */
+ * stays on its shard while it has a migration. Tests: test/blackbox/migration/migrate_test.py. */
 #ifndef WEFT_SHARD_MIGRATE_MIGRATE_H
 #define WEFT_SHARD_MIGRATE_MIGRATE_H
 

@@ -15,7 +15,7 @@
  *
  * Any thread may call these functions. They share one mutex, which is never held across I/O or a suspension,
  * so commands can read the counts anywhere, also in MULTI and scripts.
- * Tests: test/unit/subscriber_counts_test.c, test/blackbox/cluster_observe_test.py. */
+ * Tests: test/unit/cluster/subscriber_counts_test.c, test/blackbox/cluster/cluster_observe_test.py. */
 #ifndef WEFT_SHARD_PUBSUB_COUNTS_H
 #define WEFT_SHARD_PUBSUB_COUNTS_H
 

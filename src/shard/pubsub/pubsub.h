@@ -17,7 +17,7 @@
  * Bounds: an inbox holds LIMIT(inbox_bytes). A shard that is so far behind closes its clients who listen,
  * as each of them would be that is as far behind (client-output-buffer-limit pubsub). Nobody waits for a slow
  * reader.
- * Tests: test/blackbox/pubsub_test.py, the simulator. */
+ * Tests: test/blackbox/clients/pubsub_test.py, the simulator. */
 #ifndef WEFT_SHARD_PUBSUB_PUBSUB_H
 #define WEFT_SHARD_PUBSUB_PUBSUB_H
 

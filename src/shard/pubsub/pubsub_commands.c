@@ -1,7 +1,7 @@
 /* SUBSCRIBE, PUBLISH, PUBSUB and their like. A handler holds the partitions of the channels that it names;
  * those of patterns hold all. Every topic that is entered or left is confirmed by a message of its own, so
  * one command may have several replies: EXEC counts them (session_multi.more). Tests:
- * test/scripts/pubsub.script, test/blackbox/pubsub_test.py. */
+ * test/scripts/pubsub.script, test/blackbox/clients/pubsub_test.py. */
 #include "base/glob.h"
 #include "shard/hooks.h"
 #include "shard/pubsub/counts.h"

@@ -14,7 +14,7 @@
  *     shard takes in its inbox before it changes its own subscriptions, and no other can end it.
  *
  * Memory: malloc, counted in the node's budget; what a session has, with the session. Tests:
- * test/blackbox/pubsub_test.py, test/scripts/pubsub.script. */
+ * test/blackbox/clients/pubsub_test.py, test/scripts/pubsub.script. */
 #ifndef WEFT_SHARD_PUBSUB_TOPIC_H
 #define WEFT_SHARD_PUBSUB_TOPIC_H
 

@@ -5,7 +5,7 @@
  * names and texts that it has found to be confined while it held all partitions. A hint only decides which
  * locks are tried first.
  *
- * Tests: test/blackbox/confined_scripts_test.py, and the simulator's bank. */
+ * Tests: test/blackbox/scripting/confined_scripts_test.py, and the simulator's bank. */
 #include "base/hash.h"
 #include "base/mark.h"
 #include "script/confined.h"

@@ -17,7 +17,8 @@
  * else runs meanwhile. It does before the script stands still.
  *
  * What other shards know of the announced script is in node->script. Time stands
- * still for a script's commands, as in EXEC. Tests: test/scripts/eval*.script, test/blackbox/eval_test.py.
+ * still for a script's commands, as in EXEC.
+ * Tests: test/scripts/eval*.script, test/blackbox/scripting/eval_test.py.
  * */
 #include "shard/pubsub/pubsub.h"
 #include "shard/script/run.h"

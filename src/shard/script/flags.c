@@ -5,7 +5,7 @@
  *
  * Finding a script's flags needs all partitions, so they are usually checked when it starts. Dispatch asks
  * for them earlier only if it has to decide before that: inside MULTI and during CLIENT PAUSE. Tests:
- * test/blackbox/functions_test.py. */
+ * test/blackbox/scripting/functions_test.py. */
 #include "shard/hooks.h"
 #include "shard/script/run.h"
 #include "shard/take.h"

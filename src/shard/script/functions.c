@@ -8,7 +8,7 @@
  * before each use, and by cron for INFO's counts. It then accepts what FUNCTION LOAD would refuse: a library
  * that does not load has no functions, and of two functions with one name script/registry.h picks one.
  *
- * Tests: test/scripts/function*.script, test/unit/script_registry_test.c. */
+ * Tests: test/scripts/function*.script, test/unit/script/script_registry_test.c. */
 #include "shard/script/run.h"
 #include "shard/take.h"
 

@@ -16,8 +16,8 @@
  *  C3 The queue belongs to the session, not to a shard, so a session that moves loses nothing.
  *  C4 An invalidation is queued before the reply to the write is sent.
  *
- * All functions run on a shard's thread. Tests: test/blackbox/tracking_test.py, test/scripts/tracking.script,
- * and sim/spread/caching.h. */
+ * All functions run on a shard's thread.
+ * Tests: test/blackbox/clients/tracking_test.py, test/scripts/tracking.script, and sim/spread/caching.h. */
 #ifndef WEFT_SHARD_TRACKING_TRACKING_H
 #define WEFT_SHARD_TRACKING_TRACKING_H
 

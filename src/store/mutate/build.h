@@ -10,7 +10,7 @@
  *
  * The area lives in the struct (on the stack), everything else in the partition's slab. A build that is
  * neither stored nor dropped leaks. Threading: the partition's holder. Tests:
- * test/unit/mutate_ordered_test.c.
+ * test/unit/store/mutate_ordered_test.c.
  */
 #ifndef WEFT_STORE_MUTATE_BUILD_H
 #define WEFT_STORE_MUTATE_BUILD_H

@@ -9,7 +9,7 @@
  *
  * Where it was in vain (the source has expired meanwhile, a client has gone), the copy joins what is freed
  * later. Out of memory is the mutator's to say. Threading: the holder of both. Tests:
- * test/unit/store_carry_test.c. */
+ * test/unit/store/store_carry_test.c. */
 #ifndef WEFT_STORE_MUTATE_CARRY_H
 #define WEFT_STORE_MUTATE_CARRY_H
 

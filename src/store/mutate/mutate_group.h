@@ -3,7 +3,7 @@
  *
  * What a command delivers or settles is one record, or a few when there is much of it, whatever the number of
  * entries: it is gathered in a batch on the caller's stack. Who delivers entries reserves for all of them
- * first (mutate_reserve_pending). Tests: test/unit/mutate_group_test.c.
+ * first (mutate_reserve_pending). Tests: test/unit/store/mutate_group_test.c.
  */
 #ifndef WEFT_STORE_MUTATE_MUTATE_GROUP_H
 #define WEFT_STORE_MUTATE_MUTATE_GROUP_H

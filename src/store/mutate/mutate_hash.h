@@ -1,6 +1,6 @@
 /* Mutators of hashes and of their fields' deadlines (rules: mutate.h). Slices must not point into the
  * same hash. The item of a hash is filed in the partition's wheel by its earliest field; that is kept up
- * here. Tests: test/unit/mutate_hash_set_test.c. */
+ * here. Tests: test/unit/store/mutate_hash_set_test.c. */
 #ifndef WEFT_STORE_MUTATE_MUTATE_HASH_H
 #define WEFT_STORE_MUTATE_MUTATE_HASH_H
 

@@ -1,5 +1,5 @@
 /* Mutators of whole keys: delete, expire, rename, copy, flush, swap; and the entry side of collections'
- * mutators. Tests: test/unit/store_key_test.c. */
+ * mutators. Tests: test/unit/store/store_atomic_test.c. */
 #include "store/internal.h"
 
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* Mutators of lists (rules: mutate.h). They also move the encoding that clients see, where Redis would.
  * Slices must not point into the same list. Indices are 0-based from the head. Tests:
- * test/unit/mutate_ordered_test.c.
+ * test/unit/store/mutate_ordered_test.c.
  */
 #ifndef WEFT_STORE_MUTATE_MUTATE_LIST_H
 #define WEFT_STORE_MUTATE_MUTATE_LIST_H

@@ -3,7 +3,7 @@
  *
  * A receipt that has expired no longer counts, but is freed only when receipts are added to its stream: each
  * addition looks at a few producers, so expired receipts stay a fraction of the most there ever were.
- * Tests: test/blackbox/stream_newer_test.py. */
+ * Tests: test/blackbox/commands/stream_newer_test.py. */
 #ifndef WEFT_STORE_MUTATE_MUTATE_PRODUCERS_H
 #define WEFT_STORE_MUTATE_MUTATE_PRODUCERS_H
 

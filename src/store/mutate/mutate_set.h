@@ -1,5 +1,5 @@
 /* Mutators of sets (rules: mutate.h). Slices must not point into the same set, but for mutate_set_pop.
- * Tests: test/unit/mutate_hash_set_test.c. */
+ * Tests: test/unit/store/mutate_hash_set_test.c. */
 #ifndef WEFT_STORE_MUTATE_MUTATE_SET_H
 #define WEFT_STORE_MUTATE_MUTATE_SET_H
 

@@ -1,6 +1,6 @@
 /* Mutators of streams (rules: mutate.h). Unlike other collections an empty stream stays (P3). What
  * limits strings is the caller's: stream_fields_size() <= STREAM_FIELDS_MAX. Tests:
- * test/unit/mutate_stream_test.c.
+ * test/unit/store/mutate_stream_test.c.
  */
 #ifndef WEFT_STORE_MUTATE_MUTATE_STREAM_H
 #define WEFT_STORE_MUTATE_MUTATE_STREAM_H

@@ -1,7 +1,7 @@
 /* Mutators of strings. Representations: INT (1, 2, 4 or 8 bytes), INLINE and RAW (the bytes in the item; RAW
  * is one that was edited, which Redis calls "raw" whatever its length), LARGE (bytes apart, with room to
  * grow). Hot: overwriting a value by one of the same rounded size is one header, one copy. Tests:
- * test/unit/store_string_test.c. */
+ * test/unit/store/store_atomic_test.c. */
 #include "store/internal.h"
 
 #include "base/copy.h"

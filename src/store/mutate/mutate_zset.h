@@ -1,5 +1,5 @@
 /* Mutators of sorted sets (rules: mutate.h). Slices must not point into the same set; scores are never
- * NaN. Tests: test/unit/mutate_ordered_test.c. */
+ * NaN. Tests: test/unit/store/mutate_ordered_test.c. */
 #ifndef WEFT_STORE_MUTATE_MUTATE_ZSET_H
 #define WEFT_STORE_MUTATE_MUTATE_ZSET_H
 

@@ -13,8 +13,8 @@
  * Hostile payloads: every length is checked against the bytes that are there before anything is allocated;
  * packed blobs are checked entry by entry while they are walked. What the visitor may see before an error is
  * found: valid elements. It must check for duplicates itself. Compressed strings longer than RDB_STRING_MAX
- * are refused. Pure; memory by malloc, owned by the structs. One thread each. Tests: test/unit/rdb_test.c,
- * test/fuzz/rdb_fuzz.c, test/blackbox/dump_test.py.
+ * are refused. Pure; memory by malloc, owned by the structs. One thread each.
+ * Tests: test/unit/persist/rdb_test.c, test/fuzz/rdb_fuzz.c, test/blackbox/commands/dump_test.py.
  */
 #ifndef WEFT_STORE_RDB_RDB_H
 #define WEFT_STORE_RDB_RDB_H

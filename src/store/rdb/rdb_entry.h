@@ -1,7 +1,7 @@
 /* Keys and their values in serialised form: DUMP, RESTORE, DEBUG RELOAD, files, and the payload of
  * RECORD_KEY_STORE.
- * Joins rdb.h (bytes) to the types. Threading: the partition's holder. Tests: test/unit/rdb_entry_test.c,
- * test/blackbox/dump_test.py. */
+ * Joins rdb.h (bytes) to the types. Threading: the partition's holder.
+ * Tests: test/unit/persist/rdb_entry_test.c, test/blackbox/commands/dump_test.py. */
 #ifndef WEFT_STORE_RDB_RDB_ENTRY_H
 #define WEFT_STORE_RDB_RDB_ENTRY_H
 

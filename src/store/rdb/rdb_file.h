@@ -14,7 +14,8 @@
  *
  * Hostile files: nothing is believed that is not there; memory grows with the bytes that have come. Values
  * are only measured here, and judged by who reads them (rdb_read_value). Pure.
- * Tests: test/unit/rdb_entry_test.c, test/fuzz/rdb_file_fuzz.c, test/blackbox/load_test.py. */
+ * Tests: test/unit/persist/rdb_entry_test.c, test/fuzz/rdb_file_fuzz.c,
+ * test/blackbox/persistence/load_test.py. */
 #ifndef WEFT_STORE_RDB_RDB_FILE_H
 #define WEFT_STORE_RDB_RDB_FILE_H
 

@@ -1,4 +1,5 @@
-/* Numbers and strings of serialised values (contract in rdb_reader.h). Tests: test/unit/rdb_test.c. */
+/* Numbers and strings of serialised values (contract in rdb_reader.h).
+ * Tests: test/unit/persist/rdb_test.c. */
 #include "store/rdb/rdb_reader.h"
 
 #include "base/lzf.h"

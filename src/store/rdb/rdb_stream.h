@@ -1,5 +1,5 @@
 /* Streams in Redis's serialised form, groups included. Threading: the partition's holder. Tests:
- * test/unit/mutate_group_test.c, test/blackbox/dump_test.py. */
+ * test/unit/store/mutate_group_test.c, test/blackbox/commands/dump_test.py. */
 #ifndef WEFT_STORE_RDB_RDB_STREAM_H
 #define WEFT_STORE_RDB_RDB_STREAM_H
 

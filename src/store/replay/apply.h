@@ -17,7 +17,8 @@
  * are a unit here, too (mutate_unit_begin), is up to the caller, who holds the partitions. Encodings that
  * clients see may differ from the source's: they follow this node's settings and what came in which order.
  *
- * Threading: an entry of `applied` belongs to the partition's holder. Tests: test/unit/store_apply_test.c.
+ * Threading: an entry of `applied` belongs to the partition's holder.
+ * Tests: test/unit/store/store_apply_test.c.
  */
 #ifndef WEFT_STORE_REPLAY_APPLY_H
 #define WEFT_STORE_REPLAY_APPLY_H

@@ -13,7 +13,7 @@
  * have been written, say. partition->sequence of that moment is how far the image reaches.
  *
  * Records say nothing of when a value was used. Threading: the partition's holder, image_some() between units
- * only. Tests: test/unit/image_test.c. */
+ * only. Tests: test/unit/persist/image_test.c. */
 #ifndef WEFT_STORE_REPLAY_IMAGE_H
 #define WEFT_STORE_REPLAY_IMAGE_H
 

@@ -3,7 +3,8 @@
  * A snapshot has no key counts. But keys are usually spread evenly, so if the last two partitions got about
  * as many keys in a database, the next one is expected to as well.
  *
- * Threading: the caller holds all partitions that it has passed in. Tests: test/unit/log_recover_test.c. */
+ * Threading: the caller holds all partitions that it has passed in.
+ * Tests: test/unit/persist/log_recover_test.c. */
 #ifndef WEFT_STORE_REPLAY_PRESIZE_H
 #define WEFT_STORE_REPLAY_PRESIZE_H
 

@@ -12,7 +12,7 @@
  * Last, and in one piece, come a stream's counters, groups and producers, and the key's deadline.
  *
  * Invariant: in a partition all values hash their members with its holders' seed (store_env.hash_seed).
- * Threading: the partition's holder. Tests: test/unit/image_test.c. */
+ * Threading: the partition's holder. Tests: test/unit/persist/image_test.c. */
 #ifndef WEFT_STORE_REPLAY_TELL_H
 #define WEFT_STORE_REPLAY_TELL_H
 

@@ -8,7 +8,7 @@
  * periods of the requests that are accepted adjoin. A total that falls was reset, and counts from 0.
  *
  * Pure; owned by the telemetry thread. Memory: 1.3 KB a series, for DELTAS_SERIES_MAX at most.
- * Tests: test/unit/deltas_test.c, test/blackbox/otlp_delta_test.py. */
+ * Tests: test/unit/telemetry/deltas_test.c, test/blackbox/telemetry/otlp_delta_test.py. */
 #ifndef WEFT_TELEMETRY_EXPORT_DELTAS_H
 #define WEFT_TELEMETRY_EXPORT_DELTAS_H
 

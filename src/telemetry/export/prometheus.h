@@ -2,7 +2,7 @@
  *
  * Names and types are redis_exporter's, so that dashboards and alerts made for that stay as they are. Some of
  * its counters do not end in _total, as OpenMetrics demands: there they are of the type `unknown`.
- * Pure. Tests: test/blackbox/prometheus_test.py. */
+ * Pure. Tests: test/blackbox/telemetry/prometheus_test.py. */
 #ifndef WEFT_TELEMETRY_EXPORT_PROMETHEUS_H
 #define WEFT_TELEMETRY_EXPORT_PROMETHEUS_H
 

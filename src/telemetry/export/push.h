@@ -4,7 +4,7 @@
  * No receiver is waited for. Metrics that could not be sent are given up when the next ones are due, which
  * have what counters have grown by meanwhile; spans and lines wait within their bounds (base/span.h). The log
  * says when a receiver fails, and when it works again.
- * Tests: test/unit/push_test.c, test/blackbox/export_test.py. */
+ * Tests: test/unit/telemetry/push_test.c, test/blackbox/telemetry/export_test.py. */
 #ifndef WEFT_TELEMETRY_EXPORT_PUSH_H
 #define WEFT_TELEMETRY_EXPORT_PUSH_H
 

@@ -34,7 +34,7 @@
  * They assume that one process at a time has a node ID, that a node with a log has its member table
  * too, and that nodes which go on as a majority elsewhere are not forgotten.
  *
- * One thread at a time. Tests: test/unit/lease_test.c, test/spin/lease.pml. */
+ * One thread at a time. Tests: test/unit/cluster/lease_test.c, test/spin/lease.pml. */
 #ifndef WEFT_CLUSTER_HOME_LEASE_LEASE_H
 #define WEFT_CLUSTER_HOME_LEASE_LEASE_H
 

@@ -18,7 +18,7 @@
  *
  * Bounds: a member has one batch under way, of MOVE_BATCH_BYTES and one more bucket of keys.
  *
- * Tests: test/blackbox/home_moves_test.py. */
+ * Tests: test/blackbox/home/home_moves_test.py. */
 #ifndef WEFT_CLUSTER_HOME_SHARD_MOVE_H
 #define WEFT_CLUSTER_HOME_SHARD_MOVE_H
 

@@ -20,7 +20,7 @@
  *
  * Sets of nodes are words with a bit for each node ID, and never include this node.
  *
- * Pure. Tests: test/unit/placement_test.c. */
+ * Pure. Tests: test/unit/cluster/placement_test.c. */
 #ifndef WEFT_CLUSTER_PLACEMENT_RULES_HOLDING_H
 #define WEFT_CLUSTER_PLACEMENT_RULES_HOLDING_H
 

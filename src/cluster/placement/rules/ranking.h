@@ -5,7 +5,7 @@
  * shares better than independent hashes do. All members must compute the same scores: they are part of the
  * replication protocol.
  *
- * Pure. Tests: test/unit/placement_test.c. */
+ * Pure. Tests: test/unit/cluster/placement_test.c. */
 #ifndef WEFT_CLUSTER_PLACEMENT_RULES_RANKING_H
 #define WEFT_CLUSTER_PLACEMENT_RULES_RANKING_H
 

@@ -2,7 +2,7 @@
  * cluster: --export, and a standalone server.
  *
  * The directory says so in LOG_SHARE (persist/wal/mode.h). Release 0.2.0 did not write that, so the stored
- * member table is asked as well. Blocks on the disk. Tests: test/blackbox/backup_test.py. */
+ * member table is asked as well. Blocks on the disk. Tests: test/blackbox/archive/backup_test.py. */
 #ifndef WEFT_CLUSTER_PLACEMENT_SHARD_STORED_SHARE_H
 #define WEFT_CLUSTER_PLACEMENT_SHARD_STORED_SHARE_H
 

@@ -1,0 +1,243 @@
+#!/usr/bin/python3
+"""An archive whose cluster's members differ: old disks, empty ones, writes that only the archive has, and restores
+to a point in time. archive_test.py has the usual life of a cluster's archive."""
+import os
+import re
+import sys
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path[:0] = [os.path.join(HERE, '..', '..', 'support'), os.path.join(HERE, '..', '..', 'released')]
+from archive_test import Bucket, field, lose, moment, refuses, shipped, shipped_by, writer_of  # noqa: E402
+from cluster import Cluster, at_once  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from mock_store import MockStore  # noqa: E402
+import server as servers  # noqa: E402
+import stored  # noqa: E402
+
+suite = Suite('archive in a cluster')
+LEASE = ('--archive-lease', '300ms')
+HASTY = ('--durable', '--cluster-start-wait-ms', 100)
+
+
+def member(t, node, *args, seeds=(), **how):
+    """With no network of the test's between it and its seeds."""
+    port = servers.free_port()
+    addresses = ','.join('127.0.0.1:%d' % seed.cluster_port for seed in seeds)
+    s = t.start(args=['--cluster-node-id', node, '--cluster-port', port, '--cluster-secret', 'shared', *HASTY,
+                      '--bind', '127.0.0.1',
+                      *(('--cluster-seeds', addresses) if seeds else ()), *args], **how)
+    s.cluster_port = port
+    return s
+
+
+def call(s, *words):
+    with s.conn() as c:
+        wait_until(lambda: c.call('DBSIZE')[0] == ':', 60, 'it serves')
+        return c(*words)
+
+
+def items(s):
+    return sorted(call(s, 'LRANGE', 'list', 0, -1))
+
+
+def archived_items(bucket, *args):
+    s = bucket.node('--archive-read-only', 'yes', *args)
+    got = items(s)
+    s.stop()
+    return got
+
+
+def says(s, words):
+    wait_until(lambda: words in s.log(), 60, 'the log has %r' % words)
+
+
+def with_old_disk(t, bucket):
+    """A member that has not started. Its disk has `first`, and the archive has `second`, too."""
+    s, old = (member(t, 1, *bucket.args, start=start) for start in (True, False))
+    call(s, 'RPUSH', 'list', 'first')
+    shipped(s)
+    s.copy_data(old.dir)
+    call(s, 'RPUSH', 'list', 'second')
+    shipped(s)
+    s.stop()
+    return old
+
+
+@suite.test
+def an_old_disk_leaves_the_archive_alone_until_it_has_merged_it(t):
+    bucket = Bucket(t, *LEASE)
+    old = with_old_disk(t, bucket)
+    before = bucket.contents()
+    old.start()
+    call(old, 'RPUSH', 'list', 'third')
+    says(old, b'OLDER DATA')
+    wait_until(lambda: field(old, 'state') == 'fenced', 60, 'INFO says so, too')
+    equal(bucket.contents(), before)
+    true('writes of node 1' in field(old, 'last_error'), field(old, 'last_error'))
+    empty = member(t, 2, *bucket.args, seeds=[old])
+    wait_until(lambda: items(old) == items(empty) == [b'first', b'second', b'third'], 60, 'they merge')
+    empty.stop()
+    call(old, 'RPUSH', 'list', 'z')
+    shipped(old)
+    equal(archived_items(bucket), [b'first', b'second', b'third', b'z'])
+
+
+@suite.test
+def an_old_disk_takes_over_when_it_is_told_to(t):
+    bucket = Bucket(t, *LEASE)
+    old = with_old_disk(t, bucket)
+    old.args += ['--archive-take-over', 'yes']
+    old.start()
+    shipped(old)
+    equal(archived_items(bucket), [b'first'])
+    time = re.search(rb'Taking over the archive without.*`--restore-at (\S+)`', old.log()).group(1)
+    equal(archived_items(bucket, '--restore-at', time.decode()), [b'first', b'second'])
+
+
+@suite.test
+def a_member_that_was_cut_off_does_not_replace_what_the_others_wrote(t):
+    bucket = Bucket(t, *LEASE)
+    with Cluster(t, 3, args=[*bucket.args, *HASTY]) as cluster:
+        shipped_by(cluster)
+        alone = cluster.nodes.pop(3)
+        cluster.network.isolate(3)
+        wait_until(lambda: str(alone.info('cluster')).count('link=up') == 0, 60, 'it is cut off')
+        wait_until(lambda: field(alone, 'state') == 'standby', 60, 'another member writes')
+        call(cluster.nodes[1], 'RPUSH', 'list', 'first')
+        cluster.wait_equal()
+        shipped_by(cluster)
+        for s in cluster.nodes.values():
+            s.kill()
+        says(alone, b'OLDER DATA')
+        equal(archived_items(bucket), [b'first'])
+
+
+@suite.test
+def survivors_take_over_and_say_what_only_the_dead_writer_had(t):
+    bucket = Bucket(t, '--archive-lease', '1500ms')
+    with Cluster(t, 2, args=[*bucket.args, *HASTY]) as cluster:
+        first = writer_of(cluster)
+        writer, survivor = cluster.nodes[first], cluster.nodes[3 - first]
+        call(writer, 'RPUSH', 'list', 'first')
+        cluster.wait_equal()
+        shipped(writer)
+        number = int(field(writer, 'manifest'))
+        wait_until(lambda: int(field(survivor, 'manifest')) >= number, 60, 'the other member looks at the archive')
+        cluster.network.isolate(first)
+        call(writer, 'RPUSH', 'list', 'second')
+        shipped(writer)
+        writer.kill()
+        call(survivor, 'RPUSH', 'list', 'third')
+        shipped(survivor)
+        equal(archived_items(bucket), [b'first', b'third'])
+        time = re.search(rb'without some writes of node %d .*`--restore-at (\S+)`' % first, survivor.log()).group(1)
+        equal(archived_items(bucket, '--restore-at', time.decode()), [b'first', b'second'])
+        cluster.network.heal()
+        writer.start()
+        cluster.wait_equal()
+        shipped_by(cluster)
+        equal(archived_items(bucket), [b'first', b'second', b'third'])
+
+
+@suite.test
+def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
+    bucket = Bucket(t, *LEASE)
+    with Cluster(t, 3, args=[*bucket.args, *HASTY]) as cluster:
+        call(cluster.nodes[1], 'RPUSH', 'list', 'first')
+        cluster.wait_equal()
+        shipped_by(cluster)
+        time = moment(cluster.nodes[writer_of(cluster)])
+        call(cluster.nodes[1], 'RPUSH', 'list', 'mistake')
+        cluster.wait_equal()
+        shipped_by(cluster)
+        kept = cluster.nodes[3]
+        for node in 1, 2, 3:
+            lose(cluster, node)
+        at_once(lambda node: cluster.add(node, '--restore-at', time), (1, 2))
+        cluster.wait_linked()
+        shipped_by(cluster)
+
+        def stays_out():
+            kept.start()
+            says(kept, b"and this node's data would undo that")
+            says(cluster.nodes[1], b'Node 3 is not linked')
+            equal([items(s) for s in (*cluster.nodes.values(), kept)], [[b'first'], [b'first'], [b'first', b'mistake']])
+        stays_out()
+        for s in cluster.nodes.values():
+            s.stop()
+        says(kept, b"this member's data is not from that restore")
+        equal(archived_items(bucket), [b'first'])
+        kept.kill()
+        os.truncate(kept.log_path, 0)
+        for node in 1, 2:   # the timeline outlives the loss of all disks
+            cluster.nodes.pop(node)
+        at_once(cluster.add, (1, 2))
+        cluster.wait_linked()
+        stays_out()
+        kept.kill()
+        cluster.add(3)
+        cluster.wait_linked()
+        equal(items(cluster.nodes[3]), [b'first'])
+
+
+@suite.test
+def restore_at_is_refused_beside_a_running_cluster(t):
+    bucket = Bucket(t, '--archive-lease', '3s')
+    s = member(t, 1, *LEASE, '--archive-url', 'file://' + bucket.path, '--archive-interval', '30ms')
+    call(s, 'RPUSH', 'list', 'first')
+    shipped(s)
+    refuses(member(t, 2, *bucket.args, '--restore-at', moment(s), seeds=[s], start=False), 'would undo restore-at')
+
+
+@suite.test
+def an_empty_member_without_the_archive_joins_a_restored_cluster_for_good(t):
+    bucket = Bucket(t, *LEASE)
+    s = member(t, 1, *bucket.args)
+    call(s, 'RPUSH', 'list', 'first')
+    shipped(s)
+    time = moment(s)
+    s.stop()
+    restored = member(t, 1, *bucket.args, '--restore-at', time)
+    call(restored, 'DBSIZE')
+    joined = member(t, 2, seeds=[restored])
+    wait_until(lambda: items(joined) == [b'first'], 60, 'it has the data')
+    joined.kill()
+    call(restored, 'RPUSH', 'list', 'second')
+    joined.start()
+    wait_until(lambda: items(joined) == [b'first', b'second'], 60, 'it links again')
+    true(b'not linked' not in joined.log() + restored.log(), 'nobody was refused')
+
+
+@suite.test
+def a_member_far_from_the_bucket_starts_beside_a_busy_writer(t):
+    with MockStore() as near, MockStore() as far:
+        far.objects, far.lock, far.delay_s = near.objects, near.lock, 0.15
+        args = '--archive-interval', '10ms', *LEASE
+        writer = member(t, 1, '--archive-url', near.url, *args, env=near.env)
+        call(writer, 'RPUSH', 'list', 'first')
+        shipped(writer)
+        late = member(t, 2, '--archive-url', far.url, *args, seeds=[writer], env=far.env, start=False)
+        late.launch()
+        with writer.conn() as c:
+            wait_until(lambda: c('INCR', 'busy') and b'Not restoring' in late.log(), 60, 'it has found the writer')
+        wait_until(lambda: items(late) == [b'first'], 60, 'it has the data')
+
+
+@suite.test
+def a_cluster_restores_an_archive_of_the_first_release(t):
+    bucket = Bucket(t, *LEASE)
+    stored.unpack('0.1.0/cluster-archive', os.path.dirname(bucket.path))
+    with Cluster(t, 2, args=[*bucket.args, '--durable']) as cluster:
+        for s in cluster.nodes.values():
+            stored.assert_holds(s, '0.1.0/cluster-archive')
+        shipped_by(cluster)
+        for node in 1, 2:
+            lose(cluster, node)
+        at_once(cluster.add, (1, 2))   # these restore what the first two have archived
+        cluster.wait_linked()
+        for s in cluster.nodes.values():
+            stored.assert_holds(s, '0.1.0/cluster-archive')
+
+
+if __name__ == '__main__':
+    suite.main()

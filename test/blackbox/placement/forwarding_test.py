@@ -1,0 +1,428 @@
+#!/usr/bin/python3
+"""Plain clients on nodes that hold only some partitions (src/cluster/forward/): any node answers like one server."""
+import concurrent.futures
+import contextlib
+import hashlib
+import itertools
+import os
+import random
+import signal
+import socket
+import sys
+import time
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import Cluster  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from placement_test import local_keys, number, set_factor, wait_placed  # noqa: E402
+from resp import encode, plain  # noqa: E402
+
+suite = Suite('forwarding')
+
+OK = ('+', b'OK')
+TOUCH_UNDECLARED = "return redis.call('EXISTS', ARGV[1])"
+INCR_AND_READ = "redis.call('INCRBY', KEYS[1], ARGV[1]) return {redis.call('GET', KEYS[1]), KEYS[1]}"
+
+
+def copies_seen(server):
+    with server.conn() as c:
+        return sum(row[row.index(b'partitions') + 1].count(b'S') for row in c('CLUSTER', 'PLACEMENT'))
+
+
+@contextlib.contextmanager
+def placed(t, size, factor, *args):
+    with Cluster(t, size, ['--cluster-replication-factor', factor, '--cluster-start-wait-ms', 500, *args]) as cluster:
+        wait_placed(cluster, factor)
+        wait_until(lambda: all(copies_seen(s) == factor * 256 for s in cluster.nodes.values()), 60,
+                   'each node knows all holders')
+        yield cluster
+
+
+def holders(cluster, key):
+    """A script without declared keys runs on its client's node, and fails there on a key that is not served."""
+    def serves(node):
+        with cluster.nodes[node].conn() as c:
+            return c.call('EVAL', TOUCH_UNDECLARED, 0, key)[0] == ':'
+    return set(filter(serves, cluster.nodes))
+
+
+def key_on(cluster, *nodes, prefix='k'):
+    """With a {tag}, so a suffix does not change its holders."""
+    return next(key for key in ('{%s%d}' % (prefix, i) for i in range(999)) if holders(cluster, key) == set(nodes))
+
+
+def fails(reply, code, text=''):
+    true(reply[0] == '-' and reply[1].startswith(code.encode() + b' ') and text.encode() in reply[1],
+         'wanted %s with %r, got %r' % (code, text, reply))
+
+
+def wait_blocked(cluster, node, count=1):
+    wait_until(lambda: int(cluster.nodes[node].info('clients')['blocked_clients']) == count, 10,
+               'node %d has %d blocked clients' % (node, count), 0.005)
+
+
+def wait_awaited(cluster, holder, count):
+    wait_until(lambda: int(cluster.nodes[holder].info('clients')['total_blocking_keys']) == count, 10,
+               'clients wait for %d keys of node %d' % (count, holder), 0.005)
+
+
+def scan(c, *options, between=lambda: None):
+    keys, cursor = [], b'0'
+    while True:
+        cursor, some = c('SCAN', cursor, *options)
+        true(int(cursor) < 10**14, 'a cursor survives as a number in Lua')
+        keys += some
+        if cursor == b'0':
+            return keys
+        between()
+
+
+def random_commands(rng):
+    """One command, or a few that belong together."""
+    def key(kind='s'):
+        return '%s{%d}' % (kind, rng.randrange(16))
+    tag, value = '{%d}' % rng.randrange(16), rng.randrange(100)
+    sha = hashlib.sha1(INCR_AND_READ.encode()).hexdigest()
+    return rng.choice([
+        [('SET', key(), value)], [('GET', key())], [('INCR', key())], [('APPEND', key(), 1)], [('GETDEL', key())],
+        [('MGET', *(key() for _ in range(rng.randrange(1, 6))))], [('MSET', key(), value, key(), 7, key(), 8)],
+        [('DEL', key(), key('l'), key())], [('EXISTS', key(), key(), key('l'))], [('UNLINK', key(), key('z'))],
+        [('TOUCH', key(), key('h'))], [('RPUSH', key('l'), value, '\r\n$5\r\n')], [('LRANGE', key('l'), 0, -1)],
+        [('RPUSH', 'l' + tag, value), ('BLPOP', 'l' + tag, 0)], [('HSET', key('h'), 'f', value)],
+        [('HGETALL', key('h'))], [('ZINCRBY', key('z'), 1.5, value % 3)], [('ZRANGE', key('z'), 0, -1, 'WITHSCORES')],
+        [('RENAME', 's' + tag, 'other' + tag)], [('LPUSH', key(), 'x'), ('DEL', *('s{%d}' % i for i in range(16)))],
+        [('PING',)], [('ECHO', value)], [('NOSUCH', key())], [('GET',)], [('MSET', key(), 1, key())], [('DBSIZE',)],
+        [('SELECT', rng.randrange(2))], [('TYPE', key('l'))], [('OBJECT', 'REFCOUNT', key('none'))],
+        [('MULTI',), ('INCR', 's' + tag), ('ECHO', 1), ('LRANGE', 'l' + tag, 0, 1), ('EXEC',)],
+        [('MULTI',), ('SELECT', rng.randrange(2)), ('INCR', 's' + tag), ('EXEC',)],
+        [('MULTI',), ('INCR', 's' + tag), ('GET',), ('EXEC',)], [('MULTI',), ('INCR', 's' + tag), ('DISCARD',)],
+        [('WATCH', 's' + tag), ('INCR', rng.choice('st') + tag), ('MULTI',), ('INCR', 's' + tag), ('EXEC',)],
+        [('WATCH', key()), ('UNWATCH',)], [('EVAL', INCR_AND_READ, 1, key('n'), value)],
+        [('EVAL', INCR_AND_READ, 1, key('n'), 0), ('EVALSHA', sha, 1, key('n'), 2)], [('EVALSHA', '0' * 40, 1, key())],
+    ])
+
+
+@suite.test
+def pipelines_are_answered_like_on_one_server(t):
+    with placed(t, 3, 1) as cluster:
+        for node, protocol in (1, 2), (2, 3):
+            c, alone = cluster.nodes[node].conn(), t.server.conn()
+            rng = random.Random(protocol)
+            for conn in c, alone:
+                conn('HELLO', protocol)
+                conn('FLUSHALL')
+            for _ in range(40):
+                batch = [words for _ in range(rng.randrange(1, 60)) for words in random_commands(rng)]
+                for words, got, wanted in zip(batch, c.pipeline(batch), alone.pipeline(batch)):
+                    equal(got, wanted, repr(words))
+            true(number(cluster, node, 'forwarded_commands') > 500, 'commands were forwarded')
+            equal(number(cluster, node, 'forward_failures'), 0)
+        true(number(cluster, 3, 'forwards_served') > 500, 'the third node has run its share')
+
+
+@suite.test
+def a_client_reads_its_writes_on_a_common_holder(t):
+    with placed(t, 4, 2) as cluster:
+        c = cluster.nodes[1].conn()
+        keys = [key_on(cluster, *pair) for pair in itertools.combinations(cluster.nodes, 2)]
+        cluster.network.delay_s = 0.002
+        for i, (a, b) in enumerate(itertools.permutations(keys, 2)):
+            replies = c.pipeline([('SET', a, i), ('GET', a), ('RENAME', a, b), ('GET', b), ('EXISTS', a)])
+            if holders(cluster, a) & holders(cluster, b):
+                equal(list(map(plain, replies)), [b'OK', b'%d' % i, b'OK', b'%d' % i, 0])
+            else:
+                fails(replies[2], 'CROSSSLOT')
+
+
+@suite.test
+def wait_counts_the_holders_of_what_was_written(t):
+    with placed(t, 4, 2) as cluster:
+        c = cluster.nodes[1].conn()
+        near, far = key_on(cluster, 1, 2), key_on(cluster, 3, 4)
+        for key in near, far:
+            equal(c.pipeline([('SET', key, 1), ('WAIT', 1, 0), ('WAIT', 2, 20)]), [OK, (':', 1), (':', 1)])
+        fails(c.call('WAITAOF', 0, 0, 1), 'ERR', 'other nodes')
+        fails(c.call('SESSION', 'TOKEN'), 'ERR', 'cluster-replication-factor')
+        fails(c.call('PSYNC', '?', -1), 'ERR', 'only a part')
+        for key, pair in (near, (1, 2)), (far, (3, 4)):    # the other two acknowledge, but hold no copy
+            cluster.network.cut(*pair)
+            equal(c.pipeline([('SET', key, 2), ('WAIT', 1, 50)]), [OK, (':', 0)])
+            cluster.network.heal()
+            equal(c('WAIT', 1, 0), 1)
+
+
+@suite.test
+def commands_on_the_keyspace_span_the_nodes(t):
+    with placed(t, 3, 2) as cluster:
+        c = cluster.nodes[1].conn()
+        keys = [b'key:%d' % i for i in range(3000)]
+        equal(c('RANDOMKEY'), None)
+        c('MSET', *(word for key in keys for word in (key, key)))
+        c.pipeline([('SELECT', 1), ('SET', key_on(cluster, 2, 3), 1), ('SELECT', 0)])
+        equal(c('MGET', *keys), keys)
+        equal(c('DBSIZE'), len(keys))
+        equal(sorted(c('KEYS', 'key:1*')), sorted(key for key in keys if key.startswith(b'key:1')))
+        equal(sorted(scan(c)), sorted(keys))
+        equal(scan(c, 'MATCH', 'key:77', 'COUNT', 1000), [b'key:77'])
+        fails(c.call('SCAN', 'x'), 'ERR', 'invalid cursor')
+        fails(c.call('SCAN', 0, 'COUNT'), 'ERR', 'syntax')
+        true(c('RANDOMKEY') in keys, 'a key')
+        equal(c.pipeline([('MULTI',), ('DBSIZE',), ('EXEC',)])[2][1][:9], b'CROSSSLOT')
+        fails(c.call('EVAL', "return redis.call('FLUSHALL')", 0), 'ERR', 'does not serve')
+        equal(c.pipeline([('FLUSHDB',), ('DBSIZE',), ('SELECT', 1), ('DBSIZE',), ('FLUSHALL',), ('DBSIZE',)]),
+              [OK, (':', 0), OK, (':', 1), OK, (':', 0)])
+        wait_until(lambda: not any(local_keys(cluster, node) for node in cluster.nodes), 10, 'every copy is flushed')
+        c('DEBUG', 'POPULATE', 300)
+        true(100 < c('DBSIZE') < 300, 'DEBUG POPULATE writes served keys only')
+
+
+@suite.test
+def a_scan_misses_no_key_when_its_holder_changes(t):
+    with placed(t, 3, 2) as cluster:
+        tag = key_on(cluster, 2, 3)
+        keys = {b'%s%d' % (tag.encode(), i) for i in range(400)}
+        conns = [cluster.nodes[node].conn() for node in (2, 3)]
+        conns[0].pipeline([*(('SET', key, 1) for key in keys), ('WAIT', 1, 0)])
+        seen, cursor = set(), b'0'
+        while len(seen) < len(keys) // 2:
+            cursor, some = conns[0]('SCAN', cursor)
+            seen.update(some)
+        while cursor != b'0':
+            cursor, some = conns[1]('SCAN', cursor)
+            seen.update(some)
+        equal(seen, keys)
+
+
+@suite.test
+def transactions_scripts_and_users(t):
+    with placed(t, 3, 1, '--rename-command', 'GETDEL', 'TAKE') as cluster:
+        c, other = cluster.nodes[1].conn(), cluster.nodes[3].conn()
+        here, a, b = (key_on(cluster, node) for node in (1, 2, 3))
+        equal(c.pipeline([('SET', a, 1), ('TAKE', a)]), [OK, ('$', b'1')])
+        for changes, wanted in (True, None), (False, [6]):
+            c('WATCH', a)
+            other('SET' if changes else 'EXISTS', a, 5)
+            equal(plain(c.pipeline([('MULTI',), ('INCR', a), ('EXEC',)])[2]), wanted)
+        fails(c.pipeline([('WATCH', a), ('MULTI',), ('INCR', b), ('EXEC',)])[3], 'CROSSSLOT', 'watched')
+        equal(plain(c.pipeline([('MULTI',), ('INCR', b), ('EXEC',)])[2]), [1])
+        fails(c.pipeline([('MULTI',), ('INCR', a), ('CLIENT', 'SETNAME', 'x'), ('EXEC',)])[3], 'CROSSSLOT', 'outside')
+        fails(c.call('SUNION', a, b), 'CROSSSLOT')
+        fails(c.call('EVAL', 'return 1', 2, a, here), 'CROSSSLOT')
+        equal(c('GET', a), b'6')
+
+        sha = c('SCRIPT', 'LOAD', INCR_AND_READ)
+        equal(c('EVALSHA', sha, 1, a, 1), [b'7', a.encode()])
+        fails(c.call('EVAL', TOUCH_UNDECLARED, 1, a, b), 'ERR', 'does not serve')
+        fails(c.call('EVAL', 'not lua', 1, a), 'ERR', 'compiling')
+        library = "#!lua name=l\nredis.register_function('get', function(k) return redis.call('GET', k[1]) end)"
+        c('FUNCTION', 'LOAD', 'REPLACE', library)
+        equal(c('FCALL', 'get', 1, a), b'7')
+        equal(plain(c.pipeline([('MULTI',), ('FCALL', 'get', 1, a), ('EXEC',)])[2]), [b'7'])
+        fails(c.call('FCALL', 'get', 2, a, here), 'CROSSSLOT')
+        c.pipeline([('RPUSH', a + 'list', 2, 1), ('MSET', a + '1', 'one', a + '2', 'two')])
+        equal(c('SORT', a + 'list', 'GET', a + '*'), [b'one', b'two'])
+        for options in ('GET', b + '*'), ('BY', b + '*'), ('GET', b + '*', 'STORE', a + 'sorted'):
+            fails(c.call('SORT', a + 'list', *options), 'ERR', 'does not serve')
+        equal(c('EXISTS', a + 'sorted'), 0)
+
+        c('ACL', 'SETUSER', 'ann', 'on', '>secret', '~' + a, '+evalsha', '+get', '+incrby', '(~%sx +set)' % a)
+        reads = c('SCRIPT', 'LOAD', "return redis.call('GET', ARGV[1])")
+        ann = cluster.nodes[1].conn()
+        ann('AUTH', 'ann', 'secret')
+        equal(ann.pipeline([('EVALSHA', reads, 1, a, a), ('SET', a + 'x', 1)]), [('$', b'7'), OK])
+        fails(ann.call('EVALSHA', reads, 1, a, a + '1'), 'ERR', 'No permissions to access a key')
+        fails(ann.call('EVAL', 'return 1', 1, a), 'NOPERM')
+        c('ACL', 'SETUSER', 'ann', '-get')
+        fails(ann.call('EVALSHA', reads, 1, a, a), 'ERR', "User ann has no permissions to run the 'get' command")
+        c('SCRIPT', 'FLUSH')
+        fails(c.call('EVALSHA', sha, 1, a, 1), 'NOSCRIPT')
+
+        other('CONFIG', 'SET', 'maxmemory', 1)
+        fails(c.pipeline([('MULTI',), ('SET', b, 1), ('EXEC',)])[2], 'EXECABORT', 'OOM')
+
+
+@suite.test
+def blocked_clients_and_connections(t):
+    with placed(t, 2, 1) as cluster:
+        c, admin = cluster.nodes[1].conn(), cluster.nodes[1].conn()
+        here, far = key_on(cluster, 1), key_on(cluster, 2)
+        own_id = c('CLIENT', 'ID')
+        equal(c('BLPOP', far, 0.01), None)
+        c.send([('GET', far), ('BLPOP', far, 0), ('PING',)])
+        equal(c.read(), ('$', None))
+        wait_blocked(cluster, 1)
+        admin('RPUSH', far, 'x')
+        equal([plain(c.read()), c.read()], [[far.encode(), b'x'], ('+', b'PONG')])
+        c.send([('BLPOP', far, 0)])
+        wait_blocked(cluster, 1)
+        equal(admin('CLIENT', 'UNBLOCK', own_id, 'ERROR'), 1)
+        fails(c.read(), 'UNBLOCKED')
+
+        for end in 'close', 'half-close', 'kill':
+            gone = cluster.nodes[1].conn()
+            gone_id = gone('CLIENT', 'ID')
+            gone.send([('BLPOP', far, 0)])
+            wait_blocked(cluster, 1)
+            wait_awaited(cluster, 2, 1)
+            if end == 'kill':
+                admin('CLIENT', 'KILL', 'ID', gone_id)
+            else:
+                gone.sock.shutdown(socket.SHUT_WR if end == 'half-close' else socket.SHUT_RDWR)
+            wait_blocked(cluster, 1, 0)
+            wait_awaited(cluster, 2, 0)  # another client's push may overtake the news
+            equal(admin.pipeline([('RPUSH', far, end), ('LPOP', far)]), [(':', 1), ('$', end.encode())])
+
+        c.send([('CLIENT', 'REPLY', 'OFF'), ('INCR', far), ('INCR', here), ('MGET', far, here),
+                ('BLPOP', far + 'l', 0.001), ('CLIENT', 'REPLY', 'ON'), ('CLIENT', 'REPLY', 'SKIP'), ('INCR', far),
+                ('GET', far)])
+        equal([c.read(), c.read()], [OK, ('$', b'2')])
+        c.send([('INCR', far)] * 3000 + [('MGET', here, far)])
+        c.sock.shutdown(socket.SHUT_WR)
+        equal([plain(c.read()) for _ in range(3001)], [*range(3, 3003), [b'1', b'3002']])
+        true(c.at_end(), 'a half-closed client is answered, and then closed')
+
+        value = b'v' * 300000
+        admin('SET', far, value)
+        true(admin.pipeline([('GET', far), ('GET', here)] * 30) == [('$', value), ('$', b'1')] * 30, 'large replies')
+        equal(admin.pipeline([('STRLEN', far), ('QUIT',)]), [(':', len(value)), OK])
+
+
+@suite.spread_test
+def the_number_of_shards_changes_on_both_sides(t):
+    with placed(t, 2, 1) as cluster:
+        far = key_on(cluster, 2)
+        waiting = [cluster.nodes[1].conn() for _ in range(4)]
+        busy = cluster.nodes[1].conn()
+        for c in waiting:
+            c.send([('BLPOP', far, 0)])
+        for turn, (node, shards) in enumerate([(1, 3), (2, 3), (1, 1), (2, 1)]):
+            wait_blocked(cluster, 1, len(waiting))
+            busy.send([('INCR', far + 'n')] * 2000)
+            cluster.nodes[node].conn()('CONFIG', 'SET', 'shards', shards)
+            equal([busy.read()[1] for _ in range(2000)], list(range(turn * 2000 + 1, turn * 2000 + 2001)))
+        busy('RPUSH', far, *range(len(waiting)))
+        equal(sorted(plain(c.read())[1] for c in waiting), [b'0', b'1', b'2', b'3'])
+
+
+@suite.test
+def a_holder_dies(t):
+    with placed(t, 3, 1) as cluster:
+        dead, alive = key_on(cluster, 2), key_on(cluster, 3)
+        c, blocked, watcher = (cluster.nodes[1].conn() for _ in range(3))
+        watcher('WATCH', dead)
+        blocked.send([('BLPOP', dead, 0)])
+        wait_blocked(cluster, 1)
+        sent = number(cluster, 1, 'forwarded_commands')
+        os.kill(cluster.nodes[2].pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, cluster.nodes[2].pid, os.WSTOPPED | os.WNOWAIT)
+        c.send([('INCR', dead), ('INCR', alive), ('GET', dead)])
+        wait_until(lambda: number(cluster, 1, 'forwarded_commands') == sent + 3, 10, 'the commands are under way')
+        cluster.nodes.pop(2).kill()
+        fails(c.read(), 'UNCERTAIN', 'node 2')
+        equal(c.read(), (':', 1))
+        fails(c.read(), 'TRYAGAIN', 'node 2')
+        fails(blocked.read(), 'UNCERTAIN')
+        equal(watcher.pipeline([('MULTI',), ('INCR', alive), ('EXEC',)])[2], ('*', None))
+        replies = c.pipeline([('SET', dead, 1), ('MGET', alive, dead), ('DBSIZE',), ('GET', alive)])
+        for reply in replies[:3]:
+            fails(reply, 'CLUSTERDOWN', 'was not run')
+        equal(replies[3], ('$', b'1'))
+        equal(number(cluster, 1, 'forward_failures'), 6)
+
+
+@suite.test
+def a_blocked_client_outlasts_a_holder_that_stops(t):
+    with placed(t, 3, 2) as cluster:
+        key = key_on(cluster, 2, 3)
+        c = cluster.nodes[1].conn()
+        c('TYPE', key)
+        holder = 2 if number(cluster, 2, 'forwards_served') else 3
+        c.send([('BLPOP', key, 0)])
+        wait_blocked(cluster, 1)
+        cluster.nodes.pop(holder).stop()
+        cluster.nodes[5 - holder].conn()('RPUSH', key, 'x')
+        equal(plain(c.read()), [key.encode(), b'x'])
+
+
+@suite.test
+def clients_wait_for_a_congested_link(t):
+    with placed(t, 2, 1, '--cluster-hot-replicas-percent', 0) as cluster:
+        far, value = key_on(cluster, 2), random.randbytes(1 << 20)     # links compress
+        conns = [cluster.nodes[1].conn() for _ in range(40)]
+        cluster.network.rates[1, 2] = 200e3
+        for i, c in enumerate(conns):
+            c.sock.sendall(encode(('SET', far + str(i), value))[:-2])
+        cluster.nodes[1].settle()
+        with cluster.nodes[1].suspended():      # all commands become complete in one iteration
+            for i, c in enumerate(conns):
+                c.sock.sendall(b'\r\n' + encode(('GET', far + str(i))))
+        cluster.nodes[1].settle(cpu_s=0.1)
+        true(number(cluster, 1, 'forwarded_commands') < len(conns), 'not all commands are queued on the link')
+        cluster.network.rates.clear()
+        for c in conns:
+            true([c.read(), c.read()] == [OK, ('$', value)], 'each is answered in the end')
+
+
+def count_up(server, name, goes_on):
+    """Each reply has to show all earlier increments, once. Returns how many rounds were answered."""
+    keys = ['%s:%d' % (name, i) for i in range(40)]
+    rounds = 0
+    with server.conn() as c:
+        while goes_on():
+            rounds += 1
+            replies = c.pipeline([*(('INCR', key) for key in keys), ('MGET', *keys)])
+            equal(list(map(plain, replies)), [rounds] * len(keys) + [[b'%d' % rounds] * len(keys)])
+            time.sleep(0.01)
+    return dict.fromkeys(keys, rounds)
+
+
+@suite.spread_test
+def partitions_move_under_clients(t):
+    with placed(t, 3, 1) as cluster:
+        moving = key_on(cluster, 2)
+        waiting = [cluster.nodes[node].conn() for node in (1, 2)]
+        watcher, replica = cluster.nodes[2].conn(), cluster.nodes[1].conn()
+        watcher('WATCH', moving + 'w')
+        for c in waiting:
+            c.send([('BLMOVE', moving, moving + 'to', 'LEFT', 'RIGHT', 0)])
+        for node in 1, 2:
+            wait_blocked(cluster, node)
+        is_running = True
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            try:
+                writers = [pool.submit(count_up, s, 'c%d' % node, lambda: is_running)
+                           for node, s in cluster.nodes.items()]
+                cluster.nodes[2].conn()('CLUSTER', 'DRAIN')
+                wait_until(lambda: number(cluster, 2, 'partitions_held') == 0, 60, 'node 2 is drained')
+                waiting.append(cluster.nodes[2].conn())
+                waiting[2]('RPUSH', moving, 'x', 'x')
+                equal([c.read() for c in waiting[:2]], [('$', b'x')] * 2)
+                equal(watcher.pipeline([('MULTI',), ('SET', moving + 'w', 1), ('EXEC',)])[2], ('*', None))
+                cluster.nodes[2].conn()('CLUSTER', 'DRAIN', 'CANCEL')
+                set_factor(cluster, 1, 'all')
+                wait_placed(cluster, 3)
+                replica.send([('SYNC',)])
+                wait_until(lambda: cluster.nodes[1].info('replication')['connected_slaves'] == '1', 10, 'a replica')
+                set_factor(cluster, 1, 2)
+                wait_placed(cluster, 2)
+                equal(cluster.nodes[1].info('replication')['connected_slaves'], '0')
+            finally:
+                is_running = False
+        counts = {key: count for writer in writers for key, count in writer.result().items()}
+        for s in cluster.nodes.values():
+            wait_until(lambda s=s: s.conn()('MGET', *counts) == [b'%d' % n for n in counts.values()], 10, 'all counts')
+
+
+@suite.test
+def a_forwarded_write_is_durable_when_it_is_answered(t):
+    with placed(t, 2, 1, '--appendonly', 'yes', '--appendfsync', 'always') as cluster:
+        c, far = cluster.nodes[1].conn(), key_on(cluster, 2)
+        equal(c.pipeline([('INCR', far)] * 100)[-1], (':', 100))
+        cluster.nodes[2].kill()
+        cluster.nodes[2].start()
+        wait_placed(cluster, 1)
+        equal(c('GET', far), b'100')
+
+
+if __name__ == '__main__':
+    suite.main()

@@ -1,0 +1,227 @@
+#!/usr/bin/python3
+"""Rolling upgrades of a cluster of the last release, with real processes of both versions: `make upgrade`."""
+import collections
+import contextlib
+import os
+import shutil
+import sys
+import threading
+import time
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+import resp  # noqa: E402
+import suite_paths  # noqa: E402, F401
+from archive_shares_test import archived  # noqa: E402
+from archive_test import Bucket  # noqa: E402
+from backup_test import go_back  # noqa: E402
+from cluster import Cluster, Writers, at_once  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from homes import homed, insist, wait_voters  # noqa: E402
+from placement_test import wait_placed  # noqa: E402
+from releases import begin, end, released_server, replace  # noqa: E402
+
+suite = Suite('rolling upgrade')
+LAST, LAST_PROTOCOL = '0.2.0', '9'
+DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
+FACTOR = ['--cluster-replication-factor', 2]
+NOT_RUN = (b'LOADING', b'CLUSTERDOWN', b'TRYAGAIN')
+COUNTERS = 16
+
+
+class Load:
+    """A client for each node. It sets new keys and increments counters, which most often lie on other nodes, and pushes
+    to a list among the home keys. It connects again when it is closed, and never repeats a write."""
+
+    def __init__(self, nodes):
+        self.nodes, self.is_running = nodes, True
+        self.acknowledged = {node: [] for node in nodes}
+        self.unknown, self.faults = [], []
+        self.threads = [threading.Thread(target=self._run, args=(node,)) for node in nodes]
+
+    def _write(self, c, node, words):
+        try:
+            kind, text = c.call(*words)
+        except (OSError, resp.ConnectionClosed):
+            self.unknown.append(words)
+            raise
+        if kind != '-':
+            self.acknowledged[node].append(words)
+        elif text.startswith(b'UNCERTAIN'):
+            self.unknown.append(words)
+        elif not text.startswith(NOT_RUN):
+            self.faults.append((words, text))
+
+    def _run(self, node):
+        number = 0
+        while self.is_running:
+            time.sleep(0.02)
+            with contextlib.suppress(OSError, resp.ConnectionClosed), self.nodes[node].conn() as c:
+                while self.is_running:
+                    number += 1
+                    item = b'%d:%d' % (node, number)
+                    for words in ('SET', item, item), ('INCR', b'n%d' % (number % COUNTERS)), ('RPUSH', 'h:list', item):
+                        self._write(c, node, words)
+                    time.sleep(0.002)
+
+    def wait(self):
+        """Until every node has acknowledged more writes of each kind."""
+        def goes_on(node):
+            counts = collections.Counter(words[0] for words in self.acknowledged[node][before[node]:])
+            return len(counts) == 3 and min(counts.values()) >= 20
+        before = {node: len(writes) for node, writes in self.acknowledged.items()}
+        wait_until(lambda: all(map(goes_on, self.nodes)), 60, 'every node takes writes')
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.is_running = False
+        for thread in self.threads:
+            thread.join()
+
+    def problems(self, server):
+        """What is wrong with the data that a client of this server sees."""
+        acknowledged = collections.Counter(words for writes in self.acknowledged.values() for words in writes)
+        possible = acknowledged + collections.Counter(self.unknown)
+        found = collections.Counter(('RPUSH', 'h:list', item) for item in insist(server, 'LRANGE', 'h:list', 0, -1))
+        asked = [words for words in possible if words[0] != 'RPUSH']
+        with server.conn() as c:
+            for words, (kind, value) in zip(asked, c.pipeline([('GET', words[1]) for words in asked])):
+                if kind != '-':
+                    found[words] = int(value or 0) if words[0] == 'INCR' else int(value == words[2])
+        return ([('lost', words) for words in acknowledged - found] +
+                [('refused or run twice', words) for words in found - possible])
+
+    def judge(self, servers):
+        equal(self.faults, [])
+        for server in servers:
+            with contextlib.suppress(AssertionError):
+                wait_until(lambda server=server: not self.problems(server), 30, 'replication has caught up', 0.1)
+            equal(self.problems(server), [])
+        print('    %d acknowledged, %d with an unknown outcome' % (
+            sum(map(len, self.acknowledged.values())), len(self.unknown)))
+
+
+def roll(cluster, load, steps):
+    """The steps of docs/upgrades.md."""
+    for node, binary in steps:
+        load.wait()
+        replace(cluster.nodes[node], binary)
+        cluster.wait_linked()
+        wait_placed(cluster, 2)
+        wait_voters(cluster)
+    load.wait()
+
+
+@suite.test
+def a_roll_with_a_factor_home_keys_and_an_archive_loses_no_write(t):
+    old, new = released_server(LAST), t.options.server
+    bucket = Bucket(t)
+    with homed(t, 3, *FACTOR, *DURABLE, *bucket.args, binary=old) as cluster:
+        wait_placed(cluster, 2)
+        with Load(cluster.nodes) as load:
+            roll(cluster, load, [(1, new), (2, new), (1, old), (3, new), (1, new)])
+        load.judge(cluster.nodes.values())
+        archived(cluster)
+        for s in cluster.nodes.values():
+            s.kill()
+        at_once(lambda s: begin(s, new), cluster.nodes.values())
+        load.judge(cluster.nodes.values())
+        for s in cluster.nodes.values():
+            s.kill()
+            shutil.rmtree(os.path.join(s.dir, 'weft-data'))
+    load.judge([bucket.node('--archive-read-only', 'yes')])
+
+
+@suite.test
+def a_cluster_with_default_persistence_rolls_forward_and_back(t):
+    old, new = released_server(LAST), t.options.server
+    with homed(t, 3, *FACTOR, binary=old) as cluster:
+        wait_placed(cluster, 2)
+        with Load(cluster.nodes) as load:
+            roll(cluster, load, [(node, binary) for binary in (new, old) for node in (3, 2, 1)])
+        load.judge(cluster.nodes.values())
+        for s in cluster.nodes.values():
+            true(b'member table cannot be read' not in s.log(), s.log_tail())
+        first = next(words for words in load.acknowledged[1] if words[0] == 'SET')
+        cluster.nodes[1].conn()('DEL', first[1])
+        equal(load.problems(cluster.nodes[1]), [('lost', first)], 'the check would notice a loss')
+
+
+@suite.test
+def exports_take_a_cluster_with_a_factor_back(t):
+    go_back(t, released_server(LAST))
+
+
+@suite.test
+def both_versions_merge_all_types_alike(t):
+    with Cluster(t, 3, binary=released_server(LAST)) as cluster:
+        replace(cluster.nodes[2], t.options.server)
+        cluster.wait_linked()
+        with Writers(cluster) as writers:
+            writers.wait(200)
+            cluster.network.cut(1, 3)       # the new node relays between the old ones
+            writers.wait(200)
+            cluster.network.isolate(2)
+            writers.wait(200)
+            cluster.network.heal()
+        equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
+
+
+@suite.test
+def each_peer_gets_only_what_it_understands(t):
+    def shows(node, versions, protocol):
+        wait_until(lambda: ({peer: cluster.peer(node, peer)['version'] for peer in versions},
+                            cluster.info(node)['cluster_protocol']) == (versions, protocol), 10,
+                   'node %d shows %r and protocol %s' % (node, versions, protocol))
+
+    with Cluster(t, 3, DURABLE, binary=released_server(LAST)) as cluster:
+        for node in 1, 2:
+            replace(cluster.nodes[node], t.options.server)
+        cluster.wait_linked()
+        version = cluster.nodes[1].info()['weft_version']
+        shows(1, {2: version, 3: LAST}, LAST_PROTOCOL)
+        c = cluster.nodes[1].conn()
+        c('SET', 'k', 1)
+        equal((c('WAIT', 2, 0), c('WAITAOF', 1, 1, 0), c('WAITAOF', 1, 2, 300)), (2, [1, 1], [1, 1]))
+        true(b'invalid message' not in cluster.nodes[3].log(), cluster.nodes[3].log_tail())
+
+        end(cluster.nodes[3])       # a member that is down still holds the cluster back, also after a restart
+        replace(cluster.nodes[1], t.options.server)
+        shows(1, {2: version, 3: 'unknown'}, LAST_PROTOCOL)
+        begin(cluster.nodes[3], t.options.server)
+        shows(1, {2: version, 3: version}, '10')
+        equal(cluster.nodes[1].conn()('WAITAOF', 1, 2, 0), [1, 2])
+
+
+@suite.test
+def a_cluster_with_newer_rules_refuses_an_old_node(t):
+    """No rule is newer than the last release yet, so this gives a node the member table that one would leave."""
+    def crc32c(data):
+        crc = 0xffffffff
+        for byte in data:
+            crc ^= byte
+            for _ in range(8):
+                crc = crc >> 1 ^ 0x82f63b78 * (crc & 1)
+        return (crc ^ 0xffffffff).to_bytes(4, 'little')
+
+    with Cluster(t, 3, ['--cluster-start-wait-ms', 200], binary=released_server(LAST)) as cluster:
+        replace(cluster.nodes[2], t.options.server)
+        end(cluster.nodes[1])
+        table = b'\x03' + bytes(8) + b'\0\0\x0a'
+        with open(os.path.join(cluster.nodes[1].dir, 'weft-data', 'members'), 'wb') as f:
+            f.write(table + crc32c(table))
+        begin(cluster.nodes[1], t.options.server)
+        wait_until(lambda: cluster.info(2)['cluster_protocol_required'] == '10', 10, 'the rules spread')
+        for node in 1, 2, 3:
+            wait_until(lambda node=node: 'another replication protocol' in repr(cluster.info(node)), 20,
+                       'node %d names the cause' % node)
+        equal([cluster.peer(node, 3)['link'] for node in (1, 2)], ['down', 'down'])
+        replace(cluster.nodes[3], t.options.server)
+        cluster.wait_linked()
+
+
+if __name__ == '__main__':
+    suite.main()
