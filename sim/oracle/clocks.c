@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 #include "shard/node.h"
 
 #define SECOND_US INT64_C(1000000)
@@ -35,10 +35,10 @@ void clocks_break(struct process *process)
 /* Has it read the clock of a node that was serving all the time since this one's start? */
 static bool has_met_cluster(const struct process *process)
 {
-    for (const struct cluster_link *link = process->node->cluster->thread->links; link; link = link->next) {
-        const struct process *peer = link->state == LINK_OPEN ? &process->run->processes[link->log->node - 1] : NULL;
-        if (peer && link->has_reading && peer->up && cluster_origin(peer->node->cluster) == link->log->origin &&
-            peer->served_us && peer->served_us < process->started_us)
+    const struct run *run = process->run;
+    for (const struct process *peer = run->processes; peer < run->processes + run->plan.nodes; peer++) {
+        if (peer->up && peer->served_us && peer->served_us < process->started_us &&
+            cluster_inspect_has_read_clock(process->node->cluster, cluster_origin(peer->node->cluster)))
             return true;
     }
     return false;
@@ -50,7 +50,7 @@ static void follow_start(struct process *process)
     if (process->served_us) return;
     process->has_met_cluster |= has_met_cluster(process);
     /* From here on it keeps its time, although a causal node may still answer -LOADING. */
-    if (process->node->cluster->thread->status->state != MEMBERSHIP_SERVING) return;
+    if (cluster_inspect(process->node->cluster).status->state != MEMBERSHIP_SERVING) return;
     process->served_us = run_now_us(run);
     run->has_wrong_time |= process->met_wrong_clock && !process->has_met_cluster;
 }
@@ -62,7 +62,7 @@ void clocks_look_at(struct process *process)
     follow_start(process);
     bool knows_others = false;
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
-        knows_others |= node != process->node->cluster->node && process->node->cluster->thread->status->table.entries[node].version;
+        knows_others |= node != process->node->cluster->node && cluster_inspect(process->node->cluster).status->table.entries[node].version;
     run->has_wrong_time |= process->served_us && process->clock_error_us && !knows_others; /* at first its table is empty */
     int64_t now_us = run_now_us(run);
     for (int i = 0; i < run->plan.nodes; i++) {

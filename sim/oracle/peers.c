@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 #include "persist/archive/archive.h"
 #include "persist/wal/log.h"
 #include "shard/inspect.h"
@@ -174,7 +174,7 @@ static bool was_source(const struct process *process)
     const struct run *run = process->run;
     for (const struct process *other = run->processes; other < run->processes + run->plan.nodes; other++)
         if (other != process && other->up &&
-            other->node->cluster->thread->causal.sources >> (process->index + 1) & 1)
+            cluster_inspect(other->node->cluster).causal->sources >> (process->index + 1) & 1)
             return true;
     return false;
 }
@@ -231,7 +231,7 @@ bool peers_count_exactly(const struct run *run)
 static bool may_stop_serving(const struct process *process)
 {
     const struct run *run = process->run;
-    switch (process->node->cluster->thread->causal.reason) {
+    switch (cluster_inspect(process->node->cluster).causal->reason) {
     case CAUSAL_MANY_KEYS:
     case CAUSAL_MANY_FRAMES: return run->plan.backlog < 1 << 20;
     case CAUSAL_OVERTAKEN: return run->plan.nodes > 2 || run->twins;
@@ -244,18 +244,19 @@ static bool may_stop_serving(const struct process *process)
 static void note_broken_repair(const struct process *process, struct watch *watch)
 {
     struct peers *peers = process->run->peers;
-    const struct cluster_thread *t = process->node->cluster->thread;
+    const struct cluster *cluster = process->node->cluster;
+    const struct cluster_view view = cluster_inspect(cluster);
     bool *is_half_repaired = &peers->is_half_repaired[process->index];
     if (!process->run->plan.is_causal) return;
-    const bool serves = atomic_load(&t->shared->serves);
-    const bool restarts_alone = serves && !watch->has_served && !t->causal.joins && *is_half_repaired;
-    peers->had_broken_repair |= t->causal.has_given_up || t->causal.sources & ~t->status->linked ||
-                                (restarts_alone && atomic_load(&t->shared->is_stored) && !t->status->linked);
+    const bool serves = atomic_load(&cluster->serves);
+    const bool restarts_alone = serves && !watch->has_served && !view.causal->joins && *is_half_repaired;
+    peers->had_broken_repair |= view.causal->has_given_up || view.causal->sources & ~view.status->linked ||
+                                (restarts_alone && atomic_load(&cluster->is_stored) && !view.status->linked);
     const struct log *log = process->node->log;
     if (!serves) {
-        *is_half_repaired |= t->causal.sources != 0;
-        for (const struct replog *origin = t->all_logs; origin; origin = origin->next)
-            *is_half_repaired |= origin->causal.unordered != 0; /* its frames, too, go by partition */
+        *is_half_repaired |= view.causal->sources != 0;
+        for (struct cluster_log_view origin = {0}; cluster_inspect_next_log(cluster, &origin);)
+            *is_half_repaired |= origin.unordered != 0; /* its frames, too, go by partition */
         watch->repair_epoch = 0;
     } else if (*is_half_repaired) {
         if (log && !watch->repair_epoch) watch->repair_epoch = atomic_load(&log->epochs.now);
@@ -265,7 +266,7 @@ static void note_broken_repair(const struct process *process, struct watch *watc
 
 bool peers_are_linked(const struct process *who, const struct process *whom)
 {
-    return who->up && who->node->cluster->thread->status->linked & node_id_bit((unsigned)whom->index + 1);
+    return who->up && cluster_inspect(who->node->cluster).status->linked & node_id_bit((unsigned)whom->index + 1);
 }
 
 bool peers_had_broken_repair(const struct run *run)
@@ -276,7 +277,7 @@ bool peers_had_broken_repair(const struct run *run)
 static void check_serving(struct process *process, struct watch *watch, int64_t passed_us)
 {
     const struct cluster *cluster = process->node->cluster;
-    const enum membership_state state = cluster->thread->status->state;
+    const enum membership_state state = cluster_inspect(cluster).status->state;
     const bool serves = atomic_load(&cluster->serves);
     if (watch->has_served && !serves && !may_stop_serving(process))
         run_fail(process->run, ORACLE_LIVENESS, NULL, "node %d has stopped serving", process->index);
@@ -294,7 +295,7 @@ static void check_serving(struct process *process, struct watch *watch, int64_t 
 static void check_bounds(struct process *process, struct watch *watch, int64_t passed_us)
 {
     const struct cluster *cluster = process->node->cluster;
-    const struct cluster_thread *t = cluster->thread;
+    const struct cluster_view view = cluster_inspect(cluster);
     const uint64_t limit = (uint64_t)atomic_load(&cluster->backlog_limit);
     const bool is_over = atomic_load(&cluster->side_bytes) > limit;
     const uint64_t awaited = atomic_load(&cluster->away) & ~atomic_load(&cluster->silent);
@@ -305,12 +306,12 @@ static void check_bounds(struct process *process, struct watch *watch, int64_t p
                      "node %d: the side tables are larger than the backlog, and still wait for node %d",
                      process->index, node - 1);
     }
-    if (t->log_bytes - t->unapplied_bytes <= limit || t->cut_us == t->now_us) return;
-    for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->applied && replog_at(log, 0)->made_us < t->now_us - SLACK_US)
+    if (view.log_bytes - view.unapplied_bytes <= limit || view.cut_us == view.now_us) return;
+    for (struct cluster_log_view log = {0}; cluster_inspect_next_log(cluster, &log);)
+        if (log.applied && log.oldest_us < view.now_us - SLACK_US)
             run_fail(process->run, ORACLE_MEMORY, NULL,
                      "node %d keeps %zu bytes of frames, in a backlog of %" PRIu64, process->index,
-                     t->log_bytes - t->unapplied_bytes, limit);
+                     view.log_bytes - view.unapplied_bytes, limit);
 }
 
 void peers_look_at(struct process *process)
@@ -379,7 +380,7 @@ bool peers_are_settled(struct run *run, char *what, size_t size)
     for (int i = 0; i < run->plan.nodes; i++) {
         const struct process *process = &run->processes[i];
         if (!process->up) return false;
-        const size_t bytes = process->node->cluster->thread->log_bytes;
+        const size_t bytes = cluster_inspect(process->node->cluster).log_bytes;
         (void)snprintf(what, size, "node %d keeps %zu bytes of frames", i, bytes);
         if (bytes) return false;
     }

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 #include "cluster/shard/peers.h"
 #include "crdt/partition/shortcut.h"
 #include "sim/trace/story.h"
@@ -95,7 +95,7 @@ static void add_from_change(struct process *process, unsigned partition, const s
 
 static void check_clock(struct process *process, const struct crdt *crdt)
 {
-    const int64_t early_ms = process->node->cluster->thread->round_clock_ms - crdt->partition->env->now_ms;
+    const int64_t early_ms = cluster_inspect(process->node->cluster).round_clock_ms - crdt->partition->env->now_ms;
     if (early_ms > 0)
         run_fail(process->run, ORACLE_PEERS, NULL,
                  "node %d writes by a time that is %" PRId64 " ms before the clock of its report",

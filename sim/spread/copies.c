@@ -8,7 +8,7 @@
  * It also keeps each tag's `owed`, which rest.c demands in the end. */
 #include "sim/spread/fleet.h"
 
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 #include "persist/wal/log.h"
 #include "shard/take.h"
 
@@ -213,7 +213,7 @@ static void check_drop(struct machine *m, int tag)
     }
     for (int index = 0; index < fleet->start_count; index++) {
         const struct fleet_start *start = &fleet->starts[index];
-        const int known = start_of(fleet, m->node->cluster->thread->origins[start->node]);
+        const int known = start_of(fleet, cluster_inspect(m->node->cluster).origins[start->node]);
         if (start->destroyed_us >= copy->sealed_us && known >= 0 && known <= index)
             merge(&lost, &start->destroyed[tag]);
     }
@@ -248,7 +248,7 @@ void copies_look_at_placement(struct machine *m)
     for (int tag = 0; tag < fleet->plan.tags; tag++) {
         struct copy *copy = &m->copies[tag];
         const unsigned partition = fleet->tags[tag].partition;
-        const enum holding state = m->node->cluster->thread->spread.partitions[partition].state;
+        const enum holding state = cluster_inspect(m->node->cluster).spread->partitions[partition].state;
         if (state == copy->state) continue;
         copy->state = state;
         note_move(m, tag);

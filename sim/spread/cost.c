@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "base/crc.h"
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 
 #define WRITES_PER_S 200 /* in the whole cluster */
 #define IDLE_S       2
@@ -68,7 +68,7 @@ static void print_sizes(struct fleet *fleet)
     size_t report_bytes = 0;
     size_t vector_bytes = 0;
     FOR_MACHINES(m, fleet) {
-        const struct vector_report *report = m->node->cluster->thread->own->report;
+        const struct vector_report *report = cluster_inspect(m->node->cluster).report;
         struct buffer whole = {0};
         vectors_write(report, 0, &whole);
         if (buffer_len(&whole) > report_bytes) report_bytes = buffer_len(&whole);

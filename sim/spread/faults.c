@@ -1,7 +1,7 @@
 /* What happens to a fleet at random: operators' changes and faults. See fleet.h. */
 #include "sim/spread/fleet.h"
 
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 #include "sim/spread/home.h"
 
 #define REPEAT_US    500000 /* an operator's command may get lost */

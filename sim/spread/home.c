@@ -8,7 +8,7 @@
 #include <inttypes.h>
 
 #include "base/sha1.h"
-#include "cluster/home/internal.h"
+#include "cluster/inspect.h"
 #include "command/key/digest.h"
 #include "persist/wal/log.h"
 #include "shard/shard.h"
@@ -46,14 +46,19 @@ void home_draw_plan(struct fleet *fleet, int nodes, bool is_full)
 
 /* ---- the lease ---- */
 
-static const struct home_thread *thread_of(const struct machine *m)
+static const struct lease_status *lease_of(const struct machine *m)
 {
-    return m->node && m->node->cluster->home.thread->lease ? m->node->cluster->home.thread : NULL;
+    return m->node ? cluster_inspect(m->node->cluster).lease : NULL;
+}
+
+static const struct home_mark *newest_of(const struct machine *m)
+{
+    return cluster_inspect(m->node->cluster).home_log;
 }
 
 static bool has_lease(const struct machine *m)
 {
-    return thread_of(m) && thread_of(m)->status->serves_until_us > fleet_now_us(m->fleet);
+    return lease_of(m) && lease_of(m)->serves_until_us > fleet_now_us(m->fleet);
 }
 
 struct machine *home_find(struct fleet *fleet)
@@ -68,9 +73,9 @@ static bool has_majority(struct fleet *fleet, uint64_t leaving)
 {
     uint64_t intact = 0;
     FOR_MACHINES(m, fleet)
-        if (thread_of(m) && thread_of(m)->status->may_vote) intact |= machine_bit(m) & ~leaving;
+        if (lease_of(m) && lease_of(m)->may_vote) intact |= machine_bit(m) & ~leaving;
     FOR_MACHINES(m, fleet) {
-        const uint64_t voters = thread_of(m) ? thread_of(m)->ring.newest.voters : 0;
+        const uint64_t voters = lease_of(m) ? newest_of(m)->voters : 0;
         if (voters && 2 * __builtin_popcountll(voters & intact) <= __builtin_popcountll(voters)) return false;
     }
     return intact;
@@ -108,7 +113,7 @@ void home_look(struct machine *m)
     if (!has_lease(m)) return;
     FOR_MACHINES(other, fleet) {
         if (other == m || !has_lease(other)) continue;
-        if (fleet->home->has_lost_majority && thread_of(m)->status->group != thread_of(other)->status->group)
+        if (fleet->home->has_lost_majority && lease_of(m)->group != lease_of(other)->group)
             continue;
         fleet_fail(fleet, "lease", "nodes %d and %d are both the home", m->id, other->id);
     }
@@ -119,12 +124,12 @@ void home_look(struct machine *m)
 /* NULL: it has settled. */
 static const char *unrest_of(const struct machine *m, const struct machine *home, uint64_t living)
 {
-    const struct home_thread *own = thread_of(m);
+    const struct lease_status *own = lease_of(m);
     if (!home) return "has no home";
-    if (!own || own->status->serving_term != thread_of(home)->status->term) return "does not follow the home";
-    if (!own->status->may_vote) return "may not vote";
-    if (own->ring.newest.voters != living) return "has other voters than the members";
-    if (memcmp(&m->node->home->mark, &thread_of(home)->ring.newest, sizeof(struct home_mark)) != 0)
+    if (!own || own->serving_term != lease_of(home)->term) return "does not follow the home";
+    if (!own->may_vote) return "may not vote";
+    if (newest_of(m)->voters != living) return "has other voters than the members";
+    if (memcmp(&m->node->home->mark, newest_of(home), sizeof(struct home_mark)) != 0)
         return "lacks entries";
     for (int i = 0; i < FLEET_SHARDS_MAX; i++)
         if (m->threads[i].fiber) return "is busy";
@@ -134,15 +139,15 @@ static const char *unrest_of(const struct machine *m, const struct machine *home
 static void note_leases(struct fleet *fleet)
 {
     FOR_MACHINES(m, fleet) {
-        const struct home_thread *own = thread_of(m);
+        const struct lease_status *own = lease_of(m);
         if (!own) continue;
-        const struct home_mark *log = &own->ring.newest;
-        const struct membership_status *members = m->node->cluster->thread->status;
+        const struct home_mark *log = newest_of(m);
+        const struct membership_status *members = cluster_inspect(m->node->cluster).status;
         fleet_note(fleet,
                    "node %d: role %d, group %" PRIx64 ", term %" PRIx64 ", may vote %d; log %" PRIx64
                    "/%" PRIx64 "/%" PRIu64 ", voters %" PRIx64 "; members %" PRIx64 ", forgotten %" PRIx64
                    ", all seeds %d",
-                   m->id, own->status->role, own->status->group, own->status->term, own->status->may_vote,
+                   m->id, own->role, own->group, own->term, own->may_vote,
                    log->group, log->term, log->index, log->voters, members->nodes, members->forgotten,
                    members->has_all_seeds);
     }

@@ -7,7 +7,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 #include "cluster/shard/peers.h"
 #include "io/fiber.h"
 #include "persist/shard/persist.h"
@@ -257,7 +257,7 @@ bool machine_serves(const struct machine *m)
 
 const struct placement_map *machine_map(const struct machine *m)
 {
-    return m->node->cluster->thread->spread.map;
+    return cluster_inspect(m->node->cluster).spread->map;
 }
 
 /* ---- time ---- */

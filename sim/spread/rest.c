@@ -12,7 +12,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 #include "shard/shard.h"
 
 #define PLACED_MS    20000
@@ -75,7 +75,7 @@ static bool is_placed(struct machine *m, uint64_t living, struct unrest *why)
         return explain(why, "node %d disagrees on the factor, or on who drains", m->id);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const struct placement_partition *place = &map->partitions[p];
-        const enum holding state = m->node->cluster->thread->spread.partitions[p].state;
+        const enum holding state = cluster_inspect(m->node->cluster).spread->partitions[p].state;
         if (place->assigned != first->partitions[p].assigned ||
             !is_assigned_well(m->fleet, map, place->assigned))
             return explain(why, "node %d assigns partition %u to %" PRIx64, m->id, p, place->assigned);
@@ -96,13 +96,13 @@ static bool is_compact(const struct machine *m, struct unrest *why)
     const struct cluster *cluster = m->node->cluster;
     const struct fleet *fleet = m->fleet;
     if (atomic_load(&cluster->staged_bytes)) return explain(why, "node %d has a staged repair", m->id);
-    for (const struct replog *log = cluster->thread->all_logs; log; log = log->next)
-        if (log->count)
+    for (struct cluster_log_view log = {0}; cluster_inspect_next_log(cluster, &log);)
+        if (log.count)
             return explain(why,
                            "node %d keeps %zu frames of node %u up to position %" PRIu64 "; %" PRIu64
                            " is complete there, and %" PRIu64 " everywhere",
-                           m->id, log->count, log->node, log->received, log->complete,
-                           replog_everywhere(cluster->thread, log));
+                           m->id, log.count, log.node, log.received, log.complete,
+                           cluster_inspect_everywhere(cluster, &log));
     for (int tag = 0; tag < fleet->plan.tags; tag++) {
         const struct fleet_tag *of = &fleet->tags[tag];
         const struct partition *partition = m->node->partitions[of->partition];
@@ -112,8 +112,8 @@ static bool is_compact(const struct machine *m, struct unrest *why)
             return explain(why, "node %d has not compacted {%s}", m->id, of->name);
         /* A repair may end after its partition was given up. The next report starts a handover. */
         if (!(of->holders & machine_bit(m)) && buffer_len(&m->copies[tag].encoded) &&
-            (shared_has(&cluster->changed, of->partition) || cluster->thread->is_collecting ||
-             cluster->thread->spread.is_due))
+            (shared_has(&cluster->changed, of->partition) || cluster_inspect(cluster).is_collecting ||
+             cluster_inspect(cluster).spread->is_due))
             return explain(why, "node %d has yet to report its copy of {%s}", m->id, of->name);
         if (of->holders & machine_bit(m) && !(seen_covers(&m->copies[tag].live, &holder->copies[tag].live) &&
                                               seen_covers(&holder->copies[tag].live, &m->copies[tag].live)))

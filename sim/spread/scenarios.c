@@ -2,7 +2,7 @@
  * the state that it is about. See fleet.h. */
 #include "sim/spread/fleet.h"
 
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 
 #define FOR_GOOD_MS 1000000 /* until it is healed */
 #define STEP_MS     10000
@@ -11,7 +11,7 @@
 static struct machine *ranked(struct fleet *fleet, int place)
 {
     const struct machine *first = &fleet->machines[1];
-    const struct ranking *ranking = &first->node->cluster->thread->spread.ranking;
+    const struct ranking *ranking = &cluster_inspect(first->node->cluster).spread->ranking;
     uint64_t nodes = machine_map(first)->members;
     for (; place; place--) nodes &= ~(UINT64_C(1) << ranking_best(ranking, fleet->tags[0].partition, nodes));
     return &fleet->machines[ranking_best(ranking, fleet->tags[0].partition, nodes)];
@@ -77,7 +77,7 @@ static void stale_confirmation(struct fleet *fleet)
     machine_command(leaver, "CLUSTER DRAIN");
     await(leaver, HOLDING_FINAL);
     fleet_wait(fleet, 300);
-    if (leaver->node->cluster->thread->spread.partitions[fleet->tags[0].partition].confirmed !=
+    if (cluster_inspect(leaver->node->cluster).spread->partitions[fleet->tags[0].partition].confirmed !=
         machine_bit(confirmer))
         fleet_fail(fleet, "scenario", "node %d is not the only one that has confirmed", confirmer->id);
     kill_for(confirmer, 0);
@@ -190,8 +190,8 @@ static void old_report(struct fleet *fleet)
     rest_await(fleet, true);
     fleet_wait(fleet, 1500);
     clients_write(writer, 0);
-    for (const uint64_t round = writer->node->cluster->thread->round;
-         writer->node->cluster->thread->round == round ||
+    for (const uint64_t round = cluster_inspect(writer->node->cluster).round;
+         cluster_inspect(writer->node->cluster).round == round ||
          !seen_covers(&returner->copies[0].durable, &writer->copies[0].live);)
         fleet_wait(fleet, 1);
     kill_for(returner, 0);

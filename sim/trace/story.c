@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "base/crc.h"
-#include "cluster/internal.h"
+#include "cluster/inspect.h"
 #include "crdt/partition/internal.h"
 #include "shard/inspect.h"
 #include "shard/take.h"
@@ -104,11 +104,11 @@ void story_members(const struct process *process)
     print_who(process);
     printf("members %" PRIx64 ", silent %" PRIx64 ", away %" PRIx64 "; %d partitions lack changes\n",
            atomic_load(&c->members), atomic_load(&c->silent), atomic_load(&c->away), atomic_load(&c->partitions_lacking));
-    for (const struct replog *log = c->thread->all_logs; log; log = log->next) {
+    for (struct cluster_log_view log = {0}; cluster_inspect_next_log(c, &log);) {
         printf("    %04x of node %u: %zu frames, %zu applied; received %" PRIu64 ", complete %" PRIu64 ", on the others",
-               (unsigned)(log->origin >> 48), log->node - 1, log->count, log->applied, log->received, log->complete);
-        for (int node = 1; node <= process->run->plan.nodes; node++) printf(" %" PRIu64, log->acked[node]);
-        printf("; report %" PRIu64 ", counted %" PRIu64 "\n", log->report ? log->report->round : 0, log->counted_round);
+               (unsigned)(log.origin >> 48), log.node - 1, log.count, log.applied, log.received, log.complete);
+        for (int node = 1; node <= process->run->plan.nodes; node++) printf(" %" PRIu64, log.acked[node]);
+        printf("; report %" PRIu64 ", counted %" PRIu64 "\n", log.report_round, log.counted_round);
     }
     print_partition(process, followed(process, (char[FOLLOWED_MAX]){0}));
 }

@@ -264,6 +264,11 @@ void cluster_wake(struct cluster *cluster); /* any thread, while it holds no par
 
 /* ---- any thread ---- */
 
+static inline uint64_t node_id_bit(unsigned node)
+{
+    return UINT64_C(1) << node;
+}
+
 static inline uint64_t cluster_origin(const struct cluster *cluster)
 {
     return cluster->crdt.origins.ids[cluster->crdt.self];

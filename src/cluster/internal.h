@@ -12,11 +12,6 @@
 #define REPORT_FRESH_US  3000000    /* an origin whose last report is older is out of reach */
 #define LINK_OUT_MAX     (4U << 20) /* unsent bytes: above it, messages that are repeated are skipped */
 
-static inline uint64_t node_id_bit(unsigned node)
-{
-    return UINT64_C(1) << node;
-}
-
 /* ---- replication logs ---- */
 
 /* The state of this node's copy of an origin's subscriber counts (stream/subscribers.c). */
