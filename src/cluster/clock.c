@@ -20,6 +20,18 @@
 #define LOOK_US        100000
 #define READING_MAX    (INT64_C(1) << 58) /* of each number: sums of some do not overflow */
 
+/* The range in which the zero of a node's wall clock lies. */
+struct cluster_clock {
+    int64_t least_us, most_us;
+    int64_t until_us; /* monotonic: then it no longer counts */
+};
+
+struct clock_state {
+    struct cluster_clock clocks[ORIGIN_NODES];
+    int64_t compared_us; /* 0: there is a new reading */
+    int64_t raised_us;
+};
+
 /* LINK_CLOCK. */
 struct reading {
     int64_t now_us;             /* monotonic, */
@@ -36,14 +48,15 @@ static int64_t nearest(int64_t us, int64_t least_us, int64_t most_us)
 static void read_own(struct cluster_thread *t)
 {
     int64_t before_us = io_monotonic_us(t->io), wall_us = io_realtime_us(t->io);
-    t->clocks[t->shared->node] =
+    t->clock->clocks[t->shared->node] =
         (struct cluster_clock){wall_us - io_monotonic_us(t->io), wall_us - before_us, t->now_us + HEARD_US};
 }
 
-void clock_begin(struct cluster_thread *t)
+static bool clock_begin(struct cluster_thread *t, const struct config *config)
 {
     read_own(t);
-    atomic_store(&t->shared->zero_us, t->clocks[t->shared->node].least_us);
+    atomic_store(&t->shared->zero_us, t->clock->clocks[t->shared->node].least_us);
+    return true;
 }
 
 void clock_tell(struct cluster_link *link)
@@ -51,7 +64,7 @@ void clock_tell(struct cluster_link *link)
     const struct cluster_thread *t = link->thread;
     const struct reading reading = {.now_us = t->now_us,
                                     .yours_us = link->has_reading ? t->now_us + link->ahead_us : 0,
-                                    .wall_us = t->clocks[t->shared->node].least_us,
+                                    .wall_us = t->clock->clocks[t->shared->node].least_us,
                                     .agreed_us = atomic_load(&t->shared->zero_us),
                                     .has_cluster = t->status->state == MEMBERSHIP_SERVING};
     size_t begun = link_message_begin(&link->out, LINK_CLOCK);
@@ -64,13 +77,16 @@ static bool is_time(int64_t us)
     return us > -READING_MAX && us < READING_MAX;
 }
 
-bool clock_take(struct cluster_link *link, struct slice body)
+static void clock_take(struct cluster_link *link, struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
     struct reading reading;
-    if (body.len != sizeof reading) return false;
+    const struct slice body = read_rest(reader);
+    reader_require(reader, body.len == sizeof reading);
+    if (reader->failed) return;
     memcpy(&reading, body.ptr, sizeof reading);
-    if (!is_time(reading.now_us) || !is_time(reading.wall_us) || !is_time(reading.agreed_us)) return false;
+    reader_require(reader, is_time(reading.now_us) && is_time(reading.wall_us) && is_time(reading.agreed_us));
+    if (reader->failed) return;
     int64_t trip_us = t->now_us - nearest(reading.yours_us, link->proved_us, t->now_us);
     if (!link->has_reading || trip_us < link->trip_us) link->trip_us = trip_us;
     link->has_reading = true;
@@ -78,19 +94,19 @@ bool clock_take(struct cluster_link *link, struct slice body)
     /* The first round trip is often slow, and must not have a near link compressed for a second or more. */
     if (link->readings++ < QUICK_READINGS && link_compresses(link)) clock_tell(link);
     int64_t wall_us = reading.wall_us + link->ahead_us, agreed_us = reading.agreed_us + link->ahead_us;
-    t->clocks[link->log->node] = (struct cluster_clock){wall_us, wall_us + trip_us, t->now_us + HEARD_US};
-    t->compared_us = 0;
+    t->clock->clocks[link->log->node] =
+        (struct cluster_clock){wall_us, wall_us + trip_us, t->now_us + HEARD_US};
+    t->clock->compared_us = 0;
     if (t->status->state != MEMBERSHIP_SERVING && reading.has_cluster &&
         !MUTANT(starts_by_own_clock)) /* C2 */
         atomic_store(&t->shared->zero_us,
                      nearest(atomic_load(&t->shared->zero_us), agreed_us, agreed_us + trip_us));
-    return true;
 }
 
 /* How far this node's clock is certainly ahead of one with that zero; negative: behind. */
 static int64_t lead_us(const struct cluster_thread *t, unsigned node, int64_t zero_us)
 {
-    const struct cluster_clock *clock = &t->clocks[node];
+    const struct cluster_clock *clock = &t->clock->clocks[node];
     return t->now_us < clock->until_us ? nearest(zero_us, clock->least_us, clock->most_us) - zero_us : 0;
 }
 
@@ -99,7 +115,7 @@ static unsigned majority(const struct cluster_thread *t)
 {
     unsigned nodes = 0, gone = 0;
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        if (t->origins[node] || t->now_us < t->clocks[node].until_us)
+        if (t->origins[node] || t->now_us < t->clock->clocks[node].until_us)
             nodes++;
         else
             gone += t->status->table.entries[node].version != 0;
@@ -134,8 +150,8 @@ static void raise_floor(struct cluster_thread *t)
     int64_t wall_us = io_realtime_us(t->io);
     int64_t now_us = io_monotonic_us(t->io);
     int64_t wall_ms = cluster_time_us(t->shared, wall_us, now_us) / 1000;
-    int64_t passed_ms = (now_us - t->raised_us) * 15 / 16000;
-    t->raised_us += passed_ms * 16000 / 15;
+    int64_t passed_ms = (now_us - t->clock->raised_us) * 15 / 16000;
+    t->clock->raised_us += passed_ms * 16000 / 15;
     if (floor_ms) floor_ms += passed_ms;
     atomic_store(&t->shared->floor_ms, wall_ms > floor_ms ? wall_ms : floor_ms);
 }
@@ -150,10 +166,10 @@ int64_t clock_promise_ms(const struct cluster_thread *t)
     return promise_ms;
 }
 
-void clock_step(struct cluster_thread *t)
+static void clock_step(struct cluster_thread *t)
 {
-    if (t->compared_us && t->now_us < t->compared_us + LOOK_US) return;
-    t->compared_us = t->now_us;
+    if (t->clock->compared_us && t->now_us < t->clock->compared_us + LOOK_US) return;
+    t->clock->compared_us = t->now_us;
     read_own(t);
     int64_t zero_us = atomic_load(&t->shared->zero_us);
     if (!MUTANT(clocks_move_nothing)) zero_us += agreed_step_us(t, zero_us);
@@ -170,3 +186,7 @@ void clock_step(struct cluster_thread *t)
                 node, skew_us > 0 ? "ahead of" : "behind");
     }
 }
+
+const struct cluster_protocol clock_protocol = {PROTOCOL_STATE(clock),
+                                                .messages = {{LINK_CLOCK, .read = clock_take}},
+                                                .start = clock_begin, .prepare = clock_step};

@@ -10,10 +10,8 @@
 #include "cluster/link/seeds.h"
 #include "shard/pubsub/counts.h"
 
-#define POLL_US      1500  /* while changes flow it looks for more, */
-#define ACTIVE_US    50000 /* ... until so long after the last; then shards have to wake it */
-#define BUSY_US      50    /* until the next look at a lane that a shard was just adding to */
-#define SLOW_POLL_US 10000
+#define POLL_US      1500    /* while changes flow it looks for more, */
+#define ACTIVE_US    50000   /* ... until so long after the last; then shards have to wake it */
 #define LEAVE_US     2000000 /* a node that stops waits so long for its peers */
 #define SECRET_LEAST 16
 #define BACKLOG_MIN  (1 << 20)
@@ -37,83 +35,14 @@ void cluster_visit(struct cluster_thread *t, struct bitmap256 partitions)
 
 /* ---- one iteration ---- */
 
-static void take_commands(struct cluster_thread *t)
-{
-    struct cluster *cluster = t->shared;
-    if (t->status->state == MEMBERSHIP_LOADING) return;
-    struct letter *letter = inbox_is_empty(&cluster->meetings) ? NULL : inbox_take(&cluster->meetings);
-    for (struct letter *next; letter; letter = next) {
-        struct cluster_meeting *meeting = OWNER_OF(letter, struct cluster_meeting, letter);
-        next = letter->next;
-        cluster_tell(t, (struct membership_event){.kind = ON_MEET, .address = &meeting->address});
-        free(meeting);
-    }
-    for (uint64_t nodes = atomic_load(&cluster->forgets) ? atomic_exchange(&cluster->forgets, 0) : 0; nodes;
-         nodes &= nodes - 1)
-        cluster_tell(t,
-                     (struct membership_event){.kind = ON_FORGET, .node = (unsigned)__builtin_ctzll(nodes)});
-}
-
-static void tick(struct cluster_thread *t)
-{
-    t->tick_us = t->now_us + (int64_t)MEMBERSHIP_TICK_MS * 1000;
-    for (struct cluster_link *link = t->links; link; link = link->next) {
-        if (link->state == LINK_OPEN && (link->has_heard || link->is_paused))
-            cluster_tell(t, (struct membership_event){.kind = ON_HEARD, .link = link->id});
-        link->has_heard = false;
-        link->quiet_ticks++;
-    }
-    if (t->repair.link && t->repair.has_progress) {
-        t->repair.has_progress = false;
-        cluster_tell(t, (struct membership_event){.kind = ON_REPAIR_PROGRESS, .link = t->repair.link->id});
-    }
-    status_publish_rest(t);
-    cluster_tell(
-        t, (struct membership_event){.kind = ON_SIDE_BYTES,
-                                     .bytes = atomic_load(&t->shared->side_bytes),
-                                     .backlog_bytes = (uint64_t)atomic_load(&t->shared->backlog_limit)});
-    catch_up_tick(t);
-    spread_tick(t);
-    if (t->status->state != MEMBERSHIP_LOADING) cluster_publish_members(t);
-    cluster_save_table(t);
-    subscribers_tick(t);
-    claims_tick(t);
-    tls_watch_tick(t);
-    trouble_step(t);
-}
-
-static bool owes_ack(const struct cluster_thread *t, bool only_wanted)
-{
-    for (const struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN &&
-            link->ack_sent < (only_wanted ? link->ack_wanted : link->log->complete))
-            return true;
-    return false;
-}
-
 static void step(struct cluster_thread *t)
 {
-    struct cluster *cluster = t->shared;
-    clock_step(t);
-    adoption_step(t);
-    take_commands(t);
-    if (t->now_us >= t->tick_us) tick(t);
-    atomic_store(&cluster->is_eager,
-                 owes_ack(t, true) || atomic_load(&cluster->position_waiters) || t->crowded_us);
-    publish_changes(t, t->stop_us || atomic_load(&cluster->ack_waiters));
-    publish_report(t);
-    catch_up_step(t);
-    spread_step(t);
-    if (cluster->is_causal)
-        causal_step(t);
-    else
-        replog_step(t);
-    repair_pass_step(t);
-    home_step(t);
-    transit_step(t);
-    wal_sync_step(t);
-    link_step_all(t);
-    status_publish_lag(t);
+    PROTOCOLS_CALL(prepare, t);
+    if (t->now_us >= t->tick_us) {
+        t->tick_us = t->now_us + (int64_t)MEMBERSHIP_TICK_MS * 1000;
+        PROTOCOLS_CALL(tick, t);
+    }
+    PROTOCOLS_CALL(step, t);
 }
 
 /* ---- the stop ---- */
@@ -181,11 +110,13 @@ static void close_all(struct cluster_thread *t)
 
 static int64_t next_look_us(const struct cluster_thread *t)
 {
-    if (t->cutting) return t->now_us + BUSY_US;
-    if (t->now_us < t->active_us + ACTIVE_US) return t->now_us + POLL_US;
-    bool is_waiting = t->repair.link || t->crowded_us || t->stop_us || t->wants_round || owes_ack(t, false) ||
-                      causal_is_waiting(t) || t->spread.is_due || t->sync.stage != WAL_SYNC_IDLE;
-    return is_waiting && t->now_us + SLOW_POLL_US < t->tick_us ? t->now_us + SLOW_POLL_US : t->tick_us;
+    int64_t until_us = t->cutting || t->now_us < t->active_us + ACTIVE_US ? t->now_us + POLL_US : t->tick_us;
+    if (t->stop_us && t->now_us + SLOW_POLL_US < until_us) until_us = t->now_us + SLOW_POLL_US;
+    FOR_PROTOCOLS(protocol) {
+        const int64_t due_us = protocol->due_us ? protocol->due_us(t) : INT64_MAX;
+        if (due_us < until_us) until_us = due_us;
+    }
+    return until_us;
 }
 
 static bool has_applied_frame(const struct cluster_thread *t)
@@ -200,7 +131,6 @@ int64_t cluster_lie_down(struct cluster *cluster)
     struct cluster_thread *t = cluster->thread;
     if (t->is_over) return t->now_us + SLOW_POLL_US;
     int64_t until_us = next_look_us(t);
-    if (home_due_us(t) < until_us) until_us = home_due_us(t);
     if (until_us <= t->now_us + POLL_US) return until_us;
     atomic_store(&cluster->epochs.asleep, true); /* what shards have done before this is seen below */
     publish_changes(t, true);
@@ -401,11 +331,9 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     cluster->subscribers = counts_create(cluster_origin(cluster));
     t->draft = malloc(sizeof *t->draft);
     t->own = replog_of(t, cluster->crdt.self);
-    clock_begin(t);
     const char *why = check_config(t, config);
     if (!why) why = begin_membership(t, config);
-    if (!why && (!adoption_create(t, config) || !spread_create(t, config) || !home_create(cluster)))
-        why = "no memory for the cluster";
+    if (!why && !protocols_start(t, config)) why = "no memory for the cluster";
     if (!why) t->secret = (struct slice){strdup(config->cluster_secret.ptr), config->cluster_secret.len};
     if (why) snprintf(error, error_len, "%s", why);
     if (!why && t->secret.ptr && t->draft && t->own && cluster->subscribers &&
@@ -439,24 +367,8 @@ void cluster_destroy(struct cluster *cluster)
 {
     if (!cluster) return;
     struct cluster_thread *t = cluster->thread;
-    for (unsigned i = 0; i < LOG_LANES_MAX; i++) {
-        log_chunks_free(&cluster->epochs, &cluster->lanes[i].open);
-        for (int e = 0; e < 2; e++) log_chunks_free(&cluster->epochs, &cluster->lanes[i].ended[e]);
-    }
-    log_chunks_free(&cluster->epochs, &t->operations);
-    log_epochs_free(&cluster->epochs);
-    free_mail(cluster);
-    transit_free(&cluster->transit);
-    hot_free(cluster);
-    home_destroy(cluster);
-    adoption_destroy(cluster);
-    causal_free(t);
-    spread_free(t);
-    replog_free_all(t);
-    for (unsigned node = 0; node < ORIGIN_NODES; node++) vectors_release(t->checks[node].report);
-    frame_sorter_free(&t->sorter);
-    buffer_free(&t->scratch);
-    buffer_free(&t->round_positions);
+    free_mail(cluster); /* first: its batches lie in frames */
+    protocols_destroy(t);
     counts_destroy(cluster->subscribers);
     membership_destroy(t->membership);
     free(atomic_load(&cluster->table_path));

@@ -1,4 +1,4 @@
-/* Carries out what the membership decides (membership/membership.h). */
+/* Passes events to the membership, and carries out what it decides (membership/membership.h). */
 #include "cluster/internal.h"
 
 #include <errno.h>
@@ -27,7 +27,7 @@ static void follow_table(struct cluster_thread *t)
         t->origins[node] = origin;
         t->table_changed_us = t->now_us;
         t->wants_round = true; /* for the new roster */
-        t->entries_acked[node] = 0;
+        status_reset_lag(t, node);
         for (struct replog *log = t->all_logs; log; log = log->next) log->acked[node] = 0;
         atomic_store(&t->shared->nodes[node].acked, 0);
         atomic_store(&t->shared->nodes[node].synced, 0);
@@ -65,7 +65,7 @@ void cluster_load_table(struct cluster_thread *t)
                     t->table_path, strerror(-error));
     cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
                                               .table = {table, table ? len : 0},
-                                              .waited_ms = adoption_waited_ms(t->shared),
+                                              .waited_ms = adoption_waited_ms(t),
                                               .restorers = atomic_load(&t->shared->restorers),
                                               .waits_for_data = atomic_load(&t->shared->waits_for_data)});
     free(table);
@@ -149,7 +149,7 @@ void cluster_serve(struct cluster_thread *t, bool is_first)
     t->host.wake_shards(t->host.context, UINT64_MAX);
 }
 
-void cluster_publish_members(struct cluster_thread *t)
+static void cluster_publish_members(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
     const uint64_t away = t->status->members & ~publish_heard_nodes(t) & ~node_id_bit(cluster->node);
@@ -243,3 +243,55 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     const struct membership_effects effects = membership_step(t->membership, &event);
     for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);
 }
+
+/* ---- events ---- */
+
+static void take_commands(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    if (t->status->state == MEMBERSHIP_LOADING) return;
+    struct letter *letter = inbox_is_empty(&cluster->meetings) ? NULL : inbox_take(&cluster->meetings);
+    for (struct letter *next; letter; letter = next) {
+        struct cluster_meeting *meeting = OWNER_OF(letter, struct cluster_meeting, letter);
+        next = letter->next;
+        cluster_tell(t, (struct membership_event){.kind = ON_MEET, .address = &meeting->address});
+        free(meeting);
+    }
+    for (uint64_t nodes = atomic_load(&cluster->forgets) ? atomic_exchange(&cluster->forgets, 0) : 0; nodes;
+         nodes &= nodes - 1)
+        cluster_tell(t,
+                     (struct membership_event){.kind = ON_FORGET, .node = (unsigned)__builtin_ctzll(nodes)});
+}
+
+static void take_gossip(struct cluster_link *link, struct reader *reader)
+{
+    const enum membership_state state = read_byte(reader);
+    cluster_tell(link->thread,
+                 (struct membership_event){
+                     .kind = ON_GOSSIP, .link = link->id, .state = state, .table = read_rest(reader)});
+}
+
+static void tell_progress(struct cluster_thread *t)
+{
+    for (struct cluster_link *link = t->links; link; link = link->next) {
+        if (link->state == LINK_OPEN && (link->has_heard || link->is_paused))
+            cluster_tell(t, (struct membership_event){.kind = ON_HEARD, .link = link->id});
+        link->has_heard = false;
+        link->quiet_ticks++;
+    }
+    if (t->repair.link && t->repair.has_progress) {
+        t->repair.has_progress = false;
+        cluster_tell(t, (struct membership_event){.kind = ON_REPAIR_PROGRESS, .link = t->repair.link->id});
+    }
+}
+
+static void publish_and_save(struct cluster_thread *t)
+{
+    if (t->status->state != MEMBERSHIP_LOADING) cluster_publish_members(t);
+    cluster_save_table(t);
+}
+
+const struct cluster_protocol membership_protocol = {
+    .messages = {{LINK_GOSSIP, .read = take_gossip}}, .prepare = take_commands, .tick = tell_progress};
+
+const struct cluster_protocol members_protocol = {.tick = publish_and_save};

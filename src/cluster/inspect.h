@@ -3,7 +3,7 @@
 #ifndef WEFT_CLUSTER_INSPECT_H
 #define WEFT_CLUSTER_INSPECT_H
 
-#include "cluster/cluster.h"
+#include "cluster/causal/order.h"
 
 struct cluster_view {
     const struct membership_status *status;

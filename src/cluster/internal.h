@@ -1,4 +1,4 @@
-/* The cluster thread's own state. Only the files of this directory include it. */
+/* What the cluster thread's protocols have in common. Only their files include it. */
 #ifndef WEFT_CLUSTER_INTERNAL_H
 #define WEFT_CLUSTER_INTERNAL_H
 
@@ -6,9 +6,11 @@
 #include "base/mutant.h"
 #include "base/squeeze.h"
 #include "cluster/cluster.h"
+#include "cluster/protocols.h"
 #include "cluster/stream/wal_sync.h"
 
 #define LINK_NONCE_BYTES 16
+#define SLOW_POLL_US     10000
 #define REPORT_FRESH_US  3000000    /* an origin whose last report is older is out of reach */
 #define LINK_OUT_MAX     (4U << 20) /* unsent bytes: above it, messages that are repeated are skipped */
 
@@ -111,7 +113,7 @@ struct cluster_link {
     uint64_t readings;
     int64_t ahead_us; /* the peer's monotonic clock, at least */
     int64_t trip_us;  /* the shortest round trip */
-    /* link/peer.c, while it is open */
+    /* while it is open */
     struct replog *log; /* the peer's own */
     struct parcel_route *route;
     uint32_t last_alias, told_aliases;
@@ -164,17 +166,6 @@ struct repair_pass {
     int64_t began_us;
 };
 
-/* The range in which the zero of a node's wall clock lies (clock.c). */
-struct cluster_clock {
-    int64_t least_us, most_us;
-    int64_t until_us; /* monotonic: then it no longer counts */
-};
-
-struct notice_allowance {
-    int64_t full_us; /* monotonic: when it will have been refilled */
-    unsigned left_out;
-};
-
 struct cluster_thread {
     struct cluster *shared;
     struct io *io;
@@ -197,50 +188,48 @@ struct cluster_thread {
     bool has_unsaved_table;
     int64_t table_changed_us, saves_after_us;
     uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */
+    int64_t linked_us[ORIGIN_NODES], heard_us[ORIGIN_NODES]; /* when that was last so */
+    int64_t duplicate_id_us;                                 /* when it was last reported; 0: never */
+    uint64_t logged_links;                                   /* node IDs */
     /* frames */
     struct replog *logs[ORIGINS_MAX], *all_logs, *own;
     size_t log_bytes, unapplied_bytes;
     int64_t crowded_us; /* since when too much has been unapplied; 0: it is not */
     int64_t dropped_us;
-    struct frame_sorter sorter;
-    struct log_chunks operations; /* taken from the lanes */
-    uint64_t cutting;             /* the epoch that is being taken; 0: none */
+    uint64_t cutting; /* the epoch that is being taken; 0: none */
     int64_t cut_us;
-    struct buffer scratch;
     /* this node's reports */
     struct vector_report *draft; /* scratch memory */
     bool is_collecting, wants_round;
     uint64_t round;
-    int64_t round_us, round_clock_ms, changed_us;
-    struct buffer round_positions;
+    int64_t round_clock_ms, changed_us;
     struct roster roster;
-    struct bitmap256 collected;
     /* others' reports, and repairs */
     struct report_check checks[ORIGIN_NODES];
     struct repair_pass repair;
-    /* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
-    uint8_t cache_turns[ORIGIN_NODES];
-    int64_t caches_rest_until_us[ORIGIN_NODES];
     uint64_t exchanges;
-    struct causal_order causal;
     struct spread spread;
-    struct wal_sync sync;
-    /* clock.c */
-    struct cluster_clock clocks[ORIGIN_NODES];
-    int64_t compared_us; /* 0: there is a new reading */
-    int64_t raised_us;
-    /* status.c */
-    uint64_t entries_acked[ORIGIN_NODES];
-    int64_t behind_since_us[ORIGIN_NODES];
-    int64_t linked_us[ORIGIN_NODES], heard_us[ORIGIN_NODES]; /* when that was last so */
-    /* trouble.c */
-    uint64_t refused_seen, differing_seen;
-    int64_t duplicate_id_us; /* when it was last reported; 0: never */
-    enum membership_health logged_health;
-    uint64_t logged_links; /* node IDs */
-    struct notice_allowance notices[ORIGIN_NODES];
-    struct tls_watch tls_watch;
+    /* The protocols' private state (protocols.h). */
+    struct adoption_turn *adoption;
+    struct cache_turns *cache_turns;
+    struct causal_order *causal;
+    struct clock_state *clock;
+    struct home_thread *home;
+    struct hot_state *hot;
+    struct lag_state *lag;
+    struct publish_state *publish;
+    struct tls_watch *tls_watch;
+    struct transit_state *transit;
+    struct trouble_state *trouble;
+    struct wal_sync *sync;
+    const struct message_handler *handlers[UINT8_MAX + 1]; /* by kind */
 };
+
+/* The deadline of a protocol that waits for something which does not wake the thread. */
+static inline int64_t cluster_poll_if(const struct cluster_thread *t, bool is_waiting)
+{
+    return is_waiting ? t->now_us + SLOW_POLL_US : INT64_MAX;
+}
 
 /* ---- cluster.c ---- */
 void cluster_say(struct cluster_thread *t, enum config_log level, const char *format, ...)
@@ -251,9 +240,8 @@ void cluster_visit(struct cluster_thread *t, struct bitmap256 partitions); /* ha
 /* Passes an event to the membership, and carries out its effects. These never cause an event at once. */
 void cluster_tell(struct cluster_thread *t, struct membership_event event);
 void cluster_serve(struct cluster_thread *t, bool is_first);
-void cluster_publish_members(struct cluster_thread *t); /* to the partitions, if anything has changed */
-void cluster_load_table(struct cluster_thread *t);      /* ON_LOADED */
-void cluster_save_table(struct cluster_thread *t);      /* if it is due */
+void cluster_load_table(struct cluster_thread *t); /* ON_LOADED */
+void cluster_save_table(struct cluster_thread *t); /* if it is due */
 /* Is it the origin of a member, or at the other end of a link? */
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
 
@@ -276,29 +264,19 @@ bool link_compresses(const struct cluster_link *link);
 bool link_awaits_frame(const struct cluster_link *link); /* one has begun to arrive */
 void link_end_span(struct cluster_link *link, const char *failure);
 
-/* ---- link/peer.c: the messages of an open link ---- */
+/* ---- link/peer.c, stream/follow.c: the messages of an open link ---- */
 void peer_open(struct cluster_link *link, uint64_t origin);
 void peer_close(struct cluster_link *link);
 /* Takes a malloc'ed message with its head. */
 void peer_receive(struct cluster_link *link, uint8_t *message, size_t len);
-/* Adds what is due to `out`, and then perhaps frames to `sending_frames`. */
-void peer_fill(struct cluster_link *link);
+size_t peer_message_begin(struct cluster_link *link, enum link_message kind);   /* after any new aliases */
+struct replog *peer_read_log(struct cluster_link *link, struct reader *reader); /* NULL: the link fails */
 void peer_gossip(struct cluster_link *link);
 void peer_follow(struct cluster_link *link, uint64_t origin, bool follows);
-void peer_send_parcel(struct cluster_link *link, const struct parcel *parcel);
-void peer_send_repaired(struct cluster_link *link);
-void peer_ask_round(struct cluster_link *link, uint64_t question);
 
 /* ---- stream/subscribers.c ---- */
 void subscribers_send(struct cluster_link *link, struct link_follow *follow); /* if anything is due */
 void subscribers_end_follow(struct link_follow *follow);
-void subscribers_take(struct cluster_link *link, struct replog *log,
-                      struct reader *reader); /* log may be NULL */
-void subscribers_tick(struct cluster_thread *t);
-
-/* ---- home/claims_exchange.c ---- */
-void claims_tick(struct cluster_thread *t);
-void claims_take(struct cluster_link *link, struct reader *reader);
 
 /* ---- stream/replog.c ---- */
 static inline bool replog_is_heard(const struct cluster_thread *t, const struct replog *log)
@@ -320,11 +298,9 @@ void replog_raise_complete(struct cluster_thread *t, struct replog *log, uint64_
 /* Up to here all members have it complete. */
 uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log);
 void replog_step(struct cluster_thread *t); /* notes what has been applied, and keeps the bounds */
-void replog_free_all(struct cluster_thread *t);
 
 /* ---- stream/publish.c: this node's frames and reports ---- */
 void publish_changes(struct cluster_thread *t, bool is_urgent);
-void publish_report(struct cluster_thread *t); /* begins or ends a round, if that is due */
 /* The partitions that have something to compact or to expire, so that they need every report. */
 void roster_begin_round(struct cluster_thread *t);
 struct bitmap256 publish_unsettled(const struct cluster_thread *t);
@@ -332,8 +308,6 @@ uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or hear
 
 /* ---- repair/catch_up.c: others' reports ---- */
 void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report);
-void catch_up_step(struct cluster_thread *t);
-void catch_up_tick(struct cluster_thread *t);
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link);
 
 /* ---- repair/pass.c ---- */
@@ -341,21 +315,9 @@ void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool
 void repair_pass_cancel(struct cluster_thread *t);
 void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report */
 void repair_pass_fail(struct cluster_thread *t);    /* it is tried again later, perhaps with another peer */
-void repair_pass_step(struct cluster_thread *t);    /* also sends the shards' parcels */
-void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel);
 
-/* ---- causal/causal.c, causal/frames.c ---- */
-void causal_step(struct cluster_thread *t); /* of a causal node, around replog_step() */
-bool causal_is_waiting(const struct cluster_thread *t);
+/* ---- causal/causal.c ---- */
 bool causal_stages(const struct cluster_thread *t); /* do repairs stop before their join? */
-void causal_free(struct cluster_thread *t);
-/* Passes the frames that can go to shard 0, if there are any. With the two reports, a staged repair too. */
-void causal_start_job(struct cluster_thread *t, struct vector_report *base, struct vector_report *target);
-void causal_end_job(struct cluster_thread *t, struct causal_job *job); /* frees it */
-void causal_free_job(struct causal_job *job);                          /* may be NULL */
-/* These two need there to be no job. */
-void causal_release_unordered(struct cluster_thread *t);
-void causal_drop_blocked(struct cluster_thread *t);
 
 /* ---- placement/spread.c, placement/spread_map.c, placement/handover.c ---- */
 struct spread_counts {
@@ -366,8 +328,6 @@ struct spread_counts {
 };
 bool spread_create(struct cluster_thread *t, const struct config *config); /* false: no memory */
 void spread_free(struct cluster_thread *t);
-void spread_step(struct cluster_thread *t);
-void spread_tick(struct cluster_thread *t);
 void spread_decide(struct cluster_thread *t); /* at once */
 void spread_take_report(struct cluster_thread *t, struct replog *log);
 bool spread_is_drained(const struct cluster_thread *t);
@@ -378,22 +338,17 @@ void handover_step(struct cluster_thread *t);
 void handover_take(struct cluster_link *link, struct reader *reader);
 
 /* ---- clock.c ---- */
-void clock_begin(struct cluster_thread *t);
-void clock_step(struct cluster_thread *t);
 int64_t clock_promise_ms(const struct cluster_thread *t); /* no command sees an earlier time from now on */
 void clock_tell(struct cluster_link *link);
-bool clock_take(struct cluster_link *link, struct slice body); /* false: it is no reading */
 
 /* ---- status.c, trouble.c: what other threads see ---- */
 void status_publish_table(struct cluster_thread *t);
-void status_publish_lag(struct cluster_thread *t);
-void status_publish_rest(struct cluster_thread *t);
+void status_reset_lag(struct cluster_thread *t, unsigned node); /* it has a new origin */
 /* A problem that an operator should fix, and what to do. Repeat it as long as it lasts. */
 void cluster_complain(struct cluster_thread *t, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Logs an event that concerns a node (0: none), unless there have been too many of those lately. */
 void cluster_notify(struct cluster_thread *t, unsigned node, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
-void trouble_step(struct cluster_thread *t);
 
 #endif

@@ -71,6 +71,16 @@ void status_publish_table(struct cluster_thread *t)
     atomic_store(&t->shared->state, (uint8_t)t->status->state);
 }
 
+struct lag_state {
+    uint64_t entries_acked[ORIGIN_NODES];
+    int64_t behind_since_us[ORIGIN_NODES];
+};
+
+void status_reset_lag(struct cluster_thread *t, unsigned node)
+{
+    t->lag->entries_acked[node] = 0;
+}
+
 /* If the frames that it lacks are no longer in the log, the figures go on from what was last known. */
 static void publish_lag(struct cluster_thread *t, unsigned node)
 {
@@ -81,20 +91,20 @@ static void publish_lag(struct cluster_thread *t, unsigned node)
     const struct frame *next = index < own->count ? replog_at(own, index) : NULL;
     const bool is_behind = acked < own->received;
     if (!is_behind || (next && next->after <= acked)) {
-        t->entries_acked[node] = next ? next->entries_before : own->entries;
-        t->behind_since_us[node] = next ? next->made_us : 0;
+        t->lag->entries_acked[node] = next ? next->entries_before : own->entries;
+        t->lag->behind_since_us[node] = next ? next->made_us : 0;
     }
-    if (is_behind && !t->behind_since_us[node]) t->behind_since_us[node] = t->now_us;
-    const uint64_t changes = own->entries - t->entries_acked[node];
+    if (is_behind && !t->lag->behind_since_us[node]) t->lag->behind_since_us[node] = t->now_us;
+    const uint64_t changes = own->entries - t->lag->entries_acked[node];
     atomic_store_explicit(&member->behind_frames, next ? own->count - index : is_behind,
                           memory_order_relaxed);
     atomic_store_explicit(&member->behind_changes, changes ? changes : is_behind, memory_order_relaxed);
     atomic_store_explicit(&member->behind_us,
-                          is_behind ? (uint64_t)(t->now_us - t->behind_since_us[node]) : 0,
+                          is_behind ? (uint64_t)(t->now_us - t->lag->behind_since_us[node]) : 0,
                           memory_order_relaxed);
 }
 
-void status_publish_lag(struct cluster_thread *t)
+static void status_publish_lag(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
     bool is_news = false;
@@ -187,7 +197,7 @@ static void publish_memory(struct cluster_thread *t)
     atomic_store(&cluster->side_records, records);
 }
 
-void status_publish_rest(struct cluster_thread *t)
+static void status_publish_rest(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
     publish_memory(t);
@@ -205,4 +215,12 @@ void status_publish_rest(struct cluster_thread *t)
     }
     publish_horizon(t);
     publish_final_versions(t);
+    cluster_tell(t,
+                 (struct membership_event){.kind = ON_SIDE_BYTES,
+                                           .bytes = atomic_load(&cluster->side_bytes),
+                                           .backlog_bytes = (uint64_t)atomic_load(&cluster->backlog_limit)});
 }
+
+const struct cluster_protocol status_protocol = {.tick = status_publish_rest};
+
+const struct cluster_protocol lag_protocol = {PROTOCOL_STATE(lag), .step = status_publish_lag};

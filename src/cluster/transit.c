@@ -3,6 +3,14 @@
 
 _Static_assert(TRANSIT_LANES == LOG_LANES_MAX, "a lane for each shard");
 
+struct transit_state {
+    struct transit_queue {
+        struct letter *first, *last;
+    } queues[ORIGIN_NODES], held; /* to be sent; requests that wait for sources */
+    uint64_t shards_to_wake;
+    bool is_used;
+};
+
 static struct transit_batch *batch_of(struct letter *letter)
 {
     return OWNER_OF(letter, struct transit_batch, letter);
@@ -29,70 +37,70 @@ bool transit_send(struct transit *transit, unsigned node, uint64_t link, struct 
     return true;
 }
 
-static bool is_chosen(const struct cluster_link *link)
+bool transit_uses(const struct cluster_link *link)
 {
     return link->state == LINK_OPEN &&
            atomic_load(&link->thread->shared->transit.links[link->log->node]) == link->id;
 }
 
-static void end_batch(struct transit *transit, struct transit_batch *batch)
+static void end_batch(struct cluster_thread *t, struct transit_batch *batch)
 {
-    atomic_fetch_sub(&transit->unsent_bytes[batch->node], (int64_t)batch->len);
+    atomic_fetch_sub(&t->shared->transit.unsent_bytes[batch->node], (int64_t)batch->len);
     transit_batch_free(batch);
 }
 
 /* `out` may be NULL. */
-static void empty_queue(struct transit *transit, unsigned node, struct buffer *out)
+static void empty_queue(struct cluster_thread *t, unsigned node, struct buffer *out)
 {
-    for (struct letter *letter = transit->queues[node].first, *next; letter; letter = next) {
+    for (struct letter *letter = t->transit->queues[node].first, *next; letter; letter = next) {
         next = letter->next;
         if (out) buffer_append(out, batch_of(letter)->message, batch_of(letter)->len);
-        end_batch(transit, batch_of(letter));
+        end_batch(t, batch_of(letter));
     }
-    transit->queues[node] = (struct transit_queue){0};
+    t->transit->queues[node] = (struct transit_queue){0};
 }
 
 /* Shard 0 sends it the function libraries and scripts. */
-static void note_new_link(struct transit *transit)
+static void note_new_link(struct cluster_thread *t)
 {
-    atomic_fetch_add(&transit->sources.new_links, 1);
-    transit->shards_to_wake |= 1;
+    atomic_fetch_add(&t->shared->transit.sources.new_links, 1);
+    t->transit->shards_to_wake |= 1;
 }
 
 /* Commands that are under way on the link that was chosen fail. `next` 0: there is no link. */
 static void change_link(struct cluster_thread *t, unsigned node, uint64_t next)
 {
     struct transit *transit = &t->shared->transit;
-    empty_queue(transit, node, NULL);
+    empty_queue(t, node, NULL);
     atomic_store(&transit->links[node], next);
     atomic_fetch_add(&transit->link_changes, 1);
-    if (next) note_new_link(transit);
-    if (transit->is_used && !t->stop_us) t->host.wake_shards(t->host.context, UINT64_MAX);
+    if (next) note_new_link(t);
+    if (t->transit->is_used && !t->stop_us) t->host.wake_shards(t->host.context, UINT64_MAX);
 }
 
 /* After a power loss, the link to a node's old process stays open until it has been silent for seconds. */
-void transit_open(struct cluster_link *link)
+static void transit_open(struct cluster_link *link)
 {
     struct cluster_thread *t = link->thread;
     _Atomic uint64_t *chosen = &t->shared->transit.links[link->log->node];
     const struct cluster_link *old = atomic_load(chosen) ? link_find(t, atomic_load(chosen)) : NULL;
     if (!old) {
         atomic_store(chosen, link->id);
-        note_new_link(&t->shared->transit);
+        note_new_link(t);
     } else if (old->log != link->log) {
         change_link(t, link->log->node, link->id);
     }
 }
 
 /* A link that has been replaced may have missed batches, so it has to close instead of being chosen again. */
-void transit_close(struct cluster_link *link)
+static void transit_close(struct cluster_link *link)
 {
     struct cluster_thread *t = link->thread;
     uint64_t next = 0;
-    if (!is_chosen(link)) return;
+    if (!transit_uses(link)) return;
     for (struct cluster_link *other = t->links; other; other = other->next) {
         if (other == link || other->state != LINK_OPEN || other->log->node != link->log->node) continue;
-        if (other->log != link->log && t->shared->transit.is_used)
+        if (other->log != link->log && t->transit->is_used)
             link_fail(other, CAUSE_NETWORK);
         else if (!next || other->log == link->log)
             next = other->id;
@@ -107,68 +115,69 @@ static void append(struct transit_queue *queue, struct transit_batch *batch)
     queue->last = &batch->letter;
 }
 
-static void deliver(struct transit *transit, struct transit_batch *batch)
+static void deliver(struct cluster_thread *t, struct transit_batch *batch)
 {
+    struct transit *transit = &t->shared->transit;
     const unsigned lane = transit_batch_lane(batch);
     const unsigned shard =
         transit_batch_kind(batch) == LINK_REPLIES ? lane : transit_taker(transit, batch->node, lane);
     inbox_push(&transit->shards[shard].inbox, &batch->letter);
-    transit->shards_to_wake |= UINT64_C(1) << shard;
+    t->transit->shards_to_wake |= UINT64_C(1) << shard;
 }
 
-static void deliver_held(struct transit *transit)
+static void deliver_held(struct cluster_thread *t)
 {
-    for (struct letter *letter = transit->held.first, *next; letter; letter = next) {
+    for (struct letter *letter = t->transit->held.first, *next; letter; letter = next) {
         next = letter->next;
-        deliver(transit, batch_of(letter));
+        deliver(t, batch_of(letter));
     }
-    transit->held = (struct transit_queue){0};
+    t->transit->held = (struct transit_queue){0};
 }
 
-static void enqueue(struct transit *transit, struct transit_batch *batch)
+static void enqueue(struct cluster_thread *t, struct transit_batch *batch)
 {
-    transit->is_used = true;
-    if (!batch->link || batch->link != atomic_load(&transit->links[batch->node])) {
-        transit->shards_to_wake = UINT64_MAX;
-        end_batch(transit, batch);
+    t->transit->is_used = true;
+    if (!batch->link || batch->link != atomic_load(&t->shared->transit.links[batch->node])) {
+        t->transit->shards_to_wake = UINT64_MAX;
+        end_batch(t, batch);
         return;
     }
-    append(&transit->queues[batch->node], batch);
+    append(&t->transit->queues[batch->node], batch);
 }
 
-void transit_step(struct cluster_thread *t)
+static void transit_step(struct cluster_thread *t)
 {
     struct transit *transit = &t->shared->transit;
     const uint64_t broken = atomic_load(&transit->broken) ? atomic_exchange(&transit->broken, 0) : 0;
     for (struct cluster_link *link = t->links; broken && link; link = link->next)
-        if (is_chosen(link) && broken & node_id_bit(link->log->node)) link_fail(link, CAUSE_NETWORK);
+        if (transit_uses(link) && broken & node_id_bit(link->log->node)) link_fail(link, CAUSE_NETWORK);
     struct letter *letter = inbox_is_empty(&transit->outgoing) ? NULL : inbox_take(&transit->outgoing);
     for (struct letter *next; letter; letter = next) {
         next = letter->next;
-        enqueue(transit, batch_of(letter));
+        enqueue(t, batch_of(letter));
     }
-    if (transit->held.first && !atomic_load(&transit->sources.unmerged_bytes)) deliver_held(transit);
-    if (transit->shards_to_wake && !t->stop_us) t->host.wake_shards(t->host.context, transit->shards_to_wake);
-    transit->shards_to_wake = 0;
+    if (t->transit->held.first && !atomic_load(&transit->sources.unmerged_bytes)) deliver_held(t);
+    if (t->transit->shards_to_wake && !t->stop_us)
+        t->host.wake_shards(t->host.context, t->transit->shards_to_wake);
+    t->transit->shards_to_wake = 0;
 }
 
-void transit_fill(struct cluster_link *link)
+static void transit_fill(struct cluster_link *link)
 {
-    if (!is_chosen(link)) return;
-    hot_tell(link);
-    empty_queue(&link->thread->shared->transit, link->log->node, &link->out);
+    if (transit_uses(link)) empty_queue(link->thread, link->log->node, &link->out);
 }
 
 /* Replies could not go back by a second link to the same node, so that has to close. */
-void transit_receive(struct cluster_link *link, uint8_t *message, size_t len)
+static void transit_receive(struct cluster_link *link, uint8_t *message, size_t len)
 {
-    struct transit *transit = &link->thread->shared->transit;
+    struct cluster_thread *t = link->thread;
+    struct transit *transit = &t->shared->transit;
     const bool has_lane =
         len > sizeof(struct message_head) && message[sizeof(struct message_head)] < TRANSIT_LANES;
     const enum link_message kind = message[offsetof(struct message_head, kind)];
     const int64_t unmerged_bytes = atomic_load(&transit->sources.unmerged_bytes);
     const bool is_taken =
-        has_lane && (kind == LINK_SOURCES ? unmerged_bytes < TRANSIT_UNMERGED_BYTES : is_chosen(link));
+        has_lane && (kind == LINK_SOURCES ? unmerged_bytes < TRANSIT_UNMERGED_BYTES : transit_uses(link));
     if (link->thread->stop_us) {
         free(message);
         return;
@@ -184,16 +193,16 @@ void transit_receive(struct cluster_link *link, uint8_t *message, size_t len)
     if (kind == LINK_SOURCES) {
         atomic_fetch_add(&transit->sources.unmerged_bytes, (int64_t)len);
         inbox_push(&transit->sources.inbox, &batch->letter);
-        transit->shards_to_wake |= 1;
+        t->transit->shards_to_wake |= 1;
     } else if (kind == LINK_MOVE) {
         inbox_push(&transit->moves, &batch->letter);
-        transit->shards_to_wake |= 1;
-    } else if (kind == LINK_REQUESTS && (unmerged_bytes || transit->held.first)) {
-        append(&transit->held, batch);
+        t->transit->shards_to_wake |= 1;
+    } else if (kind == LINK_REQUESTS && (unmerged_bytes || t->transit->held.first)) {
+        append(&t->transit->held, batch);
     } else {
-        deliver(transit, batch);
+        deliver(t, batch);
     }
-    transit->is_used = true;
+    t->transit->is_used = true;
 }
 
 static void free_inbox(struct inbox *inbox)
@@ -204,12 +213,24 @@ static void free_inbox(struct inbox *inbox)
     }
 }
 
-void transit_free(struct transit *transit)
+static void transit_free(struct cluster_thread *t)
 {
-    deliver_held(transit);
+    struct transit *transit = &t->shared->transit;
+    deliver_held(t);
     free_inbox(&transit->sources.inbox);
     free_inbox(&transit->moves);
     free_inbox(&transit->outgoing);
     for (unsigned i = 0; i < TRANSIT_LANES; i++) free_inbox(&transit->shards[i].inbox);
-    for (unsigned node = 0; node < ORIGIN_NODES; node++) empty_queue(transit, node, NULL);
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) empty_queue(t, node, NULL);
 }
+
+const struct cluster_protocol transit_protocol = {PROTOCOL_STATE(transit),
+                                                  .messages = {{LINK_REQUESTS, .take = transit_receive},
+                                                               {LINK_REPLIES, .take = transit_receive},
+                                                               {LINK_SOURCES, .take = transit_receive},
+                                                               {LINK_MOVE, .take = transit_receive}},
+                                                  .destroy = transit_free,
+                                                  .step = transit_step,
+                                                  .link_opened = transit_open,
+                                                  .link_closed = transit_close,
+                                                  .fill = transit_fill};

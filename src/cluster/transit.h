@@ -58,12 +58,6 @@ struct transit {
     } shards[TRANSIT_LANES];
     struct transit_sources sources;
     struct inbox moves; /* LINK_MOVE, to shard 0 */
-    /* The cluster thread's own. */
-    struct transit_queue {
-        struct letter *first, *last;
-    } queues[ORIGIN_NODES], held; /* to be sent; requests that wait for sources */
-    uint64_t shards_to_wake;
-    bool is_used;
 };
 
 /* The shard that runs the requests of one lane of a node. */
@@ -97,13 +91,7 @@ bool transit_send(struct transit *transit, unsigned node, uint64_t link,
 /* ---- the cluster thread ---- */
 
 struct cluster_link;
-struct cluster_thread;
 
-void transit_open(struct cluster_link *link);
-void transit_close(struct cluster_link *link);
-void transit_step(struct cluster_thread *t); /* before the links send */
-void transit_fill(struct cluster_link *link);
-void transit_receive(struct cluster_link *link, uint8_t *message, size_t len); /* takes the message */
-void transit_free(struct transit *transit);
+bool transit_uses(const struct cluster_link *link); /* of the links to its node */
 
 #endif

@@ -17,6 +17,17 @@
 #define NOTICE_BURST  12
 #define NOTICE_GAP_US INT64_C(60000000) /* once the burst is used up */
 
+struct notice_allowance {
+    int64_t full_us; /* monotonic: when it will have been refilled */
+    unsigned left_out;
+};
+
+struct trouble_state {
+    uint64_t refused_seen, differing_seen;
+    enum membership_health logged_health;
+    struct notice_allowance notices[ORIGIN_NODES];
+};
+
 /* ---- troubles ---- */
 
 static void show(struct cluster_trouble *trouble, const char *sentence)
@@ -80,7 +91,7 @@ bool cluster_trouble(const struct cluster *cluster, int index, char sentence[TRO
 
 void cluster_notify(struct cluster_thread *t, unsigned node, enum config_log level, const char *format, ...)
 {
-    struct notice_allowance *allowance = &t->notices[node];
+    struct notice_allowance *allowance = &t->trouble->notices[node];
     char line[400];
     if (allowance->full_us < t->now_us) allowance->full_us = t->now_us;
     if (allowance->full_us > t->now_us + (NOTICE_BURST - 1) * NOTICE_GAP_US) {
@@ -104,9 +115,9 @@ void cluster_notify(struct cluster_thread *t, unsigned node, enum config_log lev
 static void watch_health(struct cluster_thread *t)
 {
     const enum membership_health health = t->status->health;
-    const enum membership_health before = t->logged_health;
+    const enum membership_health before = t->trouble->logged_health;
     const unsigned self = t->shared->node;
-    t->logged_health = health;
+    t->trouble->logged_health = health;
     if (health == before || t->stop_us) return;
     if (health == MEMBERSHIP_CUT_OFF && !(member_table_nodes(&t->status->table) & ~node_id_bit(self)))
         cluster_notify(t, self, CONFIG_LOG_WARNING,
@@ -153,15 +164,15 @@ static bool has_risen(uint64_t *seen, uint64_t now)
     return is_news;
 }
 
-void trouble_step(struct cluster_thread *t)
+static void trouble_step(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
     const uint32_t origins = origins_last_alias(&cluster->crdt.origins);
     unsigned shown = 0;
-    if (has_risen(&t->refused_seen, atomic_load(&cluster->refused_changes)))
+    if (has_risen(&t->trouble->refused_seen, atomic_load(&cluster->refused_changes)))
         cluster_complain(t, "This node has refused invalid changes from a peer, and may lack them until the "
                             "next repair. Check that all nodes run the same version");
-    if (has_risen(&t->differing_seen, atomic_load(&cluster->differing_keys)))
+    if (has_risen(&t->trouble->differing_seen, atomic_load(&cluster->differing_keys)))
         cluster_complain(t,
                          "Anti-entropy has repaired keys that differed although both nodes had the same "
                          "changes. Unless compaction has gone on without a member, this indicates a bug or "
@@ -181,3 +192,5 @@ void trouble_step(struct cluster_thread *t)
     atomic_store(&cluster->has_duplicate_id,
                  t->duplicate_id_us && t->now_us <= t->duplicate_id_us + LASTS_US);
 }
+
+const struct cluster_protocol trouble_protocol = {PROTOCOL_STATE(trouble), .tick = trouble_step};

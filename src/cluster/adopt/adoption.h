@@ -68,7 +68,6 @@ struct adoption {
     bool has_serving_peer; /* when its turn came */
     /* Encoded, or empty. The cluster thread's in SURVEYS, FOLLOWS and MEMBER; else shard 0's. */
     struct buffer basis;
-    struct adoption_turn *turn; /* the cluster thread's */
     struct adoption_work *work; /* the shards' */
 };
 
@@ -81,10 +80,7 @@ static inline enum adoption_phase adoption_phase(const struct cluster *cluster)
 
 struct io_completion;
 
-bool adoption_create(struct cluster_thread *t, const struct config *config); /* false: no memory */
-void adoption_destroy(struct cluster *cluster);
-void adoption_step(struct cluster_thread *t);
-int64_t adoption_waited_ms(const struct cluster *cluster); /* of cluster-start-wait-ms */
+int64_t adoption_waited_ms(const struct cluster_thread *t); /* of cluster-start-wait-ms */
 /* The membership has caught up. False: the node does not serve yet. */
 bool adoption_lets_serve(struct cluster_thread *t);
 /* While the node has no links: takes an incoming connection, which may be a survey. */

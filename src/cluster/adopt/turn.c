@@ -32,7 +32,7 @@ struct findings {
 static void count_seeds(const struct cluster_thread *t, struct findings *found)
 {
     const struct adoption *adoption = t->shared->adoption;
-    const struct adoption_turn *turn = adoption->turn;
+    const struct adoption_turn *turn = t->adoption;
     const struct survey_seed *seeds = turn->survey.seeds;
     uint64_t listed = node_id_bit(t->shared->node);
     for (int i = 0; i < (int)adoption->seed_count; i++) {
@@ -66,7 +66,7 @@ static struct findings find(const struct cluster_thread *t)
     struct findings found = {.nodes = 1, .answered = 1, .old_serving = -1, .old_refusing = -1};
     count_seeds(t, &found);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        const struct standing *other = survey_standing(&adoption->turn->survey, node);
+        const struct standing *other = survey_standing(&t->adoption->survey, node);
         if (!other) continue;
         found.has_loader |= other->phase == ADOPTION_LOADING;
         found.has_member |= other->phase >= ADOPTION_JOINS;
@@ -95,9 +95,9 @@ static void choose_source(struct cluster_thread *t, const struct findings *found
     struct adoption *adoption = t->shared->adoption;
     uint32_t source = 0;
     if (found->old_serving >= 0) {
-        const struct survey_seed *seed = &adoption->turn->survey.seeds[found->old_serving];
+        const struct survey_seed *seed = &t->adoption->survey.seeds[found->old_serving];
         source = (uint32_t)found->old_serving << 16 | seed->client_port;
-        adoption->turn->followed = found->old_serving;
+        t->adoption->followed = found->old_serving;
         atomic_store(&adoption->lineage, seed->lineage);
         atomic_store(&adoption->source_ahead_ms, seed->ahead_ms);
     }
@@ -146,7 +146,7 @@ static bool awaits_former_peers(struct cluster_thread *t, const struct findings 
     if (known == found->nodes) /* its seeds may not name all former peers */
         return !is_mirror && waited_us < OLD_DIAL_US &&
                (unsigned)__builtin_popcountll(atomic_load(&adoption->former_nodes)) > found->nodes;
-    if (adoption->turn->is_source) return false;
+    if (t->adoption->is_source) return false;
     if (waited_us < MAJORITY_US) return true;
     if (2 * found->answered > found->nodes) return false;
     cluster_complain(
@@ -157,7 +157,7 @@ static bool awaits_former_peers(struct cluster_thread *t, const struct findings 
 
 static bool is_turn(struct cluster_thread *t, const struct findings *found)
 {
-    const struct adoption_turn *turn = t->shared->adoption->turn;
+    const struct adoption_turn *turn = t->adoption;
     const int64_t waited_us = t->now_us - turn->since_us;
     const bool is_late = waited_us >= turn->start_wait_us;
     if (found->ahead && waited_us > MAJORITY_US)
@@ -180,9 +180,9 @@ static void take_turn(struct cluster_thread *t, const struct findings *found)
     const bool is_empty = atomic_load(&adoption->data) == ADOPTION_EMPTY;
     /* Nodes that wait for their own turn do not link, so the membership would wait for them in vain. */
     if (!is_empty && !found->has_member)
-        adoption->turn->waited_ms = adoption->turn->start_wait_us / 1000;
+        t->adoption->waited_ms = t->adoption->start_wait_us / 1000;
     else
-        adoption->turn->waited_ms = is_empty ? (t->now_us - adoption->turn->since_us) / 1000 : 0;
+        t->adoption->waited_ms = is_empty ? (t->now_us - t->adoption->since_us) / 1000 : 0;
     adoption->has_serving_peer = found->has_serving;
     if (!is_empty) atomic_store(&t->shared->waits_for_data, false);
     const bool has_work = !is_empty || atomic_load(&adoption->rests) || buffer_len(&adoption->basis);
@@ -192,7 +192,7 @@ static void take_turn(struct cluster_thread *t, const struct findings *found)
 static bool has_spread(const struct cluster_thread *t)
 {
     const uint64_t position = atomic_load(&t->shared->shards[0].position);
-    if (!find(t).has_waiter || t->now_us > t->shared->adoption->turn->since_us + SPREAD_US) return true;
+    if (!find(t).has_waiter || t->now_us > t->adoption->since_us + SPREAD_US) return true;
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN && t->own->acked[link->log->node] < position) return false;
     return true;
@@ -208,15 +208,14 @@ static void advance(struct cluster_thread *t, enum adoption_phase phase)
             take_turn(t, &found);
     } else if (phase == ADOPTION_SPREADS && has_spread(t)) {
         enter(t, ADOPTION_MEMBER);
-        const bool catches_up = t->causal.state == CAUSAL_CLOSING || t->causal.state == CAUSAL_CATCHING_UP;
-        if (!t->shared->is_causal || !catches_up) cluster_serve(t, true);
+        if (!t->shared->is_causal || causal_stages(t)) cluster_serve(t, true);
     }
 }
 
-void adoption_step(struct cluster_thread *t)
+static void adoption_step(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
-    struct adoption_turn *turn = cluster->adoption->turn;
+    struct adoption_turn *turn = t->adoption;
     const enum adoption_phase phase = adoption_phase(cluster);
     if (phase != turn->phase) turn->since_us = t->now_us;
     turn->phase = phase;
@@ -227,9 +226,9 @@ void adoption_step(struct cluster_thread *t)
         atomic_store(&cluster->is_loaded, true);
 }
 
-int64_t adoption_waited_ms(const struct cluster *cluster)
+int64_t adoption_waited_ms(const struct cluster_thread *t)
 {
-    return cluster->adoption->turn->waited_ms;
+    return t->adoption->waited_ms;
 }
 
 bool adoption_lets_serve(struct cluster_thread *t)
@@ -241,12 +240,11 @@ bool adoption_lets_serve(struct cluster_thread *t)
 
 /* ---- life, and the survey's connections ---- */
 
-bool adoption_create(struct cluster_thread *t, const struct config *config)
+static bool adoption_create(struct cluster_thread *t, const struct config *config)
 {
     struct adoption *adoption = t->shared->adoption = calloc(1, sizeof *adoption);
-    struct adoption_turn *turn = adoption ? calloc(1, sizeof *turn) : NULL;
-    if (!turn) return false;
-    adoption->turn = turn;
+    struct adoption_turn *turn = t->adoption;
+    if (!adoption) return false;
     turn->survey.thread = t;
     turn->start_wait_us = config->cluster_start_wait_ms * 1000;
     turn->is_source = config->cluster_upgrade_source;
@@ -254,30 +252,31 @@ bool adoption_create(struct cluster_thread *t, const struct config *config)
     return seeds_parse(config->cluster_seeds.ptr, adoption->seeds, &adoption->seed_count);
 }
 
-void adoption_destroy(struct cluster *cluster)
+static void adoption_destroy(struct cluster_thread *t)
 {
-    if (!cluster->adoption) return;
-    buffer_free(&cluster->adoption->basis);
-    free(cluster->adoption->turn);
-    free(cluster->adoption);
+    if (t->shared->adoption) buffer_free(&t->shared->adoption->basis);
+    free(t->shared->adoption);
 }
 
 void adoption_accept(struct cluster_thread *t, io_socket socket)
 {
-    survey_accept(&t->shared->adoption->turn->survey, socket);
+    survey_accept(&t->adoption->survey, socket);
 }
 
 bool adoption_complete(struct cluster_thread *t, const struct io_completion *completion)
 {
-    return survey_complete(&t->shared->adoption->turn->survey, completion);
+    return survey_complete(&t->adoption->survey, completion);
 }
 
 bool adoption_answer(struct cluster_thread *t, struct slice hello, struct buffer *out)
 {
-    return survey_answer(&t->shared->adoption->turn->survey, hello, out);
+    return survey_answer(&t->adoption->survey, hello, out);
 }
 
 bool adoption_close(struct cluster_thread *t)
 {
-    return survey_close(&t->shared->adoption->turn->survey);
+    return survey_close(&t->adoption->survey);
 }
+
+const struct cluster_protocol adoption_protocol = {PROTOCOL_STATE(adoption), .start = adoption_create,
+                                                   .destroy = adoption_destroy, .prepare = adoption_step};

@@ -1,4 +1,5 @@
 /* When a causal node serves, and what it does with a repair. See causal.h. */
+#include "cluster/causal/order.h"
 #include "cluster/internal.h"
 
 #define GIVE_UP_US     5000000 /* so long it waits for causes that no repair brings */
@@ -15,10 +16,10 @@ static void enter(struct cluster_thread *t, enum causal_state state)
         [CAUSAL_ORDERED] = 1U << CAUSAL_SETTLING,
         [CAUSAL_CLOSING] = 1U << CAUSAL_ORDERED | 1U << CAUSAL_SETTLING,
     };
-    CHECK(comes_from[state] >> t->causal.state & 1);
-    t->causal.state = state;
-    t->causal.waits_since_us = 0;
-    t->causal.failures = 0;
+    CHECK(comes_from[state] >> t->causal->state & 1);
+    t->causal->state = state;
+    t->causal->waits_since_us = 0;
+    t->causal->failures = 0;
 }
 
 static bool is_repairing(const struct cluster_thread *t)
@@ -28,15 +29,45 @@ static bool is_repairing(const struct cluster_thread *t)
 
 static bool has_waited_enough(struct cluster_thread *t)
 {
-    if (!t->causal.waits_since_us) t->causal.waits_since_us = t->now_us;
-    return t->now_us >= t->causal.waits_since_us + GIVE_UP_US;
+    if (!t->causal->waits_since_us) t->causal->waits_since_us = t->now_us;
+    return t->now_us >= t->causal->waits_since_us + GIVE_UP_US;
+}
+
+static void ask_round(struct cluster_link *link, uint64_t question)
+{
+    link->question = question;
+    link->fresh_round = 0;
+    const size_t begun = peer_message_begin(link, LINK_ASK_ROUND);
+    write_varint(&link->out, question);
+    link_message_end(&link->out, begun);
+}
+
+static void take_ask_round(struct cluster_link *link, struct reader *reader)
+{
+    const uint64_t question = read_varint(reader);
+    size_t begun = peer_message_begin(link, LINK_ROUND);
+    write_varint(&link->out, question);
+    write_varint(&link->out, link->thread->round + 1);
+    write_byte(&link->out, link->thread->shared->is_causal && !atomic_load(&link->thread->shared->serves));
+    link_message_end(&link->out, begun);
+    link->thread->wants_round = true;
+}
+
+static void take_round(struct cluster_link *link, struct reader *reader)
+{
+    const uint64_t question = read_varint(reader);
+    const uint64_t round = read_varint(reader);
+    const bool is_catching_up = read_byte(reader);
+    if (question != link->question) return;
+    link->fresh_round = round;
+    link->was_catching_up = is_catching_up;
 }
 
 /* Asks for one if that has not been done. True: `round` is of a report that began after the question. */
 static bool is_fresh(struct cluster_link *link, uint64_t round)
 {
-    const uint64_t question = link->thread->causal.question;
-    if (link->question != question) peer_ask_round(link, question);
+    const uint64_t question = link->thread->causal->question;
+    if (link->question != question) ask_round(link, question);
     return link->fresh_round && round >= link->fresh_round;
 }
 
@@ -51,8 +82,8 @@ static void stop_serving(struct cluster_thread *t, enum causal_reason reason)
         [CAUSAL_OVERTAKEN] = "its source keeps getting changes that this node lacks",
         [CAUSAL_LACKS_MEMORY] = "a node is short of memory or has evicted keys",
     };
-    t->causal.reason = reason;
-    if (t->causal.state == CAUSAL_ORDERED)
+    t->causal->reason = reason;
+    if (t->causal->state == CAUSAL_ORDERED)
         cluster_say(
             t, CONFIG_LOG_WARNING,
             "A repair cannot be shown at once, because %s. To keep causal order, clients get -LOADING "
@@ -65,7 +96,7 @@ static void stop_serving(struct cluster_thread *t, enum causal_reason reason)
 
 static void close_gate(struct cluster_thread *t)
 {
-    if (t->causal.has_job || atomic_load(&t->shared->causal.serving_shards)) return;
+    if (t->causal->has_job || atomic_load(&t->shared->causal.serving_shards)) return;
     enter(t, CAUSAL_CATCHING_UP);
     atomic_fetch_or(&t->shared->causal.joins, CAUSAL_MAY_JOIN);
     cluster_visit(t, t->repair.staged);
@@ -74,8 +105,8 @@ static void close_gate(struct cluster_thread *t)
 /* A source may have been in the middle of a repair itself, so all linked peers are asked. */
 static uint64_t find_unconfirmed(struct cluster_thread *t)
 {
-    uint64_t unconfirmed = t->causal.sources & ~t->status->linked;
-    for (struct cluster_link *link = t->links; link && t->causal.sources; link = link->next)
+    uint64_t unconfirmed = t->causal->sources & ~t->status->linked;
+    for (struct cluster_link *link = t->links; link && t->causal->sources; link = link->next)
         if (link->state == LINK_OPEN && !is_fresh(link, link->log->counted_round))
             unconfirmed |= node_id_bit(link->log->node);
     return unconfirmed;
@@ -84,7 +115,7 @@ static uint64_t find_unconfirmed(struct cluster_thread *t)
 static void catch_up(struct cluster_thread *t)
 {
     struct causal_shared *shared = &t->shared->causal;
-    struct causal_order *order = &t->causal;
+    struct causal_order *order = t->causal;
     uint64_t joins = atomic_load(&shared->joins);
     causal_release_unordered(t);
     if (joins / CAUSAL_ONE_JOIN != order->joins) {
@@ -113,7 +144,7 @@ static void settle(struct cluster_thread *t)
     while (incomplete && incomplete->complete >= incomplete->causal.unordered) incomplete = incomplete->next;
     if (incomplete && (is_repairing(t) || !has_waited_enough(t))) return;
     if (incomplete) {
-        t->causal.has_given_up = true;
+        t->causal->has_given_up = true;
         cluster_say(t, CONFIG_LOG_WARNING,
                     "No peer has all causes of the last changes of node %u. Clients may see these changes "
                     "without them",
@@ -126,9 +157,9 @@ static void settle(struct cluster_thread *t)
         log->causal.unordered = 0;
     }
     enter(t, CAUSAL_ORDERED);
-    if (t->causal.has_served) cluster_say(t, CONFIG_LOG_NOTICE, "This node has caught up, and serves again");
-    cluster_serve(t, !t->causal.has_served);
-    t->causal.has_served = true;
+    if (t->causal->has_served) cluster_say(t, CONFIG_LOG_NOTICE, "This node has caught up, and serves again");
+    cluster_serve(t, !t->causal->has_served);
+    t->causal->has_served = true;
 }
 
 /* ---- staged repairs ---- */
@@ -154,11 +185,11 @@ static struct vector_report *find_base(const struct cluster_thread *t)
 /* The source has had changes that no frame brings, most likely by a repair of its own. */
 static void miss_target(struct cluster_thread *t)
 {
-    if (++t->causal.failures == FAILURES_MAX) {
+    if (++t->causal->failures == FAILURES_MAX) {
         stop_serving(t, CAUSAL_OVERTAKEN);
         return;
     }
-    forget_target(&t->causal);
+    forget_target(t->causal);
     repair_pass_restart(t);
 }
 
@@ -166,7 +197,7 @@ static void miss_target(struct cluster_thread *t)
  * does not must never do so, or two could wait for each other. */
 static void await_source(struct cluster_thread *t)
 {
-    struct causal_order *order = &t->causal;
+    struct causal_order *order = t->causal;
     if (order->state == CAUSAL_SETTLING) {
         stop_serving(t, order->reason);
     } else if (t->now_us > order->asked_us + TARGET_WAIT_US) {
@@ -179,7 +210,7 @@ static void await_source(struct cluster_thread *t)
 
 static void stage(struct cluster_thread *t)
 {
-    struct causal_order *order = &t->causal;
+    struct causal_order *order = t->causal;
     struct cluster_link *link = t->repair.link;
     struct vector_report *base = find_base(t);
     if (!base || order->asked_after != t->exchanges) forget_target(order);
@@ -212,9 +243,9 @@ static void end_job(struct cluster_thread *t, struct causal_job *job)
     const enum causal_outcome outcome = job->outcome;
     const bool is_repair = job->target != NULL;
     causal_end_job(t, job);
-    if (!is_repair || t->causal.state == CAUSAL_CLOSING) return;
-    t->causal.retry_us = t->now_us + RETRY_US;
-    if (outcome == CAUSAL_DONE) t->causal.failures = 0;
+    if (!is_repair || t->causal->state == CAUSAL_CLOSING) return;
+    t->causal->retry_us = t->now_us + RETRY_US;
+    if (outcome == CAUSAL_DONE) t->causal->failures = 0;
     if (outcome == CAUSAL_CANNOT_STAGE) stop_serving(t, CAUSAL_LACKS_MEMORY);
 }
 
@@ -222,9 +253,9 @@ static void end_job(struct cluster_thread *t, struct causal_job *job)
 static void keep_bounds(struct cluster_thread *t)
 {
     const uint32_t drop_round = atomic_load(&t->shared->drop_round);
-    const bool must_drop = drop_round != t->causal.drop_round && !t->causal.has_job;
+    const bool must_drop = drop_round != t->causal->drop_round && !t->causal->has_job;
     const bool is_staging = is_repairing(t) && !bitmap_is_empty(&t->repair.tried);
-    if (must_drop) t->causal.drop_round = drop_round;
+    if (must_drop) t->causal->drop_round = drop_round;
     if (is_staging && atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4)
         stop_serving(t, CAUSAL_MANY_KEYS);
     else if (is_staging && must_drop && t->crowded_us)
@@ -235,26 +266,28 @@ static void keep_bounds(struct cluster_thread *t)
 
 static bool keeps_order(const struct cluster_thread *t)
 {
-    return t->causal.state == CAUSAL_ORDERED || t->causal.state == CAUSAL_SETTLING;
+    return t->causal->state == CAUSAL_ORDERED || t->causal->state == CAUSAL_SETTLING;
 }
 
-void causal_step(struct cluster_thread *t)
+static void causal_step(struct cluster_thread *t)
 {
+    if (!t->shared->is_causal) return;
     struct causal_job *job = atomic_exchange(&t->shared->causal.done, NULL);
     if (job) end_job(t, job);
     replog_step(t);
     if (t->stop_us) return;
     if (keeps_order(t)) keep_bounds(t);
-    if (keeps_order(t) && !t->causal.has_job) stage(t);
-    if (t->causal.state == CAUSAL_CLOSING) close_gate(t);
-    if (t->causal.state == CAUSAL_CATCHING_UP) catch_up(t);
-    if (t->causal.state == CAUSAL_SETTLING) settle(t);
-    if (keeps_order(t) && !t->causal.has_job) causal_start_job(t, NULL, NULL);
+    if (keeps_order(t) && !t->causal->has_job) stage(t);
+    if (t->causal->state == CAUSAL_CLOSING) close_gate(t);
+    if (t->causal->state == CAUSAL_CATCHING_UP) catch_up(t);
+    if (t->causal->state == CAUSAL_SETTLING) settle(t);
+    if (keeps_order(t) && !t->causal->has_job) causal_start_job(t, NULL, NULL);
 }
 
-bool causal_is_waiting(const struct cluster_thread *t)
+static int64_t due_us(const struct cluster_thread *t)
 {
-    return t->shared->is_causal && (t->causal.state != CAUSAL_ORDERED || t->unapplied_bytes);
+    return cluster_poll_if(t, t->shared->is_causal &&
+                                  (t->causal->state != CAUSAL_ORDERED || t->unapplied_bytes));
 }
 
 bool causal_stages(const struct cluster_thread *t)
@@ -262,9 +295,14 @@ bool causal_stages(const struct cluster_thread *t)
     return t->shared->is_causal && keeps_order(t);
 }
 
-void causal_free(struct cluster_thread *t)
+static void causal_free(struct cluster_thread *t)
 {
     causal_free_job(atomic_load(&t->shared->causal.todo));
     causal_free_job(atomic_load(&t->shared->causal.done));
-    forget_target(&t->causal);
+    forget_target(t->causal);
 }
+
+const struct cluster_protocol causal_protocol = {
+    PROTOCOL_STATE(causal),
+    .messages = {{LINK_ASK_ROUND, .read = take_ask_round}, {LINK_ROUND, .read = take_round}},
+    .destroy = causal_free, .step = causal_step, .due_us = due_us};

@@ -62,33 +62,6 @@ struct causal_shared {
 
 /* ---- the cluster thread's own ---- */
 
-enum causal_state { CAUSAL_CATCHING_UP, CAUSAL_SETTLING, CAUSAL_ORDERED, CAUSAL_CLOSING };
-
-/* Why it has last stopped serving. */
-enum causal_reason {
-    CAUSAL_STARTS,
-    CAUSAL_MANY_KEYS,
-    CAUSAL_MANY_FRAMES,
-    CAUSAL_OVERTAKEN,
-    CAUSAL_LACKS_MEMORY,
-};
-
-struct causal_order {
-    enum causal_state state;
-    enum causal_reason reason;
-    bool has_job, has_served;
-    bool has_given_up; /* it has once begun to serve without all causes */
-    uint32_t drop_round;
-    uint64_t joins, sources; /* as last seen */
-    uint64_t question;       /* numbers the requests for a new report */
-    int64_t waits_since_us;  /* to catch up or to settle, with no repair under way; 0: not yet */
-    /* the repair that is being staged */
-    uint64_t asked_after; /* the last exchange before the question; 0: it has not been asked */
-    struct vector_report *target;
-    int64_t asked_us, target_us, retry_us;
-    unsigned failures; /* in a row */
-};
-
 /* What it keeps of one origin. */
 struct causal_origin {
     uint64_t released;  /* its frames up to here are no longer held */

@@ -1,6 +1,7 @@
 /* The frames that a causal node holds, and the jobs in which shard 0 gets them. See causal.h.
  *
  * A held frame stays in its replication log, unapplied, so it counts against the bound on such bytes. */
+#include "cluster/causal/order.h"
 #include "cluster/internal.h"
 
 #define JOB_FRAMES 64 /* of one origin, unless the job joins a repair */
@@ -125,7 +126,7 @@ static void release_in_parts(struct cluster_thread *t, struct causal_job *job)
 
 void causal_start_job(struct cluster_thread *t, struct vector_report *base, struct vector_report *target)
 {
-    CHECK(!t->causal.has_job && !base == !target);
+    CHECK(!t->causal->has_job && !base == !target);
     const size_t most = begin_plan(t, base);
     struct causal_job *job = most || target ? malloc(sizeof *job + most * sizeof *job->steps) : NULL;
     if (!job) return;
@@ -143,7 +144,7 @@ void causal_start_job(struct cluster_thread *t, struct vector_report *base, stru
         causal_free_job(job);
         return;
     }
-    t->causal.has_job = true;
+    t->causal->has_job = true;
     atomic_store(&t->shared->causal.todo, job);
     t->host.wake_shards(t->host.context, 1);
 }
@@ -164,6 +165,6 @@ void causal_end_job(struct cluster_thread *t, struct causal_job *job)
     for (uint64_t nodes = atomic_load(&t->shared->checking); nodes; nodes &= nodes - 1)
         checked = bitmap_or(checked, shared_load(&t->shared->checks[__builtin_ctzll(nodes)].todo));
     cluster_visit(t, bitmap_and(checked, job->used));
-    t->causal.has_job = false;
+    t->causal->has_job = false;
     causal_free_job(job);
 }

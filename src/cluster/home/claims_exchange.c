@@ -17,7 +17,7 @@ static bool has_listener(const struct cluster_thread *t)
     return false;
 }
 
-void claims_tick(struct cluster_thread *t)
+static void claims_tick(struct cluster_thread *t)
 {
     struct claims *claims = &t->shared->claims;
     struct buffer samples = {0};
@@ -38,7 +38,7 @@ void claims_tick(struct cluster_thread *t)
     buffer_free(&samples);
 }
 
-void claims_take(struct cluster_link *link, struct reader *reader)
+static void claims_take(struct cluster_link *link, struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
     struct claims *claims = &t->shared->claims;
@@ -48,3 +48,6 @@ void claims_take(struct cluster_link *link, struct reader *reader)
                 link->log->node,
                 atomic_load(&claims->hides_from_log) ? "DOCTOR names the keys" : advice.text);
 }
+
+const struct cluster_protocol claims_protocol = {.messages = {{LINK_CLAIMS, .read = claims_take}},
+                                                 .tick = claims_tick};

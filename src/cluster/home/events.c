@@ -25,7 +25,7 @@ static uint64_t committed_index(const struct home_thread *own, unsigned self)
 /* Without memory they are lost, as other messages may be. */
 static void post_some(struct cluster_thread *t, uint64_t last_index)
 {
-    struct home_thread *own = t->shared->home.thread;
+    struct home_thread *own = t->home;
     struct buffer events = {0};
     for (size_t bytes = 0; own->ring.announced < last_index && bytes < LETTER_BYTES;) {
         const struct slice more = home_letter_events(home_ring_at(&own->ring, ++own->ring.announced));
@@ -42,8 +42,8 @@ static void post_some(struct cluster_thread *t, uint64_t last_index)
 void events_step(struct cluster_thread *t)
 {
     const struct home_shared *home = &t->shared->home;
-    struct home_ring *ring = &home->thread->ring;
-    const uint64_t committed = committed_index(home->thread, t->shared->node);
+    struct home_ring *ring = &t->home->ring;
+    const uint64_t committed = committed_index(t->home, t->shared->node);
     if (ring->announced < ring->base.index) ring->announced = ring->base.index;
     if (ring->announced < committed && !atomic_load(&home->wants_events)) ring->announced = committed;
     while (ring->announced < committed && atomic_load(&home->unapplied_bytes) <= HOME_WINDOW_BYTES)

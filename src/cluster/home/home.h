@@ -89,7 +89,6 @@ static inline struct slice home_letter_events(const struct home_letter *letter)
 
 /* ---- shared state ---- */
 
-struct home_thread;
 struct home_work;
 
 struct home_shared {
@@ -138,8 +137,7 @@ struct home_shared {
     _Atomic uint32_t shard_keys_versions[LOG_LANES_MAX]; /* that each shard uses */
 
     const struct home_store *store; /* for the holder of its lock */
-    struct home_thread *thread;
-    struct home_work *work; /* cluster/home/shard/service.h */
+    struct home_work *work;         /* cluster/home/shard/service.h */
 };
 
 /* Any thread. The shards use these patterns from their next iteration on. Takes the reference. */
@@ -148,18 +146,9 @@ struct home_keys *home_current_keys(struct home_shared *home); /* a reference, o
 
 /* ---- the cluster thread ---- */
 
-struct cluster;
-struct cluster_link;
 struct cluster_thread;
 
-bool home_create(struct cluster *cluster); /* false: no memory */
-void home_destroy(struct cluster *cluster);
-void home_step(struct cluster_thread *t); /* before the links send */
-int64_t home_due_us(const struct cluster_thread *t);
 /* The term and index of the newest entry that the shards have applied, or made. */
 struct home_mark home_applied_mark(const struct cluster_thread *t);
-void home_fill(struct cluster_link *link);
-void home_take_lease(struct cluster_link *link, struct reader *reader);   /* LINK_LEASE */
-void home_take_message(struct cluster_link *link, struct reader *reader); /* LINK_HOME */
 
 #endif

@@ -5,7 +5,7 @@
 
 static struct home_thread *own_of(const struct cluster_thread *t)
 {
-    return t->shared->home.thread;
+    return t->home;
 }
 
 /* E2. 0: it takes no entries now. */

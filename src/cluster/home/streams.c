@@ -9,7 +9,7 @@
 
 static struct home_thread *own_of(const struct cluster_thread *t)
 {
-    return t->shared->home.thread;
+    return t->home;
 }
 
 static void drop_part(struct cluster_thread *t, struct home_letter *part)

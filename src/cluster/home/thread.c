@@ -5,29 +5,21 @@
 #define QUIET_TICKS  (LEASE_US / 2000 / MEMBERSHIP_TICK_MS) /* half a lease */
 #define VOTE_WAIT_US (INT64_C(2) * LEASE_US)                /* the wait after a start, and an election */
 
-static struct home_thread *own_of(const struct cluster_thread *t)
+static bool home_create(struct cluster_thread *t, const struct config *config)
 {
-    return t->shared->home.thread;
+    io_mutex_init(&t->shared->home.keys_lock);
+    return true;
 }
 
-bool home_create(struct cluster *cluster)
+static void home_destroy(struct cluster_thread *t)
 {
-    io_mutex_init(&cluster->home.keys_lock);
-    cluster->home.thread = calloc(1, sizeof *cluster->home.thread);
-    return cluster->home.thread != NULL;
-}
-
-void home_destroy(struct cluster *cluster)
-{
-    struct home_shared *home = &cluster->home;
+    struct home_shared *home = &t->shared->home;
     home_letters_release(inbox_take(&home->to_thread));
     home_letters_release(inbox_take(&home->to_shard));
     home_keys_release(home->keys);
-    if (!home->thread) return;
-    streams_free(home->thread);
-    home_ring_reset(&home->thread->ring, (struct home_mark){0});
-    if (home->thread->lease) lease_destroy(home->thread->lease);
-    free(home->thread);
+    streams_free(t->home);
+    home_ring_reset(&t->home->ring, (struct home_mark){0});
+    if (t->home->lease) lease_destroy(t->home->lease);
 }
 
 /* ---- letters ---- */
@@ -38,7 +30,7 @@ void home_post(struct cluster_thread *t, struct home_letter *letter)
     atomic_fetch_add(&home->unapplied_bytes, (int64_t)(sizeof *letter + letter->len));
     atomic_fetch_add(&home->letters_sent, 1);
     inbox_push(&home->to_shard, &letter->letter);
-    home->thread->wakes_shard = true;
+    t->home->wakes_shard = true;
 }
 
 bool home_order(struct cluster_thread *t, enum home_letter_kind kind, struct home_letter fields)
@@ -64,8 +56,7 @@ static void take_letters(struct cluster_thread *t)
             continue;
         }
         /* Without memory the followers find a gap, and get a copy. */
-        if (!home_ring_append(&home->thread->ring, letter))
-            home_ring_reset(&home->thread->ring, letter->mark);
+        if (!home_ring_append(&t->home->ring, letter)) home_ring_reset(&t->home->ring, letter->mark);
         home_letter_release(letter);
     }
 }
@@ -85,7 +76,7 @@ bool home_leads(const struct home_thread *own, uint64_t term)
 struct home_mark home_applied_mark(const struct cluster_thread *t)
 {
     const struct home_shared *home = &t->shared->home;
-    const struct home_thread *own = home->thread;
+    const struct home_thread *own = t->home;
     if (own->lease && home_leads(own, own->ring.newest.term)) return own->ring.newest;
     const uint64_t term = atomic_load(&home->applied_term); /* first: the index is then no older */
     return (struct home_mark){.term = term, .index = atomic_load(&home->applied)};
@@ -94,7 +85,7 @@ struct home_mark home_applied_mark(const struct cluster_thread *t)
 /* A node whose keys are void is like one that has just started. False: no memory. */
 static bool begin_lease(struct cluster_thread *t, struct home_mark mark)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     if (own->lease)
         lease_restart(own->lease, t->now_us);
     else
@@ -108,7 +99,7 @@ static bool begin_lease(struct cluster_thread *t, struct home_mark mark)
 
 static uint64_t new_group(const struct cluster_thread *t)
 {
-    const uint64_t old = own_of(t)->ring.newest.group;
+    const uint64_t old = t->home->ring.newest.group;
     const uint64_t now_ms = (uint64_t)(t->now_us + atomic_load(&t->shared->zero_us)) / 1000;
     const uint64_t fresh = now_ms << 22 | cluster_origin(t->shared) % (1U << 22);
     const uint64_t own_bits = (1U << HOME_GROUP_RANDOM_BITS) - 1;
@@ -121,7 +112,7 @@ static struct lease_facts facts_of(const struct cluster_thread *t)
     const struct home_shared *home = &t->shared->home;
     const struct membership_status *status = t->status;
     const uint64_t self = node_id_bit(t->shared->node);
-    struct home_mark log = home->thread->ring.newest;
+    struct home_mark log = t->home->ring.newest;
     const bool is_detached = log.term && !log.voters;
     if (is_detached) log.group = 0;
     return (struct lease_facts){.now_us = t->now_us,
@@ -130,7 +121,7 @@ static struct lease_facts facts_of(const struct cluster_thread *t)
                                 .forgotten = status->forgotten,
                                 .linked = status->linked & ~self,
                                 .log = log,
-                                .writer_term = home->thread->writer_term,
+                                .writer_term = t->home->writer_term,
                                 .has_all_seeds = status->has_all_seeds && status->state == MEMBERSHIP_SERVING,
                                 .wants_home = is_detached || atomic_load(&home->wants_home),
                                 .is_witness =
@@ -156,7 +147,7 @@ static bool is_abandoned(const struct home_thread *own, const struct lease_facts
 
 static void detach(struct cluster_thread *t)
 {
-    struct home_mark mark = own_of(t)->ring.newest;
+    struct home_mark mark = t->home->ring.newest;
     mark.voters = mark.voters_index = 0;
     if (!home_order(t, HOME_DETACH, (struct home_letter){0}) || !begin_lease(t, mark)) return;
     cluster_notify(t, 0, CONFIG_LOG_WARNING,
@@ -169,7 +160,7 @@ static void detach(struct cluster_thread *t)
 static void open_writer(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
-    struct home_thread *own = home->thread;
+    struct home_thread *own = t->home;
     const struct lease_status *status = own->status;
     const struct home_mark *newest = &own->ring.newest;
     const struct home_mark mark = {status->group, status->term, newest->index + 1, status->voters,
@@ -190,7 +181,7 @@ static void open_writer(struct cluster_thread *t)
 
 static void steer_writer(struct cluster_thread *t)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     const struct lease_status *status = own->status;
     const uint64_t wanted = is_leading(status) && status->wants_writer && !t->stop_us ? status->term : 0;
     if (own->is_closing) return;
@@ -207,7 +198,7 @@ static void steer_writer(struct cluster_thread *t)
 
 static void note_closed(struct cluster_thread *t)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     own->has_closed_in_time =
         home_leads(own, own->writer_term) && io_monotonic_us(t->io) < own->status->serves_until_us;
     own->writer_term = 0;
@@ -220,7 +211,7 @@ static void note_closed(struct cluster_thread *t)
 static void publish_commit(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
-    const struct home_thread *own = home->thread;
+    const struct home_thread *own = t->home;
     const struct lease_status *status = own->status;
     const uint64_t term = atomic_load(&home->leading_term);
     if (!term) return;
@@ -240,7 +231,7 @@ static void publish_commit(struct cluster_thread *t)
 /* Commands that wait for a home which hangs would wait until its link times out. */
 static void note_new_home(struct cluster_thread *t, uint64_t term)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     const unsigned old = home_of_term(own->last_home_term);
     struct cluster_link *link = old && old != t->shared->node ? link_find(t, home_link_to(t, old)) : NULL;
     if (link && link->quiet_ticks > QUIET_TICKS && !link->is_paused) link_fail(link, CAUSE_TIMEOUT);
@@ -255,7 +246,7 @@ static void note_new_home(struct cluster_thread *t, uint64_t term)
 static void publish_route(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
-    const struct home_thread *own = home->thread;
+    const struct home_thread *own = t->home;
     const struct lease_status *status = own->status;
     const uint64_t term = status->serving_term;
     const bool has_not_left = home_of_term(term ? term : own->last_home_term) == t->shared->node;
@@ -275,7 +266,7 @@ static void publish_route(struct cluster_thread *t)
 static void publish_followers(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
-    struct home_thread *own = home->thread;
+    struct home_thread *own = t->home;
     bool is_news = false;
     own->everywhere = own->ring.newest.index;
     for (uint64_t left = t->status->nodes & ~node_id_bit(t->shared->node); left; left &= left - 1) {
@@ -295,7 +286,7 @@ static void publish_followers(struct cluster_thread *t)
 static void publish_readiness(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
-    struct home_thread *own = home->thread;
+    struct home_thread *own = t->home;
     if (atomic_load(&home->has_waited_for_vote) || !atomic_load(&t->shared->serves)) return;
     if (!own->serves_since_us) own->serves_since_us = t->now_us;
     const bool votes = own->status->may_vote && own->ring.newest.voters & node_id_bit(t->shared->node);
@@ -306,7 +297,7 @@ static void publish_readiness(struct cluster_thread *t)
 static void publish_status(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
-    const struct home_thread *own = home->thread;
+    const struct home_thread *own = t->home;
     const bool is_used = own->ring.newest.term || own->status->term || atomic_load(&home->wants_home);
     atomic_store_explicit(&home->voters, own->ring.newest.voters, memory_order_relaxed);
     atomic_store_explicit(&home->index, own->ring.newest.index, memory_order_relaxed);
@@ -321,7 +312,7 @@ static void publish_status(struct cluster_thread *t)
 static bool follow_shards(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
-    struct home_thread *own = home->thread;
+    struct home_thread *own = t->home;
     if (!own->lease && (!atomic_load(&home->is_loaded) || !begin_lease(t, home->loaded))) return false;
     const uint32_t closings = atomic_load(&home->closings); /* first: entries come before these */
     const uint32_t breaks = atomic_load(&home->breaks);
@@ -335,10 +326,10 @@ static bool follow_shards(struct cluster_thread *t)
     return true;
 }
 
-void home_step(struct cluster_thread *t)
+static void home_step(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
-    struct home_thread *own = home->thread;
+    struct home_thread *own = t->home;
     if (!follow_shards(t)) return;
     struct lease_facts facts = facts_of(t);
     own->has_had_term |= own->status->term != 0;
@@ -370,9 +361,9 @@ void home_step(struct cluster_thread *t)
     if (shards && !t->stop_us) t->host.wake_shards(t->host.context, shards);
 }
 
-int64_t home_due_us(const struct cluster_thread *t)
+static int64_t home_due_us(const struct cluster_thread *t)
 {
-    const struct home_thread *own = own_of(t);
+    const struct home_thread *own = t->home;
     if (!own->lease) return INT64_MAX;
     const bool awaits_room = atomic_load(&t->shared->home.unapplied_bytes) > HOME_WINDOW_BYTES;
     return awaits_room ? t->now_us + RETRY_US : own->status->due_us;
@@ -380,9 +371,9 @@ int64_t home_due_us(const struct cluster_thread *t)
 
 /* ---- links ---- */
 
-void home_fill(struct cluster_link *link)
+static void home_fill(struct cluster_link *link)
 {
-    struct home_thread *own = own_of(link->thread);
+    struct home_thread *own = link->thread->home;
     const unsigned node = link->log->node;
     if (!own->lease || home_link_to(link->thread, node) != link->id) return;
     source_fill(link);
@@ -398,29 +389,29 @@ void home_fill(struct cluster_link *link)
     link_message_end(&link->out, begun);
 }
 
-void home_take_lease(struct cluster_link *link, struct reader *reader)
+static void home_take_lease(struct cluster_link *link, struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
     const struct slice message = read_rest(reader);
     if (!follow_shards(t) || home_link_to(t, link->log->node) != link->id) return;
     const struct lease_facts facts = facts_of(t);
-    reader_require(reader, lease_receive(own_of(t)->lease, &facts, link->log->origin, message));
+    reader_require(reader, lease_receive(t->home->lease, &facts, link->log->origin, message));
     publish_commit(t);
 }
 
 static void take_hand_over(struct cluster_thread *t, uint64_t term)
 {
-    if (!home_leads(own_of(t), term)) return;
+    if (!home_leads(t->home, term)) return;
     atomic_store(&t->shared->home.hands_over, true);
     cluster_wake(t->shared);
 }
 
-void home_take_message(struct cluster_link *link, struct reader *reader)
+static void home_take_message(struct cluster_link *link, struct reader *reader)
 {
     const enum home_message kind = read_byte(reader);
     const uint64_t request = read_varint(reader);
     reader_require(reader, kind <= MESSAGE_HAND_OVER);
-    if (reader->failed || !own_of(link->thread)->lease)
+    if (reader->failed || !link->thread->home->lease)
         read_rest(reader);
     else if (kind == MESSAGE_HAND_OVER)
         take_hand_over(link->thread, request);
@@ -429,3 +420,12 @@ void home_take_message(struct cluster_link *link, struct reader *reader)
     else
         source_take_message(link, kind, request, reader);
 }
+
+const struct cluster_protocol home_protocol = {
+    PROTOCOL_STATE(home),
+    .messages = {{LINK_LEASE, .read = home_take_lease}, {LINK_HOME, .read = home_take_message}},
+    .start = home_create,
+    .destroy = home_destroy,
+    .step = home_step,
+    .due_us = home_due_us,
+    .fill = home_fill};

@@ -105,7 +105,7 @@ bool home_patterns(struct home_shared *home, struct home_text *in_force, struct 
 
 /* ---- links ---- */
 
-void home_view_fill(struct cluster_link *link)
+static void home_view_fill(struct cluster_link *link)
 {
     struct home_view *view = &link->thread->shared->home.view;
     if (LIKELY(link->told_patterns == atomic_load(&view->version))) return;
@@ -117,7 +117,7 @@ void home_view_fill(struct cluster_link *link)
     link_message_end(&link->out, begun);
 }
 
-void home_view_take(struct cluster_link *link, struct reader *reader)
+static void home_view_take(struct cluster_link *link, struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
     struct home_shared *home = &t->shared->home;
@@ -130,3 +130,6 @@ void home_view_take(struct cluster_link *link, struct reader *reader)
     io_mutex_unlock(&home->view.lock);
     if (is_news && !t->stop_us) t->host.wake_shards(t->host.context, UINT64_MAX);
 }
+
+const struct cluster_protocol home_view_protocol = {.messages = {{LINK_PATTERNS, .read = home_view_take}},
+                                                    .fill = home_view_fill};

@@ -27,7 +27,6 @@ struct home_view {
     _Atomic bool has_strays;             /* ordinary keys may have the names of home keys */
 };
 
-struct cluster_link;
 struct home_shared;
 
 bool home_view_open(struct home_shared *home, struct slice configured); /* false: no memory */
@@ -37,9 +36,5 @@ bool home_view_get_request(struct home_shared *home, struct home_text *text); /*
 bool home_view_is_published(struct home_shared *home);                        /* tries again if it is not */
 /* Copies the patterns in force and, unless `next` is NULL, those to come. True: they differ, so keys move. */
 bool home_patterns(struct home_shared *home, struct home_text *in_force, struct home_text *next);
-
-/* The cluster thread's. */
-void home_view_fill(struct cluster_link *link);
-void home_view_take(struct cluster_link *link, struct reader *reader);
 
 #endif

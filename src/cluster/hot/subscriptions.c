@@ -102,24 +102,29 @@ bool hot_note_change(struct cluster *cluster, const struct record *record, int64
 
 /* ---- the cluster thread ---- */
 
-void hot_tell(struct cluster_link *link)
+/* The last HOT_NEWS_ALIVE to each node. */
+struct hot_state {
+    uint64_t told_versions[ORIGIN_NODES];
+    int64_t told_us[ORIGIN_NODES];
+};
+
+static void hot_tell(struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
     struct hot_subscribers *subscribers = &t->shared->hot_subscribers;
     const unsigned node = link->log->node;
     const uint64_t version = t->spread.map->version;
-    if (t->now_us >= atomic_load(&subscribers->until_us[node]) || t->stop_us) return;
-    if (version == subscribers->told_versions[node] && t->now_us < subscribers->told_us[node] + ALIVE_US)
-        return;
-    subscribers->told_versions[node] = version;
-    subscribers->told_us[node] = t->now_us;
+    if (t->now_us >= atomic_load(&subscribers->until_us[node]) || t->stop_us || !transit_uses(link)) return;
+    if (version == t->hot->told_versions[node] && t->now_us < t->hot->told_us[node] + ALIVE_US) return;
+    t->hot->told_versions[node] = version;
+    t->hot->told_us[node] = t->now_us;
     const size_t begun = link_message_begin(&link->out, LINK_HOT);
     write_byte(&link->out, HOT_NEWS_ALIVE);
     write_varint(&link->out, version);
     link_message_end(&link->out, begun);
 }
 
-void hot_take(struct cluster_link *link, struct reader *reader)
+static void hot_take(struct cluster_link *link, struct reader *reader)
 {
     struct hot_copies *copies = &link->thread->shared->hot_copies;
     const enum hot_news news = read_byte(reader);
@@ -136,8 +141,11 @@ void hot_take(struct cluster_link *link, struct reader *reader)
         hot_void_partition(copies, partition);
 }
 
-void hot_free(struct cluster *cluster)
+static void hot_free(struct cluster_thread *t)
 {
-    for (unsigned p = 0; p < PARTITION_COUNT; p++) free(cluster->partitions[p].hot_table);
-    hot_sweep(&cluster->hot_copies, 0);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) free(t->shared->partitions[p].hot_table);
+    hot_sweep(&t->shared->hot_copies, 0);
 }
+
+const struct cluster_protocol hot_protocol = {PROTOCOL_STATE(hot), .messages = {{LINK_HOT, .read = hot_take}},
+                                              .destroy = hot_free, .fill = hot_tell};

@@ -15,7 +15,6 @@
 #include "crdt/lattice/codec.h"
 
 struct cluster;
-struct cluster_link;
 struct hot_table;
 
 enum hot_news { HOT_NEWS_KEY, HOT_NEWS_PARTITION, HOT_NEWS_ALIVE };
@@ -23,9 +22,6 @@ enum hot_news { HOT_NEWS_KEY, HOT_NEWS_PARTITION, HOT_NEWS_ALIVE };
 struct hot_subscribers {
     _Atomic int64_t bytes;                  /* of all partitions' tables */
     _Atomic int64_t until_us[ORIGIN_NODES]; /* monotonic: the node's last subscription ends then */
-    /* The cluster thread's own: the last HOT_NEWS_ALIVE. */
-    int64_t told_us[ORIGIN_NODES];
-    uint64_t told_versions[ORIGIN_NODES];
 };
 
 static inline uint32_t hot_key_hash(struct slice key)
@@ -40,11 +36,5 @@ bool hot_subscribe(struct cluster *cluster, unsigned partition, struct slice key
                    int64_t now_us);
 /* For each change record of a partition that has a table. True: the cluster thread has to be woken. */
 bool hot_note_change(struct cluster *cluster, const struct record *record, int64_t now_us);
-
-/* ---- on the cluster thread ---- */
-
-void hot_tell(struct cluster_link *link); /* HOT_NEWS_ALIVE, if that is due */
-void hot_take(struct cluster_link *link, struct reader *reader);
-void hot_free(struct cluster *cluster); /* tables and copies; no other thread runs any more */
 
 #endif

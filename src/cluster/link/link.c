@@ -177,7 +177,7 @@ static void send_more(struct cluster_link *link)
     struct io_slice slices[IO_SEND_SLICES_MAX];
     int count = 0;
     if (link->is_sending || link->has_failed || link->state == LINK_CONNECTING) return;
-    if (link->state == LINK_OPEN) peer_fill(link);
+    if (link->state == LINK_OPEN) PROTOCOLS_CALL(fill, link);
     if (link->out.failed) link_fail(link, CAUSE_NETWORK);
     if (link->has_failed || (!buffer_len(&link->out) && !link->sending_count)) return;
     CHECK(link->state != LINK_OPEN ||
@@ -499,3 +499,5 @@ void link_complete(const struct io_completion *completion)
     default: CHECK(!"a completion that links ask for");
     }
 }
+
+const struct cluster_protocol link_protocol = {.step = link_step_all};

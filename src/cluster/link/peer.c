@@ -1,12 +1,5 @@
-/* The messages of an open link (message.h): what is sent when, and what each one does. */
+/* An open link: its aliases and gossip, and how its messages get to their protocols (protocols.h). */
 #include "cluster/internal.h"
-
-#include "base/span.h"
-
-#define FOLLOWS_MAX  256
-#define ACK_US       10000        /* between two acknowledgements that nobody waits for */
-#define COPY_MAX     2048         /* a shorter frame is copied into the output buffer, */
-#define COPIED_BYTES (128U << 10) /* ... up to so much at a time */
 
 void peer_open(struct cluster_link *link, uint64_t origin)
 {
@@ -19,23 +12,17 @@ void peer_open(struct cluster_link *link, uint64_t origin)
     }
     link->state = LINK_OPEN;
     link->opened_us = t->now_us;
-    transit_open(link);
+    PROTOCOLS_CALL(link_opened, link);
 }
 
 void peer_close(struct cluster_link *link)
 {
-    transit_close(link);
+    PROTOCOLS_CALL(link_closed, link);
     if (link->route) atomic_store(&link->route->is_closed, true);
     if (link->route) cluster_visit(link->thread, bitmap_all()); /* its exchanges end */
     parcel_route_release(link->route);
-    for (unsigned i = 0; i < link->follow_count; i++) subscribers_end_follow(&link->follows[i]);
-    free(link->follows);
     link->route = NULL;
-    link->follows = NULL;
-    link->follow_count = 0;
 }
-
-/* ---- sending ---- */
 
 static void tell_aliases(struct cluster_link *link)
 {
@@ -47,20 +34,10 @@ static void tell_aliases(struct cluster_link *link)
     link_message_end(&link->out, begun);
 }
 
-static size_t begin(struct cluster_link *link, enum link_message kind)
+size_t peer_message_begin(struct cluster_link *link, enum link_message kind)
 {
     tell_aliases(link);
     return link_message_begin(&link->out, kind);
-}
-
-/* `log` may be NULL. */
-static void send_position(struct cluster_link *link, enum link_message kind, const struct replog *log,
-                          uint64_t position)
-{
-    size_t begun = begin(link, kind);
-    if (log) write_alias(&link->out, log->alias);
-    write_varint(&link->out, position);
-    link_message_end(&link->out, begun);
 }
 
 void peer_gossip(struct cluster_link *link)
@@ -70,157 +47,14 @@ void peer_gossip(struct cluster_link *link)
         link_fail(link, CAUSE_VERSION); /* since it opened */
     if (link->has_failed || buffer_len(&link->out) > LINK_OUT_MAX) return;
     clock_tell(link);
-    size_t begun = begin(link, LINK_GOSSIP);
+    size_t begun = peer_message_begin(link, LINK_GOSSIP);
     uint8_t table[MEMBER_TABLE_BYTES_MAX];
     write_byte(&link->out, status->state);
     buffer_append(&link->out, table, member_table_encode(&status->table, link->protocol, table));
     link_message_end(&link->out, begun);
 }
 
-void peer_follow(struct cluster_link *link, uint64_t origin, bool follows)
-{
-    const struct replog *log = replog_of_origin(link->thread, origin);
-    if (!log)
-        link_fail(link, CAUSE_NETWORK);
-    else
-        send_position(link, follows ? LINK_FOLLOW : LINK_UNFOLLOW, log,
-                      log->received > log->complete ? log->received : log->complete);
-}
-
-void peer_send_parcel(struct cluster_link *link, const struct parcel *parcel)
-{
-    size_t begun = begin(link, LINK_PARCEL);
-    write_byte(&link->out, parcel->kind);
-    write_byte(&link->out, parcel->partition);
-    write_varint(&link->out, parcel->exchange);
-    buffer_append(&link->out, parcel->bytes, parcel->len);
-    link_message_end(&link->out, begun);
-    link->out_parcel_bytes += (int64_t)parcel->len;
-}
-
-void peer_send_repaired(struct cluster_link *link)
-{
-    link_message_end(&link->out, begin(link, LINK_REPAIRED));
-}
-
-void peer_ask_round(struct cluster_link *link, uint64_t question)
-{
-    link->question = question;
-    link->fresh_round = 0;
-    send_position(link, LINK_ASK_ROUND, NULL, question);
-}
-
-static void acknowledge(struct cluster_link *link)
-{
-    const struct cluster_thread *t = link->thread;
-    const uint64_t complete = link->log->complete;
-    bool is_due = link->ack_sent < link->ack_wanted || t->now_us >= link->acked_us + ACK_US;
-    if (complete == link->ack_sent || !is_due) return;
-    send_position(link, LINK_ACK, NULL, complete);
-    link->ack_sent = complete;
-    link->acked_us = t->now_us;
-}
-
-static void ask_for_ack(struct cluster_link *link)
-{
-    const struct cluster_thread *t = link->thread;
-    const uint64_t position = t->own->received;
-    if (link->asked == position || t->own->acked[link->log->node] >= position) return;
-    if (!t->stop_us && !atomic_load(&t->shared->ack_waiters)) return;
-    send_position(link, LINK_ASK, NULL, position);
-    link->asked = position;
-}
-
-static void send_report(struct cluster_link *link, struct link_follow *follow)
-{
-    const struct vector_report *report = follow->log->report;
-    if (!report || report->round <= follow->round || report->round < follow->least_round) return;
-    size_t begun = begin(link, LINK_REPORT);
-    vectors_write(report, follow->round, &link->out);
-    link_message_end(&link->out, begun);
-    follow->round = report->round;
-}
-
-/* A peer that has fallen out of a log needs a repair, and the frames that are left would only delay it. One
- * that merely does not know its position, after a start, may lack nothing but those. */
-static void skip_gap(struct cluster_link *link, struct link_follow *follow)
-{
-    const struct replog *log = follow->log;
-    if (follow->position >= log->received) return;
-    const size_t index = replog_find(log, follow->position);
-    bool has_fallen_out =
-        index == 0 && log->count && log->has_overflowed && replog_at(log, 0)->after > follow->position;
-    if (index < log->count && !has_fallen_out) return;
-    follow->position = log->received;
-    send_position(link, LINK_GAP, log, follow->position);
-}
-
-static void trace_frames(struct cluster_link *link, int count, size_t bytes)
-{
-    const struct cluster_thread *t = link->thread;
-    if (!count || link->span || !spans_sample(t->host.spans)) return;
-    link->span = span_begin(t->host.spans, SPAN_CLIENT, SLICE("peer.frames"), t->now_us, 0);
-    span_number(link->span, SLICE("weft.frames"), count);
-    span_number(link->span, SLICE("weft.bytes"), (int64_t)bytes);
-}
-
-/* False: it has to wait for the next send. */
-static bool send_frame(struct cluster_link *link, struct frame *frame)
-{
-    const bool may_copy = !link->sending_count && buffer_len(&link->out) < COPIED_BYTES;
-    if (frame->is_part || !bitmap_is_empty(&link->log->spread.ignored)) {
-        if (may_copy) frame_write_part(frame, link->log->spread.ignored, &link->out);
-        return may_copy;
-    }
-    if (!frame->is_sealed) link_message_seal(frame->message, frame->len, LINK_FRAME);
-    frame->is_sealed = true;
-    if (may_copy && frame->len <= COPY_MAX) {
-        buffer_append(&link->out, frame->message, frame->len);
-    } else {
-        frame->references++;
-        link->sending_frames[link->sending_count++] = frame;
-    }
-    return true;
-}
-
-static void send_frames(struct cluster_link *link, struct link_follow *follow)
-{
-    const struct replog *log = follow->log;
-    size_t bytes = 0;
-    int count = 0;
-    if (follow->position >= log->received) return;
-    for (size_t i = replog_find(log, follow->position);
-         i < log->count && link->sending_count < IO_SEND_SLICES_MAX - 1; i++, count++) {
-        struct frame *frame = replog_at(log, i);
-        if (!send_frame(link, frame)) break;
-        follow->position = frame->position;
-        bytes += frame->len;
-    }
-    if (log != link->thread->own || link->span) return;
-    link->traced_position = follow->position;
-    trace_frames(link, count, bytes);
-}
-
-void peer_fill(struct cluster_link *link)
-{
-    tell_aliases(link);
-    home_view_fill(link);
-    home_fill(link); /* first: entries come before the replies that show them */
-    transit_fill(link);
-    acknowledge(link);
-    ask_for_ack(link);
-    for (unsigned i = 0; i < link->follow_count; i++) skip_gap(link, &link->follows[i]);
-    for (unsigned i = 0; i < link->follow_count; i++) subscribers_send(link, &link->follows[i]);
-    link->follow_turn++; /* so that a busy origin cannot crowd out the others */
-    for (unsigned i = 0; i < link->follow_count; i++)
-        send_frames(link, &link->follows[(link->follow_turn + i) % link->follow_count]);
-    for (unsigned i = 0; i < link->follow_count; i++) send_report(link, &link->follows[i]);
-}
-
-/* ---- receiving: a handler sets reader->failed for a malformed message ---- */
-
-/* NULL: the link has failed, one way or the other. */
-static struct replog *read_log(struct cluster_link *link, struct reader *reader)
+struct replog *peer_read_log(struct cluster_link *link, struct reader *reader)
 {
     const uint16_t alias = read_alias(reader);
     struct replog *log = reader->failed ? NULL : replog_of(link->thread, alias);
@@ -244,194 +78,23 @@ static void take_aliases(struct cluster_link *link, struct reader *reader)
     }
 }
 
-static void take_gossip(struct cluster_link *link, struct reader *reader)
-{
-    const enum membership_state state = read_byte(reader);
-    cluster_tell(link->thread,
-                 (struct membership_event){
-                     .kind = ON_GOSSIP, .link = link->id, .state = state, .table = read_rest(reader)});
-}
-
-static struct link_follow *find_follow(const struct cluster_link *link, const struct replog *log)
-{
-    for (unsigned i = 0; i < link->follow_count; i++)
-        if (link->follows[i].log == log) return &link->follows[i];
-    return NULL;
-}
-
-static struct link_follow *add_follow(struct cluster_link *link, struct replog *log)
-{
-    struct cluster_thread *t = link->thread;
-    struct link_follow *all = link->follow_count < FOLLOWS_MAX
-                                  ? realloc(link->follows, (link->follow_count + 1) * sizeof *all)
-                                  : NULL;
-    if (!all) return NULL;
-    link->follows = all;
-    /* A peer that starts serves once it has what a report names, so that must not be an old one. */
-    all[link->follow_count] =
-        (struct link_follow){.log = log, .least_round = log == t->own ? t->round + 1 : 0};
-    t->wants_round |= log == t->own;
-    return &all[link->follow_count++];
-}
-
-static void take_follow(struct cluster_link *link, struct reader *reader)
-{
-    struct replog *log = read_log(link, reader);
-    const uint64_t position = read_varint(reader);
-    if (!log || reader->failed) return;
-    struct link_follow *follow = find_follow(link, log);
-    if (!follow) follow = add_follow(link, log);
-    if (!follow) {
-        link_fail(link, CAUSE_NETWORK);
-        return;
-    }
-    if (position > follow->position) follow->position = position;
-    follow->round = 0;
-}
-
-static void take_unfollow(struct cluster_link *link, struct reader *reader)
-{
-    struct link_follow *follow = find_follow(link, read_log(link, reader));
-    read_varint(reader);
-    if (!follow) return;
-    subscribers_end_follow(follow);
-    *follow = link->follows[--link->follow_count];
-}
-
-static void take_gap(struct cluster_link *link, struct reader *reader)
-{
-    struct replog *log = read_log(link, reader);
-    const uint64_t position = read_varint(reader);
-    reader_require(reader, log != link->thread->own);
-    if (log && !reader->failed && position > log->received) log->received = position;
-}
-
-static void take_report(struct cluster_link *link, struct reader *reader)
-{
-    struct cluster_thread *t = link->thread;
-    uint64_t base;
-    if (!vectors_read(reader, t->draft, &base)) return;
-    struct replog *log = replog_of(t, t->draft->alias);
-    reader_require(reader, log != t->own);
-    if (!log || reader->failed || !cluster_is_current(t, log)) return;
-    const uint64_t round = log->report ? log->report->round : 0;
-    if (t->draft->round <= round) return;
-    if (base <= round && base) vectors_complete(t->draft, log->report);
-    struct vector_report *report = base <= round ? vectors_create(t->draft) : NULL;
-    if (report)
-        catch_up_take_report(link, log, report);
-    else if (membership_route(t->membership, log->origin) == link->id)
-        peer_follow(link, log->origin, true); /* for a whole one */
-}
-
-static void take_ack(struct cluster_link *link, struct reader *reader)
-{
-    struct cluster_thread *t = link->thread;
-    const uint64_t position = read_varint(reader);
-    uint64_t *acked = &t->own->acked[link->log->node];
-    reader_require(reader, position <= t->own->received);
-    if (reader->failed) return;
-    if (position > *acked && t->origins[link->log->node] == link->log->origin) *acked = position;
-    if (link->span && position >= link->traced_position) link_end_span(link, NULL);
-}
-
-static void take_ask_round(struct cluster_link *link, struct reader *reader)
-{
-    const uint64_t question = read_varint(reader);
-    size_t begun = begin(link, LINK_ROUND);
-    write_varint(&link->out, question);
-    write_varint(&link->out, link->thread->round + 1);
-    write_byte(&link->out, link->thread->shared->is_causal && !atomic_load(&link->thread->shared->serves));
-    link_message_end(&link->out, begun);
-    link->thread->wants_round = true;
-}
-
-static void take_round(struct cluster_link *link, struct reader *reader)
-{
-    const uint64_t question = read_varint(reader);
-    const uint64_t round = read_varint(reader);
-    const bool is_catching_up = read_byte(reader);
-    if (question != link->question) return;
-    link->fresh_round = round;
-    link->was_catching_up = is_catching_up;
-}
-
-static void take_parcel(struct cluster_link *link, struct reader *reader)
-{
-    const enum parcel_kind kind = read_byte(reader);
-    const uint16_t partition = read_byte(reader);
-    const uint64_t exchange = read_varint(reader);
-    const struct slice bytes = read_rest(reader);
-    reader_require(reader, kind <= PARCEL_ABORT);
-    if (reader->failed || link->thread->stop_us) return;
-    struct parcel *parcel = parcel_create(link->route, kind, partition, exchange, bytes);
-    if (!parcel) {
-        link_fail(link, CAUSE_NETWORK);
-        return;
-    }
-    parcel->last_alias = link->last_alias;
-    repair_pass_deliver(link->thread, parcel);
-}
-
-/* A frame that lacks changes which this node takes never becomes complete by itself. */
-static void take_frame(struct cluster_link *link, uint8_t *message, size_t len, bool is_part)
-{
-    struct cluster_thread *t = link->thread;
-    const struct frame_sender sender = {&t->shared->crdt.origins, link->route->aliases, link->last_alias,
-                                        t->databases, is_part};
-    bool is_malformed;
-    struct frame *frame = frame_parse(message, len, &sender, &is_malformed);
-    struct replog *log = frame ? replog_of(t, frame->alias) : NULL;
-    is_malformed |= log == t->own;
-    bool is_news = log && !is_malformed && frame->position > log->received && !t->stop_us;
-    if (is_news && is_part) {
-        const struct bitmap256 lacking = bitmap_and(frame_left_out(frame), t->spread.takes);
-        atomic_store(&frame->is_damaged, !bitmap_is_empty(&lacking));
-    }
-    if (frame && !is_news) frame_release(frame);
-    if (is_malformed) atomic_fetch_add(&t->shared->refused_changes, 1);
-    if (is_malformed || !log || (is_news && !replog_append(t, log, frame)))
-        link_fail(link, is_malformed ? CAUSE_MALFORMED : CAUSE_NETWORK);
-}
+const struct cluster_protocol aliases_protocol = {.messages = {{LINK_ALIASES, .read = take_aliases}},
+                                                  .fill = tell_aliases};
 
 void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
 {
     const enum link_message kind = message[offsetof(struct message_head, kind)];
+    const struct message_handler *handler =
+        link_understands(link, kind) ? link->thread->handlers[kind] : NULL;
+    if (handler && handler->take) {
+        handler->take(link, message, len);
+        return;
+    }
     struct reader reader = {.at = message + sizeof(struct message_head),
                             .end = message + len,
                             .aliases = link->route->aliases,
                             .last_alias = link->last_alias};
-    switch (link_understands(link, kind) ? kind : LINK_REFUSAL) {
-    case LINK_FRAME:
-    case LINK_PART_FRAME: take_frame(link, message, len, kind == LINK_PART_FRAME); return;
-    case LINK_SOURCES:
-    case LINK_MOVE:
-    case LINK_REQUESTS:
-    case LINK_REPLIES: transit_receive(link, message, len); return;
-    case LINK_LEASE: home_take_lease(link, &reader); break;
-    case LINK_HOME: home_take_message(link, &reader); break;
-    case LINK_PATTERNS: home_view_take(link, &reader); break;
-    case LINK_HOT: hot_take(link, &reader); break;
-    case LINK_CLAIMS: claims_take(link, &reader); break;
-    case LINK_TAKEN: handover_take(link, &reader); break;
-    case LINK_CLOCK: reader_require(&reader, clock_take(link, read_rest(&reader))); break;
-    case LINK_GOSSIP: take_gossip(link, &reader); break;
-    case LINK_ALIASES: take_aliases(link, &reader); break;
-    case LINK_FOLLOW: take_follow(link, &reader); break;
-    case LINK_UNFOLLOW: take_unfollow(link, &reader); break;
-    case LINK_GAP: take_gap(link, &reader); break;
-    case LINK_REPORT: take_report(link, &reader); break;
-    case LINK_ASK: link->ack_wanted = read_varint(&reader); break;
-    case LINK_ACK: take_ack(link, &reader); break;
-    case LINK_ASK_ROUND: take_ask_round(link, &reader); break;
-    case LINK_ROUND: take_round(link, &reader); break;
-    case LINK_PARCEL: take_parcel(link, &reader); break;
-    case LINK_REPAIRED: atomic_fetch_add(&link->thread->shared->repairs_given, 1); break;
-    case LINK_SUBSCRIBERS: subscribers_take(link, read_log(link, &reader), &reader); break;
-    case LINK_ASK_SYNC: wal_sync_take_question(link); break;
-    case LINK_SYNCED: wal_sync_take_answer(link, &reader); break;
-    default: reader.failed = true;
-    }
-    if (reader.failed || reader.at != reader.end) link_fail(link, CAUSE_MALFORMED);
+    if (handler) handler->read(link, &reader);
+    if (!handler || reader.failed || reader.at != reader.end) link_fail(link, CAUSE_MALFORMED);
     free(message);
 }

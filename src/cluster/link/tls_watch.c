@@ -7,6 +7,15 @@
 
 #define LASTS_US 10000000 /* several times the longest pause between two dials */
 
+struct tls_watch {
+    struct tls_sighting {
+        const char *why;
+        int64_t at_us;
+    } dialled[ORIGIN_NODES], accepted; /* dialled[0]: addresses of no known member */
+    char accepted_host[IO_ADDRESS_MAX];
+    bool has_accepted_twice;
+};
+
 const char *tls_watch_diagnose(const struct cluster_thread *t, struct io_conn *conn, bool is_dialled,
                                struct slice first)
 {
@@ -31,7 +40,7 @@ static bool is_recent(const struct cluster_thread *t, const struct tls_sighting 
 
 static void note_accepted(struct cluster_thread *t, const char *host, const char *why)
 {
-    struct tls_watch *watch = &t->tls_watch;
+    struct tls_watch *watch = t->tls_watch;
     const bool is_known = is_recent(t, &watch->accepted);
     if (is_known && (watch->accepted.why != why || strcmp(watch->accepted_host, host) != 0)) return;
     watch->accepted = (struct tls_sighting){why, t->now_us};
@@ -66,14 +75,14 @@ void tls_watch_note(struct cluster_thread *t, const struct member_address *peer,
     const unsigned node = find_node(t, peer);
     if (node && t->status->table.entries[node].flags & MEMBER_IS_FORGOTTEN) return;
     if (node) snprintf(name, sizeof name, "Node %u at ", node);
-    t->tls_watch.dialled[node] = (struct tls_sighting){why, t->now_us};
+    t->tls_watch->dialled[node] = (struct tls_sighting){why, t->now_us};
     cluster_complain(t, "%s%.64s:%u: TLS failed: %s. See docs/security.md", name, peer->host, peer->port,
                      why);
 }
 
-void tls_watch_tick(struct cluster_thread *t)
+static void tls_watch_tick(struct cluster_thread *t)
 {
-    struct tls_watch *watch = &t->tls_watch;
+    struct tls_watch *watch = t->tls_watch;
     struct tls_watch_report *report = &t->shared->tls_report;
     const char *why =
         watch->has_accepted_twice && is_recent(t, &watch->accepted) ? watch->accepted.why : NULL;
@@ -90,3 +99,5 @@ void tls_watch_tick(struct cluster_thread *t)
     atomic_store(&report->node, about);
     atomic_store(&report->why, why);
 }
+
+const struct cluster_protocol tls_watch_protocol = {PROTOCOL_STATE(tls_watch), .tick = tls_watch_tick};

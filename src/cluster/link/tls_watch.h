@@ -26,15 +26,6 @@ struct tls_watch_report {
     _Atomic unsigned node;     /* the one that `why` is about; 0: not a known member */
 };
 
-struct tls_watch {
-    struct tls_sighting {
-        const char *why;
-        int64_t at_us;
-    } dialled[ORIGIN_NODES], accepted; /* dialled[0]: addresses of no known member */
-    char accepted_host[IO_ADDRESS_MAX];
-    bool has_accepted_twice;
-};
-
 /* Why a connection has failed at the level of TLS, or NULL. `first`: what it has just received, if nothing
  * came before; else empty. */
 const char *tls_watch_diagnose(const struct cluster_thread *t, struct io_conn *conn, bool is_dialled,
@@ -44,6 +35,5 @@ void tls_watch_note(struct cluster_thread *t, const struct member_address *peer,
                     const char *why);
 /* The host at the other end of an accepted connection. Ask at once: a reset connection no longer says. */
 void tls_watch_caller(struct io_conn *conn, struct member_address *peer);
-void tls_watch_tick(struct cluster_thread *t);
 
 #endif

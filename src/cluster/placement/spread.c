@@ -339,7 +339,7 @@ void spread_decide(struct cluster_thread *t)
     spread_map_publish(t, &counts);
 }
 
-void spread_step(struct cluster_thread *t)
+static void spread_step(struct cluster_thread *t)
 {
     struct spread *spread = &t->spread;
     if (t->status->state == MEMBERSHIP_LOADING || t->stop_us) return;
@@ -350,7 +350,7 @@ void spread_step(struct cluster_thread *t)
 }
 
 /* While all hold everything, only the links change the map without a change of the member table. */
-void spread_tick(struct cluster_thread *t)
+static void spread_tick(struct cluster_thread *t)
 {
     struct spread *spread = &t->spread;
     const uint64_t unlinked = spread->map->members & ~spread->map->linked;
@@ -380,3 +380,15 @@ bool spread_is_drained(const struct cluster_thread *t)
 {
     return t->status->drains && !atomic_load(&t->shared->spread.held);
 }
+
+static int64_t due_us(const struct cluster_thread *t)
+{
+    return cluster_poll_if(t, t->spread.is_due);
+}
+
+const struct cluster_protocol spread_protocol = {.messages = {{LINK_TAKEN, .read = handover_take}},
+                                                 .start = spread_create,
+                                                 .destroy = spread_free,
+                                                 .tick = spread_tick,
+                                                 .step = spread_step,
+                                                 .due_us = due_us};

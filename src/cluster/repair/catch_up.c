@@ -260,7 +260,7 @@ static void watch_check(struct cluster_thread *t, unsigned node)
     if (is_in_the_way) abandon_check(t, node);
 }
 
-void catch_up_step(struct cluster_thread *t)
+static void catch_up_step(struct cluster_thread *t)
 {
     for (uint64_t nodes = atomic_load(&t->shared->checking); nodes; nodes &= nodes - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
@@ -286,7 +286,7 @@ bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_li
            t->now_us >= check->progress_us + patience_us + 4 * link->trip_us;
 }
 
-void catch_up_tick(struct cluster_thread *t)
+static void catch_up_tick(struct cluster_thread *t)
 {
     const bool is_new_second = t->now_us >= t->second_us;
     if (is_new_second) t->second_us = t->now_us + 1000000;
@@ -307,3 +307,11 @@ void catch_up_tick(struct cluster_thread *t)
                                 .kind = ON_CANNOT_RESUME, .link = link->id, .origin = link->log->origin});
     }
 }
+
+static void destroy(struct cluster_thread *t)
+{
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) vectors_release(t->checks[node].report);
+}
+
+const struct cluster_protocol catch_up_protocol = {
+    .destroy = destroy, .tick = catch_up_tick, .step = catch_up_step};

@@ -16,6 +16,12 @@
 #define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
 #define CACHE_US_PER_BYTE 50   /* 20 KB a second from each peer */
 
+/* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
+struct cache_turns {
+    uint8_t next[ORIGIN_NODES];
+    int64_t due_us[ORIGIN_NODES];
+};
+
 static bool is_idle(const struct vector_report *report, unsigned partition)
 {
     const struct vector_part *part = &report->parts[partition];
@@ -36,8 +42,8 @@ static bool is_comparable(const struct cluster_thread *t, const struct vector_re
 static void choose_comparable(struct cluster_thread *t, const struct vector_report *theirs, unsigned node)
 {
     const bool evicts = atomic_load(&t->shared->evicts);
-    const unsigned first = t->cache_turns[node];
-    bool has_room = t->now_us >= t->caches_rest_until_us[node];
+    const unsigned first = t->cache_turns->next[node];
+    bool has_room = t->now_us >= t->cache_turns->due_us[node];
     uint64_t keys = 0;
     for (unsigned i = 0; i < PARTITION_COUNT; i++) {
         const unsigned p = (first + i) % PARTITION_COUNT;
@@ -47,7 +53,7 @@ static void choose_comparable(struct cluster_thread *t, const struct vector_repo
             keys +=
                 CACHE_KEYS_LEAST + partition_count_hint(crdt_partition(t->shared->partitions[p].crdt), false);
             has_room = keys < CACHE_KEYS_MOST;
-            t->cache_turns[node] = (uint8_t)(p + 1);
+            t->cache_turns->next[node] = (uint8_t)(p + 1);
             t->repair.has_caches = true;
         }
         bitmap_add(&t->repair.todo, p);
@@ -84,7 +90,7 @@ void repair_pass_fail(struct cluster_thread *t)
     cluster_tell(t, (struct membership_event){.kind = ON_REPAIR_FAILED, .link = link});
 }
 
-void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
+static void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
 {
     struct bitmap256 partition = {0};
     bitmap_add(&partition, parcel->partition);
@@ -93,6 +99,41 @@ void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
     atomic_fetch_add(&t->shared->parcel_bytes, (int64_t)(sizeof *parcel + parcel->len));
     inbox_push(&t->shared->partitions[parcel->partition].inbox, &parcel->letter);
     cluster_visit(t, partition);
+}
+
+/* ---- messages ---- */
+
+static void send_parcel(struct cluster_link *link, const struct parcel *parcel)
+{
+    size_t begun = peer_message_begin(link, LINK_PARCEL);
+    write_byte(&link->out, parcel->kind);
+    write_byte(&link->out, parcel->partition);
+    write_varint(&link->out, parcel->exchange);
+    buffer_append(&link->out, parcel->bytes, parcel->len);
+    link_message_end(&link->out, begun);
+    link->out_parcel_bytes += (int64_t)parcel->len;
+}
+
+static void receive_parcel(struct cluster_link *link, struct reader *reader)
+{
+    const enum parcel_kind kind = read_byte(reader);
+    const uint16_t partition = read_byte(reader);
+    const uint64_t exchange = read_varint(reader);
+    const struct slice bytes = read_rest(reader);
+    reader_require(reader, kind <= PARCEL_ABORT);
+    if (reader->failed || link->thread->stop_us) return;
+    struct parcel *parcel = parcel_create(link->route, kind, partition, exchange, bytes);
+    if (!parcel) {
+        link_fail(link, CAUSE_NETWORK);
+        return;
+    }
+    parcel->last_alias = link->last_alias;
+    repair_pass_deliver(link->thread, parcel);
+}
+
+static void receive_repaired(struct cluster_link *link, struct reader *reader)
+{
+    atomic_fetch_add(&link->thread->shared->repairs_given, 1);
 }
 
 /* ---- from the shards ---- */
@@ -124,7 +165,7 @@ static void take_parcels(struct cluster_thread *t)
         if (parcel->kind > PARCEL_ABORT)
             end_exchange(t, parcel);
         else if (link)
-            peer_send_parcel(link, parcel);
+            send_parcel(link, parcel);
         parcel_free(parcel);
     }
 }
@@ -199,11 +240,11 @@ static void finish(struct cluster_thread *t)
         pass.has_failed && !pass.is_anti_entropy && pass.link->log->counted_round < pass.round;
     const int64_t received = (int64_t)(atomic_load(&t->shared->received_bytes) - pass.received_before);
     if (pass.has_caches)
-        t->caches_rest_until_us[pass.link->log->node] = t->now_us + received * CACHE_US_PER_BYTE;
+        t->cache_turns->due_us[pass.link->log->node] = t->now_us + received * CACHE_US_PER_BYTE;
     repair_pass_cancel(t);
     if (!pass.is_anti_entropy && pass.exchanges && !has_failed) {
         atomic_fetch_add(&t->shared->repairs_taken, 1);
-        peer_send_repaired(pass.link);
+        link_message_end(&pass.link->out, peer_message_begin(pass.link, LINK_REPAIRED));
         cluster_notify(t, pass.link->log->node, CONFIG_LOG_NOTICE,
                        "Repaired %u partitions from node %u in %" PRId64 " ms", pass.exchanges,
                        pass.link->log->node, (t->now_us - pass.began_us) / 1000);
@@ -212,9 +253,19 @@ static void finish(struct cluster_thread *t)
                                               .link = pass.link->id});
 }
 
-void repair_pass_step(struct cluster_thread *t)
+static void repair_pass_step(struct cluster_thread *t)
 {
     take_parcels(t);
     if (!t->repair.link || t->repair.link->state != LINK_OPEN || t->stop_us) return;
     if (t->repair.is_anti_entropy ? compare(t) : catch_up(t)) finish(t);
 }
+
+static int64_t due_us(const struct cluster_thread *t)
+{
+    return cluster_poll_if(t, t->repair.link);
+}
+
+const struct cluster_protocol repair_protocol = {
+    PROTOCOL_STATE(cache_turns),
+    .messages = {{LINK_PARCEL, .read = receive_parcel}, {LINK_REPAIRED, .read = receive_repaired}},
+    .step = repair_pass_step, .due_us = due_us};

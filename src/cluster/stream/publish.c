@@ -2,12 +2,21 @@
 #include "cluster/internal.h"
 
 #define FLUSH_US           1500    /* after a frame, changes wait so long for others to go with them */
+#define BUSY_US            50      /* until the next look at a lane that a shard was just adding to */
 #define ROUND_US           200000  /* between two reports while anything changes, */
 #define BUSY_FOR_US        1000000 /* ... and for so long afterwards */
 #define IDLE_ROUND_US      1000000
 #define REPORT_BYTES_PER_S (512 << 10) /* on all links together: large reports are rarer */
 #define EXPIRES_SOON_MS    3000
 #define SORTER_KEPT        (1U << 16) /* entries */
+
+struct publish_state {
+    struct frame_sorter sorter;
+    struct log_chunks operations; /* taken from the lanes */
+    struct buffer scratch, round_positions;
+    int64_t round_us;
+    struct bitmap256 collected;
+};
 
 /* ---- frames ---- */
 
@@ -47,14 +56,15 @@ static bool has_unlisted_past(const struct cluster_thread *t)
  * cause is named again, also by session tokens, until a frame has named it after it was applied. */
 static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hole)
 {
-    struct buffer *causes = &t->scratch;
+    struct buffer *causes = &t->publish->scratch;
     buffer_clear(causes);
     for (const struct replog *log = t->all_logs; log; log = log->next)
         if (log->exposed > log->listed || log->was_pending) positions_add(causes, log->alias, log->exposed);
-    struct frame *frame = has_hole || causes->failed
-                              ? NULL
-                              : frame_create(t->own->alias, t->own->received, position,
-                                             buffer_contents(causes), &t->operations, &t->sorter);
+    struct frame *frame =
+        has_hole || causes->failed
+            ? NULL
+            : frame_create(t->own->alias, t->own->received, position, buffer_contents(causes),
+                           &t->publish->operations, &t->publish->sorter);
     if (!frame || !replog_append(t, t->own, frame)) {
         cluster_complain(t, "There was no memory to send changes. The other nodes get them by a repair");
         t->own->received = position; /* they see the gap */
@@ -65,14 +75,15 @@ static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hol
         log->listed = log->exposed;
         if (!log->was_pending) atomic_store(&t->shared->positions[log->alias].listed, log->listed);
     }
-    if (t->sorter.capacity > SORTER_KEPT) frame_sorter_free(&t->sorter);
+    if (t->publish->sorter.capacity > SORTER_KEPT) frame_sorter_free(&t->publish->sorter);
 }
 
 void publish_changes(struct cluster_thread *t, bool is_urgent)
 {
     struct cluster *cluster = t->shared;
     if (!is_urgent && !t->cutting && t->now_us < t->cut_us + FLUSH_US) return;
-    if (!log_lanes_take(&cluster->epochs, cluster->lanes, lane_count(cluster), &t->cutting, &t->operations))
+    if (!log_lanes_take(&cluster->epochs, cluster->lanes, lane_count(cluster), &t->cutting,
+                        &t->publish->operations))
         return;
     const uint64_t position = t->cutting;
     t->cutting = 0;
@@ -84,11 +95,11 @@ void publish_changes(struct cluster_thread *t, bool is_urgent)
         if (changed > newest) newest = changed;
     }
     bool is_owed = newest <= position && newest > t->own->received; /* clients wait for that position */
-    if (t->operations.first || is_owed || has_unlisted_past(t)) {
+    if (t->publish->operations.first || is_owed || has_unlisted_past(t)) {
         t->cut_us = t->now_us;
         make_frame(t, position, has_lost_entry(t));
     }
-    log_chunks_free(&cluster->epochs, &t->operations);
+    log_chunks_free(&cluster->epochs, &t->publish->operations);
 }
 
 /* ---- reports ---- */
@@ -108,7 +119,7 @@ static bool is_round_due(struct cluster_thread *t)
 {
     if (!atomic_load(&t->shared->is_loaded) || t->stop_us) return false;
     if (!t->own->report || t->wants_round) return true;
-    const int64_t since_us = t->now_us - t->round_us;
+    const int64_t since_us = t->now_us - t->publish->round_us;
     if (since_us < ROUND_US) return false;
     if (shared_count(&t->shared->changed)) t->changed_us = t->now_us;
     const int64_t bytes = (int64_t)t->own->report->bytes * __builtin_popcountll(t->status->linked);
@@ -122,18 +133,18 @@ static void begin_round(struct cluster_thread *t)
     t->is_collecting = true;
     t->wants_round = false;
     t->round++;
-    t->round_us = t->now_us;
+    t->publish->round_us = t->now_us;
     t->round_clock_ms = clock_promise_ms(t);
     roster_begin_round(t);
-    buffer_clear(&t->round_positions);
+    buffer_clear(&t->publish->round_positions);
     for (const struct replog *log = t->all_logs; log; log = log->next)
         if (log->complete || cluster_is_current(t, log))
-            positions_add(&t->round_positions, log->alias, log->complete);
-    t->collected = shared_take(&cluster->changed); /* after the clock and the positions */
+            positions_add(&t->publish->round_positions, log->alias, log->complete);
+    t->publish->collected = shared_take(&cluster->changed); /* after the clock and the positions */
     const struct bitmap256 unsettled = publish_unsettled(t);
-    shared_merge(&cluster->collect, t->collected);
-    shared_merge(&cluster->compact, bitmap_or(unsettled, t->collected));
-    cluster_visit(t, bitmap_or(unsettled, t->collected));
+    shared_merge(&cluster->collect, t->publish->collected);
+    shared_merge(&cluster->compact, bitmap_or(unsettled, t->publish->collected));
+    cluster_visit(t, bitmap_or(unsettled, t->publish->collected));
 }
 
 uint64_t publish_heard_nodes(const struct cluster_thread *t)
@@ -149,7 +160,7 @@ static struct vector_report *make_report(struct cluster_thread *t)
 {
     struct vector_report *draft = t->draft;
     const struct vector_report *last = t->own->report;
-    bool has_failed = t->round_positions.failed;
+    bool has_failed = t->publish->round_positions.failed;
     memset(draft, 0, sizeof *draft);
     if (last) vectors_complete(draft, last);
     draft->alias = t->own->alias;
@@ -157,8 +168,9 @@ static struct vector_report *make_report(struct cluster_thread *t)
     draft->clock_ms = t->round_clock_ms;
     draft->heard = publish_heard_nodes(t);
     draft->roster = t->roster.stated;
-    draft->positions = buffer_contents(&t->round_positions);
-    for (int p = bitmap_next(&t->collected, 0); p >= 0; p = bitmap_next(&t->collected, (unsigned)p + 1)) {
+    draft->positions = buffer_contents(&t->publish->round_positions);
+    for (int p = bitmap_next(&t->publish->collected, 0); p >= 0;
+         p = bitmap_next(&t->publish->collected, (unsigned)p + 1)) {
         const struct cluster_partition *partition = &t->shared->partitions[p];
         const struct slice seen = buffer_contents(&partition->collected);
         struct vector_part *part = &draft->parts[p];
@@ -181,7 +193,7 @@ static void end_round(struct cluster_thread *t)
     const bool is_first = !t->own->report;
     t->is_collecting = false;
     if (!report) {
-        shared_merge(&t->shared->changed, t->collected);
+        shared_merge(&t->shared->changed, t->publish->collected);
         return;
     }
     vectors_release(t->own->report);
@@ -190,8 +202,45 @@ static void end_round(struct cluster_thread *t)
     if (is_first) cluster_load_table(t); /* every partition has been visited, and takes changes now */
 }
 
-void publish_report(struct cluster_thread *t)
+/* ---- the protocol ---- */
+
+static bool owes_ack(const struct cluster_thread *t, bool only_wanted)
 {
-    if (!t->is_collecting && is_round_due(t)) begin_round(t);
-    if (t->is_collecting && !shared_count(&t->shared->collect)) end_round(t);
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN &&
+            link->ack_sent < (only_wanted ? link->ack_wanted : link->log->complete))
+            return true;
+    return false;
 }
+
+static void step(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    atomic_store(&cluster->is_eager,
+                 owes_ack(t, true) || atomic_load(&cluster->position_waiters) || t->crowded_us);
+    publish_changes(t, t->stop_us || atomic_load(&cluster->ack_waiters));
+    if (!t->is_collecting && is_round_due(t)) begin_round(t);
+    if (t->is_collecting && !shared_count(&cluster->collect)) end_round(t);
+}
+
+static int64_t due_us(const struct cluster_thread *t)
+{
+    return t->cutting ? t->now_us + BUSY_US : cluster_poll_if(t, t->wants_round || owes_ack(t, false));
+}
+
+static void destroy(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    for (unsigned i = 0; i < LOG_LANES_MAX; i++) {
+        log_chunks_free(&cluster->epochs, &cluster->lanes[i].open);
+        for (int e = 0; e < 2; e++) log_chunks_free(&cluster->epochs, &cluster->lanes[i].ended[e]);
+    }
+    log_chunks_free(&cluster->epochs, &t->publish->operations);
+    log_epochs_free(&cluster->epochs);
+    frame_sorter_free(&t->publish->sorter);
+    buffer_free(&t->publish->scratch);
+    buffer_free(&t->publish->round_positions);
+}
+
+const struct cluster_protocol publish_protocol = {PROTOCOL_STATE(publish), .destroy = destroy, .step = step,
+                                                  .due_us = due_us};

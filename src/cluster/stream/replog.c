@@ -246,7 +246,7 @@ void replog_step(struct cluster_thread *t)
     steer_input(t);
 }
 
-void replog_free_all(struct cluster_thread *t)
+static void replog_free_all(struct cluster_thread *t)
 {
     for (struct replog *log; (log = t->all_logs);) {
         t->all_logs = log->next;
@@ -256,3 +256,16 @@ void replog_free_all(struct cluster_thread *t)
         free(log);
     }
 }
+
+/* A causal node does this in the middle of its own step. */
+static void step(struct cluster_thread *t)
+{
+    if (!t->shared->is_causal) replog_step(t);
+}
+
+static int64_t due_us(const struct cluster_thread *t)
+{
+    return cluster_poll_if(t, t->crowded_us);
+}
+
+const struct cluster_protocol replog_protocol = {.destroy = replog_free_all, .step = step, .due_us = due_us};

@@ -63,8 +63,9 @@ static void drop_copy(struct cluster_thread *t, struct replog *log)
     log->subscribers = (struct subscriber_copy){0};
 }
 
-void subscribers_take(struct cluster_link *link, struct replog *log, struct reader *reader)
+static void subscribers_take(struct cluster_link *link, struct reader *reader)
 {
+    struct replog *log = peer_read_log(link, reader);
     struct cluster_thread *t = link->thread;
     struct subscriber_counts *counts = t->shared->subscribers;
     reader_require(reader, log != t->own);
@@ -104,7 +105,7 @@ static void complete_copy(struct cluster_thread *t, struct replog *log, struct c
     peer_follow(link, log->origin, true);
 }
 
-void subscribers_tick(struct cluster_thread *t)
+static void subscribers_tick(struct cluster_thread *t)
 {
     struct subscriber_counts *counts = t->shared->subscribers;
     counts_sweep(counts);
@@ -119,3 +120,6 @@ void subscribers_tick(struct cluster_thread *t)
         if (log->subscribers.is_partial) complete_copy(t, log, link);
     }
 }
+
+const struct cluster_protocol subscribers_protocol = {
+    .messages = {{LINK_SUBSCRIBERS, .read = subscribers_take}}, .tick = subscribers_tick};

@@ -1,6 +1,12 @@
 /* See wal_sync.h. */
 #include "cluster/internal.h"
 
+struct wal_sync {
+    enum { WAL_SYNC_IDLE, WAL_SYNC_COMMITTING, WAL_SYNC_SYNCING } stage;
+    uint32_t iterations[LOG_LANES_MAX]; /* COMMITTING: of each shard, when that stage began */
+    uint64_t epoch;                     /* SYNCING */
+};
+
 /* ---- asking ---- */
 
 static void ask(struct cluster_link *link)
@@ -10,7 +16,7 @@ static void ask(struct cluster_link *link)
     link->sync.has_asked = true;
 }
 
-void wal_sync_take_answer(struct cluster_link *link, struct reader *reader)
+static void wal_sync_take_answer(struct cluster_link *link, struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
     struct cluster_member *member = &t->shared->nodes[link->log->node];
@@ -29,7 +35,7 @@ void wal_sync_take_answer(struct cluster_link *link, struct reader *reader)
 
 /* ---- answering ---- */
 
-void wal_sync_take_question(struct cluster_link *link)
+static void wal_sync_take_question(struct cluster_link *link, struct reader *reader)
 {
     if (link->sync.question == WAL_SYNC_NOT_ASKED) link->sync.question = WAL_SYNC_ASKED;
     link->thread->active_us = link->thread->now_us; /* the next steps are found by polling */
@@ -55,8 +61,8 @@ static void begin(struct cluster_thread *t)
     for (struct cluster_link *link = t->links; link; link = link->next) is_wanted |= cover(link);
     if (!is_wanted) return;
     for (unsigned i = 0; i < LOG_LANES_MAX; i++)
-        t->sync.iterations[i] = atomic_load(&t->shared->shards[i].iterations);
-    t->sync.stage = WAL_SYNC_COMMITTING;
+        t->sync->iterations[i] = atomic_load(&t->shared->shards[i].iterations);
+    t->sync->stage = WAL_SYNC_COMMITTING;
 }
 
 static bool have_shards_committed(const struct cluster_thread *t)
@@ -64,7 +70,7 @@ static bool have_shards_committed(const struct cluster_thread *t)
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) {
         const struct cluster_shard *shard = &t->shared->shards[i];
         const bool is_between_iterations = atomic_load(&shard->since_ms) == INT64_MAX;
-        if (!is_between_iterations && atomic_load(&shard->iterations) == t->sync.iterations[i]) return false;
+        if (!is_between_iterations && atomic_load(&shard->iterations) == t->sync->iterations[i]) return false;
     }
     return true;
 }
@@ -89,12 +95,12 @@ static void finish(struct cluster_thread *t, bool is_durable)
         link->sync.has_answered = is_durable;
         link->sync.question = is_durable ? WAL_SYNC_NOT_ASKED : WAL_SYNC_ASKED;
     }
-    t->sync.stage = WAL_SYNC_IDLE;
+    t->sync->stage = WAL_SYNC_IDLE;
 }
 
-void wal_sync_step(struct cluster_thread *t)
+static void wal_sync_step(struct cluster_thread *t)
 {
-    struct wal_sync *sync = &t->sync;
+    struct wal_sync *sync = t->sync;
     if (atomic_load(&t->shared->sync_waiters))
         for (struct cluster_link *link = t->links; link; link = link->next)
             if (link->state == LINK_OPEN) ask(link);
@@ -107,3 +113,14 @@ void wal_sync_step(struct cluster_thread *t)
     const enum cluster_storing storing = t->host.look_at_wal(t->host.context, sync->epoch);
     if (storing != CLUSTER_STORES) finish(t, storing == CLUSTER_HAS_STORED);
 }
+
+static int64_t due_us(const struct cluster_thread *t)
+{
+    return cluster_poll_if(t, t->sync->stage != WAL_SYNC_IDLE);
+}
+
+const struct cluster_protocol wal_sync_protocol = {
+    PROTOCOL_STATE(sync),
+    .messages = {{LINK_ASK_SYNC, .read = wal_sync_take_question},
+                 {LINK_SYNCED, .read = wal_sync_take_answer}},
+    .step = wal_sync_step, .due_us = due_us};

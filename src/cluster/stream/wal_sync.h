@@ -15,8 +15,8 @@
 #ifndef WEFT_CLUSTER_STREAM_WAL_SYNC_H
 #define WEFT_CLUSTER_STREAM_WAL_SYNC_H
 
-#include "cluster/link/message.h"
-#include "record/lane.h"
+#include <stdbool.h>
+#include <stdint.h>
 
 /* What a node has of a peer's writes, and of the home keys. */
 struct wal_sync_point {
@@ -32,18 +32,5 @@ struct wal_sync_link {
     bool has_answered;
     struct wal_sync_point point; /* of the sync that covers the question, or of the last answer */
 };
-
-struct wal_sync {
-    enum { WAL_SYNC_IDLE, WAL_SYNC_COMMITTING, WAL_SYNC_SYNCING } stage;
-    uint32_t iterations[LOG_LANES_MAX]; /* COMMITTING: of each shard, when that stage began */
-    uint64_t epoch;                     /* SYNCING */
-};
-
-struct cluster_link;
-struct cluster_thread;
-
-void wal_sync_step(struct cluster_thread *t); /* before the links send */
-void wal_sync_take_question(struct cluster_link *link);
-void wal_sync_take_answer(struct cluster_link *link, struct reader *reader);
 
 #endif

@@ -37,7 +37,7 @@ static int64_t step(struct fixture *f, int64_t after_us, int64_t pause_us)
     f->monotonic_us += after_us;
     f->thread.now_us = f->monotonic_us;
     f->monotonic_us += pause_us;
-    clock_step(&f->thread);
+    clock_protocol.prepare(&f->thread);
     return atomic_load(&f->shared.floor_ms) - realtime_us(&f->io) / 1000;
 }
 
@@ -55,14 +55,16 @@ static int set_up(void **state)
     f->thread.io = &f->io;
     f->thread.shared = &f->shared;
     f->thread.status = &f->status;
-    clock_begin(&f->thread);
+    f->thread.clock = calloc(1, clock_protocol.state_bytes);
     *state = f;
-    return 0;
+    return f->thread.clock && clock_protocol.start(&f->thread, NULL) ? 0 : -1;
 }
 
 static int tear_down(void **state)
 {
-    free(*state);
+    struct fixture *f = *state;
+    free(f->thread.clock);
+    free(f);
     return 0;
 }
 

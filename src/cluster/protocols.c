@@ -1,0 +1,58 @@
+/* See protocols.h. */
+#include "cluster/internal.h"
+
+const struct cluster_protocol *const cluster_protocols[] = {
+    &clock_protocol,
+    &adoption_protocol,
+    &membership_protocol,
+    &status_protocol,
+    &publish_protocol,
+    &catch_up_protocol,
+    &spread_protocol, /* acts on the reports that have just been made and checked */
+    &members_protocol,
+    &replog_protocol,
+    &causal_protocol,
+    &repair_protocol,
+    &aliases_protocol, /* the first to fill a link: other messages use the aliases */
+    &home_view_protocol,
+    &home_protocol, /* before transit: entries come before the replies that show them */
+    &hot_protocol,
+    &transit_protocol,
+    &follow_protocol,
+    &subscribers_protocol,
+    &claims_protocol,
+    &wal_sync_protocol,
+    &tls_watch_protocol,
+    &link_protocol, /* sends what the steps above have queued */
+    &lag_protocol,
+    &trouble_protocol, /* counts the complaints of all ticks */
+    NULL,
+};
+
+bool protocols_start(struct cluster_thread *t, const struct config *config)
+{
+    FOR_PROTOCOLS(protocol) {
+        for (size_t i = 0; i < ARRAY_LEN(protocol->messages) && protocol->messages[i].kind; i++) {
+            const struct message_handler *handler = &protocol->messages[i];
+            CHECK(!t->handlers[handler->kind] && !handler->read != !handler->take);
+            t->handlers[handler->kind] = handler;
+        }
+        if (protocol->state_bytes) {
+            void *state = calloc(1, protocol->state_bytes);
+            if (!state) return false;
+            memcpy((char *)t + protocol->state_offset, (void *)&state, sizeof state);
+        }
+        if (protocol->start && !protocol->start(t, config)) return false;
+    }
+    return true;
+}
+
+void protocols_destroy(struct cluster_thread *t)
+{
+    FOR_PROTOCOLS(protocol) {
+        void *state = NULL;
+        if (protocol->state_bytes) memcpy((void *)&state, (char *)t + protocol->state_offset, sizeof state);
+        if (protocol->destroy && (state || !protocol->state_bytes)) protocol->destroy(t);
+        free(state);
+    }
+}

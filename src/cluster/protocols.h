@@ -1,0 +1,63 @@
+/* The protocols that the cluster thread runs. It calls each hook of all protocols in the order of the table
+ * in protocols.c. One iteration is:
+ *
+ *     received messages ─▶ prepare ─▶ tick, if one is due ─▶ step ─▶ due_us ─▶ sleep
+ *                                                             └─▶ fill, for each link that can send
+ *
+ * Every hook is optional, and none may block. All but `start` and `destroy` run on the cluster thread. */
+#ifndef WEFT_CLUSTER_PROTOCOLS_H
+#define WEFT_CLUSTER_PROTOCOLS_H
+
+#include "cluster/link/message.h"
+
+struct cluster_link;
+struct cluster_thread;
+struct config;
+
+/* Each kind of message on an open link has one handler, with one of the two functions. */
+struct message_handler {
+    enum link_message kind;
+    /* The link fails if this leaves the reader failed, or short of the body's end. */
+    void (*read)(struct cluster_link *link, struct reader *reader);
+    /* Becomes the owner of the malloc'ed message, which includes its head. */
+    void (*take)(struct cluster_link *link, uint8_t *message, size_t len);
+};
+
+struct cluster_protocol {
+    size_t state_offset, state_bytes; /* PROTOCOL_STATE() */
+    struct message_handler messages[8];
+    bool (*start)(struct cluster_thread *t, const struct config *config); /* false: no memory */
+    void (*destroy)(struct cluster_thread *t); /* even without `start`, but never without its state */
+    void (*prepare)(struct cluster_thread *t);
+    void (*tick)(struct cluster_thread *t); /* every MEMBERSHIP_TICK_MS */
+    void (*step)(struct cluster_thread *t);
+    int64_t (*due_us)(const struct cluster_thread *t); /* monotonic; INT64_MAX: the next tick will do */
+    void (*link_opened)(struct cluster_link *link);
+    void (*link_closed)(struct cluster_link *link); /* also if it never opened */
+    void (*fill)(struct cluster_link *link);        /* appends what is due to the link's output */
+};
+
+/* Has zeroed state allocated for this pointer of struct cluster_thread. Only the protocol knows its type. */
+#define PROTOCOL_STATE(member)                                                                               \
+    .state_offset = offsetof(struct cluster_thread, member),                                                 \
+    .state_bytes = sizeof *((struct cluster_thread *)0)->member
+
+extern const struct cluster_protocol clock_protocol, adoption_protocol, membership_protocol, status_protocol,
+    publish_protocol, catch_up_protocol, spread_protocol, members_protocol, replog_protocol, causal_protocol,
+    repair_protocol, aliases_protocol, home_view_protocol, home_protocol, hot_protocol, transit_protocol,
+    follow_protocol, subscribers_protocol, claims_protocol, wal_sync_protocol, tls_watch_protocol,
+    link_protocol, lag_protocol, trouble_protocol;
+extern const struct cluster_protocol *const cluster_protocols[]; /* ends with NULL */
+
+#define FOR_PROTOCOLS(p)                                                                                     \
+    for (const struct cluster_protocol *const *at_ = cluster_protocols, *(p); ((p) = *at_); at_++)
+#define PROTOCOLS_CALL(hook, argument)                                                                       \
+    do {                                                                                                     \
+        FOR_PROTOCOLS(each)                                                                                  \
+            if (each->hook) each->hook(argument);                                                            \
+    } while (0)
+
+bool protocols_start(struct cluster_thread *t, const struct config *config); /* false: no memory */
+void protocols_destroy(struct cluster_thread *t);
+
+#endif
