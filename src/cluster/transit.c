@@ -30,6 +30,7 @@ struct transit_batch *transit_batch_create(unsigned node, uint64_t link, struct 
 
 bool transit_send(struct transit *transit, unsigned node, uint64_t link, struct buffer *message)
 {
+    DCHECK(node && node < ORIGIN_NODES);
     struct transit_batch *batch = transit_batch_create(node, link, message);
     if (!batch) return false;
     atomic_fetch_add(&transit->unsent_bytes[node], (int64_t)batch->len);
@@ -45,6 +46,7 @@ bool transit_uses(const struct cluster_link *link)
 
 static void end_batch(struct cluster_thread *t, struct transit_batch *batch)
 {
+    DCHECK(atomic_load(&t->shared->transit.unsent_bytes[batch->node]) >= (int64_t)batch->len);
     atomic_fetch_sub(&t->shared->transit.unsent_bytes[batch->node], (int64_t)batch->len);
     transit_batch_free(batch);
 }

@@ -43,6 +43,7 @@ static void begin_message(struct forward_outbox *outbox)
 struct buffer *batch_add(struct forward_shard *own, enum link_message kind, const struct forward_source *to,
                          unsigned first_byte)
 {
+    DCHECK((kind == LINK_REQUESTS || kind == LINK_REPLIES) && to->lane < TRANSIT_LANES);
     struct forward_outbox *outbox = own->outboxes;
     while (outbox && (outbox->to.node != to->node || outbox->kind != kind || outbox->to.lane != to->lane ||
                       outbox->to.link != to->link))
@@ -103,6 +104,7 @@ static void take_batch(struct forward_shard *own, const struct transit_batch *ba
     struct reader reader = {.at = batch->message + sizeof(struct message_head) + 1,
                             .end = batch->message + batch->len};
     const bool has_requests = transit_batch_kind(batch) == LINK_REQUESTS;
+    DCHECK((has_requests || transit_batch_kind(batch) == LINK_REPLIES) && source.lane < TRANSIT_LANES);
     if (has_requests && batch->link != forward_link(own, batch->node)) return;
     if (batch->node == own->self && source.lane != own->lane) return; /* of a shard that has ended */
     while (reader_has_more(&reader)) {

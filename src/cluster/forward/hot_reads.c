@@ -124,10 +124,12 @@ bool hot_reads_answer(struct forward_shard *own, struct forward_client *client,
     struct session *session = client->session;
     struct hot_copies *copies = &own->cluster->hot_copies;
     char request[HOT_REQUEST_MAX];
+    DCHECK(plan->node != own->self && !plan->hole.writes && !(plan->home_use & HOME_NEEDED));
     const unsigned partition = (unsigned)bitmap_next(&plan->partitions, 0);
     const size_t len =
         may_use_copy(own, client, call, partition) ? write_request(call, session->resp, request) : 0;
     if (!len) return false;
+    DCHECK(partition == plan_partition(call->argv[1])); /* the holder reports changes by this */
     const struct hot_read read = {.request = {request, len},
                                   .key_len = (uint16_t)call->argv[1].len,
                                   .partition = (uint16_t)partition,
@@ -151,6 +153,7 @@ void hot_reads_take(const struct forward_shard *own, struct forward_stream *stre
                     struct slice reply)
 {
     struct reader reader = reader_of(buffer_contents(&stream->hot));
+    DCHECK(stream->hot_at <= buffer_len(&stream->hot));
     read_bytes(&reader, stream->hot_at);
     const uint64_t version = read_varint(&reader);
     const struct hot_grant grant = {(uint32_t)(version - 1), (int64_t)read_word(&reader)};

@@ -28,6 +28,7 @@ static struct forward_client **find(const struct forward_shard *own, const struc
 
 static void unlist(const struct forward_shard *own, struct forward_client *client)
 {
+    DCHECK(!client->proxy.is_listed || *find(own, &client->proxy.source) == client);
     if (client->proxy.is_listed) *find(own, &client->proxy.source) = client->proxy.next;
     client->proxy.is_listed = false;
 }
@@ -81,6 +82,8 @@ static void write_replies(struct buffer *out, const struct reply *replies)
 static void send_reply(struct forward_shard *own, struct forward_client *client, enum reply_state state)
 {
     struct session *session = client->session;
+    DCHECK(client->proxy.is_running); /* nothing follows the last reply to a request */
+    DCHECK(state != REPLY_REFUSED);   /* F1: its commands may have run */
     struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, state);
     if (out) write_replies(out, &session->out);
     reply_clear(&session->out);
@@ -200,6 +203,7 @@ static void become_client(const struct forward_shard *own, struct session *sessi
 static void begin_request(const struct forward_shard *own, struct forward_client *client,
                           const struct forward_source *source, const struct proxy_request *request)
 {
+    DCHECK(client->session->flags & SESSION_PROXY && client->proxy.is_listed && !client->proxy.is_running);
     client->proxy = (struct forward_proxy){.next = client->proxy.next,
                                            .source = *source,
                                            .is_listed = true,

@@ -42,6 +42,7 @@ static struct slice take_value(struct slice *bytes)
 static struct slice next_reply(struct forward_stream *stream)
 {
     const size_t len = reply_len(&stream->bytes);
+    DCHECK(stream->state >= REPLY_DONE && stream->read_at <= len);
     if (stream->read_at == len) return SLICE("");
     struct slice rest = {stream->bytes.begin + stream->read_at, len - stream->read_at};
     const struct slice value = take_value(&rest);
@@ -97,6 +98,7 @@ static void put_array(struct splice *splice, const struct forward_hole *hole)
         return;
     }
     const uint8_t *nodes = (const uint8_t *)splice->window->key_nodes.begin + splice->key_at;
+    DCHECK(splice->key_at + hole->number <= buffer_len(&splice->window->key_nodes));
     for (uint32_t i = 0; i < hole->number; i++) put(splice, take_value(&splice->parts[nodes[i]]));
 }
 
@@ -224,6 +226,7 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
     reply_truncate(&session->out, start);
     for (; hole < end && !local->failed && !(session->flags & SESSION_CLOSING); hole++) {
         const size_t next = hole + 1 < end ? hole[1].offset : len;
+        DCHECK(hole->offset <= next && next <= len);
         fill(&splice, hole);
         if (hole->kind == HOLE_MGET) splice.key_at += hole->number;
         if (next > hole->offset) reply_append(&session->out, local, hole->offset, next);

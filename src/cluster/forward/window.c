@@ -49,6 +49,7 @@ static bool add_stream(const struct forward_shard *own, struct forward_window *w
 
 bool window_open(struct forward_shard *own, struct forward_client *client, uint64_t nodes)
 {
+    DCHECK(!client->window || !window_is_full(client)); /* F4 */
     bool works = client->window || create(own, client);
     for (uint64_t left = works ? nodes & ~client->window->nodes : 0; left && works; left &= left - 1)
         works = add_stream(own, client->window, forward_first(left));
@@ -99,6 +100,8 @@ enum service_forward window_add(struct forward_client *client, struct forward_ho
 {
     struct session *session = client->session;
     struct forward_window *window = client->window;
+    DCHECK(!window->is_sealed && !(hole.nodes & ~window->nodes));
+    DCHECK(!window->is_parked && !(parks && hole_count(window))); /* a parked command is alone */
     if (!hole_count(window)) client->relay.held_at = reply_len(&session->out);
     hole.offset = reply_len(&session->out) - client->relay.held_at;
     hole.is_silent |= (session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP)) != 0;
@@ -156,6 +159,7 @@ static void finish(struct forward_shard *own, struct forward_client *client)
 {
     struct session *session = client->session;
     client->relay.is_blocked = false;
+    DCHECK(client->window->is_sealed && !client->window->awaited);
     if (client->window->flags & REQUEST_COUNTS) void_copies(own, &client->window->partitions);
     if (!client->window->is_parked) {
         splice_replies(own, client);
@@ -190,6 +194,7 @@ bool window_resume(struct session *session)
     struct forward_shard *own = forward_state(session->shard);
     struct forward_client *client = forward_client_of(session);
     struct forward_window *window = client->window;
+    DCHECK(window->is_parked);
     if (window->awaited || !window->is_sealed) {
         session->block = SESSION_WAITS_FORWARD;
         return false;
@@ -251,6 +256,7 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
 static void seal(struct forward_shard *own, struct forward_client *client)
 {
     struct forward_window *window = client->window;
+    DCHECK(!window->is_sealed && !window->awaited); /* F1: its requests are sent once */
     window->is_sealed = true;
     for (uint64_t left = window->nodes; left; left &= left - 1) {
         const unsigned node = forward_first(left);
@@ -283,6 +289,8 @@ void window_seal_all(struct forward_shard *own)
 static void end_stream(struct forward_shard *own, struct forward_client *client, unsigned node,
                        enum reply_state state)
 {
+    DCHECK(client->window->awaited & forward_bit(node));
+    DCHECK(client->window->streams[node]->state == REPLY_MORE && state >= REPLY_DONE);
     client->window->streams[node]->state = state;
     client->window->awaited &= ~forward_bit(node);
     if (!client->window->awaited) finish(own, client);

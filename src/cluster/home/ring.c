@@ -74,6 +74,7 @@ uint64_t home_ring_bytes_after(const struct home_ring *ring, uint64_t index)
 
 void home_ring_trim(struct home_ring *ring, uint64_t index, uint64_t most_index, uint64_t bytes)
 {
+    DCHECK(ring->base.index + ring->count == ring->newest.index);
     while (ring->count && ring->base.index < most_index &&
            (ring->base.index < index || home_ring_bytes_after(ring, 0) > bytes))
         drop_first(ring);

@@ -3,15 +3,10 @@
 
 #define CREDIT_BYTES (HOME_WINDOW_BYTES / 8) /* is worth a message */
 
-static struct home_thread *own_of(const struct cluster_thread *t)
-{
-    return t->home;
-}
-
 /* E2. 0: it takes no entries now. */
 static uint64_t followed_term(const struct cluster_thread *t)
 {
-    const struct home_thread *own = own_of(t);
+    const struct home_thread *own = t->home;
     const uint64_t term = own->status->term;
     return own->writer_term || t->stop_us || home_of_term(term) == t->shared->node ? 0 : term;
 }
@@ -23,7 +18,7 @@ static void drop_request(struct home_source *source)
 
 void source_step(struct cluster_thread *t)
 {
-    struct home_source *source = &own_of(t)->source;
+    struct home_source *source = &t->home->source;
     const uint64_t term = followed_term(t);
     const uint64_t link = term ? home_link_to(t, home_of_term(term)) : 0;
     if (source->term == term && source->link == link) return;
@@ -34,7 +29,7 @@ void source_step(struct cluster_thread *t)
 
 void source_fill(struct cluster_link *link)
 {
-    struct home_thread *own = own_of(link->thread);
+    struct home_thread *own = link->thread->home;
     struct home_source *source = &own->source;
     if (source->link != link->id) return;
     if (!source->is_sent) {
@@ -57,7 +52,7 @@ void source_fill(struct cluster_link *link)
 
 static bool take_entries(struct cluster_thread *t, struct reader *reader)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     const struct home_mark *newest = &own->ring.newest;
     own->everywhere = read_varint(reader);
     own->source.committed = read_varint(reader);
@@ -69,6 +64,7 @@ static bool take_entries(struct cluster_thread *t, struct reader *reader)
                                    entry.mark.index == newest->index + 1 &&
                                    entry.mark.group == newest->group);
         if (reader->failed) break;
+        DCHECK(!own->source.is_copying);
         struct home_letter *letter = home_letter_create_entry(bytes, SLICE(""), events);
         if (!letter) return false;
         letter->mark = entry.mark;
@@ -83,7 +79,7 @@ static bool take_entries(struct cluster_thread *t, struct reader *reader)
 
 static bool begin_copy(struct cluster_thread *t)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     if (!home_order(t, HOME_COPY_BEGIN, (struct home_letter){.mark.group = own->status->group})) return false;
     home_ring_reset(&own->ring, (struct home_mark){0});
     own->source.is_copying = true;
@@ -93,7 +89,7 @@ static bool begin_copy(struct cluster_thread *t)
 
 static bool take_part(struct cluster_thread *t, bool is_last, struct reader *reader)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     const struct slice bytes = read_rest(reader);
     struct home_entry entry = {0};
     reader_require(reader, own->source.is_copying && (!is_last || (home_entry_read(bytes, &entry) &&
@@ -115,12 +111,13 @@ void source_take_message(struct cluster_link *link, enum home_message kind, uint
                          struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
-    struct home_source *source = &own_of(t)->source;
+    struct home_source *source = &t->home->source;
     source_step(t); /* a message of the lease may have come just before */
     if (source->link != link->id || source->request != request || !source->is_sent) {
         read_rest(reader);
         return;
     }
+    DCHECK(!t->home->writer_term && home_of_term(source->term) == link->log->node); /* E2 */
     source->received_bytes +=
         sizeof(struct message_head) + 1 + varint_size(request) + (size_t)(reader->end - reader->at);
     bool works;

@@ -7,13 +7,9 @@
 
 #define MESSAGE_BYTES (256U << 10) /* of entries; the last one may go beyond */
 
-static struct home_thread *own_of(const struct cluster_thread *t)
-{
-    return t->home;
-}
-
 static void drop_part(struct cluster_thread *t, struct home_letter *part)
 {
+    DCHECK(atomic_load(&t->shared->home.part_bytes[part->node]) >= (int64_t)part->len);
     atomic_fetch_sub(&t->shared->home.part_bytes[part->node], (int64_t)part->len);
     home_letter_release(part);
 }
@@ -28,7 +24,7 @@ static struct home_letter *take_first_part(struct home_stream *stream)
 
 static void end_stream(struct cluster_thread *t, unsigned node)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     struct home_stream *stream = &own->streams[node];
     if (stream->copy) home_order(t, HOME_CANCEL_COPY, (struct home_letter){.node = node});
     while (stream->first_part) drop_part(t, take_first_part(stream));
@@ -43,8 +39,9 @@ void streams_free(struct home_thread *own)
 
 static void begin_copy(struct cluster_thread *t, unsigned node, const char *why)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     struct home_stream *stream = &own->streams[node];
+    DCHECK(home_leads(own, stream->term) && !stream->copy && !stream->first_part);
     if (!home_order(t, HOME_MAKE_COPY, (struct home_letter){.node = node, .copy = own->copies + 1})) return;
     stream->copy = ++own->copies;
     stream->state = STREAM_BEGINS_COPY;
@@ -53,7 +50,7 @@ static void begin_copy(struct cluster_thread *t, unsigned node, const char *why)
 
 static void step_stream(struct cluster_thread *t, unsigned node)
 {
-    struct home_thread *own = own_of(t);
+    struct home_thread *own = t->home;
     struct home_stream *stream = &own->streams[node];
     const bool leads = home_leads(own, stream->term);
     if (stream->link != home_link_to(t, node) || (!leads && stream->state != STREAM_ASKED)) {
@@ -72,13 +69,13 @@ static void step_stream(struct cluster_thread *t, unsigned node)
 
 void streams_step(struct cluster_thread *t)
 {
-    for (uint64_t left = own_of(t)->streaming; left; left &= left - 1)
+    for (uint64_t left = t->home->streaming; left; left &= left - 1)
         step_stream(t, (unsigned)__builtin_ctzll(left));
 }
 
 void streams_take_part(struct cluster_thread *t, struct home_letter *letter)
 {
-    struct home_stream *stream = &own_of(t)->streams[letter->node];
+    struct home_stream *stream = &t->home->streams[letter->node];
     if (letter->copy == stream->copy && letter->letter.kind != HOME_COPY_FAILED) {
         letter->letter.next = NULL;
         *(stream->last_part ? &stream->last_part->next : &stream->first_part) = &letter->letter;
@@ -100,7 +97,7 @@ void streams_take_part(struct cluster_thread *t, struct home_letter *letter)
 void streams_take_message(struct cluster_link *link, enum home_message kind, uint64_t request,
                           struct reader *reader)
 {
-    struct home_thread *own = own_of(link->thread);
+    struct home_thread *own = link->thread->home;
     const unsigned node = link->log->node;
     struct home_stream *stream = &own->streams[node];
     if (kind == MESSAGE_CREDIT) {
@@ -127,6 +124,7 @@ static void send_part(struct cluster_link *link, struct home_stream *stream)
 {
     struct cluster_thread *t = link->thread;
     struct home_letter *part = take_first_part(stream);
+    DCHECK(stream->state == STREAM_COPIES && part->copy == stream->copy && part->node == link->log->node);
     const bool is_last = part->letter.kind == HOME_COPY_END;
     const size_t begun =
         home_message_begin(link, is_last ? MESSAGE_COPY_END : MESSAGE_COPY_PART, stream->request);
@@ -144,8 +142,9 @@ static void send_part(struct cluster_link *link, struct home_stream *stream)
 
 static void send_entries(struct cluster_link *link, struct home_stream *stream)
 {
-    const struct home_thread *own = own_of(link->thread);
+    const struct home_thread *own = link->thread->home;
     const size_t begun = home_message_begin(link, MESSAGE_ENTRIES, stream->request);
+    DCHECK(!stream->copy && stream->sent_index <= own->ring.newest.index);
     write_varint(&link->out, own->everywhere);
     write_varint(&link->out, stream->sent_committed = own->status->committed);
     while (stream->sent_index < own->ring.newest.index && buffer_len(&link->out) - begun < MESSAGE_BYTES) {
@@ -159,7 +158,7 @@ static void send_entries(struct cluster_link *link, struct home_stream *stream)
 /* Entries, or news of a commit for a follower that cannot tell by itself. */
 static bool has_news(const struct cluster_link *link, const struct home_stream *stream)
 {
-    const struct home_thread *own = own_of(link->thread);
+    const struct home_thread *own = link->thread->home;
     const unsigned node = link->log->node;
     if (stream->state != STREAM_FLOWS || stream->sent_index < own->ring.base.index) return false;
     if (stream->sent_index < own->ring.newest.index) return true;
@@ -170,7 +169,7 @@ static bool has_news(const struct cluster_link *link, const struct home_stream *
 
 void streams_fill(struct cluster_link *link)
 {
-    struct home_thread *own = own_of(link->thread);
+    struct home_thread *own = link->thread->home;
     struct home_stream *stream = &own->streams[link->log->node];
     if (stream->link != link->id || !home_leads(own, stream->term)) return;
     if (stream->state == STREAM_BEGINS_COPY) {

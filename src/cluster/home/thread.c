@@ -55,6 +55,7 @@ static void take_letters(struct cluster_thread *t)
             streams_take_part(t, letter);
             continue;
         }
+        DCHECK(letter->mark.term == t->home->writer_term); /* the shards write only in an open term */
         /* Without memory the followers find a gap, and get a copy. */
         if (!home_ring_append(&t->home->ring, letter)) home_ring_reset(&t->home->ring, letter->mark);
         home_letter_release(letter);
@@ -166,6 +167,7 @@ static void open_writer(struct cluster_thread *t)
     const struct home_mark mark = {status->group, status->term, newest->index + 1, status->voters,
                                    status->voters == newest->voters ? newest->voters_index
                                                                     : newest->index + 1};
+    DCHECK(!own->writer_term && !own->is_closing && home_of_term(status->term) == t->shared->node);
     if (atomic_load(&home->commit_term) != status->term) {
         atomic_store(&home->commit_term, 0);
         atomic_store(&home->committed, 0);
@@ -199,6 +201,7 @@ static void steer_writer(struct cluster_thread *t)
 static void note_closed(struct cluster_thread *t)
 {
     struct home_thread *own = t->home;
+    DCHECK(own->is_closing && own->writer_term);
     own->has_closed_in_time =
         home_leads(own, own->writer_term) && io_monotonic_us(t->io) < own->status->serves_until_us;
     own->writer_term = 0;
@@ -217,6 +220,7 @@ static void publish_commit(struct cluster_thread *t)
     if (!term) return;
     const bool leads = is_leading(status) && status->term == term;
     const uint64_t committed = leads ? status->committed : 0;
+    DCHECK(committed <= own->ring.newest.index && atomic_load(&home->commit_term) == term);
     int64_t until_us = leads ? status->serves_until_us : atomic_load(&home->serves_until_us);
     if (own->has_closed_in_time) until_us = INT64_MAX;
     if (leads && committed <= atomic_load(&home->committed) &&

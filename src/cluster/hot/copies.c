@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/check.h"
 #include "base/relax.h"
 
 #define BUCKETS      8
@@ -39,6 +40,7 @@ struct hot_copy {
 
 static void unlock_reader(struct hot_partition *part)
 {
+    DCHECK(atomic_load(&part->lock) & ~WRITER);
     atomic_fetch_sub_explicit(&part->lock, 1, memory_order_release);
 }
 
@@ -56,6 +58,7 @@ static bool lock_reader(struct hot_partition *part)
 
 static void unlock_writer(struct hot_partition *part)
 {
+    DCHECK(atomic_load(&part->lock) & WRITER);
     atomic_fetch_and(&part->lock, ~WRITER);
 }
 
@@ -96,6 +99,7 @@ static struct hot_copy *find(const struct hot_partition *part, const struct hot_
 static struct hot_copy *add(struct hot_copies *copies, struct hot_partition *part,
                             const struct hot_read *read)
 {
+    DCHECK(read->key_len <= read->request.len && read->request.len <= HOT_REQUEST_MAX);
     struct hot_copy *copy = calloc(1, sizeof *copy + read->request.len);
     if (copy && !part->buckets) {
         part->buckets = (struct hot_copy **)calloc(BUCKETS, sizeof(struct hot_copy *));
@@ -122,6 +126,8 @@ static struct hot_copy *add(struct hot_copies *copies, struct hot_partition *par
 static void drop(struct hot_copies *copies, struct hot_partition *part, struct hot_copy **at)
 {
     struct hot_copy *copy = *at;
+    DCHECK(atomic_load(&part->lock) & WRITER && atomic_load(&part->count));
+    DCHECK(atomic_load(&copies->bytes) >= bytes_for(copy->request_len, copy->counted_len));
     *at = copy->next;
     atomic_fetch_sub(&part->count, 1);
     atomic_fetch_sub(&copies->count, 1);
@@ -162,6 +168,7 @@ enum hot_answer hot_answer(struct hot_copies *copies, const struct hot_read *rea
     const enum hot_answer answer = copy ? judge(copies, copy, read) : HOT_UNKNOWN;
     if (copy) atomic_fetch_add_explicit(&copy->reads, 1, memory_order_relaxed);
     if (answer == HOT_ANSWERED) {
+        DCHECK(copy->reply_len <= copy->counted_len); /* H3 */
         const struct slice reply = {copy->bytes + copy->request_len, copy->reply_len};
         if (read->append)
             read->append(read->shard, out, reply);
@@ -224,6 +231,7 @@ static void fill(struct hot_copies *copies, struct hot_copy **at, struct hot_gra
 void hot_end_fetch(struct hot_copies *copies, struct hot_ticket ticket, struct hot_grant grant,
                    struct slice reply, int64_t budget)
 {
+    DCHECK(ticket.number & 1 && ticket.partition < PARTITION_COUNT); /* from hot_begin_fetch() */
     struct hot_partition *part = &copies->partitions[ticket.partition];
     if (!lock_writer(part)) return;
     struct hot_copy **at = part->buckets ? &part->buckets[ticket.key_hash % BUCKETS] : NULL;

@@ -7,6 +7,8 @@
 #define SUBSCRIPTION_US (HOT_LEASE_US + 1000000)
 #define ALIVE_US        (HOT_SILENCE_US / 5)
 
+_Static_assert(SUBSCRIPTION_US > HOT_LEASE_US, "changes are reported for as long as a copy is used");
+
 struct hot_table {
     uint32_t count, capacity;
     struct subscription {
@@ -57,6 +59,7 @@ bool hot_subscribe(struct cluster *cluster, unsigned partition, struct slice key
     const uint64_t others = item && item->until_us >= now_us ? item->nodes : 0;
     if (!item && (!*table || (*table)->count == (*table)->capacity) && !grow(cluster, table)) return false;
     if (!item) item = &(*table)->items[(*table)->count++];
+    DCHECK(item < (*table)->items + (*table)->count && (*table)->count <= (*table)->capacity);
     *item = (struct subscription){others | node_id_bit(node), now_us + SUBSCRIPTION_US, key_hash};
     atomic_store(&cluster->hot_subscribers.until_us[node], item->until_us);
     return true;
@@ -83,6 +86,7 @@ bool hot_note_change(struct cluster *cluster, const struct record *record, int64
     struct hot_table *table = cluster->partitions[record->partition].hot_table;
     const uint32_t key_hash = record->op == RECORD_FLUSH ? 0 : hot_key_hash(record->key);
     uint64_t nodes = 0;
+    DCHECK(table && table->count);
     for (uint32_t i = table->count; i-- > 0;) {
         struct subscription *item = &table->items[i];
         const bool has_ended = item->until_us < now_us;

@@ -14,6 +14,7 @@
 
 static bool apply_records(struct home_shard *own, struct slice records)
 {
+    DCHECK(!own->store->writer_term); /* E2 */
     if (home_records_apply(own->store, records, NULL) != APPLY_DONE) return false;
     home_log_change(own, DOTTED_HOME_RECORDS, records);
     return true;
@@ -22,6 +23,7 @@ static bool apply_records(struct home_shard *own, struct slice records)
 static bool apply_entry(struct home_shard *own, struct slice bytes)
 {
     struct home_entry entry;
+    DCHECK(!own->store->writer_term); /* E2 */
     if (!home_entry_read(bytes, &entry) || home_entry_apply(own->store, &entry, NULL) != APPLY_DONE)
         return false;
     if (MUTANT(home_follower_skips_wal)) bytes.len -= entry.records.len;
@@ -53,6 +55,7 @@ static void open_term(struct home_shard *own, struct home_mark mark)
 {
     struct home_store *store = own->store;
     struct home_work *work = own->shared->work;
+    DCHECK(!store->writer_term && mark.term && mark.voters);
     work->is_broken &= mark.index > 1; /* a founder begins with whatever it has */
     if (work->is_broken) return;
     CHECK(mark.index == store->mark.index + 1 || mark.index == 1);
@@ -79,6 +82,7 @@ static void close_term(struct home_shard *own)
     own->store->writer_term = 0;
     own->store->may_evict = false;
     tracking_invalidate_partition(own->shard, HOME_PARTITION); /* it may not hear of the next changes */
+    DCHECK(!own->store->is_changed);                           /* the last entry has been sent */
     atomic_fetch_add(&own->shared->closings, 1);
     own->wakes_cluster = true;
 }
@@ -136,6 +140,7 @@ static void carry_out_some(struct home_shard *own)
         home_letter_release(letter);
         if (looks && io_monotonic_us(io) >= until_us) break;
     }
+    DCHECK(atomic_load(&own->shared->unapplied_bytes) >= bytes);
     atomic_fetch_sub(&own->shared->unapplied_bytes, bytes);
     atomic_fetch_add(&own->shared->letters_done, count);
 }

@@ -82,6 +82,7 @@ void home_copy_follow(struct home_work *work, const struct record *record)
 static bool post_end(struct home_shard *own, struct home_copy *copy)
 {
     const struct home_entry entry = home_entry_of_state(own->store);
+    DCHECK(!own->store->is_changed && !own->shared->work->is_broken); /* E1: the keys match the mark */
     home_entry_write_head(&copy->records, &entry);
     return post(own, HOME_COPY_END, copy->node, copy->id, &copy->records);
 }

@@ -112,6 +112,7 @@ static void end_entry(struct shard *shard, void *state)
         home_break(own);
         return;
     }
+    DCHECK(mark.term == own->store->writer_term && !work->is_broken);
     letter->mark = own->store->mark = mark;
     home_log_change(own, DOTTED_HOME_ENTRY, home_letter_bytes(letter));
     inbox_push(&own->shared->to_thread, &letter->letter);
@@ -143,7 +144,9 @@ static bool annotate(struct shard *shard, void *state, struct record *record)
 
 /* ---- replies ---- */
 
-/* E3 */
+/* The guard of linearizability (E3). A reply needs its entry committed, or a failover could undo what it
+ * shows, and the lease must still hold, or another home could have newer data. `commit_term` is read twice
+ * because a new term resets the two values in between. */
 static enum service_reply judge(const struct home_shard *own, struct home_shown shown)
 {
     const struct home_shared *shared = own->shared;
