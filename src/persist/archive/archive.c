@@ -73,7 +73,7 @@ static struct archive *front(struct archive *a)
     struct archive *share = a->sharing.share, *visitor = a->sharing.visitor;
     if (has_given_up(a)) return a;
     if (visitor && visitor->report.state == ARCHIVE_RESTORES) return visitor;
-    return share && !share->awaits_cluster && !share->quits ? share : a;
+    return share && share->job_state != JOB_AWAITS_CLUSTER && !share->quits ? share : a;
 }
 
 /* The children first. Returns how many there are, with the root. */
@@ -193,8 +193,7 @@ void archive_decide(struct archive *a, enum archive_start start)
 
 void archive_give_up(struct archive *a)
 {
-    if (a->report.state != ARCHIVE_FENCED) a->report.state = ARCHIVE_FAILED;
-    a->self.term = 0;
+    if (a->report.state != ARCHIVE_FENCED) archive_enter(a, ARCHIVE_FAILED);
     a->root->complained_us = 0;
     show_error(a);
     if (a->log && !a->sharing.share) atomic_store(&a->log->kept_from, LOG_KEEPS_NOTHING);
@@ -222,8 +221,7 @@ void archive_hear(struct archive *archive)
 
 void archive_stop(struct archive *archive, bool is_loaded)
 {
-    atomic_store(&archive->abandons, !is_loaded);
-    atomic_store(&archive->stop, true);
+    atomic_store(&archive->stop, is_loaded ? STOP_WHEN_SHIPPED : STOP_AT_ONCE);
     io_wake(archive->io);
 }
 
@@ -265,7 +263,7 @@ static bool is_time_to_quit(struct archive *a)
     int64_t waits_us = a->now_us - (a->answered_us > a->stopped_us ? a->answered_us : a->stopped_us);
     const struct archive *share = a->sharing.share;
     const bool is_done = (!a->main.fiber || a->report.state == ARCHIVE_STANDS_BY) &&
-                         (!share || !share->main.fiber || share->awaits_cluster);
+                         (!share || !share->main.fiber || share->job_state == JOB_AWAITS_CLUSTER);
     return is_done || !view.number || waits_us >= STOP_US;
 }
 
@@ -342,7 +340,7 @@ bool archive_get_up(struct archive *a, int64_t until_us)
         task->file_result = completions[i].result;
     }
     take_answers(a);
-    if (!a->quits && atomic_load(&a->abandons)) quit(a);
+    if (!a->quits && atomic_load(&a->stop) == STOP_AT_ONCE) quit(a);
     a->looks_again = false;
     const size_t members = list_family(a, family);
     for (size_t i = 0; i < members; i++) { /* only the root, which is last, starts and destroys children */

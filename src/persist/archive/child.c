@@ -35,9 +35,9 @@ void child_unequip(struct archive *a)
 
 static void run_job(struct archive *a)
 {
-    a->has_succeeded = a->job(a);
+    archive_enter_job(a, a->job(a) ? JOB_SUCCEEDED : JOB_FAILED);
     restore_abandon_file(a);
-    if (!a->has_succeeded && !a->quits && a == a->root->sharing.share) archive_give_up(a);
+    if (a->job_state == JOB_FAILED && !a->quits && a == a->root->sharing.share) archive_give_up(a);
 }
 
 struct archive *child_start(struct archive *a, struct share_id id, bool (*job)(struct archive *a))
@@ -98,10 +98,10 @@ bool child_visit(struct archive *a, bool (*job)(struct archive *a))
         has_lease = false;
         visitor->quits = a->looks_again = true;
     }
-    const bool has_succeeded = has_lease && visitor->has_succeeded;
+    const bool has_succeeded = has_lease && visitor->job_state == JOB_SUCCEEDED;
     if (has_lease && !has_succeeded) archive_fail(a, "%s", visitor->why);
     if (visitor->report.state == ARCHIVE_RESTORES) {
-        a->report.state = a->report.state == ARCHIVE_FENCED ? ARCHIVE_FENCED : ARCHIVE_RESTORES;
+        if (a->report.state != ARCHIVE_FENCED) archive_enter(a, ARCHIVE_RESTORES);
         a->report.restores_us = visitor->report.restores_us;
         a->report.restored_bytes = visitor->report.restored_bytes;
         a->report.download_bytes = visitor->report.download_bytes;

@@ -60,7 +60,7 @@ bool generation_settle(struct archive *a)
 {
     const struct manifest_generation *generation = &a->stored.generation;
     if (!generation->members || manifest_is_generation_complete(&a->stored)) return true;
-    a->report.state = ARCHIVE_LOOKS;
+    archive_enter(a, ARCHIVE_LOOKS);
     if (!find_shares(a, generation->members)) return false;
     try_to_complete(&a->stored, &a->sharing.survey);
     return true;

@@ -14,6 +14,7 @@
 
 #include "persist/archive/archive.h"
 #include "persist/archive/manifest.h"
+#include "persist/archive/state.h"
 #include "persist/archive/ticket.h"
 #include "base/notice.h"
 
@@ -60,7 +61,6 @@ typedef bool archive_sink(struct archive *a, const struct walk *walk, uint64_t a
 /* An image on its way. */
 struct upload {
     enum { UPLOAD_NONE, UPLOAD_AWAITS_IMAGE, UPLOAD_RUNS, UPLOAD_DONE, UPLOAD_FAILED } state;
-    bool is_given_up;
     struct manifest_image image;
     struct walk walk;
     struct task_buffer object;
@@ -104,7 +104,8 @@ struct sharing {
 struct archive {
     /* The root's alone. */
     _Atomic int start; /* enum archive_start */
-    _Atomic bool stop, abandons, listens;
+    _Atomic enum { STOP_NONE, STOP_WHEN_SHIPPED, STOP_AT_ONCE } stop;
+    _Atomic bool listens;
     _Atomic uint64_t notice[NOTICE_WORDS(struct archive_report)];
     struct sharing sharing;
     struct restored_files restored;
@@ -112,9 +113,8 @@ struct archive {
     struct archive *root; /* may be itself */
     struct share_id id;
     bool (*job)(struct archive *a); /* of a child's main task. False: a->why */
-    bool has_succeeded;
-    bool owns_share;     /* this node's directory has all that it holds */
-    bool awaits_cluster; /* it would write the share, but the archive may be another cluster's */
+    enum job_state job_state;
+    bool owns_share; /* this node's directory has all that it holds */
 
     struct io *io;
     struct archive_host host;
@@ -128,7 +128,7 @@ struct archive {
         uint64_t image_after, backlog_bytes, object_bytes;
         bool is_read_only, takes_over, repairs, imports;
     } settings;
-    bool has_data, has_restored;
+    bool has_data;
     uint64_t found_number; /* of the last block in the folder, at the start */
 
     /* archive.c */
@@ -174,7 +174,6 @@ struct archive {
     struct log_name opened;    /* main.file */
     uint64_t written_bytes;    /* where its last write ended */
     uint64_t sync_bytes;       /* the same, when its last sync began */
-    bool is_syncing;           /* by the imager */
     int64_t sync_error;        /* of any sync in the background */
     struct task_buffer blocks; /* that have not been played: */
     uint64_t played;           /* their file's bytes from here on */
@@ -183,8 +182,7 @@ struct archive {
 
     /* ship.c */
     uint64_t covered_number;   /* the last block of the view that `coverage` is of; 0: there is none */
-    bool follows;              /* the walk is on the log, and its chain goes on */
-    bool is_overrun;           /* the log is not kept for it any more */
+    enum chain_state chain;    /* state.h */
     bool is_shipped;           /* all that was changed before the last round */
     uint64_t least;            /* a chain cannot begin with an older image than this */
     int64_t asked_us;          /* for an image */
@@ -197,6 +195,11 @@ struct archive {
 
     struct sweep_mark mark; /* sweep.c */
 };
+
+static inline bool archive_follows(const struct archive *a)
+{
+    return a->chain == CHAIN_FOLLOWS || a->chain == CHAIN_OVERRUN;
+}
 
 /* ---- task.c ---- */
 /* False: no memory. */

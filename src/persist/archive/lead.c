@@ -123,8 +123,7 @@ bool lead_look(struct archive *a)
 
 static bool is_fenced(struct archive *a)
 {
-    a->self.term = 0;
-    a->report.state = ARCHIVE_FENCED;
+    archive_enter(a, ARCHIVE_FENCED);
     return archive_fail(a, "another process has taken over the archive");
 }
 
@@ -228,7 +227,7 @@ bool lead_store_timeline(struct archive *a)
 bool lead_claim(struct archive *a, bool restores)
 {
     struct manifest_head *head = &a->next.head;
-    a->report.state = ARCHIVE_LOOKS;
+    archive_enter(a, ARCHIVE_LOOKS);
     if (a->has_data && !lead_store_ticket(a)) return false;
     manifest_copy(&a->next, &a->stored);
     if (!restores) head->ticket = a->ticket;
@@ -263,7 +262,7 @@ static bool may_write(struct archive *a)
     const struct ticket *own = tickets_find(&a->tickets, head->ticket);
     if (!a->stored.number || a->settings.takes_over) return true;
     if (lead_has_writers_directory(a) && !a->stored.generation.id) return true;
-    a->report.state = ARCHIVE_FENCED;
+    archive_enter(a, ARCHIVE_FENCED);
     if (a->stored.generation.id)
         return archive_fail(
             a,
@@ -388,7 +387,7 @@ bool lead_run(struct archive *a)
     if (a->settings.is_read_only) {
         if (a->has_data)
             archive_say(a, CONFIG_LOG_NOTICE, "Not restoring from the archive: this node already has data");
-        a->report.state = ARCHIVE_READ_ONLY;
+        archive_enter(a, ARCHIVE_READ_ONLY);
         return true;
     }
     return a->host.standing ? member_run(a) : (a->self.term || take_with_data(a)) && ship_run(a);

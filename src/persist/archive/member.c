@@ -176,7 +176,7 @@ static bool may_replace(struct archive *a, struct standby *standby, const struct
         archive_warn(a);
         standby->warned_us = a->now_us;
     }
-    a->report.state = ARCHIVE_FENCED;
+    archive_enter(a, ARCHIVE_FENCED);
     return false;
 }
 
@@ -198,7 +198,7 @@ static bool try_lease(struct archive *a, struct standby *standby, const struct a
     const bool could_write = a->stored.generation.id || standing->has_factor || standing->serves_all;
     if (!could_write || !is_lease_free(a, standby, standing->is_cut_off)) {
         standby->blocked_us = 0;
-        a->report.state = ARCHIVE_STANDS_BY;
+        archive_enter(a, ARCHIVE_STANDS_BY);
         return a->was_up_to_date || a->stored.number == number || compare(a, standby, standing, &relation);
     }
     if (!compare(a, standby, standing, &relation)) return false;
@@ -212,7 +212,7 @@ static bool try_lease(struct archive *a, struct standby *standby, const struct a
             warn_of_replacement(a, manifest_last_image(&a->stored), standby->lacking);
         a->next.generation = (struct manifest_generation){0};
     }
-    a->report.state = ARCHIVE_STANDS_BY;
+    archive_enter(a, ARCHIVE_STANDS_BY);
     return true;
 }
 
@@ -241,7 +241,7 @@ static bool wait_until_ready(struct archive *a, struct standby *standby)
 static bool stand_by(struct archive *a)
 {
     struct standby standby = {.renewed_us = a->now_us};
-    a->report.state = ARCHIVE_STANDS_BY;
+    archive_enter(a, ARCHIVE_STANDS_BY);
     for (int64_t pause_us = 0; !a->self.term && member_pause(a, pause_us);) {
         const struct archive_standing standing = member_standing(a);
         pause_us = standing.is_ready ? a->settings.lease_us / 3 : a->settings.interval_us / 4;

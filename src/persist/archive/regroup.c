@@ -208,7 +208,7 @@ static bool try_to_commit(struct archive *a)
 {
     const enum archive_state state = a->report.state;
     if (!commit_as_guest(a) && a->report.state != ARCHIVE_FENCED) return false;
-    a->report.state = state;
+    archive_enter(a, state);
     return !a->quits;
 }
 
@@ -270,13 +270,14 @@ static bool await_share(struct archive *a, const struct archive *share)
         if (archive_restorers(a) && !regroup_show_life(a)) return false;
         look_us = a->now_us + a->settings.lease_us / 4;
     }
-    return share->has_restored || share->has_succeeded || archive_fail(a, "%s", share->why);
+    return archive_start(a) != ARCHIVE_START_WAITS || share->job_state == JOB_SUCCEEDED ||
+           archive_fail(a, "%s", share->why);
 }
 
 bool regroup_join(struct archive *a, enum archive_start otherwise)
 {
     const unsigned node = member_standing(a).node;
-    a->report.state = ARCHIVE_LOOKS;
+    archive_enter(a, ARCHIVE_LOOKS);
     if (!a->settings.is_read_only && !gather(a, node)) return false;
     a->timeline = a->stored.cluster.writer_timeline;
     if (!a->settings.is_read_only && a->stored.generation.id) {
@@ -285,7 +286,7 @@ bool regroup_join(struct archive *a, enum archive_start otherwise)
             child_start(a, (struct share_id){a->stored.generation.id, node}, restore_and_write_share);
         if (!a->sharing.share) return archive_fail(a, "out of memory");
         if (!await_share(a, a->sharing.share)) return false;
-        if (a->sharing.share->has_restored) return true;
+        if (archive_start(a) != ARCHIVE_START_WAITS) return true; /* the child has restored its share */
         child_destroy(&a->sharing.share);
     }
     return lead_start_empty(a, otherwise, CONFIG_LOG_NOTICE,

@@ -38,12 +38,11 @@ static void sync_in_background(struct archive *a)
     const int64_t error = task_await_file(&a->imager);
     if (error) a->sync_error = error; /* a later sync would not report it again */
     if (!error && a->opened.is_image) restored_files_note_sync(&a->root->restored, a->sync_bytes);
-    a->is_syncing = false;
 }
 
 static void await_background_sync(struct archive *a)
 {
-    while (a->is_syncing) task_stand_still(&a->main, INT64_MAX);
+    while (a->imager.fiber) task_stand_still(&a->main, INT64_MAX);
 }
 
 bool restore_end_file(struct archive *a)
@@ -76,8 +75,8 @@ bool restore_write(struct archive *a, struct log_name name, uint64_t at, const u
     int64_t result = task_await_file(&a->main);
     if (result < 0) return disk_fails(a, result);
     a->written_bytes = at + len;
-    if (a->written_bytes >= a->sync_bytes + a->settings.object_bytes && !a->is_syncing)
-        a->is_syncing = task_start(&a->imager, sync_in_background);
+    if (a->written_bytes >= a->sync_bytes + a->settings.object_bytes && !a->imager.fiber)
+        task_start(&a->imager, sync_in_background);
     return true;
 }
 
@@ -144,7 +143,6 @@ bool restore_commit(struct archive *a, struct log_name snapshot)
     if (!store_tickets(a) || !lead_store_timeline(a) || !name_image(a, snapshot)) return false;
     a->report.restore_bytes = a->report.restored_bytes;
     a->report.downloaded_bytes = a->report.download_bytes;
-    a->has_restored = true;
     return true;
 }
 

@@ -40,7 +40,7 @@ static bool may_write(struct archive *a)
 {
     char time[MOMENT_TEXT_MAX];
     if (!a->stored.head.image_count || a->settings.takes_over || lead_has_writers_directory(a)) return true;
-    a->report.state = ARCHIVE_FENCED;
+    archive_enter(a, ARCHIVE_FENCED);
     return archive_fail(
         a,
         "the share of node %u was last written (at %s) from another data directory, or from a "
@@ -55,8 +55,9 @@ static bool await_cluster(struct archive *a)
 {
     for (;;) {
         const struct archive_standing standing = member_standing(a);
-        a->awaits_cluster = !standing.is_ready || a->root->stored.head.lineage != standing.lineage;
-        if (!a->awaits_cluster) return true;
+        const bool waits = !standing.is_ready || a->root->stored.head.lineage != standing.lineage;
+        archive_enter_job(a, waits ? JOB_AWAITS_CLUSTER : JOB_RUNS);
+        if (!waits) return true;
         if (!task_sleep(&a->main, a->settings.interval_us)) return false;
     }
 }

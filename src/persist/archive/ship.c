@@ -78,7 +78,7 @@ static bool put_image(struct archive *a)
     while (upload->walk.at < image->bytes) {
         for (object->len = ENVELOPE;
              object->len < a->settings.object_bytes && upload->walk.at < image->bytes;)
-            if (upload->is_given_up ||
+            if (!archive_follows(a) ||
                 add_part(&a->imager, &upload->walk, image->bytes, image->chain, object) != ADDED)
                 return false;
         manifest_data_name(&image->source, image->objects++, name);
@@ -182,9 +182,8 @@ static void end_chain(struct archive *a, uint64_t number, const char *why)
         archive_warn(a);
     }
     task_close(&a->main);
-    a->follows = false;
+    archive_step_chain(a, CHAIN_ON_END);
     a->least = number;
-    a->upload.is_given_up = true;
     while (a->imager.fiber) task_stand_still(&a->main, INT64_MAX);
     a->upload.state = UPLOAD_NONE;
     keep_from(a, LOG_KEEPS_NOTHING);
@@ -204,8 +203,7 @@ static void begin_chain(struct archive *a, const struct log_view *view)
     }
     a->walk = (struct walk){0};
     CHECK(walk_go_to(&a->walk, &first, 0));
-    a->follows = true;
-    a->is_overrun = false;
+    archive_step_chain(a, CHAIN_ON_BEGIN);
     manifest_next_chain(&a->next);
     mark_image(a, view->image);
 }
@@ -216,7 +214,7 @@ static void resume_chain(struct archive *a, const struct log_view *view)
     const struct walk_point *end = &a->next.head.end;
     const struct log_name name = walk_segment(end);
     struct log_block block;
-    if (a->host.standing || a->is_recent_cut || a->is_overrun || !manifest_is_based(&a->next) ||
+    if (a->host.standing || a->is_recent_cut || a->chain == CHAIN_DROPPED || !manifest_is_based(&a->next) ||
         end->run != view->segment.run || end->number > a->found_number ||
         task_open(&a->main, &name, IO_FILE_READ) != 0) {
         end_chain(a, 0, NULL);
@@ -229,7 +227,7 @@ static void resume_chain(struct archive *a, const struct log_view *view)
     }
     a->walk = (struct walk){0};
     walk_resume(&a->walk, end);
-    a->follows = true;
+    archive_step_chain(a, CHAIN_ON_RESUME);
 }
 
 /* ---- the log ---- */
@@ -277,7 +275,7 @@ static void retain(struct archive *a)
 static void update_coverage(struct archive *a)
 {
     struct manifest *next = &a->next;
-    if (!a->covered_number || !a->follows || !manifest_is_based(next)) return;
+    if (!a->covered_number || !archive_follows(a) || !manifest_is_based(next)) return;
     next->cluster.timeline = next->cluster.writer_timeline;
     next->cluster.has_coverage = a->was_up_to_date = true;
     coverage_copy(&next->coverage, &a->coverage);
@@ -287,9 +285,10 @@ static bool commit(struct archive *a)
 {
     struct manifest *next = &a->next;
     struct upload *upload = &a->upload;
-    if (a->follows) next->head.end = a->walk.whole;
-    if (a->follows && a->walk.whole.number > next->head.reached) next->head.reached = a->walk.whole.number;
-    if (a->follows && a->walk.changed_ms) next->head.changed_ms = a->walk.changed_ms;
+    if (archive_follows(a)) next->head.end = a->walk.whole;
+    if (archive_follows(a) && a->walk.whole.number > next->head.reached)
+        next->head.reached = a->walk.whole.number;
+    if (archive_follows(a) && a->walk.changed_ms) next->head.changed_ms = a->walk.changed_ms;
     bool has_image = upload->state == UPLOAD_DONE && next->head.end.number >= upload->image.needs;
     if (has_image) {
         next->images[next->head.image_count++] = upload->image;
@@ -301,13 +300,13 @@ static bool commit(struct archive *a)
     update_coverage(a);
     retain(a);
     /* What a damage has left of the recent parts must not pass for the whole of their chain. */
-    if (is_merge_due(a) && (!a->is_recent_cut || a->follows || next->generation.id) && !merge(a))
+    if (is_merge_due(a) && (!a->is_recent_cut || archive_follows(a) || next->generation.id) && !merge(a))
         return false;
     bool is_news = has_image || memcmp(&next->head, &a->stored.head, sizeof next->head) != 0 ||
                    memcmp(&next->generation, &a->stored.generation, sizeof next->generation) != 0 ||
                    memcmp(&next->share, &a->stored.share, sizeof next->share) != 0;
     if (!(is_news ? lead_commit(a) : lead_keep(a))) return false;
-    if (a->follows && !a->is_overrun && next->head.end.segment) keep_from(a, next->head.end.segment);
+    if (a->chain == CHAIN_FOLLOWS && next->head.end.segment) keep_from(a, next->head.end.segment);
     return true;
 }
 
@@ -334,7 +333,7 @@ static bool take_log(struct archive *a, const struct log_view *view)
     struct walk *walk = &a->walk;
     enum added added = ADDED;
     int64_t began_us = a->now_us;
-    for (uint64_t end = walk->at; added == ADDED && !a->is_overrun;) {
+    for (uint64_t end = walk->at; added == ADDED && a->chain == CHAIN_FOLLOWS;) {
         if (walk->at == end && !find_end(a, view, &end)) break;
         if (walk->at == end) return true;
         if (!a->main.file && task_open(&a->main, &walk->file, IO_FILE_READ) != 0) break;
@@ -350,7 +349,7 @@ static bool take_log(struct archive *a, const struct log_view *view)
         began_us = a->now_us;
     }
     if (added == ADDED_QUITS) return false;
-    if (a->is_overrun)
+    if (a->chain == CHAIN_OVERRUN)
         end_chain(a, 0, NULL);
     else
         end_chain(a, walk->file.number + 1, "A local WAL segment cannot be read");
@@ -377,13 +376,13 @@ static uint64_t await_sync(struct archive *a)
 static bool follow(struct archive *a, const struct log_view *view)
 {
     struct upload *upload = &a->upload;
-    if (a->follows && view->segment.run != a->walk.file.run) end_chain(a, 0, NULL);
+    if (archive_follows(a) && view->segment.run != a->walk.file.run) end_chain(a, 0, NULL);
     if (upload->state == UPLOAD_FAILED && !manifest_is_based(&a->next))
         end_chain(a, upload->image.number + 1,
                   view->image > upload->image.number ? NULL : "A local snapshot cannot be read");
     if (upload->state == UPLOAD_FAILED) upload->state = UPLOAD_NONE;
-    if (!a->follows) begin_chain(a, view);
-    if (!a->follows) return true;
+    if (!archive_follows(a)) begin_chain(a, view);
+    if (!archive_follows(a)) return true;
     if (upload->state == UPLOAD_NONE && is_image_due(a) && !atomic_load(&a->root->stop))
         mark_image(a, a->walk.file.number + 1);
     if (upload->state == UPLOAD_AWAITS_IMAGE) begin_upload(a, view);
@@ -443,7 +442,8 @@ static bool is_no_longer_whole(const struct archive *a)
  * if it still serves all partitions after the view is that certain to contain no DROP record. */
 static bool view_as_member(struct archive *a, const struct archive_standing *standing, struct log_view *view)
 {
-    if (!standing->is_ready || !member_standing(a).serves_all || (standing->has_factor && !a->follows)) {
+    if (!standing->is_ready || !member_standing(a).serves_all ||
+        (standing->has_factor && !archive_follows(a))) {
         view->number = 0;
         return true;
     }
@@ -484,7 +484,7 @@ static bool ship_round(struct archive *a, bool *is_first)
     *is_first &= !view.number;
     if (MUTANT(covered_too_early) && manifest_is_based(&a->stored)) report->covered_epoch = epoch;
     if (!check_bucket(a) || (view.number && !follow(a, &view)) || !commit(a)) return false;
-    a->is_shipped = view.number && epoch && a->follows && manifest_is_based(&a->stored);
+    a->is_shipped = view.number && epoch && archive_follows(a) && manifest_is_based(&a->stored);
     if (a->is_shipped) {
         report->covered_us = began_us;
         report->covered_ms = began_ms;
@@ -501,8 +501,9 @@ static bool ship_rounds(struct archive *a)
         const bool has_to_end = is_no_longer_whole(a);
         if (!ship_round(a, &is_first)) return false;
         if (has_to_end) return true;
-        bool awaits_base = a->follows && !manifest_is_based(&a->stored) && a->upload.state != UPLOAD_FAILED;
-        if (a->is_overrun && !a->follows && is_last && !was_overrun) {
+        bool awaits_base =
+            archive_follows(a) && !manifest_is_based(&a->stored) && a->upload.state != UPLOAD_FAILED;
+        if (a->chain == CHAIN_DROPPED && is_last && !was_overrun) {
             was_overrun = true; /* there is no next interval for the new chain */
             continue;
         }
@@ -516,7 +517,7 @@ static bool ship_rounds(struct archive *a)
 
 void ship_begin(struct archive *a)
 {
-    a->report.state = ARCHIVE_SHIPS;
+    archive_enter(a, ARCHIVE_SHIPS);
     a->merged_us = a->checked_us = a->aged_us = a->now_us;
     a->covered_number = 0;
 }
@@ -587,6 +588,6 @@ void ship_watch(struct archive *a)
                 "new snapshot, and the archive will have a gap",
                 (double)report->held_bytes / 1e6,
                 is_much ? "the backlog exceeds archive-backlog-size" : "the disk is nearly full");
-    a->is_overrun = true;
+    archive_step_chain(a, CHAIN_ON_OVERRUN);
     keep_from(a, LOG_KEEPS_NOTHING);
 }

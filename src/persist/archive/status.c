@@ -14,7 +14,7 @@
 
 void status_begin_restore(struct archive *a)
 {
-    a->report.state = ARCHIVE_RESTORES;
+    archive_enter(a, ARCHIVE_RESTORES);
     a->report.restores_us = a->now_us;
     a->fetch.received_bytes = a->recent.len; /* the end of the WAL came with the manifests */
     a->progress_us = a->now_us;
