@@ -14,8 +14,6 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
 import radosgw  # noqa: E402
-import suite_paths  # noqa: E402, F401
-import s3_test  # noqa: E402
 import server as servers  # noqa: E402
 
 RATE = 5000  # requests a second
@@ -29,8 +27,8 @@ def measure(rounds: int, is_long: bool) -> list[tuple[float, float]]:
                '--archive-image-after', '2mb']
     with servers.Server(shards=1, args=wal + archive, env=gateway.env) as node, \
             servers.Server(shards=1, args=wal) as twin, \
-            s3_test.load_on(node, RATE) as with_us, s3_test.load_on(twin, RATE) as without_us:
-        s3_test.play_outages(gateway, [node, twin], rounds, is_long)
+            radosgw.load_on(node, RATE) as with_us, radosgw.load_on(twin, RATE) as without_us:
+        radosgw.play_outages(gateway, [node, twin], rounds, is_long)
     return list(zip(with_us, without_us))
 
 

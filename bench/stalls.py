@@ -5,8 +5,8 @@
 
 Each line has a figure and its goal; the status is 1 if a goal is missed. Run it on a quiet machine: the time in which
 a thread waits for a CPU is subtracted (pinger.py), but that correction is not exact. --scale multiplies the numbers of
-keys and elements. That these jobs give the right results is checked by the suites in test/blackbox, whose helpers
-are used here.
+keys and elements. That these jobs give the right results is checked by the suites in test/blackbox. Both take
+them from test/support/heavy.py.
 """
 import argparse
 import contextlib
@@ -19,14 +19,10 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
-import suite_paths  # noqa: E402, F401
-import expiry_test  # noqa: E402
-import fairness_test  # noqa: E402
-import lazyfree_test  # noqa: E402
-import prometheus_test  # noqa: E402
+import heavy  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
-from concurrency_test import Crowd  # noqa: E402
+from crowd import Crowd  # noqa: E402
 from harness import wait_until  # noqa: E402
 from pinger import Pinger  # noqa: E402
 
@@ -66,7 +62,7 @@ def expiry(bench: Bench) -> Figures:
     for shards in 1, 2:
         server = bench.start(shards=shards)
         c = server.conn()
-        expiry_test.load_due_keys(c, keys)
+        heavy.load_due_keys(c, keys)
         quiet_ms = watch(server, lambda: time.sleep(0.5)).worst_ms()
         with Pinger(server, ('GET', 'probe')) as pinger:
             began = time.monotonic()
@@ -85,11 +81,11 @@ def large_values(bench: Bench) -> Figures:
 
     def worst_ms(adds: bytes, form: list[bytes], count: int, command: list[Any]) -> float:
         c('FLUSHALL')
-        lazyfree_test.fill(c, adds, b'big', count, form)
+        heavy.fill(c, adds, b'big', count, form)
         with Pinger(server) as pinger:
             c(*command)
             c('TYPE', 'big')
-            wait_until(lambda: lazyfree_test.info(c, 'memory', b'lazyfree_pending_objects') == 0, 60, 'it is freed')
+            wait_until(lambda: heavy.info(c, 'memory', b'lazyfree_pending_objects') == 0, 60, 'it is freed')
         return pinger.worst_ms()
 
     count = bench.scaled(2000000)
@@ -100,7 +96,7 @@ def large_values(bench: Bench) -> Figures:
             ('SET over a hash', b'HSET', [b'field:%011d', b'%d'], ['SET', 'big', 'small'])):
         yield '%s, %d elements: worst PING' % (name, count), worst_ms(adds, form, count, command), 'ms', 40
     count = bench.scaled(300000)
-    for name, adds, form, command, _, _ in lazyfree_test.operations(count):
+    for name, adds, form, command, _, _ in heavy.operations(count):
         yield '%s, %d elements: worst PING' % (name, count), worst_ms(adds, form, count, command), 'ms', 10
 
 
@@ -119,12 +115,12 @@ def reshard(bench: Bench) -> Figures:
 
 def fairness(bench: Bench) -> Figures:
     """Commands that need every partition, against busy clients that need one."""
-    for name, load, command in (('DBSIZE beside 50 clients on hot keys', fairness_test.HOT_KEYS, ['DBSIZE']),
-                                ('GET beside transactions', fairness_test.TRANSACTIONS, ['GET', 'single'])):
+    for name, load, command in (('DBSIZE beside 50 clients on hot keys', heavy.HOT_KEYS, ['DBSIZE']),
+                                ('GET beside transactions', heavy.TRANSACTIONS, ['GET', 'single'])):
         server = bench.start(shards=4)
         server.conn()('MSET', 'a', '1', 'single', '1')
         crowd = Crowd(server)
-        crowd.add('busy', fairness_test.keep_busy, server, *load)
+        crowd.add('busy', heavy.keep_busy, server, *load)
         with Pinger(server, command) as pinger:
             crowd.run(3)
         yield name + ': worst', pinger.worst_ms(), 'ms', 1000
@@ -161,9 +157,9 @@ def monitoring(bench: Bench) -> Figures:
     server, keys = web.start(bench), bench.scaled(100000)
     c = server.conn(timeout=600)
     c('DEBUG', 'POPULATE', keys)
-    prometheus_test.call_every_command(server)
+    heavy.call_every_command(server)
     took_ms = []
-    with subprocess.Popen(prometheus_test.usual_load(server, keys) + ['-l'], stdout=subprocess.DEVNULL) as load:
+    with subprocess.Popen(heavy.usual_load(server, keys) + ['-l'], stdout=subprocess.DEVNULL) as load:
         try:
             for _ in range(20):
                 time.sleep(1)       # so that the text is written anew

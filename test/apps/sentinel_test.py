@@ -11,10 +11,10 @@ import sys
 from unittest import mock
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path[:0] = [os.path.join(HERE, '..', 'support'), os.path.join(HERE, '..', 'clients')]
+sys.path.insert(0, os.path.join(HERE, '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
-from node_test import install  # noqa: E402
+from npm import install  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 

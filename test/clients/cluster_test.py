@@ -13,10 +13,11 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
-import node_test  # noqa: E402
+import npm  # noqa: E402
 import redis  # noqa: E402
 import server as servers  # noqa: E402
-from slots import SlotCluster  # noqa: E402
+from placement import wait_placed  # noqa: E402
+from slots import slotted, wait_agreed  # noqa: E402
 
 KEYS = ['key%d' % i for i in range(60)]
 NODE_CLIENTS = ('ioredis', 'node-redis 5', 'node-redis 6', 'glide')
@@ -89,7 +90,7 @@ class NodeClient:
 
 @contextlib.contextmanager
 def libraries(port):
-    node_test.install(os.path.join(HERE, 'node'), INSTALLED)
+    npm.install(os.path.join(HERE, 'node'), INSTALLED)
     with contextlib.ExitStack() as stack:
         others = [stack.enter_context(contextlib.closing(NodeClient(name, port))) for name in NODE_CLIENTS]
         yield [RedisPy(port), *others]
@@ -157,8 +158,8 @@ def one_node(t):
 
 @suite.test
 def three_nodes_of_which_one_dies(t):
-    with SlotCluster(t, 3, 2) as cluster:
-        cluster.wait_agreed()
+    with slotted(t, 3, 2) as cluster:
+        wait_agreed(cluster)
         with libraries(cluster.nodes[1].port) as clients:
             for client in clients:
                 exercise(client)
@@ -176,26 +177,26 @@ def three_nodes_of_which_one_dies(t):
                     wait_until(lambda: cluster.nodes[2].info()['blocked_clients'] == str(len(clients)), 10,
                                'each client has a write in flight to node 2')
                 finally:
-                    cluster.kill(2)
+                    cluster.lose(2)
                 for write in writes:
                     write.result()
             for client in clients:
                 equal(eventually(client, 'read', keys_of(client)), ['during', 'before'] * (len(KEYS) // 2), client.name)
-        cluster.wait_agreed()
+        wait_agreed(cluster)
         check_tools(cluster)
 
 
 @suite.test
 def clients_follow_moved_partitions(t):
-    with SlotCluster(t, 3, 1) as cluster:
-        cluster.wait_agreed()
+    with slotted(t, 3, 1) as cluster:
+        wait_agreed(cluster)
         check_tools(cluster)
         with libraries(cluster.nodes[1].port) as clients:
             for client in clients:
                 client('write', keys_of(client), 'before')
             cluster.call(3, 'CLUSTER', 'DRAIN')
             wait_until(lambda: cluster.info(3)['cluster_partitions_held'] == '0', 60, 'node 3 is drained')
-            cluster.wait_placed(1)
+            wait_placed(cluster, 1)
             before = redirects(cluster)
             for client in clients:
                 equal(client('read', keys_of(client)), ['before'] * len(KEYS), client.name)

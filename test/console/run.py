@@ -29,7 +29,7 @@ import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from slots import SlotCluster  # noqa: E402
+from slots import slotted, wait_agreed  # noqa: E402
 
 OUT = os.path.join(servers.ROOT, 'build', 'console-test')
 IS_FULL = os.environ.get('WEFT_CONSOLE') == 'full'
@@ -134,28 +134,19 @@ def over_tls(t):
 
 
 def three_nodes(t):
-    ports = {n: servers.free_port() for n in (1, 2, 3)}
-
-    class Watched(Cluster):
-        def add(self, n, *args, **how):
-            return super().add(n, '--http-port', ports[n], *args, **how)
-
-    with Watched(t, 3) as cluster, shop(cluster.nodes[2]):
-        cluster.nodes[1].http_port = ports[1]
+    with Cluster(t, 3, http=True) as cluster, shop(cluster.nodes[2]):
         browse('views types cluster', cluster.nodes[1], other=cluster.nodes[2].port, third=cluster.nodes[3].pid,
                link=cluster.links[2])
         cluster.nodes[3].kill()
 
 
 def four_nodes_in_two_zones(t):
-    ports = {n: servers.free_port() for n in (1, 2, 3, 4)}
-    with SlotCluster(t, 4, 2, each=lambda n: ['--http-port', ports[n], '--cluster-zone', 'ba'[n % 2]]) as cluster:
-        cluster.wait_agreed()
+    with slotted(t, 4, 2, http=True, each=lambda n: ['--cluster-zone', 'ba'[n % 2]]) as cluster:
+        wait_agreed(cluster)
         subprocess.run(['redis-cli', '-c', '-p', str(cluster.nodes[1].port)], check=True, stdout=subprocess.DEVNULL,
                        input=b''.join(b'SET key%d value%d\n' % (i, i) for i in range(40)))
         cluster.wait_stable()
-        cluster.nodes[1].http_port = ports[1]
-        browse('placement', cluster.nodes[1], second=ports[2], third=cluster.nodes[3].pid,
+        browse('placement', cluster.nodes[1], second=cluster.nodes[2].http_port, third=cluster.nodes[3].pid,
                fourth=cluster.nodes[4].port)
         cluster.nodes[3].kill()
 

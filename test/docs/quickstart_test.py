@@ -15,9 +15,9 @@ import sys
 import time
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path += [os.path.join(TESTS, name) for name in ('', 'support', 'clients', 'kubernetes', 'tcl')]
+sys.path += [os.path.join(TESTS, name) for name in ('', 'support', 'kubernetes', 'tcl')]
 import manual  # noqa: E402
-import node_test  # noqa: E402
+import npm  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 import suite as redis_source  # noqa: E402
@@ -356,7 +356,7 @@ def security_tls(t, reader, certificates, start, cli, python):
 @follows('docs/clients.md', 'import redis', 'const Redis', 'Sidekiq', 'redisContext')
 def clients_by_language(t, reader, python, javascript, ruby, c):
     modules, hiredis = os.path.join(manual.ROOT, 'build', 'client-node'), redis_source.hiredis()
-    node_test.install(os.path.join(node_test.HERE, 'node'), modules)
+    npm.install(os.path.join(TESTS, 'clients', 'node'), modules)
     reader.env['NODE_PATH'] = modules + '/node_modules'
     reader.write('client.py', reader.localize(python.text))
     reader.write('client.js', reader.localize(javascript.text))

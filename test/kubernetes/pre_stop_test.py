@@ -15,8 +15,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(
 import server as servers  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from placement_test import KEYS, fill, local_keys, set_factor, wait_placed  # noqa: E402
+from placement import KEYS, fill, local_keys, set_factor, wait_placed  # noqa: E402
 
 PASSWORD = 'a "quoted" pass word'
 suite = Suite('the preStop hook')

@@ -13,12 +13,12 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 import images  # noqa: E402
 import sandbox  # noqa: E402
+from cluster import number  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
 from installation import SERVICE, Clients, Installation  # noqa: E402
 from machine import Machine, fetch_programs  # noqa: E402
 from manifests import container_of, render  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from placement_test import local_keys, number, wait_placed  # noqa: E402
+from placement import local_keys, wait_placed  # noqa: E402
 
 # Pods 4 and 5 differ, so some partitions have no other holder. Only a drain saves those when both are removed.
 ZONES = {1: 'zone-a', 2: 'zone-b', 3: 'zone-c', 4: 'zone-a', 5: 'zone-b'}

@@ -4,19 +4,10 @@ import re
 import tempfile
 
 import stored  # noqa: F401 (it puts test/support on the path)
-import server as servers
 import web
 from cluster import Cluster
 from harness import wait_until
 from homes import wait_voters
-
-
-class ClusterWithHttp(Cluster):
-    def add(self, node, *args, **how):
-        port = servers.free_port()
-        server = super().add(node, '--http-port', port, *args, **how)
-        server.http_port = port
-        return server
 
 
 @contextlib.contextmanager
@@ -24,7 +15,7 @@ def deployment(t):
     """Servers for which nearly every field and metric applies: two members with an archive, and a replica."""
     with tempfile.TemporaryDirectory() as bucket:
         args = ['--shards', 2, '--appendonly', 'yes', '--maxmemory', '1gb', '--archive-url', 'file://' + bucket]
-        with ClusterWithHttp(t, 2, args) as cluster:
+        with Cluster(t, 2, args, http=True) as cluster:
             member = cluster.nodes[1]
             replica = web.start(t, '--replicaof', '127.0.0.1', member.port, shards=2)
             with member.conn() as c:
@@ -43,7 +34,7 @@ def deployment_with_a_factor(t):
         args = ['--shards', 2, '--appendonly', 'yes', '--save-rdb', 'yes', '--archive-url', 'file://' + bucket,
                 '--archive-lease', '1s', '--archive-interval', '200ms', '--cluster-replication-factor', 1,
                 '--cluster-home-keys', 'home:*', '--cluster-zone', 'zone', '--availability-zone', 'zone']
-        with ClusterWithHttp(t, 3, args, first=2) as cluster:
+        with Cluster(t, 3, args, first=2, http=True) as cluster:
             cluster.add(3, '--cluster-witness', 'yes')
             cluster.wait_linked()
             wait_voters(cluster)

@@ -18,26 +18,19 @@ import history
 import names
 import stored
 import server as servers
-import suite_paths  # noqa: E402, F401
-from archive_shares_test import archived
-from cluster import Cluster
+from archives import archived
+from cluster import Cluster, config_file
 from harness import Suite, true, wait_until
-from home_moves_test import change
-from placement_test import set_factor, wait_placed
+from homes import change
+from placement import set_factor, wait_placed
+from queries import play
 from releases import server_of_commit
-from shared_config_test import Configured
 
 suite = Suite('record the fixtures of a release')
 CREATE, CHANGE = history.CREATE + history.CREATE_NEWER, history.CHANGE + history.CHANGE_NEWER
 # A member's files have its peers' addresses. Nothing listens on this one, so a test finds its peers by its seeds.
 UNUSED_ADDRESS = ['--cluster-announce-ip', '127.0.2.1']
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
-
-
-def play(server, commands):
-    with server.conn() as c:
-        for command in commands:
-            c(*command)
 
 
 def write_expected(name, lines):
@@ -147,7 +140,7 @@ def cluster_with_a_factor(t):
         os.mkdir(directory + '/bucket')
         archive = ['--archive-url', f'file://{directory}/bucket', '--archive-lease', '1s',
                    '--archive-interval', '200ms']
-        with Configured(t, 3, DURABLE + UNUSED_ADDRESS + archive + ['--shards', 2]) as members:
+        with Cluster(t, 3, DURABLE + UNUSED_ADDRESS + archive + ['--shards', 2], prepare=config_file()) as members:
             one = members.nodes[1]
             play(one, history.CREATE_SMALL + history.CREATE_NEWER + history.CHANGE)
             members.wait_equal()

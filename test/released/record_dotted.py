@@ -8,12 +8,13 @@ import os
 
 import history
 import stored
-import suite_paths  # noqa: E402, F401
-from archive_shares_test import archived, new_bucket, new_cluster, wait_placed
+from archives import archived, new_bucket, new_cluster
 from cluster import Cluster
 from harness import Suite, wait_until
 from homes import homed, others, wait_home
-from record import DURABLE, pack, play, save, write_expected
+from placement import wait_placed
+from queries import play
+from record import DURABLE, pack, save, write_expected
 
 suite = Suite('record the fixture of dotted records')
 NAME = 'version-3/member'

@@ -5,9 +5,9 @@
 """
 import stored  # noqa: F401 (it finds the black-box modules)
 from harness import Suite
-import suite_paths  # noqa: E402, F401
-from libraries_test import call, load
+from queries import call
 from record import DURABLE, pack, save
+from samples import load
 
 suite = Suite('record the fixture of source records')
 

@@ -10,13 +10,10 @@ import tempfile
 
 import stored
 import server as servers
-from cluster import Cluster
+from cluster import Cluster, member_args, restart_all
 from harness import Suite, equal, wait_until
-import suite_paths  # noqa: E402, F401
-from home_moves_test import wait_patterns
-from homes import wait_voters
-from placement_test import wait_placed
-from restart_test import restart_all
+from homes import wait_patterns, wait_voters
+from placement import wait_placed
 
 suite = Suite('data of releases')
 DURABLE = ['--appendonly', 'yes']
@@ -34,18 +31,13 @@ def archives():
               for fixture in stored.having('node-archive') + stored.having('factor-archive'))]
 
 
-class Restarted(Cluster):
+def restarted(t, size, prefix):
     """Node N starts with the files of the fixture PREFIX-N, and with PREFIX.conf if there is one."""
-
-    def __init__(self, t, size, prefix):
-        self.prefix = prefix
-        super().__init__(t, size, DURABLE + ['--shards', 2])
-
-    def add(self, node, *args, **how):
-        config = pathlib.Path(stored.HERE, self.prefix + '.conf')
-        s = super().add(node, *args, start=False, config=str(config) if config.exists() else None, **how)
-        stored.unpack(f'{self.prefix}-{node}', s.dir)
-        return s.start()
+    def prepare(node, s):
+        config = pathlib.Path(stored.HERE, prefix + '.conf')
+        s.config = str(config) if config.exists() else None
+        stored.unpack(f'{prefix}-{node}', s.dir)
+    return Cluster(t, size, DURABLE + ['--shards', 2], prepare=prepare)
 
 
 def start_on(t, fixture, args, shards):
@@ -147,8 +139,7 @@ def archives_are_verified(t):
 def dotted_files_open_with_and_without_a_cluster(t):
     """Written by record_dotted.py, not by a release."""
     name, port = 'version-3/member', servers.free_port()
-    for flags in ([], ['--cluster-node-id', 2, '--cluster-port', port, '--cluster-seeds', f'127.0.0.1:{port}',
-                       '--cluster-secret', 'shared', '--cluster-start-wait-ms', 0]):
+    for flags in ([], [*member_args(2, port, [port], bind=None), '--cluster-start-wait-ms', 0]):
         assert_keeps(start_on(t, name, DURABLE + flags, 3), name)
 
 
@@ -157,7 +148,7 @@ def home_keys_open_with_and_without_a_cluster(t):
     """Written by record_dotted.py, not by a release."""
     name, port = 'version-3/home', servers.free_port()
     assert_keeps(start_on(t, name, DURABLE, 3), name)
-    s = t.start(DURABLE + ['--cluster-node-id', 9, '--cluster-port', port, '--cluster-secret', 'shared',
+    s = t.start(DURABLE + [*member_args(9, port, bind=None),
                            '--cluster-home-keys', '*', '--cluster-start-wait-ms', 0], shards=2, start=False)
     os.remove(stored.unpack(name, s.dir) + '/weft-data/members')
     s.start()
@@ -178,8 +169,7 @@ def a_member_starts_alone(t):
     for number in (1, 2):
         for fixture in stored.having(f'member-{number}'):
             port = servers.free_port()
-            flags = ['--cluster-node-id', number, '--cluster-port', port, '--cluster-seeds', f'127.0.0.1:{port}',
-                     '--cluster-secret', 'shared']
+            flags = member_args(number, port, [port], bind=None)
             if not fixture.startswith('0.1.0/'):  # its files name the other member
                 flags += ['--cluster-start-wait-ms', 0]
             stored.assert_holds(start_on(t, fixture, DURABLE + flags, 2), fixture)
@@ -190,7 +180,7 @@ def members_merge_what_only_their_own_wal_has(t):
     for fixture in stored.having('member-1'):
         converts = fixture.startswith('0.1.0/')
         for _ in range(5 if converts else 1):  # how the second member learns that the first has converted varies
-            with Restarted(t, 2, beside(fixture, 'member')) as cluster:
+            with restarted(t, 2, beside(fixture, 'member')) as cluster:
                 if converts:
                     wait_until(lambda: any(int(cluster.info(n)['cluster_returned_changes']) for n in (1, 2)), 20,
                                'the rejoin')
@@ -205,7 +195,7 @@ def members_keep_their_factor_and_home_keys(t):
     """Their configuration is what the release's CONFIG REWRITE wrote before both settings changed again."""
     for fixture in stored.having('factor-1'):
         name = beside(fixture, 'factor')
-        with Restarted(t, 3, name) as cluster:
+        with restarted(t, 3, name) as cluster:
             for start in 'first', 'second':
                 if start == 'second':
                     restart_all(cluster, in_order=True)

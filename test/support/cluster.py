@@ -6,8 +6,13 @@
             writers.wait(100)
             cluster.network.heal()
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
+
+homed() in homes.py, placed() in placement.py and slotted() in slots.py start a Cluster with one feature, and wait until
+that is ready. A test of how members start or meet uses start_member() or member_args().
 """
 import concurrent.futures
+import os
+import pathlib
 import random
 import time
 
@@ -16,6 +21,8 @@ from relay import Network
 import resp
 from resp import plain
 import server as servers
+
+QUICK = ['--cluster-start-wait-ms', 500]
 
 
 def groups_of(c, key):
@@ -38,28 +45,99 @@ def at_once(function, nodes):
         list(pool.map(function, nodes))
 
 
-class Cluster:
-    """`size` nodes, of which the `first` ones start, behind a network of their own."""
+def member_args(node, port=None, seeds=(), secret='shared', bind='127.0.0.1'):
+    """The options that make a server a member. `port` is its cluster port. A seed is an address, or a loopback port."""
+    addresses = ','.join(seed if isinstance(seed, str) else '127.0.0.1:%d' % seed for seed in seeds)
+    return ['--cluster-node-id', node, '--cluster-port', port or servers.free_port(), '--cluster-secret', secret,
+            *(['--cluster-seeds', addresses] if addresses else []), *(['--bind', bind] if bind else [])]
 
-    def __init__(self, t, size, args=(), first=None, network=Network, binary=None):
+
+def direct_members(size, **how):
+    """{node: options} for members that are each other's seeds, with no relay between them."""
+    ports = [servers.free_port() for _ in range(size)]
+    return {node: member_args(node, port, ports, **how) for node, port in enumerate(ports, 1)}
+
+
+def start_member(t, node, *args, port=None, seeds=(), **how):
+    """One member outside a Cluster, with no relay between it and its seeds. The server has `cluster_port`."""
+    port = port or servers.free_port()
+    s = t.start([*member_args(node, port, seeds), *args], **how)
+    s.cluster_port = port
+    return s
+
+
+def config_file(text=''):
+    """For Cluster's `prepare`: gives each node its own configuration file with this text."""
+    def prepare(node, server):
+        server.config = os.path.join(server.dir, 'weft.conf')
+        pathlib.Path(server.config).write_text(text)
+    return prepare
+
+
+class Cluster:
+    """`size` nodes, of which the `first` ones start, behind a network of their own.
+
+    args, env              options and environment variables of every node
+    each(node)             returns further options of one node
+    http                   gives each server an `http_port`
+    prepare(node, server)  runs before a node's first start, for example to put files in its directory
+    awaits_links           False: waits only until the nodes serve
+    """
+
+    def __init__(self, t, size, args=(), first=None, network=Network, binary=None, *, env=None, each=lambda node: (),
+                 http=False, prepare=None, awaits_links=True):
         self.t, self.args, self.binary = t, list(args), binary or t.options.server
+        self.env, self.each, self.http, self.prepare = env, each, http, prepare
         self.links = {node: servers.free_port() for node in range(1, size + 1)}
         self.network = network(self.links)
         self.nodes = {}
         self.first = range(1, (first or size) + 1)
         at_once(self.add, self.first)
         self.nodes = dict(sorted(self.nodes.items()))   # they were added in the order in which they came up
-        self.wait_linked()
+        if awaits_links:
+            self.wait_linked()
+        else:
+            self.wait_joined()
 
-    def add(self, node, *args, **how):
-        seeds = ','.join(map(self.network.address, sorted({*self.first, node})))
+    @classmethod
+    def of(cls, *members):
+        """For querying servers that already run, with the IDs 1, 2 and so on. It has no network and cannot add()."""
+        cluster = cls.__new__(cls)
+        cluster.nodes = dict(enumerate(members, 1))
+        return cluster
+
+    def add(self, node, *args, start=True, **how):
+        seeds = map(self.network.address, sorted({*self.first, node}))
         place = self.network.place(node)
-        self.nodes[node] = self.t.start(**place, **how, binary=self.binary, args=[
-            *([] if 'host' in place else ['--bind', '127.0.0.1']),
-            '--cluster-node-id', node, '--cluster-port', self.links[node], '--cluster-seeds', seeds,
-            '--cluster-announce-bus-port', self.network.port(node), '--cluster-secret', 'shared',
-            '--protected-mode', 'no', *self.args, *args])
-        return self.nodes[node]
+        s = self.t.start(**{'env': self.env, **place, **how}, binary=self.binary, start=False, args=[
+            *member_args(node, self.links[node], seeds, bind=None if 'host' in place else '127.0.0.1'),
+            '--cluster-announce-bus-port', self.network.port(node), '--protected-mode', 'no',
+            *self.args, *self.each(node), *args])
+        if self.http:
+            s.http_port = servers.free_port()
+            s.args += ['--http-port', str(s.http_port)]
+        if self.prepare:
+            self.prepare(node, s)
+        self.nodes[node] = s.start() if start else s
+        return s
+
+    def lose(self, node):
+        """Kills the node and removes it from `nodes`."""
+        self.nodes.pop(node).kill()
+
+    def restart(self, *nodes):
+        """A rolling restart of these nodes, by default of all."""
+        for node in nodes or self.nodes:
+            self.nodes[node].restart()
+            self.wait_linked()
+
+    def call(self, node, *words):
+        with self.nodes[node].conn() as c:
+            return c(*words)
+
+    def rewrite(self, *nodes):
+        for node in nodes or self.nodes:
+            self.call(node, 'CONFIG', 'REWRITE')
 
     def wait_joined(self, seconds=60):
         for node, s in sorted(self.nodes.items()):
@@ -198,14 +276,39 @@ def random_write(rng):
     ])
 
 
-class Writers:
+class NodeThreads:
+    """During a `with` block, runs a subclass's _run(node) in a thread for each node. It loops while `running`."""
+
+    def __init__(self, cluster):
+        self.cluster, self.running = cluster, True
+        self._nodes = list(cluster.nodes)
+
+    def raise_failure(self):
+        for thread in self._threads:
+            if thread.done():
+                thread.result()
+
+    def __enter__(self):
+        self._pool = concurrent.futures.ThreadPoolExecutor(len(self._nodes))
+        self._threads = [self._pool.submit(self._run, node) for node in self._nodes]
+        return self
+
+    def __exit__(self, kind, *_):
+        self.running = False
+        self._pool.shutdown()
+        for thread in () if kind else self._threads:
+            thread.result()
+
+
+class Writers(NodeThreads):
     """A thread for each node that writes until the end of the block. `sum` is how many increments of the key `counter`
     were answered; there is one for each random write."""
     BATCH = 16
     PAUSE_S = 0.04  # between batches; wait() shortens it
 
     def __init__(self, cluster, seed=1):
-        self.cluster, self.seed, self.running = cluster, seed, True
+        super().__init__(cluster)
+        self.seed = seed
         self._written = dict.fromkeys(cluster.nodes, 0)
         self._wanted, self._counted = dict(self._written), dict(self._written)
 
@@ -216,14 +319,12 @@ class Writers:
     def wait(self, count):
         """Until each node has answered so many more writes."""
         def are_done():
-            for thread in self._threads:
-                if thread.done():
-                    thread.result()
+            self.raise_failure()
             return all(self._written[node] >= wanted for node, wanted in self._wanted.items())
         self._wanted = {node: written + count for node, written in self._written.items()}
         wait_until(are_done, 120, 'each node has answered %d writes' % count)
 
-    def _write(self, node):
+    def _run(self, node):
         rng = random.Random(self.seed * 100 + node)
         with self.cluster.nodes[node].conn() as c:
             while self.running:
@@ -232,13 +333,28 @@ class Writers:
                 self._written[node] += self.BATCH
                 time.sleep(0.001 if self._written[node] < self._wanted[node] else self.PAUSE_S)
 
-    def __enter__(self):
-        self._pool = concurrent.futures.ThreadPoolExecutor(len(self._written))
-        self._threads = [self._pool.submit(self._write, node) for node in self._written]
-        return self
 
-    def __exit__(self, kind, *_):
-        self.running = False
-        self._pool.shutdown()
-        for thread in () if kind else self._threads:
-            thread.result()
+def number(cluster, node, field):
+    return int(cluster.info(node)['cluster_' + field])
+
+
+def end(server, in_order):
+    if in_order and server.process:
+        server.process.terminate()
+        server.process.wait()
+    server.kill()
+
+
+def heal(cluster):
+    """What the network still holds of nodes that have ended is lost."""
+    ended = [node for node, server in cluster.nodes.items() if not server.alive()]
+    wait_until(lambda: not any(map(cluster.network.holds_bytes_of, ended)), 60, 'their connections are closed', 0.005)
+    cluster.network.heal()
+
+
+def restart_all(cluster, in_order=False):
+    for server in cluster.nodes.values():
+        end(server, in_order)
+    heal(cluster)
+    at_once(lambda server: server.start(), cluster.nodes.values())
+    cluster.wait_linked()

@@ -5,12 +5,11 @@
 """
 import contextlib
 
-from cluster import Cluster, at_once
-from harness import wait_until
+from cluster import Cluster, at_once, direct_members
+from harness import equal, wait_until
+from queries import OK
 import resp
 import server as servers
-
-OK = ('+', b'OK')
 
 
 def running(cluster):
@@ -64,14 +63,9 @@ class Follower(servers.Server):
     """For suites that take one server: a node that is not the home, of three whose keys are all home keys."""
 
     def __init__(self, binary, shards=None, args=()):
-        ports = {node: servers.free_port() for node in (1, 2, 3)}
-        seeds = ','.join('127.0.0.1:%d' % port for port in ports.values())
-
-        def words(node):
-            return ['--bind', '127.0.0.1', '--cluster-node-id', node, '--cluster-port', ports[node], '--cluster-seeds',
-                    seeds, '--cluster-secret', 'shared', '--cluster-home-keys', '*', *args]
-        super().__init__(binary, shards, words(3), start=False)
-        self.peers = [servers.Server(binary, shards, words(node), start=False) for node in (1, 2)]
+        words = {node: [*member, '--cluster-home-keys', '*', *args] for node, member in direct_members(3).items()}
+        super().__init__(binary, shards, words[3], start=False)
+        self.peers = [servers.Server(binary, shards, words[node], start=False) for node in (1, 2)]
         at_once(servers.Server.start, [self, *self.peers])
         wait_until(self._follows, 60, 'another node is the home, and all vote', 0.05)
 
@@ -96,3 +90,14 @@ class Follower(servers.Server):
         super().kill()
         for s in self.peers:
             s.kill()
+
+
+def wait_patterns(cluster, text):
+    def are_in_force(info):
+        return (info['cluster_home_keys'], info['cluster_home_keys_moving']) == (text, '0')
+    wait_until(lambda: all(are_in_force(cluster.info(node)) for node in running(cluster)), 60, '%r is in force' % text)
+
+
+def change(cluster, node, text):
+    equal(cluster.nodes[node].conn().call('CONFIG', 'SET', 'cluster-home-keys', text), OK)
+    wait_patterns(cluster, text)

@@ -5,18 +5,24 @@
 
 All its state is in a private folder, and it ends with the test program. `durable`: the OSD has its data on the disk and
 may be killed; else in memory, up to `memory_bytes`."""
+import contextlib
 import datetime
 import glob
 import hashlib
 import hmac
 import http.client
+import json
 import os
+import random
 import shutil
+import signal
 import subprocess
 import tempfile
+import threading
+import time
 import uuid
 
-from harness import Skip, wait_until
+from harness import Skip, true, wait_until
 import server as servers
 
 KEY, SECRET, KMS_KEY = 'weft-test', 'of/this+test', 'key-1'
@@ -89,6 +95,7 @@ rgw_crypt_s3_kms_backend = testing
 rgw_crypt_s3_kms_encryption_keys = {kms}
 '''
 DAEMONS = {'mon': ['ceph-mon', '-i', 'a'], 'osd': ['ceph-osd', '-i', '0'], 'rgw': ['radosgw', '-n', 'client.rgw']}
+BENCH = os.path.join(servers.ROOT, 'build', 'weft-bench')
 
 
 class Gateway:
@@ -191,3 +198,56 @@ class Gateway:
         status, _, body = self.ask('PUT', '/' + name)
         assert status == 200, body
         return 's3://%s/%s?endpoint=%s://127.0.0.1:%d' % (name, prefix, 'https' if tls else 'http', self.port + tls)
+
+
+def outages(g, rng, await_more, is_long):
+    """Each in turn."""
+    def killed(*names):
+        g.kill(*names)
+        await_more('failed_requests')
+        g.start(*names)
+
+    def stopped(name, seconds):
+        g.daemons[name].send_signal(signal.SIGSTOP)
+        time.sleep(seconds)
+        g.daemons[name].send_signal(signal.SIGCONT)
+    yield lambda: killed('rgw')
+    yield lambda: stopped('rgw', rng.uniform(1, 15) if is_long else 1.5)
+    yield lambda: stopped('osd', rng.uniform(1, 15) if is_long else 1.5)
+    if is_long:
+        yield lambda: killed('mon', 'osd', 'rgw')
+
+
+def play_outages(g, servers_asked, rounds, is_long):
+    """The first of the servers has its archive in the gateway. All are asked alike: that is work, too."""
+    def await_more(name):
+        def look():
+            return [int(server.info('archive').get('archive_' + name, 0)) for server in servers_asked][0]
+        before = look()
+        wait_until(lambda: look() > before, 120, name + ' grows', 0.2)
+    rng = random.Random(1)
+    for _ in range(rounds):
+        for outage in outages(g, rng, await_more, is_long):
+            await_more('newest_time_ms')
+            time.sleep(rng.random())
+            outage()
+            g.wait_up()
+
+
+@contextlib.contextmanager
+def load_on(s, rate):
+    """So many requests a second, whatever the server does, in runs of a second. Gives the p99 of each, in us."""
+    def run():
+        while not over.is_set():
+            done = subprocess.run([*words, '--seed', str(len(p99s_us))], stdout=subprocess.PIPE)
+            p99s_us.append(json.loads(done.stdout)['run']['latency_us']['p99'] if done.returncode == 0 else None)
+    words = [BENCH, '--port', str(s.port), '--connections', '8', '--open-rate', str(rate), '--duration', '1',
+             '--mix', 'set:2,get:2,incr:1,hset:1,zadd:1', '--keys', '2000', '--json', '--quiet']
+    p99s_us, over, thread = [], threading.Event(), threading.Thread(target=run)
+    thread.start()
+    try:
+        yield p99s_us
+    finally:
+        over.set()
+        thread.join()
+    true(p99s_us and None not in p99s_us, 'a client has failed')

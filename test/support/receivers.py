@@ -11,16 +11,13 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import tempfile
 import urllib.parse
 import urllib.request
 
 from harness import wait_until
 import server as servers
-
-sys.path.insert(0, os.path.join(servers.ROOT, 'test', 'clients'))
-from node_test import install  # noqa: E402
+from npm import install
 
 NODE = os.path.join(servers.ROOT, 'build', 'receivers')
 LOCAL = urllib.request.build_opener(urllib.request.ProxyHandler({}))

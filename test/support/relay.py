@@ -14,6 +14,7 @@ import contextlib
 import random
 import select
 import socket
+import struct
 import threading
 import time
 
@@ -159,3 +160,18 @@ class Network:
             return data
         at = self._random.randrange(len(data))
         return data[:at] + bytes([data[at] ^ 1 << self._random.randrange(8)]) + data[at + 1:]
+
+
+def crc32c(data):
+    crc = 0xffffffff
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
+    return crc ^ 0xffffffff
+
+
+def message(kind, body):
+    """As in src/cluster/link/message.h."""
+    head = struct.pack('<IBI', len(body), kind, crc32c(body))
+    return head + struct.pack('<I', crc32c(head)) + body

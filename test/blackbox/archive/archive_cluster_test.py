@@ -7,27 +7,14 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', '..', 'support'), os.path.join(HERE, '..', '..', 'released')]
-from archive_test import Bucket, field, lose, moment, refuses, shipped, shipped_by, writer_of  # noqa: E402
+from archives import HASTY, Bucket, field, member, moment, refuses, says, shipped, shipped_by, writer_of  # noqa: E402
 from cluster import Cluster, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
-import server as servers  # noqa: E402
 import stored  # noqa: E402
 
 suite = Suite('archive in a cluster')
 LEASE = ('--archive-lease', '300ms')
-HASTY = ('--durable', '--cluster-start-wait-ms', 100)
-
-
-def member(t, node, *args, seeds=(), **how):
-    """With no network of the test's between it and its seeds."""
-    port = servers.free_port()
-    addresses = ','.join('127.0.0.1:%d' % seed.cluster_port for seed in seeds)
-    s = t.start(args=['--cluster-node-id', node, '--cluster-port', port, '--cluster-secret', 'shared', *HASTY,
-                      '--bind', '127.0.0.1',
-                      *(('--cluster-seeds', addresses) if seeds else ()), *args], **how)
-    s.cluster_port = port
-    return s
 
 
 def call(s, *words):
@@ -45,10 +32,6 @@ def archived_items(bucket, *args):
     got = items(s)
     s.stop()
     return got
-
-
-def says(s, words):
-    wait_until(lambda: words in s.log(), 60, 'the log has %r' % words)
 
 
 def with_old_disk(t, bucket):
@@ -152,7 +135,7 @@ def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
         shipped_by(cluster)
         kept = cluster.nodes[3]
         for node in 1, 2, 3:
-            lose(cluster, node)
+            cluster.lose(node)
         at_once(lambda node: cluster.add(node, '--restore-at', time), (1, 2))
         cluster.wait_linked()
         shipped_by(cluster)
@@ -232,7 +215,7 @@ def a_cluster_restores_an_archive_of_the_first_release(t):
             stored.assert_holds(s, '0.1.0/cluster-archive')
         shipped_by(cluster)
         for node in 1, 2:
-            lose(cluster, node)
+            cluster.lose(node)
         at_once(cluster.add, (1, 2))   # these restore what the first two have archived
         cluster.wait_linked()
         for s in cluster.nodes.values():

@@ -13,14 +13,12 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from archive_cluster_test import member, says  # noqa: E402
-from archive_test import Bucket, field, flip, lose, moment, refuses, shipped_by, spawn  # noqa: E402
-from cluster import Cluster, Writers, at_once  # noqa: E402
+from archives import (archived, contents, field, flip, lose_all, member, moment, new_bucket, new_cluster,  # noqa: E402
+                      refuses, says, settle, shipped_by, spawn)
+from cluster import Cluster, Writers, at_once, end, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from placement_test import call, local_keys, number, set_factor, wait_placed  # noqa: E402
-from restart_test import end  # noqa: E402
+from placement import local_keys, set_factor, wait_placed  # noqa: E402
 
 KEYS = 600
 ROUNDS = int(os.environ.get('WEFT_SHARES_ROUNDS', '1'))
@@ -29,22 +27,6 @@ SEED = int(os.environ.get('WEFT_SHARES_SEED', '1'))
 IMAGE_COUNT_AT, LEFT_AT, NEEDED_AT = 16 + 144, 16 + 152 + 24, 16 + 152 + 80
 
 suite = Suite('archive with a replication factor')
-
-
-def new_bucket(t, *args):
-    return Bucket(t, '--archive-lease', '400ms', '--durable', *args)
-
-
-def new_cluster(t, bucket, size, factor, *args, **how):
-    return Cluster(t, size, [*bucket.args, '--cluster-start-wait-ms', 500, '--cluster-replication-factor', factor,
-                             *args], **how)
-
-
-class Members(Cluster):
-    """Servers that were started one by one, with the IDs 1, 2 and so on."""
-
-    def __init__(self, *servers):
-        self.nodes = dict(enumerate(servers, 1))
 
 
 def start_two_restorers(t, bucket, *args, uploads=(1, 2)):
@@ -71,7 +53,7 @@ def start_two_restorers(t, bucket, *args, uploads=(1, 2)):
 def meet(one, two):
     wait_until(lambda: one.conn().call('CLUSTER', 'MEET', '127.0.0.1', two.port, two.cluster_port)[0] == '+', 60,
                'it has loaded, and takes the command')
-    members = Members(one, two)
+    members = Cluster.of(one, two)
     members.wait_linked()
     return members
 
@@ -82,31 +64,6 @@ def fill(cluster, prefix=''):
             ('SET', '%ss%d' % (prefix, i), i, 'EX', 10000), ('INCRBY', '%sn%d' % (prefix, i), i),
             ('RPUSH', '%sl%d' % (prefix, i), 'a', i))])
     equal([reply for reply in replies if reply[0] == '-'], [])
-
-
-def contents(server):
-    return Members(server).contents(1)
-
-
-def archived(cluster, nodes=None):
-    """Waits until a restore would give all that the nodes have now."""
-    now_ms = time.time() * 1000 + 1
-    for node in nodes or cluster.nodes:
-        wait_until(lambda: int(cluster.nodes[node].info('archive').get('archive_newest_time_ms', 0)) > now_ms, 60,
-                   'the share of node %d is archived' % node, 0.01)
-
-
-def settle(cluster, factor):
-    """Returns the data, once it is placed, equal on its holders, and archived."""
-    wait_placed(cluster, factor)
-    data = cluster.wait_equal()
-    archived(cluster)
-    return data
-
-
-def lose_all(cluster):
-    for node in list(cluster.nodes):
-        lose(cluster, node)
 
 
 def restored_alone(bucket, *args):
@@ -173,7 +130,7 @@ def no_restorer_serves_before_it_is_linked_with_the_others(t):
 def empty_nodes_of_another_cluster_leave_a_live_archive_alone(t):
     bucket = new_bucket(t)
     one = member(t, 1, *bucket.args, '--cluster-replication-factor', 1)
-    cluster = Members(one)
+    cluster = Cluster.of(one)
     fill(cluster)
     archived(cluster)
     stranger = spawn(member(t, 1, *bucket.args, '--archive-lease', '8s', start=False))
@@ -192,11 +149,11 @@ def a_forgotten_node_does_not_undo_later_deletions(t):
         fill(cluster)
         data = settle(cluster, 1)
         before = [moment(s) for s in cluster.nodes.values()][-1]
-        lose(cluster, 2)
+        cluster.lose(2)
         wait_until(lambda: 'link=down' in cluster.info(1)['peer2'], 60, 'node 1 has noticed')
-        call(cluster, 1, 'CLUSTER', 'FORGET', 2)
+        cluster.call(1, 'CLUSTER', 'FORGET', 2)
         wait_placed(cluster, 1)
-        call(cluster, 1, 'FLUSHALL')
+        cluster.call(1, 'FLUSHALL')
         archived(cluster)
         wait_until(lambda: read_manifest(bucket.objects('manifest')[-1], '<Q', LEFT_AT) == 0b100, 60,
                    'the archive knows that it has left')
@@ -220,7 +177,7 @@ def a_restorer_that_has_uploaded_nothing_keeps_the_old_state_in_force(t):
     two.kill()
     wait_until(lambda: 'link=down' in one.info('cluster')['peer2'], 60, 'node 1 has noticed')
     one.conn()('CLUSTER', 'FORGET', 2)
-    wait_placed(Members(one), 1)
+    wait_placed(Cluster.of(one), 1)
     manifest = int(bucket.objects('manifest')[-1][-15:])
     wait_until(lambda: int(bucket.objects('manifest')[-1][-15:]) > manifest + 10, 60, 'node 1 goes on')
     true(b'has the shares of all members' not in one.log(), 'the restore is not complete')
@@ -235,16 +192,16 @@ def a_restore_joins_what_the_holders_had_not_exchanged(t):
         wait_placed(cluster, 2)
         with Writers(cluster) as writers:
             writers.wait(100)
-        call(cluster, 1, 'MSET', 'removed', 1, 'kept', 1)
-        call(cluster, 1, 'SADD', 'members', 'old', 'removed')
+        cluster.call(1, 'MSET', 'removed', 1, 'kept', 1)
+        cluster.call(1, 'SADD', 'members', 'old', 'removed')
         settle(cluster, 2)
         cluster.network.isolate(1)
         with Writers(cluster, seed=2) as more_writers:
             more_writers.wait(100)
-        call(cluster, 1, 'DEL', 'removed')
-        call(cluster, 1, 'SADD', 'members', 'of 1')
-        call(cluster, 2, 'SADD', 'members', 'of 2')
-        call(cluster, 2, 'SREM', 'members', 'removed')
+        cluster.call(1, 'DEL', 'removed')
+        cluster.call(1, 'SADD', 'members', 'of 1')
+        cluster.call(2, 'SADD', 'members', 'of 2')
+        cluster.call(2, 'SREM', 'members', 'removed')
         archived(cluster)
         s = bucket.node('--archive-read-only', 'yes')
         equal(s.conn()('MGET', 'removed', 'kept', 'counter'), [None, b'1', b'%d' % (writers.sum + more_writers.sum)])
@@ -260,7 +217,7 @@ def an_empty_node_restores_the_only_copy_of_its_partitions(t):
         wait_placed(cluster, 1)
         fill(cluster)
         data = settle(cluster, 1)
-        lose(cluster, 2)
+        cluster.lose(2)
         cluster.add(2)
         cluster.wait_linked()
         equal(settle(cluster, 1), data)
@@ -312,7 +269,7 @@ def a_partition_is_dropped_only_when_another_share_has_it(t):
         with cluster.nodes[2].suspended():
             os.rename(share, share + '.away')
             open(share, 'w').close()  # node 2 cannot upload
-        call(cluster, 1, 'CLUSTER', 'DRAIN')
+        cluster.call(1, 'CLUSTER', 'DRAIN')
         wait_until(lambda: number(cluster, 1, 'partitions_served') == 0, 60, 'node 2 serves everything')
         manifest = int(bucket.objects('manifest')[-1][-15:])
         wait_until(lambda: int(bucket.objects('manifest')[-1][-15:]) > manifest + 10, 60, 'the cluster goes on')
@@ -334,9 +291,9 @@ def the_writer_of_a_whole_archive_can_be_drained(t):
         archived(cluster)
         cluster.add(2)
         cluster.wait_linked()
-        call(cluster, 1, 'CLUSTER', 'DRAIN')
+        cluster.call(1, 'CLUSTER', 'DRAIN')
         wait_until(lambda: number(cluster, 1, 'partitions_held') == 0, 60, 'it is drained')
-        call(cluster, 1, 'SET', 'later', 1)
+        cluster.call(1, 'SET', 'later', 1)
         archived(cluster, [2])
         equal(field(cluster.nodes[1], 'state'), 'standby')
         equal(len(restored_alone(bucket)), KEYS + 1)
@@ -381,8 +338,8 @@ def a_cluster_of_another_size_goes_back_in_time(t):
         fill(cluster)
         data = settle(cluster, 2)
         before = [moment(s) for s in cluster.nodes.values()][-1]
-        call(cluster, 1, 'FLUSHALL')
-        call(cluster, 1, 'SET', 'mistake', 1)
+        cluster.call(1, 'FLUSHALL')
+        cluster.call(1, 'SET', 'mistake', 1)
         mistaken = settle(cluster, 2)
         after = [moment(s) for s in cluster.nodes.values()][-1]
         lose_all(cluster)
@@ -423,7 +380,7 @@ def shares_work_in_an_s3_bucket(t):
         args = ['--archive-url', store.url, '--archive-interval', '50ms', '--archive-lease', '400ms',
                 '--cluster-replication-factor', 1]
         one = member(t, 1, *args, env=store.env)
-        cluster = Members(one, member(t, 2, *args, seeds=[one], env=store.env))
+        cluster = Cluster.of(one, member(t, 2, *args, seeds=[one], env=store.env))
         cluster.wait_linked()
         wait_placed(cluster, 1)
         fill(cluster)
@@ -458,11 +415,11 @@ def shares_count_even_if_no_manifest_has_called_them_complete(t):
 def a_member_without_an_archive_is_named(t):
     bucket = new_bucket(t, '--archive-grace', '1s')
     one = member(t, 1, *bucket.args, '--cluster-replication-factor', 1)
-    archived(Members(one))
+    archived(Cluster.of(one))
     member(t, 2, seeds=[one])
     says(one, b'The archive has no snapshot of the share of node 2')
     wait_until(lambda: one.info('cluster')['cluster_partitions_held'] != '256', 60, 'it hands partitions over')
-    archived(Members(one))
+    archived(Cluster.of(one))
     one.kill()
     true(b'No share in the archive has' in bucket.node('--archive-read-only', 'yes').log(), 'a restore warns, too')
 
@@ -481,7 +438,7 @@ def damage_and_old_disks_are_named(t):
         keys_of_1 = local_keys(cluster, 1)
         wait_until(lambda: read_manifest(bucket.objects('manifest')[-1], '<Q', NEEDED_AT) == 0b110, 60,
                    'the archive needs both shares')
-        lose(cluster, 2)
+        cluster.lose(2)
         stale = cluster.add(2, start=False)
         shutil.copytree(os.path.join(old.dir, 'weft-data'), os.path.join(stale.dir, 'weft-data'))
         stale.start()
@@ -514,7 +471,7 @@ def disturb(cluster, rng):
         cluster.nodes[node].kill()
         cluster.nodes[node].start()
     elif kind == 'replace':
-        lose(cluster, node)
+        cluster.lose(node)
         cluster.add(node)
     return '%s %d' % (kind, node)
 

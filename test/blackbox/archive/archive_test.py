@@ -3,124 +3,28 @@
 damaged, going back in time, what is deleted, clusters.
 
 WEFT_KILLS=100: so many machines are lost under load (default 4), and the slow tests run, too: `make archive`."""
-import datetime
 import glob
 import os
 import random
 import resource
 import shutil
-import subprocess
 import sys
-import tempfile
 import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, Writers, at_once, random_write  # noqa: E402
+from archives import (Bucket, digest, draws, field, flip, moment, refuses, shipped, shipped_by, spawn,  # noqa: E402
+                      write, writer_of, writers_of)
+from cluster import Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from persistence_test import fill  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
+from samples import fill_all_types  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('archive')
 KILLS = int(os.environ.get('WEFT_KILLS', '4'))
 slow = suite.test if KILLS > 4 else lambda function: None
 SMALL = ('--archive-object-size', '16kb')
-_random = random.Random(1)
-
-
-class Bucket:
-    def __init__(self, t, *args):
-        self.t, home = t, tempfile.mkdtemp(prefix='weft-test-')
-        servers._folders.add(home)
-        self.path = os.path.join(home, 'bucket')
-        os.mkdir(self.path)
-        self.args = ['--archive-url', 'file://' + self.path, '--archive-interval', '30ms', *args]
-
-    def node(self, *args, **how):
-        """On a machine that has nothing."""
-        return self.t.start(args=[*self.args, *args], **how)
-
-    def objects(self, folder):
-        return sorted(glob.glob(os.path.join(self.path, folder, '*')))
-
-    def packs(self):
-        return [x for x in self.objects('data') if x.split('-')[-2] == '0']
-
-    def contents(self):
-        return {x: os.path.getsize(x) for x in self.objects('*')}
-
-    def leave(self):
-        os.rename(self.path, self.path + '.away')
-
-    def come_back(self):
-        os.rename(self.path + '.away', self.path)
-
-    def verify(self, *args):
-        """(exit status, what it says)"""
-        return run(self.node('--verify-archive', *args, start=False))
-
-    def digest(self, *args):
-        """Of what a restore gives."""
-        s = self.node('--archive-read-only', 'yes', *args)
-        got = digest(s)
-        s.stop()
-        return got
-
-
-def run(s):
-    s.port = servers.free_port()
-    done = subprocess.run(s.command(), stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=60, text=True)
-    true(not servers.REPORTS.search(done.stdout.encode()), done.stdout)
-    return done.returncode, done.stdout
-
-
-def refuses(s, words):
-    status, said = run(s)
-    true(status == 1 and words in said, 'status %d, and not %r in: %s' % (status, words, said))
-
-
-def spawn(s):
-    """Starts it, and waits only until it listens."""
-    s.port = servers.free_port()
-    with open(s.log_path, 'ab') as log:
-        s.process = subprocess.Popen(s.command(), stdout=log, stderr=subprocess.STDOUT, cwd=s.dir)
-    servers._running.add(s.process)
-    wait_until(lambda: b'Server initialized' in s.log(), 10, 'it listens')
-    return s
-
-
-def field(s, name):
-    return s.info('archive')['archive_' + name]
-
-
-def digest(s):
-    with s.conn() as c:
-        return c('DEBUG', 'DIGEST')
-
-
-def shipped(s):
-    """Waits until all is in the bucket; returns the data's digest."""
-    now_ms = time.time() * 1000 + 1
-    wait_until(lambda: int(s.info('archive').get('archive_newest_time_ms', 0)) > now_ms, 60, 'all is shipped', 0.005)
-    return digest(s)
-
-
-def write(s, count=300, size=200):
-    """All types, and bytes that do not shrink."""
-    rng = random.Random(_random.random())
-    with s.conn() as c:
-        c.pipeline([random_write(rng) for _ in range(count)] +
-                   [('SET', 'k%d' % rng.randrange(500), rng.randbytes(size)) for _ in range(count)])
-
-
-def flip(path):
-    with open(path, 'r+b') as f:
-        f.seek(os.path.getsize(path) // 2)
-        byte = f.read(1)[0]
-        f.seek(-1, 1)
-        f.write(bytes([byte ^ 4]))
 
 
 def segments(s):
@@ -138,7 +42,7 @@ def save(s):
 def another_machine_has_everything(t):
     bucket = Bucket(t, *SMALL)
     s = bucket.node('--durable')
-    fill(s.conn(), 500)
+    fill_all_types(s.conn(), 500)
     for shards in (1, 4):
         write(s)
         want = shipped(s)
@@ -363,15 +267,6 @@ def a_backlog_has_a_bound(t):
 
 
 # ---- time
-
-def moment(s):
-    """After all that was changed, before all that will be."""
-    s.conn()('WAITAOF', 1, 0, 0)
-    time.sleep(0.002)
-    at = datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=2))).isoformat(timespec='milliseconds')
-    time.sleep(0.002)
-    return at
-
 
 @suite.test
 def any_moment_is_restored(t):
@@ -691,37 +586,11 @@ def a_wal_is_loaded_during_its_download(t):
 
 # ---- clusters
 
-def writers_of(cluster):
-    return [node for node, s in cluster.nodes.items() if field(s, 'state') == 'shipping']
-
-
-def writer_of(cluster):
-    writers = []
-
-    def is_one():
-        writers[:] = writers_of(cluster)
-        return len(writers) == 1
-    wait_until(is_one, 60, 'one member writes')
-    return writers[0]
-
-
-def shipped_by(cluster):
-    """As shipped(), by whichever member has the lease: a short one may change hands at any time."""
-    now_ms = time.time() * 1000 + 1
-    wait_until(lambda: any(int(cluster.nodes[node].info('archive').get('archive_newest_time_ms', 0)) > now_ms
-                           for node in writers_of(cluster)), 60, 'all is shipped')
-    return digest(cluster.nodes[writer_of(cluster)])
-
-
 def work(cluster):
-    with Writers(cluster, _random.randrange(1000)) as writers:
+    with Writers(cluster, draws.randrange(1000)) as writers:
         writers.wait(300)
     cluster.wait_equal()
     return writers.sum
-
-
-def lose(cluster, node):
-    cluster.nodes.pop(node).kill()
 
 
 @suite.test
@@ -730,7 +599,7 @@ def one_member_archives_and_a_cluster_is_restored(t):
     with Cluster(t, 3, args=bucket.args) as cluster:
         count = work(cluster)
         first = writer_of(cluster)
-        lose(cluster, first)
+        cluster.lose(first)
         count += work(cluster)
         shipped_by(cluster)
         cluster.add(first)
@@ -741,7 +610,7 @@ def one_member_archives_and_a_cluster_is_restored(t):
         equal(want[b'counter'][1], b'%d' % count)
         shipped_by(cluster)
         for node in 1, 2, 3:
-            lose(cluster, node)
+            cluster.lose(node)
         at_once(cluster.add, (1, 2, 3))
         cluster.wait_joined()
         equal(cluster.wait_equal(), want)
@@ -760,7 +629,7 @@ def members_that_have_their_disks_and_one_that_restores(t):
         shipped_by(cluster)
         bucket.leave()
         count += work(cluster)
-        wiped = _random.choice((1, 2, 3))
+        wiped = draws.choice((1, 2, 3))
         for s in cluster.nodes.values():
             s.kill()
         bucket.come_back()

@@ -1,74 +1,27 @@
 #!/usr/bin/python3
 """Backups of a cluster with a replication factor, home keys and a witness: a file that has only a share says so, and
 the manual's steps lose no key. The commands of those steps are read from the manual."""
-import contextlib
 import glob
 import os
 import pathlib
-import re
-import shlex
 import shutil
 import subprocess
 import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-sys.path.insert(1, os.path.join(os.path.dirname(sys.path[0]), 'docs'))
-import manual  # noqa: E402
-from archive_shares_test import archived, contents, new_bucket  # noqa: E402
-from cluster import Cluster, at_once  # noqa: E402
-from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from home_moves_test import change, wait_patterns  # noqa: E402
+from archives import archived, contents, new_bucket  # noqa: E402
+from backups import (HOLDERS, WITNESS, commands, expect_restored, filled, follow, go_back,  # noqa: E402
+                     restore_rdb_files, start_all, stop_all)
+from cluster import QUICK, Cluster, end, number  # noqa: E402
+from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from homes import wait_voters  # noqa: E402
-from placement_test import call, fill, local_keys, number, set_factor, wait_placed  # noqa: E402
-from restart_test import end, heal  # noqa: E402
+from placement import fill, local_keys, set_factor, wait_placed  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
-from shared_config_test import QUICK, Configured  # noqa: E402
 
-HOLDERS, WITNESS = (1, 2, 3), 4
 WARNING, MARK = b"only one node's share", b'weft-share'
-LIBRARY = "#!lua name=kept\nredis.register_function('kept', function() return 7 end)"
-GOING_BACK = manual.block('docs/upgrades.md', 'weft-server /etc/weft/weft.conf --export').text
 
 suite = Suite('backup')
-
-
-@contextlib.contextmanager
-def filled(t, factor, *args):
-    """Its `data` is what it holds, and `backup` an empty directory. No file has its factor or its patterns."""
-    with Configured(t, 4, [*QUICK, *args], first=3) as cluster, tempfile.TemporaryDirectory() as cluster.backup:
-        cluster.add(WITNESS, '--cluster-witness', 'yes')
-        cluster.wait_linked()
-        set_factor(cluster, 1, factor)
-        change(cluster, 2, 'l1*')
-        wait_placed(cluster, factor)
-        fill(cluster, 1)
-        call(cluster, 1, 'FUNCTION', 'LOAD', LIBRARY)
-        cluster.data = cluster.wait_equal()
-        wait_voters(cluster)
-        cluster.wait_stable()
-        yield cluster
-
-
-def stop_all(cluster):
-    for s in cluster.nodes.values():
-        end(s, True)
-    heal(cluster)
-
-
-def start_all(cluster):
-    at_once(lambda s: s.start(), cluster.nodes.values())
-    cluster.wait_linked()
-
-
-def expect_restored(cluster, factor):
-    wait_placed(cluster, factor)
-    wait_patterns(cluster, 'l1*')
-    wait_voters(cluster)
-    wait_until(lambda: call(cluster, 1, 'DBSIZE') == len(cluster.data), 60, 'each key is there once')
-    true(cluster.wait_equal() == cluster.data, 'the data is the same')
-    equal(call(cluster, 2, 'FCALL', 'kept', 0), 7)
 
 
 def export(s, *args):
@@ -132,7 +85,7 @@ def a_save_without_persistence_says_so(t):
         set_factor(cluster, 1, 1)
         wait_placed(cluster, 1)
         fill(cluster, 1)
-        call(cluster, 1, 'SAVE')
+        cluster.call(1, 'SAVE')
         expect_export(cluster.nodes[1], True, '--dir', cluster.nodes[1].dir)
 
 
@@ -202,46 +155,11 @@ def an_archive_gives_all_keys_or_says_so(t):
 
 # -- the manual's steps
 
-def commands(page, heading):
-    """The first block of commands under that heading."""
-    page = 'docs/' + page
-    return next(block.text for block in manual.parse(page, manual.read(page)) if block.heading == heading)
-
-
-def follow(cluster, node, script):
-    """Runs the commands on a node's machine. One that starts a server only sets the options of the next start."""
-    if not shutil.which('redis-cli'):
-        raise Skip('redis-cli is not installed')
-    s = cluster.nodes[node]
-    for name, value in (('/etc/weft/weft.conf', s.config), ('/var/lib/weft', s.dir), ('/backup', cluster.backup),
-                        ('$ID', str(node)), ('redis-cli', 'redis-cli -p %d' % s.port)):
-        script = script.replace(name, value)
-    if start := re.search(r'(?m)^weft-server \S+ (--import \S+)\n', script):
-        script = script.replace(start[0], '')
-        s.args += [] if node == WITNESS else start[1].split()
-    script = script.replace('weft-server ' + s.config, shlex.join(s.command()))
-    done = subprocess.run(['sh', '-ec', script], capture_output=True, timeout=PATIENCE_S)
-    equal(done.returncode, 0, script + (done.stdout + done.stderr).decode())
-
-
 def spoil(cluster):
-    call(cluster, 1, 'FLUSHALL')
-    call(cluster, 1, 'FUNCTION', 'FLUSH')
-    call(cluster, 1, 'SET', 'later', 1)
+    cluster.call(1, 'FLUSHALL')
+    cluster.call(1, 'FUNCTION', 'FLUSH')
+    cluster.call(1, 'SET', 'later', 1)
     cluster.wait_equal()
-
-
-def restore_rdb_files(cluster, factor):
-    for node in cluster.nodes:
-        follow(cluster, node, commands('persistence.md', 'Restore RDB files'))
-    start_all(cluster)
-    wait_placed(cluster, factor)
-    for node in HOLDERS:
-        equal(cluster.nodes[node].args[-2], '--import')
-        del cluster.nodes[node].args[-2:]
-        cluster.restart(node)
-        wait_voters(cluster)
-    expect_restored(cluster, factor)
 
 
 @suite.test
@@ -269,17 +187,6 @@ def rdb_files_are_backed_up_and_restored(t):
         spoil(cluster)
         stop_all(cluster)
         restore_rdb_files(cluster, 2)
-
-
-def go_back(t, older_server):
-    with filled(t, 1, '--durable') as cluster:
-        cluster.rewrite()
-        stop_all(cluster)
-        for node in HOLDERS:
-            follow(cluster, node, GOING_BACK)
-        for s in cluster.nodes.values():
-            s.binary = os.path.abspath(older_server)
-        restore_rdb_files(cluster, 1)
 
 
 @suite.test

@@ -3,27 +3,21 @@
 archive_test.py; what outages cost clients in latency, bench/s3_outages.py measures.
 
 WEFT_S3_ROUNDS=10 (`make s3`): so many times the gateway is killed and stopped, and its OSD and monitor, too."""
-import contextlib
-import json
 import os
-import random
 import re
-import signal
 import subprocess
 import sys
-import threading
-import time
 import types
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from archive_test import field, shipped, write  # noqa: E402
+from archives import field, shipped, write  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from radosgw import load_on, play_outages  # noqa: E402
 import radosgw  # noqa: E402
 import server as servers  # noqa: E402
 
 ROUNDS = int(os.environ.get('WEFT_S3_ROUNDS', '0'))
-BENCH = os.path.join(servers.ROOT, 'build', 'weft-bench')
 
 suite = Suite('s3')
 _gateway = []
@@ -110,59 +104,6 @@ def a_second_writer_fences_the_first_and_old_objects_go(t):
     shipped(second)
     status, said = verify(t, url)
     true(status == 0 and 'can be restored' in said, said)
-
-
-def outages(g, rng, await_more, is_long):
-    """Each in turn."""
-    def killed(*names):
-        g.kill(*names)
-        await_more('failed_requests')
-        g.start(*names)
-
-    def stopped(name, seconds):
-        g.daemons[name].send_signal(signal.SIGSTOP)
-        time.sleep(seconds)
-        g.daemons[name].send_signal(signal.SIGCONT)
-    yield lambda: killed('rgw')
-    yield lambda: stopped('rgw', rng.uniform(1, 15) if is_long else 1.5)
-    yield lambda: stopped('osd', rng.uniform(1, 15) if is_long else 1.5)
-    if is_long:
-        yield lambda: killed('mon', 'osd', 'rgw')
-
-
-def play_outages(g, servers_asked, rounds, is_long):
-    """The first of the servers has its archive in the gateway. All are asked alike: that is work, too."""
-    def await_more(name):
-        def look():
-            return [int(server.info('archive').get('archive_' + name, 0)) for server in servers_asked][0]
-        before = look()
-        wait_until(lambda: look() > before, 120, name + ' grows', 0.2)
-    rng = random.Random(1)
-    for _ in range(rounds):
-        for outage in outages(g, rng, await_more, is_long):
-            await_more('newest_time_ms')
-            time.sleep(rng.random())
-            outage()
-            g.wait_up()
-
-
-@contextlib.contextmanager
-def load_on(s, rate):
-    """So many requests a second, whatever the server does, in runs of a second. Gives the p99 of each, in us."""
-    def run():
-        while not over.is_set():
-            done = subprocess.run([*words, '--seed', str(len(p99s_us))], stdout=subprocess.PIPE)
-            p99s_us.append(json.loads(done.stdout)['run']['latency_us']['p99'] if done.returncode == 0 else None)
-    words = [BENCH, '--port', str(s.port), '--connections', '8', '--open-rate', str(rate), '--duration', '1',
-             '--mix', 'set:2,get:2,incr:1,hset:1,zadd:1', '--keys', '2000', '--json', '--quiet']
-    p99s_us, over, thread = [], threading.Event(), threading.Thread(target=run)
-    thread.start()
-    try:
-        yield p99s_us
-    finally:
-        over.set()
-        thread.join()
-    true(p99s_us and None not in p99s_us, 'a client has failed')
 
 
 @suite.test

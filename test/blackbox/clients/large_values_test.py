@@ -9,12 +9,10 @@ import socket
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-import tls_test  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from forwarding_test import key_on, placed  # noqa: E402
+import certificates  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
-from hot_replicas_test import heat  # noqa: E402
+from placement import heat, key_on, placed  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('large-values')
@@ -213,8 +211,8 @@ def slow_readers_share_with_any_settings(t):
     for words in (['--io', 'auto'], ['--io', 'epoll'], ['--appendonly', 'yes', '--appendfsync', 'always'],
                   ['--client-output-buffer-limit', 'normal 20mb 0 0', '--maxmemory-clients', '1gb']):
         readers_share_string(t.start(CACHE + words))
-    s = tls_test.start(t, maxmemory='64mb', maxmemory_policy='allkeys-lru')
-    readers_share_string(s, lambda: tls_test.Conn(s))
+    s = certificates.start(t, maxmemory='64mb', maxmemory_policy='allkeys-lru')
+    readers_share_string(s, lambda: certificates.Conn(s))
 
 
 @suite.test

@@ -8,49 +8,12 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from forwarding_test import fails, key_on, placed  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from hot_replicas_test import heat  # noqa: E402
-from placement_test import set_factor  # noqa: E402
+from placement import heat, key_on, placed, set_factor  # noqa: E402
+from queries import FLUSH, Tracker, fails  # noqa: E402
 from resp import ConnectionClosed, plain  # noqa: E402
 
 suite = Suite('tracking', spread=True)
-
-FLUSH = None
-
-
-class Tracker:
-    """A RESP3 connection that collects the keys of its invalidations, or FLUSH."""
-
-    def __init__(self, server, *options):
-        self.conn, self.heard = server.conn(), []
-        self.conn('HELLO', 3)
-        self.conn('CLIENT', 'TRACKING', 'ON', *options)
-
-    def take(self, push):
-        kind, keys = plain(push)
-        equal(kind, b'invalidate')
-        self.heard += [FLUSH] if keys is None else [key.decode() for key in keys]
-
-    def __call__(self, *words):
-        reply = self.conn.call(*words)
-        while reply[0] == '>':
-            self.take(reply)
-            reply = self.conn.read()
-        return plain(reply)
-
-    def drain(self):
-        """On one node, this has the invalidations of all writes that were answered before."""
-        self('PING')
-        heard, self.heard = self.heard, []
-        return heard
-
-    def hears(self, *alternatives):
-        """Waits for one of them, and forgets all that came until then."""
-        while not set(alternatives) & set(self.heard):
-            self.take(self.conn.read())
-        self.heard = []
 
 
 def count(server, name):

@@ -12,8 +12,10 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
 import stored  # noqa: E402
 import server as servers  # noqa: E402
-from cluster import at_once  # noqa: E402
+from cluster import at_once, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from queries import run  # noqa: E402
+from releases import end  # noqa: E402
 
 suite = Suite('data without dots')
 DURABLE = ['--appendonly', 'yes']
@@ -21,16 +23,10 @@ HASTY = ['--cluster-start-wait-ms', 200]  # only for a node whose seeds are down
 PATIENT = ['--cluster-start-wait-ms', 60000]
 
 
-class Members:
+def members(t, size, *args):
     """Nodes that name each other as seeds. None is started."""
-
-    def __init__(self, t, size, *args):
-        ports = [servers.free_port() for _ in range(size)]
-        self.addresses = ['127.0.0.1:%d' % port for port in ports]
-        seeds = ','.join(self.addresses)
-        self.nodes = [t.start(['--bind', '127.0.0.1', '--cluster-node-id', number, '--cluster-port', port,
-                               '--cluster-seeds', seeds, '--cluster-secret', 'shared', *args], start=False)
-                      for number, port in enumerate(ports, 1)]
+    ports = [servers.free_port() for _ in range(size)]
+    return [start_member(t, node, *args, port=port, seeds=ports, start=False) for node, port in enumerate(ports, 1)]
 
 
 def start(s, *args, awaits_data=True):
@@ -40,17 +36,6 @@ def start(s, *args, awaits_data=True):
     s.start()
     s.args = kept
     return s
-
-
-def end(s):
-    s.process.terminate()
-    equal(s.process.wait(servers.PATIENCE_S), 0, s.log_tail())
-    s.kill()
-
-
-def run(s, *commands):
-    with s.conn() as c:
-        return [c(*command.split()) for command in commands]
 
 
 def fill_alone(t, s, *commands):
@@ -73,7 +58,7 @@ def wait_for(s, command, wanted):
 
 @suite.test
 def nodes_that_start_with_one_rdb_file_hold_it_once(t):
-    nodes = Members(t, 3, *DURABLE).nodes
+    nodes = members(t, 3, *DURABLE)
     source = t.start(['--save-rdb', 'yes', '--save', '3600 1'])
     run(source, 'RPUSH list a b', 'INCRBY counter 5', 'XADD stream 1-1 a b', 'SELECT 3', 'SET other 1 EX 9000', 'SAVE')
     wait_until(lambda: os.path.exists(source.dir + '/weft-data/weft.rdb'), 30, 'the RDB file')
@@ -89,13 +74,12 @@ def nodes_that_start_with_one_rdb_file_hold_it_once(t):
 
 @suite.test
 def a_server_adds_the_keys_that_its_cluster_lacks(t):
-    members = Members(t, 3, *DURABLE, *PATIENT)
-    first, second, third = members.nodes
+    first, second, third = members(t, 3, *DURABLE, *PATIENT)
     fill_alone(t, first, 'RPUSH both first', 'SET one 1')
     fill_alone(t, second, 'RPUSH both second', 'SADD two a b')
     fill_alone(t, third, 'SET three 3')
     start(first, *HASTY, '--cluster-join', 'discard')  # the first node keeps everything
-    start(second, '--cluster-seeds', ','.join(members.addresses[:2]))
+    start(second, '--cluster-seeds', '127.0.0.1:%d,127.0.0.1:%d' % (first.cluster_port, second.cluster_port))
     start(third, '--cluster-join', 'discard')
     for s in first, second, third:
         wait_for(s, 'SCARD two', 2)
@@ -108,7 +92,7 @@ def a_server_adds_the_keys_that_its_cluster_lacks(t):
 
 @suite.test
 def the_newest_data_goes_first(t):
-    older, newer = Members(t, 2, *DURABLE).nodes
+    older, newer = members(t, 2, *DURABLE)
     fill_alone(t, older, 'SET key older')
     fill_alone(t, newer, 'SET key newer')
     at_once(start, [older, newer])
@@ -117,7 +101,7 @@ def the_newest_data_goes_first(t):
 
 @suite.test
 def a_stop_before_its_turn_changes_no_file(t):
-    s = Members(t, 2, *DURABLE, '--save', '3600 1').nodes[0]
+    s = members(t, 2, *DURABLE, '--save', '3600 1')[0]
     stored.unpack('0.1.0/member-1', s.dir)
     before = data_files(s)
     true(before, 'there are files')
@@ -132,7 +116,7 @@ def a_stop_before_its_turn_changes_no_file(t):
 
 @suite.test
 def a_former_member_that_comes_late_reapplies_its_own_changes_once(t):
-    first, late = Members(t, 2, *DURABLE, *PATIENT).nodes
+    first, late = members(t, 2, *DURABLE, *PATIENT)
     stored.unpack('0.1.0/member-1', first.dir)
     stored.unpack('0.1.0/member-2', late.dir)
     start(first, *HASTY, '--cluster-upgrade-source', 'yes')

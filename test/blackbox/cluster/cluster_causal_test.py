@@ -1,13 +1,12 @@
 #!/usr/bin/python3
 """`consistency causal` across repairs, restarts and unreachable nodes (src/cluster/causal/causal.h)."""
-import concurrent.futures
 import os
 import random
 import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, NodeThreads  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 
@@ -29,12 +28,12 @@ def is_loading(reply):
     return reply[0] == '-' and reply[1].startswith(b'LOADING')
 
 
-class Witnesses:
+class Witnesses(NodeThreads):
     """On each node, a client sets that node's keys to a rising number, and checks the other nodes' keys: each group is
     equal, and never goes back. `refused` counts the -LOADING replies of each node."""
 
     def __init__(self, cluster):
-        self.cluster, self.running = cluster, True
+        super().__init__(cluster)
         self.refused = dict.fromkeys(cluster.nodes, 0)
         self.written = dict.fromkeys(cluster.nodes, 0)
         self.seen = {(node, other): 0 for node in cluster.nodes for other in cluster.nodes if other != node}
@@ -60,23 +59,10 @@ class Witnesses:
     def wait_seen(self):
         """Until each node shows writes of all others that are made from now on."""
         def are_seen():
-            for thread in self._threads:
-                if thread.done():
-                    thread.result()
+            self.raise_failure()
             return all(value > before[other] + 1 for (_, other), value in self.seen.items())
         before = dict(self.written)
         wait_until(are_seen, 60, 'all nodes show new writes')
-
-    def __enter__(self):
-        self._pool = concurrent.futures.ThreadPoolExecutor(len(self.written))
-        self._threads = [self._pool.submit(self._run, node) for node in self.written]
-        return self
-
-    def __exit__(self, kind, *_):
-        self.running = False
-        self._pool.shutdown()
-        for thread in () if kind else self._threads:
-            thread.result()
 
 
 def break_links(cluster):

@@ -4,21 +4,13 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
 
 suite = Suite('observing a cluster')
 PATIENCE_S = 60
-
-
-class Watched(Cluster):
-    def add(self, node, *args, **how):
-        port = servers.free_port()
-        s = super().add(node, '--http-port', port, *args, **how)
-        s.http_port = port
-        return s
 
 
 def subscribe(s, command, *names):
@@ -91,7 +83,7 @@ def channels_beyond_the_limit_are_reported_and_counted_once_there_is_room(t):
 
 @suite.test
 def a_relayed_peer_and_a_node_that_is_cut_off(t):
-    with Watched(t, 3) as cluster:
+    with Cluster(t, 3, http=True) as cluster:
         one, third = cluster.nodes[1], cluster.nodes[3]
         c = one.conn()
         becomes(lambda: health(third), [200, 200, 200])
@@ -152,8 +144,7 @@ def memory_that_is_kept_for_a_dead_member_is_accounted_for(t):
 @suite.test
 def two_processes_with_one_id(t):
     with Cluster(t, 2) as cluster:
-        twin = t.start(['--bind', '127.0.0.1', '--cluster-node-id', 2, '--cluster-port', servers.free_port(),
-                        '--cluster-seeds', cluster.network.address(1), '--cluster-secret', 'shared'])
+        twin = t.start(member_args(2, seeds=[cluster.network.address(1)]))
         for s in twin, cluster.nodes[2]:
             wait_until(lambda s=s: 'duplicate-id' in causes(s), PATIENCE_S, 'DOCTOR finds it', 0.2)
             equal(s.log().count(b'Another running process has this cluster-node-id'), 1)
@@ -162,9 +153,8 @@ def two_processes_with_one_id(t):
 
 @suite.test
 def more_troubles_than_info_shows_do_not_flood_the_log(t):
-    seeds = ','.join('127.0.0.1:%d' % servers.free_port() for _ in range(30))
-    s = t.start(['--bind', '127.0.0.1', '--cluster-node-id', 1, '--cluster-port', servers.free_port(),
-                 '--cluster-seeds', seeds, '--cluster-secret', 'shared', '--cluster-start-wait-ms', 0])
+    seeds = [servers.free_port() for _ in range(30)]
+    s = t.start([*member_args(1, seeds=seeds), '--cluster-start-wait-ms', 0])
     becomes(lambda: s.info()['cluster_troubles'], '8')
     wait_until(lambda: s.log().count(b'seed cannot be reached') >= 20, PATIENCE_S, 'the allowance is used')
     uptime_s = int(s.info()['uptime_in_seconds'])
@@ -175,8 +165,7 @@ def more_troubles_than_info_shows_do_not_flood_the_log(t):
 @suite.test
 def a_node_with_the_wrong_secret_says_that_it_serves_alone(t):
     with Cluster(t, 1) as cluster:
-        s = t.start(['--bind', '127.0.0.1', '--cluster-node-id', 2, '--cluster-port', servers.free_port(),
-                     '--cluster-seeds', cluster.network.address(1), '--cluster-secret', 'another',
+        s = t.start([*member_args(2, seeds=[cluster.network.address(1)], secret='another'),
                      '--cluster-start-wait-ms', 0])
         for line in b'It has another cluster-secret', b'linked with none of its seeds':
             wait_until(lambda line=line: line in s.log(), PATIENCE_S, line)

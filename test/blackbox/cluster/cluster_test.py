@@ -16,6 +16,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, Writers, at_once  # noqa: E402
 from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
+from relay import message  # noqa: E402
 from resp import plain  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -769,21 +770,6 @@ def troubles_are_told_once(t):
         for sentence in sentences:
             true(sentence in shown, shown)
             equal(lost.log().count(sentence.encode()), 1, sentence)
-
-
-def crc32c(data):
-    crc = 0xffffffff
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
-    return crc ^ 0xffffffff
-
-
-def message(kind, body):
-    """As in src/cluster/link/message.h."""
-    head = struct.pack('<IBI', len(body), kind, crc32c(body))
-    return head + struct.pack('<I', crc32c(head)) + body
 
 
 def greeting(newest=999, oldest=1):

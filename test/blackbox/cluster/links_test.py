@@ -11,7 +11,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, member_args  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 from relay import Network  # noqa: E402
 from resp import plain  # noqa: E402
@@ -368,10 +368,9 @@ def nodes_that_announce_ipv6_listen_there(t):
     except OSError:
         raise Skip('this machine has no IPv6')
     ports = {node: free_port() for node in (1, 2)}
-    seeds = ','.join('[::1]:%d' % port for port in ports.values())
+    seeds = ['[::1]:%d' % port for port in ports.values()]
     first, second = (t.start(awaits_data=False, args=[
-        '--cluster-node-id', node, '--cluster-port', port, '--cluster-seeds', seeds, '--cluster-secret', 'shared',
-        '--cluster-announce-ip', '::1']) for node, port in ports.items())
+        *member_args(node, port, seeds, bind=None), '--cluster-announce-ip', '::1']) for node, port in ports.items())
     wait_until(lambda: all(s.info('cluster')['cluster_state'] == 'serving' for s in (first, second)), 20, 'both serve')
     first.conn()('SET', 'k', 'v')
     wait_until(lambda: second.conn()('GET', 'k') == b'v', 10, 'a change arrives')

@@ -11,8 +11,9 @@ import threading
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
 import history  # noqa: E402
+from queries import play  # noqa: E402
 from stored import contents  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -23,14 +24,7 @@ HEADER_BYTES = 56
 
 def member_flags():
     port = servers.free_port()
-    return ['--cluster-node-id', 1, '--cluster-port', port, '--cluster-seeds', f'127.0.0.1:{port}',
-            '--cluster-secret', 'shared', '--bind', '127.0.0.1']
-
-
-def play(server, commands):
-    with server.conn() as c:
-        for command in commands:
-            c(*command)
+    return member_args(1, port, [port])
 
 
 def save(server):

@@ -6,15 +6,12 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from queries import info  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('member')
 LOCAL = ['--bind', '127.0.0.1']
 EVENTS = LOCAL + ['--notify-keyspace-events', 'EA']
-
-
-def info(c, section):
-    return dict(x.split(':', 1) for x in c('INFO', section).decode().splitlines() if ':' in x)
 
 
 def listen(server):

@@ -7,12 +7,11 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, Writers  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from followers_test import catch_up, follower, same  # noqa: E402
+from as_primary import catch_up, follower, same  # noqa: E402
+from cluster import Cluster, Writers, end, heal, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
-from restart_test import end, heal, in_turn, restart_all, run, values, wait_for  # noqa: E402
+from steps import in_turn, run, values, wait_for  # noqa: E402
 
 SMALL = ['--cluster-backlog-size', '1mb', '--cluster-start-wait-ms', 300, '--cluster-compression', 'no']
 DURABLE = [*SMALL, '--appendonly', 'yes', '--appendfsync', 'always']

@@ -9,9 +9,9 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, at_once  # noqa: E402
+from cluster import Cluster, at_once, end, heal, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from resp import plain  # noqa: E402
+from steps import in_turn, run, values, wait_for  # noqa: E402
 
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '1mb',
            '--cluster-start-wait-ms', 300, '--cluster-compression', 'no']
@@ -19,33 +19,6 @@ DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-
 KEYS = int(os.environ.get('WEFT_RESTART_KEYS', '60'))   # of each type, for random changes
 
 suite = Suite('restart')
-
-
-def run(cluster, node, *lines):
-    with cluster.nodes[node].conn() as c:
-        return [plain(reply) for reply in c.pipeline([line.split() for line in lines])]
-
-
-def end(server, in_order):
-    if in_order and server.process:
-        server.process.terminate()
-        server.process.wait()
-    server.kill()
-
-
-def heal(cluster):
-    """What the network still holds of nodes that have ended is lost."""
-    ended = [node for node, server in cluster.nodes.items() if not server.alive()]
-    wait_until(lambda: not any(map(cluster.network.holds_bytes_of, ended)), 60, 'their connections are closed', 0.005)
-    cluster.network.heal()
-
-
-def restart_all(cluster, in_order=False):
-    for server in cluster.nodes.values():
-        end(server, in_order)
-    heal(cluster)
-    at_once(lambda server: server.start(), cluster.nodes.values())
-    cluster.wait_linked()
 
 
 def settle_and_save(cluster, *nodes):
@@ -145,26 +118,6 @@ MERGED = {b'set': b'112', b'taken': b'1', b'lost': b'5', b'deleted': b'1', b'tex
           b'jobs': [b'a', b'c', b'e', b'f'], b'dropped': [b'c'], b'drained': [b'b'],
           b'queue': [b'n', b'a', b'b'], b'array': [b'c', b'b'],
           b'x': [[b'1-1', [b'f', b'1']]], b'log': [[b'2-2', [b'f', b'2']]]}
-
-
-def values(cluster):
-    return {key: value[1] for key, value in cluster.wait_equal().items()}
-
-
-def wait_for(cluster, wanted):
-    try:
-        wait_until(lambda: values(cluster) == wanted, 20, 'all has returned')
-    except AssertionError:
-        got = values(cluster)
-        equal({k: v for k, v in got.items() if v != wanted.get(k)},
-              {k: v for k, v in wanted.items() if v != got.get(k)})
-        raise
-
-
-def in_turn(cluster, *steps):
-    for node, lines in steps:
-        run(cluster, node, *lines)
-        time.sleep(0.02)
 
 
 def both_sides_change(t, meet_again):

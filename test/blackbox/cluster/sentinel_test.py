@@ -11,7 +11,8 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
-from homes import OK, homed, insist, others, wait_home, wait_voters  # noqa: E402
+from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
+from queries import OK, pairs  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -24,12 +25,8 @@ def address(server):
     return [b'127.0.0.1', b'%d' % server.port]
 
 
-def as_map(row):
-    return dict(zip(row[::2], row[1::2]))
-
-
 def flags_by_port(c, subcommand):
-    return {int(row[b'port']): row[b'flags'] for row in map(as_map, c('SENTINEL', subcommand, 'mymaster'))}
+    return {int(row[b'port']): row[b'flags'] for row in map(pairs, c('SENTINEL', subcommand, 'mymaster'))}
 
 
 def code_of(c, subcommand):
@@ -105,7 +102,7 @@ def any_node_starts_a_failover_and_all_announce_it(t):
                 equal(c(*ADDRESS), address(cluster.nodes[old]))
                 equal(flags_by_port(c, 'REPLICAS'),
                       {cluster.nodes[node].port: b'slave' for node in others(cluster, old)})
-                equal(as_map(c('SENTINEL', 'MASTERS')[0])[b'num-other-sentinels'], b'2')
+                equal(pairs(c('SENTINEL', 'MASTERS')[0])[b'num-other-sentinels'], b'2')
                 c('SUBSCRIBE', '+switch-master')
             equal(insist(cluster.nodes[old], 'SET', 'h:a', old), b'OK')
             equal(code_of(cluster.nodes[old if asks_home else others(cluster, old)[0]].conn(), 'FAILOVER'), b'OK')
@@ -183,7 +180,7 @@ def a_minority_names_no_master(t):
         cluster.network.close_cut_links()
         c = cluster.nodes[1].conn()
         wait_until(lambda: c(*ADDRESS) is None and code_of(c, 'CKQUORUM') == b'NOQUORUM', 60, 'node 1 is alone')
-        equal(as_map(c('SENTINEL', 'MASTER', 'mymaster'))[b'flags'], b's_down,master,disconnected')
+        equal(pairs(c('SENTINEL', 'MASTER', 'mymaster'))[b'flags'], b's_down,master,disconnected')
         equal(code_of(c, 'FAILOVER'), b'INPROG')
         wait_home(cluster, [2, 3], but=1)
         c = cluster.nodes[2].conn()

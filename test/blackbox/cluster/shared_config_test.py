@@ -7,64 +7,44 @@ import re
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import QUICK, Cluster, config_file, number, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from home_moves_test import change, wait_patterns  # noqa: E402
-from homes import insist, wait_voters  # noqa: E402
-from placement_test import call, number, set_factor, wait_placed  # noqa: E402
-from restart_test import restart_all  # noqa: E402
+from homes import change, insist, wait_patterns, wait_voters  # noqa: E402
+from placement import set_factor, wait_placed  # noqa: E402
 
 FACTOR, PATTERNS = 'cluster-replication-factor', 'cluster-home-keys'
-QUICK = ['--cluster-start-wait-ms', 500]
 WAL, VOLATILE = [*QUICK, '--appendonly', 'yes'], [*QUICK, '--save', '']
 
 suite = Suite('shared configuration')
 
 
-class Configured(Cluster):
-    """Each node has a configuration file, which begins as `text`."""
+def configured(t, size, args, text='', **how):
+    return Cluster(t, size, args, prepare=config_file(text), **how)
 
-    def __init__(self, t, size, args, text='', env=None, **how):
-        self.text, self.env = text, env
-        super().__init__(t, size, args, **how)
 
-    def add(self, node, *args, **how):
-        s = super().add(node, *args, start=False, env=self.env, **how)
-        s.config = os.path.join(s.dir, 'weft.conf')
-        self.file(node).write_text(self.text)
-        return s.start()
+def file_of(cluster, node):
+    return pathlib.Path(cluster.nodes[node].config)
 
-    def file(self, node):
-        return pathlib.Path(self.nodes[node].config)
 
-    def edit(self, node, name, value):
-        text, count = re.subn(f'^{name} .*', f'{name} {value}', self.file(node).read_text(), flags=re.M)
-        equal(count, 1, text)
-        self.file(node).write_text(text)
+def edit(cluster, node, name, value):
+    text, count = re.subn(f'^{name} .*', f'{name} {value}', file_of(cluster, node).read_text(), flags=re.M)
+    equal(count, 1, text)
+    file_of(cluster, node).write_text(text)
 
-    def rewrite(self, *nodes):
-        for node in nodes or self.nodes:
-            call(self, node, 'CONFIG', 'REWRITE')
 
-    def restart(self, *nodes):
-        for node in nodes or self.nodes:
-            self.nodes[node].restart()
-            self.wait_linked()
-
-    def values(self, name):
-        return [call(self, node, 'CONFIG', 'GET', name)[1].decode() for node in self.nodes]
+def settings(cluster, name):
+    return [cluster.call(node, 'CONFIG', 'GET', name)[1].decode() for node in cluster.nodes]
 
 
 def wait_factor(cluster, factor):
     wait_until(lambda: all(number(cluster, node, 'replication_factor') == factor for node in cluster.nodes), 60,
                'the factor is %d' % factor)
-    equal(cluster.values(FACTOR), [str(factor or 'all')] * len(cluster.nodes))
+    equal(settings(cluster, FACTOR), [str(factor or 'all')] * len(cluster.nodes))
 
 
 def change_factor(cluster, node, factor):
     set_factor(cluster, node, factor)
-    equal(call(cluster, node, 'CONFIG', 'GET', FACTOR)[1], b'%d' % factor, 'at once')
+    equal(cluster.call(node, 'CONFIG', 'GET', FACTOR)[1], b'%d' % factor, 'at once')
     wait_factor(cluster, factor)
 
 
@@ -72,7 +52,7 @@ def expect_factor_after_restart(cluster, factor, *nodes):
     """A node decides on its factor before it serves, and its peers learn both from one table."""
     for node in nodes or cluster.nodes:
         cluster.restart(node)
-        equal(cluster.values(FACTOR), [str(factor)] * len(cluster.nodes), 'after the restart of node %d' % node)
+        equal(settings(cluster, FACTOR), [str(factor)] * len(cluster.nodes), 'after the restart of node %d' % node)
 
 
 def roll(cluster):
@@ -87,13 +67,13 @@ def roll(cluster):
 @suite.test
 def a_rewritten_factor_is_no_edit(t):
     for args, text in (WAL, ''), (VOLATILE, ''), (WAL, FACTOR + ' 2\n'), (VOLATILE, FACTOR + ' 2\n'):
-        with Configured(t, 3, args, text) as cluster:
+        with configured(t, 3, args, text) as cluster:
             change_factor(cluster, 1, 1)
             cluster.rewrite(1, 3)
             change_factor(cluster, 2, 2)
             cluster.rewrite(3)
-            true(f'\n{FACTOR} 1\n' in cluster.file(1).read_text(), 'an outdated copy')
-            true(f'\n{FACTOR} 2\n' in cluster.file(3).read_text(), 'the value in force, which was set elsewhere')
+            true(f'\n{FACTOR} 1\n' in file_of(cluster, 1).read_text(), 'an outdated copy')
+            true(f'\n{FACTOR} 2\n' in file_of(cluster, 3).read_text(), 'the value in force, which was set elsewhere')
             expect_factor_after_restart(cluster, 2)
             true(b"takes the cluster's factor" in cluster.nodes[1].log(), 'the unused value is logged')
             wait_placed(cluster, 2)
@@ -103,14 +83,14 @@ def a_rewritten_factor_is_no_edit(t):
 @suite.test
 def an_edit_of_a_rewritten_file_counts_once(t):
     for args in WAL, VOLATILE:
-        with Configured(t, 3, args) as cluster:
+        with configured(t, 3, args) as cluster:
             change_factor(cluster, 2, 1)
             cluster.rewrite()
-            cluster.edit(1, FACTOR, 2)
+            edit(cluster, 1, FACTOR, 2)
             expect_factor_after_restart(cluster, 2, 1, 2)
             change_factor(cluster, 3, 3)
             expect_factor_after_restart(cluster, 3, 1, 3)
-            cluster.edit(2, FACTOR, 'all')
+            edit(cluster, 2, FACTOR, 'all')
             expect_factor_after_restart(cluster, 'all', 2)
         t.stop_all()
 
@@ -118,7 +98,7 @@ def an_edit_of_a_rewritten_file_counts_once(t):
 @suite.test
 def options_and_variables_count_only_when_they_change(t):
     for args, env in (['--' + FACTOR, 1], None), ([], {'WEFT_CLUSTER_REPLICATION_FACTOR': '1'}):
-        with Configured(t, 2, WAL + args, env=env) as cluster:
+        with configured(t, 2, WAL + args, env=env) as cluster:
             change_factor(cluster, 1, 3)
             cluster.rewrite()
             change_factor(cluster, 2, 2)
@@ -130,16 +110,16 @@ def options_and_variables_count_only_when_they_change(t):
 
 @suite.test
 def a_new_node_takes_the_clusters_factor(t):
-    with Configured(t, 3, VOLATILE, first=2) as cluster:
+    with configured(t, 3, VOLATILE, first=2) as cluster:
         change_factor(cluster, 1, 1)
         cluster.add(3, '--' + FACTOR, 2)
         cluster.wait_linked()
-        equal(cluster.values(FACTOR), ['1'] * 3)
+        equal(settings(cluster, FACTOR), ['1'] * 3)
 
 
 @suite.test
 def rewritten_files_configure_a_cluster_that_has_stored_nothing(t):
-    with Configured(t, 3, VOLATILE) as cluster:
+    with configured(t, 3, VOLATILE) as cluster:
         change_factor(cluster, 1, 2)
         change(cluster, 2, 'h:* @bullmq')
         cluster.rewrite()
@@ -150,41 +130,41 @@ def rewritten_files_configure_a_cluster_that_has_stored_nothing(t):
 
 @suite.test
 def a_causal_node_restarts_with_its_rewritten_file(t):
-    with Configured(t, 2, WAL, first=1) as cluster:
+    with configured(t, 2, WAL, first=1) as cluster:
         cluster.add(2, '--consistency', 'causal')
         cluster.wait_linked()
         set_factor(cluster, 1, 1)
         wait_until(lambda: number(cluster, 2, 'replication_factor') == 1, 60, 'node 2 knows the factor')
         cluster.rewrite(2)
         cluster.restart(2)
-        equal(cluster.values(FACTOR), ['1', 'all'])
+        equal(settings(cluster, FACTOR), ['1', 'all'])
 
 
 @suite.test
 def rewritten_patterns_are_no_edit(t):
     for args in WAL, VOLATILE:
-        with Configured(t, 3, args, PATTERNS + ' both:* a:*\n') as cluster:
+        with configured(t, 3, args, PATTERNS + ' both:* a:*\n') as cluster:
             wait_patterns(cluster, 'both:* a:*')
             wait_voters(cluster)
             change(cluster, 1, 'both:* b:*')
-            equal(cluster.values(PATTERNS), ['both:* b:*'] * 3)
+            equal(settings(cluster, PATTERNS), ['both:* b:*'] * 3)
             cluster.rewrite()
             change(cluster, 2, 'both:* c:*')
             roll(cluster)
-            equal(cluster.values(PATTERNS), ['both:* c:*'] * 3)
+            equal(settings(cluster, PATTERNS), ['both:* c:*'] * 3)
             equal(sum(s.log().count(b'Changing cluster-home-keys') for s in cluster.nodes.values()), 3, 'changes')
         t.stop_all()
 
 
 @suite.test
 def rewritten_patterns_can_be_edited_back(t):
-    with Configured(t, 3, WAL, PATTERNS + ' both:* a:*\n') as cluster:
+    with configured(t, 3, WAL, PATTERNS + ' both:* a:*\n') as cluster:
         wait_patterns(cluster, 'both:* a:*')
         change(cluster, 1, 'both:* b:*')
         cluster.rewrite()
         roll(cluster)
         for node in cluster.nodes:
-            cluster.edit(node, PATTERNS, 'both:* a:*')
+            edit(cluster, node, PATTERNS, 'both:* a:*')
         restart_all(cluster, in_order=True)
         wait_patterns(cluster, 'both:* a:*')
 

@@ -7,10 +7,11 @@ import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import member_args  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
-from slots import SLOTS, SlotCluster, slot_of  # noqa: E402
+from slots import SLOTS, primaries, slot_of, slotted, wait_agreed  # noqa: E402
 
 KEYS = ['key%d' % i for i in range(300)]
 CROSSSLOT = ('-', b"CROSSSLOT Keys in request don't hash to the same slot")
@@ -120,8 +121,8 @@ def one_node_announces_what_is_configured(t):
 
 @suite.test
 def other_nodes_redirect(t):
-    with SlotCluster(t, 3, 1) as cluster:
-        owners = cluster.wait_agreed()
+    with slotted(t, 3, 1) as cluster:
+        owners = wait_agreed(cluster)
         here, there, third = (key_of(owners, node) for node in (1, 2, 3))
         near = next(key for key in KEYS if owners[slot_of(key)] == 1 and slot_of(key) != slot_of(here))
         redirect = moved(cluster, owners, there)
@@ -146,9 +147,9 @@ def other_nodes_redirect(t):
             cluster.call(node, 'SPUBLISH', there, node)
             equal(resp.plain(listener.read()), [b'smessage', there.encode(), b'%d' % node])
 
-        cluster.kill(2)
+        cluster.lose(2)
         wait_until(lambda: c.call('GET', there) == ('-', b'CLUSTERDOWN Hash slot not served'), 10, 'the slot is down')
-        equal(cluster.primaries(1), [None if node == 2 else node for node in owners])
+        equal(primaries(cluster, 1), [None if node == 2 else node for node in owners])
         info = fields(c('CLUSTER', 'INFO'))
         equal([info['cluster_' + x] for x in ('state', 'slots_fail', 'known_nodes', 'size')],
               ['ok', str(owners.count(2)), '3', '2'])
@@ -159,8 +160,8 @@ def other_nodes_redirect(t):
 
 @suite.test
 def every_format_shows_the_same_primaries(t):
-    with SlotCluster(t, 3, 2, each=lambda node: ['--cluster-zone', node]) as cluster:
-        owners = cluster.wait_agreed()
+    with slotted(t, 3, 2, each=lambda node: ['--cluster-zone', node]) as cluster:
+        owners = wait_agreed(cluster)
         true(None not in owners, 'all slots have a primary')
         expected = [[slot for slot in range(SLOTS) if owners[slot] == node] for node in (1, 2, 3)]
         lines = [line.split()[8:] for line in cluster.call(2, 'CLUSTER', 'NODES').decode().splitlines()]
@@ -189,19 +190,19 @@ def every_format_shows_the_same_primaries(t):
 
 @suite.test
 def a_blocked_client_follows_its_key(t):
-    with SlotCluster(t, 2, 1) as cluster:
-        key = key_of(cluster.wait_agreed(), 1)
+    with slotted(t, 2, 1) as cluster:
+        key = key_of(wait_agreed(cluster), 1)
         c = cluster.nodes[1].conn()
         c.send([('BLPOP', key, 0)])
         wait_until(lambda: cluster.nodes[1].info()['blocked_clients'] == '1', 10, 'the client is blocked')
         cluster.call(1, 'CLUSTER', 'DRAIN')
         equal(c.read(), moved(cluster, [2] * SLOTS, key))
-        wait_until(lambda: set(cluster.primaries(1)) == {2}, 30, 'the drained node has no slots')
+        wait_until(lambda: set(primaries(cluster, 1)) == {2}, 30, 'the drained node has no slots')
 
 
 @suite.test
 def a_node_without_cluster_mode_forwards_to_one_with_it(t):
-    with SlotCluster(t, 2, 1, each=lambda node: ['--cluster-enabled', 'yes' if node == 1 else 'no']) as cluster:
+    with slotted(t, 2, 1, each=lambda node: ['--cluster-enabled', 'yes' if node == 1 else 'no']) as cluster:
         c = cluster.nodes[2].conn()
         equal(c('MSET', *(word for key in KEYS for word in (key, key))), b'OK')
         equal([c('DBSIZE'), len(scan(c)), c('MGET', *KEYS)], [len(KEYS), len(KEYS), [key.encode() for key in KEYS]])
@@ -210,14 +211,14 @@ def a_node_without_cluster_mode_forwards_to_one_with_it(t):
 
 @suite.test
 def clients_can_be_kept_in_their_zone(t):
-    with SlotCluster(t, 3, 'all', each=lambda node: ['--cluster-zone', 'west' if node == 3 else 'east']) as cluster:
-        fill(cluster, cluster.wait_agreed())
+    with slotted(t, 3, 'all', each=lambda node: ['--cluster-zone', 'west' if node == 3 else 'east']) as cluster:
+        fill(cluster, wait_agreed(cluster))
         wait_until(lambda: all(s.info().get('db0', '').startswith('keys=%d,' % len(KEYS))
                                for s in cluster.nodes.values()), 10, 'each node has all keys')
         assert_each_key_is_seen_once(cluster, [1, 2, 3])
         for node in cluster.nodes:
             cluster.call(node, 'CONFIG', 'SET', 'cluster-prefer-own-zone', 'yes')
-        equal([set(cluster.primaries(node)) for node in (1, 2, 3)], [{1, 2}, {1, 2}, {3}])
+        equal([set(primaries(cluster, node)) for node in (1, 2, 3)], [{1, 2}, {1, 2}, {3}])
         assert_each_key_is_seen_once(cluster, [1, 2])
         assert_each_key_is_seen_once(cluster, [3])
 
@@ -229,10 +230,10 @@ def a_tls_client_gets_tls_ports(t):
         ports = {node: servers.free_port() for node in (1, 2)}
         args = ['--tls-cert-file', folder + '/server.crt', '--tls-key-file', folder + '/server.key',
                 '--tls-auth-clients', 'no', '--cluster-preferred-endpoint-type', 'hostname']
-        with SlotCluster(t, 2, 1, args, lambda node: [
+        with slotted(t, 2, 1, args, each=lambda node: [
                 '--tls-port', ports[node], '--cluster-announce-hostname', 'node%d.example' % node,
                 *(['--cluster-announce-tls-port', 9] if node == 1 else [])]) as cluster:
-            key = key_of(cluster.wait_agreed(), 2)
+            key = key_of(wait_agreed(cluster), 2)
             plain, secure = cluster.nodes[1].conn(), resp.Conn(ports[1])
             context = ssl.create_default_context(cafile=folder + '/ca.crt')
             secure.sock = context.wrap_socket(secure.sock, server_hostname='127.0.0.1')
@@ -246,8 +247,7 @@ def a_tls_client_gets_tls_ports(t):
 
 @suite.test
 def a_joining_node_shows_no_slots(t):
-    c = t.start(['--cluster-enabled', 'yes', '--bind', '127.0.0.1', '--cluster-node-id', 1, '--cluster-secret', 'x',
-                 '--cluster-port', servers.free_port(), '--cluster-seeds', '127.0.0.1:%d' % servers.free_port(),
+    c = t.start(['--cluster-enabled', 'yes', *member_args(1, seeds=[servers.free_port()], secret='x'),
                  '--cluster-start-wait-ms', 600000], awaits_data=False).conn()
     for command in 'SLOTS', 'SHARDS':
         kind, text = c.call('CLUSTER', command)

@@ -11,7 +11,7 @@ import tempfile
 import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -154,10 +154,8 @@ def both_ends_name_the_cause_when_a_node_cannot_join(t):
               "the peer's certificate, or that of its CA, has expired", "rejects this node's certificate as expired")]
     for member_args, new_args, member_says, new_says in cases:
         port = servers.free_port()
-        common = ['--bind', '127.0.0.1', '--cluster-secret', 'shared', '--cluster-seeds', '127.0.0.1:%d' % port]
-        member = t.start([*common, '--cluster-node-id', 1, '--cluster-port', port, *member_args])
-        new = t.start([*common, '--cluster-node-id', 2, '--cluster-port', servers.free_port(), *new_args],
-                      awaits_data=False)
+        member = start_member(t, 1, *member_args, port=port, seeds=[port])
+        new = start_member(t, 2, *new_args, seeds=[port], awaits_data=False)
         wait_named(member, member_says)
         wait_named(new, new_says)
 

@@ -26,6 +26,7 @@ import server as servers  # noqa: E402
 
 sys.path.insert(0, os.path.join(servers.ROOT, 'tools'))
 import gen_commands  # noqa: E402
+from command_rows import peer_of, redis_args, rows_of  # noqa: E402
 
 SENTENCES = {b'summary', b'complexity', b'replaced_by', b'notes'}
 RANDOM_LINES = 10000
@@ -55,27 +56,10 @@ def tearDownModule():
         server.stop()
 
 
-def redis_args(args):
-    """Without those that only Valkey has."""
-    return [dict(arg, args=redis_args(arg['args'])) if 'args' in arg else arg for arg in args if not arg.get('valkey')]
-
-
 def without_summaries(args):
     """Arguments from COMMAND DOCS without the sentences that Redis 8.8 has for some."""
     return [{key: without_summaries(value) if key == b'arguments' else value
              for key, value in arg.items() if key != b'summary'} for arg in args]
-
-
-def peer_of(row):
-    """The server that describes a command as the row does: Redis 8.0, unless the row has something newer."""
-    def versions(args):
-        return [version for arg in args for version in [arg.get('since', '0.0')] + versions(arg.get('args', []))]
-    if row.is_valkey:
-        return 'valkey9'
-    named = [row.data['since'], *(version for version, _ in row.data.get('history', [])),
-             *versions(redis_args(row.args))]
-    is_newer = row.data.get('newer') or any(tuple(map(int, version.split('.')[:2])) > (8, 0) for version in named)
-    return 'redis88' if is_newer else 'redis8'
 
 
 def has_valkey_args(row):
@@ -127,15 +111,6 @@ def neutral_info(node, supported):
     subs = {sub[1][0]: neutral_info(sub, supported) for sub in fields[9][1] if sub[1][0][1] in supported}
     fields[9] = (fields[9][0], tuple(sorted(subs.items())))
     return node[0], tuple(fields)
-
-
-def rows_of(groups):
-    """But those that Redis does not have."""
-    for _, rows in groups:
-        for top in rows:
-            if not top.is_own:
-                yield top
-                yield from (sub for sub in top.subs if not sub.is_own)
 
 
 def is_module_command(doc):

@@ -7,9 +7,9 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from forwarding_test import fails, key_on, placed  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
+from placement import key_on, placed  # noqa: E402
+from queries import fails  # noqa: E402
 from resp import plain  # noqa: E402
 import server as servers  # noqa: E402
 

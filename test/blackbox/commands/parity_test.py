@@ -10,8 +10,12 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, '..', '..', 'support'))
-from command_table_test import gen_commands, peer_of, rows_of  # noqa: E402
+from command_rows import peer_of, rows_of  # noqa: E402
 from harness import Suite, equal, newer_reference, reference, true  # noqa: E402
+from server import ROOT  # noqa: E402
+
+sys.path.insert(0, os.path.join(ROOT, 'tools'))
+import gen_commands  # noqa: E402
 
 suite = Suite('parity')
 

@@ -12,6 +12,7 @@ sys.path.insert(0, os.path.join(HERE, '..', '..', 'support'))
 import server as servers  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
+from queries import pairs  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('newer stream commands', ['--stream-info-extended', 'yes', '--enable-debug-command', 'yes'])
@@ -29,10 +30,6 @@ def real(t, peer, *args):
 def run(c, text):
     """Commands between semicolons; the last reply."""
     return [c(*line.split()) for line in text.split(';')][-1]
-
-
-def pairs(flat):
-    return dict(zip(flat[::2], flat[1::2]))
 
 
 def facts(c, key, *names):

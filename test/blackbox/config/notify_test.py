@@ -8,6 +8,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import member_args  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -169,8 +170,7 @@ def a_start_that_stands_still_gets_no_more_time(t):
 
 @suite.test
 def a_member_that_reaches_nobody_is_ready_when_it_serves(t):
-    m = Manager(t, '--cluster-node-id', 1, '--cluster-port', servers.free_port(), '--cluster-secret', 'shared',
-                '--cluster-start-wait-ms', 300, '--cluster-seeds', '127.0.0.1:%d' % servers.free_port())
+    m = Manager(t, *member_args(1, seeds=[servers.free_port()], bind=None), '--cluster-start-wait-ms', 300)
     m.server.launch()
     equal(m.until('READY')[-1]['STATUS'], SERVES)
     equal(m.ping(), b'PONG')
@@ -180,8 +180,7 @@ def a_member_that_reaches_nobody_is_ready_when_it_serves(t):
 def a_node_of_a_cluster(t):
     ports = [servers.free_port() for _ in range(3)]
     first, second, third = (
-        Manager(t, '--cluster-node-id', i + 1, '--cluster-port', port, '--cluster-secret', 'shared',
-                '--cluster-seeds', ','.join('127.0.0.1:%d' % p for p in ports[:2]), '--cluster-start-wait-ms', 600000)
+        Manager(t, *member_args(i + 1, port, ports[:2], bind=None), '--cluster-start-wait-ms', 600000)
         for i, port in enumerate(ports))
     began = time.monotonic()
     first.server.launch()

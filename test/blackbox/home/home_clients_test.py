@@ -5,13 +5,11 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-import suite_paths  # noqa: E402, F401
-from forwarding_test import fails, key_on  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import OK, homed, insist, others, wait_home, wait_voters  # noqa: E402
-from placement_test import wait_placed  # noqa: E402
+from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
 import resp  # noqa: E402
-from tracking_test import FLUSH, Tracker  # noqa: E402
+from placement import key_on, wait_placed  # noqa: E402
+from queries import FLUSH, OK, Tracker, fails  # noqa: E402
 
 suite = Suite('home clients')
 

@@ -7,26 +7,15 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, groups_of  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import OK, homed, insist, others, running, wait_home, wait_voters  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from placement_test import wait_placed  # noqa: E402
+from homes import change, homed, insist, others, running, wait_home, wait_patterns, wait_voters  # noqa: E402
+from placement import wait_placed  # noqa: E402
+from queries import OK  # noqa: E402
 
 suite = Suite('home moves')
 
 FAST = ('--cluster-start-wait-ms', 500)
 FACTOR_2 = ('--cluster-replication-factor', 2)
 WAL = ('--appendonly', 'yes')
-
-
-def wait_patterns(cluster, text):
-    def are_in_force(info):
-        return (info['cluster_home_keys'], info['cluster_home_keys_moving']) == (text, '0')
-    wait_until(lambda: all(are_in_force(cluster.info(node)) for node in running(cluster)), 60, '%r is in force' % text)
-
-
-def change(cluster, node, text):
-    equal(cluster.nodes[node].conn().call('CONFIG', 'SET', 'cluster-home-keys', text), OK)
-    wait_patterns(cluster, text)
 
 
 def wait_logged(cluster, text):

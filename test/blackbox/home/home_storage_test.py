@@ -7,16 +7,14 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', '..', 'support'), os.path.join(HERE, '..', '..', 'released')]
-import suite_paths  # noqa: E402, F401
-from archive_cluster_test import member, says  # noqa: E402
-from archive_shares_test import archived, lose_all, new_bucket  # noqa: E402
-from archive_test import field, moment, shipped, shipped_by  # noqa: E402
+from archives import archived, field, lose_all, member, moment, new_bucket, says, shipped, shipped_by  # noqa: E402
 from cluster import Cluster, Writers, at_once, random_write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import history  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
-from placement_test import wait_placed  # noqa: E402
-from record import play, save  # noqa: E402
+from placement import wait_placed  # noqa: E402
+from queries import play  # noqa: E402
+from record import save  # noqa: E402
 import server as servers  # noqa: E402
 from stored import contents  # noqa: E402
 
@@ -185,15 +183,11 @@ def the_last_member_goes_on_once_the_others_are_forgotten(t):
 
 
 def restore_into(t, bucket, nodes, wanted, *args):
-    class Renumbered(Cluster):
-        def add(self, node, *more, **how):
-            return super().add(node, *more, '--cluster-node-id', nodes[node - 1], **how)
-
-        def wait_linked(self):
-            self.wait_joined()
+    def renumbered(node):
+        return ['--cluster-node-id', nodes[node - 1]]
 
     flags = [*bucket.args, '--cluster-start-wait-ms', 500, '--cluster-home-keys', SOME, *args]
-    with Renumbered(t, len(nodes), flags) as cluster:
+    with Cluster(t, len(nodes), flags, each=renumbered, awaits_links=False) as cluster:
         voters = ','.join(map(str, nodes))
         wait_until(lambda: all(s.info()['cluster_home_voters'] == voters for s in cluster.nodes.values()), 60,
                    'the new members are the voters')

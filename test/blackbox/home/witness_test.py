@@ -7,7 +7,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import OK, insist, wait_home, wait_voters  # noqa: E402
+from homes import insist, wait_home, wait_voters  # noqa: E402
+from queries import OK  # noqa: E402
 import server as servers  # noqa: E402
 
 KEYS = ['key%d' % i for i in range(200)]

@@ -8,17 +8,10 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from heavy import load_due_keys  # noqa: E402
 
 suite = Suite('expiry')
 KEYS = int(os.environ.get('WEFT_EXPIRY_KEYS', '200000'))
-LOAD = "for i = ARGV[1], ARGV[2] - 1 do redis.call('SET', 'dying:' .. i, 'v', 'PX', 1 + i * 7919 % 300) end"
-
-
-def load_due_keys(c, count):
-    """Switches active expiry off, so that they pile up."""
-    c('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
-    for at in range(0, count, 10000):
-        c('EVAL', LOAD, 0, at, min(at + 10000, count))
 
 
 def mass_expiry(t, shards):

@@ -8,24 +8,12 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from heavy import fill, info, operations  # noqa: E402
 
 suite = Suite('lazy free')
 MB = 1 << 20
 COUNT = int(os.environ.get('WEFT_LAZYFREE_COUNT', '200000'))
 LEAST_SLICES = 10
-
-
-def info(c, section, name):
-    for line in c('INFO', section).split(b'\r\n'):
-        if line.startswith(name + b':'):
-            return int(line.split(b':', 1)[1])
-    raise AssertionError('no %s in INFO %s' % (name.decode(), section))
-
-
-def fill(c, command, key, count, form, step=2000):
-    """Element i of the key gets the arguments `part % i` for each part of the form."""
-    for at in range(0, count, step):
-        c(command, key, *[part % i for i in range(at, min(at + step, count)) for part in form])
 
 
 def start_sliced(t):
@@ -100,21 +88,6 @@ def expiry_of_a_sorted_set(t):
     c('DEBUG', 'SLEEP', 0.005)
     true(in_slices(s, c, 'EXISTS', 'big') > COUNT * 25, 'memory came back')
     equal((c('DBSIZE'), info(c, 'memory', b'lazyfreed_objects')), (0, 1))
-
-
-def operations(count):
-    """What else frees, moves or cuts: (name, what fills "big" and how, the command, what to ask then, the answer).
-    "other" is in another partition than "big"."""
-    zset, names = (b'ZADD', [b'%d', b'member:%012d']), [b'member:%012d']
-    return [
-        ('ZREMRANGEBYRANK', *zset, ['ZREMRANGEBYRANK', 'big', 10, count // 2], 'ZCARD big', count - count // 2 + 9),
-        ('ZREMRANGEBYSCORE', *zset, ['ZREMRANGEBYSCORE', 'big', 10, '+inf'], 'ZCARD big', 10),
-        ('RENAME sorted set', *zset, ['RENAME', 'big', 'other'], 'ZCARD other', count),
-        ('RENAME hash', b'HSET', [b'field:%011d', b'%d'], ['RENAME', 'big', 'other'], 'HLEN other', count),
-        ('COPY set', b'SADD', names, ['COPY', 'big', '{big}:2'], 'SCARD {big}:2', count),
-        ('LTRIM', b'RPUSH', names, ['LTRIM', 'big', count // 4, count // 2], 'LLEN big', count // 2 - count // 4 + 1),
-        ('DEL sorted set', *zset, ['DEL', 'big'], 'EXISTS big', 0),
-    ]
 
 
 @suite.test

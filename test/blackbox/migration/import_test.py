@@ -17,39 +17,13 @@ sys.path.insert(0, os.path.join(HERE, '..', '..', 'support'))
 import masters  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from dump_test import content, payload  # noqa: E402
+from as_replica import wait_for  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
-from load_test import refuses  # noqa: E402
-from replica_test import wait_for  # noqa: E402
+from samples import contents, payload, refuses  # noqa: E402
 
 suite = Suite('import')
 FIXTURES = os.path.join(HERE, '..', '..', 'fixtures', 'newer')
 SERVERS = ('redis-8.8', 'valkey-9.1')
-
-
-def pairs(flat):
-    return dict(zip(flat[::2], flat[1::2]))
-
-
-def stream_content(c, key):
-    """Without what a server does not write down exactly: when things happened, and how much a group has read."""
-    facts = pairs(c('XINFO', 'STREAM', key, 'FULL', 'COUNT', 0))
-    groups = [[g[b'name'], g[b'last-delivered-id'], [[at, consumer, time_ms == 0, deliveries]
-                                                     for at, consumer, time_ms, deliveries in g[b'pending']]]
-              for g in map(pairs, facts[b'groups'])]
-    names = (b'entries', b'last-generated-id', b'max-deleted-entry-id', b'entries-added')
-    return b'stream', c('PEXPIRETIME', key), [facts[name] for name in names] + [groups]
-
-
-def contents(c):
-    """{'db key': [type, expiry time, value]}, as JSON can hold it."""
-    found = {}
-    for db in range(16):
-        c('SELECT', db)
-        for key in sorted(c('KEYS', '*')):
-            found['%d %s' % (db, key.decode())] = (stream_content if c('TYPE', key) == b'stream' else content)(c, key)
-    return json.loads(json.dumps(found, default=lambda text: text.decode('latin-1')))
 
 
 def fixture(*path):

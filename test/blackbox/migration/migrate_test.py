@@ -8,9 +8,8 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from forwarding_test import key_on, placed  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
+from placement import key_on, placed  # noqa: E402
 from resp import PATIENCE_S  # noqa: E402
 from server import ROOT, find_peer, free_port, refusing_socket  # noqa: E402
 

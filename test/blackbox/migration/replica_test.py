@@ -11,68 +11,27 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, '..', '..', 'support'))
-import suite_paths  # noqa: E402, F401
-import dump_test  # noqa: E402
-import load_test  # noqa: E402
 import masters  # noqa: E402
 import resp  # noqa: E402
+import samples  # noqa: E402
 import server as servers  # noqa: E402
+from as_replica import DATABASES, Writer, catch_up, follow, settle, wait_for, without_idle  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 
 suite = Suite('replica')
 COMMANDS = int(os.environ.get('WEFT_MIGRATION_COMMANDS', '5000'))
 SEED = int(os.environ.get('WEFT_MIGRATION_SEED', '1'))
-DATABASES = (0, 1, 2, 5, 10)
 READONLY = ('-', b"READONLY You can't write against a read only replica.")
-
-
-def wait_for(node, **fields):
-    """Until INFO has these fields; returns all."""
-    seen = {}
-
-    def has_them():
-        seen.clear()
-        seen.update(node.info('default'))
-        return all(str(value) in seen.get(name, '') if name == 'master_link_error' else seen.get(name) == str(value)
-                   for name, value in fields.items())
-    try:
-        wait_until(has_them, 20, repr(fields), 0.005)
-    except AssertionError as e:
-        raise AssertionError('%s; it has %r\n%s' % (e, {k: v for k, v in seen.items() if 'master' in k},
-                                                    node.log_tail(8))) from None
-    return seen
-
-
-def follow(node, master):
-    equal(node.conn()('REPLICAOF', '127.0.0.1', master.port), b'OK')
-
-
-def catch_up(master, *nodes):
-    """WAIT on the master counts them, and then they have all that it had."""
-    c = master.conn(timeout=120)
-    c('PUBLISH', 'end', 'now')
-    deadline = time.monotonic() + 100
-    while c('WAIT', len(nodes), 500) < len(nodes):
-        errors = [n.info('replication').get('master_link_error') for n in nodes]
-        true(time.monotonic() < deadline and all(n.info('replication').get('master_link_halted') != '1' for n in nodes),
-             'WAIT does not count all: %r' % errors)
-
-
-def without_idle(value):
-    """XINFO's answer without consumers that have nothing pending."""
-    if not isinstance(value, list):
-        return value
-    return [without_idle(v) for v in value if not (isinstance(v, list) and v[2:] == [b'pel-count', 0, b'pending', []])]
 
 
 def see(c, key):
     """A master does not tell any replica when a consumer was seen, nor always of one that got nothing, or how many
     entries a group has read."""
-    kind, deadline, value = dump_test.content(c, key)
+    kind, deadline, value = samples.content(c, key)
     if kind == b'hash' and not value:   # its fields are dead, and not freed yet
         return b'none', -2, None
     if kind == b'stream':
-        value = without_idle(load_test.without(value, (b'seen-time', b'active-time', b'lag', b'entries-read')))
+        value = without_idle(samples.without(value, (b'seen-time', b'active-time', b'lag', b'entries-read')))
     return kind, deadline, value
 
 
@@ -90,52 +49,12 @@ def same(master, node):
     return count
 
 
-def settle(master, *nodes):
-    """What lives for a moment has died, and the master has said so."""
-    time.sleep(0.05)
-    c = master.conn()
-    for db in DATABASES:
-        c('SELECT', db)
-        cursor = c('SCAN', 0, 'COUNT', 1000)[0]  # which removes what is dead
-        while cursor != b'0':
-            cursor = c('SCAN', cursor, 'COUNT', 1000)[0]
-    catch_up(master, *nodes)
-
-
 # ---------------------------------------------------------------- real masters
-
-class Writer(masters.Writer):
-    """Without what no replica can be sure to get right (docs/migration.md): that is kept to keys where it can."""
-
-    def __init__(self, server, seed):
-        self.is_of_redis7 = server.info('server')['redis_version'].startswith('7.0.')
-        super().__init__(server, seed)
-
-    def batch(self, suffix):
-        said = [[b'ZADD', b'names' + suffix, *(word for name in b'abcdefg' for word in (b'0', bytes([name])))]]
-        for words in super().batch(suffix):
-            name, upper = words[0].upper(), [word.upper() for word in words]
-            if name == b'ZREMRANGEBYLEX':
-                words[1:2] = [b'names' + suffix]
-            elif name == b'ZRANGESTORE' and b'BYLEX' in upper:
-                words[2:3] = [b'names' + suffix]
-            elif name == b'ZRANGESTORE' and b'LIMIT' in upper[:-1] and self.is_of_redis7:
-                at = upper.index(b'LIMIT') + 1
-                words[at] = words[at].lstrip(b'-')
-            elif name == b'HSETEX' and upper[1:2] == [b'FIELDS']:  # Valkey takes that word for the key, too
-                continue
-            elif name == b'HINCRBYFLOAT':
-                words[1:2] = [b'floats' + suffix]
-            elif name == b'BITFIELD' and b'FAIL' in upper:  # it is handed on only if something succeeds
-                words += b'OVERFLOW WRAP INCRBY u8 0 1'.split()
-            said.append(words)
-        return said
-
 
 def rare_things(c, suffix):
     """Its own payloads of every type; a stream whose last ID is below a deleted one, as Redis 7.0 allows."""
     c('SELECT', 5)
-    c.pipeline([('HSET', 'timed', 'f', 1, 'g', 2), ('HPEXPIREAT', 'timed', load_test.FAR_MS, 'FIELDS', 1, 'f')])
+    c.pipeline([('HSET', 'timed', 'f', 1, 'g', 2), ('HPEXPIREAT', 'timed', samples.FAR_MS, 'FIELDS', 1, 'f')])
     for key in c('KEYS', '*'):
         c('RESTORE', key + suffix, 0, c('DUMP', key))
     key = b'set back' + suffix
@@ -149,7 +68,7 @@ def migrate(t, peer, diskless, own_keys):
     """From the first byte to the switch and a kill behind it, with a line that breaks and shards that come and go."""
     r = random.Random(SEED)
     master = masters.real(t, peer, '--repl-diskless-sync', diskless, '--stream-node-max-entries', 4)
-    load_test.fill(master.conn(), peer)
+    samples.fill(master.conn(), peer)
     rare_things(master.conn(), b':early')
     node = t.start(args=['--appendonly', 'yes'])
     if own_keys:

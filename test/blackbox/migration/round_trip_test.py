@@ -8,8 +8,8 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, '..', '..', 'support'))
-import followers_test  # noqa: E402
-import replica_test  # noqa: E402
+import as_primary  # noqa: E402
+import as_replica  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Skip, Suite, equal, true  # noqa: E402
 from masters import NO_WRITES, commands  # noqa: E402
@@ -68,7 +68,7 @@ def is_not_replicated_by_redis(words):
     return upper[0] == b'XDELEX' and b'DELREF' in upper or upper[0] == b'XREADGROUP' and words[-1] != b'>'
 
 
-class Writer(replica_test.Writer):
+class Writer(as_replica.Writer):
     """Each batch fills a new queue and also works on an old one, which may have arrived in the snapshot."""
 
     def __init__(self, server, seed, queues, sink):
@@ -105,7 +105,7 @@ def retry_all(server, queues):
 def comparable(content):
     """Without consumers that have nothing pending, since Redis does not replicate all of them. A replica cannot be told
     that the highest deleted ID is 0-0 again, and gets 0-1."""
-    content = replica_test.without_idle(list(content))
+    content = as_replica.without_idle(list(content))
     if content[:1] == [b'stream']:
         at = content[2].index(b'max-deleted-entry-id') + 1
         content[2][at] = b'0-1' if content[2][at] == b'0-0' else content[2][at]
@@ -114,8 +114,8 @@ def comparable(content):
 
 def compare_keys(source, target):
     """Returns their number."""
-    want, got = (followers_test.contents(server, NOT_REPLICATED) for server in (source, target))
-    keys = (set(want) | set(got)) - followers_test.dying(want) - followers_test.dying(got)
+    want, got = (as_primary.contents(server, NOT_REPLICATED) for server in (source, target))
+    keys = (set(want) | set(got)) - as_primary.dying(want) - as_primary.dying(got)
     differences = []
     for key in sorted(keys):
         theirs, ours = (comparable(side.get(key, ())) for side in (want, got))
@@ -137,13 +137,13 @@ def migrate(source, target, sink, queues, seed):
     """A third of the traffic goes into the snapshot, and the rest is streamed. Both are primaries afterwards."""
     writer = Writer(source, seed, queues, sink)
     writer.write(COMMANDS // 3)
-    replica_test.follow(target, source)
-    replica_test.wait_for(target, master_link_status='up')
+    as_replica.follow(target, source)
+    as_replica.wait_for(target, master_link_status='up')
     source.conn()('CONFIG', 'RESETSTAT')
     writer.write(COMMANDS * 2 // 3)
     writer.stop()
     check_coverage(source)
-    replica_test.settle(source, target)
+    as_replica.settle(source, target)
     count = compare_keys(source, target)
     equal(source.info('stats')['sync_full'], '0', 'further full syncs, which would hide a difference')
     equal(target.conn()('REPLICAOF', 'NO', 'ONE'), b'OK')
@@ -164,15 +164,15 @@ def start_redis(t):
 @suite.test
 def a_gap_left_by_trimming_is_no_deletion(t):
     replica, node = start_redis(t), t.start()
-    replica_test.follow(replica, node)
-    replica_test.wait_for(replica, master_link_status='up')
+    as_replica.follow(replica, node)
+    as_replica.wait_for(replica, master_link_status='up')
     c = node.conn()
     for key, want in (('deleted', b'1-0'), ('untouched', b'0-1')):
         c.pipeline([('XADD', key, n, 'f', 'v') for n in range(1, 5)])
         c('XDEL', key, 1 if key == 'deleted' else 9)
         c.pipeline([('XGROUP', 'CREATE', key, 'g', 0), ('XREADGROUP', 'GROUP', 'g', 'a', 'STREAMS', key, '>')])
         equal((c('XACK', key, 'g', 3), c('XTRIM', key, 'MINID', 4, 'ACKED')), (1, 1))
-        followers_test.catch_up(node, replica)
+        as_primary.catch_up(node, replica)
         equal(replica.conn()('XRANGE', key, '-', '+'), c('XRANGE', key, '-', '+'))
         info = replica.conn()('XINFO', 'STREAM', key)
         equal(info[info.index(b'max-deleted-entry-id') + 1], want, key)

@@ -7,9 +7,9 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from data_node import RDB_WITH_X, Node, write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
-from stop_start_test import RDB_WITH_X, Node, write  # noqa: E402
 
 suite = Suite('data directory')
 SAVED = 'wal; +a; +b; settle; SAVE; +c; SHUTDOWN'

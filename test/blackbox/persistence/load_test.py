@@ -14,45 +14,17 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, '..', '..', 'support'))
-import suite_paths  # noqa: E402, F401
-import dump_test  # noqa: E402
+import samples  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from samples import fill, refuses, see, without  # noqa: E402
 
 suite = Suite('load')
-FAR_MS = 4102444800000
-
-
-def values(peer):
-    """Lists of commands that build key k, as far as this peer has the commands."""
-    everything = [[s] for s in dump_test.strings()] + list(dump_test.collections()) + list(dump_test.streams())
-    if peer == 'redis7':
-        return [c for c in everything if not any(w[0] == b'HPEXPIREAT' for w in c)]
-    return everything
-
-
-def fill(c, peer):
-    """Builds every value under a name of its own, in three databases; some with deadlines. {(db, name): content}"""
-    names, rng = [], random.Random(1)
-    for i, commands in enumerate(values(peer)):
-        db, name = i % 3 * 5, rng.choice([b'key:%d', b'%d', b'a long name of a key with the number %d']) % i
-        c('SELECT', db)
-        dump_test.build(c, commands)
-        if i % 4 == 0:
-            c('PEXPIREAT', b'k', FAR_MS + i)
-        c('RENAME', b'k', name)
-        names.append((db, name))
-    return {at: see(c, *at) for at in names}
-
-
-def see(c, db, name):
-    c('SELECT', db)
-    return dump_test.content(c, name), c('OBJECT', 'ENCODING', name)
 
 
 def snapshot(peer, folder):
     """A real server's data, and the file that it has saved: (content, path)."""
-    real = dump_test.peer(peer)
+    real = samples.peer(peer)
     real('FLUSHALL')
     content = fill(real, peer)
     if peer != 'valkey9':
@@ -61,14 +33,6 @@ def snapshot(peer, folder):
     path = os.path.join(folder, peer + '.rdb')
     shutil.copy(os.path.join(real('CONFIG', 'GET', 'dir')[1].decode(), 'dump.rdb'), path)
     return content, path
-
-
-def without(value, names):
-    """XINFO's answer without these fields, which are not the same in all versions."""
-    if not isinstance(value, (list, tuple)):
-        return value
-    return [without(v, names) for i, v in enumerate(value)
-            if v not in names and not (i and value[i - 1] in names)]
 
 
 def compare(c, content, encodings):
@@ -145,7 +109,7 @@ def reread(c, content):
 
 def log_of(t, peer, *args):
     """A real server with an append-only file: (its content, the folder)."""
-    real = t.start(binary=dump_test.peer(peer) and dump_test._peers[peer].binary, args=('--appendonly', 'yes') + args)
+    real = t.start(binary=samples.peer(peer) and samples.peers[peer].binary, args=('--appendonly', 'yes') + args)
     c = real.conn()
     content = fill(c, peer)
     return real, c, content, os.path.join(real.dir, 'appendonlydir')
@@ -200,17 +164,6 @@ def append_only_file_with_a_snapshot_in_front(t):
     true(('at byte %d: weft cannot replay this command: UNKNOWN' % len(whole)) in refuses(t, path), 'where')
 
 
-def refuses(t, path, *args):
-    """Starts weft with this file; what it says when it ends with status 1."""
-    server = t.start(start=False, port=servers.free_port())
-    got = subprocess.run(server.command() + ['--import', path] + list(args), stdout=subprocess.PIPE,
-                         stderr=subprocess.STDOUT, cwd=server.dir, timeout=60)
-    equal(got.returncode, 1)
-    lines = [line for line in got.stdout.decode().split('\n') if 'Cannot load' in line]
-    equal(len(lines), 1)
-    return lines[0]
-
-
 @suite.test
 def damaged(t):
     _, path = snapshot('redis8', t.server.dir)
@@ -243,7 +196,7 @@ def exports(t, peer, readers):
     equal(subprocess.run(words, stdout=subprocess.DEVNULL, cwd=server.dir, timeout=60).returncode, 1)
     equal(sum_of(out), before, 'a file that was there')
     for reader in readers:
-        binary = dump_test.peer(reader) and dump_test._peers[reader].binary
+        binary = samples.peer(reader) and samples.peers[reader].binary
         checked = subprocess.run([binary.replace('-server', '-check-rdb'), out], stdout=subprocess.PIPE, timeout=60)
         equal(checked.returncode, 0, checked.stdout.decode()[-500:])
         real = t.start(binary=binary, start=False)
@@ -255,7 +208,7 @@ def exports(t, peer, readers):
 @suite.test
 def functions_are_kept(t):
     """weft gives back those that it has got, also after a start from its own data."""
-    real = dump_test.peer('redis8')
+    real = samples.peer('redis8')
     real('FLUSHALL')
     real('SET', 'k', 'v')
     real('FUNCTION', 'LOAD', 'REPLACE', "#!lua name=kept\nredis.register_function('f', function() return 1 end)")
@@ -273,7 +226,7 @@ def functions_are_kept(t):
     out = os.path.join(ours.dir, 'out')
     equal(subprocess.run(ours.command() + ['--export', out], stdout=subprocess.DEVNULL, cwd=ours.dir,
                          timeout=60).returncode, 0)
-    back = t.start(binary=dump_test._peers['redis8'].binary, start=False)
+    back = t.start(binary=samples.peers['redis8'].binary, start=False)
     shutil.copy(out, os.path.join(back.dir, 'dump.rdb'))
     ours.process = None
     back.start()
@@ -292,7 +245,7 @@ def export_for_all(t):
 
 def real_with(t, server):
     """A real server with the snapshot that this one has left beside its image."""
-    real = t.start(binary=dump_test.peer('redis8') and dump_test._peers['redis8'].binary, start=False)
+    real = t.start(binary=samples.peer('redis8') and samples.peers['redis8'].binary, start=False)
     shutil.copy(os.path.join(server.dir, 'weft-data', 'weft.rdb'), os.path.join(real.dir, 'dump.rdb'))
     real.start()
     return real.conn()

@@ -18,6 +18,7 @@ from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 from resp import Conn, ConnectionClosed  # noqa: E402
+from samples import fill_all_types  # noqa: E402
 
 suite = Suite('persistence')
 ROUNDS = int(os.environ.get('WEFT_KILLS', '12'))
@@ -53,30 +54,11 @@ def stats(s, kind):
         return [os.stat(path) for path in files(s, kind)]
 
 
-def fill(c, count=2000):
-    """Something of every type, in two databases, with deadlines, groups and large collections."""
-    for db in (0, 3):
-        commands = [('SELECT', db)]
-        for i in range(count):
-            commands += [('SET', 's%d' % i, 'v%d' % i), ('SET', 'ttl%d' % i, 'x' * (i % 300), 'PX', 10000000 + i)]
-        for i in range(count * 2):
-            commands += [('HSET', 'h%d' % (i % 7), 'f%d' % i, i), ('SADD', 'set%d' % (i % 5), 'm%d' % i),
-                         ('ZADD', 'z%d' % (i % 5), i * 1.5, 'm%d' % i), ('RPUSH', 'l%d' % (i % 5), 'e%d' % i),
-                         ('XADD', 'x%d' % (i % 3), '%d-1' % (i + 1), 'f', i)]
-        commands += [('HPEXPIRE', 'h1', 9999999, 'FIELDS', 2, 'f1', 'f8'), ('XGROUP', 'CREATE', 'x1', 'g', 0),
-                     ('XREADGROUP', 'GROUP', 'g', 'joe', 'COUNT', 10, 'STREAMS', 'x1', '>'),
-                     ('SETRANGE', 'big', 3000000, 'end'), ('PFADD', 'hll', 'a', 'b', 'c')]
-        for at in range(0, len(commands), 1000):
-            for reply in c.pipeline(commands[at:at + 1000]):
-                true(reply[0] != '-', reply)
-    c('SELECT', 0)
-
-
 @suite.test
 def an_image_has_everything(t):
     s = start(t)
     c = s.conn()
-    fill(c)
+    fill_all_types(c)
     digest = c('DEBUG', 'DIGEST')
     before = c('LASTSAVE')
     equal(c('SAVE'), b'OK')
@@ -339,7 +321,7 @@ def slow_syncs_are_latency_events(t):
 def the_log_is_switched_on_and_off(t):
     s = start(t)
     c = s.conn()
-    fill(c, 200)
+    fill_all_types(c, 200)
     c('CONFIG', 'SET', 'appendonly', 'yes')
     c('SET', 'on', 1)
     equal(c('WAITAOF', 1, 0, 0), [1, 0])
@@ -407,7 +389,7 @@ def stopped_before_the_first_image(t):
     """CONFIG SET appendonly yes has just been answered; a write has just been answered after a start."""
     s = start(t, '--save', '')
     c = s.conn()
-    fill(c, 1000)
+    fill_all_types(c, 1000)
     digest = c('DEBUG', 'DIGEST')
     c('CONFIG', 'SET', 'appendonly', 'yes')
     s.restart()
@@ -518,7 +500,7 @@ def switched_at_bad_moments(t):
     s.restart()
     c = s.conn()
     equal(c('GET', 'x'), b'3')
-    fill(c, 3000)
+    fill_all_types(c, 3000)
     for _ in range(3):                     # a stop while an image is written
         c('BGSAVE')
         c('CONFIG', 'SET', 'appendonly', 'yes')
@@ -530,7 +512,7 @@ def switched_at_bad_moments(t):
     os.mkdir(other)
     s = start(t, '--appendonly', 'yes', '--enable-protected-configs', 'yes')
     c = s.conn()
-    fill(c, 500)
+    fill_all_types(c, 500)
     digest = c('DEBUG', 'DIGEST')
     c('WAITAOF', 1, 0, 0)
     c('CONFIG', 'SET', 'dir', other)

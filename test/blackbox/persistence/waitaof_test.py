@@ -11,8 +11,7 @@ from cluster import Cluster, at_once  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from placement_test import wait_placed  # noqa: E402
+from placement import wait_placed  # noqa: E402
 
 suite = Suite('WAITAOF')
 ALWAYS = ['--appendonly', 'yes', '--appendfsync', 'always']

@@ -6,7 +6,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import server as servers  # noqa: E402
-from slots import SlotCluster, slot_of  # noqa: E402
+from slots import slot_of, slotted, wait_agreed  # noqa: E402
 import web  # noqa: E402
 
 suite = Suite('the map of a cluster')
@@ -29,8 +29,8 @@ def members_zones_consoles_and_partitions(t):
     def options(node):
         return ['--cluster-zone', 'west' if node == 1 else 'east', '--http-port', ports[node],
                 '--http-console', 'no' if node == 3 else 'yes']
-    with SlotCluster(t, 3, 2, each=options) as cluster:
-        cluster.wait_agreed()
+    with slotted(t, 3, 2, each=options) as cluster:
+        wait_agreed(cluster)
         wait_until(lambda: members(cluster, 1) == members(cluster, 2) == members(cluster, 3), 10, 'all see the same')
         equal(column(cluster, 3, 'zone'), ['west', 'east', 'east'])
         equal(column(cluster, 3, 'port'), [cluster.nodes[node].port for node in (1, 2, 3)])
@@ -47,7 +47,7 @@ def members_zones_consoles_and_partitions(t):
         equal(web.run(cluster.nodes[2], *writes, 'DBSIZE').body, b'+OK\r\n' * 200 + b':200\r\n+OK\r\n',
               'the console is not redirected')
 
-        cluster.kill(3)
+        cluster.lose(3)
         wait_until(lambda: column(cluster, 1, 'partitions')[2] == before[2].replace('S', 'A'), 10, 'node 3 is missed')
         true(column(cluster, 1, 'state')[2] in ('unreachable', 'dead'), members(cluster, 1))
 

@@ -8,13 +8,11 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from cluster_test import message  # noqa: E402
-from forwarding_test import OK, fails, holders, key_on, placed  # noqa: E402
+from cluster import Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement_test import call, number, wait_placed  # noqa: E402
-from relay import Network  # noqa: E402
+from placement import holders, key_on, placed, wait_placed  # noqa: E402
+from queries import OK, fails  # noqa: E402
+from relay import Network, message  # noqa: E402
 
 suite = Suite('forwarding during moves')
 
@@ -75,7 +73,7 @@ def a_command_follows_its_partition_for_a_limited_number_of_hops(t):
             c.send([('INCR', key)])
             wait_until(lambda count=count: len(network.held) == count, 30, 'the command is on its way')
         equal([body[HOPS_AT] for body in network.held], [1, 1, 1])
-        call(cluster, 2, 'CLUSTER', 'DRAIN')
+        cluster.call(2, 'CLUSTER', 'DRAIN')
         wait_until(lambda: number(cluster, 2, 'partitions_held') == 0, 30, 'node 2 is drained')
 
         network.release(hops=1)
@@ -85,7 +83,7 @@ def a_command_follows_its_partition_for_a_limited_number_of_hops(t):
         network.release(hops=HOPS_MAX)
         fails(clients[2].read(), 'CLUSTERDOWN', 'disagree on who holds the keys')
         equal(network.hops, [2, HOPS_MAX])
-        equal(call(cluster, 1, 'GET', key), b'2')
+        equal(cluster.call(1, 'GET', key), b'2')
 
 
 @suite.test
@@ -95,7 +93,7 @@ def a_blocked_command_keeps_its_timeout(t):
 
     def move_and_look():
         source = min(holders(cluster, key))
-        call(cluster, 3 - source, 'CLUSTER', 'DRAIN', 'CANCEL')
+        cluster.call(3 - source, 'CLUSTER', 'DRAIN', 'CANCEL')
         with cluster.nodes[source].conn() as admin:
             wait_until(lambda: admin.call('CLUSTER', 'DRAIN') == OK, 30, 'node %d drains' % source)
         wait_until(lambda: holders(cluster, key) == {3 - source}, 30, 'the key has moved', 0.05)

@@ -1,7 +1,6 @@
 #!/usr/bin/python3
 """Plain clients on nodes that hold only some partitions (src/cluster/forward/): any node answers like one server."""
 import concurrent.futures
-import contextlib
 import hashlib
 import itertools
 import os
@@ -12,69 +11,16 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement_test import local_keys, number, set_factor, wait_placed  # noqa: E402
+from placement import (TOUCH_UNDECLARED, holders, key_on, local_keys, placed, set_factor, wait_awaited,  # noqa: E402
+                       wait_blocked, wait_placed)
+from queries import OK, fails, scan  # noqa: E402
 from resp import encode, plain  # noqa: E402
 
 suite = Suite('forwarding')
 
-OK = ('+', b'OK')
-TOUCH_UNDECLARED = "return redis.call('EXISTS', ARGV[1])"
 INCR_AND_READ = "redis.call('INCRBY', KEYS[1], ARGV[1]) return {redis.call('GET', KEYS[1]), KEYS[1]}"
-
-
-def copies_seen(server):
-    with server.conn() as c:
-        return sum(row[row.index(b'partitions') + 1].count(b'S') for row in c('CLUSTER', 'PLACEMENT'))
-
-
-@contextlib.contextmanager
-def placed(t, size, factor, *args):
-    with Cluster(t, size, ['--cluster-replication-factor', factor, '--cluster-start-wait-ms', 500, *args]) as cluster:
-        wait_placed(cluster, factor)
-        wait_until(lambda: all(copies_seen(s) == factor * 256 for s in cluster.nodes.values()), 60,
-                   'each node knows all holders')
-        yield cluster
-
-
-def holders(cluster, key):
-    """A script without declared keys runs on its client's node, and fails there on a key that is not served."""
-    def serves(node):
-        with cluster.nodes[node].conn() as c:
-            return c.call('EVAL', TOUCH_UNDECLARED, 0, key)[0] == ':'
-    return set(filter(serves, cluster.nodes))
-
-
-def key_on(cluster, *nodes, prefix='k'):
-    """With a {tag}, so a suffix does not change its holders."""
-    return next(key for key in ('{%s%d}' % (prefix, i) for i in range(999)) if holders(cluster, key) == set(nodes))
-
-
-def fails(reply, code, text=''):
-    true(reply[0] == '-' and reply[1].startswith(code.encode() + b' ') and text.encode() in reply[1],
-         'wanted %s with %r, got %r' % (code, text, reply))
-
-
-def wait_blocked(cluster, node, count=1):
-    wait_until(lambda: int(cluster.nodes[node].info('clients')['blocked_clients']) == count, 10,
-               'node %d has %d blocked clients' % (node, count), 0.005)
-
-
-def wait_awaited(cluster, holder, count):
-    wait_until(lambda: int(cluster.nodes[holder].info('clients')['total_blocking_keys']) == count, 10,
-               'clients wait for %d keys of node %d' % (count, holder), 0.005)
-
-
-def scan(c, *options, between=lambda: None):
-    keys, cursor = [], b'0'
-    while True:
-        cursor, some = c('SCAN', cursor, *options)
-        true(int(cursor) < 10**14, 'a cursor survives as a number in Lua')
-        keys += some
-        if cursor == b'0':
-            return keys
-        between()
 
 
 def random_commands(rng):

@@ -5,26 +5,13 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from forwarding_test import fails, key_on, placed  # noqa: E402
+from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement_test import number, set_factor, wait_placed  # noqa: E402
+from placement import heat, key_on, placed, set_factor, wait_placed  # noqa: E402
+from queries import fails  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('hot replicas')
-
-
-def heat(cluster, c, *words, unless=None):
-    """Reads through node 1 until a copy answers, or the reply is `unless`. Returns that reply."""
-    reply = None
-
-    def is_answered_by_copy():
-        nonlocal reply
-        before = number(cluster, 1, 'forwarded_commands')
-        reply = c.call(*words)
-        c('PING')   # the counters are up to date after the read's iteration
-        return reply == unless or number(cluster, 1, 'forwarded_commands') == before
-    wait_until(is_answered_by_copy, 10, 'a copy answers %r' % (words,), 0.001)
-    return reply
 
 
 def replicas(c):

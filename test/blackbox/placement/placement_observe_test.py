@@ -5,13 +5,10 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from doctor_test import findings  # noqa: E402
-from forwarding_test import fails, holders, placed  # noqa: E402
+from cluster import QUICK, Cluster, end, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement_test import DURABLE, KEYS, QUICK, call, fill, local_keys, number, spread, wait_placed  # noqa: E402
-from restart_test import end  # noqa: E402
+from placement import DURABLE, KEYS, fill, holders, local_keys, placed, spread, wait_placed  # noqa: E402
+from queries import fails, findings  # noqa: E402
 from server import free_port  # noqa: E402
 import web  # noqa: E402
 
@@ -50,7 +47,7 @@ def a_node_is_ready_once_it_has_its_share(t):
         equal(number(cluster, 3, 'partitions_served'), number(cluster, 3, 'partitions_assigned'))
 
         cluster.network.cut(2, 3)
-        call(cluster, 1, 'CONFIG', 'SET', 'cluster-replication-factor', 'all')
+        cluster.call(1, 'CONFIG', 'SET', 'cluster-replication-factor', 'all')
         wait_until(lambda: number(cluster, 3, 'partitions_assigned') == 256, 60, 'it is to take more')
         equal(web.ask(new, '/health/ready').status, 200, 'a later move takes no node out of service')
         cluster.network.heal()
@@ -62,7 +59,7 @@ def no_keys_are_missing_while_one_holder_is_left(t):
         spread(cluster, 2)
         end(cluster.nodes[3], in_order=False)
         for node in 1, 2:
-            call(cluster, node, 'CONFIG', 'SET', 'cluster-grace-ms', 1000)
+            cluster.call(node, 'CONFIG', 'SET', 'cluster-grace-ms', 1000)
         wait_placed(cluster, 2, nodes=(1, 2))
         for node in 1, 2:
             equal((local_keys(cluster, node), number(cluster, node, 'partitions_missing')), (KEYS, 0))
@@ -79,7 +76,7 @@ def doctor_finds_partitions_without_a_holder_and_without_their_data(t):
         held = number(cluster, 2, 'partitions_held')
         end(cluster.nodes[2], in_order=False)
         wait_finding(cluster, 1, 'no-holder', 'no holder of %d partitions' % held)
-        call(cluster, 1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
+        cluster.call(1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
         wait_finding(cluster, 1, 'missing-keys', 'serves %d partitions' % held)
         equal(number(cluster, 1, 'partitions_missing'), held)
         cluster.nodes[2].start()
@@ -94,7 +91,7 @@ def keys_are_missing_also_if_their_holder_was_away_since_the_start(t):
         end(cluster.nodes[2], in_order=False)
         end(cluster.nodes[1], in_order=True)
         cluster.nodes[1].start()
-        call(cluster, 1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
+        cluster.call(1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
         wait_placed(cluster, 1, nodes=[1])
         equal(number(cluster, 1, 'partitions_missing'), held)
         cluster.nodes[2].start()
@@ -105,7 +102,7 @@ def keys_are_missing_also_if_their_holder_was_away_since_the_start(t):
 def a_stop_that_loses_the_only_copy_is_logged(t):
     with placed(t, 3, 2, '--save', '') as cluster:
         true(b'may be lost' not in stop_and_read_log(cluster, 3), 'each partition has another holder')
-        call(cluster, 1, 'CONFIG', 'SET', 'cluster-replication-factor', 1)
+        cluster.call(1, 'CONFIG', 'SET', 'cluster-replication-factor', 1)
         wait_placed(cluster, 1)
         held = number(cluster, 2, 'partitions_held')
         log = stop_and_read_log(cluster, 2)

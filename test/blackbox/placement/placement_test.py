@@ -7,61 +7,12 @@ import tempfile
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import QUICK, Cluster, end, number, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from restart_test import end, restart_all  # noqa: E402
+from placement import DURABLE, KEYS, fill, local_keys, set_factor, spread, wait_placed  # noqa: E402
 from server import free_port  # noqa: E402
 
-KEYS = 3000
-QUICK = ['--cluster-start-wait-ms', 500]
-DURABLE = [*QUICK, '--appendonly', 'yes', '--appendfsync', 'no']
-
 suite = Suite('placement')
-
-
-def call(cluster, node, *words):
-    with cluster.nodes[node].conn() as c:
-        return c(*words)
-
-
-def number(cluster, node, field):
-    return int(cluster.info(node)['cluster_' + field])
-
-
-def local_keys(cluster, node):
-    """DBSIZE counts the cluster's keys, and INFO the node's."""
-    lines = call(cluster, node, 'INFO', 'keyspace').decode().split()
-    return sum(int(line.split('=')[1].split(',')[0]) for line in lines if line.startswith('db'))
-
-
-def wait_placed(cluster, copies, nodes=None):
-    """Until the nodes hold so many copies of each partition, and nothing moves."""
-    def is_placed():
-        infos = [cluster.info(node) for node in nodes or cluster.nodes]
-        return (all(info['cluster_partitions_moving'] == info['cluster_partitions_unserved'] == '0' for info in infos)
-                and sum(int(info['cluster_partitions_held']) for info in infos) == copies * 256
-                and sum(int(info['cluster_partitions_served']) for info in infos) == copies * 256)
-    wait_until(is_placed, 60, 'each partition has %d holders' % copies, 0.05)
-
-
-def set_factor(cluster, node, factor):
-    call(cluster, node, 'CONFIG', 'SET', 'cluster-replication-factor', factor)
-
-
-def fill(cluster, node):
-    with cluster.nodes[node].conn() as c:
-        c.pipeline([words for i in range(KEYS // 3) for words in (
-            ('SET', 's%d' % i, i, 'EX', 10000), ('INCRBY', 'n%d' % i, i), ('RPUSH', 'l%d' % i, 'a', i))])
-
-
-def spread(cluster, factor):
-    """Fills a cluster in which all hold everything, and sets its factor. Returns the data."""
-    fill(cluster, 1)
-    data = cluster.wait_equal()
-    set_factor(cluster, 1, factor)
-    wait_placed(cluster, factor)
-    return data
 
 
 def expect_whole(cluster, data):
@@ -97,7 +48,7 @@ def a_new_node_takes_its_share_and_a_drained_one_leaves(t):
         equal(total(cluster, 'partitions_dropped') - dropped, number(cluster, 4, 'partitions_held'))
         equal(sum(local_keys(cluster, node) for node in cluster.nodes), 2 * KEYS)
 
-        call(cluster, 2, 'CLUSTER', 'DRAIN')
+        cluster.call(2, 'CLUSTER', 'DRAIN')
         wait_until(lambda: number(cluster, 2, 'partitions_held') == 0, 30, 'node 2 is drained')
         equal((local_keys(cluster, 2), number(cluster, 2, 'draining')), (0, 1))
         cluster.nodes.pop(2).stop()
@@ -111,11 +62,11 @@ def a_drain_can_be_cancelled_and_needs_another_node(t):
     with Cluster(t, 2, QUICK) as cluster:
         fill(cluster, 1)
         data = cluster.wait_equal()
-        call(cluster, 1, 'CLUSTER', 'DRAIN')
+        cluster.call(1, 'CLUSTER', 'DRAIN')
         wait_placed(cluster, 1)
         true('No other node' in error_of(cluster, 2, 'CLUSTER', 'DRAIN'), 'the last node is not drained')
         true('syntax' in error_of(cluster, 1, 'CLUSTER', 'DRAIN', 'NOW'), 'an unknown option is refused')
-        call(cluster, 1, 'CLUSTER', 'DRAIN', 'CANCEL')
+        cluster.call(1, 'CLUSTER', 'DRAIN', 'CANCEL')
         wait_placed(cluster, 2)
         true(cluster.wait_equal() == data, 'the data is the same')
 
@@ -133,7 +84,7 @@ def a_restart_moves_nothing_and_a_long_absence_does(t):
         equal([number(cluster, node, 'repaired_keys') for node in (1, 2, 3)], [*repaired, 0])
 
         for node in 1, 2:
-            call(cluster, node, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
+            cluster.call(node, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
         end(cluster.nodes[3], in_order=False)
         wait_placed(cluster, 2, nodes=(1, 2))
         equal([local_keys(cluster, node) for node in (1, 2)], [KEYS, KEYS])
@@ -157,11 +108,11 @@ def partitions_that_are_served_without_their_data_are_reported(t):
         true(not says_so(), 'nothing is missing yet')
         end(cluster.nodes[2], in_order=True)
         wait_until(says_so, 30, 'INFO says that keys are missing')
-        true(call(cluster, 1, 'DBSIZE') < KEYS and b'KEYS ARE MISSING' in cluster.nodes[1].log(), 'so does the log')
+        true(cluster.call(1, 'DBSIZE') < KEYS and b'KEYS ARE MISSING' in cluster.nodes[1].log(), 'so does the log')
         cluster.nodes[2].start()
         cluster.wait_linked()
         wait_placed(cluster, 1)
-        equal(call(cluster, 1, 'DBSIZE'), KEYS)
+        equal(cluster.call(1, 'DBSIZE'), KEYS)
 
 
 @suite.test
@@ -170,9 +121,9 @@ def a_moved_partition_outlives_a_crash_of_all_nodes(t):
     for storage in DURABLE, [*QUICK, '--save', '3600 1000000']:
         with Cluster(t, 2, storage) as cluster:
             data = spread(cluster, 1)
-            call(cluster, 1, 'CLUSTER', 'DRAIN')
+            cluster.call(1, 'CLUSTER', 'DRAIN')
             wait_until(lambda: number(cluster, 1, 'partitions_held') == 0, 30, 'node 1 is drained')
-            call(cluster, 1, 'SAVE')
+            cluster.call(1, 'SAVE')
             restart_all(cluster)
             wait_placed(cluster, 1)
             equal(number(cluster, 2, 'replication_factor'), 1)
@@ -208,7 +159,7 @@ def bad_settings_are_refused(t):
     with Cluster(t, 1, ['--consistency', 'causal']) as cluster:
         for value, why in ('0', 'between 1 and 63'), ('64', 'between 1 and 63'), ('two', "'all'"), ('2', 'causal'):
             true(why in error_of(cluster, 1, 'CONFIG', 'SET', 'cluster-replication-factor', value), value)
-        equal(call(cluster, 1, 'CONFIG', 'GET', 'cluster-replication-factor')[1], b'all')
+        equal(cluster.call(1, 'CONFIG', 'GET', 'cluster-replication-factor')[1], b'all')
     member = [t.options.server, '--cluster-node-id', '1', '--cluster-port', str(free_port()),
               '--cluster-secret', 'shared', '--bind', '127.0.0.1', '--save', '', '--port', str(free_port())]
     for args, why in ((['--cluster-zone', 'a,b'], 'cluster-zone must'),

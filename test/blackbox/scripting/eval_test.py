@@ -15,8 +15,7 @@ sys.path.insert(0, os.path.join(HERE, '..', '..', 'differential'))
 import commands  # noqa: E402
 import compare  # noqa: E402
 import runner  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from concurrency_test import Crowd  # noqa: E402
+from crowd import Crowd  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 

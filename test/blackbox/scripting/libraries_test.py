@@ -7,33 +7,17 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-import suite_paths  # noqa: E402, F401
-from archive_shares_test import lose_all, new_bucket, new_cluster, settle  # noqa: E402
-from archive_test import moment, shipped  # noqa: E402
+from archives import lose_all, moment, new_bucket, new_cluster, settle, shipped  # noqa: E402
+from as_replica import catch_up, follow, wait_for  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from forwarding_test import fails, key_on, placed  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import masters  # noqa: E402
-from replica_test import catch_up, follow, wait_for  # noqa: E402
+from placement import key_on, placed  # noqa: E402
+from queries import call, fails  # noqa: E402
+from samples import code, load  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('libraries')
-
-
-def code(name, value, function=None, padding=0):
-    return "#!lua name=%s\nredis.register_function('%s', function() return %d end) --%s" % (
-        name, function or name, value, 'x' * padding)
-
-
-def load(server, **values):
-    with server.conn() as c:
-        for name, value in values.items():
-            equal(c('FUNCTION', 'LOAD', 'REPLACE', code(name, value)), name.encode())
-
-
-def call(server, *words):
-    with server.conn() as c:
-        return c(*words)
 
 
 def codes(server):

@@ -12,45 +12,16 @@ is measured by bench/stalls.py.
 import os
 import re
 import select
-import selectors
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from concurrency_test import Crowd  # noqa: E402
+from crowd import Crowd  # noqa: E402
 from harness import Suite, true, wait_until  # noqa: E402
-from resp import encode, plain  # noqa: E402
+from heavy import HOT_KEYS, TRANSACTIONS, keep_busy  # noqa: E402
+from resp import plain  # noqa: E402
 
 suite = Suite('fairness', spread=True)
 EVERYWHERE = [['MULTI'], ['DBSIZE'], ['INCR', 'transactions'], ['EXEC']]  # DBSIZE needs every partition
-HOT_KEYS = (50, [['SET', 'hot:%d' % (i % 3), 'x' * 20] for i in range(100)], b'+OK\r\n' * 100)
-TRANSACTIONS = (1, [['MULTI'], ['DBSIZE'], ['SET', 'a', '1'], ['EXEC']] * 20,
-                b'+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:2\r\n+OK\r\n' * 20)
-
-
-def keep_busy(c, stop, server, clients, commands, replies):
-    """Sends the commands again on each connection as soon as they are answered. A round ends when every connection has
-    had an answer."""
-    request, rounds = b''.join(map(encode, commands)), 0
-    conns = [server.conn() for _ in range(clients)]
-    due = {conn.sock: len(replies) for conn in conns}     # bytes
-    with selectors.DefaultSelector() as chooser:
-        for sock in due:
-            sock.sendall(request)
-            chooser.register(sock, selectors.EVENT_READ)
-        while not stop.is_set():
-            unanswered = set(due)
-            while unanswered and not stop.event.is_set():
-                for key, _ in chooser.select(1):
-                    sock = key.fileobj
-                    due[sock] -= len(sock.recv(1 << 16))
-                    if due[sock] == 0:
-                        unanswered.discard(sock)
-                        sock.sendall(request)
-                        due[sock] = len(replies)
-            rounds += 1
-    for conn in conns:
-        conn.close()
-    return rounds
 
 
 def against(server, load, commands):

@@ -21,13 +21,11 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 import masters  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
-from cluster import Cluster, Writers  # noqa: E402
-from concurrency_test import Crowd, reshard  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from forwarding_test import key_on, placed  # noqa: E402
+from cluster import Cluster, Writers, number  # noqa: E402
+from crowd import Crowd, reshard  # noqa: E402
 from harness import Suite, equal, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
-from placement_test import number  # noqa: E402
+from placement import key_on, placed  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 
 SECONDS = float(os.environ.get('WEFT_RACE_S', '2'))

@@ -20,6 +20,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Context, Skip, Suite, equal, true, wait_until  # noqa: E402
+from queries import findings  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -28,11 +29,6 @@ PATIENCE_S = 120
 OF_THE_MACHINE = {'starved-cpu', 'slow-command', 'overload', 'slow-disk', 'peer-lag'}
 INCIDENTS = []
 _results = {}
-
-
-def findings(c):
-    rows = [dict(zip(row[::2], row[1::2])) for row in c('DOCTOR', 'FINDINGS')]
-    return [{k.decode(): v.decode('latin-1') if isinstance(v, bytes) else v for k, v in row.items()} for row in rows]
 
 
 def of_the_test(rows, wanted=None):

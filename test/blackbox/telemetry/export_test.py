@@ -15,6 +15,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from queries import info  # noqa: E402
 from receivers import Otlp, Statsd, VictoriaMetrics, attributes  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -30,10 +31,6 @@ def work(c, rounds=300):
     """Something for every counter that the tests compare."""
     for i in range(rounds):
         c.pipeline([('SET', 'key:%d' % i, 'v'), ('GET', 'key:%d' % i), ('GET', 'nothing'), ('GET', 'none')])
-
-
-def info(c):
-    return dict(x.split(':', 1) for x in c('INFO', 'everything').decode().splitlines() if ':' in x)
 
 
 def counts(c, way):

@@ -18,6 +18,7 @@ import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
+from heavy import call_every_command, usual_load  # noqa: E402
 
 suite = Suite('prometheus')
 OPENMETRICS = {'Accept': 'application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5'}
@@ -114,14 +115,10 @@ def assert_well_formed(s):
 
 @suite.test
 def the_text_is_well_formed_whatever_the_node_has(t):
-    ports = {node: servers.free_port() for node in (1, 2)}
+    def options(node):
+        return ['--appendonly', 'yes', *(['--archive-url', 'file://' + folder] if node == 1 else [])]
 
-    class Watched(Cluster):
-        def add(self, node, *args):
-            more = ['--archive-url', 'file://' + folder] if node == 1 else []
-            super().add(node, '--http-port', ports[node], '--appendonly', 'yes', *more).http_port = ports[node]
-
-    with tempfile.TemporaryDirectory() as folder, Watched(t, 2) as cluster:
+    with tempfile.TemporaryDirectory() as folder, Cluster(t, 2, each=options, http=True) as cluster:
         s = cluster.nodes[1]
         follower = web.start(t, '--replicaof', '127.0.0.1', s.port)
         work(s)
@@ -233,20 +230,6 @@ def scrapers_that_hang_keep_nobody_out(t):
     equal(web.ask(s, '/metrics').status, 200)
     for sock in scrapers:
         sock.close()
-
-
-def call_every_command(s):
-    """Each has series of its own. They are refused, which is counted too."""
-    with s.conn() as c:
-        c('ACL', 'SETUSER', 'nobody', 'on', 'nopass')
-        names = [name.split(b'|') for name in c('COMMAND', 'LIST')]
-        c('AUTH', 'nobody', 'x')
-        c.pipeline([name for name in names if name[0] not in (b'quit', b'reset', b'hello')])
-
-
-def usual_load(s, keys):
-    return ['redis-benchmark', '-p', str(s.port), '-P', '16', '-c', '8', '-r', str(keys), '-q', '-n', '2000', '-t',
-            'get,set,incr,lpush,rpush,lpop,rpop,sadd,hset,spop,zadd,zpopmin,mset']
 
 
 @suite.test

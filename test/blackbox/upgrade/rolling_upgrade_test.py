@@ -10,14 +10,12 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import resp  # noqa: E402
-import suite_paths  # noqa: E402, F401
-from archive_shares_test import archived  # noqa: E402
-from archive_test import Bucket  # noqa: E402
-from backup_test import go_back  # noqa: E402
+from archives import Bucket, archived  # noqa: E402
+from backups import go_back  # noqa: E402
 from cluster import Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, wait_voters  # noqa: E402
-from placement_test import wait_placed  # noqa: E402
+from placement import wait_placed  # noqa: E402
 from releases import begin, end, released_server, replace  # noqa: E402
 
 suite = Suite('rolling upgrade')

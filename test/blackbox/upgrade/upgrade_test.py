@@ -11,12 +11,12 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+import certificates  # noqa: E402
 import resp  # noqa: E402
-import suite_paths  # noqa: E402, F401
-import tls_test  # noqa: E402
-from cluster import Cluster, at_once  # noqa: E402
-from forward_test import check_forwarding, is_upgraded  # noqa: E402
+from cluster import Cluster, at_once, direct_members  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from old_member import check_forwarding, is_upgraded  # noqa: E402
+from queries import run  # noqa: E402
 from releases import begin, end, released_server, replace  # noqa: E402
 from server import free_port  # noqa: E402
 
@@ -26,11 +26,6 @@ DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 
 def old_server():
     return released_server('0.1.0')
-
-
-def run(s, *commands):
-    with s.conn() as c:
-        return [c(*command.split()) for command in commands]
 
 
 class Load:
@@ -160,12 +155,10 @@ def the_archive_goes_on_after_a_roll(t):
 
 @suite.test
 def a_roll_with_a_password_and_tls(t):
-    ports = {node: (free_port(), free_port()) for node in (1, 2)}
-    seeds = ','.join('127.0.0.1:%d' % link for link, _ in ports.values())
-    nodes = {node: t.start(tls_test.options(tls_cluster='yes', tls_port=str(port)) + [
-        '--bind', '127.0.0.1', '--cluster-node-id', node, '--cluster-port', link, '--cluster-seeds', seeds,
-        '--cluster-secret', 'shared', '--requirepass', 'word', '--cluster-announce-port', port],
-        binary=old_server(), start=False) for node, (link, port) in ports.items()}
+    members, ports = direct_members(2), {node: free_port() for node in (1, 2)}
+    nodes = {node: t.start(certificates.options(tls_cluster='yes', tls_port=str(port)) + [
+        *members[node], '--requirepass', 'word', '--cluster-announce-port', port],
+        binary=old_server(), start=False) for node, port in ports.items()}
 
     def connect(s):
         c = s.conn()

@@ -1,0 +1,95 @@
+"""Clusters with a replication factor: which nodes hold a key, and waiting until partitions have moved."""
+import contextlib
+
+from cluster import QUICK, Cluster, number
+from harness import wait_until
+
+KEYS = 3000
+DURABLE = [*QUICK, '--appendonly', 'yes', '--appendfsync', 'no']
+TOUCH_UNDECLARED = "return redis.call('EXISTS', ARGV[1])"
+
+
+def local_keys(cluster, node):
+    """DBSIZE counts the cluster's keys, and INFO the node's."""
+    lines = cluster.call(node, 'INFO', 'keyspace').decode().split()
+    return sum(int(line.split('=')[1].split(',')[0]) for line in lines if line.startswith('db'))
+
+
+def wait_placed(cluster, copies, nodes=None):
+    """Until the nodes hold so many copies of each partition, and nothing moves."""
+    def is_placed():
+        infos = [cluster.info(node) for node in nodes or cluster.nodes]
+        return (all(info['cluster_partitions_moving'] == info['cluster_partitions_unserved'] == '0' for info in infos)
+                and sum(int(info['cluster_partitions_held']) for info in infos) == copies * 256
+                and sum(int(info['cluster_partitions_served']) for info in infos) == copies * 256)
+    wait_until(is_placed, 60, 'each partition has %d holders' % copies, 0.05)
+
+
+def set_factor(cluster, node, factor):
+    cluster.call(node, 'CONFIG', 'SET', 'cluster-replication-factor', factor)
+
+
+def fill(cluster, node):
+    with cluster.nodes[node].conn() as c:
+        c.pipeline([words for i in range(KEYS // 3) for words in (
+            ('SET', 's%d' % i, i, 'EX', 10000), ('INCRBY', 'n%d' % i, i), ('RPUSH', 'l%d' % i, 'a', i))])
+
+
+def spread(cluster, factor):
+    """Fills a cluster in which all hold everything, and sets its factor. Returns the data."""
+    fill(cluster, 1)
+    data = cluster.wait_equal()
+    set_factor(cluster, 1, factor)
+    wait_placed(cluster, factor)
+    return data
+
+
+def copies_seen(server):
+    with server.conn() as c:
+        return sum(row[row.index(b'partitions') + 1].count(b'S') for row in c('CLUSTER', 'PLACEMENT'))
+
+
+@contextlib.contextmanager
+def placed(t, size, factor, *args):
+    with Cluster(t, size, ['--cluster-replication-factor', factor, '--cluster-start-wait-ms', 500, *args]) as cluster:
+        wait_placed(cluster, factor)
+        wait_until(lambda: all(copies_seen(s) == factor * 256 for s in cluster.nodes.values()), 60,
+                   'each node knows all holders')
+        yield cluster
+
+
+def holders(cluster, key):
+    """A script without declared keys runs on its client's node, and fails there on a key that is not served."""
+    def serves(node):
+        with cluster.nodes[node].conn() as c:
+            return c.call('EVAL', TOUCH_UNDECLARED, 0, key)[0] == ':'
+    return set(filter(serves, cluster.nodes))
+
+
+def key_on(cluster, *nodes, prefix='k'):
+    """With a {tag}, so a suffix does not change its holders."""
+    return next(key for key in ('{%s%d}' % (prefix, i) for i in range(999)) if holders(cluster, key) == set(nodes))
+
+
+def wait_blocked(cluster, node, count=1):
+    wait_until(lambda: int(cluster.nodes[node].info('clients')['blocked_clients']) == count, 10,
+               'node %d has %d blocked clients' % (node, count), 0.005)
+
+
+def wait_awaited(cluster, holder, count):
+    wait_until(lambda: int(cluster.nodes[holder].info('clients')['total_blocking_keys']) == count, 10,
+               'clients wait for %d keys of node %d' % (count, holder), 0.005)
+
+
+def heat(cluster, c, *words, unless=None):
+    """Reads through node 1 until a copy answers, or the reply is `unless`. Returns that reply."""
+    reply = None
+
+    def is_answered_by_copy():
+        nonlocal reply
+        before = number(cluster, 1, 'forwarded_commands')
+        reply = c.call(*words)
+        c('PING')   # the counters are up to date after the read's iteration
+        return reply == unless or number(cluster, 1, 'forwarded_commands') == before
+    wait_until(is_answered_by_copy, 10, 'a copy answers %r' % (words,), 0.001)
+    return reply
