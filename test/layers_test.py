@@ -89,6 +89,20 @@ class Layers(unittest.TestCase):
                     'src/base/zip.c:3: luaC_step is a symbol that no header declares [internals]',
                     "src/io/uring/peek.c:4: sq is a field of liburing's ring [internals]"])
 
+    def test_import_of_a_test_file(self):
+        self.check({'bench/a.py': 'import harness\nfrom wire_test import x\n    import os, tls_test'},
+                   ['bench/a.py:3: imports wire_test: move the helper to test/support [test]',
+                    'bench/a.py:4: imports tls_test: move the helper to test/support [test]'])
+
+    def test_path_of_a_missing_test(self):
+        base = 'test/unit/base'
+        self.check({f'{base}/low_test.c': f'/* {base}/low_test.c, {base}/l*_test.c, {base}/gone_test.c */'},
+                   [f'{base}/low_test.c:2: {base}/gone_test.c does not exist [test]'])
+
+    def test_unit_test_that_make_would_not_find(self):
+        name = os.path.join('test/unit', 'low_test.c')
+        self.check({name: 'int x(void);'}, [f"{name}: belongs in a feature's directory [test]"])
+
     def test_unlisted_directory(self):
         self.check({'src/shard/new/new.c': 'int x(void);'},
                    ['src/shard/new: has no row in tools/layers.py [directory]'])

@@ -13,6 +13,8 @@
     function   at most 100 lines
     file       at most 1,200 lines; a source file opens with a comment that says what it is; a header has its guard
     header     every header is included by somebody
+    test       nothing imports a *_test.py; each path into test/unit, test/blackbox or test/support exists; each test
+               there is in a feature's directory
     marker     TODO, FIXME and XXX name an issue: "TODO(#12): ..."
     format     clang-format finds nothing to do
     fresh      generated files are what their tables say
@@ -70,6 +72,9 @@ INTERNALS = {
     'an unstable API': r'\b(\w+_STATIC_LINKING_ONLY|ZSTD_c_experimental\w+|ossl_\w+)\b',
     'a symbol that no header declares': r'\b__asm__\("(\w+)"\)',
 }
+TEST_IMPORT = re.compile(r'\s*(?:from|import) (?:\w+(?:\.|, ))*(\w+_test)\b(?!\.py)')
+TEST_PATH = re.compile(r'\btest/(?:unit|blackbox|support)/[\w/*]+\.(?:c|h|py)\b')
+TEXT_SUFFIXES = ('.c', '.h', '.def', '.py', '.sh', '.mk', '.md', '.pml', '.script')
 LINE_MAX = 110        # of C
 SCRIPT_LINE_MAX = 120 # of Python and shell
 FUNCTION_MAX = 100
@@ -226,8 +231,27 @@ def check_private_headers(report):
                 report.fault('include', path, 0, 'a public header includes the private %s' % name, name)
 
 
+def check_tests(report: Report) -> None:
+    grouped = files('test/unit/*/*_test.c', 'test/blackbox/*/*_test.py')
+    for path in files('test/unit/**/*_test.c', 'test/blackbox/**/*_test.py'):
+        if path not in grouped:
+            report.fault('test', path, 0, "belongs in a feature's directory")
+    for path in files('*.md', *(top + '/**/*.*' for top in ('src', 'sim', 'test', 'bench', 'tools', 'mk', 'docs'))):
+        if not path.endswith(TEXT_SUFFIXES) or 'node_modules' in path or path == 'tools/tidy.py':
+            continue
+        for number, line in enumerate(lines_of(path), 1):
+            if 'test' not in line:
+                continue
+            if path.endswith('.py') and (imported := TEST_IMPORT.match(line)):
+                report.fault('test', path, number, 'imports %s: move the helper to test/support' % imported[1])
+            for name in TEST_PATH.findall(line):
+                if not files(name):
+                    report.fault('test', path, number, '%s does not exist' % name, name)
+
+
 def check_text(report):
     check_private_headers(report)
+    check_tests(report)
     used = set()
     sources = files('src/**/*.[ch]')
     check_directories(report, sources)
