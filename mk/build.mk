@@ -70,6 +70,8 @@ build/weft-tune: $(filter-out %/__pycache__,$(wildcard tools/tune/*)) | deps
 # The simulator wraps the allocator to count each node's memory (sim/run/heap.h).
 HEAP := malloc calloc realloc free
 $(OUT)/weft-sim: LDLIBS += $(HEAP:%=-Wl,--wrap=%)
+# It also observes evictions in a cluster (sim/oracle/evictions.c).
+$(OUT)/weft-sim: LDLIBS += -Wl,--wrap=durable_log_eviction,--wrap=durable_log_failure
 $(OUT)/weft-sim: $(OUT)/sim/main.o $(SIMOBJ) $(LIB)
 	$(call LINK)
 $(OUT)/sim/trace/html.o: build/gen/trace_page.html

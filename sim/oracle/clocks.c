@@ -55,10 +55,28 @@ static void follow_start(struct process *process)
     run->has_wrong_time |= process->met_wrong_clock && !process->has_met_cluster;
 }
 
+int64_t clocks_time_ms(const struct process *process)
+{
+    struct cluster *cluster = process->node->cluster;
+    const int64_t floor_ms = atomic_load(&cluster->floor_ms);
+    const int64_t time_ms = cluster_time_us(cluster, io_sim_realtime_us(process->world), run_now_us(process->run)) / 1000;
+    return time_ms > floor_ms ? time_ms : floor_ms;
+}
+
+static bool are_all_correct(const struct run *run)
+{
+    for (const struct process *process = run->processes; process < run->processes + run->plan.nodes; process++)
+        if (!process->up || !process->served_us || process->clock_error_us ||
+            clocks_time_ms(process) * 1000 > run_now_us(run) + run->clock_lead_us + NEAR_US)
+            return false;
+    return !run->twins;
+}
+
 void clocks_look_at(struct process *process)
 {
     struct run *run = process->run;
     process->met_wrong_clock |= process->clock_error_us != 0;
+    if (run->has_wrong_time && are_all_correct(run)) run->has_wrong_time = false;
     follow_start(process);
     bool knows_others = false;
     for (unsigned node = 1; node < ORIGIN_NODES; node++)

@@ -10,6 +10,7 @@
 #include "base/number.h"
 #include "shard/inspect.h"
 #include "sim/oracle/peers.h"
+#include "sim/oracle/writes.h"
 #include "types/hash.h"
 #include "types/zset.h"
 
@@ -109,8 +110,13 @@ void counts_look_at(struct process *process)
     tally->tallied[process->index] = sequence;
     int64_t digits = read_number(process, COUNT_STRINGS, TALLY, 0);
     struct shown_notches *shown = &tally->shown[process->index];
-    const int64_t kept =
-        shown->life == process->life && peers_count_exactly(process->run) ? shown->digits : 0;
+    int64_t kept = shown->life == process->life ? shown->digits : 0;
+    if (kept & ~digits && !peers_count_exactly(process)) {
+        process->run->result.counts.exempt[EXEMPT_FOLD_FORGOTTEN]++;
+        kept = 0;
+    } else {
+        process->run->result.counts.checked[ORACLE_PEERS]++;
+    }
     *shown = (struct shown_notches){digits, process->life};
     for (int i = 0; i < tally->notch_count; i++) {
         const struct link *link = tally->notches[i].link;
@@ -204,10 +210,20 @@ static int64_t count_uncaused(const struct run *run)
     return count;
 }
 
+void counts_executed(struct process *process, const struct slice *argv, int argc)
+{
+    struct unordered_span *span = &process->run->tally.unordered[process->index];
+    const int64_t broken_us = peers_broken_repair_us(process->run);
+    if (!broken_us || argc != 1 + CAUSES || !slice_equal(argv[1], SLICE("cause:a"))) return;
+    for (int i = 1; i < argc; i++)
+        if (writes_are_lacking(process, argv[i], broken_us)) span->last_us = run_now_us(process->run);
+    if (!span->first_us) span->first_us = span->last_us;
+}
+
 void counts_check_causes(struct run *run)
 {
     int64_t v[CAUSES];
-    if (!run->plan.is_causal || peers_had_broken_repair(run)) return;
+    if (!run->plan.is_causal) return;
     int64_t uncaused = count_uncaused(run);
     for (const struct link *link = run->links; link; link = link->next)
         for (size_t i = 0; i < link->count; i++) {
@@ -215,6 +231,10 @@ void counts_check_causes(struct run *run)
             if (op->family != FAMILY_CAUSE || !op->executed || !slice_equal(op->argv[0], SLICE("MGET")) ||
                 !read_causes(op, v))
                 continue;
+            const struct unordered_span *span = &run->tally.unordered[link->process->index];
+            const bool is_exempt = op->executed_us >= span->first_us && op->executed_us <= span->last_us;
+            ++*(is_exempt ? &run->result.counts.exempt[EXEMPT_BROKEN_REPAIR] : &run->result.counts.checked[ORACLE_PEERS]);
+            if (is_exempt) continue;
             bool has_causes = v[CAUSE_A] + uncaused >= v[CAUSE_B] && v[CAUSE_B] >= v[CAUSE_C];
             if (has_causes && v[CAUSE_X] == v[CAUSE_Y]) continue;
             struct trace_place place = {

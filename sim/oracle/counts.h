@@ -31,6 +31,9 @@ struct notches {
         int64_t digits;
         uint32_t life; /* of the process that has shown them */
     } shown[PLAN_NODES_MAX];
+    struct unordered_span {
+        int64_t first_us, last_us;
+    } unordered[PLAN_NODES_MAX]; /* reads of the causes while the node lacked a write from before a broken repair */
 };
 
 unsigned counts_tally_partition(void);
@@ -38,6 +41,7 @@ bool counts_notch(struct client *client);     /* increments the tally. False: it
 void counts_look_at(struct process *process); /* after each turn of its cluster thread */
 /* For a causal node, after a client has said COUNTS_COPY_TALLY on another. False: it does not show the copy yet. */
 bool counts_check_copy(struct process *process);
+void counts_executed(struct process *process, const struct slice *argv, int argc);
 void counts_check_sums(struct run *run);
 void counts_check_causes(struct run *run);
 

@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/number.h"
+#include "types/hyperloglog.h"
 
 #define EXACT_MAX   1e12L /* sums of such numbers, in steps of 1 / EXACT_STEPS, do not round in a double */
 #define EXACT_STEPS 64
@@ -32,20 +33,33 @@ static struct slice keep(char **at, struct slice bytes)
 
 void fold_add(struct fold *fold, const struct fold_write *write)
 {
-    struct fold_write *copy = malloc(sizeof *copy + write->key.len + write->name.len + write->value.len);
+    struct fold_write *copy =
+        malloc(sizeof *copy + write->key.len + write->name.len + write->value.len + write->mask.len);
     CHECK(copy);
     char *at = (char *)(copy + 1);
     *copy = *write;
     copy->key = keep(&at, write->key);
     copy->name = keep(&at, write->name);
     copy->value = keep(&at, write->value);
+    copy->mask = keep(&at, write->mask);
     fold->writes =
         (struct fold_write **)grow((void *)fold->writes, &fold->room, fold->count, sizeof(write_ref));
     fold->writes[fold->count++] = copy;
 }
 
+struct fold_absence *fold_add_absence(struct fold *fold)
+{
+    fold->absences = grow(fold->absences, &fold->absence_room, fold->absence_count, sizeof *fold->absences);
+    return memset(&fold->absences[fold->absence_count++], 0, sizeof *fold->absences);
+}
+
 void fold_free(struct fold *fold)
 {
+    for (size_t i = 0; i < fold->absence_count; i++) {
+        version_free(&fold->absences[i].before);
+        version_free(&fold->absences[i].after);
+    }
+    free(fold->absences);
     for (size_t i = 0; i < fold->count; i++) {
         version_free(&fold->writes[i]->seen);
         free(fold->writes[i]);
@@ -58,6 +72,11 @@ void fold_free(struct fold *fold)
 static bool covers(const struct version *version, write_ref write)
 {
     return write->time <= version_time(version, write->origin);
+}
+
+static bool are_concurrent(write_ref a, write_ref b)
+{
+    return a->origin != b->origin && !covers(&a->seen, b) && !covers(&b->seen, a);
 }
 
 static bool is_older(write_ref write, write_ref other)
@@ -101,17 +120,20 @@ struct cells {
     struct fold_cell *items;
     size_t count, room;
     write_ref newest; /* that counts */
-    bool is_open;
 };
 
 struct folding {
-    const struct fold_limits *limits;
-    write_ref *all; /* with the database's flushes, the oldest first */
+    const struct fold *fold;
+    const struct fold_clock *clock;
+    struct fold_key *key;
+    int64_t evicted_us; /* when any node last evicted the key */
+    write_ref *all;     /* with the database's flushes, the oldest first */
     size_t count;
     size_t first; /* those before it were all undone by it, and all others have seen it */
+    bool has_sum, has_ttl, has_field_ttl; /* any from `first` on */
     struct version undone[FOLD_TYPES];
     struct cells cells[FOLD_TYPES];
-    char **texts; /* of sums */
+    char **texts; /* of sums and edits */
     size_t text_count, text_room;
 };
 
@@ -126,7 +148,7 @@ static bool is_fresh_start(const struct folding *f, size_t at)
 {
     if (!f->all[at]->clears || f->all[at]->has_regressed) return false;
     for (size_t i = at + 1; i < f->count; i++)
-        if (!covers(&f->all[i]->seen, f->all[at])) return false;
+        if (are_concurrent(f->all[i], f->all[at])) return false;
     for (size_t i = at; i-- > 0;)
         if (!covers(&f->all[at]->seen, f->all[i])) return false;
     return true;
@@ -174,17 +196,17 @@ static void add_number(struct sum *sum, long double number, bool is_real)
 }
 
 /* False: it is no number. */
-static bool add_base(struct sum *sum, write_ref base)
+static bool add_base(struct sum *sum, struct slice base)
 {
     int64_t whole;
     long double real;
     double score;
-    if (base->type == FOLD_ZSET) {
-        memcpy(&score, base->value.ptr, sizeof score);
+    if (sum->newest->type == FOLD_ZSET) {
+        memcpy(&score, base.ptr, sizeof score);
         add_number(sum, score, true);
-    } else if (number_parse_i64(base->value.ptr, base->value.len, &whole)) {
+    } else if (number_parse_i64(base.ptr, base.len, &whole)) {
         add_number(sum, (long double)whole, false);
-    } else if (number_parse_long_double(base->value.ptr, base->value.len, &real)) {
+    } else if (number_parse_long_double(base.ptr, base.len, &real)) {
         add_number(sum, real, true);
     } else {
         return false;
@@ -203,13 +225,13 @@ static bool has_seen_all(const struct folding *f, write_ref write)
     return true;
 }
 
-static struct slice show_sum(struct folding *f, struct sum *sum, write_ref base)
+static struct slice show_sum(struct folding *f, struct sum *sum, struct slice base)
 {
     char text[NUMBER_LONG_DOUBLE_MAX];
-    if (base && !add_base(sum, base)) return base->value;
+    if (base.ptr && !add_base(sum, base)) return base;
     if (sum->newest->value.len && has_seen_all(f, sum->newest)) return sum->newest->value;
     if (!sum->has_real) return keep_text(f, text, number_format_i64(text, (int64_t)sum->whole));
-    f->cells[sum->newest->type].is_open |= sum->may_round;
+    if (sum->may_round) f->key->open |= FOLD_BIT(ROUNDING);
     if (sum->may_round) return SLICE("");
     const double score = (double)sum->real + 0.0;
     if (sum->newest->type == FOLD_ZSET) return keep_text(f, &score, sizeof score);
@@ -231,17 +253,75 @@ static struct slice show_head(struct folding *f, const write_ref *writes, size_t
     return keep_text(f, most, sizeof most);
 }
 
+/* The string that a cell's values and edits make. `bytes` is NULL while there is none. */
+struct edited {
+    char *bytes;
+    size_t len;
+};
+
+static void write_at(struct edited *text, size_t at, struct slice bytes, struct slice mask)
+{
+    const size_t len = at + bytes.len > text->len ? at + bytes.len : text->len;
+    char *grown = realloc(text->bytes, len + 1);
+    CHECK(grown);
+    memset(grown + text->len, 0, len - text->len);
+    if (!mask.len) memcpy(grown + at, bytes.ptr, bytes.len);
+    for (size_t i = 0; i < mask.len; i++)
+        grown[at + i] = (char)((grown[at + i] & ~mask.ptr[i]) | (bytes.ptr[i] & mask.ptr[i]));
+    *text = (struct edited){grown, len};
+}
+
+static void unite(struct edited *text, struct slice registers)
+{
+    const struct slice old = {text->bytes, text->len};
+    struct hll hll;
+    hll_init(&hll);
+    if (old.ptr && (!hll_is(old) || !hll_load(&hll, old))) return;
+    if (hll_join(&hll, registers) == HLL_CORRUPT) return;
+    text->len = 0;
+    write_at(text, 0, (struct slice){(const char *)hll.bytes, hll.len}, SLICE(""));
+}
+
+/* `writes` begin with the string's newest value, if it has one. */
+static struct slice show_edits(struct folding *f, const write_ref *writes, size_t count,
+                               const struct version *undone)
+{
+    struct edited text = {0};
+    for (size_t i = 0; i < count; i++) {
+        write_ref write = writes[i];
+        if (covers(undone, write) || (write->act != FOLD_WRITE && write->act != FOLD_EDIT)) continue;
+        if (write->is_union)
+            unite(&text, write->value);
+        else
+            write_at(&text, write->index < 0 ? text.len : (size_t)write->index, write->value, write->mask);
+    }
+    const struct slice kept = keep_text(f, text.bytes, text.len);
+    free(text.bytes);
+    return kept;
+}
+
+/* The newest write to a field decides its TTL. But an increment only passes on the one that its node knew. */
+static bool has_field_expired(struct folding *f, const write_ref *writes, size_t count)
+{
+    while (count > 1 && writes[count - 1]->act == FOLD_REMOVE) count--;
+    write_ref newest = writes[count - 1];
+    if (newest->act == FOLD_ADD && !has_seen_all(f, newest)) f->key->open |= FOLD_BIT(UNSEEN_TTL);
+    return newest->field_expires_at_ms && newest->field_expires_at_ms <= f->clock->now_ms;
+}
+
 static void fold_cell(struct folding *f, const write_ref *writes, size_t count)
 {
-    struct cells *cells = &f->cells[writes[0]->type];
     struct version undone = {0};
     struct sum sum = {0};
-    write_ref base = NULL;
-    write_ref edit = NULL;
+    write_ref base = NULL; /* the newest value or edit */
+    size_t base_at = 0;
+    bool had_ttl = false;
     version_merge(&undone, &f->undone[writes[0]->type]);
-    for (size_t i = 0; i < count; i++)
-        if (writes[i]->act == FOLD_WRITE || writes[i]->act == FOLD_REMOVE)
+    for (size_t i = 0; i < count; i++) {
+        if (writes[i]->act == FOLD_WRITE || writes[i]->act == FOLD_REMOVE || (had_ttl && writes[i]->resets))
             version_merge(&undone, &writes[i]->seen);
+        had_ttl |= writes[i]->field_expires_at_ms != 0;
+    }
     for (size_t i = 0; i < count; i++) {
         write_ref write = writes[i];
         if (write->act == FOLD_DELETE) base = NULL;
@@ -250,19 +330,18 @@ static void fold_cell(struct folding *f, const write_ref *writes, size_t count)
             sum.may_round |= write->act == FOLD_ADD && !is_exact(write->amount);
             continue;
         }
-        if (write->act == FOLD_WRITE) base = write;
-        if (write->act == FOLD_EDIT) edit = write;
+        if (write->act == FOLD_WRITE || !base) base_at = i;
+        if (write->act == FOLD_WRITE || write->act == FOLD_EDIT) base = write;
         if (write->act == FOLD_ADD) add_number(&sum, write->amount, write->is_real);
         if (write->act == FOLD_ADD) sum.newest = write;
     }
-    cells->is_open |= edit != NULL;
-    if (sum.newest)
-        add_cell(cells, writes[0]->name, show_sum(f, &sum, base),
-                 base && is_older(sum.newest, base) ? base : sum.newest);
-    else if (base && base->type == FOLD_STREAM && !base->name.len)
-        add_cell(cells, base->name, show_head(f, writes, count, &undone), base);
-    else if (base)
-        add_cell(cells, base->name, base->value, base);
+    struct slice value = base ? base->value : (struct slice){0};
+    if (base && base->act == FOLD_EDIT) value = show_edits(f, writes + base_at, count - base_at, &undone);
+    if (base && base->type == FOLD_STREAM && !base->name.len) value = show_head(f, writes, count, &undone);
+    if (sum.newest) value = show_sum(f, &sum, value);
+    write_ref newest = sum.newest && (!base || is_older(base, sum.newest)) ? sum.newest : base;
+    if (newest && !(had_ttl && has_field_expired(f, writes, count)))
+        add_cell(&f->cells[newest->type], newest->name, value, newest);
     version_free(&undone);
 }
 
@@ -272,7 +351,8 @@ static void fold_cells(struct folding *f)
     size_t count = 0;
     CHECK(writes);
     for (size_t i = f->first; i < f->count; i++)
-        if (f->all[i]->type != FOLD_LIST && f->all[i]->act != FOLD_TOUCH && f->all[i]->act != FOLD_FLUSH)
+        if (f->all[i]->type != FOLD_LIST && (f->all[i]->act != FOLD_TOUCH || f->all[i]->is_of_field) &&
+            f->all[i]->act != FOLD_FLUSH)
             writes[count++] = f->all[i];
     qsort((void *)writes, count, sizeof(write_ref), by_name);
     for (size_t i = 0, end = 0; i < count; i = end) {
@@ -339,9 +419,7 @@ static void insert_element(struct list *list, write_ref write)
 static bool has_concurrent_insertion(const struct folding *f, size_t at)
 {
     for (size_t i = f->first; i < f->count; i++)
-        if (i != at && f->all[i]->act == FOLD_INSERT &&
-            !covers(&f->all[i < at ? at : i]->seen, f->all[i < at ? i : at]))
-            return true;
+        if (f->all[i]->act == FOLD_INSERT && are_concurrent(f->all[i], f->all[at])) return true;
     return false;
 }
 
@@ -354,7 +432,7 @@ static void fold_list(struct folding *f)
         if (write->clears || write->type != FOLD_LIST) remove_elements(&list, write, 0, INT64_MAX);
         if (write->type != FOLD_LIST || write->act == FOLD_TOUCH) continue;
         if (write->act == FOLD_INSERT) {
-            cells->is_open |= write->index > 0 && has_concurrent_insertion(f, i);
+            if (write->index > 0 && has_concurrent_insertion(f, i)) f->key->open |= FOLD_BIT(LINSERT);
             insert_element(&list, write);
             continue;
         }
@@ -372,7 +450,7 @@ static void fold_list(struct folding *f)
 
 /* ---- the whole key ---- */
 
-static int64_t find_expiry_ms(const struct folding *f, bool *is_open)
+static int64_t find_expiry_ms(const struct folding *f)
 {
     size_t at = f->count;
     while (at > 0 && !f->all[at - 1]->sets_ttl) at--;
@@ -382,8 +460,17 @@ static int64_t find_expiry_ms(const struct folding *f, bool *is_open)
         if (f->all[i]->begins && covers(&f->all[i]->seen, f->all[at - 1])) return FOLD_NO_TTL;
         is_begun_beside |= f->all[i]->begins;
     }
-    *is_open |= is_begun_beside;
+    if (is_begun_beside) f->key->open |= FOLD_BIT(UNSEEN_TTL);
     return f->all[at - 1]->expires_at_ms;
+}
+
+/* ---- the limits of docs/replication.md ---- */
+
+/* The expiry time that the write gives to its key or field. INT64_MAX: none. */
+static int64_t expiry_ms_of(write_ref write)
+{
+    if (write->field_expires_at_ms) return write->field_expires_at_ms;
+    return write->sets_ttl && write->expires_at_ms != FOLD_NO_TTL ? write->expires_at_ms : INT64_MAX;
 }
 
 /* Has a write outlived the removal of a key, without having seen the key's last change of TTL? If the key was
@@ -414,7 +501,7 @@ static bool is_plain(const struct folding *f)
     write_ref last = NULL;
     for (size_t i = 0; i < f->count; i++) {
         write_ref write = f->all[i];
-        if (write->sets_ttl && write->expires_at_ms != FOLD_NO_TTL) return false;
+        if (expiry_ms_of(write) != INT64_MAX) return false;
         if (write->act == FOLD_DELETE || write->act == FOLD_FLUSH) continue;
         if (write->type == FOLD_LIST || write->type == FOLD_STREAM || (last && last->type != write->type))
             return false;
@@ -424,38 +511,121 @@ static bool is_plain(const struct folding *f)
     return true;
 }
 
-static bool is_string_value(write_ref write)
+static bool are_in_conflict(write_ref a, write_ref b)
 {
-    return write->type == FOLD_STRING && (write->act == FOLD_WRITE || write->act == FOLD_EDIT);
+    return are_concurrent(a, b) && (a->act != FOLD_FLUSH || b->act != FOLD_FLUSH);
 }
 
-static bool meets_limit(const struct folding *f)
+/* Did the node lack the write while it did not wait for it? */
+static bool is_late(const struct fold_absence *absence, write_ref write)
 {
-    const struct fold_limits *limits = f->limits;
+    return !covers(absence->node_ids >> write->node_id & 1 ? &absence->before : &absence->after, write);
+}
+
+/* Does the result of their conflict depend on metadata of `early` that compaction drops? */
+static bool needs_metadata(write_ref early, write_ref late)
+{
+    if (early->act == FOLD_EDIT || late->act == FOLD_EDIT) return true;
+    return early->act == FOLD_DELETE && late->type == FOLD_STRING && late->act == FOLD_WRITE &&
+           is_older(late, early);
+}
+
+/* The same for what only goes when all members have it: a counter's reset, or the sum of a node's earlier start, */
+static bool needs_sums(write_ref early, write_ref late)
+{
+    if (early->act != late->act || early->type != late->type)
+        return early->act == FOLD_ADD || late->act == FOLD_ADD;
+    return late->act == FOLD_ADD && early->node_id == late->node_id;
+}
+
+/* ... and the loser of a conflict, which shows again if `late` undoes the winner. */
+static bool needs_loser(const struct folding *f, write_ref early, write_ref late)
+{
+    for (size_t i = f->first; i < f->count && early->act != FOLD_FLUSH; i++) {
+        write_ref winner = f->all[i];
+        if (winner->act != FOLD_FLUSH && covers(&late->seen, winner) && are_concurrent(early, winner) &&
+            (winner->type != early->type ||
+             (early->act != FOLD_ADD && slice_equal(winner->name, early->name))))
+            return true;
+    }
+    return false;
+}
+
+/* `late` may meet a node that has dropped the metadata of any other write. */
+static void apply_loss(const struct folding *f, write_ref late, uint64_t limit)
+{
+    for (size_t i = f->first; i < f->count && !(f->key->open & limit); i++) {
+        write_ref early = f->all[i];
+        if (!are_in_conflict(early, late)) continue;
+        f->key->limits |= limit;
+        if (f->has_ttl || f->has_sum || needs_metadata(early, late) || needs_loser(f, early, late))
+            f->key->open |= limit;
+    }
+}
+
+/* An absence matters if a late write conflicts with one that the node had, or renews what it may have freed. */
+static void apply_absence(const struct folding *f, const struct fold_absence *absence)
+{
     bool is_concurrent = false;
     bool has_expired = false;
     bool is_renewed = false;
-    bool has_regressed = false;
-    bool has_unseen_by_del = false;
-    bool has_sum = false;
+    bool is_lossy = false;
+    for (size_t i = f->first; i < f->count; i++) {
+        write_ref late = f->all[i];
+        if (!is_late(absence, late)) continue;
+        if (late->clock_ms > absence->until_ms && version_lacks(&late->seen, &absence->after) < 0) continue;
+        for (size_t k = f->first; k < f->count; k++) {
+            write_ref early = f->all[k];
+            if (!covers(&absence->after, early)) continue;
+            const bool is_due = expiry_ms_of(early) < absence->until_ms;
+            has_expired |= is_due;
+            is_renewed |= is_due && k < i && !late->clears;
+            if (!are_in_conflict(early, late)) continue;
+            is_concurrent = true;
+            is_lossy |= f->has_field_ttl || needs_metadata(early, late);
+            if (!is_lossy && absence->limit == FOLD_BIT(FORGOTTEN))
+                is_lossy = needs_sums(early, late) || needs_loser(f, early, late);
+        }
+    }
+    if (absence->limit == FOLD_BIT(AWAY) ? !is_concurrent || !has_expired : !is_concurrent && !is_renewed)
+        return;
+    f->key->limits |= absence->limit;
+    if (f->key->limits & FOLD_BIT(EVICTED) || has_expired || is_lossy || may_miss_ttl(f))
+        f->key->open |= absence->limit;
+}
+
+static void apply_limits(struct folding *f)
+{
+    struct fold_key *key = f->key;
+    bool is_concurrent = false;
+    f->has_sum = f->has_ttl = f->has_field_ttl = false;
     for (size_t i = f->first; i < f->count; i++) {
         write_ref write = f->all[i];
-        is_concurrent |= i > f->first && !covers(&write->seen, f->all[i - 1]);
-        is_renewed |= has_expired && !write->clears;
-        has_expired |=
-            write->sets_ttl && write->expires_at_ms != FOLD_NO_TTL && write->expires_at_ms < limits->now_ms;
-        has_regressed |= write->has_regressed;
-        has_sum |= write->act == FOLD_ADD;
-        for (size_t k = f->first; write->act == FOLD_DELETE && is_concurrent && k < i; k++)
-            has_unseen_by_del |= is_string_value(f->all[k]) && !covers(&write->seen, f->all[k]);
+        const int64_t expiry_ms = expiry_ms_of(write);
+        is_concurrent |= i > f->first && are_concurrent(write, f->all[i - 1]);
+        f->has_sum |= write->act == FOLD_ADD;
+        f->has_ttl |= expiry_ms != INT64_MAX;
+        f->has_field_ttl |= write->field_expires_at_ms != 0;
+        if (write->made_us <= f->evicted_us) key->limits |= FOLD_BIT(EVICTED);
+        if (write->made_us <= f->clock->wrong_until_us && expiry_ms > f->clock->now_ms &&
+            expiry_ms <= f->clock->wrong_ms &&
+            (write->field_expires_at_ms || expiry_ms == key->expires_at_ms))
+            key->open |= FOLD_BIT(WRONG_CLOCK);
     }
-    const bool was_not_awaited =
-        limits->had_forgotten || limits->had_evictions || (has_regressed && !is_plain(f));
-    if (is_concurrent && (was_not_awaited || (has_expired && limits->had_away))) return true;
-    if (limits->had_evictions && has_sum) return true;
-    return (limits->had_silent || was_not_awaited) &&
-           (is_renewed || has_unseen_by_del || (is_concurrent && (has_expired || may_miss_ttl(f))));
+    for (size_t i = f->first; is_concurrent && i < f->count; i++) {
+        if (key->limits & FOLD_BIT(EVICTED)) apply_loss(f, f->all[i], FOLD_BIT(EVICTED_CONFLICT));
+        if (f->all[i]->has_regressed) apply_loss(f, f->all[i], FOLD_BIT(REGRESSED));
+    }
+    if (key->limits & FOLD_BIT(EVICTED) && f->has_sum) key->open |= FOLD_BIT(EVICTED_CONFLICT);
+    if (key->open & FOLD_BIT(REGRESSED) && is_plain(f)) key->open &= ~FOLD_BIT(REGRESSED);
+    for (size_t i = 0; (is_concurrent || f->has_ttl) && i < f->fold->absence_count; i++) {
+        const struct fold_absence *absence = &f->fold->absences[i];
+        if (!(key->open & absence->limit) && (f->has_ttl || absence->limit != FOLD_BIT(AWAY)))
+            apply_absence(f, absence);
+    }
 }
+
+/* ---- all keys ---- */
 
 /* A change of a consumer group may leave an entry, and so decide for the stream. Groups are not followed. */
 static bool has_newer_group_change(const struct folding *f, write_ref newest)
@@ -474,10 +644,10 @@ static void fold_key(struct folding *f, struct fold_key *key)
 {
     f->first = f->count - 1;
     while (f->first > 0 && !is_fresh_start(f, f->first)) f->first--;
-    key->is_open = meets_limit(f);
-    for (size_t i = f->first; i < f->count; i++) key->is_open |= f->all[i]->has_field_ttl;
-    key->expires_at_ms = find_expiry_ms(f, &key->is_open);
-    if (key->is_open) return;
+    f->key = key;
+    key->expires_at_ms = find_expiry_ms(f);
+    apply_limits(f);
+    if (key->open) return;
     for (int type = 0; type < FOLD_TYPES; type++)
         f->cells[type] = (struct cells){.items = f->cells[type].items, .room = f->cells[type].room};
     find_undone(f);
@@ -485,11 +655,12 @@ static void fold_key(struct folding *f, struct fold_key *key)
     fold_list(f);
     const struct cells *shown = NULL;
     for (const struct cells *cells = f->cells; cells < f->cells + FOLD_TYPES; cells++) {
-        key->is_open |= cells->is_open;
+        if (f->has_field_ttl && cells->newest && cells != &f->cells[FOLD_HASH])
+            key->open |= FOLD_BIT(TYPE_CONFLICT);
         if (cells->newest && (!shown || is_older(shown->newest, cells->newest))) shown = cells;
     }
     if (!shown) return;
-    key->is_open |= has_newer_group_change(f, shown->newest);
+    if (has_newer_group_change(f, shown->newest)) key->open |= FOLD_BIT(TYPE_CONFLICT);
     key->type = shown->newest->type;
     key->cells = shown->items;
     key->count = shown->count;
@@ -501,21 +672,24 @@ static bool gather(struct folding *f, const struct version *version, struct fold
 {
     bool has_any = false;
     f->count = 0;
+    f->evicted_us = INT64_MIN;
     for (size_t i = 0, k = 0; i < count || k < flush_count;) {
         const bool is_flush = k < flush_count && (i == count || is_older(flushes[k], writes[i]));
         write_ref write = is_flush ? flushes[k++] : writes[i++];
-        if (!covers(version, write)) continue;
+        if (write->act == FOLD_EVICT && write->made_us > f->evicted_us) f->evicted_us = write->made_us;
+        if (write->act == FOLD_EVICT || !covers(version, write)) continue;
         f->all[f->count++] = write;
         has_any |= !is_flush;
     }
     return has_any;
 }
 
-void fold_each(struct fold *fold, const struct version *version, const struct fold_limits *limits,
+void fold_each(struct fold *fold, const struct version *version, const struct fold_clock *clock,
                fold_visit *visit, void *context)
 {
     if (!fold->count) return;
-    struct folding f = {.limits = limits, .all = (write_ref *)calloc(fold->count, sizeof(write_ref))};
+    struct folding f = {
+        .fold = fold, .clock = clock, .all = (write_ref *)calloc(fold->count, sizeof(write_ref))};
     struct fold_write **flushes = fold->writes;
     size_t flush_count = 0;
     CHECK(f.all);
@@ -533,7 +707,7 @@ void fold_each(struct fold *fold, const struct version *version, const struct fo
         if (!gather(&f, version, flushes, flush_count, fold->writes + i, end - i)) continue;
         struct fold_key key = {.db = write->db, .name = write->key};
         fold_key(&f, &key);
-        if (key.count || key.is_open) visit(context, &key);
+        visit(context, &key);
         while (f.text_count) free(f.texts[--f.text_count]);
     }
     for (int type = 0; type < FOLD_TYPES; type++) {

@@ -38,9 +38,9 @@ static void put_word(struct text *text, const char *word)
 }
 
 struct held {
-    size_t at, key_len, len; /* in the text: the key, then the rest */
+    size_t at, key_len, len; /* in the text: the key, then the rest. `len` is 0 if it has no value */
     uint8_t db;
-    bool is_open; /* fold_key */
+    uint64_t open, limits; /* as in fold_key */
 };
 
 struct holdings {
@@ -209,10 +209,11 @@ static void end_key(struct holdings *h)
     held->len = h->text.len - held->at;
 }
 
-static void add_open_key(struct holdings *h, struct slice name)
+static void add_valueless_key(struct holdings *h, struct slice name, uint64_t open, uint64_t limits)
 {
     CHECK(begin_key(h, name, ITEM_NO_DEADLINE, ""));
-    h->items[h->count - 1].is_open = true;
+    h->items[h->count - 1].open = open;
+    h->items[h->count - 1].limits = limits;
 }
 
 static struct elements begin_elements(struct holdings *h, size_t most)
@@ -257,7 +258,7 @@ static void read_entry(void *context, struct entry *entry)
     enum item_type type = item_type(entry->item);
     char scratch[NUMBER_LONG_DOUBLE_MAX];
     if (is_behind(h->crdt, entry)) {
-        add_open_key(h, entry->key.name);
+        add_valueless_key(h, entry->key.name, FOLD_BIT(BEHIND), 0);
         return;
     }
     if (!begin_key(h, entry->key.name, item_deadline(entry->item), type_words[types[type]])) return;
@@ -348,11 +349,11 @@ static void take_folded(void *context, const struct fold_key *key)
 {
     struct holdings *h = context;
     h->db = key->db;
-    if (key->is_open) {
-        add_open_key(h, key->name);
+    if (key->open || !key->count || !begin_key(h, key->name, key->expires_at_ms, type_words[key->type])) {
+        add_valueless_key(h, key->name, key->open, key->limits);
         return;
     }
-    if (!begin_key(h, key->name, key->expires_at_ms, type_words[key->type])) return;
+    h->items[h->count - 1].limits = key->limits;
     if (key->type == FOLD_STRING) {
         put(&h->text, key->cells[0].value.ptr, key->cells[0].value.len);
     } else if (key->type == FOLD_LIST) {
@@ -366,11 +367,11 @@ static void take_folded(void *context, const struct fold_key *key)
 }
 
 struct holdings *holding_of_fold(struct fold *fold, const struct version *version,
-                                 const struct fold_limits *limits)
+                                 const struct fold_clock *clock)
 {
-    struct holdings *h = create(limits->now_ms);
+    struct holdings *h = create(clock->now_ms);
     (void)snprintf(h->who, sizeof h->who, "its writes together make");
-    fold_each(fold, version, limits, take_folded, h);
+    fold_each(fold, version, clock, take_folded, h);
     return h;
 }
 
@@ -394,7 +395,7 @@ static const char *shown(const struct holdings *h, const struct held *held, size
                          size_t size)
 {
     size_t n = 0;
-    if (!held) return "nothing";
+    if (!held || !held->len) return "nothing";
     for (size_t i = from; i < held->len && n + 5 < size; i++) {
         unsigned char c = (unsigned char)h->text.bytes[held->at + i];
         n += (size_t)snprintf(out + n, size - n, c >= ' ' && c < 127 ? "%c" : "\\x%02x", c);
@@ -421,19 +422,73 @@ static void describe(const struct holdings *ours, const struct held *a, const st
                    shown(theirs, b, from, second, sizeof second));
 }
 
-bool holding_differs(const struct holdings *ours, const struct holdings *theirs, char *what, size_t size)
+size_t holding_count_limited(const struct holdings *folded, uint64_t limits, const char *key)
 {
-    for (size_t i = 0, j = 0; i < ours->count || j < theirs->count;) {
-        int order = i == ours->count ? 1 : -1;
-        if (i < ours->count && j < theirs->count)
-            order = compare_keys(ours->text.bytes, &ours->items[i], theirs->text.bytes, &theirs->items[j]);
-        const struct held *a = order <= 0 ? &ours->items[i++] : NULL;
-        const struct held *b = order >= 0 ? &theirs->items[j++] : NULL;
-        if ((a ? a->is_open : ours->may_lack) || (b ? b->is_open : theirs->may_lack)) continue;
-        if (a && b && a->len == b->len &&
-            !memcmp(ours->text.bytes + a->at, theirs->text.bytes + b->at, a->len))
+    size_t count = 0;
+    for (size_t i = 0; i < folded->count; i++) {
+        const struct held *held = &folded->items[i];
+        count += held->limits & limits &&
+                 (!key || !compare_bytes(folded->text.bytes + held->at, held->key_len, key, strlen(key)));
+    }
+    return count;
+}
+
+/* Goes through the keys of both sides. `a` or `b` is NULL where one lacks the key. */
+struct pairing {
+    const struct holdings *ours, *theirs;
+    size_t i, j;
+    const struct held *a, *b;
+};
+
+static bool next_pair(struct pairing *p)
+{
+    if (p->i == p->ours->count && p->j == p->theirs->count) return false;
+    int order = p->i == p->ours->count ? 1 : -1;
+    if (p->i < p->ours->count && p->j < p->theirs->count)
+        order = compare_keys(p->ours->text.bytes, &p->ours->items[p->i], p->theirs->text.bytes,
+                             &p->theirs->items[p->j]);
+    p->a = order <= 0 ? &p->ours->items[p->i++] : NULL;
+    p->b = order >= 0 ? &p->theirs->items[p->j++] : NULL;
+    return true;
+}
+
+static bool is_equal(const struct pairing *p)
+{
+    const size_t len = p->a ? p->a->len : 0;
+    return len == (p->b ? p->b->len : 0) &&
+           (!len || !memcmp(p->ours->text.bytes + p->a->at, p->theirs->text.bytes + p->b->at, len));
+}
+
+bool holding_is_wrong(const struct holdings *node, const struct holdings *folded,
+                      struct oracle_counts *counts, char *what, size_t size)
+{
+    for (struct pairing p = {.ours = node, .theirs = folded}; next_pair(&p);) {
+        uint64_t open = (p.a ? p.a->open : 0) | (p.b ? p.b->open : 0);
+        if (!p.a && p.b->len && node->may_lack) open |= p.b->limits & FOLD_BIT(EVICTED);
+        ++*(open ? &counts->exempt[__builtin_ctzll(open)] : &counts->checked[ORACLE_PEERS]);
+        if (open || is_equal(&p)) continue;
+        describe(node, p.a, folded, p.b, what, size);
+        return true;
+    }
+    return false;
+}
+
+static uint64_t limits_of(const struct holdings *folded, const struct holdings *h, const struct held *held)
+{
+    for (size_t i = 0; folded && i < folded->count; i++)
+        if (!compare_keys(folded->text.bytes, &folded->items[i], h->text.bytes, held))
+            return folded->items[i].limits;
+    return 0;
+}
+
+bool holding_differs(const struct holdings *ours, const struct holdings *theirs,
+                     const struct holdings *folded, uint64_t limits, char *what, size_t size)
+{
+    for (struct pairing p = {.ours = ours, .theirs = theirs}; next_pair(&p);) {
+        if ((p.a ? p.a->open : ours->may_lack) || (p.b ? p.b->open : theirs->may_lack) || is_equal(&p))
             continue;
-        describe(ours, a, theirs, b, what, size);
+        if (limits & (p.a ? limits_of(folded, ours, p.a) : limits_of(folded, theirs, p.b))) continue;
+        describe(ours, p.a, theirs, p.b, what, size);
         return true;
     }
     return false;

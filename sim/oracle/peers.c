@@ -6,10 +6,12 @@
 #include <stdlib.h>
 
 #include "cluster/inspect.h"
+#include "crdt/partition/internal.h"
 #include "persist/archive/archive.h"
 #include "persist/wal/log.h"
 #include "shard/inspect.h"
 #include "shard/take.h"
+#include "sim/oracle/clocks.h"
 #include "sim/oracle/holding.h"
 #include "sim/oracle/promises.h"
 #include "sim/oracle/writes.h"
@@ -29,16 +31,20 @@
 struct watch {
     int64_t looked_us, waited_us;
     int64_t held_us
-        [ORIGIN_NODES];    /* for how long that member has been away while the side tables were too large */
-    uint64_t repair_epoch; /* of the WAL, when it began to serve after joins by partition; else 0 */
-    bool has_loaded, has_served;
+        [ORIGIN_NODES];      /* for how long that member has been away while the side tables were too large */
+    uint64_t repair_epoch;   /* of the WAL, when it began to serve after joins by partition; else 0 */
+    uint64_t differing_keys; /* that have been checked */
+    unsigned repaired;       /* the partition that a repair has last changed, */
+    struct version version;  /* ... and its version then */
+    bool has_loaded, has_served, serves;
 };
 
 struct peers {
     struct watch watches[PLAN_NODES_MAX];
-    struct fold_limits limits;
+    struct fold_clock clock;
     bool is_half_repaired[PLAN_NODES_MAX]; /* its files may end between joins by partition */
-    bool had_broken_repair;
+    int64_t broken_repair_us;
+    int64_t missing_us;       /* when a node last lacked evicted keys */
     struct bitmap256 changed; /* partitions, since they were compared */
     struct bitmap256 evicted; /* on any node: keys that may lack changes are not compacted */
     unsigned compared;        /* the last one */
@@ -59,6 +65,7 @@ void peers_forget(struct run *run)
 {
     writes_free(run->writes);
     promises_free(run->promises);
+    for (int i = 0; run->peers && i < PLAN_NODES_MAX; i++) version_free(&run->peers->watches[i].version);
     free(run->peers);
 }
 
@@ -67,33 +74,30 @@ static struct crdt *crdt_of(const struct process *process, unsigned partition)
     return process->node->cluster->partitions[partition].crdt;
 }
 
-/* What expires later has expired on no node. */
-static int64_t dead_somewhere_ms(const struct run *run)
+static void raise_to(int64_t *most, int64_t value)
 {
-    int64_t now_ms = run->peers->limits.now_ms - MOMENT_MS;
-    for (int i = 0; i < run->plan.nodes; i++) {
-        const struct process *process = &run->processes[i];
+    if (value > *most) *most = value;
+}
+
+static const struct fold_clock *read_clocks(const struct run *run)
+{
+    struct fold_clock *clock = &run->peers->clock;
+    for (const struct process *process = run->processes; process < run->processes + run->plan.nodes;
+         process++) {
         if (!process->up) continue;
-        const int64_t its_ms = (io_sim_realtime_us(process->world) - process->clock_error_us) / 1000;
-        const int64_t floor_ms = atomic_load(&process->node->cluster->floor_ms);
-        const int64_t shown_ms = /* its shards go by this before the floor has followed */
-            cluster_time_us(process->node->cluster, io_sim_realtime_us(process->world), run_now_us(run)) /
-            1000;
-        if (its_ms > now_ms) now_ms = its_ms;
-        if (shown_ms > now_ms && process->run->has_wrong_time) now_ms = shown_ms;
-        if (floor_ms > now_ms) now_ms = floor_ms; /* some clock was ahead */
+        raise_to(&clock->now_ms,
+                 (io_sim_realtime_us(process->world) - process->clock_error_us) / 1000 + MOMENT_MS);
+        if (run->has_wrong_time)
+            raise_to(&clock->wrong_ms, clocks_time_ms(process) + MOMENT_MS);
+        else
+            raise_to(&clock->now_ms, atomic_load(&process->node->cluster->floor_ms) + MOMENT_MS);
     }
-    return run->peers->limits.now_ms = now_ms + MOMENT_MS;
+    raise_to(&clock->wrong_ms, clock->now_ms);
+    if (run->has_wrong_time) clock->wrong_until_us = run_now_us(run);
+    return clock;
 }
 
 /* ---- comparing ---- */
-
-bool peers_may_differ(const struct run *run)
-{
-    const struct fold_limits *limits = &run->peers->limits;
-    return limits->had_away || limits->had_silent || limits->had_forgotten || limits->had_evictions ||
-           run->writes->had_regressed;
-}
 
 static bool have_same_writes(const struct process *one, const struct process *other, unsigned partition)
 {
@@ -107,37 +111,57 @@ static bool have_same_writes(const struct process *one, const struct process *ot
     return same;
 }
 
-/* Frees both. */
-static bool differ(struct run *run, struct holdings *ours, struct holdings *theirs, char *what, size_t size)
+static void pay_and_free(struct run *run, struct holdings *h)
 {
-    const bool differs = holding_differs(ours, theirs, what, size);
-    run->peers->credit -= (int64_t)(LOOK_BYTES + holding_bytes(ours) + holding_bytes(theirs));
-    holding_free(ours);
-    holding_free(theirs);
+    run->peers->credit -= (int64_t)(LOOK_BYTES / 2 + holding_bytes(h));
+    holding_free(h);
+}
+
+/* `folded` names the keys that may differ. NULL: none may. */
+static bool nodes_differ(const struct process *one, const struct process *other, unsigned partition,
+                         const struct holdings *folded, char *what, size_t size)
+{
+    const int64_t dead_ms = read_clocks(one->run)->wrong_ms;
+    struct holdings *ours = holding_of_node(one, partition, dead_ms, true);
+    struct holdings *theirs = holding_of_node(other, partition, dead_ms, true);
+    const bool differs = holding_differs(ours, theirs, folded, UINT64_MAX, what, size);
+    pay_and_free(one->run, ours);
+    pay_and_free(one->run, theirs);
     return differs;
 }
 
-static bool nodes_differ(const struct process *one, const struct process *other, unsigned partition,
-                         char *what, size_t size)
+static struct holdings *fold_for(const struct process *process, unsigned partition,
+                                 const struct fold_clock *clock)
 {
-    const int64_t dead_ms = dead_somewhere_ms(one->run);
-    return differ(one->run, holding_of_node(one, partition, dead_ms, true),
-                  holding_of_node(other, partition, dead_ms, true), what, size);
+    struct fold *fold = writes_fold(process->run, partition);
+    struct version version = {0};
+    writes_read_version(process, partition, &version);
+    process->run->peers->credit -= (int64_t)fold->count * WRITE_BYTES;
+    struct holdings *folded = holding_of_fold(fold, &version, clock);
+    version_free(&version);
+    return folded;
 }
 
-static void compare_with_fold(const struct process *process, unsigned partition)
+static bool differs_from_fold(const struct process *process, unsigned partition,
+                              const struct holdings *folded, int64_t dead_ms, char *what, size_t size)
+{
+    struct holdings *held = holding_of_node(process, partition, dead_ms, false);
+    const bool differs = holding_is_wrong(held, folded, &process->run->result.counts, what, size);
+    pay_and_free(process->run, held);
+    return differs;
+}
+
+/* Compares with the fold, and with `other` unless that is NULL. */
+static void compare(const struct process *process, const struct process *other, unsigned partition)
 {
     struct run *run = process->run;
-    struct fold *fold = &run->writes->folds[partition];
-    struct version version = {0};
+    struct holdings *folded = fold_for(process, partition, read_clocks(run));
     char what[COMPLAINT];
-    const int64_t dead_ms = dead_somewhere_ms(run);
-    writes_read_version(process, partition, &version);
-    run->peers->credit -= (int64_t)fold->count * WRITE_BYTES;
-    if (differ(run, holding_of_node(process, partition, dead_ms, false),
-               holding_of_fold(fold, &version, &run->peers->limits), what, sizeof what))
+    if (differs_from_fold(process, partition, folded, run->peers->clock.now_ms, what, sizeof what))
         run_fail(run, ORACLE_PEERS, NULL, "%s", what);
-    version_free(&version);
+    if (other && nodes_differ(process, other, partition, folded, what, sizeof what))
+        run_fail(run, ORACLE_PEERS, NULL, "with the same writes, %s", what);
+    pay_and_free(run, folded);
 }
 
 bool peers_can_be_read(const struct process *process, unsigned partition)
@@ -152,7 +176,6 @@ static void compare_some(const struct process *process)
 {
     struct run *run = process->run;
     struct peers *peers = run->peers;
-    char what[COMPLAINT];
     if (peers->is_over || peers->credit <= 0 || bitmap_is_empty(&peers->changed)) return;
     const int next =
         peers->compared + 1 < PARTITION_COUNT ? bitmap_next(&peers->changed, peers->compared + 1) : -1;
@@ -160,10 +183,22 @@ static void compare_some(const struct process *process)
     const struct process *other = &run->processes[(process->index + 1) % run->plan.nodes];
     if (!peers_can_be_read(process, p)) return;
     bitmap_drop(&peers->changed, p);
-    compare_with_fold(process, p);
-    if (!peers_may_differ(run) && peers_can_be_read(other, p) && have_same_writes(process, other, p) &&
-        nodes_differ(process, other, p, what, sizeof what))
-        run_fail(run, ORACLE_PEERS, NULL, "with the same writes, %s", what);
+    compare(process, peers_can_be_read(other, p) && have_same_writes(process, other, p) ? other : NULL, p);
+}
+
+/* Anti-entropy counts the differing keys of a partition right after their records. */
+static void check_differing_keys(const struct process *process, struct watch *watch)
+{
+    struct run *run = process->run;
+    const uint64_t found = atomic_load(&process->node->cluster->differing_keys) - watch->differing_keys;
+    if (!found || run->peers->is_over) return;
+    watch->differing_keys += found;
+    struct holdings *folded =
+        holding_of_fold(writes_fold(run, watch->repaired), &watch->version, read_clocks(run));
+    if (found > holding_count_limited(folded, UINT64_MAX, NULL))
+        run_fail(run, ORACLE_PEERS, NULL, "node %d has met %" PRIu64 " keys that differ in partition %u",
+                 process->index, found, watch->repaired);
+    holding_free(folded);
 }
 
 /* ---- while the run goes on ---- */
@@ -181,19 +216,26 @@ static bool was_source(const struct process *process)
 
 void peers_process_starts(struct process *process)
 {
-    process->run->peers->had_broken_repair |= was_source(process);
-    process->run->peers->watches[process->index] = (struct watch){.looked_us = run_now_us(process->run)};
+    struct watch *watch = &process->run->peers->watches[process->index];
+    if (was_source(process)) process->run->peers->broken_repair_us = run_now_us(process->run);
+    *watch = (struct watch){.looked_us = run_now_us(process->run), .version = watch->version};
     writes_process_starts(process);
 }
 
 void peers_changed(struct process *process, const struct record *record, uint8_t db)
 {
     struct peers *peers = process->run->peers;
+    struct watch *watch = &peers->watches[process->index];
     writes_take_record(process, record, db);
+    check_differing_keys(process, watch);
+    if (process->node->cluster->partitions[record->partition].receiver) {
+        watch->repaired = record->partition;
+        version_clear(&watch->version);
+        writes_read_version(process, record->partition, &watch->version);
+    }
     bitmap_add(&peers->changed, record->partition);
     peers->credit += RECORD_BYTES;
     if (record->op != RECORD_KEY_DELETE || record_arg_int(record, 0) != RECORD_EVICTED) return;
-    peers->limits.had_evictions = true;
     bitmap_add(&peers->evicted, record->partition);
 }
 
@@ -201,30 +243,25 @@ unsigned peers_starve(struct run *run, unsigned partition)
 {
     for (unsigned left = PARTITION_COUNT; left && !run->writes->folds[partition].count; left--)
         partition = (partition + 1) % PARTITION_COUNT;
-    run->peers->limits.had_evictions = true;
     bitmap_add(&run->peers->evicted, partition);
     return partition;
 }
 
-static void note_limits(const struct process *process)
+static void note_missing(const struct process *process)
 {
-    const struct run *run = process->run;
-    const struct cluster *cluster = process->node->cluster;
-    struct fold_limits *limits = &run->peers->limits;
-    const uint64_t all = ((UINT64_C(1) << run->plan.nodes) - 1) << 1;
-    const uint64_t members = atomic_load(&cluster->members);
-    if (!run->writes->count) return;
-    /* Before its first repair every node ID is away, but nothing expires until it serves. */
-    limits->had_away |=
-        (members != UINT64_MAX || atomic_load(&cluster->serves)) && atomic_load(&cluster->away);
-    if (run->has_wrong_time) dead_somewhere_ms(run); /* the time may be right again at the next comparison */
-    limits->had_silent |= atomic_load(&cluster->silent) != 0;
-    limits->had_forgotten |= all & ~members || run->twins;
+    struct peers *peers = process->run->peers;
+    int p = bitmap_next(&peers->evicted, 0);
+    while (p >= 0 && !crdt_has_missing(crdt_of(process, (unsigned)p)))
+        p = bitmap_next(&peers->evicted, (unsigned)p + 1);
+    if (p >= 0) peers->missing_us = run_now_us(process->run);
 }
 
-bool peers_count_exactly(const struct run *run)
+bool peers_count_exactly(const struct process *process)
 {
-    return !run->peers->limits.had_forgotten;
+    struct holdings *folded = fold_for(process, counts_tally_partition(), read_clocks(process->run));
+    const bool is_exact = !holding_count_limited(folded, FOLD_BIT(FORGOTTEN), COUNTS_TALLY);
+    holding_free(folded);
+    return is_exact;
 }
 
 /* The exceptions of docs/consistency.md. The workload fits into a backlog of a megabyte. */
@@ -235,7 +272,9 @@ static bool may_stop_serving(const struct process *process)
     case CAUSAL_MANY_KEYS:
     case CAUSAL_MANY_FRAMES: return run->plan.backlog < 1 << 20;
     case CAUSAL_OVERTAKEN: return run->plan.nodes > 2 || run->twins;
-    case CAUSAL_LACKS_MEMORY: return run->peers->limits.had_evictions || process->memory_faults;
+    case CAUSAL_LACKS_MEMORY:
+        return (run->peers->missing_us && run_now_us(run) < run->peers->missing_us + JOINING_US) ||
+               process->memory_faults;
     default: return false;
     }
 }
@@ -250,8 +289,10 @@ static void note_broken_repair(const struct process *process, struct watch *watc
     if (!process->run->plan.is_causal) return;
     const bool serves = atomic_load(&cluster->serves);
     const bool restarts_alone = serves && !watch->has_served && !view.causal->joins && *is_half_repaired;
-    peers->had_broken_repair |= view.causal->has_given_up || view.causal->sources & ~view.status->linked ||
-                                (restarts_alone && atomic_load(&cluster->is_stored) && !view.status->linked);
+    if ((view.causal->has_given_up && !watch->serves) || view.causal->sources & ~view.status->linked ||
+        (restarts_alone && atomic_load(&cluster->is_stored) && !view.status->linked))
+        peers->broken_repair_us = run_now_us(process->run);
+    watch->serves = serves;
     const struct log *log = process->node->log;
     if (!serves) {
         *is_half_repaired |= view.causal->sources != 0;
@@ -266,12 +307,13 @@ static void note_broken_repair(const struct process *process, struct watch *watc
 
 bool peers_are_linked(const struct process *who, const struct process *whom)
 {
-    return who->up && cluster_inspect(who->node->cluster).status->linked & node_id_bit((unsigned)whom->index + 1);
+    return who->up &&
+           cluster_inspect(who->node->cluster).status->linked & node_id_bit((unsigned)whom->index + 1);
 }
 
-bool peers_had_broken_repair(const struct run *run)
+int64_t peers_broken_repair_us(const struct run *run)
 {
-    return run->peers->had_broken_repair;
+    return run->peers->broken_repair_us;
 }
 
 static void check_serving(struct process *process, struct watch *watch, int64_t passed_us)
@@ -323,8 +365,12 @@ void peers_look_at(struct process *process)
     if (!watch->has_loaded && atomic_load(&process->node->cluster->is_loaded)) {
         watch->has_loaded = true;
         promises_loaded(process);
+        writes_process_loaded(process);
     }
-    note_limits(process);
+    if (watch->has_loaded) writes_look_at(process);
+    if (run->has_wrong_time) read_clocks(run); /* the time may be right again at the next comparison */
+    note_missing(process);
+    check_differing_keys(process, watch);
     note_broken_repair(process, watch);
     if (process->stop_asked_us) return;
     check_serving(process, watch, passed_us < SECOND_US ? passed_us : SECOND_US);
@@ -368,8 +414,9 @@ static const char *find_unsettled(const struct process *process, unsigned p)
 {
     const struct cluster_partition *part = &process->node->cluster->partitions[p];
     if (part->queues) return "changes wait";
-    /* What has expired on a node whose time is far ahead waits for the clocks of the others. */
-    const bool may_wait = process->run->has_wrong_time || bitmap_has(&process->run->peers->evicted, p);
+    /* Some keys may wait for long there, so peers_check_compaction() looks at each. */
+    const bool may_wait =
+        process->run->peers->clock.wrong_until_us || bitmap_has(&process->run->peers->evicted, p);
     if (crdt_side_records(part->crdt) && !may_wait) return "keys wait for compaction";
     return process->index && !have_same_writes(process, process - 1, p) ? "the node before has other writes"
                                                                         : NULL;
@@ -443,7 +490,7 @@ static bool agree_in(struct run *run, unsigned p, char *what, size_t size)
             (void)snprintf(what, size, "node %d keeps partition %u locked", i, p);
             return false;
         }
-        if (i && (nodes_differ(process - 1, process, p, what, size) ||
+        if (i && (nodes_differ(process - 1, process, p, NULL, what, size) ||
                   digests_differ(process - 1, process, p, what, size)))
             return false;
     }
@@ -462,44 +509,65 @@ bool peers_agree(struct run *run, char *what, size_t size)
 
 void peers_compare(struct run *run)
 {
-    run->peers->is_over = true;
     for (int i = 0; i < run->plan.nodes; i++) {
         const struct process *process = &run->processes[i];
-        const struct cluster *cluster = process->node->cluster;
-        const uint64_t differing = atomic_load(&cluster->differing_keys);
-        if (differing && !peers_may_differ(run))
-            run_fail(run, ORACLE_PEERS, NULL, "node %d has met %" PRIu64 " keys that differ", i, differing);
-        if (atomic_load(&cluster->refused_changes))
+        check_differing_keys(process, &run->peers->watches[i]);
+        if (atomic_load(&process->node->cluster->refused_changes))
             run_fail(run, ORACLE_PEERS, NULL, "node %d has refused changes of others", i);
-        for (unsigned p = 0; p < PARTITION_COUNT; p++)
-            if (i == 0 || run->peers->limits.had_evictions) compare_with_fold(process, p);
+        for (unsigned p = 0; p < PARTITION_COUNT; p++) compare(process, NULL, p);
     }
+    run->peers->is_over = true;
 }
 
-static bool differs_from_fold(const struct process *process, unsigned partition,
-                              const struct version *version, struct fold_limits limits, char *what,
-                              size_t size)
+static bool find_ttl(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
-    struct run *run = process->run;
-    limits.now_ms = dead_somewhere_ms(run);
-    return differ(run, holding_of_node(process, partition, limits.now_ms, false),
-                  holding_of_fold(&run->writes->folds[partition], version, &limits), what, size);
+    *(bool *)context |= cell->expiry.at_ms != EXPIRY_NONE;
+    return false;
+}
+
+/* What has expired waits for the clocks of all members. A key that may lack evicted changes is not compacted. */
+static void check_compacted(void *context, uint8_t db, struct slice key)
+{
+    struct crdt *crdt = context;
+    const struct process *process = crdt->node->context;
+    struct open_key k;
+    key_open(&k, crdt, db, key);
+    if (!k.is_unsettled || k.note.is_behind || k.note.is_missing) return;
+    bool has_ttl = k.expiry.at_ms != EXPIRY_NONE;
+    cells_each(&k, CELLS_HIDDEN, find_ttl, &has_ttl);
+    if (!has_ttl)
+        run_fail(process->run, ORACLE_PEERS, NULL, "database %d, key %.*s: node %d does not compact it", db,
+                 (int)key.len, key.ptr, process->index);
+}
+
+void peers_check_compaction(struct run *run)
+{
+    for (const struct process *process = run->processes; process < run->processes + run->plan.nodes;
+         process++)
+        for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+            if (!peers_can_be_read(process, p) || !crdt_side_records(crdt_of(process, p))) continue;
+            struct crdt *crdt = crdt_of(process, p);
+            struct store_env *holder = crdt->partition->env;
+            struct store_env env = *shard_env(process->node->shards[0]);
+            partition_hold(crdt->partition, &env);
+            for (struct crdt_cursor cursor = {0}; crdt_scan(crdt, &cursor, check_compacted, crdt);) continue;
+            partition_hold(crdt->partition, holder);
+        }
 }
 
 /* A replay does not repeat compaction. Where that went on without a member, a restore may therefore undo its
  * cost, and only has to give what the writes allow. */
 void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t most_ms)
 {
-    const int64_t dead_ms = dead_somewhere_ms(run) + most_ms;
+    struct fold_clock clock = *read_clocks(run);
+    const int64_t dead_ms = clock.now_ms = clock.wrong_ms + most_ms;
     const bool was_off = run->options.oracle_off[ORACLE_PEERS];
-    const struct fold_limits limits = run->peers->limits;
-    const bool is_exact = !limits.had_silent && !limits.had_forgotten;
     struct holdings *before[PARTITION_COUNT];
-    struct version versions[PARTITION_COUNT] = {0};
+    struct holdings *folded[PARTITION_COUNT];
     char what[COMPLAINT];
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         before[p] = holding_of_node(&run->processes[0], p, dead_ms, true);
-        writes_read_version(&run->processes[0], p, &versions[p]);
+        folded[p] = fold_for(&run->processes[0], p, &clock);
     }
     run->options.oracle_off[ORACLE_PEERS] = true;
     end_all(run);
@@ -507,14 +575,15 @@ void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t mo
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         for (int i = 0; i < run->plan.nodes && !run->result.finding.found; i++) {
             struct holdings *after = holding_of_node(&run->processes[i], p, dead_ms, true);
-            if (holding_differs(before[p], after, what, sizeof what) &&
-                (is_exact ||
-                 differs_from_fold(&run->processes[i], p, &versions[p], limits, what, sizeof what)))
+            if (holding_differs(before[p], after, folded[p], FOLD_BIT(SILENT) | FOLD_BIT(FORGOTTEN), what,
+                                sizeof what) ||
+                (holding_differs(before[p], after, NULL, 0, what, sizeof what) &&
+                 differs_from_fold(&run->processes[i], p, folded[p], dead_ms, what, sizeof what)))
                 run_fail(run, ORACLE_PEERS, NULL, "before and after all disks were lost, %s", what);
             holding_free(after);
         }
         holding_free(before[p]);
-        version_free(&versions[p]);
+        holding_free(folded[p]);
     }
     run->options.oracle_off[ORACLE_PEERS] = true;
 }

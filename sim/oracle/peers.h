@@ -10,7 +10,7 @@
  * When faults have ended and nobody writes:
  *  - All have the same vectors, values and digests, and crdt_verify() passes.
  *  - Side tables and replication logs are empty.
- *  - Anti-entropy has found no difference, unless compaction or eviction has met one of the design's limits.
+ *  - Anti-entropy has found no difference, except in keys that have met one of the design's limits.
  *
  * See also counts.h, promises.h, clocks.h and digests.h. Files that know the store cannot include the model. */
 #ifndef WEFT_SIM_ORACLE_PEERS_H
@@ -26,11 +26,11 @@ void peers_changed(struct process *process, const struct record *record, uint8_t
 /* Returns the next partition that has had writes, for allocations to fail in. It may lack keys from now on. */
 unsigned peers_starve(struct run *run, unsigned partition);
 void peers_look_at(struct process *process); /* after each turn of its cluster thread */
-/* Has a causal node lost the source of a repair that it did not stage, or restarted alone with a part of one? */
-bool peers_had_broken_repair(const struct run *run);
+/* When a causal node last lost the source of an unstaged repair, or restarted alone with a part of one. 0: never. */
+int64_t peers_broken_repair_us(const struct run *run);
 bool peers_are_linked(const struct process *who, const struct process *whom); /* as `who` sees it */
-/* False once a member was forgotten or cloned. */
-bool peers_count_exactly(const struct run *run);
+/* False if the tally has a conflict that was compacted without a forgotten or cloned member. */
+bool peers_count_exactly(const struct process *process);
 bool peers_can_be_read(const struct process *process,
                        unsigned partition); /* it serves, and no shard has it */
 
@@ -42,9 +42,8 @@ bool peers_serve(struct run *run, char *what, size_t size); /* and each knows al
 bool peers_are_settled(struct run *run, char *what, size_t size);
 bool peers_agree(struct run *run, char *what, size_t size);
 
-/* May nodes with the same vectors differ until anti-entropy has compared them? */
-bool peers_may_differ(const struct run *run);
-void peers_compare(struct run *run); /* when they are settled */
+void peers_compare(struct run *run);          /* when they are settled */
+void peers_check_compaction(struct run *run); /* some seconds later */
 /* `end_all` ends every node, and returns when all serve again, within `most_ms`: they hold what they have held.
  * This oracle follows nothing from then on. */
 void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t most_ms);

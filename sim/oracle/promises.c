@@ -173,6 +173,7 @@ bool promises_hand_token(const struct process *source, const struct process *tar
 void promises_executed(struct process *process, const struct slice *argv, int argc)
 {
     struct promises *promises = process->run->promises;
+    counts_executed(process, argv, argc);
     if (argc != 2) return;
     if (process == promises->wait.source && argv[1].len > strlen(PROBE) &&
         !memcmp(argv[1].ptr, PROBE, strlen(PROBE))) {
@@ -195,7 +196,7 @@ static void check_wait(struct run *run, const struct probe *probe, long told)
     for (int i = 0; i < PLAN_NODES_MAX; i++)
         copies += run->processes[i].run && &run->processes[i] != probe->source &&
                   find_lack(&run->processes[i], &probe->wanted, true) < 0;
-    if (told > copies && !run->had_twins)
+    if (told > copies)
         run_fail(run, ORACLE_PEERS, NULL,
                  "node %d answers WAIT with %ld, but only %d others have had the write", probe->source->index,
                  told, copies);

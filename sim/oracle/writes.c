@@ -4,10 +4,13 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/crc.h"
 #include "cluster/inspect.h"
 #include "cluster/shard/peers.h"
 #include "crdt/partition/shortcut.h"
+#include "sim/oracle/clocks.h"
 #include "sim/trace/story.h"
+#include "types/hash.h"
 #include "types/list.h"
 
 _Static_assert(WRITES_PARTITIONS == PARTITION_COUNT, "a fold for each");
@@ -54,6 +57,101 @@ void writes_read_version(const struct process *process, unsigned partition, stru
                           crdt->seen.times[alias]);
 }
 
+bool writes_are_lacking(const struct process *process, struct slice key, int64_t until_us)
+{
+    const unsigned partition = PARTITION_OF_SLOT(key_slot(key.ptr, key.len));
+    const struct fold *fold = &process->run->writes->folds[partition];
+    struct version has = {0};
+    bool lacks = false;
+    writes_read_version(process, partition, &has);
+    for (size_t i = 0; i < fold->count && !lacks; i++) {
+        const struct fold_write *write = fold->writes[i];
+        lacks = write->made_us <= until_us && write->time > version_time(&has, write->origin) &&
+                slice_equal(write->key, key);
+    }
+    version_free(&has);
+    return lacks;
+}
+
+/* ---- absences ---- */
+
+static size_t begin_absence(const struct process *process, uint64_t limit)
+{
+    struct fold *folds = process->run->writes->folds;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        struct fold_absence *absence = fold_add_absence(&folds[p]);
+        absence->limit = limit;
+        writes_read_version(process, p, &absence->before);
+    }
+    return folds->absence_count - 1;
+}
+
+static void extend_absence(const struct process *process, const struct writes_absence *open, unsigned p)
+{
+    struct fold_absence *absence = &process->run->writes->folds[p].absences[open->index];
+    absence->node_ids = open->node_ids;
+    absence->until_ms = clocks_time_ms(process) + 1;
+    writes_read_version(process, p, &absence->after);
+}
+
+static void end_absence(const struct process *process, struct writes_absence *open)
+{
+    for (unsigned p = 0; p < PARTITION_COUNT && open->node_ids; p++) extend_absence(process, open, p);
+    open->node_ids = 0;
+}
+
+static bool partitions_know_members(const struct cluster *cluster)
+{
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (cluster->partitions[p].members_round != atomic_load(&cluster->members_round)) return false;
+    return true;
+}
+
+void writes_look_at(struct process *process)
+{
+    static const uint64_t limits[WRITES_ABSENCE_KINDS] = {FOLD_BIT(AWAY), FOLD_BIT(SILENT),
+                                                          FOLD_BIT(FORGOTTEN)};
+    const struct run *run = process->run;
+    const struct cluster *cluster = process->node->cluster;
+    const uint64_t all = ((UINT64_C(1) << run->plan.nodes) - 1) << 1;
+    const uint64_t members = atomic_load(&cluster->members);
+    /* Before its first repair every node ID is away, but nothing expires until it serves. */
+    const bool expires = members != UINT64_MAX || atomic_load(&cluster->serves);
+    const uint64_t absent[WRITES_ABSENCE_KINDS] = {expires ? atomic_load(&cluster->away) : 0,
+                                                   atomic_load(&cluster->silent),
+                                                   run->twins ? all : all & ~members};
+    for (int kind = 0; kind < WRITES_ABSENCE_KINDS && run->writes->count; kind++) {
+        struct writes_absence *open = &run->writes->absences[process->index][kind];
+        if (open->node_ids & ~absent[kind] && partitions_know_members(cluster)) end_absence(process, open);
+        if (absent[kind] && !open->node_ids) open->index = begin_absence(process, limits[kind]);
+        open->node_ids |= absent[kind];
+    }
+}
+
+/* An old disk may bring back writes that all had lost. Nobody has waited for those, as for a forgotten member. */
+void writes_process_loaded(struct process *process)
+{
+    const struct run *run = process->run;
+    if (!process->wiped_life || process->life != process->wiped_life + 1) return;
+    const size_t index = begin_absence(process, FOLD_BIT(FORGOTTEN));
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        struct fold_absence *absence = &run->writes->folds[p].absences[index];
+        absence->until_ms = clocks_time_ms(process);
+        for (const struct process *other = run->processes; other < run->processes + run->plan.nodes; other++)
+            if (other != process && other->up) writes_read_version(other, p, &absence->after);
+        if (version_lacks(&absence->after, &absence->before) < 0) version_free(&absence->after);
+    }
+}
+
+struct fold *writes_fold(struct run *run, unsigned partition)
+{
+    for (int node = 0; node < run->plan.nodes; node++)
+        for (int kind = 0; kind < WRITES_ABSENCE_KINDS; kind++)
+            if (run->writes->absences[node][kind].node_ids)
+                extend_absence(&run->processes[node], &run->writes->absences[node][kind], partition);
+    return &run->writes->folds[partition];
+}
+
 /* ---- changes ---- */
 
 static void add(struct process *process, unsigned partition, const struct fold_write *write)
@@ -81,7 +179,7 @@ static void add_from_change(struct process *process, unsigned partition, const s
         write.index = -1;
         write.name = change->name;
         write.value = entry->value;
-        write.has_field_ttl = change->cell->expiry.at_ms != EXPIRY_NONE;
+        if (change->cell->expiry.at_ms != EXPIRY_NONE) write.field_expires_at_ms = change->cell->expiry.at_ms;
     }
     if (write.act == FOLD_WRITE && change->type == ITEM_STREAM) {
         const struct stream_id id = stream_id_get(is_entry ? change->name.ptr + 1 : write.value.ptr);
@@ -95,7 +193,8 @@ static void add_from_change(struct process *process, unsigned partition, const s
 
 static void check_clock(struct process *process, const struct crdt *crdt)
 {
-    const int64_t early_ms = cluster_inspect(process->node->cluster).round_clock_ms - crdt->partition->env->now_ms;
+    const int64_t early_ms =
+        cluster_inspect(process->node->cluster).round_clock_ms - crdt->partition->env->now_ms;
     if (early_ms > 0)
         run_fail(process->run, ORACLE_PEERS, NULL,
                  "node %d writes by a time that is %" PRId64 " ms before the clock of its report",
@@ -107,14 +206,16 @@ static void take_change(struct process *process, struct crdt *crdt, struct slice
     struct writes *writes = process->run->writes;
     const unsigned partition = crdt->partition->id;
     struct fold_write write = {.time = dot_time(crdt_change_dot(bytes)),
-                               .origin_id = cluster_origin(process->node->cluster)};
+                               .origin_id = cluster_origin(process->node->cluster),
+                               .node_id = process->node->cluster->node,
+                               .made_us = run_now_us(process->run),
+                               .clock_ms = crdt->partition->env->now_ms};
     struct reader reader = reader_of(bytes);
     struct change change = {0};
     struct cell cell;
     write.origin = origin_number(writes, write.origin_id);
     writes_read_version(process, partition, &write.seen);
     write.has_regressed = version_lacks(&write.seen, &writes->had[process->index][partition]) >= 0;
-    writes->had_regressed |= write.has_regressed;
     for (unsigned origin = 0; origin < write.seen.count; origin++)
         if (write.seen.times[origin] >= write.time)
             run_fail(process->run, ORACLE_PEERS, NULL,
@@ -127,6 +228,7 @@ static void take_change(struct process *process, struct crdt *crdt, struct slice
     if (crdt->is_applying) {
         add_from_change(process, partition, &change, write);
     } else {
+        write.resets = change.scope == CHANGE_CELLS || change.scope == CHANGE_KEY;
         struct fold_write *waiting = realloc(writes->waiting, (writes->waiting_count + 1) * sizeof *waiting);
         CHECK(waiting);
         writes->waiting = waiting;
@@ -141,6 +243,16 @@ static void emit(void *context, struct crdt *crdt, struct slice change, struct s
     take_change(context, crdt, change);
     heap_use(heap);
     peers_emit(NULL, crdt, change, seen, has_seen_more);
+}
+
+void writes_take_eviction(const struct crdt *crdt, uint8_t db, struct slice key)
+{
+    if (crdt->node->emit != emit) return;
+    struct process *process = crdt->node->context;
+    struct heap *heap = heap_use(NULL);
+    add(process, crdt->partition->id,
+        &(struct fold_write){.act = FOLD_EVICT, .db = db, .key = key, .made_us = run_now_us(process->run)});
+    heap_use(heap);
 }
 
 void writes_process_starts(struct process *process)
@@ -159,6 +271,8 @@ void writes_process_starts(struct process *process)
 
 void writes_process_ends(struct process *process)
 {
+    for (int kind = 0; kind < WRITES_ABSENCE_KINDS; kind++)
+        end_absence(process, &process->run->writes->absences[process->index][kind]);
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         writes_read_version(process, p, &process->run->writes->had[process->index][p]);
 }
@@ -201,6 +315,24 @@ static void read_list_record(struct fold_write *write, const struct record *reco
         write->index = -1;
 }
 
+static void read_edit(struct fold_write *write, const struct record *record)
+{
+    write->is_union = record->op == RECORD_STRING_JOIN;
+    set(write, FOLD_EDIT, SLICE(""), record->args[!write->is_union]);
+    write->index = write->is_union || record->op == RECORD_STRING_APPEND ? -1 : record_arg_int(record, 0);
+    if (record->op == RECORD_STRING_BITS) write->mask = record->args[2];
+}
+
+static void read_field_ttl(struct fold_write *write, const struct record *record, const struct entry *entry)
+{
+    struct hash_field field;
+    write->is_of_field = true;
+    write->name = record->args[0];
+    if (write->act != FOLD_REMOVE && hash_find(&entry->value, write->name, &field) &&
+        field.deadline_ms != HASH_NO_DEADLINE)
+        write->field_expires_at_ms = field.deadline_ms;
+}
+
 static void read_record(struct fold_write *write, const struct record *record, const struct entry *entry)
 {
     switch (record->op) {
@@ -208,7 +340,7 @@ static void read_record(struct fold_write *write, const struct record *record, c
     case RECORD_STRING_APPEND:
     case RECORD_STRING_WRITE:
     case RECORD_STRING_BITS:
-    case RECORD_STRING_JOIN: write->act = FOLD_EDIT; break;
+    case RECORD_STRING_JOIN: read_edit(write, record); break;
     case RECORD_STRING_ADD:
     case RECORD_STRING_ADD_FLOAT:
     case RECORD_HASH_ADD:
@@ -227,8 +359,7 @@ static void read_record(struct fold_write *write, const struct record *record, c
     case RECORD_LIST_REMOVE: read_list_record(write, record, entry); break;
     default: break;
     }
-    write->has_field_ttl = record->op == RECORD_HASH_EXPIRE ||
-                           (record->op == RECORD_HASH_SET && record_arg_int(record, 2) != FOLD_NO_TTL);
+    if (write->type == FOLD_HASH && record->op != RECORD_KEY_EXPIRE) read_field_ttl(write, record, entry);
     write->sets_ttl = record->op == RECORD_STRING_SET || record->op == RECORD_KEY_EXPIRE;
     if (write->sets_ttl) write->expires_at_ms = record_arg_int(record, record->op == RECORD_STRING_SET);
     write->begins = record->flags & RECORD_CREATES && !write->sets_ttl;
@@ -265,6 +396,14 @@ void writes_take_record(struct process *process, const struct record *record, ui
     } else {
         write.type = fold_types[item_type(entry->item)];
         read_record(&write, record, entry);
+    }
+    char digits[NUMBER_LONG_DOUBLE_MAX];
+    if (write.act == FOLD_EDIT && write.resets &&
+        !write.begins) { /* an edit of a counter writes its result */
+        set(&write, FOLD_WRITE, SLICE(""), entry_string(entry, digits));
+        write.index = 0;
+        write.mask.len = 0;
+        write.clears = true;
     }
     if (record->op == RECORD_STREAM_APPEND || record->op == RECORD_STREAM_SET ||
         record->op == RECORD_GROUP_SET || record->op == RECORD_RECEIPT_SET ||

@@ -436,7 +436,6 @@ static void add_twin(struct run *run, int node)
                                              .twin_of = &run->processes[node],
                                              .world = io_sim_node(run->world, name),
                                              .restart_at_us = INT64_MAX};
-    run->had_twins = true;
     sites_wipe(&run->processes[index]);
 }
 

@@ -561,6 +561,7 @@ static void judge_peers(struct run *run)
     }
     if (goes_on(run) && run->plan.rots && run->plan.nodes > 1) rot(run);
     if (goes_on(run)) idle(run);
+    if (goes_on(run)) peers_check_compaction(run);
     if (goes_on(run) && run->depot) depot_judge_cluster(run);
     if (goes_on(run)) stop(run);
 }

@@ -484,7 +484,6 @@ struct run {
     struct process *rotten;      /* sim/oracle/digests.h */
     struct io_world *spare_disk; /* sites.h */
     int64_t next_mend_us;
-    bool had_twins;
     bool has_wrong_time; /* sim/oracle/clocks.h */
     struct depot *depot; /* NULL: they have no archive */
     struct run_result result;

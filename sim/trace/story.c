@@ -58,7 +58,7 @@ void story_record(const struct process *process, const struct record *record)
 
 void story_write(const struct process *process, unsigned partition, const struct fold_write *write)
 {
-    static const char *const acts[] = {"touches", "writes", "adds to", "edits", "removes", "inserts", "deletes", "flushes"};
+    static const char *const acts[] = {"touches", "writes", "adds to", "edits", "removes", "inserts", "deletes", "flushes", "evicts"};
     const struct slice key = followed(process, (char[FOLLOWED_MAX]){0});
     if (write->act == FOLD_FLUSH ? partition != PARTITION_OF_SLOT(key_slot(key.ptr, key.len)) : !slice_equal(write->key, key))
         return;
