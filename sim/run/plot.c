@@ -42,7 +42,7 @@ enum act {
     PART,    /* ... and the other way, too */
     OPEN,    /* both ways */
     BREAK,   /* their links are reset: what is on its way is lost */
-    SAY,     /* a client says the line, with the number of the plot for %d */
+    SAY,     /* a client says the commands of the line, with the number of the plot for %d */
     COUNT,   /* a notch in the tally (sim/oracle/counts.h) */
     FORGET,  /* `whom` */
     KILL,    /* it stays away */
@@ -225,8 +225,40 @@ static const struct plot_script {
       {BREAK, A, REST}, {OPEN, A, REST}, {START, A}, {SERVES, A}, {COUNT, A}, {WAIT, .number = 20}}},
 };
 
+/* A and B are cut off from each other, and write to the same keys of every type. B's writes are the newer ones. */
+#define N "%1$d "
+#define CONFLICTS \
+    {SAY, A, .line = "SET text" N "0;SET log" N "0;SET bits" N "0;SET ttl" N "0;SET kept" N "0 EX 90000;SET late" N "0;" \
+                     "INCRBY sum" N "5;INCRBY reset" N "5;SADD set" N "a b;ZADD scores" N "1 a 2 b;RPUSH list" N "a b;" \
+                     "RPUSH queue" N "a;RPUSH trim" N "a b c;XADD stream" N "1-1 f v;PFADD hll" N "a;" \
+                     "HSETEX fields" N "PX 500 FIELDS 1 a 1;HSET fields" N "b 1;COPY fields" N "copy" N "REPLACE"}, \
+    {WAIT, .number = 100}, {PART, A, NOT_A}, \
+    {SAY, A, .line = "SET text" N "a;APPEND log" N "a;SETBIT bits" N "6 1;EXPIRE ttl" N "80000;SET gone" N "a;" \
+                     "INCRBY sum" N "1;INCRBY reset" N "1;ZADD scores" N "3 a;LSET list" N "0 x;RPUSH queue" N "x;" \
+                     "LINSERT trim" N "AFTER a x;XADD stream" N "9-1 f v;XDEL stream" N "9-1;PFADD hll" N "b;" \
+                     "SADD type" N "a;SELECT 1;SET flushed" N "a;SELECT 0"}, \
+    {WAIT, .number = 50}, \
+    {SAY, B, .line = "SET text" N "b;APPEND log" N "b;SETBIT bits" N "7 1;EXPIRE ttl" N "90000;DEL gone" N "reset" N "none;" \
+                     "INCRBY sum" N "2;SREM set" N "a;ZREM scores" N "a;LSET list" N "0 y;RPUSH queue" N "y;" \
+                     "LTRIM trim" N "2 2;XADD stream" N "2-1 f v;PFADD hll" N "c;HSET type" N "a 1;EXPIRE late" N "90000;" \
+                     "SELECT 1;FLUSHDB;SELECT 0"}, \
+    {WAIT, .number = 100}
+#define RESTART_ALL {HALT, ALL}, {KILL, ALL}, {BREAK, ALL, ALL}, {OPEN, ALL, ALL}, {START, ALL}, {SERVES, ALL}
+
 /* These need a certain configuration, so they run only by name. */
 static const struct plot_script staged[] = {
+    /* Conflicting writes meet in the replication stream, after a cut in which compaction has run, */
+    {"streamed", 2, NEEDS_TIME,
+     {CONFLICTS, {BREAK, A, NOT_A}, {WAIT, .number = 4000}},
+     .backlog = 256 << 20},
+    /* ... in a replay of the WAL, */
+    {"replayed", 2, NEEDS_LOG,
+     {CONFLICTS, {OPEN, A, NOT_A}, {WAIT, .number = 300}, RESTART_ALL},
+     .backlog = 256 << 20},
+    /* ... and in a repair between nodes that have loaded snapshots, which is then replayed. */
+    {"repaired", 2, NEEDS_LOG,
+     {CONFLICTS, {SAY, ALL, .line = "BGREWRITEAOF"}, {WAIT, .number = 300}, RESTART_ALL, {WAIT, .number = 1000}, RESTART_ALL},
+     .backlog = 256 << 20},
     /* An effect arrives long before its cause, which is in another partition. */
     {"effect", 3, 0,
      {{CLOG, A, REST}, {COUNT, A}, {WAIT, .number = 20}, {LEARNS, B, A}, {SAY, B, .line = COUNTS_COPY_TALLY}, {SHOWS, REST}},
@@ -314,9 +346,11 @@ static bool is_attended(const struct process *process)
 
 static bool say(const struct process *process, const char *format, int number)
 {
-    char line[64];
-    snprintf(line, sizeof line, format, number);
-    return is_attended(process) && client_say(process_operator(process), line);
+    char line[1024], *rest = line;
+    CHECK(snprintf(line, sizeof line, format, number) < (int)sizeof line);
+    bool is_said = is_attended(process);
+    while (rest && is_said) is_said = client_say(process_operator(process), strsep(&rest, ";"));
+    return is_said;
 }
 
 static bool has_learnt(const struct process *who, const struct process *whom)

@@ -1,6 +1,8 @@
 /* See snapshot.h. */
 #include "crdt/journal/snapshot.h"
 
+#include "base/mutant.h"
+
 #define CHANGED_MAX_BYTES (16U << 20) /* of names */
 #define STEP_BYTES        8           /* what a step of the scan costs, apart from its keys */
 
@@ -18,6 +20,7 @@ static size_t write_payload(struct journal_snapshot *snapshot, enum dotted_op op
 static size_t write_key(void *context, struct repair_key key)
 {
     struct journal_snapshot *snapshot = context;
+    if (MUTANT(snapshot_skips_tombstones) && snapshot->cursor.is_in_side) return 0;
     return write_payload(snapshot, durable_export_key(snapshot->crdt, key.db, key.name, &snapshot->payload));
 }
 

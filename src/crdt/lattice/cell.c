@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "base/mutant.h"
 #include "crdt/lattice/edit.h"
 
 struct cell_block {
@@ -126,6 +127,7 @@ static bool is_in_scope(const struct cell_entry *entry, const struct cell *their
     if (scope == CELL_SCOPE_STATE) return true;
     if (entry->kind == CELL_TAKEN || entry->kind == CELL_TOMBSTONE) return false;
     if (scope != CELL_SCOPE_RUN) return scope == CELL_SCOPE_ALL;
+    if (MUTANT(sum_replaces_others)) return entry->kind == CELL_SUM;
     for (uint32_t i = 0; theirs && entry->kind == CELL_SUM && i < theirs->count; i++)
         if (theirs->entries[i].kind == CELL_SUM && theirs->entries[i].run == entry->run) return true;
     return false;
@@ -162,6 +164,7 @@ static bool reconcile(struct cell *cell, struct cell_entry *held, const struct c
 
 bool expiry_join(const struct origins *origins, struct expiry *mine, struct expiry theirs)
 {
+    if (MUTANT(ttl_wins_by_arrival) && theirs.dot) *mine = EXPIRY_UNSET;
     if (theirs.rank != mine->rank ? theirs.rank < mine->rank : !dot_is_before(origins, mine->dot, theirs.dot))
         return false;
     *mine = theirs;
@@ -171,6 +174,7 @@ bool expiry_join(const struct origins *origins, struct expiry *mine, struct expi
 bool cell_join(struct cell *mine, const struct vector *my_seen, const struct cell *theirs,
                const struct vector *their_seen, enum cell_scope scope)
 {
+    if (MUTANT(join_removes_unseen) && theirs && !theirs->count) their_seen = my_seen;
     uint32_t kept = 0;
     for (uint32_t i = 0; i < mine->count; i++) {
         const struct cell_entry *entry = &mine->entries[i];
@@ -199,6 +203,7 @@ bool cell_join(struct cell *mine, const struct vector *my_seen, const struct cel
 
 void cell_take_sums(const struct cell *cell, uint64_t dot, struct cell *left)
 {
+    if (MUTANT(reset_takes_nothing)) return;
     for (uint32_t i = cell->count; i-- > 0;) {
         const struct cell_entry *sum = &cell->entries[i];
         if (sum->kind != CELL_SUM) continue;
@@ -218,6 +223,7 @@ void cell_normalize_list(struct cell *cell)
         cell->count = 0;
     } else if (cell->count > 1) {
         cell->entries[0].value = SLICE("");
+        if (MUTANT(oldest_lset_wins)) cell->count = 2;
         cell->entries[1] = cell->entries[cell->count - 1];
         cell->count = 2;
     }

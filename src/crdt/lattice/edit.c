@@ -1,6 +1,7 @@
 /* See edit.h. */
 #include "crdt/lattice/edit.h"
 
+#include "base/mutant.h"
 #include "types/hyperloglog.h"
 
 void edit_write(const struct edit *edit, struct buffer *out)
@@ -34,6 +35,7 @@ static void apply_union(struct slice registers, struct buffer *text, bool exists
 {
     struct hll hll;
     hll_init(&hll);
+    if (MUTANT(pfadd_replaces)) exists = false;
     if (exists && (!hll_is(buffer_contents(text)) || !hll_load(&hll, buffer_contents(text)))) return;
     if (hll_join(&hll, registers) == HLL_CORRUPT) return;
     buffer_truncate(text, 0);

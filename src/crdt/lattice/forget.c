@@ -1,6 +1,7 @@
 /* See forget.h. */
 #include "crdt/lattice/forget.h"
 
+#include "base/mutant.h"
 #include "crdt/lattice/edit.h"
 #include "crdt/lattice/show.h"
 #include "types/hyperloglog.h"
@@ -58,6 +59,7 @@ static uint32_t find_stable_edit(const struct cell *cell, const struct stability
     for (uint32_t at = cell->count; at > 0; at--) {
         const struct cell_entry *entry = &cell->entries[at - 1];
         if (entry->kind == CELL_VALUE || entry->kind == CELL_TOMBSTONE) return 0;
+        if (MUTANT(folds_unstable_edit) && entry->kind == CELL_EDIT) return at;
         if (entry->kind == CELL_EDIT && vector_covers(&stability->stable, entry->dot)) return at;
     }
     return 0;
@@ -168,6 +170,7 @@ static bool is_released(const struct stability *stability, const struct cell *ce
 {
     uint16_t counter = dot_alias(taken->basis);
     const struct member_report *report = stability->reports[dot_node(cell->origins, taken->basis)];
+    if (MUTANT(reset_released_early)) return true;
     if (vector_covers(&stability->everywhere, taken->dot)) return true;
     if (counter == stability->self) return vector_covers(stability->own_seen, taken->dot);
     return report && report->alias == counter && vector_covers(&report->seen, taken->dot);
@@ -223,6 +226,7 @@ bool forget_superseded(struct cell *cell, const struct stability *stability, boo
             drop(cell, has_lost, &(struct winner){&stability->stable, cell->entries[union_at].dot, true});
     has_changed |= drop_losers(cell, is_string ? &stability->stable : &stability->everywhere);
     if (are_all_covered(cell, cell->count, &stability->stable)) has_changed |= drop(cell, is_tombstone, NULL);
+    if (MUTANT(tombstone_dropped_early)) has_changed |= drop(cell, is_tombstone, NULL);
     return drop_counted(cell, stability) || has_changed;
 }
 

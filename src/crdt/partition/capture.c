@@ -9,6 +9,7 @@
 #include "crdt/partition/shortcut.h"
 
 #include "base/hash.h"
+#include "base/mutant.h"
 #include "types/list.h"
 
 /* ---- hooks of the store ---- */
@@ -238,6 +239,7 @@ void capture_removal(struct open_key *k, bool leaves_tombstone)
     struct change change = {.dot = crdt_next_dot(k->crdt), .scope = CHANGE_KEY, .type = ITEM_STRING};
     struct cell left;
     cell_init(&left, k->crdt->origins);
+    if (MUTANT(del_leaves_no_tombstone)) leaves_tombstone = false;
     if (leaves_tombstone) {
         cell_add(&left, &(struct cell_entry){.kind = CELL_TOMBSTONE, .dot = change.dot});
         change.cell = &left;

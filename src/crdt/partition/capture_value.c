@@ -1,6 +1,7 @@
 /* Records of strings, hash fields, and members of sets and sorted sets become changes. See capture.c. */
 #include "crdt/partition/internal.h"
 
+#include "base/mutant.h"
 #include "crdt/lattice/edit.h"
 #include "store/mutate/mutate.h"
 
@@ -75,6 +76,8 @@ static struct edit edit_of(const struct record *record)
     case RECORD_STRING_WRITE: edit.kind = EDIT_WRITE; break;
     default: edit.kind = EDIT_BITS; edit.mask = record->args[2];
     }
+    if (MUTANT(setbit_writes_byte) && edit.kind == EDIT_BITS) edit.kind = EDIT_WRITE;
+    if (MUTANT(append_keeps_offset) && edit.kind == EDIT_APPEND) edit.kind = EDIT_WRITE;
     return edit;
 }
 

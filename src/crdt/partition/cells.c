@@ -2,6 +2,7 @@
  * choosing the type that shows. */
 #include "crdt/partition/group.h"
 
+#include "base/mutant.h"
 #include "store/mutate/mutate.h"
 
 /* ---- reading ---- */
@@ -385,6 +386,7 @@ void cells_choose_type(struct open_key *k)
     struct contest contest = {.k = k, .origins = k->crdt->origins};
     if (!has_hidden_rival(k, &contest)) return;
     cells_each(k, CELLS_ALL, note_newest, &contest);
+    if (MUTANT(first_type_stays) && k->entry->item) return;
     if (key_shows(k, contest.winner)) return;
     if (k->entry->item) hide_value(k, &contest);
     cells_each(k, CELLS_HIDDEN, gather_winner, &contest);

@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 
+#include "base/mutant.h"
 #include "store/mutate/mutate_list.h"
 
 #define SCOPE_BITS 3
@@ -145,6 +146,7 @@ static bool join_with_theirs(void *context, enum item_type type, struct slice na
     const struct named_cell wanted = {.type = type, .name = name};
     const struct named_cell *named =
         bsearch(&wanted, joining->theirs, joining->count, sizeof *named, compare_named);
+    if (MUTANT(repair_removes_nothing) && !named) return false;
     if (!named) return cell_join(mine, joining->known, NULL, joining->their_seen, joining->scope);
     struct cell theirs;
     cell_init(&theirs, mine->origins);
@@ -207,6 +209,7 @@ static void remove_range(const struct joining *joining)
             struct slice name = shown_list_position(stored, &position);
             if (position_compare(k->crdt->origins, name, joining->change->last) > 0) break;
             goes_on = !vector_covers(joining->their_seen, position_dot(name));
+            if (MUTANT(trim_removes_unseen)) goes_on = false;
             run += !goes_on;
         }
         mutate_list_remove(k->entry, index, run);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/mutant.h"
 #include "store/hidden.h"
 
 #define FREE_WORK     1000U
@@ -42,6 +43,7 @@ static int64_t intersect_reports(struct crdt *crdt)
         const struct member_report *report = find_report(crdt, node, roster);
         if (has_writes) vector_intersect(&stability->everywhere, &report->seen);
         if (report->clock_ms < everywhere_ms) everywhere_ms = report->clock_ms;
+        if (MUTANT(compacts_without_away) && crdt->away >> node & 1) continue;
         if (stability->silent >> node & 1) continue;
         if (has_writes) vector_intersect(&stability->stable, &report->seen);
         if (report->clock_ms < stability->clock_ms) stability->clock_ms = report->clock_ms;

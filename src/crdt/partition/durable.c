@@ -1,6 +1,7 @@
 /* The payloads of the WAL and of snapshots. See durable.h. */
 #include "crdt/partition/durable.h"
 
+#include "base/mutant.h"
 #include "crdt/partition/shortcut.h"
 #include "store/mutate/mutate.h"
 
@@ -138,6 +139,7 @@ enum dotted_op durable_export_key(struct crdt *crdt, uint8_t db, struct slice ke
     out->failed |= change.dot == 0;
     if (out->failed) return DOTTED_KEY;
     change.at_ms = item_deadline(entry.item);
+    if (MUTANT(snapshot_drops_ttl)) change.at_ms = EXPIRY_NONE;
     change.value = entry_string(&entry, digits);
     short_write(&change, out);
     return DOTTED_STRING;
@@ -218,6 +220,7 @@ bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t
 static bool replay_change(struct crdt *crdt, struct slice lag, struct slice change)
 {
     struct buffer *seen = &crdt->logged_vector;
+    if (MUTANT(replay_ignores_context)) lag.len = 0;
     crdt->their_context.is_valid = false;
     vector_copy(&crdt->their_seen, &crdt->seen);
     for (struct reader reader = reader_of(lag); reader_has_more(&reader);) {
@@ -378,6 +381,7 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
 {
     struct reader reader = reader_of(payload);
     struct slice lag;
+    if (MUTANT(replay_skips_repair) && op == DOTTED_REPAIR_KEY) return true;
     switch (op) {
     case DOTTED_OWN_CHANGE: return replay_change(crdt, SLICE(""), payload);
     case DOTTED_PEER_CHANGE: lag = read_string(&reader); return replay_change(crdt, lag, read_rest(&reader));

@@ -8,6 +8,7 @@
  * the keys that it may have had when it was last heard. Tests: test/unit/crdt/crdt_expiry_test.c. */
 #include "crdt/partition/internal.h"
 
+#include "base/mutant.h"
 #include "store/event.h"
 #include "store/hidden.h"
 #include "types/hash.h"
@@ -113,6 +114,7 @@ static bool may_be_renewed(struct open_key *k)
             continue;
         search.before_ms = (crdt->away_since_ms ? crdt->away_since_ms : crdt->started_ms) + CONTACT_MARGIN_MS;
     }
+    if (MUTANT(frees_renewed_key)) return false;
     if (search.before_ms == INT64_MIN) return false;
     if (dot_ms(k->expiry.dot) <= search.before_ms) return true;
     cells_each(k, CELLS_ALL, find_old_entry, &search);

@@ -4,6 +4,7 @@
  * remains go together, as on a node alone, and leave no note that they were emptied. */
 #include "crdt/partition/internal.h"
 
+#include "base/mutant.h"
 #include "store/mutate/mutate.h"
 
 struct survey {
@@ -142,6 +143,7 @@ void flush_receive(struct crdt *crdt, const struct change *change, const struct 
     struct survey survey = {.crdt = crdt, .their_seen = their_seen, .db = change->db};
     survey_all(&survey);
     survey.lists_all = survey.has_unseen;
+    if (MUTANT(flush_removes_unseen)) survey.lists_all = false;
     if (survey.lists_all) survey_all(&survey);
     remove_from_each(&survey, change->dot, false);
     if (!survey.lists_all) mutate_flush(crdt->partition, change->db);

@@ -1,6 +1,7 @@
 /* Changes from other nodes. */
 #include "crdt/partition/shortcut.h"
 
+#include "base/mutant.h"
 #include "crdt/lattice/edit.h"
 #include "crdt/partition/observe.h"
 #include "store/mutate/mutate.h"
@@ -115,6 +116,7 @@ void receive_key(struct open_key *k, const struct change *change, const struct v
 {
     struct crdt *crdt = k->crdt;
     key_note_merge(k);
+    if (MUTANT(evicted_key_takes_part)) evicted_forget(crdt);
     if (LIKELY(!k->note.is_behind && !(evicted_any(&crdt->missing, k->key.db) && key_is_absent(k)))) {
         if (!apply_newest_edit(k, change)) join(k, &crdt->seen, change, their_seen);
     } else if (change->scope != CHANGE_KEY && !has_all_causes(k, their_seen)) {

@@ -6,6 +6,7 @@
 #include "crdt/partition/observe.h"
 
 #include "base/hash.h"
+#include "base/mutant.h"
 
 /* ---- going through the keys ---- */
 
@@ -56,6 +57,7 @@ uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key)
     struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, db, key);
     cells_each(&k, CELLS_ALL, digest_cell, &digesting);
+    if (MUTANT(digest_ignores_ttl)) k.expiry = EXPIRY_UNSET;
     digesting.sum += expiry_digest(crdt->origins, k.expiry, digesting.seed);
     if (k.note.is_behind) {
         buffer_clear(&crdt->encoded);
@@ -226,6 +228,7 @@ static void join_key(struct open_key *k, const struct key_message *theirs, const
 {
     bool had_entries = key_has_entries(k);
     expiry_join(k->crdt->origins, &k->expiry, theirs->expiry);
+    known = MUTANT(repair_revives_removed) ? &(struct vector){0} : known;
     change_join_key(k, known, theirs->cells, their_known, CELL_SCOPE_STATE);
     /* Unlike a change, a state does not name the entries that a group has passed. */
     k->checks_all_groups = k->has_stream_changed;

@@ -5,6 +5,7 @@
  * It is one change that replaces the key, and one for each element. */
 #include "crdt/partition/group.h"
 
+#include "base/mutant.h"
 #include "crdt/partition/producers.h"
 #include "store/mutate/mutate.h"
 #include "types/list.h"
@@ -45,6 +46,7 @@ static void rewrite_element(struct open_key *k, enum item_type type, struct slic
     cell_add(&left, &(struct cell_entry){.kind = CELL_VALUE, .dot = change.dot, .value = shown.cell.value});
     if (type == ITEM_HASH)
         left.expiry = (struct expiry){dot_time(change.dot), change.dot, shown.cell.expires_at_ms};
+    if (MUTANT(copy_sends_no_field_ttl)) left.expiry.at_ms = EXPIRY_NONE;
     cells_get_hidden(k, type, name, &mine);
     capture_change(k, &change, &mine);
     cell_free(&mine);

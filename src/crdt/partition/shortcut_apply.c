@@ -1,6 +1,7 @@
 /* Short changes from other nodes, where they replace only what their senders had seen. See shortcut.h. */
 #include "crdt/partition/shortcut.h"
 
+#include "base/mutant.h"
 #include "store/mutate/mutate_list.h"
 
 enum outcome { DECLINED, APPLIED, OUT_OF_MEMORY };
@@ -13,6 +14,7 @@ static enum outcome outcome_of(int result)
 static bool is_replaced(const struct crdt *crdt, struct slice meta)
 {
     uint64_t dot;
+    if (MUTANT(set_wins_by_arrival)) return short_plain_dot(meta, &dot);
     return short_plain_dot(meta, &dot) && vector_covers(&crdt->their_seen, dot);
 }
 

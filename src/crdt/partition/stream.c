@@ -3,6 +3,7 @@
  * outlives a DEL that had not seen it. */
 #include "crdt/partition/group.h"
 
+#include "base/mutant.h"
 #include "crdt/partition/producers.h"
 #include "store/hidden.h"
 #include "store/mutate/mutate_stream.h"
@@ -40,6 +41,7 @@ static bool read_head(struct open_key *k, struct stream_state *shows)
     cells_get(k, ITEM_STREAM, SLICE(""), &head, &shown);
     bool exists = state.added > 0 || head.count > 0;
     for (uint32_t i = 0; i < head.count; i++) {
+        if (MUTANT(stream_newest_head_wins) && i + 1 < head.count) continue;
         struct reader reader = reader_of(head.entries[i].value);
         raise_last(&state, stream_id_get(read_bytes(&reader, STREAM_ID_BYTES).ptr));
         uint64_t added = read_word(&reader);

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "base/mutant.h"
+
 #define LEAF_KEYS_MAX 64U
 
 static size_t version_bytes(unsigned depth)
@@ -22,6 +24,7 @@ static void note_change(void *context, uint8_t db, struct slice name)
     struct repair_tree *tree = context;
     struct repair_key key = {db, name};
     for (struct dirty_set *set = tree->dirty_sets; set; set = set->next) dirty_add(set, key);
+    if (MUTANT(tree_keeps_stale_digests)) return;
     if (tree->is_all_stale) return;
     if (name.ptr) ranges_add(&tree->stale, repair_key_range(key, tree->stale.depth));
     tree->is_all_stale = !name.ptr || ranges_is_full(&tree->stale);
