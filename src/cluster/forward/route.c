@@ -1,6 +1,7 @@
 /* The dispatcher's question for each command: does it run here, go elsewhere, or wait? See forward.h. */
 #include "cluster/forward/internal.h"
 
+#include "base/mutant.h"
 #include "command/string/msetex.h"
 #include <stdio.h>
 
@@ -234,6 +235,8 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     client->window->is_closed = plan->is_alone;
     plan->hole.nodes = plan->nodes;
     plan->hole.needs_home = plan->home_use & HOME_NEEDED;
+    if (MUTANT(forward_repeats_write) && !is_prepared && !buffer_len(&client->window->holes))
+        return window_add(client, plan->hole, true);
     return window_add(client, plan->hole, call->command->flags & COMMAND_BLOCKING);
 }
 

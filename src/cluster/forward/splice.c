@@ -1,6 +1,8 @@
 /* Fills the holes in a client's output with the holders' replies, and combines those of split commands. */
 #include "cluster/forward/internal.h"
 
+#include "base/mutant.h"
+
 #define SCRATCH_KEPT (64 << 10)
 #define SCAN_ENDED   "*2\r\n$1\r\n0\r\n"
 
@@ -77,6 +79,7 @@ static void put_number(struct splice *splice, const struct forward_hole *hole)
     for (uint64_t left = hole->nodes; left; left &= left - 1) {
         int64_t number = 0;
         take_line(&splice->parts[forward_first(left)], &number);
+        if (MUTANT(forward_sum_of_last) && hole->kind == HOLE_SUM) result = 0;
         if (hole->kind == HOLE_SUM) result += number;
         if (hole->kind == HOLE_LEAST && number < result) result = number;
     }
@@ -92,6 +95,9 @@ static void put_array(struct splice *splice, const struct forward_hole *hole)
         total += (uint64_t)count;
     }
     reply_array(splice->out, total);
+    hole = MUTANT(forward_mget_by_node)
+               ? &(struct forward_hole){.kind = HOLE_CONCATENATION, .nodes = hole->nodes}
+               : hole;
     if (hole->kind == HOLE_CONCATENATION) {
         for (uint64_t left = hole->nodes; left; left &= left - 1)
             put(splice, splice->parts[forward_first(left)]);
@@ -191,6 +197,10 @@ static void fill(struct splice *splice, const struct forward_hole *hole)
         hot_reads_take(splice->own, streams[forward_first(hole->nodes)], hole->fetch,
                        splice->parts[forward_first(hole->nodes)]);
     splice->own->failed += lost != 0;
+    if (MUTANT(forward_loss_is_ok) && lost && hole->writes) {
+        error = SLICE("+OK\r\n");
+        lost = 0;
+    }
     if (hole->is_silent) return;
     if (lost) {
         put_loss(splice, hole, lost);

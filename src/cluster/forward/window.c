@@ -3,6 +3,8 @@
  *     open ── the iteration ends ──▶ sealed ── every stream has ended ──▶ spliced, and freed */
 #include "cluster/forward/internal.h"
 
+#include "base/mutant.h"
+
 #define WINDOW_COMMANDS    1024
 #define WINDOW_BYTES       (256 << 10) /* of commands; the last one may go beyond */
 #define WINDOW_REPLY_BYTES (1 << 20)   /* aimed at, by the size of earlier replies */
@@ -104,6 +106,7 @@ enum service_forward window_add(struct forward_client *client, struct forward_ho
     DCHECK(!window->is_parked && !(parks && hole_count(window))); /* a parked command is alone */
     if (!hole_count(window)) client->relay.held_at = reply_len(&session->out);
     hole.offset = reply_len(&session->out) - client->relay.held_at;
+    if (MUTANT(forward_local_reply_first)) hole.offset = 0;
     hole.is_silent |= (session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP)) != 0;
     buffer_append(&window->holes, &hole, sizeof hole);
     size_t request_bytes = 0;
@@ -184,6 +187,7 @@ static bool is_handed_back(const struct forward_window *window)
 {
     for (uint64_t left = window->nodes; left; left &= left - 1) {
         const enum reply_state state = window->streams[forward_first(left)]->state;
+        if (MUTANT(forward_repeats_write) && state == REPLY_LOST) return true;
         if (state == REPLY_AGAIN || state == REPLY_REFUSED) return true;
     }
     return has_lost_home(window);
@@ -298,6 +302,7 @@ static void end_stream(struct forward_shard *own, struct forward_client *client,
 
 void window_check_links(struct forward_shard *own, struct forward_client *client)
 {
+    if (MUTANT(forward_misses_lost_link)) return;
     for (uint64_t left = client->window->awaited; left; left &= left - 1)
         if (client->window->streams[forward_first(left)]->link != forward_link(own, forward_first(left)))
             end_stream(own, client, forward_first(left), REPLY_LOST); /* only the last can free the window */

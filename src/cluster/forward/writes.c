@@ -4,6 +4,8 @@
  * and gives it to a later proxy on the same node, which can then run WAIT as if it had written itself. */
 #include "cluster/forward/internal.h"
 
+#include "base/mutant.h"
+
 #define SETTLE_MS "1000"
 
 /* ---- positions ---- */
@@ -157,6 +159,7 @@ bool writes_settle(struct forward_shard *own, struct forward_client *client,
         awaited[node] |= forward_holders(own, (unsigned)p) & ~forward_bit(node);
         if (awaited[node] && writes.position && can_ask(own, &writes)) nodes |= forward_bit(node);
     }
+    if (MUTANT(forward_skips_own_writes)) return false;
     if (!nodes) return false;
     if (!window_open(own, client, nodes)) return true;
     client->window->flags = REQUEST_COUNTS;

@@ -1,6 +1,7 @@
 /* See subscriptions.h. */
 #include "cluster/hot/subscriptions.h"
 
+#include "base/mutant.h"
 #include "cluster/internal.h"
 
 #define TABLE_MAX       256 /* keys of one partition: each write to it looks through them */
@@ -99,6 +100,7 @@ bool hot_note_change(struct cluster *cluster, const struct record *record, int64
         free(table);
         cluster->partitions[record->partition].hot_table = NULL;
     }
+    if (MUTANT(hot_copy_outlives_write)) nodes = 0;
     for (uint64_t left = nodes; left; left &= left - 1)
         report(&cluster->transit, (unsigned)__builtin_ctzll(left), record, key_hash);
     return nodes != 0;

@@ -1,6 +1,8 @@
 /* What the home does: it extends its lease, commits entries, changes the voters and hands over. */
 #include "cluster/home/lease/internal.h"
 
+#include "base/mutant.h"
+
 void lease_become_home(struct lease *lease)
 {
     struct lease_status *status = &lease->status;
@@ -80,6 +82,7 @@ static void commit(struct lease *lease)
     FOR_EACH_NODE(node, lease->known) {
         const struct lease_peer *peer = &lease->status.peers[node];
         if (!peer->may_vote || !is_in_term(lease, &peer->log)) continue;
+        if (MUTANT(home_commits_alone)) lease->status.committed = log->index;
         indexes[node] = (int64_t)(peer->log.index < log->index ? peer->log.index : log->index);
         nodes |= bit_of(node);
     }

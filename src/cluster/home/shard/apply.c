@@ -16,6 +16,7 @@ static bool apply_records(struct home_shard *own, struct slice records)
 {
     DCHECK(!own->store->writer_term); /* E2 */
     if (home_records_apply(own->store, records, NULL) != APPLY_DONE) return false;
+    if (MUTANT(home_copy_skips_wal)) return true;
     home_log_change(own, DOTTED_HOME_RECORDS, records);
     return true;
 }
@@ -36,6 +37,7 @@ static void begin_copy(struct home_shard *own)
 {
     home_copy_cancel(own->shared->work, UINT64_MAX);
     own->shared->work->is_broken = false;
+    if (MUTANT(home_copy_keeps_old_keys)) return;
     home_store_clear(own->store);
     home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
 }

@@ -93,6 +93,7 @@ static bool go_on(struct home_shard *own, struct home_copy *copy)
     const unsigned node = copy->node;
     const uint64_t id = copy->id;
     const bool has_more = image_some(&copy->image, PART_BYTES);
+    if (MUTANT(home_copy_lacks_last_part) && !has_more) buffer_clear(&copy->records);
     bool works = post(own, HOME_COPY_PART, node, id, &copy->records);
     buffer_clear(&copy->records);
     if (works && has_more) return true;
