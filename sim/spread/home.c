@@ -109,12 +109,12 @@ void home_look(struct machine *m)
     const uint64_t repeated_waits = atomic_load(&m->node->cluster->home.repeated_waits);
     fleet->home->history.repeated_waits += repeated_waits - fleet->home->repeated_waits[m->id];
     fleet->home->repeated_waits[m->id] = repeated_waits;
-    if (m->node->home->writer_term) home_clients_note_clock(fleet, io_sim_realtime_us(m->world) / 1000);
+    if (m->node->cluster->home.store->writer_term)
+        home_clients_note_clock(fleet, io_sim_realtime_us(m->world) / 1000);
     if (!has_lease(m)) return;
     FOR_MACHINES(other, fleet) {
         if (other == m || !has_lease(other)) continue;
-        if (fleet->home->has_lost_majority && lease_of(m)->group != lease_of(other)->group)
-            continue;
+        if (fleet->home->has_lost_majority && lease_of(m)->group != lease_of(other)->group) continue;
         fleet_fail(fleet, "lease", "nodes %d and %d are both the home", m->id, other->id);
     }
 }
@@ -129,7 +129,7 @@ static const char *unrest_of(const struct machine *m, const struct machine *home
     if (!own || own->serving_term != lease_of(home)->term) return "does not follow the home";
     if (!own->may_vote) return "may not vote";
     if (newest_of(m)->voters != living) return "has other voters than the members";
-    if (memcmp(&m->node->home->mark, newest_of(home), sizeof(struct home_mark)) != 0)
+    if (memcmp(&m->node->cluster->home.store->mark, newest_of(home), sizeof(struct home_mark)) != 0)
         return "lacks entries";
     for (int i = 0; i < FLEET_SHARDS_MAX; i++)
         if (m->threads[i].fiber) return "is busy";
@@ -147,9 +147,8 @@ static void note_leases(struct fleet *fleet)
                    "node %d: role %d, group %" PRIx64 ", term %" PRIx64 ", may vote %d; log %" PRIx64
                    "/%" PRIx64 "/%" PRIu64 ", voters %" PRIx64 "; members %" PRIx64 ", forgotten %" PRIx64
                    ", all seeds %d",
-                   m->id, own->role, own->group, own->term, own->may_vote,
-                   log->group, log->term, log->index, log->voters, members->nodes, members->forgotten,
-                   members->has_all_seeds);
+                   m->id, own->role, own->group, own->term, own->may_vote, log->group, log->term, log->index,
+                   log->voters, members->nodes, members->forgotten, members->has_all_seeds);
     }
 }
 
@@ -185,10 +184,10 @@ static void add_key(void *context, struct entry *entry)
 static void digest_keys(const struct machine *m, uint8_t sum[SHA1_BYTES])
 {
     struct store_env env = *shard_env(m->node->shards[0]);
-    struct store_env *old = m->node->home->partition.env;
+    struct store_env *old = m->node->cluster->home.store->partition.env;
     char complaint[300];
     env.now_ms = 1;
-    struct partition *keys = home_store_open(m->node->home, &env);
+    struct partition *keys = home_store_open(m->node->cluster->home.store, &env);
     if (!partition_verify(keys, complaint, sizeof complaint))
         fleet_fail(m->fleet, "equal", "node %d: %s", m->id, complaint);
     for (uint64_t cursor = 0; (cursor = partition_scan(keys, 0, cursor, add_key, sum));) continue;

@@ -259,7 +259,7 @@ void home_clients_executed(struct machine *m, const struct command_context *ctx,
 {
     struct home_run *run = m->fleet->home;
     char prefix[24];
-    if (!m->node->home->writer_term) return;
+    if (!m->node->cluster->home.store->writer_term) return;
     home_clients_note_clock(m->fleet, ctx->now_ms);
     if (ctx->argc != 6 || !slice_equal(ctx->argv[3], SLICE("NX")) || !slice_equal(reply, SLICE("+OK\r\n")))
         return;

@@ -33,7 +33,7 @@ static struct crdt *crdt_of(struct command_context *ctx, struct key *key)
         return NULL;
     }
     *key = command_key(ctx, ctx->argv[2]);
-    if (command_partition(ctx, key)->is_home) {
+    if (command_partition(ctx, key)->has_one_writer) {
         reply_error(ctx->reply, "ERR This is a home key, which has one writer and no merge history");
         return NULL;
     }
@@ -246,10 +246,10 @@ static void debug_htstats(struct command_context *ctx)
         return;
     }
     uint64_t keys = 0, expires = 0, bytes = 0;
-    for (int p = 0; p < PARTITION_COUNT; p++) {
-        keys += partition_keys(ctx->partitions[p], (uint8_t)db);
-        expires += partition_expires(ctx->partitions[p], (uint8_t)db);
-        bytes += partition_table_bytes(ctx->partitions[p], (uint8_t)db);
+    KEYSPACE_EACH(partition, ctx->partitions) {
+        keys += partition_keys(partition, (uint8_t)db);
+        expires += partition_expires(partition, (uint8_t)db);
+        bytes += partition_table_bytes(partition, (uint8_t)db);
     }
     char text[256];
     int len = snprintf(text, sizeof text,

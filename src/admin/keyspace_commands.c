@@ -6,17 +6,9 @@
 #include "shard/tracking/tracking.h"
 #include "persist/shard/persist.h"
 
-static uint64_t keys_of(const struct command_context *ctx, uint8_t db)
-{
-    uint64_t keys = 0;
-    for (int p = 0; p < COMMAND_TABLES; p++)
-        if (command_table_at(ctx, p)) keys += partition_keys(command_table_at(ctx, p), db);
-    return keys;
-}
-
 void cmd_dbsize(struct command_context *ctx)
 {
-    reply_integer(ctx->reply, (int64_t)keys_of(ctx, ctx->db));
+    reply_integer(ctx->reply, (int64_t)command_count_keys(ctx, ctx->db));
 }
 
 /* ---- FLUSHALL, FLUSHDB ---- */
@@ -34,28 +26,27 @@ static bool flush_arguments_are_good(struct command_context *ctx)
 static void count_flushed(struct command_context *ctx, uint8_t db)
 {
     bool is_lazy = !ctx->in_multi || (ctx->argc == 2 && command_arg_is(ctx, 1, "ASYNC"));
-    if (is_lazy && ctx->shard) shard_stats(ctx->shard)->flushed_keys += keys_of(ctx, db);
+    if (is_lazy && ctx->shard) shard_stats(ctx->shard)->flushed_keys += command_count_keys(ctx, db);
 }
 
-/* Without ASYNC Redis 8 blocks its master's client, and copies everything anew if the link breaks then. */
-static void repeat_flush(const struct command_context *ctx, struct slice name)
+/* Empties the databases in [first, end). */
+static void flush(struct command_context *ctx, struct slice name, unsigned first, unsigned end)
 {
+    for (unsigned db = first; db < end; db++) count_flushed(ctx, (uint8_t)db);
+    followers_begin_all(ctx->shard);
+    tracking_begin_flush(ctx->shard);
+    KEYSPACE_EACH(partition, ctx->partitions)
+        for (unsigned db = first; db < end && command_changes(ctx, partition); db++)
+            mutate_flush(keyspace_open(ctx->partitions, partition), (uint8_t)db);
+    tracking_end_flush(ctx->shard);
+    /* Without ASYNC Redis 8 blocks its master's client, and copies all anew if the link breaks then. */
     followers_repeat(ctx, (const struct slice[]){name, SLICE("ASYNC")}, 2);
 }
 
 void cmd_flushall(struct command_context *ctx)
 {
     if (!flush_arguments_are_good(ctx)) return;
-    for (uint16_t db = 0; db < ctx->config->databases; db++) count_flushed(ctx, (uint8_t)db);
-    followers_begin_all(ctx->shard);
-    tracking_begin_flush(ctx->shard);
-    for (int p = 0; p < PARTITION_COUNT; p++)
-        for (uint16_t db = 0; db < ctx->partitions[p]->databases && command_sees(ctx, (unsigned)p); db++)
-            mutate_flush(ctx->partitions[p], (uint8_t)db);
-    for (uint16_t db = 0; ctx->uses_home && db < ctx->config->databases; db++)
-        mutate_flush(&command_home(ctx)->partition, (uint8_t)db);
-    tracking_end_flush(ctx->shard);
-    repeat_flush(ctx, SLICE("FLUSHALL"));
+    flush(ctx, SLICE("FLUSHALL"), 0, ctx->partitions[0]->databases);
     ctx->env->stats.dirty++; /* counts as a change even when there was nothing */
     if (ctx->shard && persist_has_files(shard_node(ctx->shard))) persist_save_before_reply(ctx);
     reply_ok(ctx->reply);
@@ -64,14 +55,7 @@ void cmd_flushall(struct command_context *ctx)
 void cmd_flushdb(struct command_context *ctx)
 {
     if (!flush_arguments_are_good(ctx)) return;
-    count_flushed(ctx, ctx->db);
-    followers_begin_all(ctx->shard);
-    tracking_begin_flush(ctx->shard);
-    for (int p = 0; p < PARTITION_COUNT; p++)
-        if (command_sees(ctx, (unsigned)p)) mutate_flush(ctx->partitions[p], ctx->db);
-    if (ctx->uses_home) mutate_flush(&command_home(ctx)->partition, ctx->db);
-    tracking_end_flush(ctx->shard);
-    repeat_flush(ctx, SLICE("FLUSHDB"));
+    flush(ctx, SLICE("FLUSHDB"), ctx->db, ctx->db + 1U);
     reply_ok(ctx->reply);
 }
 

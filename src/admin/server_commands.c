@@ -154,8 +154,7 @@ static void purge_here(struct shard *shard, void *argument, struct scatter_part 
 {
     unsigned first, end;
     shard_share(shard, &first, &end);
-    for (unsigned p = first; p < end; p++) {
-        struct partition *partition = shard_node(shard)->partitions[p];
+    KEYSPACE_EACH_IN(partition, shard_node(shard)->partitions, first, end) {
         if (!take_try(shard, partition) && !take_insist(shard, partition)) continue;
         slab_trim(&partition->slab);
         take_leave(shard, partition);

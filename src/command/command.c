@@ -4,10 +4,32 @@
 #include <math.h>
 #include <stdio.h>
 
-#include "base/crc.h"
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "store/mutate/mutate_hash.h"
+
+/* ---- all keys ---- */
+
+struct partition *command_next_partition(const struct command_context *ctx, unsigned index)
+{
+    for (; index < keyspace_count(ctx->partitions); index++) {
+        struct partition *partition = keyspace_at(ctx->partitions, index);
+        if (command_sees(ctx, partition->id)) return keyspace_open(ctx->partitions, partition);
+    }
+    return NULL;
+}
+
+uint64_t command_count_keys(const struct command_context *ctx, uint8_t db)
+{
+    uint64_t keys = 0;
+    COMMAND_EACH_PARTITION(partition, ctx) keys += partition_keys(partition, db);
+    return keys;
+}
+
+bool command_changes(const struct command_context *ctx, const struct partition *partition)
+{
+    return partition->has_one_writer ? ctx->uses_home : command_sees(ctx, partition->id);
+}
 
 /* ---- keys ---- */
 
@@ -16,16 +38,9 @@ struct key command_key(const struct command_context *ctx, struct slice name)
     return (struct key){.name = name, .hash = key_hash(ctx->env, name), .db = ctx->db};
 }
 
-uint16_t command_lock_of(const struct command_context *ctx, struct slice name)
-{
-    if (home_keys_classify(ctx->home_keys, name) == KEY_AT_HOME) return HOME_PARTITION;
-    return PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
-}
-
 struct partition *command_partition(const struct command_context *ctx, const struct key *key)
 {
-    if (home_keys_classify(ctx->home_keys, key->name) == KEY_AT_HOME) return &command_home(ctx)->partition;
-    return ctx->partitions[PARTITION_OF_SLOT(key_slot(key->name.ptr, key->name.len))];
+    return keyspace_open(ctx->partitions, command_find_partition(ctx, key->name));
 }
 
 struct partition *command_locate(const struct command_context *ctx, int index, struct key *key)
@@ -33,7 +48,8 @@ struct partition *command_locate(const struct command_context *ctx, int index, s
     const struct key_lookup *lookup = ctx->window ? key_window_find(ctx, index) : NULL;
     *key = lookup ? (struct key){.name = ctx->argv[index], .hash = lookup->hash, .db = ctx->db}
                   : command_key(ctx, ctx->argv[index]);
-    struct partition *partition = lookup ? lookup->partition : command_partition(ctx, key);
+    struct partition *partition =
+        lookup ? keyspace_open(ctx->partitions, lookup->partition) : command_partition(ctx, key);
     CHECK(partition->env == ctx->env); /* P1 */
     return partition;
 }
@@ -127,7 +143,7 @@ bool command_wait(struct command_context *ctx, const struct command_wait *wait)
 
 bool command_holds(const struct command_context *ctx, int index)
 {
-    return !ctx->held || bitmap_has(ctx->held, command_lock_of(ctx, ctx->argv[index]));
+    return !ctx->held || bitmap_has(ctx->held, command_find_partition(ctx, ctx->argv[index])->id);
 }
 
 /* ---- arguments ---- */
@@ -340,5 +356,5 @@ bool command_serves(const struct command_context *ctx, struct slice name)
 {
     const enum key_class class = home_keys_classify(ctx->home_keys, name);
     if (class != KEY_ORDINARY) return class == KEY_AT_HOME && ctx->uses_home;
-    return !ctx->served || bitmap_has(ctx->served, PARTITION_OF_SLOT(key_slot(name.ptr, name.len)));
+    return !ctx->served || bitmap_has(ctx->served, partition_of_key(name));
 }

@@ -31,7 +31,6 @@
 #include "store/event.h"
 #include "store/home.h"
 #include "store/mutate/mutate.h"
-#include "store/partition.h"
 
 /* The Redis that clients shall take us for. */
 #define COMMAND_REDIS_VERSION "8.4.0"
@@ -72,7 +71,7 @@ struct command_context {
     struct store_env *env;
     const struct config *config;
     int64_t now_ms;
-    struct partition *const *partitions; /* all PARTITION_COUNT of the node; touch those of your keys only */
+    struct partition *const *partitions; /* store/keyspace.h; touch those of your keys only */
     struct session *session;
     struct shard *shard;
     /* Route "key": the key at the first key position, prepared by the executor (hash computed, caches warm).
@@ -99,26 +98,27 @@ static inline bool command_sees(const struct command_context *ctx, unsigned part
     return !ctx->visible || bitmap_has(ctx->visible, partition);
 }
 
-/* The home keys, whose lock is held. NULL: this server is in no cluster. */
-static inline struct home_store *command_home(const struct command_context *ctx)
-{
-    struct partition *home = ctx->partitions[HOME_PARTITION]->home;
-    if (home) partition_hold(home, ctx->env);
-    return home ? home_store_of(home) : NULL;
-}
-
-/* For commands on all keys: the partitions, and then the home keys. NULL: the command does not cover it. */
-#define COMMAND_TABLES (PARTITION_COUNT + 1)
-static inline struct partition *command_table_at(const struct command_context *ctx, int index)
-{
-    if (index < PARTITION_COUNT) return command_sees(ctx, (unsigned)index) ? ctx->partitions[index] : NULL;
-    struct home_store *home = command_sees(ctx, HOME_PARTITION) ? command_home(ctx) : NULL;
-    return home ? &home->partition : NULL;
-}
+/* Opens the first partition from this index on that a command on all keys covers. NULL: there is none. */
+struct partition *command_next_partition(const struct command_context *ctx, unsigned index);
+#define COMMAND_EACH_PARTITION(each, ctx)                                                                    \
+    for (struct partition * (each) = command_next_partition(ctx, 0); (each);                                 \
+         (each) = command_next_partition(ctx, (each)->index + 1U))
+uint64_t command_count_keys(const struct command_context *ctx, uint8_t db); /* in those partitions */
+/* Does a command that changes all keys change those of this partition? */
+bool command_changes(const struct command_context *ctx, const struct partition *partition);
 
 /* ---- keys ---- */
-/* The partition whose lock a key needs. */
-uint16_t command_lock_of(const struct command_context *ctx, struct slice name);
+/* Does its slot alone decide where a key is stored, and which nodes serve it? */
+static inline bool command_goes_by_slot(const struct command_context *ctx, struct slice name)
+{
+    return LIKELY(home_keys_classify(ctx->home_keys, name) == KEY_ORDINARY);
+}
+/* The partition that has a key. This needs no lock; command_partition() also opens it. */
+static inline struct partition *command_find_partition(const struct command_context *ctx, struct slice name)
+{
+    const bool is_at_home = home_keys_classify(ctx->home_keys, name) == KEY_AT_HOME;
+    return is_at_home ? keyspace_at(ctx->partitions, HOME_INDEX) : ctx->partitions[partition_of_key(name)];
+}
 /* Prepares argv[index] (or any name) as a key of the context's database. */
 struct key command_key(const struct command_context *ctx, struct slice name);
 struct partition *command_partition(const struct command_context *ctx, const struct key *key);

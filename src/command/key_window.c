@@ -1,18 +1,14 @@
 /* See key_window.h. */
 #include "command/key_window.h"
 
-#include "base/crc.h"
-
-/* The window ends before a home key. */
 static void fill(struct key_window *window, const struct command_context *ctx, uint32_t first)
 {
     const struct command_key_range *range = &window->range;
     uint32_t count = 0;
     for (; count < KEY_WINDOW_MAX && first + count < range->count; count++) {
         const struct slice name = window->argv[range->first + (first + count) * range->step];
-        if (UNLIKELY(home_keys_classify(ctx->home_keys, name) != KEY_ORDINARY)) break;
         struct key_lookup *lookup = &window->lookups[count];
-        lookup->partition = ctx->partitions[PARTITION_OF_SLOT(key_slot(name.ptr, name.len))];
+        lookup->partition = command_find_partition(ctx, name);
         lookup->hash = key_hash(ctx->env, name);
         lookup->db = window->db;
         partition_prefetch(lookup->partition);
@@ -55,7 +51,6 @@ const struct key_lookup *key_window_find(const struct command_context *ctx, int 
         /* Only for a handler that goes through its keys in order, perhaps again. */
         if (at != 0 && at != window->first + window->count) return NULL;
         fill(window, ctx, at);
-        if (!window->count) return NULL;
     }
     return &window->lookups[at - window->first];
 }

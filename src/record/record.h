@@ -131,7 +131,7 @@ struct record {
     struct slice args[RECORD_ARGS_MAX];
     uint16_t partition;
     uint8_t op, flags, keyspace, args_count;
-    bool is_home; /* for the record sink, and not encoded: it is of the home keys (store/home.h) */
+    uint16_t partition_index; /* for the record sink, and not encoded (store/keyspace.h) */
 };
 
 /* An integer argument: storage that lives as long as the record is used. */

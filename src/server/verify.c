@@ -36,22 +36,11 @@ static bool play(void *context, bool is_image, const uint8_t *blocks, size_t len
     return true;
 }
 
-static uint64_t count_keys(const struct node *node, const struct home_store *home)
-{
-    uint64_t keys = 0;
-    for (int db = 0; db < node->partitions[0]->databases; db++) {
-        for (int p = 0; p < PARTITION_COUNT; p++) keys += partition_keys(node->partitions[p], (uint8_t)db);
-        if (home) keys += partition_keys(&home->partition, (uint8_t)db);
-    }
-    return keys;
-}
-
 int verify_archive(struct node *node, const struct config *config)
 {
     struct io *io = shard_io(node->shards[0]);
     struct player player = {.replay = {.partitions = node->partitions,
                                        .end = PARTITION_COUNT,
-                                       .home = {.store = node->home, .folds = !node->home},
                                        .crdt = node->crdt,
                                        .memory = node->memory}};
     const struct archive_host host = {.context = &player,
@@ -81,7 +70,7 @@ int verify_archive(struct node *node, const struct config *config)
     if (is_sound)
         server_log(CONFIG_LOG_NOTICE, "The archive can be restored: %s%" PRIu64 " keys",
                    report.share_keys ? "about " : "",
-                   report.share_keys + count_keys(node, player.replay.home.store));
+                   report.share_keys + log_replay_count_keys(&player.replay));
     for (int p = 0; p < PARTITION_COUNT; p++) partition_hold(node->partitions[p], NULL);
     log_replay_free(&player.replay);
     archive_destroy(archive);

@@ -72,30 +72,23 @@ void session_multi_reset(struct session *s)
 
 void session_watch_partitions(const struct session *s, struct bitmap256 *out)
 {
-    for (uint32_t i = 0; i < s->watch_count; i++) bitmap_add(out, s->watches[i].partition);
-}
-
-static struct partition *watched_partition(const struct session_watch *w, struct partition *const *partitions)
-{
-    struct partition *locked = partitions[w->partition];
-    if (w->is_home) partition_hold(locked->home, locked->env);
-    return w->is_home ? locked->home : locked;
+    for (uint32_t i = 0; i < s->watch_count; i++) bitmap_add(out, s->watches[i].partition->id);
 }
 
 /* All but the first `kept`. */
-static void forget(struct session *s, struct partition *const *partitions, uint32_t kept)
+static void forget(struct session *s, uint32_t kept)
 {
     while (s->watch_count > kept) {
         struct session_watch *w = &s->watches[--s->watch_count];
-        follow_unwatch(&watched_partition(w, partitions)->follows, w->name, w->hash, w->db);
+        follow_unwatch(&w->partition->follows, w->name, w->hash, w->db);
         s->watch_bytes -= w->name.len;
         free((char *)(uintptr_t)w->name.ptr);
     }
 }
 
-void session_unwatch(struct session *s, struct partition *const *partitions)
+void session_unwatch(struct session *s)
 {
-    forget(s, partitions, 0);
+    forget(s, 0);
     s->watch_void = 0;
 }
 
@@ -103,7 +96,7 @@ bool session_watch_is_dirty(const struct session *s, struct partition *const *pa
 {
     for (uint32_t i = s->watch_void; i < s->watch_count; i++) {
         const struct session_watch *w = &s->watches[i];
-        struct partition *partition = watched_partition(w, partitions);
+        struct partition *partition = keyspace_open(partitions, w->partition);
         if (follow_token(partition->follows, w->name, w->hash, w->db) != w->token) return true;
         /* A key that has died meanwhile has changed: looking it up deletes it, which touches the watch. */
         struct key key = {.name = w->name, .hash = w->hash, .db = w->db};
@@ -144,8 +137,7 @@ static bool watch_key(struct command_context *ctx, struct slice name)
     if (!reserve_watch(s)) return false;
     struct session_watch *w = &s->watches[s->watch_count];
     struct partition *partition = entry.partition;
-    *w = (struct session_watch){.hash = key.hash, .partition = partition->id, .db = key.db};
-    w->is_home = partition->is_home;
+    *w = (struct session_watch){.hash = key.hash, .partition = partition, .db = key.db};
     if (!session_set_text(&w->name, key.name)) return false;
     if (!follow_watch(&partition->follows, w->name, w->hash, w->db)) {
         free((char *)(uintptr_t)w->name.ptr);
@@ -181,7 +173,7 @@ void cmd_discard(struct command_context *ctx)
         return;
     }
     session_multi_reset(ctx->session);
-    if (!MUTANT(discard_keeps_watch)) session_unwatch(ctx->session, ctx->partitions);
+    if (!MUTANT(discard_keeps_watch)) session_unwatch(ctx->session);
     reply_ok(ctx->reply);
 }
 
@@ -194,7 +186,7 @@ void cmd_watch(struct command_context *ctx)
     uint32_t before = ctx->session->watch_count;
     for (int i = 1; i < ctx->argc; i++) {
         if (watch_key(ctx, ctx->argv[i])) continue;
-        forget(ctx->session, ctx->partitions, before);
+        forget(ctx->session, before);
         command_out_of_memory(ctx);
         return;
     }
@@ -203,6 +195,6 @@ void cmd_watch(struct command_context *ctx)
 
 void cmd_unwatch(struct command_context *ctx)
 {
-    session_unwatch(ctx->session, ctx->partitions);
+    session_unwatch(ctx->session);
     reply_ok(ctx->reply);
 }

@@ -127,9 +127,8 @@ struct session_multi {
 struct session_watch {
     struct slice name; /* malloc'ed bytes */
     uint64_t hash, token;
-    uint16_t partition;
+    struct partition *partition;
     uint8_t db;
-    bool is_home;
 };
 
 /* The entry of the home log that has to be committed before a reply is sent. Term 0: none. */
@@ -288,7 +287,7 @@ void session_multi_reset(struct session *session); /* back to no transaction; wa
 /* Adds the partitions of watched keys. */
 void session_watch_partitions(const struct session *session, struct bitmap256 *out);
 /* All partitions of watched keys are held: forgets them. */
-void session_unwatch(struct session *session, struct partition *const *partitions);
+void session_unwatch(struct session *session);
 /* True when a watched key has changed; their partitions are held. */
 bool session_watch_is_dirty(const struct session *session, struct partition *const *partitions);
 

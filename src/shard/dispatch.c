@@ -67,15 +67,16 @@ void dispatch_partitions(const struct shard *shard, const struct session *sessio
     switch ((enum command_route)command->route) {
     case COMMAND_ROUTE_KEY:
         if (command->key_first < argc)
-            bitmap_add(out, command_lock_of(&shard->ctx, argv[command->key_first]));
+            bitmap_add(out, command_find_partition(&shard->ctx, argv[command->key_first])->id);
         break;
     case COMMAND_ROUTE_KEYS:
         command_keys(command, argv, (size_t)argc, &keys);
         if (keys.unnamed) *out = bitmap_all();
         for (uint32_t r = 0; r < keys.range_count; r++)
             for (uint32_t k = 0; k < keys.range[r].count; k++)
-                bitmap_add(out,
-                           command_lock_of(&shard->ctx, argv[keys.range[r].first + k * keys.range[r].step]));
+                bitmap_add(out, command_find_partition(&shard->ctx,
+                                                       argv[keys.range[r].first + k * keys.range[r].step])
+                                    ->id);
         break;
     case COMMAND_ROUTE_CHANNEL: bitmap_add(out, partition_of_key(argv[1])); break;
     case COMMAND_ROUTE_CHANNELS: channel_partitions(session, command, argv, argc, out); break;
@@ -86,16 +87,18 @@ void dispatch_partitions(const struct shard *shard, const struct session *sessio
     }
 }
 
-bool dispatch_is_served(const struct command_context *ctx)
+bool dispatch_is_served(const struct shard *shard, const struct command *command, const struct slice *argv,
+                        int argc)
 {
+    const struct command_context *ctx = &shard->ctx;
     struct command_keys keys;
     if (!ctx->served || ctx->obeys) return true;
-    if (ctx->command->route != COMMAND_ROUTE_KEY && ctx->command->route != COMMAND_ROUTE_KEYS) return true;
-    command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    if (command->route != COMMAND_ROUTE_KEY && command->route != COMMAND_ROUTE_KEYS) return true;
+    command_keys(command, argv, (size_t)argc, &keys);
     for (uint32_t r = 0; r < keys.range_count; r++)
         for (uint32_t k = 0; k < keys.range[r].count; k++) {
-            const struct slice name = ctx->argv[keys.range[r].first + k * keys.range[r].step];
-            if (!home_keys_classify(ctx->home_keys, name) && !command_serves(ctx, name)) return false;
+            const struct slice name = argv[keys.range[r].first + k * keys.range[r].step];
+            if (command_goes_by_slot(ctx, name) && !command_serves(ctx, name)) return false;
         }
     return true;
 }
@@ -149,7 +152,7 @@ call_inline(struct shard *shard, const struct session *session, struct command_c
     size_t reply_start = reply_len(ctx->reply);
     if (UNLIKELY(shard->hooked.reserve) && command->flags & COMMAND_WRITE &&
         !hooks_reserve(shard, session, ctx)) {
-        if (dispatch_is_served(ctx))
+        if (dispatch_is_served(shard, ctx->command, ctx->argv, ctx->argc))
             command_out_of_memory(ctx);
         else
             reply_error(ctx->reply, "TRYAGAIN The key has just moved to another node. Nothing was written");
@@ -556,8 +559,8 @@ static inline bool has_missed_home(const struct shard *shard, const struct sessi
                                    const struct bitmap256 *held)
 {
     if (LIKELY(!(shard->modes & SHARD_IS_HOME)) || !bitmap_has(held, HOME_PARTITION)) return false;
-    if (shard->node->home->writer_term || session->carry || session->multi.running ||
-        eval_is_under_way(shard, session))
+    if (!keyspace_at(shard->node->partitions, HOME_INDEX)->is_replica || session->carry ||
+        session->multi.running || eval_is_under_way(shard, session))
         return false;
     const struct home_keys *keys = shard->ctx.home_keys;
     return home_use_of_request(keys, session, request->command, argv, (int)request->argc) & HOME_NEEDED;

@@ -13,7 +13,7 @@
 
 static void end(struct shard *shard, struct session *session)
 {
-    session_unwatch(session, shard->node->partitions);
+    session_unwatch(session);
     bool closes = session->multi.closes;
     session_multi_reset(session);
     if (closes) session_end(session);

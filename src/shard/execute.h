@@ -35,7 +35,8 @@ void dispatch_replay(struct shard *shard, const struct session *session);
 bool dispatch_delay_write(struct shard *shard, struct session *session);
 struct session *dispatch_current_session(const struct shard *shard); /* NULL between commands */
 /* Are all keys of this command in ctx->served? `ctx` need not be ready to run. */
-bool dispatch_is_served(const struct command_context *ctx);
+bool dispatch_is_served(const struct shard *shard, const struct command *command, const struct slice *argv,
+                        int argc);
 /* For service.forward: answers the command with an error. An EXEC ends its transaction and its watches. */
 void dispatch_reject(struct shard *shard, struct session *session, const struct command *command,
                      const char *error);
@@ -54,6 +55,8 @@ void meter_round_end(struct shard *shard);    /* after a batch of commands */
 
 /* ---- blocked clients ---- */
 
+/* Adds the partitions that serving the clients blocked under this lock may need. */
+void wait_add_targets(const struct partition *locked, struct bitmap256 *wanted);
 /* take_several() for a write. Adds the partitions that serving blocked clients may need to *wanted. */
 bool wait_take(struct shard *shard, struct session *session, struct bitmap256 *wanted);
 /* Ends an operation that has set env.has_effects, while `held` are still locked: serves the clients that wait
@@ -94,6 +97,7 @@ void pubsub_lose(struct shard *shard);
 void memory_add_buffers(struct shard *shard, int64_t bytes); /* counts them, or fewer, against maxmemory */
 /* Data has changed without a command, so there may be something to evict. Before unlocking. */
 void memory_note_arrival(struct shard *shard);
-void memory_account_home(struct shard *shard); /* after a change of the home keys, with their lock held */
+void memory_account(struct shard *shard,
+                    struct partition *partition); /* after a change, with its lock held */
 
 #endif

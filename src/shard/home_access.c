@@ -51,7 +51,7 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
         use |= home_use_of_call(keys, queued->command, queued->argv, queued->argc);
     }
     for (uint32_t i = session->watch_void; i < session->watch_count; i++)
-        if (session->watches[i].is_home) use |= HOME_NAMED;
+        if (session->watches[i].partition->has_one_writer) use |= HOME_NAMED;
     return use;
 }
 
@@ -76,7 +76,8 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
         (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};
     if (!access->is_open) return NULL;
     const bool has_lock = !ctx->held || bitmap_has(ctx->held, HOME_PARTITION);
-    if (use & HOME_MOVING || !has_lock || !command_home(ctx)->writer_term) return refusal(ctx, use);
+    if (use & HOME_MOVING || !has_lock || keyspace_at(ctx->partitions, HOME_INDEX)->is_replica)
+        return refusal(ctx, use);
     ctx->uses_home = true;
     ctx->env->home_only_event_classes = ~ctx->env->event_classes; /* other nodes may want them */
     ctx->env->event_classes = UINT32_MAX;
@@ -90,7 +91,7 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
 void home_access_end(struct command_context *ctx, const struct home_access *access, struct home_shown *shown)
 {
     if (!access->is_open) return;
-    const struct home_store *store = command_home(ctx);
+    const struct home_store *store = home_store_of(keyspace_at(ctx->partitions, HOME_INDEX));
     ctx->env->peers = access->peers;
     if (ctx->in_script || ctx->in_multi) ctx->env->now_ms = ctx->now_ms = access->now_ms;
     ctx->env->event_classes = ~ctx->env->home_only_event_classes;

@@ -211,10 +211,6 @@ void round_run_all(struct shard *shard); /* until no session is ready */
 
 /* ---- dispatch.c ---- */
 void dispatch_requests(struct shard *shard); /* those of the round */
-static inline uint16_t partition_of_key(struct slice key)
-{
-    return PARTITION_OF_SLOT(key_slot(key.ptr, key.len));
-}
 /* Runs ctx's handler for `session` with statistics; reply, key and partition are set. */
 void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx);
 /* Is its use of keys kept from eviction's eyes? TOUCH itself is not. */

@@ -32,45 +32,12 @@
 #define COMPACT_WORK  4096  /* objects that are looked at for compaction in a tick */
 #define COMPACT_SLICE 128   /* ... in one iteration */
 
-/* ---- the home keys, which share the lock of a partition ---- */
-
-static bool has_pending(const struct partition *partition)
-{
-    return partition_has_pending(partition) || (partition->home && partition_has_pending(partition->home));
-}
-
-/* NULL: the lock of this partition, which is held, does not cover them. */
-static struct partition *open_home(struct shard *shard, const struct partition *partition)
-{
-    return partition->home ? home_store_open(shard->node->home, &shard->env) : NULL;
-}
-
-void memory_account_home(struct shard *shard)
-{
-    take_account(shard, &shard->node->home->partition);
-}
-
-static void free_some_at_home(struct shard *shard, const struct partition *partition, uint32_t work)
-{
-    struct partition *home = open_home(shard, partition);
-    if (!home || !partition_has_pending(home)) return;
-    partition_free_some(home, work);
-    memory_account_home(shard);
-}
-
-static bool evict_at_home(struct shard *shard)
-{
-    struct partition *locked = shard->node->partitions[HOME_PARTITION];
-    if (!(shard->modes & SHARD_IS_HOME) || !take_try(shard, locked)) return false;
-    const bool freed = shard->node->home->may_evict && partition_evict(open_home(shard, locked));
-    if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, locked);
-    memory_account_home(shard);
-    memory_count(shard);
-    take_leave(shard, locked);
-    return freed;
-}
-
 /* ---- accounting ---- */
+
+void memory_account(struct shard *shard, struct partition *partition)
+{
+    take_account(shard, partition);
+}
 
 void memory_count(struct shard *shard)
 {
@@ -126,7 +93,7 @@ static bool reclaim_from(const struct shard *shard, struct partition *partition,
         partition_free_some(partition, FREE_WORK);
         return true;
     }
-    if (!hooks_may_evict(shard, partition)) return false;
+    if (!partition->may_evict || !hooks_may_evict(shard, partition)) return false;
     return candidate ? partition_evict_candidate(partition, candidate) : partition_evict(partition);
 }
 
@@ -172,14 +139,12 @@ static bool free_some(struct shard *shard, uint32_t work)
         cut_some(shard, shard->node->partitions[cut], work);
         return true;
     }
-    for (int i = 0; i < PARTITION_COUNT; i++) {
-        uint16_t p = (uint16_t)((shard->free_cursor + (unsigned)i) % PARTITION_COUNT);
-        struct partition *partition = shard->node->partitions[p];
-        if (!has_pending(partition) || !take_try(shard, partition)) continue;
+    for (unsigned i = 0, count = keyspace_count(shard->node->partitions); i < count; i++) {
+        struct partition *partition = keyspace_at(shard->node->partitions, (shard->free_cursor + i) % count);
+        if (!partition_has_pending(partition) || !take_try(shard, partition)) continue;
         partition_free_some(partition, work);
-        free_some_at_home(shard, partition, work);
         take_leave(shard, partition);
-        shard->free_cursor = p;
+        shard->free_cursor = partition->index;
         return true;
     }
     return false;
@@ -197,9 +162,9 @@ static bool somebody_frees(const struct shard *shard)
 /* True: *busy has something to free, which free_some could not reach. */
 static bool find_pending(const struct shard *shard, uint16_t *busy)
 {
-    for (uint16_t p = 0; p < PARTITION_COUNT; p++) {
-        if (!has_pending(shard->node->partitions[p])) continue;
-        *busy = p;
+    KEYSPACE_EACH(partition, shard->node->partitions) {
+        if (!partition_has_pending(partition)) continue;
+        *busy = partition->id;
         return true;
     }
     return false;
@@ -213,13 +178,13 @@ static bool evict_best(struct shard *shard)
     unsigned wanted = evict_pool_begin(pool, partitions, &shard->env);
     if (!wanted) return false;
     for (unsigned tries = wanted + SPARE_PICKS; wanted && tries; tries--) {
-        struct partition *partition = partitions[evict_pool_pick(pool, &shard->prng)];
+        struct partition *partition = keyspace_at(partitions, evict_pool_pick(pool, &shard->prng));
         if (!take_is_free(partition) || !take_try(shard, partition)) continue;
         wanted -= evict_pool_sample(pool, partition, wanted);
         take_leave(shard, partition);
     }
     for (struct evict_candidate best; evict_pool_pop(pool, &best);) {
-        struct partition *partition = partitions[best.partition];
+        struct partition *partition = keyspace_at(partitions, best.partition);
         if (take_try(shard, partition) && reclaim_and_leave(shard, partition, &best)) return true;
     }
     return false;
@@ -256,13 +221,11 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
         if (find_pending(shard, busy)) return PERHAPS;
     }
     if ((UNLIKELY(shard->env.peers != NULL) && evict_hidden(shard)) || evict_best(shard)) return SOMETHING;
-    if (evict_at_home(shard)) return SOMETHING;
-    for (int i = 0; i < PARTITION_COUNT; i++) {
-        uint16_t p = (uint16_t)(shard->evict_cursor++ % PARTITION_COUNT);
-        struct partition *partition = shard->node->partitions[p];
+    for (unsigned i = 0, count = keyspace_count(shard->node->partitions); i < count; i++) {
+        struct partition *partition = keyspace_at(shard->node->partitions, shard->evict_cursor++ % count);
         if (!take_is_free(partition) || !take_try(shard, partition)) {
             MARK("memory.busy");
-            *busy = p;
+            *busy = partition->id;
             if (!MUTANT(busy_is_empty)) found = PERHAPS;
         } else if (reclaim_and_leave(shard, partition, NULL)) {
             return SOMETHING;
@@ -386,24 +349,19 @@ void memory_free(struct shard *shard, int64_t slice_us)
  * next slice of this tick. */
 static bool decay_partition(struct shard *shard, struct partition *partition, uint32_t *slice)
 {
-    struct partition *locked = shard->node->partitions[partition->id];
-    if (!take_try(shard, locked)) return true;
-    partition_hold(partition, &shard->env);
+    if (!take_try(shard, partition)) return true;
     const bool more = *slice > 0 ? partition_compact_some(partition, slice) : shard->compact_slices > 0;
     if (!more) slab_decay(&partition->slab);
-    if (partition->is_home) memory_account_home(shard);
-    take_leave(shard, locked);
+    take_leave(shard, partition);
     return !more;
 }
 
 static void refresh_usage(struct shard *shard, struct partition *partition)
 {
     bool more = true;
-    struct partition *locked = shard->node->partitions[partition->id];
-    for (int calls = 0; more && calls < REFRESH_MAX && take_try(shard, locked); calls++) {
-        partition_hold(partition, &shard->env);
+    for (int calls = 0; more && calls < REFRESH_MAX && take_try(shard, partition); calls++) {
         more = partition_refresh_usage(partition);
-        take_leave(shard, locked);
+        take_leave(shard, partition);
     }
 }
 
@@ -412,8 +370,10 @@ void memory_decay(struct shard *shard)
     unsigned first, end;
     shard_share(shard, &first, &end);
     /* Who should free it was held up, or has left. */
-    for (unsigned p = first; p < end && !MUTANT(pending_of_leaver); p++)
-        shard->env.pending |= has_pending(shard->node->partitions[p]);
+    KEYSPACE_EACH_IN(partition, shard->node->partitions, first, end) {
+        if (MUTANT(pending_of_leaver)) break;
+        shard->env.pending |= partition_has_pending(partition);
+    }
     /* A tick's work that is left because iterations are long is made up for at once. */
     while (shard->decays_left) memory_decay_step(shard);
     shard->decays_left = (end - first) / DECAY_TICKS + 1;
@@ -430,8 +390,8 @@ void memory_decay_step(struct shard *shard)
     shard_share(shard, &first, &end);
     if (first == end) shard->decays_left = 0;
     for (; shard->decays_left; shard->decays_left--, shard->decay_cursor++) {
-        struct partition *partition = shard->node->partitions[first + shard->decay_cursor % (end - first)];
-        for (; partition; partition = partition->home) {
+        const unsigned p = first + shard->decay_cursor % (end - first);
+        KEYSPACE_EACH_IN(partition, shard->node->partitions, p, p + 1) {
             if (!decay_partition(shard, partition, &slice)) return;
             refresh_usage(shard, partition);
         }
@@ -470,23 +430,23 @@ void memory_tell_deadlines(struct shard *shard)
 /* Until `until_us` at least once; returns the partition's next deadline. False: it is held. */
 static bool expire(struct shard *shard, unsigned p, int64_t until_us, bool *out_of_time)
 {
-    struct partition *partition = shard->node->partitions[p];
-    if (!take_try(shard, partition)) return false;
-    struct partition *home = open_home(shard, partition);
-    if (home && partition_is_home_replica(home)) home = NULL;
-    bool more = true;
-    /* Some at least in every turn, however long it has been: a busy shard expires, too. */
-    do {
-        if (!MUTANT(expiry_starves) || until_us < shard->now_monotonic_us)
-            more = partition_expire(partition, EXPIRE_STEPS);
-        if (home) more |= partition_expire(home, EXPIRE_STEPS);
-        *out_of_time = io_monotonic_us(shard->io) >= until_us;
-    } while (more && !*out_of_time);
-    if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, partition);
-    int64_t next_ms = partition_next_expiry_ms(partition);
-    if (home && partition_next_expiry_ms(home) < next_ms) next_ms = partition_next_expiry_ms(home);
+    struct partition *const *partitions = shard->node->partitions;
+    if (!take_try(shard, partitions[p])) return false;
+    KEYSPACE_EACH_IN(partition, partitions, p, p + 1) {
+        /* Some at least in every turn, however long it has been: a busy shard expires, too. */
+        for (bool more = !partition->is_replica; more; more &= !*out_of_time) {
+            if (!MUTANT(expiry_starves) || until_us < shard->now_monotonic_us)
+                more = partition_expire(keyspace_open(partitions, partition), EXPIRE_STEPS);
+            *out_of_time = io_monotonic_us(shard->io) >= until_us;
+        }
+    }
+    if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, partitions[p]);
+    int64_t next_ms = INT64_MAX;
+    KEYSPACE_EACH_IN(partition, partitions, p, p + 1)
+        if (!partition->is_replica && partition_next_expiry_ms(partition) < next_ms)
+            next_ms = partition_next_expiry_ms(partition);
     __atomic_store_n(&shard->node->expiry_ms[p], next_ms, __ATOMIC_RELAXED);
-    take_leave(shard, partition);
+    take_leave(shard, partitions[p]);
     return true;
 }
 

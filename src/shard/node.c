@@ -88,7 +88,6 @@ void node_destroy(struct node *node)
     HOOKS_CALL_ALL(node, free_node, node);
     for (int p = 0; p < PARTITION_COUNT; p++)
         if (node->partitions[p]) partition_destroy(node->partitions[p]);
-    home_store_destroy(node->home);
     free(node->partition_array);
     tracking_destroy(node);
     script_cache_free(&node->scripts);

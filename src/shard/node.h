@@ -19,7 +19,7 @@
 #include "io/tls/tls_slot.h"
 #include "script/cache.h"
 #include "script/sources.h"
-#include "store/home.h"
+#include "store/keyspace.h"
 #include "store/rdb/rdb.h"
 
 #define SHARDS_MAX 64 /* one word has a bit for each */
@@ -207,7 +207,6 @@ struct node {
      * holder (shard/take.h). */
     _Alignas(64) _Atomic uint64_t exclusive;
     _Alignas(64) struct partition *partitions[PARTITION_COUNT];
-    struct home_store *home;           /* NULL: it is in no cluster */
     struct partition *partition_array; /* where they stand, side by side */
     const struct slab_memory *memory;  /* of which they are */
     struct shard *shards[SHARDS_MAX];

@@ -72,7 +72,7 @@ static inline void stage(struct shard *shard, struct round *round, struct reques
     const uint32_t at = has_one_key ? (uint32_t)command->key_first : EVAL_FIRST_KEY;
     if (at >= request->argc) return;
     const struct slice name = argv[at];
-    if (UNLIKELY(home_keys_classify(shard->ctx.home_keys, name) != KEY_ORDINARY)) return;
+    if (!command_goes_by_slot(&shard->ctx, name)) return;
     request->partition = partition_of_key(name);
     request->key =
         (struct key){.name = name, .hash = key_hash(&shard->env, name), .db = request->session->db};

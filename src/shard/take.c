@@ -70,7 +70,8 @@ static bool insist(struct shard *shard, struct partition *partition, int64_t pat
 
 bool take_insist(struct shard *shard, struct partition *partition)
 {
-    return insist(shard, partition, INSIST_US);
+    struct partition *const *partitions = shard->node->partitions;
+    return insist(shard, partitions[partition->id], INSIST_US) && keyspace_open(partitions, partition);
 }
 
 /* False: nobody has what the word stands for. */
@@ -120,7 +121,7 @@ void take_wake(struct shard *shard)
 /* Marks it also for a shard that is alone (T3). */
 static bool try_marked(struct shard *shard, struct partition *partition)
 {
-    if (!take_try(shard, partition)) return false;
+    if (!take_try_inline(shard, partition)) return false;
     if (shard->alone && !MUTANT(alone_marks_none))
         atomic_store_explicit(&partition->holder, shard->index + 1u, memory_order_relaxed);
     return true;
@@ -340,12 +341,14 @@ void take_leave_everything(struct shard *shard, const struct bitmap256 *used)
 
 bool take_try(struct shard *shard, struct partition *partition)
 {
-    return take_try_inline(shard, partition);
+    struct partition *const *partitions = shard->node->partitions;
+    return take_try_inline(shard, partitions[partition->id]) && keyspace_open(partitions, partition);
 }
 
 void take_leave(struct shard *shard, struct partition *partition)
 {
-    take_leave_inline(shard, partition);
+    if (partition_is_sibling(partition)) take_account(shard, partition);
+    take_leave_inline(shard, shard->node->partitions[partition->id]);
 }
 
 bool take_try_range(struct shard *shard, unsigned first, unsigned end)

@@ -84,6 +84,7 @@ bool take_try_range(struct shard *shard, unsigned first, unsigned end); /* false
 void take_leave_range(struct shard *shard, unsigned first, unsigned end);
 
 /* ---- one, within this turn ---- */
+/* These two and take_insist() accept any partition of the keyspace, also one that shares a lock. */
 bool take_try(struct shard *shard, struct partition *partition);
 void take_leave(struct shard *shard, struct partition *partition);
 

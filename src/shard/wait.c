@@ -70,11 +70,7 @@ static void leave_places(struct shard *shard, struct waiter *w)
     for (int i = 0; i < w->wants.count; i++) {
         struct follow_place *place = &w->places[i];
         if (!place->key) continue;
-        uint16_t partition =
-            PARTITION_OF_SLOT(key_slot(w->argv[w->wants.first + i].ptr, w->argv[w->wants.first + i].len));
-        struct partition *in =
-            place->is_home ? &shard->node->home->partition : shard->node->partitions[partition];
-        follow_leave(&in->follows, place);
+        follow_leave(&keyspace_at(shard->node->partitions, place->partition_index)->follows, place);
         w->entered--;
     }
     CHECK(w->entered == 0);
@@ -84,17 +80,14 @@ static void leave_places(struct shard *shard, struct waiter *w)
 static bool enter_places(struct command_context *ctx, struct waiter *w)
 {
     w->uses_home = home_use_of_call(ctx->home_keys, w->command, w->argv, w->argc) & HOME_NEEDED;
-    const struct partition *target = w->uses_home ? &command_home(ctx)->partition : NULL;
-    if (w->wants.target) {
-        struct key key = command_key(ctx, w->argv[w->wants.target]);
-        target = command_partition(ctx, &key);
-    }
+    const struct partition *target = w->uses_home ? keyspace_at(ctx->partitions, HOME_INDEX) : NULL;
+    if (w->wants.target) target = command_find_partition(ctx, w->argv[w->wants.target]);
     for (int i = 0; i < w->wants.count; i++) {
         struct key key = command_key(ctx, w->argv[w->wants.first + i]);
         struct partition *partition = command_partition(ctx, &key);
         struct follow_place *place = &w->places[i];
         *place = (struct follow_place){.owner = w, .absence = w->wants.serves_absence};
-        place->is_home = partition->is_home;
+        place->partition_index = partition->index;
         place->target = !target || target == partition ? -1 : target->id;
         if (!follow_wait(&partition->follows, key.name, key.hash, key.db, place)) {
             leave_places(ctx->shard, w);
@@ -265,7 +258,7 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
     ctx.in_multi = ctx.waits = false;
     ctx.resumes = &w->wants;
     ctx.held = held;
-    if (UNLIKELY(ctx.served != NULL) && !dispatch_is_served(&ctx)) return false; /* its shard restarts it */
+    if (!dispatch_is_served(shard, w->command, w->argv, w->argc)) return false; /* its shard restarts it */
     if (w->command->flags & COMMAND_WRITE && !hooks_reserve(shard, NULL, &ctx)) {
         command_out_of_memory(&ctx);
         return true;
@@ -287,10 +280,9 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
 {
     struct key key;
     key.name = follow_name(followed, &key.hash, &key.db);
+    struct partition *const *partitions = shard->node->partitions;
     struct partition *partition =
-        shard->node->partitions[PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len))];
-    struct home_store *home = bitmap_has(held, HOME_PARTITION) ? shard->node->home : NULL;
-    if (home && follow_has(home->partition.follows, followed)) partition = home_store_open(home, &shard->env);
+        keyspace_open(partitions, keyspace_at(partitions, follow_partition_index(followed)));
     /* While data is missing nobody is served: the service wakes them when it has all. */
     struct follow_place *place = shard->modes & SHARD_INCOMPLETE ? NULL : follow_places(followed);
     for (struct follow_place *next; place; place = next) {
@@ -335,18 +327,21 @@ bool wait_one_ends(struct shard *shard, const struct partition *partition)
     return wait_unit_ends(shard, &held);
 }
 
+void wait_add_targets(const struct partition *locked, struct bitmap256 *wanted)
+{
+    for (; locked; locked = locked->sibling) {
+        const struct bitmap256 *targets = follow_targets(locked->follows);
+        if (UNLIKELY(targets != NULL)) *wanted = bitmap_or(*wanted, *targets);
+    }
+}
+
 bool wait_take(struct shard *shard, struct session *session, struct bitmap256 *wanted)
 {
     *wanted = bitmap_or(*wanted, session->also);
     while (take_several(shard, session, wanted)) {
         struct bitmap256 all = *wanted;
-        for (int p = bitmap_next(wanted, 0); p >= 0; p = bitmap_next(wanted, (unsigned)p + 1)) {
-            const struct bitmap256 *targets = follow_targets(shard->node->partitions[p]->follows);
-            if (UNLIKELY(targets != NULL) && !MUTANT(target_untaken)) all = bitmap_or(all, *targets);
-            const struct partition *home = shard->node->partitions[p]->home;
-            targets = home ? follow_targets(home->follows) : NULL;
-            if (targets) all = bitmap_or(all, *targets);
-        }
+        for (int p = bitmap_next(wanted, 0); p >= 0; p = bitmap_next(wanted, (unsigned)p + 1))
+            if (!MUTANT(target_untaken)) wait_add_targets(shard->node->partitions[p], &all);
         session->also = (struct bitmap256){0};
         if (LIKELY(bitmap_covers(session->held, all))) return true;
         MARK("wait.takes_targets");

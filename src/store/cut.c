@@ -17,8 +17,8 @@ bool cut_later(struct entry *entry, uint32_t from, uint32_t to)
     struct partition *partition = entry->partition;
     struct store_env *env = partition->env;
     if (LIKELY(to - from < LIMIT(cut_count)) || env->ready.first) return false;
-    if (partition->slab.has_meta) return false; /* replication may read the set when the unit ends */
-    if (partition->is_home) return false;       /* it has no lock of its own to keep */
+    if (partition->slab.has_meta) return false;        /* replication may read the set when the unit ends */
+    if (partition_is_sibling(partition)) return false; /* it has no lock of its own to keep */
     CHECK(!partition_is_cut(partition));
     partition->cut = (struct cut){.slot = entry->slot, .from = from, .to = to};
     env->pending = env->has_effects = true;

@@ -395,7 +395,7 @@ static void hand_on(struct entry *entry, enum record_op op, struct slice name, c
                             .flags = flags,
                             .keyspace = partition->keyspace_of_db[entry->key.db],
                             .args_count = (uint8_t)args_count,
-                            .is_home = partition->is_home};
+                            .partition_index = partition->index};
     for (int i = 0; i < args_count; i++) record.args[i] = args[i];
     if (applied) {
         record.stamp = applied->stamp;

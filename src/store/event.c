@@ -4,7 +4,7 @@
 void entry_announce(const struct entry *entry, uint32_t event_class, const char *event)
 {
     struct store_env *env = entry->partition->env;
-    if (entry->partition->is_home && event_class != CONFIG_EVENT_KEY_MISS) {
+    if (entry->partition->has_one_writer && event_class != CONFIG_EVENT_KEY_MISS) {
         if (env->notify_home) env->notify_home(entry, event_class, event);
     } else if (env->event_classes & ~env->home_only_event_classes & event_class) {
         env->notify(env, event, entry->key.name, entry->key.db);

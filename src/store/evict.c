@@ -43,14 +43,16 @@ static uint64_t rank_of(const struct item *item, const struct store_env *env)
 
 static uint64_t pool_keys(const struct evict_pool *pool)
 {
-    return pool->keys_up_to[PARTITION_COUNT - 1];
+    return pool->keys_up_to[KEYSPACE_PARTITIONS_MAX - 1];
 }
 
 static void recount(struct evict_pool *pool, struct partition *const *partitions)
 {
     uint64_t keys = 0;
-    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-        keys += partition_count_hint(partitions[p], is_volatile_only(pool->policy));
+    for (unsigned p = 0; p < KEYSPACE_PARTITIONS_MAX; p++) {
+        const struct partition *partition = keyspace_at(partitions, p);
+        if (partition && partition->may_evict)
+            keys += partition_count_hint(partition, is_volatile_only(pool->policy));
         pool->keys_up_to[p] = keys;
     }
     pool->recount_after = keys / 8 < RECOUNT_MAX ? keys / 8 : RECOUNT_MAX;
@@ -84,7 +86,7 @@ uint16_t evict_pool_pick(const struct evict_pool *pool, struct prng *prng)
     unsigned p = 0;
     for (unsigned step = PARTITION_COUNT / 2; step; step /= 2)
         p += pool->keys_up_to[p + step - 1] <= key ? step : 0;
-    return (uint16_t)p;
+    return (uint16_t)(p + (pool->keys_up_to[p] <= key)); /* the steps cover one index too few */
 }
 
 static void pool_drop(struct evict_pool *pool, unsigned index)
@@ -101,7 +103,7 @@ static void pool_offer(struct evict_pool *pool, struct partition *partition, sla
     uint64_t rank = rank_of(item, partition->env);
     if (pool->count == EVICT_POOL_SIZE && rank <= pool->candidates[0].rank) return;
     for (unsigned i = 0; i < pool->count; i++)
-        if (pool->candidates[i].item == handle && pool->candidates[i].partition == partition->id)
+        if (pool->candidates[i].item == handle && pool->candidates[i].partition == partition->index)
             pool_drop(pool, i);
     if (pool->count == EVICT_POOL_SIZE) pool_drop(pool, 0);
     unsigned at = pool->count++;
@@ -110,7 +112,7 @@ static void pool_offer(struct evict_pool *pool, struct partition *partition, sla
     pool->candidates[at] = (struct evict_candidate){.rank = rank,
                                                     .hash = key_hash(partition->env, item_key(item)),
                                                     .item = handle,
-                                                    .partition = partition->id};
+                                                    .partition = partition->index};
 }
 
 bool evict_pool_pop(struct evict_pool *pool, struct evict_candidate *candidate)
@@ -184,7 +186,7 @@ bool partition_evict_candidate(struct partition *partition, const struct evict_c
 {
     struct store_env *env = partition->env;
     struct entry entry;
-    CHECK(env && candidate->partition == partition->id);
+    CHECK(env && candidate->partition == partition->index);
     if (!entry_of_handle(&entry, partition, candidate->hash, candidate->item)) return false;
     if (!may_evict(entry.item, env->config->maxmemory_policy) || rank_of(entry.item, env) < candidate->rank)
         return false;

@@ -16,7 +16,7 @@
 #ifndef WEFT_STORE_EVICT_H
 #define WEFT_STORE_EVICT_H
 
-#include "store/partition.h"
+#include "store/keyspace.h"
 
 #define EVICT_POOL_SIZE 16
 
@@ -24,7 +24,7 @@ struct evict_candidate {
     uint64_t rank; /* the highest goes first */
     uint64_t hash;
     slab_handle item;
-    uint16_t partition;
+    uint16_t partition; /* its index */
 };
 
 struct evict_pool {
@@ -35,13 +35,13 @@ struct evict_pool {
     uint64_t recount_after; /* evictions */
     int64_t no_hidden_ms;   /* uptime at which no partition had kept hidden keys (store/hidden.h) */
     /* Keys that the policy may evict, in each partition and all before it. */
-    uint64_t keys_up_to[PARTITION_COUNT];
+    uint64_t keys_up_to[KEYSPACE_PARTITIONS_MAX];
 };
 
 /* Locks no partition. 0: there seems to be no key that the policy may evict. */
 unsigned evict_pool_begin(struct evict_pool *pool, struct partition *const *partitions,
                           struct store_env *env);
-uint16_t evict_pool_pick(const struct evict_pool *pool, struct prng *prng);
+uint16_t evict_pool_pick(const struct evict_pool *pool, struct prng *prng); /* a partition's index */
 /* Returns how many keys were sampled, at most `wanted`. */
 unsigned evict_pool_sample(struct evict_pool *pool, struct partition *partition, unsigned wanted);
 bool evict_pool_pop(struct evict_pool *pool, struct evict_candidate *candidate);

@@ -10,6 +10,7 @@ struct followed {
     struct follow_place *first, *last; /* of those who wait */
     uint64_t hash, token, merges;
     uint32_t watchers, key_len, absences;
+    uint16_t partition_index;
     uint8_t db;
     bool dead;                /* seen dead, and not changed since */
     bool is_ready, is_served; /* in the unit's list; out of it, and not done yet */
@@ -168,6 +169,7 @@ bool follow_wait(struct follow_table **table, struct slice key, uint64_t hash, u
         close_key(table, f);
         return false;
     }
+    f->partition_index = place->partition_index;
     place->key = f;
     place->next = NULL;
     place->previous = f->last;
@@ -229,9 +231,9 @@ struct followed *follow_next_ready(struct follow_ready *ready)
     return f;
 }
 
-bool follow_has(const struct follow_table *table, const struct followed *key)
+uint16_t follow_partition_index(const struct followed *key)
 {
-    return table && *find(table, (struct slice){key->key, key->key_len}, key->hash, key->db) == key;
+    return key->partition_index;
 }
 
 void follow_done(struct follow_table **table, struct followed *key)

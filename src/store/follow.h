@@ -48,12 +48,12 @@ struct follow_place {
     struct follow_place *next, *previous;
     struct followed *key;
     void *owner;
-    int target;   /* a partition that serving the client takes as well (BLMOVE); -1: none */
-    bool absence; /* it is served, too, when the key has gone */
-    bool is_home; /* the key is in the partition of the home keys */
+    int target;               /* a partition that serving the client takes as well (BLMOVE); -1: none */
+    bool absence;             /* it is served, too, when the key has gone */
+    uint16_t partition_index; /* of the key (keyspace.h) */
 };
 
-/* The last place at this key; `owner` and `target` are set. False: no memory, nothing has changed. */
+/* The last place at this key; the members from `owner` on are set. False: no memory, nothing has changed. */
 bool follow_wait(struct follow_table **table, struct slice key, uint64_t hash, uint8_t db,
                  struct follow_place *place);
 void follow_leave(struct follow_table **table, struct follow_place *place);
@@ -73,7 +73,7 @@ struct follow_ready {
 struct followed *follow_next_ready(struct follow_ready *ready);
 struct follow_place *follow_places(const struct followed *key); /* the one who came first; NULL: none */
 struct slice follow_name(const struct followed *key, uint64_t *hash, uint8_t *db);
-bool follow_has(const struct follow_table *table, const struct followed *key); /* `table` may be NULL */
+uint16_t follow_partition_index(const struct followed *key); /* as its places gave it */
 void follow_done(struct follow_table **table, struct followed *key);
 
 /* ---- changes; `table` may be NULL, and `ready` where those who wait have nothing to gain ---- */

@@ -12,7 +12,9 @@ struct home_store *home_store_create(uint16_t databases, const struct slab_memor
         free(store);
         return NULL;
     }
-    store->partition.is_home = true;
+    store->partition.index = HOME_INDEX;
+    store->partition.has_one_writer = true;
+    home_store_set_writer(store, 0);
     return store;
 }
 

@@ -10,9 +10,10 @@
 
 #include "base/buffer.h"
 #include "store/home_mark.h"
-#include "store/partition.h"
+#include "store/keyspace.h"
 
 #define HOME_PARTITION (PARTITION_COUNT - 1)
+#define HOME_INDEX     PARTITION_COUNT /* in the keyspace */
 
 struct home_store {
     struct partition partition;
@@ -20,7 +21,6 @@ struct home_store {
     struct buffer settings; /* of cluster/home/. They travel and are stored with the data */
     uint64_t writer_term;   /* in which this node is the home; 0: it is not */
     bool is_changed;        /* by the operation under way, which will become entry mark.index + 1 */
-    bool may_evict;
 };
 
 /* NULL: no memory or address space. */
@@ -28,7 +28,7 @@ struct home_store *home_store_create(uint16_t databases, const struct slab_memor
                                      size_t limit_bytes);
 void home_store_destroy(struct home_store *store); /* may be NULL */
 
-/* Of a partition that `is_home`. */
+/* Of the partition with HOME_INDEX. */
 static inline struct home_store *home_store_of(const struct partition *partition)
 {
     return OWNER_OF(partition, struct home_store, partition);
@@ -41,9 +41,12 @@ static inline struct partition *home_store_open(struct home_store *store, struct
     return &store->partition;
 }
 
-static inline bool partition_is_home_replica(const struct partition *partition)
+/* Term 0 makes it a replica. A writer evicts only once its patterns are known to allow that. */
+static inline void home_store_set_writer(struct home_store *store, uint64_t term)
 {
-    return UNLIKELY(partition->is_home) && !home_store_of(partition)->writer_term;
+    store->writer_term = term;
+    store->partition.is_replica = !term;
+    store->partition.may_evict = false;
 }
 
 #endif

@@ -3,8 +3,8 @@
 #define WEFT_STORE_INTERNAL_H
 
 #include "base/mutant.h"
+#include "store/keyspace.h"
 #include "store/mutate/mutate.h"
-#include "store/partition.h"
 
 extern const struct table_type store_item_table; /* context: the partition */
 
@@ -107,8 +107,8 @@ static inline void partition_file(struct partition *partition, slab_handle handl
     struct store_env *env = partition->env;
     int64_t time_ms = deadline_ms < INT64_MAX ? deadline_ms + 1 : deadline_ms;
     if (UNLIKELY(time_ms < partition->wheel.now_ms) && !MUTANT(wheel_never_turns_back)) {
-        /* A home key may be loaded as expired by a clock that the cluster's time then sets back. */
-        const bool is_exact = partition->is_home && time_ms < env->now_ms && time_ms > 0;
+        /* A key without dots may be loaded as expired by a clock that the cluster's time then sets back. */
+        const bool is_exact = partition->has_one_writer && time_ms < env->now_ms && time_ms > 0;
         wheel_turn_back(&partition->wheel, &partition->slab, is_exact ? time_ms : env->now_ms);
     }
     wheel_file(&partition->wheel, &partition->slab, handle, time_ms);

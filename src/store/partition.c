@@ -8,7 +8,6 @@
 #include "store/internal.h"
 #include "store/follow.h"
 #include "store/hidden.h"
-#include "store/home.h"
 #include "store/usage.h"
 
 /* ---- the table's view of items ---- */
@@ -33,7 +32,8 @@ bool partition_init(struct partition *partition, uint16_t id, uint16_t databases
 {
     CHECK(databases > 0 && databases <= PARTITION_DATABASES_MAX);
     memset(partition, 0, sizeof *partition);
-    partition->id = id;
+    partition->id = partition->index = id;
+    partition->may_evict = true;
     partition->databases = databases;
     partition->limit_bytes = limit_bytes;
     partition->timers = (struct partition_timers){INT64_MAX, INT64_MAX, INT64_MAX, INT64_MAX, 0};
@@ -239,7 +239,7 @@ void entry_at(struct entry *entry, struct partition *partition, slab_handle *slo
 
 static bool keeps_expired(const struct partition *partition)
 {
-    return partition->env->expired_stay || partition_peers(partition) || partition_is_home_replica(partition);
+    return partition->env->expired_stay || partition_peers(partition) || partition->is_replica;
 }
 
 __attribute__((always_inline)) static inline bool find(struct entry *entry, struct partition *partition,

@@ -185,8 +185,9 @@ struct partition {
     struct keyspace first;        /* keyspace 0: the only one most nodes use */
     struct follow_table *follows; /* NULL when nobody follows a key */
     struct keyspace *others;      /* keyspaces 1 … databases - 1 */
-    uint16_t id, databases;
-    bool is_home;                                    /* store/home.h */
+    uint16_t id, index;           /* keyspace.h */
+    uint16_t databases;
+    bool has_one_writer;                             /* its keys have no dots, even on a cluster member */
     _Atomic bool is_tracked;                         /* clients may cache its keys; set by any shard */
     uint8_t keyspace_of_db[PARTITION_DATABASES_MAX]; /* SWAPDB exchanges two of these */
     _Alignas(64) _Atomic uint64_t holder; /* who has it now, and who waits (shard/take.h); 0: free */
@@ -204,7 +205,9 @@ struct partition {
     struct compaction compaction;
     struct cut cut;
     struct partition_timers timers;
-    struct partition *home; /* of HOME_PARTITION on a cluster member: where the home keys are */
+    struct partition *sibling; /* shares this one's ID and lock (keyspace.h); or NULL */
+    bool is_replica;           /* only another node's records change it, so expired keys are merely hidden */
+    _Atomic bool may_evict;    /* read without the lock, it is a hint */
 } __attribute__((aligned(64)));
 
 static inline struct keyspace *partition_keyspace_at(struct partition *partition, unsigned keyspace)
@@ -216,7 +219,7 @@ static inline struct keyspace *partition_keyspace_at(struct partition *partition
 static inline const struct store_peers *partition_peers(const struct partition *partition)
 {
     const struct store_peers *peers = partition->env->peers;
-    return peers && UNLIKELY(partition->is_home) ? NULL : peers;
+    return peers && UNLIKELY(partition->has_one_writer) ? NULL : peers;
 }
 
 /* ---- life ---- */

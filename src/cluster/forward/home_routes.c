@@ -94,7 +94,8 @@ void home_routes_follow(struct forward_shard *own, struct session *session)
     }
     for (uint32_t i = 0; own->has_new_home_keys && i < session->watch_count; i++) {
         struct session_watch *watch = &session->watches[i];
-        if (home_keys_classify(own->home_keys, watch->name) != (watch->is_home ? KEY_AT_HOME : KEY_ORDINARY))
+        if (home_keys_classify(own->home_keys, watch->name) !=
+            (watch->partition->has_one_writer ? KEY_AT_HOME : KEY_ORDINARY))
             watch->token = UINT64_MAX;
     }
 }

@@ -70,9 +70,9 @@ static void check_watches(struct forward_shard *own, struct forward_client *clie
     }
     if (!(command->flags & COMMAND_RUNS_QUEUE) && command->handler != cmd_watch) return;
     for (uint32_t i = session->watch_void; i < session->watch_count; i++)
-        client->has_lost_watch |= session->watches[i].is_home
+        client->has_lost_watch |= session->watches[i].partition->has_one_writer
                                       ? own->home != own->self
-                                      : !bitmap_has(&own->map->served, session->watches[i].partition);
+                                      : !bitmap_has(&own->map->served, session->watches[i].partition->id);
     if (client->has_lost_watch) session->watch_void = session->watch_count;
 }
 

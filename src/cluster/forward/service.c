@@ -16,16 +16,11 @@ static void follow_map(const struct forward_shard *own, struct session *session,
     const struct bitmap256 *served = &own->map->served;
     const struct waiter *waiter = session->waiter;
     if (is_new && take_gathers(own->shard, session)) take_give_up(own->shard, session);
-    if (waiter) {
-        const struct command_context ctx = {.command = waiter->command,
-                                            .argv = waiter->argv,
-                                            .argc = waiter->argc,
-                                            .served = served,
-                                            .home_keys = shard_context(own->shard)->home_keys};
-        if (!dispatch_is_served(&ctx)) wait_restart(own->shard, session);
-    }
+    if (waiter && !dispatch_is_served(own->shard, waiter->command, waiter->argv, waiter->argc))
+        wait_restart(own->shard, session);
     for (uint32_t i = 0; i < session->watch_count; i++)
-        if (!bitmap_has(served, session->watches[i].partition)) session->watches[i].token = UINT64_MAX;
+        if (!partition_is_served(session->watches[i].partition, served))
+            session->watches[i].token = UINT64_MAX;
     if (session->flags & SESSION_FOLLOWER && !forward_serves_all(own)) clients_close(own->shard, session);
     tracked_reads_end_broadcast(own, session);
 }

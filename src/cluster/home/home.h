@@ -136,8 +136,8 @@ struct home_shared {
     struct home_view view;            /* home_patterns() reads it */
     _Atomic uint32_t shard_keys_versions[LOG_LANES_MAX]; /* that each shard uses */
 
-    const struct home_store *store; /* for the holder of its lock */
-    struct home_work *work;         /* cluster/home/shard/service.h */
+    struct home_store *store; /* for the holder of its lock */
+    struct home_work *work;   /* cluster/home/shard/service.h */
 };
 
 /* Any thread. The shards use these patterns from their next iteration on. Takes the reference. */

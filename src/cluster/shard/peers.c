@@ -104,7 +104,7 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
 {
     struct peers_shard *own = state;
     const struct cluster_partition *part = &own->cluster->partitions[record->partition];
-    if (UNLIKELY(record->is_home)) {
+    if (UNLIKELY(record->partition_index == HOME_INDEX)) {
         home_take_record(shard, record);
         return false;
     }
@@ -236,8 +236,9 @@ static bool reserve(const struct shard *shard, const struct session *session,
 {
     struct cluster *cluster = shard_node(shard)->cluster;
     struct bitmap256 partitions = {0};
-    if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(ctx)) return false; /* M1 of map.h */
-    if (UNLIKELY(ctx->uses_home) && !ctx->env->peers) return true;               /* it has only home keys */
+    if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(shard, ctx->command, ctx->argv, ctx->argc))
+        return false;                                              /* M1 of map.h */
+    if (UNLIKELY(ctx->uses_home) && !ctx->env->peers) return true; /* it has only home keys */
     if ((ctx->command->flags & COMMAND_CLAIMS || ctx->in_script) && is_claim(ctx)) note_claims(shard, ctx);
     if (ctx->partition) return crdt_reserve(cluster->partitions[ctx->partition->id].crdt);
     dispatch_partitions(shard, session, ctx->command, ctx->argv, ctx->argc, &partitions);
@@ -251,7 +252,8 @@ static bool reserve(const struct shard *shard, const struct session *session,
 static bool may_evict(const struct shard *shard, const struct partition *partition)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
-    if (!cluster || LIKELY(cluster->partitions[partition->id].is_active)) return true;
+    if (!cluster || LIKELY(cluster->partitions[partition->id].is_active) || partition->has_one_writer)
+        return true;
     struct buffer seen = {0};
     crdt_export_seen(cluster->partitions[partition->id].crdt, &seen);
     const bool has_dots = seen.failed || buffer_len(&seen);

@@ -199,10 +199,7 @@ static bool lock(struct peers_shard *own, unsigned first, struct bitmap256 *held
             return false;
         }
         bitmap_add(held, p);
-        const struct bitmap256 *targets = follow_targets(partition->follows);
-        if (UNLIKELY(targets != NULL)) wanted = bitmap_or(wanted, *targets);
-        targets = partition->home ? follow_targets(partition->home->follows) : NULL;
-        if (UNLIKELY(targets != NULL)) wanted = bitmap_or(wanted, *targets);
+        wait_add_targets(partition, &wanted);
     }
     return true;
 }

@@ -36,11 +36,14 @@ static void visit_key(void *context, struct entry *entry)
 static void walk_slot(const struct command_context *ctx, struct slot_walk *walk)
 {
     const unsigned partition = PARTITION_OF_SLOT(walk->slot);
-    uint64_t cursor = 0;
     if (shard_node(ctx->shard)->cluster && !bitmap_has(&peers_state(ctx->shard)->map->served, partition))
         return;
-    do cursor = partition_scan(ctx->partitions[partition], ctx->db, cursor, visit_key, walk);
-    while (cursor && walk->found < walk->wanted);
+    KEYSPACE_EACH(each, ctx->partitions) {
+        uint64_t cursor = 0;
+        if (each->id != partition && !partition_is_sibling(each)) continue;
+        do cursor = partition_scan(keyspace_open(ctx->partitions, each), ctx->db, cursor, visit_key, walk);
+        while (cursor && walk->found < walk->wanted);
+    }
 }
 
 void cmd_cluster_countkeysinslot(struct command_context *ctx)

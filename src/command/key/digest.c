@@ -2,7 +2,7 @@
  * (exclusive or) does not.
  * Tests: test/blackbox/commands/server_commands_test.py compares with a real Redis. */
 #include "command/key/digest.h"
-#include "store/home.h"
+#include "store/keyspace.h"
 
 #include <string.h>
 #include "base/number.h"
@@ -137,13 +137,11 @@ void digest_all(uint8_t digest[SHA1_BYTES], struct partition *const *partitions,
     memset(digest, 0, SHA1_BYTES);
     for (uint16_t db = 0; db < databases; db++) {
         uint64_t keys = 0;
-        for (int p = 0; p < PARTITION_COUNT; p++) keys += partition_keys(partitions[p], (uint8_t)db);
-        struct partition *home = partitions[HOME_PARTITION]->home;
-        if (home) partition_hold(home, partitions[HOME_PARTITION]->env);
-        if (!keys && !(home && partition_keys(home, (uint8_t)db))) continue;
+        KEYSPACE_EACH(partition, partitions) keys += partition_keys(partition, (uint8_t)db);
+        if (!keys) continue;
         mix_number(digest, db);
-        for (int p = 0; p < PARTITION_COUNT + (home != NULL); p++) {
-            struct partition *partition = p < PARTITION_COUNT ? partitions[p] : home;
+        KEYSPACE_EACH(partition, partitions) {
+            keyspace_open(partitions, partition);
             uint64_t cursor = 0;
             do cursor = partition_scan(partition, (uint8_t)db, cursor, take_key, digest);
             while (cursor);

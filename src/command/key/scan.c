@@ -11,8 +11,7 @@
  *     46    43                  29 28                     8 7         0
  *     | 1 | | node and hash seed | top 21 bits of position | partition |
  *
- * On a cluster member the home keys follow those of HOME_PARTITION. There the first bit of a position says
- * which of the two tables it is in.
+ * Where two partitions share an ID (store/keyspace.h), the first bit of a position says which one it is in.
  *
  * The dispatcher reads the low byte and runs the command where that partition is. Compared with a real Redis
  * by test/differential; test/unit/command/command_scan_test.c.
@@ -93,7 +92,7 @@ static bool parse_scan_options(struct command_context *ctx, struct scan_options 
  * look at the key count after a SCAN. */
 static void bury_dead(struct command_context *ctx, struct partition *partition)
 {
-    bool stay = ctx->env->expiry_paused || ctx->env->expired_stay || partition_is_home_replica(partition);
+    bool stay = ctx->env->expiry_paused || ctx->env->expired_stay || partition->is_replica;
     if (!stay && partition_next_expiry_ms(partition) <= ctx->now_ms)
         partition_expire(partition, EXPIRE_STEPS);
 }
@@ -119,8 +118,8 @@ static uint64_t position_of(const struct command_context *ctx, uint64_t cursor)
 /* A position as the cursor has it. */
 static uint64_t folded(const struct partition *partition, uint64_t at)
 {
-    if (!partition->home && !partition->is_home) return at;
-    return (uint64_t)partition->is_home << 63 | at >> 1;
+    if (!partition->sibling && !partition_is_sibling(partition)) return at;
+    return (uint64_t)partition_is_sibling(partition) << 63 | at >> 1;
 }
 
 /* Shows keys from `cursor` on until enough were seen; returns the next cursor. At most `limit` partitions are
@@ -137,16 +136,16 @@ static uint64_t walk_from(struct command_context *ctx, uint64_t cursor, unsigned
         wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + PARTITION_COUNT; /* of empty buckets */
     struct partition *table = ctx->partitions[partition];
     if (end > PARTITION_COUNT) end = PARTITION_COUNT;
-    if (table->home && partition < end) {
-        if (at >> 63) table = &command_home(ctx)->partition;
+    if (table->sibling && partition < end) {
+        if (at >> 63) table = keyspace_open(ctx->partitions, table->sibling);
         at <<= 1;
     }
     while (partition < end && (!advanced || (walk->seen < wanted && --turns_left > 0))) {
         const bool is_visible = command_sees(ctx, partition);
         if (is_visible) bury_dead(ctx, table);
         at = is_visible ? partition_scan(table, ctx->db, at, show_key, walk) : 0;
-        if (at == 0 && table->home && is_visible && partition_keys(table->home, ctx->db))
-            table = &command_home(ctx)->partition;
+        if (at == 0 && table->sibling && is_visible && partition_keys(table->sibling, ctx->db))
+            table = keyspace_open(ctx->partitions, table->sibling);
         else if (at == 0)
             table = ctx->partitions[++partition % PARTITION_COUNT];
         advanced |= at == 0 || scan_cursor_advances(from, folded(table, at), bits);
@@ -188,24 +187,14 @@ void cmd_scan(struct command_context *ctx)
     put_before(ctx->reply, start, cursor, walk.shown);
 }
 
-static uint64_t visible_keys(const struct command_context *ctx, int index)
-{
-    const struct partition *partition = command_table_at(ctx, index);
-    return partition ? partition_keys(partition, ctx->db) : 0;
-}
-
 void cmd_keys(struct command_context *ctx)
 {
     struct scan_options options = {.type = -1, .pattern = ctx->argv[1]};
     struct scan_walk walk = {.reply = ctx->reply, .options = &options};
     if (slice_equal(options.pattern, SLICE("*"))) options.pattern.ptr = NULL;
-    uint64_t all = 0;
-    for (int p = 0; p < COMMAND_TABLES; p++) all += visible_keys(ctx, p);
-    size_t mark = reply_defer(ctx->reply, all);
-    for (int p = 0; p < COMMAND_TABLES; p++) {
+    size_t mark = reply_defer(ctx->reply, command_count_keys(ctx, ctx->db));
+    COMMAND_EACH_PARTITION(partition, ctx) {
         uint64_t at = 0;
-        struct partition *partition = command_table_at(ctx, p);
-        if (!partition) continue;
         bury_dead(ctx, partition);
         do at = partition_scan(partition, ctx->db, at, show_key, &walk);
         while (at);
@@ -227,13 +216,15 @@ static void draw_key(void *context, struct entry *entry)
 
 /* For a cluster member, whose partition may consist mostly of expired keys. Replies with a live key of the
  * first partition from `first` on that has one. */
-static void reply_live_key(struct command_context *ctx, int first)
+static void reply_live_key(struct command_context *ctx, unsigned first)
 {
     struct drawing drawing = {.prng = ctx->env->prng};
-    for (int i = 0; i < COMMAND_TABLES && !drawing.seen; i++) {
-        struct partition *partition = command_table_at(ctx, (first + i) % COMMAND_TABLES);
+    const unsigned count = keyspace_count(ctx->partitions);
+    for (unsigned i = 0; i < count && !drawing.seen; i++) {
+        struct partition *partition = keyspace_at(ctx->partitions, (first + i) % count);
         uint64_t at = 0;
-        if (!visible_keys(ctx, (first + i) % COMMAND_TABLES)) continue;
+        if (!command_sees(ctx, partition->id) || !partition_keys(partition, ctx->db)) continue;
+        keyspace_open(ctx->partitions, partition);
         do at = partition_scan(partition, ctx->db, at, draw_key, &drawing);
         while (at);
     }
@@ -248,19 +239,20 @@ void cmd_randomkey(struct command_context *ctx)
 {
     struct entry entry;
     for (int tries = 0;; tries++) {
-        uint64_t keys = 0;
-        for (int p = 0; p < COMMAND_TABLES; p++) keys += visible_keys(ctx, p);
+        uint64_t keys = command_count_keys(ctx, ctx->db);
         if (!keys) {
             reply_null(ctx->reply);
             return;
         }
         uint64_t pick = prng_below(ctx->env->prng, keys);
-        int p = 0;
-        while (pick >= visible_keys(ctx, p)) pick -= visible_keys(ctx, p++);
+        struct partition *partition = command_next_partition(ctx, 0);
+        for (; pick >= partition_keys(partition, ctx->db);
+             partition = command_next_partition(ctx, partition->index + 1U))
+            pick -= partition_keys(partition, ctx->db);
         bool dead;
-        if (!partition_random(command_table_at(ctx, p), ctx->db, &entry, &dead)) continue; /* all expired */
+        if (!partition_random(partition, ctx->db, &entry, &dead)) continue; /* all expired */
         if (dead && ctx->env->peers) {
-            reply_live_key(ctx, p);
+            reply_live_key(ctx, partition->index);
             return;
         }
         /* Like Redis, give up where there seems to be nothing but dead keys that stay: tell one of them. */

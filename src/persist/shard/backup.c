@@ -226,8 +226,7 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
         replay->first = first;
         replay->end = end;
         if (first == LOG_LIBRARY_PARTITION) replay->libraries = &libraries;
-        replay->home.folds = true;
-        good = load(b, replay) && log_replay_fold_home(replay, b->why);
+        good = load(b, replay) && log_replay_finish(replay, b->why);
     }
     libraries_write_items(&libraries, &b->writer.out);
     script_sources_free(&libraries);

@@ -34,8 +34,8 @@ struct export
 struct partition_tally export_count(const struct node *node, uint8_t db)
 {
     struct partition_tally sum = {0}, one;
-    for (int p = 0; p < PARTITION_COUNT + (node->home != NULL); p++) {
-        partition_read_tally(p < PARTITION_COUNT ? node->partitions[p] : &node->home->partition, db, &one);
+    KEYSPACE_EACH(partition, node->partitions) {
+        partition_read_tally(partition, db, &one);
         sum.keys += one.keys;
         sum.expires += one.expires;
         sum.timed_hashes += one.timed_hashes;
@@ -78,7 +78,7 @@ static void begin_database(struct export *e)
     if (tally.keys)
         rdb_file_write_sizes(&e->writer, e->db, tally.keys, tally.expires);
     else
-        e->partition = PARTITION_COUNT;
+        e->partition = keyspace_count(shard_node(e->shard)->partitions);
 }
 
 /* Fills the buffer. False: all is in it. */
@@ -86,13 +86,13 @@ static bool write_some(struct export *e)
 {
     struct node *node = shard_node(e->shard);
     while (rdb_writer_len(&e->writer.out) < BUFFER && !e->writer.out.failed) {
-        if (e->partition == PARTITION_COUNT) {
+        if (e->partition == keyspace_count(node->partitions)) {
             e->partition = 0;
             if (++e->db == node->partitions[0]->databases) return false;
         }
         if (e->partition == 0 && e->cursor == 0) begin_database(e);
-        if (e->partition == PARTITION_COUNT) continue;
-        struct partition *partition = node->partitions[e->partition];
+        if (e->partition == keyspace_count(node->partitions)) continue;
+        struct partition *partition = keyspace_at(node->partitions, e->partition);
         if (!take_try(e->shard, partition)) return true; /* its keeper frees something there */
         e->cursor = partition_scan(partition, (uint8_t)e->db, e->cursor, write_key, e);
         take_leave(e->shard, partition);

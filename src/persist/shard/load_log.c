@@ -27,8 +27,6 @@ static void *begin(struct shard *shard)
     r->replay.crdt = shard_node(shard)->crdt;
     r->replay.memory = shard_node(shard)->memory;
     r->replay.may_queue = true;
-    r->replay.home =
-        (struct home_replay){.store = shard_node(shard)->home, .folds = !shard_node(shard)->home};
     if (shard_index(shard) == 0) {
         r->replay.libraries = &shard_node(shard)->functions.sources;
         r->has_older_libraries = r->replay.libraries->live.count > 0;
@@ -93,7 +91,7 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     const bool is_whole = !r->large && (input->file > 0 || r->replay.has_image);
     /* At the end of each file, so that an error names the right one. */
     if (is_whole && log_replay_flush(&r->replay, reason) &&
-        (!input->is_last_file || log_replay_fold_home(&r->replay, reason)))
+        (!input->is_last_file || log_replay_finish(&r->replay, reason)))
         return true;
     snprintf(why, LOAD_WHY_MAX, "%.500s", reason);
     return false;
@@ -105,7 +103,6 @@ static void end(void *reader)
     struct node *node = shard_node(r->shard);
     /* If the node stops during a restore, shard 0 may be filling in `found`. */
     const uint64_t epoch = atomic_load(&node->loading.is_held) ? 0 : node->found->place.epoch;
-    uint64_t keys = 0;
     log_replay_end(&r->replay);
     /* What a node deleted while it was alone must not be deleted in the cluster that it joins. */
     const bool joins = node->crdt && !r->replay.journal && !r->has_older_libraries;
@@ -114,12 +111,8 @@ static void end(void *reader)
     for (unsigned p = r->replay.first; p < r->replay.end; p++) {
         node->partitions[p]->epoch = epoch;
         if (node->saves) node->saves->journals[p].wal.sequence = r->replay.units.applied[p];
-        for (int db = 0; db < node->partitions[p]->databases; db++)
-            keys += partition_keys(node->partitions[p], (uint8_t)db);
-        for (int db = 0; node->partitions[p]->home && db < node->partitions[p]->databases; db++)
-            keys += partition_keys(node->partitions[p]->home, (uint8_t)db);
     }
-    atomic_fetch_add(&node->loading.keys, keys);
+    atomic_fetch_add(&node->loading.keys, log_replay_count_keys(&r->replay));
     atomic_store(&node->loading.newest_ms, r->replay.newest_ms); /* all have read the same blocks */
     if (shard_index(r->shard) == 0) node->found->looks_like_wal = log_replay_looks_like_wal(&r->replay);
     log_replay_free(&r->replay);

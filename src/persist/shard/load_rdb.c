@@ -1,6 +1,5 @@
 /* Snapshots of Redis and Valkey as a format of load.h: keys whose time has come are left out. Of a master's,
  * and of one that an append-only file begins with, all keys count, as later commands may prolong them. */
-#include "base/crc.h"
 #include "persist/shard/load.h"
 
 #include "shard/control.h"
@@ -49,7 +48,7 @@ struct load_snapshot {
 static bool wants(void *context, struct slice name)
 {
     struct load_snapshot *r = context;
-    uint16_t partition = PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
+    uint16_t partition = partition_of_key(name);
     r->partition = shard_node(r->shard)->partitions[partition];
     return partition >= r->first && partition < r->end;
 }

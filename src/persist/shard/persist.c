@@ -18,7 +18,6 @@
 #include "shard/execute.h"
 #include "shard/sink.h"
 #include "shard/take.h"
-#include "store/home.h"
 
 #define QUEUE_BYTES  (16u << 20)  /* on their way to the log: images wait above that */
 #define TURN_SLICES  16           /* of an image */
@@ -104,16 +103,15 @@ static void take_dotted(void *context, struct partition *partition, unsigned op,
     sink_set_dirty(shard, &persist_service);
 }
 
-void persist_home_write(struct shard *shard, enum dotted_op op, struct slice payload)
+void persist_write_dotted(struct shard *shard, uint16_t partition, enum dotted_op op, struct slice payload)
 {
     struct node *node = shard_node(shard);
-    if (node->log) take_dotted(node, node->partitions[HOME_PARTITION], op, SLICE(""), payload);
+    if (node->log) take_dotted(node, node->partitions[partition], op, SLICE(""), payload);
 }
 
-void persist_home_follow(struct shard *shard, const struct record *record)
+void persist_follow(struct shard *shard, const struct record *record)
 {
     struct node *node = shard_node(shard);
-    if (MUTANT(home_snapshot_misses_changes)) return;
     if (node->log) own_state(shard)->wakes_log |= log_save_follow(node->log, node->saves, record);
 }
 

@@ -97,10 +97,9 @@ void persist_wake_after_sync(struct shard *shard); /* the next one. Call it befo
 /* For the simulator: the partitions that the running operation has changed and not committed yet. */
 struct bitmap256 persist_uncommitted(const struct shard *shard);
 
-/* The home keys; the caller holds their lock. The WAL gets whole entries, before the operation is committed.
- * A payload without a pointer says that a change cannot be logged, which asks for a new snapshot. */
-void persist_home_write(struct shard *shard, enum dotted_op op, struct slice payload);
-void persist_home_follow(struct shard *shard, const struct record *record); /* for a snapshot under way */
+/* For a service that encodes changes itself. It holds the partition, and has not committed the operation. */
+void persist_write_dotted(struct shard *shard, uint16_t partition, enum dotted_op op, struct slice payload);
+void persist_follow(struct shard *shard, const struct record *record); /* for a snapshot under way */
 
 #define PERSIST_NO_STOP "ERR Errors trying to SHUTDOWN. Check logs."
 #define PERSIST_NO_LOG  "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."

@@ -182,9 +182,9 @@ bool reload_from_files(struct command_context *ctx, char reason[LOG_REASON_MAX])
     r->replay.partitions = r->loaded;
     r->replay.memory = node->memory;
     r->replay.end = PARTITION_COUNT;
-    r->replay.home.folds = !node->home; /* a member's own change only by the home log */
+    r->replay.home.is_skipped = node->cluster != NULL; /* a member's own change only by the home log */
     bool good = create_partitions(r, node) && replay_files(r, node->log) &&
-                log_replay_fold_home(&r->replay, reason) && replace_keys(r);
+                log_replay_finish(&r->replay, reason) && replace_keys(r);
     log_replay_free(&r->replay);
     for (unsigned p = 0; p < PARTITION_COUNT && r->loaded[p]; p++) partition_destroy(r->loaded[p]);
     free(r);

@@ -1,7 +1,6 @@
 /* See home_entry.h. */
 #include "persist/wal/home_entry.h"
 
-#include "base/crc.h"
 #include "store/mutate/mutate.h"
 
 void home_mark_write(struct buffer *out, const struct home_mark *mark)
@@ -53,8 +52,7 @@ struct home_entry home_entry_of_state(const struct home_store *store)
 
 static bool is_wanted(const struct record *record, const struct bitmap256 *wanted)
 {
-    return !wanted || record->op == RECORD_FLUSH ||
-           bitmap_has(wanted, PARTITION_OF_SLOT(key_slot(record->key.ptr, record->key.len)));
+    return !wanted || record->op == RECORD_FLUSH || bitmap_has(wanted, partition_of_key(record->key));
 }
 
 enum apply_result home_records_apply(struct home_store *store, struct slice records,

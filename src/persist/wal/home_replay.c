@@ -3,7 +3,6 @@
 
 #include <stdlib.h>
 
-#include "base/crc.h"
 #include "persist/wal/home_entry.h"
 #include "store/rdb/rdb_entry.h"
 
@@ -23,15 +22,17 @@ enum apply_result home_replay_apply(struct home_replay *replay, const struct hom
                                     const struct dotted_record *record)
 {
     if (record->partition != HOME_PARTITION) return APPLY_CORRUPT;
-    if (!replay->folds && !replay->store) return APPLY_DONE;
-    const struct partition *model = place->partitions[replay->folds ? place->first : HOME_PARTITION];
+    const struct partition *model = place->partitions[place->folds ? place->first : HOME_PARTITION];
+    if (model->sibling) replay->store = home_store_of(model->sibling);
     if (!replay->store) {
+        if (!place->folds) return APPLY_DONE;
         replay->store = home_store_create(model->databases, place->memory, model->limit_bytes);
+        replay->is_private = replay->store != NULL;
         for (unsigned p = place->first; p < place->end; p++) bitmap_add(&replay->wanted, p);
     }
     if (!replay->store) return APPLY_NO_MEMORY;
     home_store_open(replay->store, model->env);
-    return apply(replay->store, record, replay->folds ? &replay->wanted : NULL);
+    return apply(replay->store, record, replay->is_private ? &replay->wanted : NULL);
 }
 
 struct fold {
@@ -43,7 +44,7 @@ static void fold_key(void *context, struct entry *entry)
 {
     struct fold *fold = context;
     const struct slice name = item_key(entry->item);
-    struct partition *partition = fold->partitions[PARTITION_OF_SLOT(key_slot(name.ptr, name.len))];
+    struct partition *partition = fold->partitions[partition_of_key(name)];
     const struct key key = {.name = name, .hash = key_hash(partition->env, name), .db = entry->key.db};
     struct entry target;
     size_t len = 0;
@@ -56,7 +57,6 @@ static void fold_key(void *context, struct entry *entry)
 
 bool home_replay_fold(struct home_replay *replay, const struct home_replay_place *place)
 {
-    if (!replay->folds || !replay->store) return true;
     struct partition *home = home_store_open(replay->store, place->partitions[place->first]->env);
     struct fold fold = {.partitions = place->partitions};
     for (unsigned db = 0; db < home->databases; db++) {
@@ -70,6 +70,7 @@ bool home_replay_fold(struct home_replay *replay, const struct home_replay_place
 
 void home_replay_free(struct home_replay *replay)
 {
-    if (replay->folds) home_store_destroy(replay->store);
+    if (replay->is_private) home_store_destroy(replay->store);
     replay->store = NULL;
+    replay->is_private = false;
 }

@@ -12,10 +12,10 @@
 #include "store/home.h"
 #include "store/replay/apply.h"
 
-/* All zeros: the home keys are skipped. */
+/* All zeros: a member reads them into its keyspace, and any other reader folds them. */
 struct home_replay {
     struct home_store *store; /* the caller's, or the private one once there is a record */
-    bool folds;
+    bool is_private, is_skipped;
     struct bitmap256 wanted; /* the private store's partitions */
 };
 
@@ -24,6 +24,7 @@ struct home_replay_place {
     struct partition *const *partitions;
     unsigned first, end;
     const struct slab_memory *memory;
+    bool folds;
 };
 
 static inline bool dotted_op_is_of_home(enum dotted_op op)
@@ -33,7 +34,7 @@ static inline bool dotted_op_is_of_home(enum dotted_op op)
 
 enum apply_result home_replay_apply(struct home_replay *replay, const struct home_replay_place *place,
                                     const struct dotted_record *record);
-/* A home key replaces an ordinary one of its name. False: no memory. */
+/* Of a private store. A home key replaces an ordinary one of its name. False: no memory. */
 bool home_replay_fold(struct home_replay *replay, const struct home_replay_place *place);
 void home_replay_free(struct home_replay *replay);
 

@@ -328,15 +328,21 @@ static bool is_wanted(const struct log_replay *replay, unsigned partition)
     return partition >= replay->first && partition < replay->end && !bitmap_has(&replay->skipped, partition);
 }
 
+static bool folds_home(const struct log_replay *replay)
+{
+    return !replay->crdt && !replay->home.is_skipped;
+}
+
 /* Any partition may get some of the home keys that are folded. */
 bool log_replay_reads(const struct log_replay *replay, unsigned partition)
 {
-    return is_wanted(replay, partition) || (partition == HOME_PARTITION && replay->home.folds);
+    return is_wanted(replay, partition) || (partition == HOME_PARTITION && folds_home(replay));
 }
 
 static struct home_replay_place home_place(const struct log_replay *replay)
 {
-    return (struct home_replay_place){replay->partitions, replay->first, replay->end, replay->memory};
+    return (struct home_replay_place){replay->partitions, replay->first, replay->end, replay->memory,
+                                      folds_home(replay)};
 }
 
 static const char *explain(struct log_replay *replay, enum apply_result result)
@@ -613,15 +619,23 @@ bool log_replay_flush(struct log_replay *replay, char reason[LOG_REASON_MAX])
     return !why;
 }
 
-bool log_replay_fold_home(struct log_replay *replay, char reason[LOG_REASON_MAX])
+bool log_replay_finish(struct log_replay *replay, char reason[LOG_REASON_MAX])
 {
     const struct home_replay_place place = home_place(replay);
-    if (!replay->home.folds || !replay->home.store) return true;
+    if (!replay->home.is_private) return true;
     journal_replay_destroy(replay->journal); /* the keys get no dots */
     replay->journal = NULL;
     if (home_replay_fold(&replay->home, &place)) return true;
     snprintf(reason, LOG_REASON_MAX, "out of memory for the home keys");
     return false;
+}
+
+uint64_t log_replay_count_keys(const struct log_replay *replay)
+{
+    uint64_t keys = replay->home.is_private ? partition_count_hint(&replay->home.store->partition, false) : 0;
+    KEYSPACE_EACH_IN(partition, replay->partitions, replay->first, replay->end)
+        for (unsigned db = 0; db < partition->databases; db++) keys += partition_keys(partition, (uint8_t)db);
+    return keys;
 }
 
 void log_replay_end(struct log_replay *replay)

@@ -54,7 +54,8 @@ static struct log_save *begin(struct log *log, struct log_saves *saves, struct p
         journal_snapshot_begin(&save->dotted, saves->crdt, partition->id, &log->epochs, &save->chunks);
     else
         image_begin(&save->image, partition, take, save);
-    if (partition->home) home_snapshot_begin(&save->home, home_store_of(partition->home), &save->dotted);
+    if (partition->sibling)
+        home_snapshot_begin(&save->home, home_store_of(partition->sibling), &save->dotted);
     saves->under_way[partition->id] = save;
     return save;
 }
@@ -138,7 +139,7 @@ bool log_save_tell(struct log *log, struct log_saves *saves, const struct record
         return false;
     }
     if (!MUTANT(image_misses_changes))
-        image_follow(record->is_home ? &save->home.image : &save->image, record);
+        image_follow(record->partition_index == HOME_INDEX ? &save->home.image : &save->image, record);
     return send(save, false);
 }
 

@@ -26,10 +26,10 @@ static struct feed_unit *open_unit(struct shard *shard, struct followers *all)
 static bool is_in_wrong_place(struct shard *shard, const struct record *record)
 {
     const struct home_keys *keys = shard_context(shard)->home_keys;
-    if (LIKELY(!keys && !record->is_home) || record->op == RECORD_FLUSH || record->op == RECORD_SWAP)
-        return false;
+    const bool is_home = record->partition_index == HOME_INDEX;
+    if (LIKELY(!keys && !is_home) || record->op == RECORD_FLUSH || record->op == RECORD_SWAP) return false;
     const enum key_class class = home_keys_classify(keys, record->key);
-    if (record->is_home == ((class & KEY_ENTERS_HOME) != 0)) return false;
+    if (is_home == ((class & KEY_ENTERS_HOME) != 0)) return false;
     return class == KEY_AT_HOME ||
            (record->op == RECORD_KEY_DELETE && record_arg_int(record, 0) == RECORD_DELETED);
 }
@@ -41,8 +41,9 @@ static void clear_new_place(struct shard *shard, struct feed_unit *unit, const s
     if (LIKELY((record->flags & (RECORD_CREATES | RECORD_PART)) != RECORD_CREATES) || env->like ||
         !env->changed)
         return;
-    if (record->is_home ? record->op == RECORD_KEY_STORE
-                        : home_keys_classify(shard_context(shard)->home_keys, record->key) == KEY_LEAVES_HOME)
+    if (record->partition_index == HOME_INDEX
+            ? record->op == RECORD_KEY_STORE
+            : home_keys_classify(shard_context(shard)->home_keys, record->key) == KEY_LEAVES_HOME)
         feed_unit_say(unit, env->changed->key.db, (struct slice[]){SLICE("DEL"), record->key}, 2);
 }
 
@@ -50,7 +51,7 @@ static bool take_record(struct shard *shard, void *state, const struct record *r
 {
     const struct followers_shard *own = state;
     struct followers *all = followers_of(shard_node(shard));
-    struct snapshot_image *image = all->images[record->is_home ? SNAPSHOT_HOME : record->partition];
+    struct snapshot_image *image = all->images[record->partition_index];
     if (UNLIKELY(image != NULL)) image_follow(&image->image, record);
     if (UNLIKELY(own->changes_all) && (record->op == RECORD_FLUSH || record->op == RECORD_SWAP)) return false;
     if (is_in_wrong_place(shard, record)) return false;

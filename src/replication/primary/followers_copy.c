@@ -143,15 +143,12 @@ static bool all_tell(const struct shard *shard, const struct followers *all)
 /* False: it has to wait, for the partition or the thread. */
 static bool image_a_slice(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
-    const bool is_home = copy->partition == SNAPSHOT_HOME;
-    struct partition *locked = shard_node(shard)->partitions[is_home ? HOME_PARTITION : copy->partition];
-    if (snapshot_is_behind(&copy->snapshot) || !take_try(shard, locked)) return false;
-    struct partition *partition =
-        is_home ? home_store_open(shard_node(shard)->home, shard_env(shard)) : locked;
+    struct partition *partition = keyspace_at(shard_node(shard)->partitions, copy->partition);
+    if (snapshot_is_behind(&copy->snapshot) || !take_try(shard, partition)) return false;
     struct snapshot_image **image = &all->images[copy->partition];
     if (!*image) *image = snapshot_image_begin(&copy->snapshot, partition);
     if (!*image || !image_some(&(*image)->image, LIMIT(image_bytes))) copy->partition++;
-    take_leave(shard, locked);
+    take_leave(shard, partition);
     return true;
 }
 
@@ -159,7 +156,7 @@ static bool image_a_slice(struct shard *shard, struct followers *all, struct fol
 static bool image_a_while(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
     int64_t until_us = io_monotonic_us(shard_io(shard)) + TURN_US;
-    const unsigned parts = shard_node(shard)->home ? SNAPSHOT_PARTS : PARTITION_COUNT;
+    const unsigned parts = keyspace_count(shard_node(shard)->partitions);
     while (copy->partition < parts && image_a_slice(shard, all, copy)) {
         if (io_monotonic_us(shard_io(shard)) < until_us) continue;
         followers_state(shard)->leads_at_us = shard_monotonic_us(shard);
@@ -197,7 +194,7 @@ static bool cut(struct shard *shard, struct followers *all, struct follower_copy
 {
     struct snapshot *snapshot = &copy->snapshot;
     if (!take_everything(shard)) return false;
-    for (int p = 0; p < SNAPSHOT_PARTS; p++) {
+    for (int p = 0; p < KEYSPACE_PARTITIONS_MAX; p++) {
         if (all->images[p]) snapshot_image_end(all->images[p]);
         all->images[p] = NULL;
     }

@@ -74,13 +74,13 @@ struct followers {
         _Atomic uint32_t heard; /* round */
         uint32_t answered;      /* `news` when it looked at those who WAIT */
     } lanes[SHARDS_MAX];
-    struct snapshot_image *images[SNAPSHOT_PARTS]; /* each its holder's; NULL: none */
-    _Atomic uint32_t round;                        /* odd: shards tell what they change */
-    _Atomic bool streams;                          /* there is a history; begins while all is held */
-    _Alignas(64) _Atomic uint64_t waiters;         /* shards with clients in WAIT, a bit each */
-    _Atomic uint32_t news;                         /* grows when a follower has confirmed more */
-    _Atomic bool asks;                             /* followers shall say how far they are */
-    _Atomic uint64_t first, in_memory, end;        /* the backlog's, for reports */
+    struct snapshot_image *images[KEYSPACE_PARTITIONS_MAX]; /* each its holder's; NULL: none */
+    _Atomic uint32_t round;                                 /* odd: shards tell what they change */
+    _Atomic bool streams;                                   /* there is a history; begins while all is held */
+    _Alignas(64) _Atomic uint64_t waiters;                  /* shards with clients in WAIT, a bit each */
+    _Atomic uint32_t news;                                  /* grows when a follower has confirmed more */
+    _Atomic bool asks;                                      /* followers shall say how far they are */
+    _Atomic uint64_t first, in_memory, end;                 /* the backlog's, for reports */
     struct follower of[FOLLOWERS_MAX];
     /* Shard 0's own. */
     struct file_wait backlog_wait;

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "store/home.h"
 #include "store/replay/apply.h"
 #include "store/rdb/rdb_entry.h"
 
@@ -29,8 +30,7 @@ static void send_first(struct snapshot_image *image)
     struct log_chunk *chunk = image->chunks.first;
     image->chunks.first = chunk->next;
     if (!chunk->next) image->chunks.last = NULL;
-    const struct partition *partition = image->image.partition;
-    chunk->block.partition = partition->is_home ? SNAPSHOT_HOME : partition->id;
+    chunk->block.partition = image->image.partition->index;
     inbox_push(&image->snapshot->inbox, &chunk->letter);
 }
 
@@ -227,7 +227,7 @@ static void write_key(void *context, struct entry *entry)
 static bool write_part(struct maker *m, struct partition *partition, uint16_t part)
 {
     struct snapshot *snapshot = m->snapshot;
-    const uint16_t id = part == SNAPSHOT_HOME ? HOME_PARTITION : part;
+    const uint16_t id = part == HOME_INDEX ? HOME_PARTITION : part;
     if (!partition_init(partition, id, snapshot->databases, snapshot->memory, snapshot->limit_bytes)) {
         snapshot_fail(snapshot, -ENOMEM);
         return false;
@@ -243,7 +243,7 @@ static bool write_part(struct maker *m, struct partition *partition, uint16_t pa
 static void write_parts(struct maker *m)
 {
     struct partition home, partition;
-    if (!write_part(m, &home, SNAPSHOT_HOME)) return;
+    if (!write_part(m, &home, HOME_INDEX)) return;
     for (unsigned db = 0; db < home.databases; db++)
         if (partition_keys(&home, (uint8_t)db)) m->home = &home;
     for (uint16_t p = 0; p < PARTITION_COUNT && !has_failed(m->snapshot); p++)

@@ -10,7 +10,7 @@
  *
  * Both files have no name, and nothing is synced. Memory: SNAPSHOT_QUEUE_BYTES, more while the disk is slow,
  * and it fails at SNAPSHOT_LATE_BYTES above the longest string; then one partition, with its largest value
- * once more, and the home keys.
+ * once more, and the sibling (store/keyspace.h).
  * Threading: an image belongs to its partition's holder. snapshot_run() is a thread's, with an io of its own.
  * Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
@@ -18,14 +18,12 @@
 
 #include "persist/wal/folder.h"
 #include "record/lane.h"
-#include "store/home.h"
+#include "store/keyspace.h"
 #include "store/replay/image.h"
 #include "store/rdb/rdb_file.h"
 
 #define SNAPSHOT_QUEUE_BYTES (32 << 20)
 #define SNAPSHOT_LATE_BYTES  (256 << 20)
-#define SNAPSHOT_HOME        PARTITION_COUNT /* the part with the home keys; the others are partitions */
-#define SNAPSHOT_PARTS       (PARTITION_COUNT + 1)
 
 struct snapshot {
     /* Set before its thread begins. */

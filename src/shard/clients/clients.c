@@ -283,7 +283,7 @@ static bool give_up_all(struct shard *shard, struct session *s)
         session_watch_partitions(s, &wanted);
         topic_add_session(s, &wanted);
         if (!take_several(shard, s, &wanted)) return false;
-        session_unwatch(s, shard->node->partitions);
+        session_unwatch(s);
         pubsub_leave_all(shard, s);
     }
     if (!MUTANT(goes_with_partitions)) take_end(shard, s);

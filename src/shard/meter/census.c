@@ -23,7 +23,8 @@
 /* Where a key is found again. */
 struct census_place {
     uint64_t hash;
-    uint8_t db, partition;
+    uint8_t db;
+    uint16_t partition; /* its index */
 };
 
 struct census {
@@ -101,7 +102,7 @@ static void note_size(struct shard *shard, const struct entry *entry, uint64_t h
                                .since_us = since_us ? since_us : shard->now_monotonic_us,
                                .pending = pending,
                                .pending_since_us = pending_since_us};
-    key->partition = (uint8_t)entry->partition->id;
+    key->partition = entry->partition->index;
     tally_set_name(&key->item, entry->key.name);
 }
 
@@ -124,7 +125,7 @@ static void look_at_suspect(struct shard *shard)
 {
     struct census *census = shard->key_census;
     struct census_place place = census->suspects[--census->suspect_count];
-    struct partition *partition = shard->node->partitions[place.partition];
+    struct partition *partition = keyspace_at(shard->node->partitions, place.partition);
     struct look look = {.shard = shard, .hash = place.hash};
     if (!take_try(shard, partition)) {
         census->looked_changes = 0; /* again in a second */
@@ -140,7 +141,7 @@ static void suspect(struct shard *shard, const struct tally_item *item, unsigned
     struct census *census = shard->key_census;
     if (census->suspect_count == SUSPECTS_MAX) return;
     census->suspects[census->suspect_count++] =
-        (struct census_place){item->hash, item->db, (uint8_t)partition};
+        (struct census_place){item->hash, item->db, (uint16_t)partition};
     if (shard->census_at_us == INT64_MAX) shard->census_at_us = shard->now_monotonic_us;
 }
 
@@ -148,7 +149,8 @@ void census_suspect(struct shard *shard, const struct tally_item *items, size_t 
 {
     for (const struct tally_item *item = items; shard->key_census && item < items + count; item++)
         if (item->name_len <= TALLY_NAME_MAX) /* else its partition is not known */
-            suspect(shard, item, PARTITION_OF_SLOT(key_slot(item->name, item->name_len)));
+            suspect(shard, item,
+                    command_find_partition(&shard->ctx, (struct slice){item->name, item->name_len})->index);
 }
 
 const struct census_key *census_biggest(const struct shard *shard, size_t *count)
@@ -211,7 +213,7 @@ static uint64_t keys_of_share(const struct shard *shard)
     uint64_t keys = 0;
     for (unsigned p = shard->key_census->first; p < shard->key_census->end; p++)
         for (unsigned db = 0; db < shard->config.databases; db++)
-            keys += partition_seems_to_have(shard->node->partitions[p], (uint8_t)db);
+            keys += partition_seems_to_have(keyspace_at(shard->node->partitions, p), (uint8_t)db);
     return keys;
 }
 
@@ -248,7 +250,7 @@ static void end_pass(struct census *census)
 static bool walk(struct shard *shard)
 {
     struct census *census = shard->key_census;
-    struct partition *partition = shard->node->partitions[census->partition];
+    struct partition *partition = keyspace_at(shard->node->partitions, census->partition);
     unsigned databases = (unsigned)shard->config.databases;
     while (!census->cursor && census->db < databases &&
            !partition_seems_to_have(partition, (uint8_t)census->db))
@@ -313,8 +315,7 @@ void census_step(struct shard *shard)
 RACES static uint64_t changes_of(const struct node *node)
 {
     uint64_t changes = 1;
-    for (int p = 0; p < PARTITION_COUNT; p++)
-        changes += *(const volatile uint64_t *)&node->partitions[p]->sequence;
+    KEYSPACE_EACH(partition, node->partitions) changes += *(const volatile uint64_t *)&partition->sequence;
     return changes;
 }
 
@@ -352,6 +353,7 @@ void census_cron(struct shard *shard)
     int64_t now_us = shard->now_monotonic_us;
     unsigned first, end;
     shard_share(shard, &first, &end);
+    end = keyspace_end(shard->node->partitions, end);
     if (shard->modes & SHARD_LOADING || first != census->first || end != census->end)
         begin_anew(census, first, end);
     if (shard->modes & SHARD_LOADING || first == end) return;

@@ -44,7 +44,7 @@ struct census_key {
     int64_t since_us;         /* monotonic: it has been seen at least half as big since then */
     uint64_t pending;         /* a stream's entries that were delivered and not acknowledged */
     int64_t pending_since_us; /* monotonic: at least CENSUS_MANY_PENDING since then; 0: there are fewer */
-    uint8_t partition;
+    uint16_t partition;       /* its index */
 };
 
 struct census_state {

@@ -53,32 +53,30 @@ static void count_sessions(struct shard *shard, struct report_numbers *out, stru
 
 /* ---- partitions ---- */
 
-/* The next one from `p` on that this shard counts; PARTITION_COUNT: none. */
-static unsigned next_counted(const struct shard *shard, const struct question *question, unsigned p)
+/* Is it this shard that counts the partition? */
+static bool is_counted(const struct shard *shard, const struct question *question,
+                       const struct partition *partition)
 {
+    if (bitmap_has(&question->held, partition->id)) return shard->index == question->asker;
     unsigned first, end;
     shard_share(shard, &first, &end);
-    for (; p < PARTITION_COUNT; p++) {
-        bool is_asked = bitmap_has(&question->held, p);
-        if (is_asked ? shard->index == question->asker : p >= first && p < end) break;
-    }
-    return p;
+    return partition->id >= first && partition->id < end;
 }
 
 /* May it be looked into? Then leave() follows. */
-static bool enter(struct shard *shard, const struct question *question, unsigned p)
+static bool enter(struct shard *shard, const struct question *question, struct partition *partition)
 {
-    struct partition *partition = shard->node->partitions[p];
-    return bitmap_has(&question->held, p) || take_try(shard, partition) || take_insist(shard, partition);
+    if (bitmap_has(&question->held, partition->id)) return keyspace_open(shard->node->partitions, partition);
+    return take_try(shard, partition) || take_insist(shard, partition);
 }
 
-static void leave(struct shard *shard, const struct question *question, unsigned p)
+static void leave(struct shard *shard, const struct question *question, struct partition *partition)
 {
-    if (!bitmap_has(&question->held, p)) take_leave(shard, shard->node->partitions[p]);
+    if (!bitmap_has(&question->held, partition->id)) take_leave(shard, partition);
 }
 
-static void count_tables(const struct partition *partition, uint16_t database_count,
-                         struct report_numbers *out, struct report_database *databases)
+void report_count_partition(const struct partition *partition, uint16_t database_count,
+                            struct report_numbers *out, struct report_database *databases)
 {
     struct partition_tally tally = {0};
     for (int db = 0; db < database_count; db++) {
@@ -100,13 +98,6 @@ static void count_tables(const struct partition *partition, uint16_t database_co
     out->pending_objects += tally.pending_objects;
 }
 
-void report_count_partition(const struct partition *partition, uint16_t database_count,
-                            struct report_numbers *out, struct report_database *databases)
-{
-    count_tables(partition, database_count, out, databases);
-    if (partition->home) count_tables(partition->home, database_count, out, databases);
-}
-
 uint64_t report_average_ttl_ms(const struct report_database *database, int64_t now_ms)
 {
     if (!database->expires) return 0;
@@ -119,16 +110,13 @@ uint64_t report_average_ttl_ms(const struct report_database *database, int64_t n
 static void count_partitions(struct shard *shard, const struct question *question, struct report_numbers *out,
                              struct report_database *databases)
 {
-    for (unsigned p = next_counted(shard, question, 0); p < PARTITION_COUNT;
-         p = next_counted(shard, question, p + 1)) {
-        const struct partition *partition = shard->node->partitions[p];
+    KEYSPACE_EACH(partition, shard->node->partitions) {
+        if (!is_counted(shard, question, partition)) continue;
         report_count_partition(partition, (uint16_t)shard->config.databases, out, databases);
-        if (!enter(shard, question, p)) continue;
-        for (; partition; partition = partition->home) {
-            out->watched_keys += follow_watched(partition->follows);
-            follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
-        }
-        leave(shard, question, p);
+        if (!enter(shard, question, partition)) continue;
+        out->watched_keys += follow_watched(partition->follows);
+        follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
+        leave(shard, question, partition);
     }
 }
 
@@ -244,17 +232,15 @@ static bool write_sizes(struct shard *shard, const struct question *question, ui
         out->failed = true;
         return false;
     }
-    for (unsigned p = next_counted(shard, question, 0); p < PARTITION_COUNT;
-         p = next_counted(shard, question, p + 1)) {
-        if (!enter(shard, question, p)) continue;
+    KEYSPACE_EACH(partition, shard->node->partitions) {
+        if (!is_counted(shard, question, partition)) continue;
+        if (!enter(shard, question, partition)) continue;
         for (size_t db = 0; db < databases; db++) {
             uint64_t cursor = 0;
-            do
-                cursor =
-                    partition_scan(shard->node->partitions[p], (uint8_t)db, cursor, take_size, &sizes[db]);
+            do cursor = partition_scan(partition, (uint8_t)db, cursor, take_size, &sizes[db]);
             while (cursor);
         }
-        leave(shard, question, p);
+        leave(shard, question, partition);
     }
     reply_raw(out, sizes, databases * sizeof *sizes);
     free(sizes);

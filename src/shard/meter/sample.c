@@ -284,9 +284,10 @@ bool sample_sum_total(struct sample_sum *sum, struct sample_total *total)
         add_sample(report, sample);
     }
     add_times(sum);
-    for (uint16_t p = 0; p < PARTITION_COUNT; p++)
-        report_count_partition(sum->node->partitions[p], report->database_count,
-                               &report->shards[node_keeper(p, report->shard_count)], report->databases);
+    KEYSPACE_EACH(partition, sum->node->partitions)
+        report_count_partition(partition, report->database_count,
+                               &report->shards[node_keeper(partition->id, report->shard_count)],
+                               report->databases);
     report->total = sum->ended;
     for (uint16_t i = 0; i < report->shard_count; i++) report_add_numbers(&report->total, &report->shards[i]);
     return true;

@@ -126,7 +126,7 @@ static void start(struct command_context *ctx, struct migration *migration)
 {
     struct options options;
     if (!parse_options(ctx, &options)) return;
-    if (!dispatch_is_served(ctx)) {
+    if (!dispatch_is_served(ctx->shard, ctx->command, ctx->argv, ctx->argc)) {
         reply_error(ctx->reply, "TRYAGAIN The key has just moved to another node. Nothing was written");
         return;
     }

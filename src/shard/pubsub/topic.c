@@ -28,7 +28,7 @@ static unsigned place_of(enum topic_kind kind, struct slice name)
     size_t len = sizeof events - 1;
     bool is_event = kind == TOPIC_CHANNEL && name.len >= len && memcmp(name.ptr, events, len) == 0;
     if (kind == TOPIC_PATTERN || is_event) return TOPIC_EVERYWHERE;
-    return PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
+    return partition_of_key(name);
 }
 
 static struct chain *chain_of(struct node *node, enum topic_kind kind, unsigned place)

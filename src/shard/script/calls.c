@@ -11,15 +11,10 @@
 static bool is_served(const struct shard *shard, const struct command *command, const struct slice *argv,
                       int argc)
 {
-    const struct command_context ctx = {.command = command,
-                                        .argv = argv,
-                                        .argc = argc,
-                                        .served = shard->ctx.served,
-                                        .home_keys = shard->ctx.home_keys};
     const bool spans = (command->route == COMMAND_ROUTE_ALL || command->route == COMMAND_ROUTE_SCAN) &&
                        command->categories & COMMAND_CATEGORY_KEYSPACE;
-    if (spans) return shard->config.cluster_enabled || bitmap_covers(*ctx.served, bitmap_all());
-    return dispatch_is_served(&ctx);
+    if (spans) return shard->config.cluster_enabled || bitmap_covers(*shard->ctx.served, bitmap_all());
+    return dispatch_is_served(shard, command, argv, argc);
 }
 
 /* Redis Cluster's rule for scripts that have flags, but not allow-cross-slot-keys. */
@@ -117,7 +112,7 @@ static void find_key(const struct eval *eval, struct command_context *ctx)
         ctx->partition = ctx->partitions[request->partition];
     } else {
         ctx->key = command_key(ctx, name);
-        ctx->partition = command_partition(ctx, &ctx->key);
+        ctx->partition = command_find_partition(ctx, name);
     }
 }
 
@@ -130,6 +125,7 @@ static void find_keys(struct shard *shard, struct command_context *ctx)
         find_key(eval, ctx);
         bitmap_add(&eval->touched, ctx->partition->id);
         ctx->partitions[ctx->partition->id]->env = &shard->env; /* it may have them all, marking none */
+        keyspace_open(ctx->partitions, ctx->partition);
         return;
     }
     ctx->visible = ctx->served;

@@ -133,10 +133,8 @@ bool broadcast_subscribe(struct shard *shard, struct session *session, const str
     io_mutex_unlock(&node->tracking->prefix_lock);
     free(is_new);
     /* After the count of prefixes has risen: see untrack_if_unused(). */
-    for (int p = 0; p < PARTITION_COUNT; p++)
-        if (!atomic_load(&node->partitions[p]->is_tracked))
-            atomic_store(&node->partitions[p]->is_tracked, true);
-    if (node->home) atomic_store(&node->home->partition.is_tracked, true);
+    KEYSPACE_EACH(partition, node->partitions)
+        if (!atomic_load(&partition->is_tracked)) atomic_store(&partition->is_tracked, true);
     return works;
 }
 

@@ -80,9 +80,9 @@ static void key_changed(struct partition *partition, const struct key *key, bool
 static void note_read(struct shard *shard, const struct session *session, struct slice name)
 {
     const uint64_t reader = session->tracking.reader;
-    struct partition *partition = command_partition(&shard->ctx, &(struct key){.name = name});
+    struct partition *partition = command_find_partition(&shard->ctx, name);
     const unsigned p = partition->id;
-    const bool is_served = partition->is_home || !shard->ctx.served || bitmap_has(shard->ctx.served, p);
+    const bool is_served = partition_is_served(partition, shard->ctx.served);
     if (!atomic_load_explicit(&partition->is_tracked, memory_order_relaxed))
         atomic_store(&partition->is_tracked, true);
     if (!is_served || !tracking_table_add(shard, p, name, reader)) tracking_invalidate(shard, reader, &name);

@@ -62,7 +62,7 @@ static void begin(struct world *w)
 static void end(struct world *w)
 {
     for (int i = 0; i < CLIENTS; i++) {
-        session_unwatch(w->clients[i], w->node->partitions);
+        session_unwatch(w->clients[i]);
         session_destroy(w->clients[i]);
     }
     for (int p = 0; p < PARTITION_COUNT; p++) assert_null(w->node->partitions[p]->follows);
@@ -121,7 +121,7 @@ static void test_removed_after_pause(void **state)
         struct world w;
         watch_around_death(&w);
         w.node->env.expired_stay = false;
-        if (i == 3) session_unwatch(w.clients[2], w.node->partitions); /* the other key goes, too */
+        if (i == 3) session_unwatch(w.clients[2]); /* the other key goes, too */
         if (hands[i][0])
             run(&w, hands[i]);
         else

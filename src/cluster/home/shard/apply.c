@@ -63,7 +63,7 @@ static void open_term(struct home_shard *own, struct home_mark mark)
     CHECK(mark.index == store->mark.index + 1 || mark.index == 1);
     mark.index--;
     store->mark = mark;
-    store->writer_term = mark.term;
+    home_store_set_writer(store, mark.term);
     work->has_new_settings = true;
     home_settings_begin_term(own);
     home_begin_entry(own);
@@ -81,8 +81,7 @@ static void change_voters(struct home_shard *own, const struct home_mark *wanted
 
 static void close_term(struct home_shard *own)
 {
-    own->store->writer_term = 0;
-    own->store->may_evict = false;
+    home_store_set_writer(own->store, 0);
     tracking_invalidate_partition(own->shard, HOME_PARTITION); /* it may not hear of the next changes */
     DCHECK(!own->store->is_changed);                           /* the last entry has been sent */
     atomic_fetch_add(&own->shared->closings, 1);
@@ -158,7 +157,7 @@ static void announce_loaded(struct home_shard *own)
 void home_apply_some(struct home_shard *own)
 {
     struct shard *shard = own->shard;
-    struct partition *locked = shard_node(shard)->partitions[HOME_PARTITION];
+    struct partition *locked = &own->store->partition;
     const bool is_loaded = atomic_load_explicit(&own->shared->is_loaded, memory_order_relaxed);
     take_letters(own);
     own->due_us = INT64_MAX;
@@ -171,7 +170,6 @@ void home_apply_some(struct home_shard *own)
         own->due_us = shard_monotonic_us(shard) + RETRY_US;
         return;
     }
-    home_store_open(own->store, shard_env(shard));
     if (!is_loaded) announce_loaded(own);
     carry_out_some(own);
     const bool has_more = !own->store->is_changed && home_copy_some(own);
@@ -179,7 +177,6 @@ void home_apply_some(struct home_shard *own)
     struct bitmap256 held = {0};
     bitmap_add(&held, HOME_PARTITION);
     if (shard_env(shard)->has_effects) wait_unit_ends(shard, &held);
-    memory_account_home(shard);
     memory_note_arrival(shard);
     const struct home_mark applied = own->store->mark;
     take_leave(shard, locked);

@@ -18,11 +18,10 @@ bool home_open(struct node *node, const struct config *config)
 {
     struct home_shared *shared = &node->cluster->home;
     struct partition *locked = node->partitions[HOME_PARTITION];
-    node->home = home_store_create(locked->databases, node->memory, locked->limit_bytes);
-    shared->store = node->home;
+    shared->store = home_store_create(locked->databases, node->memory, locked->limit_bytes);
     shared->work = calloc(1, sizeof *shared->work);
-    if (node->home) locked->home = &node->home->partition;
-    return node->home && shared->work && home_settings_open(shared, config);
+    if (shared->store) locked->sibling = &shared->store->partition;
+    return shared->store && shared->work && home_settings_open(shared, config);
 }
 
 void home_close(struct node *node)
@@ -37,13 +36,19 @@ void home_close(struct node *node)
     free(work);
 }
 
+static void free_node(struct node *node)
+{
+    const struct partition *locked = node->partitions[HOME_PARTITION];
+    if (locked && locked->sibling) home_store_destroy(home_store_of(locked->sibling));
+}
+
 /* ---- entries ---- */
 
 void home_log_change(struct home_shard *own, enum dotted_op op, struct slice payload)
 {
     if (!atomic_load_explicit(&shard_node(own->shard)->units_are_void, memory_order_relaxed))
-        persist_home_write(own->shard, op, payload);
-    memory_account_home(own->shard);
+        persist_write_dotted(own->shard, HOME_PARTITION, op, payload);
+    memory_account(own->shard, &own->store->partition);
 }
 
 void home_break(struct home_shard *own)
@@ -51,8 +56,7 @@ void home_break(struct home_shard *own)
     struct home_work *work = own->shared->work;
     if (work->is_broken) return;
     work->is_broken = true;
-    own->store->writer_term = 0;
-    own->store->may_evict = false;
+    home_store_set_writer(own->store, 0);
     home_copy_cancel(work, UINT64_MAX);
     own->store->mark = (struct home_mark){0};
     home_log_change(own, DOTTED_HOME_RECORDS, (struct slice){0});
@@ -71,7 +75,7 @@ void home_take_record(struct shard *shard, const struct record *record)
     struct home_shard *own = home_state(shard);
     struct home_work *work = own->shared->work;
     if (UNLIKELY(work->copies != NULL)) home_copy_follow(work, record);
-    persist_home_follow(shard, record);
+    if (!MUTANT(home_snapshot_misses_changes)) persist_follow(shard, record);
     if (!own->store->writer_term) return;
     if (buffer_room(&work->records, record_size_max(record)))
         work->records.at += record_encode(record, (uint8_t *)work->records.at);
@@ -236,8 +240,10 @@ static void start(struct shard *shard)
     struct home_shard *own = home_state(shard);
     struct node *node = shard_node(shard);
     if (!node->cluster) return;
-    *own = (struct home_shard){
-        .shard = shard, .shared = &node->cluster->home, .store = node->home, .due_us = INT64_MAX};
+    *own = (struct home_shard){.shard = shard,
+                               .shared = &node->cluster->home,
+                               .store = node->cluster->home.store,
+                               .due_us = INT64_MAX};
     shard_env(shard)->notify_home = home_events_record;
     configure(shard);
     take_keys(own);
@@ -308,6 +314,7 @@ const struct service home_service = {
     .sink = &sink,
     .start = start,
     .stop = stop,
+    .free_node = free_node,
     .configure = configure,
     .delays_stop = home_delays_stop,
     .session_outlives_stop = session_outlives_stop,

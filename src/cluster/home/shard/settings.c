@@ -76,7 +76,7 @@ void home_settings_changed(struct home_shard *own)
     }
     home_keys_release(moves->keys);
     moves->keys = keys;
-    own->store->may_evict = own->store->writer_term && keys->has_all && !keys->has_moving;
+    own->store->partition.may_evict = own->store->writer_term && keys->has_all && !keys->has_moving;
     home_view_take_logged(own->shared, settings);
     compare_with_own(own);
     moves->has_news = own->wakes_shards = own->wakes_cluster = true;
