@@ -17,7 +17,7 @@ void collection_free(struct entry *entry)
     case ITEM_ZSET: zset_free(&entry->value); break;
     case ITEM_HASH: hash_free(&entry->value); break;
     case ITEM_STREAM: stream_free(&entry->value); break;
-    default: CHECK(!"a collection");
+    case ITEM_STRING: ITEM_UNEXPECTED_TYPE();
     }
 }
 
@@ -29,8 +29,9 @@ uint64_t collection_count(const struct entry *entry)
     case ITEM_ZSET: return zset_count(&entry->value);
     case ITEM_HASH: return hash_count(&entry->value);
     case ITEM_STREAM: return stream_count(&entry->value);
-    default: CHECK(!"a collection"); return 0;
+    case ITEM_STRING: break;
     }
+    ITEM_UNEXPECTED_TYPE();
 }
 
 size_t collection_memory(const struct entry *entry)
@@ -41,8 +42,9 @@ size_t collection_memory(const struct entry *entry)
     case ITEM_ZSET: return zset_memory(&entry->value);
     case ITEM_HASH: return hash_memory(&entry->value);
     case ITEM_STREAM: return stream_memory(&entry->value);
-    default: CHECK(!"a collection"); return 0;
+    case ITEM_STRING: break;
     }
+    ITEM_UNEXPECTED_TYPE();
 }
 
 const char *collection_encoding(const struct entry *entry)
@@ -53,8 +55,9 @@ const char *collection_encoding(const struct entry *entry)
     case ITEM_ZSET: return zset_is_skiplist(&entry->value) ? "skiplist" : "listpack";
     case ITEM_HASH: return hash_encoding(&entry->value);
     case ITEM_STREAM: return "stream";
-    default: CHECK(!"a collection"); return NULL;
+    case ITEM_STRING: break;
     }
+    ITEM_UNEXPECTED_TYPE();
 }
 
 int64_t collection_earliest_ms(const struct entry *entry)

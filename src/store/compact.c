@@ -26,8 +26,9 @@ static bool compact_collection(struct entry *entry, uint64_t *cursor, uint32_t *
     case ITEM_ZSET: return zset_compact_some(&entry->value, cursor, work);
     case ITEM_HASH: return hash_compact_some(&entry->value, cursor, work);
     case ITEM_STREAM: return stream_compact_some(&entry->value, cursor, work);
-    default: CHECK(!"a collection"); return true;
+    case ITEM_STRING: break;
     }
+    ITEM_UNEXPECTED_TYPE();
 }
 
 static void compact_large(struct entry *entry)

@@ -34,7 +34,12 @@
 #include "types/limits.h"
 #include "types/meta.h"
 
-enum item_type { ITEM_STRING, ITEM_LIST, ITEM_SET, ITEM_ZSET, ITEM_HASH, ITEM_STREAM, ITEM_TYPE_COUNT };
+/* A switch over these has no `default`, so that the compiler lists the places that a new type needs. */
+#define ITEM_TYPES ITEM_STRING, ITEM_LIST, ITEM_SET, ITEM_ZSET, ITEM_HASH, ITEM_STREAM
+enum item_type { ITEM_TYPES };
+#define ITEM_TYPE_COUNT        ((int)sizeof((char[]){ITEM_TYPES}))
+#define ITEM_UNEXPECTED_TYPE() check_failed("a type that may occur here", __FILE__, __LINE__)
+
 enum item_representation { ITEM_INT, ITEM_INLINE, ITEM_RAW, ITEM_LARGE, ITEM_COLLECTION };
 
 #define ITEM_NO_DEADLINE INT64_MIN            /* as in change records */

@@ -137,13 +137,13 @@ static bool free_some(struct partition *partition, struct pending *pending, uint
 {
     struct value value = {
         .slab = &partition->slab, .bytes = pending->area, .len = pending->area_len, .resize = resize_never};
-    switch (pending->kind) {
+    switch ((enum item_type)pending->kind) {
     case ITEM_LIST: return list_free_some(&value, &pending->cursor, work);
     case ITEM_SET: return set_free_some(&value, &pending->cursor, work);
     case ITEM_ZSET: return zset_free_some(&value, &pending->cursor, work);
     case ITEM_HASH: return hash_free_some(&value, &pending->cursor, work);
     case ITEM_STREAM: return stream_free_some(&value, &pending->cursor, work);
-    default: break;
+    case ITEM_STRING: break;
     }
     CHECK(pending->kind == PENDING_KEYSPACE);
     struct table table;

@@ -44,7 +44,7 @@ static void verify_collection(const struct entry *entry)
     case ITEM_ZSET: zset_verify(&entry->value); break;
     case ITEM_HASH: hash_verify(&entry->value); break;
     case ITEM_STREAM: stream_verify(&entry->value); break;
-    default: CHECK(!"a collection");
+    case ITEM_STRING: ITEM_UNEXPECTED_TYPE();
     }
 }
 

@@ -102,8 +102,9 @@ static void take_stream(uint8_t digest[SHA1_BYTES], const struct value *stream)
 }
 
 /* Redis's numbers of the types. */
-static const uint8_t type_number[ITEM_TYPE_COUNT] = {
+static const uint8_t type_number[] = {
     [ITEM_STRING] = 0, [ITEM_LIST] = 1, [ITEM_SET] = 2, [ITEM_ZSET] = 3, [ITEM_HASH] = 4, [ITEM_STREAM] = 6};
+_Static_assert(ARRAY_LEN(type_number) == ITEM_TYPE_COUNT, "every type has a number");
 
 void digest_value(uint8_t digest[SHA1_BYTES], const struct entry *entry)
 {
@@ -117,7 +118,6 @@ void digest_value(uint8_t digest[SHA1_BYTES], const struct entry *entry)
     case ITEM_ZSET: take_zset(digest, &entry->value); break;
     case ITEM_HASH: take_hash(digest, &entry->value); break;
     case ITEM_STREAM: take_stream(digest, &entry->value); break;
-    default: CHECK(!"a type that can be stored");
     }
     if (item_deadline(entry->item) != ITEM_NO_DEADLINE) blend(digest, "!!expire!!", 10);
 }

@@ -56,10 +56,11 @@ void cmd_touch(struct command_context *ctx)
 
 const char *command_type_name(enum item_type type)
 {
-    static const char *const names[ITEM_TYPE_COUNT] = {
+    static const char *const names[] = {
         [ITEM_STRING] = "string", [ITEM_LIST] = "list", [ITEM_SET] = "set",
         [ITEM_ZSET] = "zset",     [ITEM_HASH] = "hash", [ITEM_STREAM] = "stream",
     };
+    _Static_assert(ARRAY_LEN(names) == ITEM_TYPE_COUNT, "every type has a name");
     return names[type];
 }
 

@@ -54,11 +54,8 @@ static void show_key(void *context, struct entry *entry)
 
 static int type_by_name(struct slice name)
 {
-    static const char *const names[] = {"string", "list", "set", "zset", "hash", "stream"};
-    static const enum item_type types[] = {ITEM_STRING, ITEM_LIST, ITEM_SET,
-                                           ITEM_ZSET,   ITEM_HASH, ITEM_STREAM};
-    for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        if (slice_is_word(name, names[i])) return types[i];
+    for (int type = 0; type < ITEM_TYPE_COUNT; type++)
+        if (slice_is_word(name, command_type_name(type))) return type;
     return ITEM_TYPE_COUNT;
 }
 

@@ -309,12 +309,15 @@ static void capture(struct open_key *k, const struct record *record)
         capture_defer(k);
     } else if (op == RECORD_KEY_EXPIRE) {
         capture_expiry(k, record_arg_int(record, 0));
-    } else if (key_shows(k, ITEM_LIST)) {
-        capture_list(k, record);
-    } else if (key_shows(k, ITEM_STREAM)) {
-        capture_stream(k, record);
     } else {
-        capture_value(k, record);
+        switch (k->entry->item ? item_type(k->entry->item) : ITEM_STRING) {
+        case ITEM_LIST: capture_list(k, record); break;
+        case ITEM_STREAM: capture_stream(k, record); break;
+        case ITEM_STRING:
+        case ITEM_SET:
+        case ITEM_ZSET:
+        case ITEM_HASH: capture_value(k, record); break;
+        }
     }
 }
 

@@ -63,9 +63,15 @@ static bool is_valid_entry(enum item_type type, struct slice name, const struct 
         return counts && (type != ITEM_ZSET || entry->value.len == 0 || check_is_score(entry->value));
     default: break;
     }
-    if (type == ITEM_LIST) return dot_time(entry->dot) > dot_time(position_dot(name));
-    if (type == ITEM_STREAM) return is_stream_value(name, entry->value);
-    return type == ITEM_ZSET ? check_is_score(entry->value) : type != ITEM_SET || entry->value.len == 0;
+    switch (type) {
+    case ITEM_LIST: return dot_time(entry->dot) > dot_time(position_dot(name));
+    case ITEM_STREAM: return is_stream_value(name, entry->value);
+    case ITEM_ZSET: return check_is_score(entry->value);
+    case ITEM_SET: return entry->value.len == 0;
+    case ITEM_STRING:
+    case ITEM_HASH: return true;
+    }
+    return false;
 }
 
 static void check_name(struct reader *reader, enum item_type type, struct slice name)

@@ -105,7 +105,7 @@ static const char *stream_event(const struct change *change, const struct cell_e
 static struct event cell_event(const struct change *change, const struct cell_entry *own)
 {
     const char *name;
-    switch (change->type) {
+    switch ((enum item_type)change->type) {
     case ITEM_STRING:
         if (!own) return (struct event){0};
         return own->kind == CELL_TOMBSTONE ? generic("del")
@@ -114,8 +114,11 @@ static struct event cell_event(const struct change *change, const struct cell_en
     case ITEM_SET: return (struct event){CONFIG_EVENT_SET, own ? "sadd" : "srem"};
     case ITEM_ZSET: return (struct event){CONFIG_EVENT_ZSET, zset_event(own)};
     case ITEM_LIST: return (struct event){CONFIG_EVENT_LIST, list_event(change, own)};
-    default: name = stream_event(change, own); return (struct event){name ? CONFIG_EVENT_STREAM : 0, name};
+    case ITEM_STREAM:
+        name = stream_event(change, own);
+        return (struct event){name ? CONFIG_EVENT_STREAM : 0, name};
     }
+    ITEM_UNEXPECTED_TYPE();
 }
 
 /* A value that is stored whole comes as two such changes in a row, and then its elements. */

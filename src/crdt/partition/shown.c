@@ -126,11 +126,14 @@ bool shown_find_in(const struct value *value, enum item_type type, struct slice 
         if (!zset_find(value, name, &stored, &shown->score)) return false;
         fill_member(shown, stored);
         return true;
-    default:
+    case ITEM_STREAM:
         if (name.ptr[0] != STREAM_TAG_ENTRY || !stream_find(value, entry_id(name), &entry)) return false;
         fill(shown, entry.fields, entry.fields, EXPIRY_NONE);
         return true;
+    case ITEM_STRING:
+    case ITEM_LIST: break;
     }
+    ITEM_UNEXPECTED_TYPE();
 }
 
 bool shown_find(struct open_key *k, enum item_type type, struct slice name, struct shown *shown)
@@ -164,39 +167,44 @@ void shown_read(struct cell *cell, enum item_type type, const struct shown *show
     }
 }
 
-static void each_member(const struct value *value, enum item_type type, shown_visit *visit, void *context)
+static void each_in_set(const struct value *value, shown_visit *visit, void *context)
 {
+    struct set_iter iter;
     struct shown shown;
     struct slice member;
-    if (type == ITEM_SET) {
-        struct set_iter iter;
-        for (set_iter_begin(&iter, value); set_iter_next(&iter, &member);) {
-            fill(&shown, SLICE(""), member, EXPIRY_NONE);
-            visit(context, member, &shown);
-        }
-        return;
+    for (set_iter_begin(&iter, value); set_iter_next(&iter, &member);) {
+        fill(&shown, SLICE(""), member, EXPIRY_NONE);
+        visit(context, member, &shown);
     }
+}
+
+static void each_in_zset(const struct value *value, shown_visit *visit, void *context)
+{
     struct zset_iter iter;
+    struct shown shown;
+    struct slice member;
     for (zset_iter_seek(value, 0, &iter); zset_iter_next(&iter, &member, &shown.score);) {
         fill_member(&shown, member);
         visit(context, member, &shown);
     }
 }
 
-static void each_in_order(const struct value *value, enum item_type type, shown_visit *visit, void *context)
+static void each_in_list(const struct value *value, shown_visit *visit, void *context)
 {
+    struct list_iter iter;
     struct shown shown;
-    if (type == ITEM_LIST) {
-        struct list_iter iter;
-        struct position position;
-        struct slice stored;
-        for (list_iter_seek(value, 0, &iter); list_iter_next(&iter, &stored);) {
-            fill(&shown, stored, stored, EXPIRY_NONE);
-            visit(context, shown_list_position(stored, &position), &shown);
-        }
-        return;
+    struct position position;
+    struct slice stored;
+    for (list_iter_seek(value, 0, &iter); list_iter_next(&iter, &stored);) {
+        fill(&shown, stored, stored, EXPIRY_NONE);
+        visit(context, shown_list_position(stored, &position), &shown);
     }
+}
+
+static void each_in_stream(const struct value *value, shown_visit *visit, void *context)
+{
     struct stream_iter iter;
+    struct shown shown;
     struct stream_entry entry;
     uint8_t name[STREAM_ENTRY_NAME] = {STREAM_TAG_ENTRY};
     for (stream_iter_seek(value, (struct stream_id){0}, false, &iter); stream_iter_next(&iter, &entry);) {
@@ -206,18 +214,26 @@ static void each_in_order(const struct value *value, enum item_type type, shown_
     }
 }
 
-void shown_each(struct open_key *k, shown_visit *visit, void *context)
+static void each_in_hash(const struct value *value, shown_visit *visit, void *context)
 {
-    enum item_type type = item_type(k->entry->item);
-    if (type == ITEM_SET || type == ITEM_ZSET) each_member(&k->entry->value, type, visit, context);
-    if (type == ITEM_LIST || type == ITEM_STREAM) each_in_order(&k->entry->value, type, visit, context);
-    if (type != ITEM_HASH) return;
     struct hash_iter iter;
-    struct hash_field field;
     struct shown shown;
-    for (hash_iter_begin(&iter, &k->entry->value); hash_iter_next(&iter, &field);) {
+    struct hash_field field;
+    for (hash_iter_begin(&iter, value); hash_iter_next(&iter, &field);) {
         fill(&shown, field.value, field.value, field.deadline_ms);
         visit(context, field.field, &shown);
+    }
+}
+
+void shown_each(struct open_key *k, shown_visit *visit, void *context)
+{
+    switch (item_type(k->entry->item)) {
+    case ITEM_SET: each_in_set(&k->entry->value, visit, context); break;
+    case ITEM_ZSET: each_in_zset(&k->entry->value, visit, context); break;
+    case ITEM_LIST: each_in_list(&k->entry->value, visit, context); break;
+    case ITEM_STREAM: each_in_stream(&k->entry->value, visit, context); break;
+    case ITEM_HASH: each_in_hash(&k->entry->value, visit, context); break;
+    case ITEM_STRING: break;
     }
 }
 
@@ -247,23 +263,24 @@ static bool choose_score(void *context, bool existed, double old, double *score)
     return true;
 }
 
-static int set_member(struct entry *entry, enum item_type type, struct slice member, struct slice value)
-{
-    struct zset_outcome outcome;
-    bool is_new;
-    if (type == ITEM_SET)
-        return mutate_set_prepare(entry, member, 1) == VALUE_OK ? mutate_set_add(entry, member, &is_new)
-                                                                : VALUE_NO_MEMORY;
-    if (mutate_zset_prepare(entry, 1, member.len) != VALUE_OK) return VALUE_NO_MEMORY;
-    return mutate_zset_change(entry, member, choose_score, (void *)value.ptr, NULL, &outcome);
-}
-
 int shown_set_in(struct entry *entry, enum item_type type, struct slice name, struct slice value,
                  int64_t expires_at_ms)
 {
-    if (type == ITEM_HASH) return set_field(entry, name, value, expires_at_ms);
-    if (type == ITEM_STREAM) return mutate_stream_insert(entry, entry_id(name), value, false);
-    return set_member(entry, type, name, value);
+    struct zset_outcome outcome;
+    bool is_new;
+    switch (type) {
+    case ITEM_HASH: return set_field(entry, name, value, expires_at_ms);
+    case ITEM_STREAM: return mutate_stream_insert(entry, entry_id(name), value, false);
+    case ITEM_SET:
+        if (mutate_set_prepare(entry, name, 1) != VALUE_OK) return VALUE_NO_MEMORY;
+        return mutate_set_add(entry, name, &is_new);
+    case ITEM_ZSET:
+        if (mutate_zset_prepare(entry, 1, name.len) != VALUE_OK) return VALUE_NO_MEMORY;
+        return mutate_zset_change(entry, name, choose_score, (void *)value.ptr, NULL, &outcome);
+    case ITEM_STRING:
+    case ITEM_LIST: break;
+    }
+    ITEM_UNEXPECTED_TYPE();
 }
 
 static int set_element(struct open_key *k, enum item_type type, struct slice name, struct slice value,
@@ -306,7 +323,7 @@ void shown_remove(struct open_key *k, enum item_type type, struct slice name)
     case ITEM_SET: mutate_set_remove(entry, name); break;
     case ITEM_ZSET: mutate_zset_remove(entry, name); break;
     case ITEM_STREAM: mutate_stream_remove(entry, entry_id(name), false); break;
-    default:
+    case ITEM_LIST:
         if (find_in_list(k, name, &shown)) mutate_list_remove(entry, shown.index, 1);
     }
 }
@@ -324,16 +341,15 @@ static int set_meta(struct open_key *k, enum item_type type, struct slice name, 
 {
     const struct store_env *env = k->crdt->partition->env;
     struct value *value = &k->entry->value;
-    if (type == ITEM_HASH) {
-        struct hash_config config = mutate_hash_config(env);
-        return hash_set_meta(value, &config, name, meta);
+    switch (type) {
+    case ITEM_HASH: return hash_set_meta(value, (struct hash_config[]){mutate_hash_config(env)}, name, meta);
+    case ITEM_SET: return set_set_meta(value, (struct set_config[]){mutate_set_config(env)}, name, meta);
+    case ITEM_ZSET: return zset_set_meta(value, (struct zset_limits[]){mutate_zset_limits(env)}, name, meta);
+    case ITEM_STRING:
+    case ITEM_LIST:
+    case ITEM_STREAM: break;
     }
-    if (type == ITEM_SET) {
-        struct set_config config = mutate_set_config(env);
-        return set_set_meta(value, &config, name, meta);
-    }
-    struct zset_limits limits = mutate_zset_limits(env);
-    return zset_set_meta(value, &limits, name, meta);
+    ITEM_UNEXPECTED_TYPE();
 }
 
 bool shown_annotate(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell)

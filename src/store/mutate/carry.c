@@ -30,6 +30,7 @@ static const struct copied_type {
              [ITEM_ZSET] = {zset_copy_some, zset_free, 1},
              [ITEM_HASH] = {hash_copy_some, hash_free, 1},
              [ITEM_STREAM] = {stream_copy_some, stream_free, STREAM_EMPTY_AREA}};
+_Static_assert(ARRAY_LEN(types) == ITEM_TYPE_COUNT, "every collection can be copied");
 
 static void begin(struct carry *carry, const struct entry *from, struct partition *to)
 {

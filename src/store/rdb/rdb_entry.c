@@ -123,7 +123,6 @@ void rdb_object_write(struct rdb_writer *w, const struct slice *name, const stru
     case ITEM_STREAM:
         needs = rdb_stream_write(w, name, &entry->value, mutate_idmp_defaults(entry->partition->env));
         break;
-    default: CHECK(!"a type");
     }
     if (*version < needs) *version = needs;
 }

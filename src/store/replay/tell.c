@@ -47,19 +47,6 @@ static void say_field(void *context, const struct hash_field *field)
     say(context, RECORD_HASH_SET, args, 3);
 }
 
-static bool tell_hashed(struct telling *telling, struct tell_place *place)
-{
-    const struct value *value = &telling->entry->value;
-    do {
-        switch (item_type(telling->entry->item)) {
-        case ITEM_SET: place->at = set_scan(value, place->at, say_member, telling); break;
-        case ITEM_ZSET: place->at = zset_scan(value, place->at, say_scored, telling); break;
-        default: place->at = hash_scan(value, place->at, say_field, telling);
-        }
-    } while (place->at != 0 && telling->bytes < telling->enough);
-    return place->at != 0;
-}
-
 static bool tell_list(struct telling *telling, struct tell_place *place)
 {
     struct list_iter iter;
@@ -86,6 +73,23 @@ static bool tell_entries(struct telling *telling, struct tell_place *place)
         if (!stream_id_next(&place->id)) return false;
     }
     return true;
+}
+
+/* True: there is more. */
+static bool tell_collection(struct telling *telling, struct tell_place *place)
+{
+    const struct value *value = &telling->entry->value;
+    do {
+        switch (item_type(telling->entry->item)) {
+        case ITEM_LIST: return tell_list(telling, place);
+        case ITEM_STREAM: return tell_entries(telling, place);
+        case ITEM_SET: place->at = set_scan(value, place->at, say_member, telling); break;
+        case ITEM_ZSET: place->at = zset_scan(value, place->at, say_scored, telling); break;
+        case ITEM_HASH: place->at = hash_scan(value, place->at, say_field, telling); break;
+        case ITEM_STRING: ITEM_UNEXPECTED_TYPE();
+        }
+    } while (place->at != 0 && telling->bytes < telling->enough);
+    return place->at != 0;
 }
 
 /* ---- what a stream has beside its entries ---- */
@@ -173,12 +177,8 @@ bool tell_some(struct entry *entry, struct tell_place *place, uint64_t bytes, te
                void *context)
 {
     struct telling telling = {entry, tell, context, 0, bytes};
-    enum item_type type = item_type(entry->item);
-    bool more = type == ITEM_LIST     ? tell_list(&telling, place)
-                : type == ITEM_STREAM ? tell_entries(&telling, place)
-                                      : tell_hashed(&telling, place);
-    if (more) return true;
-    if (type == ITEM_STREAM) tell_beside_entries(&telling);
+    if (tell_collection(&telling, place)) return true;
+    if (item_type(entry->item) == ITEM_STREAM) tell_beside_entries(&telling);
     int64_t deadline_ms = item_deadline(entry->item);
     struct slice args[1] = {record_int(&deadline_ms)};
     if (deadline_ms != ITEM_NO_DEADLINE) say(&telling, RECORD_KEY_EXPIRE, args, 1);
