@@ -49,7 +49,7 @@ ROWS = (
 RANK = {directory: rank for rank, row in enumerate(ROWS) for directory in row.split()}
 # Headers that only their own top-level directory includes. The simulator and the tests use shard/inspect.h.
 PRIVATE = ('shard/internal.h', 'shard/hooks.h', 'shard/take_inline.h', 'shard/meter/trace.h', 'shard/pubsub/pubsub.h',
-           'shard/script/run.h', 'shard/tracking/internal.h')
+           'shard/detours.h', 'shard/script/run.h', 'shard/tracking/internal.h')
 C_FILES_MAX = 30  # in one directory
 
 

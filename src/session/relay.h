@@ -8,6 +8,9 @@
 #include "session/session.h"
 
 struct relay_calls {
+    /* For a command whose only key is in a partition that this node serves. True: it needs no routing, and
+     * counts as run here. */
+    bool (*runs_here)(struct session_relay *relay, const struct command *command, unsigned partition);
     /* SESSION_PROXY: `out` may be sent, and may be empty. */
     void (*deliver)(struct session *session);
     /* SESSION_PARKED: the command is parsed again. True: it has its reply. False: the session is blocked. */

@@ -6,8 +6,11 @@
  * suspends.
  *
  * Order: a session's commands run on its own shard, one after the other, wherever their keys are (take.h).
+ *
+ * Functions with the parameter `is_fast` are compiled twice: see detours.h.
  */
 #include "command/key_window.h"
+#include "shard/detours.h"
 #include "shard/home_access.h"
 #include "shard/migrate/migrate.h"
 #include "shard/take_inline.h"
@@ -205,7 +208,7 @@ static __attribute__((noinline)) void call_tracked(struct shard *shard, const st
 
 static inline void call(struct shard *shard, const struct session *session, struct command_context *ctx)
 {
-    if (UNLIKELY(session->tracking_mode))
+    if (UNLIKELY(detour_is_tracking(shard, session)))
         call_tracked(shard, session, ctx);
     else
         call_handler(shard, session, ctx);
@@ -277,24 +280,41 @@ static __attribute__((noinline)) void silence(struct session *session, const str
     }
 }
 
+static inline void count_command(struct session *session, const struct command *command)
+{
+    session->commands++;
+    session->last_command = command;
+}
+
 /* It has replied, from `before` on, or waits for keys. */
 static inline void end_command(struct session *session, const struct command *command, size_t before,
                                bool waits)
 {
     if (UNLIKELY(session->flags & (SESSION_REPLY_OFF | SESSION_REPLY_SKIP | SESSION_REPLY_SKIP_NEXT)))
         silence(session, command, before, waits);
-    session->commands++;
-    session->last_command = command;
+    count_command(session, command);
+}
+
+__attribute__((always_inline)) static inline void call_here_as(struct shard *shard, struct session *session,
+                                                               bool is_fast)
+{
+    struct command_context *ctx = &shard->ctx;
+    size_t before = reply_len(ctx->reply);
+    shard->no_touch = DETOUR(has_flags) && dispatch_no_touch(session, ctx->command);
+    if (is_fast)
+        call_inline(shard, session, ctx);
+    else
+        dispatch_call(shard, session, ctx);
+    if (DETOUR(is_monitored)) monitor_command(shard, session, ctx);
+    if (DETOUR(has_flags))
+        end_command(session, ctx->command, before, ctx->waits);
+    else
+        count_command(session, ctx->command);
 }
 
 static void call_here(struct shard *shard, struct session *session)
 {
-    struct command_context *ctx = &shard->ctx;
-    size_t before = reply_len(ctx->reply);
-    shard->no_touch = dispatch_no_touch(session, ctx->command);
-    dispatch_call(shard, session, ctx);
-    if (UNLIKELY(shard->monitor_shards)) monitor_command(shard, session, ctx);
-    end_command(session, ctx->command, before, ctx->waits);
+    call_here_as(shard, session, false);
 }
 
 /* ---- refusals before a command runs ---- */
@@ -513,23 +533,24 @@ static __attribute__((noinline)) bool needs_targets(struct shard *shard, struct 
     return true;
 }
 
-static enum verdict run_on_partition(struct shard *shard, struct session *session,
-                                     const struct request *request, const struct slice *argv,
-                                     uint16_t partition)
+__attribute__((always_inline)) static inline enum verdict
+run_on_partition(struct shard *shard, struct session *session, const struct request *request,
+                 const struct slice *argv, uint16_t partition, bool is_fast)
 {
     struct partition *taken = shard->node->partitions[partition];
-    if (UNLIKELY(session->gathers_since_us != 0)) return run_on_several(shard, session, request, argv);
+    if (DETOUR(goes_on) && session->gathers_since_us) return run_on_several(shard, session, request, argv);
     if (UNLIKELY(!take_one(shard, session, taken))) return WAIT;
     if (UNLIKELY(taken->follows != NULL) && needs_targets(shard, session, request->command, taken))
         return run_on_several(shard, session, request, argv);
-    dispatch_context(shard, session, request->command, argv, (int)request->argc);
+    fill_context(shard, session, request->command, argv, (int)request->argc);
     struct command_context *ctx = &shard->ctx;
-    if (LIKELY(request->staged)) {
+    ctx->partition = NULL;
+    if (is_fast || LIKELY(request->staged)) {
         ctx->key = request->key;
         ctx->key.db = session->db;
         ctx->partition = taken;
     }
-    call_here(shard, session);
+    call_here_as(shard, session, is_fast);
     if (UNLIKELY(shard->env.has_effects)) return follow_up(shard, taken);
     take_leave_inline(shard, taken);
     return DONE;
@@ -592,7 +613,7 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
     const bool may_be_home = only == HOME_PARTITION && shard->ctx.home_keys;
     if (only >= 0 && has_names && !session->gathers_since_us && !copies && !may_be_home) {
         shard->ctx.window = has_window ? &window : NULL;
-        const enum verdict verdict = run_on_partition(shard, session, request, argv, (uint16_t)only);
+        const enum verdict verdict = run_on_partition(shard, session, request, argv, (uint16_t)only, false);
         shard->ctx.window = NULL;
         return verdict;
     }
@@ -773,7 +794,6 @@ static enum verdict run_script(struct shard *shard, struct session *session, con
 static bool is_paused(struct shard *shard, const struct session *session, const struct command *command,
                       uint32_t flags)
 {
-    if (LIKELY(!shard->pause_until_us)) return false;
     if (command->flags & COMMAND_UNPAUSED) return false; /* Redis lets this wait, too */
     if (session->flags & SESSION_FOLLOWER) return false;
     if (shard->pause_until_us <= shard->now_monotonic_us) return false;
@@ -850,46 +870,49 @@ static bool refuse_keyless(struct shard *shard, struct session *session, const s
     return busy != NULL;
 }
 
-static enum verdict run(struct shard *shard, struct session *session, const struct request *request,
-                        const struct slice *argv)
+__attribute__((always_inline)) static inline enum verdict run(struct shard *shard, struct session *session,
+                                                              const struct request *request,
+                                                              const struct slice *argv, bool is_fast)
 {
     const struct command *command = request->command;
     char buf[USERS_REASON_MAX];
     enum verdict verdict;
-    if (UNLIKELY(session->flags & (SESSION_RESHARDS | SESSION_WAITED | SESSION_FORWARDED | SESSION_PARKED))) {
+    const bool is_plain = is_fast || request->is_plain;
+    if (DETOUR(has_flags) &&
+        session->flags & (SESSION_RESHARDS | SESSION_WAITED | SESSION_FORWARDED | SESSION_PARKED)) {
         if (session->flags & SESSION_PARKED) return resume_parked(session, command);
         if (session->flags & SESSION_RESHARDS) return await_reshard(shard, session);
         if (session->flags & SESSION_WAITED) return wait_answer(shard, session) ? DONE : WAIT;
         if (!forward(shard, session, request, argv, &verdict)) clients_close(shard, session);
         return verdict;
     }
-    if (UNLIKELY(!command)) {
+    if (!is_plain && UNLIKELY(!command)) {
         refuse_unknown(shard, session, request, argv);
         return DONE;
     }
-    bool goes_on = (session->gathers_since_us || session->scatter || session->carry) &&
-                   !MUTANT(let_in_twice); /* it was let in before it waited */
-    const char *reason = goes_on ? NULL : reason_to_refuse(shard, session, request, buf);
+    bool goes_on = DETOUR(goes_on) && !MUTANT(let_in_twice); /* it was let in before it waited */
+    const bool may_refuse = !is_plain || DETOUR(has_flags) || DETOUR(in_multi) || DETOUR(is_gated);
+    const char *reason = goes_on || !may_refuse ? NULL : reason_to_refuse(shard, session, request, buf);
     uint32_t flags = command->flags;
     if (!goes_on && !reason) {
         bool is_full = false;
-        if (UNLIKELY(command->route == COMMAND_ROUTE_SCRIPT) &&
-            (session->in_multi || shard->pause_until_us)) {
+        if (UNLIKELY(command->route == COMMAND_ROUTE_SCRIPT) && (DETOUR(in_multi) || DETOUR(is_paused))) {
             if (!eval_command_flags(shard, session, command, argv, &flags)) return WAIT;
             reason = hooks_refuse_flags(shard, flags);
         }
-        if (UNLIKELY(make_room(shard, session, command, flags, &is_full) == WAIT)) return WAIT;
+        if ((DETOUR(lacks_memory) || DETOUR(is_tracking)) &&
+            make_room(shard, session, command, flags, &is_full) == WAIT)
+            return WAIT;
         if (UNLIKELY(is_full) && !is_for_other_home(shard, session, request, argv)) reason = out_of_memory;
-        if (UNLIKELY(shard->misconf != NULL || shard->modes & SHARD_STALLS_WRITES) &&
-            writes(session, command, flags)) {
+        if ((DETOUR(fails_writes) || DETOUR(stalls_writes)) && writes(session, command, flags)) {
             if (!shard->misconf) return wait_for(session, &shard->stalled_writers, SESSION_WAITS_LOG);
             reason = shard->misconf;
         }
     }
     if (UNLIKELY(reason != NULL)) return reject(shard, session, command, reason);
-    if (UNLIKELY(!goes_on && is_paused(shard, session, command, flags)))
+    if (DETOUR(is_paused) && !goes_on && is_paused(shard, session, command, flags))
         return wait_for(session, &shard->pause_waiters, SESSION_WAITS_PAUSE);
-    if (UNLIKELY(session->in_multi) && !(command->flags & COMMAND_UNQUEUED)) {
+    if (DETOUR(in_multi) && !(command->flags & COMMAND_UNQUEUED)) {
         if (refuse_keyless(shard, session, command)) return DONE;
         uint64_t limit = (uint64_t)shard->config.client_query_buffer_limit_bytes;
         if (!session_queue(session, command, flags, argv, (int)request->argc) ||
@@ -904,15 +927,15 @@ static enum verdict run(struct shard *shard, struct session *session, const stru
         session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
         return DONE;
     }
-    if (is_routed(shard, session, request, argv) && !goes_on &&
+    if (!is_fast && is_routed(shard, session, request, argv) && !goes_on &&
         forward(shard, session, request, argv, &verdict))
         return verdict;
-    switch ((enum command_route)command->route) {
+    switch (is_fast ? COMMAND_ROUTE_KEY : (enum command_route)command->route) {
     case COMMAND_ROUTE_KEY:
-        if (UNLIKELY(!request->staged)) return run_on_several(shard, session, request, argv);
-        return run_on_partition(shard, session, request, argv, request->partition);
+        if (!is_fast && UNLIKELY(!request->staged)) return run_on_several(shard, session, request, argv);
+        return run_on_partition(shard, session, request, argv, request->partition, is_fast);
     case COMMAND_ROUTE_CHANNEL:
-        return run_on_partition(shard, session, request, argv, partition_of_key(argv[1]));
+        return run_on_partition(shard, session, request, argv, partition_of_key(argv[1]), false);
     case COMMAND_ROUTE_KEYS:
         if (UNLIKELY(command->handler == cmd_migrate)) return run_migrate(shard, session, request, argv);
         return run_on_several(shard, session, request, argv);
@@ -971,111 +994,68 @@ static void refuse_stream(struct shard *shard, struct session *session)
     if (is_quiet_reply(session)) reply_truncate(reply, before);
 }
 
-/* After a request has run, or has had to wait. */
-static inline void conclude(struct shard *shard, const struct request *request, enum verdict verdict)
-{
-    struct session *session = request->session;
-    if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
-    if (UNLIKELY(verdict == WAIT && !refuse_busy(shard, session, request->command))) {
-        MARK("dispatch.rewound");
-        DCHECK(session->block);
-        session->input_at = request->start; /* parsed again from here when it is woken */
-        if (!MUTANT(rewind_keeps_parser)) resp_parser_reset(&session->parser);
-    }
-}
-
-static __attribute__((noinline)) void execute(struct shard *shard, struct request *request)
+__attribute__((always_inline)) static inline void execute(struct shard *shard, struct request *request,
+                                                          bool is_fast)
 {
     struct session *session = request->session;
     const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
-    if (UNLIKELY(session->block || session->flags & (closes | SESSION_TRACED))) {
+    if (DETOUR(is_blocked) || (DETOUR(has_flags) && session->flags & (closes | SESSION_TRACED))) {
         if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
         if (request->sampled || trace_has_parent(session)) trace_before(shard, request);
     }
     const struct slice *argv = shard->args.items + request->args_at;
     meter_check_time(shard);
-    if (UNLIKELY(request->argc == 0)) {
+    if (!is_fast && UNLIKELY(request->argc == 0)) {
         refuse_stream(shard, session);
     } else {
         enum verdict verdict = WAIT;
         const uint32_t flags_before = session->flags;
-        if (UNLIKELY(shard->gates) && take_gathers(shard, session) &&
+        if (DETOUR(goes_on) && shard->gates && take_gathers(shard, session) &&
             (shard->modes & SHARD_INCOMPLETE || hooks_refuse(shard, session, request->command)))
             take_give_up(shard, session);
-        if (UNLIKELY(session->flags & SESSION_MUTE)) reply_clear(&session->out); /* nobody hears it */
+        if (DETOUR(has_flags) && session->flags & SESSION_MUTE)
+            reply_clear(&session->out); /* nobody hears it */
         shard->executing = session;
         /* What holds partitions goes on: an EXEC that has waited for answers. */
-        if (session_has_to_read(session, shard->unread_max) && bitmap_is_empty(&session->held) &&
-            !MUTANT(serves_the_deaf))
+        if (DETOUR(has_to_read) && bitmap_is_empty(&session->held) && !MUTANT(serves_the_deaf))
             session->block = SESSION_WAITS_OUTPUT;
         else
-            verdict = run(shard, session, request, argv);
+            verdict = run(shard, session, request, argv, is_fast);
         shard->executing = NULL;
-        if (UNLIKELY((shard->modes & SHARD_HOLDS_REPLIES) | shard->traces)) {
-            if (shard->traces) trace_after(shard, request, verdict == DONE);
-            if (shard->modes & SHARD_HOLDS_REPLIES)
-                note_shown(shard, session, request->command, flags_before & SESSION_WAITED);
-        }
-        if (UNLIKELY(session->tracking_mode) && verdict == DONE)
+        if (DETOUR(is_traced)) trace_after(shard, request, verdict == DONE);
+        if (DETOUR(holds_replies))
+            note_shown(shard, session, request->command, flags_before & SESSION_WAITED);
+        if (DETOUR(is_tracking) && verdict == DONE)
             tracking_after_command(shard, session, request->command, argv, (int)request->argc,
                                    flags_before & (SESSION_WAITED | SESSION_FORWARDED | SESSION_PARKED));
-        if (LIKELY(verdict == DONE)) session->gathers_since_us = 0; /* the next one has not been let in */
-        conclude(shard, request, verdict);
+        if (DETOUR(goes_on) && verdict == DONE)
+            session->gathers_since_us = 0; /* the next one has not been let in */
+        if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
+        if (UNLIKELY(verdict == WAIT && !refuse_busy(shard, session, request->command))) {
+            MARK("dispatch.rewound");
+            DCHECK(session->block);
+            session->input_at = request->start; /* parsed again from here when it is woken */
+            if (!MUTANT(rewind_keeps_parser)) resp_parser_reset(&session->parser);
+        }
     }
-    shard_want_output(shard, session);
-}
-
-/* ---- the common case ---- */
-
-/* Would execute() take a plain request straight to its handler, and do nothing else? Whatever execute() or
- * run() tests has to be tested here as well. */
-static inline bool is_unhindered(const struct shard *shard, const struct session *session)
-{
-    const unsigned modes = SHARD_LOADING | SHARD_HOLDS_REPLIES | SHARD_STALLS_WRITES;
-    if ((session->flags & ~(uint32_t)SESSION_NEUTRAL) != SESSION_AUTHENTICATED) return false;
-    if (session->block | session->in_multi | session->tracking_mode | shard->traces) return false;
-    if ((uintptr_t)session->gathers_since_us | (uintptr_t)session->scatter | (uintptr_t)session->carry |
-        (uintptr_t)session->relay | (uintptr_t)shard->misconf | (uintptr_t)shard->pause_until_us |
-        shard->monitor_shards | shard->gates | (shard->modes & modes))
-        return false;
-    if (session_has_to_read(session, shard->unread_max)) return false;
-    return !shard->config.maxmemory_bytes || (!shard->memory_is_full && memory_has_room(shard));
-}
-
-static inline enum verdict run_plain(struct shard *shard, struct session *session,
-                                     const struct request *request)
-{
-    struct command_context *ctx = &shard->ctx;
-    const struct slice *argv = shard->args.items + request->args_at;
-    struct partition *taken = shard->node->partitions[request->partition];
-    if (UNLIKELY(!take_one(shard, session, taken))) return WAIT;
-    if (UNLIKELY(taken->follows != NULL) && needs_targets(shard, session, request->command, taken)) {
-        if (run_on_several(shard, session, request, argv) == WAIT) return WAIT;
-        session->gathers_since_us = 0;
-        return DONE;
-    }
-    fill_context(shard, session, request->command, argv, (int)request->argc);
-    ctx->key = request->key;
-    ctx->key.db = session->db;
-    ctx->partition = taken;
-    shard->no_touch = false;
-    call_inline(shard, session, ctx);
-    session->commands++;
-    session->last_command = request->command;
-    if (UNLIKELY(shard->env.has_effects)) return follow_up(shard, taken);
-    take_leave_inline(shard, taken);
-    return DONE;
-}
-
-static inline void execute_plain(struct shard *shard, const struct request *request)
-{
-    struct session *session = request->session;
-    meter_check_time(shard);
-    shard->executing = session;
-    const enum verdict verdict = run_plain(shard, session, request);
-    shard->executing = NULL;
-    conclude(shard, request, verdict);
     if (!(session->flags & SESSION_OUTPUT)) shard_want_output(shard, session);
+}
+
+static __attribute__((noinline)) void execute_general(struct shard *shard, struct request *request)
+{
+    execute(shard, request, false);
+}
+
+/* Would routing let a plain request run here? Unless clients are redirected, the first write on a node that
+ * serves only some partitions attaches a relay, which remembers where the session has written. */
+static inline bool is_local(const struct shard *shard, const struct request *request)
+{
+    const struct bitmap256 *served = shard->ctx.served;
+    struct session_relay *relay = request->session->relay;
+    if (LIKELY(!((uintptr_t)served | (uintptr_t)relay))) return true;
+    if (served && !bitmap_has(served, request->partition)) return false;
+    if (relay) return relay->calls->runs_here(relay, request->command, request->partition);
+    return request->command->flags & COMMAND_READONLY || shard->config.cluster_enabled;
 }
 
 /* Late: what is fetched for a whole round, another shard has taken away again by the time it is needed. */
@@ -1092,9 +1072,9 @@ void dispatch_requests(struct shard *shard)
     for (uint32_t i = 0; i < shard->request_count; i++) {
         struct request *request = &shard->requests[i];
         prefetch_holder(shard, i + HOLDERS_AHEAD);
-        if (LIKELY(request->is_plain && is_unhindered(shard, request->session)))
-            execute_plain(shard, request);
+        if (LIKELY(request->is_plain && !detours_apply(shard, request->session) && is_local(shard, request)))
+            execute(shard, request, true);
         else
-            execute(shard, request);
+            execute_general(shard, request);
     }
 }

@@ -85,6 +85,8 @@ void service_activate_everywhere(struct node *node, const struct service *servic
 void service_set_gate(struct shard *shard, const struct service *service, bool is_closed)
 {
     shard->gates = with_bits(shard->gates, hooks_bit(shard->node, service), is_closed);
+    if (!service->admits_local_keys)
+        shard->key_gates = with_bits(shard->key_gates, hooks_bit(shard->node, service), is_closed);
 }
 
 void service_review_writes(struct shard *shard)
@@ -130,7 +132,8 @@ const char *hooks_refuse(const struct shard *shard, const struct session *sessio
 {
     const char *error = NULL;
     for (unsigned left = shard->gates; left && !error; left &= left - 1)
-        error = hooks_first(shard, left)->refuse(shard, session, command);
+        if (hooks_first(shard, left)->refuse)
+            error = hooks_first(shard, left)->refuse(shard, session, command);
     return error;
 }
 

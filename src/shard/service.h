@@ -85,7 +85,8 @@ struct service {
     /* The error for all writes, a static string, or NULL. service_review_writes() asks it, active or not. */
     const char *(*write_error)(const struct shard *shard);
 
-    /* ---- while its gate is closed: the error for a command, or NULL. `refuse` is required ---- */
+    /* ---- while its gate is closed: the error for a command, or NULL ---- */
+    bool admits_local_keys; /* a plain request for a partition in ctx->served need not ask (dispatch.c) */
     const char *(*refuse)(const struct shard *shard, const struct session *session,
                           const struct command *command);
     /* For scripts and for blocked clients that are about to be served; `flags` are a command's. */

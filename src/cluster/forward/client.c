@@ -14,8 +14,11 @@ static void unblock(struct session *session, bool with_error)
                 with_error ? REQUEST_UNBLOCK_ERROR : REQUEST_UNBLOCK);
 }
 
-static const struct relay_calls calls = {
-    .deliver = proxy_deliver, .resume = window_resume, .unblock = unblock, .end = forward_detach};
+static const struct relay_calls calls = {.runs_here = route_runs_here,
+                                         .deliver = proxy_deliver,
+                                         .resume = window_resume,
+                                         .unblock = unblock,
+                                         .end = forward_detach};
 
 struct forward_client *forward_attach(struct forward_shard *own, struct session *session)
 {
@@ -24,6 +27,7 @@ struct forward_client *forward_attach(struct forward_shard *own, struct session 
     if (!client) return NULL;
     client->relay.calls = &calls;
     client->session = session;
+    client->self = (uint8_t)own->self;
     client->window_limit = FIRST_WINDOW;
     session->relay = &client->relay;
     own->is_engaged = true;

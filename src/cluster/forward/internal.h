@@ -155,6 +155,7 @@ struct forward_client {
     unsigned write_count;
     bool has_orphans, has_reported_orphans; /* writes on a start of a node that has ended */
     int64_t wrote_us;
+    uint8_t self;                     /* this node's ID */
     uint8_t writers[PARTITION_COUNT]; /* the node of its last write, until that is known to be replicated */
     uint64_t *tracked_links; /* by node: those that its cached replies came over; malloc'ed, or NULL */
     struct forward_proxy proxy;
@@ -327,6 +328,7 @@ static inline unsigned plan_node(const struct forward_shard *own, const struct f
 }
 
 /* ---- route.c ---- */
+bool route_runs_here(struct session_relay *relay, const struct command *command, unsigned partition);
 enum service_forward route_command(struct shard *shard, struct session *session,
                                    const struct command *command, const struct slice *argv, int argc);
 

@@ -298,21 +298,32 @@ static enum service_forward route_kill(struct forward_shard *own, struct forward
     return client->session->flags & SESSION_PROXY ? SERVICE_RUNS_HERE : send_away(own, client, call, &plan);
 }
 
+bool route_runs_here(struct session_relay *relay, const struct command *command, unsigned partition)
+{
+    struct forward_client *client = OWNER_OF(relay, struct forward_client, relay);
+    uint8_t *writer = &client->writers[partition];
+    if (command->route != COMMAND_ROUTE_KEY || client->window || client->watch.node ||
+        client->has_reported_orphans)
+        return false;
+    if (*writer != client->self) {
+        if (*writer) return false;
+        if (command->flags & COMMAND_WRITE) *writer = client->self;
+    }
+    DCHECK(!(command->flags & COMMAND_BLOCKING));
+    relay->is_restarted = false;
+    return true;
+}
+
 /* The usual case, without a plan: one key that is served here, and nothing under way elsewhere. */
 static bool runs_at_once(const struct forward_shard *own, struct forward_client *client,
                          const struct forward_call *call)
 {
     const struct command *command = call->command;
-    if (command->route != COMMAND_ROUTE_KEY || command->flags & COMMAND_BLOCKING ||
-        command->key_first >= call->argc || client->window || client->watch.node ||
-        client->has_reported_orphans || home_keys_classify(own->home_keys, call->argv[command->key_first]))
+    if (command->route != COMMAND_ROUTE_KEY || command->key_first >= call->argc ||
+        home_keys_classify(own->home_keys, call->argv[command->key_first]))
         return false;
     const unsigned partition = plan_partition(call->argv[command->key_first]);
-    uint8_t *writer = &client->writers[partition];
-    if (!bitmap_has(&own->map->served, partition) || (*writer && *writer != own->self)) return false;
-    if (command->flags & COMMAND_WRITE) *writer = (uint8_t)own->self;
-    client->relay.is_restarted = false;
-    return true;
+    return bitmap_has(&own->map->served, partition) && route_runs_here(&client->relay, command, partition);
 }
 
 enum service_forward route_command(struct shard *shard, struct session *session,

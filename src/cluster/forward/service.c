@@ -262,6 +262,7 @@ const struct service forwarding_service = {
     .after_commands = after_commands,
     .tick = tick,
     .end = end,
+    .admits_local_keys = true,
     .refuse = refuse,
     .forward = route_command,
 };

@@ -236,7 +236,9 @@ static bool reserve(const struct shard *shard, const struct session *session,
 {
     struct cluster *cluster = shard_node(shard)->cluster;
     struct bitmap256 partitions = {0};
-    if (UNLIKELY(ctx->served != NULL) && !dispatch_is_served(shard, ctx->command, ctx->argv, ctx->argc))
+    if (UNLIKELY(ctx->served != NULL) &&
+        !(ctx->partition && partition_is_served(ctx->partition, ctx->served)) &&
+        !dispatch_is_served(shard, ctx->command, ctx->argv, ctx->argc))
         return false;                                              /* M1 of map.h */
     if (UNLIKELY(ctx->uses_home) && !ctx->env->peers) return true; /* it has only home keys */
     if ((ctx->command->flags & COMMAND_CLAIMS || ctx->in_script) && is_claim(ctx)) note_claims(shard, ctx);

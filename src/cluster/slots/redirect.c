@@ -113,13 +113,6 @@ static enum service_forward forward(struct shard *shard, struct session *session
     return SERVICE_FORWARD_DONE;
 }
 
-/* The gate is closed only so that `forward` is called. */
-static const char *refuse(const struct shard *shard, const struct session *session,
-                          const struct command *command)
-{
-    return NULL;
-}
-
 /* ---- the event loop ---- */
 
 static void follow_map(struct shard *shard)
@@ -155,6 +148,6 @@ const struct service redirect_service = {
     .start = start,
     .configure = configure,
     .begin = begin,
-    .refuse = refuse,
+    .admits_local_keys = true,
     .forward = forward,
 };

@@ -1,0 +1,51 @@
+/* The conditions under which a request needs more than its lock and its handler. Private to dispatch.c.
+ *
+ * dispatch.c has one path for a request, which is compiled twice. The general copy tests each condition
+ * where it matters, with DETOUR(). The fast copy is for a plain request (execute.h) for which none holds:
+ * there DETOUR() is a constant. A test that does not use DETOUR() runs in both copies, so leaving a condition
+ * out of this table costs only time. A plain command must not be able to change one of these conditions. */
+#ifndef WEFT_SHARD_DETOURS_H
+#define WEFT_SHARD_DETOURS_H
+
+#include "shard/internal.h"
+
+/* A name, and a value that is not zero while the condition holds. Each group costs one branch. */
+/* clang-format off */
+#define DETOURS(X, OR_ELSE)                                                                                  \
+    X(has_flags,     (session->flags & ~(uint32_t)SESSION_NEUTRAL) != SESSION_AUTHENTICATED)                 \
+    OR_ELSE                                                                                                  \
+    X(is_blocked,    session->block)                                                                         \
+    X(in_multi,      session->in_multi)                                                                      \
+    X(is_tracking,   session->tracking_mode)                                                                 \
+    X(is_traced,     shard->traces)                                                                          \
+    OR_ELSE                                                                                                  \
+    X(goes_on,       session->gathers_since_us | (uintptr_t)session->scatter | (uintptr_t)session->carry)    \
+    X(is_paused,     shard->pause_until_us)                                                                  \
+    X(is_monitored,  shard->monitor_shards)                                                                  \
+    X(fails_writes,  shard->misconf)                                                                         \
+    X(stalls_writes, shard->modes & SHARD_STALLS_WRITES)                                                     \
+    X(holds_replies, shard->modes & SHARD_HOLDS_REPLIES)                                                     \
+    X(is_gated,      shard->key_gates)                                                                       \
+    OR_ELSE                                                                                                  \
+    X(has_to_read,   session_has_to_read(session, shard->unread_max))                                        \
+    OR_ELSE                                                                                                  \
+    X(lacks_memory,  shard->config.maxmemory_bytes && (shard->memory_is_full || !memory_has_room(shard)))
+/* clang-format on */
+
+#define DETOUR_DEFINE(name, value)                                                                           \
+    static inline uint64_t detour_##name(const struct shard *shard, const struct session *session)           \
+    {                                                                                                        \
+        return (uint64_t)(value);                                                                            \
+    }
+DETOURS(DETOUR_DEFINE, )
+
+/* Uses `is_fast`, `shard` and `session` of the calling function. */
+#define DETOUR(name) (!is_fast && UNLIKELY(detour_##name(shard, session)))
+
+static inline bool detours_apply(const struct shard *shard, const struct session *session)
+{
+#define DETOUR_OR(name, value) | detour_##name(shard, session)
+    return 0 DETOURS(DETOUR_OR, || 0);
+}
+
+#endif
