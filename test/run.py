@@ -56,6 +56,7 @@ SUITES = [
     ('sentinel', 25, 'test/blackbox/cluster/sentinel_test.py --server {server} --shards 2'),
     ('waitaof', 20, 'test/blackbox/persistence/waitaof_test.py --server {server} --shards 2'),
     ('witness', 30, 'test/blackbox/home/witness_test.py --server {server} --shards 2'),
+    ('home-keyspace', 30, 'test/blackbox/home/home_keyspace_test.py --server {server} --shards 2'),
     ('home-observe', 20, 'test/blackbox/home/home_observe_test.py --server {server} --shards 2'),
     ('apps-sentinel', 30, 'test/apps/sentinel_test.py --server {server} --shards 2'),
     ('apps-cluster', 60, 'test/apps/cluster_test.py --server {server} --shards 2'),
