@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""What home keys cost the other keys: instructions of the whole server for a GET and a SET, counted by callgrind.
+"""What home keys and routing cost local keys: the whole server's instructions for a GET and a SET, by callgrind.
 
     bench/home_cost.py --before OLD-SERVER [--server build/weft-server] [--requests 160000]
 
-OLD-SERVER has no home keys, so it runs without the patterns. The members have no peers. bench/telemetry.py describes
-the load and the counting.
+OLD-SERVER runs without the patterns, the factor and cluster-enabled. The members have no peers. bench/telemetry.py
+describes the load and the counting.
 """
 import argparse
 import subprocess
@@ -16,7 +16,9 @@ import telemetry
 MEMBER = '--bind 127.0.0.1 --cluster-node-id 1 --cluster-port {0} --cluster-seeds 127.0.0.1:{0} --cluster-secret shared'
 PATTERNS = ['--cluster-home-keys', '@bullmq lock:*']
 CASES: list[tuple[str, bool, list[str]]] = [('one node', False, []), ('member', True, []),
-                                            ('with patterns', True, PATTERNS)]
+                                            ('with patterns', True, PATTERNS),
+                                            ('with a factor', True, ['--cluster-replication-factor', '1']),
+                                            ('with cluster-enabled', True, ['--cluster-enabled', 'yes'])]
 
 
 def measure_one(binary: str, words: list[str], command: str, requests: int) -> float:
