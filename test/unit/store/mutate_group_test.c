@@ -3,7 +3,7 @@
  * DUMP and RESTORE keep all of it, damaged payloads do no harm. Without memory a command says so, and nothing
  * has changed. */
 #pragma GCC diagnostic ignored "-Wunused-function" /* random command lines of other families */
-#include "test/unit/support/store_node.h"
+#include "store_replay.h"
 
 #include "base/hash.h"
 #include "store/replay/apply.h"
@@ -37,17 +37,6 @@ static uint64_t digest(struct store_node *node, int key)
     for (char *at = (char *)from; (at = memmem(at, (size_t)(node->reply.at - at), "seen-time", 9)) != NULL;)
         for (at += 12; *at != '\r'; at++) *at = '0';
     return hash_bytes(from, len, 1);
-}
-
-static void replay(struct applier *applier, const struct store_node *from, struct store_node *to, size_t *at)
-{
-    while (*at < from->records_len) {
-        struct record record;
-        int64_t used = record_decode(from->records + *at, from->records_len - *at, &record);
-        assert_true(used > 0);
-        assert_int_equal(record_apply(applier, to->partitions[record.partition], &record), APPLY_DONE);
-        *at += (size_t)used;
-    }
 }
 
 /* The last of `ms` is the newest ID there may be. */

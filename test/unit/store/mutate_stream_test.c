@@ -1,7 +1,7 @@
 /* Mutators of streams: random XADD, XDEL, XTRIM, COPY, RENAME, DEL and EXPIRE on one node; the records that
  * they emit make the same streams on another. An empty stream stays; failing memory changes nothing. */
 #pragma GCC diagnostic ignored "-Wunused-function" /* random command lines are not for streams yet */
-#include "test/unit/support/store_node.h"
+#include "store_replay.h"
 
 #include "store/replay/apply.h"
 #include "store/mutate/mutate_stream.h"
@@ -14,17 +14,6 @@ static bool find(struct store_node *node, struct entry *entry, const char *name)
     struct key key = {.name = text, .hash = key_hash(&node->env, text)};
     /* All in one partition: COPY and RENAME between them are the store's business here, not the slots'. */
     return entry_find(entry, node->partitions[0], &key);
-}
-
-static void replay(struct applier *applier, const struct store_node *from, struct store_node *to, size_t *at)
-{
-    while (*at < from->records_len) {
-        struct record record;
-        int64_t used = record_decode(from->records + *at, from->records_len - *at, &record);
-        assert_true(used > 0);
-        assert_int_equal(record_apply(applier, to->partitions[record.partition], &record), APPLY_DONE);
-        *at += (size_t)used;
-    }
 }
 
 static void assert_same_stream(struct store_node *a, struct store_node *b, const char *name)

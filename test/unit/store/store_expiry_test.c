@@ -11,13 +11,7 @@ struct world {
 
 static void run(struct world *w, const char *text)
 {
-    line_clear(&w->line);
-    w->line.db = 0;
-    for (const char *at = text; *at;) {
-        size_t len = strcspn(at, " ");
-        line_add(&w->line, at, len);
-        at += len + (at[len] == ' ');
-    }
+    line_split(&w->line, text);
     node_run(w->node, &w->line);
     if (reply_is(w->node, "-")) fail_msg("%s: %s", text, w->node->reply.begin);
 }

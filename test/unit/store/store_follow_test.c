@@ -13,27 +13,16 @@ struct world {
     struct line line;
 };
 
-static void words(struct world *w, const char *text)
-{
-    line_clear(&w->line);
-    w->line.db = 0;
-    for (const char *at = text; *at;) {
-        size_t len = strcspn(at, " ");
-        line_add(&w->line, at, len);
-        at += len + (at[len] == ' ');
-    }
-}
-
 static void run(struct world *w, const char *text)
 {
-    words(w, text);
+    line_split(&w->line, text);
     node_run(w->node, &w->line);
     if (reply_is(w->node, "-")) fail_msg("%s: %s", text, w->node->reply.begin);
 }
 
 static void watch(struct world *w, int client, const char *text)
 {
-    words(w, text);
+    line_split(&w->line, text);
     reply_clear(&w->node->reply);
     struct command_context ctx = {.argv = w->line.argv,
                                   .argc = w->line.argc,

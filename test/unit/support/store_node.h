@@ -186,6 +186,18 @@ static void line_clear(struct line *line)
     line->argc = 0;
 }
 
+/* Replaces the line with the words of `text`, for database 0. */
+static inline void line_split(struct line *line, const char *text)
+{
+    line_clear(line);
+    line->db = 0;
+    for (const char *at = text; *at;) {
+        size_t len = strcspn(at, " ");
+        line_add(line, at, len);
+        at += len + (at[len] == ' ');
+    }
+}
+
 /* As remote.c and dispatch.c do it; the reply is in node->reply. */
 __attribute__((unused)) static void node_run(struct store_node *node, const struct line *line)
 {
