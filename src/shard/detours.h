@@ -25,6 +25,7 @@
     X(fails_writes,  shard->misconf)                                                                         \
     X(stalls_writes, shard->modes & SHARD_STALLS_WRITES)                                                     \
     X(holds_replies, shard->modes & SHARD_HOLDS_REPLIES)                                                     \
+    X(keeps_expired, shard->modes & (SHARD_MIRRORS | SHARD_LOADING))                                         \
     X(is_gated,      shard->key_gates)                                                                       \
     OR_ELSE                                                                                                  \
     X(has_to_read,   session_has_to_read(session, shard->unread_max))                                        \

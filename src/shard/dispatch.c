@@ -146,7 +146,7 @@ static inline bool moved_much(const struct command_context *ctx, size_t reply_be
 }
 
 __attribute__((always_inline)) static inline void
-call_inline(struct shard *shard, const struct session *session, struct command_context *ctx)
+call_inline(struct shard *shard, const struct session *session, struct command_context *ctx, bool is_fast)
 {
     const struct command *command = ctx->command;
     struct command_stats *stats = &shard->command_stats[command->id];
@@ -167,9 +167,9 @@ call_inline(struct shard *shard, const struct session *session, struct command_c
     if (UNLIKELY(is_unit)) mutate_unit_begin(&shard->env);
     shard->stats.commands++;
     stats->calls++;
-    shard->env.no_touch = stats->no_touch || shard->no_touch;
+    shard->env.no_touch = stats->no_touch | shard->no_touch;
     /* On a replica and during CLIENT PAUSE reads change nothing; a write that has been let in does. */
-    if (UNLIKELY(shard->pause_until_us | (shard->modes & (SHARD_MIRRORS | SHARD_LOADING))))
+    if (DETOUR(is_paused) || DETOUR(keeps_expired))
         shard->env.expired_stay = !(command->flags & COMMAND_WRITE) || shard->modes & SHARD_LOADING;
     if (LIKELY(stats->is_fast)) {
         uint64_t memory_before = ctx->partition ? partition_memory(ctx->partition) : 0;
@@ -195,7 +195,7 @@ call_inline(struct shard *shard, const struct session *session, struct command_c
 static __attribute__((noinline)) void call_handler(struct shard *shard, const struct session *session,
                                                    struct command_context *ctx)
 {
-    call_inline(shard, session, ctx);
+    call_inline(shard, session, ctx, false);
 }
 
 static __attribute__((noinline)) void call_tracked(struct shard *shard, const struct session *session,
@@ -302,7 +302,7 @@ __attribute__((always_inline)) static inline void call_here_as(struct shard *sha
     size_t before = reply_len(ctx->reply);
     shard->no_touch = DETOUR(has_flags) && dispatch_no_touch(session, ctx->command);
     if (is_fast)
-        call_inline(shard, session, ctx);
+        call_inline(shard, session, ctx, true);
     else
         dispatch_call(shard, session, ctx);
     if (DETOUR(is_monitored)) monitor_command(shard, session, ctx);
