@@ -14,3 +14,15 @@
 
 OBSERVE(durable_log_eviction)
 OBSERVE(durable_log_failure)
+
+/* A merge may leave a key that lacks changes which another node has evicted. That counts as an eviction too. */
+#define OBSERVE_MERGE(function)                                                                              \
+    __typeof__(function) __real_##function, __wrap_##function;                                               \
+    void __wrap_##function(struct open_key *k, const struct vector *known, const struct vector *seen,        \
+                           bool is_suspect)                                                                  \
+    {                                                                                                        \
+        __real_##function(k, known, seen, is_suspect);                                                       \
+        if (k->note.is_behind) writes_take_eviction(k->crdt, k->key.db, k->key.name);                        \
+    }
+
+OBSERVE_MERGE(evicted_settle)

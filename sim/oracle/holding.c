@@ -464,7 +464,7 @@ bool holding_is_wrong(const struct holdings *node, const struct holdings *folded
 {
     for (struct pairing p = {.ours = node, .theirs = folded}; next_pair(&p);) {
         uint64_t open = (p.a ? p.a->open : 0) | (p.b ? p.b->open : 0);
-        if (!p.a && p.b->len && node->may_lack) open |= p.b->limits & FOLD_BIT(EVICTED);
+        if (!p.a && p.b && p.b->len && node->may_lack) open |= p.b->limits & FOLD_BIT(EVICTED);
         ++*(open ? &counts->exempt[__builtin_ctzll(open)] : &counts->checked[ORACLE_PEERS]);
         if (open || is_equal(&p)) continue;
         describe(node, p.a, folded, p.b, what, size);

@@ -143,10 +143,11 @@ static struct holdings *fold_for(const struct process *process, unsigned partiti
 }
 
 static bool differs_from_fold(const struct process *process, unsigned partition,
-                              const struct holdings *folded, int64_t dead_ms, char *what, size_t size)
+                              const struct holdings *folded, int64_t dead_ms, struct oracle_counts *counts,
+                              char *what, size_t size)
 {
     struct holdings *held = holding_of_node(process, partition, dead_ms, false);
-    const bool differs = holding_is_wrong(held, folded, &process->run->result.counts, what, size);
+    const bool differs = holding_is_wrong(held, folded, counts, what, size);
     pay_and_free(process->run, held);
     return differs;
 }
@@ -157,11 +158,20 @@ static void compare(const struct process *process, const struct process *other, 
     struct run *run = process->run;
     struct holdings *folded = fold_for(process, partition, read_clocks(run));
     char what[COMPLAINT];
-    if (differs_from_fold(process, partition, folded, run->peers->clock.now_ms, what, sizeof what))
+    if (differs_from_fold(process, partition, folded, run->peers->clock.now_ms, &run->result.counts, what,
+                          sizeof what))
         run_fail(run, ORACLE_PEERS, NULL, "%s", what);
     if (other && nodes_differ(process, other, partition, folded, what, sizeof what))
         run_fail(run, ORACLE_PEERS, NULL, "with the same writes, %s", what);
     pay_and_free(run, folded);
+    /* A key that is exempt because a wrong clock has expired it must still not outlive that clock. */
+    const struct fold_clock wrong = {.now_ms = run->peers->clock.wrong_ms};
+    if (wrong.now_ms == run->peers->clock.now_ms) return;
+    folded = fold_for(process, partition, &wrong);
+    if (differs_from_fold(process, partition, folded, wrong.now_ms, &(struct oracle_counts){0}, what,
+                          sizeof what))
+        run_fail(run, ORACLE_PEERS, NULL, "%s", what);
+    holding_free(folded);
 }
 
 bool peers_can_be_read(const struct process *process, unsigned partition)
@@ -578,7 +588,8 @@ void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t mo
             if (holding_differs(before[p], after, folded[p], FOLD_BIT(SILENT) | FOLD_BIT(FORGOTTEN), what,
                                 sizeof what) ||
                 (holding_differs(before[p], after, NULL, 0, what, sizeof what) &&
-                 differs_from_fold(&run->processes[i], p, folded[p], dead_ms, what, sizeof what)))
+                 differs_from_fold(&run->processes[i], p, folded[p], dead_ms, &run->result.counts, what,
+                                   sizeof what)))
                 run_fail(run, ORACLE_PEERS, NULL, "before and after all disks were lost, %s", what);
             holding_free(after);
         }
