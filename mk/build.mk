@@ -67,7 +67,7 @@ build/weft-tune: $(filter-out %/__pycache__,$(wildcard tools/tune/*)) | deps
 	$(Q)$(PY) -c 'import zipapp; zipapp.create_archive("tools", "$@", "$(PY)", "tune.main:main", \
 	    lambda path: str(path.parent) == "tune" and path.suffix != "")'
 
-# The simulator wraps the allocator to count each node's memory (sim/run/heap.h).
+# The simulator wraps the allocator to count each node's memory (sim/host/heap.h).
 HEAP := malloc calloc realloc free
 $(OUT)/weft-sim: LDLIBS += $(HEAP:%=-Wl,--wrap=%)
 # It also observes evictions in a cluster (sim/oracle/evictions.c).

@@ -69,7 +69,7 @@ static const char usage[] =
     "  --only FAULT         inject only this fault or group; repeatable. The groups are network, disk,\n"
     "                       store, clock, process, memory, client, cluster and archive\n"
     "  --no-faults FAULT    disable this fault or group, or \"all\"; repeatable\n"
-    "  --plot NAME          with --cluster, use only this scripted fault sequence (see sim/run/plot.c);\n"
+    "  --plot NAME          with --cluster, use only this scripted fault sequence (see sim/nemesis/plot.c);\n"
     "                       with --spread, play this scenario (see sim/spread/scenarios.c)\n"
     "\n"
     "Checkers (oracles):\n"

@@ -9,7 +9,7 @@
 #ifndef WEFT_SIM_ORACLE_COUNTS_H
 #define WEFT_SIM_ORACLE_COUNTS_H
 
-#include "sim/run/plan.h"
+#include "sim/plan/plan.h"
 
 struct client;
 struct process;

@@ -11,7 +11,7 @@
 #include "persist/shard/load.h"
 #include "sim/oracle/archived.h"
 #include "sim/oracle/peers.h"
-#include "sim/run/sites.h"
+#include "sim/nemesis/sites.h"
 #include "sim/s3/server.h"
 
 #define SECOND_US   INT64_C(1000000)

@@ -17,8 +17,8 @@
 #include "sim/oracle/limits.h"
 #include "sim/oracle/litmus.h"
 #include "sim/oracle/oracle.h"
-#include "sim/run/heap.h"
-#include "sim/run/plan.h"
+#include "sim/host/heap.h"
+#include "sim/plan/plan.h"
 #include "sim/trace/trace.h"
 
 /* Shards and the model both have a `struct value`, so no file sees both: process.c and schedule.c know the

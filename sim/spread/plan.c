@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "sim/run/plan.h"
+#include "sim/plan/plan.h"
 
 /* Faults that damage synced data are left out: a node refuses to start from such files. */
 static bool is_drawn(enum io_sim_fault fault)

@@ -33,7 +33,7 @@ KINDS = [
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
     ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
 ]
-# Each plot of sim/run/plot.c is a scripted scenario, and has to reach its last step. It runs without other faults.
+# Each plot of sim/nemesis/plot.c is a scripted scenario, and has to reach its last step. It runs without other faults.
 SCENARIO = ('--cluster --theme none --only cluster.plot --minutes 0.1 --commands 300 --workload count,string,hash,key '
             '--nodes 4 --shards 1 --clients 1 --log always --plot')
 SCENARIO_SEEDS = 1, 5
@@ -53,7 +53,7 @@ def kept_seeds():
 
 
 def plots():
-    with open(os.path.join(ROOT, 'sim', 'run', 'plot.c')) as source:
+    with open(os.path.join(ROOT, 'sim', 'nemesis', 'plot.c')) as source:
         names = re.findall(r'^    \{"(\w+)", \d,', source.read(), re.M)
     assert 'survivors' in names, names
     return names

@@ -1,6 +1,6 @@
 /* Draws plans: see plan.h. Streams: one per group of draws, so that an option or a new draw in one group
  * leaves the others as they were. */
-#include "sim/run/plan.h"
+#include "sim/plan/plan.h"
 
 #include <stdio.h>
 #include <string.h>

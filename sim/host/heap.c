@@ -1,5 +1,5 @@
 /* Counts blocks by owner: see heap.h. */
-#include "sim/run/heap.h"
+#include "sim/host/heap.h"
 
 #include <stddef.h>
 #include <string.h>

@@ -1,5 +1,5 @@
 /* See sites.h. */
-#include "sim/run/sites.h"
+#include "sim/nemesis/sites.h"
 
 #include "sim/oracle/promises.h"
 

@@ -13,7 +13,7 @@
 #include "sim/oracle/promises.h"
 #include "sim/oracle/writes.h"
 #include "sim/run/run.h"
-#include "sim/run/sites.h"
+#include "sim/nemesis/sites.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -120,7 +120,7 @@ struct plan {
     bool is_cluster;    /* all nodes take writes to the same data: sim/oracle/peers.h */
     bool has_telemetry; /* the actor runs, and what it says is judged: sim/oracle/figures.h */
     bool has_spans;     /* ... and commands are traced: each span that is begun has to be freed at a stop */
-    uint64_t tuning_seed; /* of sim/run/tuning.h; 0: tunable directives keep their defaults */
+    uint64_t tuning_seed; /* of sim/plan/tuning.h; 0: tunable directives keep their defaults */
     bool is_causal;     /* consistency causal */
     bool is_churn; /* of a cluster: a few seconds in which much is written, and members come and go */
     bool rots;     /* ... in the end one node is made to differ: sim/oracle/digests.h */

@@ -1,5 +1,5 @@
 /* Draws of tunable directives: see tuning.h. */
-#include "sim/run/tuning.h"
+#include "sim/plan/tuning.h"
 
 #include <inttypes.h>
 #include <stdio.h>

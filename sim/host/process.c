@@ -9,7 +9,7 @@
 #include "sim/oracle/writes.h"
 #include "sim/run/depot.h"
 #include "sim/run/run.h"
-#include "sim/run/sites.h"
+#include "sim/nemesis/sites.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -31,8 +31,8 @@
 #include "sim/oracle/figures.h"
 #include "sim/oracle/statistics.h"
 #include "sim/oracle/units.h"
-#include "sim/run/heap.h"
-#include "sim/run/tuning.h"
+#include "sim/host/heap.h"
+#include "sim/plan/tuning.h"
 #include "sim/trace/story.h"
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
