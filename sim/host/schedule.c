@@ -138,14 +138,8 @@ bool schedule_step(struct run *run, int64_t not_after_us)
     int count = collect(run, candidates, &next_us);
     if (count > 0) {
         const struct candidate *who = &candidates[choose(run, candidates, count)];
-        if (who->shard == RUN_LOG)
-            turn_log(who->process);
-        else if (who->shard == RUN_CLUSTER)
-            turn_cluster(who->process);
-        else if (who->shard == RUN_ARCHIVE)
-            turn_archive(who->process);
-        else if (who->shard == RUN_TELEMETRY)
-            turn_telemetry(who->process);
+        if (who->shard >= RUN_SHARDS_MAX)
+            turn_whole(who->process, who->shard, io_of(who->process, who->shard));
         else
             turn_go_on(who->process, who->shard);
         return true;

@@ -9,16 +9,12 @@
  *
  * A crash leaves its stack as it is: each place where a turn stands still is a place to die, and AMBUSH_CRASH waits
  * for one. */
-#include "sim/oracle/clocks.h"
-#include "sim/oracle/peers.h"
-#include "sim/run/depot.h"
 #include "sim/run/run.h"
 
 #include <assert.h>
 #include <string.h>
 
 #include "persist/archive/archive.h"
-#include "sim/oracle/figures.h"
 #include "telemetry/telemetry.h"
 #include "cluster/cluster.h"
 #include "persist/wal/log.h"
@@ -199,6 +195,7 @@ void turn_go_on(struct process *process, int shard)
     process_look_at_memory(process);
     units_check_script(process);
     if (ended) process_check_mail(process, shard);
+    CHECKERS_CALL(run, on_step, process, shard);
     settle(run, turn, now);
 }
 
@@ -217,13 +214,14 @@ static int64_t actor_lie_down(const struct node *node, int actor)
 }
 
 /* Of an actor that stands still between its turns only. */
-static void turn_whole(struct process *process, int actor, struct io *io)
+void turn_whole(struct process *process, int actor, struct io *io)
 {
     struct run *run = process->run;
     const struct node *node = process->node;
     int64_t now = run_now_us(run);
     struct heap *heap = heap_use(&process->heap);
     io_sim_trace_note(run->world, (uint64_t)process->index << 32 | (uint64_t)actor);
+    if (actor == RUN_CLUSTER) atomic_store(&node->cluster->backlog_limit, run->plan.backlog); /* CONFIG SET puts it back */
     if (process->lying[actor] && !actor_get_up(node, actor))
         process->running[actor] = false;
     else
@@ -231,31 +229,5 @@ static void turn_whole(struct process *process, int actor, struct io *io)
     process->lying[actor] = true;
     process->free_at_us[actor] = now + run->plan.turn_cost_us + io_sim_turn_cost(io);
     heap_use(heap);
-}
-
-void turn_log(struct process *process)
-{
-    turn_whole(process, RUN_LOG, process->node->log->io);
-    process_look_at_log(process);
-}
-
-void turn_cluster(struct process *process)
-{
-    atomic_store(&process->node->cluster->backlog_limit, process->run->plan.backlog); /* CONFIG SET puts it back */
-    turn_whole(process, RUN_CLUSTER, process->node->cluster->io);
-    if (process->twin_of) return;
-    clocks_look_at(process);
-    peers_look_at(process);
-}
-
-void turn_telemetry(struct process *process)
-{
-    turn_whole(process, RUN_TELEMETRY, process->node->telemetry->io);
-    figures_look_at(process);
-}
-
-void turn_archive(struct process *process)
-{
-    turn_whole(process, RUN_ARCHIVE, archive_io(process->node->archive));
-    depot_look_at(process);
+    CHECKERS_CALL(run, on_step, process, actor);
 }

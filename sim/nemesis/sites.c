@@ -72,7 +72,7 @@ void sites_wipe(struct process *process)
 {
     io_sim_disk_wipe(process->world);
     process->wiped_life = process->life;
-    if (process->run->promises) promises_wipe(process);
+    process_announce(process, PROCESS_WIPED);
 }
 
 int64_t sites_change_disk(struct process *process)

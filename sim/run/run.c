@@ -133,6 +133,7 @@ static void begin(struct run *run)
         if (plan->log && !plan->is_cluster) process->kept = kept_create();
         if (i == 0 && run->options.tape) tape_limits(run);
     }
+    checkers_begin(run);
     if (plan->is_cluster) peers_remember(run);
     if (plan->archive.interval_ms) depot_begin(run);
     run->client_count = plan->nodes * (plan->clients + 1);
@@ -184,6 +185,7 @@ static void finish(struct run *run)
         evals_free(process->evals);
     }
     if (run->depot) depot_end(run);
+    checkers_end(run);
     peers_forget(run);
     links_free(run);
     fibers_destroy(run->fibers);

@@ -12,6 +12,7 @@
 #include <stdio.h>
 
 #include "config/config.h"
+#include "sim/oracle/checker.h"
 #include "sim/oracle/counts.h"
 #include "sim/oracle/kept.h"
 #include "sim/oracle/limits.h"
@@ -137,15 +138,24 @@ struct process {
 };
 
 struct client *process_operator(const struct process *process);
-void process_look_at_log(struct process *process); /* after each turn of it */
+void process_announce(struct process *process, enum process_event event); /* to the checkers */
 /* What its answer tells may not be told yet. */
 bool process_told_early(const struct process *process, const struct op *op);
+bool process_configure(struct process *process, struct io *io, int shards);
 bool process_start(struct process *process, int shards);
-void process_crash(struct process *process);
+/* `vanish`: its peers get no reset, and have to notice its silence. */
+void process_crash_as(struct process *process, enum io_sim_crash how, bool vanish);
+void process_crash(struct process *process); /* in a random way */
 void process_kill(struct process *process); /* the fault: crashes, and comes back later */
 void process_stop(struct process *process); /* asks; the loop goes on until all have stopped */
 bool process_has_stopped(const struct process *process);
 void process_end(struct process *process); /* destroys a stopped one */
+bool process_reap(struct process *process); /* ends one that stops, in the middle of a run; false: not yet */
+int process_db_of(const struct process *process, const struct record *record);
+int64_t process_partition_bytes(const struct process *process);
+void process_heal_allocation(struct process *process);
+void process_note_room(struct process *process);
+void process_check_eviction(struct process *process, struct slice key);
 void process_faults(struct run *run);      /* lets those happen that are due */
 void process_faults_end(struct run *run);  /* heals everything */
 void process_check_memory(struct process *process);
@@ -171,10 +181,7 @@ void process_look_at_memory(struct process *process); /* before and after each t
 
 /* Begins a shard's turn, or goes on with the one that is open, until it stands still or ends. */
 void turn_go_on(struct process *process, int shard);
-void turn_log(struct process *process); /* a whole turn of the log's actor */
-void turn_cluster(struct process *process); /* ... of the cluster's */
-void turn_archive(struct process *process); /* ... of the archive's */
-void turn_telemetry(struct process *process);
+void turn_whole(struct process *process, int actor, struct io *io); /* of any other thread */
 bool turn_is_open(const struct process *process, int shard); /* it stands still in the middle */
 void turns_drop(struct process *process);                    /* none of them goes on: the process is dead */
 /* By the actor whose turn it is: it has come to an enum node_point, and perhaps stands still there; it waits for
@@ -486,6 +493,8 @@ struct run {
     int64_t next_mend_us;
     bool has_wrong_time; /* sim/oracle/clocks.h */
     struct depot *depot; /* NULL: they have no archive */
+    const struct checker *checkers[CHECKERS + 1]; /* those that apply, then NULL */
+    void *states[CHECKERS];                       /* NULL: that checker does not apply */
     struct run_result result;
 };
 
@@ -496,6 +505,8 @@ static inline int64_t run_now_us(const struct run *run)
 
 /* The next moment from `at_us` on at which the seed's clients and faults come together, and a little more. */
 int64_t run_rally_us(const struct run *run, int64_t at_us, struct prng *prng);
+
+int64_t run_draw_us(struct run *run, int64_t most); /* the length of a fault */
 
 void run_simulation(const struct run_options *options, struct run_result *result);
 
