@@ -6,7 +6,7 @@ OBJ   := $(SRC:%.c=$(OUT)/%.o) $(OUT)/build/gen/console_files.o
 LIB   := $(OUT)/libweft.a
 
 # All of sim/ except the main programs. Unit tests link it, or only its I/O backend, as a library.
-SIMOBJ := $(patsubst %.c,$(OUT)/%.o,$(filter-out %/main.c,$(wildcard sim/*.c sim/*/*.c)))
+SIMOBJ := $(patsubst %.c,$(OUT)/%.o,$(filter-out %/main.c,$(wildcard sim/*.c sim/*/*.c sim/*/*/*.c)))
 SIMLIB := $(OUT)/libweft-sim.a
 SIMIO  := $(OUT)/libweft-sim-io.a
 

@@ -62,7 +62,7 @@ const char *hunt_replay(const struct hunt_options *hunt, uint64_t seed, char *ou
             i++;
             continue;
         }
-        if (strcmp(word, "--quiet") && strcmp(word, "--shrink"))
+        if (strcmp(word, "--quiet") && strcmp(word, "--shrink") && strcmp(word, "--stop-early"))
             n += (size_t)snprintf(out + n, size - n, " %s", word);
     }
     return out;
@@ -119,6 +119,8 @@ static void print_counts(const struct run_result *result)
            (double)result->virtual_us / 1e6, (double)result->night_us / 1e6, result->steps, result->turns,
            result->commands + result->errors, result->errors);
     printf("fired    ");
+    for (int i = 0; faults_verb(i); i++)
+        if (result->played[i]) printf(" %s %" PRIu64, faults_verb(i), result->played[i]);
     for (int i = 0; i < PROCESS_FAULTS; i++)
         if (result->process_fired[i])
             printf(" %s %" PRIu64, process_fault_kinds[i].name, result->process_fired[i]);
@@ -134,6 +136,7 @@ static void print_finding(const struct hunt_options *hunt, const struct run_resu
     char replay[1000];
     printf("FAILED    at %.6f virtual s, step %" PRIu64 "\n", (double)finding->at_us / 1e6, finding->step);
     printf("oracle: %s\n", oracle_names[finding->oracle]);
+    if (finding->known) printf("known fault: %s\n", known_fault_names[finding->known]);
     printf("%s\n", finding->complaint);
     printf("replay: %s\n", hunt_replay(hunt, hunt->run.plan.seed, replay, sizeof replay));
 }
@@ -149,6 +152,7 @@ int hunt_one(const struct hunt_options *hunt)
         plan_describe(&plan, print_line, NULL);
         fflush(stdout);
     }
+    options.verbose = !hunt->quiet;
     options.trace = open_trace(hunt);
     if (hunt->tape_path && !(options.tape = fopen(hunt->tape_path, "wb"))) {
         fprintf(stderr, "weft-sim: cannot write %s\n", hunt->tape_path);
@@ -175,13 +179,19 @@ int hunt_one(const struct hunt_options *hunt)
         struct run_result again;
         options.trace = NULL;
         options.tape = NULL;
+        options.verbose = false;
         run_simulation(&options, &again);
         if (again.hash != result.hash) {
             printf("FAILED\noracle: determinism\nthe second run's hash is %016" PRIx64 "\n", again.hash);
             failed = true;
         }
     }
-    if (!failed) printf("verdict: every oracle held\n");
+    if (!failed) {
+        printf("verdict: every oracle held");
+        for (int i = 1, known = 0; i < KNOWN_FAULTS; i++)
+            if (result.known[i]) printf("%s %s", known++ ? "," : " but for the known faults", known_fault_names[i]);
+        printf("\n");
+    }
     printf("hash: %s\n", hash);
     return failed ? 1 : 0;
 }
@@ -195,6 +205,11 @@ struct totals {
     uint64_t marks[MARKS_MAX], marked[MARKS_MAX]; /* how often, in how many seeds */
     uint64_t litmus_played[LITMUS_TESTS_MAX];
     struct oracle_counts counts;
+    uint64_t played[SCRIPT_VERBS_MAX];
+    struct {
+        uint64_t count, first[4];
+    } known[KNOWN_FAULTS]; /* seeds */
+    struct feature_pairs pairs;
     double *ratios;
 };
 
@@ -248,13 +263,19 @@ static bool hear(int from, struct told *told)
     return left == 0;
 }
 
-static void add(struct totals *totals, const struct told *told)
+static void add(struct totals *totals, const struct told *told, uint64_t seed)
 {
     const struct run_result *r = &told->result;
     totals->ratios = realloc(totals->ratios, (totals->seeds + 1) * sizeof *totals->ratios);
     CHECK(totals->ratios);
     totals->ratios[totals->seeds++] = (double)r->virtual_us / 1e6 / told->seconds;
     oracle_counts_add(&totals->counts, &r->counts);
+    for (int i = 0; i < SCRIPT_VERBS_MAX; i++) totals->played[i] += r->played[i];
+    for (int i = 0; i < KNOWN_FAULTS; i++) {
+        if (r->known[i] && totals->known[i].count < ARRAY_LEN(totals->known[i].first))
+            totals->known[i].first[totals->known[i].count] = seed;
+        totals->known[i].count += r->known[i] != 0;
+    }
     totals->commands += r->commands;
     totals->errors += r->errors;
     totals->steps += r->steps;
@@ -279,7 +300,21 @@ static int compare_doubles(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-static void report(struct totals *totals)
+static void report_apps(const struct totals *totals)
+{
+    printf("known faults found:\n");
+    for (int i = 1; i < KNOWN_FAULTS; i++) {
+        if (!totals->known[i].count) continue;
+        printf("  %-28s by %" PRIu64 " seeds, first", known_fault_names[i], totals->known[i].count);
+        for (size_t k = 0; k < totals->known[i].count && k < ARRAY_LEN(totals->known[i].first); k++)
+            printf(" %" PRIu64, totals->known[i].first[k]);
+        printf("\n");
+    }
+    printf("faults fired:\n");
+    for (int i = 0; faults_verb(i); i++) printf("  %-24s %" PRIu64 "\n", faults_verb(i), totals->played[i]);
+}
+
+static void report(struct totals *totals, bool has_apps)
 {
     if (!totals->seeds) return;
     qsort(totals->ratios, totals->seeds, sizeof *totals->ratios, compare_doubles);
@@ -292,6 +327,10 @@ static void report(struct totals *totals)
            totals->commands + totals->errors, totals->errors, totals->steps, totals->turns,
            totals->undecided);
     oracle_counts_print(&totals->counts);
+    if (has_apps) {
+        report_apps(totals);
+        return;
+    }
     printf("faults fired:\n");
     for (int i = 0; i < PROCESS_FAULTS; i++)
         printf("  %-24s %" PRIu64 "\n", process_fault_kinds[i].name, totals->process_fired[i]);
@@ -336,7 +375,7 @@ static void take_job(const struct hunt_options *hunt, struct job *job, struct to
                WIFSIGNALED(status) && WTERMSIG(status) == SIGXCPU ? "hang" : "crash",
                WIFSIGNALED(status) ? WTERMSIG(status) : 0, replay);
     } else {
-        add(totals, told);
+        add(totals, told, job->seed);
         if (told->differs) {
             totals->failed++;
             printf("seed %" PRIu64
@@ -347,6 +386,7 @@ static void take_job(const struct hunt_options *hunt, struct job *job, struct to
             totals->failed++;
             printf("seed %" PRIu64 " FAILED: oracle: %s\n  %s\n  replay: %s\n", job->seed,
                    oracle_names[told->result.finding.oracle], told->result.finding.complaint, replay);
+            if (told->result.finding.known) printf("  known fault: %s\n", known_fault_names[told->result.finding.known]);
         }
     }
     fflush(stdout);
@@ -376,15 +416,20 @@ int hunt_many(const struct hunt_options *hunt)
     uint64_t seed = hunt->run.plan.seed, last = hunt->count ? seed + hunt->count : UINT64_MAX;
     for (; seed < last && seconds_now() < end; seed++) {
         if (jobs[next].pid) take_job(hunt, &jobs[next], &totals);
+        if (hunt->stops_early && totals.failed) break;
         jobs[next].seed = seed;
         struct run_options options = hunt->run;
         options.plan.seed = seed;
-        jobs[next].pid = start_child(&options, hunt->twice, &jobs[next].from);
+        struct plan plan;
+        plan_draw(&plan, &options.plan);
+        if (plan.has_apps) feature_pairs_add(&totals.pairs, &plan.settings);
+        if (!hunt->is_dry) jobs[next].pid = start_child(&options, hunt->twice, &jobs[next].from);
         next = (next + 1) % limit;
     }
     for (int i = 0; i < limit; i++)
         if (jobs[i].pid) take_job(hunt, &jobs[i], &totals);
-    report(&totals);
+    report(&totals, hunt->run.plan.preset);
+    if (hunt->run.plan.preset) feature_pairs_print(&totals.pairs);
     free(totals.ratios);
     return totals.failed ? 1 : 0;
 }

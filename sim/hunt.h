@@ -10,9 +10,9 @@
 
 struct hunt_options {
     struct run_options run;
-    const char *trace_path, *tape_path;
+    const char *trace_path, *tape_path, *scenario_path;
     const char *doctor; /* what sim/doctor/judge.h plays instead; NULL: nothing */
-    bool spreads, caches, has_home, is_full, measures_cost; /* sim/spread/play.h plays instead */
+    bool measures_cost, stops_early, is_dry;
     double minutes;
     uint64_t count;
     int jobs;
@@ -30,5 +30,6 @@ const char *hunt_replay(const struct hunt_options *hunt, uint64_t seed, char *ou
 int hunt_one(const struct hunt_options *hunt);
 int hunt_many(const struct hunt_options *hunt);
 int hunt_shrink(const struct hunt_options *hunt);
+int hunt_shrink_script(const struct hunt_options *hunt); /* of a run with applications */
 
 #endif

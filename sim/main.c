@@ -9,6 +9,7 @@
 #include <getopt.h>
 #include <inttypes.h>
 #include <signal.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,9 +19,11 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "sim/apps/home/home.h"
+#include "sim/apps/placement/placement.h"
 #include "sim/doctor/judge.h"
 #include "sim/hunt.h"
-#include "sim/spread/play.h"
+#include "sim/plan/scenario.h"
 
 static const char usage[] =
     "Usage: weft-sim [--seed S] [options]\n"
@@ -35,17 +38,24 @@ static const char usage[] =
     "  --twice              run each seed twice and fail if the hashes differ\n"
     "  --doctor WHAT        test DOCTOR on a workload: healthy, incident, or one cause such as hot-key;\n"
     "                       --count also applies\n"
-    "  --spread             test placement: a cluster with a replication factor, whose members come and go;\n"
-    "                       --count, --jobs, --twice, --nodes, --plot, --follow and --quiet also apply\n"
-    "  --full               with --spread, run the long form of each seed\n"
-    "  --cost               with --spread, measure the traffic of a calm cluster of --nodes nodes\n"
-    "  --caching            test client-side caching, on one node or in a cluster of three;\n"
-    "                       --count, --jobs, --twice, --nodes, --follow and --quiet also apply\n"
-    "  --home               test home keys on 1 to 5 nodes; the options of --caching, --full and\n"
-    "                       --cost also apply\n"
+    "  --scenario FILE      read options and a script of faults from a file; the command line overrides it\n"
+    "  --stop-early         end --count or --hunt at the first failure\n"
+    "\n"
+    "Applications, in place of random commands:\n"
+    "  --mixed              draw all features and faults independently\n"
+    "  --spread             a preset for placement: a replication factor, and members that come and go\n"
+    "  --home               a preset for home keys\n"
+    "  --caching            a preset for client-side caching, on one node or three\n"
+    "  --plain              a preset with nothing on, for scenarios\n"
+    "  --set NAME=VALUES    fix a setting, or give the choices for it, such as nodes=3,5-7; repeatable\n"
+    "  --list               print the settings, and the verbs of scripts\n"
+    "  --full               run the long form of each seed\n"
+    "  --find NAME          fail on this fault of sim/oracle/known.def, instead of only counting it\n"
+    "  --dry-run            with --count, only print which pairs of features the seeds draw\n"
+    "  --cost               with --spread or --home, measure a calm cluster of --nodes nodes\n"
     "\n"
     "Setup:\n"
-    "  --nodes N            number of nodes (at most 9; with --spread 12, with --cost 63)\n"
+    "  --nodes N            number of nodes (at most 9; with applications 63)\n"
     "  --shards N           shards per node (at most 64)\n"
     "  --clients N          clients per node (at most 100)\n"
     "  --cluster            make the nodes one active-active cluster\n"
@@ -56,7 +66,7 @@ static const char usage[] =
     "  --spans              like --telemetry, and export metrics and traces to unreachable receivers\n"
     "  --tuned              randomize the tunable directives at each start and while a node runs\n"
     "\n"
-    "Workload:\n"
+    "Random commands:\n"
     "  --minutes M          virtual minutes of workload (default 2.5)\n"
     "  --commands N         minimum number of commands to complete (default 10000)\n"
     "  --workload LIST      comma-separated command families: string, bit, key, hash, list, set, zset,\n"
@@ -70,20 +80,21 @@ static const char usage[] =
     "                       store, clock, process, memory, client, cluster and archive\n"
     "  --no-faults FAULT    disable this fault or group, or \"all\"; repeatable\n"
     "  --plot NAME          with --cluster, use only this scripted fault sequence (see sim/nemesis/plot.c);\n"
-    "                       with --spread, play this scenario (see sim/spread/scenarios.c)\n"
+    "                       with --spread, play one of sim/apps/placement/plots.c\n"
     "\n"
     "Checkers (oracles):\n"
     "  --no-oracle NAME     disable a checker: model, linear, transactions, order, memory, wire, ttl,\n"
     "                       liveness, audit, limits, config, litmus, listen, eval, bank, durability,\n"
-    "                       peers or archive\n"
+    "                       peers, archive, or another one that a run prints\n"
     "  --mutant NAME        enable a deliberate bug from src/base/mutants.def\n"
     "  --canary             fail one reply's check on purpose, to test that failures are reported\n"
     "\n"
     "Debugging:\n"
-    "  --shrink             reduce a failing run, and print the command that replays it\n"
+    "  --shrink             reduce a failing run, and print the command or scenario that replays it\n"
     "  --end US             send no new commands after this virtual time; printed by --shrink\n"
     "  --drop LIST          skip these operations, such as 3,7-9; printed by --shrink\n"
-    "  --follow KEY         print every change to this key on each node, along with the server logs\n"
+    "  --follow KEY         print every change to this key on each node, along with the server logs;\n"
+    "                       with applications also a hash tag of the ledger, or \"all\" for every command\n"
     "  --trace FILE         write a trace as JSON lines, or as an interactive page if FILE ends in .html\n"
     "  --tape FILE          record node 0's commands and replies, for build/model-check or a real server\n"
     "  --quiet              print only the verdict and the hash\n"
@@ -132,6 +143,14 @@ enum option_key {
     OPTION_COST,
     OPTION_CACHING,
     OPTION_HOME,
+    OPTION_SCENARIO,
+    OPTION_STOP_EARLY,
+    OPTION_MIXED,
+    OPTION_PLAIN,
+    OPTION_SET,
+    OPTION_LIST,
+    OPTION_FIND,
+    OPTION_DRY_RUN,
     OPTION_HELP,
 };
 static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
@@ -172,6 +191,14 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"cost", 0, 0, OPTION_COST},
                                              {"caching", 0, 0, OPTION_CACHING},
                                              {"home", 0, 0, OPTION_HOME},
+                                             {"scenario", 1, 0, OPTION_SCENARIO},
+                                             {"stop-early", 0, 0, OPTION_STOP_EARLY},
+                                             {"mixed", 0, 0, OPTION_MIXED},
+                                             {"plain", 0, 0, OPTION_PLAIN},
+                                             {"set", 1, 0, OPTION_SET},
+                                             {"list", 0, 0, OPTION_LIST},
+                                             {"find", 1, 0, OPTION_FIND},
+                                             {"dry-run", 0, 0, OPTION_DRY_RUN},
                                              {"help", 0, 0, OPTION_HELP},
                                              {0}};
 
@@ -211,7 +238,7 @@ static int index_of(const char *word, const char *const *names, int count, const
 
 static bool is_fault(const char *name)
 {
-    if (strcmp(name, "all") == 0 || io_sim_fault_find(name) >= 0) return true;
+    if (strcmp(name, "all") == 0 || io_sim_fault_find(name) >= 0 || fault_script_draws(name)) return true;
     for (int i = 0; i < PROCESS_FAULTS; i++)
         if (!strcmp(name, process_fault_kinds[i].name) || !strcmp(name, process_fault_kinds[i].group))
             return true;
@@ -237,6 +264,28 @@ static uint8_t *dropped_units(char *text)
             set[i / 8] |= (uint8_t)(1 << i % 8);
     }
     return set;
+}
+
+static void __attribute__((format(printf, 2, 3))) add_setting(struct plan_options *plan, const char *format, ...)
+{
+    size_t len = strlen(plan->settings);
+    va_list args;
+    va_start(args, format);
+    len += (size_t)vsnprintf(plan->settings + len, sizeof plan->settings - len, format, args);
+    va_end(args);
+    if (len + 2 > sizeof plan->settings) refuse("too many uses of", "--set");
+    memcpy(plan->settings + len, " ", 2);
+}
+
+static void print_list(void)
+{
+    printf("Settings:\n");
+    settings_print_help();
+    printf("\nVerbs (*: only with applications). Nodes are IDs from 1 on, or home, follower, other-follower, mover,\n"
+           "heir, gone or all, with commas between them:\n");
+    faults_print_help();
+    printf("\nKinds of faults that a seed draws for applications, for --only and --no-faults:");
+    fault_script_print_kinds();
 }
 
 static void take_option(struct hunt_options *hunt, int key)
@@ -283,11 +332,19 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_CANARY: run->canary = true; break;
     case OPTION_PLOT: plan->plot = optarg; break;
     case OPTION_DOCTOR: hunt->doctor = optarg; break;
-    case OPTION_SPREAD: hunt->spreads = true; break;
-    case OPTION_FULL: hunt->is_full = true; break;
+    case OPTION_MIXED: plan->preset = preset_find("mixed"); break;
+    case OPTION_PLAIN: plan->preset = preset_find("plain"); break;
+    case OPTION_SPREAD: plan->preset = preset_find("spread"); break;
+    case OPTION_CACHING: plan->preset = preset_find("caching"); break;
+    case OPTION_HOME: plan->preset = preset_find("home"); break;
+    case OPTION_SET: add_setting(plan, "%s", optarg); break;
+    case OPTION_LIST: print_list(); exit(0);
+    case OPTION_FULL: plan->is_full = true; break;
     case OPTION_COST: hunt->measures_cost = true; break;
-    case OPTION_CACHING: hunt->caches = true; break;
-    case OPTION_HOME: hunt->has_home = true; break;
+    case OPTION_FIND: run->wanted = index_of(optarg, known_fault_names, KNOWN_FAULTS, "no such known fault:"); break;
+    case OPTION_STOP_EARLY: hunt->stops_early = true; break;
+    case OPTION_DRY_RUN: hunt->is_dry = true; break;
+    case OPTION_SCENARIO: hunt->scenario_path = optarg; break;
     case OPTION_CLUSTER: plan->is_cluster = true; break;
     case OPTION_ARCHIVE: plan->has_archive = true; break;
     case OPTION_TUNED: plan->is_tuned = true; break;
@@ -295,7 +352,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_TELEMETRY: plan->has_telemetry = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;
     case OPTION_END: run->end_us = atoll(optarg); break;
-    case OPTION_DROP: run->dropped_units = dropped_units(optarg); break;
+    case OPTION_DROP: run->dropped_units = dropped_units(strdup(optarg)); break;
     case OPTION_MUTANT:
 #ifdef WEFT_MUTANTS
         if (!mutant_choose(optarg)) refuse("unknown mutant:", optarg);
@@ -313,35 +370,87 @@ static void check_limits(const struct plan_options *plan)
     if (plan->clients < 0 || plan->clients > 100) refuse("--clients must be between 1 and", "100");
 }
 
-int main(int argc, char **argv)
+static void take_options(struct hunt_options *hunt, int argc, char **argv)
 {
-    struct hunt_options hunt = {.jobs = 1, .argc = argc, .argv = argv};
-    int key;
-    while ((key = getopt_long(argc, argv, "", long_options, NULL)) != -1) {
+    optind = 0;
+    for (int key; (key = getopt_long(argc, argv, "", long_options, NULL)) != -1;) {
         if (key == '?') {
             fputs("Run weft-sim --help for the options.\n", stderr);
-            return 2;
+            exit(2);
         }
-        take_option(&hunt, key);
+        take_option(hunt, key);
     }
     if (optind < argc) refuse("unexpected argument:", argv[optind]);
-    if (hunt.spreads || hunt.caches || hunt.has_home) {
-        const char *problem = spread_check_options(&hunt);
-        if (problem)
-            refuse(hunt.has_home ? "with --home,"
-                   : hunt.caches ? "with --caching,"
-                                 : "with --spread,",
-                   problem);
-        return spread_play(&hunt);
+}
+
+/* With applications, the options under "Setup" stand for settings. */
+static void make_settings(struct plan_options *plan)
+{
+    char problem[300];
+    if (plan->nodes == 1 && plan->preset == preset_find("caching"))
+        add_setting(plan, "cluster=no rounds=12 round_ms=20-300 variety=1");
+    else if (plan->nodes)
+        add_setting(plan, "cluster=yes nodes=%d spares=0", plan->nodes);
+    if (plan->is_cluster) add_setting(plan, "cluster=yes");
+    if (plan->shards) add_setting(plan, "shards=%d", plan->shards);
+    if (plan->log) add_setting(plan, "log=%s", plan_log_names[plan->log - 1]);
+    if (plan->has_archive) add_setting(plan, "archive=yes");
+    if (plan->plot) {
+        if (!placement_plot_settings(plan->plot)) refuse("unknown plot:", plan->plot);
+        plan->preset = preset_find("plain");
+        add_setting(plan, PLACEMENT_PLOT_SETTINGS " %s", placement_plot_settings(plan->plot));
     }
-    if (hunt.is_full || hunt.measures_cost) refuse("--full and --cost need", "--spread or --home");
-    if (hunt.run.plan.plot) check_plot(hunt.run.plan.plot);
-    check_limits(&hunt.run.plan);
+    if (settings_check(plan->settings, problem, sizeof problem)) refuse("bad setting:", problem);
+}
+
+static int measure(struct run_options options, const char *settings, void (*play)(struct run *run))
+{
+    struct run_result result;
+    options.plan.preset = preset_find("plain");
+    options.play = play;
+    add_setting(&options.plan, "log=none %s", settings);
+    run_simulation(&options, &result);
+    if (result.finding.found) printf("FAILED: %s\n", result.finding.complaint);
+    return result.finding.found;
+}
+
+static int measure_cost(const struct run_options *options)
+{
+    if (options->plan.nodes < 3) refuse("--cost needs", "--nodes 3 or more");
+    if (options->plan.preset == preset_find("home")) return measure(*options, "home=some locks=yes shards=2", home_measure);
+    printf("| nodes | factor | links | idle, KB/s | 200 writes/s, KB/s | whole report, KB | vector, bytes |\n");
+    return measure(*options, "factor=2", placement_measure) || measure(*options, "factor=0", placement_measure);
+}
+
+int main(int argc, char **argv)
+{
+    static struct scenario scenario;
+    struct hunt_options hunt = {.jobs = 1, .argc = argc, .argv = argv};
+    struct plan_options *plan = &hunt.run.plan;
+    setvbuf(stdout, NULL, _IOLBF, 0); /* a failed CHECK must not swallow what led to it */
+    take_options(&hunt, argc, argv);
+    if (hunt.scenario_path) {
+        scenario_read(&scenario, hunt.scenario_path);
+        hunt.run = (struct run_options){.script = scenario.script.count ? &scenario.script : NULL};
+        take_options(&hunt, scenario.word_count, scenario.words);
+        take_options(&hunt, argc, argv);
+        scenario_check(&scenario, plan->preset);
+    }
+    if (plan->preset) {
+        make_settings(plan);
+    } else {
+        if (plan->is_full || hunt.measures_cost || plan->settings[0] || hunt.is_dry)
+            refuse("--full, --cost, --set and --dry-run need", "--mixed or a preset such as --spread");
+        if (plan->plot) check_plot(plan->plot);
+        check_limits(plan);
+    }
+    if (hunt.measures_cost) return measure_cost(&hunt.run);
     if (hunt.doctor) {
         int status = judge_doctor(hunt.doctor, hunt.run.plan.seed, hunt.count, hunt.quiet);
         if (status == 2) refuse("unknown --doctor workload:", hunt.doctor);
         return status;
     }
     if (hunt.minutes > 0 || hunt.count > 0) return hunt_many(&hunt);
-    return hunt.shrink ? hunt_shrink(&hunt) : hunt_one(&hunt);
+    if (hunt.shrink) return plan->preset ? hunt_shrink_script(&hunt) : hunt_shrink(&hunt);
+    return hunt_one(&hunt);
 }

@@ -368,7 +368,7 @@ static void starve(struct ward *ward)
 {
     ward->calm_at_us = 0;
     if (ward->variant % 3 == 0)
-        ward->nodes[0].still_until_us = ward_now_us(ward) + ward_draw(ward, 2500000, 10000000);
+        ward->nodes[0].process->paused_until_us = ward_now_us(ward) + ward_draw(ward, 2500000, 10000000);
     else
         ward->nodes[0].stolen_percent = ward_draw(ward, 60, 95);
 }
@@ -417,7 +417,7 @@ static void lose_peer(struct ward *ward)
 {
     struct ward_node *peer = choose_peer(ward);
     if (ward->variant % 3 == 0)
-        peer->still_until_us = INT64_MAX;
+        peer->process->paused_until_us = INT64_MAX;
     else if (ward->variant % 3 == 1)
         io_sim_partition(ward->nodes[0].world, peer->world, true);
     else

@@ -1,8 +1,9 @@
 /* ward: the world in which DOCTOR is judged (judge.h): production nodes on virtual time, an application that
  * uses them as applications do, and perhaps one incident.
  *
- * It is apart from sim/run/, whose clients and faults are ill by design, and whose oracles cost a hundred times
- * as much. Here turns are whole, replies are not judged, and commands cost virtual time, so that a few hundred a
+ * It has none of the usual clients and faults, which are ill by design, nor their oracles, which cost a hundred
+ * times as much.
+ * Here turns are whole, replies are not judged, and commands cost virtual time, so that a few hundred a
  * second are a load. Node 0 is the one that is asked.
  *
  * Files: ward.c (nodes, connections, time), life.c (what is healthy), incidents.c (what is not).
@@ -11,14 +12,12 @@
 #define WEFT_SIM_DOCTOR_WARD_H
 
 #include "base/prng.h"
-#include "sim/host/actor.h"
 #include "sim/host/caller.h"
 #include "sim/io/sim_fault.h"
-#include "sim/io/world.h"
+#include "sim/run/run.h"
 
 #define SECOND_US          INT64_C(1000000)
 #define WARD_NODES_MAX     3
-#define WARD_ACTORS_MAX    8 /* of a node: four shards, and the others */
 #define WARD_CALLERS_MAX   8
 #define WARD_CPU_PERIOD_US 100000
 
@@ -42,18 +41,8 @@ struct ward_plan {
 };
 
 struct ward_node {
-    struct ward *ward;
     struct io_world *world;
-    struct node *node;
-    struct ward_actor {
-        enum actor_kind kind;
-        void *self;
-        struct io *io;
-        bool lies, is_sending;        /* it has had a turn; ... that is not over */
-        int64_t free_at_us, until_us; /* that is over then; it sleeps until then */
-    } actors[WARD_ACTORS_MAX];
-    int actor_count;
-    int64_t still_until_us; /* the whole process */
+    struct process *process;
     int stolen_percent;     /* in this first part of each period its shards get no CPU */
 };
 
@@ -61,6 +50,7 @@ struct ward {
     struct ward_plan plan;
     struct prng prng;
     bool is_verbose;
+    struct run *run;
     struct io_world *world, *store_world;
     struct object_store *store; /* NULL: there is none */
     struct ward_node nodes[WARD_NODES_MAX];

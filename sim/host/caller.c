@@ -6,9 +6,11 @@
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/hash.h"
+#include "base/prng.h"
 #include "sim/io/world.h"
 
-struct caller *caller_connect(struct io *io, int node)
+struct caller *caller_connect(struct io *io, int node, uint16_t port)
 {
     char name[24];
     int error;
@@ -19,29 +21,52 @@ struct caller *caller_connect(struct io *io, int node)
     reply_init(&caller->sending, 2);
     reply_init(&caller->in, 2);
     snprintf(name, sizeof name, "node-%d", node);
-    caller->conn = io_connect(io, name, 6379, caller, &error);
+    caller->conn = io_connect(io, name, port, caller, &error);
     CHECK(caller->conn);
     return caller;
+}
+
+/* The same bytes in every run. Values of one line share their start; others hardly overlap. */
+static const char *noise(size_t len, uint64_t hash)
+{
+    static uint64_t words[2 * CALLER_NOISE_MAX / 8];
+    const size_t first = hash % (CALLER_NOISE_MAX / 64);
+    CHECK(len < CALLER_NOISE_MAX);
+    for (size_t i = first; i <= first + len / 8; i++)
+        if (!words[i]) words[i] = prng_mix(&(uint64_t){i});
+    return (const char *)&words[first];
+}
+
+int caller_split(char *line, struct slice argv[CALLER_WORDS_MAX])
+{
+    static char zeros[1 << 18];
+    const uint64_t hash = hash_bytes(line, strlen(line), 0);
+    int argc = 0;
+    for (char *word = strtok(line, " "); word; word = strtok(NULL, " ")) {
+        const size_t len = strchr("#!", word[0]) ? strtoul(word + 1, NULL, 10) : strlen(word);
+        CHECK(argc < CALLER_WORDS_MAX && (word[0] != '#' || len <= sizeof zeros));
+        for (char *at = word; (at = strchr(at, '_'));) *at = ' ';
+        argv[argc++] = (struct slice){word[0] == '#' ? zeros : word[0] == '!' ? noise(len, hash) : word, len};
+    }
+    return argc;
+}
+
+void caller_send(struct caller *caller, const struct slice *argv, int argc)
+{
+    if (!caller->conn) return;
+    reply_array(&caller->out, (uint64_t)argc);
+    for (int i = 0; i < argc; i++) reply_bulk(&caller->out, argv[i].ptr, argv[i].len);
 }
 
 void caller_say(struct caller *caller, const char *format, ...)
 {
     char line[16384];
-    uint64_t count = 1;
+    struct slice argv[CALLER_WORDS_MAX];
     va_list args;
     va_start(args, format);
     CHECK(vsnprintf(line, sizeof line, format, args) < (int)sizeof line);
     va_end(args);
-    if (!caller->conn) return;
-    for (const char *at = line; (at = strchr(at, ' ')); at++) count++;
-    reply_array(&caller->out, count);
-    for (char *word = strtok(line, " "); word; word = strtok(NULL, " ")) {
-        static const char filling[1 << 18];
-        size_t len = word[0] == '#' ? strtoul(word + 1, NULL, 10) : strlen(word);
-        CHECK(len <= sizeof filling);
-        for (char *at = word; (at = strchr(at, '_'));) *at = ' ';
-        reply_bulk(&caller->out, word[0] == '#' ? filling : word, len);
-    }
+    caller_send(caller, argv, caller_split(line, argv));
 }
 
 void caller_flush(struct caller *caller)

@@ -14,8 +14,14 @@ struct caller {
     struct reply out, sending, in;
 };
 
-struct caller *caller_connect(struct io *io, int node); /* to port 6379 of "node-N" */
-/* A command of words with blanks between them. "#N" stands for a word of N bytes, "_" for a blank in one. */
+#define CALLER_WORDS_MAX 4096
+#define CALLER_NOISE_MAX (8 << 20)
+
+struct caller *caller_connect(struct io *io, int node, uint16_t port); /* to "node-N" */
+/* Splits a line at its blanks, in place. "#N" stands for N zero bytes, "!N" for N bytes that do not compress,
+ * and "_" for a blank in a word. */
+int caller_split(char *line, struct slice argv[CALLER_WORDS_MAX]);
+void caller_send(struct caller *caller, const struct slice *argv, int argc);
 void caller_say(struct caller *caller, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void caller_flush(struct caller *caller);
 void callers_turn(struct io *io); /* which has nothing but callers */

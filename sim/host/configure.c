@@ -2,6 +2,7 @@
 #include "sim/run/run.h"
 
 #include <inttypes.h>
+#include <stdarg.h>
 #include <string.h>
 
 #include "server/start.h"
@@ -17,96 +18,97 @@ static int seed_for(const struct process *process, int node)
     return node;
 }
 
+struct options {
+    char *words[160 + DEPOT_WORDS_MAX];
+    int count;
+    char text[4096];
+    size_t len;
+};
+
+/* Words with blanks between them. "_" stands for a blank in a word, and "-" for an empty word. */
+static void __attribute__((format(printf, 2, 3))) add(struct options *options, const char *format, ...)
+{
+    char *line = options->text + options->len;
+    va_list args;
+    va_start(args, format);
+    options->len += (size_t)vsnprintf(line, sizeof options->text - options->len, format, args) + 1;
+    va_end(args);
+    CHECK(options->len < sizeof options->text);
+    for (char *word = strtok(line, " "); word; word = strtok(NULL, " ")) {
+        for (char *at = word; (at = strchr(at, '_'));) *at = ' ';
+        CHECK(options->count < (int)ARRAY_LEN(options->words) - DEPOT_WORDS_MAX);
+        options->words[options->count++] = strcmp(word, "-") ? word : "";
+    }
+}
+
+static const char *yes_if(bool condition)
+{
+    return condition ? "yes" : "no";
+}
+
+static void add_cluster(struct options *options, const struct process *process)
+{
+    const struct plan *plan = &process->run->plan;
+    char seeds[RUN_NODES_MAX * 16] = "";
+    for (int i = 0, len = 0; i < (plan->settings.seeds ? 1 : plan->nodes); i++) {
+        if (plan->has_apps && process_is_gone(&process->run->processes[i])) continue;
+        len += snprintf(seeds + len, sizeof seeds - (size_t)len, "%snode-%d:7000", len ? "," : "", seed_for(process, i));
+    }
+    if (plan->is_cluster) io_sim_net_peer_port(process->world, 7000);
+    add(options, "--cluster-node-id %d --cluster-port 7000 --cluster-seeds %s --cluster-announce-ip node-%d",
+        plan->is_cluster ? (process->twin_of ? process->twin_of : process)->id : 0, seeds, process->index);
+    add(options, "--cluster-start-wait-ms %d --consistency %s --cluster-secret of_this_simulation", plan->start_wait_ms,
+        plan->is_causal ? "causal" : "eventual");
+}
+
+static void add_for_commands(struct options *options, struct process *process)
+{
+    static const char *const compressions[] = {"no", "yes", "auto"};
+    const struct plan *plan = &process->run->plan;
+    add(options, "--tls-port %d --set-max-intset-entries %d --list-max-listpack-size %d --busy-reply-threshold %d",
+        plan->tls_percent ? 6380 : 0, plan->set_ints_max ? plan->set_ints_max : 512,
+        plan->list_entries_max ? plan->list_entries_max : -2, plan->busy_ms);
+    /* What these logs hold would look like a leak. */
+    add(options, "--acllog-max-len 8 --commandlog-large-request-max-len 1 --commandlog-large-reply-max-len 1");
+    add(options, "--save %s --cluster-compression %s", plan->saves ? "20_1" : "-", compressions[plan->compression[process->index]]);
+    add(options, "--track-hot-keys %s --track-big-keys %s --telemetry-keys %s", yes_if(plan->has_telemetry),
+        yes_if(plan->has_telemetry), yes_if(process->index % 2 == 0));
+    add(options, plan->has_spans ? "--statsd-address localhost --otlp-endpoint http://localhost:4318 --trace-sample 0.25"
+                                 : "--statsd-address - --otlp-endpoint - --trace-sample 0");
+    if (process->run->depot && !process->twin_of) options->count += depot_words(process, options->words + options->count);
+}
+
+/* All other directives keep their defaults. */
+static void add_for_apps(struct options *options, const struct process *process)
+{
+    const struct settings *s = &process->run->plan.settings;
+    add(options, "--http-port %d --cluster-enabled %s --cluster-grace-ms %d", RUN_HTTP_PORT, yes_if(s->slots), s->grace_ms);
+    if (process->run->plan.logs[process->index] == PLAN_KEEPS_NOTHING) add(options, "--save -");
+    if (s->factor) add(options, "--cluster-replication-factor %d", s->factor);
+    if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
+    if (s->home && !s->patterns) add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
+    if (s->witness && process->id == s->nodes) add(options, "--cluster-witness yes");
+    if (s->archive) add(options, "--archive-url s3://bucket/weft?endpoint=http://store:9000 --archive-interval 1s --archive-lease 3s");
+    if (process->run->options.plan.directives) add(options, "%s", process->run->options.plan.directives);
+}
+
 bool process_configure(struct process *process, struct io *io, int shards)
 {
     const struct plan *plan = &process->run->plan;
-    char shards_text[16], memory_text[32], ints_text[16], entries_text[16], busy_text[16];
-    snprintf(busy_text, sizeof busy_text, "%d", plan->busy_ms);
-    snprintf(ints_text, sizeof ints_text, "%d", plan->set_ints_max ? plan->set_ints_max : 512);
-    snprintf(entries_text, sizeof entries_text, "%d", plan->list_entries_max ? plan->list_entries_max : -2);
-    snprintf(shards_text, sizeof shards_text, "%d", shards);
-    snprintf(memory_text, sizeof memory_text, "%" PRId64, plan->maxmemory);
-    char id_text[16] = "0", seeds_text[PLAN_NODES_MAX * 16] = "", name[16], wait_text[16];
-    snprintf(wait_text, sizeof wait_text, "%d", plan->start_wait_ms);
-    if (plan->is_cluster) {
-        snprintf(id_text, sizeof id_text, "%d", (process->twin_of ? process->twin_of : process)->index + 1);
-        io_sim_net_peer_port(process->world, 7000);
-    }
-    for (int i = 0, n = 0; i < plan->nodes; i++)
-        n += snprintf(seeds_text + n, sizeof seeds_text - (size_t)n, "%snode-%d:7000", i ? "," : "", seed_for(process, i));
-    snprintf(name, sizeof name, "node-%d", process->index);
-    static char *const compressions[] = {"no", "yes", "auto"};
-    char *argv[] = {"weft-server",
-                    "--port",
-                    "6379",
-                    "--tls-port",
-                    plan->tls_percent ? "6380" : "0",
-                    "--bind",
-                    "0.0.0.0",
-                    "--protected-mode",
-                    "no",
-                    "--shards",
-                    shards_text,
-                    "--maxmemory",
-                    memory_text,
-                    "--maxmemory-policy",
-                    (char *)plan->policy_name,
-                    "--set-max-intset-entries",
-                    ints_text,
-                    "--list-max-listpack-size",
-                    entries_text,
-                    "--busy-reply-threshold",
-                    busy_text,
-                    "--acllog-max-len", /* what it holds is no leak */
-                    "8",
-                    "--commandlog-large-request-max-len",
-                    "1",
-                    "--commandlog-large-reply-max-len",
-                    "1",
-                    "--enable-debug-command",
-                    "yes",
-                    "--appendonly",
-                    plan->log > PLAN_SAVES ? "yes" : "no",
-                    "--appendfsync",
-                    plan->log > PLAN_SAVES ? (char *)plan_log_names[plan->log] : "everysec",
-                    "--save",
-                    plan->saves ? "20 1" : "",
-                    "--cluster-node-id",
-                    id_text,
-                    "--cluster-port",
-                    "7000",
-                    "--cluster-seeds",
-                    seeds_text,
-                    "--cluster-announce-ip",
-                    name,
-                    "--cluster-start-wait-ms",
-                    wait_text,
-                    "--consistency",
-                    plan->is_causal ? "causal" : "eventual",
-                    "--cluster-compression",
-                    compressions[plan->compression[process->index]],
-                    "--track-hot-keys",
-                    plan->has_telemetry ? "yes" : "no",
-                    "--track-big-keys",
-                    plan->has_telemetry ? "yes" : "no",
-                    "--statsd-address",
-                    plan->has_spans ? "localhost" : "",
-                    "--otlp-endpoint",
-                    plan->has_spans ? "http://localhost:4318" : "",
-                    "--trace-sample",
-                    plan->has_spans ? "0.25" : "0",
-                    "--telemetry-keys",
-                    process->index % 2 ? "no" : "yes",
-                    "--cluster-secret",
-                    "of this simulation"};
+    const enum plan_log log = plan->has_apps ? plan->logs[process->index] : plan->log;
+    struct options options = {0};
     struct config_arguments arguments;
     char fatal[CONFIG_FATAL_MAX];
-    char *words[ARRAY_LEN(argv) + DEPOT_WORDS_MAX];
-    int count = ARRAY_LEN(argv);
-    memcpy(words, argv, sizeof argv);
-    if (process->run->depot && !process->twin_of) count += depot_words(process, words + count);
-    config_arguments_parse(&arguments, count, words);
-    bool loaded = start_load_config(&process->config, io, &arguments, NULL, fatal);
+    add(&options, "weft-server --port 6379 --bind 0.0.0.0 --protected-mode no --enable-debug-command yes --shards %d", shards);
+    add(&options, "--maxmemory %" PRId64 " --maxmemory-policy %s", plan->maxmemory, plan->policy_name);
+    add(&options, "--appendonly %s --appendfsync %s", yes_if(log > PLAN_SAVES), log > PLAN_SAVES ? plan_log_names[log] : "everysec");
+    if (plan->is_cluster || !plan->has_apps) add_cluster(&options, process);
+    if (plan->has_apps)
+        add_for_apps(&options, process);
+    else
+        add_for_commands(&options, process);
+    config_arguments_parse(&arguments, options.count, options.words);
+    const bool loaded = start_load_config(&process->config, io, &arguments, NULL, fatal);
     config_arguments_free(&arguments);
     if (!loaded) run_fail(process->run, ORACLE_LIVENESS, NULL, "the configuration is refused: %s", fatal);
     if (loaded && plan->tuning_seed) tuning_draw(process->run, &process->config);

@@ -95,7 +95,10 @@ static void host_log(void *context, enum config_log level, const char *sentence)
 {
     struct process *process = context;
     struct heap *heap = heap_use(NULL);
-    if (process->run->options.follow) story_sentence(process, sentence);
+    if (process->run->plan.has_apps)
+        run_note(process->run, "    node %d: %s", process->id, sentence);
+    else if (process->run->options.follow)
+        story_sentence(process, sentence);
     CHECKERS_CALL(process->run, on_log, process, sentence);
     TRACE(process->run->trace, log, run_now_us(process->run) - process->run->start_us, process->index,
           (int)level, sentence);
@@ -179,7 +182,11 @@ static bool serve(struct process *process, const struct node_host *host, int sha
     int error = 0;
     struct io *first = io_create(process->world, &error);
     CHECK(first);
-    if (!process_configure(process, first, shards)) return false;
+    if (process->run->plan.has_apps) io_sim_look_cost(first, process->run->plan.look_cost_us);
+    if (!process_configure(process, first, shards)) {
+        io_destroy(first);
+        return false;
+    }
     process->node = start_node(host, &process->config, first, process->run->plan.partition_limit);
     if (process->node && process->node->log)
         process->node->log->segment_bytes = process->run->plan.segment_bytes;
@@ -202,7 +209,7 @@ bool process_start(struct process *process, int shards)
                                            .point = host_point};
     struct node_host host = hooks;
     host.context = process;
-    if (run->plan.log) {
+    if (run->plan.log || run->plan.has_apps) {
         host.log_start = host_log_start;
         host.log_join = host_log_join;
     }
@@ -210,7 +217,7 @@ bool process_start(struct process *process, int shards)
         host.cluster_start = host_cluster_start;
         host.cluster_join = host_cluster_join;
     }
-    if (run->depot) {
+    if (run->depot || run->store) {
         host.archive_start = host_archive_start;
         host.archive_join = host_archive_join;
         host.environment = depot_environment(run);
@@ -237,7 +244,9 @@ bool process_start(struct process *process, int shards)
         return false;
     }
     process->node->io_name = "simulated";
+    if (run->plan.has_apps) process->app_io = io_create(process->world, &(int){0});
     process->up = true;
+    process->has_served = false;
     process->life++;
     process->started_us = run_now_us(run);
     memset(process->free_at_us, 0, sizeof process->free_at_us);
@@ -254,6 +263,14 @@ bool process_start(struct process *process, int shards)
     TRACE(run->trace, node, run_now_us(run) - run->start_us,
           process->life > 1 ? TRACE_NODE_RESTART : TRACE_NODE_START, process->index, shards, "");
     return true;
+}
+
+static void go_down(struct process *process)
+{
+    if (process->app_io) io_destroy(process->app_io);
+    process->app_io = NULL;
+    process->up = false;
+    process->stop_asked_us = 0;
 }
 
 /* As after a kill: nothing of the program runs any more. Its memory stays, as there is nobody who could take
@@ -278,8 +295,7 @@ void process_crash_as(struct process *process, enum io_sim_crash how, bool vanis
     if (process->node->telemetry) io_destroy(process->node->telemetry->io);
     process->running[RUN_TELEMETRY] = false;
     process->running[RUN_LOG] = process->running[RUN_CLUSTER] = process->running[RUN_ARCHIVE] = false;
-    process->up = false;
-    process->stop_asked_us = 0;
+    go_down(process);
     process_announce(process, PROCESS_ENDED);
 }
 
@@ -320,8 +336,7 @@ void process_end(struct process *process)
     start_undo(process->node);
     io_destroy(first);
     config_free(&process->config);
-    process->up = false;
-    process->stop_asked_us = 0;
+    go_down(process);
 }
 
 bool process_reap(struct process *process)
@@ -340,4 +355,28 @@ int process_shards(const struct process *process)
 bool process_reshards(const struct process *process)
 {
     return process->up && atomic_load(&process->node->resharding);
+}
+
+bool process_serves(const struct process *process)
+{
+    const struct node *node = process->node;
+    if (!process->up || atomic_load(&node->stop)) return false;
+    return node->cluster ? atomic_load(&node->cluster->serves) : !load_is_under_way(node);
+}
+
+bool process_has_served(const struct process *process)
+{
+    return process_serves(process) || (process->up && process->has_served && !atomic_load(&process->node->stop));
+}
+
+bool process_stores(const struct process *process)
+{
+    return process->run->plan.logs[process->index] != PLAN_KEEPS_NOTHING || process->run->store;
+}
+
+bool process_is_preempted(const struct process *process)
+{
+    for (int i = 0; i < process->shards_end; i++)
+        if (turn_is_open(process, i)) return true;
+    return false;
 }

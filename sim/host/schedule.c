@@ -8,8 +8,12 @@
 #include "cluster/cluster.h"
 #include "persist/wal/log.h"
 #include "shard/inspect.h"
+#include "sim/s3/server.h"
 #include "sim/trace/world.h"
+#include "sim/workload/app.h"
 #include "telemetry/telemetry.h"
+
+#define TICK_US 20000
 
 struct candidate {
     struct process *process;
@@ -129,11 +133,23 @@ static bool turn_clients(struct run *run)
 
 bool schedule_step(struct run *run, int64_t not_after_us)
 {
-    struct candidate candidates[PLAN_NODES_MAX * RUN_ACTORS_MAX];
+    struct candidate candidates[RUN_NODES_MAX * RUN_ACTORS_MAX];
     int64_t now = run_now_us(run), next_us = not_after_us;
     run->result.steps++;
     TRACE(run->trace, world_faults, now - run->start_us, run->world);
     process_faults(run);
+    if (run->plan.has_apps || run->options.script) {
+        if (now >= run->next_tick_us) {
+            run->next_tick_us = now + TICK_US;
+            CHECKERS_CALL(run, on_tick, run);
+        }
+        if (run->next_tick_us < next_us) next_us = run->next_tick_us;
+    }
+    if (run->store && io_sim_ready(object_store_io(run->store))) {
+        object_store_turn(run->store);
+        return true;
+    }
+    if (run->plan.has_apps && apps_turn(run)) return true;
     if (turn_clients(run) || (run->depot && depot_turn(run))) return true;
     int count = collect(run, candidates, &next_us);
     if (count > 0) {
@@ -144,7 +160,7 @@ bool schedule_step(struct run *run, int64_t not_after_us)
             turn_go_on(who->process, who->shard);
         return true;
     }
-    for (int fault = 0; fault < PROCESS_FAULTS && !run->healing && !run->night; fault++)
+    for (int fault = 0; fault < PROCESS_FAULTS && !run->healing && !run->night && run->client_count; fault++)
         if (run->next_fault_us[fault] > now && run->next_fault_us[fault] < next_us)
             next_us = run->next_fault_us[fault];
     if (run->plot.script && run->plot.next_us < next_us) next_us = run->plot.next_us;

@@ -51,7 +51,7 @@ static void whole_turn(void *argument)
     struct turn *turn = argument;
     struct process *process = turn->process;
     struct shard *shard = process->node->shards[turn->shard];
-    uint32_t crons = shard_inspect(shard).crons;
+    uint32_t crons = process->run->plan.checks_internals ? shard_inspect(shard).crons : 0;
     int64_t pause = atomic_load(&process->node->pause);
     process->lying[turn->shard] = false;
     if (!shard_get_up(shard, INT64_MAX)) {
@@ -59,9 +59,13 @@ static void whole_turn(void *argument)
         process->running[turn->shard] = false;
         return;
     }
+    if (!process->run->plan.checks_internals) {
+        lie_down(process, turn->shard);
+        return;
+    }
     if (pause == atomic_load(&process->node->pause)) units_check_paused(process, shard, pause);
     units_check_advance(process, shard);
-    if (shard_inspect(shard).crons != crons) process_check_memory(process);
+    if (shard_inspect(shard).crons != crons && !process->run->plan.has_apps) process_check_memory(process);
     if (shard_inspect(shard).crons != crons) units_check_pending(process, shard);
     if (shard_inspect(shard).crons != crons) process_check_partition(process, (int)(shard_inspect(shard).crons % PARTITION_COUNT));
     lie_down(process, turn->shard);
@@ -177,6 +181,8 @@ void turn_go_on(struct process *process, int shard)
     struct run *run = process->run;
     struct turn *turn = &process->turn[shard];
     int64_t now = run_now_us(run);
+    for (const struct checker *const *each = run->checkers; *each; each++)
+        if ((*each)->before_step && !(*each)->before_step(process, shard)) return;
     if (!turn->fiber) begin(process, shard);
     if (!turn->is_first) {
         run->turn_executed = 0;
@@ -194,7 +200,9 @@ void turn_go_on(struct process *process, int shard)
     if (ended && turn->is_first) return;
     process_look_at_memory(process);
     units_check_script(process);
-    if (ended) process_check_mail(process, shard);
+    if (ended && run->plan.checks_internals) process_check_mail(process, shard);
+    if (!process->has_served) process->has_served = process_serves(process);
+    if (run->plan.has_apps && !process->stop_asked_us && atomic_load(&process->node->stop)) process->stop_asked_us = now;
     CHECKERS_CALL(run, on_step, process, shard);
     settle(run, turn, now);
 }
@@ -221,7 +229,7 @@ void turn_whole(struct process *process, int actor, struct io *io)
     int64_t now = run_now_us(run);
     struct heap *heap = heap_use(&process->heap);
     io_sim_trace_note(run->world, (uint64_t)process->index << 32 | (uint64_t)actor);
-    if (actor == RUN_CLUSTER) atomic_store(&node->cluster->backlog_limit, run->plan.backlog); /* CONFIG SET puts it back */
+    if (actor == RUN_CLUSTER && run->plan.backlog) atomic_store(&node->cluster->backlog_limit, run->plan.backlog); /* CONFIG SET puts it back */
     if (process->lying[actor] && !actor_get_up(node, actor))
         process->running[actor] = false;
     else

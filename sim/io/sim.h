@@ -95,6 +95,9 @@ struct sim_faults {
 struct sim_ways {
     uint16_t cuts[IO_SIM_NODES_MAX][IO_SIM_NODES_MAX], clogs[IO_SIM_NODES_MAX][IO_SIM_NODES_MAX];
     int64_t cut_since_us[IO_SIM_NODES_MAX][IO_SIM_NODES_MAX];
+    struct sim_bottleneck {
+        int64_t bytes_per_s, free_at_us; /* 0: there is none; it has sent what it has got by then */
+    } bottlenecks[IO_SIM_NODES_MAX][IO_SIM_NODES_MAX];
     int blocked;        /* how many are cut or clogged; 0: nobody need look */
     struct prng random; /* when what was held arrives */
 };

@@ -242,6 +242,8 @@ void io_sim_break(struct io_world *a, struct io_world *b);
 /* Connections to listeners on this port are peer links from now on: NET_CORRUPT may strike them. */
 void io_sim_net_peer_port(struct io_world *world, uint16_t port);
 void io_sim_net_distance(struct io_world *world, int64_t us); /* added to each delay between two nodes */
+/* One way, for all its connections together. 0: no limit. */
+void io_sim_throttle(struct io_world *from, struct io_world *to, int64_t bytes_per_s);
 
 /* ---- crash ----
  * Ends the node's program in the middle of whatever it does. From now on its ios are dead: they are never

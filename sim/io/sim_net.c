@@ -69,6 +69,23 @@ void io_sim_net_distance(struct io_world *world, int64_t us)
     sim_of_world(world)->distance_us = us;
 }
 
+void io_sim_throttle(struct io_world *from, struct io_world *to, int64_t bytes_per_s)
+{
+    struct sim_ways *ways = &sim_of_world(from)->ways;
+    ways->bottlenecks[sim_node_of(from)->number][sim_node_of(to)->number].bytes_per_s = bytes_per_s;
+}
+
+static int64_t bottleneck_delay_us(struct sim_socket *s, size_t len)
+{
+    struct sim *sim = s->link->sim;
+    if (!s->node || !sim_other(s)->node) return 0;
+    struct sim_bottleneck *way = &sim->ways.bottlenecks[s->node->number][sim_other(s)->node->number];
+    if (!way->bytes_per_s) return 0;
+    if (way->free_at_us < sim->now_us) way->free_at_us = sim->now_us;
+    way->free_at_us += (int64_t)len * 1000000 / way->bytes_per_s;
+    return way->free_at_us - sim->now_us;
+}
+
 /* What becomes of the next `len` bytes of a send: how many travel together, when they arrive, and what
  * strikes them on the way. */
 struct fate {
@@ -128,6 +145,7 @@ static struct fate segment_fate(struct sim_socket *s, size_t len)
     fate.pause = chance(&sim->network, 16);
     fate.arrival_us = sim->now_us + sim_net_delay_us(sim, s->node == sim_other(s)->node);
     if (s->node->faulty) segment_faults(s, &fate);
+    fate.arrival_us += bottleneck_delay_us(s, fate.len);
     if (fate.arrival_us < s->last_arrival_us) fate.arrival_us = s->last_arrival_us;
     return fate;
 }

@@ -416,6 +416,7 @@ void sim_net_freeze(struct sim *sim)
         for (int b = 0; b < sim->node_count; b++) {
             way_set(sim, sim->ways.cuts, a, b, 0);
             way_set(sim, sim->ways.clogs, a, b, 0);
+            sim->ways.bottlenecks[a][b].bytes_per_s = 0;
         }
     for (struct list *l = sim->sockets.next; l != &sim->sockets; l = l->next) {
         struct sim_link *link = LIST_OWNER(l, struct sim_link, link);

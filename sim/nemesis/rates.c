@@ -437,9 +437,9 @@ void process_faults(struct run *run)
         if (process->failing && process->failing_until_us <= now) process_heal_allocation(process);
         if (run->plan.process_rate[FAULT_CLIENT_LIMIT]) limits_look(process);
         if (process->is_restored && process->up) process->is_restored = !check_restored(process);
-        if (!run->healing) kill_script(process);
+        if (!run->healing && run->client_count) kill_script(process);
     }
-    if (run->healing || run->night) return;
+    if (run->healing || run->night || !run->client_count) return;
     for (enum ambush ambush = 0; ambush < AMBUSHES; ambush++)
         if (run->ambush_until_us[ambush] > now) ambush_strike(run, ambush);
     ambush_rush(run);
@@ -470,7 +470,7 @@ void process_faults_end(struct run *run)
     for (int i = 0; i < run->plan.nodes; i++) {
         struct process *process = &run->processes[i];
         process->paused_until_us = 0;
-        process->restart_at_us = 0;
+        if (!process_is_gone(process)) process->restart_at_us = 0;
         process_heal_allocation(process);
         for (int s = 0; s < SHARDS_MAX; s++) {
             int64_t left_us = process->free_at_us[s] - run_now_us(run); /* of its turn */

@@ -224,6 +224,7 @@ static void recover(struct process *process)
     const struct log_place *place = &process->node->found->place;
     uint64_t epoch = place->epoch;
     int64_t at_us;
+    process->run->result.counts.checked[ORACLE_DURABILITY]++;
     if (process->run->depot) depot_recovered(process, epoch);
     if (kept_next(process->kept, epoch, &at_us) <= process->durable)
         run_fail(process->run, ORACLE_DURABILITY, NULL,

@@ -411,6 +411,7 @@ static void judge_reply(struct run *run, struct link *link, struct op *op, const
                                         .reply = x->reply});
     static const struct value wrong = {.kind = VALUE_SIMPLE, .text = {"canary", 6}};
     if (run->options.canary && op->number >= 500) call.reply = &wrong;
+    run->result.counts.checked[ORACLE_MODEL]++;
     const char *complaint = model_check(process->model, &call);
     if (complaint) complain(run, ORACLE_MODEL, link, op, complaint);
 }
@@ -685,6 +686,7 @@ void link_removed(struct process *process, int64_t now_ms, int db, struct slice 
                                        .now_ms = now_ms,
                                        .key = key,
                                        .field = field ? *field : (struct slice){0}};
+    run->result.counts.checked[evicted ? ORACLE_MEMORY : ORACLE_TTL]++;
     tape_other(process, &record);
     if (process->kept) kept_note(process->kept, change, &record);
     const char *complaint =

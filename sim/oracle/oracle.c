@@ -6,7 +6,14 @@
 
 const char *const oracle_names[ORACLES] = {"model", "linear",   "transactions", "order",  "memory", "wire",
                                            "ttl",   "liveness", "audit",        "limits", "config", "litmus", "listen",
-                                           "eval", "bank", "durability", "peers", "archive"};
+                                           "eval", "bank", "durability", "peers", "archive", "answer", "contents", "once", "served", "own-writes", "hot", "drop", "loss", "restart", "settles", "equal", "lease", "serves", "survival", "job", "lock", "cache", "majority", "health", "monotonic", "invalidation", "cost", "scenario"};
+
+const char *const known_fault_names[KNOWN_FAULTS] = {
+    "",
+#define X(id, name, text) #name,
+#include "sim/oracle/known.def"
+#undef X
+};
 
 static const struct {
     enum oracle oracle;

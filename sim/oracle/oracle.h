@@ -24,6 +24,30 @@ enum oracle {
     ORACLE_DURABILITY,   /* a restart finds what was promised: kept.h */
     ORACLE_PEERS,        /* nodes of a cluster come to the same, and nothing is lost: peers.h */
     ORACLE_ARCHIVE,      /* the bucket is whole, and restores what was shipped: archived.h, sim/run/depot.h */
+    /* Those of sim/apps/, where each file describes its own. */
+    ORACLE_ANSWER,
+    ORACLE_CONTENTS,
+    ORACLE_ONCE,
+    ORACLE_SERVED,
+    ORACLE_OWN_WRITES,
+    ORACLE_HOT,
+    ORACLE_DROP,
+    ORACLE_LOSS,
+    ORACLE_RESTART,
+    ORACLE_SETTLES,
+    ORACLE_EQUAL,
+    ORACLE_LEASE,
+    ORACLE_SERVES,
+    ORACLE_SURVIVAL,
+    ORACLE_JOB,
+    ORACLE_LOCK,
+    ORACLE_CACHE,
+    ORACLE_MAJORITY,
+    ORACLE_HEALTH,
+    ORACLE_MONOTONIC,
+    ORACLE_INVALIDATION,
+    ORACLE_COST,
+    ORACLE_SCENARIO,
     ORACLES
 };
 extern const char *const oracle_names[ORACLES];
@@ -34,6 +58,15 @@ enum exemption {
 #undef X
     EXEMPTIONS
 };
+
+enum known_fault {
+    KNOWN_NONE,
+#define X(id, name, text) KNOWN_##id,
+#include "sim/oracle/known.def"
+#undef X
+    KNOWN_FAULTS
+};
+extern const char *const known_fault_names[KNOWN_FAULTS];
 
 /* A look at a key counts once: as checked, or under the exemption that weakened or prevented the check. */
 struct oracle_counts {

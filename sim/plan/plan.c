@@ -58,7 +58,7 @@ static const uint32_t process_rates[PROCESS_FAULTS] = {
     [FAULT_CONFIG] = 10,      [FAULT_CLIENT_LIMIT] = 15, [FAULT_CLIENT_FLOOD] = 12,
     [FAULT_STOP] = 2};
 
-static void stream(struct prng *prng, const struct plan *plan, const char *name)
+void plan_stream(struct prng *prng, const struct plan *plan, const char *name)
 {
     prng_seed(prng, hash_bytes(name, strlen(name), plan->seed));
 }
@@ -68,8 +68,7 @@ static bool is_named(const char *name, const char *group, const char *wanted)
     return strcmp(name, wanted) == 0 || strcmp(group, wanted) == 0 || strcmp(wanted, "all") == 0;
 }
 
-/* May this fault be drawn? 2: it must, as the command line names it. */
-static int allowed(const struct plan_options *options, const char *name, const char *group)
+int plan_allows(const struct plan_options *options, const char *name, const char *group)
 {
     for (int i = 0; i < options->without_count; i++)
         if (is_named(name, group, options->without[i])) return 0;
@@ -114,7 +113,7 @@ static bool goes_back(const struct plan *plan)
 static void draw_faults(struct plan *plan, const struct plan_options *options)
 {
     struct prng prng;
-    stream(&prng, plan, "faults");
+    plan_stream(&prng, plan, "faults");
     int percent = (int)prng_below(&prng, 60); /* some seeds have few kinds, some many */
     for (int i = 0; i < FAULT_CLIENT_LIMIT; i++) {
         const struct process_fault_kind *kind = &process_fault_kinds[i];
@@ -124,7 +123,7 @@ static void draw_faults(struct plan *plan, const struct plan_options *options)
         static const uint32_t storms[] = {1, 1, 1, 1, 5, 30};
         uint32_t storm = storms[prng_below(&prng, ARRAY_LEN(storms))];
         if (i != FAULT_CRASH && i != FAULT_PAUSE_LONG && i != FAULT_CLIENT_PAUSE) rate *= storm;
-        int may = allowed(options, kind->name, kind->group);
+        int may = plan_allows(options, kind->name, kind->group);
         if (may == 2 || (may && drawn)) plan->process_rate[i] = rate;
     }
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++) {
@@ -132,31 +131,31 @@ static void draw_faults(struct plan *plan, const struct plan_options *options)
         bool drawn = (int)prng_below(&prng, 100) < percent;
         uint32_t rate = plan_draw_rate((enum io_sim_fault)i, &prng);
         int may = concerns_us((enum io_sim_fault)i)
-                      ? allowed(options, row->name, io_sim_group_name(row->group))
+                      ? plan_allows(options, row->name, io_sim_group_name(row->group))
                       : 0;
         if (may == 2 || (may && drawn)) plan->world_rate[i] = rate;
     }
     /* Limits and what breaks them come together; they have draws of their own, as they came later. */
-    stream(&prng, plan, "faults, limits");
+    plan_stream(&prng, plan, "faults, limits");
     bool drawn = prng_below(&prng, 100) < 50;
     for (int i = FAULT_CLIENT_LIMIT; i <= FAULT_CLIENT_FLOOD; i++) {
         uint32_t rate = 1 + (uint32_t)prng_below(&prng, 2 * process_rates[i]);
-        int may = allowed(options, process_fault_kinds[i].name, process_fault_kinds[i].group);
+        int may = plan_allows(options, process_fault_kinds[i].name, process_fault_kinds[i].group);
         if (may == 2 || (may && drawn)) plan->process_rate[i] = rate;
     }
-    if (plan->is_crowd && allowed(options, "process.reshard", "process") == 1 &&
+    if (plan->is_crowd && plan_allows(options, "process.reshard", "process") == 1 &&
         !plan->process_rate[FAULT_RESHARD])
         plan->process_rate[FAULT_RESHARD] = process_rates[FAULT_RESHARD];
-    stream(&prng, plan, "faults, stops");
+    plan_stream(&prng, plan, "faults, stops");
     drawn = prng_below(&prng, 100) < 25;
     uint32_t stops = 1 + (uint32_t)prng_below(&prng, 2 * process_rates[FAULT_STOP]);
-    int may = allowed(options, "process.stop", "process");
+    int may = plan_allows(options, "process.stop", "process");
     if (may == 2 || (may && drawn)) plan->process_rate[FAULT_STOP] = stops;
-    stream(&prng, plan, "faults, deadlines and memory");
+    plan_stream(&prng, plan, "faults, deadlines and memory");
     const struct process_fault_kind *reshard = &process_fault_kinds[FAULT_RESHARD];
-    plan->drill_reshards = prng_below(&prng, 2) && allowed(options, reshard->name, reshard->group);
+    plan->drill_reshards = prng_below(&prng, 2) && plan_allows(options, reshard->name, reshard->group);
     const struct process_fault_kind *edge = &process_fault_kinds[FAULT_MEMORY_EDGE];
-    if (strcmp(plan->policy_name, "noeviction") != 0 && allowed(options, edge->name, edge->group) &&
+    if (strcmp(plan->policy_name, "noeviction") != 0 && plan_allows(options, edge->name, edge->group) &&
         !plan->process_rate[FAULT_MEMORY_EDGE])
         plan->process_rate[FAULT_MEMORY_EDGE] = 1 + (uint32_t)prng_below(&prng, 40);
     plan->workload.far_deadlines = goes_back(plan);
@@ -170,7 +169,7 @@ static void draw_faults(struct plan *plan, const struct plan_options *options)
 static void draw_workload(struct plan *plan, const struct plan_options *options)
 {
     struct prng prng;
-    stream(&prng, plan, "workload");
+    plan_stream(&prng, plan, "workload");
     struct workload *w = &plan->workload;
     w->seed = prng_next(&prng);
     w->families = 0;
@@ -179,7 +178,7 @@ static void draw_workload(struct plan *plan, const struct plan_options *options)
     if (!(w->families & (FAMILY_STRING | FAMILY_HASH | FAMILY_LIST | FAMILY_SET | FAMILY_ZSET)))
         w->families |= FAMILY_STRING;
     struct prng later; /* families that came later: the draws of the others stay as they were */
-    stream(&later, plan, "workload, connections");
+    plan_stream(&later, plan, "workload, connections");
     if (prng_below(&later, 100) < 40) w->families |= FAMILY_NODE;
     if (prng_below(&later, 100) < 40) w->families |= FAMILY_CONNECTION;
     if (options->families) w->families = options->families;
@@ -205,7 +204,7 @@ static void draw_workload(struct plan *plan, const struct plan_options *options)
 static void draw_shape(struct plan *plan, const struct plan_options *options)
 {
     struct prng prng;
-    stream(&prng, plan, "shape");
+    plan_stream(&prng, plan, "shape");
     static const int nodes[] = {1, 1, 1, 2, 3};
     plan->nodes = nodes[prng_below(&prng, ARRAY_LEN(nodes))];
     if (options->nodes) plan->nodes = options->nodes;
@@ -216,7 +215,7 @@ static void draw_shape(struct plan *plan, const struct plan_options *options)
     }
     plan->clients = 1 + (int)prng_below(&prng, plan->nodes > 1 ? 5 : 10);
     struct prng crowds;
-    stream(&crowds, plan, "shape, crowds");
+    plan_stream(&crowds, plan, "shape, crowds");
     if (prng_below(&crowds, 100) < 10 && plan->nodes == 1) {
         plan->is_crowd = true;
         plan->clients = 20 + (int)prng_below(&crowds, 30);
@@ -248,16 +247,16 @@ static void draw_shape(struct plan *plan, const struct plan_options *options)
 static void draw_schedule(struct plan *plan)
 {
     struct prng prng;
-    stream(&prng, plan, "schedule");
+    plan_stream(&prng, plan, "schedule");
     plan->policy = (enum schedule_policy)prng_below(&prng, SCHEDULE_HOLD);
     plan->turn_cost_us = 1 + (int)prng_below(&prng, 50);
     plan->command_cost_ns = 200 + (int)prng_below(&prng, 20000);
     plan->schedule_seed = prng_next(&prng);
     plan->client_seed = prng_next(&prng);
     plan->process_seed = prng_next(&prng);
-    stream(&prng, plan, "schedule, hold"); /* came later: the other draws stay as they were */
+    plan_stream(&prng, plan, "schedule, hold"); /* came later: the other draws stay as they were */
     if (prng_below(&prng, 7) == 0) plan->policy = SCHEDULE_HOLD;
-    stream(&prng, plan, "schedule, looks");
+    plan_stream(&prng, plan, "schedule, looks");
     static const int looks[] = {0, 0, 0, 1, 10, 40, 80}; /* a slice is 200 us */
     plan->look_cost_us = looks[prng_below(&prng, ARRAY_LEN(looks))];
 }
@@ -268,7 +267,7 @@ static void draw_points(struct plan *plan, const struct plan_options *options)
     static const uint16_t rates[] = {0, 0, 2, 10, 50, 300};
     static const int lengths[] = {20, 100, 500, 2000};
     struct prng prng;
-    stream(&prng, plan, "points");
+    plan_stream(&prng, plan, "points");
     plan->points_seed = prng_next(&prng);
     for (int i = 0; i < NODE_LOOKED; i++) plan->preempt[i] = rates[prng_below(&prng, ARRAY_LEN(rates))];
     plan->preempt_us = lengths[prng_below(&prng, ARRAY_LEN(lengths))];
@@ -278,7 +277,7 @@ static void draw_points(struct plan *plan, const struct plan_options *options)
     for (size_t i = 0; i < ARRAY_LEN(often); i++)
         while (plan->preempt[often[i]] * plan->preempt_us > 40000) plan->preempt[often[i]] /= 2;
     const struct process_fault_kind *kind = &process_fault_kinds[FAULT_PREEMPT];
-    int may = allowed(options, kind->name, kind->group);
+    int may = plan_allows(options, kind->name, kind->group);
     if (may == 2 || (may && prng_below(&prng, 4))) plan->process_rate[FAULT_PREEMPT] = 1;
     plan->preempt[NODE_LOOKED] = rates[prng_below(&prng, ARRAY_LEN(rates))]; /* came later */
     plan->preempt[NODE_MARKS] = rates[prng_below(&prng, ARRAY_LEN(rates))];
@@ -288,9 +287,9 @@ static void draw_points(struct plan *plan, const struct plan_options *options)
 static void draw_night(struct plan *plan)
 {
     struct prng prng;
-    stream(&prng, plan, "night");
+    plan_stream(&prng, plan, "night");
     struct prng early;
-    stream(&early, plan, "prelude");
+    plan_stream(&early, plan, "prelude");
     plan->prelude = prng_below(&early, 4) == 0;
     if (prng_below(&prng, 2) != 0 || plan->workload.far_deadlines) return;
     plan->night_us = NIGHT_MIN_US << prng_below(&prng, 5);
@@ -301,7 +300,7 @@ static void draw_night(struct plan *plan)
 static void draw_limits(struct plan *plan, const struct plan_options *options)
 {
     struct prng prng;
-    stream(&prng, plan, "limits of types");
+    plan_stream(&prng, plan, "limits of types");
     type_limits_draw(&plan->limits, &prng);
 #define AS_SHIPPED(name, most, least, what) .name = most,
     /* A loop of some thousand steps is long then. */
@@ -318,14 +317,14 @@ static void storm(struct plan *plan, const struct plan_options *options, enum pr
                   uint32_t rate)
 {
     const struct process_fault_kind *kind = &process_fault_kinds[fault];
-    if (allowed(options, kind->name, kind->group)) plan->process_rate[fault] = rate;
+    if (plan_allows(options, kind->name, kind->group)) plan->process_rate[fault] = rate;
 }
 
 static void calm_world(struct plan *plan, const struct plan_options *options)
 {
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++) {
         const struct io_sim_fault_row *row = io_sim_fault_row((enum io_sim_fault)i);
-        if (allowed(options, row->name, io_sim_group_name(row->group)) != 2) plan->world_rate[i] = 0;
+        if (plan_allows(options, row->name, io_sim_group_name(row->group)) != 2) plan->world_rate[i] = 0;
     }
 }
 
@@ -376,7 +375,7 @@ static void shape_litmus(struct plan *plan, const struct plan_options *options, 
 static void draw_theme(struct plan *plan, const struct plan_options *options)
 {
     struct prng prng;
-    stream(&prng, plan, "theme");
+    plan_stream(&prng, plan, "theme");
     static const uint8_t percent[THEMES] = {
         [THEME_RESHARD] = 18, [THEME_CROWD] = 14, [THEME_MEMORY] = 8, [THEME_LITMUS] = 8, [THEME_CALM] = 5};
     int at = (int)prng_below(&prng, 100);
@@ -415,7 +414,7 @@ static void draw_theme(struct plan *plan, const struct plan_options *options)
     case THEME_CALM:
         calm = true;
         for (int i = 0; i < PROCESS_FAULTS; i++)
-            if (allowed(options, process_fault_kinds[i].name, process_fault_kinds[i].group) != 2)
+            if (plan_allows(options, process_fault_kinds[i].name, process_fault_kinds[i].group) != 2)
                 plan->process_rate[i] = 0;
         break;
     default: calm = false; break;
@@ -428,7 +427,7 @@ static void draw_theme(struct plan *plan, const struct plan_options *options)
 static void draw_listeners(struct plan *plan, const struct plan_options *options)
 {
     struct prng prng;
-    stream(&prng, plan, "listeners");
+    plan_stream(&prng, plan, "listeners");
     uint32_t *families = &plan->workload.families;
     if (!options->families && prng_below(&prng, 100) < 25 && plan->theme != THEME_LITMUS)
         *families |= FAMILY_PUBSUB;
@@ -442,7 +441,7 @@ static void draw_scripts(struct plan *plan, const struct plan_options *options)
 {
     static const int texts[] = {1, 5, 40, 3000}, busy[] = {1, 1, 3, 5000};
     struct prng prng;
-    stream(&prng, plan, "scripts");
+    plan_stream(&prng, plan, "scripts");
     struct workload *w = &plan->workload;
     bool has_scripts = prng_below(&prng, 100) < 30, has_bank = prng_below(&prng, 100) < 20,
          has_jobs = prng_below(&prng, 100) < 20;
@@ -463,7 +462,7 @@ static void draw_scripts(struct plan *plan, const struct plan_options *options)
 static void draw_tls(struct plan *plan)
 {
     struct prng prng;
-    stream(&prng, plan, "tls");
+    plan_stream(&prng, plan, "tls");
     if (prng_below(&prng, 4) == 0) plan->tls_percent = 1 + (int)prng_below(&prng, 100);
 }
 
@@ -517,7 +516,7 @@ static void draw_disk_faults(struct plan *plan, const struct plan_options *optio
         const struct io_sim_fault_row *row = io_sim_fault_row(disk_faults[i]);
         bool is_crash = strncmp(row->unit, "CRASH", 5) == 0, drawn = prng_below(prng, is_crash ? 2 : 4) == 0;
         uint32_t rate = 1 + (uint32_t)prng_below(prng, is_crash ? 500000 : 3000);
-        int may = allowed(options, row->name, io_sim_group_name(row->group));
+        int may = plan_allows(options, row->name, io_sim_group_name(row->group));
         if (may == 2 || (may && drawn && (is_crash || fails))) plan->world_rate[disk_faults[i]] = rate;
         plan->log_fails |= !is_crash && plan->world_rate[disk_faults[i]];
     }
@@ -525,8 +524,8 @@ static void draw_disk_faults(struct plan *plan, const struct plan_options *optio
     const struct process_fault_kind *crash = &process_fault_kinds[FAULT_CRASH],
                                     *save = &process_fault_kinds[FAULT_SAVE];
     uint32_t crashes = 1 + (uint32_t)prng_below(prng, 6), saves = 1 + (uint32_t)prng_below(prng, 20);
-    if (allowed(options, crash->name, crash->group)) plan->process_rate[FAULT_CRASH] = crashes;
-    if (allowed(options, save->name, save->group) && prng_below(prng, 2))
+    if (plan_allows(options, crash->name, crash->group)) plan->process_rate[FAULT_CRASH] = crashes;
+    if (plan_allows(options, save->name, save->group) && prng_below(prng, 2))
         plan->process_rate[FAULT_SAVE] = saves;
 }
 
@@ -534,7 +533,7 @@ static void draw_disk_faults(struct plan *plan, const struct plan_options *optio
 static void draw_log(struct plan *plan, const struct plan_options *options)
 {
     struct prng prng;
-    stream(&prng, plan, "log");
+    plan_stream(&prng, plan, "log");
     bool drawn = prng_below(&prng, 100) < 25;
     enum plan_log log = (enum plan_log)(1 + prng_below(&prng, PLAN_LOGS - 1));
     plan->saves = prng_below(&prng, 2) || log == PLAN_SAVES;
@@ -562,7 +561,7 @@ static void draw_churn(struct plan *plan, const struct plan_options *options)
         uint32_t rate;
     } most[] = {{FAULT_CRASH, 80}, {FAULT_STOP, 30}, {FAULT_FORGET, 30}, {FAULT_CLOG, 1000}, {FAULT_SAVE, 200}};
     struct prng prng;
-    stream(&prng, plan, "cluster, churn");
+    plan_stream(&prng, plan, "cluster, churn");
     plan->is_churn = prng_below(&prng, 2);
     if (options->theme) plan->is_churn = options->theme - 1 == THEME_CROWD;
     if (!plan->is_churn) return;
@@ -577,7 +576,7 @@ static void draw_churn(struct plan *plan, const struct plan_options *options)
         const struct process_fault_kind *kind = &process_fault_kinds[most[i].fault];
         uint32_t rate = 1 + (uint32_t)prng_below(&prng, most[i].rate);
         bool is_left_out = most[i].fault == FAULT_SAVE ? !plan->log : most[i].fault == FAULT_FORGET && prng_below(&prng, 3);
-        if (allowed(options, kind->name, kind->group) > is_left_out)
+        if (plan_allows(options, kind->name, kind->group) > is_left_out)
             plan->process_rate[most[i].fault] = rate;
     }
     plan->process_rate[FAULT_MEMORY_EDGE] *= 10;
@@ -590,17 +589,17 @@ static void draw_sites(struct plan *plan, const struct plan_options *options)
 {
     static const enum process_fault faults[] = {FAULT_CUT, FAULT_DISK_SWAP};
     struct prng prng;
-    stream(&prng, plan, "cluster, sites");
+    plan_stream(&prng, plan, "cluster, sites");
     plan->start_wait_ms = PICK(&prng, 0, 200, 1000, 5000);
     plan->backlog = PICK(&prng, 4 << 10, 32 << 10, 256 << 10, 256 << 20, 256 << 20);
-    int may = allowed(options, "cluster.backlog", "cluster");
+    int may = plan_allows(options, "cluster.backlog", "cluster");
     if (may != 1) plan->backlog = may ? 4 << 10 : 256 << 20;
     for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
         const struct process_fault_kind *kind = &process_fault_kinds[faults[i]];
         int64_t times = 1 + (int64_t)prng_below(&prng, 8);
         bool is_drawn = prng_below(&prng, 2);
         if (faults[i] == FAULT_DISK_SWAP && (!plan->log || options->has_archive)) continue;
-        if (allowed(options, kind->name, kind->group) > !is_drawn)
+        if (plan_allows(options, kind->name, kind->group) > !is_drawn)
             plan->process_rate[faults[i]] = 1 + (uint32_t)(times * 60 * SECOND_US / plan->duration_us);
     }
 }
@@ -609,8 +608,8 @@ static void draw_plots(struct plan *plan, const struct plan_options *options)
 {
     const struct process_fault_kind *kind = &process_fault_kinds[FAULT_PLOT];
     struct prng prng;
-    stream(&prng, plan, "cluster, plots");
-    int may = allowed(options, kind->name, kind->group);
+    plan_stream(&prng, plan, "cluster, plots");
+    int may = plan_allows(options, kind->name, kind->group);
     if (may == 2 || options->plot || (may && prng_below(&prng, 3))) plan->process_rate[FAULT_PLOT] = plan->is_churn ? 40 : 4;
 }
 
@@ -620,7 +619,7 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
 {
     static const int sizes[] = {2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 0}; /* 0: 5 to 9 */
     struct prng prng;
-    stream(&prng, plan, "cluster");
+    plan_stream(&prng, plan, "cluster");
     plan->is_cluster = options->is_cluster;
     if (!plan->is_cluster) return;
     struct workload *w = &plan->workload;
@@ -636,23 +635,23 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
         if (prng_below(&prng, 100) < 65) w->families |= bit;
     if (prng_below(&prng, 4) == 0) w->families = (w->families & ~(uint32_t)FAMILY_COUNT) | FAMILY_FLUSH;
     struct prng merge;
-    stream(&merge, plan, "cluster, merge");
+    plan_stream(&merge, plan, "cluster, merge");
     if (prng_below(&merge, 100) < 65) w->families |= FAMILY_MERGE;
     if (options->families) w->families = options->families;
     w->families &= FAMILY_COUNT | FAMILY_MERGE | FAMILY_STRING | FAMILY_KEY | FAMILY_HASH | FAMILY_LIST | FAMILY_SET | FAMILY_ZSET |
                    FAMILY_EXPIRE | FAMILY_FLUSH | FAMILY_BIT | FAMILY_STREAM | FAMILY_NEWER | FAMILY_REFERENCES;
     struct prng memory;
-    stream(&memory, plan, "cluster, memory");
+    plan_stream(&memory, plan, "cluster, memory");
     const struct process_fault_kind *edge = &process_fault_kinds[FAULT_MEMORY_EDGE];
-    int may_evict = allowed(options, edge->name, edge->group);
+    int may_evict = plan_allows(options, edge->name, edge->group);
     bool evicts = (may_evict == 2 || (may_evict && prng_below(&memory, 6) == 0)) && w->families != FAMILY_COUNT;
     if (evicts) w->families &= ~(uint32_t)FAMILY_COUNT;
     if (evicts) plan->policy_name = "allkeys-lru";
     struct prng compression;
-    stream(&compression, plan, "compression");
+    plan_stream(&compression, plan, "compression");
     for (int i = 0; i < plan->nodes; i++) plan->compression[i] = (uint8_t)prng_below(&compression, 3);
     struct prng causal;
-    stream(&causal, plan, "causal");
+    plan_stream(&causal, plan, "causal");
     plan->is_causal = prng_below(&causal, 2);
     if (plan->is_causal && w->families & FAMILY_COUNT) w->families |= FAMILY_CAUSE;
     if (w->value_len_max > 40000) w->value_len_max = 40000;
@@ -664,12 +663,12 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     for (size_t i = 0; i < ARRAY_LEN(ends); i++) {
         const struct process_fault_kind *kind = &process_fault_kinds[ends[i]];
         uint32_t rate = prng_below(&prng, 2) ? 1 + (uint32_t)prng_below(&prng, 4) : 0;
-        int may = allowed(options, kind->name, kind->group);
+        int may = plan_allows(options, kind->name, kind->group);
         plan->process_rate[ends[i]] = may == 2 && !rate ? 1 : may ? rate : 0;
     }
     if (evicts) plan->process_rate[FAULT_MEMORY_EDGE] = process_rates[FAULT_MEMORY_EDGE]; /* each node has its own limit */
     const struct process_fault_kind *allocation = &process_fault_kinds[FAULT_ALLOCATION];
-    if (evicts && allowed(options, allocation->name, allocation->group) > (int)prng_below(&memory, 2))
+    if (evicts && plan_allows(options, allocation->name, allocation->group) > (int)prng_below(&memory, 2))
         plan->process_rate[FAULT_ALLOCATION] = 60; /* a key that there is no memory for counts as evicted */
     draw_churn(plan, options);
     int64_t share = plan->commands / (plan->nodes * plan->clients); /* a short run is more than one burst of each client */
@@ -697,7 +696,7 @@ static void draw_archive(struct plan *plan, const struct plan_options *options)
     struct plan_archive *a = &plan->archive;
     struct prng prng;
     if (!options->has_archive) return;
-    stream(&prng, plan, "archive");
+    plan_stream(&prng, plan, "archive");
     a->seed = prng_next(&prng);
     a->interval_ms = PICK(&prng, 50, 100, 300, 1000);
     a->grace_ms = PICK(&prng, 2000, 3000, 6000);
@@ -716,13 +715,13 @@ static void draw_archive(struct plan *plan, const struct plan_options *options)
         if (row->group != IO_SIM_STORE) continue;
         bool drawn = (int)prng_below(&prng, 100) < percent;
         uint32_t rate = 1 + (uint32_t)prng_below(&prng, store_rate_max(fault));
-        int may = allowed(options, row->name, io_sim_group_name(row->group));
+        int may = plan_allows(options, row->name, io_sim_group_name(row->group));
         if (may == 2 || (may && drawn)) plan->world_rate[fault] = rate;
     }
     for (enum process_fault fault = FAULT_DISK_LOST; fault <= FAULT_RIVAL; fault++) {
         bool drawn = prng_below(&prng, 3) != 0;
         uint32_t rate = 1 + (uint32_t)prng_below(&prng, fault == FAULT_OUTAGE ? 8 : 20);
-        int may = allowed(options, process_fault_kinds[fault].name, process_fault_kinds[fault].group);
+        int may = plan_allows(options, process_fault_kinds[fault].name, process_fault_kinds[fault].group);
         if ((may == 2 || (may && drawn)) && (!plan->is_cluster || fault == FAULT_OUTAGE)) plan->process_rate[fault] = rate;
     }
     if (!plan->is_cluster) { /* few clients, who write all the time */
@@ -743,7 +742,7 @@ static void draw_archive(struct plan *plan, const struct plan_options *options)
 static void draw_tuning(struct plan *plan, const struct plan_options *options)
 {
     struct prng prng;
-    stream(&prng, plan, "tuning");
+    plan_stream(&prng, plan, "tuning");
     if (options->is_tuned) plan->tuning_seed = prng_next(&prng) | 1;
 }
 
@@ -763,6 +762,13 @@ static void choose_newer_policy(struct plan *plan)
 void plan_draw(struct plan *plan, const struct plan_options *options)
 {
     *plan = (struct plan){.seed = options->seed, .has_telemetry = options->has_telemetry};
+    if (options->preset) {
+        draw_schedule(plan);
+        draw_limits(plan, &(struct plan_options){.usual_limits = true});
+        settings_draw(plan, options);
+        return;
+    }
+    plan->checks_internals = true;
     plan->has_spans = options->has_spans;
     draw_workload(plan, options);
     draw_shape(plan, options);
@@ -792,8 +798,13 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
     static const char *const skews[SKEW_COUNT] = {"uniform", "zipf", "sequential", "hot-set"};
     static const char *const points[PLAN_POINTS] = {"taken", "busy",   "leaves", "left", "publishes",
                                                     "wakes", "sleeps", "looked", "marks"};
-    char text[2048];
+    char text[SETTINGS_TEXT_MAX];
     int n = 0;
+    if (plan->has_apps) {
+        settings_describe(&plan->settings, text);
+        line(context, "set", text);
+        return;
+    }
     for (int i = 0; i < plan->nodes; i++)
         n += snprintf(text + n, sizeof text - (size_t)n, "%s%d", i ? " + " : "", plan->shards[i]);
     line(context, "shards", text);

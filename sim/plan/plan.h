@@ -6,10 +6,13 @@
 
 #include "sim/io/sim_fault.h"
 #include "sim/io/world.h"
+#include "sim/plan/settings.h"
 #include "sim/workload/workload.h"
 #include "types/limits.h"
 
-#define PLAN_NODES_MAX   9
+#define RUN_NODES_MAX    63
+#define PLAN_AMPLE_BYTES (256 << 20) /* a maxmemory that no application reaches */
+#define PLAN_NODES_MAX   9  /* with random commands */
 #define PLAN_SHARDS_MAX  8
 #define PLAN_CLIENTS_MAX 12 /* per node */
 #define PLAN_POINTS      9  /* where a shard may stand still: enum node_point of shard/node.h */
@@ -102,6 +105,10 @@ struct plan_options { /* what the command line says; 0 or NULL: as the seed draw
     int only_count;
     const char *without[64];
     int without_count;
+    const struct preset *preset; /* of a run with applications; NULL: it has random commands */
+    bool is_full;
+    char settings[SETTINGS_TEXT_MAX]; /* that override the preset's */
+    const char *directives;           /* further options of each node; may be NULL */
     bool usual_limits; /* of types: for a tape that a real server shall answer, too */
 };
 
@@ -116,6 +123,9 @@ struct plan_archive {
 
 struct plan {
     uint64_t seed;
+    bool has_apps;            /* sim/apps/, under a script of faults; else random commands, and faults by rates */
+    struct settings settings; /* all 0 without them */
+    bool checks_internals;    /* after each iteration of a shard */
     enum theme theme;
     bool is_cluster;    /* all nodes take writes to the same data: sim/oracle/peers.h */
     bool has_telemetry; /* the actor runs, and what it says is judged: sim/oracle/figures.h */
@@ -128,7 +138,7 @@ struct plan {
     int64_t backlog;    /* cluster-backlog-size; also below the least that the directive allows */
     int start_wait_ms;  /* cluster-start-wait-ms */
     int nodes, clients; /* clients per node */
-    int shards[PLAN_NODES_MAX];
+    int shards[RUN_NODES_MAX];
     bool is_crowd; /* many clients on few shards, of one node */
     int64_t duration_us, commands;
     int64_t night_us; /* in the middle, nobody asks for anything for so long; 0: not in this seed */
@@ -145,7 +155,7 @@ struct plan {
     int64_t maxmemory;       /* 0: none */
     const char *policy_name; /* maxmemory-policy */
     int busy_ms;             /* busy-reply-threshold */
-    enum plan_log log;
+    enum plan_log log, logs[RUN_NODES_MAX]; /* with applications, each node has its own */
     struct plan_archive archive;
     bool saves;              /* after 20 s in which something has changed */
     bool log_fails;          /* disks refuse writes now and then: who waits for the log is closed */
@@ -172,6 +182,10 @@ void plan_describe(const struct plan *plan, void (*line)(void *context, const ch
 
 const char *plot_name(int i); /* NULL behind the last one */
 void plot_configure(struct plan *plan, const char *name); /* as that plot needs it */
+
+void plan_stream(struct prng *prng, const struct plan *plan, const char *name); /* a stream of its own */
+/* May this fault be drawn? 2: it must, as the command line names it. */
+int plan_allows(const struct plan_options *options, const char *name, const char *group);
 
 /* No fault touches its clocks. */
 bool plan_clock_is_true(const struct plan *plan);

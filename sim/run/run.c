@@ -19,6 +19,7 @@
 #include "sim/model/tape.h"
 #include "sim/model/value.h"
 #include "sim/oracle/units.h"
+#include "sim/s3/server.h"
 #include "sim/trace/story.h"
 
 #define SECOND_US INT64_C(1000000)
@@ -46,7 +47,7 @@ void run_fail(struct run *run, enum oracle oracle, const struct trace_place *pla
     vsnprintf(finding->complaint, sizeof finding->complaint, format, args);
     va_end(args);
     TRACE(run->trace, verdict, finding->at_us, oracle_names[oracle], false, 0, finding->complaint, place);
-    for (int i = 0; run->options.follow && i < run->plan.nodes; i++) story_members(&run->processes[i]);
+    for (int i = 0; run->options.follow && run->peers && i < run->plan.nodes; i++) story_members(&run->processes[i]);
 }
 
 /* ---- begin and end ---- */
@@ -111,6 +112,7 @@ static void begin(struct run *run)
     prng_seed(&run->schedule, plan->schedule_seed);
     prng_seed(&run->faults, plan->process_seed);
     prng_seed(&run->points, plan->points_seed);
+    prng_seed(&run->workload, plan->client_seed);
     prng_seed(&run->tuning, plan->tuning_seed);
     run->fibers = fibers_create(STACK_BYTES);
     CHECK(run->fibers);
@@ -121,7 +123,7 @@ static void begin(struct run *run)
         struct process *process = &run->processes[i];
         char name[32];
         snprintf(name, sizeof name, "node-%d", i);
-        *process = (struct process){.run = run, .index = i, .world = io_sim_node(run->world, name)};
+        *process = (struct process){.run = run, .index = i, .id = i + 1, .world = io_sim_node(run->world, name)};
         struct model_options options = {.may_evict = strcmp(plan->policy_name, "noeviction") != 0,
                                         .evicts_volatile = strncmp(plan->policy_name, "volatile", 8) == 0,
                                         .set_ints_max = (size_t)plan->set_ints_max,
@@ -134,6 +136,22 @@ static void begin(struct run *run)
         if (i == 0 && run->options.tape) tape_limits(run);
     }
     checkers_begin(run);
+}
+
+static void start_for_apps(struct run *run)
+{
+    static const struct object_store_config store = {.bucket = "bucket", .access_key = "KEY", .port = 9000};
+    if (run->plan.settings.archive) run->store = object_store_create(io_sim_node(run->world, "store"), &store);
+    FOR_PROCESSES(process, run) {
+        process->next_shards = run->plan.shards[process->index];
+        if (process->id > run->plan.settings.nodes) process->restart_at_us = PROCESS_GONE;
+    }
+    process_faults(run);
+}
+
+static void start_with_clients(struct run *run)
+{
+    const struct plan *plan = &run->plan;
     if (plan->is_cluster) peers_remember(run);
     if (plan->archive.interval_ms) depot_begin(run);
     run->client_count = plan->nodes * (plan->clients + 1);
@@ -151,23 +169,28 @@ static void begin(struct run *run)
 /* What held, and on how many things it was tried. */
 static void trace_what_held(struct run *run)
 {
-    const struct run_result *result = &run->result;
-    uint64_t executed = 0, answered = result->commands + result->errors;
-    for (int i = 0; i < RUN_SHARDS_MAX; i++) executed += result->executed[i];
-    const uint64_t checked[ORACLES] = {[ORACLE_MODEL] = executed,
-                                       [ORACLE_ORDER] = executed,
-                                       [ORACLE_WIRE] = answered,
-                                       [ORACLE_LIVENESS] = answered};
     for (int i = 0; i < ORACLES; i++)
-        if (!run->options.oracle_off[i])
+        if (!run->options.oracle_off[i] && run->result.counts.checked[i])
             TRACE(run->trace, verdict, run_now_us(run) - run->start_us, oracle_names[i], true,
-                  checked[i] ? checked[i] : 1, "", NULL);
+                  run->result.counts.checked[i], "", NULL);
+}
+
+/* These oracles look at every command, or at every reply. */
+static void count_checks(struct run *run)
+{
+    uint64_t *checked = run->result.counts.checked;
+    for (int i = 0; i < RUN_SHARDS_MAX; i++) checked[ORACLE_ORDER] += run->result.executed[i];
+    checked[ORACLE_WIRE] = checked[ORACLE_LIVENESS] = run->result.commands + run->result.errors;
 }
 
 static void finish(struct run *run)
 {
     run->result.end_us = run_now_us(run) - run->start_us;
     if (!run->result.virtual_us) run->result.virtual_us = run->result.end_us - run->result.night_us;
+    if (run->plan.has_apps)
+        checkers_end(run); /* the nodes just crash, which is no fault */
+    else
+        count_checks(run);
     if (!run->result.finding.found) trace_what_held(run);
     for (int i = 0; i < IO_SIM_FAULT_COUNT; i++)
         run->result.world_fired[i] = io_sim_fault_fired(run->world, (enum io_sim_fault)i);
@@ -185,6 +208,7 @@ static void finish(struct run *run)
         evals_free(process->evals);
     }
     if (run->depot) depot_end(run);
+    if (run->store) object_store_destroy(run->store);
     checkers_end(run);
     peers_forget(run);
     links_free(run);
@@ -584,17 +608,34 @@ static void judge(struct run *run)
     if (goes_on(run)) stop(run);
 }
 
-void run_simulation(const struct run_options *options, struct run_result *result)
+static void play(struct run *run)
+{
+    if (run->plan.has_apps) {
+        rounds_play(run);
+        return;
+    }
+    if (run->plan.prelude) prelude(run);
+    if (run->plan.is_cluster) gather(run);
+    if (run->options.script) rounds_play_script(run);
+    work(run);
+    if (goes_on(run)) heal(run);
+    (run->plan.is_cluster ? judge_peers : judge)(run);
+}
+
+struct run *run_start(const struct run_options *options)
 {
     struct run *run = calloc(1, sizeof *run);
     CHECK(run);
     run->options = *options;
     begin(run);
-    if (run->plan.prelude) prelude(run);
-    if (run->plan.is_cluster) gather(run);
-    work(run);
-    if (goes_on(run)) heal(run);
-    (run->plan.is_cluster ? judge_peers : judge)(run);
+    (run->plan.has_apps ? start_for_apps : start_with_clients)(run);
+    return run;
+}
+
+void run_simulation(const struct run_options *options, struct run_result *result)
+{
+    struct run *volatile run = run_start(options);
+    if (!setjmp(run->on_finding)) play(run);
     finish(run);
     *result = run->result;
     free(run);

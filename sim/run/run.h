@@ -2,16 +2,20 @@
  * production code), clients, links (connections of clients as the oracles see them), the scheduler, findings.
  *
  * One thread, virtual time, no global state: runs can follow each other in one process. The first finding
- * ends the run. Files: run.c (the loop), process.c (nodes, their faults), schedule.c (who is next), turn.c
- * (where a shard stands still), client.c (clients), ambush.c; of sim/oracle/ link.c (matches what was sent, executed and answered: oracles 1, 2 and 8)
- * and check.c (memory, liveness, audit).
+ * ends the run.
+ *
+ *     sim/plan ─▶ run.c, rounds.c ─▶ sim/host (nodes, scheduler) ─▶ checkers (sim/oracle/checker.h)
+ *                       ├─▶ sim/nemesis (faults)
+ *                       └─▶ sim/workload (clients), sim/apps
  */
 #ifndef WEFT_SIM_RUN_RUN_H
 #define WEFT_SIM_RUN_RUN_H
 
+#include <setjmp.h>
 #include <stdio.h>
 
 #include "config/config.h"
+#include "sim/nemesis/script.h"
 #include "sim/oracle/checker.h"
 #include "sim/oracle/counts.h"
 #include "sim/oracle/kept.h"
@@ -31,6 +35,8 @@
 #define RUN_ARCHIVE    (RUN_SHARDS_MAX + 2)
 #define RUN_TELEMETRY  (RUN_SHARDS_MAX + 3)
 #define RUN_ACTORS_MAX (RUN_SHARDS_MAX + 4)
+#define RUN_HTTP_PORT  8379
+#define PROCESS_GONE   INT64_MAX /* as `restart_at_us`: it has no disk, and is not expected back */
 struct run;
 struct model;
 struct value;
@@ -47,6 +53,7 @@ struct fibers;
 struct finding {
     bool found;
     enum oracle oracle;
+    enum known_fault known;
     int64_t at_us;
     uint64_t step;
     uint64_t op;
@@ -56,6 +63,14 @@ struct finding {
 /* Records the first finding; later ones are its consequences. No-op when the oracle is switched off. */
 void run_fail(struct run *run, enum oracle oracle, const struct trace_place *place, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
+
+/* The same, but a fault of known.def is only counted, unless the run looks for it. */
+void run_blame(struct run *run, enum known_fault known, enum oracle oracle, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+/* The same as run_fail(), and ends the run at once. Not on a node's stack. */
+_Noreturn void run_abort(struct run *run, enum oracle oracle, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+void run_note(const struct run *run, const char *format, ...) __attribute__((format(printf, 2, 3))); /* if verbose */
 
 /* ---- processes ---- */
 
@@ -72,13 +87,14 @@ struct turn { /* of a shard: the one that stands still in the middle, or the las
 
 struct process {
     struct run *run;
-    int index;
+    int index, id; /* the latter is one more: its cluster-node-id */
+    struct io *app_io; /* of the applications on its machine, while it is up */
     const struct process *twin_of; /* it has the same cluster-node-id, and no clients (plot.c); NULL: its own */
     struct io_world *world;
     struct node *node;
     struct config config;
     struct model *model;
-    bool up;
+    bool up, has_served;
     uint32_t life;       /* grows with each start */
     uint32_t wiped_life; /* what it had on its disk up to this one is gone */
     bool running[RUN_ACTORS_MAX];
@@ -151,6 +167,10 @@ void process_stop(struct process *process); /* asks; the loop goes on until all 
 bool process_has_stopped(const struct process *process);
 void process_end(struct process *process); /* destroys a stopped one */
 bool process_reap(struct process *process); /* ends one that stops, in the middle of a run; false: not yet */
+bool process_serves(const struct process *process);
+bool process_has_served(const struct process *process); /* since its start, and it does not stop */
+bool process_stores(const struct process *process);     /* anything on its disk */
+bool process_is_preempted(const struct process *process); /* some shard, in the middle of an iteration */
 int process_db_of(const struct process *process, const struct record *record);
 int64_t process_partition_bytes(const struct process *process);
 void process_heal_allocation(struct process *process);
@@ -423,6 +443,10 @@ struct run_options {
     struct trace *trace;
     FILE *tape; /* what was executed, for oracle 14; NULL: none */
     bool verbose;
+    const struct fault_script *script; /* NULL: the seed draws the faults */
+    enum known_fault wanted;           /* that counts as a finding */
+    void (*play)(struct run *run);     /* in place of the rounds, once the nodes serve; or NULL */
+    void *context;                     /* of the caller of run_start() */
     const uint8_t *dropped_units; /* shrinking: bit client * RUN_UNITS_MAX + unit set: not sent. NULL: none */
     int64_t end_us;               /* shrinking: nothing new is sent after it; 0: as planned */
 };
@@ -438,6 +462,7 @@ struct run_result {
     uint64_t executed[RUN_SHARDS_MAX];
     struct finding finding;
     struct oracle_counts counts;
+    uint64_t known[KNOWN_FAULTS], played[SCRIPT_VERBS_MAX];
     uint32_t units[RUN_CLIENTS_MAX];          /* that clients drew */
     uint64_t undecided;                       /* keys whose history the checker gave up on */
     uint64_t litmus_played[LITMUS_TESTS_MAX]; /* instances played to their end */
@@ -448,12 +473,12 @@ struct run {
     struct plan plan;
     struct io_world *world;
     struct trace *trace;
-    struct process processes[PLAN_NODES_MAX];
+    struct process processes[RUN_NODES_MAX];
     int twins; /* that stand behind those of the plan */
     struct client *clients;
     int client_count;
     struct link *links;
-    struct prng schedule, faults, points, tuning;
+    struct prng schedule, faults, points, tuning, workload;
     int64_t next_tuning_us;
     struct fibers *fibers;
     struct turn *turn; /* whose code runs now; NULL: the simulator's own */
@@ -493,6 +518,10 @@ struct run {
     int64_t next_mend_us;
     bool has_wrong_time; /* sim/oracle/clocks.h */
     struct depot *depot; /* NULL: they have no archive */
+    struct object_store *store; /* the archive of a run with applications, or NULL */
+    bool has_load;              /* applications send commands of their own accord */
+    int64_t next_tick_us;
+    jmp_buf on_finding;
     const struct checker *checkers[CHECKERS + 1]; /* those that apply, then NULL */
     void *states[CHECKERS];                       /* NULL: that checker does not apply */
     struct run_result result;
@@ -503,11 +532,48 @@ static inline int64_t run_now_us(const struct run *run)
     return io_sim_now_us(run->world);
 }
 
+static inline struct process *process_at(const struct run *run, int id)
+{
+    return (struct process *)&run->processes[id - 1];
+}
+
+static inline uint64_t process_bit(const struct process *process)
+{
+    return UINT64_C(1) << process->id;
+}
+
+static inline bool process_is_gone(const struct process *process)
+{
+    return !process->up && process->restart_at_us == PROCESS_GONE;
+}
+
+#define FOR_PROCESSES(p, run) for (struct process *p = process_at(run, 1); p < (run)->processes + (run)->plan.nodes; p++)
+#define FOR_RUNNING(p, run)   FOR_PROCESSES(p, run) if (p->up)
+
+/* Counts an exemption if it applies, and returns that. */
+static inline bool run_exempts(struct run *run, enum exemption exemption, bool applies)
+{
+    run->result.counts.exempt[exemption] += applies;
+    return applies;
+}
+
+/* ---- rounds.c ----
+ * These let time pass, and do not return after a finding. */
+void run_wait(struct run *run, int ms);
+/* Asks after each step of a thread. False: the time is over. */
+bool run_await(struct run *run, int most_ms, bool (*is_met)(const void *context), const void *context);
+void rounds_play(struct run *run);
+void rounds_play_script(struct run *run);
+void rounds_await_nodes(struct run *run); /* until all serve what they are assigned */
+void rounds_begin(struct run *run);
+void rounds_end(struct run *run);
+
 /* The next moment from `at_us` on at which the seed's clients and faults come together, and a little more. */
 int64_t run_rally_us(const struct run *run, int64_t at_us, struct prng *prng);
 
 int64_t run_draw_us(struct run *run, int64_t most); /* the length of a fault */
 
+struct run *run_start(const struct run_options *options); /* for a caller that lets time pass itself */
 void run_simulation(const struct run_options *options, struct run_result *result);
 
 /* ---- check.c: what is looked at from outside the clients ---- */

@@ -2,6 +2,7 @@
 #include "types/hash_form.h"
 
 #include "base/hash.h"
+#include "base/mark.h"
 
 /* ---- the table's view of field items ---- */
 
@@ -115,6 +116,7 @@ void hash_iter_begin(struct hash_iter *iter, const struct value *hash)
 
 bool hash_iter_next(struct hash_iter *iter, struct hash_field *field)
 {
+    MARK("work.hash");
     const struct value *hash = iter->hash;
     if (hash_form(hash) != HASH_TABLE) return hash_packed_next(hash, &iter->at, field);
     slab_handle item = table_iter_next(&iter->table);

@@ -219,6 +219,7 @@ static struct slice iter_big_element(const struct list_iter *iter)
 
 bool list_iter_next(struct list_iter *iter, struct slice *element)
 {
+    MARK("work.list");
     if (iter->at == iter->end) {
         if (!iter->chunked || !list_tree_next(iter->slab, &iter->path)) return false;
         iter_enter(iter, false);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/mark.h"
 #include "base/number.h"
 
 /* ---- the table's view of member items ---- */
@@ -139,6 +140,7 @@ void set_iter_begin(struct set_iter *iter, const struct value *set)
 
 bool set_iter_next(struct set_iter *iter, struct slice *member)
 {
+    MARK("work.set");
     const struct value *set = iter->set;
     slab_handle item;
     switch (set_form(set)) {

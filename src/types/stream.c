@@ -843,6 +843,7 @@ void stream_iter_seek(const struct value *stream, struct stream_id id, bool afte
 
 bool stream_iter_next(struct stream_iter *iter, struct stream_entry *entry)
 {
+    MARK("work.stream");
     if (iter->at == iter->end) {
         if (!iter->directory || iter->index + 1 >= iter->directory->count) return false;
         iter_enter(iter, iter->index + 1, false);

@@ -2,6 +2,7 @@
  * scanning (contract: zset.h). Nothing here changes a set. Tests: test/unit/types/zset_test.c.
  */
 #include "types/zset_form.h"
+#include "base/mark.h"
 
 /* ---- ranges ---- */
 
@@ -175,6 +176,7 @@ static void iter_show(const struct zset_iter *iter, struct slice *member, double
 
 bool zset_iter_next(struct zset_iter *iter, struct slice *member, double *score)
 {
+    MARK("work.zset");
     if (iter->rank == iter->count) return false;
     iter->rank++;
     if (!iter->large) return small_next(iter->zset, &iter->offset, member, score);

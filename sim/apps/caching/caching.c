@@ -1,0 +1,88 @@
+/* The `cache` oracle. See caching.h.
+ *
+ * On a node outside a cluster, a change is invalidated before any client can see it. So whatever the auditor
+ * has read, no cache may contradict it once its client has had the reply to a later PING. Broadcasts and
+ * redirected invalidations get a moment more, and a cluster gets the time to repair and converge. */
+#include "sim/apps/caching/caching.h"
+
+#include <inttypes.h>
+
+#include "session/tracking.h"
+
+#define STANDALONE_MS     200
+#define CLUSTER_MS        60000
+
+static void await_replies(struct process *m)
+{
+    app_await(&caching_node_of(m)->auditor.app);
+    FOR_CACHING_CLIENTS(client, m) {
+        app_await(&client->app);
+        app_await(&client->target);
+    }
+}
+
+/* False: a client has a stale value, and may yet get its invalidation. */
+static bool compare(struct process *m, bool is_last_try)
+{
+    struct run *run = m->run;
+    bool agrees = true;
+    caching_read_all(m);
+    await_replies(m);
+    FOR_CACHING_CLIENTS(client, m)
+    if (client->cache.keys) caching_ping(m, client);
+    await_replies(m);
+    FOR_CACHING_CLIENTS(client, m)
+    {
+        const uint64_t stale = cache_stale_keys(&client->cache, &caching_node_of(m)->auditor.cache);
+        const bool is_prompt =
+            !run->plan.is_cluster && !client->target.caller && !(client->mode & TRACKING_BCAST);
+        agrees &= !stale;
+        if (!stale || !(is_prompt || is_last_try)) continue;
+        const int key = __builtin_ctzll(stale);
+        run_fail(run, ORACLE_CACHE, NULL, "client %d of node %d (mode %#x%s) still has an old value of {%s}cached%d",
+                   (int)(client - caching_node_of(m)->clients), m->id, client->mode,
+                   client->target.caller ? ", redirected" : "", apps_shared_tag(run, key / CACHING_KEYS_PER_TAG), key);
+    }
+    return agrees;
+}
+
+static void audit(struct run *run)
+{
+    const int most_ms = !run->plan.is_cluster ? STANDALONE_MS : CLUSTER_MS;
+    run_note(run, "audit");
+    FOR_PROCESSES(m, run) {
+        for (int pause_ms = 10; process_serves(m) && !compare(m, pause_ms > most_ms); pause_ms *= 2)
+            run_wait(run, pause_ms);
+        FOR_CACHING_CLIENTS(client, m)
+        run->result.counts.checked[ORACLE_CACHE] += (uint64_t)__builtin_popcountll(client->cache.keys);
+    }
+}
+
+/* The pause lets the writes reach all nodes: until then, old values would pass the audit. */
+static void write_all_keys(struct run *run)
+{
+    struct process *m = apps_draw_node(run);
+    caching_write_all(m);
+    await_replies(m);
+    if (run->plan.is_cluster) run_wait(run, 50);
+}
+
+static void at_rest(struct run *run)
+{
+    if (draw_one_in(&run->workload, 2)) run_wait(run, 50); /* for the TTLs */
+    audit(run);
+    write_all_keys(run);
+    audit(run);
+}
+
+static void set_up(struct run *run)
+{
+    caching_of(run)->tags = draw_between(&run->workload, 1, SHARED_TAGS);
+}
+
+static bool applies(const struct plan *plan)
+{
+    return plan->settings.tracking;
+}
+
+const struct checker caching_checker = {.applies = applies, .state_bytes = sizeof(struct caching), .on_tick = caching_tick, .set_up = set_up, .at_rest = at_rest};

@@ -1,0 +1,196 @@
+/* A large key with small changes. The oracle `cost`: none of these costs in proportion to the key.
+ *
+ *  - A command visits at most COMMAND_ELEMENTS, and an iteration of a serving shard ITERATION_ELEMENTS.
+ *  - Without faults, a node sends each peer at most SECOND_BYTES in a second with one command, or with none.
+ *
+ * The server counts the elements that it visits by marks whose names begin with "work." (base/mark.h). */
+#include "sim/workload/app.h"
+
+#include <inttypes.h>
+
+#include "base/mark.h"
+#include "cluster/cluster.h"
+#include "shard/node.h"
+
+#define ELEMENTS           10000
+#define BATCH              100
+#define COMMAND_ELEMENTS   1000
+#define ITERATION_ELEMENTS 5000
+#define SECOND_BYTES       40000
+#define CALM_SECONDS       7 /* anti-entropy runs every five */
+
+/* By the setting `large`. An element's name stands between `before` and `after`. */
+static const struct large_kind {
+    const char *add, *before, *after;
+    const char *remove, *remove_before;
+} kinds[] = {{0},
+             {"HSET", "", "1", "HDEL", ""},
+             {"SADD", "", "", "SREM", ""},
+             {"ZADD", "1", "", "ZREM", ""},
+             {"ZINCRBY", "1", "", "ZREM", ""},
+             {"RPUSH", "", "", "LSET", "0"},
+             {"HSET", "", "1", "HDEL", ""}};
+enum { LARGE_EXPIRING = 6 };
+
+struct cost {
+    struct app app;
+    char key[24];
+    const uint64_t *counters[16];
+    int counter_count;
+    uint64_t at_step, at_command; /* the sum of the counters, at the start of this step; of this command */
+    uint64_t of_iteration[RUN_NODES_MAX][PLAN_SHARDS_MAX];
+    enum known_fault suspect;
+};
+
+static struct cost *cost_of(const struct run *run)
+{
+    return run->states[CHECKER_COST];
+}
+
+/* ---- work ---- */
+
+static uint64_t work_done(const struct cost *cost)
+{
+    uint64_t sum = 0;
+    for (int i = 0; i < cost->counter_count; i++) sum += *cost->counters[i];
+    return sum;
+}
+
+static bool before_step(struct process *process, int shard)
+{
+    struct cost *cost = cost_of(process->run);
+    cost->at_step = cost->at_command = work_done(cost);
+    return true;
+}
+
+static void on_command(struct process *process, const struct executed *x)
+{
+    struct run *run = process->run;
+    struct cost *cost = cost_of(run);
+    const uint64_t visited = work_done(cost) - cost->at_command;
+    cost->at_command += visited;
+    if (x->argc < 2 || !slice_equal(x->argv[1], (struct slice){cost->key, strlen(cost->key)})) return;
+    run->result.counts.checked[ORACLE_COST]++;
+    if (visited > COMMAND_ELEMENTS)
+        run_blame(run, cost->suspect, ORACLE_COST, "%.*s on node %d visits %" PRIu64 " elements", (int)x->argv[0].len,
+                  x->argv[0].ptr, process->id, visited);
+    cost->at_step += visited > COMMAND_ELEMENTS ? visited : 0;
+}
+
+static void on_step(struct process *process, int actor)
+{
+    struct run *run = process->run;
+    if (actor >= PLAN_SHARDS_MAX) return;
+    uint64_t *visited = &cost_of(run)->of_iteration[process->index][actor];
+    *visited += work_done(cost_of(run)) - cost_of(run)->at_step;
+    if (turn_is_open(process, actor)) return;
+    run->result.counts.checked[ORACLE_COST] += *visited && process_serves(process);
+    if (*visited > ITERATION_ELEMENTS && process_serves(process))
+        run_blame(run, run->plan.is_cluster ? KNOWN_WHOLE_KEY_WALK : KNOWN_NONE, ORACLE_COST,
+                  "one iteration of node %d visits %" PRIu64 " elements", process->id, *visited);
+    *visited = 0;
+}
+
+/* ---- commands ---- */
+
+static uint64_t element_name(int number)
+{
+    return prng_mix(&(uint64_t){(uint64_t)number});
+}
+
+static void build(struct run *run)
+{
+    struct cost *cost = cost_of(run);
+    const struct large_kind *kind = &kinds[run->plan.settings.large];
+    struct process *process = apps_draw_node(run);
+    for (int first = 0; first < ELEMENTS && app_open(&cost->app, process, NULL); first += BATCH) {
+        for (int i = first; i < first + BATCH; i++)
+            app_say(&cost->app, "%s %s %s %" PRIx64 " %s", kind->add, cost->key, kind->before, element_name(i), kind->after);
+        app_await(&cost->app);
+    }
+}
+
+static void change(struct run *run)
+{
+    struct cost *cost = cost_of(run);
+    const struct large_kind *kind = &kinds[run->plan.settings.large];
+    const uint64_t name = element_name(draw_between(&run->workload, 0, ELEMENTS));
+    if (!app_open(&cost->app, apps_draw_node(run), NULL)) return;
+    if (draw_one_in(&run->workload, 3))
+        app_call(&cost->app, "%s %s %s %" PRIx64, kind->remove, cost->key, kind->remove_before, name);
+    else
+        app_call(&cost->app, "%s %s %s %" PRIx64 " %s", kind->add, cost->key, kind->before, name, kind->after);
+}
+
+static void on_tick(struct run *run)
+{
+    if (run->has_load && draw_one_in(&run->workload, 100)) change(run);
+}
+
+/* ---- bytes ---- */
+
+static uint64_t sent_bytes(const struct process *process)
+{
+    return process->node->cluster ? atomic_load(&process->node->cluster->sent_bytes) : 0;
+}
+
+static void watch_second(struct run *run, enum known_fault suspect, const char *when)
+{
+    uint64_t before[RUN_NODES_MAX] = {0}, peers = 0;
+    FOR_RUNNING(process, run) before[process->index] = sent_bytes(process);
+    FOR_RUNNING(process, run) peers++;
+    run_wait(run, 1000);
+    FOR_RUNNING(process, run) {
+        const uint64_t sent = sent_bytes(process) - before[process->index];
+        run->result.counts.checked[ORACLE_COST]++;
+        if (sent > SECOND_BYTES * (peers - 1))
+            run_blame(run, suspect, ORACLE_COST, "node %d sends %" PRIu64 " bytes in a second %s", process->id, sent, when);
+    }
+}
+
+static void watch_expiry(struct run *run)
+{
+    struct cost *cost = cost_of(run);
+    if (!app_open(&cost->app, cost->app.process, NULL)) return;
+    for (int i = 0; i < 50 * CALM_SECONDS; i++)
+        app_say(&cost->app, "HPEXPIRE %s %d FIELDS 1 %" PRIx64, cost->key, 500 + 20 * i, element_name(i));
+    run_wait(run, 500);
+    for (int i = 0; i < CALM_SECONDS; i++) watch_second(run, KNOWN_EXPIRY_RESENDS, "in which 50 fields expire");
+}
+
+/* Before the faults, since a repair may send what they have kept from a node. */
+static void set_up(struct run *run)
+{
+    struct cost *cost = cost_of(run);
+#ifdef WEFT_SIM
+    for (struct mark *const *at = mark_next(NULL); at; at = mark_next(at)) {
+        CHECK(cost->counter_count < (int)ARRAY_LEN(cost->counters));
+        if (!strncmp((*at)->name, "work.", 5)) cost->counters[cost->counter_count++] = &(*at)->count;
+    }
+#endif
+    CHECK(cost->counter_count);
+    snprintf(cost->key, sizeof cost->key, "{%s}large", apps_shared_tag(run, 2));
+    build(run);
+    run_wait(run, 1500);
+    change(run);
+    watch_second(run, KNOWN_NONE, "with a change of one element");
+    if (run->plan.settings.large == LARGE_EXPIRING) watch_expiry(run);
+    if (draw_one_in(&run->workload, 2) || !app_open(&cost->app, cost->app.process, NULL)) return;
+    cost->suspect = run->plan.is_cluster && strchr("HZ", kinds[run->plan.settings.large].add[0]) ? KNOWN_COUNTERS_UNLINK : KNOWN_NONE;
+    app_say(&cost->app, "UNLINK %s", cost->key);
+    watch_second(run, cost->suspect, "with an UNLINK");
+    cost->suspect = KNOWN_NONE;
+}
+
+static bool applies(const struct plan *plan)
+{
+    return plan->settings.large;
+}
+
+const struct checker cost_checker = {.applies = applies,
+                                     .state_bytes = sizeof(struct cost),
+                                     .on_command = on_command,
+                                     .before_step = before_step,
+                                     .on_step = on_step,
+                                     .on_tick = on_tick,
+                                     .set_up = set_up};

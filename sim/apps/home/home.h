@@ -1,0 +1,46 @@
+/* Home keys: who the home is, and whether the promise that they survive still holds.
+ *
+ * The promise is that a committed write survives the loss of any minority. So a node counts as *destroyed* only
+ * if the nemesis has done that: by wiping its disk, or by ending its process unless all have `appendfsync
+ * always`. It stays so until it votes again, or until a rolling restart has seen it ready. What a node throws
+ * away by itself is no excuse.
+ *
+ * Applications name their keys "h:{tag}N:...", where N is a *generation*. Once a majority is destroyed, the keys
+ * of that generation are exempt. The next one begins when the cluster has recovered, and with each round. */
+#ifndef WEFT_SIM_APPS_HOME_HOME_H
+#define WEFT_SIM_APPS_HOME_HOME_H
+
+#include "sim/apps/home/history.h"
+#include "sim/workload/app.h"
+
+/* The entry of the home log that the home is making, and the last one before its term. */
+struct home_place {
+    uint64_t term, index, base_term, base_index;
+};
+
+/* ---- for the nemesis; these also work without home keys ---- */
+struct process *home_latest(struct run *run); /* that has had the lease; node 1 if none has */
+/* True: a fault must not end its process now, or must not do that and wipe its disk. */
+bool home_spares(const struct process *process, bool wipes);
+void home_trust(const struct process *process); /* it has said that it is ready */
+void home_recall_voters(struct run *run);       /* restarts nodes that are gone, if an election needs them */
+void home_begin_generation(struct run *run);
+
+/* ---- for applications ---- */
+struct process *home_find(struct run *run); /* the node that has the lease, or NULL */
+bool home_is_copied(const void *context);   /* a struct run: some node is taking a full copy */
+void home_await(struct run *run);           /* until all nodes vote, and have the same entries */
+bool home_is_majority(const struct run *run, uint64_t nodes); /* without those that are destroyed */
+uint64_t home_voting_nodes(const struct run *run);            /* that may vote, as they see it */
+bool home_place_of(const struct process *process, struct home_place *place); /* false: it does not write */
+const char *home_prefix(const struct run *run); /* of this generation's keys */
+int home_generation(const struct run *run);
+bool home_is_lost(const struct run *run);              /* this generation */
+enum known_fault home_suspect(const struct run *run);  /* that may have damaged this generation */
+
+/* ---- clients.c, cost.c ---- */
+/* Sends the plain command of a kind, and waits for its end. */
+enum home_outcome locks_ask(struct process *m, enum home_kind kind);
+void home_measure(struct run *run); /* prints a table */
+
+#endif

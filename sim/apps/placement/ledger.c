@@ -1,0 +1,347 @@
+/* The ledger of all writes, by which each read is checked on the node that executes it. See placement.h.
+ *
+ * A write adds an ID that is unique in the run: as an increment, member, field or element, or as the value of
+ * a register. A removal takes away the additions that its node had seen. So a key holds exactly the additions
+ * in its partition's vector that no removal in that vector has taken away.
+ *
+ * The oracles:
+ *  - `contents`: each read shows just that. So nothing is counted twice, and nothing deleted returns.
+ *  - `once`: no write is executed twice.
+ *  - `served`: no command runs on a partition that its shard's map does not serve.
+ *  - `loss`: a node does not write without its own earlier writes while a copy of these exists. */
+#include "sim/apps/placement/placement.h"
+
+#include <inttypes.h>
+
+#include "cluster/shard/peers.h"
+#include "sim/workload/answer.h"
+
+struct ledger_entry {
+    uint32_t write, added; /* IDs; they differ for a removal */
+    uint32_t key;          /* enum ledger_key; KEY_REGISTERS plus the number of a connection */
+};
+
+enum presence { ABSENT, PRESENT, EITHER };
+
+/* A key as one node has to show it. */
+struct view {
+    struct process *process;
+    int tag;
+    uint32_t key;
+    struct seen seen;
+    uint8_t *presence; /* by ID */
+    uint64_t added;    /* the sum of all IDs in `seen`, removed or not */
+    bool has_void, has_late, was_evicted;
+};
+
+static uint32_t id_count(const struct run *run)
+{
+    return (uint32_t)(buffer_len(&placement_of(run)->writes) / sizeof(struct ledger_write));
+}
+
+uint32_t ledger_new_id(struct run *run)
+{
+    buffer_append(&placement_of(run)->writes, &(struct ledger_write){.start = -1}, sizeof(struct ledger_write));
+    return id_count(run) - 1;
+}
+
+struct ledger_write *ledger_write(const struct run *run, uint32_t id)
+{
+    CHECK(id < id_count(run));
+    return (struct ledger_write *)(void *)placement_of(run)->writes.begin + id;
+}
+
+bool ledger_is_newer(const struct run *run, uint32_t id, uint32_t other)
+{
+    const struct ledger_write *first = ledger_write(run, id);
+    const struct ledger_write *second = ledger_write(run, other);
+    if (first->time != second->time) return first->time > second->time;
+    return id != other && placement_of(run)->starts[first->start].origin > placement_of(run)->starts[second->start].origin;
+}
+
+static const struct ledger_entry *entries_of(const struct run *run, int tag, size_t *count)
+{
+    *count = buffer_len(&tag_at(run, tag)->ledger) / sizeof(struct ledger_entry);
+    return (const struct ledger_entry *)(void *)tag_at(run, tag)->ledger.begin;
+}
+
+uint32_t ledger_pick(struct run *run, int tag, enum ledger_key key)
+{
+    size_t count;
+    const struct ledger_entry *entries = entries_of(run, tag, &count);
+    for (size_t i = count - (count ? (size_t)draw_length(&run->workload, (int)count) - 1 : 0); i-- > 0;)
+        if (entries[i].key == key && entries[i].write == entries[i].added) return entries[i].added;
+    return 0;
+}
+
+static bool is_lacked(struct run *run, int tag, const struct ledger_write *write)
+{
+    FOR_PROCESSES(m, run) {
+        const struct seen *seen = m->up ? &placed(m)->copies[tag].live : &placed(m)->copies[tag].durable;
+        if (seen->times[write->start] < write->time && !seen_covers(&(struct seen){0}, seen)) return true;
+    }
+    return false;
+}
+
+void ledger_note_forgetting(const struct process *forgotten)
+{
+    struct run *run = forgotten->run;
+    const bool lives = !process_is_gone(forgotten);
+    if (lives) placement_of(run)->forgotten_living |= process_bit(forgotten);
+    for (int tag = 0; tag < run->plan.settings.ledger; tag++) {
+        size_t count;
+        const struct ledger_entry *entries = entries_of(run, tag, &count);
+        for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+            struct ledger_write *write = ledger_write(run, entry->write);
+            if (entry->key == KEY_COUNTER && (lives || placement_of(run)->starts[write->start].process == forgotten))
+                write->is_late |= is_lacked(run, tag, write);
+        }
+    }
+}
+
+bool ledger_was_evicted(const struct run *run, int tag, uint32_t key)
+{
+    char name[32];
+    if (!run->plan.settings.eviction) return false;
+    return apps_evictors(run, (struct slice){name, (size_t)snprintf(name, sizeof name, "{%s}%u", tag_at(run, tag)->name, key)});
+}
+
+/* ---- what a key has to hold ---- */
+
+static void fill_view(struct view *view)
+{
+    const struct run *run = view->process->run;
+    size_t count;
+    const struct ledger_entry *entries = entries_of(run, view->tag, &count);
+    copies_read(view->process, view->tag, &view->seen);
+    view->presence = calloc(id_count(run), 1);
+    CHECK(view->presence);
+    view->was_evicted = ledger_was_evicted(run, view->tag, view->key);
+    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+        const struct ledger_write *write = ledger_write(run, entry->write);
+        uint8_t *presence = &view->presence[entry->added];
+        if (entry->key != view->key || write->time > view->seen.times[write->start]) continue;
+        view->has_void |= write->is_void;
+        view->has_late |= write->is_late;
+        view->added += entry->write == entry->added ? entry->added : 0;
+        if (entry->write == entry->added)
+            *presence = write->is_void || view->was_evicted ? EITHER : PRESENT;
+        else if (*presence != ABSENT)
+            *presence = write->is_void ? EITHER : ABSENT;
+    }
+}
+
+static void fail_view(const struct view *view, const char *what, uint64_t number)
+{
+    struct run *run = view->process->run;
+    run_fail(run, ORACLE_CONTENTS, NULL, "on node %d, {%s}%u %s %" PRIu64, view->process->id,
+               tag_at(run, view->tag)->name, view->key, what, number);
+}
+
+static void check_elements(const struct view *view, const struct answer *answer)
+{
+    const uint32_t count = id_count(view->process->run);
+    for (size_t i = 0; i < answer->count; i++) {
+        const uint64_t id = answer->numbers[i];
+        if (id >= count || view->presence[id] == ABSENT) fail_view(view, "should not have", id);
+        if (id < count) view->presence[id] = ABSENT;
+    }
+    for (uint32_t id = 0; id < count; id++)
+        if (view->presence[id] == PRESENT) fail_view(view, "lacks", id);
+}
+
+/* docs/replication.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has not seen.
+ * Its running sum then brings deleted increments back. But no increment is lost, or counts twice. */
+static void check_counter(const struct view *view, uint64_t shown)
+{
+    const struct run *run = view->process->run;
+    uint64_t least = 0;
+    for (uint32_t id = 0; id < id_count(run); id++) least += view->presence[id] == PRESENT ? id : 0;
+    const bool may_revive = view->has_void || view->has_late || view->was_evicted;
+    const uint64_t most = may_revive ? view->added : least;
+    if (shown >= least && shown <= most) return;
+    run_note(run, "the counter is %" PRIu64, shown);
+    fail_view(view, shown < least ? "should be at least" : "should be at most", shown < least ? least : most);
+}
+
+static uint32_t find_newest(const struct view *view)
+{
+    const struct run *run = view->process->run;
+    uint32_t newest = 0;
+    for (uint32_t id = 1; id < id_count(run); id++)
+        if (view->presence[id] != ABSENT && (!newest || ledger_is_newer(run, id, newest))) newest = id;
+    for (uint32_t id = 0; view->key == KEY_HOT && id < id_count(run); id++) /* without a lost write, any may show */
+        if (id == newest || view->presence[newest] == EITHER) ledger_write(run, id)->shown_us = run_now_us(run);
+    return newest;
+}
+
+void ledger_look_at_hot_key(struct run *run)
+{
+    FOR_PROCESSES(m, run) {
+        struct view view = {.process = m, .key = KEY_HOT};
+        if (!process_serves(m) || placed(m)->copies[0].state != HOLDING_SERVES) continue;
+        fill_view(&view);
+        find_newest(&view);
+        free(view.presence);
+    }
+}
+
+static void check_register(const struct view *view, uint64_t shown)
+{
+    struct run *run = view->process->run;
+    const uint32_t newest = find_newest(view);
+    NOTE_TAG(run, view->tag, "  node %d reads %" PRIu64 " from key %u", view->process->id, shown,
+                   view->key);
+    if (shown != newest && view->presence[newest] != EITHER) fail_view(view, "should be", newest);
+    clients_note_read(view->process, view->tag, view->key);
+}
+
+static void check_read(struct view *view, const struct answer *answer)
+{
+    struct run *run = view->process->run;
+    fill_view(view);
+    if (!run_exempts(run, EXEMPT_LEDGER_EVICTED, view->was_evicted) && !run_exempts(run, EXEMPT_LEDGER_VOID, view->has_void) &&
+        !run_exempts(run, EXEMPT_LEDGER_FORGOTTEN, view->has_late))
+        run->result.counts.checked[ORACLE_CONTENTS]++;
+    if (view->key == KEY_COUNTER)
+        check_counter(view, answer->numbers[0]);
+    else if (view->key >= KEY_HOT)
+        check_register(view, answer->numbers[0]);
+    else if (view->key != KEY_EXPIRING)
+        check_elements(view, answer);
+    free(view->presence);
+}
+
+/* ---- writes ---- */
+
+/* docs/placement.md: a node does not wait for writes that it has handed to a forgotten member. One that stops
+ * without persistence forgets itself, up to a second before its process ends. */
+static bool is_only_on_forgotten(struct run *run, int tag, const struct ledger_write *write)
+{
+    uint64_t keepers = 0;
+    uint64_t forgotten = placement_of(run)->forgotten_living;
+    FOR_PROCESSES(m, run) {
+        const struct copy *copy = &placed(m)->copies[tag];
+        const struct seen *seen = m->up && placed(m)->has_loaded ? &copy->live : &copy->durable;
+        if (copy->state != HOLDING_DROPS && seen->times[write->start] >= write->time)
+            keepers |= process_bit(m);
+        if (m->up && atomic_load(&m->node->stop) && !process_stores(m))
+            forgotten |= process_bit(m);
+    }
+    return keepers && !(keepers & ~forgotten);
+}
+
+/* The node had dropped these writes, and has made a new one without them. */
+static void make_void(struct view *view, uint64_t after, uint64_t before)
+{
+    const struct process *m = view->process;
+    struct run *run = m->run;
+    size_t count;
+    const struct ledger_entry *entries = entries_of(run, view->tag, &count);
+    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+        struct ledger_write *write = ledger_write(run, entry->write);
+        if (write->start != placed(m)->start || write->time <= after || write->time >= before) continue;
+        if (write->time <= tag_at(run, view->tag)->owed.times[placed(m)->start] &&
+            !is_only_on_forgotten(run, view->tag, write))
+            run_fail(run, ORACLE_LOSS, NULL, "node %d writes to {%s} without its write %u, which another node has",
+                       m->id, tag_at(run, view->tag)->name, entry->write);
+        write->is_void = true;
+    }
+}
+
+/* False: the command has changed nothing. */
+static bool note_write(struct view *view, uint32_t id)
+{
+    struct process *m = view->process;
+    struct run *run = m->run;
+    struct copy *copy = &placed(m)->copies[view->tag];
+    struct ledger_write *write = ledger_write(run, id);
+    const uint64_t time = crdt_own_time(process_crdt(m, tag_at(run, view->tag)->partition));
+    const uint64_t before =
+        copy->own_time > copy->live.times[placed(m)->start] ? copy->own_time : copy->live.times[placed(m)->start];
+    if (time == before) return false;
+    if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
+    make_void(view, before, time);
+    *write = (struct ledger_write){.start = placed(m)->start, .time = copy->own_time = time};
+    write->is_late = view->key == KEY_COUNTER && placement_of(run)->forgotten_living;
+    run->result.counts.checked[ORACLE_ONCE]++;
+    NOTE_TAG(run, view->tag, "  node %d makes write %u to key %u", m->id, id, view->key);
+    return true;
+}
+
+static void add_entry(const struct view *view, uint32_t write, uint32_t added)
+{
+    buffer_append(&tag_at(view->process->run, view->tag)->ledger,
+                  &(struct ledger_entry){write, added, view->key}, sizeof(struct ledger_entry));
+}
+
+static void note_addition(struct view *view, uint32_t id)
+{
+    CHECK(note_write(view, id));
+    add_entry(view, id, id);
+}
+
+/* `only` 0: all that the key has. */
+static void note_removal(struct view *view, uint32_t only)
+{
+    struct run *run = view->process->run;
+    const uint32_t removal = ledger_new_id(run);
+    if (!note_write(view, removal)) return;
+    fill_view(view);
+    add_entry(view, removal, 0);
+    for (uint32_t id = 1; id < removal; id++) {
+        if (view->presence[id] == ABSENT || (only && id != only)) continue;
+        add_entry(view, removal, id);
+        NOTE_TAG(run, view->tag, "    which removes %u", id);
+    }
+    free(view->presence);
+}
+
+/* ---- commands ---- */
+
+/* A key's name is "{tag}number". False: it is none of ours. */
+static bool open_view(struct view *view, struct process *m, const struct command_context *ctx, int index)
+{
+    struct run *run = m->run;
+    const struct slice name = ctx->argv[index];
+    for (int tag = 0; tag < run->plan.settings.ledger && name.len > 5 && name.ptr[0] == '{'; tag++) {
+        if (memcmp(name.ptr + 1, tag_at(run, tag)->name, 3) != 0) continue;
+        *view = (struct view){.process = m,
+                              .tag = tag,
+                              .key = (uint32_t)answer_number((struct slice){name.ptr + 5, name.len - 5})};
+        run->result.counts.checked[ORACLE_SERVED]++;
+        if (!bitmap_has(&peers_state(ctx->shard)->map->served, tag_at(run, tag)->partition))
+            run_fail(run, ORACLE_SERVED, NULL, "node %d runs %s on {%s}, which it does not serve", m->id,
+                       ctx->command->name, tag_at(run, tag)->name);
+        return true;
+    }
+    return false;
+}
+
+static bool is_one_of(const struct command_context *ctx, const char *names)
+{
+    const char *found = strstr(names, ctx->command->name);
+    return found && found[-1] == ' ' && found[strlen(ctx->command->name)] == ' ';
+}
+
+void ledger_executed(struct process *m, const struct executed *executed)
+{
+    const struct command_context *ctx = executed->ctx;
+    const struct slice reply = executed->reply;
+    struct view view;
+    if (ctx->argc < 2 || !reply.len || reply.ptr[0] == '-' || !open_view(&view, m, ctx, 1)) return;
+    const uint32_t last = (uint32_t)answer_number(ctx->argv[ctx->argc - 1]);
+    if (is_one_of(ctx, " set mset incrby sadd hset rpush ")) {
+        const int step = is_one_of(ctx, " mset ") ? 2 : ctx->argc;
+        for (int i = 1; i < ctx->argc && open_view(&view, m, ctx, i); i += step)
+            note_addition(&view, (uint32_t)answer_number(ctx->argv[i + 1]));
+    } else if (is_one_of(ctx, " del srem hdel lrem ")) {
+        note_removal(&view, ctx->argc == 2 ? 0 : last);
+    } else if (is_one_of(ctx, " get mget smembers hkeys lrange ")) {
+        const struct answer answer = answer_parse(reply);
+        if (!is_one_of(ctx, " mget ")) check_read(&view, &answer);
+        for (int i = 1; is_one_of(ctx, " mget ") && i < ctx->argc && open_view(&view, m, ctx, i); i++)
+            check_read(&view, &(struct answer){.count = 1, .numbers = &answer.numbers[i - 1]});
+        free(answer.numbers);
+    }
+}

@@ -1,0 +1,232 @@
+/* Probes: on each node, connections that read and write a key of their own twice a second, and a health check.
+ *
+ * The oracles:
+ *  - `majority`: while a majority is sound and linked, some write to a home key succeeds within BOUND_US.
+ *  - `health`: a node that answers /health/cluster with 200 for BOUND_US serves what another node serves.
+ *  - `serves`: a node does not answer LOADING while all nodes are in contact.
+ *  - `monotonic`: a connection's reads do not go back while the holder that has its last write is in reach. */
+#include "sim/apps/home/home.h"
+
+#include <inttypes.h>
+
+#include "sim/apps/placement/placement.h"
+
+#define BOUND_US  10000000
+#define PERIOD_US 500000
+#define KINDS     4 /* of keys: a home key, and ordinary ones in different partitions */
+
+struct probe {
+    struct app app;
+    char key[32];
+    uint64_t sent, written;  /* values: the last one; the last that this connection has had acknowledged */
+    int64_t served_us;       /* its last success, or when the node was last unhealthy */
+    int64_t steady_since_us; /* it has succeeded without a gap since then */
+    int64_t succeeded_us;
+    struct process *ran_at, *holder; /* where its last command has run; where `written` has */
+    struct process *read_at;
+    int64_t written_us;
+};
+
+struct probes {
+    struct probe all[RUN_NODES_MAX][KINDS];
+    int64_t next_us, home_served_us;
+};
+
+static struct probes *probes_of(const struct run *run)
+{
+    return run->states[CHECKER_PROBES];
+}
+
+static int kind_of(const struct run *run, const struct probe *probe)
+{
+    return (int)((probe - probes_of(run)->all[0]) % KINDS);
+}
+
+/* ---- replies ---- */
+
+static bool is_holder_in_reach(const struct probe *probe)
+{
+    const struct run *run = probe->holder->run;
+    const int64_t since_us = probe->written_us - BOUND_US;
+    const int tag = run->plan.settings.ledger + kind_of(run, probe);
+    return nemesis_is_sound(probe->holder, probe->written_us) && nemesis_is_sound(probe->app.process, since_us) &&
+           nemesis_are_linked(probe->app.process, probe->holder, since_us) &&
+           placed(probe->holder)->copies[tag].state == HOLDING_SERVES;
+}
+
+static void check_read(struct probe *probe, uint64_t shown)
+{
+    struct run *run = probe->app.process->run;
+    if (!probe->written || !kind_of(run, probe) || !run->plan.is_cluster || !is_holder_in_reach(probe)) return;
+    run->result.counts.checked[ORACLE_MONOTONIC]++;
+    if (shown >= probe->written || (!shown && apps_evictors(run, (struct slice){probe->key, strlen(probe->key)})))
+        return;
+    /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
+    if (shown && probe->read_at == probe->holder) return;
+    const bool was_away = probe->read_at && probe->read_at != probe->holder &&
+                          (nemesis_was_cut(run, run_now_us(run) - 3 * BOUND_US) ||
+                           !nemesis_is_in_contact(run, run_now_us(run) - BOUND_US));
+    run_blame(run, was_away ? KNOWN_STALE_HOLDER : KNOWN_NONE, ORACLE_MONOTONIC,
+              "a client of node %d has written %" PRIu64 " to %s on node %d, and then reads %" PRIu64 " from node %d",
+              probe->app.process->id, probe->written, probe->key, probe->holder->id, shown,
+              probe->read_at ? probe->read_at->id : 0);
+}
+
+static void check_loading(const struct process *process, const struct answer *answer)
+{
+    struct run *run = process->run;
+    /* docs/consistency.md: a causal node needs room in the backlog for a repair, and no evictions. */
+    if (!nemesis_is_in_contact(run, LONG_AGO_US) ||
+        (run->plan.is_causal && (run->plan.backlog < 64 << 20 || run->plan.settings.eviction)))
+        return;
+    run->result.counts.checked[ORACLE_SERVES]++;
+    if (answer_is(answer, "-LOADING"))
+        run_blame(run, run->plan.is_causal && nemesis_was_cut(run, LONG_AGO_US) ? KNOWN_CAUSAL_LOADING : KNOWN_NONE,
+                  ORACLE_SERVES, "node %d answers LOADING, though all nodes have stayed in contact", process->id);
+}
+
+static void hear(struct app *app, const struct answer *answer)
+{
+    struct probe *probe = OWNER_OF(app, struct probe, app);
+    struct run *run = app->process->run;
+    const int64_t now_us = run_now_us(run);
+    if (!answer) {
+        probe->written = 0;
+        return;
+    }
+    check_loading(app->process, answer);
+    if (app->pending && !answer->is_error) check_read(probe, answer->numbers[0]);
+    if (app->pending || (answer->is_error && !answer_is(answer, "-OOM"))) return;
+    if (!answer->is_error) {
+        probe->written = probe->sent;
+        probe->holder = probe->ran_at;
+        probe->written_us = app->sent_us;
+    }
+    if (now_us > probe->succeeded_us + 3 * PERIOD_US) probe->steady_since_us = now_us;
+    probe->served_us = probe->succeeded_us = now_us;
+    if (!kind_of(run, probe)) probes_of(run)->home_served_us = now_us;
+}
+
+static void on_command(struct process *process, const struct executed *x)
+{
+    if (x->argc < 2 || !memmem(x->argv[1].ptr, x->argv[1].len, "probe", 5)) return;
+    const uint64_t number = answer_number((struct slice){x->argv[1].ptr + x->argv[1].len - 3, 3}) - 100;
+    struct probe *probe = &probes_of(process->run)->all[number / KINDS][number % KINDS];
+    if (x->argc == 2) probe->read_at = process;
+    if (x->argc == 3 && answer_number(x->argv[2]) == probe->sent) probe->ran_at = process;
+}
+
+/* ---- time without service ---- */
+
+/* Returns sound nodes that are all linked and are a majority, or 0. */
+static uint64_t find_majority(struct run *run, int64_t since_us)
+{
+    uint64_t sound = 0;
+    FOR_RUNNING(process, run) sound |= nemesis_is_sound(process, since_us) ? process_bit(process) : 0;
+    for (uint64_t nodes = sound; nodes; nodes = (nodes - 1) & sound) {
+        bool are_linked = true;
+        FOR_RUNNING(a, run) {
+            FOR_RUNNING(b, run)
+                are_linked &= !(nodes & process_bit(a) && nodes & process_bit(b)) || nemesis_are_linked(a, b, since_us);
+        }
+        if (are_linked && home_is_majority(run, nodes)) return nodes;
+    }
+    return 0;
+}
+
+static enum known_fault explain_no_home(struct run *run, uint64_t majority, int64_t since_us)
+{
+    const struct condition *home = condition_of(home_latest(run));
+    if (home->until_us[AILS_DISK] > since_us) return KNOWN_HOME_DISK_FULL;
+    if (home->until_us[AILS_STALL] > since_us) return KNOWN_HOME_STALLS;
+    if (nemesis_was_slow(run, since_us)) return KNOWN_DATA_DELAYS_LEASE;
+    FOR_RUNNING(process, run) {
+        if (majority & ~home_voting_nodes(run) & process_bit(process))
+            return condition_of(process)->until_us[AILS_START] > LONG_AGO_US ? KNOWN_VOTE_LOST : KNOWN_COPY_ERASES;
+    }
+    return home_suspect(run);
+}
+
+static void check_majority(struct run *run, int64_t since_us)
+{
+    const uint64_t majority = home_is_lost(run) ? 0 : find_majority(run, since_us);
+    run->result.counts.checked[ORACLE_MAJORITY] += majority != 0;
+    if (majority && probes_of(run)->home_served_us < since_us)
+        run_blame(run, explain_no_home(run, majority, since_us), ORACLE_MAJORITY,
+                  "no write to a home key has succeeded for %d s, though the nodes %#" PRIx64
+                  " were sound and linked; the last home was node %d",
+                  BOUND_US / 1000000, majority, home_latest(run)->id);
+}
+
+static enum known_fault explain_false_health(const struct process *process, int64_t since_us)
+{
+    const struct run *run = process->run;
+    FOR_PROCESSES(other, run) {
+        if (!nemesis_are_linked(process, other, since_us)) return KNOWN_HEALTHY_BUT_CUT;
+    }
+    if (nemesis_has_ailed(run, AILS_DISK, since_us) || nemesis_has_ailed(run, AILS_STALL, since_us))
+        return KNOWN_SICK_HOLDER;
+    return nemesis_was_slow(run, since_us) ? KNOWN_DATA_DELAYS_LEASE : KNOWN_NONE;
+}
+
+static void check_health(const struct process *process, int kind, int64_t since_us)
+{
+    struct run *run = process->run;
+    const struct probe *probe = &probes_of(run)->all[process->index][kind];
+    if (nemesis_of(run)->noise_until_us > since_us) return; /* the client's own connection may be broken */
+    run->result.counts.checked[ORACLE_HEALTH]++;
+    FOR_RUNNING(other, run) {
+        const struct probe *theirs = &probes_of(run)->all[other->index][kind];
+        if (probe->served_us < since_us && theirs->steady_since_us <= since_us &&
+            theirs->succeeded_us > run_now_us(run) - 2 * PERIOD_US)
+            run_blame(run, explain_false_health(process, since_us), ORACLE_HEALTH,
+                      "for %d s, node %d has reported that it is healthy and has failed to write %s; node %d could",
+                      BOUND_US / 1000000, process->id, probe->key, other->id);
+    }
+}
+
+static void probe_node(struct process *process)
+{
+    struct run *run = process->run;
+    const bool is_healthy = nemesis_poll_health(process, HEALTH_CLUSTER);
+    for (int kind = !run->plan.settings.home; kind < (run->plan.settings.home == HOME_ALL ? 1 : KINDS); kind++) {
+        struct probe *probe = &probes_of(run)->all[process->index][kind];
+        if (is_healthy && probe->app.process == process)
+            check_health(process, kind, run_now_us(run) - BOUND_US);
+        else
+            probe->served_us = run_now_us(run);
+        /* A client of Redis Cluster that gets no reply asks its own node again. */
+        if (probe->app.process != process && probe->app.pending && probe->app.sent_us < run_now_us(run) - 2 * PERIOD_US) {
+            app_close(&probe->app);
+            probe->app.redirect = NULL;
+        }
+        if (!app_open(&probe->app, process, hear)) continue;
+        snprintf(probe->key, sizeof probe->key, "%s{%s}probe%d", kind ? "" : "h:", apps_shared_tag(run, kind),
+                 100 + process->index * KINDS + kind);
+        probe->read_at = NULL;
+        app_call(&probe->app, "GET %s", probe->key);
+        app_call(&probe->app, "SET %s %" PRIu64, probe->key, ++probe->sent);
+    }
+}
+
+static void on_tick(struct run *run)
+{
+    struct probes *probes = probes_of(run);
+    const int64_t now_us = run_now_us(run);
+    if (!run->has_load || now_us < probes->next_us) return;
+    if (now_us > probes->next_us + PERIOD_US) { /* a round begins */
+        probes->home_served_us = now_us;
+        for (int i = 0; i < run->plan.nodes * KINDS; i++) probes->all[i / KINDS][i % KINDS].served_us = now_us;
+    }
+    probes->next_us = now_us + PERIOD_US;
+    if (run->plan.settings.home) check_majority(run, now_us - BOUND_US);
+    FOR_PROCESSES(process, run) probe_node(process);
+}
+
+static bool applies(const struct plan *plan)
+{
+    return plan->settings.probes;
+}
+
+const struct checker probes_checker = {
+    .applies = applies, .state_bytes = sizeof(struct probes), .on_command = on_command, .on_tick = on_tick};

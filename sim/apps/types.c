@@ -1,0 +1,209 @@
+/* Random commands on all types (sim/workload/table.c), through any node.
+ *
+ * On ordinary keys, the holders must end equal (placement/rest.c). On home keys, the oracle `model` checks each
+ * reply against the model of Redis. A new home may lack the last entries of the old one, so the model is kept
+ * for each entry of the home log, and each term goes on from the entry before its first. */
+#include "sim/apps/home/home.h"
+
+#include <stdlib.h>
+
+#include "base/buffer.h"
+#include "sim/model/model.h"
+
+#define DRAWN_TAG "{tag0}" /* with which workload_draw() begins each key */
+#define KEY_BYTES 48
+#define FAMILIES                                                                                             \
+    (FAMILY_STRING | FAMILY_BIT | FAMILY_KEY | FAMILY_HASH | FAMILY_LIST | FAMILY_SET | FAMILY_ZSET |        \
+     FAMILY_STREAM | FAMILY_EXPIRE)
+
+struct model_version {
+    uint64_t term, index;
+    struct model *model;
+};
+
+struct types {
+    struct app clients[RUN_NODES_MAX][2]; /* of ordinary keys, and of home keys */
+    struct workload workload;
+    struct unit unit;
+    uint64_t units;
+    struct buffer versions; /* of struct model_version */
+    int generation;
+    struct value_arena arena;
+};
+
+static struct types *types_of(const struct run *run)
+{
+    return run->states[CHECKER_TYPES];
+}
+
+/* ---- commands ---- */
+
+static bool is_one_of(struct slice word, const char *const *words)
+{
+    while (*words && !slice_equal(word, (struct slice){*words, strlen(*words)})) words++;
+    return *words;
+}
+
+/* It names keys, and neither other keys nor another database. */
+static bool is_confined(const struct unit_command *command)
+{
+    static const char *const beyond[] = {"MOVE", "DB", "BY", "SORT", "SORT_RO", "KEYS", "SCAN", "WATCH", "jobs", "more", NULL};
+    bool has_key = false;
+    for (int i = 0; i < command->argc; i++) {
+        if (is_one_of(command->argv[i], beyond) || command->argv[i].len > 20000) return false;
+        has_key |= slice_begins(command->argv[i], DRAWN_TAG);
+    }
+    return has_key || is_one_of(command->argv[0], (const char *const[]){"MULTI", "EXEC", "DISCARD", NULL});
+}
+
+static void send_command(struct app *app, const struct unit_command *command, const char *prefix)
+{
+    struct run *run = app->process->run;
+    struct value_arena *arena = &types_of(run)->arena;
+    struct slice *script = value_alloc(arena, (3 + 2 * (size_t)command->argc) * sizeof *script);
+    char *key_count = value_alloc(arena, KEY_BYTES);
+    int keys = 0;
+    for (struct slice *word = command->argv; word < command->argv + command->argc; word++) {
+        if (!slice_begins(*word, DRAWN_TAG)) continue;
+        char *key = value_alloc(arena, KEY_BYTES);
+        word->len = (size_t)snprintf(key, KEY_BYTES, "%stypes:%.*s", prefix, (int)(word->len - strlen(DRAWN_TAG)),
+                                     word->ptr + strlen(DRAWN_TAG));
+        word->ptr = key;
+        script[3 + keys++] = *word;
+    }
+    script[0] = (struct slice)SLICE("EVAL");
+    script[1] = (struct slice)SLICE("return redis.call(unpack(ARGV))");
+    script[2] = (struct slice){key_count, (size_t)snprintf(key_count, KEY_BYTES, "%d", keys)};
+    memcpy(script + 3 + keys, command->argv, (size_t)command->argc * sizeof *script);
+    if (keys && run->plan.settings.scripts && draw_one_in(&run->workload, 4))
+        app_send(app, script, 3 + keys + command->argc);
+    else
+        app_send(app, command->argv, command->argc);
+    value_arena_reset(arena);
+}
+
+static void on_tick(struct run *run)
+{
+    struct types *types = types_of(run);
+    if (!run->has_load || !draw_one_in(&run->workload, 8)) return;
+    const int home = run->plan.settings.home;
+    const bool is_home = home == HOME_ALL || (home && !draw_one_in(&run->workload, 3));
+    struct process *process = apps_draw_node(run);
+    struct app *app = &types->clients[process->index][is_home];
+    char ordinary[16];
+    if (!app_open(app, process, NULL)) return;
+    snprintf(ordinary, sizeof ordinary, "{%s}", apps_shared_tag(run, 1));
+    for (int count = draw_between(&run->workload, 1, 8); count; count--) {
+        workload_draw(&types->workload, 0, types->units++, io_sim_realtime_us(process->world) / 1000, &types->unit);
+        for (int i = 0; i < types->unit.count; i++)
+            if (is_confined(&types->unit.commands[i]))
+                send_command(app, &types->unit.commands[i], is_home ? home_prefix(run) : ordinary);
+    }
+}
+
+/* ---- the model ---- */
+
+/* The newest of a term up to an index, or NULL. */
+static const struct model_version *find_version(const struct types *types, uint64_t term, uint64_t index)
+{
+    const struct model_version *all = (const void *)types->versions.begin;
+    for (size_t i = buffer_len(&types->versions) / sizeof *all; i-- > 0;)
+        if (all[i].term == term && all[i].index <= index) return &all[i];
+    return NULL;
+}
+
+static struct model *add_version(struct types *types, uint64_t term, uint64_t index, const struct model_version *from)
+{
+    static const struct model_options options = {
+        .may_evict = true, .may_oom = true, .drops_born_dead = true, .fields_may_linger = true};
+    const struct model_version version = {term, index, from ? model_clone(from->model) : model_create(&options)};
+    buffer_append(&types->versions, &version, sizeof version);
+    return version.model;
+}
+
+/* False: the node is not the home. */
+static bool follow_term(const struct process *process, struct home_place *place)
+{
+    struct types *types = types_of(process->run);
+    if (!process->run->plan.settings.home || !home_place_of(process, place)) return false;
+    if (types->generation != home_generation(process->run)) buffer_clear(&types->versions);
+    types->generation = home_generation(process->run);
+    if (!find_version(types, place->term, UINT64_MAX))
+        model_loaded(add_version(types, place->term, 0, find_version(types, place->base_term, place->base_index)));
+    return true;
+}
+
+/* NULL: the key is none that the model follows. */
+static struct model *model_for(const struct process *process, struct slice key)
+{
+    struct run *run = process->run;
+    struct home_place place;
+    if (!run->plan.settings.home || !slice_begins(key, home_prefix(run)) || !memmem(key.ptr, key.len, "types:", 6) ||
+        !follow_term(process, &place))
+        return NULL;
+    const struct model_version *newest = find_version(types_of(run), place.term, UINT64_MAX);
+    return newest->index == place.index ? newest->model : add_version(types_of(run), place.term, place.index, newest);
+}
+
+static void judge(const struct process *process, const char *complaint)
+{
+    struct run *run = process->run;
+    if (run_exempts(run, EXEMPT_MODEL_LOST, home_is_lost(run))) return;
+    run->result.counts.checked[ORACLE_MODEL]++;
+    if (complaint) run_blame(run, home_suspect(run), ORACLE_MODEL, "on node %d, the home: %s", process->id, complaint);
+}
+
+static void on_command(struct process *process, const struct executed *x)
+{
+    struct value_arena *arena = &types_of(process->run)->arena;
+    struct model *model = NULL;
+    for (int i = 1; i < x->argc && !model && !slice_begins(x->argv[0], "EVAL"); i++) model = model_for(process, x->argv[i]);
+    if (!model) return;
+    const struct value_parsed parsed = value_parse(arena, x->reply.ptr, x->reply.len);
+    judge(process, model_check(model, &(struct model_call){.argc = (size_t)x->argc,
+                                                           .argv = x->argv,
+                                                           .resp = x->resp,
+                                                           .in_multi = x->is_nested,
+                                                           .now_ms = x->now_ms,
+                                                           .reply = parsed.value}));
+    value_arena_reset(arena);
+}
+
+static void on_removal(struct process *process, const struct removal *r)
+{
+    struct model *model = model_for(process, r->key);
+    if (model && r->field) judge(process, model_remove_field(model, 0, r->key, *r->field, r->now_ms));
+    if (model && !r->field)
+        judge(process, model_remove(model, 0, r->key, r->is_eviction ? MODEL_EVICTED : MODEL_EXPIRED, r->now_ms));
+}
+
+/* A term in which no command runs is a link of the chain, too. */
+static void on_step(struct process *process, int actor)
+{
+    if (actor == 0) follow_term(process, &(struct home_place){0});
+}
+
+static void set_up(struct run *run)
+{
+    types_of(run)->workload = (struct workload){.seed = prng_next(&run->workload),
+                                                .families = FAMILIES,
+                                                .keys_per_type = 2,
+                                                .value_len_max = 200,
+                                                .transaction_percent = 10,
+                                                .short_ttl_percent = 30,
+                                                .deadline_round_ms = 1,
+                                                .tags = 1};
+}
+
+static bool applies(const struct plan *plan)
+{
+    return plan->settings.types;
+}
+
+const struct checker types_checker = {.applies = applies,
+                                      .state_bytes = sizeof(struct types),
+                                      .on_command = on_command,
+                                      .on_removal = on_removal,
+                                      .on_step = on_step,
+                                      .on_tick = on_tick,
+                                      .set_up = set_up};

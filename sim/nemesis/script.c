@@ -1,0 +1,211 @@
+/* Draws scripts. A seed uses only some kinds of faults, so that these meet each other often. See script.h. */
+#include "sim/nemesis/script.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "sim/plan/draw.h"
+
+#define LINE_BYTES 160
+
+enum need {
+    PEERS = 1 << 0,
+    MOVES = 1 << 1, /* partitions may move */
+    HOME = 1 << 2,
+    PATTERNS = 1 << 3, /* not all keys are home keys */
+    ARCHIVE = 1 << 4,
+    RECKLESS = 1 << 5,
+};
+
+/* In a line, @ stands for the victim, % for any node, & for any set of nodes, $ for a duration that may be
+ * long, <N> for a number up to N, and (a|b) for one of these. A semicolon begins another line. */
+static const struct kind {
+    const char *name;
+    unsigned needs;
+    int weights[3]; /* by the setting `theme` */
+    const char *lines;
+} kinds[] = {
+    {"join", PEERS, {4, 4, 0}, "join"},
+    {"retire", MOVES, {3, 3, 0}, "retire @"},
+    {"drain", MOVES, {2, 2, 0}, "drain @"},
+    {"factor", MOVES, {4, 4, 0}, "say @ CONFIG SET cluster-replication-factor (1|1|2|2|3|all)"},
+    {"reshard", 0, {2, 2, 1}, "say @ CONFIG SET shards (1|2|3)"},
+    {"save", 0, {2, 2, 1}, "save @"},
+    {"failover", HOME, {3, 2, 1}, "say @ SENTINEL FAILOVER mymaster"},
+    {"patterns", PATTERNS, {3, 2, 1}, "say @ CONFIG SET cluster-home-keys h:*(|_mixed:*)"},
+    {"crash", 0, {6, 0, 3}, "(kill|kill|kill|power|power|vanish) @ $"},
+    {"stop", 0, {3, 0, 2}, "stop @ $"},
+    {"blackout", PEERS, {2, 0, 0}, "(kill|power) all <1000>"},
+    {"crash-loop", 0, {1, 0, 0}, "crash-loop @ (2|3|5) <1000>"},
+    {"roll", PEERS, {1, 0, 0}, "roll"},
+    {"wipe", 0, {3, 0, 0}, "wipe @ <4000>"},
+    {"die", PEERS, {2, 0, 0}, "die @"},
+    {"forget", PEERS, {3, 0, 0}, "forget @ gone"},
+    {"forget-living", PEERS | RECKLESS, {3, 0, 0}, "forget @ %"},
+    {"cut", PEERS, {4, 0, 0}, "cut @ % $"},
+    {"isolate", PEERS, {4, 0, 0}, "(cut|cut|silence) @ all $"},
+    {"split", PEERS, {1, 0, 0}, "(cut|silence) & all $"},
+    {"silence", PEERS, {3, 0, 0}, "silence @ % $"},
+    {"mute", PEERS, {3, 0, 0}, "mute (@ %|@ all|% @|all @) $"},
+    {"flap", PEERS, {2, 0, 0}, "mute @ % <2500>;wait <400>;cut @ % <2500>;wait <400>;cut % % <2500>"},
+    {"slow", PEERS, {3, 0, 0}, "slow (@ all|all all|all all) (200|400|1000|2000) ($|60000)"},
+    {"large-value", 0, {2, 0, 0}, "large-value @ (500|1000|2000)"},
+    {"fill", 0, {2, 0, 0}, "fill @ (150|300) $"},
+    {"pause", 0, {2, 0, 0}, "pause @ $"},
+    {"stall", 0, {2, 0, 0}, "stall @ (0|0|1|2) $"},
+    {"disk-full", 0, {2, 0, 0}, "disk-full @ $"},
+    {"clock", 0, {1, 0, 0}, "clock @ (-|)<10000>"},
+    {"outage", ARCHIVE, {2, 0, 0}, "outage (@|all) $"},
+};
+
+struct drawing {
+    struct fault_script *script;
+    const struct plan *plan;
+    struct prng prng;
+    char victim[16];
+    int now_ms, end_ms; /* since the round began: roughly; when its last fault ends */
+};
+
+bool fault_script_draws(const char *name)
+{
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
+        if (!strcmp(kinds[i].name, name)) return true;
+    return false;
+}
+
+void fault_script_print_kinds(void)
+{
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) printf("%s %s", i % 11 ? "" : "\n ", kinds[i].name);
+    printf("\n");
+}
+
+/* ---- lines ---- */
+
+static int draw_duration(struct drawing *d)
+{
+    const int longest_ms = d->plan->settings.longest_ms;
+    const int ms = draw_one_in(&d->prng, 3) ? draw_between(&d->prng, longest_ms * 3 / 4, longest_ms)
+                                            : draw_length(&d->prng, longest_ms * 2 / 3 + 1);
+    if (d->now_ms + ms > d->end_ms) d->end_ms = d->now_ms + ms;
+    return ms;
+}
+
+/* `at` is an opening parenthesis. Returns the character before one of its alternatives. */
+static const char *draw_alternative(struct drawing *d, const char *at)
+{
+    const char *chosen = at;
+    for (int count = 1; *at != ')'; at++)
+        if (*at == '|' && draw_one_in(&d->prng, ++count)) chosen = at;
+    return chosen;
+}
+
+/* Appends what the sign at `at` stands for, and returns its last character. */
+static const char *expand(struct drawing *d, const char *at, char line[LINE_BYTES])
+{
+    char *out = line + strlen(line);
+    const size_t room = LINE_BYTES - strlen(line);
+    switch (*at) {
+    case '(': return draw_alternative(d, at);
+    case '|':
+    case ')': return strchr(at, ')');
+    case '<':
+        snprintf(out, room, "%d", draw_length(&d->prng, (int)strtol(at + 1, NULL, 10)));
+        return strchr(at, '>');
+    case '@': snprintf(out, room, "%s", d->victim); break;
+    case '%': snprintf(out, room, "%d", draw_between(&d->prng, 1, d->plan->nodes)); break;
+    case '&': snprintf(out, room, "%s,%d", d->victim, draw_between(&d->prng, 1, d->plan->nodes)); break;
+    case '$': snprintf(out, room, "%d", draw_duration(d)); break;
+    default: snprintf(out, room, "%c", *at);
+    }
+    return at;
+}
+
+static void add_lines(struct drawing *d, const char *at)
+{
+    do {
+        char line[LINE_BYTES] = "";
+        for (; *at && *at != ';'; at++) at = expand(d, at, line);
+        if (d->script->count < SCRIPT_LINES_MAX) d->script->lines[d->script->count++] = strdup(line);
+    } while (*at++);
+}
+
+static void add_wait(struct drawing *d, int ms)
+{
+    char line[32];
+    snprintf(line, sizeof line, "wait %d", ms);
+    add_lines(d, line);
+    d->now_ms += ms;
+}
+
+/* Chooses the next fault's moment and victim: often in the middle of the recovery from earlier ones. */
+static void aim(struct drawing *d)
+{
+    static const char *const roles[] = {"home", "home", "home", "follower", "other-follower"};
+    const struct settings *s = &d->plan->settings;
+    const bool is_first = !d->now_ms;
+    if (is_first || !draw_one_in(&d->prng, 4)) {
+        snprintf(d->victim, sizeof d->victim, "%d", draw_between(&d->prng, 1, d->plan->nodes));
+        if (s->home && !draw_one_in(&d->prng, 4))
+            snprintf(d->victim, sizeof d->victim, "%s", roles[draw_between(&d->prng, 0, 4)]);
+    }
+    if (!is_first && s->home && draw_one_in(&d->prng, s->ballast_kb ? 2 : 8)) {
+        add_lines(d, "await-copy 5000;wait <300>");
+        d->now_ms += 2000;
+    } else if (!is_first && s->factor && draw_one_in(&d->prng, s->home ? 6 : 2)) {
+        add_lines(d, "await-move (0|2|3|4|5) 800");
+        if (draw_one_in(&d->prng, 2)) add_wait(d, draw_length(&d->prng, 300));
+        snprintf(d->victim, sizeof d->victim, "%s", draw_one_in(&d->prng, 2) ? "mover" : "heir");
+        d->now_ms += 600;
+    } else {
+        add_wait(d, draw_length(&d->prng, s->gap_ms));
+    }
+}
+
+/* ---- scripts ---- */
+
+static int weight_of(struct drawing *d, const struct kind *kind, const struct plan_options *options)
+{
+    const struct settings *s = &d->plan->settings;
+    const unsigned has = (d->plan->nodes > 1 ? PEERS : 0) | (d->plan->nodes > 1 && !s->causal ? MOVES : 0) |
+                         (s->home ? HOME : 0) | (s->home == HOME_SOME ? PATTERNS : 0) |
+                         (s->archive ? ARCHIVE : 0) | (s->reckless && !s->home ? RECKLESS : 0);
+    const bool is_drawn = draw_between(&d->prng, 1, 200) <= s->variety * (kind->weights[s->theme] > 2 ? 3 : 2);
+    const int allowed = plan_allows(options, kind->name, kind->name);
+    return kind->needs & ~has || allowed < (is_drawn ? 1 : 2) ? 0 : kind->weights[s->theme];
+}
+
+/* Some conditions last for a whole round: a cache is always full, and copying much data takes long. */
+static void add_conditions(struct drawing *d, const struct plan_options *options)
+{
+    const struct settings *s = &d->plan->settings;
+    if (!s->round_ms) return;
+    if (s->eviction && plan_allows(options, "fill", "fill")) add_lines(d, "fill % (150|300) 60000");
+    if (s->ballast_kb && draw_one_in(&d->prng, 2) && plan_allows(options, "slow", "slow"))
+        add_lines(d, "slow all all (200|400|1000) 60000");
+}
+
+void fault_script_draw(struct fault_script *script, const struct plan *plan, const struct plan_options *options)
+{
+    const struct settings *s = &plan->settings;
+    struct drawing d = {.script = script, .plan = plan};
+    int weights[ARRAY_LEN(kinds)], total = 0;
+    script->count = 0;
+    plan_stream(&d.prng, plan, "script");
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) total += weights[i] = weight_of(&d, &kinds[i], options);
+    for (int round = 0; round < s->rounds; round++) {
+        d.now_ms = d.end_ms = 0;
+        if (round) add_lines(&d, "rest");
+        add_conditions(&d, options);
+        while (total && d.now_ms < s->round_ms) {
+            size_t index = 0;
+            for (int at = draw_between(&d.prng, 1, total); (at -= weights[index]) > 0;) index++;
+            aim(&d);
+            add_lines(&d, kinds[index].lines);
+        }
+        /* The promises that are about time need faults that last. */
+        const int end_ms = (s->probes || s->sessions) && d.end_ms > s->round_ms ? d.end_ms : s->round_ms;
+        if (end_ms > d.now_ms) add_wait(&d, end_ms - d.now_ms);
+    }
+}
