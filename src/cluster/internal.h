@@ -33,6 +33,7 @@ struct replog {
     size_t applied;               /* so many of the first frames */
     bool has_overflowed;          /* its last frame that went was one that a member lacked */
     uint64_t received;            /* no frame up to here will be taken any more */
+    uint64_t messages_from;       /* the first position whose pub/sub messages are delivered; 0: unknown */
     uint64_t exposed, listed;     /* as in struct cluster_position, at this node's last cut */
     bool was_pending;             /* not all of `listed` had been applied when a frame named it */
     uint64_t complete;            /* see cluster.h */

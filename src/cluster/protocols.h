@@ -25,7 +25,7 @@ struct message_handler {
 
 struct cluster_protocol {
     size_t state_offset, state_bytes; /* PROTOCOL_STATE() */
-    struct message_handler messages[8];
+    struct message_handler messages[9];
     bool (*start)(struct cluster_thread *t, const struct config *config); /* false: no memory */
     void (*destroy)(struct cluster_thread *t); /* even without `start`, but never without its state */
     void (*prepare)(struct cluster_thread *t);

@@ -44,6 +44,7 @@ enum link_message {
     /* PROTOCOL_0_3 */
     LINK_ASK_SYNC, /* stream/wal_sync.h */
     LINK_SYNCED,   /* position | home term u64 | home index */
+    LINK_BACKLOG,  /* alias | position: the frames up to it are older than the receiver's LINK_FOLLOW */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -13,7 +13,7 @@
 
 enum {
     PROTOCOL_0_2 = 9,  /* release 0.2.0 */
-    PROTOCOL_0_3 = 10, /* members' versions in the member table; LINK_ASK_SYNC and LINK_SYNCED */
+    PROTOCOL_0_3 = 10, /* members' versions in the member table; LINK_ASK_SYNC to LINK_BACKLOG */
 
     PROTOCOL_OLDEST = PROTOCOL_0_2,
     PROTOCOL_NEWEST = PROTOCOL_0_3,

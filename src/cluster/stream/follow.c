@@ -154,6 +154,7 @@ static struct link_follow *add_follow(struct cluster_link *link, struct replog *
     all[link->follow_count] =
         (struct link_follow){.log = log, .least_round = log == t->own ? t->round + 1 : 0};
     t->wants_round |= log == t->own;
+    if (link_understands(link, LINK_BACKLOG)) send_position(link, LINK_BACKLOG, log, log->received);
     return &all[link->follow_count++];
 }
 
@@ -187,6 +188,15 @@ static void take_gap(struct cluster_link *link, struct reader *reader)
     const uint64_t position = read_varint(reader);
     reader_require(reader, log != link->thread->own);
     if (log && !reader->failed && position > log->received) log->received = position;
+}
+
+/* An earlier process of this node may have delivered the pub/sub messages of these frames. Only the first answer
+ * counts: from then on, this process knows what it has received. */
+static void take_backlog(struct cluster_link *link, struct reader *reader)
+{
+    struct replog *log = peer_read_log(link, reader);
+    const uint64_t position = read_varint(reader);
+    if (log && !reader->failed && !log->messages_from && !log->received) log->messages_from = position + 1;
 }
 
 static void take_report(struct cluster_link *link, struct reader *reader)
@@ -258,6 +268,7 @@ const struct cluster_protocol follow_protocol = {.messages = {{LINK_FRAME, .take
                                                               {LINK_FOLLOW, .read = take_follow},
                                                               {LINK_UNFOLLOW, .read = take_unfollow},
                                                               {LINK_GAP, .read = take_gap},
+                                                              {LINK_BACKLOG, .read = take_backlog},
                                                               {LINK_REPORT, .read = take_report},
                                                               {LINK_ASK, .read = take_ask},
                                                               {LINK_ACK, .read = take_ack}},

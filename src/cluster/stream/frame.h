@@ -58,6 +58,7 @@ struct frame {
     uint32_t entry_count, batch_count;
     bool is_part; /* it came as a LINK_PART_FRAME */
     bool has_messages;
+    bool is_history;             /* its messages are only relayed, not delivered */
     struct frame_batch *batches; /* NULL once it has been applied, and in this node's own */
     _Atomic uint32_t pending;    /* batches that shards still have */
     _Atomic bool is_damaged;     /* a batch was dropped */

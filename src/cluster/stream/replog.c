@@ -88,6 +88,7 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
     log->frames[(log->first + log->count++) & (log->capacity - 1)] = frame;
     log->received = frame->position;
     frame->made_us = t->now_us;
+    frame->is_history = frame->position < log->messages_from;
     frame->entries_before = log->entries;
     log->entries += frame->entry_count;
     t->log_bytes += frame_bytes(frame);

@@ -72,7 +72,7 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
             result = crdt_apply(crdt, entry.bytes, entry.seen);
         else if (entry.kind == FRAME_BARRIER)
             result = crdt_has_seen(crdt, entry.seen) || MUTANT(barrier_is_ignored) ? CRDT_KNOWN : CRDT_WAITS;
-        else
+        else if (!batch->frame->is_history)
             publish(own->shard, &entry);
         if (result == CRDT_WAITS || result == CRDT_NO_MEMORY) break;
         merged += entry.kind == FRAME_CHANGE && result == CRDT_DONE;
