@@ -12,9 +12,16 @@ struct zset_limits mutate_zset_limits(const struct store_env *env)
                                 .packed_max = (uint64_t)env->config->packed_max_entries};
 }
 
+struct zset_limits mutate_zset_limits_in(const struct partition *partition)
+{
+    struct zset_limits limits = mutate_zset_limits(partition->env);
+    limits.no_negative_zero = partition_peers(partition) != NULL;
+    return limits;
+}
+
 int mutate_zset_prepare(struct entry *entry, uint64_t count, uint64_t member_len)
 {
-    struct zset_limits limits = mutate_zset_limits(entry->partition->env);
+    struct zset_limits limits = mutate_zset_limits_in(entry->partition);
     bool fresh = entry->item == NULL;
     if (fresh && entry_create_collection(entry, ITEM_ZSET, ZSET_EMPTY_AREA) != VALUE_OK)
         return VALUE_NO_MEMORY;
@@ -43,7 +50,7 @@ static bool note_decision(void *context, bool existed, double old, double *score
 int mutate_zset_change(struct entry *entry, struct slice member, zset_decide *decide, void *context,
                        const double *delta, struct zset_outcome *outcome)
 {
-    struct zset_limits limits = mutate_zset_limits(entry->partition->env);
+    struct zset_limits limits = mutate_zset_limits_in(entry->partition);
     struct decision decision = {decide, context, false};
     if (delta != NULL) entry_adds(entry, member);
     if (UNLIKELY(partition_peers(entry->partition) != NULL)) {

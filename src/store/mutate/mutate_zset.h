@@ -7,6 +7,8 @@
 #include "types/zset.h"
 
 struct zset_limits mutate_zset_limits(const struct store_env *env);
+/* Outside a command, only the partition says whether other nodes write its keys. */
+struct zset_limits mutate_zset_limits_in(const struct partition *partition);
 
 /* Before `count` members, the first of `member_len` bytes, are set: makes an absent key an empty set, in the
  * encoding that Redis chooses by these. A mutate_zset_set must follow; when its memory fails, the empty set

@@ -219,7 +219,7 @@ static int restore_element(void *context, struct slice element)
 static int restore_member(void *context, struct slice member, double score)
 {
     struct restoring *r = context;
-    struct zset_limits limits = mutate_zset_limits(r->entry->partition->env);
+    struct zset_limits limits = mutate_zset_limits_in(r->entry->partition);
     struct zset_outcome outcome;
     if (score == 0 && signbit(score)) r->negative_zero = true;
     if (zset_set(&r->build->value, &limits, member, score, &outcome) != VALUE_OK) return RDB_NO_MEMORY;
