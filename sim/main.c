@@ -388,7 +388,7 @@ static void make_settings(struct plan_options *plan)
 {
     char problem[300];
     if (plan->nodes == 1 && plan->preset == preset_find("caching"))
-        add_setting(plan, "cluster=no rounds=12 round_ms=20-300 variety=1");
+        add_setting(plan, "cluster=no rounds=12 round_ms=20-300 faults=0");
     else if (plan->nodes)
         add_setting(plan, "cluster=yes nodes=%d spares=0", plan->nodes);
     if (plan->is_cluster) add_setting(plan, "cluster=yes");

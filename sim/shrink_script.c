@@ -17,7 +17,8 @@ static bool still_fails(struct shrinking *s, const struct run_options *options)
 {
     struct run_result result;
     s->tries++;
-    if (hunt_try(options, &result) != s->verdict || result.finding.known != s->result.finding.known) return false;
+    if (hunt_try(options, &result) != s->verdict || result.finding.known != s->result.finding.known)
+        return false;
     s->result = result;
     return true;
 }
@@ -49,7 +50,8 @@ static void shrink_lines(struct shrinking *s, int chunk)
     for (int end = s->script.count; end > 0; end -= chunk) {
         const struct fault_script before = s->script;
         const int from = end > chunk ? end - chunk : 0;
-        memmove(s->script.lines + from, before.lines + end, (size_t)(before.count - end) * sizeof *before.lines);
+        memmove(s->script.lines + from, before.lines + end,
+                (size_t)(before.count - end) * sizeof *before.lines);
         s->script.count -= end - from;
         if (!still_fails(s, &s->options)) s->script = before;
     }
@@ -65,7 +67,8 @@ static void print_scenario(const struct shrinking *s)
     printf("options --plain --seed %" PRIu64, plan->seed);
     if (finding->known) printf(" --find %s", known_fault_names[finding->known]);
     for (int i = 0; i < plan->only_count; i++)
-        if (!fault_script_draws(plan->only[i]) || strstr(plan->settings, "noise")) printf(" --only %s", plan->only[i]);
+        if (!fault_script_draws(plan->only[i]) || strstr(plan->settings, "noise"))
+            printf(" --only %s", plan->only[i]);
     for (int i = 0; i < plan->without_count; i++) printf(" --no-faults %s", plan->without[i]);
     if (plan->plot) printf(" --plot %s", plan->plot);
     printf("\nset %s\n", plan->settings);
@@ -96,6 +99,7 @@ int hunt_shrink_script(const struct hunt_options *hunt)
     /* These only steer the drawing of the script. */
     plan.settings.rounds = plain.settings.rounds;
     plan.settings.round_ms = plain.settings.round_ms;
+    plan.settings.faults = plain.settings.faults;
     plan.settings.gap_ms = plain.settings.gap_ms;
     plan.settings.longest_ms = plain.settings.longest_ms;
     plan.settings.variety = plain.settings.variety;

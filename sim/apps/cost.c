@@ -40,6 +40,7 @@ struct cost {
     uint64_t at_step, at_command; /* the sum of the counters, at the start of this step; of this command */
     uint64_t of_iteration[RUN_NODES_MAX][PLAN_SHARDS_MAX];
     enum known_fault suspect;
+    void (*host_point)(void *context, const struct shard *shard, enum node_point point);
 };
 
 static struct cost *cost_of(const struct run *run)
@@ -63,6 +64,20 @@ static bool before_step(struct process *process, int shard)
     return true;
 }
 
+/* A command begins when it has its partition. */
+static void on_point(void *context, const struct shard *shard, enum node_point point)
+{
+    struct cost *cost = cost_of(((struct process *)context)->run);
+    cost->host_point(context, shard, point);
+    if (point == NODE_TAKEN) cost->at_command = work_done(cost);
+}
+
+static void on_launch(struct process *process, struct node_host *host)
+{
+    cost_of(process->run)->host_point = host->point;
+    host->point = on_point;
+}
+
 static void on_command(struct process *process, const struct executed *x)
 {
     struct run *run = process->run;
@@ -72,8 +87,8 @@ static void on_command(struct process *process, const struct executed *x)
     if (x->argc < 2 || !slice_equal(x->argv[1], (struct slice){cost->key, strlen(cost->key)})) return;
     run->result.counts.checked[ORACLE_COST]++;
     if (visited > COMMAND_ELEMENTS)
-        run_blame(run, cost->suspect, ORACLE_COST, "%.*s on node %d visits %" PRIu64 " elements", (int)x->argv[0].len,
-                  x->argv[0].ptr, process->id, visited);
+        run_blame(run, cost->suspect, ORACLE_COST, "%.*s on node %d visits %" PRIu64 " elements",
+                  (int)x->argv[0].len, x->argv[0].ptr, process->id, visited);
     cost->at_step += visited > COMMAND_ELEMENTS ? visited : 0;
 }
 
@@ -105,7 +120,8 @@ static void build(struct run *run)
     struct process *process = apps_draw_node(run);
     for (int first = 0; first < ELEMENTS && app_open(&cost->app, process, NULL); first += BATCH) {
         for (int i = first; i < first + BATCH; i++)
-            app_say(&cost->app, "%s %s %s %" PRIx64 " %s", kind->add, cost->key, kind->before, element_name(i), kind->after);
+            app_say(&cost->app, "%s %s %s %" PRIx64 " %s", kind->add, cost->key, kind->before,
+                    element_name(i), kind->after);
         app_await(&cost->app);
     }
 }
@@ -119,7 +135,8 @@ static void change(struct run *run)
     if (draw_one_in(&run->workload, 3))
         app_call(&cost->app, "%s %s %s %" PRIx64, kind->remove, cost->key, kind->remove_before, name);
     else
-        app_call(&cost->app, "%s %s %s %" PRIx64 " %s", kind->add, cost->key, kind->before, name, kind->after);
+        app_call(&cost->app, "%s %s %s %" PRIx64 " %s", kind->add, cost->key, kind->before, name,
+                 kind->after);
 }
 
 static void on_tick(struct run *run)
@@ -144,7 +161,8 @@ static void watch_second(struct run *run, enum known_fault suspect, const char *
         const uint64_t sent = sent_bytes(process) - before[process->index];
         run->result.counts.checked[ORACLE_COST]++;
         if (sent > SECOND_BYTES * (peers - 1))
-            run_blame(run, suspect, ORACLE_COST, "node %d sends %" PRIu64 " bytes in a second %s", process->id, sent, when);
+            run_blame(run, suspect, ORACLE_COST, "node %d sends %" PRIu64 " bytes in a second %s",
+                      process->id, sent, when);
     }
 }
 
@@ -155,7 +173,8 @@ static void watch_expiry(struct run *run)
     for (int i = 0; i < 50 * CALM_SECONDS; i++)
         app_say(&cost->app, "HPEXPIRE %s %d FIELDS 1 %" PRIx64, cost->key, 500 + 20 * i, element_name(i));
     run_wait(run, 500);
-    for (int i = 0; i < CALM_SECONDS; i++) watch_second(run, KNOWN_EXPIRY_RESENDS, "in which 50 fields expire");
+    for (int i = 0; i < CALM_SECONDS; i++)
+        watch_second(run, KNOWN_EXPIRY_RESENDS, "in which 50 fields expire");
 }
 
 /* Before the faults, since a repair may send what they have kept from a node. */
@@ -176,7 +195,9 @@ static void set_up(struct run *run)
     watch_second(run, KNOWN_NONE, "with a change of one element");
     if (run->plan.settings.large == LARGE_EXPIRING) watch_expiry(run);
     if (draw_one_in(&run->workload, 2) || !app_open(&cost->app, cost->app.process, NULL)) return;
-    cost->suspect = run->plan.is_cluster && strchr("HZ", kinds[run->plan.settings.large].add[0]) ? KNOWN_COUNTERS_UNLINK : KNOWN_NONE;
+    cost->suspect = run->plan.is_cluster && strchr("HZ", kinds[run->plan.settings.large].add[0])
+                        ? KNOWN_COUNTERS_UNLINK
+                        : KNOWN_NONE;
     app_say(&cost->app, "UNLINK %s", cost->key);
     watch_second(run, cost->suspect, "with an UNLINK");
     cost->suspect = KNOWN_NONE;
@@ -189,6 +210,7 @@ static bool applies(const struct plan *plan)
 
 const struct checker cost_checker = {.applies = applies,
                                      .state_bytes = sizeof(struct cost),
+                                     .on_launch = on_launch,
                                      .on_command = on_command,
                                      .before_step = before_step,
                                      .on_step = on_step,

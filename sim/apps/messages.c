@@ -78,7 +78,8 @@ static void at_rest(struct run *run)
             const struct subscriber *subscriber = &messages_of(run)->subscribers[to->index];
             for (int ms = 0; subscriber->last[from->index] != message; ms += 5) {
                 if (ms > DELIVER_MS)
-                    run_abort(run, ORACLE_LISTEN, "a message from node %d does not reach node %d", from->id, to->id);
+                    run_abort(run, ORACLE_LISTEN, "a message from node %d does not reach node %d", from->id,
+                              to->id);
                 run_wait(run, 5);
             }
         }

@@ -49,7 +49,8 @@ static bool is_holder_in_reach(const struct probe *probe)
     const struct run *run = probe->holder->run;
     const int64_t since_us = probe->written_us - BOUND_US;
     const int tag = run->plan.settings.ledger + kind_of(run, probe);
-    return nemesis_is_sound(probe->holder, probe->written_us) && nemesis_is_sound(probe->app.process, since_us) &&
+    return nemesis_is_sound(probe->holder, probe->written_us) &&
+           nemesis_is_sound(probe->app.process, since_us) &&
            nemesis_are_linked(probe->app.process, probe->holder, since_us) &&
            placed(probe->holder)->copies[tag].state == HOLDING_SERVES;
 }
@@ -57,9 +58,11 @@ static bool is_holder_in_reach(const struct probe *probe)
 static void check_read(struct probe *probe, uint64_t shown)
 {
     struct run *run = probe->app.process->run;
-    if (!probe->written || !kind_of(run, probe) || !run->plan.is_cluster || !is_holder_in_reach(probe)) return;
+    if (!probe->written || !kind_of(run, probe) || !run->plan.is_cluster || !is_holder_in_reach(probe))
+        return;
     run->result.counts.checked[ORACLE_MONOTONIC]++;
-    if (shown >= probe->written || (!shown && apps_evictors(run, (struct slice){probe->key, strlen(probe->key)})))
+    if (shown >= probe->written ||
+        (!shown && apps_evictors(run, (struct slice){probe->key, strlen(probe->key)})))
         return;
     /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
     if (shown && probe->read_at == probe->holder) return;
@@ -67,7 +70,8 @@ static void check_read(struct probe *probe, uint64_t shown)
                           (nemesis_was_cut(run, run_now_us(run) - 3 * BOUND_US) ||
                            !nemesis_is_in_contact(run, run_now_us(run) - BOUND_US));
     run_blame(run, was_away ? KNOWN_STALE_HOLDER : KNOWN_NONE, ORACLE_MONOTONIC,
-              "a client of node %d has written %" PRIu64 " to %s on node %d, and then reads %" PRIu64 " from node %d",
+              "a client of node %d has written %" PRIu64 " to %s on node %d, and then reads %" PRIu64
+              " from node %d",
               probe->app.process->id, probe->written, probe->key, probe->holder->id, shown,
               probe->read_at ? probe->read_at->id : 0);
 }
@@ -81,8 +85,9 @@ static void check_loading(const struct process *process, const struct answer *an
         return;
     run->result.counts.checked[ORACLE_SERVES]++;
     if (answer_is(answer, "-LOADING"))
-        run_blame(run, run->plan.is_causal && nemesis_was_cut(run, LONG_AGO_US) ? KNOWN_CAUSAL_LOADING : KNOWN_NONE,
-                  ORACLE_SERVES, "node %d answers LOADING, though all nodes have stayed in contact", process->id);
+        run_blame(
+            run, run->plan.is_causal && nemesis_was_cut(run, LONG_AGO_US) ? KNOWN_CAUSAL_LOADING : KNOWN_NONE,
+            ORACLE_SERVES, "node %d answers LOADING, though all nodes have stayed in contact", process->id);
 }
 
 static void hear(struct app *app, const struct answer *answer)
@@ -127,7 +132,8 @@ static uint64_t find_majority(struct run *run, int64_t since_us)
         bool are_linked = true;
         FOR_RUNNING(a, run) {
             FOR_RUNNING(b, run)
-                are_linked &= !(nodes & process_bit(a) && nodes & process_bit(b)) || nemesis_are_linked(a, b, since_us);
+                are_linked &=
+                    !(nodes & process_bit(a) && nodes & process_bit(b)) || nemesis_are_linked(a, b, since_us);
         }
         if (are_linked && home_is_majority(run, nodes)) return nodes;
     }
@@ -142,7 +148,8 @@ static enum known_fault explain_no_home(struct run *run, uint64_t majority, int6
     if (nemesis_was_slow(run, since_us)) return KNOWN_DATA_DELAYS_LEASE;
     FOR_RUNNING(process, run) {
         if (majority & ~home_voting_nodes(run) & process_bit(process))
-            return condition_of(process)->until_us[AILS_START] > LONG_AGO_US ? KNOWN_VOTE_LOST : KNOWN_COPY_ERASES;
+            return condition_of(process)->until_us[AILS_START] > LONG_AGO_US ? KNOWN_VOTE_LOST
+                                                                             : KNOWN_COPY_ERASES;
     }
     return home_suspect(run);
 }
@@ -179,9 +186,10 @@ static void check_health(const struct process *process, int kind, int64_t since_
         const struct probe *theirs = &probes_of(run)->all[other->index][kind];
         if (probe->served_us < since_us && theirs->steady_since_us <= since_us &&
             theirs->succeeded_us > run_now_us(run) - 2 * PERIOD_US)
-            run_blame(run, explain_false_health(process, since_us), ORACLE_HEALTH,
-                      "for %d s, node %d has reported that it is healthy and has failed to write %s; node %d could",
-                      BOUND_US / 1000000, process->id, probe->key, other->id);
+            run_blame(
+                run, explain_false_health(process, since_us), ORACLE_HEALTH,
+                "for %d s, node %d has reported that it is healthy and has failed to write %s; node %d could",
+                BOUND_US / 1000000, process->id, probe->key, other->id);
     }
 }
 
@@ -189,14 +197,16 @@ static void probe_node(struct process *process)
 {
     struct run *run = process->run;
     const bool is_healthy = nemesis_poll_health(process, HEALTH_CLUSTER);
-    for (int kind = !run->plan.settings.home; kind < (run->plan.settings.home == HOME_ALL ? 1 : KINDS); kind++) {
+    for (int kind = !run->plan.settings.home; kind < (run->plan.settings.home == HOME_ALL ? 1 : KINDS);
+         kind++) {
         struct probe *probe = &probes_of(run)->all[process->index][kind];
         if (is_healthy && probe->app.process == process)
             check_health(process, kind, run_now_us(run) - BOUND_US);
         else
             probe->served_us = run_now_us(run);
         /* A client of Redis Cluster that gets no reply asks its own node again. */
-        if (probe->app.process != process && probe->app.pending && probe->app.sent_us < run_now_us(run) - 2 * PERIOD_US) {
+        if (probe->app.process != process && probe->app.pending &&
+            probe->app.sent_us < run_now_us(run) - 2 * PERIOD_US) {
             app_close(&probe->app);
             probe->app.redirect = NULL;
         }
@@ -216,7 +226,8 @@ static void on_tick(struct run *run)
     if (!run->has_load || now_us < probes->next_us) return;
     if (now_us > probes->next_us + PERIOD_US) { /* a round begins */
         probes->home_served_us = now_us;
-        for (int i = 0; i < run->plan.nodes * KINDS; i++) probes->all[i / KINDS][i % KINDS].served_us = now_us;
+        for (int i = 0; i < run->plan.nodes * KINDS; i++)
+            probes->all[i / KINDS][i % KINDS].served_us = now_us;
     }
     probes->next_us = now_us + PERIOD_US;
     if (run->plan.settings.home) check_majority(run, now_us - BOUND_US);

@@ -26,7 +26,8 @@ static bool await_archiving(struct run *run)
     FOR_RUNNING(process, run) nodes++;
     for (int ms = 0; ms < RESUMES_MS; ms += LOOK_MS) {
         const int shipping = count_in_state(run, "shipping");
-        if (shipping == nodes || (shipping && shipping + count_in_state(run, "standby") == nodes)) return true;
+        if (shipping == nodes || (shipping && shipping + count_in_state(run, "standby") == nodes))
+            return true;
         if (ms > RESUMES_MS / 4 && count_in_state(run, "fenced")) return false;
         run_wait(run, LOOK_MS);
     }
@@ -44,11 +45,13 @@ void restore_check(struct run *run)
 {
     char name[32];
     if (run_exempts(run, EXEMPT_FENCED, !await_archiving(run))) return;
-    for (int i = 0; i <= SHARED_TAGS; i++) app_demand(apps_draw_node(run), "INCRBY %s 7", marker_name(run, i, name));
+    for (int i = 0; i <= SHARED_TAGS; i++)
+        app_demand(apps_draw_node(run), "INCRBY %s 7", marker_name(run, i, name));
     run_wait(run, SHIPS_MS);
     run_note(run, "restore");
     /* The promises of the other checkers end with the disks. */
-    memcpy(run->checkers, (const struct checker *[]){&apps_checker, &nemesis_checker, NULL}, 3 * sizeof *run->checkers);
+    memcpy(run->checkers, (const struct checker *[]){&apps_checker, &nemesis_checker, NULL},
+           3 * sizeof *run->checkers);
     FOR_RUNNING(process, run) {
         nemesis_crash(process, IO_SIM_POWER_LOSS, false, 0);
         sites_wipe(process);
@@ -59,7 +62,9 @@ void restore_check(struct run *run)
         marker_name(run, i, name);
         run->result.counts.checked[ORACLE_ARCHIVE]++;
         for (int ms = 0; app_demand(process, "GET %s", name)->numbers[0] != 7; ms += LOOK_MS) {
-            if (ms > SHIPS_MS) run_abort(run, ORACLE_ARCHIVE, "after the restore, %s is wrong on node %d", name, process->id);
+            if (ms > SHIPS_MS)
+                run_abort(run, ORACLE_ARCHIVE, "after the restore, %s is wrong on node %d", name,
+                          process->id);
             run_wait(run, LOOK_MS);
         }
     }

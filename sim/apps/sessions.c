@@ -58,17 +58,19 @@ static bool was_evicted(const struct run *run, const struct cache_entry *entry)
 static void check_changed(struct run *run, struct cache_entry *entry, bool is_there)
 {
     const int64_t age_us = entry->reader.sent_us - entry->changes_us;
-    const bool is_partial = run->plan.settings.factor || run->plan.settings.witness || nemesis_of(run)->changed_us > LONG_AGO_US;
+    const bool is_partial =
+        run->plan.settings.factor || run->plan.settings.witness || nemesis_of(run)->changed_us > LONG_AGO_US;
     if (is_there && age_us < (entry->kind->removes ? BOUND_US : PERIOD_US / 2)) return;
     entry->state = ENTRY_NEW;
     run->result.counts.checked[ORACLE_INVALIDATION]++;
     if (is_there && entry->kind->removes)
         run_blame(run,
-                  was_evicted(run, entry)                                  ? KNOWN_EVICTED_REMOVAL
+                  was_evicted(run, entry)                                 ? KNOWN_EVICTED_REMOVAL
                   : is_partial && nemesis_was_cut(run, entry->changes_us) ? KNOWN_NO_RELAY
-                                                                           : KNOWN_NONE,
-                  ORACLE_INVALIDATION, "%d s after %s %s through node %d, node %d still shows it", BOUND_US / 1000000,
-                  entry->kind->change, entry->key, entry->job.process->id, entry->reader.process->id);
+                                                                          : KNOWN_NONE,
+                  ORACLE_INVALIDATION, "%d s after %s %s through node %d, node %d still shows it",
+                  BOUND_US / 1000000, entry->kind->change, entry->key, entry->job.process->id,
+                  entry->reader.process->id);
     if (!is_there && !entry->kind->removes && entry->was_evicted == was_evicted(run, entry))
         run_blame(run, entry->was_evicted ? KNOWN_EVICTED_WRITE : KNOWN_NONE, ORACLE_INVALIDATION,
                   "%s %s through node %d has removed another field, which was in use on node %d",
@@ -91,7 +93,9 @@ static void hear_job(struct app *app, const struct answer *answer)
     struct cache_entry *entry = OWNER_OF(app, struct cache_entry, job);
     if (entry->state != ENTRY_CHANGING) return;
     entry->changes_us = run_now_us(app->process->run);
-    entry->state = answer && !answer->is_error ? ENTRY_CHANGED : answer && app->redirect ? ENTRY_IN_USE : ENTRY_NEW;
+    entry->state = answer && !answer->is_error ? ENTRY_CHANGED
+                   : answer && app->redirect   ? ENTRY_IN_USE
+                                               : ENTRY_NEW;
 }
 
 /* ---- commands ---- */
@@ -104,9 +108,10 @@ static void create(struct run *run, struct cache_entry *entry)
     entry->kind = &kinds[draw_between(&run->workload, 0, ARRAY_LEN(kinds) - 1)];
     entry->state = ENTRY_IN_USE;
     entry->created_us = run_now_us(run);
-    entry->changes_us = entry->created_us + SPREAD_US + INT64_C(1000) * draw_between(&run->workload, 0, USE_MAX_MS);
-    snprintf(entry->key, sizeof entry->key, "{%s}session%d", apps_shared_tag(run, (int)(entry - sessions->entries)),
-             sessions->count++);
+    entry->changes_us =
+        entry->created_us + SPREAD_US + INT64_C(1000) * draw_between(&run->workload, 0, USE_MAX_MS);
+    snprintf(entry->key, sizeof entry->key, "{%s}session%d",
+             apps_shared_tag(run, (int)(entry - sessions->entries)), sessions->count++);
     app_say(&entry->reader, "%s %s %s", entry->kind->write, entry->key, entry->kind->written);
     app_say(&entry->reader, "EXPIRE %s 3600", entry->key);
 }
@@ -114,17 +119,20 @@ static void create(struct run *run, struct cache_entry *entry)
 static void go_on(struct run *run, struct cache_entry *entry)
 {
     const int64_t now_us = run_now_us(run);
-    const bool may_be_unseen = now_us <= entry->created_us + SPREAD_US && nemesis_was_cut(run, entry->created_us);
+    const bool may_be_unseen =
+        now_us <= entry->created_us + SPREAD_US && nemesis_was_cut(run, entry->created_us);
     if (may_be_unseen || !nemesis_is_in_contact(run, entry->created_us)) entry->state = ENTRY_NEW;
     if (entry->state == ENTRY_NEW) {
-        if (run->has_load && nemesis_is_in_contact(run, now_us - BOUND_US) && !nemesis_was_cut(run, now_us - BOUND_US))
+        if (run->has_load && nemesis_is_in_contact(run, now_us - BOUND_US) &&
+            !nemesis_was_cut(run, now_us - BOUND_US))
             create(run, entry);
     } else if (run->has_load && entry->state == ENTRY_IN_USE && now_us >= entry->changes_us) {
         if (!app_open(&entry->job, apps_draw_node(run), hear_job)) return;
         entry->state = ENTRY_CHANGING;
         entry->was_evicted = was_evicted(run, entry);
         app_call(&entry->job, "%s %s %s", entry->kind->change, entry->key, entry->kind->changed);
-    } else if ((run->has_load || entry->state == ENTRY_CHANGED) && app_open(&entry->reader, entry->node, hear_reader)) {
+    } else if ((run->has_load || entry->state == ENTRY_CHANGED) &&
+               app_open(&entry->reader, entry->node, hear_reader)) {
         app_say(&entry->reader, "%s %s %s", entry->kind->read, entry->key, entry->kind->field);
     }
 }
@@ -145,8 +153,10 @@ static void set_up(struct run *run)
 
 static void at_rest(struct run *run)
 {
-    for (struct cache_entry *entry = sessions_of(run)->entries; entry < sessions_of(run)->entries + ENTRIES; entry++) {
-        while (entry->state == ENTRY_CHANGED && run_now_us(run) < entry->changes_us + 2 * BOUND_US) run_wait(run, 100);
+    for (struct cache_entry *entry = sessions_of(run)->entries; entry < sessions_of(run)->entries + ENTRIES;
+         entry++) {
+        while (entry->state == ENTRY_CHANGED && run_now_us(run) < entry->changes_us + 2 * BOUND_US)
+            run_wait(run, 100);
     }
 }
 
@@ -155,5 +165,8 @@ static bool applies(const struct plan *plan)
     return plan->settings.sessions;
 }
 
-const struct checker sessions_checker = {
-    .applies = applies, .state_bytes = sizeof(struct sessions), .on_tick = on_tick, .set_up = set_up, .at_rest = at_rest};
+const struct checker sessions_checker = {.applies = applies,
+                                         .state_bytes = sizeof(struct sessions),
+                                         .on_tick = on_tick,
+                                         .set_up = set_up,
+                                         .at_rest = at_rest};

@@ -47,7 +47,8 @@ static bool is_one_of(struct slice word, const char *const *words)
 /* It names keys, and neither other keys nor another database. */
 static bool is_confined(const struct unit_command *command)
 {
-    static const char *const beyond[] = {"MOVE", "DB", "BY", "SORT", "SORT_RO", "KEYS", "SCAN", "WATCH", "jobs", "more", NULL};
+    static const char *const beyond[] = {"MOVE", "DB",    "BY",   "SORT", "SORT_RO", "KEYS",
+                                         "SCAN", "WATCH", "jobs", "more", NULL};
     bool has_key = false;
     for (int i = 0; i < command->argc; i++) {
         if (is_one_of(command->argv[i], beyond) || command->argv[i].len > 20000) return false;
@@ -66,8 +67,8 @@ static void send_command(struct app *app, const struct unit_command *command, co
     for (struct slice *word = command->argv; word < command->argv + command->argc; word++) {
         if (!slice_begins(*word, DRAWN_TAG)) continue;
         char *key = value_alloc(arena, KEY_BYTES);
-        word->len = (size_t)snprintf(key, KEY_BYTES, "%stypes:%.*s", prefix, (int)(word->len - strlen(DRAWN_TAG)),
-                                     word->ptr + strlen(DRAWN_TAG));
+        word->len = (size_t)snprintf(key, KEY_BYTES, "%stypes:%.*s", prefix,
+                                     (int)(word->len - strlen(DRAWN_TAG)), word->ptr + strlen(DRAWN_TAG));
         word->ptr = key;
         script[3 + keys++] = *word;
     }
@@ -94,7 +95,8 @@ static void on_tick(struct run *run)
     if (!app_open(app, process, NULL)) return;
     snprintf(ordinary, sizeof ordinary, "{%s}", apps_shared_tag(run, 1));
     for (int count = draw_between(&run->workload, 1, 8); count; count--) {
-        workload_draw(&types->workload, 0, types->units++, io_sim_realtime_us(process->world) / 1000, &types->unit);
+        workload_draw(&types->workload, 0, types->units++, io_sim_realtime_us(process->world) / 1000,
+                      &types->unit);
         for (int i = 0; i < types->unit.count; i++)
             if (is_confined(&types->unit.commands[i]))
                 send_command(app, &types->unit.commands[i], is_home ? home_prefix(run) : ordinary);
@@ -112,11 +114,13 @@ static const struct model_version *find_version(const struct types *types, uint6
     return NULL;
 }
 
-static struct model *add_version(struct types *types, uint64_t term, uint64_t index, const struct model_version *from)
+static struct model *add_version(struct types *types, uint64_t term, uint64_t index,
+                                 const struct model_version *from)
 {
     static const struct model_options options = {
         .may_evict = true, .may_oom = true, .drops_born_dead = true, .fields_may_linger = true};
-    const struct model_version version = {term, index, from ? model_clone(from->model) : model_create(&options)};
+    const struct model_version version = {term, index,
+                                          from ? model_clone(from->model) : model_create(&options)};
     buffer_append(&types->versions, &version, sizeof version);
     return version.model;
 }
@@ -129,7 +133,8 @@ static bool follow_term(const struct process *process, struct home_place *place)
     if (types->generation != home_generation(process->run)) buffer_clear(&types->versions);
     types->generation = home_generation(process->run);
     if (!find_version(types, place->term, UINT64_MAX))
-        model_loaded(add_version(types, place->term, 0, find_version(types, place->base_term, place->base_index)));
+        model_loaded(
+            add_version(types, place->term, 0, find_version(types, place->base_term, place->base_index)));
     return true;
 }
 
@@ -138,11 +143,12 @@ static struct model *model_for(const struct process *process, struct slice key)
 {
     struct run *run = process->run;
     struct home_place place;
-    if (!run->plan.settings.home || !slice_begins(key, home_prefix(run)) || !memmem(key.ptr, key.len, "types:", 6) ||
-        !follow_term(process, &place))
+    if (!run->plan.settings.home || !slice_begins(key, home_prefix(run)) ||
+        !memmem(key.ptr, key.len, "types:", 6) || !follow_term(process, &place))
         return NULL;
     const struct model_version *newest = find_version(types_of(run), place.term, UINT64_MAX);
-    return newest->index == place.index ? newest->model : add_version(types_of(run), place.term, place.index, newest);
+    return newest->index == place.index ? newest->model
+                                        : add_version(types_of(run), place.term, place.index, newest);
 }
 
 static void judge(const struct process *process, const char *complaint)
@@ -150,14 +156,16 @@ static void judge(const struct process *process, const char *complaint)
     struct run *run = process->run;
     if (run_exempts(run, EXEMPT_MODEL_LOST, home_is_lost(run))) return;
     run->result.counts.checked[ORACLE_MODEL]++;
-    if (complaint) run_blame(run, home_suspect(run), ORACLE_MODEL, "on node %d, the home: %s", process->id, complaint);
+    if (complaint)
+        run_blame(run, home_suspect(run), ORACLE_MODEL, "on node %d, the home: %s", process->id, complaint);
 }
 
 static void on_command(struct process *process, const struct executed *x)
 {
     struct value_arena *arena = &types_of(process->run)->arena;
     struct model *model = NULL;
-    for (int i = 1; i < x->argc && !model && !slice_begins(x->argv[0], "EVAL"); i++) model = model_for(process, x->argv[i]);
+    for (int i = 1; i < x->argc && !model && !slice_begins(x->argv[0], "EVAL"); i++)
+        model = model_for(process, x->argv[i]);
     if (!model) return;
     const struct value_parsed parsed = value_parse(arena, x->reply.ptr, x->reply.len);
     judge(process, model_check(model, &(struct model_call){.argc = (size_t)x->argc,
@@ -174,7 +182,8 @@ static void on_removal(struct process *process, const struct removal *r)
     struct model *model = model_for(process, r->key);
     if (model && r->field) judge(process, model_remove_field(model, 0, r->key, *r->field, r->now_ms));
     if (model && !r->field)
-        judge(process, model_remove(model, 0, r->key, r->is_eviction ? MODEL_EVICTED : MODEL_EXPIRED, r->now_ms));
+        judge(process,
+              model_remove(model, 0, r->key, r->is_eviction ? MODEL_EVICTED : MODEL_EXPIRED, r->now_ms));
 }
 
 /* A term in which no command runs is a link of the chain, too. */

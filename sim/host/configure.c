@@ -52,43 +52,52 @@ static void add_cluster(struct options *options, const struct process *process)
     char seeds[RUN_NODES_MAX * 16] = "";
     for (int i = 0, len = 0; i < (plan->settings.seeds ? 1 : plan->nodes); i++) {
         if (plan->has_apps && process_is_gone(&process->run->processes[i])) continue;
-        len += snprintf(seeds + len, sizeof seeds - (size_t)len, "%snode-%d:7000", len ? "," : "", seed_for(process, i));
+        len += snprintf(seeds + len, sizeof seeds - (size_t)len, "%snode-%d:7000", len ? "," : "",
+                        seed_for(process, i));
     }
     if (plan->is_cluster) io_sim_net_peer_port(process->world, 7000);
     add(options, "--cluster-node-id %d --cluster-port 7000 --cluster-seeds %s --cluster-announce-ip node-%d",
         plan->is_cluster ? (process->twin_of ? process->twin_of : process)->id : 0, seeds, process->index);
-    add(options, "--cluster-start-wait-ms %d --consistency %s --cluster-secret of_this_simulation", plan->start_wait_ms,
-        plan->is_causal ? "causal" : "eventual");
+    add(options, "--cluster-start-wait-ms %d --consistency %s --cluster-secret of_this_simulation",
+        plan->start_wait_ms, plan->is_causal ? "causal" : "eventual");
 }
 
 static void add_for_commands(struct options *options, struct process *process)
 {
     static const char *const compressions[] = {"no", "yes", "auto"};
     const struct plan *plan = &process->run->plan;
-    add(options, "--tls-port %d --set-max-intset-entries %d --list-max-listpack-size %d --busy-reply-threshold %d",
+    add(options,
+        "--tls-port %d --set-max-intset-entries %d --list-max-listpack-size %d --busy-reply-threshold %d",
         plan->tls_percent ? 6380 : 0, plan->set_ints_max ? plan->set_ints_max : 512,
         plan->list_entries_max ? plan->list_entries_max : -2, plan->busy_ms);
     /* What these logs hold would look like a leak. */
-    add(options, "--acllog-max-len 8 --commandlog-large-request-max-len 1 --commandlog-large-reply-max-len 1");
-    add(options, "--save %s --cluster-compression %s", plan->saves ? "20_1" : "-", compressions[plan->compression[process->index]]);
+    add(options,
+        "--acllog-max-len 8 --commandlog-large-request-max-len 1 --commandlog-large-reply-max-len 1");
+    add(options, "--save %s --cluster-compression %s", plan->saves ? "20_1" : "-",
+        compressions[plan->compression[process->index]]);
     add(options, "--track-hot-keys %s --track-big-keys %s --telemetry-keys %s", yes_if(plan->has_telemetry),
         yes_if(plan->has_telemetry), yes_if(process->index % 2 == 0));
-    add(options, plan->has_spans ? "--statsd-address localhost --otlp-endpoint http://localhost:4318 --trace-sample 0.25"
-                                 : "--statsd-address - --otlp-endpoint - --trace-sample 0");
-    if (process->run->depot && !process->twin_of) options->count += depot_words(process, options->words + options->count);
+    add(options, plan->has_spans
+                     ? "--statsd-address localhost --otlp-endpoint http://localhost:4318 --trace-sample 0.25"
+                     : "--statsd-address - --otlp-endpoint - --trace-sample 0");
+    if (process->run->depot && !process->twin_of)
+        options->count += depot_words(process, options->words + options->count);
 }
 
 /* All other directives keep their defaults. */
 static void add_for_apps(struct options *options, const struct process *process)
 {
     const struct settings *s = &process->run->plan.settings;
-    add(options, "--http-port %d --cluster-enabled %s --cluster-grace-ms %d", RUN_HTTP_PORT, yes_if(s->slots), s->grace_ms);
+    add(options, "--http-port %d --cluster-enabled %s --cluster-grace-ms %d", RUN_HTTP_PORT, yes_if(s->slots),
+        s->grace_ms);
     if (process->run->plan.logs[process->index] == PLAN_KEEPS_NOTHING) add(options, "--save -");
     if (s->factor) add(options, "--cluster-replication-factor %d", s->factor);
     if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
     if (s->home && !s->patterns) add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
     if (s->witness && process->id == s->nodes) add(options, "--cluster-witness yes");
-    if (s->archive) add(options, "--archive-url s3://bucket/weft?endpoint=http://store:9000 --archive-interval 1s --archive-lease 3s");
+    if (s->archive)
+        add(options, "--archive-url s3://bucket/weft?endpoint=http://store:9000 --archive-interval 1s "
+                     "--archive-lease 3s");
     if (process->run->options.plan.directives) add(options, "%s", process->run->options.plan.directives);
 }
 
@@ -99,9 +108,12 @@ bool process_configure(struct process *process, struct io *io, int shards)
     struct options options = {0};
     struct config_arguments arguments;
     char fatal[CONFIG_FATAL_MAX];
-    add(&options, "weft-server --port 6379 --bind 0.0.0.0 --protected-mode no --enable-debug-command yes --shards %d", shards);
+    add(&options,
+        "weft-server --port 6379 --bind 0.0.0.0 --protected-mode no --enable-debug-command yes --shards %d",
+        shards);
     add(&options, "--maxmemory %" PRId64 " --maxmemory-policy %s", plan->maxmemory, plan->policy_name);
-    add(&options, "--appendonly %s --appendfsync %s", yes_if(log > PLAN_SAVES), log > PLAN_SAVES ? plan_log_names[log] : "everysec");
+    add(&options, "--appendonly %s --appendfsync %s", yes_if(log > PLAN_SAVES),
+        log > PLAN_SAVES ? plan_log_names[log] : "everysec");
     if (plan->is_cluster || !plan->has_apps) add_cluster(&options, process);
     if (plan->has_apps)
         add_for_apps(&options, process);

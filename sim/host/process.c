@@ -51,7 +51,6 @@ static void host_join(void *context, struct shard *shard)
     turn_await_end(process, shard_index(shard));
 }
 
-
 static bool start_thread(struct process *process, int actor)
 {
     process->running[actor] = true;
@@ -87,7 +86,8 @@ static void host_point(void *context, const struct shard *shard, enum node_point
 {
     struct process *process = context;
     struct heap *heap = heap_use(NULL);
-    if (process->memory_faults) process_note_room(process); /* another shard may end the backlog before this one runs on */
+    if (process->memory_faults)
+        process_note_room(process); /* another shard may end the backlog before this one runs on */
     turn_point(context, shard_index(shard), point);
     heap_use(heap);
 }
@@ -302,7 +302,8 @@ void process_crash_as(struct process *process, enum io_sim_crash how, bool vanis
 void process_crash(struct process *process)
 {
     struct run *run = process->run;
-    bool vanish = prng_below(&run->faults, run->plan.is_churn ? 20 : 4) == 0, power = prng_below(&run->faults, 2);
+    bool vanish = prng_below(&run->faults, run->plan.is_churn ? 20 : 4) == 0,
+         power = prng_below(&run->faults, 2);
     process_crash_as(process, power ? IO_SIM_POWER_LOSS : IO_SIM_KILL, vanish);
 }
 
@@ -318,7 +319,8 @@ bool process_has_stopped(const struct process *process)
 {
     for (int i = 0; i < SHARDS_MAX; i++)
         if (process->running[i]) return false;
-    if (process->running[RUN_CLUSTER] && !atomic_load(&process->node->cluster->stop)) peers_stop(process->node);
+    if (process->running[RUN_CLUSTER] && !atomic_load(&process->node->cluster->stop))
+        peers_stop(process->node);
     if (process->running[RUN_CLUSTER]) return false;
     bool persists = process->running[RUN_LOG] || process->running[RUN_ARCHIVE];
     if (persists && !atomic_load(&process->node->log->stop)) persist_stop(process->node);
@@ -366,7 +368,8 @@ bool process_serves(const struct process *process)
 
 bool process_has_served(const struct process *process)
 {
-    return process_serves(process) || (process->up && process->has_served && !atomic_load(&process->node->stop));
+    return process_serves(process) ||
+           (process->up && process->has_served && !atomic_load(&process->node->stop));
 }
 
 bool process_stores(const struct process *process)

@@ -37,7 +37,8 @@ static void rest(const struct step *s)
 static void await_move(const struct step *s)
 {
     if (placement_of(s->run))
-        placement_await(s->run, (struct move){.tag = -1, .state = (enum holding)s->numbers[0]}, s->numbers[1]);
+        placement_await(s->run, (struct move){.tag = -1, .state = (enum holding)s->numbers[0]},
+                        s->numbers[1]);
 }
 
 static void await_copy(const struct step *s)
@@ -91,7 +92,8 @@ static bool may_leave(const struct process *process)
     int staying = 0;
     FOR_PROCESSES(other, process->run)
         staying += !process_is_gone(other) && condition_of(other)->duty != DUTY_RETIRES;
-    return staying > 2 + process->run->plan.settings.witness && !(process->run->plan.settings.seeds && process->id == 1);
+    return staying > 2 + process->run->plan.settings.witness &&
+           !(process->run->plan.settings.seeds && process->id == 1);
 }
 
 static void kill_node(const struct step *s)
@@ -220,7 +222,8 @@ static void fill(const struct step *s)
         if (atomic_load(&process->node->budget.used_bytes) > used_bytes)
             used_bytes = atomic_load(&process->node->budget.used_bytes);
     }
-    if (s->run->plan.maxmemory == PLAN_AMPLE_BYTES && used_bytes) nemesis_limit_memory(s->run, used_bytes + CACHE_BYTES);
+    if (s->run->plan.maxmemory == PLAN_AMPLE_BYTES && used_bytes)
+        nemesis_limit_memory(s->run, used_bytes + CACHE_BYTES);
 }
 
 /* ---- operators ---- */
@@ -313,7 +316,8 @@ const char *faults_verb(int index)
 void faults_print_help(void)
 {
     for (const struct verb *v = verbs; v < verbs + ARRAY_LEN(verbs); v++)
-        printf("  %s %-*s %s%s\n", v->name, 26 - (int)strlen(v->name), v->arguments, v->meaning, v->needs_apps ? " *" : "");
+        printf("  %s %-*s %s%s\n", v->name, 26 - (int)strlen(v->name), v->arguments, v->meaning,
+               v->needs_apps ? " *" : "");
 }
 
 /* ---- lines ---- */
@@ -325,7 +329,16 @@ static struct slice take_word(const char **text, const char *ends)
     return word;
 }
 
-enum role { ROLE_HOME, ROLE_FOLLOWER, ROLE_OTHER_FOLLOWER, ROLE_MOVER, ROLE_HEIR, ROLE_GONE, ROLE_ALL, ROLES };
+enum role {
+    ROLE_HOME,
+    ROLE_FOLLOWER,
+    ROLE_OTHER_FOLLOWER,
+    ROLE_MOVER,
+    ROLE_HEIR,
+    ROLE_GONE,
+    ROLE_ALL,
+    ROLES
+};
 
 static uint64_t nodes_with_role(struct run *run, enum role role)
 {
@@ -333,14 +346,16 @@ static uint64_t nodes_with_role(struct run *run, enum role role)
     if (role <= ROLE_OTHER_FOLLOWER)
         return process_bit(&run->processes[(home_latest(run)->index + (int)role) % run->plan.nodes]);
     if (role <= ROLE_HEIR) return placement_victim(run, role == ROLE_HEIR);
-    FOR_PROCESSES(process, run) nodes |= role == ROLE_ALL || process_is_gone(process) ? process_bit(process) : 0;
+    FOR_PROCESSES(process, run)
+        nodes |= role == ROLE_ALL || process_is_gone(process) ? process_bit(process) : 0;
     return nodes;
 }
 
 /* Without a run it only checks the text. */
 static bool parse_nodes(struct run *run, const char **line, uint64_t *nodes)
 {
-    static const char *const roles[ROLES] = {"home", "follower", "other-follower", "mover", "heir", "gone", "all"};
+    static const char *const roles[ROLES] = {"home", "follower", "other-follower", "mover", "heir",
+                                             "gone", "all"};
     for (;; ++*line) {
         const struct slice word = take_word(line, ", \t");
         const uint64_t id = answer_number(word);
@@ -395,7 +410,8 @@ void faults_play(struct run *run, const char *line)
     CHECK(!parse(line, &step, &verb));
     run->result.played[verb - verbs]++;
     if (verb->play != wait_for) run_note(run, "%s", line);
-    if (verb->play != wait_for) TRACE(run->trace, fault, run_now_us(run) - run->start_us, verb->name, -1, -1, -1, 0, line);
+    if (verb->play != wait_for)
+        TRACE(run->trace, fault, run_now_us(run) - run->start_us, verb->name, -1, -1, -1, 0, line);
     if (!strstr(verb->arguments, "NODES")) verb->play(&step);
     /* "1,2 all" leaves the link between 1 and 2 alone. */
     const uint64_t inner = step.sets[1] & ~step.sets[0] ? step.sets[0] : 0;

@@ -7,7 +7,7 @@
 #include "sim/apps/placement/placement.h"
 #include "sim/nemesis/sites.h"
 
-#define REPEAT_US  500000 /* an operator's command may get lost */
+#define REPEAT_US  500000  /* an operator's command may get lost */
 #define RESTART_US 1000000 /* after a node has ended by itself */
 #define DISK_BYTES (INT64_C(1) << 40)
 #define FILL_KEYS  500
@@ -30,7 +30,8 @@ void nemesis_cut(struct process *from, struct process *to, int ms)
 /* True once: when the fault's time is over, or the run heals. */
 static bool ends(struct run *run, int64_t *until_us)
 {
-    if (*until_us <= nemesis_of(run)->looked_us || (*until_us > run_now_us(run) && !run->healing)) return false;
+    if (*until_us <= nemesis_of(run)->looked_us || (*until_us > run_now_us(run) && !run->healing))
+        return false;
     *until_us = run_now_us(run);
     return true;
 }
@@ -58,10 +59,12 @@ static void go_on_filling(struct run *run)
 {
     typeof(nemesis_of(run)->fill) *fill = &nemesis_of(run)->fill;
     const int64_t now_us = run_now_us(run);
-    if (now_us >= fill->until_us || now_us < fill->next_us || !app_open(&fill->app, fill->process, NULL)) return;
+    if (now_us >= fill->until_us || now_us < fill->next_us || !app_open(&fill->app, fill->process, NULL))
+        return;
     fill->next_us = now_us + fill->every_us;
     for (int i = 0; i < SHARED_TAGS; i++)
-        app_say(&fill->app, "SET fill:{%s}%d !8000 EX 3600", apps_shared_tag(run, i), fill->count++ % FILL_KEYS);
+        app_say(&fill->app, "SET fill:{%s}%d !8000 EX 3600", apps_shared_tag(run, i),
+                fill->count++ % FILL_KEYS);
 }
 
 /* Faults that damage synced data are left out: a node refuses to start from such files. */
@@ -89,8 +92,10 @@ static void make_noise(struct run *run)
         plan_stream(&prng, &run->plan, row->name);
         if (!strncmp(row->unit, "CRASH", 5) && draw_one_in(&prng, 2))
             io_sim_fault_set(run->world, fault, (uint32_t)draw_between(&prng, 1, 1000000));
-        if (!is_noise(fault) || allowed < (draw_between(&prng, 1, 100) <= run->plan.settings.noise ? 1 : 2)) continue;
-        io_sim_fault_set(run->world, fault, fault == IO_SIM_DISK_LATENCY ? 500000 : plan_draw_rate(fault, &prng));
+        if (!is_noise(fault) || allowed < (draw_between(&prng, 1, 100) <= run->plan.settings.noise ? 1 : 2))
+            continue;
+        io_sim_fault_set(run->world, fault,
+                         fault == IO_SIM_DISK_LATENCY ? 500000 : plan_draw_rate(fault, &prng));
         nemesis_of(run)->noise_until_us = run->hindered_until_us = INT64_MAX / 2;
     }
 }
@@ -188,8 +193,8 @@ static void repeat_commands(struct process *process)
     if (!run->plan.is_cluster) return;
     const struct placement_map *map = process_map(process);
     FOR_PROCESSES(other, run) {
-        const bool is_refused =
-            condition_of(other)->duty == DUTY_RETIRES && !(map->members & ~map->draining & ~process_bit(other));
+        const bool is_refused = condition_of(other)->duty == DUTY_RETIRES &&
+                                !(map->members & ~map->draining & ~process_bit(other));
         if (is_refused && c->duty == DUTY_RUNS) nemesis_command(process, "CLUSTER DRAIN CANCEL");
         if (run->healing && process_is_gone(other)) nemesis_forget(process, other);
     }
@@ -201,10 +206,12 @@ bool nemesis_poll_health(struct process *process, enum health_route route)
     char request[80];
     if (!process->up) return false;
     if (!check->caller || !check->caller->conn)
-        *check = (struct health_check){.caller = caller_connect(process->app_io, process->index, RUN_HTTP_PORT)};
+        *check =
+            (struct health_check){.caller = caller_connect(process->app_io, process->index, RUN_HTTP_PORT)};
     struct reply *in = &check->caller->in;
     check->caller->keeps = true;
-    if (check->is_pending && (!reply_len(in) || !memmem(in->begin, reply_len(in), "\r\n\r\n", 4))) return false;
+    if (check->is_pending && (!reply_len(in) || !memmem(in->begin, reply_len(in), "\r\n\r\n", 4)))
+        return false;
     const bool is_ok = check->is_pending && memmem(in->begin, reply_len(in), "HTTP/1.1 200", 12);
     const int len = snprintf(request, sizeof request, "GET /health/%s HTTP/1.1\r\nHost: localhost\r\n\r\n",
                              route == HEALTH_READY ? "ready" : "cluster");
@@ -228,7 +235,8 @@ bool nemesis_is_sound(const struct process *process, int64_t since_us)
 
 bool nemesis_are_linked(const struct process *a, const struct process *b, int64_t since_us)
 {
-    return condition_of(a)->cut_until_us[b->index] <= since_us && condition_of(b)->cut_until_us[a->index] <= since_us;
+    return condition_of(a)->cut_until_us[b->index] <= since_us &&
+           condition_of(b)->cut_until_us[a->index] <= since_us;
 }
 
 bool nemesis_was_slow(const struct run *run, int64_t since_us)

@@ -131,14 +131,16 @@ static void set_config(struct run *run, struct process *process)
         "CONFIG SET track-hot-keys yes track-big-keys yes",
     };
     if (run->plan.has_telemetry && prng_below(&run->faults, 3))
-        tell_operator(run, FAULT_CONFIG, process, of_telemetry[prng_below(&run->faults, ARRAY_LEN(of_telemetry))]);
+        tell_operator(run, FAULT_CONFIG, process,
+                      of_telemetry[prng_below(&run->faults, ARRAY_LEN(of_telemetry))]);
     else
         tell_operator(run, FAULT_CONFIG, process, lines[prng_below(&run->faults, ARRAY_LEN(lines))]);
 }
 
 static void save(struct run *run, struct process *process)
 {
-    static const char *const lines[] = {"BGSAVE", "BGSAVE SCHEDULE", "BGREWRITEAOF", "SAVE", "WAITAOF 0 0 10"};
+    static const char *const lines[] = {"BGSAVE", "BGSAVE SCHEDULE", "BGREWRITEAOF", "SAVE",
+                                        "WAITAOF 0 0 10"};
     tell_operator(run, FAULT_SAVE, process, lines[prng_below(&run->faults, ARRAY_LEN(lines))]);
 }
 
@@ -227,8 +229,8 @@ static void fire(struct run *run, enum process_fault fault)
 {
     struct process *process = any_process(run);
     int64_t now = run_now_us(run);
-    bool ends_or_clogs = fault == FAULT_CRASH || fault == FAULT_STOP || fault == FAULT_FORGET || fault == FAULT_CLOG ||
-                         fault == FAULT_DISK_SWAP;
+    bool ends_or_clogs = fault == FAULT_CRASH || fault == FAULT_STOP || fault == FAULT_FORGET ||
+                         fault == FAULT_CLOG || fault == FAULT_DISK_SWAP;
     if (!process->up || process->stop_asked_us || (run->plot.script && ends_or_clogs)) return;
     int shard = (int)prng_below(&run->faults, atomic_load(&process->node->shard_count));
     char line[IO_ADDRESS_MAX + 32];
@@ -348,7 +350,9 @@ static void fire(struct run *run, enum process_fault fault)
             break;
         }
         if (client->state != CLIENT_OPEN || !client->conn || client->is_operator || client->is_cut) break;
-        if ((client->unit_at || client->litmus.in_multi) && (fault == FAULT_CLIENT_FLOOD || fault == FAULT_CLIENT_HOSTILE)) break;
+        if ((client->unit_at || client->litmus.in_multi) &&
+            (fault == FAULT_CLIENT_FLOOD || fault == FAULT_CLIENT_HOSTILE))
+            break;
         int64_t slow_us = 0;
         if (fault == FAULT_CLIENT_SLOW) slow_us = run_draw_us(run, 3000000);
         if (fault == FAULT_CLIENT_FLOOD) slow_us = run_draw_us(run, 8000000);
@@ -393,10 +397,12 @@ static void hold_stopped(struct process *process)
 {
     struct run *run = process->run;
     for (int i = 0; i < process->shards_end; i++) {
-        if (!process->running[i] || !shard_inspect(process->node->shards[i]).has_stopped || process->stop_held >> i & 1)
+        if (!process->running[i] || !shard_inspect(process->node->shards[i]).has_stopped ||
+            process->stop_held >> i & 1)
             continue;
         process->stop_held |= UINT64_C(1) << i;
-        if (prng_below(&run->faults, 2)) process->starved_until_us[i] = run_now_us(run) + run_draw_us(run, 40000);
+        if (prng_below(&run->faults, 2))
+            process->starved_until_us[i] = run_now_us(run) + run_draw_us(run, 40000);
     }
 }
 

@@ -9,6 +9,7 @@
 #include "sim/plan/draw.h"
 
 #define LINE_BYTES 160
+#define FEW_FAULTS 5
 
 enum need {
     PEERS = 1 << 0,
@@ -37,9 +38,9 @@ static const struct kind {
     {"patterns", PATTERNS, {3, 2, 1}, "say @ CONFIG SET cluster-home-keys h:*(|_mixed:*)"},
     {"crash", 0, {6, 0, 3}, "(kill|kill|kill|power|power|vanish) @ $"},
     {"stop", 0, {3, 0, 2}, "stop @ $"},
-    {"blackout", PEERS, {2, 0, 0}, "(kill|power) all <1000>"},
+    {"blackout", PEERS, {3, 0, 0}, "(kill|power) all <1000>"},
     {"crash-loop", 0, {1, 0, 0}, "crash-loop @ (2|3|5) <1000>"},
-    {"roll", PEERS, {1, 0, 0}, "roll"},
+    {"roll", PEERS, {2, 0, 0}, "roll"},
     {"wipe", 0, {3, 0, 0}, "wipe @ <4000>"},
     {"die", PEERS, {2, 0, 0}, "die @"},
     {"forget", PEERS, {3, 0, 0}, "forget @ gone"},
@@ -86,8 +87,9 @@ void fault_script_print_kinds(void)
 static int draw_duration(struct drawing *d)
 {
     const int longest_ms = d->plan->settings.longest_ms;
-    const int ms = draw_one_in(&d->prng, 3) ? draw_between(&d->prng, longest_ms * 3 / 4, longest_ms)
-                                            : draw_length(&d->prng, longest_ms * 2 / 3 + 1);
+    const bool is_long = draw_one_in(&d->prng, 3) != (d->plan->settings.faults < FEW_FAULTS);
+    const int ms = is_long ? draw_between(&d->prng, longest_ms * 3 / 4, longest_ms)
+                           : draw_length(&d->prng, longest_ms * 2 / 3 + 1);
     if (d->now_ms + ms > d->end_ms) d->end_ms = d->now_ms + ms;
     return ms;
 }
@@ -171,7 +173,8 @@ static int weight_of(struct drawing *d, const struct kind *kind, const struct pl
     const unsigned has = (d->plan->nodes > 1 ? PEERS : 0) | (d->plan->nodes > 1 && !s->causal ? MOVES : 0) |
                          (s->home ? HOME : 0) | (s->home == HOME_SOME ? PATTERNS : 0) |
                          (s->archive ? ARCHIVE : 0) | (s->reckless && !s->home ? RECKLESS : 0);
-    const bool is_drawn = draw_between(&d->prng, 1, 200) <= s->variety * (kind->weights[s->theme] > 2 ? 3 : 2);
+    const bool is_drawn =
+        draw_between(&d->prng, 1, 200) <= s->variety * (kind->weights[s->theme] > 2 ? 3 : 2);
     const int allowed = plan_allows(options, kind->name, kind->name);
     return kind->needs & ~has || allowed < (is_drawn ? 1 : 2) ? 0 : kind->weights[s->theme];
 }
@@ -186,7 +189,8 @@ static void add_conditions(struct drawing *d, const struct plan_options *options
         add_lines(d, "slow all all (200|400|1000) 60000");
 }
 
-void fault_script_draw(struct fault_script *script, const struct plan *plan, const struct plan_options *options)
+void fault_script_draw(struct fault_script *script, const struct plan *plan,
+                       const struct plan_options *options)
 {
     const struct settings *s = &plan->settings;
     struct drawing d = {.script = script, .plan = plan};
@@ -198,7 +202,7 @@ void fault_script_draw(struct fault_script *script, const struct plan *plan, con
         d.now_ms = d.end_ms = 0;
         if (round) add_lines(&d, "rest");
         add_conditions(&d, options);
-        while (total && d.now_ms < s->round_ms) {
+        for (int count = 0; total && count < s->faults && d.now_ms < s->round_ms; count++) {
             size_t index = 0;
             for (int at = draw_between(&d.prng, 1, total); (at -= weights[index]) > 0;) index++;
             aim(&d);

@@ -21,7 +21,8 @@ struct fault_script {
 };
 
 /* ---- script.c ---- */
-void fault_script_draw(struct fault_script *script, const struct plan *plan, const struct plan_options *options);
+void fault_script_draw(struct fault_script *script, const struct plan *plan,
+                       const struct plan_options *options);
 bool fault_script_draws(const char *name); /* a kind of fault, for --only and --no-faults */
 void fault_script_print_kinds(void);
 

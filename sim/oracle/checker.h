@@ -64,8 +64,9 @@ struct checker {
     void (*on_record)(struct process *process, const struct record *record);
     void (*on_removal)(struct process *process, const struct removal *removal);
     bool (*before_step)(struct process *process, int shard); /* false: it gets no CPU now */
-    void (*on_step)(struct process *process, int actor); /* a thread has ended an iteration, or was preempted */
-    void (*on_tick)(struct run *run);                    /* at least every 20 ms, in runs with a script */
+    void (*on_step)(struct process *process,
+                    int actor);       /* a thread has ended an iteration, or was preempted */
+    void (*on_tick)(struct run *run); /* at least every 20 ms, in runs with a script */
 
     void (*set_up)(struct run *run);  /* the nodes serve, and no fault has happened */
     void (*recover)(struct run *run); /* a round's faults have ended: waits for the nodes */

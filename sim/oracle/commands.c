@@ -82,7 +82,8 @@ static void check_config_set(struct process *process, const struct session *sess
 static struct kept_change shown_by(const struct process *process, const struct command_context *ctx)
 {
     int key = ctx->command->key_first;
-    if (!process->kept || key <= 0 || key >= ctx->argc || ctx->command->handler == cmd_watch) return (struct kept_change){0};
+    if (!process->kept || key <= 0 || key >= ctx->argc || ctx->command->handler == cmd_watch)
+        return (struct kept_change){0};
     return kept_newest(process->kept, PARTITION_OF_SLOT(key_slot(ctx->argv[key].ptr, ctx->argv[key].len)));
 }
 
@@ -106,24 +107,26 @@ static void on_command(struct process *process, const struct executed *executed)
     if (process->run->quiet && strcmp(ctx->command->full_name, "info") == 0 &&
         !statistics_agree(process->statistics, reply, complaint, sizeof complaint))
         run_fail(process->run, ORACLE_AUDIT, NULL, "node %d: %s", process->index, complaint);
-    link_executed(process, &(struct execution){.session_id = session->id,
-                                               .address = session->address,
-                                               .argv = ctx->argv,
-                                               .argc = ctx->argc,
-                                               .db = ctx->db,
-                                               .resp = ctx->reply->resp,
-                                               .shard = shard_index(shard),
-                                               .in_multi = ctx->in_script ? session->multi.running : ctx->in_multi,
-                                               .in_script = ctx->in_script,
-                                               .is_cut = ctx->reply->failed,
-                                               .takes_memory = ctx->command->flags & COMMAND_DENYOOM,
-                                               .used_bytes = atomic_load(&process->node->budget.used_bytes),
-                                               .now_ms = ctx->now_ms,
-                                               .made = process->made[shard_index(shard)],
-                                               .shown = shown_by(process, ctx),
-                                               .reply = reply});
+    link_executed(process,
+                  &(struct execution){.session_id = session->id,
+                                      .address = session->address,
+                                      .argv = ctx->argv,
+                                      .argc = ctx->argc,
+                                      .db = ctx->db,
+                                      .resp = ctx->reply->resp,
+                                      .shard = shard_index(shard),
+                                      .in_multi = ctx->in_script ? session->multi.running : ctx->in_multi,
+                                      .in_script = ctx->in_script,
+                                      .is_cut = ctx->reply->failed,
+                                      .takes_memory = ctx->command->flags & COMMAND_DENYOOM,
+                                      .used_bytes = atomic_load(&process->node->budget.used_bytes),
+                                      .now_ms = ctx->now_ms,
+                                      .made = process->made[shard_index(shard)],
+                                      .shown = shown_by(process, ctx),
+                                      .reply = reply});
     process->made[shard_index(shard)] = (struct kept_change){0};
-    if (process->memory_faults) process_note_room(process); /* what clients hold may come and go within a turn */
+    if (process->memory_faults)
+        process_note_room(process); /* what clients hold may come and go within a turn */
     if (ctx->command->handler == cmd_config_set && session->scatter) check_config_set(process, session, ctx);
 }
 
@@ -204,15 +207,18 @@ static void on_record(struct process *process, const struct record *record)
         process->statistics->expired_keys += reason == RECORD_EXPIRED;
         process->statistics->evicted_keys += reason == RECORD_EVICTED;
         const struct shard *shard = process->node->shards[process->run->turn->shard];
-        bool is_replicated = process->run->rotten || (process->node->cluster && peers_state(shard)->is_visiting);
+        bool is_replicated =
+            process->run->rotten || (process->node->cluster && peers_state(shard)->is_visiting);
         if (reason == RECORD_EVICTED && !is_replicated) process_check_eviction(process, record->key);
         if (reason == RECORD_EXPIRED || reason == RECORD_EVICTED)
-            link_removed(process, now_ms, process_db_of(process, record), record->key, NULL, reason == RECORD_EVICTED, change);
+            link_removed(process, now_ms, process_db_of(process, record), record->key, NULL,
+                         reason == RECORD_EVICTED, change);
     } else if (record->op == RECORD_HASH_REMOVE && record->args[1].len == sizeof reason) {
         memcpy(&reason, record->args[1].ptr, sizeof reason);
         process->statistics->expired_fields += reason == RECORD_EXPIRED;
         if (reason == RECORD_EXPIRED)
-            link_removed(process, now_ms, process_db_of(process, record), record->key, &record->args[0], false, change);
+            link_removed(process, now_ms, process_db_of(process, record), record->key, &record->args[0],
+                         false, change);
     }
     /* No command's change. What has run empty belongs to the one before: that may be a field that has expired. */
     if (reason == RECORD_EXPIRED || reason == RECORD_EVICTED || reason == RECORD_EMPTIED) *made = before;
@@ -228,7 +234,8 @@ static void recover(struct process *process)
     if (process->run->depot) depot_recovered(process, epoch);
     if (kept_next(process->kept, epoch, &at_us) <= process->durable)
         run_fail(process->run, ORACLE_DURABILITY, NULL,
-                 "node %d: epoch %" PRIu64 " was durable, but the restart has found %" PRIu64 " as the last one",
+                 "node %d: epoch %" PRIu64 " was durable, but the restart has found %" PRIu64
+                 " as the last one",
                  process->index, process->durable, epoch);
     if (process->durable > epoch) process->durable = epoch; /* the numbers of empty epochs come again */
     process->log_run = place->segment.run;
@@ -247,10 +254,13 @@ bool process_told_early(const struct process *process, const struct op *op)
     int64_t since_us;
     if (!log || atomic_load(&log->error)) return false;
     uint64_t durable = atomic_load(&log->durable);
-    if (kept_epoch(process->kept, op->shown) <= durable) return false; /* of what it shows nothing can be lost */
+    if (kept_epoch(process->kept, op->shown) <= durable)
+        return false; /* of what it shows nothing can be lost */
     if (process->run->plan.log == PLAN_LOG_ALWAYS) return true;
-    if (durable < process->durable) durable = process->durable; /* the log has not gone on from what it has found yet */
-    return process->run->plan.log == PLAN_LOG_EVERYSEC && kept_next(process->kept, durable, &since_us) != UINT64_MAX &&
+    if (durable < process->durable)
+        durable = process->durable; /* the log has not gone on from what it has found yet */
+    return process->run->plan.log == PLAN_LOG_EVERYSEC &&
+           kept_next(process->kept, durable, &since_us) != UINT64_MAX &&
            process->run->hindered_until_us < since_us && op->executed_us > since_us + LOSS_US;
 }
 
@@ -269,9 +279,11 @@ static void note_stop(struct process *process)
 {
     const struct run *run = process->run;
     /* This stop is SHUTDOWN NOSAVE: unlike SIGTERM it does not wait for the log's first image. */
-    bool logs = run->depot ? !atomic_load(&process->node->loading.is_held) && atomic_load(&process->node->log->durable)
+    bool logs = run->depot ? !atomic_load(&process->node->loading.is_held) &&
+                                 atomic_load(&process->node->log->durable)
                            : run->plan.log > PLAN_SAVES;
-    note_durable(process, logs && !atomic_load(&process->node->log->error) && atomic_load(&process->node->log->has_base));
+    note_durable(process, logs && !atomic_load(&process->node->log->error) &&
+                              atomic_load(&process->node->log->has_base));
     if (run->depot) depot_stopped(process);
     if (process->kept && logs && !atomic_load(&process->node->log->error)) /* an orderly stop loses nothing */
         process->durable = kept_last(process->kept);

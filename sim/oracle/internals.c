@@ -18,10 +18,11 @@
 /* Of heap, when there are no keys, and what clients take is left out: the fixed structures, and room for the rest. */
 #define HEAP_NODE  (135312 + PARTITION_COUNT * 16 * (int64_t)sizeof(struct keyspace))
 #define HEAP_SHARD 20156 /* and shard_inspect_size() */
-#define HEAP_ARCHIVE (700000 + 4 * (int64_t)sizeof(struct coverage)) /* three manifests and its own; without its objects */
-#define HEAP_REQUESTS  (3 << 20) /* that wait for a receiver */
-#define HEAP_TELEMETRY 200000 /* and the recorder */
-#define HEAP_SAMPLES   20000  /* of each shard */
+#define HEAP_ARCHIVE                                                                                         \
+    (700000 + 4 * (int64_t)sizeof(struct coverage)) /* three manifests and its own; without its objects */
+#define HEAP_REQUESTS  (3 << 20)                    /* that wait for a receiver */
+#define HEAP_TELEMETRY 200000                       /* and the recorder */
+#define HEAP_SAMPLES   20000                        /* of each shard */
 
 int64_t process_partition_bytes(const struct process *process)
 {
@@ -73,7 +74,8 @@ void process_check_eviction(struct process *process, struct slice key)
     bool had_need = turn && turn->may_evict;
     if (turn) turn->may_evict = false;
     if (had_need || process_may_evict(process)) return;
-    if (process->run->plan.is_cluster && process->failing) return; /* a member drops a key that it cannot keep whole */
+    if (process->run->plan.is_cluster && process->failing)
+        return; /* a member drops a key that it cannot keep whole */
     struct trace_place place = {.client = -1, .node = process->index, .shard = -1, .key = key};
     run_fail(process->run, ORACLE_MEMORY, &place,
              "node %d evicts a key, but of %" PRId64 " bytes only %" PRId64 " are in use", process->index,
@@ -122,8 +124,8 @@ static void check_pair(struct process *process, int from, int to)
 {
     const struct shard *shard = process->node->shards[to];
     if (!process->running[to] || !process->lying[to] || from >= shard_count_running(shard) ||
-        turn_is_open(process, from) || (shard_inspect(shard).is_new && from != 0) || !mail_waits(process->node, from, to) ||
-        io_sim_ready(shard_io(shard)))
+        turn_is_open(process, from) || (shard_inspect(shard).is_new && from != 0) ||
+        !mail_waits(process->node, from, to) || io_sim_ready(shard_io(shard)))
         return;
     run_fail(process->run, ORACLE_LIVENESS, NULL,
              "node %d: shard %d sleeps and nobody wakes it, while mail from shard %d waits", process->index,
@@ -161,8 +163,8 @@ bool process_reclaims(const struct process *process)
 static int64_t script_bytes(const struct process *process)
 {
     const struct node_functions *functions = &process->node->functions;
-    int64_t sum = (int64_t)(atomic_load(&process->node->script_bytes) + atomic_load(&functions->library_bytes) +
-                            atomic_load(&functions->engine_bytes));
+    int64_t sum = (int64_t)(atomic_load(&process->node->script_bytes) +
+                            atomic_load(&functions->library_bytes) + atomic_load(&functions->engine_bytes));
     for (int i = 0; i < process->shards_end; i++)
         if (process->node->shards[i]) sum += (int64_t)eval_bytes(process->node->shards[i]);
     return sum;
@@ -172,7 +174,8 @@ static int64_t script_bytes(const struct process *process)
 void process_check_memory(struct process *process)
 {
     const struct node *node = process->node;
-    int64_t sum = atomic_load(&node->startup_bytes) + atomic_load(&node->listening_bytes) + script_bytes(process);
+    int64_t sum =
+        atomic_load(&node->startup_bytes) + atomic_load(&node->listening_bytes) + script_bytes(process);
     int64_t used = atomic_load(&node->budget.used_bytes) + uncounted_bytes(process);
     for (int i = 0; i < PARTITION_COUNT; i++) {
         const struct partition *partition = node->partitions[i];
@@ -183,7 +186,9 @@ void process_check_memory(struct process *process)
                      (size_t)partition_memory(partition), (size_t)partition->counted_bytes);
     }
     for (int i = 0; i < process->shards_end; i++)
-        if (node->shards[i]) sum += (int64_t)(shard_inspect(node->shards[i]).client_bytes + shard_inspect(node->shards[i]).pool_bytes);
+        if (node->shards[i])
+            sum += (int64_t)(shard_inspect(node->shards[i]).client_bytes +
+                             shard_inspect(node->shards[i]).pool_bytes);
     if (used != sum)
         run_fail(process->run, ORACLE_MEMORY, NULL,
                  "node %d: partitions, clients and the node take %" PRId64 " bytes, but %" PRId64
@@ -197,7 +202,8 @@ void process_check_partition(struct process *process, int number)
     struct store_env *env = partition->env;
     char complaint[300];
     if (take_word(process->node, partition)) return; /* perhaps in the middle of a change */
-    for (int i = 0; process->node->cluster && i < process->shards_end; i++) /* filed by a clock that may be wrong */
+    for (int i = 0; process->node->cluster && i < process->shards_end;
+         i++) /* filed by a clock that may be wrong */
         if (process->running[i] && !peers_state(process->node->shards[i])->has_served) return;
     if (process->node->cluster && shared_has(&process->node->cluster->work, (unsigned)number)) return;
     struct store_env latest = *shard_env(process->node->shards[0]); /* it knows how keys are hashed */
@@ -272,7 +278,8 @@ void process_check_heap(struct process *process)
         const struct shard *shard = process->running[i] ? process->node->shards[i] : NULL;
         if (!shard) continue;
         shards++;
-        clients += (int64_t)(shard_inspect(shard).client_bytes + shard_inspect(shard).pool_bytes + io_tls_memory(shard_io(shard)));
+        clients += (int64_t)(shard_inspect(shard).client_bytes + shard_inspect(shard).pool_bytes +
+                             io_tls_memory(shard_io(shard)));
         clients += (int64_t)(hotkeys_bytes(shard) + census_bytes(shard));
         clients += (int64_t)shard_inspect(shard).argument_bytes;
     }
@@ -285,6 +292,7 @@ void process_check_heap(struct process *process)
     if (taken > allowed)
         run_fail(process->run, ORACLE_MEMORY, NULL,
                  "node %d: %" PRId64
-                 " bytes of heap are in use on %d shards when nothing is left that needs them; %" PRId64 " are allowed",
+                 " bytes of heap are in use on %d shards when nothing is left that needs them; %" PRId64
+                 " are allowed",
                  process->index, taken, (int)shards, allowed);
 }

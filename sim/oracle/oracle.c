@@ -4,9 +4,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-const char *const oracle_names[ORACLES] = {"model", "linear",   "transactions", "order",  "memory", "wire",
-                                           "ttl",   "liveness", "audit",        "limits", "config", "litmus", "listen",
-                                           "eval", "bank", "durability", "peers", "archive", "answer", "contents", "once", "served", "own-writes", "hot", "drop", "loss", "restart", "settles", "equal", "lease", "serves", "survival", "job", "lock", "cache", "majority", "health", "monotonic", "invalidation", "cost", "scenario"};
+const char *const oracle_names[ORACLES] = {
+    "model",    "linear",     "transactions", "order",        "memory", "wire",     "ttl",
+    "liveness", "audit",      "limits",       "config",       "litmus", "listen",   "eval",
+    "bank",     "durability", "peers",        "archive",      "answer", "contents", "once",
+    "served",   "own-writes", "hot",          "drop",         "loss",   "restart",  "settles",
+    "equal",    "lease",      "serves",       "survival",     "job",    "lock",     "cache",
+    "majority", "health",     "monotonic",    "invalidation", "cost",   "scenario"};
 
 const char *const known_fault_names[KNOWN_FAULTS] = {
     "",

@@ -42,10 +42,10 @@ static const struct preset presets[] = {
 };
 
 /* A feature is a setting that is not plain, or one that has a certain value. */
-static const char *const features[] = {
-    "cluster=no", "nodes=2",  "nodes=5",  "factor",       "zones",      "home=some", "home=all", "witness",
-    "causal",     "eviction", "log=none", "log=everysec", "log=always", "archive",   "slots",    "tracking",
-    "scripts",    "pubsub",   "types",    "large"};
+static const char *const features[] = {"cluster=no", "nodes=2",      "nodes=5",    "factor",  "zones",
+                                       "home=some",  "home=all",     "witness",    "causal",  "eviction",
+                                       "log=none",   "log=everysec", "log=always", "archive", "slots",
+                                       "tracking",   "scripts",      "pubsub",     "types",   "large"};
 _Static_assert(ARRAY_LEN(features) <= FEATURES_MAX, "a bit for each");
 
 /* The pairs that the server does not support. The second gives way, unless the command line names it. */
@@ -157,7 +157,8 @@ const char *settings_check(const char *text, char *problem, size_t size)
     for (const struct setting *s = table; s < table + ARRAY_LEN(table); s++)
         *value_in(&named, s) = first_value(s, choices_in(text, s, s->choices));
     for (size_t i = 0; i < ARRAY_LEN(refused); i++) {
-        snprintf(problem, size, "the server does not support %s with %s", refused[i].second, refused[i].first);
+        snprintf(problem, size, "the server does not support %s with %s", refused[i].second,
+                 refused[i].first);
         if (has_feature(&named, refused[i].first) && has_feature(&named, refused[i].second)) return problem;
     }
     return NULL;
@@ -207,7 +208,8 @@ static void drop_refused(struct settings *settings, const struct plan_options *o
 {
     for (int is_named = 1; is_named >= 0; is_named--) {
         for (size_t i = 0; i < ARRAY_LEN(refused); i++) {
-            if (!has_feature(settings, refused[i].first) || !has_feature(settings, refused[i].second)) continue;
+            if (!has_feature(settings, refused[i].first) || !has_feature(settings, refused[i].second))
+                continue;
             if (is_named && !choices_in(options->settings, find_setting(refused[i].second), NULL)) continue;
             const struct setting *loser = find_setting(is_named ? refused[i].first : refused[i].second);
             *value_in(settings, loser) = first_value(loser, loser->choices);
@@ -226,14 +228,16 @@ static void drop_idle(struct settings *s)
     s->noise = s->cold = s->reckless = 0;
     s->grace_ms = 60000;
     s->start_wait_ms = 5000;
-    if (s->theme == ONLY_RESTARTS && (s->log == PLAN_KEEPS_NOTHING || s->log == PLAN_LOGS)) s->log = PLAN_SAVES;
+    if (s->theme == ONLY_RESTARTS && (s->log == PLAN_KEEPS_NOTHING || s->log == PLAN_LOGS))
+        s->log = PLAN_SAVES;
 }
 
 void settings_draw(struct plan *plan, const struct plan_options *options)
 {
     struct settings *s = &plan->settings;
     struct prng prng;
-    for (size_t i = 0; i < ARRAY_LEN(table); i++) *value_in(s, &table[i]) = draw_setting(plan, options, &table[i]);
+    for (size_t i = 0; i < ARRAY_LEN(table); i++)
+        *value_in(s, &table[i]) = draw_setting(plan, options, &table[i]);
     drop_refused(s, options);
     drop_idle(s);
     plan->has_apps = plan->has_telemetry = plan->log_fails = true;
@@ -243,7 +247,8 @@ void settings_draw(struct plan *plan, const struct plan_options *options)
     plan->start_wait_ms = s->start_wait_ms;
     plan->backlog = (int64_t)s->backlog_kb << 10;
     plan->maxmemory = s->eviction ? PLAN_AMPLE_BYTES : 0;
-    plan->policy_name = (const char *[]){"noeviction", "allkeys-lru", "volatile-lru", "allkeys-lfu"}[s->eviction];
+    plan->policy_name =
+        (const char *[]){"noeviction", "allkeys-lru", "volatile-lru", "allkeys-lfu"}[s->eviction];
     plan->checks_internals = s->internals && !s->large; /* they would count as work */
     plan_stream(&prng, plan, "logs");
     for (int i = 0; i < plan->nodes; i++) {
@@ -255,7 +260,8 @@ void settings_draw(struct plan *plan, const struct plan_options *options)
     if (plan->policy == SCHEDULE_HOLD) plan->policy = SCHEDULE_UNIFORM;
     plan->turn_cost_us = 5;
     plan->command_cost_ns = 0;
-    plan->look_cost_us = s->large ? 40 : 1; /* work that is sliced by the clock must meet the end of a slice */
+    plan->look_cost_us =
+        s->large ? 40 : 1; /* work that is sliced by the clock must meet the end of a slice */
     plan->process_rate[FAULT_PREEMPT] = s->preempt != 0;
     plan->preempt_us = 200;
     plan->points_seed = prng_next(&prng);
@@ -285,7 +291,8 @@ void feature_pairs_print(const struct feature_pairs *pairs)
     for (size_t i = 0; i < ARRAY_LEN(features); i++) {
         printf("  %-13s", features[i]);
         for (size_t k = 0; k < i; k++) {
-            const bool is_allowed = !excludes(features[i], features[k]) && !excludes(features[k], features[i]);
+            const bool is_allowed =
+                !excludes(features[i], features[k]) && !excludes(features[k], features[i]);
             const bool is_reached = pairs->with[i] >> k & 1;
             CHECK(is_allowed || !is_reached);
             allowed += is_allowed;

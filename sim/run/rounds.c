@@ -12,8 +12,8 @@
 #include "sim/apps/restore.h"
 #include "sim/nemesis/nemesis.h"
 
-#define SERVES_MS  60000
-#define CALM_MS    300 /* of load after the recovery */
+#define SERVES_MS 60000
+#define CALM_MS   300 /* of load after the recovery */
 
 /* ---- time and findings ---- */
 
@@ -63,7 +63,8 @@ void run_blame(struct run *run, enum known_fault known, enum oracle oracle, cons
     char text[sizeof run->result.finding.complaint];
     FORMAT_TEXT(text, format);
     if (run->result.finding.found || run->options.oracle_off[oracle]) return;
-    if (known && !run->result.known[known]++) run_note(run, "KNOWN FAULT %s: %s", known_fault_names[known], text);
+    if (known && !run->result.known[known]++)
+        run_note(run, "KNOWN FAULT %s: %s", known_fault_names[known], text);
     if (known && known != run->options.wanted) return;
     run_fail(run, oracle, NULL, "%s", text);
     run->result.finding.known = known;

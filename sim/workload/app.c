@@ -91,7 +91,8 @@ void app_send(struct app *app, const struct slice *argv, int argc)
     app->last_op++;
     apps_of(run)->has_output = true;
     caller_send(app->caller, argv, argc);
-    TRACE(run->trace, command, run_now_us(run) - run->start_us, app->process->index, app->last_op, argv, (size_t)argc);
+    TRACE(run->trace, command, run_now_us(run) - run->start_us, app->process->index, app->last_op, argv,
+          (size_t)argc);
     if (!is_followed(run)) return;
     char text[300] = "";
     for (int i = 0; i < argc; i++) answer_append_text(text, sizeof text, argv[i]);
@@ -144,8 +145,8 @@ static void take_reply(struct app *app, const struct answer *answer)
     app->progress_us = run_now_us(run);
     run->result.counts.checked[ORACLE_ANSWER]++;
     ++*(answer->is_error ? &run->result.errors : &run->result.commands);
-    TRACE(run->trace, reply, run_now_us(run) - run->start_us, app->process->index, op, run_now_us(run) - app->sent_us,
-          answer->text.ptr, answer->text.len);
+    TRACE(run->trace, reply, run_now_us(run) - run->start_us, app->process->index, op,
+          run_now_us(run) - app->sent_us, answer->text.ptr, answer->text.len);
     if (is_followed(run)) run_note(run, "  %" PRIx64 " gets%s", op, ANSWER_TEXT(answer));
     if (!answer_is(answer, "-MOVED")) return;
     const char *name = memmem(answer->text.ptr, answer->text.len, " node-", 6);
@@ -169,8 +170,9 @@ static void hear(struct app *app)
             if (!answer.is_push) take_reply(app, &answer);
             if (app->hear) app->hear(app, &answer);
         } else {
-            run_fail(app->process->run, ORACLE_ANSWER, NULL, "node %d sends an invalid reply, or one too many:%s",
-                     app->process->id, ANSWER_TEXT(&answer));
+            run_fail(app->process->run, ORACLE_ANSWER, NULL,
+                     "node %d sends an invalid reply, or one too many:%s", app->process->id,
+                     ANSWER_TEXT(&answer));
         }
         free(answer.numbers);
     }
@@ -238,8 +240,8 @@ const struct answer *app_demand(struct process *process, const char *format, ...
         }
         if (tries) run_wait(process->run, 250);
     }
-    run_abort(process->run, ORACLE_SERVES, "without any fault, node %d keeps answering %.60s with%s", process->id,
-              line, ANSWER_TEXT(&apps->reply));
+    run_abort(process->run, ORACLE_SERVES, "without any fault, node %d keeps answering %.60s with%s",
+              process->id, line, ANSWER_TEXT(&apps->reply));
 }
 
 /* ---- keys and nodes ---- */
@@ -325,7 +327,8 @@ static void on_process(struct process *process, enum process_event event)
 static void on_tick(struct run *run)
 {
     const int64_t since_us = run_now_us(run) - ANSWER_US;
-    for (const struct app *app = apps_of(run)->first; app && run->hindered_until_us < since_us; app = app->next)
+    for (const struct app *app = apps_of(run)->first; app && run->hindered_until_us < since_us;
+         app = app->next)
         if (app->pending && app->progress_us < since_us && (!app->may_wait || run->healing))
             run_fail(run, ORACLE_ANSWER, NULL, "a client of node %d has waited for %d s for reply %" PRIx64,
                      app->process->id, ANSWER_US / 1000000, app->last_op + 1 - (uint64_t)app->pending);

@@ -26,9 +26,9 @@ struct app {
     struct process *redirect; /* named by the last MOVED, or NULL */
     struct caller *caller;    /* NULL: it is not connected */
     app_handler *hear;
-    int pending;              /* commands without a reply */
-    uint64_t last_op;         /* for traces */
-    int64_t sent_us;          /* the first of the batch */
+    int pending;      /* commands without a reply */
+    uint64_t last_op; /* for traces */
+    int64_t sent_us;  /* the first of the batch */
     int64_t progress_us;
     bool may_wait; /* without a bound */
 };

@@ -72,7 +72,10 @@ static bool invalidate(struct cache *cache, const struct value *names, bool is_t
     for (size_t i = 0; i < names->count; i++) {
         const struct slice name = names->items[i].text;
         const char *mark = name.len ? memmem(name.ptr, name.len, "}cached", 7) : NULL;
-        if (mark) keys |= UINT64_C(1) << answer_number((struct slice){mark + 7, name.len - (size_t)(mark + 7 - name.ptr)}) % CACHE_KEYS_MAX;
+        if (mark)
+            keys |= UINT64_C(1) << answer_number(
+                                       (struct slice){mark + 7, name.len - (size_t)(mark + 7 - name.ptr)}) %
+                                       CACHE_KEYS_MAX;
     }
     cache->keys &= ~keys;
     if (is_target && cache->count) cache->overtaken |= keys;

@@ -9,8 +9,8 @@
 
 #include "session/tracking.h"
 
-#define STANDALONE_MS     200
-#define CLUSTER_MS        60000
+#define STANDALONE_MS 200
+#define CLUSTER_MS    60000
 
 static void await_replies(struct process *m)
 {
@@ -29,19 +29,20 @@ static bool compare(struct process *m, bool is_last_try)
     caching_read_all(m);
     await_replies(m);
     FOR_CACHING_CLIENTS(client, m)
-    if (client->cache.keys) caching_ping(m, client);
+        if (client->cache.keys) caching_ping(m, client);
     await_replies(m);
-    FOR_CACHING_CLIENTS(client, m)
-    {
+    FOR_CACHING_CLIENTS(client, m) {
         const uint64_t stale = cache_stale_keys(&client->cache, &caching_node_of(m)->auditor.cache);
         const bool is_prompt =
             !run->plan.is_cluster && !client->target.caller && !(client->mode & TRACKING_BCAST);
         agrees &= !stale;
         if (!stale || !(is_prompt || is_last_try)) continue;
         const int key = __builtin_ctzll(stale);
-        run_fail(run, ORACLE_CACHE, NULL, "client %d of node %d (mode %#x%s) still has an old value of {%s}cached%d",
-                   (int)(client - caching_node_of(m)->clients), m->id, client->mode,
-                   client->target.caller ? ", redirected" : "", apps_shared_tag(run, key / CACHING_KEYS_PER_TAG), key);
+        run_fail(run, ORACLE_CACHE, NULL,
+                 "client %d of node %d (mode %#x%s) still has an old value of {%s}cached%d",
+                 (int)(client - caching_node_of(m)->clients), m->id, client->mode,
+                 client->target.caller ? ", redirected" : "",
+                 apps_shared_tag(run, key / CACHING_KEYS_PER_TAG), key);
     }
     return agrees;
 }
@@ -54,7 +55,7 @@ static void audit(struct run *run)
         for (int pause_ms = 10; process_serves(m) && !compare(m, pause_ms > most_ms); pause_ms *= 2)
             run_wait(run, pause_ms);
         FOR_CACHING_CLIENTS(client, m)
-        run->result.counts.checked[ORACLE_CACHE] += (uint64_t)__builtin_popcountll(client->cache.keys);
+            run->result.counts.checked[ORACLE_CACHE] += (uint64_t)__builtin_popcountll(client->cache.keys);
     }
 }
 
@@ -85,4 +86,8 @@ static bool applies(const struct plan *plan)
     return plan->settings.tracking;
 }
 
-const struct checker caching_checker = {.applies = applies, .state_bytes = sizeof(struct caching), .on_tick = caching_tick, .set_up = set_up, .at_rest = at_rest};
+const struct checker caching_checker = {.applies = applies,
+                                        .state_bytes = sizeof(struct caching),
+                                        .on_tick = caching_tick,
+                                        .set_up = set_up,
+                                        .at_rest = at_rest};

@@ -30,7 +30,8 @@ struct caching_node {
 
 /* NOLINTBEGIN(bugprone-macro-parentheses): `c` is the name in a declaration */
 #define FOR_CACHING_CLIENTS(c, m)                                                                            \
-    for (struct caching_client *c = caching_node_of(m)->clients; c < caching_node_of(m)->clients + CACHING_CLIENTS; c++)
+    for (struct caching_client *c = caching_node_of(m)->clients;                                             \
+         c < caching_node_of(m)->clients + CACHING_CLIENTS; c++)
 /* NOLINTEND(bugprone-macro-parentheses) */
 
 struct caching {

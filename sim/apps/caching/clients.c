@@ -50,8 +50,8 @@ static void say(struct process *m, struct caching_client *client, const char *co
         const int named = *at == '@' ? key : neighbour_of(key);
         const size_t room = sizeof line - (size_t)len;
         if (*at == '@' || *at == '&')
-            len += snprintf(line + len, room, "{%s}cached%d", apps_shared_tag(m->run, named / CACHING_KEYS_PER_TAG),
-                            named);
+            len += snprintf(line + len, room, "{%s}cached%d",
+                            apps_shared_tag(m->run, named / CACHING_KEYS_PER_TAG), named);
         else if (*at == '?')
             len += snprintf(line + len, room, "%" PRIu64, caching_of(m->run)->commands + 1);
         else
@@ -124,7 +124,8 @@ static void read_key(struct process *m, struct caching_client *client, int key)
     } else if (way == 3 && kind < STRINGS) {
         read_strings(m, client, key);
     } else {
-        if (way == 4 && kind < STRINGS && m->run->plan.settings.scripts) read = "EVAL return_redis.call('GET',KEYS[1]) 1 @";
+        if (way == 4 && kind < STRINGS && m->run->plan.settings.scripts)
+            read = "EVAL return_redis.call('GET',KEYS[1]) 1 @";
         if (way == 4 && kind == CACHING_KEYS_PER_TAG - 1) read = "XREAD BLOCK 20 STREAMS @ 0";
         say(m, client, read, key,
             (struct cache_request){.fills = opt(m, client, key, key_bit(key)),
@@ -143,8 +144,7 @@ static void disturb(struct process *m, struct caching_client *client)
                                            "FLUSHDB",
                                            "FLUSHALL",
                                            "SWAPDB 0 1"};
-    const int index =
-        draw_between(&m->run->workload, 0, ARRAY_LEN(commands) - m->run->plan.is_cluster);
+    const int index = draw_between(&m->run->workload, 0, ARRAY_LEN(commands) - m->run->plan.is_cluster);
     if (index >= 6 && !m->run->plan.settings.flushes) return; /* from FLUSHDB on */
     if (index < (int)ARRAY_LEN(commands)) {
         say_plain(m, client, commands[index], 0);
@@ -208,7 +208,8 @@ static void turn_tracking_on(struct process *m, struct caching_client *client)
                        mode & TRACKING_BCAST ? " BCAST" : "", mode & TRACKING_OPTIN ? " OPTIN" : "",
                        mode & TRACKING_OPTOUT ? " OPTOUT" : "", mode & TRACKING_NOLOOP ? " NOLOOP" : "");
     if (has_prefix)
-        len += snprintf(command + len, sizeof command - (size_t)len, " PREFIX {%s}", apps_shared_tag(m->run, 0));
+        len +=
+            snprintf(command + len, sizeof command - (size_t)len, " PREFIX {%s}", apps_shared_tag(m->run, 0));
     if (client->target.caller)
         snprintf(command + len, sizeof command - (size_t)len, " REDIRECT %" PRId64, client->cache.target_id);
     client->covered = has_prefix ? key_bit(CACHING_KEYS_PER_TAG) - 1 : UINT64_MAX;
@@ -238,7 +239,9 @@ static void go_on(struct process *m, struct caching_client *client)
 
 void caching_tick(struct run *run)
 {
-    if ((run->plan.is_cluster || !run->plan.settings.flushes) && !draw_one_in(&run->workload, run->plan.settings.flushes ? 3 : 25)) return;
+    if ((run->plan.is_cluster || !run->plan.settings.flushes) &&
+        !draw_one_in(&run->workload, run->plan.settings.flushes ? 3 : 25))
+        return;
     FOR_PROCESSES(m, run) {
         if (!process_serves(m)) continue;
         FOR_CACHING_CLIENTS(client, m) go_on(m, client);
@@ -249,7 +252,8 @@ static void hear(struct caching_client *client, const struct answer *answer, boo
 {
     struct process *m = client->app.process;
     if (answer && !cache_hear(&client->cache, answer->text, is_target))
-        run_fail(m->run, ORACLE_ANSWER, NULL, "node %d sends the unexpected message%s", m->id, ANSWER_TEXT(answer));
+        run_fail(m->run, ORACLE_ANSWER, NULL, "node %d sends the unexpected message%s", m->id,
+                 ANSWER_TEXT(answer));
     if (!answer || client->cache.has_failed_setup)
         disconnect(client);
     else if (!is_target && !answer->is_push && draw_one_in(&m->run->workload, 2))

@@ -48,7 +48,8 @@ static void at_rest(struct run *run)
         const bool was_missing = put(run, key);
         if (run_exempts(run, EXEMPT_BALLAST_LOST, ballast_of(run)->is_lost)) continue;
         run->result.counts.checked[ORACLE_SURVIVAL]++;
-        missing += was_missing && !(run->plan.settings.home == HOME_ALL && apps_evictors(run, (struct slice){key, (size_t)len}));
+        missing += was_missing && !(run->plan.settings.home == HOME_ALL &&
+                                    apps_evictors(run, (struct slice){key, (size_t)len}));
     }
     ballast_of(run)->is_lost = false;
     if (missing)

@@ -7,10 +7,10 @@
 #include "cluster/cluster.h"
 #include "shard/node.h"
 
-#define CLIENTS 2 /* of a node */
-#define BATCH_MAX 6
-#define BLOCKED_MS 300 /* a command whose client is gone may wait so long */
-#define READ_TRIES 5
+#define CLIENTS        2 /* of a node */
+#define BATCH_MAX      6
+#define BLOCKED_MS     300 /* a command whose client is gone may wait so long */
+#define READ_TRIES     5
 #define CLOCK_SLACK_MS 2 /* a thread's clock runs ahead of the world's during an iteration */
 
 /* Commands are separated by semicolons. @ stands for the generation's prefix, & for an ordinary key, ? for the
@@ -68,8 +68,8 @@ struct locks {
     struct home_client clients[RUN_NODES_MAX][CLIENTS];
     struct buffer unexpired; /* of uint64_t: the IDs of locks that were granted */
     int generation;
-    int idleness;   /* a client sends in one of so many ticks */
-    int fill_bytes; /* of a large value, at most */
+    int idleness;            /* a client sends in one of so many ticks */
+    int fill_bytes;          /* of a large value, at most */
     uint64_t repeated_waits; /* of the processes that have ended */
 };
 
@@ -93,8 +93,7 @@ static int expand(struct run *run, uint64_t id, char sign, char *out, size_t roo
     struct prng *prng = &run->workload;
     switch (sign) {
     case '@': return snprintf(out, room, "%s", home_prefix(run));
-    case '&':
-        return snprintf(out, room, "mixed:{%s}", apps_shared_tag(run, draw_between(prng, 0, 1)));
+    case '&': return snprintf(out, room, "mixed:{%s}", apps_shared_tag(run, draw_between(prng, 0, 1)));
     case '?': return snprintf(out, room, "%" PRIu64, id);
     case '!': return snprintf(out, room, "%" PRIu64, op->given);
     case '$': return snprintf(out, room, "%d", op->lock);
@@ -181,7 +180,8 @@ static void hear(struct app *app, const struct answer *answer)
     struct run *run = app->process->run;
     struct home_history *history = &locks_of(run)->history;
     if (!answer) {
-        for (int i = client->answered; i < client->count; i++) home_history_end(history, client->pending[i].id, OP_CUT_OFF);
+        for (int i = client->answered; i < client->count; i++)
+            home_history_end(history, client->pending[i].id, OP_CUT_OFF);
         *client = (struct home_client){.app = *app};
         return;
     }
@@ -191,11 +191,13 @@ static void hear(struct app *app, const struct answer *answer)
     if (--client->pending[client->answered].replies) return;
     const struct home_op *op = op_of(run, id);
     if (op->kind == OP_LOCK && op->outcome == OP_DONE && op->result) client->grant = id;
-    if (!run_exempts(run, home_is_lost(run) ? EXEMPT_HISTORY_LOST : EXEMPT_HISTORY_EVICTED, history->exempt & home_key_of(op->kind)))
+    if (!run_exempts(run, home_is_lost(run) ? EXEMPT_HISTORY_LOST : EXEMPT_HISTORY_EVICTED,
+                     history->exempt & home_key_of(op->kind)))
         run->result.counts.checked[ORACLE_LINEAR]++;
     if (++client->answered < client->count) return;
     client->count = client->answered = 0;
-    if (run->has_load && locks_of(run)->generation == home_generation(run) && draw_one_in(&run->workload, 2)) send_batch(app->process, client);
+    if (run->has_load && locks_of(run)->generation == home_generation(run) && draw_one_in(&run->workload, 2))
+        send_batch(app->process, client);
 }
 
 /* ---- generations ---- */
@@ -204,7 +206,8 @@ static void follow_generation(struct run *run)
 {
     struct locks *locks = locks_of(run);
     if (locks->generation == home_generation(run)) return;
-    for (int i = 0; i < run->plan.nodes * CLIENTS; i++) app_close(&locks->clients[i / CLIENTS][i % CLIENTS].app);
+    for (int i = 0; i < run->plan.nodes * CLIENTS; i++)
+        app_close(&locks->clients[i / CLIENTS][i % CLIENTS].app);
     locks->generation = home_generation(run);
     locks->history = (struct home_history){.may_lack_memory = run->plan.settings.eviction};
     locks->idleness = draw_between(&run->workload, 2, 16) * (run->plan.settings.probes ? 4 : 1);
@@ -236,10 +239,13 @@ static void on_removal(struct process *m, const struct removal *removal)
         const char *name;
         enum home_key key;
     } names[] = {{":journal", KEYS_JOURNAL}, {":register", KEYS_JOURNAL}, {":counter", KEYS_COUNTER},
-                 {":queue", KEYS_JOBS}, {":active", KEYS_JOBS}, {":lock", KEYS_LOCKS}};
-    if (!removal->is_eviction || m->run->plan.settings.home != HOME_ALL || !slice_begins(removal->key, home_prefix(m->run))) return;
+                 {":queue", KEYS_JOBS},      {":active", KEYS_JOBS},      {":lock", KEYS_LOCKS}};
+    if (!removal->is_eviction || m->run->plan.settings.home != HOME_ALL ||
+        !slice_begins(removal->key, home_prefix(m->run)))
+        return;
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        if (memmem(removal->key.ptr, removal->key.len, names[i].name, strlen(names[i].name))) exempt(m->run, names[i].key);
+        if (memmem(removal->key.ptr, removal->key.len, names[i].name, strlen(names[i].name)))
+            exempt(m->run, names[i].key);
 }
 
 static void on_tick(struct run *run)
@@ -247,7 +253,8 @@ static void on_tick(struct run *run)
     follow_generation(run);
     FOR_RUNNING(m, run) {
         for (int i = 0; i < CLIENTS && run->has_load; i++)
-            if (draw_one_in(&run->workload, locks_of(run)->idleness)) send_batch(m, &locks_of(run)->clients[m->index][i]);
+            if (draw_one_in(&run->workload, locks_of(run)->idleness))
+                send_batch(m, &locks_of(run)->clients[m->index][i]);
     }
 }
 
@@ -278,8 +285,8 @@ static void on_command(struct process *m, const struct executed *x)
     struct locks *locks = locks_of(m->run);
     if (!home_place_of(m, &(struct home_place){0})) return;
     note_clock(m->run, x->now_ms);
-    if (x->argc != 6 || !slice_equal(x->reply, SLICE("+OK\r\n")) || !slice_begins(x->argv[1], home_prefix(m->run)) ||
-        !memmem(x->argv[1].ptr, x->argv[1].len, ":lock", 5))
+    if (x->argc != 6 || !slice_equal(x->reply, SLICE("+OK\r\n")) ||
+        !slice_begins(x->argv[1], home_prefix(m->run)) || !memmem(x->argv[1].ptr, x->argv[1].len, ":lock", 5))
         return;
     const uint64_t id = answer_number(x->argv[2]);
     struct home_op *grant = op_of(m->run, id);
@@ -313,7 +320,8 @@ static void ask_until_done(struct process *m, enum home_kind kind)
 
 static void at_rest(struct run *run)
 {
-    static const enum home_kind reads[] = {OP_GET, OP_COUNT, OP_LENGTH, OP_READ_JOURNAL, OP_READ_QUEUE, OP_READ_ACTIVE};
+    static const enum home_kind reads[] = {OP_GET,          OP_COUNT,      OP_LENGTH,
+                                           OP_READ_JOURNAL, OP_READ_QUEUE, OP_READ_ACTIVE};
     uint64_t repeated_waits = locks_of(run)->repeated_waits;
     run_wait(run, BLOCKED_MS);
     FOR_RUNNING(m, run) ask_until_done(m, OP_APPEND);
@@ -331,4 +339,11 @@ static bool applies(const struct plan *plan)
     return plan->settings.locks;
 }
 
-const struct checker locks_checker = {.applies = applies, .state_bytes = sizeof(struct locks), .on_process = on_process, .on_command = on_command, .on_removal = on_removal, .on_step = on_step, .on_tick = on_tick, .at_rest = at_rest};
+const struct checker locks_checker = {.applies = applies,
+                                      .state_bytes = sizeof(struct locks),
+                                      .on_process = on_process,
+                                      .on_command = on_command,
+                                      .on_removal = on_removal,
+                                      .on_step = on_step,
+                                      .on_tick = on_tick,
+                                      .at_rest = at_rest};

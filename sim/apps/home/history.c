@@ -59,11 +59,13 @@ static bool has_code(const struct value *error, const char *code)
 static enum home_outcome outcome_of_error(struct home_history *history, uint64_t id,
                                           const struct value *error)
 {
-    static const char *const refusals[] = {"CLUSTERDOWN", "TRYAGAIN", "EXECABORT", "LOADING", "MISCONF", "MOVED"};
+    static const char *const refusals[] = {"CLUSTERDOWN", "TRYAGAIN", "EXECABORT",
+                                           "LOADING",     "MISCONF",  "MOVED"};
     bool is_known = home_history_op(history, id)->is_mixed && has_code(error, "CROSSSLOT");
     for (size_t i = 0; i < ARRAY_LEN(refusals); i++) is_known |= has_code(error, refusals[i]);
     if (!is_known && !(history->may_lack_memory && has_code(error, "OOM")))
-        fail(history, ORACLE_ANSWER, "operation %" PRIu64 " got -%.*s", id, (int)error->text.len, error->text.ptr);
+        fail(history, ORACLE_ANSWER, "operation %" PRIu64 " got -%.*s", id, (int)error->text.len,
+             error->text.ptr);
     return OP_REFUSED;
 }
 
@@ -133,8 +135,7 @@ static void check_journal(struct home_history *history)
         else
             op->position = i + 1;
     }
-    FOR_OPS(id, history)
-    {
+    FOR_OPS(id, history) {
         const struct home_op *op = home_history_op(history, id);
         if (is_append(op) && op->outcome == OP_DONE && op->position != op->result)
             fail(history, ORACLE_SURVIVAL,
@@ -170,12 +171,11 @@ static uint64_t *timeline_of(const struct home_history *history)
     uint64_t *ids = calloc(history->clock + 1, sizeof *ids);
     CHECK(ids);
     FOR_OPS(id, history)
-    ids[home_history_op(history, id)->sent_at] = ids[home_history_op(history, id)->ended_at] = id;
+        ids[home_history_op(history, id)->sent_at] = ids[home_history_op(history, id)->ended_at] = id;
     return ids;
 }
 
-static void check_order(struct home_history *history, rank_function *rank_of,
-                        const char *key)
+static void check_order(struct home_history *history, rank_function *rank_of, const char *key)
 {
     uint64_t *timeline = timeline_of(history);
     uint64_t highest = 0, witness = 0;
@@ -200,18 +200,17 @@ static void check_values(struct home_history *history, unsigned keys)
 {
     uint64_t increments = 0;
     FOR_OPS(id, history)
-    increments += home_history_op(history, id)->kind == OP_INCREMENT &&
-                  home_history_op(history, id)->outcome != OP_REFUSED;
+        increments += home_history_op(history, id)->kind == OP_INCREMENT &&
+                      home_history_op(history, id)->outcome != OP_REFUSED;
     bool *is_taken = calloc(increments + 1, sizeof *is_taken);
     CHECK(is_taken);
-    FOR_OPS(id, history)
-    {
+    FOR_OPS(id, history) {
         const struct home_op *op = home_history_op(history, id);
         const struct home_op *write = home_history_op(history, op->result);
         if (op->outcome != OP_DONE || !(keys & home_key_of(op->kind))) continue;
         if (op->kind == OP_GET && op->result && !(write && write->position))
-            fail(history, ORACLE_LINEAR, "operation %" PRIu64 " has read write %" PRIu64 ", which is lost", id,
-                 op->result);
+            fail(history, ORACLE_LINEAR, "operation %" PRIu64 " has read write %" PRIu64 ", which is lost",
+                 id, op->result);
         if (!rank_in_counter(history, op)) continue;
         if (op->result > increments || (op->kind == OP_INCREMENT && is_taken[op->result]))
             fail(history, ORACLE_LINEAR,
@@ -240,30 +239,26 @@ static uint64_t check_jobs(struct home_history *history)
     const uint64_t *queued = list_of(history, OP_READ_QUEUE, &queued_count);
     const uint64_t *active = list_of(history, OP_READ_ACTIVE, &active_count);
     uint64_t unanswered_pops = 0, missing = 0;
-    FOR_OPS(id, history)
-    {
+    FOR_OPS(id, history) {
         const struct home_op *op = home_history_op(history, id);
         if ((op->kind == OP_POP || op->kind == OP_MOVE) && op->outcome == OP_DONE && op->result)
             take_job(history, op->result);
         unanswered_pops += op->kind == OP_POP && op->outcome > OP_REFUSED;
     }
-    FOR_OPS(id, history)
-    {
+    FOR_OPS(id, history) {
         const struct home_op *op = home_history_op(history, id);
         struct home_op *push = home_history_op(history, op->result);
         if (op->kind == OP_MOVE && op->outcome == OP_DONE && push) push->takers--; /* it has to be active */
     }
     for (size_t i = 0; i < active_count; i++) take_job(history, active[i]);
-    FOR_OPS(id, history)
-    {
+    FOR_OPS(id, history) {
         const struct home_op *op = home_history_op(history, id);
         const struct home_op *push = home_history_op(history, op->result);
         if (op->kind == OP_MOVE && op->outcome == OP_DONE && push && !push->takers)
             fail(history, ORACLE_SURVIVAL, "job %" PRIu64 " was moved, but is not active", op->result);
     }
     for (size_t i = 0; i < queued_count; i++) take_job(history, queued[i]);
-    FOR_OPS(id, history)
-    {
+    FOR_OPS(id, history) {
         const struct home_op *op = home_history_op(history, id);
         missing += op->kind == OP_PUSH && op->outcome == OP_DONE && !op->takers;
     }
@@ -285,20 +280,18 @@ static bool is_held(const struct home_op *grant, uint64_t at)
 
 static void check_locks(struct home_history *history)
 {
-    FOR_OPS(id, history)
-    {
+    FOR_OPS(id, history) {
         const struct home_op *op = home_history_op(history, id);
         if (op->kind == OP_UNLOCK && op->outcome == OP_DONE && !op->result &&
             !home_history_op(history, op->given)->expired_at)
             fail(history, ORACLE_LOCK, "lock %" PRIu64 " was gone before its release or expiry", op->given);
         if (!is_grant(op)) continue;
         if (!op->granted_at) fail(history, ORACLE_LOCK, "lock %" PRIu64 " was granted, but has not run", id);
-        FOR_OPS(other_id, history)
-        {
+        FOR_OPS(other_id, history) {
             const struct home_op *other = home_history_op(history, other_id);
             if (is_grant(other) && other->lock == op->lock && is_held(op, other->granted_at))
-                fail(history, ORACLE_LOCK, "lock %" PRIu64 " was granted while %" PRIu64 " was held", other_id,
-                     id);
+                fail(history, ORACLE_LOCK, "lock %" PRIu64 " was granted while %" PRIu64 " was held",
+                     other_id, id);
         }
     }
 }

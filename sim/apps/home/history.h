@@ -63,10 +63,10 @@ struct home_history {
     struct buffer ops;             /* of struct home_op; IDs begin at 1 */
     struct buffer lists[OP_KINDS]; /* of uint64_t: the last replies to OP_READ_* */
     uint64_t clock;
-    unsigned exempt;         /* enum home_key */
+    unsigned exempt; /* enum home_key */
     bool may_lack_memory;
-    enum oracle oracle;      /* after a failure */
-    char finding[300];       /* empty before one */
+    enum oracle oracle; /* after a failure */
+    char finding[300];  /* empty before one */
 };
 
 static inline uint64_t home_history_count(const struct home_history *history)

@@ -93,7 +93,8 @@ bool home_place_of(const struct process *process, struct home_place *place)
     const struct home_store *store = store_of(process);
     if (!store || !store->writer_term) return false;
     if (own->term != store->writer_term)
-        *own = (struct home_place){store->writer_term, 0, newest_of(process)->term, newest_of(process)->index};
+        *own =
+            (struct home_place){store->writer_term, 0, newest_of(process)->term, newest_of(process)->index};
     own->index = store->mark.index + 1;
     *place = *own;
     return true;
@@ -104,14 +105,16 @@ static void check_lease(struct process *m)
     struct run *run = m->run;
     struct home_watch *watch = watch_of(run);
     const bool is_unrelated = watch->group && !home_groups_are_related(lease_of(m)->group, watch->group);
-    if (is_unrelated && run->plan.settings.seeds && m->id == 1 && !watch->suspect) watch->suspect = KNOWN_ONE_SEED;
+    if (is_unrelated && run->plan.settings.seeds && m->id == 1 && !watch->suspect)
+        watch->suspect = KNOWN_ONE_SEED;
     run->result.counts.checked[ORACLE_LEASE]++;
     watch->latest = m;
     FOR_RUNNING(other, run) {
         if (other == m || !has_lease(other)) continue;
         const bool is_rival = lease_of(m)->group != lease_of(other)->group;
         if (!run_exempts(run, EXEMPT_LEASE_LOST, watch->is_lost && is_rival))
-            run_blame(run, is_rival ? watch->suspect : KNOWN_NONE, ORACLE_LEASE, "nodes %d and %d are both the home", m->id, other->id);
+            run_blame(run, is_rival ? watch->suspect : KNOWN_NONE, ORACLE_LEASE,
+                      "nodes %d and %d are both the home", m->id, other->id);
     }
 }
 
@@ -119,10 +122,14 @@ static void on_command(struct process *m, const struct executed *x)
 {
     struct home_watch *watch = watch_of(m->run);
     const bool is_ours = x->argc > 1 && slice_begins(x->argv[1], "h:");
-    const bool has_run = slice_begins(x->reply, ":") || slice_is_word(x->argv[0], "SET") || slice_is_word(x->argv[0], "GET");
-    if (!is_ours || store_of(m)->writer_term || !has_run || run_exempts(m->run, EXEMPT_LEASE_LOST, watch->is_lost)) return;
-    run_blame(m->run, watch->suspect, ORACLE_LEASE, "node %d runs %.*s on the home key %.*s, but is not the home", m->id,
-              (int)x->argv[0].len, x->argv[0].ptr, (int)x->argv[1].len, x->argv[1].ptr);
+    const bool has_run =
+        slice_begins(x->reply, ":") || slice_is_word(x->argv[0], "SET") || slice_is_word(x->argv[0], "GET");
+    if (!is_ours || store_of(m)->writer_term || !has_run ||
+        run_exempts(m->run, EXEMPT_LEASE_LOST, watch->is_lost))
+        return;
+    run_blame(m->run, watch->suspect, ORACLE_LEASE,
+              "node %d runs %.*s on the home key %.*s, but is not the home", m->id, (int)x->argv[0].len,
+              x->argv[0].ptr, (int)x->argv[1].len, x->argv[1].ptr);
 }
 
 /* ---- majorities ---- */
@@ -149,7 +156,8 @@ static bool is_quorum(const struct run *run, uint64_t nodes)
 static bool keeps_promise(const struct run *run, uint64_t nodes)
 {
     uint64_t all = 0;
-    FOR_PROCESSES(m, run) all |= (process_is_gone(m) ? 0 : process_bit(m)) | (lease_of(m) ? newest_of(m)->voters : 0);
+    FOR_PROCESSES(m, run)
+        all |= (process_is_gone(m) ? 0 : process_bit(m)) | (lease_of(m) ? newest_of(m)->voters : 0);
     return is_quorum(run, nodes) || is_majority_of(nodes, all);
 }
 
@@ -205,7 +213,8 @@ static void on_process(struct process *m, enum process_event event)
             watch->is_lost = true;
         }
     }
-    if (!watch->suspect && watch->intact & watch->erased && !keeps_promise(run, watch->intact & ~watch->erased))
+    if (!watch->suspect && watch->intact & watch->erased &&
+        !keeps_promise(run, watch->intact & ~watch->erased))
         watch->suspect = watch->trusted ? KNOWN_READY_TOO_SOON : KNOWN_COPY_ERASES;
 }
 
@@ -215,7 +224,8 @@ static void on_step(struct process *m, int actor)
     const uint64_t bit = process_bit(m);
     if (actor == RUN_LOG && atomic_load(&m->node->log->error)) watch->failed_wals |= bit;
     if (actor != RUN_CLUSTER) return;
-    if (m->run->plan.settings.patterns && watch->group && !watch->suspect && process_serves(m) && !m->node->cluster->home.keys)
+    if (m->run->plan.settings.patterns && watch->group && !watch->suspect && process_serves(m) &&
+        !m->node->cluster->home.keys)
         watch->suspect = KNOWN_PATTERNS_FORGOTTEN;
     if (is_copying(m)) watch->erased |= bit;
     if (lease_of(m) && lease_of(m)->may_vote && newest_of(m)->voters & bit) {
@@ -264,7 +274,8 @@ enum known_fault home_suspect(const struct run *run)
 void home_recall_voters(struct run *run)
 {
     FOR_PROCESSES(m, run) {
-        if (watch_of(run) && watch_of(run)->needs_all_voters && process_is_gone(m) && m->life) m->restart_at_us = 0;
+        if (watch_of(run) && watch_of(run)->needs_all_voters && process_is_gone(m) && m->life)
+            m->restart_at_us = 0;
     }
 }
 
@@ -276,8 +287,7 @@ static const char *unrest_of(const struct process *m, const struct process *home
     if (!own || own->serving_term != lease_of(home)->term) return "does not follow the home";
     if (!own->may_vote) return "may not vote";
     if (newest_of(m)->voters != living) return "has other voters than the members";
-    if (memcmp(&store_of(m)->mark, newest_of(home), sizeof(struct home_mark)) != 0)
-        return "lacks entries";
+    if (memcmp(&store_of(m)->mark, newest_of(home), sizeof(struct home_mark)) != 0) return "lacks entries";
     return process_is_preempted(m) ? "is busy" : NULL;
 }
 
@@ -289,12 +299,11 @@ static void note_leases(struct run *run)
         const struct home_mark *log = newest_of(m);
         const struct membership_status *members = cluster_inspect(m->node->cluster).status;
         run_note(run,
-                   "node %d: role %d, group %" PRIx64 ", term %" PRIx64 ", may vote %d; log %" PRIx64
-                   "/%" PRIx64 "/%" PRIu64 ", voters %" PRIx64 "; members %" PRIx64 ", forgotten %" PRIx64
-                   ", all seeds %d",
-                   m->id, own->role, own->group, own->term, own->may_vote,
-                   log->group, log->term, log->index, log->voters, members->nodes, members->forgotten,
-                   members->has_all_seeds);
+                 "node %d: role %d, group %" PRIx64 ", term %" PRIx64 ", may vote %d; log %" PRIx64
+                 "/%" PRIx64 "/%" PRIu64 ", voters %" PRIx64 "; members %" PRIx64 ", forgotten %" PRIx64
+                 ", all seeds %d",
+                 m->id, own->role, own->group, own->term, own->may_vote, log->group, log->term, log->index,
+                 log->voters, members->nodes, members->forgotten, members->has_all_seeds);
     }
 }
 
@@ -374,7 +383,8 @@ static void recover(struct run *run)
     bool has_patterns = !run->plan.settings.patterns;
     FOR_RUNNING(m, run) has_patterns |= m->node->cluster->home.keys != NULL;
     if (!has_patterns)
-        app_demand(apps_draw_node(run), "CONFIG SET cluster-home-keys %s", run->plan.settings.home == HOME_ALL ? "*" : "h:*");
+        app_demand(apps_draw_node(run), "CONFIG SET cluster-home-keys %s",
+                   run->plan.settings.home == HOME_ALL ? "*" : "h:*");
     home_await(run);
     if (!has_patterns) run_wait(run, 1000);
     if (home_is_lost(run) || !home_generation(run)) home_begin_generation(run);
@@ -385,4 +395,11 @@ static bool applies(const struct plan *plan)
     return plan->settings.home;
 }
 
-const struct checker home_checker = {.applies = applies, .state_bytes = sizeof(struct home_watch), .on_process = on_process, .on_command = on_command, .on_step = on_step, .set_up = recover, .recover = recover, .at_rest = check_replicas};
+const struct checker home_checker = {.applies = applies,
+                                     .state_bytes = sizeof(struct home_watch),
+                                     .on_process = on_process,
+                                     .on_command = on_command,
+                                     .on_step = on_step,
+                                     .set_up = recover,
+                                     .recover = recover,
+                                     .at_rest = check_replicas};

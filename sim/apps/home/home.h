@@ -33,10 +33,10 @@ void home_await(struct run *run);           /* until all nodes vote, and have th
 bool home_is_majority(const struct run *run, uint64_t nodes); /* without those that are destroyed */
 uint64_t home_voting_nodes(const struct run *run);            /* that may vote, as they see it */
 bool home_place_of(const struct process *process, struct home_place *place); /* false: it does not write */
-const char *home_prefix(const struct run *run); /* of this generation's keys */
+const char *home_prefix(const struct run *run);                              /* of this generation's keys */
 int home_generation(const struct run *run);
-bool home_is_lost(const struct run *run);              /* this generation */
-enum known_fault home_suspect(const struct run *run);  /* that may have damaged this generation */
+bool home_is_lost(const struct run *run);             /* this generation */
+enum known_fault home_suspect(const struct run *run); /* that may have damaged this generation */
 
 /* ---- clients.c, cost.c ---- */
 /* Sends the plain command of a kind, and waits for its end. */

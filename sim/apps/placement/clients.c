@@ -63,7 +63,7 @@ static void add(struct process *m, int tag, enum ledger_key key, int expects)
 {
     const uint32_t id = expect(client_of(m), expects, tag)->ids[0] = ledger_new_id(m->run);
     app_call(&client_of(m)->app, "%s {%s}%d %u%s", additions[key], tag_at(m->run, tag)->name, key, id,
-               key == KEY_HASH ? " value" : "");
+             key == KEY_HASH ? " value" : "");
 }
 
 static void delete_key(struct process *m, int tag, enum ledger_key key)
@@ -90,7 +90,7 @@ static void read_key(struct process *m, int tag, enum ledger_key key)
     static const char *const reads[] = {"GET", "SMEMBERS", "HKEYS", "LRANGE"};
     expect(client_of(m), EXPECTS_ANY, tag);
     app_call(&client_of(m)->app, "%s {%s}%d%s", reads[key], tag_at(m->run, tag)->name, key,
-               key == KEY_LIST ? " 0 -1" : "");
+             key == KEY_LIST ? " 0 -1" : "");
 }
 
 /* `other` is a second tag, or -1. */
@@ -107,7 +107,7 @@ static void use_registers(struct process *m, int tag, int other, bool writes)
     if (writes && other < 0) app_say(&client->app, "SET {%s}%u %u", name, key, command->ids[0]);
     if (writes && other >= 0)
         app_say(&client->app, "MSET {%s}%u %u {%s}%u %u", name, key, command->ids[0], second, key,
-                   command->ids[1]);
+                command->ids[1]);
     if (!writes && other < 0) app_say(&client->app, "GET {%s}%u", name, key);
     if (!writes && other >= 0) app_say(&client->app, "MGET {%s}%u {%s}%u", name, key, second, key);
 }
@@ -239,7 +239,8 @@ void clients_use_hot_key(struct process *m, bool writes)
 static void send_batch(struct run *run)
 {
     struct prng *prng = &run->workload;
-    const bool aims = placement_is_moving(run) && placement_of(run)->move.tag < run->plan.settings.ledger && !draw_one_in(prng, 4);
+    const bool aims = placement_is_moving(run) && placement_of(run)->move.tag < run->plan.settings.ledger &&
+                      !draw_one_in(prng, 4);
     struct process *m = aims && draw_one_in(prng, 3)
                             ? placement_of(run)->move.process
                             : process_at(run, draw_between(prng, 1, run->plan.nodes));
@@ -278,16 +279,18 @@ static void check_own_write(const struct process *m, int tag, uint64_t shown)
     struct run *run = m->run;
     const uint32_t written = client_of(m)->written[tag];
     const struct ledger_write *write = ledger_write(run, written);
-    if (!written || run_exempts(run, EXEMPT_OWN_WRITE_LOST, write->is_void || is_lost_elsewhere(run, tag, write)) ||
-        run_exempts(run, EXEMPT_OWN_WRITE_EVICTED, ledger_was_evicted(run, tag, KEY_REGISTERS + client_of(m)->number)))
+    if (!written ||
+        run_exempts(run, EXEMPT_OWN_WRITE_LOST, write->is_void || is_lost_elsewhere(run, tag, write)) ||
+        run_exempts(run, EXEMPT_OWN_WRITE_EVICTED,
+                    ledger_was_evicted(run, tag, KEY_REGISTERS + client_of(m)->number)))
         return;
     run->result.counts.checked[ORACLE_OWN_WRITES]++;
     if (shown == written) return;
     if (shown && ledger_is_newer(run, (uint32_t)shown, written)) return;
     if (placement_of(run)->is_strict || client_of(m)->read_at[tag] == write->start)
         run_fail(run, ORACLE_OWN_WRITES, NULL,
-                   "the client of node %d has written %u to {%s}, and then reads %" PRIu64, m->id, written,
-                   tag_at(run, tag)->name, shown);
+                 "the client of node %d has written %u to {%s}, and then reads %" PRIu64, m->id, written,
+                 tag_at(run, tag)->name, shown);
 }
 
 /* A slow link delays a holder's signs of life along with its news, and then only the lease limits the age. */
@@ -296,14 +299,14 @@ static void check_hot_read(const struct process *m, uint64_t shown)
     struct run *run = m->run;
     const int64_t age_us = client_of(m)->app.sent_us - ledger_write(run, (uint32_t)shown)->shown_us;
     const int64_t since_us = run_now_us(run) - HOT_LEASE_US;
-    const bool is_delayed = nemesis_of(run)->noise_until_us > since_us || nemesis_was_slow(run, since_us) || nemesis_has_ailed(run, AILS_STALL, since_us);
-    const int64_t bound_us = is_delayed ? HOT_LEASE_US
-                             : placement_of(run)->is_strict           ? 0
-                                                          : HOT_SILENCE_US;
+    const bool is_delayed = nemesis_of(run)->noise_until_us > since_us || nemesis_was_slow(run, since_us) ||
+                            nemesis_has_ailed(run, AILS_STALL, since_us);
+    const int64_t bound_us = is_delayed ? HOT_LEASE_US : placement_of(run)->is_strict ? 0 : HOT_SILENCE_US;
     run->result.counts.checked[ORACLE_HOT]++;
     if (age_us > bound_us + DELAY_US)
-        run_fail(run, ORACLE_HOT, NULL, "node %d shows %" PRIu64 ", which no holder has had for %" PRId64 " ms",
-                   m->id, shown, age_us / 1000);
+        run_fail(run, ORACLE_HOT, NULL,
+                 "node %d shows %" PRIu64 ", which no holder has had for %" PRId64 " ms", m->id, shown,
+                 age_us / 1000);
 }
 
 static void check_reply(struct process *m, const struct client_command *command, const struct answer *answer)
@@ -319,7 +322,7 @@ static void check_reply(struct process *m, const struct client_command *command,
         if (command->expects == EXPECTS_WRITE && command->ids[i] &&
             ledger_write(run, command->ids[i])->start < 0)
             run_fail(run, ORACLE_ONCE, NULL, "node %d acknowledges write %u, which has not run", m->id,
-                       command->ids[i]);
+                     command->ids[i]);
         if (command->tags[i] < 0) continue;
         if (command->sets_register) client_of(m)->written[command->tags[i]] = command->ids[i];
         if (command->expects == EXPECTS_REGISTER) check_own_write(m, command->tags[i], answer->numbers[i]);
@@ -364,7 +367,9 @@ static void at_rest(struct run *run)
 {
     placement_of(run)->is_strict = true;
     for (int tag = 0; tag < run->plan.settings.ledger; tag++)
-        clients_read(run->plan.settings.slots ? process_at(run, __builtin_ctzll(tag_at(run, tag)->holders)) : apps_draw_node(run), tag);
+        clients_read(run->plan.settings.slots ? process_at(run, __builtin_ctzll(tag_at(run, tag)->holders))
+                                              : apps_draw_node(run),
+                     tag);
     placement_of(run)->is_strict = false;
 }
 
@@ -373,4 +378,9 @@ static bool applies(const struct plan *plan)
     return plan->settings.ledger;
 }
 
-const struct checker ledger_checker = {.applies = applies, .state_bytes = sizeof(struct ledger_clients), .on_command = ledger_executed, .on_tick = on_tick, .set_up = set_up, .at_rest = at_rest};
+const struct checker ledger_checker = {.applies = applies,
+                                       .state_bytes = sizeof(struct ledger_clients),
+                                       .on_command = ledger_executed,
+                                       .on_tick = on_tick,
+                                       .set_up = set_up,
+                                       .at_rest = at_rest};

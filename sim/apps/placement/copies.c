@@ -99,7 +99,8 @@ static void add_unsynced(const struct process *m, struct copy *copy)
 static void copies_look_at_log(struct process *m)
 {
     const uint64_t durable = atomic_load(&m->node->log->durable);
-    for (struct copy *copy = placed(m)->copies; copy < placed(m)->copies + placement_of(m->run)->tag_count; copy++) {
+    for (struct copy *copy = placed(m)->copies; copy < placed(m)->copies + placement_of(m->run)->tag_count;
+         copy++) {
         size_t count;
         size_t synced = 0;
         struct unsynced_vector *all = unsynced_of(copy, &count);
@@ -118,17 +119,18 @@ static void look_at_copy(struct process *m, int tag, struct buffer *scratch)
     struct seen now;
     buffer_clear(scratch);
     crdt_export_seen(process_crdt(m, tag_at(run, tag)->partition), scratch);
-    if (placed(m)->has_loaded && slice_equal(buffer_contents(scratch), buffer_contents(&copy->encoded))) return;
+    if (placed(m)->has_loaded && slice_equal(buffer_contents(scratch), buffer_contents(&copy->encoded)))
+        return;
     buffer_clear(&copy->encoded);
     buffer_append(&copy->encoded, scratch->begin, buffer_len(scratch));
     copies_read(m, tag, &now);
     run->result.counts.checked[ORACLE_DURABILITY] += !placed(m)->has_loaded && m->life > 1;
     if (!placed(m)->has_loaded && !seen_covers(&now, &copy->durable))
         run_fail(run, ORACLE_DURABILITY, NULL, "node %d has started without durable writes of {%s}", m->id,
-                   tag_at(run, tag)->name);
+                 tag_at(run, tag)->name);
     if (!seen_covers(&now, &copy->live) && copy->state != HOLDING_DROPS)
         run_fail(run, ORACLE_DROP, NULL, "node %d has lost writes of {%s} without a handover", m->id,
-                   tag_at(run, tag)->name);
+                 tag_at(run, tag)->name);
     copy->live = now;
     if (copy->state == HOLDING_DROPS) return;
     merge(&tag_at(run, tag)->owed, &now);
@@ -188,7 +190,8 @@ static void look_at_members(struct run *run)
         if (known & process_bit(m) || process_is_gone(m) || condition_of(m)->duty == DUTY_RETIRES) continue;
         for (int tag = 0; tag < placement->tag_count; tag++) {
             const struct copy *copy = &placed(m)->copies[tag];
-            placement->tags[tag].was_overlooked |= process_serves(m) || !seen_covers(&(struct seen){0}, &copy->durable);
+            placement->tags[tag].was_overlooked |=
+                process_serves(m) || !seen_covers(&(struct seen){0}, &copy->durable);
         }
     }
 }
@@ -215,8 +218,9 @@ static void check_drop(struct process *m, int tag)
     merge(&kept, &lost);
     const int lacking = find_lack(&kept, &copy->live);
     if (lacking >= 0)
-        run_fail(run, ORACLE_DROP, NULL, "node %d drops {%s}, but no other node keeps all its writes from node %d",
-                   m->id, tag_at(run, tag)->name, placement_of(run)->starts[lacking].process->id);
+        run_fail(run, ORACLE_DROP, NULL,
+                 "node %d drops {%s}, but no other node keeps all its writes from node %d", m->id,
+                 tag_at(run, tag)->name, placement_of(run)->starts[lacking].process->id);
     run->result.counts.checked[ORACLE_DROP]++;
     copy->own_time = 0;
     copy->durable = (struct seen){0};
@@ -252,8 +256,9 @@ static void copies_look_at_placement(struct process *m)
         if (state == HOLDING_DROPS) check_drop(m, tag);
         if (placement_of(run)->is_frozen && (state == HOLDING_SERVES || state == HOLDING_DROPS) &&
             (state == HOLDING_DROPS || !(tag_at(run, tag)->holders & process_bit(m))))
-            run_fail(run, ORACLE_RESTART, NULL, "node %d %s {%s}, though nodes have only restarted within the grace",
-                       m->id, state == HOLDING_DROPS ? "drops" : "serves", tag_at(run, tag)->name);
+            run_fail(run, ORACLE_RESTART, NULL,
+                     "node %d %s {%s}, though nodes have only restarted within the grace", m->id,
+                     state == HOLDING_DROPS ? "drops" : "serves", tag_at(run, tag)->name);
     }
 }
 
@@ -327,4 +332,9 @@ static bool applies(const struct plan *plan)
     return plan->has_apps && plan->is_cluster;
 }
 
-const struct checker placement_checker = {.applies = applies, .state_bytes = sizeof(struct placement), .on_process = on_process, .on_step = on_step, .on_tick = on_tick, .at_rest = rest_check};
+const struct checker placement_checker = {.applies = applies,
+                                          .state_bytes = sizeof(struct placement),
+                                          .on_process = on_process,
+                                          .on_step = on_step,
+                                          .on_tick = on_tick,
+                                          .at_rest = rest_check};

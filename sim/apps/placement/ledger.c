@@ -41,7 +41,8 @@ static uint32_t id_count(const struct run *run)
 
 uint32_t ledger_new_id(struct run *run)
 {
-    buffer_append(&placement_of(run)->writes, &(struct ledger_write){.start = -1}, sizeof(struct ledger_write));
+    buffer_append(&placement_of(run)->writes, &(struct ledger_write){.start = -1},
+                  sizeof(struct ledger_write));
     return id_count(run) - 1;
 }
 
@@ -56,7 +57,8 @@ bool ledger_is_newer(const struct run *run, uint32_t id, uint32_t other)
     const struct ledger_write *first = ledger_write(run, id);
     const struct ledger_write *second = ledger_write(run, other);
     if (first->time != second->time) return first->time > second->time;
-    return id != other && placement_of(run)->starts[first->start].origin > placement_of(run)->starts[second->start].origin;
+    return id != other &&
+           placement_of(run)->starts[first->start].origin > placement_of(run)->starts[second->start].origin;
 }
 
 static const struct ledger_entry *entries_of(const struct run *run, int tag, size_t *count)
@@ -93,7 +95,8 @@ void ledger_note_forgetting(const struct process *forgotten)
         const struct ledger_entry *entries = entries_of(run, tag, &count);
         for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
             struct ledger_write *write = ledger_write(run, entry->write);
-            if (entry->key == KEY_COUNTER && (lives || placement_of(run)->starts[write->start].process == forgotten))
+            if (entry->key == KEY_COUNTER &&
+                (lives || placement_of(run)->starts[write->start].process == forgotten))
                 write->is_late |= is_lacked(run, tag, write);
         }
     }
@@ -103,7 +106,8 @@ bool ledger_was_evicted(const struct run *run, int tag, uint32_t key)
 {
     char name[32];
     if (!run->plan.settings.eviction) return false;
-    return apps_evictors(run, (struct slice){name, (size_t)snprintf(name, sizeof name, "{%s}%u", tag_at(run, tag)->name, key)});
+    return apps_evictors(run, (struct slice){name, (size_t)snprintf(name, sizeof name, "{%s}%u",
+                                                                    tag_at(run, tag)->name, key)});
 }
 
 /* ---- what a key has to hold ---- */
@@ -135,7 +139,7 @@ static void fail_view(const struct view *view, const char *what, uint64_t number
 {
     struct run *run = view->process->run;
     run_fail(run, ORACLE_CONTENTS, NULL, "on node %d, {%s}%u %s %" PRIu64, view->process->id,
-               tag_at(run, view->tag)->name, view->key, what, number);
+             tag_at(run, view->tag)->name, view->key, what, number);
 }
 
 static void check_elements(const struct view *view, const struct answer *answer)
@@ -170,8 +174,10 @@ static uint32_t find_newest(const struct view *view)
     uint32_t newest = 0;
     for (uint32_t id = 1; id < id_count(run); id++)
         if (view->presence[id] != ABSENT && (!newest || ledger_is_newer(run, id, newest))) newest = id;
-    for (uint32_t id = 0; view->key == KEY_HOT && id < id_count(run); id++) /* without a lost write, any may show */
-        if (id == newest || view->presence[newest] == EITHER) ledger_write(run, id)->shown_us = run_now_us(run);
+    for (uint32_t id = 0; view->key == KEY_HOT && id < id_count(run);
+         id++) /* without a lost write, any may show */
+        if (id == newest || view->presence[newest] == EITHER)
+            ledger_write(run, id)->shown_us = run_now_us(run);
     return newest;
 }
 
@@ -190,8 +196,7 @@ static void check_register(const struct view *view, uint64_t shown)
 {
     struct run *run = view->process->run;
     const uint32_t newest = find_newest(view);
-    NOTE_TAG(run, view->tag, "  node %d reads %" PRIu64 " from key %u", view->process->id, shown,
-                   view->key);
+    NOTE_TAG(run, view->tag, "  node %d reads %" PRIu64 " from key %u", view->process->id, shown, view->key);
     if (shown != newest && view->presence[newest] != EITHER) fail_view(view, "should be", newest);
     clients_note_read(view->process, view->tag, view->key);
 }
@@ -200,7 +205,8 @@ static void check_read(struct view *view, const struct answer *answer)
 {
     struct run *run = view->process->run;
     fill_view(view);
-    if (!run_exempts(run, EXEMPT_LEDGER_EVICTED, view->was_evicted) && !run_exempts(run, EXEMPT_LEDGER_VOID, view->has_void) &&
+    if (!run_exempts(run, EXEMPT_LEDGER_EVICTED, view->was_evicted) &&
+        !run_exempts(run, EXEMPT_LEDGER_VOID, view->has_void) &&
         !run_exempts(run, EXEMPT_LEDGER_FORGOTTEN, view->has_late))
         run->result.counts.checked[ORACLE_CONTENTS]++;
     if (view->key == KEY_COUNTER)
@@ -225,8 +231,7 @@ static bool is_only_on_forgotten(struct run *run, int tag, const struct ledger_w
         const struct seen *seen = m->up && placed(m)->has_loaded ? &copy->live : &copy->durable;
         if (copy->state != HOLDING_DROPS && seen->times[write->start] >= write->time)
             keepers |= process_bit(m);
-        if (m->up && atomic_load(&m->node->stop) && !process_stores(m))
-            forgotten |= process_bit(m);
+        if (m->up && atomic_load(&m->node->stop) && !process_stores(m)) forgotten |= process_bit(m);
     }
     return keepers && !(keepers & ~forgotten);
 }
@@ -243,8 +248,9 @@ static void make_void(struct view *view, uint64_t after, uint64_t before)
         if (write->start != placed(m)->start || write->time <= after || write->time >= before) continue;
         if (write->time <= tag_at(run, view->tag)->owed.times[placed(m)->start] &&
             !is_only_on_forgotten(run, view->tag, write))
-            run_fail(run, ORACLE_LOSS, NULL, "node %d writes to {%s} without its write %u, which another node has",
-                       m->id, tag_at(run, view->tag)->name, entry->write);
+            run_fail(run, ORACLE_LOSS, NULL,
+                     "node %d writes to {%s} without its write %u, which another node has", m->id,
+                     tag_at(run, view->tag)->name, entry->write);
         write->is_void = true;
     }
 }
@@ -257,8 +263,9 @@ static bool note_write(struct view *view, uint32_t id)
     struct copy *copy = &placed(m)->copies[view->tag];
     struct ledger_write *write = ledger_write(run, id);
     const uint64_t time = crdt_own_time(process_crdt(m, tag_at(run, view->tag)->partition));
-    const uint64_t before =
-        copy->own_time > copy->live.times[placed(m)->start] ? copy->own_time : copy->live.times[placed(m)->start];
+    const uint64_t before = copy->own_time > copy->live.times[placed(m)->start]
+                                ? copy->own_time
+                                : copy->live.times[placed(m)->start];
     if (time == before) return false;
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     make_void(view, before, time);
@@ -312,7 +319,7 @@ static bool open_view(struct view *view, struct process *m, const struct command
         run->result.counts.checked[ORACLE_SERVED]++;
         if (!bitmap_has(&peers_state(ctx->shard)->map->served, tag_at(run, tag)->partition))
             run_fail(run, ORACLE_SERVED, NULL, "node %d runs %s on {%s}, which it does not serve", m->id,
-                       ctx->command->name, tag_at(run, tag)->name);
+                     ctx->command->name, tag_at(run, tag)->name);
         return true;
     }
     return false;

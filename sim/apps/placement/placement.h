@@ -112,7 +112,8 @@ void copies_read(const struct process *m, int tag, struct seen *seen);
 /* Time stops at such a step; `process` NULL and `tag` -1 match any. False: it has not happened. */
 bool placement_await(struct run *run, struct move move, int most_ms);
 bool placement_is_moving(const struct run *run);
-uint64_t placement_victim(struct run *run, bool is_heir); /* the latest move's node, or one that is assigned it */
+uint64_t placement_victim(struct run *run,
+                          bool is_heir); /* the latest move's node, or one that is assigned it */
 
 /* ---- rest.c ---- */
 void rest_await(struct run *run, bool is_compacted); /* ends the run if the cluster does not come to rest */

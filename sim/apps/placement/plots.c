@@ -2,7 +2,6 @@
  * the state that it is about. See placement.h. */
 #include "sim/apps/placement/placement.h"
 
-
 #include "sim/nemesis/sites.h"
 
 #define FOR_GOOD_MS 1000000 /* until it is healed */
@@ -201,7 +200,7 @@ static void old_report(struct run *run)
     await(returner, HOLDING_SERVES);
     if (!seen_covers(&placed(returner)->copies[0].live, &placed(writer)->copies[0].live))
         run_abort(run, ORACLE_SCENARIO, "node %d serves without a write that is older than its start",
-                   returner->id);
+                  returner->id);
 }
 
 /* A node starts without a member table, so at first it is assigned everything. It must not take the changes
@@ -270,7 +269,7 @@ static void leave_and_return(struct process *returner, struct process *holder)
     run_wait(run, 100);
     if (!(process_map(holder)->members & process_bit(returner)))
         run_abort(run, ORACLE_SCENARIO, "node %d serves, but is no member for node %d", returner->id,
-                   holder->id);
+                  holder->id);
     rest_await(run, true);
 }
 

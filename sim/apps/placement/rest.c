@@ -51,7 +51,8 @@ static int count_zones(const struct run *run, uint64_t nodes)
 {
     uint64_t zones = 0;
     for (; nodes; nodes &= nodes - 1)
-        zones |= UINT64_C(1) << (run->plan.settings.zones ? __builtin_ctzll(nodes) % run->plan.settings.zones : 0);
+        zones |=
+            UINT64_C(1) << (run->plan.settings.zones ? __builtin_ctzll(nodes) % run->plan.settings.zones : 0);
     return __builtin_popcountll(zones);
 }
 
@@ -109,15 +110,19 @@ static bool is_compact(const struct process *m, struct unrest *why)
         const struct placed_tag *of = tag_at(run, tag);
         const struct partition *partition = m->node->partitions[of->partition];
         const struct process *holder = process_at(run, __builtin_ctzll(of->holders));
-        if (tag < run->plan.settings.ledger && (crdt_side_records(process_crdt(m, of->partition)) || partition_expires(partition, 0) || partition->first.hidden))
-            return explain(why, "node %d has not compacted {%s}", m->id, of->name);
+        if (tag < run->plan.settings.ledger && (crdt_side_records(process_crdt(m, of->partition)) ||
+                                                partition_expires(partition, 0) || partition->first.hidden))
+            return explain(why, "node %d has not compacted {%s}: %zu side records, %zu keys with a TTL",
+                           m->id, of->name, (size_t)crdt_side_records(process_crdt(m, of->partition)),
+                           (size_t)partition_expires(partition, 0));
         /* A repair may end after its partition was given up. The next report starts a handover. */
         if (!(of->holders & process_bit(m)) && buffer_len(&placed(m)->copies[tag].encoded) &&
             (shared_has(&cluster->changed, of->partition) || cluster_inspect(cluster).is_collecting ||
              cluster_inspect(cluster).spread->is_due))
             return explain(why, "node %d has yet to report its copy of {%s}", m->id, of->name);
-        if (of->holders & process_bit(m) && !(seen_covers(&placed(m)->copies[tag].live, &placed(holder)->copies[tag].live) &&
-                                              seen_covers(&placed(holder)->copies[tag].live, &placed(m)->copies[tag].live)))
+        if (of->holders & process_bit(m) &&
+            !(seen_covers(&placed(m)->copies[tag].live, &placed(holder)->copies[tag].live) &&
+              seen_covers(&placed(holder)->copies[tag].live, &placed(m)->copies[tag].live)))
             return explain(why, "nodes %d and %d have different vectors of {%s}", m->id, holder->id,
                            of->name);
     }
@@ -133,7 +138,8 @@ static bool is_at_rest(struct run *run, bool is_compacted, struct unrest *why)
     }
     FOR_PROCESSES(m, run)
         if (m->up && !is_placed(m, living, why)) return false;
-    for (struct placed_tag *tag = placement_of(run)->tags; tag < placement_of(run)->tags + placement_of(run)->tag_count; tag++)
+    for (struct placed_tag *tag = placement_of(run)->tags;
+         tag < placement_of(run)->tags + placement_of(run)->tag_count; tag++)
         tag->holders = process_map(first_of(run, living))->partitions[tag->partition].assigned;
     if (!is_compacted) return true;
     FOR_PROCESSES(m, run)
@@ -175,8 +181,8 @@ static void compare_key(void *context, uint8_t db, struct slice key)
         if (!m->up || crdt_digest(process_crdt(m, c->tag->partition), db, key) == wanted) continue;
         c->differs = true;
         if (!c->may_differ || !(c->tag->holders & process_bit(m)))
-            run_fail(c->run, ORACLE_EQUAL, NULL, "nodes %d and %d differ in %.*s", holder->id, m->id, (int)key.len,
-                       key.ptr);
+            run_fail(c->run, ORACLE_EQUAL, NULL, "nodes %d and %d differ in %.*s", holder->id, m->id,
+                     (int)key.len, key.ptr);
     }
 }
 
@@ -193,7 +199,8 @@ static bool check_partition(struct process *m, int tag, bool may_differ)
         run_fail(run, ORACLE_EQUAL, NULL, "node %d, {%s}: %s", m->id, of->name, complaint);
     for (struct crdt_cursor cursor = {0}; crdt_scan(crdt, &cursor, compare_key, &comparison);) continue;
     if (!(of->holders & process_bit(m)) && buffer_len(&placed(m)->copies[tag].encoded))
-        run_fail(run, ORACLE_SETTLES, NULL, "node %d has a vector of {%s}, which it does not hold", m->id, of->name);
+        run_fail(run, ORACLE_SETTLES, NULL, "node %d has a vector of {%s}, which it does not hold", m->id,
+                 of->name);
     return !comparison.differs;
 }
 
@@ -203,8 +210,8 @@ static void check_loss(const struct process *m)
         const struct placed_tag *of = tag_at(m->run, tag);
         m->run->result.counts.checked[ORACLE_LOSS] += (of->holders & process_bit(m)) != 0;
         if (of->holders & process_bit(m) && !seen_covers(&placed(m)->copies[tag].live, &of->owed))
-            run_fail(m->run, ORACLE_LOSS, NULL, "node %d lacks writes to {%s} that no fault has destroyed", m->id,
-                       of->name);
+            run_fail(m->run, ORACLE_LOSS, NULL, "node %d lacks writes to {%s} that no fault has destroyed",
+                     m->id, of->name);
     }
 }
 
@@ -230,7 +237,10 @@ static bool check_holders(struct run *run, bool may_differ)
             partition_hold(m->node->partitions[p], shard_env(m->node->shards[0]));
         }
         FOR_PROCESSES(m, run)
-            if (m->up) are_equal &= check_partition(m, tag, may_differ && (tag >= run->plan.settings.ledger || tag_at(run, tag)->was_overlooked));
+            if (m->up)
+                are_equal &= check_partition(
+                    m, tag,
+                    may_differ && (tag >= run->plan.settings.ledger || tag_at(run, tag)->was_overlooked));
         FOR_PROCESSES(m, run)
             if (m->up) partition_hold(m->node->partitions[p], envs[m->id]);
     }
@@ -249,7 +259,9 @@ static int64_t count_keys(const struct process *m)
         keys += partition_keys(partition, 0);
         if (partition_expires(partition, 0) || partition->first.hidden) return -1;
     }
-    return run->plan.settings.eviction || run->plan.settings.types || run->plan.settings.tracking ? -1 : (int64_t)keys;
+    return run->plan.settings.eviction || run->plan.settings.types || run->plan.settings.tracking
+               ? -1
+               : (int64_t)keys;
 }
 
 static void check_key_count(struct process *m)
@@ -257,7 +269,8 @@ static void check_key_count(struct process *m)
     const int64_t keys = m->run->plan.settings.slots ? -1 : count_keys(m);
     const int64_t shown = keys < 0 ? keys : (int64_t)app_demand(m, "DBSIZE")->numbers[0];
     if (shown != keys && keys == count_keys(m))
-        run_fail(m->run, ORACLE_CONTENTS, NULL, "node %d answers DBSIZE with %" PRId64 " instead of %" PRId64, m->id, shown, keys);
+        run_fail(m->run, ORACLE_CONTENTS, NULL, "node %d answers DBSIZE with %" PRId64 " instead of %" PRId64,
+                 m->id, shown, keys);
 }
 
 void rest_check(struct run *run)
