@@ -74,6 +74,16 @@ static void slow(const struct step *s)
     }
 }
 
+static void reconnect(const struct step *s)
+{
+    FOR_PROCESSES(from, s->run) {
+        FOR_PROCESSES(to, s->run) {
+            int64_t *until_us = &condition_of(from)->cut_until_us[to->index];
+            if (*until_us > run_now_us(s->run)) *until_us = run_now_us(s->run) + 1;
+        }
+    }
+}
+
 /* ---- the end of a process ---- */
 
 static bool may_start_more(const struct run *run)
@@ -283,6 +293,7 @@ static const struct verb {
     {"cut", "NODES OTHERS MS", cut, false, "reset the links, and let nothing through"},
     {"silence", "NODES OTHERS MS", silence, false, "let nothing through, but leave the links open"},
     {"mute", "NODES OTHERS MS", mute, false, "the same in one direction"},
+    {"reconnect", "", reconnect, false, "end these three at once"},
     {"slow", "NODES OTHERS KB/S MS", slow, false, "limit the bandwidth"},
     {"kill", "NODES MS", kill_node, false, "kill the process, and restart it later"},
     {"power", "NODES MS", power_off, false, "the same by a power loss"},

@@ -152,7 +152,7 @@ static void aim(struct drawing *d)
         if (s->home && !draw_one_in(&d->prng, 4))
             snprintf(d->victim, sizeof d->victim, "%s", roles[draw_between(&d->prng, 0, 4)]);
     }
-    if (!is_first && s->home && draw_one_in(&d->prng, s->ballast_kb ? 2 : 8)) {
+    if (!is_first && s->home && draw_one_in(&d->prng, 8)) {
         add_lines(d, "await-copy 5000;wait <300>");
         d->now_ms += 2000;
     } else if (!is_first && s->factor && draw_one_in(&d->prng, s->home ? 6 : 2)) {
@@ -185,8 +185,16 @@ static void add_conditions(struct drawing *d, const struct plan_options *options
     const struct settings *s = &d->plan->settings;
     if (!s->round_ms) return;
     if (s->eviction && plan_allows(options, "fill", "fill")) add_lines(d, "fill % (150|300) 60000");
-    if (s->ballast_kb && draw_one_in(&d->prng, 2) && plan_allows(options, "slow", "slow"))
+    if (s->ballast_kb && !draw_one_in(&d->prng, 4) && plan_allows(options, "slow", "slow"))
         add_lines(d, "slow all all (200|400|1000) 60000");
+}
+
+/* Where recovery takes long, one more node fails in the middle of it. */
+static void add_aftershock(struct drawing *d, const struct plan_options *options)
+{
+    const struct settings *s = &d->plan->settings;
+    if (s->ballast_kb && d->now_ms && s->faults >= FEW_FAULTS && s->theme == ONLY_FAULTS && plan_allows(options, "wipe", "wipe"))
+        add_lines(d, "reconnect;await-copy 7000;wait <1000>;(wipe|wipe|kill) (home|home|%) <2000>");
 }
 
 void fault_script_draw(struct fault_script *script, const struct plan *plan,
@@ -208,6 +216,7 @@ void fault_script_draw(struct fault_script *script, const struct plan *plan,
             aim(&d);
             add_lines(&d, kinds[index].lines);
         }
+        add_aftershock(&d, options);
         /* The promises that are about time need faults that last. */
         const int end_ms = (s->probes || s->sessions) && d.end_ms > s->round_ms ? d.end_ms : s->round_ms;
         if (end_ms > d.now_ms) add_wait(&d, end_ms - d.now_ms);

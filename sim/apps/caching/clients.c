@@ -240,7 +240,7 @@ static void go_on(struct process *m, struct caching_client *client)
 void caching_tick(struct run *run)
 {
     if ((run->plan.is_cluster || !run->plan.settings.flushes) &&
-        !draw_one_in(&run->workload, run->plan.settings.flushes ? 3 : 25))
+        !draw_one_in(&run->workload, run->plan.settings.flushes ? 3 : 12))
         return;
     FOR_PROCESSES(m, run) {
         if (!process_serves(m)) continue;

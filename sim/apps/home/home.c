@@ -81,7 +81,7 @@ bool home_is_copied(const void *context)
 {
     const struct run *run = context;
     FOR_RUNNING(m, run) {
-        if (is_copying(m) && lease_of(m)->serving_term) return true;
+        if (is_copying(m) && lease_of(m)->term) return true;
     }
     return false;
 }
@@ -108,7 +108,6 @@ static void check_lease(struct process *m)
     if (is_unrelated && run->plan.settings.seeds && m->id == 1 && !watch->suspect)
         watch->suspect = KNOWN_ONE_SEED;
     run->result.counts.checked[ORACLE_LEASE]++;
-    watch->latest = m;
     FOR_RUNNING(other, run) {
         if (other == m || !has_lease(other)) continue;
         const bool is_rival = lease_of(m)->group != lease_of(other)->group;
@@ -234,6 +233,7 @@ static void on_step(struct process *m, int actor)
         watch->trusted &= ~bit;
     }
     if (has_lease(m)) check_lease(m);
+    if (has_lease(m) || (lease_of(m) && lease_of(m)->role == LEASE_HOME && !home_find(m->run))) watch->latest = m;
 }
 
 /* ---- generations ---- */

@@ -19,7 +19,7 @@ struct home_place {
 };
 
 /* ---- for the nemesis; these also work without home keys ---- */
-struct process *home_latest(struct run *run); /* that has had the lease; node 1 if none has */
+struct process *home_latest(struct run *run); /* that was elected; node 1 if none was */
 /* True: a fault must not end its process now, or must not do that and wipe its disk. */
 bool home_spares(const struct process *process, bool wipes);
 void home_trust(const struct process *process); /* it has said that it is ready */

@@ -94,6 +94,16 @@ static bool is_placed(struct process *m, uint64_t living, struct unrest *why)
     return true;
 }
 
+/* A key that may lack changes which were dropped after an eviction keeps one record, until it is written again. */
+static uint64_t count_lasting_records(const struct process *m, int tag)
+{
+    const struct crdt *crdt = process_crdt(m, tag_at(m->run, tag)->partition);
+    uint64_t count = 0;
+    for (uint32_t key = 0; key < KEY_REGISTERS + 1000 && count < crdt_side_records(crdt); key++)
+        count += ledger_was_evicted(m->run, tag, key);
+    return count;
+}
+
 static bool is_compact(const struct process *m, struct unrest *why)
 {
     const struct cluster *cluster = m->node->cluster;
@@ -110,7 +120,7 @@ static bool is_compact(const struct process *m, struct unrest *why)
         const struct placed_tag *of = tag_at(run, tag);
         const struct partition *partition = m->node->partitions[of->partition];
         const struct process *holder = process_at(run, __builtin_ctzll(of->holders));
-        if (tag < run->plan.settings.ledger && (crdt_side_records(process_crdt(m, of->partition)) ||
+        if (tag < run->plan.settings.ledger && (crdt_side_records(process_crdt(m, of->partition)) > count_lasting_records(m, tag) ||
                                                 partition_expires(partition, 0) || partition->first.hidden))
             return explain(why, "node %d has not compacted {%s}: %zu side records, %zu keys with a TTL",
                            m->id, of->name, (size_t)crdt_side_records(process_crdt(m, of->partition)),
