@@ -1,12 +1,18 @@
 # Targets that run the deterministic simulator. mk/build.mk builds it.
 
 #= Simulate
-.PHONY: sim hunt spread sim-home sim-determinism coverage doctor trace-page mutants mutants-mechanical
+.PHONY: sim hunt sim-mixed spread sim-home sim-determinism coverage doctor trace-page mutants mutants-mechanical
 #: sim                 run the regression seeds, and more seeds of each kind than `make test`, from SEED
 sim: build/weft-sim ; $(PY) test/sim/sim_test.py --full --first-seed $(SEED)
 
 #: hunt                look for failing seeds for MINUTES=10 with JOBS=2 processes, from SEED
 hunt: build/weft-sim ; build/weft-sim --seed $(SEED) --hunt $(MINUTES) --jobs $(JOBS)
+
+#: sim-mixed           test all features together on COUNT=10000 short seeds and a twentieth as many full ones
+sim-mixed: COUNT ?= 10000
+sim-mixed: build/weft-sim
+	build/weft-sim --mixed --seed $(SEED) --count $(COUNT) --jobs $(JOBS)
+	build/weft-sim --mixed --full --seed $(SEED) --count $$((($(COUNT) + 19) / 20)) --jobs $(JOBS)
 
 #: spread              test placement on COUNT=10000 short seeds and a twentieth as many full ones, from SEED
 spread: COUNT ?= 10000

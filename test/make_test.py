@@ -211,13 +211,13 @@ class Make(unittest.TestCase):
 
     def test_count_defaults_are_those_in_the_help(self):
         stated = dict(re.findall(r'make (\S+) .*COUNT=(\d+)', self.make('help')))
-        self.assertEqual(stated, {'sim-home': '10000',
+        self.assertEqual(stated, {'sim-home': '10000', 'sim-mixed': '10000',
                                   'sim-determinism': '100', 'coverage': '100', 'mutants-mechanical': '300',
                                   'spread': '10000'})
         for target, count in stated.items():
             for words, wanted in ([], count), (['COUNT=7'], '7'):
                 lines = self.make('-n', 'MAKE=true', target, *words).splitlines()
-                command = lines[-2 if target in ('spread', 'sim-home') else -1]   # the last runs a twentieth as many
+                command = lines[-2 if '--full' in lines[-1] else -1]   # that runs a twentieth as many
                 self.assertEqual(re.search(r'--(?:count|seeds) (\d+)', command)[1], wanted, command)
 
 

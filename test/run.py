@@ -168,6 +168,7 @@ SUITES = [
     ('maelstrom-cluster', 40, 'test/maelstrom/cluster.py --short'),
     ('maelstrom-cluster-selftest', 10, 'test/maelstrom/cluster_selftest.py'),
     ('sim', 90, 'test/sim/sim_test.py'),
+    ('sim-scenarios', 30, 'test/sim/scenario_test.py'),
     ('sim-tape', 10, 'test/sim/tape_replay.py --seeds 5 --first-seed 12'),
     ('spin', 55, 'test/spin/run.py'),
     ('metrics', 25, 'test/blackbox/telemetry/metrics_test.py --server {server} --shards 2'),

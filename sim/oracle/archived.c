@@ -174,6 +174,7 @@ static void was_deleted(struct archived *a, struct known *known)
 
 void archived_changed(struct archived *a, const char *key)
 {
+    a->run->result.counts.checked[ORACLE_ARCHIVE]++;
     struct slice body;
     size_t len;
     const uint8_t *bytes = object_store_peek(a->store, key, &len);

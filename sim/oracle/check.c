@@ -262,6 +262,7 @@ static bool is_same_keyspace(struct slice told, const char *wanted)
 
 bool check_keyspace(struct process *process, bool is_last)
 {
+    process->run->result.counts.checked[ORACLE_AUDIT]++;
     struct client *client = operator_of(process->run, process);
     const struct op *op = client->link ? client->link->ops[client->link->count - 1] : NULL;
     if (!op || !op->executed || op->argc != 2) return true; /* it was cut off */
@@ -341,6 +342,7 @@ static void check_registers(struct run *run)
     struct linear_result *result = calloc(1, sizeof *result);
     CHECK(result);
     if (count) linear_check(ops, count, LINEAR_STEPS_DEFAULT, result);
+    run->result.counts.checked[ORACLE_LINEAR] += count;
     run->result.undecided += result->undecided;
     if (count && result->verdict == LINEAR_VIOLATION) {
         struct trace_place place = {.op = origin[result->op]->number, .client = -1, .node = -1, .shard = -1};
@@ -454,6 +456,7 @@ static void check_appends(struct run *run)
     struct elle_result *result = calloc(1, sizeof *result);
     CHECK(result);
     if (history.count) elle_check(history.items, history.count, result);
+    run->result.counts.checked[ORACLE_TRANSACTIONS] += history.count;
     if (history.count && !result->valid) {
         struct trace_place place = {.client = -1, .node = -1, .shard = -1};
         if (result->cycle_len) place.op = history.execs[result->cycle[0]]->number;

@@ -622,6 +622,7 @@ static const char *judge_script(struct run *run, struct link *link, const struct
 const char *evals_executed(struct run *run, struct link *link, const struct op *op, int resp,
                            const struct value *reply, char *out, size_t size)
 {
+    run->result.counts.checked[ORACLE_EVAL]++;
     struct evals *node = link->process->evals;
     if (is_word(op->argv[0], "FUNCTION") && op->argc > 1 && !is_word(op->argv[1], "KILL"))
         return judge_function_command(node, op, reply);

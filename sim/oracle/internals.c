@@ -40,13 +40,6 @@ static int64_t uncounted_bytes(const struct process *process)
     return sum;
 }
 
-/* A hundredth above the limit it is room, too, and so is what others are evicting (memory.c). */
-void process_note_room(struct process *process)
-{
-    int64_t limit = process->memory_limit, used = atomic_load(&process->node->budget.used_bytes);
-    if (used <= limit + limit / 100 || process_reclaims(process)) process->room_tick = ++process->run->tick;
-}
-
 static int64_t least_limit(const struct process *process)
 {
     int64_t limit = INT64_MAX;
@@ -56,6 +49,14 @@ static int64_t least_limit(const struct process *process)
         if (bytes && bytes < limit) limit = bytes;
     }
     return limit;
+}
+
+/* A hundredth above the limit it is room, too, and so is what others are evicting (memory.c). */
+void process_note_room(struct process *process)
+{
+    if (process->failing || least_limit(process) != INT64_MAX) process->limited_us = run_now_us(process->run);
+    int64_t limit = process->memory_limit, used = atomic_load(&process->node->budget.used_bytes);
+    if (used <= limit + limit / 100 || process_reclaims(process)) process->room_tick = ++process->run->tick;
 }
 
 bool process_may_evict(const struct process *process)
@@ -173,6 +174,7 @@ static int64_t script_bytes(const struct process *process)
 /* The budget and what shards keep to themselves are together what the node, its partitions and its clients take. */
 void process_check_memory(struct process *process)
 {
+    process->run->result.counts.checked[ORACLE_MEMORY]++;
     const struct node *node = process->node;
     int64_t sum =
         atomic_load(&node->startup_bytes) + atomic_load(&node->listening_bytes) + script_bytes(process);
@@ -243,6 +245,7 @@ void process_check_counts(struct process *process)
 /* Each shard has a copy of the configuration; whoever sets what, they come to the same. */
 void process_check_config(struct process *process)
 {
+    process->run->result.counts.checked[ORACLE_CONFIG]++;
     static const struct slice all = SLICE("*");
     struct config_matches first, other;
     config_get(shard_config(process->node->shards[0]), &all, 1, &first);

@@ -329,6 +329,7 @@ bool limits_may_close(const struct client *client)
 void limits_executed(struct process *process, const struct link *link, const struct op *op,
                      const struct execution *execution)
 {
+    process->run->result.counts.checked[ORACLE_LIMITS]++;
     const struct limits *limits = &process->limits;
     int64_t since = limits->since_us[LIMIT_QUERY], bytes = 0;
     if (!since || since > op->sent_us) return;

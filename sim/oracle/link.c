@@ -932,6 +932,9 @@ void link_answered(struct run *run, struct link *link, const struct value *value
     if (op->executed && len > 8 && memcmp(bytes, "-MISCONF", 8) == 0 && strncmp(op->reply, "-MISCONF", 8) != 0)
         pass_execution_on(link, op);
     if (op->executed && op->kind == OP_PLAIN && is_out_of_memory(value) && op->reply_len && *op->reply != '-') pass_execution_on(link, op);
+    run->result.counts.checked[ORACLE_BANK] += (op->family & (FAMILY_BANK | FAMILY_JOBS)) != 0;
+    if (is_out_of_memory(value) && link->process->limited_us < op->sent_us)
+        complain(run, ORACLE_MEMORY, link, op, "refused for want of memory, without a limit or a failing allocation");
     follow_reply_mode(link, op);
     pass_silent(link);
     link->answered_end = op->index + 1;

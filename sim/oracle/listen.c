@@ -154,6 +154,7 @@ struct slice listen_skip_messages(struct run *run, struct slice written)
 
 const char *listen_heard(struct link *link, const struct value *push, bool *is_message)
 {
+    link->process->run->result.counts.checked[ORACLE_LISTEN]++;
     struct slice kind = push->count ? push->items[0].text : SLICE("");
     bool is_pattern = slice_equal(kind, SLICE("pmessage"));
     *is_message = is_pattern || slice_equal(kind, SLICE("message"));

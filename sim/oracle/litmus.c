@@ -301,6 +301,7 @@ static void judge(struct run *run, const struct play *plays, size_t count)
     char outcome[64];
     const struct litmus_test *test = litmus_test_of(run, plays[0].op->litmus - 1);
     if (!outcome_of(run, test, plays, count, outcome)) return;
+    run->result.counts.checked[ORACLE_LITMUS]++;
     run->result.litmus_played[test - litmus_tests]++;
     if (is_allowed(test->allowed, outcome)) return;
     struct trace_place place = {.op = plays[0].op->number,

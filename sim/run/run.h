@@ -137,6 +137,7 @@ struct process {
     bool memory_faults;        /* an allocation may have failed */
     struct partition *failing; /* its slab fails, until */
     int64_t failing_until_us;
+    int64_t limited_us; /* when it last had such a partition, or a maxmemory */
     struct limits limits;
     struct evals *evals; /* what scripts have been to it since its start */
     uint64_t busy_tick;  /* when a script was seen last that kept others out with BUSY */

@@ -11,7 +11,8 @@ import textwrap
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 # The first block of every page in docs/ is a quick start, except on these pages, which hold no recipe for users.
-WITHOUT_QUICK_START = {'docs/benchmarks.md', 'docs/design.md', 'docs/formats.md', 'docs/runbook.md', 'docs/testing.md'}
+WITHOUT_QUICK_START = {'docs/benchmarks.md', 'docs/design.md', 'docs/formats.md', 'docs/runbook.md', 'docs/testing.md',
+                       'docs/simulator.md'}
 # So is every block in README.md, every block under one of these headings, and every block above a page's first section.
 HEADINGS = {'Quick start', 'Try it', 'Set it up', 'From source', 'Debian package', 'Container image', 'Moving in',
             'By language', 'Sessions', 'Locks', 'Queues', 'Users and ACLs', 'TLS'}

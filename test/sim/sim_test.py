@@ -27,6 +27,7 @@ KINDS = [
     ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 8, 100),
     ('--workload references,expire --commands 2000 --minutes 0.2', 4, 60),
     ('--workload references --cluster --commands 1000 --minutes 0.1', 10, 200),
+    ('--mixed', 40, 1000), ('--mixed --twice', 3, 20), ('--mixed --full', 1, 20),
     ('--spread', 20, 300), ('--spread --twice', 2, 5), ('--spread --full', 1, 10),
     ('--home', 30, 500), ('--home --twice', 2, 5), ('--home --full', 1, 10),
     ('--caching --nodes 1', 60, 1000), ('--caching --nodes 3', 30, 500), ('--caching --twice', 3, 10),
@@ -60,8 +61,8 @@ def plots():
 
 
 def spread_scenarios():
-    with open(os.path.join(ROOT, 'sim', 'spread', 'scenarios.c')) as source:
-        names = re.findall(r'^    \{"(\w+)", \d+,', source.read(), re.M)
+    with open(os.path.join(ROOT, 'sim', 'apps', 'placement', 'plots.c')) as source:
+        names = re.findall(r'^    \{"(\w+)", "nodes=', source.read(), re.M)
     assert 'rolling_restart' in names, names
     return names
 

@@ -89,6 +89,7 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
     log->received = frame->position;
     frame->made_us = t->now_us;
     frame->is_history = frame->position < log->messages_from;
+    if (MUTANT(backlog_is_published)) frame->is_history = false;
     frame->entries_before = log->entries;
     log->entries += frame->entry_count;
     t->log_bytes += frame_bytes(frame);

@@ -17,7 +17,7 @@
  *  C4 An invalidation is queued before the reply to the write is sent.
  *
  * All functions run on a shard's thread.
- * Tests: test/blackbox/clients/tracking_test.py, test/scripts/tracking.script, and sim/spread/caching.h. */
+ * Tests: test/blackbox/clients/tracking_test.py, test/scripts/tracking.script, and sim/apps/caching/. */
 #ifndef WEFT_SHARD_TRACKING_TRACKING_H
 #define WEFT_SHARD_TRACKING_TRACKING_H
 

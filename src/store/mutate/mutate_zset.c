@@ -15,6 +15,7 @@ struct zset_limits mutate_zset_limits(const struct store_env *env)
 struct zset_limits mutate_zset_limits_in(const struct partition *partition)
 {
     struct zset_limits limits = mutate_zset_limits(partition->env);
+    if (MUTANT(home_replica_loses_sign)) return limits;
     limits.no_negative_zero = partition_peers(partition) != NULL;
     return limits;
 }

@@ -1,0 +1,136 @@
+#!/usr/bin/python3
+"""The simulator's text scenarios (sim/scenarios/), and the tools around them: shrinking, traces and reports."""
+import json
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+import traceback
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+SCENARIOS = ROOT / 'sim' / 'scenarios'
+SEEDS = 200     # at most: a scenario fixes the faults, and a seed only decides the timing and the commands
+
+
+def sim(*words):
+    got = subprocess.run([ROOT / 'build' / 'weft-sim', *map(str, words)], stdout=subprocess.PIPE,
+                         stderr=subprocess.STDOUT, text=True, errors='replace')
+    return got.returncode, got.stdout
+
+
+def play(text, *words):
+    with tempfile.NamedTemporaryFile() as file:
+        file.write(text if isinstance(text, bytes) else text.encode())
+        file.flush()
+        return sim('--scenario', file.name, *words)
+
+
+def passes(path):
+    status, text = sim('--scenario', path, '--quiet')
+    assert status == 0 and 'verdict: every oracle held\n' in text, text
+
+
+def catches(path, mutant):
+    status, text = sim('--scenario', path, '--mutant', mutant, '--count', SEEDS, '--stop-early')
+    assert status == 1, text
+    seed = re.search(r'^seed (\d+) FAILED', text, re.M)[1]
+    status, text = sim('--scenario', path, '--seed', seed, '--quiet')
+    assert status == 0, 'it also fails without the mutant:\n' + text
+
+
+def fails_as_expected(path):
+    status, text = sim('--scenario', path, '--count', SEEDS, '--stop-early')
+    assert status == 1 and 'known fault: %s\n' % path.stem in text, 'if it is fixed, see sim/oracle/known.def\n' + text
+
+
+def each_known_fault_has_a_scenario():
+    names = re.findall(r'^X\(\w+, (\w+),', (ROOT / 'sim/oracle/known.def').read_text(), re.M)
+    assert sorted(names) == sorted(path.stem for path in SCENARIOS.glob('known/*.txt'))
+
+
+def each_exemption_cites_a_section_of_the_manual():
+    table = (ROOT / 'sim/oracle/exemptions.def').read_text()
+    citations = re.findall(r'"([\w-]+\.md)#([\w-]+)"\)', table)
+    assert len(citations) == table.count('\nX(') > 0
+    for page, anchor in citations:
+        headings = re.findall(r'^#+ (.*)', (ROOT / 'docs' / page).read_text(), re.M)
+        assert anchor in [heading.lower().replace(' ', '-') for heading in headings], (page, anchor)
+
+
+def all_pairs_of_features_are_drawn():
+    def reached(seeds):
+        text = sim('--mixed', '--dry-run', '--seed', 1, '--count', seeds)[1]
+        some, allowed = re.search(r'(\d+) of (\d+) pairs reached', text).groups()
+        return int(some) / int(allowed)
+    assert 0 < reached(3) < reached(2000) == 1
+
+
+def a_seed_shrinks_into_a_scenario_that_fails():
+    mutant = '--mutant', 'forward_sum_of_last'
+    words = '--spread', '--set', 'nodes=3 factor=1 round_ms=1500 noise=0', '--only', 'cut', *mutant
+    seed = re.search(r'^seed (\d+) FAILED', sim(*words, '--count', 20, '--stop-early')[1], re.M)[1]
+    status, text = sim(*words, '--seed', seed, '--shrink')
+    scenario = text[text.index('# contents'):]
+    assert status == 1 and 'factor=1' in scenario and '\ncut ' not in scenario, text
+    assert play(scenario, *mutant)[0] == 1 and play(scenario)[0] == 0
+
+
+def a_trace_has_commands_and_faults_and_changes_nothing():
+    scenario = 'options --plain --quiet\nset ledger=1\ncut 1 2 100\nwait 500\n'
+    with tempfile.NamedTemporaryFile(suffix='.jsonl') as file:
+        assert play(scenario, '--trace', file.name) == play(scenario)
+        events = str([json.loads(line) for line in file])
+    assert 'cut 1 2 100' in events and 'INCRBY' in events
+
+
+def files_of_windows_editors_work():
+    text = '# A comment\noptions --plain --quiet\nset ledger=1 \n\n\tkill\t2  100 # another\nwait 300'
+    assert play(text)[0] == 0 and play(text) == play(text.replace('\n', '\r\n').encode('utf-8-sig'))
+    assert play(text) != play(text.replace('100', '200'))
+
+
+def bad_scenarios_are_refused():
+    for text, error in [('options --plain\nexplode 1', ':2: unknown verb'),
+                        ('options --plain\n\ncut 1 2', ':3: too few arguments'),
+                        ('options --plain\nwait 1 2', 'too many arguments'),
+                        ('options --plain\nkill leader 5', 'expected node IDs or roles'),
+                        ('options --plain\nwait soon', 'expected a number'),
+                        ('options --cluster\nroll', 'needs a run with applications'),
+                        ('options --plain\nset home=yes', 'the values of home are none,some,all'),
+                        ('options --plain\nset colour=red', 'colour=red'),
+                        ('options --plain\nset factor=2 causal=yes', 'does not support causal with factor'),
+                        ('wait 5', 'options --plain'),
+                        ('options --plain'.encode('utf-16'), 'UTF-8')]:
+        status, output = play(text)
+        assert status == 2 and error in output, (text, output)
+
+
+def checks():
+    for path in sorted(SCENARIOS.rglob('*.txt')):
+        yield fails_as_expected if path.parent.name == 'known' else passes, path
+        for mutant in ' '.join(re.findall(r'^catches (.*)', path.read_text(), re.M)).split():
+            yield catches, path, mutant
+    for check in (each_known_fault_has_a_scenario, each_exemption_cites_a_section_of_the_manual,
+                  all_pairs_of_features_are_drawn, a_seed_shrinks_into_a_scenario_that_fails,
+                  a_trace_has_commands_and_faults_and_changes_nothing,
+                  files_of_windows_editors_work, bad_scenarios_are_refused):
+        yield (check,)
+
+
+def main():
+    planned, failed = list(checks()), 0
+    for check, *arguments in planned:
+        name = ' '.join([check.__name__, *(getattr(argument, 'stem', argument) for argument in arguments)])
+        try:
+            check(*arguments)
+            print('  ok', name, flush=True)
+        except Exception:
+            failed += 1
+            print('  FAILED %s\n%s' % (name, traceback.format_exc()[:2000]), flush=True)
+    print('%d passed, %d failed' % (len(planned) - failed, failed))
+    return 1 if failed else 0
+
+
+if __name__ == '__main__':
+    sys.exit(main())
