@@ -256,17 +256,19 @@ static void make_void(struct view *view, uint64_t after, uint64_t before)
 }
 
 /* False: the command has changed nothing. */
-static bool note_write(struct view *view, uint32_t id)
+static bool note_write(struct view *view, uint32_t id, bool is_addition)
 {
     struct process *m = view->process;
     struct run *run = m->run;
     struct copy *copy = &placed(m)->copies[view->tag];
     struct ledger_write *write = ledger_write(run, id);
-    const uint64_t time = crdt_own_time(process_crdt(m, tag_at(run, view->tag)->partition));
+    uint64_t time = crdt_own_time(process_crdt(m, tag_at(run, view->tag)->partition));
     const uint64_t before = copy->own_time > copy->live.times[placed(m)->start]
                                 ? copy->own_time
                                 : copy->live.times[placed(m)->start];
-    if (time == before) return false;
+    /* A key that lacks evicted changes is rewritten whole, and gets its dot only when the operation ends. */
+    if (time <= before && is_addition && ledger_was_evicted(run, view->tag, view->key)) time = before + 1;
+    if (time <= before) return false;
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     make_void(view, before, time);
     *write = (struct ledger_write){.start = placed(m)->start, .time = copy->own_time = time};
@@ -284,8 +286,10 @@ static void add_entry(const struct view *view, uint32_t write, uint32_t added)
 
 static void note_addition(struct view *view, uint32_t id)
 {
-    CHECK(note_write(view, id));
-    add_entry(view, id, id);
+    if (note_write(view, id, true))
+        add_entry(view, id, id);
+    else
+        fail_view(view, "has no new dot after the write", id);
 }
 
 /* `only` 0: all that the key has. */
@@ -293,7 +297,7 @@ static void note_removal(struct view *view, uint32_t only)
 {
     struct run *run = view->process->run;
     const uint32_t removal = ledger_new_id(run);
-    if (!note_write(view, removal)) return;
+    if (!note_write(view, removal, false)) return;
     fill_view(view);
     add_entry(view, removal, 0);
     for (uint32_t id = 1; id < removal; id++) {
@@ -343,7 +347,7 @@ void ledger_executed(struct process *m, const struct executed *executed)
         for (int i = 1; i < ctx->argc && open_view(&view, m, ctx, i); i += step)
             note_addition(&view, (uint32_t)answer_number(ctx->argv[i + 1]));
     } else if (is_one_of(ctx, " del srem hdel lrem ")) {
-        note_removal(&view, ctx->argc == 2 ? 0 : last);
+        if (ctx->argc == 2 || !slice_begins(reply, ":0")) note_removal(&view, ctx->argc == 2 ? 0 : last);
     } else if (is_one_of(ctx, " get mget smembers hkeys lrange ")) {
         const struct answer answer = answer_parse(reply);
         if (!is_one_of(ctx, " mget ")) check_read(&view, &answer);

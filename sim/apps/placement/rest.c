@@ -22,6 +22,7 @@
 #define COMPARED_MS  10000 /* for each node: anti-entropy turns to another peer every five seconds */
 
 struct unrest {
+    int waited_ms;
     char text[200];
 };
 
@@ -120,7 +121,7 @@ static bool is_compact(const struct process *m, struct unrest *why)
         const struct placed_tag *of = tag_at(run, tag);
         const struct partition *partition = m->node->partitions[of->partition];
         const struct process *holder = process_at(run, __builtin_ctzll(of->holders));
-        if (tag < run->plan.settings.ledger && (crdt_side_records(process_crdt(m, of->partition)) > count_lasting_records(m, tag) ||
+        if (tag < run->plan.settings.ledger && (crdt_side_records(process_crdt(m, of->partition)) > (why->waited_ms < PLACED_MS ? 0 : count_lasting_records(m, tag)) ||
                                                 partition_expires(partition, 0) || partition->first.hidden))
             return explain(why, "node %d has not compacted {%s}: %zu side records, %zu keys with a TTL",
                            m->id, of->name, (size_t)crdt_side_records(process_crdt(m, of->partition)),
@@ -160,9 +161,8 @@ static bool is_at_rest(struct run *run, bool is_compacted, struct unrest *why)
 void rest_await(struct run *run, bool is_compacted)
 {
     const int most_ms = is_compacted ? COMPACTED_MS : PLACED_MS;
-    struct unrest why;
-    for (int waited_ms = 0; !is_at_rest(run, is_compacted, &why); waited_ms += LOOK_MS) {
-        if (waited_ms >= most_ms) run_abort(run, ORACLE_SETTLES, "after %d s, %s", most_ms / 1000, why.text);
+    for (struct unrest why = {0}; !is_at_rest(run, is_compacted, &why); why.waited_ms += LOOK_MS) {
+        if (why.waited_ms >= most_ms) run_abort(run, ORACLE_SETTLES, "after %d s, %s", most_ms / 1000, why.text);
         run_wait(run, LOOK_MS);
     }
     run->result.counts.checked[ORACLE_SETTLES]++;
