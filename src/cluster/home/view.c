@@ -33,6 +33,8 @@ static void end_request_if_met(struct home_view *view)
 static void take(struct home_shared *home, const struct home_settings *settings)
 {
     home->view.settings = *settings;
+    /* Also if they came by CONFIG SET on another node, which may be gone together with the last log. */
+    if (home_text_slice(&settings->next).len) atomic_store(&home->wants_home, true);
     atomic_fetch_add(&home->view.version, 1);
     end_request_if_met(&home->view);
     publish(home);

@@ -45,6 +45,13 @@ void home_settings_put(struct home_shard *own, struct home_settings *settings)
 void home_settings_begin_term(struct home_shard *own)
 {
     struct home_settings settings = moves_of(own)->settings;
+    struct home_view *view = &own->shared->view;
+    if (!settings.written.term &&
+        !view->configured.len) { /* all logs are lost, but the patterns may not be */
+        io_mutex_lock(&view->lock);
+        settings = view->settings;
+        io_mutex_unlock(&view->lock);
+    }
     if (settings.written.term) home_settings_put(own, &settings);
 }
 
