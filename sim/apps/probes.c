@@ -85,9 +85,8 @@ static void check_loading(const struct process *process, const struct answer *an
         return;
     run->result.counts.checked[ORACLE_SERVES]++;
     if (answer_is(answer, "-LOADING"))
-        run_blame(
-            run, run->plan.is_causal && nemesis_was_cut(run, LONG_AGO_US) ? KNOWN_CAUSAL_LOADING : KNOWN_NONE,
-            ORACLE_SERVES, "node %d answers LOADING, though all nodes have stayed in contact", process->id);
+        run_fail(run, ORACLE_SERVES, NULL, "node %d answers LOADING, though all nodes have stayed in contact",
+                 process->id);
 }
 
 static void hear(struct app *app, const struct answer *answer)

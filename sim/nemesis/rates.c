@@ -320,7 +320,8 @@ static void fire(struct run *run, enum process_fault fault)
     case FAULT_CLIENT_PAUSE: {
         int most_ms = prng_below(&run->faults, 2) ? 1000 : 5000;
         snprintf(line, sizeof line, "CLIENT PAUSE %d ", (int)prng_below(&run->faults, (uint64_t)most_ms));
-        strcat(line, prng_below(&run->faults, 3) == 0 ? "ALL" : "WRITE");
+        snprintf(line + strlen(line), sizeof line - strlen(line), "%s",
+                 prng_below(&run->faults, 3) == 0 ? "ALL" : "WRITE");
         if (!tell_operator(run, fault, process, line)) break;
         int64_t since_us = run->hindered_until_us > now ? run->hindered_until_us : now;
         run->hindered_until_us = since_us + most_ms * 1000 + 1000000;

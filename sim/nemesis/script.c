@@ -193,7 +193,8 @@ static void add_conditions(struct drawing *d, const struct plan_options *options
 static void add_aftershock(struct drawing *d, const struct plan_options *options)
 {
     const struct settings *s = &d->plan->settings;
-    if (s->ballast_kb && d->now_ms && s->faults >= FEW_FAULTS && s->theme == ONLY_FAULTS && plan_allows(options, "wipe", "wipe"))
+    if (s->ballast_kb && d->now_ms && s->faults >= FEW_FAULTS && s->theme == ONLY_FAULTS &&
+        plan_allows(options, "wipe", "wipe"))
         add_lines(d, "reconnect;await-copy 7000;wait <1000>;(wipe|wipe|kill) (home|home|%) <2000>");
 }
 

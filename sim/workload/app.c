@@ -67,8 +67,9 @@ bool app_open(struct app *app, struct process *process, app_handler *hear)
         app->next = apps->first;
         app->last_op = ++apps->count << OP_BITS;
         apps->first = app;
+    } else if (app->process != process) {
+        app_close(app);
     }
-    if (app->process != process) app_close(app);
     app->process = process;
     app->hear = hear;
     app->sent_us = app->progress_us = run_now_us(process->run);

@@ -233,7 +233,8 @@ static void on_step(struct process *m, int actor)
         watch->trusted &= ~bit;
     }
     if (has_lease(m)) check_lease(m);
-    if (has_lease(m) || (lease_of(m) && lease_of(m)->role == LEASE_HOME && !home_find(m->run))) watch->latest = m;
+    if (has_lease(m) || (lease_of(m) && lease_of(m)->role == LEASE_HOME && !home_find(m->run)))
+        watch->latest = m;
 }
 
 /* ---- generations ---- */

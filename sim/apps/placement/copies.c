@@ -185,7 +185,8 @@ static void look_at_members(struct run *run)
 {
     struct placement *placement = placement_of(run);
     uint64_t known = UINT64_MAX;
-    FOR_RUNNING(m, run) known &= atomic_load(&m->node->cluster->members) & ~atomic_load(&m->node->cluster->silent);
+    FOR_RUNNING(m, run)
+        known &= atomic_load(&m->node->cluster->members) & ~atomic_load(&m->node->cluster->silent);
     FOR_PROCESSES(m, run) {
         if (known & process_bit(m) || process_is_gone(m) || condition_of(m)->duty == DUTY_RETIRES) continue;
         for (int tag = 0; tag < placement->tag_count; tag++) {

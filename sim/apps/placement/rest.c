@@ -121,8 +121,10 @@ static bool is_compact(const struct process *m, struct unrest *why)
         const struct placed_tag *of = tag_at(run, tag);
         const struct partition *partition = m->node->partitions[of->partition];
         const struct process *holder = process_at(run, __builtin_ctzll(of->holders));
-        if (tag < run->plan.settings.ledger && (crdt_side_records(process_crdt(m, of->partition)) > (why->waited_ms < PLACED_MS ? 0 : count_lasting_records(m, tag)) ||
-                                                partition_expires(partition, 0) || partition->first.hidden))
+        if (tag < run->plan.settings.ledger &&
+            (crdt_side_records(process_crdt(m, of->partition)) >
+                 (why->waited_ms < PLACED_MS ? 0 : count_lasting_records(m, tag)) ||
+             partition_expires(partition, 0) || partition->first.hidden))
             return explain(why, "node %d has not compacted {%s}: %zu side records, %zu keys with a TTL",
                            m->id, of->name, (size_t)crdt_side_records(process_crdt(m, of->partition)),
                            (size_t)partition_expires(partition, 0));
@@ -162,7 +164,8 @@ void rest_await(struct run *run, bool is_compacted)
 {
     const int most_ms = is_compacted ? COMPACTED_MS : PLACED_MS;
     for (struct unrest why = {0}; !is_at_rest(run, is_compacted, &why); why.waited_ms += LOOK_MS) {
-        if (why.waited_ms >= most_ms) run_abort(run, ORACLE_SETTLES, "after %d s, %s", most_ms / 1000, why.text);
+        if (why.waited_ms >= most_ms)
+            run_abort(run, ORACLE_SETTLES, "after %d s, %s", most_ms / 1000, why.text);
         run_wait(run, LOOK_MS);
     }
     run->result.counts.checked[ORACLE_SETTLES]++;

@@ -190,8 +190,8 @@ static void take_gap(struct cluster_link *link, struct reader *reader)
     if (log && !reader->failed && position > log->received) log->received = position;
 }
 
-/* An earlier process of this node may have delivered the pub/sub messages of these frames. Only the first answer
- * counts: from then on, this process knows what it has received. */
+/* An earlier process of this node may have delivered the pub/sub messages of these frames. Only the first
+ * answer counts: from then on, this process knows what it has received. */
 static void take_backlog(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
