@@ -223,7 +223,7 @@ static void on_tick(struct run *run)
     struct probes *probes = probes_of(run);
     const int64_t now_us = run_now_us(run);
     if (!run->has_load || now_us < probes->next_us) return;
-    if (now_us > probes->next_us + PERIOD_US) { /* a round begins */
+    if (!probes->next_us) { /* a round begins */
         probes->home_served_us = now_us;
         for (int i = 0; i < run->plan.nodes * KINDS; i++)
             probes->all[i / KINDS][i % KINDS].served_us = now_us;
@@ -233,10 +233,20 @@ static void on_tick(struct run *run)
     FOR_PROCESSES(process, run) probe_node(process);
 }
 
+/* The nemesis forgets this round's faults, so nothing that they have caused may count in the next. */
+static void at_rest(struct run *run)
+{
+    probes_of(run)->next_us = 0;
+    for (int i = 0; i < run->plan.nodes * KINDS; i++) probes_of(run)->all[i / KINDS][i % KINDS].written = 0;
+}
+
 static bool applies(const struct plan *plan)
 {
     return plan->settings.probes;
 }
 
-const struct checker probes_checker = {
-    .applies = applies, .state_bytes = sizeof(struct probes), .on_command = on_command, .on_tick = on_tick};
+const struct checker probes_checker = {.applies = applies,
+                                       .state_bytes = sizeof(struct probes),
+                                       .on_command = on_command,
+                                       .on_tick = on_tick,
+                                       .at_rest = at_rest};
