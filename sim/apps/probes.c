@@ -134,7 +134,7 @@ static uint64_t find_majority(struct run *run, int64_t since_us)
                 are_linked &=
                     !(nodes & process_bit(a) && nodes & process_bit(b)) || nemesis_are_linked(a, b, since_us);
         }
-        if (are_linked && home_is_majority(run, nodes)) return nodes;
+        if (are_linked && home_is_majority(run, nodes, since_us)) return nodes;
     }
     return 0;
 }
@@ -146,7 +146,7 @@ static enum known_fault explain_no_home(struct run *run, uint64_t majority, int6
     if (home->until_us[AILS_STALL] > since_us) return KNOWN_HOME_STALLS;
     if (nemesis_was_slow(run, since_us)) return KNOWN_DATA_DELAYS_LEASE;
     FOR_RUNNING(process, run) {
-        if (majority & ~home_voting_nodes(run) & process_bit(process))
+        if (majority & process_bit(process) && home_was_voteless(process, since_us))
             return condition_of(process)->until_us[AILS_START] > LONG_AGO_US ? KNOWN_VOTE_LOST
                                                                              : KNOWN_COPY_ERASES;
     }

@@ -24,6 +24,7 @@ struct home_watch {
     uint64_t erased;      /* intact, but in the middle of a copy */
     uint64_t trusted;     /* intact only because they have said that they are ready */
     uint64_t failed_wals; /* whose end destroys them in any case */
+    int64_t destroyed_us[RUN_NODES_MAX], voteless_us[RUN_NODES_MAX]; /* when each node last was that */
     bool is_lost, needs_all_voters;
     enum known_fault suspect;
     int generation;
@@ -160,12 +161,19 @@ static bool keeps_promise(const struct run *run, uint64_t nodes)
     return is_quorum(run, nodes) || is_majority_of(nodes, all);
 }
 
-bool home_is_majority(const struct run *run, uint64_t nodes)
+bool home_is_majority(const struct run *run, uint64_t nodes, int64_t since_us)
 {
+    FOR_PROCESSES(m, run)
+        nodes &= watch_of(run)->destroyed_us[m->index] > since_us ? ~process_bit(m) : UINT64_MAX;
     return is_quorum(run, nodes & watch_of(run)->intact);
 }
 
-uint64_t home_voting_nodes(const struct run *run)
+bool home_was_voteless(const struct process *process, int64_t since_us)
+{
+    return watch_of(process->run)->voteless_us[process->index] > since_us;
+}
+
+static uint64_t voting_nodes(const struct run *run)
 {
     uint64_t nodes = 0;
     FOR_RUNNING(m, run) nodes |= lease_of(m) && lease_of(m)->may_vote ? process_bit(m) : 0;
@@ -203,7 +211,7 @@ static void on_process(struct process *m, enum process_event event)
     struct home_watch *watch = watch_of(run);
     if (event != PROCESS_ENDED && event != PROCESS_WIPED) return;
     watch->places[m->index].term = 0;
-    watch->needs_all_voters |= !is_quorum(run, home_voting_nodes(run));
+    watch->needs_all_voters |= !is_quorum(run, voting_nodes(run));
     if (event == PROCESS_WIPED || !survives_end(m)) {
         watch->intact &= ~process_bit(m);
         watch->trusted &= ~process_bit(m);
@@ -226,6 +234,8 @@ static void on_step(struct process *m, int actor)
     if (m->run->plan.settings.patterns && watch->group && !watch->suspect && process_serves(m) &&
         !m->node->cluster->home.keys)
         watch->suspect = KNOWN_PATTERNS_FORGOTTEN;
+    if (!(watch->intact & bit)) watch->destroyed_us[m->index] = run_now_us(m->run);
+    if (!lease_of(m) || !lease_of(m)->may_vote) watch->voteless_us[m->index] = run_now_us(m->run);
     if (is_copying(m)) watch->erased |= bit;
     if (lease_of(m) && lease_of(m)->may_vote && newest_of(m)->voters & bit) {
         watch->intact |= bit;

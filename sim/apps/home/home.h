@@ -30,8 +30,9 @@ void home_begin_generation(struct run *run);
 struct process *home_find(struct run *run); /* the node that has the lease, or NULL */
 bool home_is_copied(const void *context);   /* a struct run: some node is taking a full copy */
 void home_await(struct run *run);           /* until all nodes vote, and have the same entries */
-bool home_is_majority(const struct run *run, uint64_t nodes); /* without those that are destroyed */
-uint64_t home_voting_nodes(const struct run *run);            /* that may vote, as they see it */
+/* Without those that were destroyed at any time since then. */
+bool home_is_majority(const struct run *run, uint64_t nodes, int64_t since_us);
+bool home_was_voteless(const struct process *process, int64_t since_us);     /* as it saw it */
 bool home_place_of(const struct process *process, struct home_place *place); /* false: it does not write */
 const char *home_prefix(const struct run *run);                              /* of this generation's keys */
 int home_generation(const struct run *run);
