@@ -15,7 +15,7 @@ import sys
 import time
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path += [os.path.join(TESTS, name) for name in ('', 'support', 'kubernetes', 'tcl')]
+sys.path += [os.path.join(TESTS, name) for name in ('', 'support', 'kubernetes', 'tcl', 'blackbox/archive')]
 import manual  # noqa: E402
 import npm  # noqa: E402
 import resp  # noqa: E402
