@@ -32,7 +32,7 @@ static void vote(struct lease *lease)
         if (state->term <= lease->promised || state->term < lease->campaign || lead_of(lease, peer) < 0)
             continue;
         /* A campaign that began during the wait may be older than a vote that this node has forgotten. */
-        if (!lease->is_trusted && peer->echoed_us < lease->ready_us) continue;
+        if (lease->standing == STANDING_LOST && peer->echoed_us < lease->ready_us) continue;
         lease_become_follower(lease);
         lease->voted = lease->promised = state->term;
         lease->promised_us = lease->now_us;
@@ -52,20 +52,43 @@ static bool would_vote(const struct lease *lease, const struct peer *peer)
     return !state->vote && !state->term;
 }
 
-/* With the votes of `peers` and its own. */
-static bool wins_with(const struct lease *lease, uint64_t peers)
+/* A voter with an incomplete log has acknowledged nothing after the last term that it has followed. This node
+ * has all that was committed up to then if its log is of a later term, or if it led that one (invariant 7). */
+static bool covers_past_of(const struct lease *lease, const struct peer *peer)
+{
+    const uint64_t term = lease->facts.log.term;
+    const uint64_t followed = peer->said.more.followed;
+    return !peer->is_short && says(peer, NODE_IS_TRUSTED) &&
+           (term > followed || (term == followed && bit_of(term) == bit_of(lease->origin)));
+}
+
+enum outcome { LOSES, WINS, WINS_AFTER_LOSS };
+
+static enum outcome outcome_of_founding(const struct lease *lease, uint64_t nodes)
 {
     const struct lease_facts *facts = &lease->facts;
-    uint64_t self = bit_of(lease->origin), with_state = self;
-    if (is_founding(lease))
-        return facts->wants_home && facts->has_all_seeds &&
-               is_everybody(lease, peers | self, facts->members & ~facts->forgotten);
-    if (facts->log.group != lease->status.group) return false;
+    if (!facts->wants_home || !has_all_seeds(lease) ||
+        !is_everybody(lease, nodes, facts->members & ~facts->forgotten))
+        return LOSES;
+    return facts->log.term || lease->status.record.group ? WINS_AFTER_LOSS : WINS;
+}
+
+/* With the votes of `peers` and its own. */
+static enum outcome outcome_with(const struct lease *lease, uint64_t peers)
+{
+    const struct home_mark *log = &lease->facts.log;
+    const uint64_t self = bit_of(lease->origin);
+    uint64_t whole = lease->status.may_vote ? self : 0;
+    uint64_t covered = 0;
+    if (is_founding(lease)) return outcome_of_founding(lease, peers | self);
+    if (log->group != lease->status.group) return LOSES;
     FOR_EACH_NODE(node, peers) {
-        if (says(&lease->peers[node], NODE_MAY_VOTE)) with_state |= bit_of(node);
+        if (says(&lease->peers[node], NODE_MAY_VOTE)) whole |= bit_of(node);
+        if (covers_past_of(lease, &lease->peers[node])) covered |= bit_of(node);
     }
-    return (lease->status.may_vote && is_majority(with_state, facts->log.voters)) ||
-           is_everybody(lease, peers | self, facts->log.voters);
+    if (lease->status.may_vote && is_majority(whole | covered, log->voters)) return WINS;
+    if (!is_everybody(lease, peers | self, log->voters)) return LOSES;
+    return is_majority(~whole, log->voters) ? WINS_AFTER_LOSS : WINS;
 }
 
 /* Among equal logs, the node with the highest rank campaigns first. */
@@ -81,6 +104,7 @@ static bool hears_better_candidate(const struct lease *lease)
     uint64_t successors = bit_of(lease->successor);
     FOR_EACH_NODE(node, lease->heard) successors |= bit_of(lease->peers[node].said.state.successor);
     unsigned own = rank_of(lease, lease->origin % ORIGIN_NODES, lease->facts.is_witness, successors);
+    if (lease->facts.health != LEASE_SOUND) own = 0;
     FOR_EACH_NODE(node, lease->heard) {
         const struct peer *peer = &lease->peers[node];
         if (says(peer, NODE_IS_STOPPING) || (lease->status.may_vote && !says(peer, NODE_MAY_VOTE))) continue;
@@ -94,14 +118,30 @@ static bool hears_better_candidate(const struct lease *lease)
     return false;
 }
 
+/* A node that cannot write campaigns only if its vote is needed, since its log may then be the best. */
+static bool is_fit(const struct lease *lease)
+{
+    if (lease->facts.is_stopping || lease->facts.health == LEASE_STALLED) return false;
+    if (lease->facts.health == LEASE_SOUND) return true;
+    uint64_t others = 0;
+    uint64_t fit = 0;
+    FOR_EACH_NODE(node, lease->heard) {
+        if (says(&lease->peers[node], NODE_MAY_VOTE)) others |= bit_of(node);
+        if (!says(&lease->peers[node], NODE_IS_STOPPING)) fit |= bit_of(node);
+    }
+    return !(others & fit) || !is_majority(others, lease->facts.log.voters);
+}
+
 static bool can_win(const struct lease *lease)
 {
-    if (!is_free(lease) || lease->facts.is_stopping || lease->now_us < lease->vote_ends_us) return false;
+    if (!is_free(lease) || lease->now_us < lease->vote_ends_us || lease->status.wants_detach ||
+        !is_fit(lease))
+        return false;
     uint64_t willing = 0;
     FOR_EACH_NODE(node, lease->heard) {
         if (would_vote(lease, &lease->peers[node])) willing |= bit_of(node);
     }
-    return wins_with(lease, willing);
+    return outcome_with(lease, willing) != LOSES;
 }
 
 /* A candidate promises nothing before it wins, so after a failure it can follow the old home at once. */
@@ -120,7 +160,8 @@ static void count_votes(struct lease *lease)
         const struct peer *peer = &lease->peers[node];
         if (peer->said.state.vote == lease->campaign && would_vote(lease, peer)) votes |= bit_of(node);
     }
-    if (wins_with(lease, votes)) lease_become_home(lease);
+    const enum outcome outcome = outcome_with(lease, votes);
+    if (outcome != LOSES) lease_become_home(lease, outcome == WINS_AFTER_LOSS);
 }
 
 void lease_elect(struct lease *lease)

@@ -1,4 +1,4 @@
-/* Following a home: grants, their release, and how a node that has lost state comes to count again. */
+/* Following a home: grants, and their release. */
 #include "cluster/home/lease/internal.h"
 
 void lease_become_follower(struct lease *lease)
@@ -8,15 +8,18 @@ void lease_become_follower(struct lease *lease)
     status->role = LEASE_FOLLOWER;
     status->term = status->serving_term = status->voters = status->committed = 0;
     status->serves_until_us = 0;
-    status->wants_writer = false;
+    status->wants_writer = status->may_lack_entries = false;
     lease->campaign = 0;
     lease->has_target = false;
 }
 
-void lease_lose_log(struct lease *lease)
+void lease_take_term(struct lease *lease, uint64_t term)
 {
-    lease->status.may_vote = lease->has_target = false;
-    lease->lost_us = lease->now_us;
+    lease->status.term = lease->promised = term;
+    lease->promised_us = lease->now_us;
+    lease->has_had_term = true;
+    lease->successor = 0;
+    if (lease->followed < term) lease->followed = term;
 }
 
 static bool leads_group(const struct lease *lease, const struct peer *peer)
@@ -38,11 +41,9 @@ static void begin_to_follow(struct lease *lease, const struct peer *home)
     if (lease->facts.writer_term) return;
     /* Only the loss of a majority leaves a log of a later term behind. It must not win an election. */
     if (lease->facts.log.term > term) lease_lose_log(lease);
-    lease->status.term = lease->promised = term;
-    lease->promised_us = lease->now_us;
+    lease_take_term(lease, term);
     lease->bound_to = home->origin;
-    lease->successor = 0;
-    lease->is_trusted |= lease->voted == term;
+    if (lease->standing == STANDING_LOST && lease->voted == term) lease_set_standing(lease, STANDING_TRUSTED);
 }
 
 static void look_for_home(struct lease *lease)
@@ -57,22 +58,8 @@ static void look_for_home(struct lease *lease)
     }
 }
 
-/* A home with a lease after the wait has every entry that this node may have acknowledged before, and no term
- * that it may have voted for is higher and elected. */
-static void recover(struct lease *lease, const struct peer *home)
-{
-    const struct home_mark *log = &lease->facts.log;
-    if (!lease->has_target && says(home, NODE_HAS_LEASE) && home->echoed_us >= lease->ready_us &&
-        home->echoed_us >= lease->lost_us) {
-        lease->is_trusted = lease->has_target = true;
-        lease->target = home->said.log.index;
-    }
-    lease->status.may_vote = lease->has_target && log->group == lease->status.group &&
-                             log->term == lease->status.term && log->index >= lease->target;
-}
-
-/* A node that stops cannot wait for a vote that it gave to a loser to lapse. It only passes its commands on,
- * which is safe with any home. */
+/* A node that stops cannot wait for a vote that it gave to a loser to lapse, and one with a stalled shard
+ * cannot follow. They only pass their commands on, which is safe with any home. */
 static uint64_t heard_serving_term(const struct lease *lease)
 {
     FOR_EACH_NODE(node, lease->heard) {
@@ -82,15 +69,22 @@ static uint64_t heard_serving_term(const struct lease *lease)
     return 0;
 }
 
+/* A home of release 0.2.0 may go on answering until it is free. */
+static bool has_released(const struct peer *home)
+{
+    return says(home, NODE_IS_FREE) || (!home->is_short && !role_leads(home->said.state.role));
+}
+
 void lease_follow(struct lease *lease)
 {
     struct lease_status *status = &lease->status;
     look_for_home(lease);
     const struct peer *home = &lease->peers[lease->bound_to % ORIGIN_NODES];
     bool is_same_process = lease->bound_to && home->origin == lease->bound_to;
-    if (is_same_process && says(home, NODE_IS_FREE)) lease->bound_until_us = LONG_AGO_US;
+    if (is_same_process && has_released(home)) lease->bound_until_us = LONG_AGO_US;
     if (status->role == LEASE_FOLLOWER && !status->term)
-        status->serving_term = lease->facts.is_stopping ? heard_serving_term(lease) : 0;
+        status->serving_term =
+            lease->facts.is_stopping || lease->facts.writer_term ? heard_serving_term(lease) : 0;
     if (status->role != LEASE_FOLLOWER || !status->term) return;
 
     if (!is_same_process || !leads_group(lease, home) || home->said.state.term != status->term ||
@@ -100,5 +94,5 @@ void lease_follow(struct lease *lease)
     }
     lease->bound_until_us = home->heard_us + LEASE_US;
     status->serving_term = says(home, NODE_IS_SERVING) ? status->term : 0;
-    if (!status->may_vote) recover(lease, home);
+    if (!status->is_current) lease_recover(lease, home);
 }

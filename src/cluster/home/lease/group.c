@@ -58,19 +58,45 @@ static uint64_t best_group(const struct lease *lease)
     return best;
 }
 
-void lease_choose_group(struct lease *lease)
+static void join_group(struct lease *lease, uint64_t group)
 {
-    uint64_t group = best_group(lease);
-    if (group == lease->status.group) return;
     lease_become_follower(lease);
     if (lease->status.group) {
         /* It forgets its promises as in a restart, and may return to the group that it made them in. */
-        lease_lose_log(lease);
-        lease->is_trusted = false;
-        lease->ready_us = lease->now_us + LEASE_US;
-        lease->promised = lease->voted = 0;
+        lease_lose_all(lease);
+        lease->promised = lease->followed = 0;
     }
     lease->status.group = group;
+    if (group) lease_use_record(lease);
     if (lease->facts.log.group == group && lease->promised < lease->facts.log.term)
         lease->promised = lease->facts.log.term;
+}
+
+/* A loaded log may name voters that neither this node nor any seed has heard of: it was restored into a
+ * cluster with other node IDs, or with fewer. They would be waited for in vain. */
+static bool is_of_other_cluster(const struct lease *lease)
+{
+    const struct lease_facts *facts = &lease->facts;
+    return !lease->has_had_term && facts->has_all_seeds &&
+           facts->log.voters & ~(facts->members | facts->forgotten);
+}
+
+/* So many voters have left or are forgotten that the others can never be a majority. */
+static bool is_abandoned(const struct lease *lease)
+{
+    const struct lease_facts *facts = &lease->facts;
+    return facts->log.voters && !lease->status.term && !facts->writer_term &&
+           !is_majority(~facts->forgotten, facts->log.voters);
+}
+
+void lease_choose_group(struct lease *lease)
+{
+    struct lease_status *status = &lease->status;
+    const struct lease_facts *facts = &lease->facts;
+    const uint64_t group = best_group(lease);
+    if (group != status->group) join_group(lease, group);
+    status->wants_detach = is_of_other_cluster(lease) || is_abandoned(lease);
+    /* Its seeds may not lead to the nodes that still run its group. */
+    status->awaits_voters = !group && !facts->log.term &&
+                            is_majority(~(facts->members | facts->forgotten), status->record.voters);
 }

@@ -3,7 +3,7 @@
 
 #include "base/mutant.h"
 
-void lease_become_home(struct lease *lease)
+void lease_become_home(struct lease *lease, bool may_lack_entries)
 {
     struct lease_status *status = &lease->status;
     const struct lease_facts *facts = &lease->facts;
@@ -11,11 +11,13 @@ void lease_become_home(struct lease *lease)
     status->voters = status->group ? facts->log.voters : facts->members & ~facts->forgotten;
     if (!status->group) status->group = facts->new_group;
     status->role = LEASE_HOME;
-    status->term = lease->promised = lease->campaign;
-    status->wants_writer = status->may_vote = lease->is_trusted = true;
-    lease->promised_us = lease->now_us;
+    status->wants_writer = true;
+    status->may_lack_entries = may_lack_entries;
+    lease_take_term(lease, lease->campaign);
+    lease_set_standing(lease, STANDING_CURRENT);
+    lease->disk_use = DISK_DONE;
     lease->role_ends_us = lease->now_us + CAMPAIGN_US;
-    lease->campaign = lease->successor = 0;
+    lease->campaign = 0;
     lease->could_win = false;
 }
 
@@ -36,8 +38,8 @@ static uint64_t update_peers(struct lease *lease)
     FOR_EACH_NODE(node, lease->known) {
         const struct peer *peer = &lease->peers[node];
         struct lease_peer *shown = &lease->status.peers[node];
-        shown->log = peer->said.log;
-        shown->may_vote = says(peer, NODE_MAY_VOTE);
+        *shown = (struct lease_peer){peer->said.log, peer->said.more.held, peer->said.more.stored,
+                                     says(peer, NODE_MAY_VOTE)};
         if (takes_term(lease, peer) && shown->may_vote && is_in_term(lease, &shown->log))
             current |= bit_of(node);
     }
@@ -76,14 +78,15 @@ static int64_t granted_until_us(const struct lease *lease, uint64_t voters)
 static void commit(struct lease *lease)
 {
     const struct home_mark *log = &lease->facts.log;
+    const uint64_t held = lease->facts.held;
     int64_t indexes[ORIGIN_NODES];
     uint64_t nodes = bit_of(lease->origin);
-    indexes[lease->origin % ORIGIN_NODES] = (int64_t)log->index;
+    indexes[lease->origin % ORIGIN_NODES] = (int64_t)held;
     FOR_EACH_NODE(node, lease->known) {
         const struct lease_peer *peer = &lease->status.peers[node];
         if (!peer->may_vote || !is_in_term(lease, &peer->log)) continue;
         if (MUTANT(home_commits_alone)) lease->status.committed = log->index;
-        indexes[node] = (int64_t)(peer->log.index < log->index ? peer->log.index : log->index);
+        indexes[node] = (int64_t)(peer->held < held ? peer->held : held); /* invariant 7 */
         nodes |= bit_of(node);
     }
     lease->status.committed =
@@ -126,8 +129,27 @@ static bool should_resign(const struct lease *lease, uint64_t current)
     return facts->is_witness && possible_successors(lease, current, false);
 }
 
-/* Followers are released when they hear that their home is free. After a stall it may win again, but in
- * a new term: shards never resume one. */
+/* A home that cannot serve steps down if the others can elect a sound one. It can vote for that only if its
+ * shards run, and only for a node that has its whole log. */
+static bool can_be_replaced(const struct lease *lease)
+{
+    const struct home_mark *log = &lease->facts.log;
+    uint64_t others = 0;
+    uint64_t level = 0;
+    FOR_EACH_NODE(node, lease->heard) {
+        const struct peer *peer = &lease->peers[node];
+        if (!takes_term(lease, peer) || !says(peer, NODE_MAY_VOTE)) continue;
+        others |= bit_of(node);
+        if (is_in_term(lease, &peer->said.log) && peer->said.log.index == log->index) level |= bit_of(node);
+    }
+    if (is_majority(others, lease->status.voters)) return possible_successors(lease, others, true);
+    return lease->facts.health != LEASE_STALLED &&
+           is_majority(others | bit_of(lease->origin), lease->status.voters) &&
+           possible_successors(lease, level, true);
+}
+
+/* Followers are released when they hear that their home has stepped down. After a stall it may win again, but
+ * in a new term: shards never resume one. */
 static void hand_over(struct lease *lease, uint64_t current)
 {
     const struct lease_facts *facts = &lease->facts;
@@ -154,7 +176,8 @@ void lease_lead(struct lease *lease)
     uint64_t current = update_peers(lease);
     int64_t granted_us = granted_until_us(lease, is_in_term(lease, log) ? log->voters : status->voters);
     if (granted_us > status->serves_until_us) status->serves_until_us = granted_us;
-    if (lease->now_us >= (status->serves_until_us ? status->serves_until_us : lease->role_ends_us)) {
+    if (lease->now_us >= (status->serves_until_us ? status->serves_until_us : lease->role_ends_us) ||
+        (lease->facts.health != LEASE_SOUND && can_be_replaced(lease))) {
         lease_become_follower(lease);
         return;
     }

@@ -12,6 +12,7 @@ enum lease_timeout_us {
     CAMPAIGN_US = 900000,         /* to collect the votes; again to get the first lease */
     VOTE_LAPSE_US = 1000000,      /* after a vote, its campaign is over by any clock */
     DEFER_US = 200000,            /* the head start of a better candidate */
+    BROADCAST_US = 1000000,       /* a follower tells all nodes how far it is */
     HANDOVER_US = 1000000,        /* then a resigning home steps down without a successor */
     HANDOVER_RETRY_US = 10000000, /* ... and does not try again of its own accord for this long */
 };
@@ -31,7 +32,7 @@ enum node_flag {
     NODE_HAS_ALL_SEEDS = 32,
     NODE_WANTS_HOME = 64,
     NODE_IS_WITNESS = 128,
-    NODE_IS_STOPPING = 256,
+    NODE_IS_STOPPING = 256, /* or is not sound: it should not become the home */
     NODE_FLAGS_END = 512,
 };
 
@@ -44,6 +45,14 @@ struct node_state {
     uint64_t successor; /* the node that it has just handed over to */
 };
 
+/* The end of a message, which release 0.2.0 neither sends nor accepts. */
+struct lease_extension {
+    uint64_t held, stored, followed;
+    uint64_t health;
+    uint64_t relies_on_disk; /* 1: its standing comes from its record, and no home has confirmed it */
+    uint64_t doubts;         /* 1: the sender knows that the receiver has been further than its disk says */
+};
+
 struct lease_message {
     struct node_state state;
     struct home_mark log;
@@ -51,13 +60,26 @@ struct lease_message {
     uint64_t stamp;    /* the age of the sender's process in microseconds */
     uint64_t to, echo; /* the origin that the sender has last heard from this node ID, or 0, and its stamp */
     uint64_t asks;     /* 1: for an answer */
+    struct lease_extension more;
 };
 
 struct peer {
     uint64_t origin;
-    struct lease_message said;
+    struct lease_message said; /* without the flags of its standing, if it is doubted */
+    bool is_short;             /* that message had no extension */
+    bool is_doubted;
+    bool is_noted; /* the record has been stored since this process became current */
     int64_t heard_us;
     int64_t echoed_us; /* `said` was written after this time of this node's clock */
+};
+
+enum standing { STANDING_LOST, STANDING_TRUSTED, STANDING_WHOLE, STANDING_CURRENT };
+
+/* Whether the record of the start has been used. */
+enum disk_use {
+    DISK_UNUSED,    /* the node has not been in a group since */
+    DISK_RELIED_ON, /* its standing comes from it */
+    DISK_DONE,
 };
 
 struct lease {
@@ -71,11 +93,20 @@ struct lease {
     uint64_t asks;  /* the next message to these asks for an answer */
     uint64_t highest_term;
 
-    /* follower.c */
-    bool is_trusted, has_target;
+    int64_t broadcast_us;
+    uint64_t broadcast_held;
+    bool has_had_term; /* it has led or followed since its start */
+
+    /* standing.c */
+    enum standing standing;
+    enum disk_use disk_use;
+    bool started_whole, has_target;
     int64_t ready_us; /* the end of the wait after a start */
-    int64_t lost_us;  /* when a copy last began */
+    int64_t lost_us;  /* when its log last ceased to count */
     uint64_t target;  /* the index to catch up with */
+
+    /* follower.c */
+    uint64_t followed;
     uint64_t promised;
     int64_t promised_us;
     uint64_t bound_to; /* the origin that has this node's grant */
@@ -130,6 +161,11 @@ static inline bool is_free(const struct lease *lease)
            lease->now_us >= lease->ready_us;
 }
 
+static inline bool has_all_seeds(const struct lease *lease)
+{
+    return lease->facts.has_all_seeds && !lease->status.awaits_voters;
+}
+
 /* Whether `nodes` may elect a home although they have lost state. Members count too, because the voters of a
  * log that was loaded may be long out of date. */
 static inline bool is_everybody(const struct lease *lease, uint64_t nodes, uint64_t voters)
@@ -139,22 +175,32 @@ static inline bool is_everybody(const struct lease *lease, uint64_t nodes, uint6
 }
 
 /* message.c */
-size_t lease_message_encode(const struct lease_message *message, uint8_t out[LEASE_MESSAGE_MAX]);
-bool lease_message_decode(struct lease_message *message, uint64_t origin, struct slice bytes);
+size_t lease_message_encode(const struct lease_message *message, bool is_short,
+                            uint8_t out[LEASE_MESSAGE_MAX]);
+bool lease_message_decode(struct lease_message *message, bool *is_short, uint64_t origin, struct slice bytes);
 
 /* group.c */
 void lease_choose_group(struct lease *lease);
 
+/* standing.c */
+void lease_set_standing(struct lease *lease, enum standing standing);
+void lease_lose_log(struct lease *lease);
+void lease_lose_all(struct lease *lease);
+void lease_use_record(struct lease *lease); /* when it has joined a group */
+void lease_recover(struct lease *lease, const struct peer *home);
+void lease_check_disks(struct lease *lease, struct peer *peer); /* after each message */
+void lease_update_record(struct lease *lease);                  /* at the end of each step */
+
 /* follower.c */
 void lease_become_follower(struct lease *lease); /* of nobody */
-void lease_lose_log(struct lease *lease);
+void lease_take_term(struct lease *lease, uint64_t term);
 void lease_follow(struct lease *lease);
 
 /* election.c */
 void lease_elect(struct lease *lease);
 
 /* home.c */
-void lease_become_home(struct lease *lease);
+void lease_become_home(struct lease *lease, bool may_lack_entries);
 void lease_lead(struct lease *lease);
 
 #endif

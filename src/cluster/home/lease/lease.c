@@ -3,22 +3,35 @@
 
 #include <stdlib.h>
 
-void lease_restart(struct lease *lease, int64_t now_us)
+static void begin(struct lease *lease, int64_t now_us)
 {
-    *lease = (struct lease){.origin = lease->origin, .serial = lease->serial, .born_us = lease->born_us};
-    lease->now_us = lease->heartbeat_us = lease->status.due_us = now_us;
+    lease->now_us = lease->heartbeat_us = lease->broadcast_us = lease->status.due_us = now_us;
     lease->lost_us = lease->promised_us = lease->handover_after_us = now_us;
     lease->bound_until_us = lease->vote_ends_us = LONG_AGO_US;
     lease->ready_us = now_us + LEASE_US;
 }
 
-struct lease *lease_create(uint64_t origin, int64_t now_us)
+void lease_restart(struct lease *lease, int64_t now_us)
+{
+    *lease = (struct lease){
+        .status = {.record = lease->status.record, .record_version = lease->status.record_version},
+        .origin = lease->origin,
+        .serial = lease->serial,
+        .born_us = lease->born_us,
+        .disk_use = DISK_DONE};
+    begin(lease, now_us);
+    lease_update_record(lease);
+}
+
+struct lease *lease_create(uint64_t origin, int64_t now_us, const struct lease_record *record, bool is_whole)
 {
     struct lease *lease = calloc(1, sizeof *lease);
     if (!lease) return NULL;
     lease->origin = origin;
     lease->born_us = now_us;
-    lease_restart(lease, now_us);
+    lease->started_whole = is_whole;
+    if (record) lease->status.record = *record;
+    begin(lease, now_us);
     return lease;
 }
 
@@ -39,11 +52,13 @@ static struct node_state own_state(const struct lease *lease)
     bool leads = role_leads(status->role);
     return (struct node_state){
         .role = status->role,
-        .flags = (is_free(lease) ? NODE_IS_FREE : 0) | (lease->is_trusted ? NODE_IS_TRUSTED : 0) |
+        .flags = (is_free(lease) ? NODE_IS_FREE : 0) |
+                 (lease->standing != STANDING_LOST ? NODE_IS_TRUSTED : 0) |
                  (status->may_vote ? NODE_MAY_VOTE : 0) | (status->serves_until_us ? NODE_HAS_LEASE : 0) |
                  (leads && status->serving_term ? NODE_IS_SERVING : 0) |
-                 (facts->has_all_seeds ? NODE_HAS_ALL_SEEDS : 0) | (facts->wants_home ? NODE_WANTS_HOME : 0) |
-                 (facts->is_witness ? NODE_IS_WITNESS : 0) | (facts->is_stopping ? NODE_IS_STOPPING : 0),
+                 (has_all_seeds(lease) ? NODE_HAS_ALL_SEEDS : 0) | (facts->wants_home ? NODE_WANTS_HOME : 0) |
+                 (facts->is_witness ? NODE_IS_WITNESS : 0) |
+                 (facts->is_stopping || facts->health != LEASE_SOUND ? NODE_IS_STOPPING : 0),
         .group = status->group,
         .term = lease->campaign ? lease->campaign : status->term,
         .promised = lease->promised,
@@ -70,6 +85,11 @@ static void owe_messages(struct lease *lease, uint64_t new_links, bool has_new_l
         if (!is_dormant(lease) && !(home & lease->heard)) lease->asks = audience;
     }
     if (role_leads(status->role)) lease->asks |= news;
+    if (lease->now_us >= lease->broadcast_us && lease->facts.held != lease->broadcast_held) {
+        lease->broadcast_us = lease->now_us + BROADCAST_US;
+        lease->broadcast_held = lease->facts.held;
+        news = audience;
+    }
     lease->asks &= lease->facts.linked;
     status->send_to = (status->send_to | news | lease->asks | (has_new_log ? home : 0)) & lease->facts.linked;
 }
@@ -91,7 +111,7 @@ static void check_invariants(const struct lease *lease)
     CHECK((status->role == LEASE_CANDIDATE) == (lease->campaign != 0));
     CHECK(!lease->campaign || is_free(lease));
     CHECK(!status->term || status->term == lease->promised);
-    CHECK(!status->may_vote || lease->is_trusted);
+    CHECK(status->term <= lease->followed && lease->facts.held <= lease->facts.log.index);
     CHECK(status->wants_writer == (status->role == LEASE_HOME));
     CHECK(!status->serves_until_us || (role_leads(status->role) && status->serves_until_us > lease->now_us));
 }
@@ -104,9 +124,10 @@ static void note_term(struct lease *lease, uint64_t term)
 static void update_heard(struct lease *lease)
 {
     lease->known &= lease->facts.linked;
-    lease->heard = 0;
+    lease->heard = lease->status.stalled = 0;
     FOR_EACH_NODE(node, lease->known) {
         if (lease->now_us < lease->peers[node].heard_us + SILENCE_US) lease->heard |= bit_of(node);
+        if (lease->peers[node].said.more.health == LEASE_STALLED) lease->status.stalled |= bit_of(node);
     }
 }
 
@@ -115,6 +136,7 @@ static void advance(struct lease *lease, const struct lease_facts *facts)
     uint64_t new_links = facts->linked & ~lease->facts.linked;
     bool has_new_log = memcmp(&facts->log, &lease->facts.log, sizeof facts->log) != 0;
     if (has_new_log && !facts->log.group) lease_lose_log(lease);
+    has_new_log |= facts->held != lease->facts.held;
     lease->facts = *facts;
     lease->facts.linked &= ~bit_of(lease->origin);
     note_term(lease, facts->log.term);
@@ -129,6 +151,7 @@ static void advance(struct lease *lease, const struct lease_facts *facts)
         if (role_leads(lease->status.role)) lease_lead(lease);
     }
 
+    lease_update_record(lease);
     owe_messages(lease, new_links, has_new_log);
     set_due(lease);
     check_invariants(lease);
@@ -136,10 +159,11 @@ static void advance(struct lease *lease, const struct lease_facts *facts)
 
 static bool are_same(const struct lease_facts *a, const struct lease_facts *b)
 {
-    return !memcmp(&a->log, &b->log, sizeof a->log) && a->members == b->members &&
-           a->forgotten == b->forgotten && a->linked == b->linked && a->writer_term == b->writer_term &&
-           a->has_all_seeds == b->has_all_seeds && a->wants_home == b->wants_home &&
-           a->is_witness == b->is_witness && a->is_stopping == b->is_stopping;
+    return !memcmp(&a->log, &b->log, sizeof a->log) && a->held == b->held && a->health == b->health &&
+           a->members == b->members && a->forgotten == b->forgotten && a->linked == b->linked &&
+           a->writer_term == b->writer_term && a->has_all_seeds == b->has_all_seeds &&
+           a->wants_home == b->wants_home && a->is_witness == b->is_witness &&
+           a->is_stopping == b->is_stopping;
 }
 
 void lease_step(struct lease *lease, const struct lease_facts *facts)
@@ -149,36 +173,40 @@ void lease_step(struct lease *lease, const struct lease_facts *facts)
         advance(lease, facts);
 }
 
-static void record(struct lease *lease, uint64_t origin, const struct lease_message *message)
+static void note_message(struct lease *lease, uint64_t origin, const struct lease_message *message,
+                         bool is_short)
 {
     struct peer *peer = &lease->peers[origin % ORIGIN_NODES];
     bool is_new = peer->origin != origin;
     if (!is_new && message->serial <= peer->said.serial) return; /* from a link that has been replaced */
     if (is_new || message->asks || !(lease->known & bit_of(origin))) lease->status.send_to |= bit_of(origin);
     lease->known |= bit_of(origin);
-    peer->origin = origin;
+    if (is_new) *peer = (struct peer){.origin = origin};
     peer->said = *message;
+    peer->is_short = is_short;
     peer->heard_us = lease->now_us;
     peer->echoed_us = message->to == lease->origin ? lease->born_us + (int64_t)message->echo : LONG_AGO_US;
     note_term(lease, message->state.term);
     note_term(lease, message->state.promised);
     note_term(lease, message->log.term);
+    lease_check_disks(lease, peer);
 }
 
 bool lease_receive(struct lease *lease, const struct lease_facts *facts, uint64_t origin,
                    struct slice message)
 {
     struct lease_message decoded;
-    if (!lease_message_decode(&decoded, origin, message)) return false;
+    bool is_short;
+    if (!lease_message_decode(&decoded, &is_short, origin, message)) return false;
     if (decoded.to == lease->origin && (int64_t)decoded.echo > lease->now_us - lease->born_us) return false;
     if (facts->now_us > lease->now_us) lease->now_us = facts->now_us;
     /* Membership reports a rival with this node's ID. */
-    if (bit_of(origin) != bit_of(lease->origin)) record(lease, origin, &decoded);
+    if (bit_of(origin) != bit_of(lease->origin)) note_message(lease, origin, &decoded, is_short);
     advance(lease, facts);
     return true;
 }
 
-size_t lease_write(struct lease *lease, unsigned node, uint8_t out[LEASE_MESSAGE_MAX])
+size_t lease_write(struct lease *lease, unsigned node, bool is_short, uint8_t out[LEASE_MESSAGE_MAX])
 {
     CHECK(node < ORIGIN_NODES);
     struct lease_message message = {
@@ -189,8 +217,14 @@ size_t lease_write(struct lease *lease, unsigned node, uint8_t out[LEASE_MESSAGE
         .to = lease->peers[node].origin,
         .echo = lease->peers[node].said.stamp,
         .asks = lease->asks >> node & 1,
+        .more = {.held = lease->facts.held,
+                 .stored = lease->facts.stored,
+                 .followed = lease->followed,
+                 .health = lease->facts.health,
+                 .relies_on_disk = lease->disk_use == DISK_RELIED_ON,
+                 .doubts = lease->peers[node].is_doubted},
     };
     lease->status.send_to &= ~bit_of(node);
     lease->asks &= ~bit_of(node);
-    return lease_message_encode(&message, out);
+    return lease_message_encode(&message, is_short, out);
 }

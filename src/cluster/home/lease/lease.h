@@ -1,24 +1,31 @@
 /* The lease: which node is the home, who votes, and which entries of the home log are committed. It is Raft's
- * election with leases, and with nothing on disk. Pure: it does no I/O, reads no clock and does not allocate.
- * The caller moves the entries. A message is the whole state of its sender, so only the newest one matters.
+ * election with leases, for nodes that may or may not have a disk. Pure: it does no I/O, reads no clock and
+ * does not allocate. The caller moves the entries. A message is the whole state of its sender, so only the
+ * newest one matters.
  *
  *                enough free nodes              their votes            it should hand over,
  *                are not ahead of it                                   and has a successor
  *     FOLLOWER ──────────────────────▶ CANDIDATE ──────────▶ HOME ──────────────────────▶ RESIGNING
- *        ▲                                 │ it cannot win,    │ no lease, a higher term,     │ the successor
- *        │                                 │ a time-out        │ a better group               │ has all; or
+ *        ▲                                 │ it cannot win,    │ no lease, a higher term, a   │ the successor
+ *        │                                 │ a time-out        │ better group, bad health     │ has all; or
  *        └─────────────────────────────────┴───────────────────┴──────────────────────────────┘ a time-out
  *
- * A follower's answer to a heartbeat is a grant: it will not vote for LEASE_US, unless that home releases it.
- * A node that is bound by no grant and adds no entries is free. What a node knows of its own past:
+ * A follower's answer to a heartbeat is a grant: it will not vote for LEASE_US, unless that home steps down.
+ * A node that is bound by no grant, adds no entries and has waited LEASE_US after its start is free.
  *
- *                   a home with a lease, or one that              all that such a home
- *                   it voted for, after the wait                  had by then
- *     a start ──▶ lost ────────────────────────────▶ trusted ◀──────────────────────▶ may vote
- *     another group                             its grants count      a copy      its votes and entries count
+ * A node's *standing* says how much of its own past it knows:
  *
- * A candidate needs a majority of the voters in its log that may vote. Or it needs each voter and member
- * that is not forgotten, whatever they have lost, and these must be a majority of the voters.
+ *     a start without a record   a start with a record    ... and with a whole log
+ *     a peer knows better              │                            │
+ *          ▼     a home with a lease,  ▼                            ▼     it has all that a home
+ *        LOST ─────────────────────▶ TRUSTED                      WHOLE ─────────────────────▶ CURRENT
+ *                after the wait        │ its grants count           its votes and                 ▲
+ *                                      │                            acknowledgements count        │
+ *                                      └──────────────────────────────────────────────────────────┘
+ *
+ * A candidate needs a majority of the voters in its log whose votes count. Or it needs each voter and member
+ * that is not forgotten, whatever they have lost, and these must be a majority of the voters. Founding a
+ * group is such an election among nodes that have no log, or one that is detached from its voters.
  *
  * Invariants:
  *  1. The leases of two homes of a group never overlap, if clock rates differ by at most 5 %.
@@ -30,9 +37,11 @@
  *  5. Voters change one at a time: after the term's first entry and the last change are committed, and the
  *     present voters have granted all of the lease.
  *  6. A node that has not heard of enough free nodes starts no term.
+ *  7. A home commits nothing that it does not hold itself.
  *
- * They assume that one process at a time has a node ID, that a node with a log has its member table
- * too, and that nodes which go on as a majority elsewhere are not forgotten.
+ * They assume that one process at a time has a node ID, that a node with a log has its member table too, and
+ * that nodes which go on as a majority elsewhere are not forgotten. They also assume that an old copy of a
+ * disk is recognized by each majority that includes it.
  *
  * One thread at a time. Tests: test/unit/cluster/lease_test.c, test/spin/lease.pml. */
 #ifndef WEFT_CLUSTER_HOME_LEASE_LEASE_H
@@ -44,6 +53,12 @@
 #define LEASE_US          2000000
 #define LEASE_MESSAGE_MAX 256 /* bytes */
 
+enum lease_health {
+    LEASE_SOUND,
+    LEASE_CANNOT_WRITE, /* its disk has failed, so it refuses writes */
+    LEASE_STALLED,      /* its shards run no commands */
+};
+
 /* What the caller knows now. Sets of nodes are words with a bit for each node ID. */
 struct lease_facts {
     int64_t now_us;       /* monotonic */
@@ -53,10 +68,13 @@ struct lease_facts {
     uint64_t linked;      /* without this node */
     struct home_mark log; /* this node's newest entry, whether it has made or received it */
                           /* With a term but no group it only ranks the founders: the most advanced wins */
+    uint64_t held;        /* the index that it acknowledges; 0: no entry of the log's term */
+    uint64_t stored;      /* the index that a restart would find, likewise. It is only passed on */
     uint64_t writer_term; /* in which shards of this node may still add entries; 0: none */
-    bool has_all_seeds;   /* every seed is this node or is linked */
-    bool wants_home;      /* this node is configured with home keys */
-    bool is_witness;      /* it should not stay the home */
+    enum lease_health health;
+    bool has_all_seeds; /* every seed is this node or is linked */
+    bool wants_home;    /* this node is configured with home keys */
+    bool is_witness;    /* it should not stay the home */
     bool is_stopping;
     bool hands_over; /* an operator has asked for another home. True for one step */
 };
@@ -70,7 +88,21 @@ enum lease_role {
 
 struct lease_peer {
     struct home_mark log; /* as it last said */
+    uint64_t held, stored;
     bool may_vote;
+};
+
+/* What a node has acknowledged, and the highest term that it has followed or led. */
+struct lease_progress {
+    uint64_t term, index, followed;
+};
+
+/* What a node remembers across restarts, if it has a disk. All zeros: nothing. */
+struct lease_record {
+    uint64_t group, voters;
+    uint64_t promised, followed;
+    bool is_trusted;
+    struct lease_progress peers[ORIGIN_NODES]; /* by which it recognizes old copies of their disks */
 };
 
 /* The result of the last step. */
@@ -79,12 +111,22 @@ struct lease_status {
     uint64_t group;
     uint64_t term;         /* that this node leads, or whose entries it takes; 0: none now */
     uint64_t serving_term; /* of the home that takes commands, as far as this node knows; 0: none */
-    bool may_vote;         /* false after a start or during a copy, until it has caught up */
+    bool may_vote;         /* its log has all that it has ever acknowledged */
+    bool is_current;       /* ... and it has caught up with a home since its start */
+    bool has_old_disk;     /* a peer has shown that it started from an old copy of its disk */
+    bool wants_detach;  /* the voters of its log are gone: the caller detaches it, and restarts the lease */
+    bool awaits_voters; /* it has no log, and founds no group before it meets the one that it remembers */
+    uint64_t stalled;   /* the peers that say so */
+    /* When the version changes, the caller stores the record or deletes the stored one. Until then it sends no
+     * message and adds no entry. */
+    struct lease_record record;
+    uint64_t record_version;
     /* For LEASE_HOME and LEASE_RESIGNING: */
     bool wants_writer;       /* shards shall add entries in `term`. The first has `group` and `voters` */
+    bool may_lack_entries;   /* it was elected after a majority had lost its state */
     uint64_t voters;         /* if they differ from those of the log, the caller adds an entry with them */
     uint64_t committed;      /* a majority has the entries up to this index; 0 until one of `term` is */
-    int64_t serves_until_us; /* no other node can be the home before then */
+    int64_t serves_until_us; /* no other node can be the home before then, unless it steps down */
     struct lease_peer peers[ORIGIN_NODES];
     uint64_t send_to; /* the nodes that are owed a message */
     int64_t due_us;   /* for the next step, if nothing happens before */
@@ -92,20 +134,23 @@ struct lease_status {
 
 struct lease;
 
-/* For a process that has loaded its data. It counts as having lost state. NULL: no memory. */
-struct lease *lease_create(uint64_t origin, int64_t now_us);
-/* Loses its state like a new process, but goes on with the serial numbers and stamps that peers know. */
+/* For a process that has loaded its data. `record` is the stored one, or NULL. `is_whole`: the log has all
+ * that the node has ever acknowledged. NULL: no memory. */
+struct lease *lease_create(uint64_t origin, int64_t now_us, const struct lease_record *record, bool is_whole);
+/* Becomes LOST, but goes on with the serial numbers and stamps that peers know. */
 void lease_restart(struct lease *lease, int64_t now_us);
 void lease_destroy(struct lease *lease);
 const struct lease_status *lease_status(const struct lease *lease);
 
-/* A link that closes must be missing from `linked` in at least one step. */
+/* A link that closes must be missing from `linked` in at least one step. After a step in which a home has
+ * stepped down, it must send no reply that rests on its lease. */
 void lease_step(struct lease *lease, const struct lease_facts *facts);
 /* A step with a message of the process `origin`. False: it is malformed, and nothing has changed. */
 bool lease_receive(struct lease *lease, const struct lease_facts *facts, uint64_t origin,
                    struct slice message);
 /* Writes the message for a node in `send_to`, as of the last step, and returns its length. A message that is
- * not written or is lost does no harm. */
-size_t lease_write(struct lease *lease, unsigned node, uint8_t out[LEASE_MESSAGE_MAX]);
+ * not written or is lost does no harm. `is_short`: the form of release 0.2.0, whose nodes take `log` for an
+ * acknowledgement. */
+size_t lease_write(struct lease *lease, unsigned node, bool is_short, uint8_t out[LEASE_MESSAGE_MAX]);
 
 #endif
