@@ -249,6 +249,7 @@ struct cluster_host {
     /* The same for the WAL alone, by its epoch. Only while `is_logged`. */
     uint64_t (*sync_wal)(void *context);
     enum cluster_storing (*look_at_wal)(void *context, uint64_t epoch);
+    void (*wake_after_sync)(void *context); /* this thread, after the next one */
 };
 
 /* Before any shard runs. The caller makes the partitions' CRDTs. NULL: `error`. */

@@ -47,7 +47,9 @@ static void take_table_path(struct cluster_thread *t)
 {
     char *path = atomic_load(&t->shared->table_path) ? atomic_exchange(&t->shared->table_path, NULL) : NULL;
     if (!path) return;
-    t->has_unsaved_table |= !t->table_path || strcmp(path, t->table_path) != 0;
+    const bool moves = !t->table_path || strcmp(path, t->table_path) != 0;
+    t->has_unsaved_table |= moves;
+    t->table_moves += moves;
     free(t->table_path);
     t->table_path = path;
 }
@@ -69,6 +71,8 @@ void cluster_load_table(struct cluster_thread *t)
                                               .restorers = atomic_load(&t->shared->restorers),
                                               .waits_for_data = atomic_load(&t->shared->waits_for_data)});
     free(table);
+    const struct member_entry *own = &t->status->table.entries[t->shared->node];
+    home_disk_load(t, own->origin == t->status->origin ? own->replaces : own->origin);
 }
 
 /* Without a WAL nothing else makes the directory before the first snapshot. */

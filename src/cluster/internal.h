@@ -184,8 +184,9 @@ struct cluster_thread {
     const struct membership_status *status;
     struct io_listener *listener;
     struct cluster_link *links;
-    io_socket accepted; /* during ON_ACCEPTED */
-    char *table_path;   /* NULL: the table is not saved */
+    io_socket accepted;   /* during ON_ACCEPTED */
+    char *table_path;     /* NULL: the table is not saved */
+    uint32_t table_moves; /* counts the changes of that path */
     bool has_unsaved_table;
     int64_t table_changed_us, saves_after_us;
     uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */

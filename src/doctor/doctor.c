@@ -111,6 +111,7 @@ static const struct {
     [DOCTOR_OVERLOAD] = {"overload", doctor_overload},
     [DOCTOR_ERROR_WAVE] = {"error-wave", doctor_error_wave},
     [DOCTOR_MEMORY_GROWTH] = {"memory-growth", doctor_memory_growth},
+    [DOCTOR_HOME_LOSS] = {"home-loss", doctor_home_loss},
     [DOCTOR_NEEDS_HOME] = {"needs-home", doctor_needs_home},
     [DOCTOR_FEW_VOTERS] = {"few-voters", doctor_few_voters},
     [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},

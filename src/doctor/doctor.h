@@ -189,6 +189,7 @@ struct doctor_case {
     struct doctor_claims claims;
     int64_t homeless_since_us; /* it has home keys, and knows no home; 0: not so */
     int64_t fragile_since_us;  /* the loss of one more voter would leave no majority; 0: not so */
+    int64_t home_loss_us;      /* it became the home after a majority had lost state; 0: never */
     unsigned voters, voters_in_reach;
     int64_t origins_many, origins_max; /* when to warn, and the limit; 0: it has no cluster */
 };
@@ -235,6 +236,7 @@ enum doctor_cause {
     DOCTOR_OVERLOAD,
     DOCTOR_ERROR_WAVE,
     DOCTOR_MEMORY_GROWTH,
+    DOCTOR_HOME_LOSS,
     DOCTOR_NEEDS_HOME,
     DOCTOR_FEW_VOTERS,
     DOCTOR_ARCHIVE_UNFENCED,

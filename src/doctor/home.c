@@ -1,8 +1,9 @@
 /* Rules about home keys. */
 #include "doctor/internal.h"
 
-#define HOMELESS_US (5 * SECOND_US)  /* longer than an election */
-#define FRAGILE_US  (10 * SECOND_US) /* ... than a quick restart */
+#define HOMELESS_US (5 * SECOND_US)    /* longer than an election */
+#define FRAGILE_US  (10 * SECOND_US)   /* ... than a quick restart */
+#define LOSS_US     (3600 * SECOND_US) /* for which a loss is reported */
 
 void doctor_no_home(const struct doctor_case *c, struct doctor_finding *f)
 {
@@ -14,7 +15,7 @@ void doctor_no_home(const struct doctor_case *c, struct doctor_finding *f)
                TIME(c->now_us - f->since_us));
     if (c->voters) doctor_say(f, " It reaches %u of %u voters.", c->voters_in_reach, c->voters);
     f->advice = "An election needs a majority of the voters. Start those that are down, or check the "
-                "network. A voter that has restarted may vote only once it has caught up.";
+                "network. A voter that has lost writes in a crash may vote only once it has caught up.";
     if (!c->voters)
         f->advice = "The first election waits until all seeds and members are linked. Start them, or correct "
                     "cluster-seeds.";
@@ -31,6 +32,20 @@ void doctor_few_voters(const struct doctor_case *c, struct doctor_finding *f)
     f->advice = lacks_one
                     ? "Bring the missing voters back before you stop another node."
                     : "Run at least three members. The third may be a small one, with cluster-witness yes.";
+}
+
+void doctor_home_loss(const struct doctor_case *c, struct doctor_finding *f)
+{
+    if (!c->home_loss_us || c->now_us >= c->home_loss_us + LOSS_US) return;
+    f->severity = DOCTOR_WARNING;
+    f->since_us = c->home_loss_us;
+    doctor_say(f,
+               "Acknowledged writes to home keys may be lost: %s ago this node became the home after a "
+               "majority of the voters had lost state.",
+               TIME(c->now_us - f->since_us));
+    f->advice =
+        "Check the locks and jobs of that time. To survive a crash of all nodes, set appendonly yes and "
+        "appendfsync always on each.";
 }
 
 void doctor_needs_home(const struct doctor_case *c, struct doctor_finding *f)

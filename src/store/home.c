@@ -23,5 +23,7 @@ void home_store_destroy(struct home_store *store)
     if (!store) return;
     partition_destroy(&store->partition);
     buffer_free(&store->settings);
+    buffer_free(&store->recent[0]);
+    buffer_free(&store->recent[1]);
     free(store);
 }

@@ -21,6 +21,10 @@ struct home_store {
     struct buffer settings; /* of cluster/home/. They travel and are stored with the data */
     uint64_t writer_term;   /* in which this node is the home; 0: it is not */
     bool is_changed;        /* by the operation under way, which will become entry mark.index + 1 */
+    bool is_switching;      /* from one whole state to another; no snapshot may end in between */
+    /* What loading has found besides the keys (persist/wal/home_replay.h): */
+    bool has_torn_switch;    /* the WAL ends in the middle of a switch, which was left out */
+    struct buffer recent[2]; /* its newest entries, each with its length; the older ones first */
 };
 
 /* NULL: no memory or address space. */

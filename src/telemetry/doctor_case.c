@@ -329,6 +329,7 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     c->unserved_partitions = atomic_load(&cluster->spread.unserved);
     c->homeless_since_us = atomic_load(&cluster->homeless_since_us);
     c->fragile_since_us = atomic_load(&cluster->fragile_since_us);
+    c->home_loss_us = atomic_load(&cluster->home.loss_us);
     c->voters = (unsigned)__builtin_popcountll(atomic_load(&cluster->home.voters));
     c->voters_in_reach = atomic_load(&cluster->voters_in_reach);
     c->has_factor = atomic_load(&cluster->spread.factor) != 0;

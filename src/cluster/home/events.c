@@ -4,21 +4,24 @@
 
 #define LETTER_BYTES (64U << 10) /* the last entry's events may go beyond */
 
-bool events_pair_commits(uint64_t voters, unsigned home, unsigned follower)
+bool events_pair_commits(const struct cluster_thread *t, unsigned home, unsigned follower)
 {
+    const uint64_t voters = t->home->ring.newest.voters;
+    if (acks_wait_for_sync(t)) return false;
     return __builtin_popcountll(voters & (node_id_bit(home) | node_id_bit(follower))) * 2 >
            __builtin_popcountll(voters);
 }
 
 /* As far as this node can tell. */
-static uint64_t committed_index(const struct home_thread *own, unsigned self)
+static uint64_t committed_index(const struct cluster_thread *t)
 {
+    const struct home_thread *own = t->home;
     const struct lease_status *status = own->status;
     const struct home_mark *newest = &own->ring.newest;
     if (home_leads(own, status->term)) return status->committed;
     if (newest->term != status->term) return 0;
     const bool has_majority =
-        status->may_vote && events_pair_commits(newest->voters, home_of_term(newest->term), self);
+        status->may_vote && events_pair_commits(t, home_of_term(newest->term), t->shared->node);
     return has_majority || own->source.committed > newest->index ? newest->index : own->source.committed;
 }
 
@@ -43,9 +46,8 @@ void events_step(struct cluster_thread *t)
 {
     const struct home_shared *home = &t->shared->home;
     struct home_ring *ring = &t->home->ring;
-    const uint64_t committed = committed_index(t->home, t->shared->node);
+    const uint64_t committed = committed_index(t);
     if (ring->announced < ring->base.index) ring->announced = ring->base.index;
     if (ring->announced < committed && !atomic_load(&home->wants_events)) ring->announced = committed;
-    while (ring->announced < committed && atomic_load(&home->unapplied_bytes) <= HOME_WINDOW_BYTES)
-        post_some(t, committed);
+    while (ring->announced < committed && outbox_has_room(t)) post_some(t, committed);
 }

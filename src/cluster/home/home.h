@@ -6,24 +6,29 @@
  *       └──── committed ────┘
  *
  * Each atomic operation on the home keys (store/home.h) is one *entry* of the home log. A follower asks the
- * home for what comes after its own newest entry. It gets a stream if the home's ring has that entry, and
- * otherwise a copy of all keys first. lease/lease.h decides who the home is and what is committed.
+ * home for what comes after its own newest entry. It gets a stream if the home's ring has that entry. If its
+ * last entries were never committed, it first gets a *patch* with the keys that they have changed. Failing
+ * that, it gets a copy of all keys. lease/lease.h decides who the home is and what is committed.
  *
  * Invariants
  *  E1 Two nodes with the same mark have the same home keys, once they have applied what they received.
  *  E2 A node takes entries only while its own shards cannot add any, so its log never forks.
  *  E3 A reply is sent only if the entry that it shows is committed, and it ran while the lease held.
+ *  E4 A follower keeps its keys and its mark until a patch or copy is complete, also on disk.
+ *  E5 What the node's disk claims (disk.c) is true before any peer hears of it.
  *
- * Bounds: the ring has a quarter of `cluster-backlog-size`. Commands wait while HOME_WINDOW_BYTES are not
- * committed, and so much may be on its way to a follower.
+ * Bounds: the ring has a quarter of `cluster-backlog-size`, or all of it and two windows while a follower is
+ * receiving those entries. Commands wait while HOME_WINDOW_BYTES are not committed, and so much may be on its
+ * way to a follower.
  *
- * Tests: test/blackbox/home/home_test.py, the simulator. */
+ * Tests: test/blackbox/home/home_test.py, test/blackbox/home/home_recovery_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_HOME_HOME_H
 #define WEFT_CLUSTER_HOME_HOME_H
 
 #include <stdlib.h>
 
 #include "base/inbox.h"
+#include "base/notice.h"
 #include "cluster/home/view.h"
 #include "cluster/home/lease/lease.h"
 #include "command/home_keys.h"
@@ -43,11 +48,14 @@ enum home_letter_kind {
     HOME_COPY_END,  /* mark, bytes: an entry with settings and without records */
     /* To shard 0. */
     HOME_COPY_BEGIN,
+    HOME_PATCH_BEGIN, /* its parts and its end are those of a copy */
+    HOME_COPY_FILE,   /* a part that is in a file (stage.c). It reaches shard 0 only if that was unreadable */
     HOME_OPEN,        /* mark: of the term's first entry. Shards may then add more */
     HOME_VOTERS,      /* mark: only its term and voters */
     HOME_DETACH,      /* the mark loses its voters */
     HOME_CLOSE,       /* answered by `closings` */
     HOME_MAKE_COPY,   /* node, copy */
+    HOME_MAKE_PATCH,  /* node, copy, bytes: { keyspace u8 | name }*. Its first part is empty */
     HOME_CANCEL_COPY, /* node */
     HOME_EVENTS,      /* bytes: the keyspace events of committed entries */
     /* From shard 0. */
@@ -91,6 +99,21 @@ static inline struct slice home_letter_events(const struct home_letter *letter)
 
 struct home_work;
 
+/* A state of the home keys that the shards have given to the WAL. */
+struct home_logged {
+    struct home_mark mark;
+    uint64_t epoch;  /* of the WAL, with which it is durable */
+    uint64_t serial; /* orders these states; 0: there is none */
+};
+
+/* The newest such state, and the last one of an earlier epoch. */
+struct home_logged_pair {
+    struct home_logged earlier, newest;
+};
+
+/* When the WAL is synced. */
+enum home_syncing { HOME_SYNCS_NEVER, HOME_SYNCS_SOON, HOME_SYNCS_ALWAYS };
+
 struct home_shared {
     /* From the shards. */
     _Alignas(64) struct inbox to_thread;
@@ -105,10 +128,19 @@ struct home_shared {
     _Atomic uint64_t
         applied; /* the index up to which shard 0 has applied entries, and given them to the WAL */
     _Atomic uint64_t applied_term; /* of that entry. Set after `applied` */
+    struct io_mutex logged_lock;   /* for writers */
+    _Atomic uint64_t logged[NOTICE_WORDS(struct home_logged_pair)];
+    /* From shard 0. */
+    _Atomic enum home_syncing syncing;
+    _Atomic bool cannot_write, has_busy_script;
+    _Atomic uint16_t shard_count;
+    _Atomic int64_t spare_bytes; /* of memory, for a copy beside the keys */
+    bool has_own_data;           /* it has loaded all that its data directory had, and nothing else */
 
     /* To shard 0. */
     _Alignas(64) struct inbox to_shard;
     _Atomic uint64_t letters_sent;
+    _Atomic uint64_t stop_letters; /* 1 + the letters to carry out before a stop; 0: not known yet */
     _Atomic int64_t unapplied_bytes;
     _Atomic int64_t part_bytes[ORIGIN_NODES]; /* of copies that wait for their link */
 
@@ -122,6 +154,7 @@ struct home_shared {
     _Alignas(64) _Atomic uint64_t serving_term; /* of the home that takes commands; 0: none is known */
     _Atomic bool is_congested;                  /* too much is not committed */
     _Atomic bool delays_stop;                   /* another voter can take over from this node, and has not */
+    _Atomic bool is_last_copy; /* it is the home, and no follower has caught up with it yet */
     _Atomic uint32_t keys_version;
     struct io_mutex keys_lock;
     struct home_keys *keys; /* a reference, or NULL */
@@ -131,8 +164,11 @@ struct home_shared {
     _Atomic uint64_t indexes[ORIGIN_NODES]; /* at the home: what each follower has */
     _Atomic bool may_vote, is_used;         /* the latter: the cluster has or wants home keys */
 
-    _Atomic uint64_t changes;         /* from one serving term to another */
-    _Atomic bool has_waited_for_vote; /* it has been able to vote since its start, or gave up waiting */
+    _Atomic uint64_t changes; /* from one serving term to another */
+    _Atomic uint64_t patches_taken;
+    _Atomic uint64_t losses; /* elections that this node has won after a majority had lost its state */
+    _Atomic int64_t loss_us; /* monotonic: the last of them; 0: none */
+    _Atomic bool has_waited_for_vote; /* it has caught up since its start, or has long been without a home */
     struct home_view view;            /* home_patterns() reads it */
     _Atomic uint32_t shard_keys_versions[LOG_LANES_MAX]; /* that each shard uses */
 
@@ -150,5 +186,7 @@ struct cluster_thread;
 
 /* The term and index of the newest entry that the shards have applied, or made. */
 struct home_mark home_applied_mark(const struct cluster_thread *t);
+/* Once, before the member table is saved. `table_origin` is the start that wrote the loaded table, or 0. */
+void home_disk_load(struct cluster_thread *t, uint64_t table_origin);
 
 #endif

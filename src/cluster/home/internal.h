@@ -3,16 +3,21 @@
 #define WEFT_CLUSTER_HOME_INTERNAL_H
 
 #include "cluster/internal.h"
+#include "persist/wal/folder.h"
 
 /* LINK_HOME: kind u8 | request | the rest. A follower numbers its requests, and ignores old answers. */
 enum home_message {
-    MESSAGE_FOLLOW,  /* term u64 | mark: send what comes after it */
+    MESSAGE_FOLLOW,  /* term u64 | mark | [ { keyspace u8 | key }*, with their length ]: send what comes after
+                        the mark. Keys ask for a patch, and need PROTOCOL_0_3 */
     MESSAGE_CREDIT,  /* bytes: the follower has made room for so much of the request's answers */
     MESSAGE_ENTRIES, /* the index that all members have | the committed one | { entry | its events }* */
     MESSAGE_COPY_BEGIN,
     MESSAGE_COPY_PART, /* change records */
     MESSAGE_COPY_END,  /* an entry */
     MESSAGE_HAND_OVER, /* a term in place of the request: its home should choose a successor */
+    /* PROTOCOL_0_3 */
+    MESSAGE_DIVERGED, /* mark: the home lacks the request's entry. This is its last one that may be shared */
+    MESSAGE_PATCH_BEGIN, /* the parts and the end of a copy follow */
 };
 
 /* The newest entries, without a gap. */
@@ -25,69 +30,225 @@ struct home_ring {
     uint64_t announced; /* the index up to which events.c is done with them */
 };
 
-enum stream_state { STREAM_NONE, STREAM_ASKED, STREAM_BEGINS_COPY, STREAM_COPIES, STREAM_FLOWS };
+struct home_letters {
+    struct letter *first, *last;
+};
+
+enum stream_state {
+    STREAM_NONE,
+    STREAM_ASKED,
+    STREAM_DIVERGED,
+    STREAM_BEGINS_PATCH,
+    STREAM_PATCHES,
+    STREAM_BEGINS_COPY,
+    STREAM_COPIES,
+    STREAM_FLOWS,
+};
 
 /* At the home: a follower's request. */
 struct home_stream {
     enum stream_state state;
     uint64_t link, request, term;
-    struct home_mark from; /* STREAM_ASKED */
-    uint64_t sent_index;   /* STREAM_FLOWS */
-    uint64_t sent_committed;
+    struct home_mark from;    /* STREAM_ASKED, STREAM_DIVERGED */
+    struct home_letter *keys; /* STREAM_ASKED: a HOME_MAKE_PATCH, if it asks for a patch */
+    uint64_t sent_index;      /* of a patch that has not reached its parts, and STREAM_FLOWS */
+    uint64_t sent_committed, sent_everywhere;
+    int64_t sent_us;
     uint64_t sent_bytes, credit_bytes;
     uint64_t copy;
-    struct letter *first_part, *last_part;
+    bool is_patch;
+    struct home_letters parts;
+};
+
+/* The keys that a follower's uncommitted entries have changed. */
+struct home_undo {
+    struct buffer names;   /* as in MESSAGE_FOLLOW */
+    struct undo_key *keys; /* sorted */
+    size_t count;
+};
+
+/* A patch or copy that is not complete yet. */
+struct home_stage {
+    struct home_letters letters;
+    struct buffer records; /* for the next of them */
+    uint64_t memory_bytes; /* of the letters */
+    uint64_t files;        /* that this process has written */
+};
+
+enum source_state {
+    SOURCE_ASKS,        /* it has to send its request */
+    SOURCE_FOLLOWS,     /* it takes entries, or whatever the home begins instead */
+    SOURCE_FILLS,       /* it has no keys, so a copy goes straight to shard 0 */
+    SOURCE_STAGES_COPY, /* these two keep its keys until the end */
+    SOURCE_STAGES_PATCH,
 };
 
 /* At a follower: its request. */
 struct home_source {
+    enum source_state state;
     uint64_t link, term; /* 0: there is none */
     uint64_t request;
+    struct home_mark from; /* if `has_diverged`: a patch begins there, or it is zero for a copy */
+    bool has_diverged;
+    struct home_undo undo;
     uint64_t committed; /* as the home has last said */
     uint64_t received_bytes, credit_bytes;
-    bool is_sent, is_copying;
+};
+
+/* Whether the shards add entries. */
+enum writer_state {
+    WRITER_CLOSED,
+    WRITER_OPEN,
+    WRITER_CLOSING,
+    WRITER_CLOSED_IN_TIME, /* all that they did in `commit_term` was done while the lease held */
+};
+
+/* What the file "home" says (disk.c). */
+struct home_claim {
+    uint64_t origin, table_origin; /* of the start that wrote it; of the member table which that had loaded */
+    struct lease_record record;
+    bool is_whole;          /* the node has acknowledged nothing beyond `floor` but what its WAL has synced */
+    struct home_mark floor; /* a log that is shorter than this is not whole */
+};
+
+struct home_disk {
+    enum { DISK_UNREAD, DISK_CURRENT, DISK_OUTDATED, DISK_UNUSABLE } state;
+    struct home_claim claim;
+    bool was_whole; /* as the file said at the start */
+    uint64_t
+        record_version; /* of the lease, and the next of the view, as of the last attempt to store them */
+    uint32_t view_version;
+    uint32_t moves;   /* likewise, of `dir` */
+    bool has_stopped; /* that attempt was made after the shards had ended */
+    char *path;       /* malloc'ed; where the file is */
+    int error;        /* -errno of the last attempt */
+    int64_t retry_us;
+    struct buffer entries; /* that the file had, until the lease begins */
+    struct home_logged pending, synced;
+    struct home_mark held; /* acknowledged */
+};
+
+struct home_health {
+    uint32_t iterations[LOG_LANES_MAX];
+    uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
+    bool is_stalled;
+    enum lease_health logged;
+    bool has_logged_old_disk, has_logged_seeds;
 };
 
 struct home_thread {
     struct lease *lease; /* NULL until the data is loaded */
     const struct lease_status *status;
     struct home_ring ring;
-    uint64_t everywhere; /* the index that all members have */
-    bool has_had_term;   /* it has led or followed since its start */
-    /* The shards' writing. */
-    uint64_t writer_term;
+    uint64_t everywhere; /* the index that all members have, and would have after a restart */
+    enum writer_state writer;
+    uint64_t writer_term; /* 0: it is closed */
     uint64_t asked_voters;
-    bool is_closing;
-    bool has_closed_in_time; /* all that shards did in `commit_term` was done while the lease held */
     uint32_t closings, breaks, told_round;
+    struct home_letters outbox; /* for shard 0, behind a HOME_COPY_FILE */
     bool wakes_shard;
     uint64_t last_home_term; /* the newest that has served */
     uint64_t hand_over_term; /* whose home is owed a MESSAGE_HAND_OVER; 0: none */
-    int64_t serves_since_us; /* this node; 0: not yet */
+    int64_t homeless_us;     /* since when this node has served without following a home; 0: it does not */
+    bool has_been_current;
     struct home_stream streams[ORIGIN_NODES];
     uint64_t streaming; /* node IDs */
     uint64_t copies;
     struct home_source source;
+    struct home_stage stage;
+    int64_t asks_after_us; /* it had no room for a copy */
+    struct home_disk disk;
+    struct home_health health;
 };
+
+static inline void home_letters_add(struct home_letters *letters, struct home_letter *letter)
+{
+    letter->letter.next = NULL;
+    *(letters->first ? &letters->last->next : &letters->first) = &letter->letter;
+    letters->last = &letter->letter;
+}
+
+/* NULL: there is none. */
+static inline struct home_letter *home_letters_take(struct home_letters *letters)
+{
+    struct letter *first = letters->first;
+    if (first) letters->first = first->next;
+    return first ? home_letter_of(first) : NULL;
+}
+
+static inline bool home_is_leading(const struct lease_status *status)
+{
+    return status->role == LEASE_HOME || status->role == LEASE_RESIGNING;
+}
 
 /* ---- ring.c ---- */
 bool home_ring_append(struct home_ring *ring, struct home_letter *entry); /* takes a reference of its own */
 void home_ring_reset(struct home_ring *ring, struct home_mark mark);
 const struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t index); /* after `base` */
 bool home_ring_has(const struct home_ring *ring, const struct home_mark *mark);
+/* Its newest mark whose index and term are not above these. NULL: there is none. */
+const struct home_mark *home_ring_find(const struct home_ring *ring, const struct home_mark *mark);
 uint64_t home_ring_bytes_after(const struct home_ring *ring, uint64_t index);
 /* Drops the entries up to `index`, and further ones up to `most_index` while it has more than `bytes`. */
 void home_ring_trim(struct home_ring *ring, uint64_t index, uint64_t most_index, uint64_t bytes);
+/* Its base and its newest entries, each with its length, in about so many bytes. */
+void home_ring_write(const struct home_ring *ring, uint64_t bytes, struct buffer *out);
+/* Adds such entries, until it ends with `last`. It begins anew at any gap. */
+void home_ring_read(struct home_ring *ring, const struct buffer *entries, const struct home_mark *last);
 
 /* ---- thread.c ---- */
-void home_post(struct cluster_thread *t, struct home_letter *letter); /* to shard 0; takes the reference */
-/* A letter without bytes. False: no memory. */
-bool home_order(struct cluster_thread *t, enum home_letter_kind kind, struct home_letter fields);
 bool home_leads(const struct home_thread *own, uint64_t term); /* and its log has an entry of it */
 
+/* ---- outbox.c: letters for shard 0 ---- */
+void home_post(struct cluster_thread *t, struct home_letter *letter); /* takes the reference */
+/* A letter without bytes. False: no memory. */
+bool home_order(struct cluster_thread *t, enum home_letter_kind kind, struct home_letter fields);
+void outbox_step(struct cluster_thread *t);
+bool outbox_has_room(const struct cluster_thread *t);
+
+/* ---- stage.c ---- */
+/* False: there is no room for them in memory or on disk. */
+bool stage_add(struct cluster_thread *t, struct slice records);
+/* Posts `begin`, all parts and `end`, and takes these two references in any case. False: no room. */
+bool stage_post(struct cluster_thread *t, struct home_letter *begin, struct home_letter *end);
+void stage_drop(struct cluster_thread *t);
+void stage_drop_letters(struct cluster_thread *t, struct home_letters *letters); /* with their files */
+/* Replaces a HOME_COPY_FILE by its part. It stays if the file cannot be read. */
+struct home_letter *stage_load(struct cluster_thread *t, struct home_letter *file);
+void stage_remove_files(struct cluster_thread *t); /* of earlier starts */
+
+/* ---- undo.c ---- */
+/* The keys of the ring's entries after `index`. False: only a copy can undo them, or there is no memory. */
+bool undo_collect(struct home_undo *undo, const struct home_ring *ring, uint64_t index);
+/* Appends those of a patch's records that apply to this node's keys. False: they are malformed. */
+bool undo_filter(struct home_undo *undo, struct slice records, struct buffer *out);
+void undo_free(struct home_undo *undo);
+
+/* ---- disk.c ---- */
+#define HOME_FILE "home"
+/* A path in the data directory, or with NULL its own. False: there is none. */
+bool disk_path(const struct cluster_thread *t, const char *name, char path[LOG_PATH_MAX]);
+void disk_make_directory(struct cluster_thread *t);
+bool disk_is_whole(const struct cluster_thread *t);   /* is the loaded log? */
+void disk_step(struct cluster_thread *t);             /* after each step of the lease */
+bool disk_lets_speak(const struct cluster_thread *t); /* E5 */
+
+/* ---- acks.c ---- */
+bool acks_wait_for_sync(const struct cluster_thread *t);
+void acks_add_facts(struct cluster_thread *t, struct lease_facts *facts); /* `held` and `stored` */
+
+/* ---- health.c ---- */
+enum lease_health health_of(const struct cluster_thread *t);
+void health_tick(struct cluster_thread *t);
+
+/* ---- publish.c: what other threads see ---- */
+void home_publish_commit(struct cluster_thread *t);                     /* after each step of the lease */
+void home_publish_followers(struct cluster_thread *t, uint64_t stored); /* this node's index */
+void home_publish_status(struct cluster_thread *t);
+
 /* ---- events.c ---- */
-/* Is an entry committed as soon as these two have it? */
-bool events_pair_commits(uint64_t voters, unsigned home, unsigned follower);
+/* Is an entry committed as soon as these two have received it? */
+bool events_pair_commits(const struct cluster_thread *t, unsigned home, unsigned follower);
 void events_step(struct cluster_thread *t); /* before the ring is trimmed */
 
 /* ---- streams.c: the home's side ---- */
@@ -96,6 +257,9 @@ void streams_take_part(struct cluster_thread *t, struct home_letter *letter); /*
 void streams_take_message(struct cluster_link *link, enum home_message kind, uint64_t request,
                           struct reader *reader);
 void streams_fill(struct cluster_link *link);
+/* The lowest index whose following entries a stream is about to send, if those after the first have at most so
+ * many bytes. UINT64_MAX: there is none. */
+uint64_t streams_need(const struct cluster_thread *t, uint64_t bytes);
 void streams_free(struct home_thread *own);
 
 /* ---- source.c: a follower's side ---- */
@@ -103,6 +267,7 @@ void source_step(struct cluster_thread *t);
 void source_take_message(struct cluster_link *link, enum home_message kind, uint64_t request,
                          struct reader *reader);
 void source_fill(struct cluster_link *link);
+void source_free(struct cluster_thread *t);
 
 static inline size_t home_message_begin(struct cluster_link *link, enum home_message kind, uint64_t request)
 {

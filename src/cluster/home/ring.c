@@ -57,13 +57,27 @@ const struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t in
     return *slot_at(ring, index - ring->base.index - 1);
 }
 
+static const struct home_mark *mark_at(const struct home_ring *ring, uint64_t index)
+{
+    return index == ring->base.index ? &ring->base : &home_ring_at(ring, index)->mark;
+}
+
 bool home_ring_has(const struct home_ring *ring, const struct home_mark *mark)
 {
     if (!mark->voters || mark->index < ring->base.index || mark->index > ring->newest.index) return false;
-    const struct home_mark *own =
-        mark->index == ring->base.index ? &ring->base : &home_ring_at(ring, mark->index)->mark;
+    const struct home_mark *own = mark_at(ring, mark->index);
     if (MUTANT(home_resumes_any_term)) return own->group == mark->group;
     return own->group == mark->group && own->term == mark->term;
+}
+
+const struct home_mark *home_ring_find(const struct home_ring *ring, const struct home_mark *mark)
+{
+    if (!mark->voters || !ring->base.voters || mark->group != ring->base.group ||
+        mark->index < ring->base.index || mark->term < ring->base.term)
+        return NULL;
+    uint64_t index = mark->index < ring->newest.index ? mark->index : ring->newest.index;
+    while (mark_at(ring, index)->term > mark->term) index--;
+    return mark_at(ring, index);
 }
 
 uint64_t home_ring_bytes_after(const struct home_ring *ring, uint64_t index)
@@ -80,4 +94,31 @@ void home_ring_trim(struct home_ring *ring, uint64_t index, uint64_t most_index,
         drop_first(ring);
     if (ring->capacity > 64 * CAPACITY_LEAST && ring->count < ring->capacity / 8)
         resize(ring, ring->capacity / 2);
+}
+
+void home_ring_write(const struct home_ring *ring, uint64_t bytes, struct buffer *out)
+{
+    uint64_t index = ring->base.index;
+    while (home_ring_bytes_after(ring, index) > bytes) index++;
+    const size_t begun = write_string_open(out);
+    home_entry_write_head(out, &(struct home_entry){.mark = *mark_at(ring, index)});
+    write_string_close(out, begun);
+    while (index < ring->newest.index) write_string(out, home_letter_bytes(home_ring_at(ring, ++index)));
+}
+
+void home_ring_read(struct home_ring *ring, const struct buffer *entries, const struct home_mark *last)
+{
+    struct reader reader = reader_of(entries->failed ? SLICE("") : buffer_contents(entries));
+    while (reader_has_more(&reader) && memcmp(&ring->newest, last, sizeof *last) != 0) {
+        const struct slice bytes = read_string(&reader);
+        struct home_entry entry;
+        if (reader.failed || !home_entry_read(bytes, &entry)) return;
+        const bool follows = entry.mark.voters && ring->newest.voters &&
+                             entry.mark.group == ring->newest.group &&
+                             entry.mark.index == ring->newest.index + 1;
+        struct home_letter *letter = follows ? home_letter_create_entry(bytes, SLICE(""), SLICE("")) : NULL;
+        if (letter) letter->mark = entry.mark;
+        if (!letter || !home_ring_append(ring, letter)) home_ring_reset(ring, entry.mark);
+        if (letter) home_letter_release(letter);
+    }
 }

@@ -1,11 +1,16 @@
-/* The home's side of its followers' requests: streams of entries, and copies. See home.h.
+/* The home's side of its followers' requests: streams of entries, patches and copies. See home.h.
  *
- *     NONE ── FOLLOW ──▶ ASKED ── the ring has its mark ──────────────────────▶ FLOWS
- *                          └── it has not ──▶ BEGINS_COPY ──▶ COPIES ── end ───▶ │
- *                                                  ▲──── the ring has dropped its next entry ───┘ */
+ *     NONE ── FOLLOW ──▶ ASKED ── the ring has its mark ───────────────────────────────────────────▶ FLOWS
+ *       ▲                  ├── ... and it names keys ──▶ BEGINS_PATCH ──▶ PATCHES ──▶ COPIES ── end ───▶ │
+ *       └── DIVERGED ◀─────┤ the ring has an earlier one                                 ▲              │
+ *                          └── it has none ──▶ BEGINS_COPY ──────────────────────────────┘              │
+ *                                                  ▲──────────── the ring has dropped its next entry ───┘
+ *
+ * In PATCHES it sends the records of the ring's entries, up to the state at which shard 0 has begun the patch. */
 #include "cluster/home/internal.h"
 
 #define MESSAGE_BYTES (256U << 10) /* of entries; the last one may go beyond */
+#define NEWS_US       100000       /* between messages that are not urgent */
 
 static void drop_part(struct cluster_thread *t, struct home_letter *part)
 {
@@ -14,38 +19,80 @@ static void drop_part(struct cluster_thread *t, struct home_letter *part)
     home_letter_release(part);
 }
 
-static struct home_letter *take_first_part(struct home_stream *stream)
+static void end_copy(struct cluster_thread *t, unsigned node)
 {
-    struct home_letter *part = home_letter_of(stream->first_part);
-    stream->first_part = part->letter.next;
-    if (!stream->first_part) stream->last_part = NULL;
-    return part;
+    struct home_stream *stream = &t->home->streams[node];
+    if (stream->copy) home_order(t, HOME_CANCEL_COPY, (struct home_letter){.node = node});
+    while (stream->parts.first) drop_part(t, home_letters_take(&stream->parts));
+    if (stream->keys) home_letter_release(stream->keys);
+    stream->keys = NULL;
+    stream->copy = 0;
 }
 
 static void end_stream(struct cluster_thread *t, unsigned node)
 {
-    struct home_thread *own = t->home;
-    struct home_stream *stream = &own->streams[node];
-    if (stream->copy) home_order(t, HOME_CANCEL_COPY, (struct home_letter){.node = node});
-    while (stream->first_part) drop_part(t, take_first_part(stream));
-    *stream = (struct home_stream){0};
-    own->streaming &= ~node_id_bit(node);
+    end_copy(t, node);
+    t->home->streams[node] = (struct home_stream){0};
+    t->home->streaming &= ~node_id_bit(node);
 }
 
 void streams_free(struct home_thread *own)
 {
-    for (unsigned node = 0; node < ORIGIN_NODES; node++) home_letters_release(own->streams[node].first_part);
+    for (struct home_stream *stream = own->streams; stream < own->streams + ORIGIN_NODES; stream++) {
+        home_letters_release(stream->parts.first);
+        if (stream->keys) home_letter_release(stream->keys);
+    }
 }
 
 static void begin_copy(struct cluster_thread *t, unsigned node, const char *why)
 {
     struct home_thread *own = t->home;
     struct home_stream *stream = &own->streams[node];
-    DCHECK(home_leads(own, stream->term) && !stream->copy && !stream->first_part);
+    DCHECK(home_leads(own, stream->term));
+    end_copy(t, node);
     if (!home_order(t, HOME_MAKE_COPY, (struct home_letter){.node = node, .copy = own->copies + 1})) return;
     stream->copy = ++own->copies;
+    stream->is_patch = false;
     stream->state = STREAM_BEGINS_COPY;
     cluster_notify(t, node, CONFIG_LOG_NOTICE, "Copying the home keys to node %u, %s", node, why);
+}
+
+static void begin_patch(struct cluster_thread *t, unsigned node)
+{
+    struct home_stream *stream = &t->home->streams[node];
+    stream->keys->node = node;
+    stream->keys->copy = stream->copy = ++t->home->copies;
+    home_post(t, stream->keys);
+    stream->keys = NULL;
+    stream->is_patch = true;
+    stream->state = STREAM_BEGINS_PATCH;
+}
+
+static void answer_request(struct cluster_thread *t, unsigned node)
+{
+    struct home_stream *stream = &t->home->streams[node];
+    const struct cluster_link *link = link_find(t, stream->link);
+    if (home_ring_has(&t->home->ring, &stream->from)) {
+        stream->sent_index = stream->from.index;
+        stream->state = STREAM_FLOWS;
+        if (stream->keys) begin_patch(t, node);
+        return;
+    }
+    const struct home_mark *earlier = home_ring_find(&t->home->ring, &stream->from);
+    if (earlier && link && link->protocol >= PROTOCOL_0_3) {
+        stream->from = *earlier;
+        stream->state = STREAM_DIVERGED;
+        return;
+    }
+    begin_copy(t, node,
+               stream->from.term ? "whose own are too old or have uncommitted changes"
+                                 : "which needs all of them");
+}
+
+static bool sends_from_ring(const struct home_stream *stream)
+{
+    return stream->state == STREAM_FLOWS || stream->state == STREAM_BEGINS_PATCH ||
+           stream->state == STREAM_PATCHES;
 }
 
 static void step_stream(struct cluster_thread *t, unsigned node)
@@ -53,18 +100,28 @@ static void step_stream(struct cluster_thread *t, unsigned node)
     struct home_thread *own = t->home;
     struct home_stream *stream = &own->streams[node];
     const bool leads = home_leads(own, stream->term);
-    if (stream->link != home_link_to(t, node) || (!leads && stream->state != STREAM_ASKED)) {
+    if (stream->link != home_link_to(t, node) || (!leads && stream->state != STREAM_ASKED))
         end_stream(t, node);
-    } else if (stream->state == STREAM_FLOWS && stream->sent_index < own->ring.base.index) {
+    else if (sends_from_ring(stream) && stream->sent_index < own->ring.base.index)
         begin_copy(t, node, "which has fallen too far behind");
-    } else if (leads && stream->state == STREAM_ASKED && !home_ring_has(&own->ring, &stream->from)) {
-        begin_copy(t, node,
-                   stream->from.term ? "whose own are too old or have uncommitted changes"
-                                     : "which has none");
-    } else if (leads && stream->state == STREAM_ASKED) {
-        stream->sent_index = stream->from.index;
-        stream->state = STREAM_FLOWS;
+    else if (leads && stream->state == STREAM_ASKED)
+        answer_request(t, node);
+}
+
+uint64_t streams_need(const struct cluster_thread *t, uint64_t bytes)
+{
+    const struct home_thread *own = t->home;
+    uint64_t lowest = UINT64_MAX;
+    for (uint64_t left = own->streaming; left; left &= left - 1) {
+        const struct home_stream *stream = &own->streams[__builtin_ctzll(left)];
+        uint64_t index = UINT64_MAX;
+        if (sends_from_ring(stream))
+            index = stream->sent_index;
+        else if (stream->parts.first && stream->parts.last->kind == HOME_COPY_END)
+            index = home_letter_of(stream->parts.last)->mark.index;
+        if (index < lowest && home_ring_bytes_after(&own->ring, index + 1) <= bytes) lowest = index;
     }
+    return lowest;
 }
 
 void streams_step(struct cluster_thread *t)
@@ -77,9 +134,7 @@ void streams_take_part(struct cluster_thread *t, struct home_letter *letter)
 {
     struct home_stream *stream = &t->home->streams[letter->node];
     if (letter->copy == stream->copy && letter->letter.kind != HOME_COPY_FAILED) {
-        letter->letter.next = NULL;
-        *(stream->last_part ? &stream->last_part->next : &stream->first_part) = &letter->letter;
-        stream->last_part = &letter->letter;
+        home_letters_add(&stream->parts, letter);
         return;
     }
     struct cluster_link *link = letter->copy == stream->copy ? link_find(t, stream->link) : NULL;
@@ -92,6 +147,21 @@ void streams_take_part(struct cluster_thread *t, struct home_letter *letter)
         link_fail(link, CAUSE_NETWORK); /* it asks again */
     }
     drop_part(t, letter);
+}
+
+/* NULL: they are malformed, or there is no memory. */
+static struct home_letter *read_keys(struct cluster_link *link, struct reader *reader)
+{
+    const struct slice keys = read_string(reader);
+    struct reader each = reader_of(keys);
+    while (reader_has_more(&each)) {
+        read_byte(&each);
+        read_string(&each);
+    }
+    reader_require(reader, !each.failed && link->protocol >= PROTOCOL_0_3);
+    struct home_letter *letter = reader->failed ? NULL : home_letter_create(HOME_MAKE_PATCH, keys, SLICE(""));
+    if (!letter && !reader->failed) link_fail(link, CAUSE_NETWORK);
+    return letter;
 }
 
 void streams_take_message(struct cluster_link *link, enum home_message kind, uint64_t request,
@@ -107,10 +177,16 @@ void streams_take_message(struct cluster_link *link, enum home_message kind, uin
     }
     const uint64_t term = read_word(reader);
     const struct home_mark from = home_mark_read(reader);
-    if (reader->failed) return;
+    const bool has_keys = reader_has_more(reader);
+    struct home_letter *keys = has_keys ? read_keys(link, reader) : NULL;
+    if (reader->failed || (has_keys && !keys)) return;
     end_stream(link->thread, node);
-    *stream = (struct home_stream){
-        .state = STREAM_ASKED, .link = link->id, .request = request, .term = term, .from = from};
+    *stream = (struct home_stream){.state = STREAM_ASKED,
+                                   .link = link->id,
+                                   .request = request,
+                                   .term = term,
+                                   .from = from,
+                                   .keys = keys};
     own->streaming |= node_id_bit(node);
 }
 
@@ -123,7 +199,7 @@ static void end_message(struct cluster_link *link, struct home_stream *stream, s
 static void send_part(struct cluster_link *link, struct home_stream *stream)
 {
     struct cluster_thread *t = link->thread;
-    struct home_letter *part = take_first_part(stream);
+    struct home_letter *part = home_letters_take(&stream->parts);
     DCHECK(stream->state == STREAM_COPIES && part->copy == stream->copy && part->node == link->log->node);
     const bool is_last = part->letter.kind == HOME_COPY_END;
     const size_t begun =
@@ -134,10 +210,24 @@ static void send_part(struct cluster_link *link, struct home_stream *stream)
         stream->state = STREAM_FLOWS;
         stream->sent_index = part->mark.index;
         stream->copy = 0;
-        atomic_fetch_add(&t->shared->home.copies_made, 1);
+        atomic_fetch_add(&t->shared->home.copies_made, !stream->is_patch);
     }
     drop_part(t, part);
-    if (!is_last && !stream->first_part && !t->stop_us) t->host.wake_shards(t->host.context, 1);
+    if (!is_last && !stream->parts.first && !t->stop_us) t->host.wake_shards(t->host.context, 1);
+}
+
+static void send_records(struct cluster_link *link, struct home_stream *stream)
+{
+    const struct home_ring *ring = &link->thread->home->ring;
+    const uint64_t last = home_letter_of(stream->parts.first)->mark.index;
+    const size_t begun = home_message_begin(link, MESSAGE_COPY_PART, stream->request);
+    while (stream->sent_index < last && buffer_len(&link->out) - begun < MESSAGE_BYTES) {
+        struct home_entry entry;
+        CHECK(home_entry_read(home_letter_bytes(home_ring_at(ring, ++stream->sent_index)), &entry));
+        buffer_append(&link->out, entry.records.ptr, entry.records.len);
+    }
+    end_message(link, stream, begun);
+    if (stream->sent_index >= last) stream->state = STREAM_COPIES;
 }
 
 static void send_entries(struct cluster_link *link, struct home_stream *stream)
@@ -145,7 +235,8 @@ static void send_entries(struct cluster_link *link, struct home_stream *stream)
     const struct home_thread *own = link->thread->home;
     const size_t begun = home_message_begin(link, MESSAGE_ENTRIES, stream->request);
     DCHECK(!stream->copy && stream->sent_index <= own->ring.newest.index);
-    write_varint(&link->out, own->everywhere);
+    stream->sent_us = link->thread->now_us;
+    write_varint(&link->out, stream->sent_everywhere = own->everywhere);
     write_varint(&link->out, stream->sent_committed = own->status->committed);
     while (stream->sent_index < own->ring.newest.index && buffer_len(&link->out) - begun < MESSAGE_BYTES) {
         const struct home_letter *entry = home_ring_at(&own->ring, ++stream->sent_index);
@@ -155,16 +246,18 @@ static void send_entries(struct cluster_link *link, struct home_stream *stream)
     end_message(link, stream, begun);
 }
 
-/* Entries, or news of a commit for a follower that cannot tell by itself. */
+/* Entries, news of those that all members have, or of a commit for a follower that cannot tell by itself. */
 static bool has_news(const struct cluster_link *link, const struct home_stream *stream)
 {
     const struct home_thread *own = link->thread->home;
     const unsigned node = link->log->node;
-    if (stream->state != STREAM_FLOWS || stream->sent_index < own->ring.base.index) return false;
+    if (stream->state != STREAM_FLOWS) return false;
     if (stream->sent_index < own->ring.newest.index) return true;
-    return stream->sent_committed < own->status->committed &&
-           !(own->status->peers[node].may_vote &&
-             events_pair_commits(own->ring.newest.voters, link->thread->shared->node, node));
+    const bool has_commit = stream->sent_committed < own->status->committed;
+    if (link->thread->now_us >= stream->sent_us + NEWS_US)
+        return has_commit || stream->sent_everywhere < own->everywhere;
+    return has_commit && !(own->status->peers[node].may_vote &&
+                           events_pair_commits(link->thread, link->thread->shared->node, node));
 }
 
 void streams_fill(struct cluster_link *link)
@@ -172,14 +265,25 @@ void streams_fill(struct cluster_link *link)
     struct home_thread *own = link->thread->home;
     struct home_stream *stream = &own->streams[link->log->node];
     if (stream->link != link->id || !home_leads(own, stream->term)) return;
-    if (stream->state == STREAM_BEGINS_COPY) {
-        end_message(link, stream, home_message_begin(link, MESSAGE_COPY_BEGIN, stream->request));
-        stream->state = STREAM_COPIES;
+    if (stream->state == STREAM_DIVERGED) {
+        const size_t begun = home_message_begin(link, MESSAGE_DIVERGED, stream->request);
+        home_mark_write(&link->out, &stream->from);
+        link_message_end(&link->out, begun);
+        end_stream(link->thread, link->log->node);
+        return;
+    }
+    if (sends_from_ring(stream) && stream->sent_index < own->ring.base.index) return; /* a copy begins next */
+    if (stream->state == STREAM_BEGINS_COPY || stream->state == STREAM_BEGINS_PATCH) {
+        const enum home_message kind = stream->is_patch ? MESSAGE_PATCH_BEGIN : MESSAGE_COPY_BEGIN;
+        end_message(link, stream, home_message_begin(link, kind, stream->request));
+        stream->state = stream->is_patch ? STREAM_PATCHES : STREAM_COPIES;
     }
     /* Little at a time, so that the lease's messages do not wait behind much. */
     while (stream->sent_bytes < stream->credit_bytes + HOME_WINDOW_BYTES &&
            buffer_len(&link->out) < MESSAGE_BYTES && !link->out.failed) {
-        if (stream->first_part)
+        if (stream->parts.first && stream->state == STREAM_PATCHES)
+            send_records(link, stream);
+        else if (stream->parts.first)
             send_part(link, stream);
         else if (has_news(link, stream))
             send_entries(link, stream);

@@ -64,6 +64,15 @@ void home_view_take_logged(struct home_shared *home, const struct home_settings 
     io_mutex_unlock(&view->lock);
 }
 
+void home_view_take_stored(struct home_shared *home, const struct home_settings *settings)
+{
+    struct home_view *view = &home->view;
+    io_mutex_lock(&view->lock);
+    if (settings->written.term && (!view->settings.written.term || is_newer(settings, &view->settings)))
+        take(home, settings);
+    io_mutex_unlock(&view->lock);
+}
+
 void home_view_request(struct home_shared *home, struct slice text)
 {
     struct home_view *view = &home->view;

@@ -1,7 +1,8 @@
 /* The patterns by which this node's shards sort keys. They follow from, in this order:
  *
- *  - the newest settings that it knows (settings.h). Peers send theirs first on a link (LINK_PATTERNS), so a
- *    node has them before it serves clients, even if its own home log is empty or behind;
+ *  - the newest settings that it knows (settings.h). Peers send theirs first on a link (LINK_PATTERNS), and
+ *    each node stores them (disk.c). So it has them before it serves clients, even if its own home log is empty
+ *    or behind;
  *  - a value from CONFIG SET that the home has not taken up yet, whose keys are moving already;
  *  - without settings, its configured value, whose keys are moving too.
  *
@@ -31,6 +32,8 @@ struct home_shared;
 
 bool home_view_open(struct home_shared *home, struct slice configured); /* false: no memory */
 void home_view_take_logged(struct home_shared *home, const struct home_settings *settings);
+/* From the file of an earlier start. The log's settings come first, as they may be of another group. */
+void home_view_take_stored(struct home_shared *home, const struct home_settings *settings);
 void home_view_request(struct home_shared *home, struct slice text);
 bool home_view_get_request(struct home_shared *home, struct home_text *text); /* false: there is none */
 bool home_view_is_published(struct home_shared *home);                        /* tries again if it is not */

@@ -236,6 +236,9 @@ static void update_status(struct membership *m)
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
         if (status->table.entries[node].flags & MEMBER_IS_FORGOTTEN) status->forgotten |= node_bit(node);
     status->has_all_seeds = links_have_heard_seeds(m);
+    status->has_other_seed = false;
+    for (unsigned i = 0; i < m->options.seed_count; i++)
+        status->has_other_seed |= m->targets[FIRST_SEED + i].origin != status->origin;
     uint64_t members = m->has_repaired || alone ? nodes | status->linked | self : UINT64_MAX;
     for (unsigned node = 0; m->is_over_backlog && node < ORIGIN_NODES; node++)
         if (has_passed(m, m->confirmed_ms[node], SILENCE_MS)) silent |= node_bit(node) & members & ~self;

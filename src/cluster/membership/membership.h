@@ -201,6 +201,7 @@ struct membership_status {
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
     uint64_t nodes, forgotten;        /* by the table */
     bool has_all_seeds;               /* each has sent its table, has left, or is this node */
+    bool has_other_seed;              /* than this node; valid with `has_all_seeds` */
     bool drains;
     bool is_upgraded; /* this node's last start was of release 0.2.0 */
     struct member_table table;

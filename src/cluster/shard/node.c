@@ -66,6 +66,12 @@ static enum cluster_storing look_at_wal(void *context, uint64_t epoch)
     return atomic_load(&node->cluster->is_logged) ? CLUSTER_STORES : CLUSTER_CANNOT_STORE;
 }
 
+static void wake_after_sync(void *context)
+{
+    const struct node *node = context;
+    atomic_store(&node->log->sync_waiter, node->cluster->io);
+}
+
 /* A ticket is twice an epoch of the WAL, or twice a snapshot's number plus one. 0: nothing is stored. */
 static uint64_t ask_to_store(void *context)
 {
@@ -155,6 +161,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .set_extent = set_extent,
                                 .sync_wal = sync_wal,
                                 .look_at_wal = look_at_wal,
+                                .wake_after_sync = wake_after_sync,
                                 .ask_to_store = ask_to_store,
                                 .look_at_storing = look_at_storing};
     int code = 0;

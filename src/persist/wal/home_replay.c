@@ -6,16 +6,70 @@
 #include "persist/wal/home_entry.h"
 #include "store/rdb/rdb_entry.h"
 
-static enum apply_result apply(struct home_store *store, const struct dotted_record *record,
-                               const struct bitmap256 *wanted)
+#define RECENT_BYTES (8U << 20) /* in each of the store's two buffers, and one more entry */
+
+/* From these a member that has become the home serves the others, which may be a few entries behind. */
+static void keep_recent(struct home_store *store, struct slice entry)
+{
+    if (buffer_len(&store->recent[1]) > RECENT_BYTES) {
+        const struct buffer older = store->recent[0];
+        store->recent[0] = store->recent[1];
+        store->recent[1] = older;
+        buffer_clear(&store->recent[1]);
+    }
+    write_string(&store->recent[1], entry);
+}
+
+/* A store without a mark has nothing to lose, and takes the records at once. */
+static void begin_switch(struct home_replay *replay, bool clears)
+{
+    struct home_store *store = replay->store;
+    buffer_clear(&replay->switched);
+    store->has_torn_switch = store->mark.term != 0;
+    if (store->mark.term)
+        replay->switching = clears ? HOME_SWITCHES_ALL : HOME_SWITCHES_SOME;
+    else if (clears)
+        home_store_clear(store);
+}
+
+static enum apply_result end_switch(struct home_replay *replay, const struct bitmap256 *wanted)
+{
+    struct home_store *store = replay->store;
+    if (replay->switching == HOME_SWITCHES_ALL) home_store_clear(store);
+    const enum apply_result result = home_records_apply(store, buffer_contents(&replay->switched), wanted);
+    buffer_free(&replay->switched);
+    buffer_clear(&store->recent[0]);
+    buffer_clear(&store->recent[1]);
+    replay->switching = HOME_NO_SWITCH;
+    store->has_torn_switch = false;
+    return result;
+}
+
+static enum apply_result apply_entry(struct home_replay *replay, struct slice bytes,
+                                     const struct bitmap256 *wanted)
 {
     struct home_entry entry;
-    if (record->op == DOTTED_HOME_RECORDS) return home_records_apply(store, record->body, wanted);
-    if (record->op == DOTTED_HOME_ENTRY)
-        return home_entry_read(record->body, &entry) ? home_entry_apply(store, &entry, wanted)
-                                                     : APPLY_CORRUPT;
-    home_store_clear(store);
-    return APPLY_DONE;
+    if (!home_entry_read(bytes, &entry)) return APPLY_CORRUPT;
+    if (!entry.mark.term && replay->store->mark.term) {
+        begin_switch(replay, false);
+        return APPLY_DONE;
+    }
+    const enum apply_result result = replay->switching ? end_switch(replay, wanted) : APPLY_DONE;
+    if (!replay->is_private && bytes.len <= RECENT_BYTES) keep_recent(replay->store, bytes);
+    return result == APPLY_DONE ? home_entry_apply(replay->store, &entry, wanted) : result;
+}
+
+static enum apply_result apply(struct home_replay *replay, const struct dotted_record *record,
+                               const struct bitmap256 *wanted)
+{
+    if (record->op == DOTTED_HOME_ENTRY) return apply_entry(replay, record->body, wanted);
+    if (record->op == DOTTED_HOME_CLEAR) {
+        begin_switch(replay, true);
+        return APPLY_DONE;
+    }
+    if (!replay->switching) return home_records_apply(replay->store, record->body, wanted);
+    buffer_append(&replay->switched, record->body.ptr, record->body.len);
+    return replay->switched.failed ? APPLY_NO_MEMORY : APPLY_DONE;
 }
 
 enum apply_result home_replay_apply(struct home_replay *replay, const struct home_replay_place *place,
@@ -32,7 +86,7 @@ enum apply_result home_replay_apply(struct home_replay *replay, const struct hom
     }
     if (!replay->store) return APPLY_NO_MEMORY;
     home_store_open(replay->store, model->env);
-    return apply(replay->store, record, replay->is_private ? &replay->wanted : NULL);
+    return apply(replay, record, replay->is_private ? &replay->wanted : NULL);
 }
 
 struct fold {
@@ -71,6 +125,7 @@ bool home_replay_fold(struct home_replay *replay, const struct home_replay_place
 void home_replay_free(struct home_replay *replay)
 {
     if (replay->is_private) home_store_destroy(replay->store);
+    buffer_free(&replay->switched);
     replay->store = NULL;
     replay->is_private = false;
 }

@@ -3,6 +3,10 @@
  * A member reads them into its own store. Any other reader has no home, and *folds* them: it collects those
  * whose names belong to its partitions in a private store, and in the end makes them ordinary keys.
  *
+ * A copy replaces a whole state in one step, although it takes many records. Such a *switch* begins with
+ * HOME_CLEAR, or with an entry without a mark if the other keys stay, and ends with the next entry. Its records
+ * are kept until then, so a WAL that ends in between yields the earlier state.
+ *
  * One thread, which holds the partitions. Tests: test/blackbox/home/home_storage_test.py. */
 #ifndef WEFT_PERSIST_WAL_HOME_REPLAY_H
 #define WEFT_PERSIST_WAL_HOME_REPLAY_H
@@ -17,6 +21,8 @@ struct home_replay {
     struct home_store *store; /* the caller's, or the private one once there is a record */
     bool is_private, is_skipped;
     struct bitmap256 wanted; /* the private store's partitions */
+    enum { HOME_NO_SWITCH, HOME_SWITCHES_SOME, HOME_SWITCHES_ALL } switching;
+    struct buffer switched; /* the records of that switch */
 };
 
 /* The reader's ordinary partitions. */

@@ -55,6 +55,8 @@ void log_set_synced(struct log *log, uint64_t epoch)
                                   log->base.number,   log->place.image_bytes, log->segment_bytes};
     notice_write(log->view, &view, sizeof view);
     atomic_store(&log->durable, epoch);
+    struct io *waiter = atomic_exchange(&log->sync_waiter, NULL);
+    if (waiter) io_wake(waiter);
     log->host.changed(log->host.context);
 }
 

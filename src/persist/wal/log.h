@@ -151,6 +151,7 @@ struct log {
     _Atomic uint64_t view[NOTICE_WORDS(struct log_view)];
     _Atomic uint64_t kept_from; /* segments from this one on stay for a reader, while their run does */
     _Atomic bool has_ended;
+    _Atomic(struct io *) sync_waiter; /* is woken once, when `durable` rises next */
 
     /* The actor's own. */
     struct io *io;

@@ -7,6 +7,7 @@
 #include "crdt/journal/journal.h"
 #include "persist/wal/log.h"
 #include "script/sources.h"
+#include "store/home.h"
 #include "store/replay/image.h"
 
 /* Of each partition: its holder's. */
@@ -33,6 +34,7 @@ static inline bool log_save_follow(struct log *log, struct log_saves *saves, con
 /* Between atomic operations: may log_save_some() be called? */
 static inline bool log_save_can_go_on(const struct log_saves *saves, const struct partition *partition)
 {
+    if (partition->sibling && home_store_of(partition->sibling)->is_switching) return false;
     return !partition_is_cut(partition) && !saves->journals[partition->id].is_repairing;
 }
 /* Frees the partition's part of a snapshot that has been given up, if there is one. */

@@ -94,7 +94,7 @@ static bool part_begin(struct image *image, const struct entry *entry)
     if (!part) return false;
     *part = (struct image_part){.next = image->parts,
                                 .hash = key_hash(image->partition->env, name),
-                                .keyspace = image->keyspace,
+                                .keyspace = image->partition->keyspace_of_db[entry->key.db],
                                 .name_len = name.len};
     memcpy(part->name, name.ptr, name.len);
     image->parts = part;
@@ -130,6 +130,34 @@ static void tell_part(struct image *image, uint8_t db, uint64_t bytes)
     if (tell_some(&entry, &part->place, bytes, tell, image)) return;
     MARK("image.large_value_told");
     drop_part(&image->parts);
+}
+
+void image_begin_partial(struct image *image, struct partition *partition,
+                         void (*sink)(void *context, const struct record *record), void *context)
+{
+    *image = (struct image){
+        .partition = partition, .sink = sink, .context = context, .keyspace = partition->databases};
+}
+
+void image_add_key(struct image *image, uint8_t keyspace, struct slice name)
+{
+    struct partition *partition = image->partition;
+    struct store_env *env = partition->env;
+    struct key key = {.name = name, .hash = key_hash(env, name)};
+    const int64_t reason = RECORD_OVERWRITTEN;
+    struct entry entry;
+    CHECK(!image->parts && image->keyspace == partition->databases);
+    if (!partition_database_of(partition, keyspace, &key.db)) return;
+    pass_on(image, &(struct record){.key = name,
+                                    .partition = partition->id,
+                                    .op = RECORD_KEY_DELETE,
+                                    .keyspace = keyspace,
+                                    .args = {record_int(&reason)},
+                                    .args_count = 1});
+    const bool paused = env->expiry_paused;
+    env->expiry_paused = true;
+    if (entry_find(&entry, partition, &key)) tell_key(image, &entry);
+    env->expiry_paused = paused;
 }
 
 bool image_some(struct image *image, uint64_t bytes)

@@ -32,6 +32,11 @@ struct image {
 
 void image_begin(struct image *image, struct partition *partition,
                  void (*sink)(void *context, const struct record *record), void *context);
+/* An image of chosen keys. It passes on all changes, so it is for a reader that has the other keys. */
+void image_begin_partial(struct image *image, struct partition *partition,
+                         void (*sink)(void *context, const struct record *record), void *context);
+/* Adds the key's deletion and then its value, which image_some() has to finish before the next key. */
+void image_add_key(struct image *image, uint8_t keyspace, struct slice name);
 /* Goes on, for about `bytes` (> 0): at least a few keys, of a large collection a few elements. True: there is
  * more. */
 bool image_some(struct image *image, uint64_t bytes);

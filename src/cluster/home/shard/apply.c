@@ -2,13 +2,15 @@
 #include "cluster/home/shard/service.h"
 
 #include "base/mutant.h"
+#include "persist/shard/persist.h"
 #include "shard/take.h"
 #include "shard/tracking/tracking.h"
 #include "store/internal.h"
 
-#define SLICE_US 500
-#define RETRY_US 100 /* the lock is busy */
-#define LATER_US 10000
+#define SLICE_US  500
+#define RETRY_US  100 /* the lock is busy */
+#define LATER_US  10000
+#define WAL_BYTES (64 << 20) /* that wait for the disk: a copy waits above it */
 
 /* ---- a replica ---- */
 
@@ -27,6 +29,7 @@ static bool apply_entry(struct home_shard *own, struct slice bytes)
     DCHECK(!own->store->writer_term); /* E2 */
     if (!home_entry_read(bytes, &entry) || home_entry_apply(own->store, &entry, NULL) != APPLY_DONE)
         return false;
+    own->store->is_switching = false;
     if (MUTANT(home_follower_skips_wal)) bytes.len -= entry.records.len;
     home_log_change(own, DOTTED_HOME_ENTRY, bytes);
     if (entry.settings.ptr) home_settings_changed(own);
@@ -38,17 +41,32 @@ static void begin_copy(struct home_shard *own)
     home_copy_cancel(own->shared->work, UINT64_MAX);
     own->shared->work->is_broken = false;
     if (MUTANT(home_copy_keeps_old_keys)) return;
+    own->store->is_switching = own->store->mark.term != 0;
     home_store_clear(own->store);
     home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
 }
 
-static void detach(struct home_shard *own)
+static void change_mark(struct home_shard *own, struct home_mark mark)
 {
     struct buffer *head = &own->shared->work->head;
-    own->store->mark.voters = own->store->mark.voters_index = 0;
+    own->store->mark = mark;
     buffer_clear(head);
-    home_entry_write_head(head, &(struct home_entry){.mark = own->store->mark});
+    home_entry_write_head(head, &(struct home_entry){.mark = mark});
     home_log_change(own, DOTTED_HOME_ENTRY, head->failed ? (struct slice){0} : buffer_contents(head));
+}
+
+static void begin_patch(struct home_shard *own)
+{
+    home_copy_cancel(own->shared->work, UINT64_MAX);
+    if (own->shared->work->is_broken) return;
+    own->store->is_switching = true;
+    change_mark(own, (struct home_mark){0});
+}
+
+static void detach(struct home_shard *own)
+{
+    const struct home_mark *mark = &own->store->mark;
+    change_mark(own, (struct home_mark){.group = mark->group, .term = mark->term, .index = mark->index});
 }
 
 /* ---- the home ---- */
@@ -105,13 +123,16 @@ static void carry_out(struct home_shard *own, const struct home_letter *letter)
         home_orphans_keep(own, letter->mark.group);
         begin_copy(own);
         break;
+    case HOME_PATCH_BEGIN: begin_patch(own); break;
     case HOME_OPEN: open_term(own, letter->mark); break;
     case HOME_VOTERS: change_voters(own, &letter->mark); break;
     case HOME_DETACH: detach(own); break;
     case HOME_CLOSE: close_term(own); break;
-    case HOME_MAKE_COPY: home_copy_begin(own, letter->node, letter->copy); break;
+    case HOME_MAKE_COPY:
+    case HOME_MAKE_PATCH: home_copy_begin(own, letter); break;
     case HOME_CANCEL_COPY: home_copy_cancel(work, UINT64_C(1) << letter->node); break;
     case HOME_EVENTS: home_events_publish(own, home_letter_bytes(letter)); break;
+    case HOME_COPY_FILE: home_break(own); break;
     case HOME_COPY_FAILED: CHECK(!"a letter for the cluster thread");
     }
 }
@@ -148,6 +169,11 @@ static void carry_out_some(struct home_shard *own)
 
 static void announce_loaded(struct home_shard *own)
 {
+    /* Later entries must not be taken for the end of that switch. */
+    if (own->store->has_torn_switch && persist_follows(own->shard)) home_copy_to_wal(own);
+    own->logged =
+        (struct home_logged){own->store->mark, shard_node(own->shard)->partitions[HOME_PARTITION]->epoch,
+                             ++own->shared->work->states};
     own->shared->loaded = own->store->mark;
     home_settings_changed(own);
     atomic_store(&own->shared->is_loaded, true);
@@ -165,6 +191,9 @@ void home_apply_some(struct home_shard *own)
     own->due_us = shard_monotonic_us(shard) + LATER_US;
     if (!is_loaded &&
         (!atomic_load(&shard_node(shard)->cluster->is_loaded) || shard_has_mode(shard, SHARD_LOADING)))
+        return;
+    if (own->store->is_switching && persist_buffered_bytes(shard_node(shard)) > WAL_BYTES &&
+        !atomic_load(&own->shared->cannot_write))
         return;
     if (!take_try(shard, locked) && !take_insist(shard, locked)) {
         own->due_us = shard_monotonic_us(shard) + RETRY_US;

@@ -1,4 +1,4 @@
-/* Copies of the home keys for followers, made in slices while the keys change. See service.h. */
+/* Copies and patches of the home keys for followers, made in slices while the keys change. See service.h. */
 #include "cluster/home/shard/service.h"
 
 #include "base/mutant.h"
@@ -11,14 +11,15 @@ struct home_copy {
     struct home_copy *next;
     struct image image;
     struct buffer records;
+    struct reader keys; /* of a patch: those that are left, in `names` */
     uint64_t id;
     unsigned node;
+    char names[];
 };
 
 static void add_record(void *context, const struct record *record)
 {
     struct buffer *records = &((struct home_copy *)context)->records;
-    records->failed |= buffer_len(records) > BEHIND_MOST;
     if (!records->failed && buffer_room(records, record_size_max(record)))
         records->at += record_encode(record, (uint8_t *)records->at);
 }
@@ -44,17 +45,22 @@ static void post_failure(struct home_shard *own, unsigned node, uint64_t id)
     if (!post(own, HOME_COPY_FAILED, node, id, &(struct buffer){0})) home_break(own);
 }
 
-void home_copy_begin(struct home_shard *own, unsigned node, uint64_t id)
+void home_copy_begin(struct home_shard *own, const struct home_letter *order)
 {
     struct home_work *work = own->shared->work;
-    home_copy_cancel(work, UINT64_C(1) << node);
-    struct home_copy *copy = work->is_broken ? NULL : malloc(sizeof *copy);
-    if (!copy) {
-        post_failure(own, node, id);
+    const bool is_patch = order->letter.kind == HOME_MAKE_PATCH;
+    home_copy_cancel(work, UINT64_C(1) << order->node);
+    struct home_copy *copy = work->is_broken ? NULL : malloc(sizeof *copy + order->len);
+    /* The mark of that empty part says up to which entry the stream has to bring the other keys. */
+    if (!copy || (is_patch && !post(own, HOME_COPY_PART, order->node, order->copy, &(struct buffer){0}))) {
+        free(copy);
+        post_failure(own, order->node, order->copy);
         return;
     }
-    *copy = (struct home_copy){.next = work->copies, .id = id, .node = node};
-    image_begin(&copy->image, &own->store->partition, add_record, copy);
+    *copy = (struct home_copy){.next = work->copies, .id = order->copy, .node = order->node};
+    memcpy(copy->names, order->bytes, order->len);
+    copy->keys = reader_of((struct slice){copy->names, order->len});
+    (is_patch ? image_begin_partial : image_begin)(&copy->image, &own->store->partition, add_record, copy);
     work->copies = copy;
 }
 
@@ -76,7 +82,10 @@ void home_copy_cancel(struct home_work *work, uint64_t nodes)
 void home_copy_follow(struct home_work *work, const struct record *record)
 {
     if (MUTANT(home_copy_misses_changes)) return;
-    for (struct home_copy *copy = work->copies; copy; copy = copy->next) image_follow(&copy->image, record);
+    for (struct home_copy *copy = work->copies; copy; copy = copy->next) {
+        copy->records.failed |= buffer_len(&copy->records) > BEHIND_MOST;
+        image_follow(&copy->image, record);
+    }
 }
 
 static bool post_end(struct home_shard *own, struct home_copy *copy)
@@ -87,12 +96,25 @@ static bool post_end(struct home_shard *own, struct home_copy *copy)
     return post(own, HOME_COPY_END, copy->node, copy->id, &copy->records);
 }
 
+/* True: there is more. */
+static bool add_some(struct home_copy *copy)
+{
+    const uint64_t enough = copy->image.bytes + PART_BYTES;
+    while (!image_some(&copy->image, PART_BYTES)) {
+        if (!reader_has_more(&copy->keys)) return false;
+        if (copy->image.bytes >= enough) break;
+        const uint8_t keyspace = read_byte(&copy->keys);
+        image_add_key(&copy->image, keyspace, read_string(&copy->keys));
+    }
+    return true;
+}
+
 /* False: the copy is over, and gone. */
 static bool go_on(struct home_shard *own, struct home_copy *copy)
 {
     const unsigned node = copy->node;
     const uint64_t id = copy->id;
-    const bool has_more = image_some(&copy->image, PART_BYTES);
+    const bool has_more = add_some(copy);
     if (MUTANT(home_copy_lacks_last_part) && !has_more) buffer_clear(&copy->records);
     bool works = post(own, HOME_COPY_PART, node, id, &copy->records);
     buffer_clear(&copy->records);
@@ -113,4 +135,25 @@ bool home_copy_some(struct home_shard *own)
         has_more = true;
     }
     return has_more;
+}
+
+static void log_records(struct home_shard *own, enum dotted_op op, struct buffer *records)
+{
+    if (records->failed || buffer_len(records))
+        home_log_change(own, op, records->failed ? (struct slice){0} : buffer_contents(records));
+    buffer_clear(records);
+}
+
+void home_copy_to_wal(struct home_shard *own)
+{
+    struct home_copy copy = {0};
+    const struct home_entry end = home_entry_of_state(own->store);
+    home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
+    image_begin(&copy.image, &own->store->partition, add_record, &copy);
+    for (bool has_more = true; has_more; log_records(own, DOTTED_HOME_RECORDS, &copy.records))
+        has_more = add_some(&copy);
+    home_entry_write_head(&copy.records, &end);
+    log_records(own, DOTTED_HOME_ENTRY, &copy.records);
+    image_end(&copy.image);
+    buffer_free(&copy.records);
 }

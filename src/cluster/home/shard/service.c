@@ -20,6 +20,7 @@ bool home_open(struct node *node, const struct config *config)
     struct partition *locked = node->partitions[HOME_PARTITION];
     shared->store = home_store_create(locked->databases, node->memory, locked->limit_bytes);
     shared->work = calloc(1, sizeof *shared->work);
+    home_report_start(node, config);
     if (shared->store) locked->sibling = &shared->store->partition;
     return shared->store && shared->work && home_settings_open(shared, config);
 }
@@ -48,6 +49,10 @@ void home_log_change(struct home_shard *own, enum dotted_op op, struct slice pay
 {
     if (!atomic_load_explicit(&shard_node(own->shard)->units_are_void, memory_order_relaxed))
         persist_write_dotted(own->shard, HOME_PARTITION, op, payload);
+    if (op == DOTTED_HOME_ENTRY && own->store->mark.term) {
+        own->logged.mark = own->store->mark;
+        own->logged.serial = ++own->shared->work->states;
+    }
     memory_account(own->shard, &own->store->partition);
 }
 
@@ -59,6 +64,7 @@ void home_break(struct home_shard *own)
     home_store_set_writer(own->store, 0);
     home_copy_cancel(work, UINT64_MAX);
     own->store->mark = (struct home_mark){0};
+    if (own->store->is_switching) own->store->is_switching = false; /* shard 0 reads it without the lock */
     home_log_change(own, DOTTED_HOME_RECORDS, (struct slice){0});
     atomic_fetch_add(&own->shared->breaks, 1);
     own->wakes_cluster = true;
@@ -191,30 +197,62 @@ uint64_t home_nodes_with(const struct shard *shard, uint64_t index)
 
 /* ---- the stop ---- */
 
+static bool has_time_to_stop(const struct home_shard *own)
+{
+    return !atomic_load(&shard_node(own->shard)->stops_now) &&
+           (shard_monotonic_us(own->shard) - own->stop_us) / 1000000 <
+               shard_config(own->shard)->shutdown_timeout_s;
+}
+
+static void log_stop(struct home_shard *own, const char *sentence)
+{
+    const struct node *node = shard_node(own->shard);
+    if (node->host.log) node->host.log(node->host.context, CONFIG_LOG_WARNING, sentence);
+}
+
+static bool waits_for_copy(struct home_shard *own)
+{
+    const bool is_last = atomic_load(&own->shared->is_last_copy);
+    const bool waits = is_last && has_time_to_stop(own);
+    if (shard_index(own->shard) != 0 || waits == own->has_logged_stop) return waits;
+    own->has_logged_stop = waits;
+    if (waits)
+        log_stop(own, "No other node has all home keys yet. The stop waits for their copy, for at most "
+                      "shutdown-timeout");
+    else if (is_last)
+        log_stop(own,
+                 "Stopping although no other node has all home keys: shutdown-timeout has passed. They are "
+                 "lost unless this node persists them");
+    return waits;
+}
+
 bool home_delays_stop(const struct shard *shard)
 {
     struct home_shard *own = home_state(shard);
     if (!own->shared || !atomic_load(&shard_node(shard)->stop)) return false;
     const int64_t now_us = shard_monotonic_us(shard);
-    if (!own->stop_us) own->stop_us = now_us;
-    const bool hands_over = atomic_load(&own->shared->delays_stop) && now_us < own->stop_us + HANDOVER_US;
+    const bool is_first = !own->stop_us;
+    if (is_first) own->stop_us = now_us;
+    if (waits_for_copy(own) || is_first) own->handover_ends_us = now_us + HANDOVER_US;
+    const bool hands_over = atomic_load(&own->shared->delays_stop) && now_us < own->handover_ends_us;
     if (hands_over) atomic_store(&own->shared->lingers_until_us, now_us + LINGER_US);
     return now_us < atomic_load(&own->shared->lingers_until_us);
+}
+
+/* Shard 0 also applies all that this node has acknowledged, so that it starts again with a whole log. */
+static bool delays_stop(const struct shard *shard)
+{
+    const struct home_shard *own = home_state(shard);
+    if (home_delays_stop(shard)) return true;
+    if (!own->stop_us || shard_index(shard) != 0 || !atomic_load(&own->shared->may_vote)) return false;
+    const uint64_t letters = atomic_load(&own->shared->stop_letters);
+    return (!letters || atomic_load(&own->shared->letters_done) + 1 < letters) && has_time_to_stop(own) &&
+           !atomic_load(&shard_node(shard)->units_are_void);
 }
 
 static bool session_outlives_stop(const struct session *session)
 {
     return session->home_shown.term && reply_len(&session->out) && home_delays_stop(session->shard);
-}
-
-static void tell_of_stop(struct home_shard *own)
-{
-    const struct node *node = shard_node(own->shard);
-    const bool stops = atomic_load_explicit(&node->stop, memory_order_relaxed) ||
-                       atomic_load_explicit(&node->last_image, memory_order_relaxed);
-    if (LIKELY(stops == atomic_load_explicit(&own->shared->is_stopping, memory_order_relaxed))) return;
-    atomic_store(&own->shared->is_stopping, stops);
-    own->wakes_cluster = true;
 }
 
 /* ---- the event loop ---- */
@@ -230,9 +268,12 @@ static void take_keys(struct home_shard *own)
 
 static void configure(struct shard *shard)
 {
-    struct cluster *cluster = shard_node(shard)->cluster;
-    if (cluster && shard_index(shard) == 0)
-        atomic_store(&cluster->home.wants_events, shard_config(shard)->notify_events != 0);
+    if (home_state(shard)->shared && shard_index(shard) == 0) home_report_settings(home_state(shard));
+}
+
+static void tick(struct shard *shard)
+{
+    if (shard_index(shard) == 0) home_report_memory(home_state(shard));
 }
 
 static void start(struct shard *shard)
@@ -290,7 +331,8 @@ static void end(struct shard *shard)
 {
     struct home_shard *own = home_state(shard);
     struct node *node = shard_node(shard);
-    if (shard_index(shard) == 0) tell_of_stop(own);
+    if (shard_index(shard) == 0) home_report_health(own);
+    if (own->logged.serial) home_report_logged(own);
     if (own->wakes_cluster) cluster_wake(node->cluster);
     if (UNLIKELY(own->wakes_shards)) node_knock(node, UINT64_MAX >> (64 - shard_count_serving(shard)));
     own->wakes_cluster = own->wakes_shards = false;
@@ -316,11 +358,12 @@ const struct service home_service = {
     .stop = stop,
     .free_node = free_node,
     .configure = configure,
-    .delays_stop = home_delays_stop,
+    .delays_stop = delays_stop,
     .session_outlives_stop = session_outlives_stop,
     .due_us = due_us,
     .begin = begin,
     .background = background,
+    .tick = tick,
     .end = end,
     .check_reply = check_reply,
 };

@@ -19,6 +19,7 @@ struct home_work {
     struct buffer events, head;
     bool has_new_settings; /* for that entry */
     bool is_broken;        /* until a copy begins */
+    uint64_t states;       /* counts the entries that were given to the WAL */
     struct home_copy *copies;
     struct home_moves *moves; /* shard 0's, even without the lock */
 };
@@ -37,11 +38,13 @@ struct home_shard {
     uint32_t commit_round;
     const struct session_unit *suspended; /* the operation that has begun an entry */
     bool wakes_cluster, wakes_shards;
-    int64_t stop_us;
+    struct home_logged logged; /* in this iteration, without its epoch */
+    int64_t stop_us, handover_ends_us;
     /* shard 0 */
     struct letter *first, *last; /* that it has taken from the inbox */
     int64_t due_us;
     bool has_copies;
+    bool has_logged_stop;   /* that it waits for a copy */
     int64_t moves_until_us; /* the end of the slice */
 };
 
@@ -69,10 +72,18 @@ void home_break(struct home_shard *own); /* the keys no longer match the mark */
 void home_apply_some(struct home_shard *own); /* on shard 0 */
 
 /* ---- copy.c; these need the lock ---- */
-void home_copy_begin(struct home_shard *own, unsigned node, uint64_t id);
+void home_copy_begin(struct home_shard *own, const struct home_letter *order); /* also of a patch */
 void home_copy_cancel(struct home_work *work, uint64_t nodes);
 void home_copy_follow(struct home_work *work, const struct record *record);
-bool home_copy_some(struct home_shard *own); /* true: it could go on at once */
+bool home_copy_some(struct home_shard *own);   /* true: it could go on at once */
+void home_copy_to_wal(struct home_shard *own); /* all keys, as one switch */
+
+/* ---- report.c: what the cluster thread needs to know of the shards and the WAL ---- */
+void home_report_start(struct node *node, const struct config *config); /* at start-up */
+void home_report_settings(struct home_shard *own);                      /* on shard 0 */
+void home_report_health(struct home_shard *own);                        /* on shard 0, in each iteration */
+void home_report_memory(struct home_shard *own);                        /* on shard 0, now and then */
+void home_report_logged(struct home_shard *own); /* at the end of an iteration that has logged entries */
 
 /* ---- events.c; these need the lock ---- */
 void home_events_record(const struct entry *entry, uint32_t event_class, const char *event);

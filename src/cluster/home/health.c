@@ -1,0 +1,99 @@
+/* Whether this node could serve as the home, and what an operator should know about its vote. See home.h. */
+#include "cluster/home/internal.h"
+
+#define WAKE_TICKS  5 /* an idle shard is woken, so that it shows that it runs */
+#define STALL_TICKS (LEASE_US / 1000 / MEMBERSHIP_TICK_MS)
+
+enum lease_health health_of(const struct cluster_thread *t)
+{
+    if (t->home->health.is_stalled) return LEASE_STALLED;
+    return atomic_load(&t->shared->home.cannot_write) ? LEASE_CANNOT_WRITE : LEASE_SOUND;
+}
+
+static uint8_t count_if(uint8_t ticks, bool goes_on)
+{
+    return goes_on ? (uint8_t)(ticks + (ticks < UINT8_MAX)) : 0;
+}
+
+/* It counts ticks and not time, so a pause of the whole process is no stall. */
+static void watch_shards(struct cluster_thread *t)
+{
+    const struct home_shared *home = &t->shared->home;
+    struct home_health *health = &t->home->health;
+    const unsigned count = atomic_load(&home->shard_count);
+    uint64_t idle = 0;
+    health->busy_ticks = count_if(health->busy_ticks, atomic_load(&home->has_busy_script));
+    health->is_stalled = health->busy_ticks >= STALL_TICKS;
+    for (unsigned i = 0; i < (count ? count : 1); i++) {
+        const uint32_t iterations = atomic_load(&t->shared->shards[i].iterations);
+        health->quiet_ticks[i] = count_if(health->quiet_ticks[i], iterations == health->iterations[i]);
+        health->iterations[i] = iterations;
+        if (health->quiet_ticks[i] == WAKE_TICKS) idle |= UINT64_C(1) << i;
+        health->is_stalled |= health->quiet_ticks[i] >= WAKE_TICKS + STALL_TICKS;
+    }
+    if (idle) t->host.wake_shards(t->host.context, idle);
+}
+
+static void log_health(struct cluster_thread *t)
+{
+    static const char *const causes[] = {
+        [LEASE_CANNOT_WRITE] = "its disk does not take writes",
+        [LEASE_STALLED] = "a shard has run no commands for two seconds",
+    };
+    const enum lease_health health = health_of(t);
+    if (health == t->home->health.logged) return;
+    t->home->health.logged = health;
+    if (health != LEASE_SOUND)
+        cluster_notify(t, 0, CONFIG_LOG_WARNING, "This node is unfit to be the home: %s", causes[health]);
+}
+
+/* A node that has lost its directory knows only its configuration. That has to lead it to the others. */
+static void check_setup(struct cluster_thread *t)
+{
+    struct home_shared *home = &t->shared->home;
+    struct home_thread *own = t->home;
+    const bool has_others = own->ring.newest.voters & ~node_id_bit(t->shared->node);
+    const bool lacks_seed = has_others && t->status->has_all_seeds && !t->status->has_other_seed;
+    if (lacks_seed && !own->health.has_logged_seeds)
+        cluster_notify(
+            t, 0, CONFIG_LOG_WARNING,
+            "cluster-seeds names no other member. If this node starts with an empty `dir` while it is "
+            "cut off, it becomes a second home. Add another member to cluster-seeds");
+    own->health.has_logged_seeds |= lacks_seed;
+    if (own->disk.state == DISK_OUTDATED)
+        cluster_complain(
+            t, "This node cannot store its vote in `dir`, so it does not take part in home keys: %s",
+            strerror(-own->disk.error));
+    if (own->disk.state != DISK_UNUSABLE || !has_others) return;
+    struct home_text patterns;
+    home_patterns(home, &patterns, NULL);
+    if (lacks_seed || (patterns.len && !home_text_is(&patterns, home_text_slice(&home->view.configured))))
+        cluster_complain(t,
+                         "This node cannot write to `dir`, and could break the promises of home keys if it "
+                         "restarts while it is cut off. Make `dir` writable, or %s",
+                         lacks_seed ? "add another member to cluster-seeds"
+                                    : "put cluster-home-keys into its configuration");
+}
+
+static void report_standing(struct cluster_thread *t)
+{
+    struct home_thread *own = t->home;
+    if (own->status->has_old_disk && !own->health.has_logged_old_disk)
+        cluster_notify(t, 0, CONFIG_LOG_WARNING,
+                       "This node's data directory is an old copy: a peer knows of later changes to its home "
+                       "keys. It votes again once it has caught up with a home");
+    own->health.has_logged_old_disk = own->status->has_old_disk;
+    if (own->status->awaits_voters && t->status->has_all_seeds)
+        cluster_complain(
+            t, "This node has no home keys, and has not met the members that had them. It waits for "
+               "them. If they are gone for good, delete " LOG_FOLDER "/" HOME_FILE " and restart it");
+}
+
+void health_tick(struct cluster_thread *t)
+{
+    if (!t->home->lease || t->stop_us || !atomic_load(&t->shared->home.is_used)) return;
+    watch_shards(t);
+    log_health(t);
+    check_setup(t);
+    report_standing(t);
+}
