@@ -4,12 +4,15 @@
         home = wait_home(cluster)
 """
 import contextlib
+import os
 
 from cluster import Cluster, at_once, direct_members
 from harness import equal, wait_until
 from queries import OK
 import resp
 import server as servers
+
+ALWAYS = ('--appendonly', 'yes', '--appendfsync', 'always')
 
 
 def running(cluster):
@@ -49,6 +52,17 @@ def insist(server, *words):
         return replies and not (replies[-1][0] == '-' and replies[-1][1].startswith((b'CLUSTERDOWN', b'TRYAGAIN')))
     wait_until(answered, 60, 'a home answers %r' % (words,), 0.02)
     return resp.plain(replies[-1])
+
+
+def start_again(*ended):
+    """Starts these servers together, each with an empty server log."""
+    for server in ended:
+        os.truncate(server.log_path, 0)
+    at_once(servers.Server.start, ended)
+
+
+def wait_said(server, text):
+    wait_until(lambda: text in server.log(), 60, 'its log has %r' % text)
 
 
 @contextlib.contextmanager

@@ -8,10 +8,10 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', '..', 'support'), os.path.join(HERE, '..', '..', 'released')]
 from archives import archived, field, lose_all, member, moment, new_bucket, says, shipped, shipped_by  # noqa: E402
-from cluster import Cluster, Writers, at_once, random_write  # noqa: E402
+from cluster import Cluster, Writers, random_write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import history  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
+from homes import ALWAYS, homed, insist, others, start_again, wait_home, wait_voters  # noqa: E402
 from placement import wait_placed  # noqa: E402
 from queries import play  # noqa: E402
 from record import save  # noqa: E402
@@ -20,7 +20,6 @@ from stored import contents  # noqa: E402
 
 suite = Suite('storage of home keys')
 
-ALWAYS = ('--appendonly', 'yes', '--appendfsync', 'always')
 SOME = 'h* l* x* S*'
 
 
@@ -36,13 +35,8 @@ def write_at_random(server, seed):
 def kill_and_start(cluster):
     for s in cluster.nodes.values():
         s.kill()
-    at_once(start_again, cluster.nodes.values())
+    start_again(*cluster.nodes.values())
     return cluster.nodes[wait_voters(cluster)]
-
-
-def start_again(server):
-    os.truncate(server.log_path, 0)
-    server.start()
 
 
 def wait_contents(server, wanted):
