@@ -9,7 +9,6 @@
 #include <getopt.h>
 #include <inttypes.h>
 #include <signal.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,6 +21,7 @@
 #include "sim/apps/home/home.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/doctor/judge.h"
+#include "sim/format.h"
 #include "sim/hunt.h"
 #include "sim/plan/scenario.h"
 
@@ -269,10 +269,7 @@ static uint8_t *dropped_units(char *text)
 static void __attribute__((format(printf, 2, 3))) add_setting(struct plan_options *plan, const char *format, ...)
 {
     size_t len = strlen(plan->settings);
-    va_list args;
-    va_start(args, format);
-    len += (size_t)vsnprintf(plan->settings + len, sizeof plan->settings - len, format, args);
-    va_end(args);
+    len += FORMAT_ARGS(plan->settings + len, sizeof plan->settings - len, format);
     if (len + 2 > sizeof plan->settings) refuse("too many uses of", "--set");
     memcpy(plan->settings + len, " ", 2);
 }

@@ -16,12 +16,12 @@
  * check_own_order(), check_inside(). */
 #include "sim/history/elle.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
+#include "sim/format.h"
 
 #define NONE       UINT32_MAX
 #define NOTE_MAX   400
@@ -110,12 +110,9 @@ static void note(struct check *c, enum elle_fault fault, const char *format, ...
     __attribute__((format(printf, 3, 4)));
 static void note(struct check *c, enum elle_fault fault, const char *format, ...)
 {
-    va_list args;
     c->result->faults |= UINT32_C(1) << fault;
     if (*c->notes[fault]) return;
-    va_start(args, format);
-    vsnprintf(c->notes[fault], NOTE_MAX, format, args);
-    va_end(args);
+    FORMAT_ARGS(c->notes[fault], NOTE_MAX, format);
 }
 
 /* ---- appends ---- */

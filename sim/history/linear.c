@@ -4,11 +4,11 @@
  * under prefixes, and at a moment in between, the replies still to come are unknown. */
 #include "sim/history/linear.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "sim/format.h"
 #include "sim/history/linear_search.h"
 
 #define SHOWN_BYTES 40 /* of a value */
@@ -30,11 +30,8 @@ struct text {
 static void say(struct text *t, const char *format, ...) __attribute__((format(printf, 2, 3)));
 static void say(struct text *t, const char *format, ...)
 {
-    va_list args;
-    va_start(args, format);
-    int n = vsnprintf(t->at, t->room, format, args);
-    va_end(args);
-    size_t len = n < 0 ? 0 : (size_t)n < t->room ? (size_t)n : t->room - 1;
+    size_t n = FORMAT_ARGS(t->at, t->room, format);
+    size_t len = n < t->room ? n : t->room - 1;
     t->at += len;
     t->room -= len;
 }

@@ -1,13 +1,13 @@
 /* See caller.h. */
 #include "sim/host/caller.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/prng.h"
+#include "sim/format.h"
 #include "sim/io/world.h"
 
 struct caller *caller_connect(struct io *io, int node, uint16_t port)
@@ -62,10 +62,7 @@ void caller_say(struct caller *caller, const char *format, ...)
 {
     char line[16384];
     struct slice argv[CALLER_WORDS_MAX];
-    va_list args;
-    va_start(args, format);
-    CHECK(vsnprintf(line, sizeof line, format, args) < (int)sizeof line);
-    va_end(args);
+    CHECK(FORMAT_ARGS(line, sizeof line, format) < sizeof line);
     caller_send(caller, argv, caller_split(line, argv));
 }
 

@@ -2,10 +2,10 @@
 #include "sim/run/run.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <string.h>
 
 #include "server/start.h"
+#include "sim/format.h"
 #include "sim/plan/tuning.h"
 #include "sim/run/depot.h"
 
@@ -29,10 +29,7 @@ struct options {
 static void __attribute__((format(printf, 2, 3))) add(struct options *options, const char *format, ...)
 {
     char *line = options->text + options->len;
-    va_list args;
-    va_start(args, format);
-    options->len += (size_t)vsnprintf(line, sizeof options->text - options->len, format, args) + 1;
-    va_end(args);
+    options->len += FORMAT_ARGS(line, sizeof options->text - options->len, format) + 1;
     CHECK(options->len < sizeof options->text);
     for (char *word = strtok(line, " "); word; word = strtok(NULL, " ")) {
         for (char *at = word; (at = strchr(at, '_'));) *at = ' ';

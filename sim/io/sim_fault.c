@@ -94,11 +94,6 @@ uint64_t io_sim_fault_below(struct io_world *world, enum io_sim_fault fault, uin
 {
     return sim_fault_below(sim_of_world(world), fault, bound);
 }
-void io_sim_fault_count(struct io_world *world, enum io_sim_fault fault)
-{
-    sim_of_world(world)->faults.fired[fault]++;
-}
-
 /* ---- the tick ---- */
 
 static void tick_arm(struct sim *sim);

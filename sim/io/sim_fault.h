@@ -219,8 +219,6 @@ void io_sim_faults_freeze(struct io_world *world);
  * with the node's rate; and a number below `bound` from the fault's own stream. */
 bool io_sim_fault_roll(struct io_world *node, enum io_sim_fault fault);
 uint64_t io_sim_fault_below(struct io_world *world, enum io_sim_fault fault, uint64_t bound);
-/* A fault that was caused by hand is counted by whoever does it. */
-void io_sim_fault_count(struct io_world *world, enum io_sim_fault fault);
 
 /* ---- by hand ----
  * Worlds are those of io_sim_node(); at most IO_SIM_NODES_MAX nodes. Cutting and clogging are states, not

@@ -4,10 +4,11 @@
 #include <ctype.h>
 #include <errno.h>
 #include <math.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
+
+#include "sim/format.h"
 
 bool slice_is_word(struct slice s, const char *word)
 {
@@ -102,11 +103,8 @@ bool read_long_double(struct slice text, long double *out)
 struct slice text_printf(struct model_context *c, const char *format, ...)
 {
     char text[1024];
-    va_list args;
-    va_start(args, format);
-    int n = vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
-    CHECK(n >= 0 && (size_t)n < sizeof(text));
+    size_t n = FORMAT_ARGS(text, sizeof(text), format);
+    CHECK(n < sizeof(text));
     return value_bytes(&c->model->arena, text, (size_t)n);
 }
 

@@ -288,8 +288,6 @@ const struct value *want_integer(struct model_context *c, int64_t n);
 const struct value *want_between(struct model_context *c, int64_t low, int64_t high);
 const struct value *want_bulk(struct model_context *c, struct slice text);
 const struct value *want_text(struct model_context *c, const char *text); /* bulk */
-const struct value *want_double(struct model_context *c, double d);       /* RESP2: bulk */
-const struct value *want_verbatim(struct model_context *c, struct slice text);
 const struct value *want_null(struct model_context *c);       /* RESP2: $-1 */
 const struct value *want_null_array(struct model_context *c); /* RESP2: *-1 */
 const struct value *want_anything(struct model_context *c);

@@ -2,8 +2,9 @@
 #include "sim/model/collections.h"
 
 #include <ctype.h>
-#include <stdarg.h>
 #include <stdlib.h>
+
+#include "sim/format.h"
 
 static const struct model_row *const families[] = {
     model_rows_string_conditional,
@@ -209,12 +210,6 @@ static bool lower_name(struct slice name, const struct slice *sub, char out[2 * 
     }
     out[at] = '\0';
     return strlen(out) == at;
-}
-
-bool model_knows(const struct model *model, struct slice name)
-{
-    char lower[2 * NAME_MAX_LEN + 2];
-    return lower_name(name, NULL, lower) && find_row(model, lower) != NULL;
 }
 
 bool model_unknown(const struct model *model, size_t i, struct slice *name, uint64_t *count)
@@ -444,10 +439,7 @@ complain_of_key(struct model *model, int db, struct slice key, const char *forma
 {
     char shown[200], why[400];
     value_print_bytes(key, 100, shown, sizeof(shown));
-    va_list args;
-    va_start(args, format);
-    vsnprintf(why, sizeof(why), format, args);
-    va_end(args);
+    FORMAT_ARGS(why, sizeof(why), format);
     snprintf(model->complaint, sizeof(model->complaint), "key %s of database %d: %s", shown, db, why);
     return model->complaint;
 }

@@ -93,8 +93,6 @@ bool model_watch_unsure(const struct model *model, int db, struct slice key, int
 /* Somebody whose turn began later has found it dead, but by this time it still lives. */
 bool model_watch_early(const struct model *model, int db, struct slice key, int64_t now_ms);
 
-/* True if commands of that name (any case) are modelled; for containers give "OBJECT|ENCODING". */
-bool model_knows(const struct model *model, struct slice name);
 /* Commands that came and are not modelled: the i-th name and how often; false if there is no i-th. */
 bool model_unknown(const struct model *model, size_t i, struct slice *name, uint64_t *count);
 /* Commands judged so far, and those of them whose reply was no error: the i-th row that was used. */

@@ -4,11 +4,11 @@
  * from its start when more bytes have come (cheap: a bulk is skipped by its length). */
 #include "sim/model/value.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "sim/format.h"
 
 #define CHUNK_SIZE     ((size_t)64 << 10)
 #define DEPTH_MAX      32
@@ -318,11 +318,7 @@ struct printer {
 
 static __attribute__((format(printf, 2, 3))) void put(struct printer *p, const char *format, ...)
 {
-    va_list args;
-    va_start(args, format);
-    int n = vsnprintf(p->out + p->used, p->size - p->used, format, args);
-    va_end(args);
-    p->used += n < 0 ? 0 : (size_t)n;
+    p->used += FORMAT_ARGS(p->out + p->used, p->size - p->used, format);
     if (p->used >= p->size) p->used = p->size - 1;
 }
 

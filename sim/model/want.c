@@ -2,9 +2,9 @@
  * See internal.h. */
 #include "sim/model/internal.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 
+#include "sim/format.h"
 #include "sim/model/score.h"
 
 static struct value *node(struct model_context *c, enum value_kind kind)
@@ -58,16 +58,6 @@ const struct value *want_text(struct model_context *c, const char *text)
     return want_bulk(c, (struct slice){text, strlen(text)});
 }
 
-const struct value *want_double(struct model_context *c, double d)
-{
-    return node_text(c, c->resp == 3 ? VALUE_DOUBLE : VALUE_BULK, text_of_double(c, d));
-}
-
-const struct value *want_verbatim(struct model_context *c, struct slice text)
-{
-    return node_text(c, c->resp == 3 ? VALUE_VERBATIM : VALUE_BULK, text);
-}
-
 const struct value *want_null(struct model_context *c)
 {
     return node(c, c->resp == 3 ? VALUE_NULL : VALUE_NULL_BULK);
@@ -96,13 +86,10 @@ const struct value *want_any(struct model_context *c, enum value_kind kind)
 const struct value *want_error(struct model_context *c, const char *format, ...)
 {
     char text[1024];
-    va_list args;
-    va_start(args, format);
-    int n = vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
-    CHECK(n >= 0 && (size_t)n < sizeof(text));
+    size_t n = FORMAT_ARGS(text, sizeof(text), format);
+    CHECK(n < sizeof(text));
     while (n > 0 && (text[n - 1] == '\r' || text[n - 1] == '\n')) n--;
-    for (int i = 0; i < n; i++)
+    for (size_t i = 0; i < n; i++)
         if (text[i] == '\r' || text[i] == '\n') text[i] = ' ';
     return node_text(c, VALUE_ERROR, (struct slice){text, (size_t)n});
 }
@@ -199,10 +186,7 @@ const struct value *want_accepted(struct model_context *c)
 const struct value *model_refuse(struct model_context *c, const char *format, ...)
 {
     char why[400];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(why, sizeof(why), format, args);
-    va_end(args);
+    FORMAT_ARGS(why, sizeof(why), format);
     struct value *v = node_text(c, VALUE_SIMPLE, (struct slice){why, strlen(why)});
     c->refused = true;
     return v;

@@ -2,13 +2,14 @@
 #include "sim/nemesis/nemesis.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 
 #include "sim/apps/placement/placement.h"
+#include "sim/format.h"
 #include "sim/nemesis/sites.h"
 
 #define REPEAT_US  500000  /* an operator's command may get lost */
 #define RESTART_US 1000000 /* after a node has ended by itself */
+#define POLL_US    1000
 #define DISK_BYTES (INT64_C(1) << 40)
 #define FILL_KEYS  500
 
@@ -21,10 +22,18 @@ void nemesis_prolong(struct run *run, int64_t *until_us, int ms, bool hinders)
     if (hinders && end_us > run->hindered_until_us) run->hindered_until_us = end_us;
 }
 
+void nemesis_cut_until(struct process *from, const struct process *to, int64_t until_us)
+{
+    int64_t *cut_until_us = &condition_of(from)->cut_until_us[to->index];
+    if (until_us > *cut_until_us) *cut_until_us = until_us;
+    io_sim_cut(from->world, to->world, true);
+}
+
 void nemesis_cut(struct process *from, struct process *to, int ms)
 {
-    nemesis_prolong(from->run, &condition_of(from)->cut_until_us[to->index], ms, !from->run->plan.has_apps);
-    io_sim_cut(from->world, to->world, true);
+    int64_t until_us = 0;
+    nemesis_prolong(from->run, &until_us, ms, !from->run->plan.has_apps);
+    nemesis_cut_until(from, to, until_us);
 }
 
 /* True once: when the fault's time is over, or the run heals. */
@@ -53,6 +62,11 @@ static void end_faults(struct run *run)
     ends(run, &nemesis_of(run)->noise_until_us);
     ends(run, &nemesis_of(run)->fill.until_us);
     nemesis_of(run)->looked_us = run_now_us(run);
+}
+
+void nemesis_poll(struct run *run)
+{
+    if (run_now_us(run) >= nemesis_of(run)->looked_us + POLL_US) end_faults(run);
 }
 
 static void go_on_filling(struct run *run)
@@ -129,10 +143,7 @@ void nemesis_command(struct process *process, const char *format, ...)
 {
     struct app *admin = &condition_of(process)->admin;
     char line[1024];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(line, sizeof line, format, args);
-    va_end(args);
+    FORMAT_ARGS(line, sizeof line, format);
     admin->may_wait = true;
     admin->redirect = NULL;
     if (!admin->caller && !app_open(admin, process, NULL)) return;

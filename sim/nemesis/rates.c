@@ -6,6 +6,7 @@
 
 #include "persist/shard/load.h"
 #include "shard/inspect.h"
+#include "sim/nemesis/nemesis.h"
 #include "sim/nemesis/sites.h"
 #include "sim/oracle/clocks.h"
 #include "sim/oracle/peers.h"
@@ -453,7 +454,7 @@ void process_faults(struct run *run)
     ambush_keepers(run);
     ambush_logs(run);
     plot_go_on(run);
-    if (run->plan.process_rate[FAULT_CUT]) sites_end_cuts(run);
+    if (run->plan.process_rate[FAULT_CUT]) nemesis_poll(run);
     if (run->promises && run->plan.nodes > 1) promises_ask(run);
     char line[TUNING_LINE_MAX];
     struct process *tuned = run->plan.tuning_seed ? tuning_next(run, line) : NULL;

@@ -1,18 +1,13 @@
 /* See sites.h. */
 #include "sim/nemesis/sites.h"
 
+#include "sim/nemesis/nemesis.h"
 #include "sim/oracle/promises.h"
 
 #define CUT_MAX_US INT64_C(16000000) /* well above the time after which a link counts as dead */
 
 enum cut { CUT_PAIR, CUT_NODE, CUT_HALF, CUTS };
 enum way { WAY_OUT = 1, WAY_IN = 2, WAY_BOTH = 3 };
-
-static void cut_way(struct process *from, const struct process *to, int64_t until_us)
-{
-    if (until_us > from->cut_until_us[to->index]) from->cut_until_us[to->index] = until_us;
-    io_sim_cut(from->world, to->world, true);
-}
 
 int64_t sites_cut(struct process *process)
 {
@@ -33,24 +28,11 @@ int64_t sites_cut(struct process *process)
         struct process *near = &run->processes[pair / nodes];
         struct process *far = &run->processes[pair % nodes];
         if (!(here >> near->index & 1) || !(there >> far->index & 1)) continue;
-        if (way & WAY_OUT) cut_way(near, far, run_now_us(run) + length_us);
-        if (way & WAY_IN) cut_way(far, near, run_now_us(run) + length_us);
+        if (way & WAY_OUT) nemesis_cut_until(near, far, run_now_us(run) + length_us);
+        if (way & WAY_IN) nemesis_cut_until(far, near, run_now_us(run) + length_us);
         if (breaks) io_sim_break(near->world, far->world);
     }
     return length_us;
-}
-
-void sites_end_cuts(struct run *run)
-{
-    if (run_now_us(run) < run->next_mend_us) return;
-    run->next_mend_us = run_now_us(run) + 1000;
-    for (int pair = 0; pair < run->plan.nodes * run->plan.nodes; pair++) {
-        struct process *from = &run->processes[pair / run->plan.nodes];
-        const struct process *to = &run->processes[pair % run->plan.nodes];
-        if (!from->cut_until_us[to->index] || from->cut_until_us[to->index] > run_now_us(run)) continue;
-        from->cut_until_us[to->index] = 0;
-        io_sim_cut(from->world, to->world, false);
-    }
 }
 
 void sites_back_up(const struct process *process)

@@ -7,7 +7,6 @@
 
 /* Cuts this node off from one other or from all, or splits the cluster in two; one way or both. */
 int64_t sites_cut(struct process *process);
-void sites_end_cuts(struct run *run); /* those whose time is over */
 
 /* Copies a disk to the spare one as a file system snapshot would, or kills the node and replaces its disk: by an
  * empty one, or by the spare, which is an old one of its own or a clone of another node's. */

@@ -14,7 +14,6 @@
 #define PLAN_AMPLE_BYTES (256 << 20) /* a maxmemory that no application reaches */
 #define PLAN_NODES_MAX   9  /* with random commands */
 #define PLAN_SHARDS_MAX  8
-#define PLAN_CLIENTS_MAX 12 /* per node */
 #define PLAN_POINTS      9  /* where a shard may stand still: enum node_point of shard/node.h */
 
 enum schedule_policy {

@@ -2,13 +2,13 @@
 #include "sim/run/depot.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
 #include "persist/archive/internal.h"
 #include "base/mark.h"
 #include "server/start.h"
 #include "persist/shard/load.h"
+#include "sim/format.h"
 #include "sim/oracle/archived.h"
 #include "sim/oracle/peers.h"
 #include "sim/nemesis/sites.h"
@@ -112,11 +112,8 @@ char *const *depot_environment(const struct run *run)
 __attribute__((format(printf, 5, 6))) static void add_words(struct depot *depot, char **words, int *count, char *name,
                                                             const char *format, ...)
 {
-    va_list arguments;
     CHECK(*count + 2 <= DEPOT_WORDS_MAX);
-    va_start(arguments, format);
-    vsnprintf(depot->texts[*count], sizeof depot->texts[0], format, arguments);
-    va_end(arguments);
+    FORMAT_ARGS(depot->texts[*count], sizeof depot->texts[0], format);
     words[*count] = name;
     words[*count + 1] = depot->texts[*count];
     *count += 2;

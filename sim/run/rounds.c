@@ -5,11 +5,10 @@
  *                      └──────────────────── rest ───────────────────────┘ */
 #include "sim/run/run.h"
 
-#include <stdarg.h>
-
 #include "sim/apps/home/home.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/apps/restore.h"
+#include "sim/format.h"
 #include "sim/nemesis/nemesis.h"
 
 #define SERVES_MS 60000
@@ -34,26 +33,18 @@ void run_wait(struct run *run, int ms)
     run_await(run, ms, NULL, NULL);
 }
 
-#define FORMAT_TEXT(text, format)                                                                            \
-    do {                                                                                                     \
-        va_list args;                                                                                        \
-        va_start(args, format);                                                                              \
-        vsnprintf(text, sizeof(text), format, args);                                                         \
-        va_end(args);                                                                                        \
-    } while (0)
-
 void run_note(const struct run *run, const char *format, ...)
 {
     char text[1000];
     if (!run->options.verbose) return;
-    FORMAT_TEXT(text, format);
+    FORMAT_ARGS(text, sizeof text, format);
     printf("%10.6f %s\n", (double)(run_now_us(run) - run->start_us) / 1e6, text);
 }
 
 void run_abort(struct run *run, enum oracle oracle, const char *format, ...)
 {
     char text[sizeof run->result.finding.complaint];
-    FORMAT_TEXT(text, format);
+    FORMAT_ARGS(text, sizeof text, format);
     run_fail(run, oracle, NULL, "%s", text);
     longjmp(run->on_finding, 1);
 }
@@ -61,7 +52,7 @@ void run_abort(struct run *run, enum oracle oracle, const char *format, ...)
 void run_blame(struct run *run, enum known_fault known, enum oracle oracle, const char *format, ...)
 {
     char text[sizeof run->result.finding.complaint];
-    FORMAT_TEXT(text, format);
+    FORMAT_ARGS(text, sizeof text, format);
     if (run->result.finding.found || run->options.oracle_off[oracle]) return;
     if (known && !run->result.known[known]++)
         run_note(run, "KNOWN FAULT %s: %s", known_fault_names[known], text);

@@ -9,12 +9,12 @@
 #include "sim/run/depot.h"
 #include "sim/run/run.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "io/fiber.h"
+#include "sim/format.h"
 #include "sim/model/model.h"
 #include "sim/model/tape.h"
 #include "sim/model/value.h"
@@ -42,10 +42,7 @@ void run_fail(struct run *run, enum oracle oracle, const struct trace_place *pla
     finding->at_us = run_now_us(run) - run->start_us;
     finding->step = run->result.steps;
     if (place) finding->op = place->op;
-    va_list args;
-    va_start(args, format);
-    vsnprintf(finding->complaint, sizeof finding->complaint, format, args);
-    va_end(args);
+    FORMAT_ARGS(finding->complaint, sizeof finding->complaint, format);
     TRACE(run->trace, verdict, finding->at_us, oracle_names[oracle], false, 0, finding->complaint, place);
     for (int i = 0; run->options.follow && run->peers && i < run->plan.nodes; i++) story_members(&run->processes[i]);
 }

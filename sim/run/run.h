@@ -120,7 +120,6 @@ struct process {
     int64_t quiet_since_ms; /* wall clock: no faults since */
     int64_t reloaded_ms;    /* ... DEBUG RELOAD has left out what was dead then; 0: never */
     int64_t clogged_until_us[PLAN_NODES_MAX]; /* what it sends to each; 0: it is not */
-    int64_t cut_until_us[PLAN_NODES_MAX];     /* the same (sites.h) */
     uint64_t differing_keys;                  /* that it had found before it lost some (sim/oracle/digests.h) */
     int64_t clock_error_us; /* sim/oracle/clocks.h */
     int64_t started_us, served_us;         /* of a member, in this life; 0: not yet */
@@ -507,7 +506,6 @@ struct run {
     } rush;
     int burst_left, burst_process, burst_shard, round_robin;
     int starved_process, starved_shard;
-    int64_t change_points[3];
     struct value_arena *arena;
     int64_t clock_lead_us; /* the most that a wall clock was ahead of virtual time, without its error */
     struct peers *peers; /* NULL: the nodes are no cluster */
@@ -516,7 +514,6 @@ struct run {
     struct notches tally;
     struct process *rotten;      /* sim/oracle/digests.h */
     struct io_world *spare_disk; /* sites.h */
-    int64_t next_mend_us;
     bool has_wrong_time; /* sim/oracle/clocks.h */
     struct depot *depot; /* NULL: they have no archive */
     struct object_store *store; /* the archive of a run with applications, or NULL */

@@ -5,10 +5,11 @@
 #include "base/check.h"
 #include "base/hash.h"
 
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "sim/format.h"
 
 /* ---- blobs ---- */
 
@@ -27,11 +28,8 @@ void blob_add(struct blob *b, const void *data, size_t len)
 void blob_print(struct blob *b, const char *format, ...)
 {
     char text[4096];
-    va_list arguments;
-    va_start(arguments, format);
-    int len = vsnprintf(text, sizeof(text), format, arguments);
-    va_end(arguments);
-    CHECK(len >= 0 && (size_t)len < sizeof(text));
+    size_t len = FORMAT_ARGS(text, sizeof(text), format);
+    CHECK(len < sizeof(text));
     blob_add(b, text, (size_t)len);
 }
 

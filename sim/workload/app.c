@@ -2,13 +2,13 @@
 #include "sim/workload/app.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdlib.h>
 
 #include "base/bitmap.h"
 #include "base/buffer.h"
 #include "base/crc.h"
 #include "base/hash.h"
+#include "sim/format.h"
 #include "store/partition.h"
 
 #define ANSWER_US    20000000
@@ -30,14 +30,6 @@ struct apps {
     struct answer reply; /* the auditor's last; without bytes if there was none */
     struct buffer reply_bytes;
 };
-
-#define FORMAT_LINE(line, format)                                                                            \
-    do {                                                                                                     \
-        va_list args;                                                                                        \
-        va_start(args, format);                                                                              \
-        CHECK(vsnprintf(line, sizeof(line), format, args) < (int)sizeof(line));                              \
-        va_end(args);                                                                                        \
-    } while (0)
 
 static struct apps *apps_of(const struct run *run)
 {
@@ -104,7 +96,7 @@ void app_say(struct app *app, const char *format, ...)
 {
     char line[LINE_BYTES];
     struct slice argv[CALLER_WORDS_MAX];
-    FORMAT_LINE(line, format);
+    CHECK(FORMAT_ARGS(line, sizeof line, format) < sizeof line);
     app_send(app, argv, caller_split(line, argv));
 }
 
@@ -113,7 +105,7 @@ void app_call(struct app *app, const char *format, ...)
     struct run *run = app->process->run;
     char line[LINE_BYTES];
     struct slice argv[CALLER_WORDS_MAX + 3];
-    FORMAT_LINE(line, format);
+    CHECK(FORMAT_ARGS(line, sizeof line, format) < sizeof line);
     const int argc = caller_split(line, argv + 3);
     if (!run->plan.settings.scripts || !draw_one_in(&run->workload, 4)) {
         app_send(app, argv + 3, argc);
@@ -231,7 +223,7 @@ const struct answer *app_demand(struct process *process, const char *format, ...
 {
     struct apps *apps = apps_of(process->run);
     char line[LINE_BYTES];
-    FORMAT_LINE(line, format);
+    CHECK(FORMAT_ARGS(line, sizeof line, format) < sizeof line);
     apps->auditor.redirect = NULL;
     for (int tries = 0; tries < DEMAND_TRIES; tries++) {
         if (app_open(&apps->auditor, process, keep_reply)) {

@@ -2,13 +2,13 @@
 #include "sim/workload/workload.h"
 
 #include <math.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/number.h"
+#include "sim/format.h"
 #include "sim/workload/program.h"
 
 #define DATABASES 4 /* of 16: keys shall meet */
@@ -60,10 +60,7 @@ static void put_text(struct draw *d, const char *text)
 __attribute__((format(printf, 2, 3))) static void put_f(struct draw *d, const char *format, ...)
 {
     char text[96];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(text, sizeof text, format, args);
-    va_end(args);
+    FORMAT_ARGS(text, sizeof text, format);
     put_text(d, text);
 }
 

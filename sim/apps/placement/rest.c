@@ -10,10 +10,10 @@
 #include "sim/apps/placement/placement.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 #include "shard/shard.h"
+#include "sim/format.h"
 #include "store/home.h"
 
 #define PLACED_MS    20000
@@ -28,10 +28,7 @@ struct unrest {
 
 static bool __attribute__((format(printf, 2, 3))) explain(struct unrest *why, const char *format, ...)
 {
-    va_list args;
-    va_start(args, format);
-    vsnprintf(why->text, sizeof why->text, format, args);
-    va_end(args);
+    FORMAT_ARGS(why->text, sizeof why->text, format);
     return false;
 }
 
