@@ -15,7 +15,7 @@
         const int format_len = vsnprintf(out, size, format, format_args);                                    \
         va_end(format_args);                                                                                 \
         CHECK(format_len >= 0);                                                                              \
-        (size_t)format_len;                                                                                  \
+        (size_t) format_len;                                                                                 \
     })
 
 #endif

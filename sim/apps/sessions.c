@@ -157,6 +157,7 @@ static void at_rest(struct run *run)
          entry++) {
         while (entry->state == ENTRY_CHANGED && run_now_us(run) < entry->changes_us + 2 * BOUND_US)
             run_wait(run, 100);
+        if (was_evicted(run, entry)) entry->state = ENTRY_NEW; /* its key is about to be reset */
     }
 }
 

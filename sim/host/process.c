@@ -190,6 +190,7 @@ static bool serve(struct process *process, const struct node_host *host, int sha
     process->node = start_node(host, &process->config, first, process->run->plan.partition_limit);
     if (process->node && process->node->log)
         process->node->log->segment_bytes = process->run->plan.segment_bytes;
+    if (process->node && process->node->cluster) process->node->cluster->crdt.context = process;
     if (process->node) process_announce(process, PROCESS_CREATED);
     return process->node && start_serving(process->node, sentence, size) == 0 &&
            start_loading(process->node, &process->config, sentence, size);

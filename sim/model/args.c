@@ -105,7 +105,7 @@ struct slice text_printf(struct model_context *c, const char *format, ...)
     char text[1024];
     size_t n = FORMAT_ARGS(text, sizeof(text), format);
     CHECK(n < sizeof(text));
-    return value_bytes(&c->model->arena, text, (size_t)n);
+    return value_bytes(&c->model->arena, text, n);
 }
 
 struct slice text_of_int64(struct model_context *c, int64_t n)

@@ -91,7 +91,7 @@ const struct value *want_error(struct model_context *c, const char *format, ...)
     while (n > 0 && (text[n - 1] == '\r' || text[n - 1] == '\n')) n--;
     for (size_t i = 0; i < n; i++)
         if (text[i] == '\r' || text[i] == '\n') text[i] = ' ';
-    return node_text(c, VALUE_ERROR, (struct slice){text, (size_t)n});
+    return node_text(c, VALUE_ERROR, (struct slice){text, n});
 }
 
 const struct value *want_syntax_error(struct model_context *c)

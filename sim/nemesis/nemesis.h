@@ -61,8 +61,9 @@ void nemesis_heal(struct run *run);
 /* Makes a fault last for at least `ms` from now. `hinders`: replies may be late meanwhile. */
 void nemesis_prolong(struct run *run, int64_t *until_us, int ms, bool hinders);
 void nemesis_cut(struct process *from, struct process *to, int ms); /* one way */
-void nemesis_cut_until(struct process *from, const struct process *to, int64_t until_us); /* marks no hindrance */
-void nemesis_poll(struct run *run); /* undoes the faults whose time is over, in a run without ticks */
+void nemesis_cut_until(struct process *from, const struct process *to,
+                       int64_t until_us); /* marks no hindrance */
+void nemesis_poll(struct run *run);       /* undoes the faults whose time is over, in a run without ticks */
 void nemesis_crash(struct process *process, enum io_sim_crash how, bool vanishes, int down_ms);
 void nemesis_stop(struct process *process, int down_ms);
 void nemesis_forget(struct process *process, const struct process *other);

@@ -63,6 +63,8 @@ struct checker {
     void (*on_command)(struct process *process, const struct executed *executed);
     void (*on_record)(struct process *process, const struct record *record);
     void (*on_removal)(struct process *process, const struct removal *removal);
+    /* A member has evicted a key, has dropped it as it arrived, or may lack evicted changes to it. */
+    void (*on_eviction)(struct process *process, unsigned partition, int db, struct slice key);
     bool (*before_step)(struct process *process, int shard); /* false: it gets no CPU now */
     void (*on_step)(struct process *process,
                     int actor);       /* a thread has ended an iteration, or was preempted */

@@ -356,4 +356,5 @@ const struct checker commands_checker = {.applies = applies,
                                          .on_log = on_log,
                                          .on_command = on_command,
                                          .on_record = on_record,
+                                         .on_eviction = writes_take_eviction,
                                          .on_step = on_step};

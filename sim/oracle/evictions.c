@@ -1,14 +1,23 @@
-/* Tells the fold of each key that a member evicts. A key that is dropped as it arrives has no change record, so
- * the linker wraps the functions that write evictions to the WAL. They run even on a node without one. */
+/* Tells the checkers of each key that a member evicts. A key that is dropped as it arrives has no change record,
+ * so the linker wraps the functions that write evictions to the WAL. They run even on a node without one. */
 #include "crdt/partition/internal.h"
-#include "sim/oracle/writes.h"
+#include "sim/run/run.h"
+
+static void announce(const struct open_key *k)
+{
+    struct process *process = k->crdt->node->context;
+    if (!process) return;
+    struct heap *heap = heap_use(NULL);
+    CHECKERS_CALL(process->run, on_eviction, process, k->crdt->partition->id, k->key.db, k->key.name);
+    heap_use(heap);
+}
 
 #define OBSERVE(function)                                                                                    \
     void __real_##function(const struct open_key *k);                                                        \
     void __wrap_##function(const struct open_key *k);                                                        \
     void __wrap_##function(const struct open_key *k)                                                         \
     {                                                                                                        \
-        writes_take_eviction(k->crdt, k->key.db, k->key.name);                                               \
+        announce(k);                                                                                         \
         __real_##function(k);                                                                                \
     }
 
@@ -22,7 +31,7 @@ OBSERVE(durable_log_failure)
                            bool is_suspect)                                                                  \
     {                                                                                                        \
         __real_##function(k, known, seen, is_suspect);                                                       \
-        if (k->note.is_behind) writes_take_eviction(k->crdt, k->key.db, k->key.name);                        \
+        if (k->note.is_behind) announce(k);                                                                  \
     }
 
 OBSERVE_MERGE(evicted_settle)

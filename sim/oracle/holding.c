@@ -433,6 +433,14 @@ size_t holding_count_limited(const struct holdings *folded, uint64_t limits, con
     return count;
 }
 
+bool holding_is_limited(const struct holdings *folded, uint64_t limits, uint8_t db, struct slice key)
+{
+    for (const struct held *held = folded->items; held < folded->items + folded->count; held++)
+        if (held->db == db && !compare_bytes(folded->text.bytes + held->at, held->key_len, key.ptr, key.len))
+            return held->limits & limits;
+    return false;
+}
+
 /* Goes through the keys of both sides. `a` or `b` is NULL where one lacks the key. */
 struct pairing {
     const struct holdings *ours, *theirs;

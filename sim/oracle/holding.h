@@ -18,6 +18,7 @@ size_t holding_bytes(const struct holdings *h);
 
 /* Of a fold: how many keys have met one of these limits (fold_key.limits). `key` NULL: of any name. */
 size_t holding_count_limited(const struct holdings *folded, uint64_t limits, const char *key);
+bool holding_is_limited(const struct holdings *folded, uint64_t limits, uint8_t db, struct slice key);
 
 /* These return true if they find a difference, and `what` then describes it. */
 

@@ -458,14 +458,20 @@ struct digesting {
     unsigned partition;
     char *what;
     size_t size;
+    const struct holdings *folded; /* NULL: neither node lacks evicted keys */
     bool differs;
 };
 
 static void compare_digests(void *context, uint8_t db, struct slice key)
 {
     struct digesting *d = context;
-    if (d->differs || crdt_digest(crdt_of(d->nodes[0], d->partition), db, key) ==
-                          crdt_digest(crdt_of(d->nodes[1], d->partition), db, key))
+    struct run *run = d->nodes[0]->run;
+    if (d->differs || run_exempts(run, EXEMPT_FOLD_DIGEST,
+                                  d->folded && holding_is_limited(d->folded, FOLD_BIT(EVICTED), db, key)))
+        return;
+    run->result.counts.checked[ORACLE_PEERS]++;
+    if (crdt_digest(crdt_of(d->nodes[0], d->partition), db, key) ==
+        crdt_digest(crdt_of(d->nodes[1], d->partition), db, key))
         return;
     d->differs = true;
     (void)snprintf(d->what, d->size, "database %d, key %.*s: nodes %d and %d have different digests", db,
@@ -475,10 +481,11 @@ static void compare_digests(void *context, uint8_t db, struct slice key)
 static bool digests_differ(const struct process *one, const struct process *other, unsigned p, char *what,
                            size_t size)
 {
-    struct digesting d = {{one, other}, p, what, size, false};
+    const bool lacks = crdt_has_missing(crdt_of(one, p)) || crdt_has_missing(crdt_of(other, p));
+    struct holdings *folded = lacks ? fold_for(one, p, read_clocks(one->run)) : NULL;
+    struct digesting d = {{one, other}, p, what, size, folded, false};
     struct store_env *holders[2];
     struct store_env envs[2];
-    if (crdt_has_missing(crdt_of(one, p)) || crdt_has_missing(crdt_of(other, p))) return false;
     for (int i = 0; i < 2; i++) {
         holders[i] = d.nodes[i]->node->partitions[p]->env;
         envs[i] = *shard_env(d.nodes[i]->node->shards[0]);
@@ -489,6 +496,7 @@ static bool digests_differ(const struct process *one, const struct process *othe
              crdt_scan(crdt_of(d.nodes[i], p), &cursor, compare_digests, &d);)
             continue;
     for (int i = 0; i < 2; i++) partition_hold(d.nodes[i]->node->partitions[p], holders[i]);
+    if (folded) holding_free(folded);
     return d.differs;
 }
 

@@ -245,14 +245,11 @@ static void emit(void *context, struct crdt *crdt, struct slice change, struct s
     peers_emit(NULL, crdt, change, seen, has_seen_more);
 }
 
-void writes_take_eviction(const struct crdt *crdt, uint8_t db, struct slice key)
+void writes_take_eviction(struct process *process, unsigned partition, int db, struct slice key)
 {
-    if (crdt->node->emit != emit) return;
-    struct process *process = crdt->node->context;
-    struct heap *heap = heap_use(NULL);
-    add(process, crdt->partition->id,
-        &(struct fold_write){.act = FOLD_EVICT, .db = db, .key = key, .made_us = run_now_us(process->run)});
-    heap_use(heap);
+    const struct fold_write eviction = {
+        .act = FOLD_EVICT, .db = (uint8_t)db, .key = key, .made_us = run_now_us(process->run)};
+    add(process, partition, &eviction);
 }
 
 void writes_process_starts(struct process *process)
@@ -262,11 +259,10 @@ void writes_process_starts(struct process *process)
     struct heap *heap = heap_use(NULL);
     struct writes_origin *origins = realloc(writes->origins, (writes->origin_count + 1) * sizeof *origins);
     heap_use(heap);
-    CHECK(origins && cluster->crdt.emit == peers_emit && !cluster->crdt.context);
+    CHECK(origins && cluster->crdt.emit == peers_emit && cluster->crdt.context == process);
     writes->origins = origins;
     origins[writes->origin_count++] = (struct writes_origin){cluster_origin(cluster), process->index};
     cluster->crdt.emit = emit;
-    cluster->crdt.context = process;
 }
 
 void writes_process_ends(struct process *process)

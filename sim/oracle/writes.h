@@ -40,7 +40,7 @@ void writes_free(struct writes *writes);
 void writes_process_starts(struct process *process);
 void writes_process_ends(struct process *process);
 void writes_take_record(struct process *process, const struct record *record, uint8_t db);
-void writes_take_eviction(const struct crdt *crdt, uint8_t db, struct slice key);
+void writes_take_eviction(struct process *process, unsigned partition, int db, struct slice key);
 void writes_process_loaded(struct process *process);
 void writes_look_at(
     struct process *process); /* after each iteration of its cluster thread, once it has loaded */

@@ -30,7 +30,7 @@ void blob_print(struct blob *b, const char *format, ...)
     char text[4096];
     size_t len = FORMAT_ARGS(text, sizeof(text), format);
     CHECK(len < sizeof(text));
-    blob_add(b, text, (size_t)len);
+    blob_add(b, text, len);
 }
 
 void blob_free(struct blob *b)

@@ -7,7 +7,6 @@
 #include "base/bitmap.h"
 #include "base/buffer.h"
 #include "base/crc.h"
-#include "base/hash.h"
 #include "sim/format.h"
 #include "store/partition.h"
 
@@ -16,16 +15,12 @@
 #define LINE_BYTES   16384
 #define OP_BITS      20 /* an operation's number is its client's, and then a serial number */
 
-struct eviction {
-    uint64_t key_hash, nodes;
-};
-
 struct apps {
     struct app *first;
     uint64_t count;
     bool has_output;
     char tags[TAGS_MAX][8];
-    struct buffer evictions; /* of struct eviction */
+    struct buffer evicted_keys;
     struct app auditor;
     struct answer reply; /* the auditor's last; without bytes if there was none */
     struct buffer reply_bytes;
@@ -278,35 +273,46 @@ struct process *apps_draw_node(struct run *run)
     return &run->processes[index];
 }
 
-static struct eviction *find_eviction(const struct run *run, struct slice key)
+struct buffer *apps_evicted_keys(const struct run *run)
 {
-    const uint64_t hash = hash_bytes(key.ptr, key.len, 0);
-    struct eviction *all = (struct eviction *)(void *)apps_of(run)->evictions.begin;
-    for (size_t i = 0; i < buffer_len(&apps_of(run)->evictions) / sizeof *all; i++)
-        if (all[i].key_hash == hash) return &all[i];
+    return &apps_of(run)->evicted_keys;
+}
+
+struct evicted_key *apps_find_evicted(const struct run *run, int db, struct slice key)
+{
+    struct evicted_key *all = (struct evicted_key *)(void *)apps_evicted_keys(run)->begin;
+    for (size_t i = 0; i < buffer_len(apps_evicted_keys(run)) / sizeof *all; i++)
+        if (all[i].db == db && slice_equal((struct slice){all[i].name, all[i].len}, key)) return &all[i];
     return NULL;
 }
 
 uint64_t apps_evictors(const struct run *run, struct slice key)
 {
-    const struct eviction *eviction = find_eviction(run, key);
-    return eviction ? eviction->nodes : 0;
+    const struct evicted_key *evicted = apps_find_evicted(run, 0, key);
+    return evicted ? evicted->nodes : 0;
 }
 
 /* ---- the checker ---- */
 
-static void on_removal(struct process *process, const struct removal *removal)
+static void on_eviction(struct process *process, unsigned partition, int db, struct slice key)
 {
     struct run *run = process->run;
-    if (!removal->is_eviction) return;
+    struct evicted_key *earlier = apps_find_evicted(run, db, key);
+    struct evicted_key first = {.len = (uint32_t)key.len, .db = db, .nodes = process_bit(process)};
     if (!run->plan.settings.eviction && !run->plan.settings.flushes)
         run_fail(run, ORACLE_MEMORY, NULL, "node %d evicts a key under noeviction", process->id);
-    const struct eviction first = {hash_bytes(removal->key.ptr, removal->key.len, 0), process_bit(process)};
-    struct eviction *earlier = find_eviction(run, removal->key);
+    CHECK(key.len <= sizeof first.name);
+    memcpy(first.name, key.ptr, key.len);
     if (earlier)
         earlier->nodes |= first.nodes;
     else
-        buffer_append(&apps_of(run)->evictions, &first, sizeof first);
+        buffer_append(apps_evicted_keys(run), &first, sizeof first);
+}
+
+/* For home keys, and for a node outside a cluster. */
+static void on_removal(struct process *process, const struct removal *removal)
+{
+    if (removal->is_eviction) on_eviction(process, 0, removal->db, removal->key);
 }
 
 static void on_process(struct process *process, enum process_event event)
@@ -336,4 +342,5 @@ const struct checker apps_checker = {.applies = applies,
                                      .state_bytes = sizeof(struct apps),
                                      .on_process = on_process,
                                      .on_removal = on_removal,
+                                     .on_eviction = on_eviction,
                                      .on_tick = on_tick};

@@ -53,8 +53,17 @@ const char *apps_shared_tag(const struct run *run, int number);
 unsigned apps_partition(const struct run *run, int tag);
 struct process *apps_draw_node(struct run *run); /* one that serves, if there is any */
 bool apps_are_idle(const struct run *run);
-/* The IDs of the nodes that have ever evicted a key. */
-uint64_t apps_evictors(const struct run *run, struct slice key);
+
+/* A key that has been evicted in this round. sim/apps/reset.c deletes it in the end, and takes it off the list. */
+struct evicted_key {
+    char name[56];
+    uint32_t len;
+    int db;
+    uint64_t nodes; /* the IDs of those that have evicted it */
+};
+struct buffer *apps_evicted_keys(const struct run *run);
+struct evicted_key *apps_find_evicted(const struct run *run, int db, struct slice key); /* or NULL */
+uint64_t apps_evictors(const struct run *run, struct slice key);                        /* of database 0 */
 
 /* For the host. */
 bool apps_turn(struct run *run); /* false: nothing has arrived */

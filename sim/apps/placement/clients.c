@@ -281,8 +281,7 @@ static void check_own_write(const struct process *m, int tag, uint64_t shown)
     const struct ledger_write *write = ledger_write(run, written);
     if (!written ||
         run_exempts(run, EXEMPT_OWN_WRITE_LOST, write->is_void || is_lost_elsewhere(run, tag, write)) ||
-        run_exempts(run, EXEMPT_OWN_WRITE_EVICTED,
-                    ledger_was_evicted(run, tag, KEY_REGISTERS + client_of(m)->number)))
+        run_exempts(run, EXEMPT_OWN_WRITE_EVICTED, write->is_evicted))
         return;
     run->result.counts.checked[ORACLE_OWN_WRITES]++;
     if (shown == written) return;
@@ -351,6 +350,13 @@ void clients_note_read(const struct process *holder, int tag, uint32_t key)
     }
 }
 
+void clients_note_reset(struct run *run, int tag, uint32_t key)
+{
+    FOR_PROCESSES(m, run) {
+        if (KEY_REGISTERS + client_of(m)->number == key) client_of(m)->written[tag] = 0;
+    }
+}
+
 /* ---- the checker ---- */
 
 static void set_up(struct run *run)
@@ -381,6 +387,7 @@ static bool applies(const struct plan *plan)
 const struct checker ledger_checker = {.applies = applies,
                                        .state_bytes = sizeof(struct ledger_clients),
                                        .on_command = ledger_executed,
+                                       .on_eviction = ledger_evicted,
                                        .on_tick = on_tick,
                                        .set_up = set_up,
                                        .at_rest = at_rest};

@@ -4,6 +4,8 @@
  * a register. A removal takes away the additions that its node had seen. So a key holds exactly the additions
  * in its partition's vector that no removal in that vector has taken away.
  *
+ * A write that a fault has hit may or may not show. All other writes to its key are still checked.
+ *
  * The oracles:
  *  - `contents`: each read shows just that. So nothing is counted twice, and nothing deleted returns.
  *  - `once`: no write is executed twice.
@@ -30,7 +32,8 @@ struct view {
     uint32_t key;
     struct seen seen;
     uint8_t *presence; /* by ID */
-    uint64_t added;    /* the sum of all IDs in `seen`, removed or not */
+    /* Since the key was last reset: */
+    uint64_t removed; /* the sum of the IDs that were taken away */
     bool has_void, has_late, was_evicted;
 };
 
@@ -102,12 +105,28 @@ void ledger_note_forgetting(const struct process *forgotten)
     }
 }
 
-bool ledger_was_evicted(const struct run *run, int tag, uint32_t key)
+/* A key's name is "{tag}number". False: it is none of ours. */
+static bool open_view(struct view *view, struct process *m, struct slice name)
 {
-    char name[32];
-    if (!run->plan.settings.eviction) return false;
-    return apps_evictors(run, (struct slice){name, (size_t)snprintf(name, sizeof name, "{%s}%u",
-                                                                    tag_at(run, tag)->name, key)});
+    for (int tag = 0; tag < m->run->plan.settings.ledger && name.len > 5 && name.ptr[0] == '{'; tag++) {
+        if (memcmp(name.ptr + 1, tag_at(m->run, tag)->name, 3) != 0) continue;
+        *view = (struct view){.process = m,
+                              .tag = tag,
+                              .key = (uint32_t)answer_number((struct slice){name.ptr + 5, name.len - 5})};
+        return true;
+    }
+    return false;
+}
+
+/* A write on that node would start the key afresh on all, so no earlier write is safe anywhere. */
+void ledger_evicted(struct process *m, unsigned partition, int db, struct slice key)
+{
+    struct view view;
+    size_t count;
+    if (!open_view(&view, m, key)) return;
+    const struct ledger_entry *entries = entries_of(m->run, view.tag, &count);
+    for (size_t i = 0; i < count; i++)
+        if (entries[i].key == view.key) ledger_write(m->run, entries[i].write)->is_evicted = true;
 }
 
 /* ---- what a key has to hold ---- */
@@ -120,19 +139,59 @@ static void fill_view(struct view *view)
     copies_read(view->process, view->tag, &view->seen);
     view->presence = calloc(id_count(run), 1);
     CHECK(view->presence);
-    view->was_evicted = ledger_was_evicted(run, view->tag, view->key);
     for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
         const struct ledger_write *write = ledger_write(run, entry->write);
         uint8_t *presence = &view->presence[entry->added];
         if (entry->key != view->key || write->time > view->seen.times[write->start]) continue;
+        if (entry->write == entry->added) {
+            *presence = write->is_void || write->is_evicted ? EITHER : PRESENT;
+        } else if (*presence != ABSENT) {
+            *presence = write->is_void ? EITHER : ABSENT;
+            view->removed += write->is_void ? 0 : entry->added;
+        }
+        if (write->is_reset && !write->is_void)
+            view->removed = view->has_void = view->has_late = view->was_evicted = 0;
         view->has_void |= write->is_void;
         view->has_late |= write->is_late;
-        view->added += entry->write == entry->added ? entry->added : 0;
-        if (entry->write == entry->added)
-            *presence = write->is_void || view->was_evicted ? EITHER : PRESENT;
-        else if (*presence != ABSENT)
-            *presence = write->is_void ? EITHER : ABSENT;
+        view->was_evicted |= write->is_evicted;
     }
+}
+
+static uint64_t sum_ids(const struct view *view, enum presence presence)
+{
+    uint64_t sum = 0;
+    for (uint32_t id = 0; id < id_count(view->process->run); id++)
+        sum += view->presence[id] == presence ? id : 0;
+    return sum;
+}
+
+/* The sum of the IDs that may or may not show.
+ *
+ * docs/replication.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has not seen.
+ * Its running sum then brings deleted increments back. But no increment is lost, or counts twice. */
+static uint64_t sum_doubtful(const struct view *view)
+{
+    const bool may_revive =
+        view->key == KEY_COUNTER && (view->has_void || view->has_late || view->was_evicted);
+    return sum_ids(view, EITHER) + (may_revive ? view->removed : 0);
+}
+
+bool ledger_is_exempt(struct process *holder, int tag, enum ledger_key key)
+{
+    struct view view = {.process = holder, .tag = tag, .key = key};
+    fill_view(&view);
+    const bool is_exempt = view.has_void || view.has_late || sum_doubtful(&view);
+    free(view.presence);
+    return is_exempt;
+}
+
+static void count_look(const struct view *view, bool is_exempt)
+{
+    struct run *run = view->process->run;
+    const enum exemption reason = view->was_evicted ? EXEMPT_LEDGER_EVICTED
+                                  : view->has_late  ? EXEMPT_LEDGER_FORGOTTEN
+                                                    : EXEMPT_LEDGER_VOID;
+    if (!run_exempts(run, reason, is_exempt)) run->result.counts.checked[ORACLE_CONTENTS]++;
 }
 
 static void fail_view(const struct view *view, const char *what, uint64_t number)
@@ -145,6 +204,7 @@ static void fail_view(const struct view *view, const char *what, uint64_t number
 static void check_elements(const struct view *view, const struct answer *answer)
 {
     const uint32_t count = id_count(view->process->run);
+    count_look(view, sum_doubtful(view));
     for (size_t i = 0; i < answer->count; i++) {
         const uint64_t id = answer->numbers[i];
         if (id >= count || view->presence[id] == ABSENT) fail_view(view, "should not have", id);
@@ -154,15 +214,12 @@ static void check_elements(const struct view *view, const struct answer *answer)
         if (view->presence[id] == PRESENT) fail_view(view, "lacks", id);
 }
 
-/* docs/replication.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has not seen.
- * Its running sum then brings deleted increments back. But no increment is lost, or counts twice. */
 static void check_counter(const struct view *view, uint64_t shown)
 {
     const struct run *run = view->process->run;
-    uint64_t least = 0;
-    for (uint32_t id = 0; id < id_count(run); id++) least += view->presence[id] == PRESENT ? id : 0;
-    const bool may_revive = view->has_void || view->has_late || view->was_evicted;
-    const uint64_t most = may_revive ? view->added : least;
+    const uint64_t least = sum_ids(view, PRESENT);
+    const uint64_t most = least + sum_doubtful(view);
+    count_look(view, most > least);
     if (shown >= least && shown <= most) return;
     run_note(run, "the counter is %" PRIu64, shown);
     fail_view(view, shown < least ? "should be at least" : "should be at most", shown < least ? least : most);
@@ -197,18 +254,16 @@ static void check_register(const struct view *view, uint64_t shown)
     struct run *run = view->process->run;
     const uint32_t newest = find_newest(view);
     NOTE_TAG(run, view->tag, "  node %d reads %" PRIu64 " from key %u", view->process->id, shown, view->key);
-    if (shown != newest && view->presence[newest] != EITHER) fail_view(view, "should be", newest);
+    const bool is_exempt = view->presence[newest] == EITHER;
+    const bool may_show = !shown || (shown < id_count(run) && view->presence[shown] != ABSENT);
+    count_look(view, is_exempt);
+    if (shown != newest && !(is_exempt && may_show)) fail_view(view, "should be", newest);
     clients_note_read(view->process, view->tag, view->key);
 }
 
 static void check_read(struct view *view, const struct answer *answer)
 {
-    struct run *run = view->process->run;
     fill_view(view);
-    if (!run_exempts(run, EXEMPT_LEDGER_EVICTED, view->was_evicted) &&
-        !run_exempts(run, EXEMPT_LEDGER_VOID, view->has_void) &&
-        !run_exempts(run, EXEMPT_LEDGER_FORGOTTEN, view->has_late))
-        run->result.counts.checked[ORACLE_CONTENTS]++;
     if (view->key == KEY_COUNTER)
         check_counter(view, answer->numbers[0]);
     else if (view->key >= KEY_HOT)
@@ -255,6 +310,13 @@ static void make_void(struct view *view, uint64_t after, uint64_t before)
     }
 }
 
+static bool was_evicted(struct view view)
+{
+    fill_view(&view);
+    free(view.presence);
+    return view.was_evicted;
+}
+
 /* False: the command has changed nothing. */
 static bool note_write(struct view *view, uint32_t id, bool is_addition)
 {
@@ -267,7 +329,7 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
                                 ? copy->own_time
                                 : copy->live.times[placed(m)->start];
     /* A key that lacks evicted changes is rewritten whole, and gets its dot only when the operation ends. */
-    if (time <= before && is_addition && ledger_was_evicted(run, view->tag, view->key)) time = before + 1;
+    if (time <= before && is_addition && was_evicted(*view)) time = before + 1;
     if (time <= before) return false;
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     make_void(view, before, time);
@@ -293,11 +355,13 @@ static void note_addition(struct view *view, uint32_t id)
 }
 
 /* `only` 0: all that the key has. */
-static void note_removal(struct view *view, uint32_t only)
+static void note_removal(struct view *view, uint32_t only, bool is_reset)
 {
     struct run *run = view->process->run;
     const uint32_t removal = ledger_new_id(run);
     if (!note_write(view, removal, false)) return;
+    ledger_write(run, removal)->is_reset = is_reset;
+    if (is_reset) clients_note_reset(run, view->tag, view->key);
     fill_view(view);
     add_entry(view, removal, 0);
     for (uint32_t id = 1; id < removal; id++) {
@@ -310,23 +374,16 @@ static void note_removal(struct view *view, uint32_t only)
 
 /* ---- commands ---- */
 
-/* A key's name is "{tag}number". False: it is none of ours. */
-static bool open_view(struct view *view, struct process *m, const struct command_context *ctx, int index)
+static bool open_argument(struct view *view, struct process *m, const struct command_context *ctx, int index)
 {
     struct run *run = m->run;
-    const struct slice name = ctx->argv[index];
-    for (int tag = 0; tag < run->plan.settings.ledger && name.len > 5 && name.ptr[0] == '{'; tag++) {
-        if (memcmp(name.ptr + 1, tag_at(run, tag)->name, 3) != 0) continue;
-        *view = (struct view){.process = m,
-                              .tag = tag,
-                              .key = (uint32_t)answer_number((struct slice){name.ptr + 5, name.len - 5})};
-        run->result.counts.checked[ORACLE_SERVED]++;
-        if (!bitmap_has(&peers_state(ctx->shard)->map->served, tag_at(run, tag)->partition))
-            run_fail(run, ORACLE_SERVED, NULL, "node %d runs %s on {%s}, which it does not serve", m->id,
-                     ctx->command->name, tag_at(run, tag)->name);
-        return true;
-    }
-    return false;
+    if (!open_view(view, m, ctx->argv[index])) return false;
+    const struct placed_tag *tag = tag_at(run, view->tag);
+    run->result.counts.checked[ORACLE_SERVED]++;
+    if (!bitmap_has(&peers_state(ctx->shard)->map->served, tag->partition))
+        run_fail(run, ORACLE_SERVED, NULL, "node %d runs %s on {%s}, which it does not serve", m->id,
+                 ctx->command->name, tag->name);
+    return true;
 }
 
 static bool is_one_of(const struct command_context *ctx, const char *names)
@@ -340,18 +397,21 @@ void ledger_executed(struct process *m, const struct executed *executed)
     const struct command_context *ctx = executed->ctx;
     const struct slice reply = executed->reply;
     struct view view;
-    if (ctx->argc < 2 || !reply.len || reply.ptr[0] == '-' || !open_view(&view, m, ctx, 1)) return;
+    if (ctx->argc < 2 || !reply.len || reply.ptr[0] == '-' || !open_argument(&view, m, ctx, 1)) return;
     const uint32_t last = (uint32_t)answer_number(ctx->argv[ctx->argc - 1]);
-    if (is_one_of(ctx, " set mset incrby sadd hset rpush ")) {
+    if (is_one_of(ctx, " set ") && !last) { /* sim/apps/reset.c */
+        note_removal(&view, 0, true);
+    } else if (is_one_of(ctx, " set mset incrby sadd hset rpush ")) {
         const int step = is_one_of(ctx, " mset ") ? 2 : ctx->argc;
-        for (int i = 1; i < ctx->argc && open_view(&view, m, ctx, i); i += step)
+        for (int i = 1; i < ctx->argc && open_argument(&view, m, ctx, i); i += step)
             note_addition(&view, (uint32_t)answer_number(ctx->argv[i + 1]));
     } else if (is_one_of(ctx, " del srem hdel lrem ")) {
-        if (ctx->argc == 2 || !slice_begins(reply, ":0")) note_removal(&view, ctx->argc == 2 ? 0 : last);
+        if (ctx->argc == 2 || !slice_begins(reply, ":0"))
+            note_removal(&view, ctx->argc == 2 ? 0 : last, false);
     } else if (is_one_of(ctx, " get mget smembers hkeys lrange ")) {
         const struct answer answer = answer_parse(reply);
         if (!is_one_of(ctx, " mget ")) check_read(&view, &answer);
-        for (int i = 1; is_one_of(ctx, " mget ") && i < ctx->argc && open_view(&view, m, ctx, i); i++)
+        for (int i = 1; is_one_of(ctx, " mget ") && i < ctx->argc && open_argument(&view, m, ctx, i); i++)
             check_read(&view, &(struct answer){.count = 1, .numbers = &answer.numbers[i - 1]});
         free(answer.numbers);
     }

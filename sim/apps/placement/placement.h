@@ -119,6 +119,9 @@ uint64_t placement_victim(struct run *run,
 void rest_await(struct run *run, bool is_compacted); /* ends the run if the cluster does not come to rest */
 void rest_check(struct run *run);
 
+/* ---- sim/apps/reset.c ---- */
+void reset_fill_keys(struct run *run); /* those that were evicted */
+
 /* ---- plots.c, cost.c ---- */
 #define PLACEMENT_PLOT_SETTINGS "ledger=3 grace_ms=2500 start_wait_ms=500"
 const char *placement_plot_settings(const char *name); /* further ones. NULL: there is no such plot */
@@ -133,6 +136,7 @@ void clients_block(struct process *m, int tag, int seconds);
 void clients_use_register(struct process *m, int tag, bool writes);
 void clients_use_hot_key(struct process *m, bool writes);
 void clients_note_read(const struct process *holder, int tag, uint32_t key); /* of a register */
+void clients_note_reset(struct run *run, int tag, uint32_t key);
 
 /* ---- ledger.c ---- */
 enum ledger_key { KEY_COUNTER, KEY_SET, KEY_HASH, KEY_LIST, KEY_EXPIRING, KEY_HOT, KEY_REGISTERS };
@@ -142,11 +146,14 @@ struct ledger_write {
     bool is_void;     /* it was lost, and its origin's later writes make it look deleted */
     int64_t shown_us; /* of the hot key: when a holder last had it as the value */
     bool is_late;     /* it was on its way to or from a node while that was forgotten */
+    bool is_evicted;  /* a node has evicted its key since */
+    bool is_reset;    /* a removal at rest, after which no earlier write may show */
 };
 uint32_t ledger_new_id(struct run *run);
 struct ledger_write *ledger_write(const struct run *run, uint32_t id);
 bool ledger_is_newer(const struct run *run, uint32_t id, uint32_t other); /* by last-write-wins */
-bool ledger_was_evicted(const struct run *run, int tag, uint32_t key);
+bool ledger_is_exempt(struct process *holder, int tag, enum ledger_key key);
+void ledger_evicted(struct process *m, unsigned partition, int db, struct slice key);
 void ledger_executed(struct process *m, const struct executed *executed);
 void ledger_look_at_hot_key(struct run *run);
 void ledger_note_forgetting(const struct process *forgotten);

@@ -6,6 +6,7 @@
  *  - `equal`: holders have the same vectors and digests, and valid metadata. After compaction without a
  *    member, digests may differ until anti-entropy has run (docs/replication.md), but contents may not. The
  *    same goes for the partitions outside the ledger, whose keys still expire.
+ *  - `contents`: DBSIZE counts the keys that the holders have.
  *  - `loss`: they have every write of which a copy was left after each fault. */
 #include "sim/apps/placement/placement.h"
 
@@ -95,10 +96,10 @@ static bool is_placed(struct process *m, uint64_t living, struct unrest *why)
 /* A key that may lack changes which were dropped after an eviction keeps one record, until it is written again. */
 static uint64_t count_lasting_records(const struct process *m, int tag)
 {
-    const struct crdt *crdt = process_crdt(m, tag_at(m->run, tag)->partition);
+    const struct evicted_key *keys = (const void *)apps_evicted_keys(m->run)->begin;
     uint64_t count = 0;
-    for (uint32_t key = 0; key < KEY_REGISTERS + 1000 && count < crdt_side_records(crdt); key++)
-        count += ledger_was_evicted(m->run, tag, key);
+    for (size_t i = 0; i < buffer_len(apps_evicted_keys(m->run)) / sizeof *keys; i++)
+        count += keys[i].name[0] == '{' && !memcmp(keys[i].name + 1, tag_at(m->run, tag)->name, 3);
     return count;
 }
 
@@ -181,12 +182,12 @@ struct comparison {
 static void compare_key(void *context, uint8_t db, struct slice key)
 {
     struct comparison *c = context;
-    if (c->run->plan.settings.eviction && slice_begins(key, "fill:")) return; /* it is there to be evicted */
     struct process *holder = first_of(c->run, c->tag->holders);
     const uint64_t digest = crdt_digest(process_crdt(holder, c->tag->partition), db, key);
-    if (run_exempts(c->run, EXEMPT_EQUAL_EVICTED, apps_evictors(c->run, key))) return;
-    c->run->result.counts.checked[ORACLE_EQUAL]++;
+    const bool is_exempt = run_exempts(c->run, EXEMPT_EQUAL_EVICTED, apps_find_evicted(c->run, db, key));
+    c->run->result.counts.checked[ORACLE_EQUAL] += !is_exempt;
     FOR_PROCESSES(m, c->run) {
+        if (is_exempt && c->tag->holders & process_bit(m)) continue;
         const uint64_t wanted = c->tag->holders & process_bit(m) ? digest : 0;
         if (!m->up || crdt_digest(process_crdt(m, c->tag->partition), db, key) == wanted) continue;
         c->differs = true;
@@ -208,6 +209,10 @@ static bool check_partition(struct process *m, int tag, bool may_differ)
         !crdt_verify(crdt, complaint, sizeof complaint))
         run_fail(run, ORACLE_EQUAL, NULL, "node %d, {%s}: %s", m->id, of->name, complaint);
     for (struct crdt_cursor cursor = {0}; crdt_scan(crdt, &cursor, compare_key, &comparison);) continue;
+    if (tag < run->plan.settings.ledger) { /* is_compact() has allowed no others */
+        run->result.counts.checked[ORACLE_SETTLES] += !crdt_side_records(crdt);
+        run->result.counts.exempt[EXEMPT_RECORD_EVICTED] += crdt_side_records(crdt);
+    }
     if (!(of->holders & process_bit(m)) && buffer_len(&placed(m)->copies[tag].encoded))
         run_fail(run, ORACLE_SETTLES, NULL, "node %d has a vector of {%s}, which it does not hold", m->id,
                  of->name);
@@ -257,34 +262,52 @@ static bool check_holders(struct run *run, bool may_differ)
     return are_equal;
 }
 
-/* -1: keys may expire meanwhile, or holders may have evicted different ones. */
-static int64_t count_keys(const struct process *m)
+/* Holders differ in keys that are evicted or expiring, and any of them may be asked. */
+struct key_count {
+    uint64_t least, most;
+};
+
+static void add_keys(struct key_count *sum, struct run *run, uint64_t holders, int partition)
 {
-    struct run *run = m->run;
-    uint64_t keys = 0;
-    for (int tag = -1; tag < placement_of(run)->tag_count; tag++) {
-        const struct partition *partition =
-            tag < 0 ? &m->node->cluster->home.store->partition
-                    : first_of(run, tag_at(run, tag)->holders)->node->partitions[tag_at(run, tag)->partition];
-        keys += partition_keys(partition, 0);
-        if (partition_expires(partition, 0) || partition->first.hidden) return -1;
+    struct key_count keys = {UINT64_MAX, 0};
+    FOR_RUNNING(m, run) {
+        if (!(holders & process_bit(m))) continue;
+        const uint64_t count = partition_keys(
+            partition < 0 ? &m->node->cluster->home.store->partition : m->node->partitions[partition], 0);
+        if (count < keys.least) keys.least = count;
+        if (count > keys.most) keys.most = count;
     }
-    return run->plan.settings.eviction || run->plan.settings.types || run->plan.settings.tracking
-               ? -1
-               : (int64_t)keys;
+    CHECK(keys.least <= keys.most);
+    sum->least += keys.least;
+    sum->most += keys.most;
 }
 
-static void check_key_count(struct process *m)
+static struct key_count count_keys(struct run *run, uint64_t nodes)
 {
-    const int64_t keys = m->run->plan.settings.slots ? -1 : count_keys(m);
-    const int64_t shown = keys < 0 ? keys : (int64_t)app_demand(m, "DBSIZE")->numbers[0];
-    if (shown != keys && keys == count_keys(m))
-        run_fail(m->run, ORACLE_CONTENTS, NULL, "node %d answers DBSIZE with %" PRId64 " instead of %" PRId64,
-                 m->id, shown, keys);
+    const struct placement_map *map = process_map(first_of(run, nodes));
+    struct key_count sum = {0};
+    add_keys(&sum, run, nodes, -1);
+    for (int p = 0; p < (int)PARTITION_COUNT; p++) add_keys(&sum, run, map->partitions[p].assigned, p);
+    return sum;
+}
+
+/* The replies of these nodes together count each key once. Nothing is written, so the number can only fall. */
+static void check_key_count(struct run *run, uint64_t nodes)
+{
+    const uint64_t most = count_keys(run, nodes).most;
+    uint64_t shown = 0;
+    FOR_RUNNING(m, run) shown += nodes & process_bit(m) ? app_demand(m, "DBSIZE")->numbers[0] : 0;
+    const uint64_t least = count_keys(run, nodes).least;
+    run->result.counts.checked[ORACLE_CONTENTS]++;
+    if (shown < least || shown > most)
+        run_fail(run, ORACLE_CONTENTS, NULL,
+                 "the nodes %#" PRIx64 " answer DBSIZE with %" PRIu64 ", not with %" PRIu64 " to %" PRIu64,
+                 nodes, shown, least, most);
 }
 
 void rest_check(struct run *run)
 {
+    reset_fill_keys(run);
     rest_await(run, true);
     for (int ms = 0; !check_holders(run, ms < COMPARED_MS * run->plan.nodes); ms += 1000) {
         if (!ms) run_note(run, "digests differ, so anti-entropy gets time");
@@ -295,7 +318,10 @@ void rest_check(struct run *run)
         }
         run_wait(run, 1000);
     }
-    FOR_RUNNING(m, run) check_key_count(m);
+    if (run->plan.settings.slots) check_key_count(run, living_nodes(run));
+    FOR_RUNNING(m, run) {
+        if (!run->plan.settings.slots) check_key_count(run, process_bit(m));
+    }
     for (int tag = 0; tag < placement_of(run)->tag_count; tag++) tag_at(run, tag)->was_overlooked = false;
     placement_of(run)->forgotten_living = 0;
 }
