@@ -407,6 +407,19 @@ int hunt_try(const struct run_options *options, struct run_result *result)
     return !heard ? ORACLES : result->finding.found ? (int)result->finding.oracle : -1;
 }
 
+/* One line, so that grep can pick seeds. */
+static void print_draws(const struct plan *plan, const struct run_options *options)
+{
+    static struct fault_script drawn;
+    const struct fault_script *script = options->script ? options->script : &drawn;
+    char settings[SETTINGS_TEXT_MAX];
+    if (!options->script) fault_script_draw(&drawn, plan, &options->plan);
+    settings_describe(&plan->settings, settings);
+    printf("seed %" PRIu64 ": %s", plan->seed, settings);
+    for (int i = 0; i < script->count; i++) printf("; %s", script->lines[i]);
+    printf("\n");
+}
+
 int hunt_many(const struct hunt_options *hunt)
 {
     struct totals totals = {0};
@@ -423,6 +436,7 @@ int hunt_many(const struct hunt_options *hunt)
         struct plan plan;
         plan_draw(&plan, &options.plan);
         if (plan.has_apps) feature_pairs_add(&totals.pairs, &plan.settings);
+        if (hunt->is_dry && !hunt->quiet) print_draws(&plan, &options);
         if (!hunt->is_dry) jobs[next].pid = start_child(&options, hunt->twice, &jobs[next].from);
         next = (next + 1) % limit;
     }

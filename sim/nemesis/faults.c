@@ -46,6 +46,27 @@ static void await_copy(const struct step *s)
     if (s->run->plan.settings.home) run_await(s->run, s->numbers[0], home_is_copied, s->run);
 }
 
+struct home_change {
+    struct run *run;
+    const struct process *home; /* before it, or NULL */
+    uint32_t life;
+};
+
+static bool has_home_changed(const void *context)
+{
+    const struct home_change *change = context;
+    const struct process *home = home_find(change->run);
+    return home_is_copied(change->run) || (home && (home != change->home || home->life != change->life));
+}
+
+static void await_home(const struct step *s)
+{
+    if (!s->run->plan.settings.home) return;
+    const struct process *home = home_find(s->run);
+    run_await(s->run, s->numbers[0], has_home_changed,
+              &(struct home_change){s->run, home, home ? home->life : 0});
+}
+
 /* ---- links ---- */
 
 static void mute(const struct step *s)
@@ -290,6 +311,7 @@ static const struct verb {
     {"rest", "", rest, true, "end all faults, check everything, and begin the next round"},
     {"await-move", "STATE MS", await_move, true, "wait until a partition with data enters this enum holding"},
     {"await-copy", "MS", await_copy, true, "wait until a node copies the home keys"},
+    {"await-home", "MS", await_home, true, "the same, or until a new home serves"},
     {"cut", "NODES OTHERS MS", cut, false, "reset the links, and let nothing through"},
     {"silence", "NODES OTHERS MS", silence, false, "let nothing through, but leave the links open"},
     {"mute", "NODES OTHERS MS", mute, false, "the same in one direction"},

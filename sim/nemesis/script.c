@@ -10,6 +10,9 @@
 
 #define LINE_BYTES 160
 #define FEW_FAULTS 5
+#define AFTERSHOCK 3    /* after the themes */
+#define CHAIN_MAX  3    /* aftershocks in a row */
+#define NOTICE_MS  4000 /* from the end of a fault until the nodes have begun to recover */
 
 enum need {
     PEERS = 1 << 0,
@@ -25,7 +28,7 @@ enum need {
 static const struct kind {
     const char *name;
     unsigned needs;
-    int weights[3]; /* by the setting `theme` */
+    int weights[AFTERSHOCK + 1]; /* by the setting `theme`; as an aftershock, in all seeds */
     const char *lines;
 } kinds[] = {
     {"join", PEERS, {4, 4, 0}, "join"},
@@ -36,17 +39,17 @@ static const struct kind {
     {"save", 0, {2, 2, 1}, "save @"},
     {"failover", HOME, {3, 2, 1}, "say @ SENTINEL FAILOVER mymaster"},
     {"patterns", PATTERNS, {3, 2, 1}, "say @ CONFIG SET cluster-home-keys h:*(|_mixed:*)"},
-    {"crash", 0, {6, 0, 3}, "(kill|kill|kill|power|power|vanish) @ $"},
+    {"crash", 0, {6, 0, 3, 2}, "(kill|kill|kill|power|power|vanish) @ $"},
     {"stop", 0, {3, 0, 2}, "stop @ $"},
-    {"blackout", PEERS, {3, 0, 0}, "(kill|power) all <1000>"},
+    {"blackout", PEERS, {3, 0, 0, 4}, "(kill|power) all <1000>"},
     {"crash-loop", 0, {1, 0, 0}, "crash-loop @ (2|3|5) <1000>"},
     {"roll", PEERS, {2, 0, 0}, "roll"},
-    {"wipe", 0, {3, 0, 0}, "wipe @ <4000>"},
+    {"wipe", 0, {3, 0, 0, 4}, "wipe @ <4000>"},
     {"die", PEERS, {2, 0, 0}, "die @"},
     {"forget", PEERS, {3, 0, 0}, "forget @ gone"},
     {"forget-living", PEERS | RECKLESS, {3, 0, 0}, "forget @ %"},
     {"cut", PEERS, {4, 0, 0}, "cut @ % $"},
-    {"isolate", PEERS, {4, 0, 0}, "(cut|cut|silence) @ all $"},
+    {"isolate", PEERS, {4, 0, 0, 3}, "(cut|cut|silence) @ all $"},
     {"split", PEERS, {1, 0, 0}, "(cut|silence) & all $"},
     {"silence", PEERS, {3, 0, 0}, "silence @ % $"},
     {"mute", PEERS, {3, 0, 0}, "mute (@ %|@ all|% @|all @) $"},
@@ -64,9 +67,11 @@ static const struct kind {
 struct drawing {
     struct fault_script *script;
     const struct plan *plan;
+    const struct plan_options *options;
     struct prng prng;
     char victim[16];
     int now_ms, end_ms; /* since the round began: roughly; when its last fault ends */
+    int lasts_ms;       /* the latest fault, if it may be long */
 };
 
 bool fault_script_draws(const char *name)
@@ -91,6 +96,7 @@ static int draw_duration(struct drawing *d)
     const int ms = is_long ? draw_between(&d->prng, longest_ms * 3 / 4, longest_ms)
                            : draw_length(&d->prng, longest_ms * 2 / 3 + 1);
     if (d->now_ms + ms > d->end_ms) d->end_ms = d->now_ms + ms;
+    d->lasts_ms = ms;
     return ms;
 }
 
@@ -165,59 +171,106 @@ static void aim(struct drawing *d)
     }
 }
 
+/* Waits until the nodes recover from the latest fault, and mostly picks the one on which that depends. */
+static void aim_at_recovery(struct drawing *d)
+{
+    const struct settings *s = &d->plan->settings;
+    char line[32];
+    snprintf(d->victim, sizeof d->victim, "%d", draw_between(&d->prng, 1, d->plan->nodes));
+    if (s->home && !(s->factor && draw_one_in(&d->prng, 4))) {
+        snprintf(line, sizeof line, "await-home %d", d->lasts_ms + NOTICE_MS);
+        add_lines(d, line);
+        d->now_ms += d->lasts_ms + NOTICE_MS / 2;
+        if (!draw_one_in(&d->prng, 4)) snprintf(d->victim, sizeof d->victim, "home");
+    } else {
+        add_wait(d, d->lasts_ms + 1);
+        if (s->factor) add_lines(d, "await-move (0|2|3|4|5) 800");
+        if (s->factor) snprintf(d->victim, sizeof d->victim, draw_one_in(&d->prng, 2) ? "mover" : "heir");
+    }
+    add_wait(d, draw_length(&d->prng, 1000));
+}
+
 /* ---- scripts ---- */
 
-static int weight_of(struct drawing *d, const struct kind *kind, const struct plan_options *options)
+struct weights {
+    int of[ARRAY_LEN(kinds)], total;
+};
+
+/* Small writes reach all nodes at almost the same moment, so few faults would leave the nodes apart. */
+static void add_write_in_flight(struct drawing *d)
+{
+    const int percent =
+        plan_allows(d->options, "large-value", "large-value") ? d->plan->settings.in_flight : 0;
+    if (percent && d->plan->settings.theme == ONLY_FAULTS && draw_between(&d->prng, 1, 100) <= percent)
+        add_lines(d, "large-value @ (50|200);wait (2|5|20|50)");
+}
+
+static void add_fault(struct drawing *d, const struct weights *weights, void (*take_aim)(struct drawing *d))
+{
+    size_t index = 0;
+    for (int at = draw_between(&d->prng, 1, weights->total); (at -= weights->of[index]) > 0;) index++;
+    take_aim(d);
+    add_write_in_flight(d);
+    d->lasts_ms = 0;
+    add_lines(d, kinds[index].lines);
+}
+
+static bool is_possible(const struct drawing *d, const struct kind *kind)
 {
     const struct settings *s = &d->plan->settings;
     const unsigned has = (d->plan->nodes > 1 ? PEERS : 0) | (d->plan->nodes > 1 && !s->causal ? MOVES : 0) |
                          (s->home ? HOME : 0) | (s->home == HOME_SOME ? PATTERNS : 0) |
                          (s->archive ? ARCHIVE : 0) | (s->reckless && !s->home ? RECKLESS : 0);
-    const bool is_drawn =
-        draw_between(&d->prng, 1, 200) <= s->variety * (kind->weights[s->theme] > 2 ? 3 : 2);
-    const int allowed = plan_allows(options, kind->name, kind->name);
-    return kind->needs & ~has || allowed < (is_drawn ? 1 : 2) ? 0 : kind->weights[s->theme];
+    return !(kind->needs & ~has);
+}
+
+static void draw_weights(struct drawing *d, struct weights *faults, struct weights *aftershocks)
+{
+    const struct settings *s = &d->plan->settings;
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
+        const int weight = kinds[i].weights[s->theme];
+        const bool is_drawn = draw_between(&d->prng, 1, 200) <= s->variety * (weight > 2 ? 3 : 2);
+        const int allowed =
+            is_possible(d, &kinds[i]) ? plan_allows(d->options, kinds[i].name, kinds[i].name) : 0;
+        faults->total += faults->of[i] = allowed >= (is_drawn ? 1 : 2) ? weight : 0;
+        aftershocks->total += aftershocks->of[i] = allowed && weight ? kinds[i].weights[AFTERSHOCK] : 0;
+    }
 }
 
 /* Some conditions last for a whole round: a cache is always full, and copying much data takes long. */
-static void add_conditions(struct drawing *d, const struct plan_options *options)
+static void add_conditions(struct drawing *d)
 {
     const struct settings *s = &d->plan->settings;
     if (!s->round_ms) return;
-    if (s->eviction && plan_allows(options, "fill", "fill")) add_lines(d, "fill % (150|300) 60000");
-    if (s->ballast_kb && !draw_one_in(&d->prng, 4) && plan_allows(options, "slow", "slow"))
+    if (s->eviction && plan_allows(d->options, "fill", "fill")) add_lines(d, "fill % (150|300) 60000");
+    if (s->ballast_kb && !draw_one_in(&d->prng, 4) && plan_allows(d->options, "slow", "slow"))
         add_lines(d, "slow all all (200|400|1000) 60000");
 }
 
-/* Where recovery takes long, one more node fails in the middle of it. */
-static void add_aftershock(struct drawing *d, const struct plan_options *options)
+static void add_aftershocks(struct drawing *d, const struct weights *weights)
 {
-    const struct settings *s = &d->plan->settings;
-    if (s->ballast_kb && d->now_ms && s->faults >= FEW_FAULTS && s->theme == ONLY_FAULTS &&
-        plan_allows(options, "wipe", "wipe"))
-        add_lines(d, "reconnect;await-copy 7000;wait <1000>;(wipe|wipe|kill) (home|home|%) <2000>");
+    const int percent = weights->total ? d->plan->settings.aftershocks : 0;
+    for (int i = 0; percent && i < CHAIN_MAX && draw_between(&d->prng, 1, 100) <= percent; i++)
+        add_fault(d, weights, aim_at_recovery);
 }
 
 void fault_script_draw(struct fault_script *script, const struct plan *plan,
                        const struct plan_options *options)
 {
     const struct settings *s = &plan->settings;
-    struct drawing d = {.script = script, .plan = plan};
-    int weights[ARRAY_LEN(kinds)], total = 0;
+    struct drawing d = {.script = script, .plan = plan, .options = options};
+    struct weights faults = {0}, aftershocks = {0};
     script->count = 0;
     plan_stream(&d.prng, plan, "script");
-    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) total += weights[i] = weight_of(&d, &kinds[i], options);
+    draw_weights(&d, &faults, &aftershocks);
     for (int round = 0; round < s->rounds; round++) {
         d.now_ms = d.end_ms = 0;
         if (round) add_lines(&d, "rest");
-        add_conditions(&d, options);
-        for (int count = 0; total && count < s->faults && d.now_ms < s->round_ms; count++) {
-            size_t index = 0;
-            for (int at = draw_between(&d.prng, 1, total); (at -= weights[index]) > 0;) index++;
-            aim(&d);
-            add_lines(&d, kinds[index].lines);
+        add_conditions(&d);
+        for (int count = 0; faults.total && count < s->faults && d.now_ms < s->round_ms; count++) {
+            add_fault(&d, &faults, aim);
+            add_aftershocks(&d, &aftershocks);
         }
-        add_aftershock(&d, options);
         /* The promises that are about time need faults that last. */
         const int end_ms = (s->probes || s->sessions) && d.end_ms > s->round_ms ? d.end_ms : s->round_ms;
         if (end_ms > d.now_ms) add_wait(&d, end_ms - d.now_ms);

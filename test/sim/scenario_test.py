@@ -58,9 +58,28 @@ def each_exemption_cites_a_section_of_the_manual():
         assert anchor in [heading.lower().replace(' ', '-') for heading in headings], (page, anchor)
 
 
+def exemptions_end_with_the_round_that_has_evicted_keys():
+    def counts(text):
+        status, output = play(text)
+        assert status == 0, output
+        rows = re.findall(r'^  (contents|own-writes|equal) +(\d+) checked, (\d+) exempt', output, re.M)
+        return {oracle: (int(checked), int(exempt)) for oracle, checked, exempt in rows}
+    text = 'options --plain --seed 1\nset ledger=2 eviction=allkeys-lru\nfill 1 1000 4000\nwait 4000\n'
+    first, both = counts(text), counts(text + 'rest\nwait 2000\n')
+    assert len(first) == 3, first
+    for oracle, (checked, exempt) in first.items():
+        assert 0 < exempt == both[oracle][1] and checked < both[oracle][0], (first, both)
+
+
+def seeds_lose_the_home_while_a_durable_cluster_recovers():
+    seeds = sim('--mixed', '--dry-run', '--seed', 1, '--count', 2000)[1].splitlines()
+    fault = r'(kill|power) all \d+; await-home \d+; ((wait|large-value) [^;]*; )*wipe home'
+    assert sum('ballast_kb' in seed and 'log=always' in seed and bool(re.search(fault, seed)) for seed in seeds) >= 3
+
+
 def all_pairs_of_features_are_drawn():
     def reached(seeds):
-        text = sim('--mixed', '--dry-run', '--seed', 1, '--count', seeds)[1]
+        text = sim('--mixed', '--dry-run', '--quiet', '--seed', 1, '--count', seeds)[1]
         some, allowed = re.search(r'(\d+) of (\d+) pairs reached', text).groups()
         return int(some) / int(allowed)
     assert 0 < reached(3) < reached(2000) == 1
@@ -112,6 +131,8 @@ def checks():
         for mutant in ' '.join(re.findall(r'^catches (.*)', path.read_text(), re.M)).split():
             yield catches, path, mutant
     for check in (each_known_fault_has_a_scenario, each_exemption_cites_a_section_of_the_manual,
+                  exemptions_end_with_the_round_that_has_evicted_keys,
+                  seeds_lose_the_home_while_a_durable_cluster_recovers,
                   all_pairs_of_features_are_drawn, a_seed_shrinks_into_a_scenario_that_fails,
                   a_trace_has_commands_and_faults_and_changes_nothing,
                   files_of_windows_editors_work, bad_scenarios_are_refused):
