@@ -263,6 +263,7 @@ void link_step_all(struct cluster_thread *t); /* reports failures, and sends */
 void link_pause(struct cluster_link *link, bool is_paused);
 bool link_compresses(const struct cluster_link *link);
 bool link_awaits_frame(const struct cluster_link *link); /* one has begun to arrive */
+size_t link_memory_bytes(const struct cluster_link *link);
 void link_end_span(struct cluster_link *link, const char *failure);
 
 /* ---- link/peer.c, stream/follow.c: the messages of an open link ---- */

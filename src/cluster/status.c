@@ -170,11 +170,6 @@ static void publish_reach(struct cluster_thread *t, unsigned node)
     atomic_store(&member->is_silent, t->status->silent >> node & 1);
 }
 
-static uint64_t input_bytes(const struct link_input *input)
-{
-    return input->message ? input->head.len : 0;
-}
-
 static void publish_memory(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
@@ -187,10 +182,7 @@ static void publish_memory(struct cluster_thread *t)
         records += atomic_load_explicit(&cluster->partitions[p].side_records, memory_order_relaxed);
         trees += atomic_load_explicit(&cluster->partitions[p].tree_bytes, memory_order_relaxed);
     }
-    for (const struct cluster_link *link = t->links; link; link = link->next)
-        links += sizeof *link + (uint64_t)(link->out.end - link->out.begin) +
-                 (uint64_t)(link->sending.end - link->sending.begin) + input_bytes(&link->outer) +
-                 input_bytes(&link->inner);
+    for (const struct cluster_link *link = t->links; link; link = link->next) links += link_memory_bytes(link);
     atomic_store(&cluster->tree_bytes, trees);
     atomic_store(&cluster->link_bytes, links);
     atomic_store(&cluster->side_bytes, bytes);

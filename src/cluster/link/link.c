@@ -142,6 +142,18 @@ static void destroy(struct cluster_link *link)
     free(link);
 }
 
+static size_t input_bytes(const struct link_input *input)
+{
+    return input->message ? input->head.len : 0;
+}
+
+size_t link_memory_bytes(const struct cluster_link *link)
+{
+    return sizeof *link + (size_t)(link->out.end - link->out.begin) +
+           (size_t)(link->sending.end - link->sending.begin) + input_bytes(&link->outer) +
+           input_bytes(&link->inner);
+}
+
 /* ---- output ---- */
 
 bool link_compresses(const struct cluster_link *link)
