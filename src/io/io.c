@@ -1,7 +1,9 @@
 /* Forwards io.h to the backend that the io belongs to, and sockets that speak TLS to the layer above it. */
 #include "io/backend.h"
 #include "base/check.h"
+#include "io/unsent.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 int64_t io_monotonic_us(struct io *io)
@@ -105,6 +107,10 @@ void io_send_lazy(struct io_conn *conn, const struct io_slice *slices, int count
 int io_set_keepalive(struct io_conn *conn, int seconds)
 {
     return conn->io->ops->set_keepalive(conn, seconds);
+}
+int io_limit_unsent(struct io_conn *conn, int bytes)
+{
+    return conn->io->ops->limit_unsent ? conn->io->ops->limit_unsent(conn, bytes) : -ENOTSUP;
 }
 void io_peer_address(struct io_conn *conn, char *buf)
 {

@@ -311,6 +311,10 @@ int epoll_set_keepalive(struct io_conn *conn, int seconds)
 {
     return posix_set_keepalive(of_base(conn)->fd, seconds);
 }
+int epoll_limit_unsent(struct io_conn *conn, int bytes)
+{
+    return posix_limit_unsent(of_base(conn)->fd, bytes);
+}
 void epoll_peer_address(struct io_conn *conn, char *buf)
 {
     posix_peer_address(of_base(conn)->fd, buf);

@@ -178,6 +178,7 @@ static const struct io_ops epoll_ops = {
     .recv_resume = epoll_recv_resume,
     .send = epoll_send,
     .set_keepalive = epoll_set_keepalive,
+    .limit_unsent = epoll_limit_unsent,
     .peer_address = epoll_peer_address,
     .local_address = epoll_local_address,
     .conn_fd = epoll_conn_fd,

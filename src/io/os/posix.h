@@ -49,6 +49,7 @@ int posix_socket(int family, bool nonblocking); /* TCP_NODELAY set unless AF_UNI
 int posix_connect_address(const char *address, uint16_t port, union posix_address *out, socklen_t *len);
 size_t posix_recv_now(int fd, void *buf, size_t len, int *error); /* sets *error only on a failure */
 int posix_set_keepalive(int fd, int seconds);
+int posix_limit_unsent(int fd, int bytes);
 void posix_peer_address(int fd, char *buf);
 void posix_local_address(int fd, char *buf);
 /* Errors of accept() that concern only the connection that was to be accepted. */

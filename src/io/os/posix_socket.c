@@ -166,6 +166,11 @@ int posix_set_keepalive(int fd, int seconds)
     return 0;
 }
 
+int posix_limit_unsent(int fd, int bytes)
+{
+    return setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes)) < 0 ? -errno : 0;
+}
+
 static void format_address(const union posix_address *a, char *buf)
 {
     char host[INET6_ADDRSTRLEN];

@@ -23,6 +23,7 @@
 #include "io/backend.h"
 #include "io/conn_state.h"
 #include "io/tls/tls_cipher.h"
+#include "io/unsent.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -654,6 +655,10 @@ static int tls_set_keepalive(struct io_conn *conn, int seconds)
 {
     return io_set_keepalive(of_base(conn)->below, seconds);
 }
+static int tls_limit_unsent(struct io_conn *conn, int bytes)
+{
+    return io_limit_unsent(of_base(conn)->below, bytes);
+}
 static void tls_peer_address(struct io_conn *conn, char *buf)
 {
     io_peer_address(of_base(conn)->below, buf);
@@ -674,6 +679,7 @@ static const struct io_ops conn_ops = {
     .recv_resume = tls_recv_resume,
     .send = tls_send,
     .set_keepalive = tls_set_keepalive,
+    .limit_unsent = tls_limit_unsent,
     .peer_address = tls_peer_address,
     .local_address = tls_local_address,
     .conn_fd = tls_conn_fd,

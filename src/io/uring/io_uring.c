@@ -189,6 +189,7 @@ static const struct io_ops uring_ops = {
     .recv_resume = uring_recv_resume,
     .send = uring_send,
     .set_keepalive = uring_set_keepalive,
+    .limit_unsent = uring_limit_unsent,
     .peer_address = uring_peer_address,
     .local_address = uring_local_address,
     .conn_fd = uring_conn_fd,
