@@ -4,8 +4,8 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
-#include "base/squeeze.h"
 #include "cluster/cluster.h"
+#include "cluster/link/channels.h"
 #include "cluster/protocols.h"
 #include "cluster/stream/wal_sync.h"
 
@@ -66,12 +66,6 @@ struct link_greeting {
     uint64_t timeline;
 } __attribute__((packed));
 
-struct link_input {
-    struct message_head head;
-    size_t have;      /* bytes of head and body */
-    uint8_t *message; /* both */
-};
-
 /* The peer has asked for an origin's frames and reports. */
 struct link_follow {
     struct replog *log;
@@ -94,16 +88,21 @@ struct cluster_link {
     struct span *span; /* of its making, or of frames that are not acknowledged yet; or NULL */
     uint64_t traced_position;
     /* input */
-    struct link_input outer, inner; /* inner: out of compressed blocks */
-    struct squeeze_reader decompressor;
-    bool is_paused, has_heard;
+    struct link_reader reader;
+    bool is_crowded, told_crowded; /* this node wants nothing on CHANNEL_STREAM; as of the last LINK_HOLD */
+    uint64_t crowded_at_bytes;     /* of that channel */
+    bool is_paused;                /* the socket is not read */
+    bool has_heard;
     uint32_t quiet_ticks; /* since bytes last arrived */
     /* output */
-    struct buffer out, sending;
-    struct frame *sending_frames[IO_SEND_SLICES_MAX];
+    struct buffer out; /* whole messages of any channel, for the next send */
+    struct buffer sending;
+    struct frame *sending_frames[IO_SEND_SLICES_MAX]; /* they follow `out`, and are not copied */
     int sending_count;
+    struct link_queues queues;
     int64_t out_parcel_bytes, sending_parcel_bytes;
     bool is_sending;
+    bool is_held;                          /* by the peer's LINK_HOLD */
     struct slice rest[IO_SEND_SLICES_MAX]; /* of what is being sent: not compressed yet */
     int rest_count;
     struct squeeze_writer compressor;
@@ -131,6 +130,19 @@ struct cluster_link {
 static inline bool link_understands(const struct cluster_link *link, enum link_message kind)
 {
     return link_message_protocol(kind) <= link->protocol;
+}
+
+/* The `fill` hooks run before each send, also while a channel still has pieces to send. A hook adds to a
+ * channel other than CHANNEL_CONTROL only if it has room, or else bounds what it has under way by itself. */
+static inline bool link_has_room(const struct cluster_link *link, enum link_channel channel)
+{
+    return !link->queues.channels[channel].bytes && !(channel == CHANNEL_STREAM && link->is_held);
+}
+
+/* For a message that is written outside a `fill` hook, and is repeated: should it be skipped? */
+static inline bool link_is_congested(const struct cluster_link *link, enum link_channel channel)
+{
+    return buffer_len(&link->out) + link->queues.channels[channel].bytes > LINK_OUT_MAX;
 }
 
 /* ---- catching up ---- */
@@ -259,10 +271,9 @@ struct cluster_link *link_find(const struct cluster_thread *t, uint64_t id); /* 
 void link_fail(struct cluster_link *link, enum membership_cause cause);      /* link_step_all() closes it */
 void link_close(struct cluster_link *link);
 void link_complete(const struct io_completion *completion);
-void link_step_all(struct cluster_thread *t); /* reports failures, and sends */
-void link_pause(struct cluster_link *link, bool is_paused);
+void link_step_all(struct cluster_thread *t);                      /* reports failures, and sends */
+void link_set_crowded(struct cluster_link *link, bool is_crowded); /* back-pressure; call it in each step */
 bool link_compresses(const struct cluster_link *link);
-bool link_awaits_frame(const struct cluster_link *link); /* one has begun to arrive */
 size_t link_memory_bytes(const struct cluster_link *link);
 void link_end_span(struct cluster_link *link, const char *failure);
 

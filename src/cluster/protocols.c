@@ -15,7 +15,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &repair_protocol,
     &aliases_protocol, /* the first to fill a link: other messages use the aliases */
     &home_view_protocol,
-    &home_protocol, /* before transit: entries come before the replies that show them */
+    &home_protocol, /* before transit: a reply then seldom has to wait for its entry */
     &hot_protocol,
     &transit_protocol,
     &follow_protocol,

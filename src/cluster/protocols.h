@@ -34,7 +34,7 @@ struct cluster_protocol {
     int64_t (*due_us)(const struct cluster_thread *t); /* monotonic; INT64_MAX: the next tick will do */
     void (*link_opened)(struct cluster_link *link);
     void (*link_closed)(struct cluster_link *link); /* also if it never opened */
-    void (*fill)(struct cluster_link *link);        /* appends what is due to the link's output */
+    void (*fill)(struct cluster_link *link); /* appends what is due to the output; see link_has_room() */
 };
 
 /* Has zeroed state allocated for this pointer of struct cluster_thread. Only the protocol knows its type. */

@@ -166,7 +166,8 @@ static void transit_step(struct cluster_thread *t)
 
 static void transit_fill(struct cluster_link *link)
 {
-    if (transit_uses(link)) empty_queue(link->thread, link->log->node, &link->out);
+    if (transit_uses(link) && link_has_room(link, CHANNEL_COMMANDS))
+        empty_queue(link->thread, link->log->node, &link->out);
 }
 
 /* Replies could not go back by a second link to the same node, so that has to close. */

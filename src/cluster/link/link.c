@@ -10,23 +10,31 @@
  *
  * Each greeting names a range of protocols, and the link speaks the newest that is in both.
  *
+ * An open link has one send under way. That has at most a piece of each channel (channels.h), and the kernel
+ * queues little more, so a heartbeat waits for a bounded number of bytes.
+ *
  * Compression is up to the sender: all that goes at once is cut into blocks. The next block is made when the
  * last has gone, so a large value neither blocks the thread nor is in memory twice. A wrong checksum ends the
- * link. */
+ * link.
+ *
+ * A node that cannot apply changes as fast as they come is *crowded*. It asks its peers to hold
+ * CHANNEL_STREAM, and keeps reading the other channels. It stops reading a link only if the peer does not
+ * know LINK_HOLD, or if IN_FLIGHT_MAX more has come on that channel. */
 #include "cluster/internal.h"
 
 #include <errno.h>
 #include <stdio.h>
 
-#include "base/crc.h"
 #include "base/span.h"
 #include "cluster/adopt/adoption.h"
 #include "io/hmac.h"
+#include "io/unsent.h"
 
-#define FAR_US       5000 /* a round trip from which `auto` compresses */
-#define GREETING_MAX 512
-#define QUIET_TICKS  (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
-#define KEPT_BYTES   (256U << 10)                /* of an output buffer between two sends */
+#define FAR_US        5000                        /* a round trip from which `auto` compresses */
+#define QUIET_TICKS   (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
+#define KEPT_BYTES    (256U << 10)                /* of an output buffer between two sends */
+#define UNSENT_BYTES  (128 << 10)                 /* in the kernel */
+#define IN_FLIGHT_MAX (8U << 20)
 
 void link_end_span(struct cluster_link *link, const char *failure)
 {
@@ -119,11 +127,15 @@ void link_close(struct cluster_link *link)
 static void end_send(struct cluster_link *link)
 {
     for (int i = 0; i < link->sending_count; i++) frame_release(link->sending_frames[i]);
-    if (link->route) atomic_fetch_sub(&link->route->unsent_bytes, link->sending_parcel_bytes);
+    if (link->queues.sent) link_queues_end_send(&link->queues);
+    /* Not before the queue is empty, or a repair could keep it from ever having room for frames. */
+    if (link->sending_parcel_bytes && link->route && !link->queues.channels[CHANNEL_STREAM].bytes) {
+        atomic_fetch_sub(&link->route->unsent_bytes, link->sending_parcel_bytes);
+        link->sending_parcel_bytes = 0;
+    }
     if ((size_t)(link->sending.end - link->sending.begin) > KEPT_BYTES) buffer_free(&link->sending);
     buffer_clear(&link->sending);
     link->sending_count = link->rest_count = 0;
-    link->sending_parcel_bytes = 0;
     link->is_sending = false;
 }
 
@@ -135,23 +147,17 @@ static void destroy(struct cluster_link *link)
     end_send(link);
     buffer_free(&link->out);
     buffer_free(&link->sending);
-    free(link->outer.message);
-    free(link->inner.message);
-    squeeze_reader_free(&link->decompressor);
+    link_queues_free(&link->queues);
+    link_reader_free(&link->reader);
     squeeze_writer_free(&link->compressor);
     free(link);
-}
-
-static size_t input_bytes(const struct link_input *input)
-{
-    return input->message ? input->head.len : 0;
 }
 
 size_t link_memory_bytes(const struct cluster_link *link)
 {
     return sizeof *link + (size_t)(link->out.end - link->out.begin) +
-           (size_t)(link->sending.end - link->sending.begin) + input_bytes(&link->outer) +
-           input_bytes(&link->inner);
+           (size_t)(link->sending.end - link->sending.begin) + link->queues.memory_bytes +
+           link_reader_memory_bytes(&link->reader);
 }
 
 /* ---- output ---- */
@@ -184,26 +190,70 @@ static void send_block(struct cluster_link *link)
     send_slices(link, slices, ARRAY_LEN(slices));
 }
 
-static void send_more(struct cluster_link *link)
+static void tell_crowded(struct cluster_link *link)
 {
-    struct io_slice slices[IO_SEND_SLICES_MAX];
+    link->told_crowded = link->is_crowded;
+    if (!link_understands(link, LINK_HOLD)) return;
+    const size_t begun = link_message_begin(&link->out, LINK_HOLD);
+    write_byte(&link->out, link->is_crowded);
+    link_message_end(&link->out, begun);
+}
+
+static bool needs_pieces(const struct cluster_link *link)
+{
+    size_t bytes = buffer_len(&link->out);
+    for (int i = 0; i < link->sending_count; i++) bytes += link->sending_frames[i]->len;
+    return link->queues.bytes || link->is_held ||
+           (bytes > LINK_PIECE_BYTES && link->state == LINK_OPEN &&
+            link_understands(link, LINK_STREAM_PIECE));
+}
+
+/* These two move the output into the next send, and return the number of its slices. */
+
+static int take_whole(struct cluster_link *link, struct io_slice *slices)
+{
     int count = 0;
-    if (link->is_sending || link->has_failed || link->state == LINK_CONNECTING) return;
-    if (link->state == LINK_OPEN) PROTOCOLS_CALL(fill, link);
-    if (link->out.failed) link_fail(link, CAUSE_NETWORK);
-    if (link->has_failed || (!buffer_len(&link->out) && !link->sending_count)) return;
-    CHECK(link->state != LINK_OPEN ||
-          link_messages_belong_to((struct slice){link->out.begin, buffer_len(&link->out)}, link->protocol));
     const struct buffer empty = link->sending;
     link->sending = link->out;
     link->out = empty;
-    link->sending_parcel_bytes = link->out_parcel_bytes;
-    link->out_parcel_bytes = 0;
-    link->is_sending = true;
     if (buffer_len(&link->sending))
         slices[count++] = (struct io_slice){link->sending.begin, buffer_len(&link->sending)};
     for (int i = 0; i < link->sending_count; i++)
         slices[count++] = (struct io_slice){link->sending_frames[i]->message, link->sending_frames[i]->len};
+    return count;
+}
+
+static int take_pieces(struct cluster_link *link, struct io_slice *slices)
+{
+    int count = 0;
+    bool has_memory = link_queues_add(&link->queues, &link->out, &link->sending);
+    for (int i = 0; i < link->sending_count; i++)
+        has_memory &= link_queues_add_frame(&link->queues, link->sending_frames[i]);
+    link->sending_count = 0;
+    if (!has_memory) {
+        link_fail(link, CAUSE_NETWORK);
+        return 0;
+    }
+    if (buffer_len(&link->sending))
+        slices[count++] = (struct io_slice){link->sending.begin, buffer_len(&link->sending)};
+    return count + link_queues_cut(&link->queues, !link->is_held, slices + count);
+}
+
+static void send_more(struct cluster_link *link)
+{
+    struct io_slice slices[IO_SEND_SLICES_MAX];
+    if (link->is_sending || link->has_failed || link->state == LINK_CONNECTING) return;
+    if (link->state == LINK_OPEN) PROTOCOLS_CALL(fill, link);
+    if (link->is_crowded != link->told_crowded) tell_crowded(link);
+    if (link->out.failed) link_fail(link, CAUSE_NETWORK);
+    if (link->has_failed || (!buffer_len(&link->out) && !link->sending_count && !link->queues.bytes)) return;
+    CHECK(link->state != LINK_OPEN || link->protocol == PROTOCOL_NEWEST ||
+          link_messages_belong_to((struct slice){link->out.begin, buffer_len(&link->out)}, link->protocol));
+    link->sending_parcel_bytes += link->out_parcel_bytes;
+    link->out_parcel_bytes = 0;
+    const int count = needs_pieces(link) ? take_pieces(link, slices) : take_whole(link, slices);
+    if (!count) return;
+    link->is_sending = true;
     if (!link_compresses(link)) {
         send_slices(link, slices, count);
         return;
@@ -364,59 +414,15 @@ static bool takes_input(const struct cluster_link *link)
     return !link->has_failed && link->state != LINK_CLOSING;
 }
 
-static void fail_damaged(struct cluster_link *link)
+static void fail_input(struct cluster_link *link, enum link_read problem)
 {
-    if (link->state == LINK_OPEN)
+    const bool is_open = link->state == LINK_OPEN;
+    if (is_open && problem == LINK_READ_DAMAGED)
         cluster_complain(link->thread,
                          "Data from node %u was damaged on its way, and is sent again. If this goes on, "
                          "check the network between the two nodes",
                          link->theirs.node);
-    link_fail(link, CAUSE_NETWORK);
-}
-
-static void begin_body(struct cluster_link *link, struct link_input *in)
-{
-    if (!link_message_head_is_sound(&in->head)) {
-        fail_damaged(link);
-        return;
-    }
-    bool fits = link->state == LINK_OPEN || in->head.len <= GREETING_MAX;
-    in->message = fits ? malloc(sizeof in->head + in->head.len) : NULL;
-    if (in->message)
-        memcpy(in->message, &in->head, sizeof in->head);
-    else
-        link_fail(link, CAUSE_NETWORK);
-}
-
-/* The next message, which is the caller's then; `data` gets shorter. NULL: it is not all here. */
-static uint8_t *next_message(struct cluster_link *link, struct link_input *in, struct slice *data)
-{
-    while (takes_input(link) && (!in->message || in->have < sizeof in->head + in->head.len)) {
-        if (!data->len) return NULL;
-        size_t wanted = sizeof in->head + (in->message ? in->head.len : 0) - in->have;
-        size_t len = wanted < data->len ? wanted : data->len;
-        memcpy((in->message ? in->message : (uint8_t *)&in->head) + in->have, data->ptr, len);
-        in->have += len;
-        *data = (struct slice){data->ptr + len, data->len - len};
-        if (!in->message && len == wanted) begin_body(link, in);
-    }
-    if (!takes_input(link)) return NULL;
-    uint8_t *message = in->message;
-    if (crc32c(0, message + sizeof in->head, in->head.len) != in->head.body_sum) {
-        fail_damaged(link);
-        return NULL;
-    }
-    in->message = NULL;
-    in->have = 0;
-    return message;
-}
-
-static void take_block(struct cluster_link *link, struct slice block)
-{
-    struct slice plain = {0};
-    if (!squeeze_read(&link->decompressor, block, &plain)) fail_damaged(link);
-    for (uint8_t *message; (message = next_message(link, &link->inner, &plain));)
-        peer_receive(link, message, sizeof link->inner.head + link->inner.head.len);
+    link_fail(link, is_open && problem == LINK_READ_MALFORMED ? CAUSE_MALFORMED : CAUSE_NETWORK);
 }
 
 /* Fails the link if TLS is what is wrong with it. `first`: see tls_watch_diagnose(). */
@@ -434,45 +440,65 @@ static void check_tls(struct cluster_link *link, struct slice first)
     link_fail(link, CAUSE_TLS);
 }
 
+static void take_message(struct cluster_link *link, uint8_t *message)
+{
+    struct message_head head;
+    memcpy(&head, message, sizeof head);
+    if (link->state == LINK_OPEN) {
+        peer_receive(link, message, sizeof head + head.len);
+        return;
+    }
+    take_handshake(link, head.kind, (struct slice){(const char *)message + sizeof head, head.len});
+    free(message);
+}
+
 static void receive(struct cluster_link *link, struct slice data)
 {
-    const struct message_head *head = &link->outer.head;
-    if (link->state == LINK_GREETING && !link->outer.have && !link->thread->host.tls_out)
+    if (link->state == LINK_GREETING && !link->reader.outer.have && !link->thread->host.tls_out)
         check_tls(link, data);
     link->has_heard = true;
     link->quiet_ticks = 0;
     atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
-    for (uint8_t *message; (message = next_message(link, &link->outer, &data));) {
-        const struct slice body = {(const char *)message + sizeof *head, head->len};
-        if (link->state == LINK_OPEN && head->kind != LINK_BLOCK) {
-            peer_receive(link, message, sizeof *head + head->len);
-            continue;
-        }
-        if (link->state == LINK_OPEN)
-            take_block(link, body);
-        else
-            take_handshake(link, head->kind, body);
-        free(message);
+    while (link_reader_has_input(&link->reader, data) && takes_input(link)) {
+        uint8_t *message;
+        const unsigned protocol = link->state == LINK_OPEN ? link->protocol : 0;
+        const enum link_read result = link_reader_next(&link->reader, protocol, &data, &message);
+        if (result == LINK_READ_MESSAGE)
+            take_message(link, message);
+        else if (result != LINK_READ_ALL)
+            fail_input(link, result);
     }
 }
 
-static bool is_frame(const struct link_input *in)
-{
-    return in->message && (in->head.kind == LINK_FRAME || in->head.kind == LINK_PART_FRAME);
-}
+/* ---- back-pressure ---- */
 
-bool link_awaits_frame(const struct cluster_link *link)
+static void take_hold(struct cluster_link *link, struct reader *reader)
 {
-    return is_frame(&link->outer) || is_frame(&link->inner);
+    const unsigned holds = read_byte(reader);
+    reader_require(reader, holds <= 1);
+    link->is_held = holds == 1;
 }
 
 /* A paused link cannot time out. So one that may be dead is left to read until something arrives. */
-void link_pause(struct cluster_link *link, bool is_paused)
+static void set_paused(struct cluster_link *link, bool is_paused)
 {
     if (is_paused == link->is_paused || (is_paused && link->quiet_ticks > QUIET_TICKS)) return;
     link->is_paused = is_paused;
     (is_paused ? io_recv_pause : io_recv_resume)(link->conn);
 }
+
+void link_set_crowded(struct cluster_link *link, bool is_crowded)
+{
+    if (!is_crowded && !link->is_crowded) return;
+    const uint64_t bytes = link->reader.bytes[CHANNEL_STREAM];
+    if (!link->is_crowded) link->crowded_at_bytes = bytes;
+    link->is_crowded = is_crowded;
+    const bool peer_holds =
+        link_understands(link, LINK_HOLD) && bytes - link->crowded_at_bytes <= IN_FLIGHT_MAX;
+    set_paused(link, is_crowded && !peer_holds);
+}
+
+/* ---- completions ---- */
 
 static void connected(struct cluster_link *link, int error)
 {
@@ -512,4 +538,11 @@ void link_complete(const struct io_completion *completion)
     }
 }
 
-const struct cluster_protocol link_protocol = {.step = link_step_all};
+/* Without the bound the link still works, but heartbeats wait longer. */
+static void limit_unsent(struct cluster_link *link)
+{
+    if (link_understands(link, LINK_STREAM_PIECE)) io_limit_unsent(link->conn, UNSENT_BYTES);
+}
+
+const struct cluster_protocol link_protocol = {
+    .messages = {{LINK_HOLD, .read = take_hold}}, .step = link_step_all, .link_opened = limit_unsent};

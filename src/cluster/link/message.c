@@ -7,7 +7,7 @@
 unsigned link_message_protocol(enum link_message kind)
 {
     _Static_assert(LINK_MOVE == 58, "released kinds keep their numbers: add new ones at the end");
-    return kind <= LINK_MOVE ? PROTOCOL_0_2 : kind <= LINK_BACKLOG ? PROTOCOL_0_3 : UINT16_MAX;
+    return kind <= LINK_MOVE ? PROTOCOL_0_2 : kind <= LINK_HOLD ? PROTOCOL_0_3 : UINT16_MAX;
 }
 
 bool link_messages_belong_to(struct slice messages, unsigned protocol)
@@ -30,6 +30,13 @@ struct message_head link_message_head(enum link_message kind, struct slice body)
     CHECK(body.len <= UINT32_MAX);
     struct message_head head = {
         .len = (uint32_t)body.len, .kind = (uint8_t)kind, .body_sum = crc32c(0, body.ptr, body.len)};
+    head.head_sum = sum_head(&head);
+    return head;
+}
+
+struct message_head link_piece_head(enum link_message kind, uint32_t len)
+{
+    struct message_head head = {.len = len, .kind = (uint8_t)kind};
     head.head_sum = sum_head(&head);
     return head;
 }

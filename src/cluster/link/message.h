@@ -1,6 +1,9 @@
 /* The messages of a link (membership/protocol.h). Each has a head and a body. Numbers without a width are
  * varints.
  *
+ * A new kind needs a protocol in message.c, and a channel in channels.h unless it is short and may overtake
+ * all others.
+ *
  * Origins are named by the sender's aliases (u16), which MESSAGE_ALIASES introduces first. */
 #ifndef WEFT_CLUSTER_LINK_MESSAGE_H
 #define WEFT_CLUSTER_LINK_MESSAGE_H
@@ -42,9 +45,13 @@ enum link_message {
     LINK_PATTERNS,       /* home/settings.h */
     LINK_MOVE,           /* home/shard/move.h */
     /* PROTOCOL_0_3 */
-    LINK_ASK_SYNC, /* stream/wal_sync.h */
-    LINK_SYNCED,   /* position | home term u64 | home index */
-    LINK_BACKLOG,  /* alias | position: the frames up to it are older than the receiver's LINK_FOLLOW */
+    LINK_ASK_SYNC,   /* stream/wal_sync.h */
+    LINK_SYNCED,     /* position | home term u64 | home index */
+    LINK_BACKLOG,    /* alias | position: the frames up to it are older than the receiver's LINK_FOLLOW */
+    LINK_HOME_PIECE, /* the next bytes of a channel (channels.h) */
+    LINK_COMMANDS_PIECE,
+    LINK_STREAM_PIECE,
+    LINK_HOLD, /* u8: 1 asks the receiver to send nothing on CHANNEL_STREAM, until a 0 follows */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */
@@ -65,6 +72,7 @@ void link_message_end(struct buffer *out, size_t begun);
 /* Fills in the head in front of a body. */
 void link_message_seal(uint8_t *message, size_t len, enum link_message kind);
 struct message_head link_message_head(enum link_message kind, struct slice body);
+struct message_head link_piece_head(enum link_message kind, uint32_t len); /* its `body_sum` is 0 */
 bool link_message_head_is_sound(const struct message_head *head);
 
 static inline void write_alias(struct buffer *out, uint16_t alias)

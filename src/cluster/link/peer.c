@@ -45,7 +45,7 @@ void peer_gossip(struct cluster_link *link)
     const struct membership_status *status = link->thread->status;
     if (link->protocol < member_table_rules(&status->table))
         link_fail(link, CAUSE_VERSION); /* since it opened */
-    if (link->has_failed || buffer_len(&link->out) > LINK_OUT_MAX) return;
+    if (link->has_failed || link_is_congested(link, CHANNEL_CONTROL)) return;
     clock_tell(link);
     size_t begun = peer_message_begin(link, LINK_GOSSIP);
     uint8_t table[MEMBER_TABLE_BYTES_MAX];

@@ -222,8 +222,7 @@ static uint64_t measure_progress(const struct cluster_thread *t, unsigned node)
         sum += (log->received < position ? log->received : position) +
                (log->complete < position ? log->complete : position);
         for (const struct cluster_link *link = t->links; link && log->received < position; link = link->next)
-            if (link->state == LINK_OPEN && link->log == log && link_awaits_frame(link))
-                sum += link->outer.have + link->inner.have;
+            if (link->state == LINK_OPEN && link->log == log) sum += link_reader_frame_bytes(&link->reader);
     }
     return sum;
 }
@@ -238,8 +237,8 @@ static bool is_mid_frame(const struct cluster_thread *t, const struct vector_rep
     for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);) {
         if (alias != report->alias || sender->received >= position) continue;
         for (const struct cluster_link *link = t->links; link; link = link->next)
-            if (link->state == LINK_OPEN && link->log == sender && !link->is_paused &&
-                link_awaits_frame(link))
+            if (link->state == LINK_OPEN && link->log == sender && !link->is_crowded &&
+                link_reader_frame_bytes(&link->reader))
                 return true;
     }
     return false;

@@ -125,6 +125,7 @@ static void fill(struct cluster_link *link)
 {
     acknowledge(link);
     ask_for_ack(link);
+    if (!link_has_room(link, CHANNEL_STREAM)) return;
     for (unsigned i = 0; i < link->follow_count; i++) skip_gap(link, &link->follows[i]);
     for (unsigned i = 0; i < link->follow_count; i++) subscribers_send(link, &link->follows[i]);
     link->follow_turn++; /* so that a busy origin cannot crowd out the others */

@@ -7,7 +7,7 @@
 #include "shard/pubsub/counts.h"
 
 #define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
-#define CROWDED_US     250000     /* so long links are paused before waiting batches are dropped */
+#define CROWDED_US     250000     /* so long peers are held up before waiting batches are dropped */
 #define STUCK_US       30000000   /* ... or so long one frame may wait */
 #define ORPHAN_US      10000000   /* so long a frame of an ended origin may wait to become complete */
 #define PREFETCH_AHEAD 8
@@ -232,7 +232,7 @@ static void steer_input(struct cluster_thread *t)
         cluster_visit(t, bitmap_all());
     }
     for (struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN) link_pause(link, is_crowded);
+        if (link->state == LINK_OPEN) link_set_crowded(link, is_crowded);
 }
 
 void replog_step(struct cluster_thread *t)
