@@ -122,6 +122,8 @@ static void hot_tell(struct cluster_link *link)
     const uint64_t version = t->spread.map->version;
     if (t->now_us >= atomic_load(&subscribers->until_us[node]) || t->stop_us || !transit_uses(link)) return;
     if (version == t->hot->told_versions[node] && t->now_us < t->hot->told_us[node] + ALIVE_US) return;
+    if (!link_has_room(link, CHANNEL_COMMANDS))
+        return; /* it must not pass the changes that wait in transit */
     t->hot->told_versions[node] = version;
     t->hot->told_us[node] = t->now_us;
     const size_t begun = link_message_begin(&link->out, LINK_HOT);

@@ -10,7 +10,7 @@ static void send_taken(struct cluster_thread *t, const struct replog *log, uint6
 {
     taken = bitmap_and(taken, t->spread.serves);
     for (struct cluster_link *link = t->links; link && !bitmap_is_empty(&taken); link = link->next) {
-        if (link->state != LINK_OPEN || link->log != log || buffer_len(&link->out) > LINK_OUT_MAX) continue;
+        if (link->state != LINK_OPEN || link->log != log || link_is_congested(link, CHANNEL_STREAM)) continue;
         const size_t begun = link_message_begin(&link->out, LINK_TAKEN);
         write_varint(&link->out, round);
         buffer_append(&link->out, &taken, sizeof taken);
