@@ -176,6 +176,7 @@ void streams_fill(struct cluster_link *link)
         end_message(link, stream, home_message_begin(link, MESSAGE_COPY_BEGIN, stream->request));
         stream->state = STREAM_COPIES;
     }
+    if (!link_has_room(link, CHANNEL_HOME)) return;
     /* Little at a time, so that the lease's messages do not wait behind much. */
     while (stream->sent_bytes < stream->credit_bytes + HOME_WINDOW_BYTES &&
            buffer_len(&link->out) < MESSAGE_BYTES && !link->out.failed) {
