@@ -236,6 +236,7 @@ struct cluster_thread {
     struct trouble_state *trouble;
     struct wal_sync *sync;
     const struct message_handler *handlers[UINT8_MAX + 1]; /* by kind */
+    void (*fills[16])(struct cluster_link *link);          /* the `fill` hooks, in order; ends with NULL */
 };
 
 /* The deadline of a protocol that waits for something which does not wake the thread. */

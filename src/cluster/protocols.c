@@ -31,7 +31,10 @@ const struct cluster_protocol *const cluster_protocols[] = {
 
 bool protocols_start(struct cluster_thread *t, const struct config *config)
 {
+    size_t fill_count = 0;
     FOR_PROTOCOLS(protocol) {
+        if (protocol->fill) t->fills[fill_count++] = protocol->fill;
+        CHECK(fill_count < ARRAY_LEN(t->fills));
         for (size_t i = 0; i < ARRAY_LEN(protocol->messages) && protocol->messages[i].kind; i++) {
             const struct message_handler *handler = &protocol->messages[i];
             CHECK(!t->handlers[handler->kind] && !handler->read != !handler->take);

@@ -243,7 +243,8 @@ static void send_more(struct cluster_link *link)
 {
     struct io_slice slices[IO_SEND_SLICES_MAX];
     if (link->is_sending || link->has_failed || link->state == LINK_CONNECTING) return;
-    if (link->state == LINK_OPEN) PROTOCOLS_CALL(fill, link);
+    if (link->state == LINK_OPEN)
+        for (size_t i = 0; link->thread->fills[i]; i++) link->thread->fills[i](link);
     if (link->is_crowded != link->told_crowded) tell_crowded(link);
     if (link->out.failed) link_fail(link, CAUSE_NETWORK);
     if (link->has_failed || (!buffer_len(&link->out) && !link->sending_count && !link->queues.bytes)) return;
