@@ -175,12 +175,13 @@ static void finish(struct forward_shard *own, struct forward_client *client)
     shard_wake(own->shard, session);
 }
 
-/* A client that waits for a home key follows the home, as its library would by connecting again. As there, an
- * element that was popped for it just before the link broke does not reach it. */
-static bool has_lost_home(const struct forward_window *window)
+/* F1. A parked command whose reply was lost with the home may have run, so it is sent again only if it changes
+ * nothing. A pop could take a second element: its client is disconnected instead (splice.c). */
+static bool repeats_lost_wait(const struct forward_window *window)
 {
     const struct forward_stream *stream = window->home_node ? window->streams[window->home_node] : NULL;
-    return stream && stream->state == REPLY_LOST && !reply_len(&stream->bytes);
+    const struct forward_hole *hole = (const struct forward_hole *)(void *)window->holes.begin;
+    return stream && stream->state == REPLY_LOST && !reply_len(&stream->bytes) && !hole->writes;
 }
 
 static bool is_handed_back(const struct forward_window *window)
@@ -190,7 +191,7 @@ static bool is_handed_back(const struct forward_window *window)
         if (MUTANT(forward_repeats_write) && state == REPLY_LOST) return true;
         if (state == REPLY_AGAIN || state == REPLY_REFUSED) return true;
     }
-    return has_lost_home(window);
+    return repeats_lost_wait(window);
 }
 
 bool window_resume(struct session *session)
@@ -206,7 +207,7 @@ bool window_resume(struct session *session)
     client->relay.is_restarted =
         is_handed_back(window) && !forward_is_stuck(own, client, window->home_node != 0);
     if (client->relay.is_restarted) {
-        if (has_lost_home(window)) atomic_fetch_add(&own->cluster->home.repeated_waits, 1);
+        if (repeats_lost_wait(window)) atomic_fetch_add(&own->cluster->home.repeated_waits, 1);
         forward_retry(own, session, FORWARD_LATER_US);
     } else {
         client->relay.held_at = reply_len(&session->out);
