@@ -55,6 +55,16 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
     return use;
 }
 
+bool home_spares_prefix(const struct home_keys *keys, struct slice prefix)
+{
+    for (unsigned i = 0; keys && i < keys->count; i++) {
+        const struct home_pattern *pattern = &keys->patterns[i];
+        const size_t len = prefix.len < pattern->literal_len ? prefix.len : pattern->literal_len;
+        if (!len || memcmp(prefix.ptr, pattern->text.ptr, len) == 0) return false;
+    }
+    return true;
+}
+
 static const char *refusal(const struct command_context *ctx, unsigned use)
 {
     if (use & HOME_MOVING)

@@ -25,6 +25,8 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
 /* The same for what the session would run now: for EXEC, its transaction and its watches. */
 unsigned home_use_of_request(const struct home_keys *keys, const struct session *session,
                              const struct command *command, const struct slice *argv, int argc);
+/* Is every key that begins with `prefix` an ordinary key? It may say no although all are. */
+bool home_spares_prefix(const struct home_keys *keys, struct slice prefix);
 
 struct home_access {
     const struct store_peers *peers; /* of the environment, before */

@@ -5,17 +5,28 @@
  * names and texts that it has found to be confined while it held all partitions. A hint only decides which
  * locks are tried first.
  *
+ * Home keys are not in the partitions of their slots, so only runs that cannot use one are confined. A shard
+ * keeps its patterns for as long as a paused script holds locks.
+ *
  * Tests: test/blackbox/scripting/confined_scripts_test.py, and the simulator's bank. */
 #include "base/hash.h"
 #include "base/mark.h"
 #include "script/confined.h"
+#include "shard/home_access.h"
 #include "shard/script/run.h"
 #include "shard/take.h"
 
-/* One shard needs no locks. Renamed commands and home keys are beyond what the proof knows. */
+/* One shard needs no locks. Renamed commands are beyond what the proof knows. */
 static bool may_confine(const struct shard *shard)
 {
-    return !shard->alone && !shard->config.rename_count && !shard->ctx.home_keys;
+    return !shard->alone && !shard->config.rename_count;
+}
+
+static bool has_ordinary_keys(const struct shard *shard, const struct slice *argv, int64_t key_count)
+{
+    for (int64_t i = 0; shard->ctx.home_keys && i < key_count; i++)
+        if (!command_goes_by_slot(&shard->ctx, argv[EVAL_FIRST_KEY + i])) return false;
+    return key_count > 0;
 }
 
 /* No suffix changes the slot of such a key. */
@@ -26,11 +37,13 @@ static bool has_hash_tag(struct slice key)
     return close && close > open + 1;
 }
 
-static bool is_confined(enum script_reach reach, const struct slice *argv, int64_t key_count)
+/* A script that appends to its keys must not thereby reach another slot, or a home key. */
+static bool is_confined(const struct shard *shard, enum script_reach reach, const struct slice *argv,
+                        int64_t key_count)
 {
     if (reach != SCRIPT_IS_CONFINED_BY_TAGS) return reach == SCRIPT_IS_CONFINED;
-    for (int64_t i = 0; i < key_count; i++)
-        if (!has_hash_tag(argv[EVAL_FIRST_KEY + i])) return false;
+    for (const struct slice *key = argv + EVAL_FIRST_KEY; key < argv + EVAL_FIRST_KEY + key_count; key++)
+        if (!has_hash_tag(*key) || !home_spares_prefix(shard->ctx.home_keys, *key)) return false;
     return true;
 }
 
@@ -61,18 +74,21 @@ static void add_hint(struct eval *eval, struct slice script)
 
 void eval_note_script(const struct command_context *ctx, struct script *script, int key_count)
 {
-    if (!key_count || !may_confine(ctx->shard)) return;
+    if (!may_confine(ctx->shard) || !has_ordinary_keys(ctx->shard, ctx->argv, key_count)) return;
     const struct slice code = {script->text + script->code_at, script->len - script->code_at};
     if (script->reach == SCRIPT_HAS_RUN) script->reach = (uint8_t)script_find_reach(code);
     if (script->reach == SCRIPT_IS_NEW) script->reach = SCRIPT_HAS_RUN;
-    if (is_confined(script->reach, ctx->argv, key_count)) add_hint(ctx->shard->eval, ctx->argv[1]);
+    if (is_confined(ctx->shard, script->reach, ctx->argv, key_count))
+        add_hint(ctx->shard->eval, ctx->argv[1]);
 }
 
 void eval_note_function(const struct command_context *ctx, struct script_function *function, int key_count)
 {
-    if (!key_count || !may_confine(ctx->shard) || !functions_may_run_copies(ctx->shard->node)) return;
+    if (!may_confine(ctx->shard) || !has_ordinary_keys(ctx->shard, ctx->argv, key_count)) return;
+    if (!functions_may_run_copies(ctx->shard->node)) return;
     if (function->reach == SCRIPT_IS_NEW) functions_find_reach(ctx->shard, function);
-    if (is_confined(function->reach, ctx->argv, key_count)) add_hint(ctx->shard->eval, ctx->argv[1]);
+    if (is_confined(ctx->shard, function->reach, ctx->argv, key_count))
+        add_hint(ctx->shard->eval, ctx->argv[1]);
 }
 
 /* ---- locking ---- */
@@ -83,7 +99,7 @@ static bool confine_script(struct shard *shard, bool has_text, const struct slic
     if (has_text) script_name(argv[1], name);
     struct script *script =
         script_cache_find(&shard->node->scripts, has_text ? (struct slice){name, sizeof name} : argv[1]);
-    if (!script || !is_confined(script->reach, argv, key_count)) return false;
+    if (!script || !is_confined(shard, script->reach, argv, key_count)) return false;
     MARK("eval.confined");
     shard->eval->confined.script = script;
     return true;
@@ -92,7 +108,7 @@ static bool confine_script(struct shard *shard, bool has_text, const struct slic
 static bool confine_function(struct shard *shard, const struct slice *argv, int64_t key_count)
 {
     const struct script_function *function = functions_peek(shard->node, argv[1]);
-    if (!function || !is_confined(function->reach, argv, key_count)) return false;
+    if (!function || !is_confined(shard, function->reach, argv, key_count)) return false;
     MARK("eval.confined_function");
     shard->eval->confined.function = function;
     return true;
@@ -117,8 +133,8 @@ enum eval_locks eval_lock_keys(struct shard *shard, struct session *session, con
     if (eval->session == session) return eval_is_confined(eval) ? EVAL_HAS_KEYS : EVAL_NEEDS_ALL;
     if (session->gathers_all || !request->staged || !may_confine(shard)) return EVAL_NEEDS_ALL;
     uint64_t *hint = find_hint(eval, hint_of(argv[1]));
-    if (!hint || !number_parse_i64(argv[2].ptr, argv[2].len, &key_count) || key_count < 1 ||
-        key_count > request->argc - EVAL_FIRST_KEY)
+    if (!hint || !number_parse_i64(argv[2].ptr, argv[2].len, &key_count) ||
+        key_count > request->argc - EVAL_FIRST_KEY || !has_ordinary_keys(shard, argv, key_count))
         return EVAL_NEEDS_ALL;
     if (eval->session) {
         wait_for_paused_script(shard, session);

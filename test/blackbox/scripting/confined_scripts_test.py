@@ -9,8 +9,9 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from homes import insist  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('confined-scripts', spread=True)
@@ -145,6 +146,24 @@ def they_run_beside_an_endless_function_until_it_is_busy(t):
     c('FUNCTION', 'KILL')
     true(is_error(spinner.read(), b'ERR Script killed by user'), 'it was killed')
     equal(spinner('FCALL', 'spin', 1, 'held'), None)
+
+
+@suite.test
+def those_on_ordinary_keys_stay_confined_beside_home_patterns(t):
+    s, (spinner, c) = spread(t, 2, args=[*member_args(1), '--cluster-home-keys', 'h:* {t}:n'])
+    insist(s, 'EXISTS', 'h:')
+    appends = "return redis.call('INCR', KEYS[1] .. ':n')"
+    ordinary = [('FCALL', 'limit', 2, 'a', 'b'), ('EVAL', appends, 1, '{a}')]
+    at_home = [('FCALL', 'limit', 2, 'a', 'h:a'), ('FCALL', 'limit', 1, 'h:a'), ('EVAL', appends, 1, '{t}')]
+    c.pipeline((ordinary + at_home) * 3 + ordinary)
+    equal(c('MGET', 'a', 'h:a', '{t}:n'), [b'7', b'6', b'3'])
+    spinner('FCALL', 'spin', 1, 'held')
+    spinner.send([('FCALL', 'spin', 1, 'held', 'read')])
+    await_pause(c, 'SCRIPT')
+    c.pipeline(ordinary)
+    equal((c('INCR', 'h:a'), c('MGET', 'b', '{a}:n')), (7, [b'5', b'5']))
+    c('FUNCTION', 'KILL')
+    true(is_error(spinner.read(), b'ERR Script killed by user'), 'it was killed')
 
 
 @suite.test
