@@ -806,15 +806,16 @@ static bool writes(const struct session *session, const struct command *command,
     return (is_exec(command) ? session->multi.any_flags : flags) & COMMAND_WRITE;
 }
 
-/* A replica of the home keys cannot evict them, so it is the home that decides whether there is room. */
-static bool is_for_other_home(const struct shard *shard, const struct session *session,
+/* A replica of the home keys cannot evict them, so it is the home that decides whether there is room. Nobody
+ * evicts keys that are moving: a command on them waits, and is admitted again after the move. */
+static bool is_admitted_later(const struct shard *shard, const struct session *session,
                               const struct request *request, const struct slice *argv)
 {
     const struct home_keys *keys = shard->ctx.home_keys;
     const unsigned use = session->in_multi && !is_exec(request->command)
                              ? home_use_of_call(keys, request->command, argv, (int)request->argc)
                              : home_use_of_request(keys, session, request->command, argv, (int)request->argc);
-    return use & HOME_NAMED && !shard_has_mode(shard, SHARD_IS_HOME);
+    return use & HOME_MOVING || (use & HOME_NAMED && !shard_has_mode(shard, SHARD_IS_HOME));
 }
 
 /* Do the services have to be asked where it runs? Home keys are never staged. */
@@ -903,7 +904,7 @@ __attribute__((always_inline)) static inline enum verdict run(struct shard *shar
         if ((DETOUR(lacks_memory) || DETOUR(is_tracking)) &&
             make_room(shard, session, command, flags, &is_full) == WAIT)
             return WAIT;
-        if (UNLIKELY(is_full) && !is_for_other_home(shard, session, request, argv)) reason = out_of_memory;
+        if (UNLIKELY(is_full) && !is_admitted_later(shard, session, request, argv)) reason = out_of_memory;
         if ((DETOUR(fails_writes) || DETOUR(stalls_writes)) && writes(session, command, flags)) {
             if (!shard->misconf) return wait_for(session, &shard->stalled_writers, SESSION_WAITS_LOG);
             reason = shard->misconf;

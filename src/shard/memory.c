@@ -19,6 +19,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "store/hidden.h"
+#include "store/home.h"
 #include "store/usage.h"
 
 #define EVICT_LOOK    16  /* keys between two looks at the clock */
@@ -234,8 +235,9 @@ static enum found reclaim(struct shard *shard, uint16_t *busy)
     if (found == NOTHING) {
         shard->spent_at = seen;
     } else {
-        struct partition *partition = shard->node->partitions[*busy];
-        if (take_insist(shard, partition) && reclaim_and_leave(shard, partition, NULL)) return SOMETHING;
+        struct partition *const *partitions = shard->node->partitions;
+        KEYSPACE_EACH_IN(partition, partitions, *busy, *busy + 1U)
+            if (take_insist(shard, partition) && reclaim_and_leave(shard, partition, NULL)) return SOMETHING;
     }
     return found;
 }
@@ -248,6 +250,18 @@ static int64_t evict_slice_us(int64_t tenacity)
     int64_t slice_us = 500;
     for (; tenacity > 10; tenacity--) slice_us += slice_us * 15 / 100;
     return slice_us;
+}
+
+/* All keys are home keys, the policy finds a victim among them, and only the home may evict it. This node has
+ * room again when it applies that removal. The answer changes during an iteration in which the home resigns. */
+static bool home_makes_room(const struct shard *shard)
+{
+    const struct home_keys *keys = shard->ctx.home_keys;
+    const int policy = shard->config.maxmemory_policy;
+    if (LIKELY(!keys) || !keys->has_all || keys->has_moving || policy == CONFIG_POLICY_NOEVICTION)
+        return false;
+    const struct partition *home = keyspace_at(shard->node->partitions, HOME_INDEX);
+    return !home->may_evict && partition_count_hint(home, !config_policy_evicts_any_key(policy));
 }
 
 /* Until no more than `spared` is above the limit, for a slice at most. */
@@ -268,15 +282,16 @@ static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *bus
     shard->stats.evict_cycles++;
     meter_spike(shard, LATENCY_EVICTION_CYCLE, took_us);
     if (found == SOMETHING || left <= 0) return MEMORY_ROOM;
-    return found == PERHAPS ? MEMORY_BUSY : MEMORY_FULL;
+    if (found == PERHAPS) return MEMORY_BUSY;
+    return home_makes_room(shard) ? MEMORY_ROOM : MEMORY_FULL;
 }
 
-/* A replica keeps what its master keeps. CLIENT PAUSE stops eviction too, except where writes from a master
- * or from peers keep arriving. */
+/* A replica keeps what its master keeps, and a member what the home keeps. CLIENT PAUSE stops eviction too,
+ * except where writes from a master or from peers keep arriving. */
 static bool may_evict(const struct shard *shard)
 {
     if (UNLIKELY(shard->modes & SHARD_MIRRORS)) return !shard->config.replica_ignore_maxmemory;
-    return LIKELY(!shard->pause_until_us) || shard->env.peers;
+    return (LIKELY(!shard->pause_until_us) || shard->env.peers) && !home_makes_room(shard);
 }
 
 enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
