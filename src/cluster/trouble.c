@@ -25,6 +25,7 @@ struct notice_allowance {
 struct trouble_state {
     uint64_t refused_seen, differing_seen;
     enum membership_health logged_health;
+    unsigned last_home; /* that this node has known; 0: none */
     struct notice_allowance notices[ORIGIN_NODES];
 };
 
@@ -141,20 +142,39 @@ static void note_since(_Atomic int64_t *since_us, bool is_so, int64_t now_us)
     if (!is_so || !atomic_load(since_us)) atomic_store(since_us, is_so ? now_us : 0);
 }
 
-/* For DOCTOR. The voters are fragile if those in reach would be no majority without one of them. */
-static void watch_home(struct cluster_thread *t)
+/* The voter that is most likely the home, if the others that this node reaches could have elected it. */
+static unsigned find_cut_voter(const struct cluster_thread *t, uint64_t voters, uint64_t in_reach)
+{
+    const uint64_t cut = voters & ~in_reach;
+    if (!cut || 2 * __builtin_popcountll(cut) >= __builtin_popcountll(voters)) return 0;
+    return cut & node_id_bit(t->trouble->last_home) ? t->trouble->last_home : (unsigned)__builtin_ctzll(cut);
+}
+
+/* For DOCTOR and /health/cluster. The voters are fragile if those in reach would be no majority without one of
+ * them. */
+static void watch_home(struct cluster_thread *t, const struct home_keys *keys)
 {
     struct cluster *cluster = t->shared;
-    struct home_keys *keys = home_current_keys(&cluster->home);
     const bool is_needed = keys && keys->count && atomic_load(&cluster->serves);
-    const bool has_home = atomic_load(&cluster->home.serving_term);
+    const unsigned home = home_of_term(atomic_load(&cluster->home.serving_term));
     const uint64_t voters = atomic_load(&cluster->home.voters);
-    const int in_reach = __builtin_popcountll(voters & (t->status->linked | node_id_bit(cluster->node)));
-    const bool is_fragile = 2 * (in_reach - 1) <= __builtin_popcountll(voters);
-    home_keys_release(keys);
-    atomic_store(&cluster->voters_in_reach, (unsigned)in_reach);
+    const uint64_t in_reach = t->status->linked | node_id_bit(cluster->node);
+    const bool has_home = home && in_reach & node_id_bit(home);
+    const int voters_in_reach = __builtin_popcountll(voters & in_reach);
+    const bool is_fragile = 2 * (voters_in_reach - 1) <= __builtin_popcountll(voters);
+    if (home) t->trouble->last_home = home;
+    atomic_store(&cluster->voters_in_reach, (unsigned)voters_in_reach);
+    atomic_store(&cluster->cut_voter, find_cut_voter(t, voters, in_reach));
     note_since(&cluster->homeless_since_us, is_needed && !has_home, t->now_us);
     note_since(&cluster->fragile_since_us, is_needed && has_home && is_fragile, t->now_us);
+}
+
+/* For /health/cluster. If all keys are home keys, no key needs a holder. */
+static void watch_holders(struct cluster_thread *t, const struct home_keys *keys)
+{
+    struct cluster *cluster = t->shared;
+    const bool is_needed = atomic_load(&cluster->serves) && !(keys && keys->has_all && !keys->has_moving);
+    note_since(&cluster->holderless_since_us, is_needed && atomic_load(&cluster->spread.unserved), t->now_us);
 }
 
 static bool has_risen(uint64_t *seen, uint64_t now)
@@ -183,7 +203,10 @@ static void trouble_step(struct cluster_thread *t)
                          "%u. See WeftOriginsNearLimit in docs/runbook.md",
                          CLUSTER_ORIGINS_MANY - 1, ORIGINS_MAX - 1);
     watch_health(t);
-    watch_home(t);
+    struct home_keys *keys = home_current_keys(&cluster->home);
+    watch_home(t, keys);
+    watch_holders(t, keys);
+    home_keys_release(keys);
     for (struct cluster_trouble *at = cluster->troubles; at < cluster->troubles + CLUSTER_TROUBLES; at++) {
         if (at->is_shown && t->now_us > at->heard_us + LASTS_US) show(at, NULL);
         shown += at->is_shown;

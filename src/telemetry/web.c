@@ -15,10 +15,12 @@
 #include "telemetry/snapshot.h"
 #include "telemetry/telemetry.h"
 
-#define UNREADY_US 5000000  /* a shard that has not been heard of for so long serves nobody */
-#define DEAD_US    60000000 /* ... and will not by itself */
-#define SEPARATORS ", "
-#define PRIVATE    "X-Content-Type-Options: nosniff\r\nCross-Origin-Resource-Policy: same-origin\r\n"
+#define UNREADY_US  5000000  /* a shard that has not been heard of for so long serves nobody */
+#define DEAD_US     60000000 /* ... and will not by itself */
+#define FAILOVER_US 3000000  /* by then a new home or holder has normally taken over */
+#define REASON_MAX  128
+#define SEPARATORS  ", "
+#define PRIVATE     "X-Content-Type-Options: nosniff\r\nCross-Origin-Resource-Policy: same-origin\r\n"
 
 /* The console loads nothing from elsewhere, stands in nobody's frame, and makes no markup of strings. */
 #define POLICY                                                                                               \
@@ -128,16 +130,48 @@ static void serve_ready(struct telemetry *t, struct http_call *call)
     tell_health(call, why_unready(t));
 }
 
+static bool outlasts_failover(const struct telemetry *t, int64_t since_us)
+{
+    return since_us && t->now_us > since_us + FAILOVER_US;
+}
+
+/* Which keys get CLUSTERDOWN on this node, and why. NULL: none do. */
+static const char *why_keys_fail(const struct telemetry *t, char text[REASON_MAX])
+{
+    const struct cluster *cluster = t->node->cluster;
+    const unsigned cut_voter = atomic_load(&cluster->cut_voter);
+    const unsigned unserved = atomic_load(&cluster->spread.unserved);
+    const bool lacks_home = outlasts_failover(t, atomic_load(&cluster->homeless_since_us));
+    if (lacks_home && cut_voter)
+        snprintf(text, REASON_MAX,
+                 "The node cannot serve home keys: it has no link to node %u, which may be the home.",
+                 cut_voter);
+    else if (lacks_home)
+        snprintf(text, REASON_MAX,
+                 "The node cannot serve home keys: it knows no home, and reaches %u of %d voters.",
+                 atomic_load(&cluster->voters_in_reach),
+                 __builtin_popcountll(atomic_load(&cluster->home.voters)));
+    else if (unserved && outlasts_failover(t, atomic_load(&cluster->holderless_since_us)))
+        snprintf(text, REASON_MAX,
+                 "The node cannot serve all keys: it reaches no holder of %u of %d partitions.", unserved,
+                 PARTITION_COUNT);
+    else
+        return NULL;
+    return text;
+}
+
 /* For a balancer that can send clients elsewhere. The node itself goes on serving. */
 static void serve_cluster(struct telemetry *t, struct http_call *call)
 {
     const struct cluster *cluster = t->node->cluster;
     const enum membership_health health = cluster ? cluster_health(cluster) : MEMBERSHIP_HEALTHY;
     const char *trouble = why_unready(t);
+    char text[REASON_MAX];
     if (!trouble && health == MEMBERSHIP_STARTING) trouble = "The node is joining its cluster.";
     if (!trouble && health == MEMBERSHIP_CUT_OFF) trouble = "The node is cut off from all other members.";
     if (!trouble && health == MEMBERSHIP_FAR_BEHIND)
         trouble = "The node is more than 10 seconds behind a peer.";
+    if (!trouble && cluster) trouble = why_keys_fail(t, text);
     tell_health(call, trouble);
 }
 
