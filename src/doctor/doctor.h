@@ -190,6 +190,7 @@ struct doctor_case {
     int64_t homeless_since_us; /* it has home keys, and knows no home; 0: not so */
     int64_t fragile_since_us;  /* the loss of one more voter would leave no majority; 0: not so */
     unsigned voters, voters_in_reach;
+    unsigned cut_voter;                /* it has no link to this one, but to a majority of the voters; or 0 */
     int64_t origins_many, origins_max; /* when to warn, and the limit; 0: it has no cluster */
 };
 

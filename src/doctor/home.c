@@ -18,6 +18,11 @@ void doctor_no_home(const struct doctor_case *c, struct doctor_finding *f)
     if (!c->voters)
         f->advice = "The first election waits until all seeds and members are linked. Start them, or correct "
                     "cluster-seeds.";
+    if (!c->cut_voter) return;
+    doctor_say(f, " It has no link to node %u, which may be the home.", c->cut_voter);
+    f->advice =
+        "If INFO cluster on another node names a home, check the network between this node and that one, "
+        "and send clients elsewhere meanwhile. Otherwise start the voters that are down.";
 }
 
 void doctor_few_voters(const struct doctor_case *c, struct doctor_finding *f)

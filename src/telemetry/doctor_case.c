@@ -331,6 +331,7 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     c->fragile_since_us = atomic_load(&cluster->fragile_since_us);
     c->voters = (unsigned)__builtin_popcountll(atomic_load(&cluster->home.voters));
     c->voters_in_reach = atomic_load(&cluster->voters_in_reach);
+    c->cut_voter = atomic_load(&cluster->cut_voter);
     c->has_factor = atomic_load(&cluster->spread.factor) != 0;
     c->tls_failure = atomic_load(&cluster->tls_report.why);
     c->tls_failure_since_us = atomic_load(&cluster->tls_report.since_us);
