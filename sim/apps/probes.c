@@ -139,40 +139,22 @@ static uint64_t find_majority(struct run *run, int64_t since_us)
     return 0;
 }
 
-static enum known_fault explain_no_home(struct run *run, uint64_t majority, int64_t since_us)
-{
-    const struct condition *home = condition_of(home_latest(run));
-    if (home->until_us[AILS_DISK] > since_us) return KNOWN_HOME_DISK_FULL;
-    if (home->until_us[AILS_STALL] > since_us) return KNOWN_HOME_STALLS;
-    if (nemesis_was_slow(run, since_us)) return KNOWN_DATA_DELAYS_LEASE;
-    FOR_RUNNING(process, run) {
-        if (majority & process_bit(process) && home_was_voteless(process, since_us))
-            return condition_of(process)->until_us[AILS_START] > LONG_AGO_US ? KNOWN_VOTE_LOST
-                                                                             : KNOWN_COPY_ERASES;
-    }
-    return home_suspect(run);
-}
-
 static void check_majority(struct run *run, int64_t since_us)
 {
     const uint64_t majority = home_is_lost(run) ? 0 : find_majority(run, since_us);
     run->result.counts.checked[ORACLE_MAJORITY] += majority != 0;
     if (majority && probes_of(run)->home_served_us < since_us)
-        run_blame(run, explain_no_home(run, majority, since_us), ORACLE_MAJORITY,
-                  "no write to a home key has succeeded for %d s, though the nodes %#" PRIx64
-                  " were sound and linked; the last home was node %d",
-                  BOUND_US / 1000000, majority, home_latest(run)->id);
+        run_fail(run, ORACLE_MAJORITY, NULL,
+                 "no write to a home key has succeeded for %d s, though the nodes %#" PRIx64
+                 " were sound and linked; the last home was node %d",
+                 BOUND_US / 1000000, majority, home_latest(run)->id);
 }
 
-static enum known_fault explain_false_health(const struct process *process, int64_t since_us)
+static enum known_fault explain_false_health(const struct run *run, int kind, int64_t since_us)
 {
-    const struct run *run = process->run;
-    FOR_PROCESSES(other, run) {
-        if (!nemesis_are_linked(process, other, since_us)) return KNOWN_HEALTHY_BUT_CUT;
-    }
-    if (nemesis_has_ailed(run, AILS_DISK, since_us) || nemesis_has_ailed(run, AILS_STALL, since_us))
-        return KNOWN_SICK_HOLDER;
-    return nemesis_was_slow(run, since_us) ? KNOWN_DATA_DELAYS_LEASE : KNOWN_NONE;
+    const bool has_sick_node =
+        nemesis_has_ailed(run, AILS_DISK, since_us) || nemesis_has_ailed(run, AILS_STALL, since_us);
+    return kind && has_sick_node ? KNOWN_SICK_HOLDER : KNOWN_NONE;
 }
 
 static void check_health(const struct process *process, int kind, int64_t since_us)
@@ -186,7 +168,7 @@ static void check_health(const struct process *process, int kind, int64_t since_
         if (probe->served_us < since_us && theirs->steady_since_us <= since_us &&
             theirs->succeeded_us > run_now_us(run) - 2 * PERIOD_US)
             run_blame(
-                run, explain_false_health(process, since_us), ORACLE_HEALTH,
+                run, explain_false_health(run, kind, since_us), ORACLE_HEALTH,
                 "for %d s, node %d has reported that it is healthy and has failed to write %s; node %d could",
                 BOUND_US / 1000000, process->id, probe->key, other->id);
     }

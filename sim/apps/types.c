@@ -157,7 +157,7 @@ static void judge(const struct process *process, const char *complaint)
     if (run_exempts(run, EXEMPT_MODEL_LOST, home_is_lost(run))) return;
     run->result.counts.checked[ORACLE_MODEL]++;
     if (complaint)
-        run_blame(run, home_suspect(run), ORACLE_MODEL, "on node %d, the home: %s", process->id, complaint);
+        run_fail(run, ORACLE_MODEL, NULL, "on node %d, the home: %s", process->id, complaint);
 }
 
 static void on_command(struct process *process, const struct executed *x)

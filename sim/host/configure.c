@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "server/start.h"
+#include "sim/apps/home/home.h"
 #include "sim/format.h"
 #include "sim/plan/tuning.h"
 #include "sim/run/depot.h"
@@ -46,8 +47,9 @@ static const char *yes_if(bool condition)
 static void add_cluster(struct options *options, const struct process *process)
 {
     const struct plan *plan = &process->run->plan;
+    const bool has_one_seed = plan->settings.seeds && !home_is_newcomer(process);
     char seeds[RUN_NODES_MAX * 16] = "";
-    for (int i = 0, len = 0; i < (plan->settings.seeds ? 1 : plan->nodes); i++) {
+    for (int i = 0, len = 0; i < (has_one_seed ? 1 : plan->nodes); i++) {
         if (plan->has_apps && process_is_gone(&process->run->processes[i])) continue;
         len += snprintf(seeds + len, sizeof seeds - (size_t)len, "%snode-%d:7000", len ? "," : "",
                         seed_for(process, i));
@@ -90,7 +92,8 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (process->run->plan.logs[process->index] == PLAN_KEEPS_NOTHING) add(options, "--save -");
     if (s->factor) add(options, "--cluster-replication-factor %d", s->factor);
     if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
-    if (s->home && !s->patterns) add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
+    if (s->home && (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))
+        add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
     if (s->witness && process->id == s->nodes) add(options, "--cluster-witness yes");
     if (s->archive)
         add(options, "--archive-url s3://bucket/weft?endpoint=http://store:9000 --archive-interval 1s "

@@ -10,6 +10,7 @@
 #define FEATURES_MAX      32
 
 enum { HOME_NONE, HOME_SOME, HOME_ALL };
+enum { PATTERNS_BY_FILE, PATTERNS_BY_COMMAND, PATTERNS_BY_COMMAND_ONLY };
 enum { ONLY_FAULTS, ONLY_MOVES, ONLY_RESTARTS }; /* `theme` */
 
 struct settings {

@@ -12,6 +12,8 @@ struct cluster_view cluster_inspect(const struct cluster *cluster)
                                  .causal = t->causal,
                                  .lease = t->home->status,
                                  .home_log = &t->home->ring.newest,
+                                 .stages_home_keys = t->home->source.state > SOURCE_FILLS,
+                                 .home_disk_error = t->home->disk.error,
                                  .report = t->own->report,
                                  .round = t->round,
                                  .round_clock_ms = t->round_clock_ms,

@@ -12,6 +12,8 @@ struct cluster_view {
     const struct causal_order *causal;
     const struct lease_status *lease;   /* NULL until the home keys are loaded */
     const struct home_mark *home_log;   /* its newest entry */
+    bool stages_home_keys;              /* a patch or copy is under way beside its own */
+    int home_disk_error;                /* of the last attempt to store its vote */
     const struct vector_report *report; /* this node's newest, or NULL */
     uint64_t round;                     /* of the last report that it has begun */
     int64_t round_clock_ms;

@@ -53,9 +53,9 @@ static void at_rest(struct run *run)
     }
     ballast_of(run)->is_lost = false;
     if (missing)
-        run_blame(run, home_suspect(run), ORACLE_SURVIVAL,
-                  "%d of %d home keys are gone, though only a minority of the nodes was destroyed", missing,
-                  key_count(run));
+        run_fail(run, ORACLE_SURVIVAL, NULL,
+                 "%d of %d home keys are gone, though only a minority of the nodes was destroyed", missing,
+                 key_count(run));
 }
 
 static bool applies(const struct plan *plan)

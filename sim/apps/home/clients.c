@@ -68,9 +68,8 @@ struct locks {
     struct home_client clients[RUN_NODES_MAX][CLIENTS];
     struct buffer unexpired; /* of uint64_t: the IDs of locks that were granted */
     int generation;
-    int idleness;            /* a client sends in one of so many ticks */
-    int fill_bytes;          /* of a large value, at most */
-    uint64_t repeated_waits; /* of the processes that have ended */
+    int idleness;   /* a client sends in one of so many ticks */
+    int fill_bytes; /* of a large value, at most */
 };
 
 static struct locks *locks_of(const struct run *run)
@@ -170,7 +169,7 @@ static void send_batch(struct process *m, struct home_client *client)
 static void report(struct run *run)
 {
     struct home_history *history = &locks_of(run)->history;
-    if (history->finding[0]) run_blame(run, home_suspect(run), history->oracle, "%s", history->finding);
+    if (history->finding[0]) run_fail(run, history->oracle, NULL, "%s", history->finding);
     history->finding[0] = 0;
 }
 
@@ -228,8 +227,6 @@ static void exempt(struct run *run, unsigned keys)
 
 static void on_process(struct process *m, enum process_event event)
 {
-    if (event == PROCESS_CRASHES || event == PROCESS_STOPS)
-        locks_of(m->run)->repeated_waits += atomic_load(&m->node->cluster->home.repeated_waits);
     if (home_is_lost(m->run)) exempt(m->run, KEYS_ALL);
 }
 
@@ -322,16 +319,14 @@ static void at_rest(struct run *run)
 {
     static const enum home_kind reads[] = {OP_GET,          OP_COUNT,      OP_LENGTH,
                                            OP_READ_JOURNAL, OP_READ_QUEUE, OP_READ_ACTIVE};
-    uint64_t repeated_waits = locks_of(run)->repeated_waits;
     run_wait(run, BLOCKED_MS);
     FOR_RUNNING(m, run) ask_until_done(m, OP_APPEND);
-    FOR_RUNNING(m, run) repeated_waits += atomic_load(&m->node->cluster->home.repeated_waits);
     for (size_t i = 0; i < ARRAY_LEN(reads); i++) ask_until_done(apps_draw_node(run), reads[i]);
     const uint64_t missing = home_history_check(&locks_of(run)->history);
     report(run);
     if (missing)
-        run_blame(run, missing <= repeated_waits ? KNOWN_POP_TWICE : home_suspect(run), ORACLE_JOB,
-                  "%" PRIu64 " more jobs are gone than pops have had no reply", missing);
+        run_fail(run, ORACLE_JOB, NULL, "%" PRIu64 " more jobs are gone than pops have had no reply",
+                 missing);
 }
 
 static bool applies(const struct plan *plan)

@@ -20,15 +20,13 @@
 
 /* Sets of nodes have a bit for each node ID. */
 struct home_watch {
-    uint64_t intact;      /* not destroyed */
-    uint64_t erased;      /* intact, but in the middle of a copy */
-    uint64_t trusted;     /* intact only because they have said that they are ready */
-    uint64_t failed_wals; /* whose end destroys them in any case */
-    int64_t destroyed_us[RUN_NODES_MAX], voteless_us[RUN_NODES_MAX]; /* when each node last was that */
+    uint64_t intact;                     /* not destroyed */
+    uint64_t failed_disks;               /* whose end destroys them, unless they sync each write */
+    uint64_t stopped;                    /* by SHUTDOWN */
+    uint64_t founders;                   /* that still have the disk with which the cluster was set up */
+    int64_t destroyed_us[RUN_NODES_MAX]; /* when each node last was that */
     bool is_lost, needs_all_voters;
-    enum known_fault suspect;
     int generation;
-    uint64_t group; /* when that began */
     char prefix[32];
     struct process *latest;
     struct home_place places[RUN_NODES_MAX];
@@ -75,7 +73,7 @@ struct process *home_latest(struct run *run)
 
 static bool is_copying(const struct process *m)
 {
-    return lease_of(m) && !newest_of(m)->index;
+    return lease_of(m) && (!newest_of(m)->index || cluster_inspect(m->node->cluster).stages_home_keys);
 }
 
 bool home_is_copied(const void *context)
@@ -105,16 +103,12 @@ static void check_lease(struct process *m)
 {
     struct run *run = m->run;
     struct home_watch *watch = watch_of(run);
-    const bool is_unrelated = watch->group && !home_groups_are_related(lease_of(m)->group, watch->group);
-    if (is_unrelated && run->plan.settings.seeds && m->id == 1 && !watch->suspect)
-        watch->suspect = KNOWN_ONE_SEED;
     run->result.counts.checked[ORACLE_LEASE]++;
     FOR_RUNNING(other, run) {
         if (other == m || !has_lease(other)) continue;
         const bool is_rival = lease_of(m)->group != lease_of(other)->group;
         if (!run_exempts(run, EXEMPT_LEASE_LOST, watch->is_lost && is_rival))
-            run_blame(run, is_rival ? watch->suspect : KNOWN_NONE, ORACLE_LEASE,
-                      "nodes %d and %d are both the home", m->id, other->id);
+            run_fail(run, ORACLE_LEASE, NULL, "nodes %d and %d are both the home", m->id, other->id);
     }
 }
 
@@ -127,9 +121,8 @@ static void on_command(struct process *m, const struct executed *x)
     if (!is_ours || store_of(m)->writer_term || !has_run ||
         run_exempts(m->run, EXEMPT_LEASE_LOST, watch->is_lost))
         return;
-    run_blame(m->run, watch->suspect, ORACLE_LEASE,
-              "node %d runs %.*s on the home key %.*s, but is not the home", m->id, (int)x->argv[0].len,
-              x->argv[0].ptr, (int)x->argv[1].len, x->argv[1].ptr);
+    run_fail(m->run, ORACLE_LEASE, NULL, "node %d runs %.*s on the home key %.*s, but is not the home", m->id,
+             (int)x->argv[0].len, x->argv[0].ptr, (int)x->argv[1].len, x->argv[1].ptr);
 }
 
 /* ---- majorities ---- */
@@ -168,31 +161,43 @@ bool home_is_majority(const struct run *run, uint64_t nodes, int64_t since_us)
     return is_quorum(run, nodes & watch_of(run)->intact);
 }
 
-bool home_was_voteless(const struct process *process, int64_t since_us)
+bool home_is_newcomer(const struct process *process)
 {
-    return watch_of(process->run)->voteless_us[process->index] > since_us;
+    const struct home_watch *watch = watch_of(process->run);
+    return watch && watch->generation && !(watch->founders & process_bit(process));
+}
+
+static bool may_vote(const struct process *m)
+{
+    return lease_of(m) && atomic_load(&m->node->cluster->home.may_vote);
 }
 
 static uint64_t voting_nodes(const struct run *run)
 {
     uint64_t nodes = 0;
-    FOR_RUNNING(m, run) nodes |= lease_of(m) && lease_of(m)->may_vote ? process_bit(m) : 0;
+    FOR_RUNNING(m, run) nodes |= may_vote(m) ? process_bit(m) : 0;
     return nodes;
+}
+
+static bool survives_crash(const struct process *m)
+{
+    return m->run->plan.logs[m->index] == PLAN_LOG_ALWAYS;
 }
 
 static bool survives_end(const struct process *m)
 {
-    return m->run->plan.settings.log == PLAN_LOG_ALWAYS && !(watch_of(m->run)->failed_wals & process_bit(m));
+    const struct home_watch *watch = watch_of(m->run);
+    return survives_crash(m) || (process_stores(m) && watch->stopped & ~watch->failed_disks & process_bit(m));
 }
 
 bool home_spares(const struct process *process, bool wipes)
 {
     const struct run *run = process->run;
-    if (!watch_of(run) || run->plan.settings.reckless || (!wipes && survives_end(process))) return false;
+    if (!watch_of(run) || run->plan.settings.reckless || (!wipes && survives_crash(process))) return false;
     uint64_t leaving = process_bit(process);
     FOR_RUNNING(m, run) {
         const enum duty duty = condition_of(m)->duty;
-        if (duty == DUTY_RETIRES || (duty == DUTY_STOPS && !survives_end(m))) leaving |= process_bit(m);
+        if (duty == DUTY_RETIRES || (duty == DUTY_STOPS && !survives_crash(m))) leaving |= process_bit(m);
     }
     return !keeps_promise(run, watch_of(run)->intact & ~leaving);
 }
@@ -202,46 +207,36 @@ void home_trust(const struct process *process)
     struct home_watch *watch = watch_of(process->run);
     if (!watch || watch->intact & process_bit(process) || !is_copying(process)) return;
     watch->intact |= process_bit(process);
-    watch->trusted |= process_bit(process);
 }
 
 static void on_process(struct process *m, enum process_event event)
 {
     struct run *run = m->run;
     struct home_watch *watch = watch_of(run);
+    if (event == PROCESS_STOPS) watch->stopped |= process_bit(m);
+    if (event == PROCESS_WIPED) watch->founders &= ~process_bit(m);
     if (event != PROCESS_ENDED && event != PROCESS_WIPED) return;
     watch->places[m->index].term = 0;
     watch->needs_all_voters |= !is_quorum(run, voting_nodes(run));
     if (event == PROCESS_WIPED || !survives_end(m)) {
         watch->intact &= ~process_bit(m);
-        watch->trusted &= ~process_bit(m);
         if (!watch->is_lost && !keeps_promise(run, watch->intact)) {
             run_note(run, "  a majority of the voters is destroyed");
             watch->is_lost = true;
         }
     }
-    if (!watch->suspect && watch->intact & watch->erased &&
-        !keeps_promise(run, watch->intact & ~watch->erased))
-        watch->suspect = watch->trusted ? KNOWN_READY_TOO_SOON : KNOWN_COPY_ERASES;
+    watch->stopped &= ~process_bit(m);
 }
 
 static void on_step(struct process *m, int actor)
 {
     struct home_watch *watch = watch_of(m->run);
     const uint64_t bit = process_bit(m);
-    if (actor == RUN_LOG && atomic_load(&m->node->log->error)) watch->failed_wals |= bit;
+    if (actor == RUN_LOG && atomic_load(&m->node->log->error)) watch->failed_disks |= bit;
     if (actor != RUN_CLUSTER) return;
-    if (m->run->plan.settings.patterns && watch->group && !watch->suspect && process_serves(m) &&
-        !m->node->cluster->home.keys)
-        watch->suspect = KNOWN_PATTERNS_FORGOTTEN;
+    if (cluster_inspect(m->node->cluster).home_disk_error) watch->failed_disks |= bit;
     if (!(watch->intact & bit)) watch->destroyed_us[m->index] = run_now_us(m->run);
-    if (!lease_of(m) || !lease_of(m)->may_vote) watch->voteless_us[m->index] = run_now_us(m->run);
-    if (is_copying(m)) watch->erased |= bit;
-    if (lease_of(m) && lease_of(m)->may_vote && newest_of(m)->voters & bit) {
-        watch->intact |= bit;
-        watch->erased &= ~bit;
-        watch->trusted &= ~bit;
-    }
+    if (may_vote(m) && newest_of(m)->voters & bit) watch->intact |= bit;
     if (has_lease(m)) check_lease(m);
     if (has_lease(m) || (lease_of(m) && lease_of(m)->role == LEASE_HOME && !home_find(m->run)))
         watch->latest = m;
@@ -253,11 +248,10 @@ void home_begin_generation(struct run *run)
 {
     struct home_watch *watch = watch_of(run);
     if (!watch) return;
+    FOR_RUNNING(m, run) watch->founders |= watch->generation ? 0 : process_bit(m);
     snprintf(watch->prefix, sizeof watch->prefix, "h:{%s}%d:", apps_shared_tag(run, 0), ++watch->generation);
-    watch->group = newest_of(home_latest(run))->group;
     watch->is_lost = watch->needs_all_voters = false;
-    watch->suspect = KNOWN_NONE;
-    watch->failed_wals = 0;
+    watch->failed_disks = 0;
 }
 
 const char *home_prefix(const struct run *run)
@@ -273,11 +267,6 @@ int home_generation(const struct run *run)
 bool home_is_lost(const struct run *run)
 {
     return watch_of(run)->is_lost;
-}
-
-enum known_fault home_suspect(const struct run *run)
-{
-    return watch_of(run)->suspect;
 }
 
 /* ---- after the faults ---- */
@@ -296,7 +285,7 @@ static const char *unrest_of(const struct process *m, const struct process *home
     const struct lease_status *own = lease_of(m);
     if (!home) return "has no home";
     if (!own || own->serving_term != lease_of(home)->term) return "does not follow the home";
-    if (!own->may_vote) return "may not vote";
+    if (!may_vote(m)) return "may not vote";
     if (newest_of(m)->voters != living) return "has other voters than the members";
     if (memcmp(&store_of(m)->mark, newest_of(home), sizeof(struct home_mark)) != 0) return "lacks entries";
     return process_is_preempted(m) ? "is busy" : NULL;

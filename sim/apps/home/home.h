@@ -1,9 +1,9 @@
 /* Home keys: who the home is, and whether the promise that they survive still holds.
  *
  * The promise is that a committed write survives the loss of any minority. So a node counts as *destroyed* only
- * if the nemesis has done that: by wiping its disk, or by ending its process unless all have `appendfsync
- * always`. It stays so until it votes again, or until a rolling restart has seen it ready. What a node throws
- * away by itself is no excuse.
+ * if the nemesis has done that: by wiping its disk, by crashing it unless it has `appendfsync always`, or by
+ * stopping it without a working disk. It stays so until it votes again, or until a rolling restart has seen it
+ * ready. What a node throws away by itself is no excuse.
  *
  * Applications name their keys "h:{tag}N:...", where N is a *generation*. Once a majority is destroyed, the keys
  * of that generation are exempt. The next one begins when the cluster has recovered, and with each round. */
@@ -24,6 +24,8 @@ struct process *home_latest(struct run *run); /* that was elected; node 1 if non
 bool home_spares(const struct process *process, bool wipes);
 void home_trust(const struct process *process); /* it has said that it is ready */
 void home_recall_voters(struct run *run);       /* restarts nodes that are gone, if an election needs them */
+/* It has joined with an empty directory after the set-up. The operator configures it as the manual says. */
+bool home_is_newcomer(const struct process *process);
 void home_begin_generation(struct run *run);
 
 /* ---- for applications ---- */
@@ -32,12 +34,10 @@ bool home_is_copied(const void *context);   /* a struct run: some node is taking
 void home_await(struct run *run);           /* until all nodes vote, and have the same entries */
 /* Without those that were destroyed at any time since then. */
 bool home_is_majority(const struct run *run, uint64_t nodes, int64_t since_us);
-bool home_was_voteless(const struct process *process, int64_t since_us);     /* as it saw it */
 bool home_place_of(const struct process *process, struct home_place *place); /* false: it does not write */
 const char *home_prefix(const struct run *run);                              /* of this generation's keys */
 int home_generation(const struct run *run);
 bool home_is_lost(const struct run *run);             /* this generation */
-enum known_fault home_suspect(const struct run *run); /* that may have damaged this generation */
 
 /* ---- clients.c, cost.c ---- */
 /* Sends the plain command of a kind, and waits for its end. */
