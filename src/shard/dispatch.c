@@ -806,8 +806,8 @@ static bool writes(const struct session *session, const struct command *command,
     return (is_exec(command) ? session->multi.any_flags : flags) & COMMAND_WRITE;
 }
 
-/* A replica of the home keys cannot evict them, so it is the home that decides whether there is room. Nobody
- * evicts keys that are moving: a command on them waits, and is admitted again after the move. */
+/* A write to home keys depends on the home's memory and disk, not on this node's. Nobody evicts keys that are
+ * moving: a command on them waits, and is admitted again after the move. */
 static bool is_admitted_later(const struct shard *shard, const struct session *session,
                               const struct request *request, const struct slice *argv)
 {
@@ -905,7 +905,8 @@ __attribute__((always_inline)) static inline enum verdict run(struct shard *shar
             make_room(shard, session, command, flags, &is_full) == WAIT)
             return WAIT;
         if (UNLIKELY(is_full) && !is_admitted_later(shard, session, request, argv)) reason = out_of_memory;
-        if ((DETOUR(fails_writes) || DETOUR(stalls_writes)) && writes(session, command, flags)) {
+        if ((DETOUR(fails_writes) || DETOUR(stalls_writes)) && writes(session, command, flags) &&
+            !is_admitted_later(shard, session, request, argv)) {
             if (!shard->misconf) return wait_for(session, &shard->stalled_writers, SESSION_WAITS_LOG);
             reason = shard->misconf;
         }
