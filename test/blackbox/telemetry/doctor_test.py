@@ -131,8 +131,13 @@ def big_key(t):
 @incident
 def slow_command_and_its_end(t):
     s, c = start(t)
-    c('DEBUG', 'SLEEP', 0.6)
-    found = first(s, 'slow-command', about='command', subject='debug')
+
+    def sleep_unless_found():
+        """DOCTOR discounts the time in which a busy machine gave the shards no CPU, so one may be too short."""
+        if not of_the_test(findings(c)):
+            c('DEBUG', 'SLEEP', 0.6)
+            time.sleep(1.5)
+    found = first(s, 'slow-command', sleep_unless_found, about='command', subject='debug')
     true('client %d' % c('CLIENT', 'ID') in found['summary'], found)
     wait_until(lambda: any(f['cause'] == 'slow-command' and f['until'] > f['since'] for f in findings(c)), 20,
                'it is over', pause_s=0.5)
