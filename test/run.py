@@ -109,6 +109,7 @@ SUITES = [
     ('tracking', 10, 'test/blackbox/clients/tracking_test.py --server {server} --shards 2'),
     ('home-storage', 70, 'test/blackbox/home/home_storage_test.py --server {server} --shards 2'),
     ('home-recovery', 110, 'test/blackbox/home/home_recovery_test.py --server {server} --shards 2'),
+    ('home-routes', 40, 'test/blackbox/home/home_routes_test.py --server {server} --shards 2'),
     ('home-copy', 50, 'test/blackbox/home/home_copy_test.py --server {server} --shards 2'),
     ('home', 90, 'test/blackbox/home/home_test.py --server {server} --shards 2'),
     ('home-clients', 50, 'test/blackbox/home/home_clients_test.py --server {server} --shards 2'),
