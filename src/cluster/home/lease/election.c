@@ -53,7 +53,7 @@ static bool would_vote(const struct lease *lease, const struct peer *peer)
 }
 
 /* A voter with an incomplete log has acknowledged nothing after the last term that it has followed. This node
- * has all that was committed up to then if its log is of a later term, or if it led that one (invariant 7). */
+ * has all that was committed by then if its log is of a later term, or if it led that one (invariant 7). */
 static bool covers_past_of(const struct lease *lease, const struct peer *peer)
 {
     const uint64_t term = lease->facts.log.term;
@@ -64,13 +64,26 @@ static bool covers_past_of(const struct lease *lease, const struct peer *peer)
 
 enum outcome { LOSES, WINS, WINS_AFTER_LOSS };
 
-static enum outcome outcome_of_founding(const struct lease *lease, uint64_t nodes)
+static enum outcome outcome_of_founding(const struct lease *lease, uint64_t peers)
 {
     const struct lease_facts *facts = &lease->facts;
+    const uint64_t nodes = peers | bit_of(lease->origin);
     if (!facts->wants_home || !has_all_seeds(lease) ||
         !is_everybody(lease, nodes, facts->members & ~facts->forgotten))
         return LOSES;
+    FOR_EACH_NODE(node, peers) {
+        if (lease->peers[node].said.more.remembers) return WINS_AFTER_LOSS;
+    }
     return facts->log.term || lease->status.record.group ? WINS_AFTER_LOSS : WINS;
+}
+
+/* Whether nodes that are forgotten or not `whole` can have committed an entry by themselves: as a majority of
+ * the voters, or of the voters and one more, which was added by an entry that is lost too. */
+static bool may_have_lost_entries(const struct lease_facts *facts, uint64_t whole)
+{
+    const uint64_t voters = facts->log.voters;
+    const uint64_t unsure = ((voters | facts->members) & ~whole) | facts->forgotten;
+    return is_majority(unsure, voters | lowest_of(unsure & ~voters));
 }
 
 /* With the votes of `peers` and its own. */
@@ -80,7 +93,7 @@ static enum outcome outcome_with(const struct lease *lease, uint64_t peers)
     const uint64_t self = bit_of(lease->origin);
     uint64_t whole = lease->status.may_vote ? self : 0;
     uint64_t covered = 0;
-    if (is_founding(lease)) return outcome_of_founding(lease, peers | self);
+    if (is_founding(lease)) return outcome_of_founding(lease, peers);
     if (log->group != lease->status.group) return LOSES;
     FOR_EACH_NODE(node, peers) {
         if (says(&lease->peers[node], NODE_MAY_VOTE)) whole |= bit_of(node);
@@ -88,7 +101,7 @@ static enum outcome outcome_with(const struct lease *lease, uint64_t peers)
     }
     if (lease->status.may_vote && is_majority(whole | covered, log->voters)) return WINS;
     if (!is_everybody(lease, peers | self, log->voters)) return LOSES;
-    return is_majority(~whole, log->voters) ? WINS_AFTER_LOSS : WINS;
+    return may_have_lost_entries(&lease->facts, whole) ? WINS_AFTER_LOSS : WINS;
 }
 
 /* Among equal logs, the node with the highest rank campaigns first. */

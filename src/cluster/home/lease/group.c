@@ -43,6 +43,13 @@ static uint64_t own_group(const struct lease *lease)
     return claim_of(lease, lease->status.group).log.group;
 }
 
+/* A node without a log returns to the group of its record, where its vote may be needed for a home. */
+static bool may_return(const struct lease *lease, uint64_t group, uint64_t through_node)
+{
+    return lease->disk_use == DISK_UNUSED && !lease->facts.log.group && lease->status.record.is_trusted &&
+           group == lease->status.record.group && !(lease->facts.forgotten & bit_of(through_node));
+}
+
 static uint64_t best_group(const struct lease *lease)
 {
     uint64_t best = own_group(lease), up = lease->facts.linked | bit_of(lease->origin);
@@ -51,7 +58,9 @@ static uint64_t best_group(const struct lease *lease)
         uint64_t group = role_leads(said->state.role) ? said->state.group : said->log.group;
         if (!group || group == best) continue;
         struct claim theirs = claim_of(lease, group), ours = claim_of(lease, best);
-        if (!theirs.has_home && !is_everybody(lease, up, theirs.log.voters)) continue;
+        if (!theirs.has_home && !is_everybody(lease, up, theirs.log.voters) &&
+            !may_return(lease, group, node))
+            continue;
         bool is_hopeless = !ours.has_home && !is_majority(~lease->facts.forgotten, ours.log.voters);
         if (is_hopeless || outranks(&theirs, &ours)) best = group;
     }
@@ -62,9 +71,12 @@ static void join_group(struct lease *lease, uint64_t group)
 {
     lease_become_follower(lease);
     if (lease->status.group) {
-        /* It forgets its promises as in a restart, and may return to the group that it made them in. */
+        /* It forgets its promises as in a restart, and may return to the group that it made them in. Its
+         * record has them until it joins another. */
+        const bool keeps_record = !group && lease->standing != STANDING_LOST;
         lease_lose_all(lease);
         lease->promised = lease->followed = 0;
+        if (keeps_record) lease->disk_use = DISK_UNUSED;
     }
     lease->status.group = group;
     if (group) lease_use_record(lease);
@@ -89,14 +101,21 @@ static bool is_abandoned(const struct lease *lease)
            !is_majority(~facts->forgotten, facts->log.voters);
 }
 
+/* Its seeds may not lead to the nodes that still run its group. Of two halves of the voters, only that with
+ * the lowest ID goes on. */
+static bool awaits_voters(const struct lease *lease)
+{
+    const uint64_t voters = lease->status.record.voters;
+    const uint64_t unmet = voters & ~(lease->facts.members | lease->facts.forgotten);
+    return !lease->status.group && !lease->facts.log.term &&
+           2 * count_of(unmet) + count_of(unmet & lowest_of(voters)) > count_of(voters);
+}
+
 void lease_choose_group(struct lease *lease)
 {
     struct lease_status *status = &lease->status;
-    const struct lease_facts *facts = &lease->facts;
     const uint64_t group = best_group(lease);
     if (group != status->group) join_group(lease, group);
     status->wants_detach = is_of_other_cluster(lease) || is_abandoned(lease);
-    /* Its seeds may not lead to the nodes that still run its group. */
-    status->awaits_voters = !group && !facts->log.term &&
-                            is_majority(~(facts->members | facts->forgotten), status->record.voters);
+    status->awaits_voters = awaits_voters(lease);
 }

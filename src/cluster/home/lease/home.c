@@ -55,7 +55,7 @@ static int64_t majority_value(const int64_t values[ORIGIN_NODES], uint64_t nodes
         if (values[node] <= best) continue;
         uint64_t reached = 0;
         for (uint64_t rest = nodes & voters; rest; rest &= rest - 1)
-            if (values[__builtin_ctzll(rest)] >= values[node]) reached |= rest & -rest;
+            if (values[__builtin_ctzll(rest)] >= values[node]) reached |= lowest_of(rest);
         if (is_majority(reached, voters)) best = values[node];
     }
     return best;

@@ -51,6 +51,7 @@ struct lease_extension {
     uint64_t health;
     uint64_t relies_on_disk; /* 1: its standing comes from its record, and no home has confirmed it */
     uint64_t doubts;         /* 1: the sender knows that the receiver has been further than its disk says */
+    uint64_t remembers;      /* 1: it is in a group, or has been */
 };
 
 struct lease_message {
@@ -75,9 +76,9 @@ struct peer {
 
 enum standing { STANDING_LOST, STANDING_TRUSTED, STANDING_WHOLE, STANDING_CURRENT };
 
-/* Whether the record of the start has been used. */
+/* Whether the record has been used. */
 enum disk_use {
-    DISK_UNUSED,    /* the node has not been in a group since */
+    DISK_UNUSED,    /* the node is in no group, and may still return to that of its record */
     DISK_RELIED_ON, /* its standing comes from it */
     DISK_DONE,
 };
@@ -138,6 +139,12 @@ static inline uint64_t bit_of(uint64_t node_or_origin)
 static inline int count_of(uint64_t nodes)
 {
     return __builtin_popcountll(nodes);
+}
+
+/* The set with the lowest of `nodes`; empty if that is. */
+static inline uint64_t lowest_of(uint64_t nodes)
+{
+    return nodes & -nodes;
 }
 
 static inline bool is_majority(uint64_t nodes, uint64_t voters)

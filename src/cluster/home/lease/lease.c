@@ -18,6 +18,7 @@ void lease_restart(struct lease *lease, int64_t now_us)
         .origin = lease->origin,
         .serial = lease->serial,
         .born_us = lease->born_us,
+        .highest_term = lease->highest_term,
         .disk_use = DISK_DONE};
     begin(lease, now_us);
     lease_update_record(lease);
@@ -31,6 +32,7 @@ struct lease *lease_create(uint64_t origin, int64_t now_us, const struct lease_r
     lease->born_us = now_us;
     lease->started_whole = is_whole;
     if (record) lease->status.record = *record;
+    lease->highest_term = record ? record->promised : 0;
     begin(lease, now_us);
     return lease;
 }
@@ -222,7 +224,8 @@ size_t lease_write(struct lease *lease, unsigned node, bool is_short, uint8_t ou
                  .followed = lease->followed,
                  .health = lease->facts.health,
                  .relies_on_disk = lease->disk_use == DISK_RELIED_ON,
-                 .doubts = lease->peers[node].is_doubted},
+                 .doubts = lease->peers[node].is_doubted,
+                 .remembers = lease->status.record.group != 0},
     };
     lease->status.send_to &= ~bit_of(node);
     lease->asks &= ~bit_of(node);

@@ -30,7 +30,7 @@
  * Invariants:
  *  1. The leases of two homes of a group never overlap, if clock rates differ by at most 5 %.
  *  2. A committed entry is in the log of each later home of its group, unless a majority of the voters has
- *     lost state or is forgotten at one time.
+ *     lost state or is forgotten at one time. A home has then been elected with `may_lack_entries`.
  *  3. Only a free node votes or campaigns. It then follows no lower term, unless that term's home proves with
  *     a later lease that the campaign has failed.
  *  4. A campaign is shorter than half the wait after a start, so no vote outlives the memory of it.
@@ -41,9 +41,9 @@
  *
  * They assume that one process at a time has a node ID, that a node with a log has its member table too, and
  * that nodes which go on as a majority elsewhere are not forgotten. They also assume that an old copy of a
- * disk is recognized by each majority that includes it.
+ * disk is recognized by each node that counts its vote or grant, and by a voter if it is the candidate.
  *
- * One thread at a time. Tests: test/unit/cluster/lease_test.c, test/spin/lease.pml. */
+ * One thread at a time. Tests: test/unit/cluster/lease_test.c, test/spin/{lease,founding}.pml. */
 #ifndef WEFT_CLUSTER_HOME_LEASE_LEASE_H
 #define WEFT_CLUSTER_HOME_LEASE_LEASE_H
 
@@ -117,13 +117,13 @@ struct lease_status {
     bool wants_detach;  /* the voters of its log are gone: the caller detaches it, and restarts the lease */
     bool awaits_voters; /* it has no log, and founds no group before it meets the one that it remembers */
     uint64_t stalled;   /* the peers that say so */
-    /* When the version changes, the caller stores the record or deletes the stored one. Until then it sends no
-     * message and adds no entry. */
+    /* When the version changes, the caller stores the record or deletes the stored one. Until then it sends
+     * no message and adds no entry. */
     struct lease_record record;
     uint64_t record_version;
     /* For LEASE_HOME and LEASE_RESIGNING: */
     bool wants_writer;       /* shards shall add entries in `term`. The first has `group` and `voters` */
-    bool may_lack_entries;   /* it was elected after a majority had lost its state */
+    bool may_lack_entries;   /* it was elected after a majority may have lost its state */
     uint64_t voters;         /* if they differ from those of the log, the caller adds an entry with them */
     uint64_t committed;      /* a majority has the entries up to this index; 0 until one of `term` is */
     int64_t serves_until_us; /* no other node can be the home before then, unless it steps down */

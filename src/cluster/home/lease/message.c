@@ -28,7 +28,7 @@ static bool is_valid(const struct lease_message *message, uint64_t origin)
         NUMBER_END)
         return false;
     if (more->held > log->index || more->stored > log->index || more->health > LEASE_STALLED ||
-        (more->relies_on_disk | more->doubts) > 1)
+        (more->relies_on_disk | more->doubts | more->remembers) > 1)
         return false;
     if (state->role != LEASE_FOLLOWER && (state->term ^ origin) & TERM_ORIGIN_MASK) return false;
     if (role_leads(state->role) && !state->group) return false;

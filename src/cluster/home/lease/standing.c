@@ -12,7 +12,7 @@ void lease_set_standing(struct lease *lease, enum standing standing)
 void lease_lose_log(struct lease *lease)
 {
     if (lease->standing > STANDING_TRUSTED) lease_set_standing(lease, STANDING_TRUSTED);
-    lease->has_target = false;
+    lease->has_target = lease->started_whole = false;
     lease->lost_us = lease->now_us;
 }
 
