@@ -1,8 +1,8 @@
 /* Random faults for lease_net.h, and a model of the member tables. After the faults a home must emerge.
  *
  * Each run picks some kinds of faults. They come more often during elections, handovers and changes of
- * voters. The run keeps to the assumptions in lease.h: a log comes with its member table, and forgotten
- * nodes that could go on as a majority are stopped. */
+ * voters. The run keeps to the assumptions in lease.h: a log comes with its member table, forgotten
+ * nodes that could go on as a majority are stopped, and all peers can recognize an old disk. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -12,15 +12,20 @@
 #define HEAL_MS  20000
 
 struct chaos_counts {
-    uint64_t lossless, homes, voter_changes, starts, copies;
+    uint64_t lossless, homes, voter_changes, starts, whole_starts, short_starts, old_disks, copies,
+        detachments, majorities;
 };
 
 struct chaos {
     struct net *net;
     bool is_traced;
-    bool is_careful;  /* no fault takes the state of a majority */
-    uint64_t members; /* all nodes that have started and are not forgotten */
-    unsigned starts;
+    bool is_careful;         /* no fault takes the state of a majority */
+    uint64_t members;        /* all nodes that have started and are not forgotten */
+    bool has_released;       /* some nodes run release 0.2.0 */
+    unsigned always_percent; /* of the starts, which sync before they acknowledge */
+    struct chaos_counts *sum;
+    struct disk saved[NODES + 1];
+    int64_t ails_until_us[NODES + 1];
     /* Each node's member table. 0: unknown; odd: a member; even: forgotten. The higher version wins. */
     unsigned versions[NODES + 1][NODES + 1], newest[NODES + 1];
     uint64_t met[NODES + 1];        /* the nodes whose tables it has merged since its start */
@@ -58,9 +63,10 @@ static inline void chaos_trace_state(struct chaos *chaos, unsigned id)
         snprintf(text, sizeof text,
                  "%s flags %03" PRIx64 " group %" PRIx64 " term %" PRIx64 " promised %" PRIx64
                  " vote %" PRIx64 " members %02" PRIx64 " forgotten %02" PRIx64 " log %" PRIx64 "/%" PRIx64
-                 " voters %02" PRIx64,
+                 " voters %02" PRIx64 " followed %" PRIx64 " disk %d",
                  roles[state->role], state->flags, state->group, state->term, state->promised, state->vote,
-                 node->facts.members, node->facts.forgotten, log->group, log->term, log->voters);
+                 node->facts.members, node->facts.forgotten, log->group, log->term, log->voters,
+                 node->lease->followed, node->lease->disk_use);
     }
     if (strcmp(text, chaos->shown[id]) == 0) return;
     snprintf(chaos->shown[id], sizeof chaos->shown[id], "%s", text);
@@ -107,7 +113,7 @@ static inline void chaos_start(struct chaos *chaos, unsigned id, unsigned log)
     if (!(chaos->members & BIT(id))) chaos->newest[id]++;
     chaos->members |= BIT(id);
     net->forgotten &= ~BIT(id);
-    if (!log && !node->saved_log && chaos_below(chaos, 2))
+    if (!log && !chaos->saved[id].log && chaos_below(chaos, 2))
         memset(chaos->versions[id], 0, sizeof chaos->versions[id]);
     chaos->met[id] = BIT(id);
     node->facts.has_all_seeds = false;
@@ -118,8 +124,11 @@ static inline void chaos_start(struct chaos *chaos, unsigned id, unsigned log)
         chaos_show_table(chaos, other);
     }
     node->rate = MS + (chaos_below(chaos, 2) ? 50 * chaos_below(chaos, 2) : chaos_below(chaos, 51));
+    node->syncs_always = chaos_below(chaos, 100) < chaos->always_percent;
     net_start(net, id, log);
-    chaos->starts++;
+    chaos->sum->starts++;
+    chaos->sum->whole_starts += node->lease->standing == STANDING_WHOLE;
+    chaos->sum->short_starts += node->lease->standing == STANDING_TRUSTED;
 }
 
 static inline bool chaos_may_lose(const struct chaos *chaos, unsigned id)
@@ -133,27 +142,96 @@ static inline bool chaos_may_lose(const struct chaos *chaos, unsigned id)
     return true;
 }
 
+static inline unsigned chaos_prefix(struct chaos *chaos, unsigned log)
+{
+    return net_prefix(chaos->net, log, chaos_below(chaos, net_mark(chaos->net, log)->index + 1));
+}
+
+/* A crash keeps what was synced, and may keep more. */
+static inline unsigned chaos_log_after_crash(struct chaos *chaos, const struct node *node)
+{
+    const unsigned log = chaos_below(chaos, 2) ? node->log : chaos_prefix(chaos, node->log);
+    return chaos_below(chaos, 2) && (log == node->log || net_includes(chaos->net, log, node->disk.log))
+               ? log
+               : node->disk.log;
+}
+
 static inline void chaos_restart(struct chaos *chaos, unsigned id)
 {
-    const struct net *net = chaos->net;
-    const struct node *node = &net->nodes[id];
-    const unsigned logs[] = {
-        node->log, 0, node->saved_log,
-        net_prefix(net, node->log, chaos_below(chaos, net_mark(net, node->log)->index + 1))};
-    chaos_start(chaos, id, logs[chaos_may_lose(chaos, id) ? chaos_below(chaos, ARRAY_LEN(logs)) : 0]);
+    struct node *node = &chaos->net->nodes[id];
+    if (node->lease) net_kill(chaos->net, id);
+    node->is_released = chaos->has_released && !chaos_below(chaos, 3);
+    if (node->is_released || !chaos_below(chaos, 4)) net_lose_record(node);
+    const unsigned logs[] = {node->log, 0, chaos->saved[id].log, chaos_prefix(chaos, node->log)};
+    const bool keeps_floor = net_includes(chaos->net, node->disk.log, node->disk.floor);
+    if (node->disk.is_whole && (keeps_floor || chaos_may_lose(chaos, id)))
+        chaos_start(chaos, id, chaos_log_after_crash(chaos, node));
+    else
+        chaos_start(chaos, id, logs[chaos_may_lose(chaos, id) ? chaos_below(chaos, ARRAY_LEN(logs)) : 0]);
 }
 
 /* ---- faults: each gets a node that runs ---- */
 
 static inline void chaos_kill(struct chaos *chaos, unsigned id)
 {
-    net_kill(chaos->net, id);
+    (chaos_below(chaos, 3) ? net_kill : net_stop)(chaos->net, id);
     chaos->restarts_us[id] = chaos->net->now_us + chaos_duration_us(chaos);
 }
 
-static inline void chaos_save(struct chaos *chaos, unsigned id)
+static inline void chaos_cut_power(struct chaos *chaos, unsigned id)
 {
-    chaos->net->nodes[id].saved_log = chaos->net->nodes[id].log;
+    if (chaos_below(chaos, 4)) return;
+    EACH_NODE(other) {
+        if (!chaos->net->nodes[other].lease) continue;
+        net_kill(chaos->net, other);
+        chaos->restarts_us[other] = chaos->net->now_us + chaos_duration_us(chaos);
+    }
+}
+
+/* Whether each peer runs, and knows of more than the saved disk does. */
+static inline bool chaos_is_recognized(const struct chaos *chaos, unsigned id)
+{
+    const struct net *net = chaos->net;
+    const struct disk *disk = &chaos->saved[id];
+    const struct home_mark *log = net_mark(net, disk->log);
+    const struct home_mark *floor = net_mark(net, disk->floor);
+    const bool is_whole = disk->is_whole && log->group == floor->group && !home_mark_is_before(log, floor);
+    if (chaos->has_released || net->forgotten || log->group != disk->record.group ||
+        !(log->voters & ~BIT(id)))
+        return false;
+    FOR_EACH_NODE(other, chaos->members & ~BIT(id)) {
+        const struct node *peer = &net->nodes[other];
+        if (!peer->lease || peer->status->record.group != log->group || peer->status->group != log->group)
+            return false;
+        const struct lease_progress *known = &peer->status->record.peers[id];
+        const struct home_mark acknowledged = {.term = known->term, .index = known->index};
+        if (known->followed <= disk->record.followed &&
+            !(is_whole && home_mark_is_before(log, &acknowledged)))
+            return false;
+    }
+    return true;
+}
+
+/* Restores the copy of its disk, or else makes one. */
+static inline void chaos_copy_disk(struct chaos *chaos, unsigned id)
+{
+    struct node *node = &chaos->net->nodes[id];
+    if (!chaos_is_recognized(chaos, id) || !chaos_may_lose(chaos, id)) {
+        if (!chaos->saved[id].log || !chaos_below(chaos, 3)) chaos->saved[id] = node->disk;
+        return;
+    }
+    node->disk = chaos->saved[id];
+    node->has_old_disk = node->disk.record.is_trusted;
+    chaos->sum->old_disks += node->has_old_disk;
+    chaos_start(chaos, id, node->disk.log);
+}
+
+static inline void chaos_ail(struct chaos *chaos, unsigned id)
+{
+    struct node *node = &chaos->net->nodes[id];
+    if (node->is_released) return;
+    node->facts.health = chaos_below(chaos, 2) ? LEASE_STALLED : LEASE_CANNOT_WRITE;
+    chaos->ails_until_us[id] = chaos->net->now_us + chaos_duration_us(chaos);
 }
 
 static inline void chaos_pause(struct chaos *chaos, unsigned id)
@@ -232,16 +310,27 @@ static inline void chaos_slow_down(struct chaos *chaos, unsigned id)
 {
     chaos->net->writer_delay_us = chaos_below(chaos, 2) ? chaos_duration_us(chaos) / 4 : 0;
     chaos->net->copy_us = chaos_below(chaos, 2) ? chaos_duration_us(chaos) / 2 : 0;
+    chaos->net->sync_delay_us = chaos_below(chaos, 2) ? chaos_duration_us(chaos) / 2 : 0;
+    chaos->net->store_delay_us = chaos_below(chaos, 2) ? chaos_duration_us(chaos) / 16 : 0;
 }
 
 static const struct chaos_fault {
     const char *name;
     void (*inject)(struct chaos *chaos, unsigned id);
+    bool only_delays; /* peers keep what they know of an old disk */
 } chaos_faults[] = {
-    {"kill", chaos_kill},           {"restart", chaos_restart},         {"save", chaos_save},
-    {"pause", chaos_pause},         {"partition", chaos_part},          {"add", chaos_add},
-    {"forget", chaos_forget},       {"found apart", chaos_found_apart}, {"hand over", chaos_hand_over},
-    {"slow down", chaos_slow_down},
+    {"kill", chaos_kill, false},
+    {"restart", chaos_restart, false},
+    {"cut power", chaos_cut_power, false},
+    {"copy disk", chaos_copy_disk, false},
+    {"add", chaos_add, false},
+    {"forget", chaos_forget, false},
+    {"found apart", chaos_found_apart, false},
+    {"pause", chaos_pause, true},
+    {"partition", chaos_part, true},
+    {"hand over", chaos_hand_over, true},
+    {"ail", chaos_ail, true},
+    {"slow down", chaos_slow_down, true},
 };
 
 /* ---- a run ---- */
@@ -261,6 +350,7 @@ static inline void chaos_repair(struct chaos *chaos, int64_t due_us)
     EACH_NODE(id) {
         if (!net->nodes[id].lease && chaos->members & BIT(id) && chaos->restarts_us[id] <= due_us)
             chaos_restart(chaos, id);
+        if (chaos->ails_until_us[id] <= due_us) net->nodes[id].facts.health = LEASE_SOUND;
         EACH_NODE(to) {
             struct wire *wire = &net->wires[id][to];
             if (!chaos->heals_us[id][to] || chaos->heals_us[id][to] > due_us) continue;
@@ -301,7 +391,9 @@ static inline void chaos_torment(struct chaos *chaos)
         if (net->now_us >= net->nodes[id].paused_until_us && !chaos_below(chaos, 2)) net_write(net, id);
         if (net_home(net) && !chaos_below(chaos, 3)) id = net_home(net);
         const unsigned kind = chaos_below(chaos, ARRAY_LEN(chaos_faults));
-        if (kinds >> kind & 1 && net->nodes[id].lease && !chaos_below(chaos, ticks)) {
+        bool is_allowed = kinds >> kind & 1;
+        EACH_NODE(other) is_allowed &= chaos_faults[kind].only_delays || !net->nodes[other].has_old_disk;
+        if (is_allowed && net->nodes[id].lease && !chaos_below(chaos, ticks)) {
             chaos_trace(chaos, id, chaos_faults[kind].name);
             chaos_faults[kind].inject(chaos, id);
         }
@@ -317,23 +409,28 @@ static inline bool chaos_settles(struct chaos *chaos)
     return net_is_settled(chaos->net, chaos->members);
 }
 
-/* Whether, in each group, the members are too few for the voters of their most advanced log. */
-static inline bool chaos_lacks_voters(const struct chaos *chaos)
+/* If a majority of the voters may vote, it serves without the others. */
+static inline void chaos_check_majority(struct chaos *chaos)
 {
-    const struct net *net = chaos->net;
-    bool has_log = false;
+    struct net *net = chaos->net;
+    const uint64_t group = net->nodes[__builtin_ctzll(chaos->members)].status->group;
+    uint64_t whole = 0;
     FOR_EACH_NODE(id, chaos->members) {
-        const struct home_mark *log = net_mark(net, net->nodes[id].log);
-        bool is_best = true;
-        for (unsigned other = 1; other <= NODES; other++) {
-            if (!(chaos->members & bit_of(other))) continue;
-            const struct home_mark *theirs = net_mark(net, net->nodes[other].log);
-            is_best &= theirs->group != log->group || !home_mark_is_before(log, theirs);
-        }
-        if (is_best && is_majority(chaos->members, log->voters)) return false;
-        has_log |= log->group != 0;
+        const struct node *node = &net->nodes[id];
+        if (node->status->group != group || node->has_old_disk) return;
+        if (!node->status->may_vote || is_majority(whole, chaos->members)) continue;
+        if (net_mark(net, node->log)->voters != chaos->members) return;
+        whole |= BIT(id);
     }
-    return has_log;
+    if (net_has_had_loss(net) || whole == chaos->members || !is_majority(whole, chaos->members)) return;
+    chaos_trace(chaos, 0, "only a majority runs");
+    FOR_EACH_NODE(id, chaos->members & ~whole) net_kill(net, id);
+    const int64_t until_us = net->now_us + HEAL_MS * MS;
+    const int64_t earliest_us = net->now_us + 2 * LEASE_US;
+    while (net->now_us < earliest_us || (net->now_us < until_us && !net_home(net))) chaos_tick(chaos);
+    assert_true(net_home(net));
+    chaos->sum->majorities++;
+    chaos_repair(chaos, INT64_MAX);
 }
 
 static inline void chaos_heal(struct chaos *chaos)
@@ -341,7 +438,7 @@ static inline void chaos_heal(struct chaos *chaos)
     struct net *net = chaos->net;
     chaos_trace(chaos, 0, "heal");
     chaos_repair(chaos, INT64_MAX);
-    net->writer_delay_us = net->copy_us = 0;
+    net->writer_delay_us = net->copy_us = net->sync_delay_us = net->store_delay_us = 0;
     EACH_NODE(id) {
         net->nodes[id].paused_until_us = 0;
         net->nodes[id].facts.is_stopping = false;
@@ -349,31 +446,29 @@ static inline void chaos_heal(struct chaos *chaos)
         chaos_show_table(chaos, id);
         if (net->nodes[id].lease && net->forgotten & BIT(id)) net_kill(net, id);
     }
-    if (chaos_settles(chaos)) return;
-    assert_true(chaos_lacks_voters(chaos));
-    chaos_trace(chaos, 0, "the forgotten nodes return");
-    FOR_EACH_NODE(id, net->forgotten) chaos_restart(chaos, (unsigned)id);
+    chaos_check_majority(chaos);
     assert_true(chaos_settles(chaos));
 }
 
 static inline void chaos_run(uint64_t seed, bool is_traced, struct chaos_counts *sum)
 {
-    struct chaos chaos = {.net = net_create(0, seed), .is_traced = is_traced};
+    struct chaos chaos = {.net = net_create(0, seed), .is_traced = is_traced, .sum = sum};
     struct net *net = chaos.net;
     chaos.is_careful = chaos_below(&chaos, 2);
+    chaos.has_released = !chaos_below(&chaos, 4);
+    chaos.always_percent = 50 * chaos_below(&chaos, 3);
+    net->sync_delay_us = chaos_below(&chaos, 100 * MS);
     chaos.members = FIRST(1 + chaos_below(&chaos, NODES)) | (chaos_below(&chaos, 2) ? FIRST(3) : 0);
     FOR_EACH_NODE(id, chaos.members) chaos.newest[id] = 1;
     chaos_torment(&chaos);
     chaos_heal(&chaos);
 
-    bool has_lost = false;
-    for (unsigned i = 0; i < GROUPS_MAX; i++) has_lost |= net->groups[i].may_lose_entries;
     for (unsigned log = 1; log < net->entry_count; log++)
         sum->voter_changes +=
             net->entries[log].before && net_mark(net, log)->voters_index == net_mark(net, log)->index;
-    sum->lossless += !has_lost;
+    sum->lossless += !net_has_had_loss(net);
     sum->homes += net->terms_served;
-    sum->starts += chaos.starts;
+    sum->detachments += net->detachments;
     sum->copies += net->copies;
     net_destroy(net);
 }

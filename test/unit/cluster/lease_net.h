@@ -1,224 +1,87 @@
-/* Lease state machines with a model of their caller: a log, its writer, streams, copies and links.
+/* Lease state machines with a model of their caller: a log, its writer, a disk, streams, copies and links.
  * Every step checks the invariants of lease.h. Include cmocka first. */
-#include "base/prng.h"
-#include "cluster/home/lease/internal.h"
+#include "lease_check.h"
 
-#define NODES        5
-#define ENTRIES_MAX  2048
-#define QUEUE_MAX    512
-#define GROUPS_MAX   32
-#define MS           INT64_C(1000)
-#define BIT(node)    (UINT64_C(1) << (node))
-#define FIRST(count) (BIT((count) + 1) - 2)
-// NOLINTNEXTLINE(bugprone-macro-parentheses): it declares the variable
-#define EACH_NODE(node) for (unsigned node = 1; node <= NODES; node++)
+/* ---- the disk ---- */
 
-/* An entry names the one before it, so its index in `entries` stands for a whole log. 0: an empty log. */
-struct entry {
-    struct home_mark mark;
-    unsigned before;
-};
-
-enum packet_kind { PACKET_LEASE, PACKET_FOLLOW, PACKET_ENTRIES, PACKET_COPY_BEGIN };
-
-struct packet {
-    enum packet_kind kind;
-    int64_t arrives_us;
-    uint64_t term; /* of PACKET_FOLLOW */
-    unsigned request, log;
-    size_t len;
-    uint8_t bytes[LEASE_MESSAGE_MAX];
-};
-
-/* One direction of a link. */
-struct wire {
-    bool is_open, is_cut, is_held; /* a held wire stays open and delivers nothing */
-    unsigned loss_percent;         /* of the lease's messages */
-    int64_t delay_us;
-    unsigned head, count;
-    uint64_t stream_term; /* 0: no entries are sent */
-    unsigned request, streamed;
-    bool is_asked;        /* the stream has not begun */
-    int64_t copy_ends_us; /* 0: no copy runs */
-    struct packet queue[QUEUE_MAX];
-};
-
-struct node {
-    struct lease *lease; /* NULL: it is down */
-    const struct lease_status *status;
-    struct lease_facts facts;
-    uint64_t origin;
-    uint64_t asked_term; /* whose home it has asked for entries, on the present link */
-    unsigned request;
-    unsigned log, saved_log;
-    int64_t rate, clock_us; /* its clock makes `rate` microseconds in a millisecond, from `clock_us` */
-    int64_t paused_until_us, writer_us; /* its shards act at `writer_us` */
-    uint64_t lease_group;
-    int64_t lease_ends_us; /* in real time: what its shards may still believe */
-    uint64_t intact_group; /* in which it has kept its log since it could last vote */
-    uint64_t campaign, granted_term;
-    int64_t started_us, campaign_us, granted_us; /* by its clock */
-};
-
-struct group {
-    uint64_t id, term;     /* the highest term that has served */
-    unsigned committed;    /* the longest log that has been */
-    bool may_lose_entries; /* a majority has lost state or has been forgotten */
-};
-
-struct net {
-    struct prng prng;
-    int64_t now_us, writer_delay_us, copy_us;
-    uint64_t forgotten; /* by any node */
-    unsigned entry_count, messages, copies, terms_served;
-    struct node nodes[NODES + 1];
-    struct wire wires[NODES + 1][NODES + 1];
-    struct entry entries[ENTRIES_MAX];
-    struct group groups[GROUPS_MAX];
-};
-
-static inline int64_t net_clock(const struct net *net, const struct node *node)
+/* Release 0.2.0 takes each entry that a peer has for acknowledged. */
+static inline bool net_waits_for_sync(const struct net *net, unsigned id)
 {
-    return node->clock_us + net->now_us * node->rate / MS;
-}
-
-static inline const struct home_mark *net_mark(const struct net *net, unsigned log)
-{
-    return &net->entries[log].mark;
-}
-
-static inline unsigned net_prefix(const struct net *net, unsigned log, uint64_t index)
-{
-    while (net_mark(net, log)->index > index) log = net->entries[log].before;
-    return log;
-}
-
-static inline bool net_includes(const struct net *net, unsigned log, unsigned prefix)
-{
-    return net_prefix(net, log, net_mark(net, prefix)->index) == prefix;
-}
-
-static inline struct group *net_group(struct net *net, uint64_t id)
-{
-    struct group *group = net->groups;
-    while (group->id && group->id != id) assert_true(++group < net->groups + GROUPS_MAX);
-    group->id = id;
-    return group;
-}
-
-/* Whether a majority of the committed voters, or of later ones, is without state. */
-static inline bool net_has_lost_majority(const struct net *net, const struct group *group)
-{
-    uint64_t lost = net->forgotten;
-    EACH_NODE(id) lost |= net->nodes[id].intact_group == group->id ? 0 : BIT(id);
-    if (!group->committed) return false;
-    EACH_NODE(id) {
-        unsigned log = net->nodes[id].log;
-        if (is_majority(lost, net_mark(net, log)->voters) && net_includes(net, log, group->committed))
-            return true;
-    }
-    return is_majority(lost, net_mark(net, group->committed)->voters);
-}
-
-/* After a node has lost its log or has been forgotten. */
-static inline void net_note_loss(struct net *net)
-{
-    for (struct group *group = net->groups; group < net->groups + GROUPS_MAX && group->id; group++)
-        group->may_lose_entries |= net_has_lost_majority(net, group);
-}
-
-static inline void net_replace_log(struct net *net, struct node *node, unsigned log)
-{
-    if (log == node->log) return;
-    node->intact_group = 0;
-    net_note_loss(net);
-    node->log = log;
-}
-
-/* Invariants 3, 4 and 6. */
-static inline void net_check_election(struct net *net, unsigned id)
-{
-    struct node *node = &net->nodes[id];
-    const struct node_state *state = &node->lease->state;
-    const int64_t now_us = net_clock(net, node);
-    if (state->role == LEASE_CANDIDATE && state->term != node->campaign) {
-        node->campaign = state->term;
-        node->campaign_us = now_us;
-        assert_true(!state->group || is_majority(node->facts.linked | BIT(id), node->facts.log.voters));
-    }
-    if (role_leads(state->role) && state->term == node->campaign) {
-        assert_true(now_us - node->campaign_us < LEASE_US / 2);
-        node->campaign = 0;
-    }
-    if (state->role != LEASE_CANDIDATE && !state->vote) return;
-    assert_true(now_us >= node->started_us + LEASE_US);
-    assert_int_equal(node->facts.writer_term, 0);
-    const struct node *home = &net->nodes[home_of_term(node->granted_term)];
-    if (home->lease && home->status->term == node->granted_term)
-        assert_true(now_us >= node->granted_us + LEASE_US);
-}
-
-/* Invariants 1 and 2. */
-static inline void net_check_lease(struct net *net, unsigned id, struct group *group)
-{
-    struct node *node = &net->nodes[id];
-    const struct lease_status *status = node->status;
-    node->lease_group = status->group;
-    node->lease_ends_us = (status->serves_until_us - node->clock_us) * MS / node->rate;
     EACH_NODE(other) {
-        if (other != id && net->nodes[other].lease_group == status->group)
-            assert_true(net->nodes[other].lease_ends_us <= net->now_us);
+        if (net->wires[id][other].is_open && net->nodes[other].is_released) return false;
     }
-    if (group->may_lose_entries && !net_includes(net, node->log, group->committed)) group->committed = 0;
-    assert_true(net_includes(net, node->log, group->committed));
-    if (!status->serving_term || status->term == group->term) return;
-    assert_true(group->may_lose_entries || status->term > group->term);
-    group->term = status->term;
-    net->terms_served++;
+    return net->nodes[id].syncs_always && !net->nodes[id].is_released;
 }
 
-/* Invariants 2 and 5. */
-static inline void net_check_commit(struct net *net, unsigned id, struct group *group)
+static inline bool net_would_be_whole(const struct net *net, unsigned id)
+{
+    return net->nodes[id].status->may_vote && net_waits_for_sync(net, id);
+}
+
+/* Until then it sends no message of the lease and adds no entry. */
+static inline bool net_has_stored(const struct net *net, unsigned id)
 {
     const struct node *node = &net->nodes[id];
-    const struct lease_status *status = node->status;
-    const struct home_mark *mark = net_mark(net, node->log);
-    if (mark->group && mark->voters != status->voters)
-        assert_true(status->committed && status->committed >= mark->voters_index);
-    if (!status->committed) return;
-    unsigned committed = net_prefix(net, node->log, status->committed);
-    assert_int_equal(net_mark(net, committed)->term, status->term);
-    if (committed != group->committed && net_includes(net, committed, group->committed)) {
-        group->committed = committed;
-        net_note_loss(net);
-    }
-    assert_true(group->may_lose_entries || net_includes(net, group->committed, committed));
+    return node->is_released || (node->record_version == node->status->record_version &&
+                                 node->disk.is_whole == net_would_be_whole(net, id));
 }
 
-static inline void net_check(struct net *net, unsigned id)
+static inline void net_store(struct node *node, bool is_whole)
+{
+    if (node->is_released) return;
+    if (!node->disk.is_whole) node->disk.floor = node->log;
+    node->disk.is_whole = is_whole;
+    node->disk.record = node->status->record;
+    node->record_version = node->status->record_version;
+    node->has_old_disk &= node->lease->disk_use == DISK_RELIED_ON;
+}
+
+static inline void net_run_disk(struct net *net, unsigned id)
 {
     struct node *node = &net->nodes[id];
-    const struct lease_status *status = node->status;
-    if (status->may_vote) node->intact_group = status->group;
-    net_check_election(net, id);
-    if (!role_leads(status->role)) {
-        if (!node->facts.writer_term) node->lease_ends_us = 0;
-        return;
+    if (net->now_us >= node->sync_us && node->facts.health != LEASE_CANNOT_WRITE) {
+        node->disk.log = node->log;
+        node->sync_us = net->now_us + net->sync_delay_us;
     }
-    struct group *group = net_group(net, status->group);
-    if (status->serves_until_us) net_check_lease(net, id, group);
-    net_check_commit(net, id, group);
+    if (net_has_stored(net, id)) return;
+    if (!node->store_us) node->store_us = net->now_us + net->store_delay_us;
+    if (net->now_us < node->store_us) return;
+    net_store(node, net_would_be_whole(net, id));
+    node->store_us = 0;
+}
+
+static inline void net_lose_record(struct node *node)
+{
+    node->disk = (struct disk){.log = node->disk.log};
+}
+
+/* ---- steps, links and starts ---- */
+
+static inline void net_update_held(struct net *net, unsigned id)
+{
+    struct node *node = &net->nodes[id];
+    const unsigned next = net_waits_for_sync(net, id) || node->disk.is_whole ? node->disk.log : node->log;
+    if (!net_includes(net, node->log, node->held)) node->held = 0;
+    if (net_includes(net, node->log, next) && net_includes(net, next, node->held)) node->held = next;
+    const struct home_mark *held = net_mark(net, node->held);
+    node->facts.held = held->term == node->facts.log.term ? held->index : 0;
 }
 
 static inline const struct lease_facts *net_facts(struct net *net, unsigned id)
 {
     struct node *node = &net->nodes[id];
-    node->facts.now_us = net_clock(net, node);
-    node->facts.new_group = ((uint64_t)net->now_us * 8 + id) << HOME_GROUP_RANDOM_BITS;
-    node->facts.log = *net_mark(net, node->log);
-    node->facts.linked = 0;
-    EACH_NODE(other) node->facts.linked |= net->wires[id][other].is_open ? BIT(other) : 0;
-    return &node->facts;
+    struct lease_facts *facts = &node->facts;
+    const uint64_t own_bits = BIT(HOME_GROUP_RANDOM_BITS) - 1;
+    facts->now_us = net_clock(net, node);
+    facts->log = *net_mark(net, node->log);
+    facts->new_group = facts->log.group
+                           ? (facts->log.group & ~own_bits) | (1 + (uint64_t)net->now_us % own_bits)
+                           : ((uint64_t)net->now_us * 8 + id) << HOME_GROUP_RANDOM_BITS;
+    if (!facts->log.voters) facts->log.group = 0;
+    net_update_held(net, id);
+    facts->linked = 0;
+    EACH_NODE(other) facts->linked |= net->wires[id][other].is_open ? BIT(other) : 0;
+    return facts;
 }
 
 static inline void net_step(struct net *net, unsigned id)
@@ -263,17 +126,36 @@ static inline void net_kill(struct net *net, unsigned id)
     EACH_NODE(other) net_close(net, id, other);
 }
 
+/* A clean stop syncs the log. */
+static inline void net_stop(struct net *net, unsigned id)
+{
+    struct node *node = &net->nodes[id];
+    node->disk.log = node->log;
+    net_store(node, node->status->may_vote);
+    net_kill(net, id);
+}
+
+/* With the record on its disk, and `log`. */
 static inline void net_start(struct net *net, unsigned id, unsigned log)
 {
     struct node *node = &net->nodes[id];
+    const struct home_mark *mark = net_mark(net, log);
+    const struct home_mark *floor = net_mark(net, node->disk.floor);
+    const bool is_whole = node->disk.is_whole && mark->voters && mark->group == floor->group &&
+                          !home_mark_is_before(mark, floor);
     if (node->lease) net_kill(net, id);
     node->origin = origin_id(prng_below(&net->prng, UINT64_MAX), id);
     node->clock_us = (int64_t)prng_below(&net->prng, 100000 * MS);
-    node->lease = lease_create(node->origin, net_clock(net, node));
+    node->lease = lease_create(node->origin, net_clock(net, node), &node->disk.record, is_whole);
     node->status = lease_status(node->lease);
     node->started_us = net_clock(net, node);
-    node->granted_term = 0;
-    net_replace_log(net, node, log);
+    node->granted_term = node->record_version = 0;
+    if (node->has_old_disk || (!is_whole && log != node->log)) net_lose_state(net, node);
+    node->log = node->held = node->disk.log = log;
+    node->disk.is_whole = is_whole;
+    node->had_old_disk = node->has_old_disk;
+    node->store_us = 0;
+    node->facts.health = LEASE_SOUND;
     node->facts.members |= BIT(id);
     node->facts.writer_term = node->asked_term = 0;
     node->facts.is_stopping = false;
@@ -303,6 +185,19 @@ static inline void net_destroy(struct net *net)
     free(net);
 }
 
+/* ---- the log ---- */
+
+static inline void net_detach(struct net *net, unsigned id)
+{
+    struct node *node = &net->nodes[id];
+    struct home_mark mark = *net_mark(net, node->log);
+    mark.voters = mark.voters_index = 0;
+    net_replace_log(net, node, net_add_entry(net, mark, 0));
+    lease_restart(node->lease, net_clock(net, node));
+    net->detachments++;
+    net_step(net, id);
+}
+
 /* A shard adds an entry, if it may. */
 static inline bool net_write(struct net *net, unsigned id)
 {
@@ -314,14 +209,12 @@ static inline bool net_write(struct net *net, unsigned id)
     mark.index++;
     if (is_wanted) {
         if (mark.voters != node->status->voters) mark.voters_index = mark.index;
-        if (mark.group) assert_in_range(count_of(mark.voters ^ node->status->voters), 0, 1);
+        if (mark.voters) assert_in_range(count_of(mark.voters ^ node->status->voters), 0, 1);
         mark.group = node->status->group;
         mark.term = node->status->term;
         mark.voters = node->status->voters;
     }
-    assert_true(net->entry_count < ENTRIES_MAX);
-    net->entries[net->entry_count] = (struct entry){mark, node->log};
-    node->log = net->entry_count++;
+    node->log = net_add_entry(net, mark, node->log);
     return true;
 }
 
@@ -330,7 +223,8 @@ static inline void net_run_writer(struct net *net, unsigned id)
     struct node *node = &net->nodes[id];
     const struct home_mark *mark = net_mark(net, node->log);
     uint64_t wanted = node->status->wants_writer ? node->status->term : 0;
-    if (!node->facts.writer_term) node->facts.writer_term = wanted;
+    if (!node->facts.writer_term && net_has_stored(net, id)) node->facts.writer_term = wanted;
+    if (node->facts.health == LEASE_STALLED) return;
     if (node->facts.writer_term == wanted &&
         (!wanted || (mark->term == wanted && mark->voters == node->status->voters))) {
         node->writer_us = net->now_us + net->writer_delay_us;
@@ -383,7 +277,8 @@ static inline void net_stream(struct net *net, unsigned from, unsigned to)
     }
     wire->is_asked = false;
     if (wire->copy_ends_us ? net->now_us < wire->copy_ends_us : wire->streamed == node->log) return;
-    net_push(net, wire, (struct packet){.kind = PACKET_ENTRIES, .request = wire->request, .log = node->log});
+    const enum packet_kind kind = wire->copy_ends_us ? PACKET_COPY_END : PACKET_ENTRIES;
+    net_push(net, wire, (struct packet){.kind = kind, .request = wire->request, .log = node->log});
     wire->copy_ends_us = 0;
     wire->streamed = node->log;
 }
@@ -394,9 +289,10 @@ static inline void net_send(struct net *net, unsigned from, unsigned to)
     struct wire *wire = &net->wires[from][to];
     if (wire->count + 4 > QUEUE_MAX) net_close(net, from, to);
     if (!wire->is_open) return;
-    if (node->status->send_to & BIT(to)) {
+    if (node->status->send_to & BIT(to) && net_has_stored(net, from)) {
+        const bool is_short = node->is_released || net->nodes[to].is_released;
         struct packet *packet = net_push(net, wire, (struct packet){.kind = PACKET_LEASE});
-        packet->len = lease_write(node->lease, to, packet->bytes);
+        packet->len = lease_write(node->lease, to, is_short, packet->bytes);
         net->messages++;
         if (wire->loss_percent && prng_below(&net->prng, 100) < wire->loss_percent) wire->count--;
     }
@@ -436,8 +332,14 @@ static inline void net_deliver(struct net *net, unsigned from, unsigned to)
         return;
     }
     if (!net_followed_term(node) || !node->asked_term || packet->request != node->request) return;
-    if (packet->kind == PACKET_COPY_BEGIN) net_replace_log(net, node, 0);
-    assert_true(net_includes(net, packet->log, node->log));
+    if (packet->kind == PACKET_COPY_BEGIN) {
+        if (!node->is_released) return;
+        net_lose_state(net, node);
+    } else if (packet->kind == PACKET_ENTRIES) {
+        assert_true(net_includes(net, packet->log, node->log));
+    } else if (net_mark(net, packet->log)->group != net_mark(net, node->log)->group) {
+        net_lose_state(net, node);
+    }
     node->log = packet->log;
     net_step(net, to);
 }
@@ -455,8 +357,11 @@ static inline void net_iterate(struct net *net, unsigned id)
             net_deliver(net, other, id);
     }
     net_step(net, id);
+    if (node->status->wants_detach) net_detach(net, id);
+    net_run_disk(net, id);
     net_run_writer(net, id);
     net_step(net, id);
+    net_run_disk(net, id);
     EACH_NODE(other) net_send(net, id, other);
 }
 
@@ -488,7 +393,7 @@ static inline bool net_is_settled(const struct net *net, uint64_t nodes)
     const struct node *home = &net->nodes[net_home(net)];
     EACH_NODE(id) {
         const struct node *node = &net->nodes[id];
-        if (nodes & BIT(id) && (!node->lease || !node->status->may_vote || node->log != home->log ||
+        if (nodes & BIT(id) && (!node->lease || !node->status->is_current || node->log != home->log ||
                                 node->status->serving_term != home->status->term))
             return false;
     }
