@@ -193,6 +193,7 @@ static void a_restarted_node_campaigns_above_its_promise(void **state)
     net->writer_delay_us = 0;
     EACH_NODE(id) net->nodes[id].writer_us = 0;
     FOR_EACH_NODE(id, BIT(2) | BIT(3)) net_start(net, id, net->nodes[id].log);
+    assert_int_equal(net->nodes[2].lease->state.promised, promised);
     assert_int_equal(commit_within(net, 2500), 2);
     assert_true(net->nodes[2].status->term >> TERM_ORIGIN_BITS > promised >> TERM_ORIGIN_BITS);
     net_destroy(net);
@@ -213,7 +214,12 @@ static void a_recognized_old_disk_elects_nobody(void **state)
     net_start(net, 2, old.log);
     assert_true(net->nodes[2].status->may_vote);
     net_isolate(net, 3, false);
-    net_run(net, 10000);
+    net->wires[3][2].is_held = true;
+    net_run(net, 5000);
+    assert_int_equal(net->nodes[3].campaign,
+                     0); /* it does not count on node 2, which has not been told yet */
+    net->wires[3][2].is_held = false;
+    net_run(net, 5000);
     assert_int_equal(net_home(net), 0);
     assert_true(net->nodes[2].status->has_old_disk && !net->nodes[2].disk.record.is_trusted);
     net_start(net, 1, net->nodes[1].log);
@@ -363,6 +369,21 @@ static void a_cluster_of_the_last_release_upgrades_node_by_node(void **state)
     net_destroy(net);
 }
 
+/* It may answer for as long as its writer is open. */
+static void a_home_of_the_last_release_binds_its_followers_until_it_is_free(void **state)
+{
+    struct net *net = net_create(3, 1);
+    net->nodes[1].is_released = true;
+    assert_int_equal(net_settle(net, FIRST(3), 2300), 1);
+    net->nodes[1].writer_us = INT64_MAX;
+    net->nodes[1].facts.is_stopping = true;
+    net_run(net, 2500);
+    assert_true(net->nodes[1].status->role == LEASE_FOLLOWER && net->nodes[1].facts.writer_term);
+    assert_int_equal(net_home(net), 0);
+    assert_int_equal(commit_within(net, 1000), 2);
+    net_destroy(net);
+}
+
 static uint64_t running_seed; /* 0: none has failed */
 
 static void random_faults_break_no_invariant(void **state)
@@ -417,6 +438,7 @@ int main(void)
         cmocka_unit_test(a_loss_by_an_added_voter_is_reported),
         cmocka_unit_test(the_loss_of_a_minority_is_not_reported),
         cmocka_unit_test(a_cluster_of_the_last_release_upgrades_node_by_node),
+        cmocka_unit_test(a_home_of_the_last_release_binds_its_followers_until_it_is_free),
         cmocka_unit_test_teardown(random_faults_break_no_invariant, name_failed_seed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
