@@ -150,8 +150,8 @@ static unsigned find_cut_voter(const struct cluster_thread *t, uint64_t voters, 
     return cut & node_id_bit(t->trouble->last_home) ? t->trouble->last_home : (unsigned)__builtin_ctzll(cut);
 }
 
-/* For DOCTOR and /health/cluster. The voters are fragile if those in reach would be no majority without one of
- * them. */
+/* For DOCTOR and /health/cluster. The voters are fragile if those in reach would be no majority without one
+ * of them. */
 static void watch_home(struct cluster_thread *t, const struct home_keys *keys)
 {
     struct cluster *cluster = t->shared;

@@ -253,7 +253,8 @@ static int64_t evict_slice_us(int64_t tenacity)
 }
 
 /* All keys are home keys, the policy finds a victim among them, and only the home may evict it. This node has
- * room again when it applies that removal. The answer changes during an iteration in which the home resigns. */
+ * room again when it applies that removal. The answer changes during an iteration in which the home
+ * resigns. */
 static bool home_makes_room(const struct shard *shard)
 {
     const struct home_keys *keys = shard->ctx.home_keys;

@@ -16,8 +16,8 @@
  * input. Its holder can then hand it back unexecuted, and it is routed again.
  *
  * Invariants
- *  F1 Nothing is sent twice, unless its holder has said that it did not run, or it is a parked command on home
- *     keys that changes nothing.
+ *  F1 Nothing is sent twice, unless its holder has said that it did not run, or it is a parked command on
+ *     home keys that changes nothing.
  *  F2 Within a window, all commands on one partition go to one node, in order.
  *  F3 Before a client uses a partition on another node than the one it last wrote it on, it waits, for a
  *     limited time, until that write has been replicated (writes.c).

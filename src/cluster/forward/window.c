@@ -175,8 +175,8 @@ static void finish(struct forward_shard *own, struct forward_client *client)
     shard_wake(own->shard, session);
 }
 
-/* F1. A parked command whose reply was lost with the home may have run, so it is sent again only if it changes
- * nothing. A pop could take a second element: its client is disconnected instead (splice.c). */
+/* F1. A parked command whose reply was lost with the home may have run, so it is sent again only if it
+ * changes nothing. A pop could take a second element: its client is disconnected instead (splice.c). */
 static bool repeats_lost_wait(const struct forward_window *window)
 {
     const struct forward_stream *stream = window->home_node ? window->streams[window->home_node] : NULL;
