@@ -182,7 +182,8 @@ static void publish_memory(struct cluster_thread *t)
         records += atomic_load_explicit(&cluster->partitions[p].side_records, memory_order_relaxed);
         trees += atomic_load_explicit(&cluster->partitions[p].tree_bytes, memory_order_relaxed);
     }
-    for (const struct cluster_link *link = t->links; link; link = link->next) links += link_memory_bytes(link);
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        links += link_memory_bytes(link);
     atomic_store(&cluster->tree_bytes, trees);
     atomic_store(&cluster->link_bytes, links);
     atomic_store(&cluster->side_bytes, bytes);

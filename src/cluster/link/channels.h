@@ -27,7 +27,8 @@
  *  STREAM    Frames, with the LINK_BACKLOG before them and the gaps between them. Reports, and what refers
  *            to one: a report that ran ahead of a large frame would start a repair of the same value.
  *
- * Pure; one thread. Tests: test/unit/cluster/link_channels_test.c, test/blackbox/cluster/slow_links_test.py. */
+ * Pure; one thread.
+ * Tests: test/unit/cluster/link_channels_test.c, test/blackbox/cluster/slow_links_test.py. */
 #ifndef WEFT_CLUSTER_LINK_CHANNELS_H
 #define WEFT_CLUSTER_LINK_CHANNELS_H
 
@@ -87,8 +88,8 @@ struct link_queues {
 bool link_queues_add(struct link_queues *queues, struct buffer *messages, struct buffer *control);
 /* Queues a sealed frame, and takes the reference even if it fails. False: no memory. */
 bool link_queues_add_frame(struct link_queues *queues, struct frame *frame);
-/* Takes a piece from each channel that has bytes, but from CHANNEL_STREAM only `with_stream`. Returns the number
- * of slices, at most LINK_PIECE_SLICES_MAX. They are valid until link_queues_end_send(). */
+/* Takes a piece from each channel that has bytes, but from CHANNEL_STREAM only `with_stream`. Returns the
+ * number of slices, at most LINK_PIECE_SLICES_MAX. They are valid until link_queues_end_send(). */
 #define LINK_PIECE_SLICES_MAX (IO_SEND_SLICES_MAX - 1)
 int link_queues_cut(struct link_queues *queues, bool with_stream, struct io_slice *slices);
 void link_queues_end_send(struct link_queues *queues);

@@ -1,5 +1,5 @@
-/* A link's channels (cluster/link/channels.h): messages arrive whole and in the promised order, however the bytes
- * are cut or compressed, and small ones pass large ones. Damaged and malformed pieces are refused. */
+/* A link's channels (cluster/link/channels.h): messages arrive whole and in the promised order, however the
+ * bytes are cut or compressed, and small ones pass large ones. Damaged and malformed pieces are refused. */
 #include <stdarg.h>
 #include <stddef.h>
 #include <setjmp.h>
