@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "crdt/partition/internal.h"
 #include "shard/shard.h"
 #include "sim/format.h"
 #include "store/home.h"
@@ -93,14 +94,33 @@ static bool is_placed(struct process *m, uint64_t living, struct unrest *why)
     return true;
 }
 
-/* A key that may lack changes which were dropped after an eviction keeps one record, until it is written again. */
-static uint64_t count_lasting_records(const struct process *m, int tag)
+struct note_search {
+    const struct run *run;
+    struct crdt *crdt;
+    bool is_found;
+};
+
+/* A key that may lack changes which were dropped after an eviction keeps its note, until it is written again. */
+static void find_other_note(void *context, uint8_t db, struct slice key)
 {
-    const struct evicted_key *keys = (const void *)apps_evicted_keys(m->run)->begin;
-    uint64_t count = 0;
-    for (size_t i = 0; i < buffer_len(apps_evicted_keys(m->run)) / sizeof *keys; i++)
-        count += keys[i].name[0] == '{' && !memcmp(keys[i].name + 1, tag_at(m->run, tag)->name, 3);
-    return count;
+    struct note_search *search = context;
+    struct open_key k;
+    key_open(&k, search->crdt, db, key);
+    search->is_found |= k.has_note && !(k.note.is_behind && apps_find_evicted(search->run, db, key));
+}
+
+static bool awaits_compaction(const struct process *m, unsigned partition)
+{
+    struct note_search search = {m->run, process_crdt(m, partition), false};
+    if (!crdt_side_records(search.crdt)) return false;
+    if (!buffer_len(apps_evicted_keys(m->run)) || process_is_preempted(m)) return true;
+    struct store_env *old = search.crdt->partition->env;
+    struct store_env env = *shard_env(m->node->shards[0]);
+    partition_hold(search.crdt->partition, &env);
+    for (struct crdt_cursor cursor = {0}; crdt_scan(search.crdt, &cursor, find_other_note, &search);)
+        continue;
+    partition_hold(search.crdt->partition, old);
+    return search.is_found;
 }
 
 static bool is_compact(const struct process *m, struct unrest *why)
@@ -119,10 +139,8 @@ static bool is_compact(const struct process *m, struct unrest *why)
         const struct placed_tag *of = tag_at(run, tag);
         const struct partition *partition = m->node->partitions[of->partition];
         const struct process *holder = process_at(run, __builtin_ctzll(of->holders));
-        if (tag < run->plan.settings.ledger &&
-            (crdt_side_records(process_crdt(m, of->partition)) >
-                 (why->waited_ms < PLACED_MS ? 0 : count_lasting_records(m, tag)) ||
-             partition_expires(partition, 0) || partition->first.hidden))
+        if (tag < run->plan.settings.ledger && (awaits_compaction(m, of->partition) ||
+                                                partition_expires(partition, 0) || partition->first.hidden))
             return explain(why, "node %d has not compacted {%s}: %zu side records, %zu keys with a TTL",
                            m->id, of->name, (size_t)crdt_side_records(process_crdt(m, of->partition)),
                            (size_t)partition_expires(partition, 0));
