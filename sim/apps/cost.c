@@ -11,6 +11,7 @@
 #include "base/mark.h"
 #include "cluster/cluster.h"
 #include "shard/node.h"
+#include "sim/apps/reset.h"
 
 #define ELEMENTS           10000
 #define BATCH              100
@@ -84,6 +85,7 @@ static void on_command(struct process *process, const struct executed *x)
     struct cost *cost = cost_of(run);
     const uint64_t visited = work_done(cost) - cost->at_command;
     cost->at_command += visited;
+    if (reset_is_under_way(run)) return; /* replacing the whole key is no small change */
     if (x->argc < 2 || !slice_equal(x->argv[1], (struct slice){cost->key, strlen(cost->key)})) return;
     run->result.counts.checked[ORACLE_COST]++;
     if (visited > COMMAND_ELEMENTS)
@@ -95,7 +97,7 @@ static void on_command(struct process *process, const struct executed *x)
 static void on_step(struct process *process, int actor)
 {
     struct run *run = process->run;
-    if (actor >= PLAN_SHARDS_MAX) return;
+    if (actor >= PLAN_SHARDS_MAX || reset_is_under_way(run)) return;
     uint64_t *visited = &cost_of(run)->of_iteration[process->index][actor];
     *visited += work_done(cost_of(run)) - cost_of(run)->at_step;
     if (turn_is_open(process, actor)) return;

@@ -3,17 +3,29 @@
  * One holder replaces and then deletes each key that was evicted, and each key of the ledger that is still in
  * doubt. That holder has seen all writes, so nothing of the old key may be left anywhere. The checks at rest
  * are then repeated with no exemption, and the ledger writes and reads its keys again. */
-#include "sim/apps/placement/placement.h"
+#include "sim/apps/reset.h"
 
 #include "base/crc.h"
+#include "sim/apps/placement/placement.h"
 
 #define TRIES    12
 #define PAUSE_MS 250
 
 struct reset {
     struct app app;
+    bool is_under_way;
     bool has_failed; /* a command of this batch */
 };
+
+static struct reset *reset_of(const struct run *run)
+{
+    return run->states[CHECKER_RESET];
+}
+
+bool reset_is_under_way(const struct run *run)
+{
+    return reset_of(run)->is_under_way;
+}
 
 static void hear(struct app *app, const struct answer *answer)
 {
@@ -31,7 +43,7 @@ static struct process *holder_of(struct run *run, struct slice key)
 /* DEL alone would do nothing on a holder that has evicted the key. */
 static void reset_key(struct run *run, int db, struct slice key)
 {
-    struct reset *reset = run->states[CHECKER_RESET];
+    struct reset *reset = reset_of(run);
     for (int tries = 0; tries < TRIES; tries++) {
         reset->app.redirect = NULL;
         if (app_open(&reset->app, holder_of(run, key), hear)) {
@@ -105,6 +117,7 @@ static void check_again(struct run *run)
 /* A reset that meets the expiry of another key may be dropped, like any concurrent write. So it may take several. */
 static void at_rest(struct run *run)
 {
+    reset_of(run)->is_under_way = true;
     for (int tries = 0; run->plan.is_cluster; tries++) {
         const int evicted = reset_evicted(run, "");
         const int count = evicted + reset_doubtful(run);
@@ -114,6 +127,7 @@ static void at_rest(struct run *run)
         check_again(run);
     }
     buffer_clear(apps_evicted_keys(run));
+    reset_of(run)->is_under_way = false;
 }
 
 static bool applies(const struct plan *plan)

@@ -119,9 +119,6 @@ uint64_t placement_victim(struct run *run,
 void rest_await(struct run *run, bool is_compacted); /* ends the run if the cluster does not come to rest */
 void rest_check(struct run *run);
 
-/* ---- sim/apps/reset.c ---- */
-void reset_fill_keys(struct run *run); /* those that were evicted */
-
 /* ---- plots.c, cost.c ---- */
 #define PLACEMENT_PLOT_SETTINGS "ledger=3 grace_ms=2500 start_wait_ms=500"
 const char *placement_plot_settings(const char *name); /* further ones. NULL: there is no such plot */

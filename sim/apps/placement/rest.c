@@ -16,6 +16,7 @@
 #include "crdt/partition/internal.h"
 #include "shard/shard.h"
 #include "sim/format.h"
+#include "sim/apps/reset.h"
 #include "store/home.h"
 
 #define PLACED_MS    20000
