@@ -209,7 +209,9 @@ static void run_staged(struct peers_shard *own, unsigned p, int64_t until_us)
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
     const bool needs_order = own->cluster->is_causal && has_news(part);
-    if (needs_order && exchange->first->kind == PARCEL_COMPARE) {
+    /* A handover that has begun meanwhile would drop these changes without their being confirmed. */
+    const bool is_sealed = shared_has(&own->cluster->spread.ignored, p);
+    if (is_sealed || (needs_order && exchange->first->kind == PARCEL_COMPARE)) {
         end_receiver(own, part, PARCEL_SKIPPED);
     } else if (needs_order && !peers_causal_may_join(own->cluster, exchange->first->route->node)) {
         if (!exchange->is_reported)
