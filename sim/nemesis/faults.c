@@ -298,6 +298,29 @@ static void save(const struct step *s)
     if (process_stores(s->node)) nemesis_command(s->node, "BGSAVE");
 }
 
+/* ---- what a scenario expects, also where the oracles exempt it ---- */
+
+static void expect(const struct step *s)
+{
+    const struct answer *answer = app_demand(s->node, "%s", s->text);
+    if (answer->numbers[0] != (uint64_t)s->numbers[0])
+        run_fail(s->run, ORACLE_SURVIVAL, NULL, "node %d answers %s with%s", s->node->id, s->text,
+                 ANSWER_TEXT(answer));
+}
+
+static void expect_no_home(const struct step *s)
+{
+    if (s->run->plan.settings.home && home_find(s->run))
+        run_fail(s->run, ORACLE_LEASE, NULL, "node %d is the home", home_find(s->run)->id);
+}
+
+static void expect_losses(const struct step *s)
+{
+    int losses = 0;
+    FOR_RUNNING(process, s->run) losses += process->node->cluster ? (int)atomic_load(&process->node->cluster->home.losses) : 0;
+    if (losses != s->numbers[0]) run_fail(s->run, ORACLE_SURVIVAL, NULL, "%d losses are reported", losses);
+}
+
 /* ---- the table ---- */
 
 static const struct verb {
@@ -338,6 +361,9 @@ static const struct verb {
     {"forget", "NODES OTHERS", forget, true, "send CLUSTER FORGET for the others"},
     {"save", "NODES", save, true, "write a snapshot"},
     {"say", "NODES COMMAND", say, true, "send any command; _ stands for a blank in a word"},
+    {"expect", "NODES NUMBER COMMAND", expect, true, "its first reply that is no error is this number"},
+    {"expect-no-home", "", expect_no_home, true, "no node has the lease"},
+    {"expect-losses", "COUNT", expect_losses, true, "the sum of cluster_home_losses"},
 };
 _Static_assert(ARRAY_LEN(verbs) <= SCRIPT_VERBS_MAX, "a counter for each");
 

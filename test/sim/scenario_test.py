@@ -26,8 +26,8 @@ def play(text, *words):
         return sim('--scenario', file.name, *words)
 
 
-def passes(path):
-    status, text = sim('--scenario', path, '--quiet')
+def passes(path, *words):
+    status, text = sim('--scenario', path, '--quiet', *words)
     assert status == 0 and 'verdict: every oracle held\n' in text, text
 
 
@@ -127,7 +127,11 @@ def bad_scenarios_are_refused():
 
 def checks():
     for path in sorted(SCENARIOS.rglob('*.txt')):
-        yield fails_as_expected if path.parent.name == 'known' else passes, path
+        if path.parent.name == 'survival':      # the cells of the table in docs/home-keys.md
+            for log in re.search(r'log=(\S+)', path.read_text())[1].split(','):
+                yield passes, path, '--set', 'log=' + log
+        else:
+            yield fails_as_expected if path.parent.name == 'known' else passes, path
         for mutant in ' '.join(re.findall(r'^catches (.*)', path.read_text(), re.M)).split():
             yield catches, path, mutant
     for check in (each_known_fault_has_a_scenario, each_exemption_cites_a_section_of_the_manual,
