@@ -182,7 +182,7 @@ def each_peer_gets_only_what_it_understands(t):
         version = cluster.nodes[1].info()['weft_version']
         shows(1, {2: version, 3: LAST}, LAST_PROTOCOL)
         c = cluster.nodes[1].conn()
-        c('SET', 'k', 1)
+        c('SET', 'k', 'v' * 10**6)      # in pieces to node 2, and whole to node 3
         equal((c('WAIT', 2, 0), c('WAITAOF', 1, 1, 0), c('WAITAOF', 1, 2, 300)), (2, [1, 1], [1, 1]))
         true(b'invalid message' not in cluster.nodes[3].log(), cluster.nodes[3].log_tail())
 
