@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "session/tracking.h"
+#include "sim/apps/placement/placement.h"
 
 #define STANDALONE_MS 200
 #define CLUSTER_MS    60000
@@ -21,6 +22,31 @@ static void await_replies(struct process *m)
     }
 }
 
+/* A node that forwards may serve the client from one holder, and the auditor from another. */
+static bool is_evicted_in_part(struct process *m, int key)
+{
+    struct run *run = m->run;
+    const int tag = run->plan.settings.ledger + key / CACHING_KEYS_PER_TAG;
+    char name[32];
+    const int len = snprintf(name, sizeof name, "{%s}cached%d", apps_tag(run, tag), key);
+    if (!run->plan.is_cluster || !apps_evictors(run, (struct slice){name, (size_t)len})) return false;
+    const uint64_t holders = tag_at(run, tag)->holders;
+    uint64_t keepers = 0;
+    FOR_RUNNING(holder, run) {
+        if (holders & process_bit(holder) && app_demand(holder, "EXISTS %s", name)->numbers[0])
+            keepers |= process_bit(holder);
+    }
+    return !(holders & process_bit(m)) && keepers && keepers != holders;
+}
+
+static uint64_t without_exempt(struct process *m, uint64_t keys)
+{
+    for (uint64_t left = keys; left; left &= left - 1)
+        if (run_exempts(m->run, EXEMPT_CACHE_EVICTED, is_evicted_in_part(m, __builtin_ctzll(left))))
+            keys &= ~(left & -left);
+    return keys;
+}
+
 /* False: a client has a stale value, and may yet get its invalidation. */
 static bool compare(struct process *m, bool is_last_try)
 {
@@ -32,7 +58,8 @@ static bool compare(struct process *m, bool is_last_try)
         if (client->cache.keys) caching_ping(m, client);
     await_replies(m);
     FOR_CACHING_CLIENTS(client, m) {
-        const uint64_t stale = cache_stale_keys(&client->cache, &caching_node_of(m)->auditor.cache);
+        uint64_t stale = cache_stale_keys(&client->cache, &caching_node_of(m)->auditor.cache);
+        if (is_last_try) stale = without_exempt(m, stale);
         const bool is_prompt =
             !run->plan.is_cluster && !client->target.caller && !(client->mode & TRACKING_BCAST);
         agrees &= !stale;
