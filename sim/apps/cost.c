@@ -41,6 +41,7 @@ struct cost {
     uint64_t at_step, at_command; /* the sum of the counters, at the start of this step; of this command */
     uint64_t of_iteration[RUN_NODES_MAX][PLAN_SHARDS_MAX];
     enum known_fault suspect;
+    bool was_unlinked;
     void (*host_point)(void *context, const struct shard *shard, enum node_point point);
 };
 
@@ -88,9 +89,11 @@ static void on_command(struct process *process, const struct executed *x)
     if (reset_is_under_way(run)) return; /* replacing the whole key is no small change */
     if (x->argc < 2 || !slice_equal(x->argv[1], (struct slice){cost->key, strlen(cost->key)})) return;
     run->result.counts.checked[ORACLE_COST]++;
+    const bool was_removed = run->plan.is_cluster && (cost->was_unlinked || apps_evictors(run, x->argv[1]));
     if (visited > COMMAND_ELEMENTS)
-        run_blame(run, cost->suspect, ORACLE_COST, "%.*s on node %d visits %" PRIu64 " elements",
-                  (int)x->argv[0].len, x->argv[0].ptr, process->id, visited);
+        run_blame(run, was_removed ? KNOWN_RENEWAL_WALK : cost->suspect, ORACLE_COST,
+                  "%.*s on node %d visits %" PRIu64 " elements", (int)x->argv[0].len, x->argv[0].ptr,
+                  process->id, visited);
     cost->at_step += visited > COMMAND_ELEMENTS ? visited : 0;
 }
 
@@ -203,6 +206,7 @@ static void set_up(struct run *run)
     app_say(&cost->app, "UNLINK %s", cost->key);
     watch_second(run, cost->suspect, "with an UNLINK");
     cost->suspect = KNOWN_NONE;
+    cost->was_unlinked = true;
 }
 
 static bool applies(const struct plan *plan)
