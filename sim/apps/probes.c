@@ -60,10 +60,11 @@ static void check_read(struct probe *probe, uint64_t shown)
     struct run *run = probe->app.process->run;
     if (!probe->written || !kind_of(run, probe) || !run->plan.is_cluster || !is_holder_in_reach(probe))
         return;
-    run->result.counts.checked[ORACLE_MONOTONIC]++;
-    if (shown >= probe->written ||
-        (!shown && apps_evictors(run, (struct slice){probe->key, strlen(probe->key)})))
+    if (run_exempts(run, EXEMPT_PROBE_EVICTED,
+                    !shown && apps_evictors(run, (struct slice){probe->key, strlen(probe->key)})))
         return;
+    run->result.counts.checked[ORACLE_MONOTONIC]++;
+    if (shown >= probe->written) return;
     /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
     if (shown && probe->read_at == probe->holder) return;
     const bool was_away = probe->read_at && probe->read_at != probe->holder &&
@@ -79,10 +80,7 @@ static void check_read(struct probe *probe, uint64_t shown)
 static void check_loading(const struct process *process, const struct answer *answer)
 {
     struct run *run = process->run;
-    /* docs/consistency.md: a causal node needs room in the backlog for a repair, and no evictions. */
-    if (!nemesis_is_in_contact(run, LONG_AGO_US) ||
-        (run->plan.is_causal && (run->plan.backlog < 64 << 20 || run->plan.settings.eviction)))
-        return;
+    if (!nemesis_is_in_contact(run, LONG_AGO_US) || run->plan.is_causal) return; /* see serving.c */
     run->result.counts.checked[ORACLE_SERVES]++;
     if (answer_is(answer, "-LOADING"))
         run_fail(run, ORACLE_SERVES, NULL, "node %d answers LOADING, though all nodes have stayed in contact",

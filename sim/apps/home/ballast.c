@@ -46,10 +46,13 @@ static void at_rest(struct run *run)
         char key[40];
         const int len = snprintf(key, sizeof key, "h:{%s}ballast%d", apps_shared_tag(run, i), i);
         const bool was_missing = put(run, key);
-        if (run_exempts(run, EXEMPT_BALLAST_LOST, ballast_of(run)->is_lost)) continue;
+        const bool was_evicted = was_missing && run->plan.settings.home == HOME_ALL &&
+                                 apps_evictors(run, (struct slice){key, (size_t)len});
+        if (run_exempts(run, EXEMPT_BALLAST_LOST, ballast_of(run)->is_lost) ||
+            run_exempts(run, EXEMPT_BALLAST_EVICTED, was_evicted))
+            continue;
         run->result.counts.checked[ORACLE_SURVIVAL]++;
-        missing += was_missing && !(run->plan.settings.home == HOME_ALL &&
-                                    apps_evictors(run, (struct slice){key, (size_t)len}));
+        missing += was_missing;
     }
     ballast_of(run)->is_lost = false;
     if (missing)
