@@ -110,6 +110,7 @@ SUITES = [
     ('home-storage', 70, 'test/blackbox/home/home_storage_test.py --server {server} --shards 2'),
     ('home-recovery', 110, 'test/blackbox/home/home_recovery_test.py --server {server} --shards 2'),
     ('home-routes', 40, 'test/blackbox/home/home_routes_test.py --server {server} --shards 2'),
+    ('slow-links', 30, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
     ('home-copy', 50, 'test/blackbox/home/home_copy_test.py --server {server} --shards 2'),
     ('home', 90, 'test/blackbox/home/home_test.py --server {server} --shards 2'),
     ('home-clients', 50, 'test/blackbox/home/home_clients_test.py --server {server} --shards 2'),
@@ -210,8 +211,9 @@ ON_EPOLL = {
 # gets the I/O backend that it does not get in `make test`.
 CUT = {
     'acl-4', 'archive-cluster', 'blocking-4', 'client-redis-py', 'cluster-1', 'config', 'differential-valkey9', 'dump',
-    'eval-4', 'eviction', 'forwarding', 'functions', 'home-clients', 'hot-replicas', 'http', 'import', 'large-values',
-    'member-files', 'pubsub-4', 'released-stored', 'round-trip', 'server-commands-4', 'tls', 'tracking', 'wire',
+    'eval-4', 'eviction', 'forwarding', 'functions', 'home-clients', 'home-copy', 'hot-replicas', 'http', 'import',
+    'large-values', 'member-files', 'pubsub-4', 'released-stored', 'round-trip', 'server-commands-4', 'slow-links',
+    'tls', 'tracking', 'wire',
 }
 assert ON_EPOLL | CUT <= {row[0] for row in SUITES}, 'ON_EPOLL and CUT name rows of SUITES'
 UNIT_SECONDS = 5
