@@ -161,8 +161,8 @@ def outages(options: argparse.Namespace) -> None:
 # ---- bytes and CPU time ----
 
 def set_keys(server: Any, requests: int, keys: int) -> 'subprocess.Popen[bytes]':
-    return subprocess.Popen(['redis-benchmark', '-p', str(server.port), '-t', 'set', '-P', '16', '-d', '100',
-                             '-n', str(requests), '-r', str(keys)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    words = 'redis-benchmark -p %d -t set -P 16 -d 100 -n %d -r %d' % (server.port, requests, keys)
+    return subprocess.Popen(words.split(), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 def restart(options: argparse.Namespace) -> None:
@@ -179,7 +179,8 @@ def restart(options: argparse.Namespace) -> None:
         start_again(*nodes)
         wait_until(lambda: all_vote(nodes), 600, 'all nodes vote')
         infos = [s.info('cluster') for s in nodes]
-        sent, copies = (sum(int(info['cluster_' + name]) for info in infos) for name in ('sent_bytes', 'home_copies_taken'))
+        sent, copies = (sum(int(info['cluster_' + name]) for info in infos)
+                        for name in ('sent_bytes', 'home_copies_taken'))
         print('after a kill of all nodes with %d keys: %d bytes, %d full copies'
               % (insist(nodes[0], 'DBSIZE'), sent, copies), flush=True)
 

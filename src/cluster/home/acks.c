@@ -1,6 +1,6 @@
-/* Which entries this node acknowledges. It is those that it has received, with two exceptions that let it start
- * again with a whole log: under `appendfsync always` those that its WAL has synced, and while it stops those
- * that its shards have applied. See home.h. */
+/* Which entries this node acknowledges. It is those that it has received, with two exceptions that let it
+ * start again with a whole log: under `appendfsync always` those that its WAL has synced, and while it stops
+ * those that its shards have applied. See home.h. */
 #include "cluster/home/internal.h"
 
 /* A node of release 0.2.0 takes each entry that a peer has for acknowledged. */

@@ -7,8 +7,8 @@
  *     record   group u64 | voters | promised u64 | followed u64 | is trusted u8 |
  *              { node ID u8 | term u64 | index | followed u64 }* | 0
  *
- * Settings and entries have a length. The entries are the newest of the ring, after a clean stop, so that members
- * which have stopped earlier need no copy. */
+ * Settings and entries have a length. The entries are the newest of the ring, after a clean stop, so that
+ * members which have stopped earlier need no copy. */
 #include "cluster/home/internal.h"
 
 #include <errno.h>
@@ -118,12 +118,6 @@ static bool read_file(struct cluster_thread *t, struct slice file, struct home_c
 
 /* ---- storing ---- */
 
-void disk_make_directory(struct cluster_thread *t)
-{
-    char path[LOG_PATH_MAX];
-    if (disk_path(t, NULL, path)) io_dir_make(t->io, path); /* a failure shows when a file is written */
-}
-
 /* An empty file fits on a full disk, and unlike a removal it is synced. */
 static bool revoke_file(struct cluster_thread *t, const char *path)
 {
@@ -140,9 +134,10 @@ static int store_file(struct cluster_thread *t, const struct home_claim *claim, 
         free(disk->path);
         disk->path = strdup(path);
     }
+    char directory[LOG_PATH_MAX];
     struct buffer file = {0};
     write_file(t, claim, &file);
-    disk_make_directory(t);
+    if (disk_path(t, NULL, directory)) io_dir_make(t->io, directory); /* a failure shows below */
     const int error = file.failed || !disk->path
                           ? -ENOMEM
                           : io_file_store_atomic(t->io, path, file.begin, buffer_len(&file));

@@ -228,7 +228,6 @@ void undo_free(struct home_undo *undo);
 #define HOME_FILE "home"
 /* A path in the data directory, or with NULL its own. False: there is none. */
 bool disk_path(const struct cluster_thread *t, const char *name, char path[LOG_PATH_MAX]);
-void disk_make_directory(struct cluster_thread *t);
 bool disk_is_whole(const struct cluster_thread *t);   /* is the loaded log? */
 void disk_step(struct cluster_thread *t);             /* after each step of the lease */
 bool disk_lets_speak(const struct cluster_thread *t); /* E5 */
@@ -257,8 +256,8 @@ void streams_take_part(struct cluster_thread *t, struct home_letter *letter); /*
 void streams_take_message(struct cluster_link *link, enum home_message kind, uint64_t request,
                           struct reader *reader);
 void streams_fill(struct cluster_link *link);
-/* The lowest index whose following entries a stream is about to send, if those after the first have at most so
- * many bytes. UINT64_MAX: there is none. */
+/* The lowest index whose following entries a stream is about to send, if those after the first have at most
+ * so many bytes. UINT64_MAX: there is none. */
 uint64_t streams_need(const struct cluster_thread *t, uint64_t bytes);
 void streams_free(struct home_thread *own);
 

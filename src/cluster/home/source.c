@@ -1,9 +1,9 @@
 /* A follower's side: it asks the home for entries, and passes them to shard 0. See home.h.
  *
- *                                   ┌── COPY_BEGIN, and it has no keys ──▶ FILLS ───────┐
- *     ASKS ── FOLLOW ──▶ FOLLOWS ───┼── COPY_BEGIN ──────────────────────▶ STAGES_COPY ─┼── COPY_END ──▶ FOLLOWS
- *      ▲                    │       └── PATCH_BEGIN ─────────────────────▶ STAGES_PATCH ┘
- *      └───── DIVERGED ─────┘
+ *                                ┌── COPY_BEGIN, and it has no keys ──▶ FILLS ───────┐  COPY_END
+ *     ASKS ─ FOLLOW ─▶ FOLLOWS ──┼── COPY_BEGIN ──────────────────────▶ STAGES_COPY ─┼──────────▶ FOLLOWS
+ *      ▲                  │      └── PATCH_BEGIN ─────────────────────▶ STAGES_PATCH ┘
+ *      └──── DIVERGED ────┘
  *
  * A new home or link begins a new request, and drops what was staged. */
 #include "cluster/home/internal.h"

@@ -6,7 +6,8 @@
  *                          └── it has none ──▶ BEGINS_COPY ──────────────────────────────┘              │
  *                                                  ▲──────────── the ring has dropped its next entry ───┘
  *
- * In PATCHES it sends the records of the ring's entries, up to the state at which shard 0 has begun the patch. */
+ * In PATCHES it sends the records of the ring's entries, up to the state at which shard 0 has begun the
+ * patch. */
 #include "cluster/home/internal.h"
 
 #define MESSAGE_BYTES (256U << 10) /* of entries; the last one may go beyond */

@@ -216,8 +216,8 @@ static bool follow_shards(struct cluster_thread *t)
     return true;
 }
 
-/* Entries that a follower is about to get stay longer, or a slow one would need one copy after another. The next
- * of them does not count, as it may be of any size. */
+/* Entries that a follower is about to get stay longer, or a slow one would need one copy after another. The
+ * next of them does not count, as it may be of any size. */
 static void trim_ring(struct cluster_thread *t)
 {
     struct home_thread *own = t->home;

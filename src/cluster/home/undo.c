@@ -1,6 +1,7 @@
 /* Undoing entries that were never committed. The follower names the keys that they have changed. The home's
- * patch has its own entries from the last common one on, then a deletion and the value of each such key. Until
- * a key has been deleted, its other records do not fit the follower's value, and are left out. See home.h. */
+ * patch has its own entries from the last common one on, then a deletion and the value of each such key.
+ * Until a key has been deleted, its other records do not fit the follower's value, and are left out. See
+ * home.h. */
 #include "cluster/home/internal.h"
 
 #define KEYS_MAX  65536      /* with repetitions */

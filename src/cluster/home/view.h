@@ -1,8 +1,8 @@
 /* The patterns by which this node's shards sort keys. They follow from, in this order:
  *
  *  - the newest settings that it knows (settings.h). Peers send theirs first on a link (LINK_PATTERNS), and
- *    each node stores them (disk.c). So it has them before it serves clients, even if its own home log is empty
- *    or behind;
+ *    each node stores them (disk.c). So it has them before it serves clients, even if its own home log is
+ *    empty or behind;
  *  - a value from CONFIG SET that the home has not taken up yet, whose keys are moving already;
  *  - without settings, its configured value, whose keys are moving too.
  *

@@ -4,8 +4,8 @@
  * whose names belong to its partitions in a private store, and in the end makes them ordinary keys.
  *
  * A copy replaces a whole state in one step, although it takes many records. Such a *switch* begins with
- * HOME_CLEAR, or with an entry without a mark if the other keys stay, and ends with the next entry. Its records
- * are kept until then, so a WAL that ends in between yields the earlier state.
+ * HOME_CLEAR, or with an entry without a mark if the other keys stay, and ends with the next entry. Its
+ * records are kept until then, so a WAL that ends in between yields the earlier state.
  *
  * One thread, which holds the partitions. Tests: test/blackbox/home/home_storage_test.py. */
 #ifndef WEFT_PERSIST_WAL_HOME_REPLAY_H

@@ -1,5 +1,5 @@
-/* What the shards report to the cluster thread: how far the WAL has the home keys, and whether this node could
- * serve as the home. See service.h. */
+/* What the shards report to the cluster thread: how far the WAL has the home keys, and whether this node
+ * could serve as the home. See service.h. */
 #include "cluster/home/shard/service.h"
 
 #include "persist/shard/persist.h"
