@@ -168,7 +168,9 @@ def set_keys(server: Any, requests: int, keys: int) -> 'subprocess.Popen[bytes]'
 def restart(options: argparse.Namespace) -> None:
     with weft(options.server, WAL) as group:
         nodes = group.servers
-        nodes[0].conn(timeout=600)('DEBUG', 'POPULATE', options.keys, 'filled', 100)
+        with nodes[0].conn(timeout=600) as c:
+            for first in range(0, options.keys, 1000):
+                c('MSET', *(word for i in range(first, first + 1000) for word in ('filled:%d' % i, 'x' * 100)))
         with set_keys(nodes[0], 10**9, 1000) as load:
             time.sleep(3)
             for s in nodes:

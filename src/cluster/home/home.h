@@ -17,8 +17,8 @@
  *  E4 A follower keeps its keys and its mark until a patch or copy is complete, also on disk.
  *  E5 What the node's disk claims (disk.c) is true before any peer hears of it.
  *
- * Bounds: the ring has a quarter of `cluster-backlog-size`, or all of it and two windows while a follower is
- * receiving those entries. Commands wait while HOME_WINDOW_BYTES are not committed, and so much may be on its
+ * Bounds: the ring has a quarter of `cluster-backlog-size`, or all of it and two windows for entries that are
+ * uncommitted or on their way. Commands wait while HOME_WINDOW_BYTES are not committed, and so much may be on its
  * way to a follower.
  *
  * Tests: test/blackbox/home/home_test.py, test/blackbox/home/home_recovery_test.py, the simulator. */

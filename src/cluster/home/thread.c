@@ -68,7 +68,6 @@ static void load_ring(struct cluster_thread *t)
     home_ring_read(ring, &recent[0], loaded);
     home_ring_read(ring, &recent[1], loaded);
     if (memcmp(&ring->newest, loaded, sizeof *loaded) != 0) home_ring_reset(ring, *loaded);
-    ring->announced = loaded->index;
     buffer_free(&t->home->disk.entries);
     buffer_free(&recent[0]);
     buffer_free(&recent[1]);
@@ -216,17 +215,20 @@ static bool follow_shards(struct cluster_thread *t)
     return true;
 }
 
-/* Entries that a follower is about to get stay longer, or a slow one would need one copy after another. The
- * next of them does not count, as it may be of any size. */
+/* Beyond its share of the backlog, the ring keeps the entries that may be uncommitted, which a patch needs, and
+ * those that a follower is about to get, or a slow one would need one copy after another. The first of them
+ * does not count towards their bound, as it may be of any size. */
 static void trim_ring(struct cluster_thread *t)
 {
     struct home_thread *own = t->home;
+    struct home_ring *ring = &own->ring;
     const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
-    uint64_t most = home_is_leading(own->status) ? own->status->committed : UINT64_MAX;
-    const uint64_t needed = streams_need(t, limit + 2 * (uint64_t)HOME_WINDOW_BYTES);
-    if (needed < most) most = needed;
-    home_ring_trim(&own->ring, own->everywhere < own->ring.announced ? own->everywhere : own->ring.announced,
-                   most, limit / 4);
+    const uint64_t bound = limit + 2 * (uint64_t)HOME_WINDOW_BYTES;
+    uint64_t most = streams_need(t, bound);
+    if (home_is_leading(own->status) && own->status->committed < most) most = own->status->committed;
+    if (ring->announced < most && home_ring_bytes_after(ring, ring->announced + 1) <= bound)
+        most = ring->announced;
+    home_ring_trim(ring, own->everywhere < ring->announced ? own->everywhere : ring->announced, most, limit / 4);
 }
 
 static void home_step(struct cluster_thread *t)

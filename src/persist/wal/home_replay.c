@@ -7,6 +7,7 @@
 #include "store/rdb/rdb_entry.h"
 
 #define RECENT_BYTES (8U << 20) /* in each of the store's two buffers, and one more entry */
+#define ENTRY_BYTES  (64U << 20) /* a larger one leaves a gap */
 
 /* From these a member that has become the home serves the others, which may be a few entries behind. */
 static void keep_recent(struct home_store *store, struct slice entry)
@@ -55,7 +56,7 @@ static enum apply_result apply_entry(struct home_replay *replay, struct slice by
         return APPLY_DONE;
     }
     const enum apply_result result = replay->switching ? end_switch(replay, wanted) : APPLY_DONE;
-    if (!replay->is_private && bytes.len <= RECENT_BYTES) keep_recent(replay->store, bytes);
+    if (!replay->is_private && bytes.len <= ENTRY_BYTES) keep_recent(replay->store, bytes);
     return result == APPLY_DONE ? home_entry_apply(replay->store, &entry, wanted) : result;
 }
 
