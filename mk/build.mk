@@ -56,12 +56,13 @@ $(OUT)/history-check: $(patsubst %.c,$(OUT)/%.o,$(wildcard sim/history/*.c)) $(L
 $(OUT)/model-check: $(patsubst %.c,$(OUT)/%.o,test/sim/model_check.c $(wildcard sim/model/*.c)) $(LIB)
 	$(call LINK)
 
-$(addprefix build/,weft-server weft-bench weft-maelstrom history-check model-check): build/%: build/release/%
+$(addprefix build/,weft-server weft-bench weft-tune weft-maelstrom history-check model-check): \
+    build/%: build/release/%
 	$(call SHOW,LN)
 	$(Q)ln -sf release/$* $@
 
 # tools/tune as one executable file.
-build/weft-tune: $(filter-out %/__pycache__,$(wildcard tools/tune/*)) | deps
+$(OUT)/weft-tune: $(filter-out %/__pycache__,$(wildcard tools/tune/*)) | deps
 	$(call SHOW,ZIP)
 	@mkdir -p $(@D)
 	$(Q)$(PY) -c 'import zipapp; zipapp.create_archive("tools", "$@", "$(PY)", "tune.main:main", \
