@@ -72,6 +72,7 @@ struct link_follow {
     uint64_t position;                 /* sent so far */
     uint64_t round, least_round;       /* of reports: sent last; the first that is recent enough */
     struct counts_cursor *subscribers; /* or NULL */
+    bool owes_backlog;                 /* LINK_BACKLOG has not been sent yet */
 };
 
 struct cluster_link {

@@ -228,7 +228,8 @@ static void trim_ring(struct cluster_thread *t)
     if (home_is_leading(own->status) && own->status->committed < most) most = own->status->committed;
     if (ring->announced < most && home_ring_bytes_after(ring, ring->announced + 1) <= bound)
         most = ring->announced;
-    home_ring_trim(ring, own->everywhere < ring->announced ? own->everywhere : ring->announced, most, limit / 4);
+    home_ring_trim(ring, own->everywhere < ring->announced ? own->everywhere : ring->announced, most,
+                   limit / 4);
 }
 
 static void home_step(struct cluster_thread *t)

@@ -61,6 +61,16 @@ static void send_report(struct cluster_link *link, struct link_follow *follow)
     follow->round = report->round;
 }
 
+/* A relay that has just started may know of more frames than it has, or not know of any yet. */
+static void tell_backlog(struct cluster_link *link, struct link_follow *follow)
+{
+    const struct replog *log = follow->log;
+    if (!follow->owes_backlog || !(log->messages_from || log->received || log == link->thread->own)) return;
+    send_position(link, LINK_BACKLOG, log,
+                  log->messages_from > log->received ? log->messages_from - 1 : log->received);
+    follow->owes_backlog = false;
+}
+
 /* A peer that has fallen out of a log needs a repair, and the frames that are left would only delay it. One
  * that merely does not know its position, after a start, may lack nothing but those. */
 static void skip_gap(struct cluster_link *link, struct link_follow *follow)
@@ -126,6 +136,7 @@ static void fill(struct cluster_link *link)
     acknowledge(link);
     ask_for_ack(link);
     if (!link_has_room(link, CHANNEL_STREAM)) return;
+    for (unsigned i = 0; i < link->follow_count; i++) tell_backlog(link, &link->follows[i]);
     for (unsigned i = 0; i < link->follow_count; i++) skip_gap(link, &link->follows[i]);
     for (unsigned i = 0; i < link->follow_count; i++) subscribers_send(link, &link->follows[i]);
     link->follow_turn++; /* so that a busy origin cannot crowd out the others */
@@ -155,7 +166,7 @@ static struct link_follow *add_follow(struct cluster_link *link, struct replog *
     all[link->follow_count] =
         (struct link_follow){.log = log, .least_round = log == t->own ? t->round + 1 : 0};
     t->wants_round |= log == t->own;
-    if (link_understands(link, LINK_BACKLOG)) send_position(link, LINK_BACKLOG, log, log->received);
+    all[link->follow_count].owes_backlog = link_understands(link, LINK_BACKLOG);
     return &all[link->follow_count++];
 }
 

@@ -6,7 +6,7 @@
 #include "persist/wal/home_entry.h"
 #include "store/rdb/rdb_entry.h"
 
-#define RECENT_BYTES (8U << 20) /* in each of the store's two buffers, and one more entry */
+#define RECENT_BYTES (8U << 20)  /* in each of the store's two buffers, and one more entry */
 #define ENTRY_BYTES  (64U << 20) /* a larger one leaves a gap */
 
 /* From these a member that has become the home serves the others, which may be a few entries behind. */
