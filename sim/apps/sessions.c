@@ -34,6 +34,7 @@ struct cache_entry {
     const struct entry_kind *kind;
     char key[32];
     int64_t created_us, changes_us;
+    bool is_written;  /* the commands that create it have been answered */
     bool was_evicted; /* somewhere, when the job began */
 };
 
@@ -81,6 +82,8 @@ static void hear_reader(struct app *app, const struct answer *answer)
 {
     struct cache_entry *entry = OWNER_OF(app, struct cache_entry, reader);
     struct run *run = app->process->run;
+    if (!entry->is_written && (!answer || answer->is_error)) entry->state = ENTRY_NEW; /* such as MOVED */
+    entry->is_written |= !app->pending;
     if (!answer || answer->is_error || app->pending || !nemesis_is_in_contact(run, entry->created_us)) return;
     if (entry->state == ENTRY_CHANGED && app->sent_us > entry->changes_us)
         check_changed(run, entry, answer->numbers[0]);
@@ -107,6 +110,7 @@ static void create(struct run *run, struct cache_entry *entry)
     if (entry->job.pending || !app_open(&entry->reader, entry->node, hear_reader)) return;
     entry->kind = &kinds[draw_between(&run->workload, 0, ARRAY_LEN(kinds) - 1)];
     entry->state = ENTRY_IN_USE;
+    entry->is_written = false;
     entry->created_us = run_now_us(run);
     entry->changes_us =
         entry->created_us + SPREAD_US + INT64_C(1000) * draw_between(&run->workload, 0, USE_MAX_MS);
