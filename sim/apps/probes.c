@@ -1,7 +1,8 @@
 /* Probes: on each node, connections that read and write a key of their own twice a second, and a health check.
  *
  * The oracles:
- *  - `majority`: while a majority is sound and linked, some write to a home key succeeds within BOUND_US.
+ *  - `majority`: while a majority is sound and linked, some write to a home key succeeds within BOUND_US,
+ *    and the time that the data before it needs on slowed links.
  *  - `health`: a node that answers /health/cluster with 200 for BOUND_US serves what another node serves.
  *  - `serves`: a node does not answer LOADING while all nodes are in contact.
  *  - `monotonic`: a connection's reads do not go back while the holder that has its last write is in reach. */
@@ -137,15 +138,26 @@ static uint64_t find_majority(struct run *run, int64_t since_us)
     return 0;
 }
 
+/* No write can commit before a follower has the large values that precede it, or a copy if it needs one. Home
+ * keys get at least a third of a link (cluster/link/channels.h). */
+static int64_t transfer_us(const struct run *run, int64_t since_us)
+{
+    const struct nemesis *nemesis = nemesis_of(run);
+    if (!nemesis->slowest_kbs || !nemesis_was_slow(run, since_us)) return 0;
+    const int64_t copy_kb = home_has_copied(run, since_us) ? run->plan.settings.ballast_kb : 0;
+    return (nemesis->large_kb + copy_kb) * 3 * 1000000 / nemesis->slowest_kbs;
+}
+
 static void check_majority(struct run *run, int64_t since_us)
 {
+    since_us -= transfer_us(run, since_us);
     const uint64_t majority = home_is_lost(run) ? 0 : find_majority(run, since_us);
     run->result.counts.checked[ORACLE_MAJORITY] += majority != 0;
     if (majority && probes_of(run)->home_served_us < since_us)
         run_fail(run, ORACLE_MAJORITY, NULL,
                  "no write to a home key has succeeded for %d s, though the nodes %#" PRIx64
                  " were sound and linked; the last home was node %d",
-                 BOUND_US / 1000000, majority, home_latest(run)->id);
+                 (int)((run_now_us(run) - since_us) / 1000000), majority, home_latest(run)->id);
 }
 
 static enum known_fault explain_false_health(const struct run *run, int kind, int64_t since_us)

@@ -89,6 +89,8 @@ static void cut(const struct step *s)
 static void slow(const struct step *s)
 {
     struct process *const ends[] = {s->node, s->other};
+    int *slowest_kbs = &nemesis_of(s->run)->slowest_kbs;
+    if (!*slowest_kbs || s->numbers[0] < *slowest_kbs) *slowest_kbs = s->numbers[0];
     for (int i = 0; i < 2; i++) {
         nemesis_prolong(s->run, &condition_of(ends[i])->slow_until_us[ends[!i]->index], s->numbers[1], true);
         io_sim_throttle(ends[i]->world, ends[!i]->world, (int64_t)s->numbers[0] * 1000);
@@ -237,9 +239,10 @@ static void write_large_value(const struct step *s)
 {
     struct app *app = &nemesis_of(s->run)->bulk;
     const bool is_home = s->run->plan.settings.home && !draw_one_in(&s->run->faults, 4);
-    if (app_open(app, s->node, NULL) && s->numbers[0] <= CALLER_NOISE_MAX / 1000)
-        app_say(app, "SET %sfill:{%s} !%d EX 3600", is_home ? "h:" : "", apps_shared_tag(s->run, 0),
-                s->numbers[0] * 1000);
+    if (!app_open(app, s->node, NULL) || s->numbers[0] > CALLER_NOISE_MAX / 1000) return;
+    nemesis_of(s->run)->large_kb += is_home ? s->numbers[0] : 0;
+    app_say(app, "SET %sfill:{%s} !%d EX 3600", is_home ? "h:" : "", apps_shared_tag(s->run, 0),
+            s->numbers[0] * 1000);
 }
 
 static void fill(const struct step *s)

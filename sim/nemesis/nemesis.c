@@ -116,6 +116,7 @@ static void make_noise(struct run *run)
 
 void nemesis_begin_round(struct run *run)
 {
+    nemesis_of(run)->large_kb = nemesis_of(run)->slowest_kbs = 0;
     nemesis_of(run)->noise_until_us = nemesis_of(run)->changed_us = LONG_AGO_US;
     FOR_PROCESSES(process, run) {
         struct condition *c = condition_of(process);

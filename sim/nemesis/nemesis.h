@@ -43,6 +43,8 @@ struct nemesis {
         int count;
     } fill;
     struct app bulk; /* writes large values */
+    int large_kb;    /* of those in this round */
+    int slowest_kbs; /* the lowest bandwidth of this round; 0: no link was slowed */
 };
 
 static inline struct nemesis *nemesis_of(const struct run *run)

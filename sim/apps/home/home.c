@@ -25,6 +25,7 @@ struct home_watch {
     uint64_t stopped;                    /* by SHUTDOWN */
     uint64_t founders;                   /* that still have the disk with which the cluster was set up */
     int64_t destroyed_us[RUN_NODES_MAX]; /* when each node last was that */
+    int64_t copied_us;                   /* when a node last took a copy; 0: never */
     bool is_lost, needs_all_voters;
     int generation;
     char prefix[32];
@@ -83,6 +84,11 @@ bool home_is_copied(const void *context)
         if (is_copying(m) && lease_of(m)->term) return true;
     }
     return false;
+}
+
+bool home_has_copied(const struct run *run, int64_t since_us)
+{
+    return watch_of(run)->copied_us > since_us;
 }
 
 /* The cluster thread learns of a term's first entry only after the shard's step that has made it. */
@@ -237,6 +243,7 @@ static void on_step(struct process *m, int actor)
     if (cluster_inspect(m->node->cluster).home_disk_error) watch->failed_disks |= bit;
     if (!(watch->intact & bit)) watch->destroyed_us[m->index] = run_now_us(m->run);
     if (may_vote(m) && newest_of(m)->voters & bit) watch->intact |= bit;
+    if (is_copying(m) && lease_of(m)->term) watch->copied_us = run_now_us(m->run);
     if (has_lease(m)) check_lease(m);
     if (has_lease(m) || (lease_of(m) && lease_of(m)->role == LEASE_HOME && !home_find(m->run)))
         watch->latest = m;

@@ -31,13 +31,14 @@ void home_begin_generation(struct run *run);
 /* ---- for applications ---- */
 struct process *home_find(struct run *run); /* the node that has the lease, or NULL */
 bool home_is_copied(const void *context);   /* a struct run: some node is taking a full copy */
-void home_await(struct run *run);           /* until all nodes vote, and have the same entries */
+bool home_has_copied(const struct run *run, int64_t since_us); /* ... at any time since then */
+void home_await(struct run *run); /* until all nodes vote, and have the same entries */
 /* Without those that were destroyed at any time since then. */
 bool home_is_majority(const struct run *run, uint64_t nodes, int64_t since_us);
 bool home_place_of(const struct process *process, struct home_place *place); /* false: it does not write */
 const char *home_prefix(const struct run *run);                              /* of this generation's keys */
 int home_generation(const struct run *run);
-bool home_is_lost(const struct run *run);             /* this generation */
+bool home_is_lost(const struct run *run); /* this generation */
 
 /* ---- clients.c, cost.c ---- */
 /* Sends the plain command of a kind, and waits for its end. */
