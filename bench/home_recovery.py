@@ -22,7 +22,7 @@ from typing import Any
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
-from cluster import direct_members, end  # noqa: E402
+from cluster import direct_members, end  # type: ignore[attr-defined]  # noqa: E402 (that of test/support)
 from harness import wait_until  # noqa: E402
 from homes import insist, start_again  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
@@ -155,7 +155,8 @@ def outages(options: argparse.Namespace) -> None:
                 with start(binary, WAL) as group:
                     times.append(outage_s(group, fault))
             medians.append(statistics.median(times))
-        print('%-30s weft %5.2f s, Sentinel %5.2f s' % (fault.__name__.replace('_', ' '), *medians), flush=True)
+        print(f"{fault.__name__.replace('_', ' '):30} weft {medians[0]:5.2f} s, Sentinel {medians[1]:5.2f} s",
+              flush=True)
 
 
 # ---- bytes and CPU time ----
@@ -199,8 +200,9 @@ def cpu_us(group: Group, requests: int) -> float:
 def cpu(options: argparse.Namespace) -> None:
     with weft(options.server, ['--save', '']) as ours, redis(find_peer('redis88'), []) as theirs:
         rounds = [(cpu_us(ours, options.keys), cpu_us(theirs, options.keys)) for _ in range(options.rounds)]
+    ours_us, theirs_us = map(statistics.median, zip(*rounds, strict=True))
     print('CPU of three servers for a SET: weft %.2f us, Redis %.2f us, ratio %.2f'
-          % (*map(statistics.median, zip(*rounds, strict=True)), statistics.median(a / b for a, b in rounds)))
+          % (ours_us, theirs_us, statistics.median(a / b for a, b in rounds)))
 
 
 def main() -> None:

@@ -224,7 +224,9 @@ static void send_records(struct cluster_link *link, struct home_stream *stream)
     const size_t begun = home_message_begin(link, MESSAGE_COPY_PART, stream->request);
     while (stream->sent_index < last && buffer_len(&link->out) - begun < MESSAGE_BYTES) {
         struct home_entry entry;
-        CHECK(home_entry_read(home_letter_bytes(home_ring_at(ring, ++stream->sent_index)), &entry));
+        const bool is_sound =
+            home_entry_read(home_letter_bytes(home_ring_at(ring, ++stream->sent_index)), &entry);
+        CHECK(is_sound);
         buffer_append(&link->out, entry.records.ptr, entry.records.len);
     }
     end_message(link, stream, begun);

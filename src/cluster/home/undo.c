@@ -75,7 +75,7 @@ static bool keep_names(struct home_undo *undo)
 bool undo_collect(struct home_undo *undo, const struct home_ring *ring, uint64_t index)
 {
     undo_free(undo);
-    undo->keys = malloc(KEYS_MAX * sizeof *undo->keys);
+    undo->keys = calloc(KEYS_MAX, sizeof *undo->keys);
     bool works = undo->keys != NULL;
     while (works && index < ring->newest.index) works = add_keys(undo, home_ring_at(ring, ++index));
     works = works && keep_names(undo);
