@@ -60,6 +60,16 @@ static bool names_one_of_several(const struct command *command, uint32_t argc)
            !(command->flags & (COMMAND_MOVABLE_KEYS | COMMAND_COPIES | COMMAND_ENDS_WATCH));
 }
 
+/* A key that does not go by its slot is only prefetched. */
+static __attribute__((noinline)) void add_lookup(const struct shard *shard, struct round *round,
+                                                 struct slice name, uint8_t db)
+{
+    struct key_lookup *lookup = &round->lookups[round->lookup_count++];
+    lookup->partition = command_find_partition(&shard->ctx, name);
+    lookup->hash = key_hash(&shard->env, name);
+    lookup->db = db;
+}
+
 /* Hash, slot and first prefetch for a single-key command, and for the first key of a script. */
 static inline void stage(struct shard *shard, struct round *round, struct request *request,
                          const struct slice *argv)
@@ -72,7 +82,10 @@ static inline void stage(struct shard *shard, struct round *round, struct reques
     const uint32_t at = has_one_key ? (uint32_t)command->key_first : EVAL_FIRST_KEY;
     if (at >= request->argc) return;
     const struct slice name = argv[at];
-    if (!command_goes_by_slot(&shard->ctx, name)) return;
+    if (!command_goes_by_slot(&shard->ctx, name)) {
+        add_lookup(shard, round, name, request->session->db);
+        return;
+    }
     request->partition = partition_of_key(name);
     request->key =
         (struct key){.name = name, .hash = key_hash(&shard->env, name), .db = request->session->db};

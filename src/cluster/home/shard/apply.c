@@ -6,8 +6,10 @@
 #include "shard/take.h"
 #include "shard/tracking/tracking.h"
 #include "store/internal.h"
+#include "store/replay/apply.h"
 
 #define SLICE_US  500
+#define BATCH     16  /* letters between two looks at the clock */
 #define RETRY_US  100 /* the lock is busy */
 #define LATER_US  10000
 #define WAL_BYTES (64 << 20) /* that wait for the disk: a copy waits above it */
@@ -146,6 +148,22 @@ static void take_letters(struct home_shard *own)
     own->last = letter;
 }
 
+/* Prefetches the first key of each of the next entries, so that their cache misses overlap. */
+static void prefetch_batch(struct home_shard *own)
+{
+    struct key_lookup lookups[BATCH];
+    size_t count = 0;
+    struct letter *next = own->first;
+    for (unsigned i = 0; i < BATCH && next && next->kind == HOME_ENTRY; i++, next = next->next) {
+        struct home_entry entry;
+        struct record record;
+        if (home_entry_read(home_letter_bytes(home_letter_of(next)), &entry) &&
+            record_decode((const uint8_t *)entry.records.ptr, entry.records.len, &record) > 0)
+            count += record_find_lookup(&own->store->partition, &record, &lookups[count]);
+    }
+    partition_prefetch_keys(lookups, count);
+}
+
 /* An entry of its own ends the operation. */
 static void carry_out_some(struct home_shard *own)
 {
@@ -155,7 +173,8 @@ static void carry_out_some(struct home_shard *own)
     uint64_t count = 0;
     while (own->first && !own->store->is_changed) {
         struct home_letter *letter = home_letter_of(own->first);
-        const bool looks = ++count % 16 == 0 || letter->len > 4096;
+        if (count % BATCH == 0) prefetch_batch(own);
+        const bool looks = ++count % BATCH == 0 || letter->len > 4096;
         own->first = letter->letter.next;
         carry_out(own, letter);
         bytes += (int64_t)(sizeof *letter + letter->len);
