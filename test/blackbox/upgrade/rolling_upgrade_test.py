@@ -24,19 +24,22 @@ DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 FACTOR = ['--cluster-replication-factor', 2]
 NOT_RUN = (b'LOADING', b'CLUSTERDOWN', b'TRYAGAIN')
 COUNTERS = 16
+TICKET = ('INCR', b'h:ticket')
 
 
 class Load:
     """A client for each node. It sets new keys and increments counters, which most often lie on other nodes, and pushes
-    to a list among the home keys. It connects again when it is closed, and never repeats a write."""
+    to a list and draws tickets among the home keys. It connects again when it is closed, and never repeats a write."""
 
     def __init__(self, nodes):
         self.nodes, self.is_running = nodes, True
         self.acknowledged = {node: [] for node in nodes}
         self.unknown, self.faults = [], []
+        self.tickets, self.highest, self.lock = [], 0, threading.Lock()
         self.threads = [threading.Thread(target=self._run, args=(node,)) for node in nodes]
 
     def _write(self, c, node, words):
+        highest = self.highest
         try:
             kind, text = c.call(*words)
         except (OSError, resp.ConnectionClosed):
@@ -44,6 +47,10 @@ class Load:
             raise
         if kind != '-':
             self.acknowledged[node].append(words)
+            if words == TICKET:
+                with self.lock:
+                    self.tickets.append((text, highest))
+                    self.highest = max(self.highest, text)
         elif text.startswith(b'UNCERTAIN'):
             self.unknown.append(words)
         elif not text.startswith(NOT_RUN):
@@ -59,13 +66,15 @@ class Load:
                     item = b'%d:%d' % (node, number)
                     for words in ('SET', item, item), ('INCR', b'n%d' % (number % COUNTERS)), ('RPUSH', 'h:list', item):
                         self._write(c, node, words)
+                    self._write(c, node, TICKET)
                     time.sleep(0.002)
 
     def wait(self):
         """Until every node has acknowledged more writes of each kind."""
         def goes_on(node):
-            counts = collections.Counter(words[0] for words in self.acknowledged[node][before[node]:])
-            return len(counts) == 3 and min(counts.values()) >= 20
+            writes = self.acknowledged[node][before[node]:]
+            counts = collections.Counter((words[0], words == TICKET) for words in writes)
+            return len(counts) == 4 and min(counts.values()) >= 20
         before = {node: len(writes) for node, writes in self.acknowledged.items()}
         wait_until(lambda: all(map(goes_on, self.nodes)), 60, 'every node takes writes')
 
@@ -92,8 +101,15 @@ class Load:
         return ([('lost', words) for words in acknowledged - found] +
                 [('refused or run twice', words) for words in found - possible])
 
+    def tickets_of_two_homes(self):
+        """Tickets that were drawn twice, or after a higher one had been acknowledged."""
+        counts = collections.Counter(ticket for ticket, _ in self.tickets)
+        return {ticket for ticket, highest_before in self.tickets if counts[ticket] > 1 or ticket <= highest_before}
+
     def judge(self, servers):
         equal(self.faults, [])
+        true(self.tickets, 'tickets were drawn')
+        equal(self.tickets_of_two_homes(), set())
         for server in servers:
             with contextlib.suppress(AssertionError):
                 wait_until(lambda server=server: not self.problems(server), 30, 'replication has caught up', 0.1)
@@ -146,6 +162,8 @@ def a_cluster_with_default_persistence_rolls_forward_and_back(t):
         first = next(words for words in load.acknowledged[1] if words[0] == 'SET')
         cluster.nodes[1].conn()('DEL', first[1])
         equal(load.problems(cluster.nodes[1]), [('lost', first)], 'the check would notice a loss')
+        load.tickets.append(load.tickets[0])
+        equal(load.tickets_of_two_homes(), {load.tickets[0][0]}, 'the check would notice a second home')
 
 
 @suite.test
