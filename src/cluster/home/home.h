@@ -18,8 +18,8 @@
  *  E5 What the node's disk claims (disk.c) is true before any peer hears of it.
  *
  * Bounds: the ring has a quarter of `cluster-backlog-size`, or all of it and two windows for entries that are
- * uncommitted or on their way. Commands wait while HOME_WINDOW_BYTES are not committed, and so much may be on its
- * way to a follower.
+ * uncommitted or on their way. Commands wait while HOME_WINDOW_BYTES are not committed, and so much may be
+ * on its way to a follower.
  *
  * Tests: test/blackbox/home/home_test.py, test/blackbox/home/home_recovery_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_HOME_HOME_H

@@ -215,9 +215,9 @@ static bool follow_shards(struct cluster_thread *t)
     return true;
 }
 
-/* Beyond its share of the backlog, the ring keeps the entries that may be uncommitted, which a patch needs, and
- * those that a follower is about to get, or a slow one would need one copy after another. The first of them
- * does not count towards their bound, as it may be of any size. */
+/* Beyond its share of the backlog, the ring keeps the entries that may be uncommitted, which a patch needs,
+ * and those that a follower is about to get, or a slow one would need one copy after another. The first of
+ * them does not count towards their bound, as it may be of any size. */
 static void trim_ring(struct cluster_thread *t)
 {
     struct home_thread *own = t->home;
