@@ -6,7 +6,8 @@ _Static_assert(TRANSIT_LANES == LOG_LANES_MAX, "a lane for each shard");
 struct transit_state {
     struct transit_queue {
         struct letter *first, *last;
-    } queues[ORIGIN_NODES], held; /* to be sent; requests that wait for sources */
+    } queues[ORIGIN_NODES], large[ORIGIN_NODES]; /* to be sent */
+    struct transit_queue held;                   /* requests that wait for sources */
     uint64_t shards_to_wake;
     bool is_used;
 };
@@ -28,14 +29,29 @@ struct transit_batch *transit_batch_create(unsigned node, uint64_t link, struct 
     return batch;
 }
 
-bool transit_send(struct transit *transit, unsigned node, uint64_t link, struct buffer *message)
+static _Atomic int64_t *unsent_bytes_of(struct transit *transit, const struct transit_batch *batch)
 {
-    DCHECK(node && node < ORIGIN_NODES);
-    struct transit_batch *batch = transit_batch_create(node, link, message);
+    return &(batch->is_large ? transit->unsent_large_bytes : transit->unsent_bytes)[batch->node];
+}
+
+static bool post(struct transit *transit, struct transit_batch *batch, bool is_large)
+{
     if (!batch) return false;
-    atomic_fetch_add(&transit->unsent_bytes[node], (int64_t)batch->len);
+    DCHECK(batch->node && batch->node < ORIGIN_NODES);
+    batch->is_large = is_large;
+    atomic_fetch_add(unsent_bytes_of(transit, batch), (int64_t)batch->len);
     inbox_push(&transit->outgoing, &batch->letter);
     return true;
+}
+
+bool transit_send(struct transit *transit, unsigned node, uint64_t link, struct buffer *message)
+{
+    return post(transit, transit_batch_create(node, link, message), false);
+}
+
+bool transit_send_large(struct transit *transit, unsigned node, uint64_t link, struct buffer *message)
+{
+    return post(transit, transit_batch_create(node, link, message), true);
 }
 
 bool transit_uses(const struct cluster_link *link)
@@ -46,20 +62,26 @@ bool transit_uses(const struct cluster_link *link)
 
 static void end_batch(struct cluster_thread *t, struct transit_batch *batch)
 {
-    DCHECK(atomic_load(&t->shared->transit.unsent_bytes[batch->node]) >= (int64_t)batch->len);
-    atomic_fetch_sub(&t->shared->transit.unsent_bytes[batch->node], (int64_t)batch->len);
+    DCHECK(atomic_load(unsent_bytes_of(&t->shared->transit, batch)) >= (int64_t)batch->len);
+    atomic_fetch_sub(unsent_bytes_of(&t->shared->transit, batch), (int64_t)batch->len);
     transit_batch_free(batch);
 }
 
 /* `out` may be NULL. */
-static void empty_queue(struct cluster_thread *t, unsigned node, struct buffer *out)
+static void empty_queue(struct cluster_thread *t, struct transit_queue *queue, struct buffer *out)
 {
-    for (struct letter *letter = t->transit->queues[node].first, *next; letter; letter = next) {
+    for (struct letter *letter = queue->first, *next; letter; letter = next) {
         next = letter->next;
         if (out) buffer_append(out, batch_of(letter)->message, batch_of(letter)->len);
         end_batch(t, batch_of(letter));
     }
-    t->transit->queues[node] = (struct transit_queue){0};
+    *queue = (struct transit_queue){0};
+}
+
+static void drop_queues(struct cluster_thread *t, unsigned node)
+{
+    empty_queue(t, &t->transit->queues[node], NULL);
+    empty_queue(t, &t->transit->large[node], NULL);
 }
 
 /* Shard 0 sends it the function libraries and scripts. */
@@ -73,7 +95,7 @@ static void note_new_link(struct cluster_thread *t)
 static void change_link(struct cluster_thread *t, unsigned node, uint64_t next)
 {
     struct transit *transit = &t->shared->transit;
-    empty_queue(t, node, NULL);
+    drop_queues(t, node);
     atomic_store(&transit->links[node], next);
     atomic_fetch_add(&transit->link_changes, 1);
     if (next) note_new_link(t);
@@ -144,7 +166,14 @@ static void enqueue(struct cluster_thread *t, struct transit_batch *batch)
         end_batch(t, batch);
         return;
     }
-    append(&t->transit->queues[batch->node], batch);
+    const struct cluster_link *link = batch->is_large ? link_find(t, batch->link) : NULL;
+    if (link && link_understands(link, LINK_LARGE_REQUESTS)) {
+        const bool has_requests = transit_batch_kind(batch) == LINK_REQUESTS;
+        link_message_set_kind(batch->message, has_requests ? LINK_LARGE_REQUESTS : LINK_LARGE_REPLIES);
+        append(&t->transit->large[batch->node], batch);
+    } else {
+        append(&t->transit->queues[batch->node], batch);
+    }
 }
 
 static void transit_step(struct cluster_thread *t)
@@ -166,8 +195,10 @@ static void transit_step(struct cluster_thread *t)
 
 static void transit_fill(struct cluster_link *link)
 {
-    if (transit_uses(link) && link_has_room(link, CHANNEL_COMMANDS))
-        empty_queue(link->thread, link->log->node, &link->out);
+    struct cluster_thread *t = link->thread;
+    if (!transit_uses(link) || !link_has_room(link, CHANNEL_COMMANDS)) return;
+    empty_queue(t, &t->transit->queues[link->log->node], &link->out);
+    if (link_has_room(link, CHANNEL_LARGE)) empty_queue(t, &t->transit->large[link->log->node], &link->out);
 }
 
 /* Replies could not go back by a second link to the same node, so that has to close. */
@@ -208,6 +239,13 @@ static void transit_receive(struct cluster_link *link, uint8_t *message, size_t 
     t->transit->is_used = true;
 }
 
+static void transit_receive_large(struct cluster_link *link, uint8_t *message, size_t len)
+{
+    const bool has_requests = message[offsetof(struct message_head, kind)] == LINK_LARGE_REQUESTS;
+    link_message_set_kind(message, has_requests ? LINK_REQUESTS : LINK_REPLIES);
+    transit_receive(link, message, len);
+}
+
 static void free_inbox(struct inbox *inbox)
 {
     for (struct letter *letter = inbox_take(inbox), *next; letter; letter = next) {
@@ -224,16 +262,20 @@ static void transit_free(struct cluster_thread *t)
     free_inbox(&transit->moves);
     free_inbox(&transit->outgoing);
     for (unsigned i = 0; i < TRANSIT_LANES; i++) free_inbox(&transit->shards[i].inbox);
-    for (unsigned node = 0; node < ORIGIN_NODES; node++) empty_queue(t, node, NULL);
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) drop_queues(t, node);
 }
 
-const struct cluster_protocol transit_protocol = {PROTOCOL_STATE(transit),
-                                                  .messages = {{LINK_REQUESTS, .take = transit_receive},
-                                                               {LINK_REPLIES, .take = transit_receive},
-                                                               {LINK_SOURCES, .take = transit_receive},
-                                                               {LINK_MOVE, .take = transit_receive}},
-                                                  .destroy = transit_free,
-                                                  .step = transit_step,
-                                                  .link_opened = transit_open,
-                                                  .link_closed = transit_close,
-                                                  .fill = transit_fill};
+const struct cluster_protocol transit_protocol = {
+    PROTOCOL_STATE(transit),
+    .messages = {{LINK_REQUESTS, .take = transit_receive},
+                 {LINK_REPLIES, .take = transit_receive},
+                 {LINK_LARGE_REQUESTS, .take = transit_receive_large},
+                 {LINK_LARGE_REPLIES, .take = transit_receive_large},
+                 {LINK_SOURCES, .take = transit_receive},
+                 {LINK_MOVE, .take = transit_receive}},
+    .destroy = transit_free,
+    .step = transit_step,
+    .link_opened = transit_open,
+    .link_closed = transit_close,
+    .fill = transit_fill,
+};

@@ -4,7 +4,7 @@
  *
  * A batch names the link that it is for, and is dropped if that has closed, or if the node has linked again
  * after a restart. So between two shards, batches arrive in order and at most once, and `links` tells of
- * every loss.
+ * every loss. The exception is a *large* batch, which later batches may pass unless they are large too.
  *
  * The first byte of a batch is its *lane*: the index of the shard whose clients it concerns. */
 #ifndef WEFT_CLUSTER_TRANSIT_H
@@ -26,6 +26,7 @@ struct transit_batch {
     uint64_t link;
     uint8_t *message; /* malloc'ed: LINK_REQUESTS, LINK_REPLIES, LINK_HOT or LINK_SOURCES, with its head */
     size_t len;
+    bool is_large;
 };
 
 /* Function libraries and scripts (shard/sources.c). */
@@ -44,7 +45,7 @@ struct transit_sources {
 struct transit {
     /* From the shards. */
     _Alignas(64) struct inbox outgoing;
-    _Atomic int64_t unsent_bytes[ORIGIN_NODES];
+    _Atomic int64_t unsent_bytes[ORIGIN_NODES], unsent_large_bytes[ORIGIN_NODES];
     _Atomic uint64_t broken; /* node IDs: a batch was malformed or is lost, so the link has to close */
     _Atomic uint64_t last_client_id;
     _Atomic uint64_t sent_commands, served_commands, failed_commands;
@@ -83,10 +84,11 @@ static inline void transit_batch_free(struct transit_batch *batch)
     free(batch);
 }
 
-/* Both take the memory of a whole message. NULL or false: it has failed, or there is no memory. */
+/* These take the memory of a whole message, and wake nobody. NULL or false: it has failed, or there is no
+ * memory. */
 struct transit_batch *transit_batch_create(unsigned node, uint64_t link, struct buffer *message);
-bool transit_send(struct transit *transit, unsigned node, uint64_t link,
-                  struct buffer *message); /* wakes nobody */
+bool transit_send(struct transit *transit, unsigned node, uint64_t link, struct buffer *message);
+bool transit_send_large(struct transit *transit, unsigned node, uint64_t link, struct buffer *message);
 
 /* ---- the cluster thread ---- */
 

@@ -22,7 +22,9 @@ static void send_outbox(struct forward_shard *own, struct forward_outbox *outbox
     const struct forward_source *to = &outbox->to;
     link_message_end(&outbox->bytes, 0);
     if (to->node != own->self) {
-        if (!transit_send(own->transit, to->node, to->link, &outbox->bytes)) break_link(own, to->node);
+        if (!(to->is_large ? transit_send_large : transit_send)(own->transit, to->node, to->link,
+                                                                &outbox->bytes))
+            break_link(own, to->node);
         own->wakes_cluster = true;
         return;
     }
@@ -57,8 +59,9 @@ struct buffer *batch_add(struct forward_shard *own, enum link_message kind, cons
         *outbox = (struct forward_outbox){.next = own->outboxes, .kind = kind, .to = *to};
         own->outboxes = outbox;
         begin_message(outbox);
-    } else if (buffer_len(&outbox->bytes) >= BATCH_BYTES) {
+    } else if (buffer_len(&outbox->bytes) >= BATCH_BYTES || outbox->to.is_large != to->is_large) {
         send_outbox(own, outbox);
+        outbox->to.is_large = to->is_large;
         begin_message(outbox);
     }
     write_varint(&outbox->bytes, to->id);
@@ -66,10 +69,10 @@ struct buffer *batch_add(struct forward_shard *own, enum link_message kind, cons
     return &outbox->bytes;
 }
 
-bool batch_is_congested(const struct forward_shard *own, unsigned node)
+bool batch_is_congested(const struct forward_shard *own, unsigned node, bool for_large)
 {
-    return atomic_load_explicit(&own->transit->unsent_bytes[node], memory_order_relaxed) >
-           TRANSIT_CONGESTED_BYTES;
+    _Atomic int64_t *unsent_bytes = for_large ? own->transit->unsent_large_bytes : own->transit->unsent_bytes;
+    return atomic_load_explicit(&unsent_bytes[node], memory_order_relaxed) > TRANSIT_CONGESTED_BYTES;
 }
 
 void batch_send_all(struct forward_shard *own)

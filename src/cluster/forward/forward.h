@@ -23,6 +23,8 @@
  *     limited time, until that write has been replicated (writes.c).
  *  F4 A client has one window, which is bounded in commands and bytes. No window begins, and no proxy
  *     replies, on a congested link.
+ *  F5 The records of other clients pass a large request or reply. The later ones of its own window are sent
+ *     as large too, so they do not.
  *
  * Tests: test/blackbox/placement/forwarding_test.py. */
 #ifndef WEFT_CLUSTER_FORWARD_FORWARD_H

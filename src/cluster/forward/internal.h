@@ -12,6 +12,7 @@
 #define FORWARD_BUCKETS    4096
 #define FORWARD_USERS      16
 #define FORWARD_RECORD_MAX (1U << 31) /* bytes */
+#define FORWARD_LARGE_MIN  (384 << 10) /* bytes of a large request or reply */
 #define FORWARD_SOON_US    1000       /* until the next look at a congested link or a locked cache */
 #define FORWARD_LATER_US   20000      /* ... at a partition without a holder */
 
@@ -90,6 +91,7 @@ struct forward_hole {
 struct forward_stream {
     uint64_t link;
     enum reply_state state;
+    bool is_large;      /* its request was (F5) */
     struct reply bytes; /* its commands until the window is sealed; then their replies */
     struct buffer hot;  /* likewise: the keys that it fetches; their grants */
     size_t read_at, hot_at;
@@ -117,6 +119,7 @@ struct forward_window {
 struct forward_source {
     unsigned node, lane;
     uint64_t link, id;
+    bool is_large; /* records to it go in large batches */
 };
 
 /* ---- the holder ---- */
@@ -261,7 +264,7 @@ struct acl_user *forward_find_user(struct forward_shard *own, struct slice rules
 /* Begins a record, and returns where its rest goes. NULL: no memory, and the link will close. */
 struct buffer *batch_add(struct forward_shard *own, enum link_message kind, const struct forward_source *to,
                          unsigned first_byte);
-bool batch_is_congested(const struct forward_shard *own, unsigned node);
+bool batch_is_congested(const struct forward_shard *own, unsigned node, bool for_large);
 void batch_send_all(struct forward_shard *own);
 void batch_receive_all(struct forward_shard *own, struct inbox *inbox);
 void batch_write_partitions(struct buffer *out, const struct bitmap256 *partitions);

@@ -119,7 +119,8 @@ void proxy_deliver(struct session *session)
     struct forward_client *client = forward_client_of(session);
     struct forward_proxy *proxy = &client->proxy;
     if (!proxy->is_running) return;
-    proxy->is_stalled = batch_is_congested(own, proxy->source.node);
+    proxy->source.is_large |= reply_size(&session->out) >= FORWARD_LARGE_MIN;
+    proxy->is_stalled = batch_is_congested(own, proxy->source.node, proxy->source.is_large);
     if (proxy->is_stalled) {
         const int64_t at_us = shard_monotonic_us(own->shard) + FORWARD_SOON_US;
         if (at_us < own->retry_us) own->retry_us = at_us;

@@ -79,8 +79,8 @@ static void check_watches(struct forward_shard *own, struct forward_client *clie
 static void note_watch(const struct forward_shard *own, struct forward_client *client,
                        const struct forward_plan *plan)
 {
-    client->watch =
-        (struct forward_source){plan->node, own->lane, client->window->streams[plan->node]->link, client->id};
+    const uint64_t link = client->window->streams[plan->node]->link;
+    client->watch = (struct forward_source){plan->node, own->lane, link, client->id, false};
     client->watched = bitmap_or(client->watched, plan->partitions);
     client->watches_home |= (plan->home_use & HOME_NEEDED) != 0;
 }
@@ -156,6 +156,13 @@ static enum service_forward refuse_plan(struct forward_shard *own, struct forwar
         "CROSSSLOT No node serves all keys of the request, watched ones included. Give them the same {tag}");
 }
 
+static bool is_large(const struct forward_call *call)
+{
+    size_t bytes = 0;
+    for (int i = 0; i < call->argc; i++) bytes += call->argv[i].len;
+    return bytes >= FORWARD_LARGE_MIN;
+}
+
 /* SERVICE_RUNS_HERE: nothing stands in the way. */
 static enum service_forward check_way(struct forward_shard *own, struct forward_client *client,
                                       const struct forward_call *call, uint64_t nodes)
@@ -175,7 +182,8 @@ static enum service_forward check_way(struct forward_shard *own, struct forward_
         if (proxy->hops > 1 &&
             shard_monotonic_us(own->shard) < proxy->began_us + (int64_t)proxy->hops * HOP_US)
             return forward_retry(own, session, FORWARD_LATER_US);
-        if (batch_is_congested(own, forward_first(nodes)) || has_enough)
+        if (batch_is_congested(own, forward_first(nodes), false) || has_enough ||
+            (batch_is_congested(own, forward_first(nodes), true) && is_large(call)))
             return forward_retry(own, session, FORWARD_SOON_US);
     }
     return SERVICE_RUNS_HERE;

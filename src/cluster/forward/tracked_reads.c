@@ -78,7 +78,7 @@ void tracked_reads_adopt(const struct forward_shard *own, struct session *proxy,
 void tracked_reads_invalidate(struct shard *shard, unsigned node, uint64_t client_id, const struct slice *key)
 {
     struct forward_shard *own = forward_state(shard);
-    const struct forward_source to = {node, own->lane, forward_link(own, node), client_id};
+    const struct forward_source to = {node, own->lane, forward_link(own, node), client_id, false};
     if (!to.link) return;
     struct buffer *out =
         batch_add(own, LINK_REQUESTS, &to, key ? REQUEST_INVALIDATE : REQUEST_INVALIDATE_ALL);

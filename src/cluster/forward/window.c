@@ -17,7 +17,8 @@ static size_t hole_count(const struct forward_window *window)
 static struct forward_source address_of(const struct forward_shard *own, const struct forward_client *client,
                                         unsigned node)
 {
-    return (struct forward_source){node, own->lane, client->window->streams[node]->link, client->id};
+    const struct forward_stream *stream = client->window->streams[node];
+    return (struct forward_source){node, own->lane, stream->link, client->id, stream->is_large};
 }
 
 /* ---- life ---- */
@@ -266,6 +267,9 @@ static void seal(struct forward_shard *own, struct forward_client *client)
     for (uint64_t left = window->nodes; left; left &= left - 1) {
         const unsigned node = forward_first(left);
         struct forward_stream *stream = window->streams[node];
+        /* Not a parked one, whose later requests must not come after its end. */
+        stream->is_large = reply_len(&stream->bytes) >= FORWARD_LARGE_MIN && !window->is_parked &&
+                           !batch_is_congested(own, node, true);
         stream->state = send_request(own, client, node);
         if (stream->state == REPLY_MORE) window->awaited |= forward_bit(node);
         if (reply_len(&stream->bytes) > WINDOW_BYTES) reply_free(&stream->bytes);

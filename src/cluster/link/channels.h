@@ -3,7 +3,8 @@
  *                      ┌─ CONTROL ── whole messages ───────────────┐
  *     link->out ─ kind ┼─ HOME ───── queue ─ a piece in each send ─┤                 ┌─ whole messages
  *     and frames       ├─ COMMANDS ─ queue ─ a piece in each send ─┼─ [ blocks ] ─ reader
- *                      └─ STREAM ─── queue ─ a piece in each send ─┘                 └─ pieces, by channel
+ *                      ├─ LARGE ──── queue ─ what COMMANDS leaves ─┤                 └─ pieces, by channel
+ *                      └─ STREAM ─── queue ─ a piece in each send ─┘
  *
  * While nothing is queued, output of up to LINK_PIECE_BYTES is sent as it is. So is all output to a peer of
  * PROTOCOL_0_2. A *piece* is a head (message.h) and the next bytes of one channel, wherever its messages
@@ -12,7 +13,8 @@
  * Order
  *  O1 The messages of one channel arrive in the order in which they were written.
  *  O2 A CONTROL message arrives before every message that was written after it.
- *  O3 There is no other order. Busy channels share the link equally.
+ *  O3 A COMMANDS message arrives before every LARGE message that was written after it.
+ *  O4 There is no other order. Busy channels share the link equally, with COMMANDS and LARGE as one.
  *
  * What depends on that
  *  CONTROL   Aliases come before their use, patterns before the commands and entries that follow them, and a
@@ -24,6 +26,7 @@
  *            cancellation, and a change of a hot key before the reply to that write and before the next
  *            HOT_NEWS_ALIVE. Invalidations keep their place among the replies. A move names the index of the
  *            home log that it needs, and a client's writes are awaited by their position.
+ *  LARGE     Large requests and replies, and what follows them for the same window (forward/forward.h).
  *  STREAM    Frames, with the LINK_BACKLOG before them and the gaps between them. Reports, and what refers
  *            to one: a report that ran ahead of a large frame would start a repair of the same value.
  *
@@ -39,7 +42,14 @@
 #define LINK_PIECE_BYTES  (64U << 10)
 #define LINK_GREETING_MAX 512 /* bytes of a body, until the link is open */
 
-enum link_channel { CHANNEL_CONTROL, CHANNEL_HOME, CHANNEL_COMMANDS, CHANNEL_STREAM, CHANNEL_COUNT };
+enum link_channel {
+    CHANNEL_CONTROL,
+    CHANNEL_HOME,
+    CHANNEL_COMMANDS,
+    CHANNEL_LARGE,
+    CHANNEL_STREAM,
+    CHANNEL_COUNT
+};
 
 static inline enum link_channel link_channel_of(uint8_t kind)
 {
@@ -49,6 +59,8 @@ static inline enum link_channel link_channel_of(uint8_t kind)
         [LINK_REQUESTS] = CHANNEL_COMMANDS, [LINK_REPLIES] = CHANNEL_COMMANDS,
         [LINK_HOT] = CHANNEL_COMMANDS,      [LINK_SOURCES] = CHANNEL_COMMANDS,
         [LINK_MOVE] = CHANNEL_COMMANDS,
+
+        [LINK_LARGE_REQUESTS] = CHANNEL_LARGE, [LINK_LARGE_REPLIES] = CHANNEL_LARGE,
 
         [LINK_FOLLOW] = CHANNEL_STREAM,     [LINK_UNFOLLOW] = CHANNEL_STREAM,
         [LINK_BACKLOG] = CHANNEL_STREAM,    [LINK_FRAME] = CHANNEL_STREAM,

@@ -53,6 +53,15 @@ void link_message_seal(uint8_t *message, size_t len, enum link_message kind)
     memcpy(message, &head, sizeof head);
 }
 
+void link_message_set_kind(uint8_t *message, enum link_message kind)
+{
+    struct message_head head;
+    memcpy(&head, message, sizeof head);
+    head.kind = (uint8_t)kind;
+    head.head_sum = sum_head(&head);
+    memcpy(message, &head, sizeof head);
+}
+
 size_t link_message_begin(struct buffer *out, enum link_message kind)
 {
     const struct message_head head = {.kind = (uint8_t)kind};

@@ -50,7 +50,10 @@ enum link_message {
     LINK_BACKLOG,    /* alias | position: the frames up to it are older than the receiver's LINK_FOLLOW */
     LINK_HOME_PIECE, /* the next bytes of a channel (channels.h) */
     LINK_COMMANDS_PIECE,
+    LINK_LARGE_PIECE,
     LINK_STREAM_PIECE,
+    LINK_LARGE_REQUESTS, /* as LINK_REQUESTS and LINK_REPLIES, on a channel of their own */
+    LINK_LARGE_REPLIES,
     LINK_HOLD, /* u8: 1 asks the receiver to send nothing on CHANNEL_STREAM, until a 0 follows */
 };
 
@@ -71,6 +74,7 @@ size_t link_message_begin(struct buffer *out, enum link_message kind);
 void link_message_end(struct buffer *out, size_t begun);
 /* Fills in the head in front of a body. */
 void link_message_seal(uint8_t *message, size_t len, enum link_message kind);
+void link_message_set_kind(uint8_t *message, enum link_message kind); /* it is sealed, and stays so */
 struct message_head link_message_head(enum link_message kind, struct slice body);
 struct message_head link_piece_head(enum link_message kind, uint32_t len); /* its `body_sum` is 0 */
 bool link_message_head_is_sound(const struct message_head *head);

@@ -144,14 +144,15 @@ bool link_queues_add(struct link_queues *queues, struct buffer *messages, struct
 /* ---- cutting ---- */
 
 /* Returns the number of slices: a head, and at least one more. */
-static int cut_piece(struct link_queues *queues, enum link_channel channel, struct io_slice *slices, int most)
+static int cut_piece(struct link_queues *queues, enum link_channel channel, size_t room,
+                     struct io_slice *slices, int most)
 {
     struct link_queue *queue = &queues->channels[channel];
     size_t len = 0;
     int count = 1;
-    while (queue->first && count < most && len < LINK_PIECE_BYTES) {
+    while (queue->first && count < most && len < room) {
         struct link_run *run = queue->first;
-        const size_t part = run->rest.len < LINK_PIECE_BYTES - len ? run->rest.len : LINK_PIECE_BYTES - len;
+        const size_t part = run->rest.len < room - len ? run->rest.len : room - len;
         slices[count++] = (struct io_slice){run->rest.ptr, part};
         run->rest = (struct slice){run->rest.ptr + part, run->rest.len - part};
         len += part;
@@ -170,12 +171,17 @@ static int cut_piece(struct link_queues *queues, enum link_channel channel, stru
 
 int link_queues_cut(struct link_queues *queues, bool with_stream, struct io_slice *slices)
 {
+    const struct link_queue *commands = &queues->channels[CHANNEL_COMMANDS];
+    const size_t used = commands->bytes ? sizeof commands->head + commands->bytes : 0;
+    const size_t large_room = used < LINK_PIECE_BYTES ? LINK_PIECE_BYTES - used : 0;
     int count = 0;
     CHECK(!queues->sent);
     for (int channel = CHANNEL_HOME; channel < CHANNEL_COUNT; channel++) {
         if (!queues->channels[channel].bytes || (channel == CHANNEL_STREAM && !with_stream)) continue;
+        if (channel == CHANNEL_LARGE && (commands->bytes || !large_room)) continue; /* O3 */
+        const size_t room = channel == CHANNEL_LARGE ? large_room : LINK_PIECE_BYTES;
         const int share = (LINK_PIECE_SLICES_MAX - count) / (CHANNEL_COUNT - channel);
-        count += cut_piece(queues, channel, slices + count, share);
+        count += cut_piece(queues, channel, room, slices + count, share);
     }
     return count;
 }

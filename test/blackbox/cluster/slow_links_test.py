@@ -1,7 +1,9 @@
 #!/usr/bin/python3
 """Heartbeats and forwarded commands pass the large values on a link (src/cluster/link/channels.h)."""
+import contextlib
 import os
 import random
+import select
 import socket
 import sys
 import time
@@ -13,7 +15,7 @@ from homes import homed, others, wait_home  # noqa: E402
 from placement import copies_seen, key_on, wait_placed  # noqa: E402
 from queries import OK  # noqa: E402
 from relay import Network  # noqa: E402
-from resp import encode  # noqa: E402
+from resp import encode, plain  # noqa: E402
 
 suite = Suite('slow links')
 LEASE_S = 2
@@ -81,6 +83,29 @@ def a_forwarded_command_passes_large_frames(t):
 @suite.test
 def a_forwarded_command_passes_large_frames_on_compressed_links(t):
     forwarded_command_passes_large_frames(t, 'yes')
+
+
+@suite.test
+def forwarded_commands_pass_large_requests_and_replies(t):
+    with Cluster(t, 3, ['--cluster-replication-factor', 1], network=ShallowNetwork) as cluster, \
+            contextlib.ExitStack() as stack:
+        wait_placed(cluster, 1)
+        wait_until(lambda: all(copies_seen(s) == 256 for s in cluster.nodes.values()), 60, 'the maps agree')
+        small, *clients = (stack.enter_context(cluster.nodes[1].conn()) for _ in range(4))
+        key = key_on(cluster, 2)
+        counter = '{%s}n' % key
+        for way, command, reply in ((1, 2), ('SET', key, LARGE), b'OK'), ((2, 1), ('GET', key), LARGE):
+            cluster.network.rates = {way: 3e5}      # each value would take 40 s
+            goal = cluster.network.bytes[way] + 3e5
+            for c in clients:
+                c.sock.sendall(encode(command))
+            wait_until(lambda: cluster.network.bytes[way] > goal, 60, 'a value is on its way')
+            equal([small('SET', counter, 1), small('INCR', counter)], [b'OK', 2])
+            equal(select.select([c.sock for c in clients], [], [], 0)[0], [], 'no value has arrived')
+            clients[0].send([('STRLEN', key)])
+            cluster.network.rates = {}
+            true(all(plain(c.read()) == reply for c in clients), 'the values arrive whole')
+            equal(plain(clients[0].read()), len(LARGE), "a client's own commands keep their order")
 
 
 @suite.test

@@ -17,7 +17,8 @@
 #define MESSAGES_MAX 200
 #define LARGE_BYTES  ((size_t)10 * LINK_PIECE_BYTES)
 
-static const enum link_message kinds[CHANNEL_COUNT] = {LINK_LEASE, LINK_HOME, LINK_REPLIES, LINK_FRAME};
+static const enum link_message kinds[CHANNEL_COUNT] = {LINK_LEASE, LINK_HOME, LINK_REPLIES,
+                                                       LINK_LARGE_REPLIES, LINK_FRAME};
 
 /* Both ends of one direction. A body begins with the number of its message. */
 struct pair {
@@ -113,7 +114,9 @@ static void note_arrival(struct pair *pair, const uint8_t *message)
     assert_true(!memcmp(message, wanted.ptr, HEAD_BYTES) && !memcmp(message, wanted.ptr, wanted.len));
     for (unsigned i = 0; i < number; i++) {
         const enum link_channel channel = pair->messages[i].channel;
-        if (channel == CHANNEL_CONTROL || channel == pair->messages[number].channel) /* O2, O1 */
+        const enum link_channel own = pair->messages[number].channel;
+        const bool is_before_large = channel == CHANNEL_COMMANDS && own == CHANNEL_LARGE;
+        if (channel == own || channel == CHANNEL_CONTROL || is_before_large) /* O1 to O3 */
             assert_true(pair->messages[i].has_arrived);
     }
     pair->messages[number].has_arrived = true;
@@ -186,6 +189,7 @@ static void small_messages_pass_large_ones(void **state)
     struct pair *pair = pair_create(1);
     write_message(pair, CHANNEL_STREAM, LARGE_BYTES);
     write_message(pair, CHANNEL_HOME, LARGE_BYTES);
+    write_message(pair, CHANNEL_LARGE, LARGE_BYTES);
     for (unsigned sends = 1; sends <= 10; sends++) {
         write_message(pair, CHANNEL_COMMANDS, 100);
         write_message(pair, CHANNEL_CONTROL, 100);
@@ -203,10 +207,10 @@ static void a_held_stream_holds_up_no_other_channel(void **state)
     struct pair *pair = pair_create(1);
     for (int channel = CHANNEL_STREAM; channel >= 0; channel--) write_message(pair, channel, 100);
     send_once(pair, false);
-    assert_int_equal(pair->arrived, 3);
+    assert_int_equal(pair->arrived, CHANNEL_COUNT - 1);
     assert_int_equal(pair->reader.bytes[CHANNEL_STREAM], 0);
     send_once(pair, true);
-    assert_int_equal(pair->arrived, 4);
+    assert_int_equal(pair->arrived, CHANNEL_COUNT);
     assert_int_equal(pair->reader.bytes[CHANNEL_STREAM], HEAD_BYTES + 100);
     pair_free(pair);
 }
