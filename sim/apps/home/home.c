@@ -17,6 +17,7 @@
 
 #define SERVES_MS 40000
 #define LOOK_MS   50
+#define SETS_MAX  16
 
 /* Sets of nodes have a bit for each node ID. */
 struct home_watch {
@@ -26,6 +27,10 @@ struct home_watch {
     uint64_t founders;                   /* that still have the disk with which the cluster was set up */
     int64_t destroyed_us[RUN_NODES_MAX]; /* when each node last was that */
     int64_t copied_us;                   /* when a node last took a copy; 0: never */
+    struct voter_set {
+        uint64_t voters;
+        int64_t seen_us;
+    } sets[SETS_MAX]; /* the last that nodes have had */
     bool is_lost, needs_all_voters;
     int generation;
     char prefix[32];
@@ -164,7 +169,21 @@ bool home_is_majority(const struct run *run, uint64_t nodes, int64_t since_us)
 {
     FOR_PROCESSES(m, run)
         nodes &= watch_of(run)->destroyed_us[m->index] > since_us ? ~process_bit(m) : UINT64_MAX;
-    return is_quorum(run, nodes & watch_of(run)->intact);
+    nodes &= watch_of(run)->intact;
+    for (const struct voter_set *set = watch_of(run)->sets; set < watch_of(run)->sets + SETS_MAX; set++)
+        if (set->voters && set->seen_us > since_us && !is_majority_of(nodes, set->voters)) return false;
+    return is_quorum(run, nodes);
+}
+
+static void note_voters(const struct process *m)
+{
+    struct voter_set *sets = watch_of(m->run)->sets;
+    struct voter_set *chosen = sets;
+    const uint64_t voters = lease_of(m) ? newest_of(m)->voters : 0;
+    if (!voters) return;
+    for (struct voter_set *set = sets; set < sets + SETS_MAX && chosen->voters != voters; set++)
+        if (set->voters == voters || set->seen_us < chosen->seen_us) chosen = set;
+    *chosen = (struct voter_set){voters, run_now_us(m->run)};
 }
 
 bool home_is_newcomer(const struct process *process)
@@ -243,6 +262,7 @@ static void on_step(struct process *m, int actor)
     if (cluster_inspect(m->node->cluster).home_disk_error) watch->failed_disks |= bit;
     if (!(watch->intact & bit)) watch->destroyed_us[m->index] = run_now_us(m->run);
     if (may_vote(m) && newest_of(m)->voters & bit) watch->intact |= bit;
+    note_voters(m);
     if (is_copying(m) && lease_of(m)->term) watch->copied_us = run_now_us(m->run);
     if (has_lease(m)) check_lease(m);
     if (has_lease(m) || (lease_of(m) && lease_of(m)->role == LEASE_HOME && !home_find(m->run)))

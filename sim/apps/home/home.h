@@ -33,7 +33,7 @@ struct process *home_find(struct run *run); /* the node that has the lease, or N
 bool home_is_copied(const void *context);   /* a struct run: some node is taking a full copy */
 bool home_has_copied(const struct run *run, int64_t since_us); /* ... at any time since then */
 void home_await(struct run *run); /* until all nodes vote, and have the same entries */
-/* Without those that were destroyed at any time since then. */
+/* Of each set of voters since then, and without the nodes that were destroyed at any time since then. */
 bool home_is_majority(const struct run *run, uint64_t nodes, int64_t since_us);
 bool home_place_of(const struct process *process, struct home_place *place); /* false: it does not write */
 const char *home_prefix(const struct run *run);                              /* of this generation's keys */
