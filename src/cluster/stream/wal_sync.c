@@ -9,8 +9,10 @@ struct wal_sync {
 
 /* ---- asking ---- */
 
+/* An answer is not repeated, and counts only if the member table names this start of the peer. */
 static void ask(struct cluster_link *link)
 {
+    if (link->thread->origins[link->log->node] != link->log->origin) return;
     if (link->sync.has_asked || !link_understands(link, LINK_ASK_SYNC)) return;
     link_message_end(&link->out, link_message_begin(&link->out, LINK_ASK_SYNC));
     link->sync.has_asked = true;
