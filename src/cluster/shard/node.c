@@ -104,8 +104,9 @@ static int64_t backlog_limit(const struct config *config)
     return quarter > BACKLOG_LEAST ? (int64_t)quarter : BACKLOG_LEAST;
 }
 
-void peers_configure(struct cluster *cluster, const struct config *config)
+void peers_configure(const struct node *node, const struct config *config)
 {
+    struct cluster *cluster = node->cluster;
     char path[LOG_PATH_MAX];
     atomic_store(&cluster->backlog_limit, backlog_limit(config));
     atomic_store(&cluster->evicts,
@@ -114,6 +115,7 @@ void peers_configure(struct cluster *cluster, const struct config *config)
     atomic_store(&cluster->claims.hides_from_log, config->hide_user_data_from_log);
     atomic_store(&cluster->is_logged, persist_logs(config));
     atomic_store(&cluster->is_stored, persist_is_on(config));
+    if (!node->host.log_start) return; /* it has no directory */
     snprintf(path, sizeof path, "%s/" LOG_FOLDER "/members", config->dir.len ? config->dir.ptr : ".");
     char *copy = strdup(path);
     if (copy) free(atomic_exchange(&cluster->table_path, copy));
@@ -199,7 +201,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
         return false;
     }
     node->subscribers = node->cluster->subscribers;
-    peers_configure(node->cluster, config);
+    peers_configure(node, config);
     snprintf(error, error_len, "no memory or address space for the cluster");
     return create_crdts(node) && home_open(node, config) && adopt_open(node->cluster);
 }

@@ -317,7 +317,7 @@ static void stop(struct shard *shard)
 static void configure(struct shard *shard)
 {
     struct cluster *cluster = shard_node(shard)->cluster;
-    if (cluster && shard_index(shard) == 0) peers_configure(cluster, shard_config(shard));
+    if (cluster && shard_index(shard) == 0) peers_configure(shard_node(shard), shard_config(shard));
 }
 
 static bool delays_stop(const struct shard *shard)

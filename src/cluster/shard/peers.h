@@ -68,7 +68,7 @@ static inline bool peers_redirects(const struct session *session)
 /* ---- node.c ---- */
 /* Start-up, before there are shards. False: `error`. Nothing happens without cluster-node-id. */
 bool peers_open(struct node *node, const struct config *config, char *error, size_t error_len);
-void peers_configure(struct cluster *cluster, const struct config *config); /* what CONFIG SET can change */
+void peers_configure(const struct node *node, const struct config *config); /* what CONFIG SET can change */
 /* The name of a directive that has changed, and cannot while the node is in a cluster; else NULL. */
 const char *peers_find_fixed(const struct node *node, const struct config *old, const struct config *next);
 void peers_stop(struct node *node);  /* the shards have ended: the others get what they have changed */
