@@ -11,10 +11,10 @@
 
 #define FORWARD_BUCKETS    4096
 #define FORWARD_USERS      16
-#define FORWARD_RECORD_MAX (1U << 31) /* bytes */
+#define FORWARD_RECORD_MAX (1U << 31)  /* bytes */
 #define FORWARD_LARGE_MIN  (384 << 10) /* bytes of a large request or reply */
-#define FORWARD_SOON_US    1000       /* until the next look at a congested link or a locked cache */
-#define FORWARD_LATER_US   20000      /* ... at a partition without a holder */
+#define FORWARD_SOON_US    1000        /* until the next look at a congested link or a locked cache */
+#define FORWARD_LATER_US   20000       /* ... at a partition without a holder */
 
 /* ---- records of a batch (cluster/transit.h). Numbers without a width are varints ----
  *
