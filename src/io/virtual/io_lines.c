@@ -17,6 +17,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -40,7 +41,6 @@ struct lines_world {
     struct door doors[DOORS];
     struct io_thread *pump;
     int pump_fd;
-    atomic_bool pump_ended;
 };
 
 struct lines_listener {
@@ -222,13 +222,15 @@ static void pump_run(void *argument)
     static const size_t room = PUMP_BYTES;
     char *bytes = malloc(room);
     CHECK(bytes != NULL);
+    /* lines_world_destroy() shuts the socket down, which ends the poll with POLLHUP, or a blocked send. */
+    struct pollfd ready[] = {{.fd = STDIN_FILENO, .events = POLLIN}, {.fd = w->pump_fd}};
     ssize_t n;
     do {
-        n = read(STDIN_FILENO, bytes, room);
+        n = poll(ready, ARRAY_LEN(ready), -1);
+        if (n > 0) n = ready[1].revents != 0 ? 0 : read(STDIN_FILENO, bytes, room);
     } while ((n < 0 && errno == EINTR) || (n > 0 && write_all(w->pump_fd, bytes, n)));
     free(bytes);
     shutdown(w->pump_fd, SHUT_WR);
-    atomic_store(&w->pump_ended, true);
 }
 
 io_socket io_lines_input(struct io_world *world, int *error)
@@ -419,9 +421,8 @@ static void lines_world_destroy(struct io_world *world)
 {
     struct lines_world *w = of_world(world);
     free_doors(w);
-    /* The pump may sleep in read() for as long as our parent likes: it can only end with the process. */
-    if (w->pump != NULL && !atomic_load(&w->pump_ended)) return;
     if (w->pump != NULL) {
+        shutdown(w->pump_fd, SHUT_RDWR);
         io_thread_join(w->pump);
         close(w->pump_fd);
     }

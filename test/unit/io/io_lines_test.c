@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <sys/socket.h>
 
 #include "base/check.h"
 #include "io/virtual/lines.h"
@@ -230,6 +231,27 @@ static void standard_input(struct fixture *f)
     close(saved);
 }
 
+/* The thread that reads standard input ends with the world, also while the input stays open. */
+static void open_input_is_let_go(void **state)
+{
+    (void)state;
+    struct fixture f;
+    int pipe_fds[2], saved = dup(STDIN_FILENO), error = 0;
+    assert_int_equal(pipe(pipe_fds), 0);
+    dup2(pipe_fds[0], STDIN_FILENO);
+    close(pipe_fds[0]);
+    assert_true(set_up(&f, IO_BACKEND_EPOLL));
+    io_socket input = io_lines_input(f.world, &error);
+    assert_int_not_equal(input, IO_SOCKET_NONE);
+    tear_down(&f);
+    char byte;
+    assert_int_equal(recv((int)input, &byte, 1, MSG_DONTWAIT), 0);
+    close((int)input);
+    close(pipe_fds[1]);
+    dup2(saved, STDIN_FILENO);
+    close(saved);
+}
+
 static void over_both(void (*test)(struct fixture *))
 {
     static const enum io_backend backends[] = {IO_BACKEND_EPOLL, IO_BACKEND_URING};
@@ -260,6 +282,7 @@ int main(void)
         cmocka_unit_test(talks_over_both),          cmocka_unit_test(nobody_listens_over_both),
         cmocka_unit_test(too_many_wait_over_both),  cmocka_unit_test(wakes_over_both),
         cmocka_unit_test(standard_input_over_both), cmocka_unit_test(links_over_both),
+        cmocka_unit_test(open_input_is_let_go),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
