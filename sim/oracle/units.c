@@ -120,12 +120,23 @@ static void check_order(struct process *process, const struct shard *shard)
                      process->index, s->id, s->waits_for, bitmap_next(&s->held, s->waits_for));
 }
 
+/* The session's entry, or else the oldest one. */
+static struct gathering *find_gathering(struct process *process, const struct session *session)
+{
+    struct gathering *oldest = process->gathering;
+    for (struct gathering *g = process->gathering; g < process->gathering + ARRAY_LEN(process->gathering); g++) {
+        if (g->session == session) return g;
+        if (g->since_us < oldest->since_us) oldest = g;
+    }
+    return oldest;
+}
+
 void units_check_advance(struct process *process, const struct shard *shard)
 {
     for (const struct session *s = shard_inspect(shard).partition_waiters; s; s = s->wait_next) {
-        struct gathering *was = &process->gathering[s->id % ARRAY_LEN(process->gathering)];
         if (!s->gathers_since_us || !bitmap_is_empty(&s->also)) continue; /* needs more than before */
-        bool same = was->session_id == s->id && was->since_us == s->gathers_since_us;
+        struct gathering *was = find_gathering(process, s);
+        bool same = was->session == s && was->since_us == s->gathers_since_us;
         bool has_it = bitmap_has(&s->held, was->waits_for);
         if (same && s->waits_for > was->waits_for && !has_it &&
             shard_iteration_start_us(shard) - s->gathers_since_us >= LIMIT(keep_us))
@@ -134,8 +145,7 @@ void units_check_advance(struct process *process, const struct shard *shard)
                      " us, and does not keep them: it waited for %d, and waits for %d",
                      process->index, s->id, shard_monotonic_us(shard) - s->gathers_since_us, was->waits_for,
                      s->waits_for);
-        *was = (struct gathering){
-            .session_id = s->id, .since_us = s->gathers_since_us, .waits_for = s->waits_for};
+        *was = (struct gathering){.session = s, .since_us = s->gathers_since_us, .waits_for = s->waits_for};
     }
 }
 

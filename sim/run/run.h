@@ -106,7 +106,7 @@ struct process {
     uint8_t
         unfreed_crons[RUN_SHARDS_MAX]; /* in a row in which large values waited, and no shard knew of them */
     struct gathering {
-        uint64_t session_id;
+        const struct session *session; /* not its ID, which is 0 for all proxies */
         int64_t since_us;
         uint16_t waits_for;
     } gathering[64];            /* sessions that need several partitions and wait for one, as last seen */
