@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/buffer.h"
+#include "command/table.h"
 #include "sim/model/model.h"
 
 #define DRAWN_TAG "{tag0}" /* with which workload_draw() begins each key */
@@ -44,6 +45,19 @@ static bool is_one_of(struct slice word, const char *const *words)
     return *words;
 }
 
+/* In a malformed command an option or a value may stand in a key's place. The model does not follow such a key. */
+static bool has_foreign_key(const struct unit_command *command)
+{
+    const struct command *container;
+    const struct command *known = command_resolve(command->argv, (size_t)command->argc, &container);
+    struct command_keys keys = {0};
+    if (known) command_keys(known, command->argv, (size_t)command->argc, &keys);
+    for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++)
+        for (uint32_t k = 0; k < range->count; k++)
+            if (!slice_begins(command->argv[range->first + k * range->step], DRAWN_TAG)) return true;
+    return false;
+}
+
 /* It names keys, and neither other keys nor another database. */
 static bool is_confined(const struct unit_command *command)
 {
@@ -54,7 +68,8 @@ static bool is_confined(const struct unit_command *command)
         if (is_one_of(command->argv[i], beyond) || command->argv[i].len > 20000) return false;
         has_key |= slice_begins(command->argv[i], DRAWN_TAG);
     }
-    return has_key || is_one_of(command->argv[0], (const char *const[]){"MULTI", "EXEC", "DISCARD", NULL});
+    if (has_key) return !has_foreign_key(command);
+    return is_one_of(command->argv[0], (const char *const[]){"MULTI", "EXEC", "DISCARD", NULL});
 }
 
 static void send_command(struct app *app, const struct unit_command *command, const char *prefix)
