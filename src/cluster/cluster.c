@@ -325,7 +325,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     t->shared = cluster;
     t->io = io;
     t->host = *host;
-    t->now_us = io_monotonic_us(io);
+    t->started_us = t->now_us = io_monotonic_us(io);
     t->databases = (uint16_t)config->databases;
     t->compression = config->cluster_compression;
     cluster->subscribers = counts_create(cluster_origin(cluster));

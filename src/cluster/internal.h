@@ -34,6 +34,7 @@ struct replog {
     bool has_overflowed;          /* its last frame that went was one that a member lacked */
     uint64_t received;            /* no frame up to here will be taken any more */
     uint64_t messages_from;       /* the first position whose pub/sub messages are delivered; 0: unknown */
+    bool doubts_messages;         /* that is from a relay, which may lag: none are delivered yet */
     uint64_t exposed, listed;     /* as in struct cluster_position, at this node's last cut */
     bool was_pending;             /* not all of `listed` had been applied when a frame named it */
     uint64_t complete;            /* see cluster.h */
@@ -186,7 +187,7 @@ struct cluster_thread {
     struct cluster_host host;
     int64_t now_us, tick_us, second_us; /* monotonic; the last two: when these are next due */
     int64_t active_us;                  /* when changes were last made or received */
-    int64_t stop_us;
+    int64_t started_us, stop_us;
     bool is_over;
     /* settings */
     uint16_t databases;

@@ -203,12 +203,29 @@ static void take_gap(struct cluster_link *link, struct reader *reader)
 }
 
 /* An earlier process of this node may have delivered the pub/sub messages of these frames. Only the first
- * answer counts: from then on, this process knows what it has received. */
+ * answer counts: from then on, this process knows what it has received. A relay may lack frames that the earlier
+ * process has had, so its answer waits for the origin's own, or for settle_messages(). */
 static void take_backlog(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
     const uint64_t position = read_varint(reader);
-    if (log && !reader->failed && !log->messages_from && !log->received) log->messages_from = position + 1;
+    if (!log || reader->failed) return;
+    if (log->doubts_messages ? log != link->log : log->messages_from || log->received) return;
+    log->messages_from = position + 1;
+    log->doubts_messages = log != link->log;
+}
+
+/* Frames behind the position in a report are newer than its clock. */
+static void settle_messages(const struct cluster_thread *t, struct replog *log,
+                            const struct vector_report *report)
+{
+    const int64_t started_us = t->started_us + atomic_load(&t->shared->zero_us) + t->shared->skew_max_us;
+    uint16_t alias;
+    uint64_t position;
+    if (!log->doubts_messages || report->clock_ms <= started_us / 1000) return;
+    log->doubts_messages = false;
+    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);)
+        if (alias == log->alias && position >= log->messages_from) log->messages_from = position + 1;
 }
 
 static void take_report(struct cluster_link *link, struct reader *reader)
@@ -223,6 +240,7 @@ static void take_report(struct cluster_link *link, struct reader *reader)
     if (t->draft->round <= round) return;
     if (base <= round && base) vectors_complete(t->draft, log->report);
     struct vector_report *report = base <= round ? vectors_create(t->draft) : NULL;
+    if (report) settle_messages(t, log, report);
     if (report)
         catch_up_take_report(link, log, report);
     else if (membership_route(t->membership, log->origin) == link->id)

@@ -88,7 +88,7 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
     log->frames[(log->first + log->count++) & (log->capacity - 1)] = frame;
     log->received = frame->position;
     frame->made_us = t->now_us;
-    frame->is_history = frame->position < log->messages_from;
+    frame->is_history = frame->position < log->messages_from || log->doubts_messages;
     if (MUTANT(backlog_is_published)) frame->is_history = false;
     frame->entries_before = log->entries;
     log->entries += frame->entry_count;
