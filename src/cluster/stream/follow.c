@@ -203,8 +203,8 @@ static void take_gap(struct cluster_link *link, struct reader *reader)
 }
 
 /* An earlier process of this node may have delivered the pub/sub messages of these frames. Only the first
- * answer counts: from then on, this process knows what it has received. A relay may lack frames that the earlier
- * process has had, so its answer waits for the origin's own, or for settle_messages(). */
+ * answer counts: from then on, this process knows what it has received. A relay may lack frames that the
+ * earlier process has had, so its answer waits for the origin's own, or for settle_messages(). */
 static void take_backlog(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
