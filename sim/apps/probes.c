@@ -1,4 +1,5 @@
-/* Probes: on each node, connections that read and write a key of their own twice a second, and a health check.
+/* Probes: on each node, connections that read and write a key of their own twice a second, and a health
+ * check.
  *
  * The oracles:
  *  - `majority`: while a majority is sound and linked, some write to a home key succeeds within BOUND_US,
@@ -26,6 +27,7 @@ struct probe {
     struct process *ran_at, *holder; /* where its last command has run; where `written` has */
     struct process *read_at;
     int64_t written_us;
+    uint64_t overtaking; /* the last value that was written after a later one had been sent; or 0 */
 };
 
 struct probes {
@@ -68,14 +70,13 @@ static void check_read(struct probe *probe, uint64_t shown)
     if (shown >= probe->written) return;
     /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
     if (shown && probe->read_at == probe->holder) return;
-    const bool was_away = probe->read_at && probe->read_at != probe->holder &&
-                          (nemesis_was_cut(run, run_now_us(run) - 3 * BOUND_US) ||
-                           !nemesis_is_in_contact(run, run_now_us(run) - BOUND_US));
-    run_blame(run, was_away ? KNOWN_STALE_HOLDER : KNOWN_NONE, ORACLE_MONOTONIC,
-              "a client of node %d has written %" PRIu64 " to %s on node %d, and then reads %" PRIu64
-              " from node %d",
-              probe->app.process->id, probe->written, probe->key, probe->holder->id, shown,
-              probe->read_at ? probe->read_at->id : 0);
+    /* A write whose reply was lost may run late, on a node that was paused, and is then the last one. */
+    if (shown && shown == probe->overtaking) return;
+    run_fail(run, ORACLE_MONOTONIC, NULL,
+             "a client of node %d has written %" PRIu64 " to %s on node %d, and then reads %" PRIu64
+             " from node %d",
+             probe->app.process->id, probe->written, probe->key, probe->holder->id, shown,
+             probe->read_at ? probe->read_at->id : 0);
 }
 
 static void check_loading(const struct process *process, const struct answer *answer)
@@ -117,6 +118,8 @@ static void on_command(struct process *process, const struct executed *x)
     struct probe *probe = &probes_of(process->run)->all[number / KINDS][number % KINDS];
     if (x->argc == 2) probe->read_at = process;
     if (x->argc == 3 && answer_number(x->argv[2]) == probe->sent) probe->ran_at = process;
+    if (x->argc == 3 && answer_number(x->argv[2]) < probe->sent)
+        probe->overtaking = answer_number(x->argv[2]);
 }
 
 /* ---- time without service ---- */
@@ -160,13 +163,6 @@ static void check_majority(struct run *run, int64_t since_us)
                  (int)((run_now_us(run) - since_us) / 1000000), majority, home_latest(run)->id);
 }
 
-static enum known_fault explain_false_health(const struct run *run, int kind, int64_t since_us)
-{
-    const bool has_sick_node =
-        nemesis_has_ailed(run, AILS_DISK, since_us) || nemesis_has_ailed(run, AILS_STALL, since_us);
-    return kind && has_sick_node ? KNOWN_SICK_HOLDER : KNOWN_NONE;
-}
-
 static void check_health(const struct process *process, int kind, int64_t since_us)
 {
     struct run *run = process->run;
@@ -177,8 +173,8 @@ static void check_health(const struct process *process, int kind, int64_t since_
         const struct probe *theirs = &probes_of(run)->all[other->index][kind];
         if (probe->served_us < since_us && theirs->steady_since_us <= since_us &&
             theirs->succeeded_us > run_now_us(run) - 2 * PERIOD_US)
-            run_blame(
-                run, explain_false_health(run, kind, since_us), ORACLE_HEALTH,
+            run_fail(
+                run, ORACLE_HEALTH, NULL,
                 "for %d s, node %d has reported that it is healthy and has failed to write %s; node %d could",
                 BOUND_US / 1000000, process->id, probe->key, other->id);
     }

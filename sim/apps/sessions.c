@@ -2,8 +2,8 @@
  *
  *     NEW ─▶ IN_USE ─▶ CHANGING ─▶ CHANGED ─▶ NEW, under another name
  *
- * The oracle `invalidation`, while all nodes stay in contact (nemesis.h): within BOUND_US nobody reads what the
- * job has removed, and adding a field does not take the others away. */
+ * The oracle `invalidation`, while all nodes stay in contact (nemesis.h): within BOUND_US nobody reads what
+ * the job has removed, and adding a field does not take the others away. */
 #include "sim/nemesis/nemesis.h"
 
 #define ENTRIES    8
@@ -34,8 +34,8 @@ struct cache_entry {
     const struct entry_kind *kind;
     char key[32];
     int64_t created_us, changes_us;
-    bool is_written;  /* the commands that create it have been answered */
-    bool was_evicted; /* somewhere, when the job began */
+    bool is_written;   /* the commands that create it have been answered */
+    uint64_t evictors; /* when the job began */
 };
 
 struct sessions {
@@ -49,9 +49,9 @@ static struct sessions *sessions_of(const struct run *run)
     return run->states[CHECKER_SESSIONS];
 }
 
-static bool was_evicted(const struct run *run, const struct cache_entry *entry)
+static uint64_t evictors(const struct run *run, const struct cache_entry *entry)
 {
-    return apps_evictors(run, (struct slice){entry->key, strlen(entry->key)}) != 0;
+    return apps_evictors(run, (struct slice){entry->key, strlen(entry->key)});
 }
 
 /* ---- replies ---- */
@@ -59,23 +59,18 @@ static bool was_evicted(const struct run *run, const struct cache_entry *entry)
 static void check_changed(struct run *run, struct cache_entry *entry, bool is_there)
 {
     const int64_t age_us = entry->reader.sent_us - entry->changes_us;
-    const bool is_partial =
-        run->plan.settings.factor || run->plan.settings.witness || nemesis_of(run)->changed_us > LONG_AGO_US;
     if (is_there && age_us < (entry->kind->removes ? BOUND_US : PERIOD_US / 2)) return;
     entry->state = ENTRY_NEW;
     run->result.counts.checked[ORACLE_INVALIDATION]++;
     if (is_there && entry->kind->removes)
-        run_blame(run,
-                  was_evicted(run, entry)                                 ? KNOWN_EVICTED_REMOVAL
-                  : is_partial && nemesis_was_cut(run, entry->changes_us) ? KNOWN_NO_RELAY
-                                                                          : KNOWN_NONE,
-                  ORACLE_INVALIDATION, "%d s after %s %s through node %d, node %d still shows it",
-                  BOUND_US / 1000000, entry->kind->change, entry->key, entry->job.process->id,
-                  entry->reader.process->id);
-    if (!is_there && !entry->kind->removes && entry->was_evicted == was_evicted(run, entry))
-        run_blame(run, entry->was_evicted ? KNOWN_EVICTED_WRITE : KNOWN_NONE, ORACLE_INVALIDATION,
-                  "%s %s through node %d has removed another field, which was in use on node %d",
-                  entry->kind->change, entry->key, entry->job.process->id, entry->reader.process->id);
+        run_fail(run, ORACLE_INVALIDATION, NULL, "%d s after %s %s through node %d, node %d still shows it",
+                 BOUND_US / 1000000, entry->kind->change, entry->key, entry->job.process->id,
+                 entry->reader.process->id);
+    /* A node that evicts the key meanwhile may cause a miss. */
+    if (!is_there && !entry->kind->removes && entry->evictors == evictors(run, entry))
+        run_fail(run, ORACLE_INVALIDATION, NULL,
+                 "%s %s through node %d has removed another field, which was in use on node %d",
+                 entry->kind->change, entry->key, entry->job.process->id, entry->reader.process->id);
 }
 
 static void hear_reader(struct app *app, const struct answer *answer)
@@ -133,7 +128,7 @@ static void go_on(struct run *run, struct cache_entry *entry)
     } else if (run->has_load && entry->state == ENTRY_IN_USE && now_us >= entry->changes_us) {
         if (!app_open(&entry->job, apps_draw_node(run), hear_job)) return;
         entry->state = ENTRY_CHANGING;
-        entry->was_evicted = was_evicted(run, entry);
+        entry->evictors = evictors(run, entry);
         app_call(&entry->job, "%s %s %s", entry->kind->change, entry->key, entry->kind->changed);
     } else if ((run->has_load || entry->state == ENTRY_CHANGED) &&
                app_open(&entry->reader, entry->node, hear_reader)) {
@@ -161,7 +156,7 @@ static void at_rest(struct run *run)
          entry++) {
         while (entry->state == ENTRY_CHANGED && run_now_us(run) < entry->changes_us + 2 * BOUND_US)
             run_wait(run, 100);
-        if (was_evicted(run, entry)) entry->state = ENTRY_NEW; /* its key is about to be reset */
+        if (evictors(run, entry)) entry->state = ENTRY_NEW; /* its key is about to be reset */
     }
 }
 

@@ -69,6 +69,7 @@ static void add_for_commands(struct options *options, struct process *process)
         "--tls-port %d --set-max-intset-entries %d --list-max-listpack-size %d --busy-reply-threshold %d",
         plan->tls_percent ? 6380 : 0, plan->set_ints_max ? plan->set_ints_max : 512,
         plan->list_entries_max ? plan->list_entries_max : -2, plan->busy_ms);
+    add(options, "--cluster-forward-when-unfit no"); /* each command is checked on its client's node */
     /* What these logs hold would look like a leak. */
     add(options,
         "--acllog-max-len 8 --commandlog-large-request-max-len 1 --commandlog-large-reply-max-len 1");

@@ -22,7 +22,8 @@
 #define JOINING_US (60 * SECOND_US) /* for a node that has links, however bad they are */
 #define SILENCE_US (7 * SECOND_US)  /* until a member that is away is no longer waited for */
 #define COMPLAINT  1200
-/* Comparing costs time. Each record pays for so many bytes; a partition and each of its writes count as so many. */
+/* Comparing costs time. Each record pays for so many bytes; a partition and each of its writes count as so
+ * many. */
 #define RECORD_BYTES 100
 #define LOOK_BYTES   200
 #define WRITE_BYTES  50
@@ -44,7 +45,6 @@ struct peers {
     struct fold_clock clock;
     bool is_half_repaired[PLAN_NODES_MAX]; /* its files may end between joins by partition */
     int64_t broken_repair_us;
-    int64_t missing_us;       /* when a node last lacked evicted keys */
     struct bitmap256 changed; /* partitions, since they were compared */
     struct bitmap256 evicted; /* on any node: keys that may lack changes are not compacted */
     unsigned compared;        /* the last one */
@@ -257,15 +257,6 @@ unsigned peers_starve(struct run *run, unsigned partition)
     return partition;
 }
 
-static void note_missing(const struct process *process)
-{
-    struct peers *peers = process->run->peers;
-    int p = bitmap_next(&peers->evicted, 0);
-    while (p >= 0 && !crdt_has_missing(crdt_of(process, (unsigned)p)))
-        p = bitmap_next(&peers->evicted, (unsigned)p + 1);
-    if (p >= 0) peers->missing_us = run_now_us(process->run);
-}
-
 bool peers_count_exactly(const struct process *process)
 {
     struct holdings *folded = fold_for(process, counts_tally_partition(), read_clocks(process->run));
@@ -274,19 +265,17 @@ bool peers_count_exactly(const struct process *process)
     return is_exact;
 }
 
-/* The exceptions of docs/consistency.md. The workload fits into a backlog of a megabyte. */
+/* The exceptions of docs/consistency.md. The workload fits into a backlog of a megabyte. A node without
+ * persistence has no directory here. */
 static bool may_stop_serving(const struct process *process)
 {
-    const struct run *run = process->run;
+    const struct plan *plan = &process->run->plan;
     switch (cluster_inspect(process->node->cluster).causal->reason) {
-    case CAUSAL_MANY_KEYS:
-    case CAUSAL_MANY_FRAMES: return run->plan.backlog < 1 << 20;
-    case CAUSAL_OVERTAKEN: return run->plan.nodes > 2 || run->twins;
-    case CAUSAL_LACKS_MEMORY:
-        return (run->peers->missing_us && run_now_us(run) < run->peers->missing_us + JOINING_US) ||
-               process->memory_faults;
-    default: return false;
+    case CAUSAL_LACKS_DISK: return plan->backlog < 1 << 20 && (!plan->log || plan->log_fails);
+    case CAUSAL_JOIN_FAILED: return process->memory_faults;
+    case CAUSAL_STARTS: break;
     }
+    return false;
 }
 
 /* A causal node that catches up by partition may be left with a part of a repair (docs/consistency.md). */
@@ -379,7 +368,6 @@ void peers_look_at(struct process *process)
     }
     if (watch->has_loaded) writes_look_at(process);
     if (run->has_wrong_time) read_clocks(run); /* the time may be right again at the next comparison */
-    note_missing(process);
     check_differing_keys(process, watch);
     note_broken_repair(process, watch);
     if (process->stop_asked_us) return;
@@ -543,7 +531,8 @@ static bool find_ttl(void *context, enum item_type type, struct slice name, stru
     return false;
 }
 
-/* What has expired waits for the clocks of all members. A key that may lack evicted changes is not compacted. */
+/* What has expired waits for the clocks of all members. A key that may lack evicted changes is not
+ * compacted. */
 static void check_compacted(void *context, uint8_t db, struct slice key)
 {
     struct crdt *crdt = context;

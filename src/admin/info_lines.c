@@ -89,7 +89,7 @@ static void peer(struct buffer *out, const struct cluster *cluster, uint16_t nod
     info_line(out,
               "peer%u:host=%s,port=%u,link_port=%u,state=%s,link=%s,lag_ms=%" PRIu64 ",lag_frames=%" PRIu64
               ",lag_changes=%" PRIu64 ",skew_ms=%" PRId64 ",round_trip_us=%" PRId64
-              ",compressed=%s,relayed=%s,silent=%s,unheard_ms=%" PRIu64 ",version=%s",
+              ",compressed=%s,relayed=%s,silent=%s,unheard_ms=%" PRIu64 ",version=%s,condition=%s",
               node, host, atomic_load(&report->client_port), atomic_load(&report->port),
               atomic_load(&report->state) == CLUSTER_MEMBER_SERVES ? "serving" : "joining",
               atomic_load(&report->is_linked) ? "up" : "down", atomic_load(&report->behind_us) / 1000,
@@ -97,7 +97,8 @@ static void peer(struct buffer *out, const struct cluster *cluster, uint16_t nod
               atomic_load(&report->skew_ms), atomic_load(&report->trip_us),
               atomic_load(&report->is_compressed) ? "yes" : "no",
               atomic_load(&report->is_relayed) ? "yes" : "no", atomic_load(&report->is_silent) ? "yes" : "no",
-              atomic_load(&report->unheard_ms), version);
+              atomic_load(&report->unheard_ms), version,
+              atomic_load(&report->is_linked) ? condition_name(atomic_load(&report->condition)) : "unknown");
 }
 
 void info_peers(const struct snapshot *s, struct buffer *out)

@@ -30,6 +30,8 @@
 #include <stdlib.h>
 
 #include "cluster/causal/causal.h"
+#include "cluster/condition.h"
+#include "cluster/eviction/sharing.h"
 #include "cluster/home/claims.h"
 #include "cluster/stream/frame.h"
 #include "cluster/home/home.h"
@@ -73,6 +75,7 @@ struct cluster_partition {
     struct repair_tree *tree;          /* NULL before its first repair */
     struct cluster_exchange *receiver; /* or NULL */
     struct cluster_exchange *sources;
+    int64_t gave_us; /* when the last of those ended; monotonic, or 0 */
     /* For this node's report. The cluster thread reads these while the partition is not in `collect`. */
     struct buffer collected;
     bool has_missing;
@@ -100,7 +103,8 @@ enum cluster_member_state { CLUSTER_NO_MEMBER, CLUSTER_MEMBER_JOINS, CLUSTER_MEM
 
 /* A member, this node included, as INFO and WAIT see it. Each field is consistent only by itself. */
 struct cluster_member {
-    _Atomic uint8_t state; /* enum cluster_member_state */
+    _Atomic uint8_t state;     /* enum cluster_member_state */
+    _Atomic uint8_t condition; /* enum node_condition; of a peer, as of its last link */
     _Atomic bool is_linked, is_compressed, is_silent;
     _Atomic bool is_relayed;     /* it has no link, and its changes come through another peer */
     _Atomic uint64_t unheard_ms; /* for so long it has been neither linked nor relayed */
@@ -123,6 +127,7 @@ struct cluster_position {
     _Atomic uint64_t complete;
     _Atomic uint64_t exposed; /* clients may have seen so much */
     _Atomic uint64_t listed;  /* ... and this node's frames name so much of that */
+    _Atomic uint64_t barred;  /* ... or have barriers for so much, which also count in a partial cluster */
 };
 
 /* A problem that an operator should fix (trouble.c). */
@@ -174,6 +179,7 @@ struct cluster {
     _Atomic uint64_t restorers;  /* node IDs: they restore other parts of the archive than this node */
     _Atomic bool waits_for_data; /* it is empty, and its archive says that another member is not */
     _Atomic bool stop;
+    struct vitals vitals;
 
     /* To the shards. */
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
@@ -185,6 +191,7 @@ struct cluster {
     struct shared_bitmap work;    /* partitions that need a visit */
     struct shared_bitmap collect; /* ... for this node's report */
     struct shared_bitmap compact;
+    struct shared_bitmap barriers;   /* ... to add a FRAME_BARRIER */
     struct shared_bitmap exchanging; /* ... now and then, for a repair */
     struct cluster_check checks[ORIGIN_NODES];
     _Atomic uint64_t checking; /* node IDs */
@@ -197,6 +204,7 @@ struct cluster {
     struct spread_shared spread;
     struct transit transit;
     struct claims claims;
+    struct eviction_shared eviction;
     struct home_shared home;
     struct hot_copies hot_copies;
     struct hot_subscribers hot_subscribers;

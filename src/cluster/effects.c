@@ -166,8 +166,13 @@ static void cluster_publish_members(struct cluster_thread *t)
 }
 
 /* A link that replaces another one to the same node is no news. */
-static void log_link_opened(struct cluster_thread *t, unsigned node)
+static void log_link_opened(struct cluster_thread *t, const struct cluster_link *link)
 {
+    const unsigned node = link->log->node;
+    if (link->tunnel.carrier)
+        cluster_notify(t, node, CONFIG_LOG_NOTICE, "Replicating with node %u through node %u", node,
+                       link->tunnel.carrier->log->node);
+    if (link->tunnel.id) return;
     if (!(t->logged_links & node_id_bit(node)))
         cluster_notify(t, node, CONFIG_LOG_NOTICE, "Linked with node %u", node);
     t->logged_links |= node_id_bit(node);
@@ -186,7 +191,7 @@ static bool has_other_link(const struct cluster_link *link, enum link_state stat
  * link that stays. So the loss of a link during such a handshake is logged only if the handshake fails. */
 static bool is_loss(const struct cluster_link *link, enum membership_cause cause)
 {
-    if (cause == CAUSE_DUPLICATE_LINK) return false;
+    if (cause == CAUSE_DUPLICATE_LINK || link->tunnel.id) return false;
     if (link->state == LINK_OPEN) return cause != CAUSE_NETWORK || !has_other_link(link, LINK_PROVING);
     return link->state == LINK_PROVING && !has_other_link(link, LINK_OPEN) &&
            link->thread->logged_links & node_id_bit(origin_node(link->theirs.origin));
@@ -211,12 +216,12 @@ static void act_on_link(struct cluster_thread *t, struct cluster_link *link,
     t->spread.is_due |= effect->kind == DO_CLOSE ? is_open : effect->kind == DO_OPEN;
     if (effect->kind == DO_CLOSE) link_close(link);
     if (effect->kind == DO_OPEN) peer_open(link, effect->origin);
-    if (effect->kind == DO_OPEN && link->state == LINK_OPEN) log_link_opened(t, link->log->node);
+    if (effect->kind == DO_OPEN && link->state == LINK_OPEN) log_link_opened(t, link);
     if (!is_open) return; /* or it has failed to open, and is closed next */
     if (effect->kind == DO_GOSSIP) peer_gossip(link);
     if (effect->kind == DO_FOLLOW || effect->kind == DO_UNFOLLOW)
         peer_follow(link, effect->origin, effect->kind == DO_FOLLOW);
-    if (effect->kind == DO_REPAIR) repair_pass_begin(t, link, effect->is_anti_entropy);
+    if (effect->kind == DO_REPAIR) repair_pass_begin(t, link, effect);
 }
 
 static void act(struct cluster_thread *t, const struct membership_effect *effect)
@@ -227,6 +232,7 @@ static void act(struct cluster_thread *t, const struct membership_effect *effect
         if (!t->stop_us) link_dial(t, effect);
         return;
     case DO_ADMIT: link_admit(t, effect); return;
+    case DO_TUNNEL: link_begin_tunnel(t, effect); return;
     case DO_CANCEL_REPAIR: repair_pass_cancel(t); return;
     case DO_SERVE:
         if (!t->shared->is_causal) cluster_serve(t, true); /* a causal node has more to wait for */

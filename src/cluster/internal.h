@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "cluster/cluster.h"
 #include "cluster/link/channels.h"
+#include "cluster/link/tunnel.h"
 #include "cluster/protocols.h"
 #include "cluster/stream/wal_sync.h"
 
@@ -36,6 +37,7 @@ struct replog {
     uint64_t messages_from;       /* the first position whose pub/sub messages are delivered; 0: unknown */
     bool doubts_messages;         /* that is from a relay, which may lag: none are delivered yet */
     uint64_t exposed, listed;     /* as in struct cluster_position, at this node's last cut */
+    uint64_t barring;             /* `barred` once the barriers that were asked for are made */
     bool was_pending;             /* not all of `listed` had been applied when a frame named it */
     uint64_t complete;            /* see cluster.h */
     uint64_t complete_before[2];  /* a second ago, and two */
@@ -79,8 +81,9 @@ struct link_follow {
 struct cluster_link {
     struct cluster_link *next;
     struct cluster_thread *thread;
-    struct io_conn *conn; /* NULL if it could not even be dialled */
-    uint64_t id;          /* membership's */
+    struct io_conn *conn; /* NULL for a tunnel, or if it could not even be dialled */
+    struct tunnel tunnel;
+    uint64_t id; /* membership's */
     enum link_state state;
     bool is_dialled, has_failed;
     enum membership_cause failure;
@@ -127,6 +130,10 @@ struct cluster_link {
     bool was_catching_up;
     uint32_t told_patterns; /* the version of home/view.h */
     struct wal_sync_link sync;
+    struct condition_notice told_condition;
+    struct eviction_settings told_eviction;
+    uint64_t hash_seed;   /* the peer's; 0: unknown */
+    uint64_t peer_linked; /* the node IDs to which the peer has a direct link */
 };
 
 static inline bool link_understands(const struct cluster_link *link, enum link_message kind)
@@ -177,8 +184,10 @@ struct repair_pass {
     struct bitmap256 todo, running; /* `todo` is for anti-entropy */
     struct bitmap256 tried;         /* for the report under check */
     struct bitmap256 staged;        /* no longer running, and not joined yet (causal/causal.h) */
+    struct bitmap256 parked;        /* staged, and waiting to be refreshed */
+    struct bitmap256 wanted;        /* of `todo`: the peer has kept keys that were evicted here */
     unsigned exchanges;             /* that have ended well */
-    int64_t began_us;
+    int64_t began_us, refreshed_us;
 };
 
 struct cluster_thread {
@@ -198,9 +207,10 @@ struct cluster_thread {
     const struct membership_status *status;
     struct io_listener *listener;
     struct cluster_link *links;
-    io_socket accepted;   /* during ON_ACCEPTED */
-    char *table_path;     /* NULL: the table is not saved */
-    uint32_t table_moves; /* counts the changes of that path */
+    io_socket accepted;       /* during ON_ACCEPTED */
+    struct tunnel new_tunnel; /* during ON_TUNNEL */
+    char *table_path;         /* NULL: the table is not saved */
+    uint32_t table_moves;     /* counts the changes of that path */
     bool has_unsaved_table;
     int64_t table_changed_us, saves_after_us;
     uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */
@@ -225,11 +235,14 @@ struct cluster_thread {
     struct repair_pass repair;
     uint64_t exchanges;
     struct spread spread;
+    struct conditions conditions;
     /* The protocols' private state (protocols.h). */
     struct adoption_turn *adoption;
     struct cache_turns *cache_turns;
     struct causal_order *causal;
     struct clock_state *clock;
+    struct condition_state *condition;
+    struct eviction_state *eviction;
     struct home_thread *home;
     struct hot_state *hot;
     struct lag_state *lag;
@@ -237,6 +250,7 @@ struct cluster_thread {
     struct tls_watch *tls_watch;
     struct transit_state *transit;
     struct trouble_state *trouble;
+    struct tunnel_state *tunnels;
     struct wal_sync *sync;
     const struct message_handler *handlers[UINT8_MAX + 1]; /* by kind */
     void (*fills[16])(struct cluster_link *link);          /* the `fill` hooks, in order; ends with NULL */
@@ -271,6 +285,8 @@ bool cluster_check_timeline(struct cluster_link *link); /* after the proof. Fals
 /* ---- link/link.c ---- */
 void link_dial(struct cluster_thread *t, const struct membership_effect *effect);
 void link_admit(struct cluster_thread *t, const struct membership_effect *effect);
+void link_begin_tunnel(struct cluster_thread *t, const struct membership_effect *effect);
+void link_receive(struct cluster_link *link, struct slice data);
 struct cluster_link *link_find(const struct cluster_thread *t, uint64_t id); /* NULL: it is closed */
 void link_fail(struct cluster_link *link, enum membership_cause cause);      /* link_step_all() closes it */
 void link_close(struct cluster_link *link);
@@ -328,13 +344,22 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link);
 
 /* ---- repair/pass.c ---- */
-void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy);
+void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link,
+                       const struct membership_effect *effect);
 void repair_pass_cancel(struct cluster_thread *t);
-void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report */
+void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report; what is staged stays */
 void repair_pass_fail(struct cluster_thread *t);    /* it is tried again later, perhaps with another peer */
 
 /* ---- causal/causal.c ---- */
-bool causal_stages(const struct cluster_thread *t); /* do repairs stop before their join? */
+bool causal_stages(const struct cluster_thread *t);     /* do repairs stop before their join? */
+bool causal_needs_room(const struct cluster_thread *t); /* for the frames that a staged repair needs */
+
+/* ---- causal/detours.c ---- */
+bool causal_take_detour(struct cluster_link *link); /* false: the link's stalled report needs a repair */
+void causal_end_detours(struct cluster_thread *t);  /* those that have had their time */
+
+/* ---- eviction/sharing.c ---- */
+bool eviction_is_shared(const struct cluster_link *link);
 
 /* ---- placement/spread.c, placement/spread_map.c, placement/handover.c ---- */
 struct spread_counts {

@@ -8,6 +8,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &status_protocol,
     &publish_protocol,
     &catch_up_protocol,
+    &condition_protocol,
     &spread_protocol, /* acts on the reports that have just been made and checked */
     &members_protocol,
     &replog_protocol,
@@ -18,11 +19,13 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &home_protocol, /* before transit: a reply then seldom has to wait for its entry */
     &hot_protocol,
     &transit_protocol,
+    &eviction_protocol,
     &follow_protocol,
     &subscribers_protocol,
     &claims_protocol,
     &wal_sync_protocol,
     &tls_watch_protocol,
+    &tunnel_protocol,
     &link_protocol, /* sends what the steps above have queued */
     &lag_protocol,
     &trouble_protocol, /* counts the complaints of all ticks */

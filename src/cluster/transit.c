@@ -107,6 +107,7 @@ static void transit_open(struct cluster_link *link)
 {
     struct cluster_thread *t = link->thread;
     _Atomic uint64_t *chosen = &t->shared->transit.links[link->log->node];
+    if (link->tunnel.id) return;
     const struct cluster_link *old = atomic_load(chosen) ? link_find(t, atomic_load(chosen)) : NULL;
     if (!old) {
         atomic_store(chosen, link->id);
@@ -123,7 +124,9 @@ static void transit_close(struct cluster_link *link)
     uint64_t next = 0;
     if (!transit_uses(link)) return;
     for (struct cluster_link *other = t->links; other; other = other->next) {
-        if (other == link || other->state != LINK_OPEN || other->log->node != link->log->node) continue;
+        if (other == link || other->state != LINK_OPEN || other->tunnel.id ||
+            other->log->node != link->log->node)
+            continue;
         if (other->log != link->log && t->transit->is_used)
             link_fail(other, CAUSE_NETWORK);
         else if (!next || other->log == link->log)

@@ -100,6 +100,21 @@ bool command_open_read(const struct command_context *ctx, int index, struct entr
     return open_read(ctx, index, entry);
 }
 
+void command_miss_keys(const struct command_context *ctx)
+{
+    struct command_keys keys;
+    command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++) {
+        for (uint32_t k = 0; k < range->count && range->flags & (COMMAND_KEY_UPDATE | COMMAND_KEY_DELETE);
+             k++) {
+            struct key key;
+            struct entry entry;
+            struct partition *partition = command_locate(ctx, (int)(range->first + k * range->step), &key);
+            if (!entry_find(&entry, partition, &key)) mutate_key_miss(&entry);
+        }
+    }
+}
+
 bool command_reserve(struct command_context *ctx, struct entry *entry, int first, int count)
 {
     uint64_t bytes = 0;

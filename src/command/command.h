@@ -87,6 +87,7 @@ struct command_context {
     uint16_t scan_partitions; /* route "scan": how many, from the cursor's on, may be walked */
     /* The partitions that this node serves; NULL: all. No command may use another (command_serves()). */
     const struct bitmap256 *served;
+    const struct bitmap256 *local; /* those of `served` that have no better holder; NULL with it */
     /* Routes "all" and "scan": those that the command covers, none outside `served`; NULL: all. */
     const struct bitmap256 *visible;
     const struct home_keys *home_keys; /* NULL: there are none */
@@ -223,6 +224,9 @@ bool command_reads_all_keys(const struct command_context *ctx);
 /* ---- a cluster ---- */
 /* The error for what does not merge yet between nodes that all take writes (COMMAND_UNMERGED). */
 extern const char command_unmerged[];
+/* After a write that has changed nothing: it would have changed or removed its keys if they were not
+ * evicted. */
+void command_miss_keys(const struct command_context *ctx);
 /* For keys that a command finds only as it runs. The error is command_not_served. */
 bool command_serves(const struct command_context *ctx, struct slice name);
 extern const char command_not_served[];

@@ -60,6 +60,7 @@ static inline bool config_policy_evicts_any_key(int policy)
 enum config_join { CONFIG_JOIN_MERGE, CONFIG_JOIN_DISCARD };
 enum config_endpoint { CONFIG_ENDPOINT_IP, CONFIG_ENDPOINT_HOSTNAME, CONFIG_ENDPOINT_UNKNOWN_ENDPOINT };
 enum config_compression { CONFIG_COMPRESSION_NO, CONFIG_COMPRESSION_YES, CONFIG_COMPRESSION_AUTO };
+enum config_eviction { CONFIG_EVICTION_AUTO, CONFIG_EVICTION_SHARED, CONFIG_EVICTION_INDEPENDENT };
 enum config_consistency { CONFIG_CONSISTENCY_EVENTUAL, CONFIG_CONSISTENCY_CAUSAL };
 enum config_fsync { CONFIG_FSYNC_EVERYSEC, CONFIG_FSYNC_ALWAYS, CONFIG_FSYNC_NO };
 enum config_log {
@@ -202,12 +203,14 @@ struct config {
         cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms, cluster_grace_ms,
         cluster_hot_replicas_percent;
     int64_t cluster_replication_factor; /* 0: all */
-    bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone, cluster_witness;
+    bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone, cluster_witness,
+        cluster_forward_when_unfit;
     int64_t cluster_announce_tls_port;
     struct config_text cluster_announce_hostname;
     enum config_endpoint cluster_preferred_endpoint_type;
     enum config_join cluster_join;
     enum config_compression cluster_compression;
+    enum config_eviction cluster_eviction;
     enum config_consistency consistency;
     bool tls_cluster;
     struct config_text cluster_seeds, cluster_secret, cluster_announce_ip, cluster_zone, availability_zone;

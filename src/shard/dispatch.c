@@ -108,6 +108,14 @@ bool dispatch_is_served(const struct shard *shard, const struct command *command
 
 /* ---- running one command here ---- */
 
+static __attribute__((noinline)) void note_idle_write(const struct command_context *ctx)
+{
+    const enum command_route route = ctx->command->route;
+    if (!ctx->waits && !ctx->obeys && (route == COMMAND_ROUTE_KEY || route == COMMAND_ROUTE_KEYS) &&
+        ctx->command->handler != cmd_migrate)
+        command_miss_keys(ctx);
+}
+
 static inline void fill_context(struct shard *shard, struct session *session, const struct command *command,
                                 const struct slice *argv, int argc)
 {
@@ -153,6 +161,7 @@ call_inline(struct shard *shard, const struct session *session, struct command_c
     struct stats_span *span = &shard->span;
     uint32_t errors = ctx->reply->errors;
     size_t reply_start = reply_len(ctx->reply);
+    const uint64_t dirty = shard->env.stats.dirty;
     if (UNLIKELY(shard->hooked.reserve) && command->flags & COMMAND_WRITE &&
         !hooks_reserve(shard, session, ctx)) {
         if (dispatch_is_served(shard, ctx->command, ctx->argv, ctx->argc))
@@ -181,8 +190,11 @@ call_inline(struct shard *shard, const struct session *session, struct command_c
     } else {
         meter_call_alone(shard, ctx);
     }
-    if (UNLIKELY(shard->config.maxmemory_bytes != 0) && command->flags & COMMAND_WRITE)
+    if (UNLIKELY(shard->config.maxmemory_bytes != 0) && command->flags & COMMAND_WRITE) {
+        if (shard->env.peers && shard->env.stats.dirty == dirty && ctx->reply->errors == errors)
+            note_idle_write(ctx);
         memory_tell_changes(shard);
+    }
     if (UNLIKELY(is_unit)) mutate_unit_end(&shard->env);
     if (UNLIKELY(ctx->reply->errors != errors)) {
         stats->failed++;
@@ -409,6 +421,14 @@ void dispatch_reject(struct shard *shard, struct session *session, const struct 
     meter_error(shard, &session->out);
     shard->command_stats[command->id].rejected++;
     if (is_exec(command)) end_transaction(session);
+}
+
+void dispatch_count_read(struct shard *shard, const struct command *command, bool has_found_key)
+{
+    shard->stats.commands++;
+    shard->command_stats[command->id].calls++;
+    shard->env.stats.keyspace_hits += has_found_key;
+    shard->env.stats.keyspace_misses += !has_found_key;
 }
 
 /* DEBUG is the one protected command that there is. */
@@ -842,6 +862,22 @@ static __attribute__((noinline)) bool forward(struct shard *shard, struct sessio
     return result != SERVICE_RUNS_HERE;
 }
 
+/* This node's disk is no reason to refuse a write that another holder runs. These two find such writes. */
+
+static bool is_queued_for_others(const struct shard *shard, const struct session *session,
+                                 const struct request *request)
+{
+    return shard->ctx.local && session->in_multi && !is_exec(request->command); /* EXEC decides */
+}
+
+static bool writes_elsewhere(struct shard *shard, struct session *session, const struct request *request,
+                             const struct slice *argv, enum verdict *verdict)
+{
+    const bool is_queued = session->in_multi && !is_exec(request->command);
+    return (shard->ctx.local || shard->config.cluster_enabled) && !is_queued && !shard->pause_until_us &&
+           forward(shard, session, request, argv, verdict);
+}
+
 static enum verdict resume_parked(struct session *session, const struct command *command)
 {
     const size_t before = reply_len(&session->out);
@@ -906,7 +942,9 @@ __attribute__((always_inline)) static inline enum verdict run(struct shard *shar
             return WAIT;
         if (UNLIKELY(is_full) && !is_admitted_later(shard, session, request, argv)) reason = out_of_memory;
         if ((DETOUR(fails_writes) || DETOUR(stalls_writes)) && writes(session, command, flags) &&
-            !is_admitted_later(shard, session, request, argv)) {
+            !is_admitted_later(shard, session, request, argv) &&
+            !is_queued_for_others(shard, session, request)) {
+            if (writes_elsewhere(shard, session, request, argv, &verdict)) return verdict;
             if (!shard->misconf) return wait_for(session, &shard->stalled_writers, SESSION_WAITS_LOG);
             reason = shard->misconf;
         }
@@ -1052,10 +1090,10 @@ static __attribute__((noinline)) void execute_general(struct shard *shard, struc
  * serves only some partitions attaches a relay, which remembers where the session has written. */
 static inline bool is_local(const struct shard *shard, const struct request *request)
 {
-    const struct bitmap256 *served = shard->ctx.served;
+    const struct bitmap256 *local = shard->ctx.local;
     struct session_relay *relay = request->session->relay;
-    if (LIKELY(!((uintptr_t)served | (uintptr_t)relay))) return true;
-    if (served && !bitmap_has(served, request->partition)) return false;
+    if (LIKELY(!((uintptr_t)local | (uintptr_t)relay))) return true;
+    if (local && !bitmap_has(local, request->partition)) return false;
     if (relay) return relay->calls->runs_here(relay, request->command, request->partition);
     return request->command->flags & COMMAND_READONLY || shard->config.cluster_enabled;
 }

@@ -30,13 +30,45 @@ static bool may_evict(const struct item *item, int policy)
     return !is_volatile_only(policy) || item_deadline(item) != ITEM_NO_DEADLINE;
 }
 
-static uint64_t rank_of(const struct item *item, const struct store_env *env)
+uint64_t evict_rank(const struct item *item, const struct store_env *env)
 {
     int policy = env->config->maxmemory_policy;
     if (is_random(policy)) return 0;
     if (policy == CONFIG_POLICY_VOLATILE_TTL) return (uint64_t)INT64_MAX - (uint64_t)item_deadline(item);
     if (usage_times_changes(env->config)) return (uint64_t)usage_idle_ms(item, env);
     return usage_counts_accesses(env->config) ? usage_lfu_rank(item, env) : usage_lru_rank(item, env);
+}
+
+static bool ranks_by_time(const struct config *config)
+{
+    return (USAGE_LRU_POLICIES | USAGE_LRM_POLICIES) >> config->maxmemory_policy & 1;
+}
+
+/* A moving average, so that a single young or old victim changes little. */
+void evict_note_victim(const struct store_env *env, uint64_t rank)
+{
+    if (!env->decay || !ranks_by_time(env->config)) return;
+    const int64_t lifetime_ms = usage_lifetime_ms(env);
+    const int64_t used_ms = env->uptime_ms - lifetime_ms - ((int64_t)rank - lifetime_ms) / 8;
+    atomic_store_explicit(&env->decay->victim_used_ms, used_ms ? used_ms : -1, memory_order_relaxed);
+}
+
+uint64_t evict_usual_rank(const struct store_env *env)
+{
+    return usage_counts_accesses(env->config) ? usage_lfu_new_rank() : (uint64_t)usage_lifetime_ms(env);
+}
+
+/* Peers' ranks differ by up to a period of shared use, a tick, or a step of the counter that is on its
+ * way. */
+bool evict_is_in_use(const struct item *item, const struct store_env *env, uint64_t victim_rank)
+{
+    if (usage_counts_accesses(env->config)) return evict_rank(item, env) + 4 <= victim_rank;
+    return ranks_by_time(env->config) && 2 * evict_rank(item, env) + (2U << USAGE_TICK_SHIFT) < victim_rank;
+}
+
+void evict_rank_in_middle(struct item *item, const struct store_env *env)
+{
+    if (ranks_by_time(env->config)) usage_set_idle_ms(item, env, usage_lifetime_ms(env) / 4);
 }
 
 /* ---- the pool ---- */
@@ -100,7 +132,7 @@ static void pool_offer(struct evict_pool *pool, struct partition *partition, sla
 {
     struct item *item = slab_ptr(&partition->slab, handle);
     usage_refresh(item, partition->env); /* under heavy eviction the decay clock outruns the timed pass */
-    uint64_t rank = rank_of(item, partition->env);
+    uint64_t rank = evict_rank(item, partition->env);
     if (pool->count == EVICT_POOL_SIZE && rank <= pool->candidates[0].rank) return;
     for (unsigned i = 0; i < pool->count; i++)
         if (pool->candidates[i].item == handle && pool->candidates[i].partition == partition->index)
@@ -182,18 +214,25 @@ unsigned evict_pool_sample(struct evict_pool *pool, struct partition *partition,
 
 /* ---- evicting ---- */
 
+void evict_entry(struct entry *entry)
+{
+    struct partition *partition = entry->partition;
+    partition->env->stats.evicted_keys++;
+    mutate_key_delete(entry, RECORD_EVICTED);
+    wheel_release_if_empty(&partition->wheel, &partition->slab); /* or 256 empty ones would count for ever */
+}
+
 bool partition_evict_candidate(struct partition *partition, const struct evict_candidate *candidate)
 {
     struct store_env *env = partition->env;
     struct entry entry;
     CHECK(env && candidate->partition == partition->index);
     if (!entry_of_handle(&entry, partition, candidate->hash, candidate->item)) return false;
-    if (!may_evict(entry.item, env->config->maxmemory_policy) || rank_of(entry.item, env) < candidate->rank)
+    if (!may_evict(entry.item, env->config->maxmemory_policy) ||
+        evict_rank(entry.item, env) < candidate->rank)
         return false;
     entry.key.hash = key_hash(env, entry.key.name); /* another key may have taken over the handle */
-    env->stats.evicted_keys++;
-    mutate_key_delete(&entry, RECORD_EVICTED);
-    wheel_release_if_empty(&partition->wheel, &partition->slab); /* or 256 empty ones would count for ever */
+    evict_entry(&entry);
     return true;
 }
 

@@ -47,5 +47,16 @@ unsigned evict_pool_sample(struct evict_pool *pool, struct partition *partition,
 bool evict_pool_pop(struct evict_pool *pool, struct evict_candidate *candidate);
 /* False: the key has gone, has moved or has been accessed since it was sampled. */
 bool partition_evict_candidate(struct partition *partition, const struct evict_candidate *candidate);
+void evict_entry(struct entry *entry);
+
+/* ---- for shared eviction (crdt/partition/notices.h) ---- */
+
+uint64_t evict_rank(const struct item *item, const struct store_env *env); /* the highest goes first */
+void evict_note_victim(const struct store_env *env, uint64_t rank);
+uint64_t evict_usual_rank(const struct store_env *env); /* of this node's victims */
+/* Is it clearly more valuable than a victim of that rank? Never under a policy that ignores use. */
+bool evict_is_in_use(const struct item *item, const struct store_env *env, uint64_t victim_rank);
+/* For a key of unknown use, such as one from a repair: many of them must not push out the keys in use. */
+void evict_rank_in_middle(struct item *item, const struct store_env *env);
 
 #endif

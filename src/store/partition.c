@@ -277,7 +277,11 @@ bool entry_find(struct entry *entry, struct partition *partition, const struct k
 bool entry_access(struct entry *entry, struct partition *partition, const struct key *key)
 {
     if (!find(entry, partition, key)) return false;
-    if (LIKELY(!partition->env->no_touch)) usage_touch(entry->item, partition->env);
+    if (UNLIKELY(partition->env->no_touch)) return true;
+    if (UNLIKELY(partition->env->share_use != NULL))
+        usage_touch_and_share(entry);
+    else
+        usage_touch(entry->item, partition->env);
     return true;
 }
 

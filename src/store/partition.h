@@ -66,6 +66,9 @@ struct store_peers {
     /* The key, or a field of it, is due: hides or frees it. The entry is no longer valid afterwards. */
     void (*frees_due)(void *context, const struct entry *entry);
     void *context;
+    /* A write has found its key absent, and done nothing. True: other nodes may have it, and should remove
+     * it. */
+    bool (*invalidates)(void *context, struct entry *absent);
     /* The rest may be NULL. These three come before something goes whose metadata is needed: a field or a
      * member of a sorted set; `count` elements of a list; a whole value, which another replaces. */
     void (*removes)(void *context, const struct entry *entry, struct slice element);
@@ -88,6 +91,7 @@ struct store_likeness {
 struct usage_decay {
     _Atomic uint32_t clock;
     _Atomic int64_t counted_until_ms; /* uptime at which a counter was last written */
+    _Atomic int64_t victim_used_ms;   /* about when the last evicted keys had been used; 0: unknown */
     int64_t period_began_ms;          /* of lfu-decay-time; 0: none has */
 };
 
@@ -102,7 +106,9 @@ struct store_env {
     /* For store/usage.h. */
     int64_t uptime_ms;
     uint16_t usage_tick;
-    struct usage_decay *decay; /* NULL: counters do not decay */
+    uint8_t period_shift;                         /* a period of shared use has 2^this ticks */
+    void (*share_use)(const struct entry *entry); /* takes the accesses that are news to peers; or NULL */
+    struct usage_decay *decay;                    /* NULL: counters do not decay */
     uint64_t first_reuses, decay_credit;
     /* When to look for due items: per partition (PARTITION_COUNT of them, of the whole node, written by
      * holders and read by others; may be NULL), and the least that was filed through this environment and

@@ -126,6 +126,11 @@ uint64_t usage_lfu_rank(const struct item *item, const struct store_env *env)
     return COUNTER_MAX - counter_of(item, env);
 }
 
+uint64_t usage_lfu_new_rank(void)
+{
+    return COUNTER_MAX - COUNTER_NEW;
+}
+
 void usage_decay_by_time(const struct store_env *env)
 {
     struct usage_decay *decay = env->decay;
@@ -146,6 +151,62 @@ void usage_decay_by_eviction(struct store_env *env, uint64_t keys)
     if (env->decay_credit < keys) return;
     env->decay_credit = 0;
     atomic_fetch_add(&env->decay->clock, 1);
+}
+
+/* ---- shared use ---- */
+
+#define PERIODS_PER_LIFETIME 8
+#define PERIOD_SHIFT_MAX     12 /* 4 minutes; older times move to a coarser scale */
+
+void usage_count_and_share(const struct entry *entry)
+{
+    struct store_env *env = entry->partition->env;
+    const unsigned before = counter_of(entry->item, env);
+    usage_count_access(entry->item, env);
+    if (counter_of(entry->item, env) > before) env->share_use(entry);
+}
+
+static bool has_short_hash(void *context, slab_handle handle, const void *wanted)
+{
+    const struct partition *partition = context;
+    const struct slice name = item_key(slab_ptr(&partition->slab, handle));
+    return usage_short_hash(key_hash(partition->env, name)) == *(const uint32_t *)wanted;
+}
+
+void usage_take_access(struct partition *partition, uint8_t db, uint32_t short_hash)
+{
+    struct store_env *env = partition->env;
+    const uint64_t hash = (uint64_t)(short_hash >> 8) << 40 | UINT64_C(1) << 39 | (uint8_t)short_hash;
+    const slab_handle *slot = table_find(&partition_keyspace(partition, db)->table, &partition->slab, hash,
+                                         has_short_hash, partition, &short_hash);
+    if (!slot) return;
+    struct item *item = slab_ptr(&partition->slab, *slot);
+    if (!usage_counts_accesses(env->config)) {
+        usage_touch(item, env);
+        return;
+    }
+    /* The peer has drawn the lot already. */
+    unsigned counter = counter_of(item, env);
+    counter += counter < COUNTER_NEW + 2 || !env->config->lfu_log_factor ? 2 : 1;
+    put_counter(item, env, counter < COUNTER_MAX ? counter : COUNTER_MAX);
+    env->first_reuses += !(item->header & USAGE_REUSED);
+    item->header |= USAGE_REUSED;
+}
+
+/* Until the first eviction it is the time since this was first asked. */
+int64_t usage_lifetime_ms(const struct store_env *env)
+{
+    if (!env->decay) return 0;
+    const int64_t used_ms = atomic_load_explicit(&env->decay->victim_used_ms, memory_order_relaxed);
+    if (!used_ms) atomic_store(&env->decay->victim_used_ms, env->uptime_ms);
+    return used_ms && env->uptime_ms > used_ms ? env->uptime_ms - used_ms : 0;
+}
+
+void usage_set_period(struct store_env *env)
+{
+    const uint64_t ticks = (uint64_t)usage_lifetime_ms(env) / PERIODS_PER_LIFETIME >> USAGE_TICK_SHIFT;
+    const int shift = 63 - __builtin_clzll(ticks | 1);
+    env->period_shift = (uint8_t)(shift < PERIOD_SHIFT_MAX ? shift : PERIOD_SHIFT_MAX);
 }
 
 /* ---- refreshing ---- */

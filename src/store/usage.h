@@ -13,6 +13,10 @@
  * The counter is Redis's logarithmic one (lfu-log-factor) in half steps. It falls by one for each tick of the
  * decay clock, which advances with time (lfu-decay-time) and when new keys push into a full cache.
  *
+ * Members of a cluster share the accesses that change a key's rank much: under LRU the first in each
+ * *period*, which is about an eighth of the time that an unused key stays in the cache, and under LFU those
+ * that raise the counter.
+ *
  * Invariant: usage_refresh sees every item about once in USAGE_REFRESH_MS. It moves an old time to a coarser
  * scale and applies the decay, so no field wraps. Thread: the partition's holder.
  * Tests: test/unit/store/store_usage_test.c. */
@@ -31,6 +35,14 @@ _Static_assert((USAGE_REUSED | USAGE_FINEST) == ITEM_USAGE_BITS, "the item's hea
 
 #define USAGE_LFU_POLICIES (1u << CONFIG_POLICY_ALLKEYS_LFU | 1u << CONFIG_POLICY_VOLATILE_LFU)
 #define USAGE_LRM_POLICIES (1u << CONFIG_POLICY_ALLKEYS_LRM | 1u << CONFIG_POLICY_VOLATILE_LRM)
+
+#define USAGE_LRU_POLICIES (1u << CONFIG_POLICY_ALLKEYS_LRU | 1u << CONFIG_POLICY_VOLATILE_LRU)
+
+/* Do accesses decide what is evicted? */
+static inline bool usage_ranks(const struct config *config)
+{
+    return (USAGE_LRU_POLICIES | USAGE_LFU_POLICIES) >> config->maxmemory_policy & 1;
+}
 
 static inline bool usage_counts_accesses(const struct config *config)
 {
@@ -74,6 +86,36 @@ static inline void usage_touch(struct item *item, struct store_env *env)
     item->usage = env->usage_tick;
 }
 
+/* ---- shared use ---- */
+
+void usage_count_and_share(const struct entry *entry);
+
+/* In place of usage_touch(), while env->share_use is set. */
+static inline void usage_touch_and_share(const struct entry *entry)
+{
+    struct store_env *env = entry->partition->env;
+    struct item *item = entry->item;
+    if (UNLIKELY(usage_counts_accesses(env->config))) {
+        usage_count_and_share(entry);
+        return;
+    }
+    const bool is_news =
+        ~item->header & ITEM_USAGE_BITS || (item->usage ^ env->usage_tick) >> env->period_shift;
+    item->header |= USAGE_REUSED | USAGE_FINEST;
+    item->usage = env->usage_tick;
+    if (is_news) env->share_use(entry);
+}
+
+/* The bits of a key's hash that choose its bucket, and its tag. */
+static inline uint32_t usage_short_hash(uint64_t hash)
+{
+    return (uint32_t)(hash >> 40) << 8 | (uint8_t)hash;
+}
+
+void usage_take_access(struct partition *partition, uint8_t db, uint32_t short_hash); /* of a peer's client */
+int64_t usage_lifetime_ms(const struct store_env *env); /* for how long an unused key stays in the cache */
+void usage_set_period(struct store_env *env);
+
 /* The key's value or TTL has changed. */
 static inline void usage_note_change(const struct entry *entry)
 {
@@ -93,6 +135,7 @@ unsigned usage_frequency(const struct item *item, const struct store_env *env);
 /* Of two keys, LRU and LFU evict the one with the higher rank. A rank falls only by an access. */
 uint64_t usage_lru_rank(const struct item *item, const struct store_env *env);
 uint64_t usage_lfu_rank(const struct item *item, const struct store_env *env);
+uint64_t usage_lfu_new_rank(void); /* of a key that has just been created */
 
 void usage_refresh(struct item *item, const struct store_env *env);
 /* Refreshes the keys whose turn has come, at most 1/512 of the partition. Call it every few seconds; true:

@@ -18,7 +18,7 @@
 #define UNREADY_US  5000000  /* a shard that has not been heard of for so long serves nobody */
 #define DEAD_US     60000000 /* ... and will not by itself */
 #define FAILOVER_US 3000000  /* by then a new home or holder has normally taken over */
-#define REASON_MAX  128
+#define REASON_MAX  160
 #define SEPARATORS  ", "
 #define PRIVATE     "X-Content-Type-Options: nosniff\r\nCross-Origin-Resource-Policy: same-origin\r\n"
 
@@ -141,6 +141,7 @@ static const char *why_keys_fail(const struct telemetry *t, char text[REASON_MAX
     const struct cluster *cluster = t->node->cluster;
     const unsigned cut_voter = atomic_load(&cluster->cut_voter);
     const unsigned unserved = atomic_load(&cluster->spread.unserved);
+    const unsigned impaired = atomic_load(&cluster->spread.impaired);
     const bool lacks_home = outlasts_failover(t, atomic_load(&cluster->homeless_since_us));
     if (lacks_home && cut_voter)
         snprintf(text, REASON_MAX,
@@ -155,6 +156,11 @@ static const char *why_keys_fail(const struct telemetry *t, char text[REASON_MAX
         snprintf(text, REASON_MAX,
                  "The node cannot serve all keys: it reaches no holder of %u of %d partitions.", unserved,
                  PARTITION_COUNT);
+    else if (impaired)
+        snprintf(text, REASON_MAX,
+                 "The node cannot serve all keys: for %u of %d partitions, it reaches only holders that have "
+                 "stalled or cannot write to disk.",
+                 impaired, PARTITION_COUNT);
     else
         return NULL;
     return text;

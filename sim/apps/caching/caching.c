@@ -30,6 +30,7 @@ static bool is_evicted_in_part(struct process *m, int key)
     char name[32];
     const int len = snprintf(name, sizeof name, "{%s}cached%d", apps_tag(run, tag), key);
     if (!run->plan.is_cluster || !apps_evictors(run, (struct slice){name, (size_t)len})) return false;
+    if (nemesis_is_in_contact(run, LONG_AGO_US)) return false;
     const uint64_t holders = tag_at(run, tag)->holders;
     uint64_t keepers = 0;
     FOR_RUNNING(holder, run) {

@@ -101,7 +101,8 @@ struct note_search {
     bool is_found;
 };
 
-/* A key that may lack changes which were dropped after an eviction keeps its note, until it is written again. */
+/* A key that may lack changes which were dropped after an eviction keeps its note, until it is written
+ * again. */
 static void find_other_note(void *context, uint8_t db, struct slice key)
 {
     struct note_search *search = context;
@@ -203,7 +204,9 @@ static void compare_key(void *context, uint8_t db, struct slice key)
     struct comparison *c = context;
     struct process *holder = first_of(c->run, c->tag->holders);
     const uint64_t digest = crdt_digest(process_crdt(holder, c->tag->partition), db, key);
-    const bool is_exempt = run_exempts(c->run, EXEMPT_EQUAL_EVICTED, apps_find_evicted(c->run, db, key));
+    const bool is_exempt =
+        run_exempts(c->run, EXEMPT_EQUAL_EVICTED,
+                    apps_find_evicted(c->run, db, key) && !nemesis_is_in_contact(c->run, LONG_AGO_US));
     c->run->result.counts.checked[ORACLE_EQUAL] += !is_exempt;
     FOR_PROCESSES(m, c->run) {
         if (is_exempt && c->tag->holders & process_bit(m)) continue;
@@ -310,7 +313,8 @@ static struct key_count count_keys(struct run *run, uint64_t nodes)
     return sum;
 }
 
-/* The replies of these nodes together count each key once. Nothing is written, so the number can only fall. */
+/* The replies of these nodes together count each key once. Nothing is written, so the number can only
+ * fall. */
 static void check_key_count(struct run *run, uint64_t nodes)
 {
     const uint64_t most = count_keys(run, nodes).most;

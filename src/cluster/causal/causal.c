@@ -6,7 +6,6 @@
 #define TARGET_WAIT_US 1000000 /* plus four round trips: for the frames that reach a target */
 #define RETRY_US       20000
 #define ASK_AGAIN_US   100000
-#define FAILURES_MAX   3 /* of staged repairs in a row */
 
 static void enter(struct cluster_thread *t, enum causal_state state)
 {
@@ -76,11 +75,8 @@ static bool is_fresh(struct cluster_link *link, uint64_t round)
 static void stop_serving(struct cluster_thread *t, enum causal_reason reason)
 {
     static const char *const texts[] = {
-        [CAUSAL_MANY_KEYS] = "it does not fit into its share of cluster-backlog-size",
-        [CAUSAL_MANY_FRAMES] =
-            "the changes that wait for it do not fit into their share of cluster-backlog-size",
-        [CAUSAL_OVERTAKEN] = "its source keeps getting changes that this node lacks",
-        [CAUSAL_LACKS_MEMORY] = "a node is short of memory or has evicted keys",
+        [CAUSAL_LACKS_DISK] = "it exceeds its share of cluster-backlog-size, and `dir` cannot be written",
+        [CAUSAL_JOIN_FAILED] = "this node has run out of memory or could not read the repair back",
     };
     t->causal->reason = reason;
     if (t->causal->state == CAUSAL_ORDERED)
@@ -99,13 +95,13 @@ static void close_gate(struct cluster_thread *t)
     if (t->causal->has_job || atomic_load(&t->shared->causal.serving_shards)) return;
     enter(t, CAUSAL_CATCHING_UP);
     atomic_fetch_or(&t->shared->causal.joins, CAUSAL_MAY_JOIN);
-    cluster_visit(t, t->repair.staged);
+    cluster_visit(t, bitmap_or(t->repair.staged, t->repair.parked));
 }
 
 /* A source may have been in the middle of a repair itself, so all linked peers are asked. */
 static uint64_t find_unconfirmed(struct cluster_thread *t)
 {
-    uint64_t unconfirmed = t->causal->sources & ~t->status->linked;
+    uint64_t unconfirmed = t->causal->sources & ~t->status->linked & ~t->status->forgotten;
     for (struct cluster_link *link = t->links; link && t->causal->sources; link = link->next)
         if (link->state == LINK_OPEN && !is_fresh(link, link->log->counted_round))
             unconfirmed |= node_id_bit(link->log->node);
@@ -127,6 +123,14 @@ static void catch_up(struct cluster_thread *t)
     if (t->status->state != MEMBERSHIP_SERVING || is_repairing(t)) return;
     const uint64_t unconfirmed = find_unconfirmed(t);
     if (unconfirmed && !has_waited_enough(t)) return;
+    if (unconfirmed && order->has_served) {
+        cluster_complain(
+            t,
+            "This node has a part of a repair, and answers -LOADING until it reaches node %u. If that "
+            "is gone for good, CLUSTER FORGET it on any node, or restart this one",
+            (unsigned)__builtin_ctzll(unconfirmed));
+        return;
+    }
     if (!atomic_compare_exchange_strong(&shared->joins, &joins, joins & ~(uint64_t)CAUSAL_MAY_JOIN)) return;
     if (unconfirmed)
         cluster_say(t, CONFIG_LOG_WARNING,
@@ -143,6 +147,9 @@ static void settle(struct cluster_thread *t)
     const struct replog *incomplete = t->all_logs;
     while (incomplete && incomplete->complete >= incomplete->causal.unordered) incomplete = incomplete->next;
     if (incomplete && (is_repairing(t) || !has_waited_enough(t))) return;
+    if (incomplete && t->causal->has_served &&
+        t->status->nodes & ~t->status->linked & ~node_id_bit(t->shared->node))
+        return; /* an absent member may have the causes */
     if (incomplete) {
         t->causal->has_given_up = true;
         cluster_say(t, CONFIG_LOG_WARNING,
@@ -175,20 +182,18 @@ static void forget_target(struct causal_order *order)
 static struct vector_report *find_base(const struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
-    if (bitmap_is_empty(&pass->staged) || !bitmap_is_empty(&pass->running)) return NULL;
+    if (bitmap_is_empty(&pass->staged) || !bitmap_is_empty(&pass->running) || !bitmap_is_empty(&pass->parked))
+        return NULL;
     const unsigned node = pass->link->log->node;
     struct vector_report *report = t->checks[node].report;
     if (!report || report->alias != pass->link->log->alias) return NULL;
     return bitmap_covers(pass->tried, shared_load(&t->shared->checks[node].todo)) ? report : NULL;
 }
 
-/* The source has had changes that no frame brings, most likely by a repair of its own. */
+/* Frames were dropped here, or the source has had changes that no frame brings, such as by a repair. */
 static void miss_target(struct cluster_thread *t)
 {
-    if (++t->causal->failures == FAILURES_MAX) {
-        stop_serving(t, CAUSAL_OVERTAKEN);
-        return;
-    }
+    t->causal->failures++;
     forget_target(t->causal);
     repair_pass_restart(t);
 }
@@ -246,7 +251,22 @@ static void end_job(struct cluster_thread *t, struct causal_job *job)
     if (!is_repair || t->causal->state == CAUSAL_CLOSING) return;
     t->causal->retry_us = t->now_us + RETRY_US;
     if (outcome == CAUSAL_DONE) t->causal->failures = 0;
-    if (outcome == CAUSAL_CANNOT_STAGE) stop_serving(t, CAUSAL_LACKS_MEMORY);
+    if (outcome == CAUSAL_STALE && is_repairing(t)) miss_target(t);
+    if (outcome == CAUSAL_BROKEN) stop_serving(t, CAUSAL_JOIN_FAILED);
+}
+
+/* Somebody has to serve. A peer that is current has no reason to stop. Of nodes that all need a repair, the
+ * one with the lowest ID goes last. */
+static bool may_stop_serving(const struct cluster_thread *t)
+{
+    const uint64_t in_reach = t->status->linked | node_id_bit(t->shared->node);
+    for (uint64_t nodes = t->status->linked; nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        const bool is_current =
+            t->conditions.of[node] == CONDITION_FIT && !(t->conditions.trails[node] & in_reach);
+        if (is_current || node < t->shared->node) return true;
+    }
+    return false;
 }
 
 /* The links are paused while too much is held, so the missing causes could not arrive. */
@@ -256,12 +276,16 @@ static void keep_bounds(struct cluster_thread *t)
     const bool must_drop = drop_round != t->causal->drop_round && !t->causal->has_job;
     const bool is_staging = is_repairing(t) && !bitmap_is_empty(&t->repair.tried);
     if (must_drop) t->causal->drop_round = drop_round;
-    if (is_staging && atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4)
-        stop_serving(t, CAUSAL_MANY_KEYS);
-    else if (is_staging && must_drop && t->crowded_us)
-        stop_serving(t, CAUSAL_MANY_FRAMES);
-    else if (must_drop)
-        causal_drop_blocked(t);
+    if (must_drop) causal_drop_blocked(t);
+    if (!is_staging) atomic_store(&t->shared->causal.lacks_disk, false);
+    if (!is_staging || atomic_load(&t->shared->staged_bytes) <= atomic_load(&t->shared->backlog_limit) / 4)
+        return;
+    if (t->causal->state == CAUSAL_SETTLING)
+        stop_serving(t, t->causal->reason); /* it has no state to keep */
+    else if (atomic_load(&t->shared->causal.lacks_disk) && may_stop_serving(t))
+        stop_serving(t, CAUSAL_LACKS_DISK);
+    else if (atomic_load(&t->shared->causal.lacks_disk))
+        repair_pass_fail(t);
 }
 
 static bool keeps_order(const struct cluster_thread *t)
@@ -295,6 +319,11 @@ bool causal_stages(const struct cluster_thread *t)
     return t->shared->is_causal && keeps_order(t);
 }
 
+bool causal_needs_room(const struct cluster_thread *t)
+{
+    return causal_stages(t) && t->causal->failures;
+}
+
 static void causal_free(struct cluster_thread *t)
 {
     causal_free_job(atomic_load(&t->shared->causal.todo));
@@ -305,4 +334,7 @@ static void causal_free(struct cluster_thread *t)
 const struct cluster_protocol causal_protocol = {
     PROTOCOL_STATE(causal),
     .messages = {{LINK_ASK_ROUND, .read = take_ask_round}, {LINK_ROUND, .read = take_round}},
-    .destroy = causal_free, .step = causal_step, .due_us = due_us};
+    .destroy = causal_free,
+    .tick = causal_end_detours,
+    .step = causal_step,
+    .due_us = due_us};

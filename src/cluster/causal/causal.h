@@ -5,9 +5,14 @@
  * whole or not at all.
  *
  * A repair reads its partitions at different moments of the source, so they are no consistent cut. Their
- * exchanges stop before the join. A report that the source has begun after the last of them is the *target*:
- * it covers the causes of all that they bring. One job joins them, with the frames that reach the target. If
- * that is not possible, the node stops serving and catches up by partition, as it does at its start:
+ * exchanges stop before the join, and what does not fit into memory waits on disk. A report that the source
+ * has begun after the last of them is the *target*: it covers the causes of all that they bring. One job
+ * joins them, with the frames that reach the target. If those are lost or too many, the exchanges are
+ * refreshed. That takes only the keys that have changed since, so each attempt needs fewer frames than the
+ * one before.
+ *
+ * At its start a node has no state to keep, and catches up by partition without serving. It goes back to that
+ * only if it cannot use its disk for a large repair, or a join fails halfway:
  *
  *               the repair cannot be staged                no shard serves
  *     ORDERED ────────────────────────────────▶ CLOSING ────────────────────▶ CATCHING_UP ◀── start
@@ -34,7 +39,8 @@ struct causal_step {
 enum causal_outcome {
     CAUSAL_WAITS, /* the target is out of reach, and nothing has changed */
     CAUSAL_DONE,
-    CAUSAL_CANNOT_STAGE,
+    CAUSAL_STALE,  /* nothing has changed, and the exchanges need a refresh */
+    CAUSAL_BROKEN, /* a part has been joined */
 };
 
 /* The cluster thread makes and frees it. Shard 0 has it from `todo` to `done`. */
@@ -57,6 +63,7 @@ struct causal_shared {
     _Atomic(struct causal_job *) todo, done;
     _Atomic uint64_t joins;          /* a shard counts a join by partition before it makes it */
     _Atomic uint64_t sources;        /* the node IDs that these came from */
+    _Atomic bool lacks_disk;         /* the repair under way could not write its overflow */
     _Atomic uint64_t serving_shards; /* those that may be running clients' commands */
 };
 
@@ -68,6 +75,8 @@ struct causal_origin {
     uint64_t unordered; /* its last frame that went by partition */
     uint64_t planned;   /* while a job is made: complete once that has run */
     size_t next;        /* ... the index of its first frame that is not in it */
+    uint64_t detour;    /* a link over which it is followed beside its route (detours.c); or 0 */
+    int64_t detour_us;  /* since when */
     int64_t retry_us;   /* not 0: its first held frame had to wait for a repair */
 };
 

@@ -9,10 +9,8 @@ enum causal_state { CAUSAL_CATCHING_UP, CAUSAL_SETTLING, CAUSAL_ORDERED, CAUSAL_
 /* Why it has last stopped serving. */
 enum causal_reason {
     CAUSAL_STARTS,
-    CAUSAL_MANY_KEYS,
-    CAUSAL_MANY_FRAMES,
-    CAUSAL_OVERTAKEN,
-    CAUSAL_LACKS_MEMORY,
+    CAUSAL_LACKS_DISK,
+    CAUSAL_JOIN_FAILED,
 };
 
 struct causal_order {

@@ -13,6 +13,7 @@
 #define PROBES       3
 #define AGING_US     2000000 /* ... or after so long */
 #define HOT_COUNT    6
+#define HITS_PER_USE 16 /* of a copy, for each one that the holders hear of */
 #define BUDGET_LEAST (256 << 10)
 
 struct forward_sketch {
@@ -37,7 +38,8 @@ static const char *const cacheable[] = {"bitcount",  "bitfield_ro", "bitpos",   
 
 static int64_t budget_of(const struct forward_shard *own)
 {
-    const int64_t percent = own->is_partial ? shard_config(own->shard)->cluster_hot_replicas_percent : 0;
+    const int64_t percent =
+        own->is_partial && own->map->is_partial ? shard_config(own->shard)->cluster_hot_replicas_percent : 0;
     const int64_t used =
         atomic_load_explicit(&shard_node(own->shard)->budget.used_bytes, memory_order_relaxed);
     return percent && used / 100 * percent < BUDGET_LEAST ? BUDGET_LEAST : used / 100 * percent;
@@ -105,11 +107,15 @@ static size_t write_request(const struct forward_call *call, uint8_t resp, char 
 
 /* A transaction must not build on a read that is older than its WATCH, nor a read overtake a command on its
  * partition (F2). A read that the client caches has to be noted by the holder. */
-static bool may_use_copy(struct forward_shard *own, const struct forward_client *client,
+static bool may_use_copy(struct forward_shard *own, struct forward_client *client,
                          const struct forward_call *call, unsigned partition)
 {
     if (!shard_config(own->shard)->cluster_hot_replicas_percent || client->session->flags & SESSION_PROXY)
         return false;
+    if (client->has_waited_for_token)
+        client->copies_from_us = shard_monotonic_us(own->shard) + HOT_SILENCE_US;
+    client->has_waited_for_token = false;
+    if (shard_monotonic_us(own->shard) < client->copies_from_us) return false;
     const bool is_cached = tracking_notes_reads(client->session);
     if (is_cached && !MUTANT(tracking_uses_hot_copy)) return false;
     if (client->watch.node || (client->window && bitmap_has(&client->window->partitions, partition)))
@@ -144,8 +150,12 @@ bool hot_reads_answer(struct forward_shard *own, struct forward_client *client,
     const enum hot_answer answer = hot_answer(copies, &read, &session->out);
     if (answer == HOT_STALE || (answer == HOT_UNKNOWN && becomes_hot(own->sketch, &read)))
         plan->hole.fetch = hot_begin_fetch(copies, &read, budget_of(own));
-    own->hits += answer == HOT_ANSWERED;
-    return answer == HOT_ANSWERED;
+    if (answer != HOT_ANSWERED && answer != HOT_ANSWERED_ABSENT) return false;
+    own->hits++;
+    if (!prng_below(shard_prng(own->shard), HITS_PER_USE))
+        peers_note_use(own->shard, partition, session->db, call->argv[1]);
+    dispatch_count_read(own->shard, call->command, answer == HOT_ANSWERED);
+    return true;
 }
 
 /* A stream has a grant for each of its fetches, in their order: map version + 1, or 0 | expiry time. */
@@ -179,7 +189,7 @@ static int64_t expiry_of(struct shard *shard, struct partition *partition, uint8
     struct entry entry;
     const bool exists =
         entry_find(&entry, partition, &(struct key){.name = name, .hash = key_hash(env, name), .db = db});
-    if (!exists) return INT64_MAX;
+    if (!exists) return HOT_ABSENT;
     const int64_t key_ms =
         item_deadline(entry.item) == ITEM_NO_DEADLINE ? INT64_MAX : item_deadline(entry.item);
     const int64_t field_ms = item_type(entry.item) == ITEM_HASH ? hash_earliest_ms(&entry.value) : INT64_MAX;

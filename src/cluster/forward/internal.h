@@ -74,6 +74,8 @@ enum hole_kind {
     HOLE_SCAN, /* `number` is the cursor that follows the holder's partitions */
     HOLE_SUM,
     HOLE_LEAST,
+    HOLE_LEAST_PAIR, /* WAITAOF */
+    HOLE_TOKEN,
     HOLE_CONCATENATION,
     HOLE_RANDOM,
 };
@@ -153,9 +155,14 @@ struct forward_client {
     bool watches_home;
     uint64_t awaited_letters; /* home_shared.letters_done, before it lists keys; 0: it does not wait */
     bool has_lost_watch;      /* here or there: its EXEC must fail */
+    /* session_tokens.c */
+    uint64_t used_nodes;       /* that have answered its commands, also by a hot replica */
+    bool has_waited_for_token; /* since its last read */
+    int64_t copies_from_us;    /* monotonic: it uses no hot replica before this */
     /* writes.c */
     struct forward_writes *writes; /* on other nodes */
     unsigned write_count;
+    uint64_t lacking_nodes;                 /* writes_find_lacking(), for the command being routed */
     bool has_orphans, has_reported_orphans; /* writes on a start of a node that has ended */
     int64_t wrote_us;
     uint8_t self;                     /* this node's ID */
@@ -178,7 +185,7 @@ struct forward_shard {
     struct transit *transit;
     const struct placement_map *map; /* as of this iteration */
     unsigned self, lane;
-    bool is_partial;
+    bool is_partial;                   /* commands may go to other holders */
     bool is_engaged;                   /* the map is partial, or sessions have forwarding state */
     const struct home_keys *home_keys; /* these three as of this iteration */
     uint32_t home_keys_version;
@@ -380,13 +387,15 @@ void splice_replies(struct forward_shard *own, struct forward_client *client); /
 void writes_note(const struct forward_shard *own, struct forward_client *client,
                  const struct forward_plan *plan);
 /* F3. The partitions whose last write has to be replicated before the plan runs. */
+/* A node that is only catching up keeps a client until the better holder has that client's writes. */
+uint64_t writes_find_lacking(const struct forward_shard *own, const struct session *session);
 struct bitmap256 writes_unsettled(const struct forward_shard *own, const struct forward_client *client,
                                   const struct forward_plan *plan);
 /* The client has no window. True: it has one now, or is closed. */
 bool writes_settle(struct forward_shard *own, struct forward_client *client,
                    const struct bitmap256 *partitions);
 enum service_forward writes_wait(struct forward_shard *own, struct forward_client *client,
-                                 const struct forward_call *call); /* WAIT */
+                                 const struct forward_call *call); /* WAIT, WAITAOF */
 void writes_encode(const struct forward_shard *own, const struct forward_client *client, unsigned node,
                    struct buffer *out);
 void writes_encode_all(const struct forward_shard *own, const struct forward_client *client,
@@ -395,6 +404,13 @@ struct forward_writes writes_decode(struct reader *reader);
 /* From a reply of node `from`. False: no memory. */
 bool writes_add(const struct forward_shard *own, struct forward_client *client, unsigned from,
                 const struct forward_writes *writes);
+
+/* ---- session_tokens.c ---- */
+enum service_forward session_tokens_route(struct forward_shard *own, struct forward_client *client,
+                                          const struct forward_call *call);
+/* Replies with the union of the holders' tokens and of the client's writes. */
+void session_tokens_merge(const struct forward_shard *own, const struct forward_client *client,
+                          const struct slice *texts, unsigned count, struct reply *out);
 
 /* ---- hot_reads.c ---- */
 /* A read for one other node. True: a copy has answered it. Else the plan's hole may have become a fetch. */

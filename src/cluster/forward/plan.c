@@ -32,7 +32,11 @@ unsigned plan_holder(const struct forward_shard *own, const struct forward_clien
 {
     if (UNLIKELY(client->watch.node != 0) && bitmap_has(&client->watched, partition))
         return client->watch.node;
-    return own->map->partitions[partition].nearest;
+    const unsigned nearest = own->map->partitions[partition].nearest;
+    if (nearest == own->self || !bitmap_has(&own->map->served, partition)) return nearest;
+    if (client->writers[partition] == own->self && client->lacking_nodes & forward_bit(nearest))
+        return own->self;
+    return peers_redirects(client->session) ? own->self : nearest; /* it was not redirected */
 }
 
 static void add_keys(const struct forward_shard *own, const struct forward_call *call, struct bitmap256 *out)

@@ -93,22 +93,32 @@ static enum service_forward hand_back(struct forward_client *client)
     return SERVICE_FORWARD_DONE;
 }
 
+static bool uses_token(const struct forward_shard *own, const struct session *session,
+                       const struct command *command)
+{
+    return own->is_partial &&
+           (command->handler == cmd_session_token || command->handler == cmd_session_wait) &&
+           !(session->flags & SESSION_PROXY) && !peers_redirects(session);
+}
+
 static enum service_forward route_keyless(struct forward_shard *own, struct forward_client *client,
                                           const struct forward_call *call)
 {
     command_handler *const handler = call->command->handler;
     const bool needs_multi = handler == cmd_exec || handler == cmd_discard;
     const bool asks_home = handler == cmd_wait && home_routes_has_far_write(own, client->session);
-    if (handler == cmd_wait && client->proxy.is_interrupted) return hand_back(client);
+    const bool blocks = handler == cmd_wait || handler == cmd_waitaof || handler == cmd_session_wait;
+    if (blocks && client->proxy.is_interrupted) return hand_back(client);
+    if (uses_token(own, client->session, call->command)) return session_tokens_route(own, client, call);
     if (asks_home && client->session->flags & SESSION_PROXY) return hand_back(client);
     if (asks_home || (handler == cmd_wait && client->write_count)) return writes_wait(own, client, call);
-    if (handler == cmd_waitaof && client->write_count)
-        return reject(
-            own, client->session, call,
-            "ERR WAITAOF cannot cover writes that other nodes have run for this connection. Use WAIT, or "
-            "appendfsync always");
+    if (handler == cmd_waitaof && client->write_count && atomic_load(&own->cluster->protocol) < PROTOCOL_0_3)
+        return reject(own, client->session, call,
+                      "ERR WAITAOF covers writes that other nodes have run only when all members have been "
+                      "upgraded. Use WAIT until then");
     if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
         return lack_holder(own, client, call, "has not received this connection's writes from the home");
+    if (handler == cmd_waitaof && client->write_count) return writes_wait(own, client, call);
     /* INFO, SAVE and DEBUG see the connection's own writes. */
     const bool sees_keys =
         call->command->route == COMMAND_ROUTE_ALL || call->command->route == COMMAND_ROUTE_SCATTER;
@@ -276,6 +286,7 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     struct forward_plan plan;
     if (UNLIKELY(client->has_lost_watch) && session->in_multi)
         return window ? await_window(session) : fail_transaction(own, client);
+    client->lacking_nodes = writes_find_lacking(own, session);
     plan_make(own, client, call, &plan);
     if (window && (plan.is_alone || (plan.kind == PLAN_ANY && !plan.problem))) return await_window(session);
     if (plan.kind == PLAN_ANY && !plan.problem) return run_here(own, client, &plan);
@@ -294,6 +305,7 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     if (is_here) return run_here(own, client, &plan);
     const bool reads_elsewhere = plan.kind == PLAN_WHOLE && plan.node != own->self && !plan.hole.writes &&
                                  !(plan.home_use & HOME_NEEDED);
+    client->used_nodes |= plan.nodes;
     if (reads_elsewhere && hot_reads_answer(own, client, call, &plan)) return SERVICE_FORWARD_DONE;
     return send_away(own, client, call, &plan);
 }
@@ -331,7 +343,7 @@ static bool runs_at_once(const struct forward_shard *own, struct forward_client 
         home_keys_classify(own->home_keys, call->argv[command->key_first]))
         return false;
     const unsigned partition = plan_partition(call->argv[command->key_first]);
-    return bitmap_has(&own->map->served, partition) && route_runs_here(&client->relay, command, partition);
+    return bitmap_has(&own->map->local, partition) && route_runs_here(&client->relay, command, partition);
 }
 
 enum service_forward route_command(struct shard *shard, struct session *session,
@@ -341,6 +353,7 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     const struct forward_call call = {command, argv, argc};
     const bool uses_keys = plan_uses_keys(session, command);
     if (!session->relay && (!own->is_partial || !uses_keys || peers_redirects(session)) &&
+        !uses_token(own, session, command) &&
         (!own->home_keys || home_routes_is_local(own, home_routes_use(own, session, &call))))
         return SERVICE_RUNS_HERE;
     struct forward_client *client = forward_attach(own, session);

@@ -134,7 +134,7 @@ static void begin(struct shard *shard)
 {
     struct forward_shard *own = forward_state(shard);
     const struct peers_shard *peers = peers_state(shard);
-    const bool is_partial = peers->map->is_partial && peers->has_served;
+    const bool is_partial = (peers->map->is_partial || peers->map->diverts) && peers->has_served;
     const bool has_new_map = is_partial != own->is_partial || peers->map->version != own->map_version;
     const bool is_engaged = is_partial || own->proxy_count || atomic_load(&own->transit->clients);
     if (own->lane == 0) publish_takers(own);
@@ -146,6 +146,7 @@ static void begin(struct shard *shard)
     home_routes_begin(own);
     if (!has_new_map) return;
     shard_context(shard)->served = is_partial ? &own->map->served : NULL;
+    shard_context(shard)->local = is_partial ? &own->map->local : NULL;
     own->has_new_map = is_engaged;
     tracked_reads_follow_map(own);
 }
@@ -233,9 +234,6 @@ static const char *refuse(const struct shard *shard, const struct session *sessi
 {
     const struct forward_shard *own = forward_state(shard);
     if (LIKELY(command->route != COMMAND_ROUTE_SESSION) || !own->is_partial) return NULL;
-    if (command->handler == cmd_session_token || command->handler == cmd_session_wait)
-        return "ERR Session tokens need every node to hold all data. Use WAIT, or set "
-               "cluster-replication-factor to all";
     if ((command->handler == cmd_psync || command->handler == cmd_sync) && !forward_serves_all(own))
         return "ERR This node holds only a part of the cluster's data, so it cannot have a replica";
     return NULL;

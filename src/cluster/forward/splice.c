@@ -86,6 +86,29 @@ static void put_number(struct splice *splice, const struct forward_hole *hole)
     reply_integer(splice->out, result);
 }
 
+static void put_least_pair(struct splice *splice, const struct forward_hole *hole)
+{
+    int64_t count;
+    for (uint64_t left = hole->nodes; left; left &= left - 1)
+        take_line(&splice->parts[forward_first(left)], &count);
+    reply_array(splice->out, 2);
+    for (int i = 0; i < 2; i++)
+        put_number(splice, &(struct forward_hole){.kind = HOLE_LEAST, .nodes = hole->nodes});
+}
+
+static void put_token(struct splice *splice, const struct forward_hole *hole)
+{
+    struct slice texts[ORIGIN_NODES];
+    unsigned count = 0;
+    for (uint64_t left = hole->nodes; left; left &= left - 1) {
+        struct slice *part = &splice->parts[forward_first(left)];
+        int64_t len;
+        take_line(part, &len);
+        texts[count++] = (struct slice){part->ptr, part->len < 2 ? 0 : part->len - 2};
+    }
+    session_tokens_merge(splice->own, forward_client_of(splice->session), texts, count, splice->out);
+}
+
 static void put_array(struct splice *splice, const struct forward_hole *hole)
 {
     uint64_t total = 0;
@@ -173,6 +196,8 @@ static void put_parts(struct splice *splice, const struct forward_hole *hole)
     case HOLE_EXEC: put(splice, first); break;
     case HOLE_SUM:
     case HOLE_LEAST: put_number(splice, hole); break;
+    case HOLE_LEAST_PAIR: put_least_pair(splice, hole); break;
+    case HOLE_TOKEN: put_token(splice, hole); break;
     case HOLE_MGET:
     case HOLE_CONCATENATION: put_array(splice, hole); break;
     case HOLE_RANDOM: put_random(splice, hole); break;

@@ -127,6 +127,16 @@ void writes_note(const struct forward_shard *own, struct forward_client *client,
 
 /* ---- reading its own writes ---- */
 
+uint64_t writes_find_lacking(const struct forward_shard *own, const struct session *session)
+{
+    uint64_t lacking = 0;
+    if (LIKELY(!own->map->diverts) || own->map->unfit & forward_bit(own->self)) return 0;
+    for (uint64_t left = own->map->linked; left; left &= left - 1)
+        if (atomic_load(&own->cluster->nodes[forward_first(left)].acked) < session->told)
+            lacking |= left & -left;
+    return lacking;
+}
+
 struct bitmap256 writes_unsettled(const struct forward_shard *own, const struct forward_client *client,
                                   const struct forward_plan *plan)
 {
@@ -171,7 +181,7 @@ bool writes_settle(struct forward_shard *own, struct forward_client *client,
     return true;
 }
 
-/* ---- WAIT ---- */
+/* ---- WAIT and WAITAOF ---- */
 
 enum service_forward writes_wait(struct forward_shard *own, struct forward_client *client,
                                  const struct forward_call *call)
@@ -183,9 +193,13 @@ enum service_forward writes_wait(struct forward_shard *own, struct forward_clien
         has_orphans |= !can_ask(own, &client->writes[i]);
         nodes |= forward_bit(origin_node(client->writes[i].origin));
     }
-    if (session->home_written) nodes |= forward_bit(own->home);
+    /* WAITAOF concerns this node's own WAL for home keys, as it does without forwarded writes. */
+    const bool counts_wals = call->command->handler == cmd_waitaof;
+    const unsigned home = counts_wals ? own->self : own->home;
+    if (session->home_written) nodes |= forward_bit(home);
     client->has_reported_orphans |= has_orphans;
-    if (has_orphans || (session->home_written && (!own->home || !forward_link(own, own->home)))) {
+    if (has_orphans || (session->home_written && (!home || !forward_link(own, home)))) {
+        if (counts_wals) REPLY_RAW_LITERAL(&session->out, "*2\r\n:0\r\n");
         reply_integer(&session->out, 0);
         return SERVICE_FORWARD_DONE;
     }
@@ -193,9 +207,11 @@ enum service_forward writes_wait(struct forward_shard *own, struct forward_clien
         return forward_retry(own, session, FORWARD_LATER_US);
     if (!window_open(own, client, nodes)) return SERVICE_FORWARD_DONE;
     client->window->flags = REQUEST_COUNTS;
-    if (session->home_written) client->window->home_node = (uint8_t)own->home;
+    if (session->home_written) client->window->home_node = (uint8_t)home;
     for (uint64_t left = nodes; left; left &= left - 1)
         request_write(&client->window->streams[forward_first(left)]->bytes, call);
     own->sent++;
-    return window_add(client, (struct forward_hole){.kind = HOLE_LEAST, .nodes = nodes}, true);
+    return window_add(
+        client, (struct forward_hole){.kind = counts_wals ? HOLE_LEAST_PAIR : HOLE_LEAST, .nodes = nodes},
+        true);
 }

@@ -1,37 +1,11 @@
 /* Whether this node could serve as the home, and what an operator should know about its vote. See home.h. */
 #include "cluster/home/internal.h"
 
-#define WAKE_TICKS  5 /* an idle shard is woken, so that it shows that it runs */
-#define STALL_TICKS (LEASE_US / 1000 / MEMBERSHIP_TICK_MS)
-
 enum lease_health health_of(const struct cluster_thread *t)
 {
-    if (t->home->health.is_stalled) return LEASE_STALLED;
-    return atomic_load(&t->shared->home.cannot_write) ? LEASE_CANNOT_WRITE : LEASE_SOUND;
-}
-
-static uint8_t count_if(uint8_t ticks, bool goes_on)
-{
-    return goes_on ? (uint8_t)(ticks + (ticks < UINT8_MAX)) : 0;
-}
-
-/* It counts ticks and not time, so a pause of the whole process is no stall. */
-static void watch_shards(struct cluster_thread *t)
-{
-    const struct home_shared *home = &t->shared->home;
-    struct home_health *health = &t->home->health;
-    const unsigned count = atomic_load(&home->shard_count);
-    uint64_t idle = 0;
-    health->busy_ticks = count_if(health->busy_ticks, atomic_load(&home->has_busy_script));
-    health->is_stalled = health->busy_ticks >= STALL_TICKS;
-    for (unsigned i = 0; i < (count ? count : 1); i++) {
-        const uint32_t iterations = atomic_load(&t->shared->shards[i].iterations);
-        health->quiet_ticks[i] = count_if(health->quiet_ticks[i], iterations == health->iterations[i]);
-        health->iterations[i] = iterations;
-        if (health->quiet_ticks[i] == WAKE_TICKS) idle |= UINT64_C(1) << i;
-        health->is_stalled |= health->quiet_ticks[i] >= WAKE_TICKS + STALL_TICKS;
-    }
-    if (idle) t->host.wake_shards(t->host.context, idle);
+    const enum node_condition condition = condition_of_machine(t);
+    if (condition == CONDITION_STALLED) return LEASE_STALLED;
+    return condition == CONDITION_CANNOT_WRITE ? LEASE_CANNOT_WRITE : LEASE_SOUND;
 }
 
 static void log_health(struct cluster_thread *t)
@@ -92,7 +66,6 @@ static void report_standing(struct cluster_thread *t)
 void health_tick(struct cluster_thread *t)
 {
     if (!t->home->lease || t->stop_us || !atomic_load(&t->shared->home.is_used)) return;
-    watch_shards(t);
     log_health(t);
     check_setup(t);
     report_standing(t);

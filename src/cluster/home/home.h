@@ -132,8 +132,6 @@ struct home_shared {
     _Atomic uint64_t logged[NOTICE_WORDS(struct home_logged_pair)];
     /* From shard 0. */
     _Atomic enum home_syncing syncing;
-    _Atomic bool cannot_write, has_busy_script;
-    _Atomic uint16_t shard_count;
     _Atomic int64_t spare_bytes; /* of memory, for a copy beside the keys */
     bool has_own_data;           /* it has loaded all that its data directory had, and nothing else */
 

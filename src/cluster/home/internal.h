@@ -129,9 +129,6 @@ struct home_disk {
 };
 
 struct home_health {
-    uint32_t iterations[LOG_LANES_MAX];
-    uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
-    bool is_stalled;
     enum lease_health logged;
     bool has_logged_old_disk, has_logged_seeds;
 };

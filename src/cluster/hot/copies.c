@@ -165,7 +165,7 @@ enum hot_answer hot_answer(struct hot_copies *copies, const struct hot_read *rea
     if (!atomic_load_explicit(&part->count, memory_order_relaxed)) return HOT_UNKNOWN;
     if (!lock_reader(part)) return HOT_NOT_NOW;
     struct hot_copy *copy = find(part, read, &passed);
-    const enum hot_answer answer = copy ? judge(copies, copy, read) : HOT_UNKNOWN;
+    enum hot_answer answer = copy ? judge(copies, copy, read) : HOT_UNKNOWN;
     if (copy) atomic_fetch_add_explicit(&copy->reads, 1, memory_order_relaxed);
     if (answer == HOT_ANSWERED) {
         DCHECK(copy->reply_len <= copy->counted_len); /* H3 */
@@ -176,6 +176,7 @@ enum hot_answer hot_answer(struct hot_copies *copies, const struct hot_read *rea
             reply_raw(out, reply.ptr, reply.len);
         atomic_fetch_add_explicit(&copy->hits, 1, memory_order_relaxed);
         atomic_store_explicit(&copy->was_used, true, memory_order_relaxed);
+        if (copy->expiry_ms == HOT_ABSENT) answer = HOT_ANSWERED_ABSENT;
     }
     unlock_reader(part);
     return answer;

@@ -71,16 +71,20 @@ struct hot_ticket {
     uint16_t partition;
 };
 
+/* In place of an expiry time. A node of 0.2.0 takes it for one that never comes. */
+#define HOT_ABSENT (INT64_MAX - 1)
+
 /* The holder's promise to report a change. */
 struct hot_grant {
     uint32_t map_version;
-    int64_t expiry_ms; /* of the key or its first field; INT64_MAX: none */
+    int64_t expiry_ms; /* of the key or its first field; INT64_MAX: none; or HOT_ABSENT */
 };
 
 enum hot_answer {
     HOT_ANSWERED,
-    HOT_UNKNOWN, /* there is no copy */
-    HOT_STALE,   /* it should be fetched again */
+    HOT_ANSWERED_ABSENT, /* by a copy that was made while the key did not exist */
+    HOT_UNKNOWN,         /* there is no copy */
+    HOT_STALE,           /* it should be fetched again */
     HOT_NOT_NOW,
 };
 

@@ -4,6 +4,7 @@
  *     link->out ─ kind ┼─ HOME ───── queue ─ a piece in each send ─┤                 ┌─ whole messages
  *     and frames       ├─ COMMANDS ─ queue ─ a piece in each send ─┼─ [ blocks ] ─ reader
  *                      ├─ LARGE ──── queue ─ what COMMANDS leaves ─┤                 └─ pieces, by channel
+ *                      ├─ TUNNEL ─── queue ─ a piece in each send ─┤
  *                      └─ STREAM ─── queue ─ a piece in each send ─┘
  *
  * While nothing is queued, output of up to LINK_PIECE_BYTES is sent as it is. So is all output to a peer of
@@ -27,6 +28,7 @@
  *            HOT_NEWS_ALIVE. Invalidations keep their place among the replies. A move names the index of the
  *            home log that it needs, and a client's writes are awaited by their position.
  *  LARGE     Large requests and replies, and what follows them for the same window (forward/forward.h).
+ *  TUNNEL    The bytes of other links (tunnel.h).
  *  STREAM    Frames, with the LINK_BACKLOG before them and the gaps between them. Reports, and what refers
  *            to one: a report that ran ahead of a large frame would start a repair of the same value.
  *
@@ -47,6 +49,7 @@ enum link_channel {
     CHANNEL_HOME,
     CHANNEL_COMMANDS,
     CHANNEL_LARGE,
+    CHANNEL_TUNNEL,
     CHANNEL_STREAM,
     CHANNEL_COUNT
 };
@@ -61,9 +64,12 @@ static inline enum link_channel link_channel_of(uint8_t kind)
         [LINK_HOT] = CHANNEL_COMMANDS,
         [LINK_SOURCES] = CHANNEL_COMMANDS,
         [LINK_MOVE] = CHANNEL_COMMANDS,
+        [LINK_USED] = CHANNEL_COMMANDS,
 
         [LINK_LARGE_REQUESTS] = CHANNEL_LARGE,
         [LINK_LARGE_REPLIES] = CHANNEL_LARGE,
+
+        [LINK_TUNNEL] = CHANNEL_TUNNEL,
 
         [LINK_FOLLOW] = CHANNEL_STREAM,
         [LINK_UNFOLLOW] = CHANNEL_STREAM,

@@ -102,6 +102,18 @@ void link_admit(struct cluster_thread *t, const struct membership_effect *effect
         link_fail(link, CAUSE_NETWORK);
 }
 
+static void greet(struct cluster_link *link);
+
+void link_begin_tunnel(struct cluster_thread *t, const struct membership_effect *effect)
+{
+    struct cluster_link *link = create(t, effect);
+    if (!link) return;
+    link->tunnel = t->new_tunnel;
+    link->is_dialled = effect->hello.wanted != 0;
+    link->state = LINK_GREETING;
+    if (link->is_dialled) greet(link);
+}
+
 struct cluster_link *link_find(const struct cluster_thread *t, uint64_t id)
 {
     struct cluster_link *link = t->links;
@@ -165,13 +177,17 @@ size_t link_memory_bytes(const struct cluster_link *link)
 bool link_compresses(const struct cluster_link *link)
 {
     enum config_compression wanted = link->thread->compression;
-    return link->state == LINK_OPEN &&
+    return link->state == LINK_OPEN && !link->tunnel.id &&
            (wanted == CONFIG_COMPRESSION_AUTO ? link->trip_us >= FAR_US : wanted == CONFIG_COMPRESSION_YES);
 }
 
 static void send_slices(struct cluster_link *link, const struct io_slice *slices, int count)
 {
     size_t bytes = 0;
+    if (link->tunnel.id) {
+        tunnel_send(link, slices, count);
+        return;
+    }
     for (int i = 0; i < count; i++) bytes += slices[i].len;
     atomic_fetch_add_explicit(&link->thread->shared->sent_bytes, bytes, memory_order_relaxed);
     io_send(link->conn, slices, count);
@@ -264,10 +280,22 @@ static void send_more(struct cluster_link *link)
     send_block(link);
 }
 
+/* A send is over as soon as the window has room, since its bytes were copied to the carrier. */
+static void send_through_tunnel(struct cluster_link *link)
+{
+    while (tunnel_has_room(link)) {
+        if (link->is_sending) end_send(link);
+        send_more(link);
+        if (!link->is_sending) return;
+    }
+}
+
 void link_step_all(struct cluster_thread *t)
 {
     for (struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state != LINK_CLOSING) send_more(link);
+        if (link->state != LINK_CLOSING && link->tunnel.id) send_through_tunnel(link);
+    for (struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state != LINK_CLOSING && !link->tunnel.id) send_more(link);
     for (struct cluster_link *link = t->links, *next; link; link = next) {
         if (link->has_failed && link->state != LINK_CLOSING)
             cluster_tell(
@@ -300,8 +328,8 @@ static void write_proof(struct cluster_link *link)
 
 static void greet(struct cluster_link *link)
 {
-    char address[IO_ADDRESS_MAX];
-    io_peer_address(link->conn, address);
+    char address[IO_ADDRESS_MAX] = "?";
+    if (link->conn) io_peer_address(link->conn, address);
     char *port = strrchr(address, ':');
     const bool is_v6 = address[0] == '[';
     if (port && address[0] != '?') {
@@ -349,7 +377,8 @@ static bool is_spare(const struct cluster_link *link)
 {
     if (!link->is_dialled) return false;
     for (const struct cluster_link *other = link->thread->links; other; other = other->next)
-        if (other->state == LINK_OPEN && other->log->origin == link->theirs.origin) return true;
+        if (other->state == LINK_OPEN && other->log->origin == link->theirs.origin && !other->tunnel.id)
+            return true;
     return false;
 }
 
@@ -453,13 +482,14 @@ static void take_message(struct cluster_link *link, uint8_t *message)
     free(message);
 }
 
-static void receive(struct cluster_link *link, struct slice data)
+void link_receive(struct cluster_link *link, struct slice data)
 {
-    if (link->state == LINK_GREETING && !link->reader.outer.have && !link->thread->host.tls_out)
+    if (link->state == LINK_GREETING && !link->reader.outer.have && !link->thread->host.tls_out && link->conn)
         check_tls(link, data);
     link->has_heard = true;
     link->quiet_ticks = 0;
-    atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
+    if (link->conn)
+        atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
     while (link_reader_has_input(&link->reader, data) && takes_input(link)) {
         uint8_t *message;
         const unsigned protocol = link->state == LINK_OPEN ? link->protocol : 0;
@@ -485,7 +515,7 @@ static void set_paused(struct cluster_link *link, bool is_paused)
 {
     if (is_paused == link->is_paused || (is_paused && link->quiet_ticks > QUIET_TICKS)) return;
     link->is_paused = is_paused;
-    (is_paused ? io_recv_pause : io_recv_resume)(link->conn);
+    if (link->conn) (is_paused ? io_recv_pause : io_recv_resume)(link->conn);
 }
 
 void link_set_crowded(struct cluster_link *link, bool is_crowded)
@@ -524,7 +554,7 @@ void link_complete(const struct io_completion *completion)
         if (completion->result <= 0)
             link_fail(link, CAUSE_NETWORK);
         else
-            receive(link, (struct slice){(const char *)completion->data, (size_t)completion->result});
+            link_receive(link, (struct slice){(const char *)completion->data, (size_t)completion->result});
         return;
     case IO_SENT:
         if (completion->result < 0) link_fail(link, CAUSE_NETWORK);
@@ -542,7 +572,7 @@ void link_complete(const struct io_completion *completion)
 /* Without the bound the link still works, but heartbeats wait longer. */
 static void limit_unsent(struct cluster_link *link)
 {
-    if (link_understands(link, LINK_STREAM_PIECE)) io_limit_unsent(link->conn, UNSENT_BYTES);
+    if (link->conn && link_understands(link, LINK_STREAM_PIECE)) io_limit_unsent(link->conn, UNSENT_BYTES);
 }
 
 const struct cluster_protocol link_protocol = {

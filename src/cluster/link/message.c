@@ -7,7 +7,7 @@
 unsigned link_message_protocol(enum link_message kind)
 {
     _Static_assert(LINK_MOVE == 58, "released kinds keep their numbers: add new ones at the end");
-    return kind <= LINK_MOVE ? PROTOCOL_0_2 : kind <= LINK_HOLD ? PROTOCOL_0_3 : UINT16_MAX;
+    return kind <= LINK_MOVE ? PROTOCOL_0_2 : kind < LINK_KINDS_END ? PROTOCOL_0_3 : UINT16_MAX;
 }
 
 bool link_messages_belong_to(struct slice messages, unsigned protocol)

@@ -51,10 +51,16 @@ enum link_message {
     LINK_HOME_PIECE, /* the next bytes of a channel (channels.h) */
     LINK_COMMANDS_PIECE,
     LINK_LARGE_PIECE,
+    LINK_TUNNEL_PIECE,
     LINK_STREAM_PIECE,
     LINK_LARGE_REQUESTS, /* as LINK_REQUESTS and LINK_REPLIES, on a channel of their own */
     LINK_LARGE_REPLIES,
-    LINK_HOLD, /* u8: 1 asks the receiver to send nothing on CHANNEL_STREAM, until a 0 follows */
+    LINK_HOLD,      /* u8: 1 asks the receiver to send nothing on CHANNEL_STREAM, until a 0 follows */
+    LINK_CONDITION, /* condition.h */
+    LINK_TUNNEL,    /* tunnel.h */
+    LINK_EVICTION,  /* eviction/sharing.h */
+    LINK_USED,
+    LINK_KINDS_END
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

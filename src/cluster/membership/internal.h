@@ -56,13 +56,14 @@ struct link {
     enum link_phase phase;
     enum link_sync sync;
     enum membership_state peer_state; /* LOADING until its first gossip */
-    unsigned target;                  /* 0: the peer has dialled */
+    unsigned target;                  /* 0: the peer has dialled, or it is a tunnel */
+    bool is_ours, is_tunnel;          /* is_ours: this node has begun it */
     uint64_t id;                      /* a serial number times LINKS_MAX, plus the index */
     uint64_t dial_id;                 /* the ID at the end that dialled */
     uint64_t origin;
     uint64_t gossiped; /* the generation that was sent last */
     int64_t heard_ms, gossiped_ms, repair_after_ms;
-    bool wants_repair;
+    bool wants_repair, wants_keys;
 };
 
 enum route_phase { ROUTE_FOLLOWING, ROUTE_NEEDS_REPAIR };
@@ -97,7 +98,7 @@ struct membership {
     bool has_repaired, has_left, is_over_backlog;
     bool has_compared_factor; /* with that of its last start */
     struct repair repair;
-    unsigned repair_turn, anti_entropy_turn; /* the index of the link that was chosen last */
+    unsigned repair_turn, anti_entropy_turn, keys_turn; /* the index of the link that was chosen last */
     unsigned link_end, route_count, effect_count;
     struct target targets[TARGETS_MAX];
     struct link links[LINKS_MAX]; /* all from `link_end` on are free */
@@ -141,6 +142,7 @@ struct link *links_find(struct membership *m, uint64_t id);
 struct link *links_find_open(struct membership *m, uint64_t origin);
 void links_meet(struct membership *m, const struct member_address *address);
 void links_accept(struct membership *m);
+void links_tunnel(struct membership *m, unsigned node);
 void links_greet(struct membership *m, struct link *link, const struct membership_hello *hello);
 void links_close(struct membership *m, struct link *link, enum membership_cause cause);
 void links_expire(struct membership *m);

@@ -28,7 +28,8 @@ static bool is_forgotten(const struct membership *m, unsigned target)
 
 static bool is_reached(struct membership *m, const struct target *target)
 {
-    return target->origin == m->status.origin || links_find_open(m, target->origin);
+    const struct link *link = links_find_open(m, target->origin);
+    return target->origin == m->status.origin || (link && !link->is_tunnel);
 }
 
 static bool is_of_former_member(const struct membership *m, const struct member_address *address)
@@ -65,23 +66,30 @@ bool links_reach_all(struct membership *m)
 
 /* ---- opening and closing ---- */
 
-/* False: all links are in use. */
-static bool begin_link(struct membership *m, unsigned target)
+/* NULL: all links are in use. */
+static struct link *begin_link(struct membership *m, enum membership_effect_kind kind, unsigned target,
+                               unsigned wanted)
 {
     unsigned index = 0;
     while (index < LINKS_MAX && m->links[index].phase != LINK_FREE) index++;
-    if (index == LINKS_MAX) return false;
+    if (index == LINKS_MAX) return NULL;
     if (index == m->link_end) m->link_end++;
     struct link *link = &m->links[index];
     *link = (struct link){.phase = LINK_GREETING,
                           .target = target,
+                          .is_ours = target || wanted,
+                          .is_tunnel = kind == DO_TUNNEL,
                           .id = ++m->link_serial * LINKS_MAX + index,
                           .heard_ms = m->now_ms};
-    struct membership_effect *effect = emit(m, target ? DO_DIAL : DO_ADMIT, link);
+    struct membership_effect *effect = emit(m, kind, link);
     effect->address = target ? &m->targets[target].address : NULL;
-    effect->hello =
-        (struct membership_hello){m->status.origin, link->id, wanted_node(target), m->options.databases};
-    return true;
+    effect->hello = (struct membership_hello){m->status.origin, link->id, wanted, m->options.databases};
+    return link;
+}
+
+void links_tunnel(struct membership *m, unsigned node)
+{
+    if (m->status.state == MEMBERSHIP_SERVING) begin_link(m, DO_TUNNEL, 0, node);
 }
 
 void links_accept(struct membership *m)
@@ -89,7 +97,7 @@ void links_accept(struct membership *m)
     unsigned strangers = 0;
     for (const struct link *link = m->links; link < m->links + m->link_end; link++)
         strangers += link->phase == LINK_GREETING && !link->target;
-    if (m->status.state != MEMBERSHIP_LOADING && strangers < STRANGERS_MAX) begin_link(m, 0);
+    if (m->status.state != MEMBERSHIP_LOADING && strangers < STRANGERS_MAX) begin_link(m, DO_ADMIT, 0, 0);
 }
 
 static void end_dial(struct membership *m, const struct link *link)
@@ -107,7 +115,8 @@ static void update_linked(struct membership *m)
 {
     m->status.linked = 0;
     for (const struct link *link = m->links; link < m->links + m->link_end; link++)
-        if (link->phase == LINK_OPEN) m->status.linked |= node_bit(origin_node(link->origin));
+        if (link->phase == LINK_OPEN && !link->is_tunnel)
+            m->status.linked |= node_bit(origin_node(link->origin));
 }
 
 void links_close(struct membership *m, struct link *link, enum membership_cause cause)
@@ -133,9 +142,9 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
  * older, so that a second dial to the same node does not disturb a link that works. */
 static bool is_better(const struct membership *m, const struct link *link, const struct link *other)
 {
-    bool is_ours = link->target != 0;
-    if (is_ours == (other->target != 0)) return link->dial_id < other->dial_id;
-    return is_ours == (m->status.origin < link->origin);
+    if (link->is_tunnel || other->is_tunnel) return other->is_tunnel; /* a new tunnel follows a broken one */
+    if (link->is_ours == other->is_ours) return link->dial_id < other->dial_id;
+    return link->is_ours == (m->status.origin < link->origin);
 }
 
 /* CAUSE_COUNT: there is none. Both ends come to the same result, so no refusal has to be sent. */
@@ -155,7 +164,7 @@ void links_greet(struct membership *m, struct link *link, const struct membershi
 {
     CHECK(link->phase == LINK_GREETING);
     link->origin = hello->origin;
-    link->dial_id = link->target ? link->id : hello->link;
+    link->dial_id = link->is_ours ? link->id : hello->link;
     struct link *other = links_find_open(m, link->origin);
     enum membership_cause objection = find_objection(m, link, hello);
     if (objection == CAUSE_COUNT && other && !is_better(m, link, other)) objection = CAUSE_DUPLICATE_LINK;
@@ -241,7 +250,7 @@ static void dial_if_due(struct membership *m, unsigned index)
     if (index >= FIRST_SEED && !target->origin && !m->status.linked &&
         has_passed(m, target->reached_ms, SILENCE_MS))
         report(m, CAUSE_SEED_UNREACHABLE, 0, &target->address);
-    target->is_dialling = begin_link(m, index);
+    target->is_dialling = begin_link(m, DO_DIAL, index, wanted_node(index)) != NULL;
     target->backoff_ms = target->backoff_ms ? 2 * target->backoff_ms : BACKOFF_MIN_MS;
     if (target->backoff_ms > BACKOFF_MAX_MS) target->backoff_ms = BACKOFF_MAX_MS;
 }

@@ -281,6 +281,7 @@ static void handle_open_link(struct membership *m, struct link *link, const stru
         routes_lack(m, link, event->origin, event->position);
         break;
     case ON_CANNOT_RESUME: routes_cannot_resume(m, link, event->origin); break;
+    case ON_WANTS_KEYS: link->wants_keys = true; break;
     case ON_REPAIR_PROGRESS:
         if (is_repairing) m->repair.progress_ms = m->now_ms;
         break;
@@ -341,6 +342,7 @@ static void handle(struct membership *m, const struct membership_event *event)
         break;
     case ON_RENUMBERED: renumber(m, event->origin); break;
     case ON_ACCEPTED: links_accept(m); break;
+    case ON_TUNNEL: links_tunnel(m, event->node); break;
     case ON_CONFIRMED:
         CHECK(event->node < ORIGIN_NODES);
         m->confirmed_ms[event->node] = m->now_ms;
@@ -363,7 +365,7 @@ static void check_invariants(struct membership *m)
         if (link->phase != LINK_OPEN) continue;
         CHECK(link->origin != status->origin && links_find_open(m, link->origin) == link);
         CHECK(membership_route(m, link->origin) == link->id);
-        linked |= node_bit(origin_node(link->origin));
+        if (!link->is_tunnel) linked |= node_bit(origin_node(link->origin));
     }
     for (const struct route *route = m->routes; route < m->routes + m->route_count; route++) {
         CHECK(route->link->phase == LINK_OPEN && route->origin != status->origin);

@@ -23,6 +23,9 @@
  *     FREE ── DIAL, ADMIT ──▶ GREETING ── HELLO ──▶ OPEN ── CLOSED, silence, a better link ──▶ FREE
  *                                └── CLOSED, a refusal, a time-out ──▶ FREE
  *
+ * A tunnel (link/tunnel.h) is a link between two serving nodes that does not count as `linked`. Its node is
+ * still dialled, and a direct link is better.
+ *
  * A route says from which link the changes of one origin come. It is the link to that origin while one is
  * open. Otherwise it is a peer that has shown to have more of them, so one rule covers a broken link, a chain
  * of relays, and an origin that has ended. A relay that stalls is replaced by another such peer.
@@ -130,6 +133,7 @@ enum membership_event_kind {
     ON_LEAVE,    /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */
+    ON_TUNNEL,     /* node: open a tunnel to it; 0: a peer opens one. DO_TUNNEL follows, or nothing */
     ON_HELLO,      /* link, hello; address, if known: the host that the peer sees this node at */
     ON_CLOSED,     /* link, cause */
     ON_HEARD,      /* link: bytes have arrived, or the caller has paused reading */
@@ -139,6 +143,7 @@ enum membership_event_kind {
      * changes of the origin; `lag_ms` is how long this node has lacked the oldest. */
     ON_LACKS,
     ON_CANNOT_RESUME,   /* link, origin: the peer's ring does not reach back to this node's vector */
+    ON_WANTS_KEYS,      /* link: the peer has kept keys that this node has evicted */
     ON_REPAIR_PROGRESS, /* link */
     ON_REPAIR_DONE,     /* link */
     ON_REPAIR_FAILED,   /* link */
@@ -164,6 +169,7 @@ struct membership_event {
 enum membership_effect_kind {
     DO_DIAL,          /* link, address, hello: connect and greet */
     DO_ADMIT,         /* link, hello: greet the connection of this ON_ACCEPTED */
+    DO_TUNNEL,        /* link, hello: greet in the tunnel of this ON_TUNNEL; first, if hello.wanted is set */
     DO_OPEN,          /* link, origin */
     DO_CLOSE,         /* link, cause; also after ON_CLOSED. Its routes end with it */
     DO_GOSSIP,        /* link: send the encoded table and the state; it is the heartbeat, too */
@@ -183,6 +189,7 @@ struct membership_effect {
     enum membership_cause cause;
     unsigned node;
     bool is_anti_entropy;
+    bool is_for_wanted_keys; /* anti-entropy of only the partitions of ON_WANTS_KEYS */
     uint64_t link, origin;
     struct membership_hello hello;
     const struct member_address *address;

@@ -146,6 +146,11 @@ static bool is_wanted(const struct link *link)
     return link->wants_repair;
 }
 
+static bool has_wanted_keys(const struct link *link)
+{
+    return link->wants_keys;
+}
+
 static bool is_serving(const struct link *link)
 {
     return link->peer_state == MEMBERSHIP_SERVING;
@@ -166,8 +171,11 @@ static bool begin_repair(struct membership *m, unsigned *turn, bool (*suits)(con
         if (m->now_ms < link->repair_after_ms || !suits(link)) continue;
         *turn = index;
         m->repair = (struct repair){link, m->now_ms, is_serving(link), turn == &m->anti_entropy_turn};
-        emit(m, DO_REPAIR, link)->is_anti_entropy =
-            m->repair.is_anti_entropy && m->has_repaired && !link->wants_repair;
+        struct membership_effect *effect = emit(m, DO_REPAIR, link);
+        effect->is_for_wanted_keys = turn == &m->keys_turn;
+        effect->is_anti_entropy = (m->repair.is_anti_entropy || effect->is_for_wanted_keys) &&
+                                  m->has_repaired && !link->wants_repair;
+        link->wants_keys = false;
         return true;
     }
     return false;
@@ -181,7 +189,7 @@ void routes_advance(struct membership *m)
     if (m->status.state == MEMBERSHIP_SERVING) {
         /* Anti-entropy comes first, so that a peer that asks again and again cannot crowd out the others. */
         if (m->now_ms < m->anti_entropy_ms || !begin_repair(m, &m->anti_entropy_turn, is_any))
-            begin_repair(m, &m->repair_turn, is_wanted);
+            if (!begin_repair(m, &m->repair_turn, is_wanted)) begin_repair(m, &m->keys_turn, has_wanted_keys);
     } else if (!begin_repair(m, &m->repair_turn, is_serving) && m->status.state == MEMBERSHIP_JOINING) {
         begin_repair(m, &m->repair_turn, is_unsynced);
     }

@@ -54,7 +54,7 @@ static void look_at_members(struct cluster_thread *t, struct view *view)
     for (const struct replog *log = t->all_logs; log; log = log->next)
         if (log != t->own && log->report && log->origin == t->origins[log->node]) view->logs[log->node] = log;
     for (const struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN && link->log->origin == t->origins[link->log->node])
+        if (link->state == LINK_OPEN && !link->tunnel.id && link->log->origin == t->origins[link->log->node])
             view->linked |= node_id_bit(link->log->node) & ~self;
     view->heard = (publish_heard_nodes(t) | view->linked) & view->members & ~self;
     find_absent(t, view);

@@ -35,6 +35,7 @@ struct spread_shared {
     struct shared_bitmap released;
     /* For INFO; the counts are of partitions. */
     _Atomic unsigned factor, assigned, served, held, moving, unserved, missing;
+    _Atomic unsigned impaired; /* partitions whose commands go to an unfit node, for want of a better one */
     _Atomic uint64_t dropped;
     _Atomic bool awaits_share; /* it takes clients, but has never served all that it is assigned */
 };
@@ -74,6 +75,7 @@ struct spread {
     bool is_partial, has_started, has_had_share;
     bool is_due;     /* something has happened that may move a partition */
     bool owes_serve; /* the node waits for all partitions before it adds data of its own */
+    bool may_divert; /* cluster-forward-when-unfit */
     int64_t stepped_us, patience_us, unserved_since_us;
     uint64_t gains;            /* how often a partition has begun to gain */
     uint64_t absent;           /* node IDs */

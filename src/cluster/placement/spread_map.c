@@ -27,7 +27,8 @@ bool spread_create(struct cluster_thread *t, const struct config *config)
     struct spread *spread = &t->spread;
     struct spread_shared *shared = &t->shared->spread;
     const unsigned node = t->shared->node;
-    spread->takes = spread->serves = spread->draft.served = bitmap_all();
+    spread->takes = spread->serves = spread->draft.served = spread->draft.local = bitmap_all();
+    spread->may_divert = config->cluster_forward_when_unfit;
     spread->patience_us = config->cluster_start_wait_ms * 1000;
     spread->draft.members = spread->draft.linked = node_id_bit(node);
     spread->draft.witnesses = config->cluster_witness ? node_id_bit(node) : 0;
@@ -57,6 +58,35 @@ uint64_t spread_map_oldest(const struct cluster_thread *t)
     return oldest;
 }
 
+/* Holders that stay are better than those that hand the partition over, and neighbours better than others. */
+static uint8_t pick(const struct spread *spread, unsigned p, uint64_t candidates, uint64_t neighbours)
+{
+    const uint64_t assigned = candidates & spread->draft.partitions[p].assigned;
+    const uint64_t staying = assigned ? assigned : candidates;
+    return (uint8_t)ranking_best(&spread->ranking, p, staying & neighbours ? staying & neighbours : staying);
+}
+
+static void choose_holders(struct cluster_thread *t, unsigned p, uint64_t neighbours)
+{
+    struct spread *spread = &t->spread;
+    struct placement_partition *place = &spread->draft.partitions[p];
+    struct placement_partition last = spread->map->partitions[p];
+    const unsigned self = t->shared->node;
+    /* A node that has just copied a partition is current. */
+    if (!atomic_load(&t->shared->serves) || (place->serving & ~last.serving & node_id_bit(self)))
+        last = (struct placement_partition){0};
+    place->first = pick(spread, p, choice_candidates(&t->conditions, place->serving, last.first), neighbours);
+    place->best = pick(spread, p, choice_candidates(&t->conditions, place->serving, last.best), 0);
+    const uint64_t near = choice_candidates(&t->conditions, place->serving, last.nearest);
+    /* With full copies, clients expect their own node's data while it catches up. */
+    const bool may_leave =
+        spread->may_divert && (spread->is_partial || t->conditions.of[self] == CONDITION_CANNOT_WRITE);
+    const bool stays =
+        spread->is_partial ? !may_leave && place->serving & node_id_bit(self) : !may_leave || !near;
+    place->nearest = near & node_id_bit(self) || stays ? (uint8_t)self : pick(spread, p, near, neighbours);
+    if (place->nearest == self) bitmap_add(&spread->draft.local, p);
+}
+
 /* Returns the partitions that nobody in reach serves. */
 static unsigned finish_draft(struct cluster_thread *t)
 {
@@ -69,20 +99,24 @@ static unsigned finish_draft(struct cluster_thread *t)
     draft->is_partial = spread->is_partial;
     draft->absent = spread->absent;
     draft->served = spread->serves;
-    for (uint64_t nodes = draft->members; nodes; nodes &= nodes - 1)
-        memcpy(draft->zones[__builtin_ctzll(nodes)], t->status->table.entries[__builtin_ctzll(nodes)].zone,
-               MEMBER_ZONE_MAX);
-    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-        struct placement_partition *place = &draft->partitions[p];
-        const uint64_t staying =
-            place->serving & place->assigned ? place->serving & place->assigned : place->serving;
-        place->first =
-            (uint8_t)ranking_best(&spread->ranking, p, staying & neighbours ? staying & neighbours : staying);
-        place->best = (uint8_t)ranking_best(&spread->ranking, p, staying);
-        place->nearest = bitmap_has(&draft->served, p) ? (uint8_t)self : place->first;
-        unserved += !place->serving;
+    for (uint64_t nodes = draft->members; nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        memcpy(draft->zones[node], t->status->table.entries[node].zone, MEMBER_ZONE_MAX);
+        if (t->conditions.of[node] > CONDITION_CATCHING_UP) draft->unfit |= node_id_bit(node);
     }
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        choose_holders(t, p, neighbours);
+        unserved += !draft->partitions[p].serving;
+    }
+    draft->diverts = !bitmap_covers(draft->local, draft->served);
     return unserved;
+}
+
+static unsigned count_impaired(const struct placement_map *map)
+{
+    unsigned count = 0;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) count += map->unfit >> map->partitions[p].nearest & 1;
+    return count;
 }
 
 static void say_changes(struct cluster_thread *t, const struct spread_counts *counts, unsigned unserved)
@@ -122,6 +156,7 @@ void spread_map_publish(struct cluster_thread *t, const struct spread_counts *co
     atomic_store(&shared->held, counts->held);
     atomic_store(&shared->moving, counts->moving);
     atomic_store(&shared->unserved, unserved);
+    atomic_store(&shared->impaired, count_impaired(&spread->draft));
     atomic_store(&shared->missing, counts->missing);
     spread->has_had_share |= spread->has_started && !counts->awaited;
     atomic_store(&shared->awaits_share, spread->has_started && !spread->has_had_share);

@@ -301,7 +301,8 @@ static void catch_up_tick(struct cluster_thread *t)
         const struct report_check *check = &t->checks[link->log->node];
         if (is_new_second && check->report && t->now_us > check->began_us + LAG_US)
             tell_lack(link, link->log, t->now_us - check->began_us);
-        if (link->state == LINK_OPEN && t->repair.link != link && catch_up_is_stalled(t, link))
+        if (link->state == LINK_OPEN && t->repair.link != link && !causal_take_detour(link) &&
+            catch_up_is_stalled(t, link))
             cluster_tell(t, (struct membership_event){
                                 .kind = ON_CANNOT_RESUME, .link = link->id, .origin = link->log->origin});
     }

@@ -15,11 +15,14 @@
 #define CACHE_KEYS_MOST   2000 /* in one turn, */
 #define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
 #define CACHE_US_PER_BYTE 50   /* 20 KB a second from each peer */
+#define WANTED_TRIES      8
+#define REFRESH_US        5000000 /* of staged exchanges, well before their sources give up */
 
 /* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
 struct cache_turns {
     uint8_t next[ORIGIN_NODES];
     int64_t due_us[ORIGIN_NODES];
+    uint8_t failures[PARTITION_COUNT]; /* in a row, to fetch keys that a partner has kept */
 };
 
 static bool is_idle(const struct vector_report *report, unsigned partition)
@@ -37,10 +40,11 @@ static bool is_comparable(const struct cluster_thread *t, const struct vector_re
            vector_digest(origins, own->parts[p].seen) == vector_digest(origins, theirs->parts[p].seen);
 }
 
-/* Caches differ by what each has evicted, and to compare them is never cheap. So their partitions take turns,
- * a few at a time, and the next turn waits until the bytes of this one are paid for. */
+/* Independent caches differ by what each has evicted, and to compare them is never cheap. So their partitions
+ * take turns, a few at a time, and the next turn waits until the bytes of this one are paid for. */
 static void choose_comparable(struct cluster_thread *t, const struct vector_report *theirs, unsigned node)
 {
+    const bool is_independent = !eviction_is_shared(t->repair.link);
     const bool evicts = atomic_load(&t->shared->evicts);
     const unsigned first = t->cache_turns->next[node];
     bool has_room = t->now_us >= t->cache_turns->due_us[node];
@@ -48,7 +52,8 @@ static void choose_comparable(struct cluster_thread *t, const struct vector_repo
     for (unsigned i = 0; i < PARTITION_COUNT; i++) {
         const unsigned p = (first + i) % PARTITION_COUNT;
         if (!is_comparable(t, theirs, p)) continue;
-        if (theirs->parts[p].has_missing || (evicts && t->own->report->parts[p].has_missing)) {
+        if (is_independent &&
+            (theirs->parts[p].has_missing || (evicts && t->own->report->parts[p].has_missing))) {
             if (!has_room) continue;
             keys +=
                 CACHE_KEYS_LEAST + partition_count_hint(crdt_partition(t->shared->partitions[p].crdt), false);
@@ -60,27 +65,56 @@ static void choose_comparable(struct cluster_thread *t, const struct vector_repo
     }
 }
 
-void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link, bool is_anti_entropy)
+void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link,
+                       const struct membership_effect *effect)
 {
-    CHECK(!t->repair.link);
-    t->repair = (struct repair_pass){.link = link, .is_anti_entropy = is_anti_entropy, .began_us = t->now_us};
-    t->repair.received_before = atomic_load(&t->shared->received_bytes);
-    if (is_anti_entropy && link->log->report) choose_comparable(t, link->log->report, link->log->node);
+    struct repair_pass *pass = &t->repair;
+    CHECK(!pass->link);
+    *pass = (struct repair_pass){.link = link,
+                                 .is_anti_entropy = effect->is_anti_entropy,
+                                 .received_before = atomic_load(&t->shared->received_bytes),
+                                 .began_us = t->now_us,
+                                 .refreshed_us = t->now_us};
+    if (!pass->is_anti_entropy || !link->log->report) return;
+    pass->wanted = bitmap_and(shared_take(&t->shared->eviction.wanted[link->log->node]), t->spread.serves);
+    pass->todo = pass->wanted = bitmap_without(pass->wanted, link->log->spread.unserved);
+    if (!effect->is_for_wanted_keys) choose_comparable(t, link->log->report, link->log->node);
+}
+
+static void want_again(struct cluster_thread *t)
+{
+    const struct repair_pass *pass = &t->repair;
+    for (int p = bitmap_next(&pass->wanted, 0); p >= 0; p = bitmap_next(&pass->wanted, (unsigned)p + 1)) {
+        uint8_t *failures = &t->cache_turns->failures[p];
+        *failures = (*failures + 1) % WANTED_TRIES;
+        if (*failures) shared_add(&t->shared->eviction.wanted[pass->link->log->node], (unsigned)p);
+    }
 }
 
 void repair_pass_cancel(struct cluster_thread *t)
 {
+    want_again(t);
     atomic_store(&t->shared->first_exchange, t->exchanges + 1);
     atomic_store(&t->shared->partitions_lacking, 0);
-    cluster_visit(t, bitmap_or(t->repair.running, t->repair.staged));
+    cluster_visit(t, bitmap_or(t->repair.running, bitmap_or(t->repair.staged, t->repair.parked)));
     t->repair = (struct repair_pass){0};
+}
+
+static void park(struct cluster_thread *t)
+{
+    struct repair_pass *pass = &t->repair;
+    pass->parked = bitmap_or(pass->parked, pass->staged);
+    pass->tried = bitmap_without(pass->tried, pass->staged);
+    pass->staged = (struct bitmap256){0};
+    pass->refreshed_us = t->now_us;
 }
 
 void repair_pass_restart(struct cluster_thread *t)
 {
-    const struct repair_pass pass = t->repair;
-    repair_pass_cancel(t);
-    t->repair = (struct repair_pass){.link = pass.link, .has_stalled = true, .began_us = pass.began_us};
+    park(t);
+    t->repair.tried = (struct bitmap256){0};
+    t->repair.round = 0;
+    t->repair.has_stalled = true;
 }
 
 void repair_pass_fail(struct cluster_thread *t)
@@ -144,7 +178,10 @@ static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
     if (!pass->link || parcel->exchange < atomic_load(&t->shared->first_exchange)) return;
     bitmap_drop(&pass->running, parcel->partition);
     bitmap_drop(&pass->staged, parcel->partition);
+    bitmap_drop(&pass->parked, parcel->partition);
     if (parcel->kind == PARCEL_STAGED) bitmap_add(&pass->staged, parcel->partition);
+    if (parcel->kind == PARCEL_DONE) bitmap_drop(&pass->wanted, parcel->partition);
+    if (parcel->kind == PARCEL_DONE) t->cache_turns->failures[parcel->partition] = 0;
     if (parcel->kind == PARCEL_STALE) bitmap_drop(&pass->tried, parcel->partition);
     pass->has_progress |= parcel->kind != PARCEL_FAILED; /* or time-outs would keep the pass alive */
     pass->exchanges += parcel->kind == PARCEL_DONE;
@@ -172,22 +209,33 @@ static void take_parcels(struct cluster_thread *t)
 
 /* ---- the pass ---- */
 
+/* False: no memory. */
+static bool start_exchange(struct cluster_thread *t, unsigned p)
+{
+    struct repair_pass *pass = &t->repair;
+    struct parcel *parcel =
+        parcel_create(pass->link->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START, (uint16_t)p,
+                      ++t->exchanges, SLICE(""));
+    if (!parcel) return false;
+    bitmap_add(&pass->tried, p);
+    bitmap_add(&pass->running, p);
+    bitmap_drop(&pass->parked, p);
+    repair_pass_deliver(t, parcel);
+    return true;
+}
+
+/* A refresh brings little, so it does not wait for its turn. */
 static void start_exchanges(struct cluster_thread *t, struct bitmap256 wanted)
 {
     struct repair_pass *pass = &t->repair;
     const bool is_full = atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4;
+    for (int p; (p = bitmap_next(&pass->parked, 0)) >= 0;)
+        if (!start_exchange(t, (unsigned)p)) return;
     wanted = bitmap_without(wanted, bitmap_or(pass->tried, bitmap_or(pass->running, pass->staged)));
     for (int p = bitmap_next(&wanted, 0);
          p >= 0 && bitmap_count(&pass->running) < (is_full ? 1 : EXCHANGES_MAX);
-         p = bitmap_next(&wanted, (unsigned)p + 1)) {
-        struct parcel *parcel =
-            parcel_create(pass->link->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START,
-                          (uint16_t)p, ++t->exchanges, SLICE(""));
-        if (!parcel) return;
-        bitmap_add(&pass->tried, (unsigned)p);
-        bitmap_add(&pass->running, (unsigned)p);
-        repair_pass_deliver(t, parcel);
-    }
+         p = bitmap_next(&wanted, (unsigned)p + 1))
+        if (!start_exchange(t, (unsigned)p)) return;
 }
 
 /* These two return true when the pass is over. */
@@ -228,6 +276,7 @@ static bool catch_up(struct cluster_thread *t)
     const bool is_stalled = catch_up_is_stalled(t, pass->link);
     pass->has_stalled |= is_stalled && causal_stages(t);
     if (pass->has_stalled && awaits_newer_report(t)) return false;
+    if (!bitmap_is_empty(&pass->running) && t->now_us > pass->refreshed_us + REFRESH_US) park(t);
     if (!bitmap_is_empty(&pass->tried) || is_stalled || pass->has_stalled) start_exchanges(t, lacking);
     /* The partitions that have failed wait for the next pass, and do not hold up the others. */
     return pass->has_failed && bitmap_is_empty(&pass->running) && bitmap_covers(pass->tried, lacking);

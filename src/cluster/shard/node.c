@@ -111,6 +111,9 @@ void peers_configure(const struct node *node, const struct config *config)
     atomic_store(&cluster->backlog_limit, backlog_limit(config));
     atomic_store(&cluster->evicts,
                  config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION);
+    atomic_store(&cluster->eviction.limit_bytes, atomic_load(&cluster->evicts) ? config->maxmemory_bytes : 0);
+    atomic_store(&cluster->eviction.mode, (uint8_t)config->cluster_eviction);
+    atomic_store(&cluster->eviction.hash_seed, node->hash_seed);
     atomic_store(&cluster->spread.grace_ms, config->cluster_grace_ms);
     atomic_store(&cluster->claims.hides_from_log, config->hide_user_data_from_log);
     atomic_store(&cluster->is_logged, persist_logs(config));
@@ -142,6 +145,7 @@ static bool create_crdts(struct node *node)
 {
     struct cluster *cluster = node->cluster;
     cluster->crdt.emit = peers_emit;
+    cluster->crdt.notify = peers_notify;
     node->crdt = &cluster->crdt;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         struct crdt *crdt = crdt_create(&cluster->crdt, node->partitions[p], node->memory);

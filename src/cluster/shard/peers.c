@@ -46,6 +46,13 @@ void peers_emit(void *context, struct crdt *crdt, struct slice change, struct sl
         lose_entry(own);
 }
 
+void peers_notify(void *context, struct crdt *crdt, struct slice dots, struct slice notice)
+{
+    const struct partition *partition = crdt_partition(crdt);
+    add_entry(peers_state(shard_of_env(partition->env)), partition->id,
+              &(struct frame_entry){FRAME_BARRIER, dots, notice}, true);
+}
+
 void peers_add_barrier(struct peers_shard *own, unsigned partition)
 {
     buffer_clear(&own->scratch);
@@ -312,6 +319,7 @@ static void stop(struct shard *shard)
     if (own->serves && shard_node(shard)->cluster) peers_causal_follow_gate(own, false);
     if (own->map) peers_return_map(own);
     buffer_free(&own->scratch);
+    buffer_free(&own->used);
 }
 
 static void configure(struct shard *shard)
@@ -354,6 +362,7 @@ static void begin(struct shard *shard)
 static void background(struct shard *shard)
 {
     struct peers_shard *own = peers_state(shard);
+    peers_share_use(own);
     peers_visit_some(shard);
     if (shard_index(shard) == 0) peers_sources_run(shard);
     if (UNLIKELY(own->cluster->is_causal) && shard_index(shard) == 0) peers_causal_run(own);
@@ -364,6 +373,7 @@ static void end(struct shard *shard)
     struct peers_shard *own = peers_state(shard);
     struct cluster *cluster = own->cluster;
     cluster_iteration_ends(cluster, shard_index(shard), suspended_since_ms(own));
+    if (shard_index(shard) == 0) peers_report_vitals(own);
     own->lane->wakes |= counts_take_news(cluster->subscribers);
     if (LIKELY(!own->lane->wakes)) return;
     own->lane->wakes = false;
@@ -373,7 +383,8 @@ static void end(struct shard *shard)
 static int64_t due_us(const struct shard *shard)
 {
     const struct peers_shard *own = peers_state(shard);
-    return own->has_new_waiter ? SERVICE_AT_ONCE : own->due_us;
+    if (own->has_new_waiter) return SERVICE_AT_ONCE;
+    return buffer_len(&own->used) && own->used_due_us < own->due_us ? own->used_due_us : own->due_us;
 }
 
 /* ---- any thread ---- */

@@ -45,6 +45,9 @@ struct peers_shard {
     struct bitmap256 pinned; /* partitions that it keeps locked for a repair */
     struct buffer scratch;
     uint64_t joined_keys, joined_hash; /* that a join has changed visibly; the last one's */
+    /* eviction/shard/partners.c */
+    struct buffer used; /* names for the partners (eviction/sharing.h) */
+    int64_t used_due_us;
     /* causal/shard/jobs.c */
     unsigned busy_tries;
     bool has_reopened; /* the node serves again, and blocked clients have not looked at their keys */
@@ -80,6 +83,7 @@ void peers_serve_archive(struct cluster *cluster, unsigned partition); /* in eac
 
 /* ---- peers.c ---- */
 void peers_emit(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more);
+void peers_notify(void *context, struct crdt *crdt, struct slice dots, struct slice notice);
 /* The partition has gained state that no frame carries: this node's later frames say so. It is held. */
 void peers_add_barrier(struct peers_shard *own, unsigned partition);
 
@@ -87,6 +91,9 @@ void peers_add_barrier(struct peers_shard *own, unsigned partition);
 void peers_take_map(struct peers_shard *own);               /* if there is a new one */
 void peers_return_map(struct peers_shard *own);             /* the shard ends */
 void peers_set_factor(struct shard *shard, int64_t factor); /* CONFIG SET: for the whole cluster */
+
+/* ---- vitals.c ---- */
+void peers_report_vitals(struct peers_shard *own); /* on shard 0, at the end of an iteration */
 
 /* ---- visit.c ---- */
 void peers_visit_some(struct shard *shard);
@@ -120,6 +127,17 @@ bool peers_repair_is_staged(const struct cluster_partition *part, uint64_t first
 bool peers_repair_can_join(const struct cluster_partition *part);    /* one that is staged */
 bool peers_repair_join(struct peers_shard *own, unsigned partition); /* false: it has failed */
 
+/* ---- repair/shard/overflow.c ---- */
+void peers_remove_overflow(struct peers_shard *own, unsigned partition); /* that a crash has left */
+
+/* ---- eviction/shard/partners.c ---- */
+void peers_share_use(struct peers_shard *own); /* in each iteration */
+void peers_note_use(struct shard *shard, unsigned partition, uint8_t db, struct slice key);
+bool peers_shares_evictions(const struct cluster *cluster, unsigned node);
+/* The partition is held. */
+void peers_take_notice(struct peers_shard *own, const struct frame_batch *batch,
+                       const struct frame_entry *entry);
+
 /* ---- causal/shard/jobs.c ---- */
 void peers_causal_run(struct peers_shard *own); /* on shard 0, after its visits */
 /* `serves` of the cluster has changed. Returns whether this shard serves. */
@@ -139,5 +157,6 @@ int64_t peers_count_copies(const struct node *node, const struct session *sessio
                            const struct command_wait *wants);
 void peers_client_waits(struct shard *shard, const struct command_wait *wants);
 void peers_answer_waiters(struct peers_shard *own);
+struct token_entry peers_token_entry(const struct cluster *cluster, uint64_t origin, uint64_t position);
 
 #endif

@@ -138,6 +138,7 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
             &cluster->crdt.hooks; /* adopt/shard/service.c may not have looked yet */
         crdt_set_passive(part->crdt, false);
         peers_add_barrier(own, p);
+        if (cluster->is_causal) peers_remove_overflow(own, p);
     }
     if (peers_repair_is_joining(part)) peers_repair(own, p, until_us);
     if (peers_repair_is_joining(part)) return PEERS_MORE;
@@ -154,6 +155,8 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
         part->drop_round = drop_round;
         peers_drop_waiting(own, p);
     }
+    if (UNLIKELY(shared_has(&cluster->barriers, p)) && shared_drop(&cluster->barriers, p))
+        peers_add_barrier(own, p);
     const bool has_counted = check_reports(own, p);
     collect(own, p);
     peers_serve_archive(cluster, p);

@@ -92,6 +92,17 @@ static bool queue_writes_everywhere(const struct session_multi *multi)
     return false;
 }
 
+/* Where every node holds everything, clients need not know of slots. They are sent away only with a write
+ * that would fail here. */
+static bool has_better_primary(const struct shard *shard, const struct command *command, unsigned partition)
+{
+    const struct placement_map *map = peers_state(shard)->map;
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    const unsigned primary = topology_primary(shard, partition);
+    if (primary == cluster->node || map->unfit >> primary & 1) return false;
+    return !bitmap_has(&map->local, partition) && (map->is_partial || command->flags & COMMAND_WRITE);
+}
+
 static enum service_forward forward(struct shard *shard, struct session *session,
                                     const struct command *command, const struct slice *argv, int argc)
 {
@@ -100,7 +111,8 @@ static enum service_forward forward(struct shard *shard, struct session *session
     const bool runs_queue = command->flags & COMMAND_RUNS_QUEUE && session->in_multi && !session->multi.dirty;
     const bool flushes = runs_queue ? queue_writes_everywhere(&session->multi) : writes_everywhere(command);
     session->visible = flushes ? &own->served : &own->primary;
-    if (!peers_state(shard)->map->is_partial) return SERVICE_RUNS_HERE;
+    const struct placement_map *map = peers_state(shard)->map;
+    if (!map->is_partial && !map->diverts) return SERVICE_RUNS_HERE;
 
     struct key_survey survey = {
         .served = &own->served, .home_keys = shard_context(shard)->home_keys, .slot = -1};
@@ -108,7 +120,9 @@ static enum service_forward forward(struct shard *shard, struct session *session
         survey_transaction(&survey, session);
     else
         survey_command(&survey, command, argv, argc);
-    if (!survey.lacks_key) return SERVICE_RUNS_HERE;
+    if (!survey.lacks_key && (survey.slot < 0 || survey.has_several_slots ||
+                              !has_better_primary(shard, command, PARTITION_OF_SLOT(survey.slot))))
+        return SERVICE_RUNS_HERE;
     redirect(shard, session, command, &survey);
     return SERVICE_FORWARD_DONE;
 }

@@ -98,8 +98,9 @@ static void trace_frames(struct cluster_link *link, int count, size_t bytes)
 static bool send_frame(struct cluster_link *link, struct frame *frame)
 {
     const bool may_copy = !link->sending_count && buffer_len(&link->out) < COPIED_BYTES;
-    if (frame->is_part || !bitmap_is_empty(&link->log->spread.ignored)) {
-        if (may_copy) frame_write_part(frame, link->log->spread.ignored, &link->out);
+    const bool hides_notices = frame->has_notices && link->protocol < PROTOCOL_0_3;
+    if (frame->is_part || hides_notices || !bitmap_is_empty(&link->log->spread.ignored)) {
+        if (may_copy) frame_write_part(frame, link->log->spread.ignored, hides_notices, &link->out);
         return may_copy;
     }
     if (!frame->is_sealed) link_message_seal(frame->message, frame->len, LINK_FRAME);
@@ -194,12 +195,19 @@ static void take_unfollow(struct cluster_link *link, struct reader *reader)
     *follow = link->follows[--link->follow_count];
 }
 
+/* What a detour skips may still come by the route. */
+static bool is_detour(const struct cluster_link *link, const struct replog *log)
+{
+    const struct cluster_thread *t = link->thread;
+    return t->shared->is_causal && membership_route(t->membership, log->origin) != link->id;
+}
+
 static void take_gap(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
     const uint64_t position = read_varint(reader);
     reader_require(reader, log != link->thread->own);
-    if (log && !reader->failed && position > log->received) log->received = position;
+    if (log && !reader->failed && position > log->received && !is_detour(link, log)) log->received = position;
 }
 
 /* An earlier process of this node may have delivered the pub/sub messages of these frames. Only the first
@@ -274,7 +282,8 @@ static void take_frame(struct cluster_link *link, uint8_t *message, size_t len)
     struct frame *frame = frame_parse(message, len, &sender, &is_malformed);
     struct replog *log = frame ? replog_of(t, frame->alias) : NULL;
     is_malformed |= log == t->own;
-    bool is_news = log && !is_malformed && frame->position > log->received && !t->stop_us;
+    bool is_news = log && !is_malformed && frame->position > log->received && !t->stop_us &&
+                   (frame->after <= log->received || frame->after <= log->complete || !is_detour(link, log));
     if (is_news && is_part) {
         const struct bitmap256 lacking = bitmap_and(frame_left_out(frame), t->spread.takes);
         atomic_store(&frame->is_damaged, !bitmap_is_empty(&lacking));

@@ -102,6 +102,25 @@ void publish_changes(struct cluster_thread *t, bool is_urgent)
     log_chunks_free(&cluster->epochs, &t->publish->operations);
 }
 
+/* In a partial cluster no peer can complete the position of an origin that is out of reach. Session tokens
+ * must not name it for long, so barriers put what this node has of it into its own frames. */
+static void bar_silent_origins(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    bool is_needed = false;
+    if (!t->spread.is_partial || shared_count(&cluster->barriers)) return;
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        struct cluster_position *position = &cluster->positions[log->alias];
+        atomic_store(&position->barred, log->barring);
+        if (log->applied < log->count || (cluster_is_current(t, log) && replog_is_heard(t, log))) continue;
+        is_needed |= atomic_load(&position->exposed) > log->barring;
+        log->barring = atomic_load(&position->exposed);
+    }
+    if (!is_needed) return;
+    shared_merge(&cluster->barriers, t->spread.serves);
+    cluster_visit(t, t->spread.serves);
+}
+
 /* ---- reports ---- */
 
 struct bitmap256 publish_unsettled(const struct cluster_thread *t)
@@ -242,5 +261,5 @@ static void destroy(struct cluster_thread *t)
     buffer_free(&t->publish->round_positions);
 }
 
-const struct cluster_protocol publish_protocol = {PROTOCOL_STATE(publish), .destroy = destroy, .step = step,
-                                                  .due_us = due_us};
+const struct cluster_protocol publish_protocol = {PROTOCOL_STATE(publish), .destroy = destroy,
+                                                  .tick = bar_silent_origins, .step = step, .due_us = due_us};

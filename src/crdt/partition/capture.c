@@ -137,10 +137,17 @@ static bool holds_back(void *context, const struct entry *entry, struct slice id
                              entry_id);
 }
 
+static bool invalidates(void *context, struct entry *absent)
+{
+    struct crdt *crdt = crdt_of(context, absent->partition);
+    return crdt && notices_invalidate(crdt, absent);
+}
+
 void capture_set_hooks(struct crdt_node *node)
 {
     node->hooks = (struct store_peers){.context = node,
                                        .adds = adds,
+                                       .invalidates = invalidates,
                                        .holds_back = holds_back,
                                        .removes = removes,
                                        .removes_range = removes_range,
@@ -351,9 +358,22 @@ static void capture_in_open_key(struct crdt *crdt, struct entry *entry, const st
     key_close(&k);
 }
 
+/* May it leave no entry with its dot? */
+static bool is_removal(const struct record *record)
+{
+    const uint64_t ops = UINT64_C(1) << RECORD_HASH_REMOVE | UINT64_C(1) << RECORD_SET_REMOVE |
+                         UINT64_C(1) << RECORD_ZSET_REMOVE | UINT64_C(1) << RECORD_LIST_REMOVE |
+                         UINT64_C(1) << RECORD_STREAM_REMOVE | UINT64_C(1) << RECORD_STREAM_TRIM |
+                         UINT64_C(1) << RECORD_GROUP_REMOVE | UINT64_C(1) << RECORD_GROUP_SETTLE |
+                         UINT64_C(1) << RECORD_CONSUMER_REMOVE | UINT64_C(1) << RECORD_RECEIPT_REMOVE;
+    return ops >> record->op & 1 ||
+           (record->op == RECORD_KEY_DELETE && record_arg_int(record, 0) != RECORD_EVICTED);
+}
+
 void crdt_capture(struct crdt *crdt, struct record *record)
 {
     struct entry *entry = (struct entry *)crdt->partition->env->changed;
+    if (is_removal(record)) notices_mark(crdt, &entry->key);
     if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
     const struct slice old = entry->item ? contents_of(entry->item) : (struct slice){0};
     if (crdt->has_failed || !short_capture(crdt, entry, record)) capture_in_open_key(crdt, entry, record);

@@ -71,6 +71,7 @@ void compact_update_stability(struct crdt *crdt)
     if (everywhere_ms > crdt->everywhere_ms || crdt->present.clock_ms > crdt->kept_waits_ms)
         wake_hidden(crdt);
     crdt->everywhere_ms = everywhere_ms;
+    notices_age_marks(crdt);
     if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint)) return;
     crdt->ripe_generation = crdt->generation - 1;
     crdt->generation++;

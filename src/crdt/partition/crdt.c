@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  15
+#define VECTOR_COUNT  16
 #define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
@@ -22,6 +22,7 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
                                                   &crdt->their_missing.all,
                                                   &crdt->their_behind,
                                                   &crdt->their_missing.settled,
+                                                  &crdt->removals.checkpoint,
                                                   &crdt->present.seen};
     memcpy(all, vectors, sizeof vectors);
 }
@@ -120,6 +121,7 @@ void crdt_trim(struct crdt *crdt)
 void crdt_set_passive(struct crdt *crdt, bool is_passive)
 {
     crdt->is_applying = is_passive;
+    notices_mark_all(crdt); /* what is loaded does not show its removals */
 }
 
 struct partition *crdt_partition(const struct crdt *crdt)

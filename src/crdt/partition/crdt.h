@@ -41,6 +41,9 @@ struct crdt_node {
      * The slices are valid during the call. `change.ptr` is NULL if there was no memory to encode it. */
     void (*emit)(void *context, struct crdt *crdt, struct slice change, struct slice seen,
                  bool has_seen_more);
+    /* Takes an eviction notice and its vector (notices.h), valid during the call. May be NULL. */
+    void (*notify)(void *context, struct crdt *crdt, struct slice dots, struct slice notice);
+    _Atomic bool shares_evictions, all_members_evict;
     void *context;
     /* Takes a record for the WAL (durable.h), valid during the call. `body.ptr` is NULL if there was no
      * memory to encode it. NULL: nothing is kept. */
@@ -132,6 +135,8 @@ void crdt_watch(struct crdt *crdt, crdt_visit *watch, void *context);
 void crdt_export_seen(const struct crdt *crdt, struct buffer *out); /* CRDT_VECTOR */
 void crdt_export_summary(const struct crdt *crdt, struct buffer *out);
 void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
+/* For a repair: of an evicted key, it may claim that more is missing (notices.h). */
+void crdt_export_key_to_peer(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 
 /* Joins another node's state: its summary, and, as of that moment, each key once whose digests differ.
  * Nothing else may change the partition from begin to end. Loading a snapshot is a repair of an empty
@@ -139,6 +144,8 @@ void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buf
 bool crdt_repair_begin(struct crdt *crdt, struct slice bytes); /* a CRDT_SUMMARY */
 void crdt_repair_key(struct crdt *crdt, struct slice bytes);   /* a CRDT_KEY */
 void crdt_repair_end(struct crdt *crdt);
+/* Before the first key: this one was equal on both sides, and has changed here since the source's summary. */
+void crdt_repair_late_key(struct crdt *crdt, uint8_t db, struct slice key);
 /* For anti-entropy, before the first key: if the source has no new changes, what this node's policy has
  * evicted stays away. Otherwise caches would refill each other for ever. */
 void crdt_repair_keep_evicted(struct crdt *crdt);

@@ -1,5 +1,5 @@
-/* Eviction. It is local, and no removal: the key falls back to "nothing seen". A cluster in which no node
- * evicts never comes here.
+/* Eviction. It is no removal, even where it is shared (notices.h): the key falls back to "nothing seen". A
+ * cluster in which no node evicts never comes here.
  *
  * - The partition keeps a vector that covers all that is missing. A key's note has its own share until that
  *   is stable, so that a recent eviction keeps no other key out. An absent key that these may cover says
@@ -88,7 +88,9 @@ void evicted_drop(struct open_key *k, bool may_estimate)
 /* A key that a join is changing may hold entries that `seen` does not cover yet. */
 void evicted_drop_key(struct open_key *k)
 {
+    const struct eviction_news news = notices_before_eviction(k);
     evicted_drop(k, k->store_leads);
+    notices_after_eviction(k, news);
     durable_log_eviction(k);
 }
 

@@ -37,6 +37,13 @@ struct missing {
     bool is_any_key;       /* else only keys with a TTL, under a volatile-* policy */
 };
 
+/* By hash, the keys that have lost anything which some member may not have seen. See notices.h. */
+#define REMOVAL_MARKS 1024
+struct removals {
+    uint64_t newer[REMOVAL_MARKS / 64], older[REMOVAL_MARKS / 64];
+    struct vector checkpoint; /* covers the removals of `older` */
+};
+
 /* What a mutator is about to destroy, kept for the record that follows. */
 struct stash {
     enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS } kind;
@@ -123,13 +130,16 @@ struct crdt {
     uint64_t stored_key_hash; /* of the key whose last event was "restore" */
     /* eviction */
     struct missing missing;
+    struct removals removals;
     struct bitmap256 lost_dbs; /* have keys with void metadata that `deferred` had no memory for */
     uint32_t missing_epoch;    /* what a note of an earlier one says is missing is not */
     /* the operation under way */
     struct vector key_behind, key_missing, known, their_known, their_behind;
     struct missing their_missing;
     uint64_t their_forgotten;
-    bool keeps_evicted;          /* crdt_repair_keep_evicted() */
+    bool keeps_evicted;      /* crdt_repair_keep_evicted() */
+    bool shares_with_source; /* crdt_repair_share_evictions() */
+    bool joins_repair, follows_notice;
     struct buffer changed_cells; /* names, for stream_refresh() */
     struct buffer side_name, text, encoded, copy, logged_vector;
 };
@@ -451,6 +461,27 @@ struct key_message {
     struct expiry expiry;
 };
 void key_message_read(struct reader *reader, struct key_message *message);
+
+/* ---- notices.c ---- */
+void notices_mark(struct crdt *crdt, const struct key *key);
+void notices_mark_all(struct crdt *crdt);
+void notices_age_marks(struct crdt *crdt); /* after `stability` has changed */
+struct eviction_news {
+    bool is_shared, has_removals, may_be_kept;
+    uint64_t rank;
+};
+struct eviction_news notices_before_eviction(const struct open_key *k);
+void notices_after_eviction(struct open_key *k, struct eviction_news news);
+bool notices_invalidate(struct crdt *crdt, struct entry *absent);        /* store_peers.invalidates */
+const struct vector *notices_exported_missing(const struct open_key *k); /* in place of crdt->key_missing */
+/* What a repair does with a key that one side may have evicted. */
+enum settlement {
+    SETTLE_BY_JOIN,
+    SETTLE_KEEP,    /* it stays as it is */
+    SETTLE_EVICT,   /* it has been evicted here too */
+    SETTLE_RESTORE, /* the source's version lacks nothing that this node has seen */
+};
+enum settlement notices_settle(struct crdt *crdt, const struct key_message *theirs);
 
 /* ---- check.c ---- */
 bool check_is_score(struct slice value);

@@ -88,6 +88,8 @@ static void miss(struct open_key *k, const struct change *change)
         cell_decode(&cell, named.bytes, NULL);
         evicted_note_cell(k, &cell);
     }
+    if (!k->note.is_missing || !vector_covers(&k->crdt->key_missing, change->dot))
+        notices_mark(k->crdt, &k->key);
     if (evicted_is_allowed(k) || key_is_absent(k)) evicted_drop_key(k);
 }
 
@@ -95,6 +97,7 @@ static void note_emptied(struct open_key *k)
 {
     k->note.is_emptied = !key_has_entries(k);
     if (k->note.is_emptied) k->note.generation = k->crdt->generation;
+    if (!k->entry->item) notices_mark(k->crdt, &k->key);
 }
 
 static void join(struct open_key *k, const struct vector *known, const struct change *change,

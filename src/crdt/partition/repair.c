@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "store/evict.h"
 
 /* ---- going through the keys ---- */
 
@@ -106,7 +107,7 @@ static bool export_cell(void *context, enum item_type type, struct slice name, s
     return false;
 }
 
-void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out)
+static void export_key(struct crdt *crdt, uint8_t db, struct slice key, bool is_for_peer, struct buffer *out)
 {
     struct open_key k;
     struct applying before = crdt_enter(crdt);
@@ -117,10 +118,21 @@ void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buf
                         (k.note.is_missing ? KEY_MISSING : 0) | (key_has_entries(&k) ? KEY_HAS_ENTRIES : 0));
     expiry_write(k.expiry, NULL, out);
     if (k.note.is_behind) vector_write_string(&crdt->key_behind, out);
-    if (k.note.is_missing) vector_write_string(&crdt->key_missing, out);
+    if (k.note.is_missing)
+        vector_write_string(is_for_peer ? notices_exported_missing(&k) : &crdt->key_missing, out);
     cells_each(&k, CELLS_ALL, export_cell, out);
     out->failed |= k.failed;
     crdt_leave(crdt, before);
+}
+
+void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out)
+{
+    export_key(crdt, db, key, false, out);
+}
+
+void crdt_export_key_to_peer(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out)
+{
+    export_key(crdt, db, key, true, out);
 }
 
 void key_message_read(struct reader *reader, struct key_message *message)
@@ -184,7 +196,8 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->their_missing.dbs = summary.dbs;
     crdt->their_missing.is_any_key = summary.is_any_key_missing;
     crdt->their_forgotten = summary.forgotten;
-    crdt->keeps_evicted = false;
+    crdt->keeps_evicted = crdt->shares_with_source = false;
+    crdt->joins_repair = true;
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
     durable_log(crdt, DOTTED_REPAIR_BEGIN, SLICE(""), bytes);
@@ -278,14 +291,19 @@ bool crdt_repair_source_has_missing(const struct crdt *crdt)
     return !bitmap_is_empty(&crdt->their_missing.dbs);
 }
 
-void crdt_repair_key(struct crdt *crdt, struct slice bytes)
+static struct key_message read_key(struct slice bytes)
 {
     struct reader reader = reader_of(bytes);
-    struct key_message theirs;
-    struct open_key k;
-    key_message_read(&reader, &theirs);
+    struct key_message message;
+    key_message_read(&reader, &message);
     CHECK(!reader.failed);
-    if (!key_message_is_covered(crdt, &theirs, &crdt->their_seen) || stays_evicted(crdt, &theirs)) return;
+    return message;
+}
+
+static void repair_key(struct crdt *crdt, struct slice bytes)
+{
+    const struct key_message theirs = read_key(bytes);
+    struct open_key k;
     durable_log(crdt, DOTTED_REPAIR_KEY, SLICE(""), bytes);
     const bool has_room = crdt_reserve(crdt);
     struct applying before = crdt_enter(crdt);
@@ -305,12 +323,67 @@ void crdt_repair_key(struct crdt *crdt, struct slice bytes)
         join_key(&k, &theirs, &crdt->seen, &crdt->their_seen);
     conflicts_of_repair(&k, old, theirs.expiry);
     key_close(&k);
+    if (!k.entry->item && !key_is_absent(&k)) notices_mark(crdt, &k.key);
+    if (crdt->shares_with_source && k.arrives && k.entry->item)
+        evict_rank_in_middle(k.entry->item, crdt->partition->env);
     /* A replay may still hold an entry that was compacted here, and would keep it if the peer has it too. */
     if (crdt->node->journal && (!k.entry->item || key_shows(&k, ITEM_STRING)) &&
         evicted_covers_any(crdt, &crdt->seen, theirs.cells))
         durable_log_compaction(&k);
     if (has_events) events_of_repair(crdt, theirs.db, theirs.key, &events);
     crdt_leave(crdt, before);
+}
+
+/* Joins a key as if the source had said that it knows it up to `known`. The WAL gets that message, so a
+ * replay does the same. False: no memory. */
+static bool repair_key_known_as(struct crdt *crdt, const struct key_message *theirs,
+                                const struct vector *known)
+{
+    struct buffer out = {0};
+    write_byte(&out, theirs->db);
+    write_string(&out, theirs->key);
+    write_byte(&out, (theirs->flags & KEY_HAS_ENTRIES) | KEY_BEHIND);
+    expiry_write(theirs->expiry, NULL, &out);
+    vector_write_string(known, &out);
+    buffer_append(&out, theirs->cells.ptr, theirs->cells.len);
+    const bool works = !out.failed;
+    if (works) repair_key(crdt, buffer_contents(&out));
+    buffer_free(&out);
+    return works;
+}
+
+void crdt_repair_key(struct crdt *crdt, struct slice bytes)
+{
+    const struct key_message theirs = read_key(bytes);
+    if (!key_message_is_covered(crdt, &theirs, &crdt->their_seen) || stays_evicted(crdt, &theirs)) return;
+    const enum settlement settlement = notices_settle(crdt, &theirs);
+    if (settlement == SETTLE_RESTORE) {
+        vector_copy(&crdt->known, &crdt->seen);
+        vector_merge(&crdt->known, &crdt->their_seen);
+        if (repair_key_known_as(crdt, &theirs, &crdt->known)) return;
+    }
+    if (settlement == SETTLE_BY_JOIN || settlement == SETTLE_RESTORE) repair_key(crdt, bytes);
+}
+
+/* If the key was absent on both sides, the source may have evicted changes to it that this node has not
+ * seen. */
+void crdt_repair_late_key(struct crdt *crdt, uint8_t db, struct slice key)
+{
+    struct open_key k;
+    crdt->has_lost_key = true; /* it may have been evicted here */
+    if (!evicted_any(&crdt->their_missing, db) || vector_dominates(&crdt->seen, &crdt->their_missing.all))
+        return;
+    const struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, db, key);
+    const bool is_safe = key_is_absent(&k) || evicted_covers_any_held(&k, &crdt->their_seen);
+    crdt_leave(crdt, before);
+    const struct key_message unknown = {.db = db, .key = key, .expiry = EXPIRY_UNSET, .cells = SLICE("")};
+    if (is_safe || repair_key_known_as(crdt, &unknown, &(struct vector){0})) return;
+    const struct applying again = crdt_enter(crdt);
+    key_open(&k, crdt, db, key);
+    k.failed = true;
+    key_close(&k);
+    crdt_leave(crdt, again);
 }
 
 /* What the source lacks of changes that this node had not seen, this node lacks now. */
@@ -333,7 +406,7 @@ void crdt_repair_end(struct crdt *crdt)
     if (bitmap_is_empty(&crdt->their_missing.dbs) && vector_dominates(&crdt->their_seen, &crdt->seen) &&
         !crdt->has_lost_key)
         evicted_forget(crdt); /* it has got back all that it lacked */
-    crdt->has_lost_key = false;
+    crdt->has_lost_key = crdt->joins_repair = crdt->shares_with_source = false;
     inherit_missing(crdt);
     vector_merge(&crdt->seen, &crdt->their_seen);
     crdt->has_context = false;

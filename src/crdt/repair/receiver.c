@@ -11,9 +11,9 @@
  *        │                       ▼                             │
  *        └───────────────────── HELD ──────────────────────────┘
  *
- * A receiver that stops before its join waits in STAGED on its way to JOINING.
- * Any state before JOINING may lead to FAILED, and JOINING to TORN. In FINISHED and HELD it sends nothing, so
- * the seal of the summary covers all its messages. */
+ * A receiver that stops before its join waits in STAGED on its way to JOINING. A refresh leads back to
+ * DRAINING. Any state before JOINING may lead to FAILED, and JOINING to TORN. In FINISHED and HELD it sends
+ * nothing, so the seal of the summary covers all its messages. */
 #include <stdlib.h>
 
 #include "base/crc.h"
@@ -41,7 +41,7 @@ enum receiver_state {
 
 struct repair_receiver {
     enum receiver_state state;
-    bool stops_before_join;
+    bool stops_before_join, stays_open;
     const char *error;
     struct repair_tree *tree;
     struct channel channel;
@@ -103,7 +103,7 @@ static void enter(struct repair_receiver *receiver, enum receiver_state state)
         [RECEIVER_DESCENDING] = IN(DIGESTING),
         [RECEIVER_LISTING] = IN(DESCENDING),
         [RECEIVER_CHOOSING] = IN(LISTING),
-        [RECEIVER_DRAINING] = IN(DIGESTING) | IN(CHOOSING),
+        [RECEIVER_DRAINING] = IN(DIGESTING) | IN(CHOOSING) | IN(STAGED),
         [RECEIVER_FINISHED] = IN(DRAINING),
         [RECEIVER_HOLDING] = IN(FINISHED),
         [RECEIVER_HELD] = IN(HOLDING),
@@ -200,6 +200,21 @@ static void repeat_round(struct repair_receiver *receiver, struct bitmap256 dbs)
     enter(receiver, RECEIVER_STARTING);
 }
 
+static size_t join_late_key(void *context, struct repair_key key)
+{
+    crdt_repair_late_key(context, key.db, key.name);
+    return 0;
+}
+
+/* They change as they are joined, so they leave the set that watches for that. */
+static void join_late_keys(struct repair_receiver *receiver)
+{
+    struct dirty_set late = receiver->dirty;
+    receiver->dirty = (struct dirty_set){.next = late.next};
+    while (!dirty_drain(&late, UINT32_MAX, join_late_key, receiver->tree->crdt)) continue;
+    dirty_free(&late);
+}
+
 static void begin_join(struct repair_receiver *receiver)
 {
     if (receiver->channel.out->failed ||
@@ -208,6 +223,7 @@ static void begin_join(struct repair_receiver *receiver)
         return;
     }
     receiver->tree->joins_begun++;
+    if (receiver->stays_open) join_late_keys(receiver);
     enter(receiver, RECEIVER_JOINING);
 }
 
@@ -223,11 +239,20 @@ static void stage(struct repair_receiver *receiver)
     enter(receiver, RECEIVER_STAGED);
 }
 
+static bool close_source(struct repair_receiver *receiver)
+{
+    if (!check_spool(receiver, spool_rewind(&receiver->spool))) return false;
+    message_send_empty(&receiver->channel, MESSAGE_DONE);
+    return true;
+}
+
 static void accept_summary(struct repair_receiver *receiver)
 {
-    if (!check_spool(receiver, spool_rewind(&receiver->spool))) return;
-    message_send_empty(&receiver->channel, MESSAGE_DONE);
-    if (receiver->stops_before_join)
+    if (receiver->stays_open)
+        enter(receiver, RECEIVER_STAGED);
+    else if (!close_source(receiver))
+        return;
+    else if (receiver->stops_before_join)
         stage(receiver);
     else
         begin_join(receiver);
@@ -514,6 +539,17 @@ void repair_receiver_stop_before_join(struct repair_receiver *receiver)
     receiver->stops_before_join = true;
 }
 
+void repair_receiver_stay_open(struct repair_receiver *receiver)
+{
+    receiver->stops_before_join = receiver->stays_open = true;
+}
+
+void repair_receiver_refresh(struct repair_receiver *receiver)
+{
+    CHECK(receiver->stays_open);
+    enter(receiver, RECEIVER_DRAINING);
+}
+
 struct slice repair_receiver_source_seen(const struct repair_receiver *receiver)
 {
     CHECK(receiver->state == RECEIVER_STAGED);
@@ -524,16 +560,17 @@ struct slice repair_receiver_source_seen(const struct repair_receiver *receiver)
 bool repair_receiver_can_join(const struct repair_receiver *receiver)
 {
     CHECK(receiver->state == RECEIVER_STAGED);
+    if (receiver->stays_open && bitmap_is_empty(&receiver->dirty.lost_dbs)) return true;
     return !needs_late_keys(receiver, buffer_contents(&receiver->local), false);
 }
 
 enum repair_status repair_receiver_resume(struct repair_receiver *receiver, struct buffer *out)
 {
     receiver->channel.out = out;
-    if (repair_receiver_can_join(receiver))
-        begin_join(receiver);
-    else
+    if (!repair_receiver_can_join(receiver))
         fail(receiver, "keys were written or evicted while the repair was staged");
+    else if (!receiver->stays_open || close_source(receiver))
+        begin_join(receiver);
     return end_call(receiver);
 }
 

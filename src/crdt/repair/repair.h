@@ -144,6 +144,11 @@ enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsign
 
 /* Has it stop at REPAIR_STAGED, with the source done and the partition unchanged. It still holds streams. */
 void repair_receiver_stop_before_join(struct repair_receiver *receiver);
+/* The same, but the source is not done before the join, so the receiver can be refreshed. It then needs no
+ * answer for late keys (R3): where eviction leaves a doubt about one, that key counts as behind. */
+void repair_receiver_stay_open(struct repair_receiver *receiver);
+/* From REPAIR_STAGED: gets what has changed on either side since the last summary, and stops again. */
+void repair_receiver_refresh(struct repair_receiver *receiver);
 /* These three need REPAIR_STAGED. The vector is valid until the next call that takes `out`. */
 struct slice repair_receiver_source_seen(const struct repair_receiver *receiver);
 /* False: there are late keys that it would have to fetch (R3), so the exchange has to be made again. */

@@ -88,7 +88,8 @@ static void fail(struct repair_source *source, const char *error)
 static size_t send_key(void *context, struct repair_key key)
 {
     struct repair_source *source = context;
-    crdt_export_key(source->tree->crdt, key.db, key.name, message_open(&source->channel, MESSAGE_KEY));
+    crdt_export_key_to_peer(source->tree->crdt, key.db, key.name,
+                            message_open(&source->channel, MESSAGE_KEY));
     return message_close(&source->channel);
 }
 

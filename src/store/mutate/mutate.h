@@ -49,6 +49,9 @@ static inline void mutate_unit_end(struct store_env *env)
 int mutate_key_delete(struct entry *entry, enum record_delete_reason reason); /* entry becomes absent */
 /* A client has deleted an absent key. With peers that is a change, as they may have it. */
 void mutate_key_invalidate(struct entry *entry);
+/* A write has done nothing, because its key is absent. If that may be for eviction, peers lose the key
+ * too. */
+void mutate_key_miss(struct entry *entry);
 /* deadline_ms: absolute, or ITEM_NO_DEADLINE (PERSIST). The caller has dealt with deadlines in the past. */
 int mutate_key_expire(struct entry *entry, int64_t deadline_ms);
 /* Moves the value of `from` (present) to the key of `to` (whatever was there is deleted), with its deadline;

@@ -34,6 +34,14 @@ void mutate_key_invalidate(struct entry *entry)
     entry_emit_for_peers(entry, RECORD_KEY_DELETE, &(struct slice){(const char *)&why, sizeof why}, 1);
 }
 
+void mutate_key_miss(struct entry *entry)
+{
+    const struct store_peers *peers = partition_peers(entry->partition);
+    int64_t why = RECORD_OVERWRITTEN; /* no tombstone, so it spares what this node has not seen */
+    if (!peers || !peers->invalidates || !peers->invalidates(peers->context, entry)) return;
+    entry_emit_for_peers(entry, RECORD_KEY_DELETE, &(struct slice){(const char *)&why, sizeof why}, 1);
+}
+
 int mutate_key_expire(struct entry *entry, int64_t deadline_ms)
 {
     CHECK(entry->item);

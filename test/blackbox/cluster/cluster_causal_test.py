@@ -1,7 +1,9 @@
 #!/usr/bin/python3
 """`consistency causal` across repairs, restarts and unreachable nodes (src/cluster/causal/causal.h)."""
+import glob
 import os
 import random
+import resource
 import sys
 import time
 
@@ -100,15 +102,14 @@ def nodes_serve_while_they_repair_from_each_other(t):
                 heal(cluster)
                 witnesses.wait_seen()
                 wait_repaired(cluster, cluster.nodes)
-            if size == 2:   # with more sides, a source may change too often for a staged repair
-                equal(witnesses.refused, {1: 0, 2: 0})
+            equal(set(witnesses.refused.values()), {0})
             equal(len(cluster.wait_equal()), 61 * size)
         t.stop_all()
 
 
-@suite.test
-def a_large_repair_stops_service_and_wakes_blocked_clients(t):
-    with Cluster(t, 2, CAUSAL) as cluster, cluster.nodes[1].conn() as blocked:
+def repair_much(cluster):
+    """Each node misses more than it can stage in memory. Returns the -LOADING replies of each."""
+    with cluster.nodes[1].conn() as blocked:
         blocked.send([('BLPOP', 'jobs', 0)])
         with Witnesses(cluster) as witnesses:
             witnesses.wait_seen()
@@ -119,10 +120,39 @@ def a_large_repair_stops_service_and_wakes_blocked_clients(t):
             heal(cluster)
             witnesses.wait_seen()
         equal(plain(blocked.read()), [b'jobs', b'job'])
-        equal(len(cluster.wait_equal()), 220)
+    equal(len(cluster.wait_equal()), 220)
+    return witnesses.refused
+
+
+@suite.test
+def a_large_repair_is_staged_on_disk_and_wakes_blocked_clients(t):
+    with Cluster(t, 2, CAUSAL) as cluster:
+        equal(repair_much(cluster), {1: 0, 2: 0})
         for s in cluster.nodes.values():
-            true(b'does not fit into its share of cluster-backlog-size' in s.log(), 'it says why')
+            equal(glob.glob(os.path.join(s.dir, 'weft-data', 'repair-*')), [])
+
+
+@suite.test
+def without_a_disk_nodes_take_turns_to_stop_serving(t):
+    with Cluster(t, 2, [*CAUSAL, '--save', '']) as cluster:
+        for s in cluster.nodes.values():
+            resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (50000, resource.RLIM_INFINITY))   # enough for the log
+        repair_much(cluster)
+        for s in cluster.nodes.values():
+            true(b'`dir` cannot be written' in s.log(), 'it says why')
             true(b'has caught up, and serves again' in s.log(), 'it says when')
+
+
+@suite.test
+def a_silent_link_is_bridged_without_a_repair(t):
+    with Cluster(t, 3, CAUSAL) as cluster:
+        with Witnesses(cluster) as witnesses:
+            witnesses.wait_seen()
+            repairs = [cluster.repairs(node) for node in cluster.nodes]
+            cluster.network.cut(1, 2)
+            witnesses.wait_seen()
+            equal([cluster.repairs(node) for node in cluster.nodes], repairs)
+        equal(set(witnesses.refused.values()), {0})
 
 
 @suite.test

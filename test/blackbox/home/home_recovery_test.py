@@ -143,10 +143,10 @@ def a_home_that_cannot_serve_is_replaced(t):
 
     with homed(t, 3, *EVERYSEC, '--busy-reply-threshold', 100) as cluster:
         s = replace_home(cluster, fill_disk)
-        fails(s.conn().call('SET', 'plain', 1), 'MISCONF')
+        wait_until(lambda: s.conn().call('SET', 'plain', 1)[0] == '+', 10, 'it forwards other writes')
         equal(insist(s, 'SET', 'h:k', 'through it'), b'OK')
         resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
-        wait_until(lambda: s.conn().call('SET', 'plain', 1)[0] == '+', 60, 'its WAL works again')
+        wait_until(lambda: s.info('cluster')['cluster_condition'] == '0', 60, 'its WAL works again')
         waiting = []
 
         def send(s, *words):

@@ -87,8 +87,6 @@ def wait_counts_the_holders_of_what_was_written(t):
         near, far = key_on(cluster, 1, 2), key_on(cluster, 3, 4)
         for key in near, far:
             equal(c.pipeline([('SET', key, 1), ('WAIT', 1, 0), ('WAIT', 2, 20)]), [OK, (':', 1), (':', 1)])
-        fails(c.call('WAITAOF', 0, 0, 1), 'ERR', 'other nodes')
-        fails(c.call('SESSION', 'TOKEN'), 'ERR', 'cluster-replication-factor')
         fails(c.call('PSYNC', '?', -1), 'ERR', 'only a part')
         for key, pair in (near, (1, 2)), (far, (3, 4)):    # the other two acknowledge, but hold no copy
             cluster.network.cut(*pair)

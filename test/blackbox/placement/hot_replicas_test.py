@@ -8,7 +8,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from placement import heat, key_on, placed, set_factor, wait_placed  # noqa: E402
-from queries import fails  # noqa: E402
+from queries import fails, info  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('hot replicas')
@@ -44,6 +44,24 @@ def a_write_through_the_node_is_seen_by_the_next_read(t):
         three('AUTH', 'ann', 'x')
         fails(three.call('HGETALL', key + 'h'), 'NOPERM')
         equal(three('TOP', 'HOTKEYS')[b'replicas'], [])
+
+
+@suite.test
+def reads_from_a_copy_count_in_the_statistics(t):
+    def counts():
+        fields = info(c)
+        calls = fields.get('cmdstat_get', 'calls=0').split(',')[0].split('=')[1]
+        return [int(x) for x in (fields['keyspace_hits'], fields['keyspace_misses'], calls)]
+
+    with placed(t, 2, 1) as cluster:
+        c, key = cluster.nodes[1].conn(), key_on(cluster, 2)
+        for value, wanted in (None, [0, 1, 1]), (b'1', [1, 0, 1]):
+            if value:
+                c('SET', key, value)
+            heat(cluster, c, 'GET', key)
+            before = counts()
+            equal(heat(cluster, c, 'GET', key), ('$', value))
+            equal([new - old for old, new in zip(before, counts())], wanted)
 
 
 @suite.spread_test

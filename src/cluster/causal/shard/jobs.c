@@ -158,9 +158,9 @@ static enum causal_outcome foresee(struct peers_shard *own, struct causal_job *j
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const struct cluster_partition *part = &cluster->partitions[p];
         struct slice seen;
-        if (!vector_reserve(&outlook->gained[p], last_alias)) return CAUSAL_CANNOT_STAGE;
+        if (!vector_reserve(&outlook->gained[p], last_alias)) return CAUSAL_WAITS;
         if (!peers_repair_is_staged(part, job->first_exchange, job->last_exchange, &seen)) continue;
-        if (!peers_repair_can_join(part)) return CAUSAL_CANNOT_STAGE;
+        if (!peers_repair_can_join(part)) return CAUSAL_STALE;
         bitmap_add(&outlook->staged, p);
         vector_read(&outlook->gained[p], seen);
     }
@@ -182,11 +182,11 @@ static void join_repair(struct peers_shard *own, struct causal_job *job)
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         vector_free(&outlook.gained[p]);
         if (job->outcome == CAUSAL_DONE && bitmap_has(&outlook.staged, p) && !peers_repair_join(own, p))
-            job->outcome = CAUSAL_CANNOT_STAGE;
+            job->outcome = CAUSAL_BROKEN;
     }
     for (struct causal_step *step = job->steps; step < job->steps + job->count; step++) {
         if (job->outcome == CAUSAL_DONE && step->is_applied && !apply_frame(own, job, step->frame))
-            job->outcome = CAUSAL_CANNOT_STAGE;
+            job->outcome = CAUSAL_BROKEN;
         step->is_applied &= job->outcome == CAUSAL_DONE;
     }
 }

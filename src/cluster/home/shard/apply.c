@@ -212,7 +212,7 @@ void home_apply_some(struct home_shard *own)
         (!atomic_load(&shard_node(shard)->cluster->is_loaded) || shard_has_mode(shard, SHARD_LOADING)))
         return;
     if (own->store->is_switching && persist_buffered_bytes(shard_node(shard)) > WAL_BYTES &&
-        !atomic_load(&own->shared->cannot_write))
+        !atomic_load(&shard_node(shard)->cluster->vitals.cannot_write))
         return;
     if (!take_try(shard, locked) && !take_insist(shard, locked)) {
         own->due_us = shard_monotonic_us(shard) + RETRY_US;

@@ -1,10 +1,8 @@
 /* What the shards report to the cluster thread: how far the WAL has the home keys, and whether this node
- * could serve as the home. See service.h. */
+ * is stopping. See service.h. */
 #include "cluster/home/shard/service.h"
 
 #include "persist/shard/persist.h"
-
-#define HUNG_DISK_US 5000000 /* one write or sync */
 
 void home_report_start(struct node *node, const struct config *config)
 {
@@ -34,35 +32,14 @@ void home_report_memory(struct home_shard *own)
                           memory_order_relaxed);
 }
 
-static bool has_hung_disk(const struct home_shard *own)
+void home_report_stop(struct home_shard *own)
 {
-    if (atomic_load_explicit(&own->shared->syncing, memory_order_relaxed) == HOME_SYNCS_NEVER) return false;
-    const int64_t since_us =
-        atomic_load_explicit(&shard_node(own->shard)->log->report.waits_since_us, memory_order_relaxed);
-    return since_us && shard_monotonic_us(own->shard) > since_us + HUNG_DISK_US;
-}
-
-static void report_flag(struct home_shard *own, _Atomic bool *flag, bool value)
-{
-    if (LIKELY(value == atomic_load_explicit(flag, memory_order_relaxed))) return;
-    atomic_store(flag, value);
-    own->wakes_cluster = true;
-}
-
-void home_report_health(struct home_shard *own)
-{
-    struct home_shared *shared = own->shared;
     const struct node *node = shard_node(own->shard);
-    report_flag(own, &shared->is_stopping,
-                atomic_load_explicit(&node->stop, memory_order_relaxed) ||
-                    atomic_load_explicit(&node->last_image, memory_order_relaxed));
-    if (!atomic_load_explicit(&shared->is_used, memory_order_relaxed)) return;
-    report_flag(own, &shared->cannot_write, persist_service.write_error(own->shard) || has_hung_disk(own));
-    report_flag(own, &shared->has_busy_script,
-                atomic_load_explicit(&node->script, memory_order_relaxed) & NODE_SCRIPT_BUSY);
-    const uint16_t shards = shard_count_serving(own->shard);
-    if (shards != atomic_load_explicit(&shared->shard_count, memory_order_relaxed))
-        atomic_store(&shared->shard_count, shards);
+    const bool is_stopping = atomic_load_explicit(&node->stop, memory_order_relaxed) ||
+                             atomic_load_explicit(&node->last_image, memory_order_relaxed);
+    if (LIKELY(is_stopping == atomic_load_explicit(&own->shared->is_stopping, memory_order_relaxed))) return;
+    atomic_store(&own->shared->is_stopping, is_stopping);
+    own->wakes_cluster = true;
 }
 
 /* Without a WAL the epoch is 0, since the snapshot that a later WAL begins with has this state. */

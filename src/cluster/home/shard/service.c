@@ -331,7 +331,7 @@ static void end(struct shard *shard)
 {
     struct home_shard *own = home_state(shard);
     struct node *node = shard_node(shard);
-    if (shard_index(shard) == 0) home_report_health(own);
+    if (shard_index(shard) == 0) home_report_stop(own);
     if (own->logged.serial) home_report_logged(own);
     if (own->wakes_cluster) cluster_wake(node->cluster);
     if (UNLIKELY(own->wakes_shards)) node_knock(node, UINT64_MAX >> (64 - shard_count_serving(shard)));

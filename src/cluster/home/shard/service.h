@@ -81,7 +81,7 @@ void home_copy_to_wal(struct home_shard *own); /* all keys, as one switch */
 /* ---- report.c: what the cluster thread needs to know of the shards and the WAL ---- */
 void home_report_start(struct node *node, const struct config *config); /* at start-up */
 void home_report_settings(struct home_shard *own);                      /* on shard 0 */
-void home_report_health(struct home_shard *own);                        /* on shard 0, in each iteration */
+void home_report_stop(struct home_shard *own);                          /* on shard 0, in each iteration */
 void home_report_memory(struct home_shard *own);                        /* on shard 0, now and then */
 void home_report_logged(struct home_shard *own); /* at the end of an iteration that has logged entries */
 

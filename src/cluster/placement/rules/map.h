@@ -23,9 +23,10 @@ struct placement_partition {
     uint64_t assigned; /* the nodes that should hold it */
     uint64_t serving;  /* those that run commands on it, and are this node or linked with it */
     uint64_t gaining;  /* those that are still copying it */
-    uint8_t first;     /* the best of `serving`, from this node's zone if possible; 0: there is none */
-    uint8_t nearest;   /* this node if it serves the partition, and otherwise `first` */
-    uint8_t best;      /* like `first`, but from any zone, so that all nodes choose alike */
+    /* Each is one of the candidates in `serving` (choice.h), or 0 if there is none. */
+    uint8_t first;   /* the best, from this node's zone if possible */
+    uint8_t nearest; /* this node, unless it does not serve or should forward; then like `first` */
+    uint8_t best;    /* like `first`, but from any zone, so that all nodes choose alike */
 };
 
 struct placement_map {
@@ -34,10 +35,13 @@ struct placement_map {
     /* The rest is compared bytewise. */
     unsigned factor; /* 0: all */
     bool is_partial; /* some member lacks some partition, or is meant to. If not, `served` is all of them */
+    bool diverts;    /* `local` is less than `served` */
     uint64_t members, linked, draining; /* `linked` includes this node */
     uint64_t witnesses;                 /* members that are assigned nothing */
     uint64_t absent;                    /* members that have been out of reach for longer than the grace */
+    uint64_t unfit;                     /* members that cannot write or have stalled */
     struct bitmap256 served;            /* by this node */
+    struct bitmap256 local;             /* those of `served` for which it is `nearest` */
     char zones[ORIGIN_NODES][MEMBER_ZONE_MAX];
     struct placement_partition partitions[PARTITION_COUNT];
 };

@@ -48,6 +48,8 @@ void exchange_destroy(struct cluster_exchange *exchange)
     atomic_fetch_sub(&exchange->cluster->staged_bytes, (int64_t)buffer_len(&exchange->spool));
     if (exchange->first) parcel_free(exchange->first);
     buffer_free(&exchange->spool);
+    free(exchange->overflow.path);
+    free(exchange->overflow.loaded);
     buffer_free(&exchange->out);
     free(exchange);
 }
@@ -164,6 +166,7 @@ static enum peers_progress run_sources(struct peers_shard *own, struct cluster_p
         }
         if (exchange->status != REPAIR_DONE) exchange_answer(own, exchange->first, PARCEL_ABORT, SLICE(""));
         *at = exchange->next;
+        part->gave_us = shard_monotonic_us(own->shard);
         exchange_destroy(exchange);
     }
     return progress;

@@ -1,8 +1,11 @@
 /* The receiving end of a partition's repair (exchange.h).
  *
- * It stages the keys that differ in memory, and joins them in slices. The partition stays locked from the
- * first slice to the last, and the WAL's replay ignores a join without its end. */
+ * It stages the keys that differ in memory, or on a causal node also on disk, and joins them in slices. The
+ * partition stays locked from the first slice to the last, and the WAL's replay ignores a join without its
+ * end. */
 #include "cluster/repair/shard/exchange.h"
+
+#include "crdt/partition/notices.h"
 
 #define COMPARED_MAX_BYTES (64U << 20)
 #define APPLY_US           500
@@ -24,8 +27,11 @@ static bool spool_flush(void *context)
 static bool spool_read(void *context, uint64_t offset, void *bytes, size_t len)
 {
     const struct cluster_exchange *exchange = context;
-    CHECK(offset + len <= buffer_len(&exchange->spool));
-    memcpy(bytes, exchange->spool.begin + offset, len);
+    const struct overflow *overflow = &exchange->overflow;
+    const bool is_in_file = offset < overflow->bytes; /* no record is in both */
+    CHECK(offset + len <= overflow->bytes + (is_in_file ? 0 : buffer_len(&exchange->spool)));
+    memcpy(bytes, is_in_file ? overflow->loaded + offset : exchange->spool.begin + (offset - overflow->bytes),
+           len);
     return true;
 }
 
@@ -48,13 +54,38 @@ void peers_repair_give_up(struct peers_shard *own, unsigned partition, const cha
     if (exchange->has_opened) exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
     send_result(own, exchange->first, PARCEL_FAILED, why);
     exchange->first = NULL;
+    overflow_end(own, exchange);
     exchange_destroy(exchange);
     part->receiver = NULL;
+}
+
+static bool is_cancelled(const struct peers_shard *own, const struct cluster_exchange *exchange)
+{
+    return exchange->first->exchange < atomic_load(&own->cluster->first_exchange);
+}
+
+/* False: there is no staged exchange of the same repair. */
+static bool refresh(struct peers_shard *own, struct cluster_exchange *exchange, const struct parcel *parcel)
+{
+    if (!exchange || !exchange->stays_open || exchange->status != REPAIR_STAGED ||
+        is_cancelled(own, exchange) || parcel->kind != PARCEL_START ||
+        parcel->route != exchange->first->route)
+        return false;
+    repair_receiver_refresh(exchange->receiver);
+    exchange->status = REPAIR_WORKING;
+    exchange->number = parcel->exchange;
+    exchange->is_reported = false;
+    exchange->heard_us = shard_monotonic_us(own->shard);
+    return true;
 }
 
 void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part, struct parcel *parcel)
 {
     const struct cluster_check *check = &own->cluster->checks[parcel->route->node];
+    if (refresh(own, part->receiver, parcel)) {
+        parcel_free(parcel);
+        return;
+    }
     peers_repair_give_up(own, parcel->partition, "another has begun");
     if (shared_has(&own->cluster->spread.ignored, parcel->partition)) {
         send_result(own, parcel, PARCEL_SKIPPED, NULL);
@@ -82,7 +113,10 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
         send_result(own, parcel, PARCEL_FAILED, "there is no memory");
         return;
     }
-    repair_receiver_stop_before_join(exchange->receiver);
+    exchange->stays_open = own->cluster->is_causal && parcel->kind == PARCEL_START &&
+                           !(atomic_load(&own->cluster->causal.joins) & CAUSAL_MAY_JOIN);
+    (exchange->stays_open ? repair_receiver_stay_open : repair_receiver_stop_before_join)(exchange->receiver);
+    exchange->number = parcel->exchange;
     exchange->first = parcel;
     part->receiver = exchange;
 }
@@ -118,8 +152,11 @@ static enum peers_progress step_receiver(struct peers_shard *own, struct cluster
 static void end_receiver(struct peers_shard *own, struct cluster_partition *part, enum parcel_kind result)
 {
     struct cluster_exchange *exchange = part->receiver;
+    if (exchange->stays_open && result != PARCEL_DONE)
+        exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
     send_result(own, exchange->first, result, NULL);
     exchange->first = NULL;
+    overflow_end(own, exchange);
     exchange_destroy(exchange);
     part->receiver = NULL;
 }
@@ -143,7 +180,7 @@ bool peers_repair_is_staged(const struct cluster_partition *part, uint64_t first
     const struct cluster_exchange *exchange = part->receiver;
     if (!exchange || exchange->status != REPAIR_STAGED) return false;
     *seen = repair_receiver_source_seen(exchange->receiver);
-    return exchange->first->exchange >= first && exchange->first->exchange <= last;
+    return exchange->first->exchange >= first && exchange->number <= last;
 }
 
 bool peers_repair_can_join(const struct cluster_partition *part)
@@ -179,11 +216,14 @@ static void join(struct peers_shard *own, unsigned p, int64_t until_us)
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
     const bool may_pause = exchange->first->kind == PARCEL_START && !crdt_partition(part->crdt)->follows;
+    if (exchange->status == REPAIR_STAGED && !overflow_read(own, exchange)) exchange->status = REPAIR_FAILED;
     if (exchange->status == REPAIR_STAGED) {
         exchange->has_news = has_news(part);
         exchange->has_missing = atomic_load(&own->cluster->evicts) && crdt_has_missing(part->crdt);
         exchange->status = repair_receiver_resume(exchange->receiver, &exchange->out);
         if (exchange->first->kind == PARCEL_COMPARE) crdt_repair_keep_evicted(part->crdt);
+        if (peers_shares_evictions(own->cluster, exchange->first->route->node))
+            crdt_repair_share_evictions(part->crdt);
         exchange->has_missing |= crdt_repair_source_has_missing(part->crdt);
     }
     own->joined_keys = own->joined_hash = 0;
@@ -192,7 +232,8 @@ static void join(struct peers_shard *own, unsigned p, int64_t until_us)
         if (may_pause && io_monotonic_us(shard_io(own->shard)) >= until_us) break;
     }
     exchange->joined_keys += own->joined_keys;
-    CHECK(exchange->status != REPAIR_TORN); /* the spool is in memory */
+    if (exchange->status == REPAIR_DONE) exchange_flush(own, exchange); /* the end of an open source */
+    CHECK(exchange->status != REPAIR_TORN);                             /* the spool is in memory */
     if (exchange->status == REPAIR_DONE) count_join(own, exchange);
 }
 
@@ -227,8 +268,8 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
-    const bool is_cancelled = exchange->first->exchange < atomic_load(&own->cluster->first_exchange);
-    if (exchange->status < REPAIR_DONE && (is_cancelled || exchange_is_abandoned(own, exchange))) {
+    if (exchange->status < REPAIR_DONE &&
+        (is_cancelled(own, exchange) || exchange_is_abandoned(own, exchange))) {
         peers_repair_give_up(own, p, "the source does not answer");
         return PEERS_IDLE;
     }
@@ -243,6 +284,9 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
         exchange->holds_since_us = 0;
     else if (!exchange->holds_since_us)
         exchange->holds_since_us = shard_monotonic_us(own->shard);
+    if (exchange->stays_open &&
+        atomic_load(&own->cluster->staged_bytes) > atomic_load(&own->cluster->backlog_limit) / 8)
+        overflow_write(own, exchange);
     if (exchange->status == REPAIR_STAGED) run_staged(own, p, until_us);
     return progress;
 }

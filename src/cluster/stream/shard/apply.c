@@ -62,8 +62,8 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
     struct frame_entry entry;
     enum crdt_result result = CRDT_DONE;
     uint64_t merged = 0;
-    const bool is_ignored = shared_has(&own->cluster->spread.ignored, batch->partition) ||
-                            is_outdated(own->cluster, batch->frame);
+    const bool is_unheld = shared_has(&own->cluster->spread.ignored, batch->partition);
+    const bool is_ignored = is_unheld || is_outdated(own->cluster, batch->frame);
     for (uint32_t index = 0; frame_next(&reader, &entry); index++) {
         if (index < batch->done) continue;
         if (is_ignored && entry.kind <= FRAME_BARRIER)
@@ -75,6 +75,8 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
         else if (!batch->frame->is_history)
             publish(own->shard, &entry);
         if (result == CRDT_WAITS || result == CRDT_NO_MEMORY) break;
+        if (entry.kind == FRAME_BARRIER && entry.bytes.len && !is_unheld)
+            peers_take_notice(own, batch, &entry);
         merged += entry.kind == FRAME_CHANGE && result == CRDT_DONE;
         batch->done++;
     }

@@ -69,14 +69,13 @@ int64_t peers_count_copies(const struct node *node, const struct session *sessio
 
 /* ---- tokens ---- */
 
-static void add_to_token(const struct cluster *cluster, struct token *token, uint64_t origin,
-                         uint64_t position)
+struct token_entry peers_token_entry(const struct cluster *cluster, uint64_t origin, uint64_t position)
 {
     const struct cluster_member *member = &cluster->nodes[origin_node(origin)];
     const uint64_t version = atomic_load(&member->version);
     const bool has_ended =
         version && atomic_load(&member->origin) != origin && origin != cluster_origin(cluster);
-    token->entries[token->count++] = (struct token_entry){origin, position, version - has_ended};
+    return (struct token_entry){origin, position, version - has_ended};
 }
 
 /* Of all operations that have ended on this node. */
@@ -90,18 +89,20 @@ static uint64_t own_position(const struct cluster *cluster)
     return own;
 }
 
-/* This node's own position stands for the causes of its frames, so it is read last. */
-static void make_token(const struct cluster *cluster, struct token *token)
+/* This node's own position stands for the causes of its frames, or in a partial cluster for what its barriers
+ * cover. So it is read last. */
+static void make_token(const struct cluster *cluster, bool is_partial, struct token *token)
 {
     const struct origins *origins = &cluster->crdt.origins;
     for (uint32_t alias = origins_last_alias(origins); alias > 0 && token->count < TOKEN_ENTRIES_MAX - 1;
          alias--) {
-        const uint64_t exposed = atomic_load(&cluster->positions[alias].exposed);
-        if (exposed > atomic_load(&cluster->positions[alias].listed))
-            add_to_token(cluster, token, origins->ids[alias], exposed);
+        const struct cluster_position *position = &cluster->positions[alias];
+        const uint64_t exposed = atomic_load(&position->exposed);
+        if (exposed > atomic_load(is_partial ? &position->barred : &position->listed))
+            token->entries[token->count++] = peers_token_entry(cluster, origins->ids[alias], exposed);
     }
     const uint64_t own = own_position(cluster);
-    if (own) add_to_token(cluster, token, cluster_origin(cluster), own);
+    if (own) token->entries[token->count++] = peers_token_entry(cluster, cluster_origin(cluster), own);
 }
 
 static bool is_complete(const struct cluster *cluster, const struct token_entry *entry)
@@ -163,7 +164,7 @@ void cmd_waitaof(struct command_context *ctx)
     }
     /* The epoch of a write that was made for this client, or on the home, is not known. Only a sync of all
      * changes then gives a true answer. */
-    if (session->home_written) wait.epoch = UINT64_MAX;
+    if (session->home_written || session->flags & SESSION_PROXY) wait.epoch = UINT64_MAX;
     wait.needs_wal = local || (wait.epoch == UINT64_MAX && ctx->config->appendonly);
     if (wait.needs_wal && !ctx->in_multi) wait.epoch = persist_await(ctx->shard);
     wait.offset = followers_offset(node);
@@ -177,7 +178,7 @@ void cmd_session_token(struct command_context *ctx)
     const struct cluster *cluster = shard_node(ctx->shard)->cluster;
     struct token token = {0};
     char text[TOKEN_TEXT_MAX];
-    if (cluster) make_token(cluster, &token);
+    if (cluster) make_token(cluster, peers_state(ctx->shard)->map->is_partial, &token);
     reply_bulk(ctx->reply, text, token_write(&token, cluster ? atomic_load(&cluster->id) : 0, text));
 }
 

@@ -1,0 +1,187 @@
+/* See condition.h. */
+#include "cluster/internal.h"
+
+#define WAKE_TICKS  5 /* an idle shard is woken, so that it shows that it runs */
+#define STALL_TICKS (2000 / MEMBERSHIP_TICK_MS)
+#define BEHIND_US   500000 /* a report that takes longer to satisfy is not just ahead of its frames */
+
+struct condition_state {
+    bool names_primaries; /* cluster-enabled */
+    bool is_stalled;
+    uint32_t iterations[LOG_LANES_MAX];
+    uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
+    int64_t link_changed_us[ORIGIN_NODES];
+};
+
+/* ---- this node ---- */
+
+static uint8_t count_if(uint8_t ticks, bool goes_on)
+{
+    return goes_on ? (uint8_t)(ticks + (ticks < UINT8_MAX)) : 0;
+}
+
+/* Where nobody chooses between nodes, idle shards are left to sleep. */
+static bool is_watched(const struct cluster_thread *t)
+{
+    return t->spread.is_partial || t->condition->names_primaries || atomic_load(&t->shared->home.is_used);
+}
+
+/* It counts ticks and not time, so a pause of the whole process is no stall. */
+static void watch_shards(struct cluster_thread *t)
+{
+    struct condition_state *own = t->condition;
+    const struct vitals *vitals = &t->shared->vitals;
+    const unsigned count = atomic_load(&vitals->shard_count);
+    const bool watches = is_watched(t) && t->status->state != MEMBERSHIP_LOADING;
+    uint64_t idle = 0;
+    own->busy_ticks = count_if(own->busy_ticks, watches && atomic_load(&vitals->has_busy_script));
+    own->is_stalled = own->busy_ticks >= STALL_TICKS;
+    for (unsigned i = 0; i < (count ? count : 1); i++) {
+        const uint32_t iterations = atomic_load(&t->shared->shards[i].iterations);
+        own->quiet_ticks[i] = count_if(own->quiet_ticks[i], watches && iterations == own->iterations[i]);
+        own->iterations[i] = iterations;
+        if (own->quiet_ticks[i] == WAKE_TICKS) idle |= UINT64_C(1) << i;
+        own->is_stalled |= own->quiet_ticks[i] >= WAKE_TICKS + STALL_TICKS;
+    }
+    if (idle) t->host.wake_shards(t->host.context, idle);
+}
+
+enum node_condition condition_of_machine(const struct cluster_thread *t)
+{
+    if (t->condition->is_stalled) return CONDITION_STALLED;
+    return atomic_load(&t->shared->vitals.cannot_write) ? CONDITION_CANNOT_WRITE : CONDITION_FIT;
+}
+
+static bool trails(const struct cluster_thread *t, unsigned node)
+{
+    const int64_t counted_us = t->checks[node].counted_began_us;
+    return counted_us < t->condition->link_changed_us[node] || counted_us < t->now_us - REPORT_FRESH_US;
+}
+
+/* Partitions that are still being copied get no commands anyway. */
+static bool is_catching_up_with(const struct cluster_thread *t, unsigned node)
+{
+    const struct report_check *check = &t->checks[node];
+    if (!check->report || t->now_us < check->began_us + BEHIND_US) return false;
+    const struct bitmap256 lacking = bitmap_and(shared_load(&t->shared->checks[node].todo), t->spread.serves);
+    return !bitmap_is_empty(&lacking) && replog_is_heard(t, t->logs[check->report->alias]);
+}
+
+static void set(struct cluster_thread *t, unsigned node, enum node_condition condition, uint64_t trailed)
+{
+    if (t->conditions.of[node] == condition && t->conditions.trails[node] == trailed) return;
+    t->conditions.of[node] = (uint8_t)condition;
+    t->conditions.trails[node] = trailed;
+    atomic_store(&t->shared->nodes[node].condition, (uint8_t)condition);
+    t->spread.is_due = true;
+}
+
+static void log_change(struct cluster_thread *t, enum node_condition condition)
+{
+    static const char *const causes[CONDITION_COUNT] = {
+        [CONDITION_CATCHING_UP] = "is catching up",
+        [CONDITION_CANNOT_WRITE] = "cannot write to its disk",
+        [CONDITION_STALLED] = "has a shard that runs no commands",
+    };
+    const unsigned self = t->shared->node;
+    if (condition == t->conditions.of[self] || !atomic_load(&t->shared->serves)) return;
+    if (condition > CONDITION_CATCHING_UP)
+        cluster_notify(t, self, CONFIG_LOG_WARNING,
+                       "This node %s. Commands go to other holders, where there are any", causes[condition]);
+    else if (t->conditions.of[self] > CONDITION_CATCHING_UP)
+        cluster_notify(t, self, CONFIG_LOG_NOTICE, "This node can run commands again");
+}
+
+static void judge(struct cluster_thread *t)
+{
+    enum node_condition condition = condition_of_machine(t);
+    uint64_t trailed = 0;
+    if (condition == CONDITION_FIT && t->shared->is_causal && !atomic_load(&t->shared->serves))
+        condition = CONDITION_CATCHING_UP;
+    for (uint64_t nodes = t->status->nodes & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        if (!trails(t, node)) continue;
+        trailed |= node_id_bit(node);
+        if (condition == CONDITION_FIT && is_catching_up_with(t, node)) condition = CONDITION_CATCHING_UP;
+    }
+    log_change(t, condition);
+    set(t, t->shared->node, condition, trailed);
+}
+
+static void tick(struct cluster_thread *t)
+{
+    if (t->stop_us) return;
+    watch_shards(t);
+    judge(t);
+}
+
+/* A failed disk, and the end of catching up, do not wait for the next tick. */
+static void step(struct cluster_thread *t)
+{
+    const unsigned self = t->shared->node;
+    const bool has_failed = condition_of_machine(t) > t->conditions.of[self];
+    if ((has_failed || t->conditions.trails[self] & t->status->linked) && !t->stop_us) judge(t);
+}
+
+/* ---- peers ---- */
+
+static void fill(struct cluster_link *link)
+{
+    const struct cluster_thread *t = link->thread;
+    struct condition_notice *told = &link->told_condition;
+    const struct condition_notice now = {.trails = t->conditions.trails[t->shared->node],
+                                         .linked = t->status->linked,
+                                         .condition = t->conditions.of[t->shared->node],
+                                         .exists = true};
+    if (told->exists && told->condition == now.condition && told->trails == now.trails &&
+        told->linked == now.linked)
+        return;
+    if (!link_understands(link, LINK_CONDITION)) return;
+    const size_t begun = link_message_begin(&link->out, LINK_CONDITION);
+    write_byte(&link->out, now.condition);
+    write_word(&link->out, now.trails);
+    write_word(&link->out, now.linked);
+    link_message_end(&link->out, begun);
+    *told = now;
+}
+
+static void take(struct cluster_link *link, struct reader *reader)
+{
+    const unsigned condition = read_byte(reader);
+    const uint64_t trailed = read_word(reader);
+    link->peer_linked = read_word(reader);
+    reader_require(reader, condition < CONDITION_COUNT);
+    if (!reader->failed && link->log->node != link->thread->shared->node)
+        set(link->thread, link->log->node, condition, trailed);
+}
+
+static void note_link_change(struct cluster_link *link)
+{
+    struct cluster_thread *t = link->thread;
+    if (link->state != LINK_OPEN) return;
+    t->condition->link_changed_us[link->log->node] = t->now_us;
+    judge(t);
+}
+
+static void link_opened(struct cluster_link *link)
+{
+    if (link->log->node != link->thread->shared->node)
+        set(link->thread, link->log->node, CONDITION_FIT,
+            link_understands(link, LINK_CONDITION) ? UINT64_MAX : 0);
+    note_link_change(link);
+}
+
+static bool start(struct cluster_thread *t, const struct config *config)
+{
+    t->condition->names_primaries = config->cluster_enabled;
+    return true;
+}
+
+const struct cluster_protocol condition_protocol = {PROTOCOL_STATE(condition),
+                                                    .messages = {{LINK_CONDITION, .read = take}},
+                                                    .start = start,
+                                                    .tick = tick,
+                                                    .step = step,
+                                                    .link_opened = link_opened,
+                                                    .link_closed = note_link_change,
+                                                    .fill = fill};

@@ -1,0 +1,184 @@
+/* The cluster thread's part of shared eviction. See sharing.h. */
+#include "cluster/internal.h"
+
+#include "base/hash.h"
+#include "store/usage.h"
+
+#define USED_ENTRY_BYTES (1 + sizeof(uint32_t))
+#define COMPARE_GAP_US   250000
+
+struct eviction_state {
+    struct eviction_settings of[ORIGIN_NODES]; /* kept while a member is away */
+    int64_t compared_us;
+};
+
+/* ---- queues ---- */
+
+bool used_queue_push(struct used_queue *queue, struct slice bytes)
+{
+    const bool has_room = atomic_load(&queue->bytes) + (int64_t)bytes.len <= USED_QUEUE_BYTES;
+    struct used_letter *letter = has_room ? malloc(sizeof *letter + bytes.len) : NULL;
+    if (!letter) return false;
+    letter->len = bytes.len;
+    memcpy(letter->bytes, bytes.ptr, bytes.len);
+    atomic_fetch_add(&queue->bytes, (int64_t)bytes.len);
+    inbox_push(&queue->inbox, &letter->letter);
+    return true;
+}
+
+void used_queue_drain(struct used_queue *queue, void (*read)(void *context, struct slice bytes),
+                      void *context)
+{
+    if (inbox_is_empty(&queue->inbox)) return;
+    for (struct letter *at = inbox_take(&queue->inbox), *next; at; at = next) {
+        struct used_letter *letter = OWNER_OF(at, struct used_letter, letter);
+        next = at->next;
+        if (read) read(context, (struct slice){letter->bytes, letter->len});
+        atomic_fetch_sub(&queue->bytes, (int64_t)letter->len);
+        free(letter);
+    }
+}
+
+/* ---- partners ---- */
+
+static struct eviction_settings own_settings(const struct cluster_thread *t)
+{
+    const struct eviction_shared *shared = &t->shared->eviction;
+    return (struct eviction_settings){atomic_load(&shared->limit_bytes), atomic_load(&shared->mode), true};
+}
+
+static bool accepts(struct eviction_settings own, struct eviction_settings other)
+{
+    return own.limit_bytes && (own.mode == CONFIG_EVICTION_SHARED ||
+                               (own.mode == CONFIG_EVICTION_AUTO && own.limit_bytes == other.limit_bytes));
+}
+
+static void find_partners(struct cluster_thread *t)
+{
+    const struct eviction_settings own = own_settings(t);
+    uint64_t partners = 0;
+    bool all_evict = own.limit_bytes;
+    for (uint64_t nodes = t->status->nodes & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        const struct eviction_settings other = t->eviction->of[node];
+        if (t->status->table.entries[node].flags & MEMBER_IS_WITNESS) continue;
+        if (accepts(own, other) && accepts(other, own)) partners |= node_id_bit(node);
+        all_evict &= other.limit_bytes != 0;
+    }
+    atomic_store(&t->shared->eviction.partners, partners);
+    atomic_store(&t->shared->crdt.shares_evictions, partners != 0);
+    atomic_store(&t->shared->crdt.all_members_evict, all_evict);
+}
+
+static void tell_settings(struct cluster_link *link)
+{
+    const struct eviction_settings own = own_settings(link->thread);
+    const struct eviction_settings told = link->told_eviction;
+    if (told.are_known && told.limit_bytes == own.limit_bytes && told.mode == own.mode) return;
+    if (!link_understands(link, LINK_EVICTION)) return;
+    const size_t begun = link_message_begin(&link->out, LINK_EVICTION);
+    write_byte(&link->out, own.mode);
+    write_varint(&link->out, own.limit_bytes);
+    write_word(&link->out, own.limit_bytes ? atomic_load(&link->thread->shared->eviction.hash_seed) : 0);
+    link_message_end(&link->out, begun);
+    link->told_eviction = own;
+}
+
+static void take_settings(struct cluster_link *link, struct reader *reader)
+{
+    struct eviction_settings settings = {.mode = read_byte(reader), .are_known = true};
+    settings.limit_bytes = read_varint(reader);
+    link->hash_seed = read_word(reader);
+    if (reader->failed) return;
+    link->thread->eviction->of[link->log->node] = settings;
+    find_partners(link->thread);
+}
+
+static void link_opened(struct cluster_link *link)
+{
+    if (link_understands(link, LINK_EVICTION)) return;
+    link->thread->eviction->of[link->log->node] = (struct eviction_settings){0};
+    find_partners(link->thread);
+}
+
+bool eviction_is_shared(const struct cluster_link *link)
+{
+    return link->state == LINK_OPEN &&
+           atomic_load(&link->thread->shared->eviction.partners) >> link->log->node & 1;
+}
+
+/* ---- use ---- */
+
+static void send_used_to(struct cluster_link *link, struct slice names)
+{
+    size_t begun = 0;
+    int last_db = -1;
+    for (struct reader reader = reader_of(names); reader_has_more(&reader);) {
+        const uint8_t partition = read_byte(&reader);
+        const uint8_t db = read_byte(&reader);
+        const struct slice name = read_string(&reader);
+        if (bitmap_has(&link->log->spread.ignored, partition)) continue;
+        if (db != last_db) {
+            if (last_db >= 0) link_message_end(&link->out, begun);
+            begun = link_message_begin(&link->out, LINK_USED);
+            write_byte(&link->out, db);
+            last_db = db;
+        }
+        const uint32_t hash = usage_short_hash(hash_bytes(name.ptr, name.len, link->hash_seed));
+        uint8_t entry[USED_ENTRY_BYTES] = {partition};
+        memcpy(entry + 1, &hash, sizeof hash);
+        buffer_append(&link->out, entry, sizeof entry);
+    }
+    if (last_db >= 0) link_message_end(&link->out, begun);
+}
+
+static void send_used(void *context, struct slice names)
+{
+    const struct cluster_thread *t = context;
+    for (struct cluster_link *link = t->links; link; link = link->next)
+        if (eviction_is_shared(link) && link->hash_seed && !link_is_congested(link, CHANNEL_COMMANDS))
+            send_used_to(link, names);
+}
+
+static void take_used(struct cluster_link *link, struct reader *reader)
+{
+    struct cluster_thread *t = link->thread;
+    const struct slice body = read_rest(reader);
+    reader_require(reader, body.len % USED_ENTRY_BYTES == 1 && (uint8_t)body.ptr[0] < t->databases);
+    if (!reader->failed && !t->stop_us && used_queue_push(&t->shared->eviction.incoming, body))
+        t->host.wake_shards(t->host.context, 1);
+}
+
+static void step(struct cluster_thread *t)
+{
+    used_queue_drain(&t->shared->eviction.outgoing, send_used, t);
+}
+
+/* ---- keys that a partner has kept ---- */
+
+static void tick(struct cluster_thread *t)
+{
+    find_partners(t);
+    if (t->now_us < t->eviction->compared_us + COMPARE_GAP_US || t->stop_us) return;
+    for (const struct cluster_link *link = t->links; link; link = link->next) {
+        if (!eviction_is_shared(link) || !shared_count(&t->shared->eviction.wanted[link->log->node]))
+            continue;
+        t->eviction->compared_us = t->now_us;
+        cluster_tell(t, (struct membership_event){.kind = ON_WANTS_KEYS, .link = link->id});
+    }
+}
+
+static void destroy(struct cluster_thread *t)
+{
+    used_queue_drain(&t->shared->eviction.outgoing, NULL, NULL);
+    used_queue_drain(&t->shared->eviction.incoming, NULL, NULL);
+}
+
+const struct cluster_protocol eviction_protocol = {
+    PROTOCOL_STATE(eviction),
+    .messages = {{LINK_EVICTION, .read = take_settings}, {LINK_USED, .read = take_used}},
+    .destroy = destroy,
+    .tick = tick,
+    .step = step,
+    .link_opened = link_opened,
+    .fill = tell_settings};

@@ -1,0 +1,34 @@
+/* What shard 0 tells the cluster thread about this node's health (cluster/condition.h). */
+#include "cluster/shard/peers.h"
+
+#include "persist/shard/persist.h"
+
+#define HUNG_DISK_US 5000000 /* one write or sync */
+
+static bool has_hung_disk(struct shard *shard)
+{
+    const struct config *config = shard_config(shard);
+    const struct log *log = shard_node(shard)->log;
+    if (!log || !config->appendonly || config->appendfsync == CONFIG_FSYNC_NO) return false;
+    const int64_t since_us = atomic_load_explicit(&log->report.waits_since_us, memory_order_relaxed);
+    return since_us && shard_monotonic_us(shard) > since_us + HUNG_DISK_US;
+}
+
+static void report_flag(struct peers_shard *own, _Atomic bool *flag, bool value)
+{
+    if (LIKELY(value == atomic_load_explicit(flag, memory_order_relaxed))) return;
+    atomic_store(flag, value);
+    own->lane->wakes = true;
+}
+
+void peers_report_vitals(struct peers_shard *own)
+{
+    struct shard *shard = own->shard;
+    struct vitals *vitals = &own->cluster->vitals;
+    report_flag(own, &vitals->cannot_write, persist_service.write_error(shard) || has_hung_disk(shard));
+    report_flag(own, &vitals->has_busy_script,
+                atomic_load_explicit(&shard_node(shard)->script, memory_order_relaxed) & NODE_SCRIPT_BUSY);
+    const uint16_t shards = shard_count_serving(shard);
+    if (shards != atomic_load_explicit(&vitals->shard_count, memory_order_relaxed))
+        atomic_store(&vitals->shard_count, shards);
+}

@@ -1,0 +1,208 @@
+/* See notices.h. */
+#include "crdt/partition/notices.h"
+
+#include "crdt/partition/internal.h"
+#include "store/evict.h"
+
+/* ---- keys that have lost anything ---- */
+
+static bool is_marked(const struct crdt *crdt, const struct key *key)
+{
+    const unsigned bit = key->hash % REMOVAL_MARKS;
+    const struct removals *removals = &crdt->removals;
+    return (removals->newer[bit / 64] | removals->older[bit / 64]) >> bit % 64 & 1;
+}
+
+void notices_mark(struct crdt *crdt, const struct key *key)
+{
+    const unsigned bit = key->hash % REMOVAL_MARKS;
+    crdt->removals.newer[bit / 64] |= UINT64_C(1) << bit % 64;
+}
+
+void notices_mark_all(struct crdt *crdt)
+{
+    memset(crdt->removals.newer, UINT8_MAX, sizeof crdt->removals.newer);
+}
+
+void notices_age_marks(struct crdt *crdt)
+{
+    struct removals *removals = &crdt->removals;
+    if (!vector_dominates(&crdt->stability.everywhere, &removals->checkpoint)) return;
+    memcpy(removals->older, removals->newer, sizeof removals->older);
+    memset(removals->newer, 0, sizeof removals->newer);
+    vector_copy(&removals->checkpoint, &crdt->seen);
+}
+
+/* ---- sending ---- */
+
+static bool is_sharing(const struct crdt *crdt)
+{
+    return atomic_load_explicit(&crdt->node->shares_evictions, memory_order_relaxed) && !crdt->is_replaying;
+}
+
+static void post(struct open_key *k, enum notice_kind kind, uint64_t rank, const struct vector *dots)
+{
+    struct crdt *crdt = k->crdt;
+    struct buffer *out = &crdt->encoded;
+    buffer_clear(out);
+    vector_write(dots, out);
+    const size_t len = buffer_len(out);
+    write_byte(out, kind);
+    write_byte(out, k->key.db);
+    write_byte(out, (unsigned)crdt->partition->env->config->maxmemory_policy);
+    write_varint(out, rank);
+    buffer_append(out, k->key.name.ptr, k->key.name.len);
+    if (!out->failed && crdt->node->notify)
+        crdt->node->notify(crdt->node->context, crdt, (struct slice){out->begin, len},
+                           (struct slice){out->begin + len, buffer_len(out) - len});
+}
+
+struct eviction_news notices_before_eviction(const struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    struct store_env *env = crdt->partition->env;
+    const struct item *item = k->entry->item;
+    if (!is_sharing(crdt) || (item && item_is_hidden(item))) return (struct eviction_news){0};
+    const bool is_victim = item && k->store_leads;
+    const uint64_t rank = is_victim ? evict_rank(item, env) : evict_usual_rank(env);
+    if (is_victim) evict_note_victim(env, rank);
+    return (struct eviction_news){.is_shared = true,
+                                  .has_removals = is_marked(crdt, &k->key),
+                                  .may_be_kept = !crdt->joins_repair && !k->note.is_behind,
+                                  .rank = rank};
+}
+
+void notices_after_eviction(struct open_key *k, struct eviction_news news)
+{
+    struct crdt *crdt = k->crdt;
+    if (!news.is_shared || !k->note.is_missing) return;
+    if (crdt->follows_notice) return;
+    post(k, news.may_be_kept && !news.has_removals ? NOTICE_EVICTED : NOTICE_DROPPED, news.rank,
+         &crdt->key_missing);
+}
+
+bool notices_invalidate(struct crdt *crdt, struct entry *absent)
+{
+    struct open_key k;
+    if (!evicted_any(&crdt->missing, absent->key.db)) return false;
+    const struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, absent->key.db, absent->key.name); /* it may be here, expired */
+    crdt_leave(crdt, before);
+    if (!key_is_absent(&k)) return false;
+    notices_mark(crdt, &k.key);
+    post(&k, NOTICE_INVALIDATED, 0, &crdt->seen);
+    return atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed);
+}
+
+/* ---- receiving ---- */
+
+bool eviction_notice_read(struct slice bytes, unsigned databases, struct eviction_notice *notice)
+{
+    struct reader reader = reader_of(bytes);
+    const unsigned kind = read_byte(&reader);
+    notice->db = read_byte(&reader);
+    notice->policy = read_byte(&reader);
+    notice->rank = read_varint(&reader);
+    notice->key = read_rest(&reader);
+    notice->kind = kind <= NOTICE_INVALIDATED ? kind : NOTICE_EVICTED;
+    return !reader.failed && kind <= NOTICE_INVALIDATED && notice->db < databases;
+}
+
+static bool concerns(const struct vector *dots, struct expiry expiry)
+{
+    return !expiry.dot || vector_covers(dots, expiry.dot);
+}
+
+static bool may_evict(const struct open_key *k)
+{
+    return k->entry->item && !k->was_hidden && evicted_is_allowed(k);
+}
+
+/* True: it has told the others. */
+static bool keeps(struct open_key *k, uint64_t victim_rank)
+{
+    if (k->note.is_behind || !evict_is_in_use(k->entry->item, k->crdt->partition->env, victim_rank))
+        return false;
+    post(k, NOTICE_KEPT, 0, &(struct vector){0});
+    return true;
+}
+
+bool crdt_take_notice(struct crdt *crdt, const struct eviction_notice *notice, struct slice dots,
+                      bool passes_on)
+{
+    struct open_key k;
+    if (!crdt_reserve(crdt)) return false;
+    const struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, notice->db, notice->key);
+    vector_read(&crdt->known, dots);
+    const bool may_keep =
+        notice->kind == NOTICE_EVICTED && notice->policy == crdt->partition->env->config->maxmemory_policy;
+    const bool evicts = notice->kind != NOTICE_KEPT && may_evict(&k) && concerns(&crdt->known, k.expiry) &&
+                        !(may_keep && keeps(&k, notice->rank));
+    const bool is_wanted = notice->kind == NOTICE_KEPT && key_is_absent(&k);
+    crdt_leave(crdt, before);
+    if (!evicts) return is_wanted;
+    crdt->follows_notice = !passes_on;
+    evict_entry(k.entry);
+    crdt->follows_notice = false;
+    return false;
+}
+
+/* ---- repairs ---- */
+
+void crdt_repair_share_evictions(struct crdt *crdt)
+{
+    crdt->shares_with_source = true;
+    crdt->keeps_evicted = false;
+}
+
+const struct vector *notices_exported_missing(const struct open_key *k)
+{
+    return is_sharing(k->crdt) && is_marked(k->crdt, &k->key) ? &k->crdt->seen : &k->crdt->key_missing;
+}
+
+/* The source lacks a key that is here. */
+static enum settlement settle_held(struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    vector_read(&crdt->known, theirs->missing);
+    vector_merge(&crdt->known, &crdt->their_missing.settled);
+    if (!may_evict(k) || !evicted_any(&crdt->their_missing, k->key.db) || !concerns(&crdt->known, k->expiry))
+        return SETTLE_BY_JOIN;
+    /* Without the key's own vector, the source may also have deleted it and compacted that. */
+    const bool is_current =
+        vector_dominates(&crdt->seen, theirs->flags & KEY_MISSING ? &crdt->known : &crdt->their_seen);
+    if (!is_current) return SETTLE_BY_JOIN;
+    return keeps(k, evict_usual_rank(crdt->partition->env)) ? SETTLE_KEEP : SETTLE_EVICT;
+}
+
+/* The source has a key that is absent here. */
+static enum settlement settle_absent(struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    vector_copy(&crdt->known, &crdt->missing.settled);
+    if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
+    const bool was_evicted = evicted_any(&crdt->missing, k->key.db) && concerns(&crdt->known, theirs->expiry);
+    return was_evicted && !is_marked(crdt, &k->key) && vector_dominates(&crdt->their_seen, &crdt->known)
+               ? SETTLE_RESTORE
+               : SETTLE_BY_JOIN;
+}
+
+enum settlement notices_settle(struct crdt *crdt, const struct key_message *theirs)
+{
+    struct open_key k;
+    enum settlement settlement = SETTLE_BY_JOIN;
+    if (LIKELY(!crdt->shares_with_source) || theirs->flags & (KEY_BEHIND | KEY_EMPTIED) ||
+        !crdt_reserve(crdt))
+        return settlement;
+    const struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, theirs->db, theirs->key);
+    if (!(theirs->flags & KEY_HAS_ENTRIES))
+        settlement = settle_held(&k, theirs);
+    else if (key_is_absent(&k))
+        settlement = settle_absent(&k, theirs);
+    crdt_leave(crdt, before);
+    if (settlement == SETTLE_EVICT) evict_entry(k.entry);
+    crdt->has_lost_key |= settlement == SETTLE_EVICT;
+    return settlement;
+}
