@@ -8,6 +8,7 @@
 
 #include <stdio.h>
 
+#include "cluster/placement/rules/choice.h"
 #include "cluster/placement/rules/holding.h"
 #include "cluster/placement/rules/ranking.h"
 
@@ -159,6 +160,32 @@ static void a_drop_ends_before_the_partition_is_taken_again(void **state)
     assert_int_equal(holding_next(HOLDING_DROPS, &facts), HOLDING_NONE);
 }
 
+static void holders_in_the_best_condition_are_chosen(void **state)
+{
+    struct conditions conditions = {0};
+    const uint64_t holders = NODE(1) | NODE(2) | NODE(3);
+    assert_int_equal(choice_candidates(&conditions, holders, 1), holders);
+    conditions.of[1] = CONDITION_STALLED;
+    conditions.of[2] = CONDITION_CATCHING_UP;
+    assert_int_equal(choice_candidates(&conditions, holders, 1), NODE(3));
+    conditions.of[3] = CONDITION_CANNOT_WRITE;
+    assert_int_equal(choice_candidates(&conditions, holders, 1), NODE(2));
+    assert_int_equal(choice_candidates(&conditions, NODE(1), 1), NODE(1));
+    assert_int_equal(choice_candidates(&conditions, 0, 1), 0);
+}
+
+static void a_holder_keeps_its_commands_until_the_next_has_its_writes(void **state)
+{
+    struct conditions conditions = {.of[1] = CONDITION_CATCHING_UP, .trails[2] = NODE(1)};
+    const uint64_t holders = NODE(1) | NODE(2);
+    assert_int_equal(choice_candidates(&conditions, holders, 1), NODE(1));
+    conditions.of[1] = CONDITION_CANNOT_WRITE;
+    assert_int_equal(choice_candidates(&conditions, holders, 1), NODE(2));
+    conditions.of[1] = CONDITION_CATCHING_UP;
+    conditions.trails[2] = 0;
+    assert_int_equal(choice_candidates(&conditions, holders, 1), NODE(2));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -170,6 +197,8 @@ int main(void)
         cmocka_unit_test(a_node_that_reaches_no_holder_serves_what_it_has),
         cmocka_unit_test(a_node_drops_only_what_all_new_holders_have_confirmed),
         cmocka_unit_test(a_drop_ends_before_the_partition_is_taken_again),
+        cmocka_unit_test(holders_in_the_best_condition_are_chosen),
+        cmocka_unit_test(a_holder_keeps_its_commands_until_the_next_has_its_writes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

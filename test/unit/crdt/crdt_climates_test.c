@@ -630,6 +630,7 @@ static void begin_history(uint64_t seed, enum climate climate)
     int size = (int[]){2, 3, 3, MEMBERS_MAX}[prng_below(&prng, 4)];
     unsigned caches = seed % 3 == 0 ? (unsigned)prng_below(&prng, 1U << size) : 0;
     world_begin(titles[climate], seed, size, caches);
+    if (caches && seed % 2) world_share_evictions();
     oracle.count = 0;
     history.climate = climate;
     history.keys = key_sets[draw(sizeof key_sets / sizeof *key_sets)];

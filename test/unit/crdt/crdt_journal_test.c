@@ -324,11 +324,12 @@ static void expect_convergence(void)
     }
 }
 
-static void play_history(uint64_t seed)
+static void play_files(uint64_t seed, bool shares)
 {
     const bool compacts = seed % 2;
-    const unsigned caches = seed / 2 % 2 ? seed / 4 % 8 : 0;
+    const unsigned caches = shares ? 7 : seed / 2 % 2 ? seed / 4 % 8 : 0;
     begin("files load as the node was", seed, caches);
+    if (shares) world_share_evictions();
     for (int step = 0; step < 150; step++) {
         random_step(compacts);
         if ((files.is_saving ? draw(2) : !draw(25)) && save_some(1 + draw(300)))
@@ -339,6 +340,21 @@ static void play_history(uint64_t seed)
     restart_keeper();
     if (!caches) expect_convergence();
     end();
+}
+
+static void play_history(uint64_t seed)
+{
+    play_files(seed, false);
+}
+
+static void play_shared_history(uint64_t seed)
+{
+    play_files(seed, true);
+}
+
+static void test_files_load_with_shared_eviction(void **state)
+{
+    play_seeds(play_shared_history, 100);
 }
 
 static void test_files_load_as_the_node_was(void **state)
@@ -662,6 +678,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(test_files_load_as_the_node_was, teardown),
+        cmocka_unit_test_teardown(test_files_load_with_shared_eviction, teardown),
         cmocka_unit_test_teardown(test_a_write_that_outlived_a_dropped_tombstone_outlives_a_restart,
                                   teardown),
         cmocka_unit_test_teardown(test_a_compacted_write_stays_away_after_a_repair_and_a_restart, teardown),

@@ -15,7 +15,7 @@
 #include <signal.h>
 
 #include "crdt/lattice/context.h"
-#include "crdt/partition/crdt.h"
+#include "crdt/partition/notices.h"
 
 #define TAG         "{t}" /* put before every key, so that one partition has them all */
 #define NODES_MAX   8
@@ -48,6 +48,7 @@ struct transfer {
     struct buffer messages; /* each after its length; the first is the summary */
     struct aliases aliases;
     struct knowledge known;
+    bool is_shared; /* a repair between caches that share evictions */
 };
 
 struct key_name {
@@ -84,6 +85,7 @@ static struct world {
     bool is_running;
     bool splits_batches; /* so `known` is only a lower bound */
     bool skips_verify;
+    bool shares_evictions; /* in repairs between caches; notices are lost unless a test passes them on */
 } world;
 
 /* ---- text ---- */
@@ -382,6 +384,7 @@ static void node_start(struct node *node)
 
     *node->shared = (struct crdt_node){.emit = keep_change, .context = node};
     crdt_node_init(node->shared, origin_id(prng_next(&world.prng), node->id));
+    atomic_store(&node->shared->shares_evictions, world.shares_evictions && node->is_cache);
     for (uint64_t unused = draw(3); unused > 0; unused--) /* shifts the aliases of all others */
         origins_intern(&node->shared->origins, origin_id(prng_next(&world.prng), 63));
     store->env.peers = &node->shared->hooks;
@@ -417,11 +420,19 @@ static void world_begin(const char *title, uint64_t seed, int size, unsigned cac
     world.size = size;
     world.starts = 0;
     world.is_running = true;
-    world.splits_batches = world.skips_verify = false;
+    world.splits_batches = world.skips_verify = world.shares_evictions = false;
     for (int i = 0; i < size; i++) {
         world_start_node(i, caches >> i & 1, START_MS);
         if (caches >> i & 1) note("%c is a cache", 'A' + i);
     }
+}
+
+static inline void world_share_evictions(void)
+{
+    note("the caches share evictions");
+    world.shares_evictions = true;
+    for (struct node *node = world.nodes; node < world.nodes + world.size; node++)
+        atomic_store(&node->shared->shares_evictions, node->is_cache);
 }
 
 static void world_end(void)
@@ -750,12 +761,14 @@ static size_t export_state(struct node *from, struct node *to, struct transfer *
     for (size_t i = 0; i < count; i++) {
         const struct key_name *name = (const struct key_name *)names.begin + i;
         if (to && digest_of(from, name) == digest_of(to, name)) continue;
-        crdt_export_key(from->crdt, name->db, (struct slice){name->bytes, name->len}, &message);
+        (to ? crdt_export_key_to_peer : crdt_export_key)(from->crdt, name->db,
+                                                         (struct slice){name->bytes, name->len}, &message);
         add_message(transfer, &message);
         exported++;
     }
     aliases_of(from, &transfer->aliases);
     transfer->known = from->known;
+    transfer->is_shared = world.shares_evictions && to && to->is_cache && from->is_cache;
     buffer_free(&names);
     buffer_free(&message);
     return exported;
@@ -768,6 +781,7 @@ static void import_state(struct node *to, const struct transfer *transfer)
     translate(to, &transfer->aliases, &translation);
     struct slice summary = localize(&translation, CRDT_SUMMARY, next_message(transfer, &at));
     assert_true(crdt_repair_begin(to->crdt, summary));
+    if (transfer->is_shared) crdt_repair_share_evictions(to->crdt);
     free_message(summary);
     for (struct slice key; (key = next_message(transfer, &at)).ptr;) {
         key = localize(&translation, CRDT_KEY, key);

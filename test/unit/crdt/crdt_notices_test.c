@@ -1,0 +1,156 @@
+/* Shared eviction between two caches, step by step (crdt/partition/notices.h). Random histories with shared
+ * repairs are in crdt_climates_test.c and crdt_journal_test.c. */
+#include "crdt_show.h"
+
+#include "store/usage.h"
+
+#define A (&world.nodes[0])
+#define B (&world.nodes[1])
+
+/* The last notice of any node. */
+static struct {
+    struct node *from;
+    struct buffer dots, bytes;
+} posted;
+
+static void keep_notice(void *context, struct crdt *crdt, struct slice dots, struct slice notice)
+{
+    posted.from = context;
+    buffer_clear(&posted.dots);
+    buffer_clear(&posted.bytes);
+    buffer_append(&posted.dots, dots.ptr, dots.len);
+    buffer_append(&posted.bytes, notice.ptr, notice.len);
+}
+
+static struct eviction_notice posted_notice(void)
+{
+    struct eviction_notice notice;
+    assert_non_null(posted.from);
+    assert_true(eviction_notice_read(slice_of(&posted.bytes), DATABASES, &notice));
+    return notice;
+}
+
+/* Returns whether `to` wants the key back. */
+static bool pass_notice(struct node *to)
+{
+    struct translation translation;
+    struct eviction_notice notice = posted_notice();
+    char key[64];
+    notice.key.ptr = memcpy(key, notice.key.ptr, notice.key.len); /* an answer replaces `posted` */
+    translate_from(to, posted.from, &translation);
+    const struct slice dots = localize(&translation, CRDT_VECTOR, slice_of(&posted.dots));
+    posted.from = NULL;
+    const bool is_wanted = crdt_take_notice(to->crdt, &notice, dots, false);
+    free_message(dots);
+    node_commit_nothing(to, "a notice");
+    node_verify(to);
+    return is_wanted;
+}
+
+static void pass_time(int64_t ms)
+{
+    FOR_EACH_MEMBER(node) {
+        struct store_env *env = &node->store->env;
+        env->uptime_ms += ms;
+        env->usage_tick = (uint16_t)(env->uptime_ms >> USAGE_TICK_SHIFT);
+    }
+}
+
+/* Both have the hash `k`, and nobody has used it for a minute. */
+static void begin(const char *title)
+{
+    world_begin(title, 1, 2, 3);
+    world_share_evictions();
+    FOR_EACH_MEMBER(node) node->shared->notify = keep_notice;
+    posted.from = NULL;
+    run(A, "HSET k f 1 g 2");
+    deliver_all();
+    rest(4);
+    pass_time(60000);
+}
+
+static bool has_field(struct node *node, const char *field)
+{
+    run(node, "HEXISTS k %s", field);
+    return word_is(answer.words[0], "1");
+}
+
+static void test_a_peer_follows_an_eviction(void **state)
+{
+    begin("an idle key");
+    evict(A, 0, "k");
+    assert_int_equal(posted_notice().kind, NOTICE_EVICTED);
+    assert_false(pass_notice(B));
+    assert_null(posted.from);
+    assert_false(has_field(B, "f"));
+    world_end();
+}
+
+static void test_a_key_in_use_is_kept_and_comes_back(void **state)
+{
+    begin("a key in use");
+    evict(A, 0, "k");
+    assert_true(has_field(B, "f"));
+    pass_notice(B);
+    assert_int_equal(posted_notice().kind, NOTICE_KEPT);
+    assert_true(pass_notice(A));
+    repair(A, B);
+    assert_true(has_field(A, "f") && has_field(A, "g"));
+    world_end();
+}
+
+static void test_a_notice_spares_a_newer_value(void **state)
+{
+    begin("a key that was written anew");
+    evict(A, 0, "k");
+    run(B, "SET k new");
+    pass_time(60000);
+    pass_notice(B);
+    run(B, "GET k");
+    assert_true(word_is(answer.words[0], "new"));
+    world_end();
+}
+
+static void test_a_removed_field_does_not_come_back(void **state)
+{
+    for (int first = 0; first < 2; first++) {
+        begin("a removal that only the evicting node has seen");
+        run(A, "HDEL k g");
+        lose_changes(A);
+        evict(A, 0, "k");
+        assert_int_equal(posted_notice().kind, NOTICE_DROPPED);
+        assert_true(has_field(B, "g"));
+        repair(&world.nodes[first], &world.nodes[!first]);
+        repair_all();
+        assert_false(has_field(A, "g") || has_field(B, "g"));
+        world_end();
+    }
+}
+
+static void test_a_cut_off_notice_is_refused(void **state)
+{
+    struct eviction_notice notice;
+    assert_true(eviction_notice_read(SLICE("\1\1\0\0k"), 2, &notice));
+    assert_false(eviction_notice_read(SLICE("\1\1\0"), 2, &notice));
+    assert_false(eviction_notice_read(SLICE("\1\2\0\0k"), 2, &notice));
+    assert_false(eviction_notice_read(SLICE("\4\1\0\0k"), 2, &notice));
+}
+
+static int free_notice(void **state)
+{
+    buffer_free(&posted.dots);
+    buffer_free(&posted.bytes);
+    return 0;
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        world_test(test_a_peer_follows_an_eviction),
+        world_test(test_a_key_in_use_is_kept_and_comes_back),
+        world_test(test_a_notice_spares_a_newer_value),
+        world_test(test_a_removed_field_does_not_come_back),
+        cmocka_unit_test(test_a_cut_off_notice_is_refused),
+    };
+    return cmocka_run_group_tests(tests, NULL, free_notice);
+}
