@@ -1,0 +1,177 @@
+#!/usr/bin/python3
+"""Full members of a cluster act as one cache (src/cluster/eviction/sharing.h)."""
+import itertools
+import os
+import sys
+import time
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import QUICK, Cluster, number  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from placement import placed  # noqa: E402
+from resp import plain  # noqa: E402
+
+suite = Suite('shared eviction')
+
+SESSIONS = ['session:%d' % i for i in range(50)]
+FILLED = itertools.count()
+
+
+def cache(policy='allkeys-lru'):
+    return [*QUICK, '--maxmemory', '12mb', '--maxmemory-policy', policy, '--save', '']
+
+
+def wait_partners(cluster, counts):
+    wait_until(lambda: [number(cluster, node, 'eviction_partners') for node in cluster.nodes] == counts, 10,
+               'the nodes have %r partners' % counts)
+
+
+def evicted(cluster, node):
+    return int(cluster.nodes[node].info('stats')['evicted_keys'])
+
+
+def fill(c):
+    """Writes 200 KB."""
+    c.pipeline([('SET', 'fill:%d' % next(FILLED), 'x' * 4000, 'EX', 9999) for _ in range(50)])
+
+
+def users(c):
+    return [plain(reply) for reply in c.pipeline([('HGET', key, 'user') for key in SESSIONS])]
+
+
+def log_in(c):
+    c.pipeline([words for key in SESSIONS for words in (('HSET', key, 'user', 'ada'), ('EXPIRE', key, 3600))])
+
+
+def churn(cluster, writer, reader, until):
+    """Reads the sessions through one node, while another gets new keys."""
+    with cluster.nodes[writer].conn() as c, cluster.nodes[reader].conn() as sticky:
+        def step():
+            fill(c)
+            users(sticky)
+            time.sleep(0.02)
+            return until()
+        wait_until(step, 120, 'the cache has turned over', 0)
+
+
+def keys_of(cluster, node):
+    return set(cluster.call(node, 'KEYS', '*'))
+
+
+def wait_same_keys(cluster):
+    wait_until(lambda: len({frozenset(keys_of(cluster, node)) for node in cluster.nodes}) == 1, 60,
+               'all nodes have the same keys', 0.1)
+
+
+def check_sessions_survive_a_job(cluster):
+    sticky = cluster.nodes[1].conn()
+    log_in(sticky)
+    churn(cluster, 2, 1, lambda: min(evicted(cluster, node) for node in cluster.nodes) > 3000)
+    alive = [key for key, user in zip(SESSIONS, users(sticky)) if user]
+    true(len(alive) >= 45, 'only %d sessions in use are left' % len(alive))
+    cluster.nodes[2].conn().pipeline([('HSET', key, 'notice', 1) for key in alive])
+    wait_until(lambda: all(sticky('HGET', key, 'notice') for key in alive), 60, 'the job has arrived')
+    equal({(sticky('HGET', key, 'user'), sticky('TTL', key) > 0) for key in alive}, {(b'ada', True)})
+
+
+@suite.test
+def keys_that_one_node_reads_stay_on_all(t):
+    for policy in 'allkeys-lru', 'volatile-lfu':
+        with Cluster(t, 2, cache(policy)) as cluster:
+            wait_partners(cluster, [1, 1])
+            check_sessions_survive_a_job(cluster)
+            wait_same_keys(cluster)
+        t.stop_all()
+
+
+@suite.test
+def keys_that_one_holder_reads_stay_on_the_other(t):
+    with placed(t, 3, 2, *cache()) as cluster:
+        check_sessions_survive_a_job(cluster)
+
+
+@suite.test
+def three_nodes_keep_about_as_many_keys_as_one(t):
+    counts = {}
+    for size in 1, 3:
+        with Cluster(t, size, [*cache('allkeys-random'), '--cluster-backlog-size', '1mb']) as cluster:
+            churn(cluster, 1, 1, lambda: evicted(cluster, 1) > 2000)
+            wait_same_keys(cluster)
+            counts[size] = cluster.call(1, 'DBSIZE')
+            equal(sum(number(cluster, node, 'evictions_followed') for node in cluster.nodes) > 0, size > 1)
+        t.stop_all()
+    true(counts[3] > counts[1] / 2, counts)
+
+
+@suite.test
+def a_split_destroys_nothing_that_the_other_side_uses(t):
+    for backlog in '1mb', '64mb':
+        with Cluster(t, 2, [*cache(), '--cluster-backlog-size', backlog]) as cluster:
+            sticky = cluster.nodes[1].conn()
+            log_in(sticky)
+            cluster.wait_stable()
+            cluster.network.isolate(2)
+            churn(cluster, 2, 1, lambda: not cluster.call(2, 'EXISTS', *SESSIONS))
+            cluster.network.heal()
+
+            def are_back():
+                equal(set(users(sticky)), {b'ada'})
+                return cluster.call(2, 'EXISTS', *SESSIONS) == len(SESSIONS)
+            wait_until(are_back, 120, 'the sessions are back on node 2')
+        t.stop_all()
+
+
+REMOVALS = {
+    'GETDEL': (('SET', 'old'), ()), 'EXPIRE': (('SET', 'old'), (0,)), 'PEXPIRE': (('SET', 'old'), (100,)),
+    'HDEL': (('HSET', 'a', 1), ('a',)), 'SREM': (('SADD', 'a'), ('a',)), 'ZREM': (('ZADD', 1, 'a'), ('a',)),
+    'LTRIM': (('RPUSH', 'a'), (1, 0)), 'LPOP': (('RPUSH', 'a'), ()), 'XTRIM': (('XADD', '*', 'a', 1), ('MAXLEN', 0)),
+}
+
+
+@suite.test
+def a_removal_on_a_node_that_has_evicted_the_key_reaches_the_others(t):
+    with Cluster(t, 2, [*cache(), '--cluster-eviction', 'independent']) as cluster:
+        wait_partners(cluster, [0, 0])
+        one, two = cluster.nodes[1].conn(), cluster.nodes[2].conn()
+        one.pipeline([(write[0], name, *write[1:]) for name, (write, _) in REMOVALS.items()])
+        cluster.wait_stable()
+        two('CONFIG', 'SET', 'maxmemory', 1)
+        wait_until(lambda: two('DBSIZE') == 0, 60, 'node 2 has evicted everything')
+        two('CONFIG', 'SET', 'maxmemory', '12mb')
+        equal(one('DBSIZE'), len(REMOVALS))
+        two.pipeline([(name, name, *more) for name, (_, more) in REMOVALS.items()])
+        wait_until(lambda: one('DBSIZE') == 0, 60, 'node 1 has dropped them')
+
+
+@suite.test
+def a_miss_on_a_node_that_has_evicted_nothing_sends_nothing(t):
+    with Cluster(t, 2, cache()) as cluster:
+        before = cluster.network.bytes_to(2)
+        cluster.nodes[1].conn().pipeline([('HDEL', 'never:%d' % i, 'field') for i in range(20000)])
+        cluster.call(1, 'SET', 'last', 1)
+        wait_until(lambda: cluster.call(2, 'EXISTS', 'last'), 60, 'all has arrived')
+        true(cluster.network.bytes_to(2) - before < 100000, 'it has told its peer')
+
+
+@suite.test
+def only_members_with_like_settings_share_by_default(t):
+    with Cluster(t, 3, cache()) as cluster:
+        wait_partners(cluster, [2, 2, 2])
+        cluster.call(3, 'CONFIG', 'SET', 'maxmemory', '6mb')
+        wait_partners(cluster, [1, 1, 0])
+        with cluster.nodes[1].conn() as c:
+            while not evicted(cluster, 3):
+                fill(c)
+                c('WAIT', 2, 0)
+        equal([evicted(cluster, node) for node in (1, 2)], [0, 0])
+        for node in cluster.nodes:
+            cluster.call(node, 'CONFIG', 'SET', 'cluster-eviction', 'shared')
+        wait_partners(cluster, [2, 2, 2])
+        cluster.call(1, 'CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
+        wait_partners(cluster, [0, 1, 1])
+        churn(cluster, 2, 2, lambda: evicted(cluster, 2) > 0)
+        equal(evicted(cluster, 1), 0)
+
+
+if __name__ == '__main__':
+    suite.main()
