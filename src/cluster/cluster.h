@@ -188,6 +188,7 @@ struct cluster {
     _Atomic unsigned rules;       /* member_table_rules() */
     _Atomic bool forwards;        /* it serves through a member of 0.1.0 (adopt/adoption.h) */
     _Atomic bool is_eager;        /* wake the thread when a frame has been applied */
+    _Atomic uint64_t hung;        /* node IDs: they are linked, but have run no commands for five seconds */
     struct shared_bitmap work;    /* partitions that need a visit */
     struct shared_bitmap collect; /* ... for this node's report */
     struct shared_bitmap compact;

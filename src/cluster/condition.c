@@ -3,6 +3,7 @@
 
 #define WAKE_TICKS  5 /* an idle shard is woken, so that it shows that it runs */
 #define STALL_TICKS (2000 / MEMBERSHIP_TICK_MS)
+#define HUNG_TICKS  (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
 #define BEHIND_US   500000 /* a report that takes longer to satisfy is not just ahead of its frames */
 
 struct condition_state {
@@ -11,6 +12,7 @@ struct condition_state {
     uint32_t iterations[LOG_LANES_MAX];
     uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
     int64_t link_changed_us[ORIGIN_NODES];
+    uint8_t stalled_ticks[ORIGIN_NODES]; /* of peers */
 };
 
 /* ---- this node ---- */
@@ -108,11 +110,24 @@ static void judge(struct cluster_thread *t)
     set(t, t->shared->node, condition, trailed);
 }
 
+static void find_hung_peers(struct cluster_thread *t)
+{
+    uint64_t hung = 0;
+    for (uint64_t nodes = t->status->linked & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        uint8_t *ticks = &t->condition->stalled_ticks[node];
+        *ticks = count_if(*ticks, t->conditions.of[node] == CONDITION_STALLED);
+        if (*ticks >= HUNG_TICKS) hung |= node_id_bit(node);
+    }
+    if (atomic_exchange(&t->shared->hung, hung) != hung) t->host.wake_shards(t->host.context, 1);
+}
+
 static void tick(struct cluster_thread *t)
 {
     if (t->stop_us) return;
     watch_shards(t);
     judge(t);
+    find_hung_peers(t);
 }
 
 /* A failed disk, and the end of catching up, do not wait for the next tick. */

@@ -32,7 +32,7 @@ uint64_t move_nodes_in_reach(const struct home_shard *own)
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
         if (move_link_to(own, node) && atomic_load(&cluster->nodes[node].state) == CLUSTER_MEMBER_SERVES)
             nodes |= UINT64_C(1) << node;
-    return nodes;
+    return nodes & ~atomic_load(&cluster->hung);
 }
 
 /* ---- sending ---- */

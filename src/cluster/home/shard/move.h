@@ -167,7 +167,7 @@ static inline void move_empty(struct buffer *buffer)
 void move_say(const struct home_shard *own, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 uint64_t move_link_to(const struct home_shard *own, unsigned node); /* 0: it has none, or is this node */
-uint64_t move_nodes_in_reach(const struct home_shard *own);         /* that serve; with this node */
+uint64_t move_nodes_in_reach(const struct home_shard *own); /* that serve and do not hang; with this node */
 void move_message_begin(struct buffer *message, enum move_message kind, struct move_order order);
 /* Takes the message. Without memory the link closes, which starts the round again. */
 void move_send(struct home_shard *own, unsigned node, struct buffer *message);
