@@ -93,6 +93,9 @@ static void add_entry(struct story *s, struct expected *expected)
     } else if (kind != FRAME_BARRIER) {
         write_string(&bytes, key);
         write_string(&expected->bytes, key);
+    } else if (key.len % 2) { /* an eviction notice of the key "k" */
+        BUFFER_APPEND_LITERAL(&bytes, "\0\0\0\0k");
+        BUFFER_APPEND_LITERAL(&expected->bytes, "\0\0\0\0k");
     }
     struct log_lane *lane = &s->lanes[prng_below(&s->prng, LANES)];
     frame_add(&s->epochs, lane, expected->partition, ++s->partitions[p].sequence,
@@ -191,11 +194,12 @@ static void test_entries_arrive_in_order_with_their_vectors(void **state)
     }
 }
 
-static struct frame *receive_part(const struct frame *sent, struct bitmap256 ignored, const uint16_t *sent_as)
+static struct frame *receive_part(const struct frame *sent, struct bitmap256 ignored, bool hides_notices,
+                                  const uint16_t *sent_as)
 {
     struct buffer out = {0};
     bool is_malformed;
-    frame_write_part(sent, ignored, &out);
+    frame_write_part(sent, ignored, hides_notices, &out);
     uint8_t *message = memcpy(malloc(buffer_len(&out)), out.begin, buffer_len(&out));
     struct frame *frame = frame_parse(message, buffer_len(&out),
                                       &(struct frame_sender){&origins, sent_as, 3, 16, true}, &is_malformed);
@@ -216,8 +220,8 @@ static void test_a_part_keeps_all_messages_and_names_what_it_lacks(void **state)
     bitmap_add(&second, 180);
     bitmap_add(&second, 7); /* it has no changes */
     struct frame *sent = tell_story(&story, 1, ENTRIES);
-    struct frame *relayed = receive_part(sent, first, by_origin);
-    struct frame *frame = receive_part(relayed, second, by_relay);
+    struct frame *relayed = receive_part(sent, first, false, by_origin);
+    struct frame *frame = receive_part(relayed, second, false, by_relay);
     const struct bitmap256 left_out = frame_left_out(frame);
     assert_true(bitmap_count(&left_out) == 2 && bitmap_has(&left_out, 60) && bitmap_has(&left_out, 180));
     assert_true(frame->after == 7 && frame->position == 9 && frame->batch_count == PARTITIONS);
@@ -225,6 +229,23 @@ static void test_a_part_keeps_all_messages_and_names_what_it_lacks(void **state)
         check_batch(&story, &frame->batches[i], bitmap_has(&left_out, frame->batches[i].partition));
     frame_release(frame);
     frame_release(relayed);
+    frame_release(sent);
+    end_story(&story);
+}
+
+static void test_an_older_peer_gets_plain_barriers_for_notices(void **state)
+{
+    static struct story story;
+    static const uint16_t by_origin[] = {0, 3, 1, 2};
+    struct frame *sent = tell_story(&story, 1, ENTRIES);
+    struct frame *frame = receive_part(sent, (struct bitmap256){0}, true, by_origin);
+    const struct bitmap256 left_out = frame_left_out(frame);
+    assert_true(sent->has_notices && !frame->has_notices && bitmap_is_empty(&left_out));
+    assert_int_equal(frame->entry_count, ENTRIES);
+    for (unsigned i = 0; i < ENTRIES; i++)
+        if (story.entries[i].kind == FRAME_BARRIER) buffer_clear(&story.entries[i].bytes);
+    for (uint32_t i = 0; i < frame->batch_count; i++) check_batch(&story, &frame->batches[i], false);
+    frame_release(frame);
     frame_release(sent);
     end_story(&story);
 }
@@ -340,6 +361,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_entries_arrive_in_order_with_their_vectors),
         cmocka_unit_test(test_a_part_keeps_all_messages_and_names_what_it_lacks),
+        cmocka_unit_test(test_an_older_peer_gets_plain_barriers_for_notices),
         cmocka_unit_test(test_damaged_frames_are_refused_or_readable),
         cmocka_unit_test(test_a_report_is_sent_as_a_difference),
         cmocka_unit_test(test_a_malformed_report_is_refused),

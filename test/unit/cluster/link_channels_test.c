@@ -17,8 +17,8 @@
 #define MESSAGES_MAX 200
 #define LARGE_BYTES  ((size_t)10 * LINK_PIECE_BYTES)
 
-static const enum link_message kinds[CHANNEL_COUNT] = {LINK_LEASE, LINK_HOME, LINK_REPLIES,
-                                                       LINK_LARGE_REPLIES, LINK_FRAME};
+static const enum link_message kinds[CHANNEL_COUNT] = {LINK_LEASE,         LINK_HOME,   LINK_REPLIES,
+                                                       LINK_LARGE_REPLIES, LINK_TUNNEL, LINK_FRAME};
 
 /* Both ends of one direction. A body begins with the number of its message. */
 struct pair {
@@ -89,7 +89,9 @@ static void cut(struct pair *pair, bool with_stream, struct buffer *wire)
     const int count = link_queues_cut(&pair->queues, with_stream, slices);
     assert_in_range(count, 0, LINK_PIECE_SLICES_MAX);
     for (int i = 0; i < count; i++) buffer_append(wire, slices[i].ptr, slices[i].len);
-    assert_in_range(buffer_len(wire) - control_bytes, 0, 3 * (HEAD_BYTES + LINK_PIECE_BYTES));
+    /* One piece of each channel, but COMMANDS and LARGE share theirs. */
+    assert_in_range(buffer_len(wire) - control_bytes, 0,
+                    (CHANNEL_COUNT - 2) * (HEAD_BYTES + LINK_PIECE_BYTES));
     link_queues_end_send(&pair->queues);
 }
 
