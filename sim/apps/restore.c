@@ -1,6 +1,8 @@
 /* See restore.h. */
 #include "sim/apps/restore.h"
 
+#include <stdlib.h>
+
 #include "sim/nemesis/nemesis.h"
 #include "sim/nemesis/sites.h"
 
@@ -19,6 +21,17 @@ static int count_in_state(struct run *run, const char *state)
     return count;
 }
 
+/* A request from before the end of an outage may still be waiting for its timeout. */
+static bool lags(struct run *run)
+{
+    FOR_RUNNING(process, run) {
+        const struct slice info = app_demand(process, "INFO everything")->text;
+        const char *line = memmem(info.ptr, info.len, "archive_lag_seconds:", 20);
+        if (line && strtod(line + 20, NULL) * 1000 > SHIPS_MS) return true;
+    }
+    return false;
+}
+
 /* False: members lack writes that the archive has, and so refuse to go on with it. */
 static bool await_archiving(struct run *run)
 {
@@ -26,8 +39,7 @@ static bool await_archiving(struct run *run)
     FOR_RUNNING(process, run) nodes++;
     for (int ms = 0; ms < RESUMES_MS; ms += LOOK_MS) {
         const int shipping = count_in_state(run, "shipping");
-        if (shipping == nodes || (shipping && shipping + count_in_state(run, "standby") == nodes))
-            return true;
+        if (shipping && shipping + count_in_state(run, "standby") == nodes && !lags(run)) return true;
         if (ms > RESUMES_MS / 4 && count_in_state(run, "fenced")) return false;
         run_wait(run, LOOK_MS);
     }
