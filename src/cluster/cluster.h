@@ -234,6 +234,7 @@ struct cluster {
     _Atomic uint64_t tree_bytes, link_bytes; /* memory of Merkle trees; of links' buffers */
     _Atomic uint64_t sent_bytes, received_bytes;
     _Atomic int64_t homeless_since_us, fragile_since_us; /* monotonic; 0: it is not so (trouble.c) */
+    _Atomic int64_t unfit_home_since_us;                 /* likewise: the home has stalled or cannot write */
     _Atomic int64_t holderless_since_us;                 /* likewise: keys have no holder in reach */
     _Atomic unsigned voters_in_reach;
     _Atomic unsigned cut_voter; /* it has no link to this one, but to a majority of the voters; or 0 */

@@ -152,6 +152,10 @@ static const char *why_keys_fail(const struct telemetry *t, char text[REASON_MAX
                  "The node cannot serve home keys: it knows no home, and reaches %u of %d voters.",
                  atomic_load(&cluster->voters_in_reach),
                  __builtin_popcountll(atomic_load(&cluster->home.voters)));
+    else if (outlasts_failover(t, atomic_load(&cluster->unfit_home_since_us)))
+        snprintf(
+            text, REASON_MAX,
+            "The node cannot serve home keys: the home has stalled or cannot write, and has no successor.");
     else if (unserved && outlasts_failover(t, atomic_load(&cluster->holderless_since_us)))
         snprintf(text, REASON_MAX,
                  "The node cannot serve all keys: it reaches no holder of %u of %d partitions.", unserved,
