@@ -432,6 +432,7 @@ static const struct io_ops sim_ops = {
     .recv_resume = sim_recv_resume,
     .send = sim_send,
     .set_keepalive = sim_set_keepalive,
+    .limit_unsent = sim_limit_unsent,
     .peer_address = sim_peer_address,
     .local_address = sim_local_address,
     .conn_fd = sim_conn_fd,

@@ -224,6 +224,7 @@ void sim_send(struct io_conn *conn, const struct io_slice *slices, int count, bo
 int sim_set_keepalive(struct io_conn *conn, int seconds);
 void sim_peer_address(struct io_conn *conn, char *buf);
 void sim_local_address(struct io_conn *conn, char *buf);
+int sim_limit_unsent(struct io_conn *conn, int bytes);
 int64_t sim_conn_fd(struct io_conn *conn);
 
 /* sim_datagrams.c */

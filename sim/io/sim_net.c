@@ -75,12 +75,31 @@ void io_sim_throttle(struct io_world *from, struct io_world *to, int64_t bytes_p
     ways->bottlenecks[sim_node_of(from)->number][sim_node_of(to)->number].bytes_per_s = bytes_per_s;
 }
 
+/* NULL: what it sends is not throttled. */
+static struct sim_bottleneck *bottleneck_of(struct sim_socket *s)
+{
+    if (!s->node || !sim_other(s)->node) return NULL;
+    struct sim_bottleneck *way = &s->link->sim->ways.bottlenecks[s->node->number][sim_other(s)->node->number];
+    return way->bytes_per_s ? way : NULL;
+}
+
+/* Bytes stay unsent only in front of a bottleneck. */
+static size_t window_of(struct sim_socket *s)
+{
+    return s->unsent_limit && s->unsent_limit < s->window && bottleneck_of(s) ? s->unsent_limit : s->window;
+}
+
+int sim_limit_unsent(struct io_conn *conn, int bytes)
+{
+    sim_conn_of(conn)->socket->unsent_limit = (size_t)bytes;
+    return 0;
+}
+
 static int64_t bottleneck_delay_us(struct sim_socket *s, size_t len)
 {
     struct sim *sim = s->link->sim;
-    if (!s->node || !sim_other(s)->node) return 0;
-    struct sim_bottleneck *way = &sim->ways.bottlenecks[s->node->number][sim_other(s)->node->number];
-    if (!way->bytes_per_s) return 0;
+    struct sim_bottleneck *way = bottleneck_of(s);
+    if (!way) return 0;
     if (way->free_at_us < sim->now_us) way->free_at_us = sim->now_us;
     way->free_at_us += (int64_t)len * 1000000 / way->bytes_per_s;
     return way->free_at_us - sim->now_us;
@@ -285,7 +304,7 @@ static void try_send(struct sim_conn *c)
     }
     while (!outgoing_done(o)) {
         struct iovec *v = &o->segments[o->first];
-        size_t space = s->window > s->unread ? s->window - s->unread : 0;
+        size_t space = window_of(s) > s->unread ? window_of(s) - s->unread : 0;
         if (space == 0) return; /* the reader will make some */
         struct fate fate = segment_fate(s, v->iov_len < space ? v->iov_len : space);
         segment_send(s, v->iov_base, &fate);

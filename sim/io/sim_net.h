@@ -21,6 +21,7 @@ struct sim_socket {
     size_t head, tail, room;
     size_t unread;           /* sent by this end, and not read by the other one */
     size_t window;           /* that `unread` may reach */
+    size_t unsent_limit;     /* io_limit_unsent(); or 0 */
     int64_t last_arrival_us; /* of what this end has sent */
     bool open;               /* somebody here still has it */
     bool dead;               /* who has it crashed: nothing is heard from it, nor does it hear */

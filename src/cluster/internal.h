@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "cluster/cluster.h"
 #include "cluster/link/channels.h"
+#include "cluster/link/pace.h"
 #include "cluster/link/tunnel.h"
 #include "cluster/protocols.h"
 #include "cluster/stream/wal_sync.h"
@@ -105,6 +106,7 @@ struct cluster_link {
     struct frame *sending_frames[IO_SEND_SLICES_MAX]; /* they follow `out`, and are not copied */
     int sending_count;
     struct link_queues queues;
+    struct link_pace pace;
     int64_t out_parcel_bytes, sending_parcel_bytes;
     bool is_sending;
     bool is_held;                          /* by the peer's LINK_HOLD */

@@ -7,7 +7,7 @@
 
 /* The kernel takes no more of a send while about `bytes` wait to be transmitted (TCP_NOTSENT_LOWAT). Bytes in
  * flight do not count, so this does not limit the throughput of a long path. Not while connecting. 0 or
- * -errno; -ENOTSUP from a backend without a kernel. */
+ * -errno; -ENOTSUP from a backend without such a queue. */
 int io_limit_unsent(struct io_conn *conn, int bytes);
 
 #endif

@@ -7,7 +7,7 @@
  *                      ├─ TUNNEL ─── queue ─ a piece in each send ─┤
  *                      └─ STREAM ─── queue ─ a piece in each send ─┘
  *
- * While nothing is queued, output of up to LINK_PIECE_BYTES is sent as it is. So is all output to a peer of
+ * While nothing is queued, output of up to one piece is sent as it is. So is all output to a peer of
  * PROTOCOL_0_2. A *piece* is a head (message.h) and the next bytes of one channel, wherever its messages
  * begin and end. It has no checksum of its body, because those messages have theirs.
  *
@@ -108,7 +108,13 @@ struct link_queues {
         struct message_head head; /* of the piece that is being sent */
     } channels[CHANNEL_COUNT];
     struct link_run *sent; /* their last bytes are being sent */
+    unsigned halvings;     /* of the size of a piece (pace.h) */
 };
+
+static inline size_t link_piece_bytes(const struct link_queues *queues)
+{
+    return LINK_PIECE_BYTES >> queues->halvings;
+}
 
 /* Empties `messages`, which are whole: appends those of CHANNEL_CONTROL to `control`, and queues the others.
  * Long ones are not copied; the queues take the buffer's memory instead. False: no memory. */

@@ -33,7 +33,6 @@
 #define FAR_US        5000                        /* a round trip from which `auto` compresses */
 #define QUIET_TICKS   (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
 #define KEPT_BYTES    (256U << 10)                /* of an output buffer between two sends */
-#define UNSENT_BYTES  (128 << 10)                 /* in the kernel */
 #define IN_FLIGHT_MAX (8U << 20)
 
 void link_end_span(struct cluster_link *link, const char *failure)
@@ -190,6 +189,7 @@ static void send_slices(struct cluster_link *link, const struct io_slice *slices
     }
     for (int i = 0; i < count; i++) bytes += slices[i].len;
     atomic_fetch_add_explicit(&link->thread->shared->sent_bytes, bytes, memory_order_relaxed);
+    pace_begin_send(&link->pace, link->thread->now_us, bytes);
     io_send(link->conn, slices, count);
 }
 
@@ -220,7 +220,7 @@ static bool needs_pieces(const struct cluster_link *link)
     size_t bytes = buffer_len(&link->out);
     for (int i = 0; i < link->sending_count; i++) bytes += link->sending_frames[i]->len;
     return link->queues.bytes || link->is_held ||
-           (bytes > LINK_PIECE_BYTES && link->state == LINK_OPEN &&
+           (bytes > link_piece_bytes(&link->queues) && link->state == LINK_OPEN &&
             link_understands(link, LINK_STREAM_PIECE));
 }
 
@@ -542,6 +542,21 @@ static void connected(struct cluster_link *link, int error)
     greet(link);
 }
 
+/* Without the bound the link still works, but heartbeats wait longer. */
+static void limit_unsent(struct cluster_link *link)
+{
+    if (link->conn && link_understands(link, LINK_STREAM_PIECE))
+        io_limit_unsent(link->conn, 2 * (int)link_piece_bytes(&link->queues));
+}
+
+static void follow_pace(struct cluster_link *link)
+{
+    const unsigned halvings = pace_end_send(&link->pace, link->thread->now_us, link->queues.halvings);
+    if (halvings == link->queues.halvings || link->state != LINK_OPEN || link->has_failed) return;
+    link->queues.halvings = halvings;
+    limit_unsent(link);
+}
+
 void link_complete(const struct io_completion *completion)
 {
     struct cluster_link *link = completion->user;
@@ -558,6 +573,7 @@ void link_complete(const struct io_completion *completion)
         return;
     case IO_SENT:
         if (completion->result < 0) link_fail(link, CAUSE_NETWORK);
+        follow_pace(link);
         if (link->rest_count && takes_input(link))
             send_block(link);
         else
@@ -567,12 +583,6 @@ void link_complete(const struct io_completion *completion)
     case IO_SECURED: return;
     default: CHECK(!"a completion that links ask for");
     }
-}
-
-/* Without the bound the link still works, but heartbeats wait longer. */
-static void limit_unsent(struct cluster_link *link)
-{
-    if (link->conn && link_understands(link, LINK_STREAM_PIECE)) io_limit_unsent(link->conn, UNSENT_BYTES);
 }
 
 const struct cluster_protocol link_protocol = {

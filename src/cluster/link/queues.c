@@ -173,13 +173,14 @@ int link_queues_cut(struct link_queues *queues, bool with_stream, struct io_slic
 {
     const struct link_queue *commands = &queues->channels[CHANNEL_COMMANDS];
     const size_t used = commands->bytes ? sizeof commands->head + commands->bytes : 0;
-    const size_t large_room = used < LINK_PIECE_BYTES ? LINK_PIECE_BYTES - used : 0;
+    const size_t piece_bytes = link_piece_bytes(queues);
+    const size_t large_room = used < piece_bytes ? piece_bytes - used : 0;
     int count = 0;
     CHECK(!queues->sent);
     for (int channel = CHANNEL_HOME; channel < CHANNEL_COUNT; channel++) {
         if (!queues->channels[channel].bytes || (channel == CHANNEL_STREAM && !with_stream)) continue;
         if (channel == CHANNEL_LARGE && (commands->bytes || !large_room)) continue; /* O3 */
-        const size_t room = channel == CHANNEL_LARGE ? large_room : LINK_PIECE_BYTES;
+        const size_t room = channel == CHANNEL_LARGE ? large_room : piece_bytes;
         const int share = (LINK_PIECE_SLICES_MAX - count) / (CHANNEL_COUNT - channel);
         count += cut_piece(queues, channel, room, slices + count, share);
     }

@@ -10,6 +10,7 @@
 
 #include "base/prng.h"
 #include "cluster/link/channels.h"
+#include "cluster/link/pace.h"
 #include "cluster/membership/protocol.h"
 #include "cluster/stream/frame.h"
 
@@ -343,11 +344,33 @@ static void a_link_that_is_not_open_gets_no_memory_beyond_a_greeting(void **stat
     pair_free(pair);
 }
 
+/* Sends 10 KB at a time for two seconds. */
+static unsigned pace_after(unsigned halvings, int64_t send_us, int64_t idle_us)
+{
+    struct link_pace pace = {0};
+    for (int64_t now_us = 1; now_us < 2000000; now_us += send_us + idle_us) {
+        pace_begin_send(&pace, now_us, 10000);
+        halvings = pace_end_send(&pace, now_us + send_us, halvings);
+    }
+    return halvings;
+}
+
+static void pieces_shrink_only_on_a_link_that_is_slow_and_busy(void **state)
+{
+    assert_int_equal(pace_after(0, 1000, 0), 0);
+    assert_int_equal(pace_after(0, 1000, 200000), 0);
+    assert_int_equal(pace_after(0, 50000, 0), 2);
+    assert_int_equal(pace_after(0, 900000, 0), PACE_HALVINGS_MAX);
+    assert_int_equal(pace_after(2, 1000, 200000), 2);
+    assert_int_equal(pace_after(PACE_HALVINGS_MAX, 1000, 1000), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(messages_arrive_whole_and_in_order),
         cmocka_unit_test(small_messages_pass_large_ones),
+        cmocka_unit_test(pieces_shrink_only_on_a_link_that_is_slow_and_busy),
         cmocka_unit_test(a_held_stream_holds_up_no_other_channel),
         cmocka_unit_test(large_messages_are_not_copied),
         cmocka_unit_test(a_short_message_keeps_no_large_buffer_alive),
