@@ -23,6 +23,8 @@ from resp import plain
 import server as servers
 
 QUICK = ['--cluster-start-wait-ms', 500]
+# Suites run side by side, and a member may dial a port that has passed to another suite. They must not merge.
+SECRET = 'shared-%d' % os.getpid()
 
 
 def groups_of(c, key):
@@ -45,7 +47,7 @@ def at_once(function, nodes):
         list(pool.map(function, nodes))
 
 
-def member_args(node, port=None, seeds=(), secret='shared', bind='127.0.0.1'):
+def member_args(node, port=None, seeds=(), secret=SECRET, bind='127.0.0.1'):
     """The options that make a server a member. `port` is its cluster port. A seed is an address, or a loopback port."""
     addresses = ','.join(seed if isinstance(seed, str) else '127.0.0.1:%d' % seed for seed in seeds)
     return ['--cluster-node-id', node, '--cluster-port', port or servers.free_port(), '--cluster-secret', secret,

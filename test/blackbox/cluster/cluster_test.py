@@ -14,7 +14,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, Writers, at_once  # noqa: E402
+from cluster import SECRET, Cluster, Writers, at_once  # noqa: E402
 from harness import Skip, Suite, equal, reference, true, wait_until  # noqa: E402
 from relay import message  # noqa: E402
 from resp import plain  # noqa: E402
@@ -819,7 +819,7 @@ def greetings_that_end_leave_room_for_others(t):
             'no proof': lambda s: s.sendall(hello()),
             'a frame for a proof': lambda s: s.sendall(hello() + message(38, b'')),
             'another secret': lambda s: equal(prove(s, b'another'), False),
-            'a welcome': lambda s: equal(prove(s, b'shared'), True)}
+            'a welcome': lambda s: equal(prove(s, SECRET.encode()), True)}
     with Cluster(t, 2, first=1) as cluster:
         for name, way in ways.items():
             for i in range(70):
@@ -845,7 +845,7 @@ def a_link_that_ends_while_the_next_one_greets_is_lost_only_if_that_fails(t):
         s = socket.create_connection(('127.0.0.1', cluster.links[1]), servers.PATIENCE_S)
         s.sendall(hello())
         theirs = next_message(s)[1][:len(greeting())]
-        return s, message(3, hmac.digest(b'shared', greeting() + theirs + b'\1', 'sha256'))
+        return s, message(3, hmac.digest(SECRET.encode(), greeting() + theirs + b'\1', 'sha256'))
 
     def prove(s, proof):
         s.sendall(proof)
