@@ -108,8 +108,13 @@ def an_old_copy_of_a_disk_does_not_vote(t):
         insist(s, 'SET', 'h:k', 'old')
         s.restart()
         insist(s, 'SET', 'h:k', 'old')
-        wait_until(lambda: cluster.call(home, 'SENTINEL', 'FAILOVER', 'mymaster'), 60, 'the home hands over')
-        wait_until(lambda: wait_voters(cluster) != home, 60, 'all have followed a later term')
+
+        def has_handed_over():
+            """Just after a member's restart, the home may win the next term itself."""
+            if wait_voters(cluster) != home:
+                return True
+            cluster.nodes[home].conn().call('SENTINEL', 'FAILOVER', 'mymaster')
+        wait_until(has_handed_over, 60, 'all have followed another home', 3)
         cluster.network.isolate(behind)
         equal(insist(s, 'SET', 'h:k', 'new'), b'OK')
         for node in home, restored:
