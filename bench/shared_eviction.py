@@ -17,7 +17,8 @@ import sys
 from typing import Iterator
 
 from eviction import BATCH, VALUE, WARM_UP, Cache, Request, servers, zipf
-from cluster import Cluster, at_once, direct_members  # of test/support, which eviction.py puts first in the path
+# This is the module of test/support, which eviction.py puts first in the path.
+from cluster import Cluster, at_once, direct_members  # type: ignore[attr-defined]
 
 EMPTY_BYTES = 256 << 10  # about what a node uses without keys
 KEY_BYTES = len(VALUE) + 70
