@@ -306,7 +306,7 @@ static bool has_field_expired(struct folding *f, const write_ref *writes, size_t
     while (count > 1 && writes[count - 1]->act == FOLD_REMOVE) count--;
     write_ref newest = writes[count - 1];
     if (newest->act == FOLD_ADD && !has_seen_all(f, newest)) f->key->open |= FOLD_BIT(UNSEEN_TTL);
-    return newest->field_expires_at_ms && newest->field_expires_at_ms <= f->clock->now_ms;
+    return newest->field_expires_at_ms && newest->field_expires_at_ms < f->clock->now_ms;
 }
 
 static void fold_cell(struct folding *f, const write_ref *writes, size_t count)
