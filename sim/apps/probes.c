@@ -27,7 +27,6 @@ struct probe {
     struct process *ran_at, *holder; /* where its last command has run; where `written` has */
     struct process *read_at;
     int64_t written_us;
-    uint64_t overtaking; /* the last value that was written after a later one had been sent; or 0 */
 };
 
 struct probes {
@@ -70,8 +69,6 @@ static void check_read(struct probe *probe, uint64_t shown)
     if (shown >= probe->written) return;
     /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
     if (shown && probe->read_at == probe->holder) return;
-    /* A write whose reply was lost may run late, on a node that was paused, and is then the last one. */
-    if (shown && shown == probe->overtaking) return;
     run_fail(run, ORACLE_MONOTONIC, NULL,
              "a client of node %d has written %" PRIu64 " to %s on node %d, and then reads %" PRIu64
              " from node %d",
@@ -118,8 +115,6 @@ static void on_command(struct process *process, const struct executed *x)
     struct probe *probe = &probes_of(process->run)->all[number / KINDS][number % KINDS];
     if (x->argc == 2) probe->read_at = process;
     if (x->argc == 3 && answer_number(x->argv[2]) == probe->sent) probe->ran_at = process;
-    if (x->argc == 3 && answer_number(x->argv[2]) < probe->sent)
-        probe->overtaking = answer_number(x->argv[2]);
 }
 
 /* ---- time without service ---- */

@@ -4,6 +4,7 @@
 #define WAKE_TICKS  5 /* an idle shard is woken, so that it shows that it runs */
 #define STALL_TICKS (2000 / MEMBERSHIP_TICK_MS)
 #define HUNG_TICKS  (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
+#define GRACE_MS    1000                        /* beyond the time for which a script may block a shard */
 #define BEHIND_US   500000 /* a report that takes longer to satisfy is not just ahead of its frames */
 
 struct condition_state {
@@ -11,6 +12,7 @@ struct condition_state {
     bool is_stalled;
     uint32_t iterations[LOG_LANES_MAX];
     uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
+    int64_t blocked_ticks; /* for so long, some shard has not run though it was woken */
     int64_t link_changed_us[ORIGIN_NODES];
     uint8_t stalled_ticks[ORIGIN_NODES]; /* of peers */
 };
@@ -28,6 +30,19 @@ static bool is_watched(const struct cluster_thread *t)
     return t->spread.is_partial || t->condition->names_primaries || atomic_load(&t->shared->home.is_used);
 }
 
+/* Commands that peers have forwarded would wait for as long as the shard hangs. Closing the links fails them,
+ * as if the whole process hung, and keeps them from running later. A script gets its time first. */
+static void fail_waiting_commands(struct cluster_thread *t, bool is_blocked)
+{
+    struct condition_state *own = t->condition;
+    const int64_t script_ms = atomic_load(&t->shared->vitals.script_limit_ms);
+    const int64_t script_ticks = script_ms / MEMBERSHIP_TICK_MS;
+    const int64_t limit = script_ticks > STALL_TICKS + HUNG_TICKS ? script_ticks : STALL_TICKS + HUNG_TICKS;
+    own->blocked_ticks = is_blocked ? own->blocked_ticks + 1 : 0;
+    if (script_ms && own->blocked_ticks == limit + GRACE_MS / MEMBERSHIP_TICK_MS)
+        atomic_store(&t->shared->transit.broken, UINT64_MAX);
+}
+
 /* It counts ticks and not time, so a pause of the whole process is no stall. */
 static void watch_shards(struct cluster_thread *t)
 {
@@ -36,6 +51,7 @@ static void watch_shards(struct cluster_thread *t)
     const unsigned count = atomic_load(&vitals->shard_count);
     const bool watches = is_watched(t) && t->status->state != MEMBERSHIP_LOADING;
     uint64_t idle = 0;
+    bool is_blocked = false;
     own->busy_ticks = count_if(own->busy_ticks, watches && atomic_load(&vitals->has_busy_script));
     own->is_stalled = own->busy_ticks >= STALL_TICKS;
     for (unsigned i = 0; i < (count ? count : 1); i++) {
@@ -43,9 +59,11 @@ static void watch_shards(struct cluster_thread *t)
         own->quiet_ticks[i] = count_if(own->quiet_ticks[i], watches && iterations == own->iterations[i]);
         own->iterations[i] = iterations;
         if (own->quiet_ticks[i] == WAKE_TICKS) idle |= UINT64_C(1) << i;
+        is_blocked |= own->quiet_ticks[i] > WAKE_TICKS;
         own->is_stalled |= own->quiet_ticks[i] >= WAKE_TICKS + STALL_TICKS;
     }
     if (idle) t->host.wake_shards(t->host.context, idle);
+    fail_waiting_commands(t, is_blocked);
 }
 
 enum node_condition condition_of_machine(const struct cluster_thread *t)

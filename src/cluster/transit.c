@@ -179,6 +179,18 @@ static void enqueue(struct cluster_thread *t, struct transit_batch *batch)
     }
 }
 
+static void transit_tick(struct cluster_thread *t)
+{
+    struct transit *transit = &t->shared->transit;
+    const bool was_paused = transit_was_paused(transit, t->now_us);
+    for (struct cluster_link *link = t->links; was_paused && link; link = link->next) {
+        if (link->state != LINK_OPEN) continue;
+        link_fail(link, CAUSE_NETWORK);
+        if (transit_uses(link)) change_link(t, link->log->node, 0);
+    }
+    atomic_store(&transit->ticked_us, t->now_us);
+}
+
 static void transit_step(struct cluster_thread *t)
 {
     struct transit *transit = &t->shared->transit;
@@ -277,6 +289,7 @@ const struct cluster_protocol transit_protocol = {
                  {LINK_SOURCES, .take = transit_receive},
                  {LINK_MOVE, .take = transit_receive}},
     .destroy = transit_free,
+    .tick = transit_tick,
     .step = transit_step,
     .link_opened = transit_open,
     .link_closed = transit_close,

@@ -18,6 +18,7 @@
 
 #define TRANSIT_LANES           64
 #define TRANSIT_CONGESTED_BYTES (4 << 20)
+#define TRANSIT_PAUSE_US        4000000     /* without a tick: peers may have given up on their links */
 #define TRANSIT_UNMERGED_BYTES  (256 << 20) /* of sources: beyond it, their link is closed */
 
 struct transit_batch {
@@ -54,6 +55,7 @@ struct transit {
     _Atomic uint32_t takers;              /* the first so many shards take requests */
     _Atomic uint32_t clients;             /* that have forwarding state, without proxies */
     _Atomic uint64_t links[ORIGIN_NODES]; /* 0: there is none */
+    _Atomic int64_t ticked_us;            /* the cluster thread's last tick; monotonic */
     struct {
         _Alignas(64) struct inbox inbox;
     } shards[TRANSIT_LANES];
@@ -66,6 +68,13 @@ static inline unsigned transit_taker(const struct transit *transit, unsigned nod
 {
     const uint32_t takers = atomic_load(&transit->takers);
     return takers ? (node + lane) % takers : 0;
+}
+
+/* The process has just resumed from a long pause, and its links are about to close. Their requests must not
+ * run: the clients have been told that they failed, and may have written newer values elsewhere. */
+static inline bool transit_was_paused(const struct transit *transit, int64_t now_us)
+{
+    return now_us - atomic_load(&transit->ticked_us) > TRANSIT_PAUSE_US;
 }
 
 static inline enum link_message transit_batch_kind(const struct transit_batch *batch)

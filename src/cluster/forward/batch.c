@@ -100,6 +100,16 @@ static bool pass_on(const struct forward_shard *own, struct transit_batch *batch
     return true;
 }
 
+/* The link is looked at last, because the cluster thread closes it before it marks the end of a pause. */
+static bool is_abandoned(struct forward_shard *own, const struct transit_batch *batch)
+{
+    if (batch->node != own->self && transit_was_paused(own->transit, shard_monotonic_us(own->shard))) {
+        break_link(own, batch->node);
+        return true;
+    }
+    return batch->link != forward_link(own, batch->node);
+}
+
 static void take_batch(struct forward_shard *own, const struct transit_batch *batch)
 {
     struct forward_source source = {
@@ -108,7 +118,7 @@ static void take_batch(struct forward_shard *own, const struct transit_batch *ba
                             .end = batch->message + batch->len};
     const bool has_requests = transit_batch_kind(batch) == LINK_REQUESTS;
     DCHECK((has_requests || transit_batch_kind(batch) == LINK_REPLIES) && source.lane < TRANSIT_LANES);
-    if (has_requests && batch->link != forward_link(own, batch->node)) return;
+    if (has_requests && is_abandoned(own, batch)) return;
     if (batch->node == own->self && source.lane != own->lane) return; /* of a shard that has ended */
     while (reader_has_more(&reader)) {
         source.id = read_varint(&reader);

@@ -31,4 +31,7 @@ void peers_report_vitals(struct peers_shard *own)
     const uint16_t shards = shard_count_serving(shard);
     if (shards != atomic_load_explicit(&vitals->shard_count, memory_order_relaxed))
         atomic_store(&vitals->shard_count, shards);
+    const int64_t script_limit_ms = shard_config(shard)->busy_reply_threshold_ms;
+    if (script_limit_ms != atomic_load_explicit(&vitals->script_limit_ms, memory_order_relaxed))
+        atomic_store(&vitals->script_limit_ms, script_limit_ms);
 }
