@@ -4,6 +4,7 @@
 #define WAKE_TICKS  5 /* an idle shard is woken, so that it shows that it runs */
 #define STALL_TICKS (2000 / MEMBERSHIP_TICK_MS)
 #define HUNG_TICKS  (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
+#define BLOCKED_MS  5000                        /* as long as a silent link lasts */
 #define GRACE_MS    1000                        /* beyond the time for which a script may block a shard */
 #define BEHIND_US   500000 /* a report that takes longer to satisfy is not just ahead of its frames */
 
@@ -12,7 +13,7 @@ struct condition_state {
     bool is_stalled;
     uint32_t iterations[LOG_LANES_MAX];
     uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
-    int64_t blocked_ticks; /* for so long, some shard has not run though it was woken */
+    int64_t blocked_ms; /* for so long, some shard has not run though it was woken */
     int64_t link_changed_us[ORIGIN_NODES];
     uint8_t stalled_ticks[ORIGIN_NODES]; /* of peers */
 };
@@ -36,11 +37,11 @@ static void fail_waiting_commands(struct cluster_thread *t, bool is_blocked)
 {
     struct condition_state *own = t->condition;
     const int64_t script_ms = atomic_load(&t->shared->vitals.script_limit_ms);
-    const int64_t script_ticks = script_ms / MEMBERSHIP_TICK_MS;
-    const int64_t limit = script_ticks > STALL_TICKS + HUNG_TICKS ? script_ticks : STALL_TICKS + HUNG_TICKS;
-    own->blocked_ticks = is_blocked ? own->blocked_ticks + 1 : 0;
-    if (script_ms && own->blocked_ticks == limit + GRACE_MS / MEMBERSHIP_TICK_MS)
-        atomic_store(&t->shared->transit.broken, UINT64_MAX);
+    const int64_t limit_ms = script_ms > BLOCKED_MS ? script_ms : BLOCKED_MS;
+    own->blocked_ms = is_blocked ? own->blocked_ms + MEMBERSHIP_TICK_MS : 0;
+    if (!script_ms || own->blocked_ms - GRACE_MS < limit_ms) return;
+    own->blocked_ms = 0;
+    atomic_store(&t->shared->transit.broken, UINT64_MAX);
 }
 
 /* It counts ticks and not time, so a pause of the whole process is no stall. */

@@ -6,7 +6,8 @@
 
 #include "base/mutant.h"
 
-#define SETTLE_MS "1000"
+/* A holder gets commands while it is up to REPORT_FRESH_US behind, and a slow link's queue adds to that. */
+#define SETTLE_MS "4000"
 
 /* ---- positions ---- */
 
@@ -157,6 +158,11 @@ static void ask_to_wait(struct forward_stream *stream, uint64_t awaited_nodes)
     reply_bulk_text(&stream->bytes, SETTLE_MS);
 }
 
+static bool is_stalled(const struct forward_shard *own, unsigned node)
+{
+    return node != own->self && atomic_load(&own->cluster->nodes[node].condition) == CONDITION_STALLED;
+}
+
 bool writes_settle(struct forward_shard *own, struct forward_client *client,
                    const struct bitmap256 *partitions)
 {
@@ -167,7 +173,8 @@ bool writes_settle(struct forward_shard *own, struct forward_client *client,
         const struct forward_writes writes = writes_on(own, client, node);
         client->writers[p] = 0;
         awaited[node] |= forward_holders(own, (unsigned)p) & ~forward_bit(node);
-        if (awaited[node] && writes.position && can_ask(own, &writes)) nodes |= forward_bit(node);
+        if (awaited[node] && writes.position && can_ask(own, &writes) && !is_stalled(own, node))
+            nodes |= forward_bit(node);
     }
     if (MUTANT(forward_skips_own_writes)) return false;
     if (!nodes) return false;

@@ -171,7 +171,7 @@ static void enter(struct cluster_thread *t, unsigned p, enum holding state)
     struct spread *spread = &t->spread;
     struct spread_partition *own = &spread->partitions[p];
     own->state = state;
-    own->since_us = t->now_us;
+    if (state != HOLDING_SERVES) own->since_us = t->now_us;
     t->wants_round = true;
     (state == HOLDING_SERVES ? bitmap_add : bitmap_drop)(&spread->serves, p);
     if (state == HOLDING_NONE || state == HOLDING_DROPS) shared_add(&t->shared->spread.released, p);

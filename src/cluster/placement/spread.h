@@ -44,7 +44,7 @@ struct spread_shared {
 
 struct spread_partition {
     enum holding state;
-    int64_t since_us;          /* in that state */
+    int64_t since_us;          /* in that state; SERVES counts from GAINS */
     uint64_t sealed_in;        /* the version of the first map that does not serve it */
     uint64_t final_round;      /* the first report that has its last vector; 0: unknown yet */
     uint64_t confirmed;        /* node IDs */

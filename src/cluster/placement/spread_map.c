@@ -72,9 +72,10 @@ static void choose_holders(struct cluster_thread *t, unsigned p, uint64_t neighb
     struct placement_partition *place = &spread->draft.partitions[p];
     struct placement_partition last = spread->map->partitions[p];
     const unsigned self = t->shared->node;
-    /* A node that has just copied a partition is current. */
-    if (!atomic_load(&t->shared->serves) || (place->serving & ~last.serving & node_id_bit(self)))
-        last = (struct placement_partition){0};
+    /* A node that has just copied a partition is current, unless that took long. */
+    const bool has_fresh_copy = place->serving & ~last.serving & node_id_bit(self) &&
+                                t->now_us < spread->partitions[p].since_us + REPORT_FRESH_US;
+    if (!atomic_load(&t->shared->serves) || has_fresh_copy) last = (struct placement_partition){0};
     place->first = pick(spread, p, choice_candidates(&t->conditions, place->serving, last.first), neighbours);
     place->best = pick(spread, p, choice_candidates(&t->conditions, place->serving, last.best), 0);
     const uint64_t near = choice_candidates(&t->conditions, place->serving, last.nearest);
