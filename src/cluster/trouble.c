@@ -8,6 +8,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "cluster/adopt/adoption.h"
+
 #include "cluster/internal.h"
 #include "command/home_keys.h"
 
@@ -118,8 +120,9 @@ static void watch_health(struct cluster_thread *t)
     const enum membership_health health = t->status->health;
     const enum membership_health before = t->trouble->logged_health;
     const unsigned self = t->shared->node;
-    t->trouble->logged_health = health;
     if (health == before || t->stop_us) return;
+    if (health == MEMBERSHIP_CUT_OFF && before == MEMBERSHIP_STARTING && adoption_has_waiting_peer(t)) return;
+    t->trouble->logged_health = health;
     if (health == MEMBERSHIP_CUT_OFF && !(member_table_nodes(&t->status->table) & ~node_id_bit(self)))
         cluster_notify(t, self, CONFIG_LOG_WARNING,
                        "This node is linked with none of its seeds. It serves alone, and merges its data "

@@ -58,6 +58,7 @@ struct adoption {
     _Atomic int64_t rank_ms;       /* how new the data is */
     _Atomic uint32_t lineage;      /* names its cluster of 0.1.0; 0: unknown */
     _Atomic uint64_t former_nodes; /* a bit for each member of that cluster */
+    _Atomic bool is_share;         /* of a cluster's keys, which other nodes may be importing too */
     _Atomic bool rests;            /* the WAL does, or will */
     /* The member of 0.1.0 to follow: its client port, and above 16 bits its index in `seeds`. 0: none. */
     _Atomic uint32_t source;
@@ -80,7 +81,8 @@ static inline enum adoption_phase adoption_phase(const struct cluster *cluster)
 
 struct io_completion;
 
-int64_t adoption_waited_ms(const struct cluster_thread *t); /* of cluster-start-wait-ms */
+int64_t adoption_waited_ms(const struct cluster_thread *t);     /* of cluster-start-wait-ms */
+bool adoption_has_waiting_peer(const struct cluster_thread *t); /* it links when its turn has come */
 /* The membership has caught up. False: the node does not serve yet. */
 bool adoption_lets_serve(struct cluster_thread *t);
 /* While the node has no links: takes an incoming connection, which may be a survey. */

@@ -155,6 +155,16 @@ static bool awaits_former_peers(struct cluster_thread *t, const struct findings 
     return true;
 }
 
+/* Shares overlap. A seed that does not answer may be adding the same keys, which would double each list. */
+static bool awaits_other_shares(struct cluster_thread *t, const struct findings *found, bool is_late)
+{
+    if (!atomic_load(&t->shared->adoption->is_share) || found->answered == found->nodes) return false;
+    if (is_late)
+        cluster_complain(t, "This node has loaded one node's share of a cluster, and adds it only when all "
+                            "its seeds answer. Start them, or remove them from cluster-seeds");
+    return true;
+}
+
 static bool is_turn(struct cluster_thread *t, const struct findings *found)
 {
     const struct adoption_turn *turn = t->adoption;
@@ -168,7 +178,7 @@ static bool is_turn(struct cluster_thread *t, const struct findings *found)
     switch ((enum adoption_data)atomic_load(&t->shared->adoption->data)) {
     case ADOPTION_EMPTY: return found->has_member || is_late || (!found->pending && !found->has_loader);
     case ADOPTION_PLAIN:
-        if (found->pending) return false;
+        if (found->pending || awaits_other_shares(t, found, is_late)) return false;
         return found->has_member || (!found->has_loader && (found->answered == found->nodes || is_late));
     default: return !found->pending && !awaits_former_peers(t, found, waited_us);
     }
@@ -229,6 +239,11 @@ static void adoption_step(struct cluster_thread *t)
 int64_t adoption_waited_ms(const struct cluster_thread *t)
 {
     return t->adoption->waited_ms;
+}
+
+bool adoption_has_waiting_peer(const struct cluster_thread *t)
+{
+    return find(t).has_waiter;
 }
 
 bool adoption_lets_serve(struct cluster_thread *t)

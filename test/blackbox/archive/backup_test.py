@@ -15,7 +15,7 @@ from backups import (HOLDERS, WITNESS, commands, expect_restored, filled, follow
                      restore_rdb_files, start_all, stop_all)
 from cluster import QUICK, Cluster, end, number  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
-from homes import wait_voters  # noqa: E402
+from homes import start_again, wait_said, wait_voters  # noqa: E402
 from placement import fill, local_keys, set_factor, wait_placed  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
 
@@ -187,6 +187,30 @@ def rdb_files_are_backed_up_and_restored(t):
         spoil(cluster)
         stop_all(cluster)
         restore_rdb_files(cluster, 2)
+
+
+@suite.test
+def a_cut_off_member_waits_with_its_share(t):
+    with Cluster(t, 3, [*QUICK, '--cluster-replication-factor', 2, '--save', '3600 1']) as cluster:
+        wait_placed(cluster, 2)
+        lists = ['list:%d' % i for i in range(50)]
+        cluster.nodes[1].conn().pipeline([('RPUSH', key, 'a', 'b') for key in lists])
+        cluster.wait_equal()
+        files = {s: shutil.copy(save_rdb(s), s.dir + '/share.rdb') for s in cluster.nodes.values()}
+        for s, file in files.items():
+            s.kill()
+            shutil.rmtree(s.dir + '/weft-data')
+            s.args += ['--import', file]
+        cluster.network.isolate(3)
+        start_again(*files)
+        for s in files:
+            wait_said(s, b'adds it only when all its seeds answer')
+        cluster.network.heal()
+        cluster.wait_linked()
+        wait_placed(cluster, 2)
+        for node, s in cluster.nodes.items():
+            equal([cluster.call(node, 'LRANGE', key, 0, -1) for key in lists], [[b'a', b'b']] * len(lists))
+            true(b'linked with none of its seeds' not in s.log(), 'no node warns while the others wait for it')
 
 
 @suite.test

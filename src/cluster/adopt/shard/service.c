@@ -183,6 +183,7 @@ static void end_loading(struct shard *shard)
         atomic_store(&adoption->lineage, (uint32_t)first->standing.lineage);
         atomic_store(&adoption->former_nodes, first->standing.nodes);
     } else if (has_keys(node)) {
+        atomic_store(&adoption->is_share, node->found && node->found->is_share);
         atomic_store(&adoption->data, ADOPTION_PLAIN);
         atomic_store(&adoption->rank_ms, atomic_load(&node->loading.newest_ms));
     }
