@@ -86,8 +86,7 @@ static bool has_moved(const struct forward_shard *own, const struct session *ses
 void home_routes_follow(struct forward_shard *own, struct session *session)
 {
     if (take_gathers(own->shard, session)) take_give_up(own->shard, session);
-    if (home_routes_has_far_write(own, session) && forward_attach(own, session)) /* for its next WAIT */
-        forward_client_of(session)->wrote_us = shard_monotonic_us(own->shard);
+    if (!own->home_keys) session->home_written = 0;
     if (session->waiter && has_moved(own, session)) {
         forward_attach(own, session); /* to keep its timeout */
         wait_restart(own->shard, session);

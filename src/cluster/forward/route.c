@@ -10,6 +10,8 @@
 #define HOPS_MAX 8
 #define HOP_US   50000 /* while maps disagree, each further hop waits so much longer */
 
+#define LACKS_WRITES "has not received this connection's writes from the home"
+
 static enum service_forward await_window(struct session *session)
 {
     session->block = SESSION_WAITS_FORWARD;
@@ -117,7 +119,7 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
                       "ERR WAITAOF covers writes that other nodes have run only when all members have been "
                       "upgraded. Use WAIT until then");
     if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
-        return lack_holder(own, client, call, "has not received this connection's writes from the home");
+        return lack_holder(own, client, call, LACKS_WRITES);
     if (handler == cmd_waitaof && client->write_count) return writes_wait(own, client, call);
     /* INFO, SAVE and DEBUG see the connection's own writes. */
     const bool sees_keys =
@@ -299,6 +301,9 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     if (plan.problem) return refuse_plan(own, client, call, plan.problem);
     if (UNLIKELY(plan.home_use != 0) && home_routes_waits(own, client, plan.home_use))
         return window ? await_window(session) : forward_retry(own, session, FORWARD_SOON_US);
+    if (UNLIKELY(plan.home_use & HOME_LISTED) && !(plan.home_use & HOME_NEEDED) &&
+        home_routes_lacks_write(own, session))
+        return lack_holder(own, client, call, LACKS_WRITES);
     const struct bitmap256 unsettled = writes_unsettled(own, client, &plan);
     if (!bitmap_is_empty(&unsettled) && (window || writes_settle(own, client, &unsettled)))
         return session->flags & SESSION_CLOSING ? SERVICE_FORWARD_DONE : await_window(session);
@@ -346,6 +351,14 @@ static bool runs_at_once(const struct forward_shard *own, struct forward_client 
     return bitmap_has(&own->map->local, partition) && route_runs_here(&client->relay, command, partition);
 }
 
+/* WAIT, KEYS and the like concern the connection's writes at the home, however long ago they were. */
+static bool needs_far_write(const struct forward_shard *own, const struct session *session,
+                            const struct forward_call *call)
+{
+    if (LIKELY(!home_routes_has_far_write(own, session))) return false;
+    return call->command->handler == cmd_wait || home_routes_lacks_write(own, session);
+}
+
 enum service_forward route_command(struct shard *shard, struct session *session,
                                    const struct command *command, const struct slice *argv, int argc)
 {
@@ -353,7 +366,7 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     const struct forward_call call = {command, argv, argc};
     const bool uses_keys = plan_uses_keys(session, command);
     if (!session->relay && (!own->is_partial || !uses_keys || peers_redirects(session)) &&
-        !uses_token(own, session, command) &&
+        !uses_token(own, session, command) && !needs_far_write(own, session, &call) &&
         (!own->home_keys || home_routes_is_local(own, home_routes_use(own, session, &call))))
         return SERVICE_RUNS_HERE;
     struct forward_client *client = forward_attach(own, session);

@@ -49,13 +49,6 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
             shard_monotonic_us(own->shard) < client->wrote_us + KEEP_WRITES_US);
 }
 
-/* Its WAIT runs here again, and covers no write that other nodes have run. */
-static void release(const struct forward_shard *own, struct session *session)
-{
-    if (home_routes_has_far_write(own, session)) session->home_written = 0;
-    forward_detach(session);
-}
-
 static void sweep(struct forward_shard *own, bool has_new_map)
 {
     own->sweeps = false;
@@ -73,7 +66,7 @@ static void sweep(struct forward_shard *own, bool has_new_map)
         if (session->flags & SESSION_PROXY)
             proxy_check(own, client);
         else if (!is_needed(own, client))
-            release(own, session);
+            forward_detach(session);
     }
 }
 

@@ -10,6 +10,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import end, number, random_write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import ALWAYS, homed, insist, others, start_again, wait_home, wait_said, wait_voters  # noqa: E402
+from queries import fails  # noqa: E402
 import web  # noqa: E402
 
 suite = Suite('copies of home keys')
@@ -125,6 +126,24 @@ def a_follower_keeps_its_keys_and_its_vote_until_its_copy_is_whole(t):
         cluster.network.heal()
         wait_same(cluster)
         equal((taken(cluster, node), staged_files(s)), ([0, 1], []))
+
+
+@suite.test
+def a_follower_that_lacks_a_write_says_so_to_its_writer(t):
+    with homed(t, 3, *SMALL_RING, *UNCOMPRESSED) as cluster:
+        home = wait_home(cluster)
+        node = others(cluster, home)[0]
+        fall_behind(cluster, node, 300)
+        cluster.network.rates[home, node] = 2e5
+        start_again(cluster.nodes[node])
+        insist(cluster.nodes[node], 'EXISTS', 'h:0')
+        c = cluster.nodes[node].conn()
+        c('SET', 'h:mine', 1)
+        for words in ('KEYS', 'h:m*'), ('SCAN', 0), ('DBSIZE',):
+            fails(c.call(*words), 'CLUSTERDOWN', "has not received this connection's writes")
+        cluster.network.rates.clear()
+        wait_same(cluster)
+        equal(c('KEYS', 'h:m*'), [b'h:mine'])
 
 
 @suite.test
