@@ -195,6 +195,8 @@ static void end(struct shard *shard)
     struct forward_shard *own = forward_state(shard);
     if (own->outboxes || own->wakes_cluster) batch_send_all(own);
     if (LIKELY(!own->is_engaged)) return;
+    own->sweeps |= own->acl != shard_acl(shard);
+    own->acl = shard_acl(shard);
     add_count(&own->transit->sent_commands, &own->sent);
     add_count(&own->transit->served_commands, &own->served);
     add_count(&own->transit->failed_commands, &own->failed);

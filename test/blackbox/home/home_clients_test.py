@@ -187,6 +187,23 @@ def permissions_are_those_of_the_clients_node(t):
 
 
 @suite.test
+def a_blocked_client_loses_its_permissions_at_once(t):
+    with homed(t, 2) as cluster:
+        home, near = (cluster.nodes[node].conn() for node in roles(cluster)[:2])
+        for _ in range(5):
+            near('ACL', 'SETUSER', 'worker', 'on', '>word', '+@all', '~h:*')
+            worker = cluster.nodes[roles(cluster)[1]].conn()
+            worker('AUTH', 'worker', 'word')
+            worker.send([('BLPOP', 'h:jobs', 0)])
+            wait_until(lambda: b'blocked_clients:1' in home('INFO', 'clients'), 60, 'it waits at the home')
+            near('ACL', 'SETUSER', 'worker', 'resetkeys')
+            near('PING')
+            near('RPUSH', 'h:jobs', 'secret')
+            fails(worker.read(), 'NOPERM')
+            equal(home('DEL', 'h:jobs'), 1)
+
+
+@suite.test
 def any_node_describes_home_keys(t):
     questions = [('OBJECT', 'ENCODING', 'h:l'), ('OBJECT', 'REFCOUNT', 'h:l'), ('DEBUG', 'DIGEST'), ('DBSIZE',),
                  ('DEBUG', 'DIGEST-VALUE', 'h:l'), ('MOVE', 'h:a', 2), ('SELECT', 2), ('RANDOMKEY',), ('KEYS', '*'),
