@@ -6,6 +6,7 @@
  */
 #include "sim/run/run.h"
 
+#include <errno.h>
 #include <getopt.h>
 #include <inttypes.h>
 #include <signal.h>
@@ -254,6 +255,23 @@ static const char *fault_name(const char *name)
     return name;
 }
 
+static uint64_t whole_number(const char *text, uint64_t most)
+{
+    char *end;
+    errno = 0;
+    const uint64_t number = strtoull(text, &end, 0);
+    if (*text < '0' || *text > '9' || *end || errno || number > most) refuse("bad number:", text);
+    return number;
+}
+
+static double minutes_of(const char *text)
+{
+    char *end;
+    const double minutes = strtod(text, &end);
+    if (end == text || *end || !(minutes >= 0 && minutes < 1e9)) refuse("bad number of minutes:", text);
+    return minutes;
+}
+
 /* "unit,unit-unit,..." of dropped units, as shrinking prints them. */
 static uint8_t *dropped_units(char *text)
 {
@@ -293,12 +311,12 @@ static void take_option(struct hunt_options *hunt, int key)
     struct plan_options *plan = &run->plan;
     switch ((enum option_key)key) {
     case OPTION_HELP: fputs(usage, stdout); exit(0);
-    case OPTION_SEED: plan->seed = strtoull(optarg, NULL, 0); break;
-    case OPTION_MINUTES: plan->duration_us = (int64_t)(atof(optarg) * 60e6); break;
-    case OPTION_COMMANDS: plan->commands = atoll(optarg); break;
-    case OPTION_NODES: plan->nodes = atoi(optarg); break;
-    case OPTION_SHARDS: plan->shards = atoi(optarg); break;
-    case OPTION_CLIENTS: plan->clients = atoi(optarg); break;
+    case OPTION_SEED: plan->seed = whole_number(optarg, UINT64_MAX); break;
+    case OPTION_MINUTES: plan->duration_us = (int64_t)(minutes_of(optarg) * 60e6); break;
+    case OPTION_COMMANDS: plan->commands = (int64_t)whole_number(optarg, INT64_MAX); break;
+    case OPTION_NODES: plan->nodes = (int)whole_number(optarg, INT32_MAX); break;
+    case OPTION_SHARDS: plan->shards = (int)whole_number(optarg, INT32_MAX); break;
+    case OPTION_CLIENTS: plan->clients = (int)whole_number(optarg, INT32_MAX); break;
     case OPTION_ONLY:
         if (plan->only_count == (int)ARRAY_LEN(plan->only)) refuse("too many uses of", "--only");
         plan->only[plan->only_count++] = fault_name(optarg);
@@ -322,9 +340,9 @@ static void take_option(struct hunt_options *hunt, int key)
         plan->usual_limits = true;
         break;
     case OPTION_TWICE: hunt->twice = true; break;
-    case OPTION_HUNT: hunt->minutes = atof(optarg); break;
-    case OPTION_COUNT: hunt->count = strtoull(optarg, NULL, 0); break;
-    case OPTION_JOBS: hunt->jobs = atoi(optarg); break;
+    case OPTION_HUNT: hunt->minutes = minutes_of(optarg); break;
+    case OPTION_COUNT: hunt->count = whole_number(optarg, UINT64_MAX); break;
+    case OPTION_JOBS: hunt->jobs = (int)whole_number(optarg, INT32_MAX); break;
     case OPTION_SHRINK: hunt->shrink = true; break;
     case OPTION_FOLLOW: run->follow = optarg; break;
     case OPTION_CANARY: run->canary = true; break;
@@ -349,7 +367,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_SPANS: plan->has_spans = plan->has_telemetry = true; break;
     case OPTION_TELEMETRY: plan->has_telemetry = true; break;
     case OPTION_QUIET: hunt->quiet = true; break;
-    case OPTION_END: run->end_us = atoll(optarg); break;
+    case OPTION_END: run->end_us = (int64_t)whole_number(optarg, INT64_MAX); break;
     case OPTION_DROP: run->dropped_units = dropped_units(strdup(optarg)); break;
     case OPTION_MUTANT:
 #ifdef WEFT_MUTANTS
@@ -442,6 +460,7 @@ int main(int argc, char **argv)
         if (plan->plot) check_plot(plan->plot);
         check_limits(plan);
     }
+    if (hunt.is_dry && !hunt.count) refuse("--dry-run needs", "--count");
     if (hunt.measures_cost) return measure_cost(&hunt.run);
     if (hunt.doctor) {
         int status = judge_doctor(hunt.doctor, hunt.run.plan.seed, hunt.count, hunt.quiet);

@@ -121,6 +121,9 @@ def bad_scenarios_are_refused():
                         ('options --plain\nset home=yes', 'the values of home are none,some,all'),
                         ('options --plain\nset colour=red', 'colour=red'),
                         ('options --plain\nset factor=2 causal=yes', 'does not support causal with factor'),
+                        ('options --plain --seed 7x', 'bad number: 7x'),
+                        ('options --minutes -1', 'bad number of minutes: -1'),
+                        ('options --plain --dry-run', '--dry-run needs --count'),
                         ('wait 5', 'options --plain'),
                         ('options --plain'.encode('utf-16'), 'UTF-8')]:
         status, output = play(text)
