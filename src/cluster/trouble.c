@@ -9,7 +9,6 @@
 #include <stdio.h>
 
 #include "cluster/adopt/adoption.h"
-
 #include "cluster/internal.h"
 #include "command/home_keys.h"
 

@@ -845,6 +845,7 @@ static inline bool is_routed(const struct shard *shard, const struct session *se
     const struct home_keys *keys = shard->ctx.home_keys;
     if (UNLIKELY(shard->gates || session->relay)) return true;
     if (LIKELY(!keys) || (request->staged && request->command->route == COMMAND_ROUTE_KEY)) return false;
+    if (session->home_written) return true; /* WAIT and INFO depend on where that write is */
     return home_use_of_request(keys, session, request->command, argv, (int)request->argc) & ~HOME_ORDINARY;
 }
 

@@ -40,13 +40,14 @@ static void check_window(struct forward_shard *own, struct forward_client *clien
 
 static bool is_needed(const struct forward_shard *own, const struct forward_client *client)
 {
+    const int64_t since_write_us = shard_monotonic_us(own->shard) - client->wrote_us;
     return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
            client->session->block == SESSION_WAITS_FORWARD || client->session->waiter ||
            client->relay.is_restarted ||
            (client->stuck_last_us && shard_monotonic_us(own->shard) < client->stuck_last_us + SWEEP_US) ||
            (client->tracked_links && client->session->tracking_mode) ||
-           ((client->write_count || home_routes_has_far_write(own, client->session)) &&
-            shard_monotonic_us(own->shard) < client->wrote_us + KEEP_WRITES_US);
+           (client->write_count && since_write_us < KEEP_WRITES_US) ||
+           (home_routes_has_far_write(own, client->session) && since_write_us < SWEEP_US);
 }
 
 static void sweep(struct forward_shard *own, bool has_new_map)

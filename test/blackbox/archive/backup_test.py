@@ -201,10 +201,10 @@ def a_cut_off_member_waits_with_its_share(t):
             s.kill()
             shutil.rmtree(s.dir + '/weft-data')
             s.args += ['--import', file]
+            s.awaits_data = False
         cluster.network.isolate(3)
         start_again(*files)
-        for s in files:
-            wait_said(s, b'adds it only when all its seeds answer')
+        wait_said(cluster.nodes[3], b'adds it only when all its seeds answer')
         cluster.network.heal()
         cluster.wait_linked()
         wait_placed(cluster, 2)

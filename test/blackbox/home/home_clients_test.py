@@ -8,7 +8,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
 import resp  # noqa: E402
-from placement import key_on, wait_placed  # noqa: E402
+from placement import key_on, wait_awaited, wait_placed  # noqa: E402
 from queries import FLUSH, OK, Tracker, fails  # noqa: E402
 
 suite = Suite('home clients')
@@ -129,6 +129,19 @@ def wait_counts_the_nodes_that_have_the_write(t):
 
 
 @suite.test
+def wait_concerns_the_write_of_a_client_that_has_been_idle(t):
+    with homed(t, 3) as cluster:
+        home, near, away = roles(cluster)
+        cluster.network.cut(home, away)
+        c = cluster.nodes[near].conn()
+        equal(c.pipeline([('SET', 'h:a', 1), ('WAIT', 2, 20)]), [OK, (':', 1)])
+        written = int(cluster.nodes[near].info()['uptime_in_seconds'])
+        wait_until(lambda: int(cluster.nodes[near].info()['uptime_in_seconds']) > written + 3, 60,
+                   'its node has dropped its forwarding state')
+        equal(c('WAIT', 2, 20), 1)
+
+
+@suite.test
 def wait_counts_all_nodes_for_home_keys_and_holders_for_others(t):
     with homed(t, 3, '--cluster-replication-factor', 2) as cluster:
         wait_placed(cluster, 2)
@@ -188,16 +201,15 @@ def permissions_are_those_of_the_clients_node(t):
 
 @suite.test
 def a_blocked_client_loses_its_permissions_at_once(t):
-    with homed(t, 2) as cluster:
+    with homed(t, 2, '--shards', 1) as cluster:    # so the push cannot overtake the change
         home, near = (cluster.nodes[node].conn() for node in roles(cluster)[:2])
         for _ in range(5):
             near('ACL', 'SETUSER', 'worker', 'on', '>word', '+@all', '~h:*')
             worker = cluster.nodes[roles(cluster)[1]].conn()
             worker('AUTH', 'worker', 'word')
             worker.send([('BLPOP', 'h:jobs', 0)])
-            wait_until(lambda: b'blocked_clients:1' in home('INFO', 'clients'), 60, 'it waits at the home')
+            wait_awaited(cluster, roles(cluster)[0], 1)
             near('ACL', 'SETUSER', 'worker', 'resetkeys')
-            near('PING')
             near('RPUSH', 'h:jobs', 'secret')
             fails(worker.read(), 'NOPERM')
             equal(home('DEL', 'h:jobs'), 1)
