@@ -126,10 +126,14 @@ void persist_cron(struct shard *shard)
     if (is_saving(log)) return;
     int64_t now_s = io_realtime_us(shard_io(shard)) / 1000000,
             began_s = atomic_load(&log->report.image_began_s);
-    if (atomic_load(&log->report.image_failed) && now_s - began_s < RETRY_S) return;
+    const struct config *config = shard_config(shard);
+    const bool has_failed = atomic_load(&log->report.image_failed);
+    if (has_failed && now_s - began_s < RETRY_S) return;
+    /* While writes are refused, no rule may ever come due. */
+    const bool blocks_writes = has_failed && config->save_count && config->stop_writes_on_bgsave_error;
     uint64_t changes = atomic_load(&log->report.changes) - atomic_load(&log->report.saved_changes);
-    if (is_due(shard_config(shard), changes, now_s - persist_saved_s(shard_node(shard))) ||
-        is_bloated(shard_config(shard), log))
+    if (blocks_writes || is_due(config, changes, now_s - persist_saved_s(shard_node(shard))) ||
+        is_bloated(config, log))
         log_ask_image(log);
 }
 
