@@ -45,7 +45,7 @@ int caller_split(char *line, struct slice argv[CALLER_WORDS_MAX])
     for (char *word = strtok(line, " "); word; word = strtok(NULL, " ")) {
         const size_t len = strchr("#!", word[0]) ? strtoul(word + 1, NULL, 10) : strlen(word);
         CHECK(argc < CALLER_WORDS_MAX && (word[0] != '#' || len <= sizeof zeros));
-        for (char *at = word; (at = strchr(at, '_'));) *at = ' ';
+        for (char *at = word; argc && (at = strchr(at, '_'));) *at = ' ';
         argv[argc++] = (struct slice){word[0] == '#' ? zeros : word[0] == '!' ? noise(len, hash) : word, len};
     }
     return argc;

@@ -19,7 +19,7 @@ struct caller {
 
 struct caller *caller_connect(struct io *io, int node, uint16_t port); /* to "node-N" */
 /* Splits a line at its blanks, in place. "#N" stands for N zero bytes, "!N" for N bytes that do not compress,
- * and "_" for a blank in a word. */
+ * and "_" for a blank in any word but the first. */
 int caller_split(char *line, struct slice argv[CALLER_WORDS_MAX]);
 void caller_send(struct caller *caller, const struct slice *argv, int argc);
 void caller_say(struct caller *caller, const char *format, ...) __attribute__((format(printf, 2, 3)));
