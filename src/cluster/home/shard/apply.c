@@ -114,8 +114,11 @@ static void carry_out(struct home_shard *own, const struct home_letter *letter)
 {
     struct home_work *work = own->shared->work;
     switch ((enum home_letter_kind)letter->letter.kind) {
-    case HOME_ENTRY:
     case HOME_COPY_END:
+        /* Clients have read at the home, and a copy skips the values in between. */
+        if (!MUTANT(home_copy_keeps_caches)) tracking_invalidate_partition(own->shard, HOME_PARTITION);
+        __attribute__((fallthrough));
+    case HOME_ENTRY:
         if (!work->is_broken && !apply_entry(own, home_letter_bytes(letter))) home_break(own);
         break;
     case HOME_COPY_PART:
