@@ -433,6 +433,7 @@ static const struct io_ops sim_ops = {
     .send = sim_send,
     .set_keepalive = sim_set_keepalive,
     .limit_unsent = sim_limit_unsent,
+    .drop_unsent_at_close = sim_drop_unsent_at_close,
     .peer_address = sim_peer_address,
     .local_address = sim_local_address,
     .conn_fd = sim_conn_fd,

@@ -225,6 +225,7 @@ int sim_set_keepalive(struct io_conn *conn, int seconds);
 void sim_peer_address(struct io_conn *conn, char *buf);
 void sim_local_address(struct io_conn *conn, char *buf);
 int sim_limit_unsent(struct io_conn *conn, int bytes);
+int sim_drop_unsent_at_close(struct io_conn *conn);
 int64_t sim_conn_fd(struct io_conn *conn);
 
 /* sim_datagrams.c */

@@ -95,6 +95,12 @@ int sim_limit_unsent(struct io_conn *conn, int bytes)
     return 0;
 }
 
+int sim_drop_unsent_at_close(struct io_conn *conn)
+{
+    sim_conn_of(conn)->socket->drops_unsent = true;
+    return 0;
+}
+
 static int64_t bottleneck_delay_us(struct sim_socket *s, size_t len)
 {
     struct sim *sim = s->link->sim;
@@ -259,7 +265,7 @@ void sim_net_on_segment(struct sim *sim, struct sim_event *event)
     if (sim_net_intercepts(s, event)) return;
     if (!s->open || s->reset || s->peer_ended) { /* the last two: a fault has cut the stream before */
         sim_net_schedule(sim_other(s), sim_net_delay_us(sim, false), sim_net_on_reset, NULL, 0);
-    } else if (event->len > 0) {
+    } else if (event->len > 0 && (sim_other(s)->open || !sim_other(s)->drops_unsent)) {
         segment_store(s, event->data, event->len);
     }
     free(event->data);
@@ -462,7 +468,7 @@ void sim_net_socket_close(struct sim_socket *s)
     s->conn = NULL;
     if (s->number >= 0) sim->numbers[s->number] = NULL;
     if (sim_other(s)->open && !s->dead && !link->silent) {
-        bool lost = s->head < s->tail;
+        bool lost = s->head < s->tail || s->drops_unsent;
         int64_t arrival_us = sim->now_us + sim_net_delay_us(sim, s->node == sim_other(s)->node);
         if (arrival_us < s->last_arrival_us) arrival_us = s->last_arrival_us;
         sim_net_schedule(sim_other(s), arrival_us - sim->now_us, lost ? sim_net_on_reset : sim_net_on_end,

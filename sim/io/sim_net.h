@@ -25,6 +25,7 @@ struct sim_socket {
     int64_t last_arrival_us; /* of what this end has sent */
     bool open;               /* somebody here still has it */
     bool dead;               /* who has it crashed: nothing is heard from it, nor does it hear */
+    bool drops_unsent;       /* once it is closed, nothing more of it arrives but a reset */
     bool peer_ended;         /* what the other end has said */
     bool space_coming;       /* an event will let a blocked send go on */
     bool release_coming;     /* an event will deliver what is held */

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "cluster/adopt/adoption.h"
+#include "io/unsent.h"
 
 #define SAVE_RETRY_US 1000000
 
@@ -214,6 +215,9 @@ static void act_on_link(struct cluster_thread *t, struct cluster_link *link,
     if (effect->kind == DO_CLOSE && is_loss(link, effect->cause))
         log_link_lost(t, origin_node(link->theirs.origin), is_open ? effect->cause : CAUSE_NETWORK);
     t->spread.is_due |= effect->kind == DO_CLOSE ? is_open : effect->kind == DO_OPEN;
+    /* Its commands fail now. They must not arrive when the network is back, and undo later writes. */
+    if (effect->kind == DO_CLOSE && effect->cause == CAUSE_TIMEOUT && is_open && link->conn)
+        io_drop_unsent_at_close(link->conn);
     if (effect->kind == DO_CLOSE) link_close(link);
     if (effect->kind == DO_OPEN) peer_open(link, effect->origin);
     if (effect->kind == DO_OPEN && link->state == LINK_OPEN) log_link_opened(t, link);

@@ -41,6 +41,7 @@ struct io_ops {
     void (*send)(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);
     int (*set_keepalive)(struct io_conn *conn, int seconds);
     int (*limit_unsent)(struct io_conn *conn, int bytes); /* may be NULL */
+    int (*drop_unsent_at_close)(struct io_conn *conn);    /* may be NULL */
     void (*peer_address)(struct io_conn *conn, char *buf);
     void (*local_address)(struct io_conn *conn, char *buf);
     int64_t (*conn_fd)(struct io_conn *conn);

@@ -112,6 +112,10 @@ int io_limit_unsent(struct io_conn *conn, int bytes)
 {
     return conn->io->ops->limit_unsent ? conn->io->ops->limit_unsent(conn, bytes) : -ENOTSUP;
 }
+int io_drop_unsent_at_close(struct io_conn *conn)
+{
+    return conn->io->ops->drop_unsent_at_close ? conn->io->ops->drop_unsent_at_close(conn) : -ENOTSUP;
+}
 void io_peer_address(struct io_conn *conn, char *buf)
 {
     conn->io->ops->peer_address(conn, buf);

@@ -95,6 +95,7 @@ void epoll_recv_resume(struct io_conn *conn);
 void epoll_send(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);
 int epoll_set_keepalive(struct io_conn *conn, int seconds);
 int epoll_limit_unsent(struct io_conn *conn, int bytes);
+int epoll_drop_unsent_at_close(struct io_conn *conn);
 void epoll_peer_address(struct io_conn *conn, char *buf);
 void epoll_local_address(struct io_conn *conn, char *buf);
 int64_t epoll_conn_fd(struct io_conn *conn);

@@ -179,6 +179,7 @@ static const struct io_ops epoll_ops = {
     .send = epoll_send,
     .set_keepalive = epoll_set_keepalive,
     .limit_unsent = epoll_limit_unsent,
+    .drop_unsent_at_close = epoll_drop_unsent_at_close,
     .peer_address = epoll_peer_address,
     .local_address = epoll_local_address,
     .conn_fd = epoll_conn_fd,

@@ -50,6 +50,7 @@ int posix_connect_address(const char *address, uint16_t port, union posix_addres
 size_t posix_recv_now(int fd, void *buf, size_t len, int *error); /* sets *error only on a failure */
 int posix_set_keepalive(int fd, int seconds);
 int posix_limit_unsent(int fd, int bytes);
+int posix_drop_unsent_at_close(int fd);
 void posix_peer_address(int fd, char *buf);
 void posix_local_address(int fd, char *buf);
 /* Errors of accept() that concern only the connection that was to be accepted. */

@@ -171,6 +171,12 @@ int posix_limit_unsent(int fd, int bytes)
     return setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes)) < 0 ? -errno : 0;
 }
 
+int posix_drop_unsent_at_close(int fd)
+{
+    const struct linger none = {.l_onoff = 1, .l_linger = 0};
+    return setsockopt(fd, SOL_SOCKET, SO_LINGER, &none, sizeof(none)) < 0 ? -errno : 0;
+}
+
 static void format_address(const union posix_address *a, char *buf)
 {
     char host[INET6_ADDRSTRLEN];

@@ -659,6 +659,10 @@ static int tls_limit_unsent(struct io_conn *conn, int bytes)
 {
     return io_limit_unsent(of_base(conn)->below, bytes);
 }
+static int tls_drop_unsent_at_close(struct io_conn *conn)
+{
+    return io_drop_unsent_at_close(of_base(conn)->below);
+}
 static void tls_peer_address(struct io_conn *conn, char *buf)
 {
     io_peer_address(of_base(conn)->below, buf);
@@ -680,6 +684,7 @@ static const struct io_ops conn_ops = {
     .send = tls_send,
     .set_keepalive = tls_set_keepalive,
     .limit_unsent = tls_limit_unsent,
+    .drop_unsent_at_close = tls_drop_unsent_at_close,
     .peer_address = tls_peer_address,
     .local_address = tls_local_address,
     .conn_fd = tls_conn_fd,

@@ -190,6 +190,7 @@ static const struct io_ops uring_ops = {
     .send = uring_send,
     .set_keepalive = uring_set_keepalive,
     .limit_unsent = uring_limit_unsent,
+    .drop_unsent_at_close = uring_drop_unsent_at_close,
     .peer_address = uring_peer_address,
     .local_address = uring_local_address,
     .conn_fd = uring_conn_fd,

@@ -169,6 +169,7 @@ void uring_recv_resume(struct io_conn *conn);
 void uring_send(struct io_conn *conn, const struct io_slice *slices, int count, bool lazy);
 int uring_set_keepalive(struct io_conn *conn, int seconds);
 int uring_limit_unsent(struct io_conn *conn, int bytes);
+int uring_drop_unsent_at_close(struct io_conn *conn);
 void uring_peer_address(struct io_conn *conn, char *buf);
 void uring_local_address(struct io_conn *conn, char *buf);
 int64_t uring_conn_fd(struct io_conn *conn);

@@ -343,6 +343,10 @@ int uring_limit_unsent(struct io_conn *conn, int bytes)
 {
     return posix_limit_unsent(of_base(conn)->fd, bytes);
 }
+int uring_drop_unsent_at_close(struct io_conn *conn)
+{
+    return posix_drop_unsent_at_close(of_base(conn)->fd);
+}
 void uring_peer_address(struct io_conn *conn, char *buf)
 {
     posix_peer_address(of_base(conn)->fd, buf);

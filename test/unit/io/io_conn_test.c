@@ -1,4 +1,5 @@
 /* Connections over every backend: bytes both ways, flow control, closing, moving, and the rules of io.h. */
+#include "io/unsent.h"
 #include "test/unit/support/io_suite.h"
 #include "test/unit/support/tls_files.h"
 
@@ -440,6 +441,18 @@ static void unread_bytes_reset_the_peer(void **state)
     pair_destroy(p);
 }
 
+static void dropping_the_unsent_resets_the_peer(void **state)
+{
+    struct pair *p = pair_create(false);
+    pair_connect(p);
+    suite_settle(p->s);
+    assert_int_equal(io_drop_unsent_at_close(p->server->conn), 0);
+    io_close(p->server->conn);
+    UNTIL(p->s, p->server->closed && p->client->ended);
+    if (!encrypted) assert_int_equal(p->client->end_result, -ECONNRESET); /* TLS may announce its end first */
+    pair_destroy(p);
+}
+
 /* Bytes and the end (or a reset) that come at the same moment, seen in one turn: neither hides the other. */
 static void the_end_right_behind_the_bytes(void **state)
 {
@@ -650,6 +663,7 @@ int main(void)
         cmocka_unit_test(close_behind_a_queued_send),
         cmocka_unit_test(closes_right_after_connect_and_attach),
         cmocka_unit_test(unread_bytes_reset_the_peer),
+        cmocka_unit_test(dropping_the_unsent_resets_the_peer),
         cmocka_unit_test(the_end_right_behind_the_bytes),
         cmocka_unit_test(connect_refused),
         cmocka_unit_test(lazy_sends_do_not_wake),
