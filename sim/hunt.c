@@ -1,7 +1,9 @@
 /* One run, and hunts: see hunt.h. */
 #include "sim/hunt.h"
 
+#include <errno.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -354,6 +356,8 @@ static void report(struct totals *totals, bool has_apps)
 #endif
 }
 
+#define JOBS_MAX 16
+
 struct job {
     pid_t pid;
     int from;
@@ -420,14 +424,29 @@ static void print_draws(const struct plan *plan, const struct run_options *optio
     printf("\n");
 }
 
+/* A free slot, or else that of the first job to end: one long seed must not keep the other cores idle. */
+static int await_slot(const struct job *jobs, int count)
+{
+    struct pollfd ends[JOBS_MAX];
+    for (int i = 0; i < count; i++) {
+        if (!jobs[i].pid) return i;
+        ends[i] = (struct pollfd){.fd = jobs[i].from, .events = POLLIN};
+    }
+    while (poll(ends, (nfds_t)count, -1) < 0) CHECK(errno == EINTR);
+    int slot = 0;
+    while (!ends[slot].revents) slot++;
+    return slot;
+}
+
 int hunt_many(const struct hunt_options *hunt)
 {
     struct totals totals = {0};
-    struct job jobs[16] = {0};
-    int limit = hunt->jobs < 1 ? 1 : hunt->jobs > 16 ? 16 : hunt->jobs, next = 0;
+    struct job jobs[JOBS_MAX] = {0};
+    int limit = hunt->jobs < 1 ? 1 : hunt->jobs > JOBS_MAX ? JOBS_MAX : hunt->jobs;
     double end = hunt->minutes > 0 ? seconds_now() + hunt->minutes * 60 : 1e300;
     uint64_t seed = hunt->run.plan.seed, last = hunt->count ? seed + hunt->count : UINT64_MAX;
     for (; seed < last && seconds_now() < end; seed++) {
+        const int next = await_slot(jobs, limit);
         if (jobs[next].pid) take_job(hunt, &jobs[next], &totals);
         if (hunt->stops_early && totals.failed) break;
         jobs[next].seed = seed;
@@ -438,7 +457,6 @@ int hunt_many(const struct hunt_options *hunt)
         if (plan.has_apps) feature_pairs_add(&totals.pairs, &plan.settings);
         if (hunt->is_dry && !hunt->quiet) print_draws(&plan, &options);
         if (!hunt->is_dry) jobs[next].pid = start_child(&options, hunt->twice, &jobs[next].from);
-        next = (next + 1) % limit;
     }
     for (int i = 0; i < limit; i++)
         if (jobs[i].pid) take_job(hunt, &jobs[i], &totals);
