@@ -149,6 +149,7 @@ SUITES = [
     ('kubernetes-life', 60, 'test/kubernetes/life_test.py --server {server}'),
     ('command-table', 10, 'test/counted.py test/blackbox/commands/command_table_test.py'),
     ('bench', 10, 'test/counted.py test/bench_test.py'),
+    ('bench-traces', 1, 'test/counted.py test/bench_traces_test.py'),
     ('containers', 10, 'test/counted.py test/containers_test.py'),
     ('adoption', 10, 'test/blackbox/cluster/adoption_test.py --server {server} --shards 2'),
     ('released-names', 10, 'test/released/names_test.py --server {server}'),
