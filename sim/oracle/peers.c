@@ -531,11 +531,18 @@ static bool find_ttl(void *context, enum item_type type, struct slice name, stru
     return false;
 }
 
+struct compaction_search {
+    struct crdt *crdt;
+    char *what;
+    size_t size;
+};
+
 /* What has expired waits for the clocks of all members. A key that may lack evicted changes is not
  * compacted. */
-static void check_compacted(void *context, uint8_t db, struct slice key)
+static void find_uncompacted(void *context, uint8_t db, struct slice key)
 {
-    struct crdt *crdt = context;
+    struct compaction_search *search = context;
+    struct crdt *crdt = search->crdt;
     const struct process *process = crdt->node->context;
     struct open_key k;
     key_open(&k, crdt, db, key);
@@ -543,12 +550,13 @@ static void check_compacted(void *context, uint8_t db, struct slice key)
     bool has_ttl = k.expiry.at_ms != EXPIRY_NONE;
     cells_each(&k, CELLS_HIDDEN, find_ttl, &has_ttl);
     if (!has_ttl)
-        run_fail(process->run, ORACLE_PEERS, NULL, "database %d, key %.*s: node %d does not compact it", db,
-                 (int)key.len, key.ptr, process->index);
+        (void)snprintf(search->what, search->size, "database %d, key %.*s: node %d does not compact it", db,
+                       (int)key.len, key.ptr, process->index);
 }
 
-void peers_check_compaction(struct run *run)
+bool peers_have_compacted(struct run *run, char *what, size_t size)
 {
+    *what = 0;
     for (const struct process *process = run->processes; process < run->processes + run->plan.nodes;
          process++)
         for (unsigned p = 0; p < PARTITION_COUNT; p++) {
@@ -557,9 +565,11 @@ void peers_check_compaction(struct run *run)
             struct store_env *holder = crdt->partition->env;
             struct store_env env = *shard_env(process->node->shards[0]);
             partition_hold(crdt->partition, &env);
-            for (struct crdt_cursor cursor = {0}; crdt_scan(crdt, &cursor, check_compacted, crdt);) continue;
+            struct compaction_search search = {crdt, what, size};
+            for (struct crdt_cursor at = {0}; crdt_scan(crdt, &at, find_uncompacted, &search);) continue;
             partition_hold(crdt->partition, holder);
         }
+    return !*what;
 }
 
 /* A replay does not repeat compaction. Where that went on without a member, a restore may therefore undo its

@@ -42,8 +42,8 @@ bool peers_serve(struct run *run, char *what, size_t size); /* and each knows al
 bool peers_are_settled(struct run *run, char *what, size_t size);
 bool peers_agree(struct run *run, char *what, size_t size);
 
-void peers_compare(struct run *run);          /* when they are settled */
-void peers_check_compaction(struct run *run); /* some seconds later */
+void peers_compare(struct run *run);                                 /* when they are settled */
+bool peers_have_compacted(struct run *run, char *what, size_t size); /* some seconds later */
 /* `end_all` ends every node, and returns when all serve again, within `most_ms`: they hold what they have held.
  * This oracle follows nothing from then on. */
 void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t most_ms);

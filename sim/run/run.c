@@ -566,6 +566,15 @@ static void rot(struct run *run)
     await_peers(run, digests_are_repaired, "when keys were lost");
 }
 
+/* A key that has just expired is freed in steps, and the first look may fall between two of them. */
+static void check_compaction(struct run *run)
+{
+    char what[300];
+    if (peers_have_compacted(run, what, sizeof what)) return;
+    rest(run, 2 * SECOND_US);
+    if (goes_on(run) && !peers_have_compacted(run, what, sizeof what)) run_fail(run, ORACLE_PEERS, NULL, "%s", what);
+}
+
 /* What is left of one writer's oracles when there are many. */
 static void judge_peers(struct run *run)
 {
@@ -584,7 +593,7 @@ static void judge_peers(struct run *run)
     }
     if (goes_on(run) && run->plan.rots && run->plan.nodes > 1) rot(run);
     if (goes_on(run)) idle(run);
-    if (goes_on(run)) peers_check_compaction(run);
+    if (goes_on(run)) check_compaction(run);
     if (goes_on(run) && run->depot) depot_judge_cluster(run);
     if (goes_on(run)) stop(run);
 }
