@@ -98,8 +98,8 @@ def a_copy_replaces_what_the_disk_had(t):
         c('DEL', 'h:gone')
         c.pipeline([('SET', 'h:ballast', 'x' * 100000)] * 10 + [('DEL', 'h:ballast')])
         start_again(late)
-        wait_voters(cluster)
-        equal(late.info()['cluster_home_copies_taken'], '1')
+        # With a whole log it may vote before its copy has arrived.
+        wait_until(lambda: late.info()['cluster_home_copies_taken'] == '1', 60, 'it has taken one copy')
         cluster.wait_equal()
         late.conn()('KEYS', '*')  # its reply waits for the disk
         equal(alone_on_copy(t, late).start().conn()('KEYS', '*'), [b'h:kept'])
