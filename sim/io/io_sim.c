@@ -387,7 +387,7 @@ static void sim_entropy(struct io *io, void *buf, size_t len)
     for (size_t i = 0; i < len; i++) p[i] = (uint8_t)(prng_next(&sim_of(io)->node->entropy) >> 56);
 }
 
-static int64_t sim_thread_cpu_us(struct io *io)
+static int64_t sim_thread_cpu_us(struct io *io, int thread_clock)
 {
     return sim_of(io)->usage.thread_user_us;
 }

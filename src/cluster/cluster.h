@@ -93,6 +93,7 @@ struct cluster_shard {
     _Alignas(64) _Atomic int64_t since_ms; /* of its iteration; INT64_MAX between two */
     int64_t floor_ms;                      /* the shard's own copy */
     _Atomic uint32_t iterations;           /* that have ended */
+    _Atomic int thread_clock;              /* io_usage.thread_clock */
     _Atomic uint64_t position;             /* of its last operation that has changed anything */
     _Atomic uint64_t lost_position;        /* ... that it had no memory to put into its lane */
     _Atomic(struct placement_map *) map;   /* one that it has not taken yet; a reference */

@@ -1,19 +1,20 @@
 /* See condition.h. */
 #include "cluster/internal.h"
 
-#define WAKE_TICKS  5 /* an idle shard is woken, so that it shows that it runs */
-#define STALL_TICKS (2000 / MEMBERSHIP_TICK_MS)
-#define HUNG_TICKS  (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
-#define BLOCKED_MS  5000                        /* as long as a silent link lasts */
-#define GRACE_MS    1000                        /* beyond the time for which a script may block a shard */
-#define BEHIND_US   500000 /* a report that takes longer to satisfy is not just ahead of its frames */
+#define WAKE_TICKS    5 /* an idle shard is woken, so that it shows that it runs */
+#define STALL_TICKS   (2000 / MEMBERSHIP_TICK_MS)
+#define HUNG_TICKS    (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
+#define BLOCKED_TICKS (6000 / MEMBERSHIP_TICK_MS)
+#define WORKING_US    1000 /* of CPU time: a blocked shard that has used so much is running a long command */
+#define BEHIND_US     500000 /* a report that takes longer to satisfy is not just ahead of its frames */
 
 struct condition_state {
     bool names_primaries; /* cluster-enabled */
     bool is_stalled;
     uint32_t iterations[LOG_LANES_MAX];
     uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
-    int64_t blocked_ms; /* for so long, some shard has not run though it was woken */
+    uint8_t blocked_ticks; /* some shard has not run though it was woken, and none of these has worked */
+    int64_t cpu_us[LOG_LANES_MAX];
     int64_t link_changed_us[ORIGIN_NODES];
     uint8_t stalled_ticks[ORIGIN_NODES]; /* of peers */
 };
@@ -31,16 +32,25 @@ static bool is_watched(const struct cluster_thread *t)
     return t->spread.is_partial || t->condition->names_primaries || atomic_load(&t->shared->home.is_used);
 }
 
+static bool has_worked(struct cluster_thread *t, unsigned shard)
+{
+    int64_t *known_us = &t->condition->cpu_us[shard];
+    const int64_t cpu_us = io_other_thread_cpu_us(t->io, atomic_load(&t->shared->shards[shard].thread_clock));
+    if (cpu_us >= *known_us && cpu_us < *known_us + WORKING_US) return false;
+    *known_us = cpu_us;
+    return true;
+}
+
 /* Commands that peers have forwarded would wait for as long as the shard hangs. Closing the links fails them,
- * as if the whole process hung, and keeps them from running later. A script gets its time first. */
-static void fail_waiting_commands(struct cluster_thread *t, bool is_blocked)
+ * as if the whole process hung, and keeps them from running later. A long command may take its time. */
+static void fail_waiting_commands(struct cluster_thread *t, uint64_t blocked)
 {
     struct condition_state *own = t->condition;
-    const int64_t script_ms = atomic_load(&t->shared->vitals.script_limit_ms);
-    const int64_t limit_ms = script_ms > BLOCKED_MS ? script_ms : BLOCKED_MS;
-    own->blocked_ms = is_blocked ? own->blocked_ms + MEMBERSHIP_TICK_MS : 0;
-    if (!script_ms || own->blocked_ms - GRACE_MS < limit_ms) return;
-    own->blocked_ms = 0;
+    bool hangs = blocked && !own->busy_ticks;
+    for (; blocked; blocked &= blocked - 1) hangs &= !has_worked(t, (unsigned)__builtin_ctzll(blocked));
+    own->blocked_ticks = count_if(own->blocked_ticks, hangs);
+    if (own->blocked_ticks < BLOCKED_TICKS) return;
+    own->blocked_ticks = 0;
     atomic_store(&t->shared->transit.broken, UINT64_MAX);
 }
 
@@ -51,8 +61,7 @@ static void watch_shards(struct cluster_thread *t)
     const struct vitals *vitals = &t->shared->vitals;
     const unsigned count = atomic_load(&vitals->shard_count);
     const bool watches = is_watched(t) && t->status->state != MEMBERSHIP_LOADING;
-    uint64_t idle = 0;
-    bool is_blocked = false;
+    uint64_t idle = 0, blocked = 0;
     own->busy_ticks = count_if(own->busy_ticks, watches && atomic_load(&vitals->has_busy_script));
     own->is_stalled = own->busy_ticks >= STALL_TICKS;
     for (unsigned i = 0; i < (count ? count : 1); i++) {
@@ -60,11 +69,11 @@ static void watch_shards(struct cluster_thread *t)
         own->quiet_ticks[i] = count_if(own->quiet_ticks[i], watches && iterations == own->iterations[i]);
         own->iterations[i] = iterations;
         if (own->quiet_ticks[i] == WAKE_TICKS) idle |= UINT64_C(1) << i;
-        is_blocked |= own->quiet_ticks[i] > WAKE_TICKS;
+        if (own->quiet_ticks[i] > WAKE_TICKS) blocked |= UINT64_C(1) << i;
         own->is_stalled |= own->quiet_ticks[i] >= WAKE_TICKS + STALL_TICKS;
     }
     if (idle) t->host.wake_shards(t->host.context, idle);
-    fail_waiting_commands(t, is_blocked);
+    fail_waiting_commands(t, blocked);
 }
 
 enum node_condition condition_of_machine(const struct cluster_thread *t)

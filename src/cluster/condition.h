@@ -18,7 +18,6 @@
 struct vitals {
     _Atomic bool cannot_write, has_busy_script;
     _Atomic uint16_t shard_count;
-    _Atomic int64_t script_limit_ms; /* busy-reply-threshold */
 };
 
 /* What a link has last been told. */

@@ -15,7 +15,7 @@ struct io_ops {
     void (*destroy)(struct io *io);
     int64_t (*monotonic_us)(struct io *io);
     int64_t (*realtime_us)(struct io *io);
-    int64_t (*thread_cpu_us)(struct io *io);
+    int64_t (*thread_cpu_us)(struct io *io, int thread_clock); /* 0: the caller */
     void (*entropy)(struct io *io, void *buf, size_t len);
     void (*usage)(struct io *io, struct io_usage *out);
     void (*stall)(struct io *io, int64_t us);

@@ -16,7 +16,11 @@ int64_t io_realtime_us(struct io *io)
 }
 int64_t io_thread_cpu_us(struct io *io)
 {
-    return io->ops->thread_cpu_us(io);
+    return io->ops->thread_cpu_us(io, 0);
+}
+int64_t io_other_thread_cpu_us(struct io *io, int thread_clock)
+{
+    return thread_clock ? io->ops->thread_cpu_us(io, thread_clock) : 0;
 }
 void io_entropy(struct io *io, void *buf, size_t len)
 {

@@ -69,6 +69,8 @@ struct io_slice {
 int64_t io_monotonic_us(struct io *io);
 int64_t
 io_thread_cpu_us(struct io *io); /* stands still while the calling thread does not run; a system call */
+/* The same for another thread, by its io_usage.thread_clock. 0 if it has ended, and in the simulator. */
+int64_t io_other_thread_cpu_us(struct io *io, int thread_clock);
 int64_t io_realtime_us(struct io *io);
 void io_entropy(struct io *io, void *buf, size_t len);
 /* CPU time (user, system) of the process and of the calling thread, resident bytes; zero in the simulator. */
@@ -76,6 +78,7 @@ struct io_usage {
     int64_t user_us, system_us, resident_bytes, resident_peak_bytes;
     int64_t thread_user_us, thread_system_us;
     int64_t thread_waited_us; /* it could have run, but had no CPU */
+    int thread_clock;
 };
 void io_usage(struct io *io, struct io_usage *out);
 /* Blocks the calling thread for that long: DEBUG SLEEP, and who waits for a slow reader of stdout. Returns at

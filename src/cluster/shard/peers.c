@@ -302,6 +302,7 @@ static void start(struct shard *shard)
     own->cluster = cluster;
     own->lane = &cluster->lanes[shard_index(shard)];
     peers_take_map(own);
+    peers_report_thread(own);
     atomic_fetch_or(&cluster->lanes_used, UINT64_C(1) << shard_index(shard));
     shard_env(shard)->peers = &cluster->crdt.hooks;
     shard_env(shard)->replica = (uint16_t)(cluster->node * STREAM_ID_STARTS +

@@ -93,6 +93,7 @@ void peers_return_map(struct peers_shard *own);             /* the shard ends */
 void peers_set_factor(struct shard *shard, int64_t factor); /* CONFIG SET: for the whole cluster */
 
 /* ---- vitals.c ---- */
+void peers_report_thread(const struct peers_shard *own); /* each shard, at its start */
 void peers_report_vitals(struct peers_shard *own); /* on shard 0, at the end of an iteration */
 
 /* ---- visit.c ---- */

@@ -1,4 +1,4 @@
-/* What shard 0 tells the cluster thread about this node's health (cluster/condition.h). */
+/* What the shards tell the cluster thread about this node's health (cluster/condition.h). */
 #include "cluster/shard/peers.h"
 
 #include "persist/shard/persist.h"
@@ -21,6 +21,13 @@ static void report_flag(struct peers_shard *own, _Atomic bool *flag, bool value)
     own->lane->wakes = true;
 }
 
+void peers_report_thread(const struct peers_shard *own)
+{
+    struct io_usage usage;
+    io_usage(shard_io(own->shard), &usage);
+    atomic_store(&own->cluster->shards[shard_index(own->shard)].thread_clock, usage.thread_clock);
+}
+
 void peers_report_vitals(struct peers_shard *own)
 {
     struct shard *shard = own->shard;
@@ -31,7 +38,4 @@ void peers_report_vitals(struct peers_shard *own)
     const uint16_t shards = shard_count_serving(shard);
     if (shards != atomic_load_explicit(&vitals->shard_count, memory_order_relaxed))
         atomic_store(&vitals->shard_count, shards);
-    const int64_t script_limit_ms = shard_config(shard)->busy_reply_threshold_ms;
-    if (script_limit_ms != atomic_load_explicit(&vitals->script_limit_ms, memory_order_relaxed))
-        atomic_store(&vitals->script_limit_ms, script_limit_ms);
 }

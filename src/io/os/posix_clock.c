@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
@@ -26,9 +27,11 @@ int64_t posix_realtime_us(void)
 {
     return clock_us(CLOCK_REALTIME);
 }
-int64_t posix_thread_cpu_us(struct io *unused)
+int64_t posix_thread_cpu_us(struct io *unused, int thread_clock)
 {
-    return clock_us(CLOCK_THREAD_CPUTIME_ID);
+    struct timespec t;
+    if (!thread_clock) return clock_us(CLOCK_THREAD_CPUTIME_ID);
+    return clock_gettime(thread_clock, &t) == 0 ? (int64_t)t.tv_sec * 1000000 + t.tv_nsec / 1000 : 0;
 }
 
 #define FINE_US 20000 /* nearer than this is near */
@@ -77,6 +80,7 @@ void posix_usage(struct io_usage *out)
     out->resident_peak_bytes = (int64_t)u.ru_maxrss * 1024;
     out->resident_bytes = second_number("/proc/self/statm") * sysconf(_SC_PAGESIZE);
     out->thread_waited_us = second_number("/proc/thread-self/schedstat") / 1000;
+    CHECK(pthread_getcpuclockid(pthread_self(), &out->thread_clock) == 0);
     CHECK(getrusage(RUSAGE_THREAD, &u) == 0);
     out->thread_user_us = (int64_t)u.ru_utime.tv_sec * 1000000 + u.ru_utime.tv_usec;
     out->thread_system_us = (int64_t)u.ru_stime.tv_sec * 1000000 + u.ru_stime.tv_usec;

@@ -264,9 +264,9 @@ static void lines_entropy(struct io *io, void *buf, size_t len)
 {
     io_entropy(below(io), buf, len);
 }
-static int64_t lines_thread_cpu_us(struct io *io)
+static int64_t lines_thread_cpu_us(struct io *io, int thread_clock)
 {
-    return io_thread_cpu_us(below(io));
+    return below(io)->ops->thread_cpu_us(below(io), thread_clock);
 }
 static void lines_usage(struct io *io, struct io_usage *out)
 {

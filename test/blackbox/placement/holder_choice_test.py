@@ -3,6 +3,7 @@
 import os
 import resource
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, number  # noqa: E402
@@ -113,6 +114,23 @@ def a_holder_with_a_busy_script_gets_no_commands(t):
             wait_until(lambda: cluster.nodes[1].conn().call('SET', key, busy) == OK, 10, 'the other holder is used')
             cluster.call(busy, 'SCRIPT', 'KILL')
             wait_condition(cluster, busy, 'fit')
+
+
+@suite.test
+def a_forwarded_command_may_run_for_longer_than_a_shard_may_hang(t):
+    with placed(t, 2, 1) as cluster:
+        key = key_on(cluster, 2)
+        c = cluster.nodes[1].conn(timeout=120)
+        c('SET', key, 'a' * 5000)
+        compare = ('LCS', key, key, 'LEN')
+
+        def seconds_for(count):
+            began = time.monotonic()
+            equal(plain(c.pipeline([('MULTI',), *[compare] * count, ('EXEC',)])[-1]), [5000] * count)
+            return time.monotonic() - began
+        count = 4
+        while (seconds := seconds_for(count)) < 8:
+            count = int(count * 9 / seconds) + 1
 
 
 @suite.test
