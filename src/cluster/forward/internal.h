@@ -104,6 +104,7 @@ struct forward_stream {
 struct forward_window {
     struct forward_client *next_unsealed;
     bool is_sealed, is_parked, is_interrupted;
+    bool has_expired;
     bool is_closed; /* it takes no more commands */
     bool selects;   /* its transaction may change the database */
     bool tracks;    /* its reads are tracked for client-side caching */
@@ -111,6 +112,7 @@ struct forward_window {
     uint8_t watch_node;
     uint8_t home_node; /* to which its commands on home keys go; 0: it has none */
     uint64_t nodes, awaited;
+    int64_t expires_us; /* monotonic: from then on, nodes that have not answered count as 0. 0: never */
     struct bitmap256 partitions; /* of its commands */
     struct buffer holes;         /* of struct forward_hole */
     struct buffer key_nodes;     /* a byte for each key of each HOLE_MGET */
@@ -197,6 +199,7 @@ struct forward_shard {
     struct bitmap256 unserved; /* partitions whose tracked keys it has invalidated */
     uint64_t own_link;         /* stands for a link to this shard itself */
     uint32_t link_changes, takers;
+    int64_t expiry_us;                          /* monotonic: no window expires before */
     int64_t sweep_us, retry_us, stop_us;        /* monotonic */
     struct session *retrying;                   /* they are woken at retry_us */
     struct forward_client **windows, **proxies; /* FORWARD_BUCKETS each, by ID; NULL before the first */
@@ -377,6 +380,7 @@ bool window_is_full(const struct forward_client *client);
 void window_seal_all(struct forward_shard *own);
 void window_take_reply(struct forward_shard *own, const struct forward_source *source, struct reader *reader);
 void window_check_links(struct forward_shard *own, struct forward_client *client);
+void window_expire(struct forward_shard *own, struct forward_client *client); /* at `expires_us` */
 void window_tell(struct forward_shard *own, const struct forward_client *client, enum request_kind kind);
 bool window_resume(struct session *session);
 void window_cancel(struct forward_shard *own, struct forward_client *client);

@@ -35,6 +35,10 @@ static void check_window(struct forward_shard *own, struct forward_client *clien
         window->is_interrupted = true;
         window_tell(own, client, REQUEST_INTERRUPT);
     }
+    if (window->expires_us && window->awaited && shard_monotonic_us(own->shard) >= window->expires_us)
+        window_expire(own, client);
+    else if (window->expires_us && window->awaited && window->expires_us < own->expiry_us)
+        own->expiry_us = window->expires_us;
     window_check_links(own, client);
 }
 
@@ -53,6 +57,7 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
 static void sweep(struct forward_shard *own, bool has_new_map)
 {
     own->sweeps = false;
+    own->expiry_us = INT64_MAX;
     own->sweep_us = shard_monotonic_us(own->shard) + SWEEP_US;
     for (struct session *session = shard_sessions(own->shard); session; session = session->all_next) {
         if (session->flags & SESSION_CLOSING) continue;
@@ -93,6 +98,7 @@ static void start(struct shard *shard)
                                   .self = cluster->node,
                                   .lane = shard_index(shard),
                                   .own_link = 1,
+                                  .expiry_us = INT64_MAX,
                                   .retry_us = INT64_MAX};
     reply_init(&own->scratch, 2);
     service_set_active(shard, &forwarding_service, true);
@@ -154,7 +160,7 @@ static void before_commands(struct shard *shard)
     batch_receive_all(own, &own->transit->shards[own->lane].inbox);
     if (LIKELY(!own->is_engaged)) return;
     own->sweeps |= own->has_new_map || own->has_new_home || link_changes != own->link_changes ||
-                   takers != own->takers || own->stop_us;
+                   takers != own->takers || own->stop_us || shard_monotonic_us(shard) >= own->expiry_us;
     own->link_changes = link_changes;
     own->takers = takers;
     if (own->sweeps) sweep(own, own->has_new_map);
@@ -211,7 +217,8 @@ static int64_t due_us(const struct shard *shard)
     if (LIKELY(!own->is_engaged)) return INT64_MAX;
     if (own->sweeps || !inbox_is_empty(&own->transit->shards[own->lane].inbox)) return SERVICE_AT_ONCE;
     const bool polls = own->stop_us || (own->window_count && own->lane >= shard_count_serving(shard));
-    return polls ? shard_monotonic_us(shard) + FORWARD_SOON_US : own->retry_us;
+    if (polls) return shard_monotonic_us(shard) + FORWARD_SOON_US;
+    return own->retry_us < own->expiry_us ? own->retry_us : own->expiry_us;
 }
 
 /* ---- sessions and commands ---- */

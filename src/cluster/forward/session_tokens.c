@@ -4,6 +4,22 @@
  * to which this one sends commands, and each waits for the changes to its own partitions. */
 #include "cluster/forward/internal.h"
 
+#include "base/number.h"
+
+/* Holders get this long to report their own timeout. It also keeps the sweeps for such windows this far
+ * apart. */
+#define ANSWER_US 100000
+
+/* The holders keep the time, but a silent one cannot say that it is over. */
+static void set_expiry(struct forward_shard *own, struct forward_client *client, struct slice timeout)
+{
+    int64_t ms;
+    if (!number_parse_i64(timeout.ptr, timeout.len, &ms) || ms <= 0 || ms > INT32_MAX) return;
+    if (!client->relay.timeout_us) client->relay.timeout_us = shard_monotonic_us(own->shard) + ms * 1000;
+    client->window->expires_us = (client->relay.timeout_us / ANSWER_US + 2) * ANSWER_US;
+    if (client->window->expires_us < own->expiry_us) own->expiry_us = client->window->expires_us;
+}
+
 static enum service_forward send_to(struct forward_shard *own, struct forward_client *client,
                                     const struct forward_call *call, struct forward_hole hole, bool parks)
 {
@@ -13,6 +29,7 @@ static enum service_forward send_to(struct forward_shard *own, struct forward_cl
     for (uint64_t left = hole.nodes; left; left &= left - 1)
         request_write(&client->window->streams[forward_first(left)]->bytes, call);
     client->window->is_closed = true;
+    if (parks) set_expiry(own, client, call->argv[3]);
     own->sent++;
     return window_add(client, hole, parks);
 }

@@ -74,8 +74,13 @@ static void destroy(struct forward_shard *own, struct forward_client *client)
     }
     buffer_free(&window->holes);
     buffer_free(&window->key_nodes);
-    free(window);
     client->window = NULL;
+    if (window->has_expired) { /* a late reply must not pass for that of the next window */
+        client->has_lost_watch |= client->watch.node != 0;
+        forward_end_watch(own, client);
+        client->id = 0;
+    }
+    free(window);
     client->relay.request_bytes = client->relay.reply_bytes = 0;
     client->relay.is_blocked = false;
     client->session->flags &= ~(uint32_t)(SESSION_OWED | SESSION_PARKED);
@@ -311,6 +316,18 @@ void window_check_links(struct forward_shard *own, struct forward_client *client
     for (uint64_t left = client->window->awaited; left; left &= left - 1)
         if (client->window->streams[forward_first(left)]->link != forward_link(own, forward_first(left)))
             end_stream(own, client, forward_first(left), REPLY_LOST); /* only the last can free the window */
+}
+
+void window_expire(struct forward_shard *own, struct forward_client *client)
+{
+    window_tell(own, client, REQUEST_CANCEL);
+    client->window->has_expired = true;
+    for (uint64_t left = client->window->awaited; left; left &= left - 1) {
+        struct reply *bytes = &client->window->streams[forward_first(left)]->bytes;
+        reply_clear(bytes);
+        reply_integer(bytes, 0);
+        end_stream(own, client, forward_first(left), REPLY_DONE);
+    }
 }
 
 /* NULL: nobody waits for it any more. */

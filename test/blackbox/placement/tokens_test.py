@@ -41,6 +41,18 @@ def a_wait_times_out_while_a_holder_lacks_the_write(t):
 
 
 @suite.test
+def a_wait_times_out_on_a_silent_link_and_ignores_the_late_answer(t):
+    with placed(t, 2, 1) as cluster:
+        key, c = key_on(cluster, 2), cluster.nodes[1].conn()
+        token = plain(c.pipeline([('SET', key, 'v'), ('SESSION', 'TOKEN')])[1])
+        cluster.network.isolate(2)
+        equal(c('SESSION', 'WAIT', token, 50), 0)
+        c.send([('GET', key)])
+        cluster.network.heal()
+        equal(plain(c.read()), b'v')
+
+
+@suite.test
 def a_wait_bypasses_an_old_hot_replica(t):
     with placed(t, 3, 1) as cluster:
         key, reader, writer = key_on(cluster, 2), cluster.nodes[1].conn(), cluster.nodes[3].conn()
