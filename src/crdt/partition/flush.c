@@ -80,7 +80,8 @@ static void survey_all(struct survey *survey)
     survey->has_lost_db = true;
 }
 
-static void remove_from_each(struct survey *survey, uint64_t dot, bool is_own)
+/* A flush that `has_seen_all` does the same on its own node, in a replay and on a peer. */
+static void remove_from_each(struct survey *survey, uint64_t dot, bool has_seen_all)
 {
     struct crdt *crdt = survey->crdt;
     const struct change change = {.dot = dot, .scope = CHANGE_KEY, .expiry = EXPIRY_UNSET};
@@ -89,8 +90,8 @@ static void remove_from_each(struct survey *survey, uint64_t dot, bool is_own)
         read_byte(&reader);
         key_open(&k, crdt, survey->db, read_string(&reader));
         key_mute_if_hidden(&k);
-        k.note.is_behind &= !is_own;
-        if (is_own)
+        k.note.is_behind &= !has_seen_all;
+        if (has_seen_all)
             change_join(&k, &crdt->seen, &change, survey->their_seen, NULL);
         else if (!key_is_absent(&k))
             receive_key(&k, &change, survey->their_seen);
@@ -147,7 +148,7 @@ void flush_receive(struct crdt *crdt, const struct change *change, const struct 
     survey.lists_all = survey.has_unseen;
     if (MUTANT(flush_removes_unseen)) survey.lists_all = false;
     if (survey.lists_all) survey_all(&survey);
-    remove_from_each(&survey, change->dot, false);
+    remove_from_each(&survey, change->dot, vector_dominates(their_seen, &crdt->seen));
     if (!survey.lists_all) mutate_flush(crdt->partition, change->db);
     crdt_tell_watch(crdt, change->db, (struct slice){0});
     if (!survey.has_lost_db && vector_dominates(their_seen, &crdt->missing.all))

@@ -212,7 +212,6 @@ static void describe_notes(struct node *node, struct node *lister, struct buffer
     buffer_free(&message);
 }
 
-/* Not the notes: a replay treats A's own FLUSHDB as its peers do, and notes which keys it has emptied. */
 static void expect_same_state(struct node *reader)
 {
     expect_same_values(reader);
@@ -355,6 +354,7 @@ static void play_shared_history(uint64_t seed)
 static void test_files_load_with_shared_eviction(void **state)
 {
     play_seeds(play_shared_history, 100);
+    play_shared_history(996); /* a repair follows the node's own FLUSHALL */
 }
 
 static void test_files_load_as_the_node_was(void **state)
