@@ -86,6 +86,8 @@ void crdt_destroy(struct crdt *crdt)
     buffer_free(&crdt->side_name);
     buffer_free(&crdt->context);
     free(crdt->history);
+    key_marks_clear(&crdt->removals.newer);
+    key_marks_clear(&crdt->removals.older);
     partition_destroy(&crdt->side);
     crdt->node->partitions[crdt->partition->id] = NULL;
     free(crdt);

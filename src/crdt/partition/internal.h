@@ -24,6 +24,7 @@
 #include "crdt/lattice/position.h"
 #include "crdt/lattice/show.h"
 #include "crdt/partition/durable.h"
+#include "crdt/partition/key_marks.h"
 #include "types/meta.h"
 #include "types/stream.h"
 
@@ -38,9 +39,8 @@ struct missing {
 };
 
 /* By hash, the keys that have lost anything which some member may not have seen. See notices.h. */
-#define REMOVAL_MARKS 1024
 struct removals {
-    uint64_t newer[REMOVAL_MARKS / 64], older[REMOVAL_MARKS / 64];
+    struct key_marks newer, older;
     struct vector checkpoint; /* covers the removals of `older` */
 };
 

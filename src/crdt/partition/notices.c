@@ -1,44 +1,52 @@
 /* See notices.h. */
 #include "crdt/partition/notices.h"
 
+#include "base/mutant.h"
 #include "crdt/partition/internal.h"
 #include "store/evict.h"
+
+/* A partition marks at least so many keys one by one, and twice as many as it holds. */
+#define MARKS_MIN 1024
+
+static bool is_sharing(const struct crdt *crdt)
+{
+    return atomic_load_explicit(&crdt->node->shares_evictions, memory_order_relaxed) && !crdt->is_replaying;
+}
 
 /* ---- keys that have lost anything ---- */
 
 static bool is_marked(const struct crdt *crdt, const struct key *key)
 {
-    const unsigned bit = key->hash % REMOVAL_MARKS;
-    const struct removals *removals = &crdt->removals;
-    return (removals->newer[bit / 64] | removals->older[bit / 64]) >> bit % 64 & 1;
+    return key_marks_have(&crdt->removals.newer, key->hash) ||
+           key_marks_have(&crdt->removals.older, key->hash);
 }
 
 void notices_mark(struct crdt *crdt, const struct key *key)
 {
-    const unsigned bit = key->hash % REMOVAL_MARKS;
-    crdt->removals.newer[bit / 64] |= UINT64_C(1) << bit % 64;
+    if (crdt->removals.newer.has_all) return;
+    if (is_sharing(crdt))
+        key_marks_add(&crdt->removals.newer, key->hash,
+                      MARKS_MIN + 2 * partition_count_hint(crdt->partition, false));
+    else
+        notices_mark_all(crdt);
 }
 
 void notices_mark_all(struct crdt *crdt)
 {
-    memset(crdt->removals.newer, UINT8_MAX, sizeof crdt->removals.newer);
+    key_marks_add_all(&crdt->removals.newer);
 }
 
 void notices_age_marks(struct crdt *crdt)
 {
     struct removals *removals = &crdt->removals;
     if (!vector_dominates(&crdt->stability.everywhere, &removals->checkpoint)) return;
-    memcpy(removals->older, removals->newer, sizeof removals->older);
-    memset(removals->newer, 0, sizeof removals->newer);
+    key_marks_clear(&removals->older);
+    removals->older = removals->newer;
+    removals->newer = (struct key_marks){0};
     vector_copy(&removals->checkpoint, &crdt->seen);
 }
 
 /* ---- sending ---- */
-
-static bool is_sharing(const struct crdt *crdt)
-{
-    return atomic_load_explicit(&crdt->node->shares_evictions, memory_order_relaxed) && !crdt->is_replaying;
-}
 
 static void post(struct open_key *k, enum notice_kind kind, uint64_t rank, const struct vector *dots)
 {
@@ -76,7 +84,7 @@ void notices_after_eviction(struct open_key *k, struct eviction_news news)
 {
     struct crdt *crdt = k->crdt;
     if (!news.is_shared || !k->note.is_missing) return;
-    if (crdt->follows_notice) return;
+    if (crdt->follows_notice || MUTANT(eviction_stays_local)) return;
     post(k, news.may_be_kept && !news.has_removals ? NOTICE_EVICTED : NOTICE_DROPPED, news.rank,
          &crdt->key_missing);
 }

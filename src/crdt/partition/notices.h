@@ -15,7 +15,8 @@
  * or restores the key if the other side has seen all that was evicted of it. For that, the vector of an
  * evicted key must also cover its removed elements, which leave no entry. A partition therefore marks the
  * hashes of keys that have lost anything, until all members have seen that, and tells a repair that all of a
- * marked key's vector is missing. The marks are not stored: a load marks every key.
+ * marked key's vector is missing. The marks are not stored: a load marks every key. So does a removal
+ * while the node shares no evictions, which keeps that case free of cost.
  *
  *     notice   enum notice_kind u8 | database u8 | policy u8 | rank | key
  *

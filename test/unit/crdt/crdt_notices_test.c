@@ -2,6 +2,7 @@
  * repairs are in crdt_climates_test.c and crdt_journal_test.c. */
 #include "crdt_show.h"
 
+#include "crdt/partition/key_marks.h"
 #include "store/usage.h"
 
 #define A (&world.nodes[0])
@@ -127,6 +128,37 @@ static void test_a_removed_field_does_not_come_back(void **state)
     }
 }
 
+static void test_removals_of_other_keys_do_not_cost_a_key_in_use(void **state)
+{
+    enum { KEYS = 40, REMOVED = 700 };
+    begin("removals beside keys in use");
+    for (int i = 0; i < KEYS; i++) run(A, "SET used%d 1", i);
+    deliver_all();
+    rest(4);
+    for (int i = 0; i < REMOVED; i++) run(A, "DEL other%d", i);
+    lose_changes(A);
+    for (int i = 0; i < KEYS; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "used%d", i);
+        evict(A, 0, key);
+        assert_int_equal(posted_notice().kind, NOTICE_EVICTED);
+    }
+    world_end();
+}
+
+static void test_marks_forget_nothing_at_their_bound(void **state)
+{
+    struct key_marks marks = {0};
+    const uint64_t step = 2654435761U;
+    for (uint64_t i = 0; i < 1000; i++) key_marks_add(&marks, i * step, 1000);
+    for (uint64_t i = 0; i < 2000; i++) assert_int_equal(key_marks_have(&marks, i * step), i < 1000);
+    for (uint64_t i = 1000; i < 2000; i++) key_marks_add(&marks, i * step, 1000);
+    assert_null(marks.slots);
+    for (uint64_t i = 0; i < 2000; i++) assert_true(key_marks_have(&marks, i * step));
+    key_marks_clear(&marks);
+    assert_false(key_marks_have(&marks, step));
+}
+
 static void test_a_cut_off_notice_is_refused(void **state)
 {
     struct eviction_notice notice;
@@ -150,6 +182,8 @@ int main(void)
         world_test(test_a_key_in_use_is_kept_and_comes_back),
         world_test(test_a_notice_spares_a_newer_value),
         world_test(test_a_removed_field_does_not_come_back),
+        world_test(test_removals_of_other_keys_do_not_cost_a_key_in_use),
+        cmocka_unit_test(test_marks_forget_nothing_at_their_bound),
         cmocka_unit_test(test_a_cut_off_notice_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, free_notice);

@@ -1,0 +1,22 @@
+/* A set of keys, by 32 bits of their hashes. It never forgets a key: when it would outgrow its bound, or has
+ * no memory, it holds all keys. Zeroed, it is empty.
+ *
+ * Tests: test/unit/crdt/crdt_notices_test.c. */
+#ifndef WEFT_CRDT_PARTITION_KEY_MARKS_H
+#define WEFT_CRDT_PARTITION_KEY_MARKS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct key_marks {
+    uint32_t *slots; /* open addressing; 0: free */
+    uint32_t count, slot_count;
+    bool has_all;
+};
+
+void key_marks_add(struct key_marks *marks, uint64_t hash, uint64_t max_count);
+void key_marks_add_all(struct key_marks *marks);
+bool key_marks_have(const struct key_marks *marks, uint64_t hash);
+void key_marks_clear(struct key_marks *marks); /* frees its memory */
+
+#endif
