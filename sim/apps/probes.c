@@ -27,6 +27,7 @@ struct probe {
     struct process *ran_at, *holder; /* where its last command has run; where `written` has */
     struct process *read_at;
     int64_t written_us;
+    int64_t evicted_us[RUN_NODES_MAX]; /* when each node has last evicted the key */
 };
 
 struct probes {
@@ -62,11 +63,11 @@ static void check_read(struct probe *probe, uint64_t shown)
     struct run *run = probe->app.process->run;
     if (!probe->written || !kind_of(run, probe) || !run->plan.is_cluster || !is_holder_in_reach(probe))
         return;
-    if (run_exempts(run, EXEMPT_PROBE_EVICTED,
-                    !shown && apps_evictors(run, (struct slice){probe->key, strlen(probe->key)})))
-        return;
+    const bool is_apart = apps_is_evicted_apart(run, 0, (struct slice){probe->key, strlen(probe->key)});
+    if (run_exempts(run, EXEMPT_PROBE_EVICTED, !shown && is_apart)) return;
     run->result.counts.checked[ORACLE_MONOTONIC]++;
     if (shown >= probe->written) return;
+    if (!shown && probe->read_at && probe->evicted_us[probe->read_at->index] >= probe->written_us) return;
     /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
     if (shown && probe->read_at == probe->holder) return;
     run_fail(run, ORACLE_MONOTONIC, NULL,
@@ -108,13 +109,25 @@ static void hear(struct app *app, const struct answer *answer)
     if (!kind_of(run, probe)) probes_of(run)->home_served_us = now_us;
 }
 
+static struct probe *find_probe(const struct run *run, struct slice key) /* or NULL */
+{
+    if (!memmem(key.ptr, key.len, "probe", 5)) return NULL;
+    const uint64_t number = answer_number((struct slice){key.ptr + key.len - 3, 3}) - 100;
+    return &probes_of(run)->all[number / KINDS][number % KINDS];
+}
+
 static void on_command(struct process *process, const struct executed *x)
 {
-    if (x->argc < 2 || !memmem(x->argv[1].ptr, x->argv[1].len, "probe", 5)) return;
-    const uint64_t number = answer_number((struct slice){x->argv[1].ptr + x->argv[1].len - 3, 3}) - 100;
-    struct probe *probe = &probes_of(process->run)->all[number / KINDS][number % KINDS];
+    struct probe *probe = x->argc < 2 ? NULL : find_probe(process->run, x->argv[1]);
+    if (!probe) return;
     if (x->argc == 2) probe->read_at = process;
     if (x->argc == 3 && answer_number(x->argv[2]) == probe->sent) probe->ran_at = process;
+}
+
+static void on_eviction(struct process *process, unsigned partition, int db, struct slice key)
+{
+    struct probe *probe = find_probe(process->run, key);
+    if (probe) probe->evicted_us[process->index] = run_now_us(process->run);
 }
 
 /* ---- time without service ---- */
@@ -231,5 +244,6 @@ static bool applies(const struct plan *plan)
 const struct checker probes_checker = {.applies = applies,
                                        .state_bytes = sizeof(struct probes),
                                        .on_command = on_command,
+                                       .on_eviction = on_eviction,
                                        .on_tick = on_tick,
                                        .at_rest = at_rest};

@@ -10,6 +10,9 @@
 #include "sim/format.h"
 #include "store/partition.h"
 
+#include "sim/nemesis/nemesis.h"
+
+#define CATCH_UP_US  10000000 /* after a fault */
 #define ANSWER_US    20000000
 #define DEMAND_TRIES 12
 #define LINE_BYTES   16384
@@ -292,13 +295,25 @@ uint64_t apps_evictors(const struct run *run, struct slice key)
     return evicted ? evicted->nodes : 0;
 }
 
+bool apps_evicted_apart(const struct run *run, int64_t evicted_us)
+{
+    return !nemesis_is_in_contact(run, evicted_us - CATCH_UP_US);
+}
+
+bool apps_is_evicted_apart(const struct run *run, int db, struct slice key)
+{
+    const struct evicted_key *evicted = apps_find_evicted(run, db, key);
+    return evicted && apps_evicted_apart(run, evicted->first_us);
+}
+
 /* ---- the checker ---- */
 
 static void on_eviction(struct process *process, unsigned partition, int db, struct slice key)
 {
     struct run *run = process->run;
     struct evicted_key *earlier = apps_find_evicted(run, db, key);
-    struct evicted_key first = {.len = (uint32_t)key.len, .db = db, .nodes = process_bit(process)};
+    struct evicted_key first = {
+        .len = (uint32_t)key.len, .db = db, .nodes = process_bit(process), .first_us = run_now_us(run)};
     if (!run->plan.settings.eviction && !run->plan.settings.flushes)
         run_fail(run, ORACLE_MEMORY, NULL, "node %d evicts a key under noeviction", process->id);
     CHECK(key.len <= sizeof first.name);

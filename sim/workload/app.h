@@ -54,16 +54,22 @@ unsigned apps_partition(const struct run *run, int tag);
 struct process *apps_draw_node(struct run *run); /* one that serves, if there is any */
 bool apps_are_idle(const struct run *run);
 
-/* A key that has been evicted in this round. sim/apps/reset.c deletes it in the end, and takes it off the list. */
+/* A key that has been evicted in this round. sim/apps/reset.c deletes it in the end, and takes it off the
+ * list. */
 struct evicted_key {
     char name[56];
     uint32_t len;
     int db;
     uint64_t nodes; /* the IDs of those that have evicted it */
+    int64_t first_us;
 };
 struct buffer *apps_evicted_keys(const struct run *run);
 struct evicted_key *apps_find_evicted(const struct run *run, int db, struct slice key); /* or NULL */
 uint64_t apps_evictors(const struct run *run, struct slice key);                        /* of database 0 */
+/* Have the nodes been out of contact since then, or shortly before? Only then may an eviction exempt a
+ * key. */
+bool apps_evicted_apart(const struct run *run, int64_t evicted_us);
+bool apps_is_evicted_apart(const struct run *run, int db, struct slice key);
 
 /* For the host. */
 bool apps_turn(struct run *run); /* false: nothing has arrived */

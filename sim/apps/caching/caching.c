@@ -29,8 +29,8 @@ static bool is_evicted_in_part(struct process *m, int key)
     const int tag = run->plan.settings.ledger + key / CACHING_KEYS_PER_TAG;
     char name[32];
     const int len = snprintf(name, sizeof name, "{%s}cached%d", apps_tag(run, tag), key);
-    if (!run->plan.is_cluster || !apps_evictors(run, (struct slice){name, (size_t)len})) return false;
-    if (nemesis_is_in_contact(run, LONG_AGO_US)) return false;
+    if (!run->plan.is_cluster || !apps_is_evicted_apart(run, 0, (struct slice){name, (size_t)len}))
+        return false;
     const uint64_t holders = tag_at(run, tag)->holders;
     uint64_t keepers = 0;
     FOR_RUNNING(holder, run) {

@@ -48,11 +48,9 @@ static void at_rest(struct run *run)
         const bool was_missing = put(run, key);
         const bool was_evicted = was_missing && run->plan.settings.home == HOME_ALL &&
                                  apps_evictors(run, (struct slice){key, (size_t)len});
-        if (run_exempts(run, EXEMPT_BALLAST_LOST, ballast_of(run)->is_lost) ||
-            run_exempts(run, EXEMPT_BALLAST_EVICTED, was_evicted))
-            continue;
+        if (run_exempts(run, EXEMPT_BALLAST_LOST, ballast_of(run)->is_lost)) continue;
         run->result.counts.checked[ORACLE_SURVIVAL]++;
-        missing += was_missing;
+        missing += was_missing && !was_evicted;
     }
     ballast_of(run)->is_lost = false;
     if (missing)

@@ -1,11 +1,14 @@
-/* Locks, a job queue, a counter and a register in home keys, used through all nodes. history.h has the oracles. */
+/* Locks, a job queue, a counter and a register in home keys, used through all nodes. history.h has the
+ * oracles. */
 #include "sim/apps/home/home.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/number.h"
 #include "cluster/cluster.h"
 #include "shard/node.h"
+#include "types/list.h"
 
 #define CLIENTS        2 /* of a node */
 #define BATCH_MAX      6
@@ -13,8 +16,9 @@
 #define READ_TRIES     5
 #define CLOCK_SLACK_MS 2 /* a thread's clock runs ahead of the world's during an iteration */
 
-/* Commands are separated by semicolons. @ stands for the generation's prefix, & for an ordinary key, ? for the
- * operation's ID, ! for its `given`, $ for its lock, and ^ for a random number. The first of a kind is plain. */
+/* Commands are separated by semicolons. @ stands for the generation's prefix, & for an ordinary key, ? for
+ * the operation's ID, ! for its `given`, $ for its lock, and ^ for a random number. The first of a kind is
+ * plain. */
 static const struct form {
     enum home_kind kind;
     int weight;
@@ -67,6 +71,8 @@ struct locks {
     struct home_history history;
     struct home_client clients[RUN_NODES_MAX][CLIENTS];
     struct buffer unexpired; /* of uint64_t: the IDs of locks that were granted */
+    int64_t evicted_us;      /* when the first of its keys was, */
+    unsigned evicted;        /* ... and all of them; enum home_key */
     int generation;
     int idleness;   /* a client sends in one of so many ticks */
     int fill_bytes; /* of a large value, at most */
@@ -144,7 +150,7 @@ static void send_batch(struct process *m, struct home_client *client)
     struct prng *prng = &run->workload;
     if (!app_open(&client->app, m, hear)) return;
     const struct home_op *read = op_of(run, client->watched);
-    const uint64_t next = read && read->outcome == OP_DONE ? read->result + 1 : 0;
+    const uint64_t next = read && read->outcome == OP_DONE ? read->result - read->evicted + 1 : 0;
     const bool unwatches = read && !next;
     client->watched = 0;
     if (next) say(m, client, &set_watched, (struct home_op){.given = next});
@@ -211,6 +217,7 @@ static void follow_generation(struct run *run)
     locks->history = (struct home_history){.may_lack_memory = run->plan.settings.eviction};
     locks->idleness = draw_between(&run->workload, 2, 16) * (run->plan.settings.probes ? 4 : 1);
     locks->fill_bytes = draw_one_in(&run->workload, 4) ? 200000 : 2000;
+    locks->evicted = 0;
     buffer_clear(&locks->unexpired);
 }
 
@@ -230,24 +237,65 @@ static void on_process(struct process *m, enum process_event event)
     if (home_is_lost(m->run)) exempt(m->run, KEYS_ALL);
 }
 
+/* A new home may undo an eviction. */
+static void exempt_evicted_apart(struct run *run)
+{
+    const struct locks *locks = locks_of(run);
+    if (locks->evicted && apps_evicted_apart(run, locks->evicted_us)) exempt(run, locks->evicted);
+}
+
+static void keep_evicted(struct process *m, struct slice name, enum home_kind read)
+{
+    struct home_history *history = &locks_of(m->run)->history;
+    struct partition *partition = &m->node->cluster->home.store->partition;
+    struct entry entry;
+    char digits[NUMBER_I64_MAX + 1];
+    CHECK(entry_find(&entry, partition, &(struct key){.name = name, .hash = key_hash(partition->env, name)}));
+    for (uint32_t i = 0; i < entry_count(&entry); i++)
+        home_history_evict(
+            history, read,
+            answer_number(read < OP_READ_JOURNAL ? entry_string(&entry, digits) : list_get(&entry.value, i)));
+}
+
+static void end_grants(struct run *run, int lock)
+{
+    struct home_history *history = &locks_of(run)->history;
+    for (uint64_t id = 1; id <= home_history_count(history); id++) {
+        struct home_op *op = op_of(run, id);
+        if (op->granted_at && !op->expired_at && op->lock == lock) op->expired_at = ++history->clock;
+    }
+}
+
 static void on_removal(struct process *m, const struct removal *removal)
 {
     static const struct {
         const char *name;
-        enum home_key key;
-    } names[] = {{":journal", KEYS_JOURNAL}, {":register", KEYS_JOURNAL}, {":counter", KEYS_COUNTER},
-                 {":queue", KEYS_JOBS},      {":active", KEYS_JOBS},      {":lock", KEYS_LOCKS}};
+        enum home_kind read;
+    } names[] = {{":journal", OP_READ_JOURNAL}, {":register", OP_GET},       {":counter", OP_COUNT},
+                 {":queue", OP_READ_QUEUE},     {":active", OP_READ_ACTIVE}, {":lock", OP_LOCK}};
+    struct locks *locks = locks_of(m->run);
+    const struct slice key = removal->key;
     if (!removal->is_eviction || m->run->plan.settings.home != HOME_ALL ||
-        !slice_begins(removal->key, home_prefix(m->run)))
+        !slice_begins(key, home_prefix(m->run)))
         return;
-    for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        if (memmem(removal->key.ptr, removal->key.len, names[i].name, strlen(names[i].name)))
-            exempt(m->run, names[i].key);
+    follow_generation(m->run);
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+        if (!memmem(key.ptr, key.len, names[i].name, strlen(names[i].name))) continue;
+        if (!locks->evicted) locks->evicted_us = run_now_us(m->run);
+        locks->evicted |= home_key_of(names[i].read);
+        exempt_evicted_apart(m->run);
+        if (!home_place_of(m, &(struct home_place){0})) return;
+        if (names[i].read == OP_LOCK)
+            end_grants(m->run, key.ptr[key.len - 1] - '0');
+        else
+            keep_evicted(m, key, names[i].read);
+    }
 }
 
 static void on_tick(struct run *run)
 {
     follow_generation(run);
+    exempt_evicted_apart(run);
     FOR_RUNNING(m, run) {
         for (int i = 0; i < CLIENTS && run->has_load; i++)
             if (draw_one_in(&run->workload, locks_of(run)->idleness))
@@ -266,7 +314,7 @@ static void note_clock(struct run *run, int64_t now_ms)
         struct home_op *grant = op_of(run, ids[i]);
         if (now_ms + CLOCK_SLACK_MS < grant->expires_ms)
             ids[kept++] = ids[i];
-        else
+        else if (!grant->expired_at)
             grant->expired_at = ++locks->history.clock;
     }
     buffer_truncate(&locks->unexpired, kept * sizeof *ids);

@@ -29,8 +29,31 @@ fail(struct home_history *history, enum oracle oracle, const char *format, ...)
     history->oracle = oracle;
 }
 
+void home_history_evict(struct home_history *history, enum home_kind read, uint64_t element)
+{
+    buffer_append(&history->evicted[read], &element, sizeof element);
+}
+
+/* How much of the operation's key has been evicted: appends, increments, or the ID of the register's
+ * value. */
+static uint64_t evicted_before(const struct home_history *history, enum home_kind kind)
+{
+    if (kind > OP_COUNT) return 0;
+    const struct buffer *evicted = &history->evicted[kind < OP_GET    ? OP_READ_JOURNAL
+                                                     : kind == OP_GET ? OP_GET
+                                                                      : OP_COUNT];
+    const uint64_t *values = (const uint64_t *)(const void *)evicted->begin;
+    const size_t count = buffer_len(evicted) / sizeof *values;
+    uint64_t sum = 0;
+    if (kind < OP_GET || !count) return count;
+    if (kind == OP_GET) return values[count - 1];
+    for (size_t i = 0; i < count; i++) sum += values[i];
+    return sum;
+}
+
 uint64_t home_history_add(struct home_history *history, struct home_op op)
 {
+    op.evicted = evicted_before(history, op.kind);
     op.sent_at = ++history->clock;
     buffer_append(&history->ops, &op, sizeof op);
     return home_history_count(history);
@@ -81,6 +104,8 @@ static enum home_outcome take_result(struct home_history *history, uint64_t id, 
     struct home_op *op = home_history_op(history, id);
     if (reply->kind == VALUE_ARRAY && op->kind >= OP_READ_JOURNAL) {
         buffer_clear(&history->lists[op->kind]);
+        buffer_append(&history->lists[op->kind], history->evicted[op->kind].begin,
+                      buffer_len(&history->evicted[op->kind]));
         for (size_t i = 0; i < reply->count; i++)
             buffer_append(&history->lists[op->kind], &(uint64_t){number_of(&reply->items[i])},
                           sizeof(uint64_t));
@@ -89,10 +114,11 @@ static enum home_outcome take_result(struct home_history *history, uint64_t id, 
     if (reply->kind == VALUE_ARRAY && reply->count)
         reply = &reply->items[op->kind == OP_POP ? reply->count - 1 : 0];
     if (value_is_error(reply)) return outcome_of_error(history, id, reply);
-    op->result = number_of(reply);
-    if (op->kind != OP_INCREMENT || !op->given) return OP_DONE;
-    op->result = op->given;
-    return reply->kind == VALUE_NULL_ARRAY ? OP_REFUSED : OP_DONE;
+    if (op->kind == OP_INCREMENT && op->given && reply->kind == VALUE_NULL_ARRAY) return OP_REFUSED;
+    op->result = op->kind == OP_INCREMENT && op->given ? op->given : number_of(reply);
+    if (op->kind == OP_GET && op->result) return OP_DONE;
+    op->result += op->evicted;
+    return op->evicted == evicted_before(history, op->kind) ? OP_DONE : OP_OVERLAPS;
 }
 
 void home_history_hear(struct home_history *history, uint64_t id, struct slice bytes, bool is_last)
@@ -137,7 +163,8 @@ static void check_journal(struct home_history *history)
     }
     FOR_OPS(id, history) {
         const struct home_op *op = home_history_op(history, id);
-        if (is_append(op) && op->outcome == OP_DONE && op->position != op->result)
+        const bool is_lost = op->outcome == OP_OVERLAPS && !op->position;
+        if (is_append(op) && (is_lost || (op->outcome == OP_DONE && op->position != op->result)))
             fail(history, ORACLE_SURVIVAL,
                  "append %" PRIu64 " was acknowledged at position %" PRIu64 ", but is at %" PRIu64, id,
                  op->result, op->position);

@@ -281,10 +281,11 @@ static void check_own_write(const struct process *m, int tag, uint64_t shown)
     const struct ledger_write *write = ledger_write(run, written);
     if (!written ||
         run_exempts(run, EXEMPT_OWN_WRITE_LOST, write->is_void || is_lost_elsewhere(run, tag, write)) ||
-        run_exempts(run, EXEMPT_OWN_WRITE_EVICTED, write->is_evicted))
+        run_exempts(run, EXEMPT_OWN_WRITE_EVICTED,
+                    write->evictors && apps_evicted_apart(run, write->evicted_us)))
         return;
     run->result.counts.checked[ORACLE_OWN_WRITES]++;
-    if (shown == written) return;
+    if (shown == written || (!shown && write->evictors)) return; /* the ledger checks where the miss was */
     if (shown && ledger_is_newer(run, (uint32_t)shown, written)) return;
     if (placement_of(run)->is_strict || client_of(m)->read_at[tag] == write->start)
         run_fail(run, ORACLE_OWN_WRITES, NULL,

@@ -4,6 +4,10 @@
  * a register. A removal takes away the additions that its node had seen. So a key holds exactly the additions
  * in its partition's vector that no removal in that vector has taken away.
  *
+ * While nodes are in contact, a key is whole, or absent from a node that has evicted it. An addition to an
+ * evicted key takes away what its node had seen, as a removal does. Neither knows the running sums of a
+ * counter any more, so an increment that is concurrent with them brings the rest of its sum back.
+ *
  * A write that a fault has hit may or may not show. All other writes to its key are still checked.
  *
  * The oracles:
@@ -18,12 +22,20 @@
 #include "cluster/shard/peers.h"
 #include "sim/workload/answer.h"
 
-struct ledger_entry {
-    uint32_t write, added; /* IDs; they differ for a removal */
-    uint32_t key;          /* enum ledger_key; KEY_REGISTERS plus the number of a connection */
+enum effect {
+    ADDS,
+    REMOVES,
+    REMOVES_EVICTED, /* a removal on a node that has evicted the addition */
+    STARTS_AFRESH,   /* the same by another addition */
 };
 
-enum presence { ABSENT, PRESENT, EITHER };
+struct ledger_entry {
+    uint32_t write, added; /* IDs; the same for ADDS */
+    uint32_t key;          /* enum ledger_key; KEY_REGISTERS plus the number of a connection */
+    enum effect effect;
+};
+
+enum presence { ABSENT, EVICTED, PRESENT, EITHER }; /* EVICTED: absent, unless a running sum brings it back */
 
 /* A key as one node has to show it. */
 struct view {
@@ -34,7 +46,8 @@ struct view {
     uint8_t *presence; /* by ID */
     /* Since the key was last reset: */
     uint64_t removed; /* the sum of the IDs that were taken away */
-    bool has_void, has_late, was_evicted;
+    bool has_void, has_late;
+    bool was_evicted_apart; /* while nodes were not in contact */
 };
 
 static uint32_t id_count(const struct run *run)
@@ -75,7 +88,7 @@ uint32_t ledger_pick(struct run *run, int tag, enum ledger_key key)
     size_t count;
     const struct ledger_entry *entries = entries_of(run, tag, &count);
     for (size_t i = count - (count ? (size_t)draw_length(&run->workload, (int)count) - 1 : 0); i-- > 0;)
-        if (entries[i].key == key && entries[i].write == entries[i].added) return entries[i].added;
+        if (entries[i].key == key && entries[i].effect == ADDS) return entries[i].added;
     return 0;
 }
 
@@ -118,43 +131,101 @@ static bool open_view(struct view *view, struct process *m, struct slice name)
     return false;
 }
 
-/* A write on that node would start the key afresh on all, so no earlier write is safe anywhere. */
 void ledger_evicted(struct process *m, unsigned partition, int db, struct slice key)
 {
     struct view view;
     size_t count;
     if (!open_view(&view, m, key)) return;
     const struct ledger_entry *entries = entries_of(m->run, view.tag, &count);
-    for (size_t i = 0; i < count; i++)
-        if (entries[i].key == view.key) ledger_write(m->run, entries[i].write)->is_evicted = true;
+    for (size_t i = 0; i < count; i++) {
+        struct ledger_write *write = ledger_write(m->run, entries[i].write);
+        if (entries[i].key != view.key) continue;
+        if (!write->evictors) write->evicted_us = run_now_us(m->run);
+        write->evictors |= process_bit(m);
+    }
 }
 
 /* ---- what a key has to hold ---- */
+
+static bool is_in_view(const struct view *view, const struct ledger_entry *entry)
+{
+    const struct ledger_write *write = ledger_write(view->process->run, entry->write);
+    return entry->key == view->key && write->time <= view->seen.times[write->start];
+}
+
+static bool was_evicted_apart(const struct view *view, const struct ledger_entry *entries, size_t count)
+{
+    const struct run *run = view->process->run;
+    int64_t first_us = INT64_MAX;
+    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+        const struct ledger_write *write = ledger_write(run, entry->write);
+        if (!is_in_view(view, entry)) continue;
+        if (write->is_reset && !write->is_void) first_us = INT64_MAX;
+        if (write->evictors && write->evicted_us < first_us) first_us = write->evicted_us;
+    }
+    return first_us != INT64_MAX && apps_evicted_apart(run, first_us);
+}
+
+static void apply_entry(struct view *view, const struct ledger_entry *entry)
+{
+    const struct ledger_write *write = ledger_write(view->process->run, entry->write);
+    uint8_t *presence = &view->presence[entry->added];
+    if (entry->effect == ADDS) {
+        *presence = write->is_void || (write->evictors && view->was_evicted_apart) ? EITHER : PRESENT;
+    } else if (*presence == ABSENT || (entry->effect == STARTS_AFRESH && view->was_evicted_apart)) {
+        return;
+    } else if (write->is_void) {
+        *presence = EITHER;
+    } else {
+        *presence = entry->effect == REMOVES || view->was_evicted_apart ? ABSENT : EVICTED;
+        view->removed += *presence == ABSENT ? entry->added : 0;
+    }
+}
+
+static void bring_sums_back(struct view *view, const struct ledger_entry *entries, size_t count)
+{
+    const struct run *run = view->process->run;
+    bool *goes_on = calloc(id_count(run), sizeof *goes_on); /* by run */
+    CHECK(goes_on);
+    for (const struct ledger_entry *entry = entries + count; entry-- > entries;) {
+        uint8_t *presence = &view->presence[entry->added];
+        if (entry->effect != ADDS || !is_in_view(view, entry)) continue;
+        bool *sum_goes_on = &goes_on[ledger_write(run, entry->added)->run];
+        *sum_goes_on |= *presence == PRESENT;
+        if (*presence == EVICTED && *sum_goes_on) *presence = PRESENT;
+    }
+    free(goes_on);
+}
 
 static void fill_view(struct view *view)
 {
     const struct run *run = view->process->run;
     size_t count;
     const struct ledger_entry *entries = entries_of(run, view->tag, &count);
+    const bool may_evict = run->plan.settings.eviction;
     copies_read(view->process, view->tag, &view->seen);
     view->presence = calloc(id_count(run), 1);
     CHECK(view->presence);
+    view->was_evicted_apart = may_evict && was_evicted_apart(view, entries, count);
     for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
         const struct ledger_write *write = ledger_write(run, entry->write);
-        uint8_t *presence = &view->presence[entry->added];
-        if (entry->key != view->key || write->time > view->seen.times[write->start]) continue;
-        if (entry->write == entry->added) {
-            *presence = write->is_void || write->is_evicted ? EITHER : PRESENT;
-        } else if (*presence != ABSENT) {
-            *presence = write->is_void ? EITHER : ABSENT;
-            view->removed += write->is_void ? 0 : entry->added;
-        }
-        if (write->is_reset && !write->is_void)
-            view->removed = view->has_void = view->has_late = view->was_evicted = 0;
+        if (!is_in_view(view, entry)) continue;
+        apply_entry(view, entry);
+        if (write->is_reset && !write->is_void) view->removed = view->has_void = view->has_late = 0;
         view->has_void |= write->is_void;
         view->has_late |= write->is_late;
-        view->was_evicted |= write->is_evicted;
     }
+    if (may_evict && view->key == KEY_COUNTER) bring_sums_back(view, entries, count);
+}
+
+/* Has this node evicted the key since all of the writes that it would show? */
+static bool may_miss(const struct view *view)
+{
+    const struct run *run = view->process->run;
+    for (uint32_t id = 0; id < id_count(run); id++)
+        if (view->presence[id] == PRESENT && !(ledger_write(run, id)->evictors & process_bit(view->process)))
+            return false;
+    return true;
 }
 
 static uint64_t sum_ids(const struct view *view, enum presence presence)
@@ -172,7 +243,7 @@ static uint64_t sum_ids(const struct view *view, enum presence presence)
 static uint64_t sum_doubtful(const struct view *view)
 {
     const bool may_revive =
-        view->key == KEY_COUNTER && (view->has_void || view->has_late || view->was_evicted);
+        view->key == KEY_COUNTER && (view->has_void || view->has_late || view->was_evicted_apart);
     return sum_ids(view, EITHER) + (may_revive ? view->removed : 0);
 }
 
@@ -188,9 +259,9 @@ bool ledger_is_exempt(struct process *holder, int tag, enum ledger_key key)
 static void count_look(const struct view *view, bool is_exempt)
 {
     struct run *run = view->process->run;
-    const enum exemption reason = view->was_evicted ? EXEMPT_LEDGER_EVICTED
-                                  : view->has_late  ? EXEMPT_LEDGER_FORGOTTEN
-                                                    : EXEMPT_LEDGER_VOID;
+    const enum exemption reason = view->was_evicted_apart ? EXEMPT_LEDGER_EVICTED
+                                  : view->has_late        ? EXEMPT_LEDGER_FORGOTTEN
+                                                          : EXEMPT_LEDGER_VOID;
     if (!run_exempts(run, reason, is_exempt)) run->result.counts.checked[ORACLE_CONTENTS]++;
 }
 
@@ -205,9 +276,10 @@ static void check_elements(const struct view *view, const struct answer *answer)
 {
     const uint32_t count = id_count(view->process->run);
     count_look(view, sum_doubtful(view));
+    if (!answer->count && may_miss(view)) return;
     for (size_t i = 0; i < answer->count; i++) {
         const uint64_t id = answer->numbers[i];
-        if (id >= count || view->presence[id] == ABSENT) fail_view(view, "should not have", id);
+        if (id >= count || view->presence[id] < PRESENT) fail_view(view, "should not have", id);
         if (id < count) view->presence[id] = ABSENT;
     }
     for (uint32_t id = 0; id < count; id++)
@@ -220,7 +292,7 @@ static void check_counter(const struct view *view, uint64_t shown)
     const uint64_t least = sum_ids(view, PRESENT);
     const uint64_t most = least + sum_doubtful(view);
     count_look(view, most > least);
-    if (shown >= least && shown <= most) return;
+    if ((shown >= least && shown <= most) || (!shown && may_miss(view))) return;
     run_note(run, "the counter is %" PRIu64, shown);
     fail_view(view, shown < least ? "should be at least" : "should be at most", shown < least ? least : most);
 }
@@ -230,10 +302,10 @@ static uint32_t find_newest(const struct view *view)
     const struct run *run = view->process->run;
     uint32_t newest = 0;
     for (uint32_t id = 1; id < id_count(run); id++)
-        if (view->presence[id] != ABSENT && (!newest || ledger_is_newer(run, id, newest))) newest = id;
+        if (view->presence[id] >= PRESENT && (!newest || ledger_is_newer(run, id, newest))) newest = id;
     for (uint32_t id = 0; view->key == KEY_HOT && id < id_count(run);
          id++) /* without a lost write, any may show */
-        if (id == newest || view->presence[newest] == EITHER)
+        if (id == newest || view->presence[newest] == EITHER || (!id && may_miss(view)))
             ledger_write(run, id)->shown_us = run_now_us(run);
     return newest;
 }
@@ -257,7 +329,8 @@ static void check_register(const struct view *view, uint64_t shown)
     const bool is_exempt = view->presence[newest] == EITHER;
     const bool may_show = !shown || (shown < id_count(run) && view->presence[shown] != ABSENT);
     count_look(view, is_exempt);
-    if (shown != newest && !(is_exempt && may_show)) fail_view(view, "should be", newest);
+    if (shown != newest && !(is_exempt && may_show) && (shown || !may_miss(view)))
+        fail_view(view, "should be", newest);
     clients_note_read(view->process, view->tag, view->key);
 }
 
@@ -310,11 +383,16 @@ static void make_void(struct view *view, uint64_t after, uint64_t before)
     }
 }
 
-static bool was_evicted(struct view view)
+static bool was_evicted(const struct view *view)
 {
-    fill_view(&view);
-    free(view.presence);
-    return view.was_evicted;
+    size_t count;
+    const struct ledger_entry *entries = entries_of(view->process->run, view->tag, &count);
+    bool is_evicted = false;
+    for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+        const struct ledger_write *write = ledger_write(view->process->run, entry->write);
+        if (entry->key == view->key) is_evicted = (is_evicted && !write->is_reset) || write->evictors;
+    }
+    return is_evicted;
 }
 
 /* False: the command has changed nothing. */
@@ -329,7 +407,7 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
                                 ? copy->own_time
                                 : copy->live.times[placed(m)->start];
     /* A key that lacks evicted changes is rewritten whole, and gets its dot only when the operation ends. */
-    if (time <= before && is_addition && was_evicted(*view)) time = before + 1;
+    if (time <= before && is_addition && was_evicted(view)) time = before + 1;
     if (time <= before) return false;
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     make_void(view, before, time);
@@ -340,22 +418,56 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
     return true;
 }
 
-static void add_entry(const struct view *view, uint32_t write, uint32_t added)
+static void add_entry(const struct view *view, uint32_t write, uint32_t added, enum effect effect)
 {
     buffer_append(&tag_at(view->process->run, view->tag)->ledger,
-                  &(struct ledger_entry){write, added, view->key}, sizeof(struct ledger_entry));
+                  &(struct ledger_entry){write, added, view->key, effect}, sizeof(struct ledger_entry));
 }
 
-static void note_addition(struct view *view, uint32_t id)
+/* What the key holds after a command: its elements, or its number. 0: it is absent. */
+static uint64_t size_of_key(const struct view *view, struct slice name)
 {
-    if (note_write(view, id, true))
-        add_entry(view, id, id);
-    else
+    struct partition *partition =
+        view->process->node->partitions[tag_at(view->process->run, view->tag)->partition];
+    struct entry entry;
+    int64_t number;
+    if (!entry_find(&entry, partition, &(struct key){.name = name, .hash = key_hash(partition->env, name)}))
+        return 0;
+    return view->key == KEY_COUNTER && entry_integer(&entry, &number) ? (uint64_t)number
+                                                                      : entry_count(&entry);
+}
+
+/* Notes what the addition does to earlier ones, where keys are evicted. */
+static void note_start(struct view *view, uint32_t id, struct slice name)
+{
+    struct run *run = view->process->run;
+    struct ledger_write *write = ledger_write(run, id);
+    fill_view(view);
+    const bool is_alone = size_of_key(view, name) == (view->key == KEY_COUNTER ? id : 1);
+    const bool starts_afresh = is_alone && may_miss(view);
+    write->run = id;
+    for (uint32_t other = 1; other < id_count(run); other++) {
+        if (view->presence[other] < PRESENT) continue;
+        if (starts_afresh)
+            add_entry(view, id, other, STARTS_AFRESH);
+        else if (ledger_write(run, other)->start == write->start)
+            write->run = ledger_write(run, other)->run;
+    }
+    free(view->presence);
+}
+
+static void note_addition(struct view *view, uint32_t id, struct slice name)
+{
+    if (!note_write(view, id, true)) {
         fail_view(view, "has no new dot after the write", id);
+        return;
+    }
+    if (view->process->run->plan.settings.eviction && view->key <= KEY_LIST) note_start(view, id, name);
+    add_entry(view, id, id, ADDS);
 }
 
 /* `only` 0: all that the key has. */
-static void note_removal(struct view *view, uint32_t only, bool is_reset)
+static void note_removal(struct view *view, uint32_t only, bool is_reset, bool has_missed)
 {
     struct run *run = view->process->run;
     const uint32_t removal = ledger_new_id(run);
@@ -363,10 +475,12 @@ static void note_removal(struct view *view, uint32_t only, bool is_reset)
     ledger_write(run, removal)->is_reset = is_reset;
     if (is_reset) clients_note_reset(run, view->tag, view->key);
     fill_view(view);
-    add_entry(view, removal, 0);
+    if (has_missed && !may_miss(view)) fail_view(view, "was missed by the removal", removal);
+    add_entry(view, removal, 0, REMOVES);
     for (uint32_t id = 1; id < removal; id++) {
         if (view->presence[id] == ABSENT || (only && id != only)) continue;
-        add_entry(view, removal, id);
+        const bool is_evicted = !is_reset && (has_missed || view->presence[id] == EVICTED);
+        add_entry(view, removal, id, is_evicted && view->presence[id] != EITHER ? REMOVES_EVICTED : REMOVES);
         NOTE_TAG(run, view->tag, "    which removes %u", id);
     }
     free(view->presence);
@@ -400,14 +514,18 @@ void ledger_executed(struct process *m, const struct executed *executed)
     if (ctx->argc < 2 || !reply.len || reply.ptr[0] == '-' || !open_argument(&view, m, ctx, 1)) return;
     const uint32_t last = (uint32_t)answer_number(ctx->argv[ctx->argc - 1]);
     if (is_one_of(ctx, " set ") && !last) { /* sim/apps/reset.c */
-        note_removal(&view, 0, true);
+        note_removal(&view, 0, true, false);
     } else if (is_one_of(ctx, " set mset incrby sadd hset rpush ")) {
         const int step = is_one_of(ctx, " mset ") ? 2 : ctx->argc;
         for (int i = 1; i < ctx->argc && open_argument(&view, m, ctx, i); i += step)
-            note_addition(&view, (uint32_t)answer_number(ctx->argv[i + 1]));
+            note_addition(&view, (uint32_t)answer_number(ctx->argv[i + 1]), ctx->argv[i]);
     } else if (is_one_of(ctx, " del srem hdel lrem ")) {
-        if (ctx->argc == 2 || !slice_begins(reply, ":0"))
-            note_removal(&view, ctx->argc == 2 ? 0 : last, false);
+        const bool has_missed = slice_begins(reply, ":0");
+        if (ctx->argc == 2)
+            note_removal(&view, 0, false, has_missed && view.key != KEY_EXPIRING);
+        else
+            note_removal(&view, has_missed ? 0 : last, false,
+                         has_missed); /* a miss may remove the whole key */
     } else if (is_one_of(ctx, " get mget smembers hkeys lrange ")) {
         const struct answer answer = answer_parse(reply);
         if (!is_one_of(ctx, " mget ")) check_read(&view, &answer);

@@ -140,11 +140,13 @@ enum ledger_key { KEY_COUNTER, KEY_SET, KEY_HASH, KEY_LIST, KEY_EXPIRING, KEY_HO
 struct ledger_write {
     int start; /* on which it has run; -1: it has not */
     uint64_t time;
-    bool is_void;     /* it was lost, and its origin's later writes make it look deleted */
-    int64_t shown_us; /* of the hot key: when a holder last had it as the value */
-    bool is_late;     /* it was on its way to or from a node while that was forgotten */
-    bool is_evicted;  /* a node has evicted its key since */
-    bool is_reset;    /* a removal at rest, after which no earlier write may show */
+    bool is_void;       /* it was lost, and its origin's later writes make it look deleted */
+    int64_t shown_us;   /* of the hot key: when a holder last had it as the value */
+    bool is_late;       /* it was on its way to or from a node while that was forgotten */
+    uint64_t evictors;  /* the nodes that have evicted its key since, */
+    int64_t evicted_us; /* ... and when the first has */
+    uint32_t run;       /* of an increment: the first one in the same running sum */
+    bool is_reset;      /* a removal at rest, after which no earlier write may show */
 };
 uint32_t ledger_new_id(struct run *run);
 struct ledger_write *ledger_write(const struct run *run, uint32_t id);

@@ -108,7 +108,7 @@ static void find_other_note(void *context, uint8_t db, struct slice key)
     struct note_search *search = context;
     struct open_key k;
     key_open(&k, search->crdt, db, key);
-    search->is_found |= k.has_note && !(k.note.is_behind && apps_find_evicted(search->run, db, key));
+    search->is_found |= k.has_note && !(k.note.is_behind && apps_is_evicted_apart(search->run, db, key));
 }
 
 static bool awaits_compaction(const struct process *m, unsigned partition)
@@ -204,9 +204,7 @@ static void compare_key(void *context, uint8_t db, struct slice key)
     struct comparison *c = context;
     struct process *holder = first_of(c->run, c->tag->holders);
     const uint64_t digest = crdt_digest(process_crdt(holder, c->tag->partition), db, key);
-    const bool is_exempt =
-        run_exempts(c->run, EXEMPT_EQUAL_EVICTED,
-                    apps_find_evicted(c->run, db, key) && !nemesis_is_in_contact(c->run, LONG_AGO_US));
+    const bool is_exempt = run_exempts(c->run, EXEMPT_EQUAL_EVICTED, apps_is_evicted_apart(c->run, db, key));
     c->run->result.counts.checked[ORACLE_EQUAL] += !is_exempt;
     FOR_PROCESSES(m, c->run) {
         if (is_exempt && c->tag->holders & process_bit(m)) continue;
