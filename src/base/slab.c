@@ -4,8 +4,9 @@
  *   | page 0: state, first page table entries, objects | span | run | free | ..... | page table |
  *
  * Pages are 4 KiB. A *span* is 1..16 pages cut into slots of one size class; a *large run* is one
- * allocation of whole pages; *mixed pages*, 1 or 16 of them, hold objects of many classes behind a
- * bitmap, so that a partition with a handful of keys does not pay a page per class. Each page has a
+ * allocation of whole pages; *mixed pages*, page 0 or 16 together, hold objects of all classes behind a
+ * bitmap. A class stays there until it has MIXED_OBJECTS, since a partition is small and would otherwise pay
+ * for a half-empty span in each of up to 223 classes. Spans are faster. Each page has a
  * 16-byte entry in the page table: the first page of a span is its descriptor, the others point back to
  * it. The table starts inside page 0 and moves to the end of the reservation when the slab outgrows it:
  * an empty slab touches exactly one page.
@@ -27,17 +28,17 @@
  *     is held (16..1024 pages) or as one run of up to 4 MiB. Beyond that a run is decommitted once it has
  *     CLEAN_BATCH of them: a system call, and an interrupt of the other CPUs, for every single page would
  *     cost far more than the free that caused it. At 1/4 of what is held (1024 pages) the longest run goes.
+ *     A tight slab has no least number, gives a freed span back at once, and keeps 1/16 at most.
  *     What nobody reuses goes with slab_decay. A hoarding slab (slab_hoard) keeps up to HOARD_MAX.
  *  6. While a compaction is under way, spans and mixed pages that it empties are marked LEAVING and stand in
  *     the list `leaving`, in no other: nothing new is put there.
+ *     The free stretches of all other mixed pages are joined, and are in `holes`.
  *  7. The first entry of a large run counts its pins, and has RETIRED once the run was freed with pins. Who
  *     removes the last pin of a retired run pushes it on the stack `unpinned`. Other threads touch nothing
  *     else, and the page table has left page 0 before the first pin.
  *
- * Compaction. After a churn of mixed sizes a partition has a few objects left in each of up to 223 classes,
- * each alone in its page. Denser spans alone would not help: a page per class is more than all the objects
- * take. So what is moved goes to a dense span of its class or, while the class has less than DENSE_UNITS
- * there, to mixed pages. Only these moves fill mixed pages so far: spans are faster to allocate from.
+ * Compaction. What is left in sparse spans and mixed pages moves to a dense span of its class or, while the
+ * class has few objects there, to other mixed pages.
  *
  * Cost: alloc and free of a small object ~5 ns when its span's entry is cached; a new span or run ~100 ns;
  * the search for a run looks at two bitmap words and at most RUN_TRIES entries. Page table: 0.4 % of what is
@@ -45,6 +46,7 @@
  */
 #include "base/slab.h"
 #include "base/check.h"
+#include "base/holes.h"
 #include "base/prefetch.h"
 
 #include <string.h>
@@ -76,10 +78,8 @@
 #define BINS          104u
 #define RUN_TRIES     8u
 #define EARLY_PAGES   32u  /* page table entries inside page 0 */
-#define MIXED_CLASS   64u  /* classes up to 512 bytes may use mixed pages */
-#define MIXED_UNITS   128u /* ... until a class has 1 KiB there */
-#define MIXED_TRIES   8u
-#define DENSE_UNITS   2048u /* ... or 16 KiB, when compaction puts it there, of classes up to 4 KiB */
+#define MIXED_OBJECTS 64u /* of a class, in mixed pages, */
+#define MIXED_UNITS   60000u /* ... and their units */
 #define LEAVING       0x80u /* in the `extent` of a head */
 #define DIRTY_MIN     16u   /* free pages kept committed: at least, at most */
 #define DIRTY_MAX     1024u
@@ -120,8 +120,7 @@ struct page {
     };
     union {
         struct {
-            uint16_t free; /* span: first free slot in units from its start, or NO_SLOT. Mixed: smallest size
-                              in units that was not found since the last free */
+            uint16_t free; /* span: first free slot in units from its start, or NO_SLOT */
             uint16_t live; /* span: slots in use. Mixed: units in use */
         };
         uint32_t run_pages; /* free run (first and last page), large or gone run (first page) */
@@ -153,7 +152,6 @@ struct slab_state {
     uint32_t dirty_free;  /* dirty pages in free runs */
     uint32_t dirty_low;   /* the least it was since the last slab_decay */
     uint32_t clean_bin;   /* where clean_some() goes on */
-    uint32_t mixed;       /* a mixed page; page 0 at first */
     uint32_t leaving;     /* invariant 6; 0: none */
     uint32_t loose_pages; /* what a compaction could not save */
     uint32_t fill_at;     /* where compaction looks for free runs next; the first page of a run */
@@ -164,6 +162,7 @@ struct slab_state {
     bool hoards;
     bool compacts; /* slab_relocate is at work */
     bool huge;
+    uint8_t last_class; /* that had no span with room */
     uint64_t bin_map[2];
     uint8_t *prepared; /* the huge page that was made ready last */
     void *reserved;
@@ -171,8 +170,8 @@ struct slab_state {
     struct slab_memory memory;
     uint32_t bins[BINS];       /* first free run of a bin; 0: none (page 0 is never free) */
     uint32_t partial[CLASSES]; /* first span with room; 0: none */
-    uint16_t spans[CLASSES];   /* saturating; while 0, small objects go to mixed pages */
-    uint16_t mixed_units[MID_CLASS + 1];
+    uint16_t mixed_units[CLASSES];
+    struct holes holes;
     _Alignas(8) struct page early[EARLY_PAGES];
 };
 _Static_assert(sizeof(struct slab_state) <= PAGE_BYTES - 1024, "page 0 must leave room for a small table");
@@ -316,6 +315,15 @@ static unsigned map_next(const uint64_t *map, unsigned from, unsigned end, bool 
     return end;
 }
 
+/* Where the free stretch begins that ends at `end`. Unit 0 is never free. */
+static unsigned map_free_from(const uint64_t *map, unsigned end)
+{
+    unsigned word = (end - 1) >> 6;
+    uint64_t used = map[word] & ~0ull >> (63 - ((end - 1) & 63));
+    while (used == 0) used = map[--word];
+    return word * 64 + 64 - (unsigned)__builtin_clzll(used);
+}
+
 static void map_fill(uint64_t *map, unsigned from, unsigned count, bool set)
 {
     for (unsigned at = from, end = from + count; at < end; at = (at | 63) + 1) {
@@ -324,6 +332,21 @@ static void map_fill(uint64_t *map, unsigned from, unsigned count, bool set)
         CHECK((map[at >> 6] & mask) == (set ? 0 : mask)); /* a double free stops here */
         map[at >> 6] ^= mask;
     }
+}
+
+/* The units from `from` to `to` have become free in open pages. */
+static void mixed_join_hole(struct slab *slab, uint32_t page, unsigned from, unsigned to)
+{
+    struct holes *holes = &slab->state->holes;
+    const uint64_t *map = (uint64_t *)page_ptr(slab, page);
+    const unsigned end = slab->state->pages[page].extent * PAGE_UNITS, first = map_free_from(map, from);
+    const unsigned look_to = to + HOLE_MIN_UNITS < end ? to + HOLE_MIN_UNITS : end;
+    const unsigned next_used = map_next(map, to, look_to, true);
+    const unsigned free_to = next_used < look_to ? next_used : look_to;
+    const uint32_t origin = page * PAGE_UNITS;
+    if (from - first >= HOLE_MIN_UNITS) holes_remove(holes, slab->base, origin + first);
+    to = free_to - to < HOLE_MIN_UNITS ? free_to : to + holes_remove(holes, slab->base, origin + to);
+    holes_add(holes, slab->base, origin + first, to - first);
 }
 
 /* ---- page runs ---- */
@@ -351,7 +374,7 @@ static void table_move(struct slab *slab)
     unsigned from = offsetof(struct slab_state, early) / 8, units = sizeof(state->early) / 8;
     map_fill(state->mixed_map, from, units, false); /* objects may have the place */
     POISON(state->early, sizeof(state->early));
-    state->pages[0].free = NO_SLOT;
+    mixed_join_hole(slab, 0, from, from + units);
 }
 
 /* Makes [top, top + pages) usable; entries of fresh pages start clean. */
@@ -575,7 +598,7 @@ static void limit_dirty(struct slab *slab, uint32_t run, uint64_t keep)
         run_clean(slab, run);
         return;
     }
-    uint64_t most = slab->held_bytes / PAGE_BYTES / 4;
+    uint64_t most = slab->held_bytes / PAGE_BYTES / (slab->is_tight ? 16 : 4);
     if (state->dirty_free <= (most < keep ? keep : most > DIRTY_MAX ? DIRTY_MAX : most)) return;
     unsigned word = state->bin_map[1] != 0;
     uint32_t longest = state->bins[word * 64 + 63 - (unsigned)__builtin_clzll(state->bin_map[word])];
@@ -615,13 +638,16 @@ static void run_give(struct slab *slab, uint32_t run, uint32_t pages, uint32_t d
 {
     struct slab_state *state = slab->state;
     uint64_t keep = slab->held_bytes / PAGE_BYTES / 64;
-    keep = keep < DIRTY_MIN ? DIRTY_MIN : keep > DIRTY_MAX ? DIRTY_MAX : keep;
+    const bool is_frugal = slab->is_tight && state->pages[run].kind != KIND_LARGE;
+    keep = keep < DIRTY_MIN && !is_frugal ? DIRTY_MIN : keep > DIRTY_MAX ? DIRTY_MAX : keep;
     POISON(page_ptr(slab, run), (size_t)pages * PAGE_BYTES);
     state->taken -= pages;
     if (state->hoards) keep = HOARD_MAX;
     /* One run of any reasonable size may stay: a large value that is overwritten again and again. */
-    bool stays = state->dirty_free + dirty <= keep || (state->dirty_free <= DIRTY_FEW && dirty <= DIRTY_MAX);
-    if (dirty >= CLEAN_BATCH && !stays && run_leave(slab, run, pages, dirty)) {
+    bool stays = state->dirty_free + dirty <= keep ||
+                 (state->dirty_free <= DIRTY_FEW && dirty <= DIRTY_MAX && !is_frugal);
+    const bool is_worth_a_call = dirty >= CLEAN_BATCH || (is_frugal && dirty > DIRTY_FEW);
+    if (is_worth_a_call && !stays && run_leave(slab, run, pages, dirty)) {
         for (uint32_t i = 0; i < pages; i++) state->pages[run + i].dirty = 0;
         return;
     }
@@ -753,23 +779,11 @@ void slab_collect(struct slab *slab)
 
 /* ---- mixed pages ---- */
 
-/* A free stretch of `units` below `end` (64-byte aligned when the size is a multiple of 64), or `end`. */
-static unsigned map_search(const uint64_t *map, unsigned units, unsigned end)
-{
-    unsigned align = units % 8 == 0 ? 7 : 0, at = 0;
-    for (;;) {
-        at = (map_next(map, at, end, false) + align) & ~align;
-        if (at + units > end) return end;
-        unsigned next = map_next(map, at, at + units, true);
-        if (next >= at + units) return at;
-        at = next;
-    }
-}
-
-/* Mixed pages with nothing but their bitmap; 0: no address space. */
-static uint32_t mixed_create(struct slab *slab, uint32_t pages)
+/* Pages with nothing but their bitmap. Returns their hole; 0: no address space. */
+static uint32_t mixed_create(struct slab *slab)
 {
     struct slab_state *state = slab->state;
+    const uint32_t pages = SPAN_PAGES;
     uint32_t dirty, page = run_take(slab, pages, &dirty);
     if (page == 0) return 0;
     for (uint32_t i = 1; i < pages; i++) {
@@ -779,7 +793,6 @@ static uint32_t mixed_create(struct slab *slab, uint32_t pages)
     struct page *entry = &state->pages[page];
     entry->kind = KIND_MIXED;
     entry->extent = (uint8_t)pages;
-    entry->free = NO_SLOT;
     entry->live = 0;
     entry->bump = (pages * 8) & 0x3fff;
     page_touch(slab, page);
@@ -788,69 +801,82 @@ static uint32_t mixed_create(struct slab *slab, uint32_t pages)
     POISON(page_ptr(slab, page) + pages * 64, pages * (PAGE_BYTES - 64));
     map_fill((uint64_t *)page_ptr(slab, page), 0, pages * 8, true); /* the bitmap itself */
     ring_insert_before(state->pages, 0, page);                      /* page 0 is always in the ring */
-    return page;
+    holes_add(&state->holes, slab->base, page * PAGE_UNITS + pages * 8, pages * (PAGE_UNITS - 8));
+    return page * PAGE_UNITS + pages * 8;
 }
 
-/* `pages`: how many to begin when there is no room. */
-static slab_handle mixed_alloc(struct slab *slab, unsigned class, uint32_t pages)
+/* Would so many units more still be few for their class? A span of whole pages wastes nothing. */
+static bool belongs_in_mixed(const struct slab_state *state, unsigned class, unsigned more_units)
+{
+    const unsigned units = class_units(class), total = state->mixed_units[class] + more_units;
+    return total <= MIXED_OBJECTS * units && total <= MIXED_UNITS && units % PAGE_UNITS != 0;
+}
+
+static slab_handle mixed_alloc(struct slab *slab, unsigned class, bool may_grow)
 {
     struct slab_state *state = slab->state;
-    uint32_t page = state->mixed, first = page;
-    unsigned units = class_units(class), at = 0;
-    for (unsigned i = 0; i < MIXED_TRIES && at == 0; i++) {
-        struct page *entry = &state->pages[page];
-        if (units < entry->free) {
-            at = map_search((uint64_t *)page_ptr(slab, page), units, entry->extent * PAGE_UNITS);
-            if (at < entry->extent * PAGE_UNITS) break;
-            entry->free = (uint16_t)units;
-            at = 0;
-        }
-        page = entry->next;
-        if (page == first) break;
-    }
-    if (at == 0) {
-        page = mixed_create(slab, pages);
-        if (page == 0) return 0;
-        at = pages * 8;
-    }
+    const unsigned units = class_units(class), align = units % 8 == 0 ? 8 : 1;
+    if (state->mixed_units[class] + units > UINT16_MAX) return 0;
+    uint32_t hole = holes_find(&state->holes, slab->base, units, align);
+    if (hole == 0 && may_grow) hole = mixed_create(slab);
+    if (hole == 0) return 0;
+    const slab_handle handle = (hole + align - 1) & -align;
+    const uint32_t end = handle + units, rest = hole + holes_remove(&state->holes, slab->base, hole) - end;
+    const uint32_t written = rest < HOLE_MIN_UNITS ? end : end + HOLE_MIN_UNITS;
+    uint32_t page = handle / PAGE_UNITS;
+    for (uint32_t i = page; i * PAGE_UNITS < written; i++) page_touch(slab, i);
+    holes_add(&state->holes, slab->base, hole, handle - hole);
+    holes_add(&state->holes, slab->base, end, rest);
+    if (state->pages[page].kind == KIND_INNER) page -= state->pages[page].extent;
     struct page *entry = &state->pages[page];
-    state->mixed = page;
+    const unsigned at = handle - page * PAGE_UNITS;
     map_fill((uint64_t *)page_ptr(slab, page), at, units, true);
-    for (unsigned i = at / PAGE_UNITS; i * PAGE_UNITS < at + units; i++) page_touch(slab, page + i);
     if (entry->bump < at + units) entry->bump = (at + units) & 0x3fff;
     entry->live += (uint16_t)units;
     state->mixed_units[class] += (uint16_t)units;
     slab->used_bytes += units * 8;
-    UNPOISON(page_ptr(slab, page) + at * 8, units * 8);
-    return page * PAGE_UNITS + at;
+    UNPOISON(slab_ptr(slab, handle), units * 8);
+    return handle;
 }
 
-/* Out of the ring in which mixed_alloc looks; `mixed` goes on to the next. */
-static void mixed_unlink(struct slab_state *state, uint32_t page)
+/* Opens these pages for allocations, or closes them. */
+static void mixed_offer(struct slab *slab, uint32_t page, bool offers)
 {
-    uint32_t head = page;
-    list_remove(state, &head, page);
-    if (state->mixed == page) state->mixed = head;
+    struct slab_state *state = slab->state;
+    const uint64_t *map = (uint64_t *)page_ptr(slab, page);
+    const unsigned end = state->pages[page].extent * PAGE_UNITS;
+    for (unsigned from = 0, to = 0; (from = map_next(map, to, end, false)) < end;) {
+        to = map_next(map, from, end, true);
+        if (offers)
+            holes_add(&state->holes, slab->base, page * PAGE_UNITS + from, to - from);
+        else if (to - from >= HOLE_MIN_UNITS)
+            holes_remove(&state->holes, slab->base, page * PAGE_UNITS + from);
+    }
+    if (offers)
+        ring_insert_before(state->pages, 0, page);
+    else
+        list_remove(state, &(uint32_t){page}, page);
 }
 
 static void mixed_free(struct slab *slab, uint32_t page, slab_handle handle, unsigned class)
 {
     struct slab_state *state = slab->state;
     struct page *entry = &state->pages[page];
-    unsigned units = class_units(class);
-    CHECK(class <= MID_CLASS && entry->live >= units && state->mixed_units[class] >= units);
-    map_fill((uint64_t *)page_ptr(slab, page), handle - page * PAGE_UNITS, units, false);
+    const unsigned units = class_units(class), at = handle - page * PAGE_UNITS;
+    CHECK(entry->live >= units && state->mixed_units[class] >= units);
+    const bool is_last = entry->live == units && page != 0, is_open = !(entry->extent & LEAVING);
+    if (is_last && is_open) mixed_offer(slab, page, false);
+    map_fill((uint64_t *)page_ptr(slab, page), at, units, false);
     POISON(slab_ptr(slab, handle), units * 8);
     entry->live -= (uint16_t)units;
-    entry->free = NO_SLOT;
     state->mixed_units[class] -= (uint16_t)units;
     slab->used_bytes -= units * 8;
-    if (entry->live > 0 || page == 0) return;
+    if (!is_last) {
+        if (is_open) mixed_join_hole(slab, page, at, at + units);
+        return;
+    }
     uint32_t pages = entry->extent & ~LEAVING;
-    if (entry->extent & LEAVING)
-        list_remove(state, &state->leaving, page);
-    else
-        mixed_unlink(state, page);
+    if (!is_open) list_remove(state, &state->leaving, page);
     run_give(slab, page, pages, count_dirty(state, page, pages));
 }
 
@@ -892,7 +918,6 @@ static uint32_t span_create(struct slab *slab, unsigned class)
     head->bump = 0;
     head->listed = 1;
     list_append(state, &state->partial[class], run);
-    if (state->spans[class] < UINT16_MAX) state->spans[class]++;
     POISON(page_ptr(slab, run), (size_t)pages * PAGE_BYTES);
     return run;
 }
@@ -932,7 +957,6 @@ static __attribute__((noinline)) void span_release(struct slab *slab, uint32_t s
     bool leaving = head->extent & LEAVING;
     if (head->listed) list_remove(state, leaving ? &state->leaving : &state->partial[class], span);
     head->listed = 0;
-    if (state->spans[class] > 0 && !leaving) state->spans[class]--;
     run_give(slab, span, pages, count_dirty(state, span, pages));
 }
 
@@ -943,24 +967,25 @@ static bool failure_is_due(struct slab_state *state)
     return true;
 }
 
+static slab_handle alloc_small(struct slab *slab, unsigned class)
+{
+    struct slab_state *state = slab->state;
+    if (state->partial[class]) return span_alloc(slab, state->partial[class], class);
+    const bool is_varied = state->last_class && state->last_class != class; /* else a span wastes less */
+    state->last_class = (uint8_t) class;
+    slab_handle handle =
+        belongs_in_mixed(state, class, class_units(class)) ? mixed_alloc(slab, class, is_varied) : 0;
+    if (handle) return handle;
+    uint32_t span = span_create(slab, class);
+    return span ? span_alloc(slab, span, class) : mixed_alloc(slab, class, false);
+}
+
 static __attribute__((noinline)) slab_handle alloc_slow(struct slab *slab, size_t size)
 {
     struct slab_state *state = slab->state;
     if (size == 0) size = 1;
     if (state->fail_after && !state->promised && failure_is_due(state)) return 0;
-    if (size > SPAN_MAX) return large_alloc(slab, size);
-    unsigned class = class_of(size);
-    uint32_t span = state->partial[class];
-    if (span == 0) {
-        if (class <= MIXED_CLASS && state->spans[class] == 0 &&
-            state->mixed_units[class] + class <= MIXED_UNITS) {
-            slab_handle handle = mixed_alloc(slab, class, 1);
-            if (handle) return handle;
-        }
-        span = span_create(slab, class);
-        if (span == 0) return 0;
-    }
-    return span_alloc(slab, span, class);
+    return size > SPAN_MAX ? large_alloc(slab, size) : alloc_small(slab, class_of(size));
 }
 
 /* ---- contract ---- */
@@ -1142,8 +1167,7 @@ static bool is_sparse(const struct slab_state *state, uint32_t page)
         return page != 0 && used * 4 < given * 3;
     }
     used *= class_units(class);
-    bool mixes =
-        class <= MID_CLASS && state->spans[class] <= 1 && used + state->mixed_units[class] <= DENSE_UNITS;
+    bool mixes = belongs_in_mixed(state, class, used);
     if (mixes) given = (given + PAGE_UNITS - 1) / PAGE_UNITS * PAGE_UNITS;
     for (unsigned i = (head->bump + PAGE_UNITS - 1) / PAGE_UNITS; i < head->extent; i++)
         given += state->pages[page + i].dirty * PAGE_UNITS;
@@ -1151,14 +1175,14 @@ static bool is_sparse(const struct slab_state *state, uint32_t page)
 }
 
 /* It stays as it is but for what slab_free does. */
-static void leave(struct slab_state *state, uint32_t page)
+static void leave(struct slab *slab, uint32_t page)
 {
+    struct slab_state *state = slab->state;
     struct page *head = &state->pages[page];
     if (head->kind == KIND_MIXED) {
-        mixed_unlink(state, page);
+        mixed_offer(slab, page, false);
     } else {
         if (head->listed) list_remove(state, &state->partial[head->kind], page);
-        if (state->spans[head->kind] > 0) state->spans[head->kind]--;
         head->listed = 1; /* else it would join its class's list again */
     }
     head->extent |= LEAVING;
@@ -1179,7 +1203,7 @@ void slab_compaction_begin(struct slab *slab)
     state->fill_at = 1;
     for (uint32_t page = state->pages[0].next, next; page != 0; page = next) {
         next = state->pages[page].next;
-        if (is_sparse(state, page)) leave(state, page);
+        if (is_sparse(state, page)) leave(slab, page);
     }
 }
 
@@ -1187,12 +1211,8 @@ static slab_handle alloc_dense(struct slab *slab, unsigned class)
 {
     struct slab_state *state = slab->state;
     uint32_t *partial = &state->partial[class];
-    while (*partial && is_sparse(state, *partial)) leave(state, *partial);
-    if (*partial) return span_alloc(slab, *partial, class);
-    if (class <= MID_CLASS && state->mixed_units[class] + class_units(class) <= DENSE_UNITS)
-        return mixed_alloc(slab, class, SPAN_PAGES);
-    uint32_t span = span_create(slab, class);
-    return span ? span_alloc(slab, span, class) : 0;
+    while (*partial && is_sparse(state, *partial)) leave(slab, *partial);
+    return alloc_small(slab, class);
 }
 
 slab_handle slab_relocate(struct slab *slab, slab_handle handle, size_t size)
@@ -1204,7 +1224,7 @@ slab_handle slab_relocate(struct slab *slab, slab_handle handle, size_t size)
     if (state->pages[page].kind == KIND_INNER) page -= state->pages[page].extent;
     if (!large && !(state->pages[page].extent & LEAVING)) {
         if (!is_sparse(state, page)) return handle;
-        leave(state, page);
+        leave(slab, page);
     }
     state->compacts = true;
     slab_handle to = large ? large_alloc(slab, size) : alloc_dense(slab, class_of(size ? size : 1));
@@ -1224,10 +1244,9 @@ void slab_compaction_end(struct slab *slab, bool was_quiet)
         list_remove(state, &state->leaving, page);
         head->extent &= (uint8_t)~LEAVING;
         if (head->kind == KIND_MIXED) {
-            ring_insert_before(state->pages, 0, page);
+            mixed_offer(slab, page, true);
             continue;
         }
-        if (state->spans[head->kind] < UINT16_MAX) state->spans[head->kind]++;
         head->listed = head->free != NO_SLOT ||
                        head->bump + class_units(head->kind) <= head->extent * PAGE_UNITS; /* has it room? */
         if (head->listed) list_append(state, &state->partial[head->kind], page);
@@ -1266,6 +1285,7 @@ void slab_decay(struct slab *slab)
     if (state->dirty_low > 0) clean_some(slab, DECAY_VISITS);
     gone_collect(state);
     state->dirty_low = state->dirty_free;
+    slab->is_tight = false;
 }
 
 void slab_hoard(struct slab *slab, bool on)
@@ -1291,12 +1311,11 @@ static void state_init(struct slab *slab)
     memset(state->bins, 0, sizeof(state->bins));
     memset(state->bin_map, 0, sizeof(state->bin_map));
     memset(state->partial, 0, sizeof(state->partial));
-    memset(state->spans, 0, sizeof(state->spans));
+    memset(&state->holes, 0, sizeof(state->holes));
     memset(state->mixed_units, 0, sizeof(state->mixed_units));
     state->dirty_free = 0;
     state->dirty_low = 0;
     state->clean_bin = 0;
-    state->mixed = 0;
     state->leaving = 0;
     state->loose_pages = 0;
     state->fill_at = 1;
@@ -1305,10 +1324,12 @@ static void state_init(struct slab *slab)
     state->fail_forever = false;
     state->hoards = false;
     state->compacts = false;
+    state->last_class = 0;
     state->pages[0] =
         (struct page){.kind = KIND_MIXED, .free = NO_SLOT, .extent = 1, .dirty = 1}; /* a ring */
     slab->used_bytes = 0;
     POISON(slab->base + header * 8, PAGE_BYTES - header * 8);
+    holes_add(&state->holes, slab->base, header, PAGE_UNITS - header);
 }
 
 int slab_init(struct slab *slab, const struct slab_memory *memory, size_t limit_bytes)

@@ -43,6 +43,7 @@ struct slab {
     uint64_t held_bytes;      /* pages taken from the address space and not given back: what RSS sees soon */
     struct slab_state *state; /* slab.c's own */
     bool has_meta;            /* its owner's to set while it is empty: see types/meta.h */
+    bool is_tight;            /* few free pages stay. Its owner sets it, and slab_decay() clears it */
     uint32_t retired_pages;   /* of used_bytes: freed, but kept for pins */
 };
 

@@ -218,6 +218,7 @@ void evict_entry(struct entry *entry)
 {
     struct partition *partition = entry->partition;
     partition->env->stats.evicted_keys++;
+    partition->slab.is_tight = true;
     mutate_key_delete(entry, RECORD_EVICTED);
     wheel_release_if_empty(&partition->wheel, &partition->slab); /* or 256 empty ones would count for ever */
 }

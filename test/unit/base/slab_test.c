@@ -263,6 +263,30 @@ static void waste_uniform(void **unused)
     print_message("worst waste at >= 200 KB of a size: %.2f %%\n", worst * 100);
 }
 
+/* One partition of a full cache of 100 MB, without any compaction. */
+static void churn_of_mixed_sizes_stays_dense(void **unused)
+{
+    static struct live live[2000];
+    struct slab slab;
+    uint32_t count = 0;
+    uint64_t most = 0;
+    prng_state = 1;
+    assert_int_equal(slab_init(&slab, &map_memory, 64u << 20), 0);
+    for (int step = 0; step < 100000; step++) {
+        while (slab.used_bytes > 400000) {
+            uint32_t victim = (uint32_t)(prng() % count);
+            slab_free(&slab, live[victim].handle, live[victim].size);
+            live[victim] = live[--count];
+        }
+        live[count].size = 20 + (uint32_t)(prng() % 2000);
+        live[count].handle = slab_alloc(&slab, live[count].size);
+        assert_int_not_equal(live[count++].handle, 0);
+        if (slab.held_bytes > most) most = slab.held_bytes;
+    }
+    assert_in_range(most, 400000, 480000);
+    slab_destroy(&slab);
+}
+
 static void empty_is_one_page(void **unused)
 {
     struct slab slab;
@@ -545,6 +569,7 @@ int main(void)
         cmocka_unit_test(no_address_space),
         cmocka_unit_test(pages_move_between_classes),
         cmocka_unit_test(waste_uniform),
+        cmocka_unit_test(churn_of_mixed_sizes_stays_dense),
         cmocka_unit_test(page_table_goes_back),
         cmocka_unit_test(compaction_gives_pages_back),
         cmocka_unit_test(model),
