@@ -203,6 +203,8 @@ struct partition {
     uint64_t epoch;                       /* of the last change that was logged: record/lane.h */
     uint64_t creation;                    /* sequence of the change that makes the newest key; 0: none */
     struct partition *reserved_next;      /* of env->reserved */
+    uint32_t reserved_keys;               /* that mutate_reserve_string() has counted since, */
+    uint8_t reserved_db;                  /* ... in this database */
     int64_t refreshed_ms;                 /* how far partition_refresh_usage has come */
     struct wheel wheel;
     size_t limit_bytes;       /* of address space that the slab has */

@@ -53,6 +53,7 @@ void mutate_release(struct store_env *env)
         struct partition *next = partition->reserved_next;
         slab_release(&partition->slab);
         partition->reserved_next = NULL;
+        partition->reserved_keys = 0;
         partition = next == partition ? NULL : next;
     }
 }
@@ -87,7 +88,15 @@ int mutate_reserve_string(struct partition *partition, const struct key *key, si
     struct keyspace *keyspace = partition_keyspace(partition, key->db);
     uint64_t item = rounded(key->name.len + len + meta_most(partition)) + 2 * ELEMENT_EXTRA;
     if (UNLIKELY(partition->slab.has_meta)) item *= 2; /* entry_set_meta() may move it */
-    return reserve(partition, item + table_growth_max(table_count(&keyspace->table), 1));
+    /* The table grows once for all keys of a command, not for each. */
+    const uint64_t held = table_count(&keyspace->table);
+    const uint32_t earlier = partition->reserved_db == key->db ? partition->reserved_keys : 0;
+    const int result = reserve(partition, item + table_growth_max(held, earlier + 1) -
+                                              (earlier ? table_growth_max(held, earlier) : 0));
+    if (result != VALUE_OK) return result;
+    partition->reserved_keys = earlier + 1;
+    partition->reserved_db = key->db;
+    return VALUE_OK;
 }
 
 int mutate_reserve_ttl(struct partition *partition)

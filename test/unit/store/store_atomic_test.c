@@ -340,12 +340,23 @@ static void test_full_slab(void **state)
     free(now.bytes);
 }
 
+static void test_many_pairs_reserve_one_table(void **state)
+{
+    struct store_node *node = node_new_limited(5, true, 1u << 20);
+    struct key key = {.name = {"k", 1}};
+    struct partition *partition = node->partitions[PARTITION_OF_SLOT(key_slot("k", 1))];
+    for (int i = 0; i < 2000; i++) assert_int_equal(mutate_reserve_string(partition, &key, 10), VALUE_OK);
+    mutate_release(&node->env);
+    node_free(node);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_allocation),
         unit_test_with_meta(test_every_allocation),
         cmocka_unit_test(test_full_slab),
+        cmocka_unit_test(test_many_pairs_reserve_one_table),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
