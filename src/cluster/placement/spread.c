@@ -98,6 +98,7 @@ static uint64_t read_reports(const struct cluster_thread *t, const struct view *
         if (state == HOLDING_NONE && log && replog_is_heard(t, log)) outsiders |= bit;
         if (state != HOLDING_NONE) facts->having |= bit & ~t->spread.absent;
         if (state == HOLDING_SERVES) facts->serving |= bit & view->linked & view->started;
+        if (state == HOLDING_SERVES) place->relayed |= bit & view->heard & ~view->linked & view->started;
         if (state == HOLDING_GAINS) place->gaining |= bit & view->heard;
         if (log && state != HOLDING_NONE && bitmap_has(&log->spread.verified, p)) facts->verified |= bit;
     }

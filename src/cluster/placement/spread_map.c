@@ -34,7 +34,7 @@ bool spread_create(struct cluster_thread *t, const struct config *config)
     spread->draft.witnesses = config->cluster_witness ? node_id_bit(node) : 0;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         spread->draft.partitions[p] = (struct placement_partition){
-            node_id_bit(node), node_id_bit(node), 0, (uint8_t)node, (uint8_t)node, (uint8_t)node};
+            node_id_bit(node), node_id_bit(node), 0, 0, (uint8_t)node, (uint8_t)node, (uint8_t)node};
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&t->shared->shards[i].map_version, UINT64_MAX);
     atomic_init(&shared->wanted_factor, SPREAD_NO_FACTOR);
     atomic_init(&shared->table_factor, (int)config->cluster_replication_factor);

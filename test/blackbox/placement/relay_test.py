@@ -38,6 +38,17 @@ def a_node_that_is_no_holder_relays_changes_of_any_size(t):
 
 
 @suite.test
+def wait_and_waitaof_count_a_holder_behind_a_relay(t):
+    with placed(t, 3, 2, '--appendonly', 'yes') as cluster:
+        key = key_on(cluster, 2, 3)
+        break_link(cluster, 2, 3)
+        for s in cluster.nodes.values():
+            c = s.conn()
+            c('SET', key, 1)
+            equal([c('WAIT', 1, 0), c('WAITAOF', 1, 1, 0)], [1, [1, 1]])
+
+
+@suite.test
 def a_repair_passes_through_the_relay(t):
     with placed(t, 3, 2, '--cluster-backlog-size', '1mb') as cluster:
         key = key_on(cluster, 2, 3)

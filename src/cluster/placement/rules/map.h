@@ -22,6 +22,7 @@
 struct placement_partition {
     uint64_t assigned; /* the nodes that should hold it */
     uint64_t serving;  /* those that run commands on it, and are this node or linked with it */
+    uint64_t relayed;  /* those that run commands on it, and are heard only through another member */
     uint64_t gaining;  /* those that are still copying it */
     /* Each is one of the candidates in `serving` (choice.h), or 0 if there is none. */
     uint8_t first;   /* the best, from this node's zone if possible */

@@ -22,8 +22,8 @@ static int64_t count_holders(const struct placement_map *map, const struct sessi
     const struct bitmap256 written = bitmap_is_empty(&session->written) ? bitmap_all() : session->written;
     int64_t least = INT64_MAX;
     for (int p = bitmap_next(&written, 0); p >= 0; p = bitmap_next(&written, (unsigned)p + 1)) {
-        const int64_t count =
-            __builtin_popcountll(map->partitions[p].serving & nodes) - !bitmap_has(&map->served, (unsigned)p);
+        const uint64_t holders = map->partitions[p].serving | map->partitions[p].relayed;
+        const int64_t count = __builtin_popcountll(holders & nodes) - !bitmap_has(&map->served, (unsigned)p);
         if (count < least) least = count;
     }
     return least > 0 ? least : 0;
