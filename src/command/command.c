@@ -299,6 +299,7 @@ void command_error_wrong_type(struct command_context *ctx)
 
 void command_error_no_such_key(struct command_context *ctx)
 {
+    if (ctx->env->peers && ctx->config->maxmemory_bytes && !ctx->obeys) command_miss_keys(ctx);
     reply_error(ctx->reply, "ERR no such key");
 }
 

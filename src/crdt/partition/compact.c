@@ -61,6 +61,15 @@ static void wake_hidden(struct crdt *crdt)
     partition_wake_hidden(crdt->partition);
 }
 
+/* An eviction has no dot, so in a partition without writes its note would ripen during a split. The repair
+ * needs that note to bring the key back. */
+static bool may_be_cut_off(const struct crdt *crdt)
+{
+    return crdt_has_missing(crdt) &&
+           atomic_load_explicit(&crdt->node->shares_evictions, memory_order_relaxed) &&
+           without_self(crdt, crdt->members) & ~crdt->stability.silent & ~crdt->heard;
+}
+
 void compact_update_stability(struct crdt *crdt)
 {
     const int64_t everywhere_ms = intersect_reports(crdt);
@@ -72,7 +81,8 @@ void compact_update_stability(struct crdt *crdt)
         wake_hidden(crdt);
     crdt->everywhere_ms = everywhere_ms;
     notices_age_marks(crdt);
-    if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint)) return;
+    if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint) || may_be_cut_off(crdt)) return;
+    crdt->heard = 0;
     crdt->ripe_generation = crdt->generation - 1;
     crdt->generation++;
     vector_copy(&crdt->checkpoint, &crdt->seen);
@@ -119,6 +129,7 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
     (*report)->clock_ms = clock_ms;
     (*report)->roster = roster;
     (*report)->alias = alias;
+    crdt->heard |= UINT64_C(1) << dot_node(crdt->origins, alias);
     compact_update_stability(crdt);
     return true;
 }

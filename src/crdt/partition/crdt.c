@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  16
+#define VECTOR_COUNT  17
 #define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
@@ -23,6 +23,7 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
                                                   &crdt->their_behind,
                                                   &crdt->their_missing.settled,
                                                   &crdt->removals.checkpoint,
+                                                  &crdt->removals.unmarked,
                                                   &crdt->present.seen};
     memcpy(all, vectors, sizeof vectors);
 }

@@ -352,6 +352,8 @@ static void forget_all(struct crdt *crdt)
     evicted_forget(crdt);
     vector_clear(&crdt->seen);
     vector_clear(&crdt->checkpoint);
+    vector_clear(&crdt->removals.checkpoint);
+    vector_clear(&crdt->removals.unmarked);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) {
         struct member_report *report = crdt->stability.reports[node];
         if (!report) continue;

@@ -42,6 +42,7 @@ struct missing {
 struct removals {
     struct key_marks newer, older;
     struct vector checkpoint; /* covers the removals of `older` */
+    struct vector unmarked;   /* covers those of keys without a mark */
 };
 
 /* What a mutator is about to destroy, kept for the record that follows. */
@@ -112,6 +113,7 @@ struct crdt {
      * generation become ripe together, when `checkpoint` is stable. */
     uint32_t generation, ripe_generation;
     struct vector checkpoint;
+    uint64_t heard; /* the members that have reported in this generation */
     struct crdt_cursor sweep;
     struct sweep_causes causes;
     _Atomic uint64_t unsettled_keys;
@@ -139,7 +141,7 @@ struct crdt {
     uint64_t their_forgotten;
     bool keeps_evicted;      /* crdt_repair_keep_evicted() */
     bool shares_with_source; /* crdt_repair_share_evictions() */
-    bool joins_repair, follows_notice;
+    bool follows_notice;
     struct buffer changed_cells; /* names, for stream_refresh() */
     struct buffer side_name, text, encoded, copy, logged_vector;
 };
@@ -465,15 +467,17 @@ void key_message_read(struct reader *reader, struct key_message *message);
 /* ---- notices.c ---- */
 void notices_mark(struct crdt *crdt, const struct key *key);
 void notices_mark_all(struct crdt *crdt);
-void notices_age_marks(struct crdt *crdt); /* after `stability` has changed */
+void notices_inherit_removals(struct crdt *crdt); /* before `seen` takes in `their_seen` */
+void notices_age_marks(struct crdt *crdt);        /* after `stability` has changed */
 struct eviction_news {
-    bool is_shared, has_removals, may_be_kept;
+    bool is_shared, has_removals;
     uint64_t rank;
 };
 struct eviction_news notices_before_eviction(const struct open_key *k);
 void notices_after_eviction(struct open_key *k, struct eviction_news news);
-bool notices_invalidate(struct crdt *crdt, struct entry *absent);        /* store_peers.invalidates */
-const struct vector *notices_exported_missing(const struct open_key *k); /* in place of crdt->key_missing */
+bool notices_invalidate(struct crdt *crdt, struct entry *absent); /* store_peers.invalidates */
+/* In place of crdt->key_missing. Between operations only. */
+const struct vector *notices_exported_missing(const struct open_key *k);
 /* What a repair does with a key that one side may have evicted. */
 enum settlement {
     SETTLE_BY_JOIN,

@@ -4,6 +4,7 @@
 #include "base/mutant.h"
 #include "crdt/partition/internal.h"
 #include "store/evict.h"
+#include "store/usage.h"
 
 /* A partition marks at least so many keys one by one, and twice as many as it holds. */
 #define MARKS_MIN 1024
@@ -24,7 +25,7 @@ static bool is_marked(const struct crdt *crdt, const struct key *key)
 void notices_mark(struct crdt *crdt, const struct key *key)
 {
     if (crdt->removals.newer.has_all) return;
-    if (is_sharing(crdt))
+    if (crdt->partition->env->config->maxmemory_bytes && !crdt->is_replaying)
         key_marks_add(&crdt->removals.newer, key->hash,
                       MARKS_MIN + 2 * partition_count_hint(crdt->partition, false));
     else
@@ -36,10 +37,38 @@ void notices_mark_all(struct crdt *crdt)
     key_marks_add_all(&crdt->removals.newer);
 }
 
+/* Replaces a mark on all keys by a vector, which no longer matters to a peer that has seen it. Only between
+ * operations does `seen` cover all removals. */
+static void narrow_marks(struct crdt *crdt)
+{
+    struct removals *removals = &crdt->removals;
+    if (!removals->newer.has_all && !removals->older.has_all) return;
+    vector_copy(&removals->unmarked, &crdt->seen);
+    removals->newer.has_all = removals->older.has_all = false;
+}
+
+/* Of an evicted key without a mark: covers all that it had, and all that was removed from it. */
+static const struct vector *cover_removals(struct crdt *crdt, const struct vector *missing)
+{
+    if (missing != &crdt->known) vector_copy(&crdt->known, missing);
+    vector_merge(&crdt->known, &crdt->removals.unmarked);
+    return &crdt->known;
+}
+
+/* A repair does not say from which keys its changes have removed something. */
+void notices_inherit_removals(struct crdt *crdt)
+{
+    for (uint32_t alias = 1; alias < crdt->their_seen.len; alias++) {
+        const uint64_t dot = dot_make(crdt->their_seen.times[alias], (uint16_t)alias);
+        if (!vector_covers(&crdt->seen, dot)) vector_add(&crdt->removals.unmarked, dot);
+    }
+}
+
 void notices_age_marks(struct crdt *crdt)
 {
     struct removals *removals = &crdt->removals;
     if (!vector_dominates(&crdt->stability.everywhere, &removals->checkpoint)) return;
+    vector_merge(&removals->unmarked, &removals->checkpoint); /* for a member that returns with an old disk */
     key_marks_clear(&removals->older);
     removals->older = removals->newer;
     removals->newer = (struct key_marks){0};
@@ -74,10 +103,8 @@ struct eviction_news notices_before_eviction(const struct open_key *k)
     const bool is_victim = item && k->store_leads;
     const uint64_t rank = is_victim ? evict_rank(item, env) : evict_usual_rank(env);
     if (is_victim) evict_note_victim(env, rank);
-    return (struct eviction_news){.is_shared = true,
-                                  .has_removals = is_marked(crdt, &k->key),
-                                  .may_be_kept = !crdt->joins_repair && !k->note.is_behind,
-                                  .rank = rank};
+    if (is_victim) narrow_marks(crdt);
+    return (struct eviction_news){.is_shared = true, .has_removals = is_marked(crdt, &k->key), .rank = rank};
 }
 
 void notices_after_eviction(struct open_key *k, struct eviction_news news)
@@ -85,8 +112,7 @@ void notices_after_eviction(struct open_key *k, struct eviction_news news)
     struct crdt *crdt = k->crdt;
     if (!news.is_shared || !k->note.is_missing) return;
     if (crdt->follows_notice || MUTANT(eviction_stays_local)) return;
-    post(k, news.may_be_kept && !news.has_removals ? NOTICE_EVICTED : NOTICE_DROPPED, news.rank,
-         &crdt->key_missing);
+    post(k, news.has_removals ? NOTICE_DROPPED : NOTICE_EVICTED, news.rank, &crdt->key_missing);
 }
 
 bool notices_invalidate(struct crdt *crdt, struct entry *absent)
@@ -97,6 +123,7 @@ bool notices_invalidate(struct crdt *crdt, struct entry *absent)
     key_open(&k, crdt, absent->key.db, absent->key.name); /* it may be here, expired */
     crdt_leave(crdt, before);
     if (!key_is_absent(&k)) return false;
+    narrow_marks(crdt); /* a miss may have no dot, and then no vector covers it */
     notices_mark(crdt, &k.key);
     post(&k, NOTICE_INVALIDATED, 0, &crdt->seen);
     return atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed);
@@ -126,10 +153,14 @@ static bool may_evict(const struct open_key *k)
     return k->entry->item && !k->was_hidden && evicted_is_allowed(k);
 }
 
-/* True: it has told the others. */
+/* True: it has told the others. This node's victims count too, since a peer that has just restarted takes all
+ * its keys for recently used. */
 static bool keeps(struct open_key *k, uint64_t victim_rank)
 {
-    if (k->note.is_behind || !evict_is_in_use(k->entry->item, k->crdt->partition->env, victim_rank))
+    const struct store_env *env = k->crdt->partition->env;
+    const uint64_t usual_rank = evict_usual_rank(env);
+    if (k->note.is_behind ||
+        !evict_is_in_use(k->entry->item, env, victim_rank > usual_rank ? victim_rank : usual_rank))
         return false;
     post(k, NOTICE_KEPT, 0, &(struct vector){0});
     return true;
@@ -148,6 +179,8 @@ bool crdt_take_notice(struct crdt *crdt, const struct eviction_notice *notice, s
     const bool evicts = notice->kind != NOTICE_KEPT && may_evict(&k) && concerns(&crdt->known, k.expiry) &&
                         !(may_keep && keeps(&k, notice->rank));
     const bool is_wanted = notice->kind == NOTICE_KEPT && key_is_absent(&k);
+    /* It may have passed the notice that it answers. */
+    if (notice->kind == NOTICE_KEPT && k.entry->item) usage_touch(k.entry->item, crdt->partition->env);
     crdt_leave(crdt, before);
     if (!evicts) return is_wanted;
     crdt->follows_notice = !passes_on;
@@ -160,13 +193,17 @@ bool crdt_take_notice(struct crdt *crdt, const struct eviction_notice *notice, s
 
 void crdt_repair_share_evictions(struct crdt *crdt)
 {
+    narrow_marks(crdt);
     crdt->shares_with_source = true;
     crdt->keeps_evicted = false;
 }
 
 const struct vector *notices_exported_missing(const struct open_key *k)
 {
-    return is_sharing(k->crdt) && is_marked(k->crdt, &k->key) ? &k->crdt->seen : &k->crdt->key_missing;
+    struct crdt *crdt = k->crdt;
+    if (!is_sharing(crdt)) return &crdt->key_missing;
+    narrow_marks(crdt);
+    return is_marked(crdt, &k->key) ? &crdt->seen : cover_removals(crdt, &crdt->key_missing);
 }
 
 /* The source lacks a key that is here. */
@@ -181,7 +218,7 @@ static enum settlement settle_held(struct open_key *k, const struct key_message 
     const bool is_current =
         vector_dominates(&crdt->seen, theirs->flags & KEY_MISSING ? &crdt->known : &crdt->their_seen);
     if (!is_current) return SETTLE_BY_JOIN;
-    return keeps(k, evict_usual_rank(crdt->partition->env)) ? SETTLE_KEEP : SETTLE_EVICT;
+    return keeps(k, 0) ? SETTLE_KEEP : SETTLE_EVICT;
 }
 
 /* The source has a key that is absent here. */
@@ -191,7 +228,8 @@ static enum settlement settle_absent(struct open_key *k, const struct key_messag
     vector_copy(&crdt->known, &crdt->missing.settled);
     if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
     const bool was_evicted = evicted_any(&crdt->missing, k->key.db) && concerns(&crdt->known, theirs->expiry);
-    return was_evicted && !is_marked(crdt, &k->key) && vector_dominates(&crdt->their_seen, &crdt->known)
+    return was_evicted && !is_marked(crdt, &k->key) &&
+                   vector_dominates(&crdt->their_seen, cover_removals(crdt, &crdt->known))
                ? SETTLE_RESTORE
                : SETTLE_BY_JOIN;
 }

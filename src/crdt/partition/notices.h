@@ -5,18 +5,20 @@
  *
  *     EVICTED      ─▶ the peer evicts it too, or answers KEPT if its clients use the key
  *     KEPT         ─▶ a peer that lacks the key asks for a repair, which brings it back
- *     DROPPED      ─▶ the peer evicts it too. The key may be outdated there, so it must not be kept
+ *     DROPPED      ─▶ the peer evicts it too. The key has lost something, so a repair could not bring it back
  *     INVALIDATED  ─▶ the same for every node that evicts: a command has missed the key
  *
  * A notice comes with a vector, and concerns the key only if that covers the dot of its last replacement or
  * TTL. So it spares a value that was written anew meanwhile.
  *
+ * A notice is only advice. Whether a kept key is current is decided by the repair.
+ *
  * A repair usually drops a key that one side has evicted, since that side may have changed it first. It keeps
  * or restores the key if the other side has seen all that was evicted of it. For that, the vector of an
  * evicted key must also cover its removed elements, which leave no entry. A partition therefore marks the
  * hashes of keys that have lost anything, until all members have seen that, and tells a repair that all of a
- * marked key's vector is missing. The marks are not stored: a load marks every key. So does a removal
- * while the node shares no evictions, which keeps that case free of cost.
+ * marked key's vector is missing. Where it does not know those keys, as after a load, a flush or a
+ * repair, one vector covers the removals of all, and is added to the vector of each.
  *
  *     notice   enum notice_kind u8 | database u8 | policy u8 | rank | key
  *

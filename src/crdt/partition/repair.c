@@ -197,7 +197,6 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->their_missing.is_any_key = summary.is_any_key_missing;
     crdt->their_forgotten = summary.forgotten;
     crdt->keeps_evicted = crdt->shares_with_source = false;
-    crdt->joins_repair = true;
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
     durable_log(crdt, DOTTED_REPAIR_BEGIN, SLICE(""), bytes);
@@ -406,8 +405,9 @@ void crdt_repair_end(struct crdt *crdt)
     if (bitmap_is_empty(&crdt->their_missing.dbs) && vector_dominates(&crdt->their_seen, &crdt->seen) &&
         !crdt->has_lost_key)
         evicted_forget(crdt); /* it has got back all that it lacked */
-    crdt->has_lost_key = crdt->joins_repair = crdt->shares_with_source = false;
+    crdt->has_lost_key = crdt->shares_with_source = false;
     inherit_missing(crdt);
+    notices_inherit_removals(crdt);
     vector_merge(&crdt->seen, &crdt->their_seen);
     crdt->has_context = false;
     if (crdt->their_forgotten > crdt->forgotten) crdt->forgotten = crdt->their_forgotten;

@@ -4,6 +4,7 @@ import itertools
 import os
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, number  # noqa: E402
@@ -85,6 +86,24 @@ def keys_that_one_node_reads_stay_on_all(t):
 
 
 @suite.test
+def a_restart_of_one_node_costs_no_key_in_use(t):
+    with Cluster(t, 3, [*cache(), '--appendonly', 'yes']) as cluster:
+        wait_partners(cluster, [2, 2, 2])
+        sticky = cluster.nodes[1].conn()
+        log_in(sticky)
+        churn(cluster, 2, 1, lambda: evicted(cluster, 1) > 3000)
+        alive = sum(map(bool, users(sticky)))
+        with ThreadPoolExecutor(1) as pool:
+            restarting = pool.submit(cluster.restart, 3)
+            churn(cluster, 2, 1, restarting.done)
+            restarting.result()
+        before = evicted(cluster, 1)
+        churn(cluster, 2, 1, lambda: evicted(cluster, 1) > before + 3000)
+        left = sum(map(bool, users(sticky)))
+        true(left >= alive - 2 and left >= 45, '%d of %d sessions in use are left' % (left, alive))
+
+
+@suite.test
 def keys_that_one_holder_reads_stay_on_the_other(t):
     with placed(t, 3, 2, *cache()) as cluster:
         check_sessions_survive_a_job(cluster)
@@ -125,6 +144,7 @@ REMOVALS = {
     'GETDEL': (('SET', 'old'), ()), 'EXPIRE': (('SET', 'old'), (0,)), 'PEXPIRE': (('SET', 'old'), (100,)),
     'HDEL': (('HSET', 'a', 1), ('a',)), 'SREM': (('SADD', 'a'), ('a',)), 'ZREM': (('ZADD', 1, 'a'), ('a',)),
     'LTRIM': (('RPUSH', 'a'), (1, 0)), 'LPOP': (('RPUSH', 'a'), ()), 'XTRIM': (('XADD', '*', 'a', 1), ('MAXLEN', 0)),
+    'RENAME': (('SET', 'old'), ('elsewhere',)), 'LSET': (('RPUSH', 'a'), (0, 'b')),
 }
 
 

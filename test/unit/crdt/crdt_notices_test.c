@@ -7,6 +7,7 @@
 
 #define A (&world.nodes[0])
 #define B (&world.nodes[1])
+#define C (&world.nodes[2])
 
 /* The last notice of any node. */
 static struct {
@@ -57,10 +58,10 @@ static void pass_time(int64_t ms)
     }
 }
 
-/* Both have the hash `k`, and nobody has used it for a minute. */
-static void begin(const char *title)
+/* All have the hash `k`, and nobody has used it for a minute. */
+static void begin_with(const char *title, unsigned caches)
 {
-    world_begin(title, 1, 2, 3);
+    world_begin(title, 1, caches, (1U << caches) - 1);
     world_share_evictions();
     FOR_EACH_MEMBER(node) node->shared->notify = keep_notice;
     posted.from = NULL;
@@ -68,6 +69,11 @@ static void begin(const char *title)
     deliver_all();
     rest(4);
     pass_time(60000);
+}
+
+static void begin(const char *title)
+{
+    begin_with(title, 2);
 }
 
 static bool has_field(struct node *node, const char *field)
@@ -128,6 +134,47 @@ static void test_a_removed_field_does_not_come_back(void **state)
     }
 }
 
+static void test_a_removed_field_does_not_come_back_through_a_third_node(void **state)
+{
+    for (int takes = 0; takes < 2; takes++) {
+        begin_with("a removal that a repair passes on", 3);
+        run(B, "HDEL k g");
+        lose_changes(B);
+        evict(B, 0, "k");
+        assert_true(has_field(A, "g") && has_field(C, "g"));
+        repair(A, B);
+        repair(takes ? A : C, takes ? C : A);
+        repair_all();
+        assert_false(has_field(A, "g") || has_field(B, "g") || has_field(C, "g"));
+        world_end();
+    }
+}
+
+static void test_a_key_in_use_survives_a_split_that_was_quiet_at_first(void **state)
+{
+    begin("an eviction in a partition without writes");
+    evict(B, 0, "k");
+    for (int i = 0; i < 4; i++) compact(B, 0);
+    run(B, "SET j 1");
+    lose_changes(B);
+    assert_true(has_field(A, "g"));
+    repair(A, B);
+    repair(B, A);
+    assert_true(has_field(A, "g") && has_field(B, "g"));
+    world_end();
+}
+
+static void test_an_idle_third_node_leaves_a_key_to_its_user(void **state)
+{
+    begin_with("an eviction that a repair passes on", 3);
+    evict(B, 0, "k");
+    repair(C, B);
+    assert_true(has_field(A, "g") && !has_field(C, "g"));
+    pass_notice(A);
+    assert_int_equal(posted_notice().kind, NOTICE_KEPT);
+    world_end();
+}
+
 static void test_removals_of_other_keys_do_not_cost_a_key_in_use(void **state)
 {
     enum { KEYS = 40, REMOVED = 700 };
@@ -182,6 +229,9 @@ int main(void)
         world_test(test_a_key_in_use_is_kept_and_comes_back),
         world_test(test_a_notice_spares_a_newer_value),
         world_test(test_a_removed_field_does_not_come_back),
+        world_test(test_a_removed_field_does_not_come_back_through_a_third_node),
+        world_test(test_a_key_in_use_survives_a_split_that_was_quiet_at_first),
+        world_test(test_an_idle_third_node_leaves_a_key_to_its_user),
         world_test(test_removals_of_other_keys_do_not_cost_a_key_in_use),
         cmocka_unit_test(test_marks_forget_nothing_at_their_bound),
         cmocka_unit_test(test_a_cut_off_notice_is_refused),

@@ -57,6 +57,7 @@ struct key_name {
 };
 
 struct node {
+    struct usage_decay decay;
     char name;
     unsigned id, start;
     bool is_cache;
@@ -86,6 +87,7 @@ static struct world {
     bool splits_batches; /* so `known` is only a lower bound */
     bool skips_verify;
     bool shares_evictions; /* in repairs between caches; notices are lost unless a test passes them on */
+    bool keeps_used;
 } world;
 
 /* ---- text ---- */
@@ -420,11 +422,20 @@ static void world_begin(const char *title, uint64_t seed, int size, unsigned cac
     world.size = size;
     world.starts = 0;
     world.is_running = true;
+    world.keeps_used = seed % 4 < 2;
     world.splits_batches = world.skips_verify = world.shares_evictions = false;
     for (int i = 0; i < size; i++) {
         world_start_node(i, caches >> i & 1, START_MS);
         if (caches >> i & 1) note("%c is a cache", 'A' + i);
     }
+}
+
+/* In half of the histories that share, a repair keeps the keys that were used in the last seconds. */
+static inline void set_usual_victim(struct node *node)
+{
+    struct store_env *env = &node->store->env;
+    env->decay = &node->decay;
+    atomic_store(&node->decay.victim_used_ms, env->uptime_ms - (world.keeps_used ? 50001 : 1));
 }
 
 static inline void world_share_evictions(void)
@@ -769,6 +780,7 @@ static size_t export_state(struct node *from, struct node *to, struct transfer *
     aliases_of(from, &transfer->aliases);
     transfer->known = from->known;
     transfer->is_shared = world.shares_evictions && to && to->is_cache && from->is_cache;
+    if (transfer->is_shared) set_usual_victim(to);
     buffer_free(&names);
     buffer_free(&message);
     return exported;
