@@ -34,8 +34,8 @@ struct cache_entry {
     const struct entry_kind *kind;
     char key[32];
     int64_t created_us, changes_us;
-    bool is_written;   /* the commands that create it have been answered */
-    uint64_t evictors; /* when the job began */
+    bool is_written;                  /* the commands that create it have been answered */
+    uint64_t evictors, sent_evictors; /* at the last read that found it before the job; at the last read */
 };
 
 struct sessions {
@@ -84,6 +84,8 @@ static void hear_reader(struct app *app, const struct answer *answer)
         check_changed(run, entry, answer->numbers[0]);
     else if (entry->state == ENTRY_IN_USE && !answer->numbers[0])
         entry->state = ENTRY_NEW;
+    else if (entry->state == ENTRY_IN_USE)
+        entry->evictors = entry->sent_evictors;
 }
 
 static void hear_job(struct app *app, const struct answer *answer)
@@ -106,6 +108,7 @@ static void create(struct run *run, struct cache_entry *entry)
     entry->kind = &kinds[draw_between(&run->workload, 0, ARRAY_LEN(kinds) - 1)];
     entry->state = ENTRY_IN_USE;
     entry->is_written = false;
+    entry->evictors = entry->sent_evictors = 0;
     entry->created_us = run_now_us(run);
     entry->changes_us =
         entry->created_us + SPREAD_US + INT64_C(1000) * draw_between(&run->workload, 0, USE_MAX_MS);
@@ -128,10 +131,10 @@ static void go_on(struct run *run, struct cache_entry *entry)
     } else if (run->has_load && entry->state == ENTRY_IN_USE && now_us >= entry->changes_us) {
         if (!app_open(&entry->job, apps_draw_node(run), hear_job)) return;
         entry->state = ENTRY_CHANGING;
-        entry->evictors = evictors(run, entry);
         app_call(&entry->job, "%s %s %s", entry->kind->change, entry->key, entry->kind->changed);
     } else if ((run->has_load || entry->state == ENTRY_CHANGED) &&
                app_open(&entry->reader, entry->node, hear_reader)) {
+        entry->sent_evictors = evictors(run, entry);
         app_say(&entry->reader, "%s %s %s", entry->kind->read, entry->key, entry->kind->field);
     }
 }

@@ -2,6 +2,7 @@
 #include "cluster/internal.h"
 
 #include "base/hash.h"
+#include "base/mutant.h"
 #include "store/usage.h"
 
 #define USED_ENTRY_BYTES (1 + sizeof(uint32_t))
@@ -49,6 +50,7 @@ static struct eviction_settings own_settings(const struct cluster_thread *t)
 
 static bool accepts(struct eviction_settings own, struct eviction_settings other)
 {
+    if (MUTANT(eviction_is_independent)) return false;
     return own.limit_bytes && (own.mode == CONFIG_EVICTION_SHARED ||
                                (own.mode == CONFIG_EVICTION_AUTO && own.limit_bytes == other.limit_bytes));
 }
