@@ -187,6 +187,39 @@ def both_versions_merge_all_types_alike(t):
 
 
 @suite.test
+def full_caches_of_both_versions_work_together(t):
+    with Cluster(t, 3, ['--maxmemory', '12mb', '--maxmemory-policy', 'allkeys-lru'],
+                 binary=released_server(LAST)) as cluster:
+        for node in 1, 2:
+            replace(cluster.nodes[node], t.options.server)
+        cluster.wait_linked()
+        wait_until(lambda: cluster.info(1)['cluster_eviction_partners'] == '1', 10, 'the new nodes share evictions')
+        clients = [s.conn() for s in cluster.nodes.values()]
+        for i in range(120):
+            clients[i % 3].pipeline([('SET', 'fill:%d:%d' % (i, k), 'x' * 4000) for k in range(50)])
+        for c in clients:
+            c('SET', 'last', id(c))
+            equal(c('WAIT', 2, 0), 2)
+            equal({other('GET', 'last') for other in clients}, {b'%d' % id(c)})
+        true(int(cluster.nodes[3].info('stats')['evicted_keys']) > 0, 'the old node evicts by itself')
+        true(b'invalid message' not in cluster.nodes[3].log(), cluster.nodes[3].log_tail())
+
+
+@suite.test
+def causal_nodes_of_both_versions_converge_after_a_silent_link(t):
+    with Cluster(t, 3, ['--consistency', 'causal'], binary=released_server(LAST)) as cluster:
+        replace(cluster.nodes[2], t.options.server)
+        cluster.wait_linked()
+        wait_until(lambda: cluster.nodes[2].conn().call('DBSIZE')[0] != '-', 60, 'the new node serves')
+        cluster.network.cut(1, 2)
+        for node in 1, 2, 3:
+            cluster.call(node, 'INCR', 'counter')
+        wait_until(lambda: cluster.call(2, 'GET', 'counter') == b'3', 60, 'the old node has relayed')
+        cluster.network.heal()
+        equal(cluster.wait_equal()[b'counter'][1], b'3')
+
+
+@suite.test
 def each_peer_gets_only_what_it_understands(t):
     def shows(node, versions, protocol):
         wait_until(lambda: ({peer: cluster.peer(node, peer)['version'] for peer in versions},
