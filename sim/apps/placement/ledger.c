@@ -406,9 +406,12 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
     const uint64_t before = copy->own_time > copy->live.times[placed(m)->start]
                                 ? copy->own_time
                                 : copy->live.times[placed(m)->start];
-    /* A key that lacks evicted changes is rewritten whole, and gets its dot only when the operation ends. */
-    if (time <= before && is_addition && was_evicted(view)) time = before + 1;
-    if (time <= before) return false;
+    /* A key that lacks evicted changes is rewritten whole, and gets its dot only when the operation ends. So the
+     * next write of a transaction can get the dot that was assumed for it. */
+    const bool has_dot = time > before || (is_addition && time == before && copy->is_own_time_assumed);
+    if (!has_dot && !(is_addition && was_evicted(view))) return false;
+    copy->is_own_time_assumed = !has_dot;
+    if (!has_dot) time = before + 1;
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     make_void(view, before, time);
     *write = (struct ledger_write){.start = placed(m)->start, .time = copy->own_time = time};

@@ -32,7 +32,8 @@ struct copy {
     struct buffer encoded;  /* `live`, as the node exports it */
     struct buffer unsynced; /* of struct unsynced_vector, oldest first */
     uint64_t own_time;      /* of the newest write that this start has made, and has not dropped */
-    uint64_t dropped_time;  /* of its newest write that it has handed over and dropped */
+    bool is_own_time_assumed;
+    uint64_t dropped_time; /* of its newest write that it has handed over and dropped */
     enum holding state;
     int64_t sealed_us;
 };
