@@ -9,7 +9,7 @@ static size_t slab_bytes;
 #include "crdt_show.h"
 
 #define ROOMY_BYTES (64U << 20)
-#define FULL_BYTES  (128U << 10)
+#define FULL_BYTES  (48U << 10)
 
 static struct line line;
 static unsigned keys_lost;
