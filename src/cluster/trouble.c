@@ -161,7 +161,7 @@ static void watch_home(struct cluster_thread *t, const struct home_keys *keys)
     const unsigned home = home_of_term(atomic_load(&cluster->home.serving_term));
     const uint64_t voters = atomic_load(&cluster->home.voters);
     const uint64_t in_reach = t->status->linked | node_id_bit(cluster->node);
-    const bool has_home = home && in_reach & node_id_bit(home);
+    const bool has_home = home && in_reach & node_id_bit(home) && !atomic_load(&cluster->home.is_unheard);
     const int voters_in_reach = __builtin_popcountll(voters & in_reach);
     const bool is_fragile = 2 * (voters_in_reach - 1) <= __builtin_popcountll(voters);
     if (home) t->trouble->last_home = home;

@@ -140,6 +140,8 @@ void home_publish_status(struct cluster_thread *t)
                           memory_order_relaxed);
     atomic_store_explicit(&home->may_vote, may_vote(own), memory_order_relaxed);
     atomic_store_explicit(&home->is_used, is_used, memory_order_relaxed);
+    atomic_store_explicit(&home->is_unheard, own->status->is_unheard && own->status->role == LEASE_FOLLOWER,
+                          memory_order_relaxed);
     publish_route(t);
     publish_readiness(t);
 }

@@ -8,6 +8,7 @@ void lease_become_follower(struct lease *lease)
     status->role = LEASE_FOLLOWER;
     status->term = status->serving_term = status->voters = status->committed = 0;
     status->serves_until_us = 0;
+    status->is_unheard = false;
     status->wants_writer = status->may_lack_entries = false;
     lease->campaign = 0;
     lease->has_target = false;
@@ -93,6 +94,7 @@ void lease_follow(struct lease *lease)
         return;
     }
     lease->bound_until_us = home->heard_us + LEASE_US;
+    status->is_unheard = lease->now_us >= home->echoed_us + LEASE_US;
     status->serving_term = says(home, NODE_IS_SERVING) ? status->term : 0;
     if (!status->is_current) lease_recover(lease, home);
 }

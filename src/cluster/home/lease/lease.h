@@ -111,6 +111,7 @@ struct lease_status {
     uint64_t group;
     uint64_t term;         /* that this node leads, or whose entries it takes; 0: none now */
     uint64_t serving_term; /* of the home that takes commands, as far as this node knows; 0: none */
+    bool is_unheard;       /* a follower: its home has not heard it for a lease */
     bool may_vote;         /* its log has all that it has ever acknowledged */
     bool is_current;       /* ... and it has caught up with a home since its start */
     bool has_old_disk;     /* a peer has shown that it started from an old copy of its disk */
