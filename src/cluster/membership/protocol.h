@@ -15,7 +15,7 @@ enum {
     PROTOCOL_0_2 = 9, /* release 0.2.0 */
     PROTOCOL_0_3 =
         10, /* members' versions in the member table; messages from LINK_ASK_SYNC on; patches of the
-                          home keys, and the extension of the lease's messages */
+                          home keys and of reports, and the extension of the lease's messages */
 
     PROTOCOL_OLDEST = PROTOCOL_0_2,
     PROTOCOL_NEWEST = PROTOCOL_0_3,

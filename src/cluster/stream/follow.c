@@ -56,7 +56,7 @@ static void send_report(struct cluster_link *link, struct link_follow *follow)
     const struct vector_report *report = follow->log->report;
     if (!report || report->round <= follow->round || report->round < follow->least_round) return;
     size_t begun = peer_message_begin(link, LINK_REPORT);
-    vectors_write(report, follow->round, &link->out);
+    vectors_write(report, follow->round, link->protocol >= PROTOCOL_0_3, &link->out);
     link_message_end(&link->out, begun);
     follow->round = report->round;
 }
@@ -247,7 +247,7 @@ static void take_report(struct cluster_link *link, struct reader *reader)
     const uint64_t round = log->report ? log->report->round : 0;
     if (t->draft->round <= round) return;
     if (base <= round && base) vectors_complete(t->draft, log->report);
-    struct vector_report *report = base <= round ? vectors_create(t->draft) : NULL;
+    struct vector_report *report = base <= round ? vectors_create(t->draft, log->report) : NULL;
     if (report) settle_messages(t, log, report);
     if (report)
         catch_up_take_report(link, log, report);

@@ -196,14 +196,17 @@ static struct vector_report *make_report(struct cluster_thread *t)
         has_failed |= partition->collected.failed;
         if (part->has_missing != partition->has_missing || part->seen.len != seen.len ||
             (seen.len && !slice_equal(part->seen, seen)))
-            *part = (struct vector_part){t->round, seen, partition->has_missing, part->holding};
+            *part = (struct vector_part){.round = t->round,
+                                         .seen = seen,
+                                         .has_missing = partition->has_missing,
+                                         .holding = part->holding};
     }
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const enum holding holding = holding_as_reported(t->spread.partitions[p].state);
         if (draft->parts[p].holding != holding) draft->parts[p].round = t->round;
         draft->parts[p].holding = holding;
     }
-    return has_failed ? NULL : vectors_create(draft);
+    return has_failed ? NULL : vectors_create(draft, last);
 }
 
 static void end_round(struct cluster_thread *t)

@@ -5,6 +5,9 @@
 
 #include "cluster/placement/rules/holding.h"
 
+#define IS_PATCH 8U
+_Static_assert(2U * HOLDING_SEALED + 1 < IS_PATCH, "the flags of a part");
+
 static struct slice keep(char **at, struct slice bytes)
 {
     const struct slice kept = {*at, bytes.len};
@@ -13,18 +16,72 @@ static struct slice keep(char **at, struct slice bytes)
     return kept;
 }
 
-struct vector_report *vectors_create(const struct vector_report *draft)
+static uint64_t dot_at(const char *at)
 {
-    size_t bytes = draft->positions.len;
-    for (unsigned p = 0; p < PARTITION_COUNT; p++) bytes += draft->parts[p].seen.len;
-    struct vector_report *report = malloc(sizeof *report + bytes);
+    uint64_t dot;
+    memcpy(&dot, at, sizeof dot);
+    return dot;
+}
+
+static struct slice keep_patched(char **at, struct slice old, struct slice patch)
+{
+    char *const begin = *at;
+    keep(at, old);
+    for (const char *dot = patch.ptr; dot < patch.ptr + patch.len; dot += sizeof(uint64_t)) {
+        char *place = begin;
+        while (place < *at && dot_alias(dot_at(place)) != dot_alias(dot_at(dot))) place += sizeof(uint64_t);
+        memcpy(place, dot, sizeof(uint64_t));
+        if (place == *at) *at += sizeof(uint64_t);
+    }
+    return (struct slice){begin, (size_t)(*at - begin)};
+}
+
+/* It finds none if an origin has left the vector, or has moved within it. */
+static void keep_news(char **at, const struct vector_part *old, struct vector_part *part)
+{
+    size_t matched = 0;
+    part->news = (struct slice){*at, 0};
+    for (size_t i = 0; i < part->seen.len; i += sizeof(uint64_t)) {
+        const uint64_t dot = dot_at(part->seen.ptr + i);
+        const uint64_t before = matched < old->seen.len ? dot_at(old->seen.ptr + matched) : 0;
+        if (dot_alias(dot) == dot_alias(before)) matched += sizeof dot;
+        if (dot != before) part->news.len += keep(at, (struct slice){part->seen.ptr + i, sizeof dot}).len;
+    }
+    part->news_base = matched == old->seen.len ? old->round : 0;
+}
+
+static bool has_changed(const struct vector_report *draft, const struct vector_report *earlier, unsigned p)
+{
+    return earlier && (draft->parts[p].round > earlier->parts[p].round || draft->parts[p].is_patch);
+}
+
+struct vector_report *vectors_create(const struct vector_report *draft, const struct vector_report *earlier)
+{
+    size_t most = draft->positions.len;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        const struct vector_part *part = &draft->parts[p];
+        CHECK(earlier || !part->is_patch);
+        most += part->seen.len + (part->is_patch ? earlier->parts[p].seen.len : 0) +
+                (has_changed(draft, earlier, p) ? part->seen.len : part->news.len);
+    }
+    struct vector_report *report = malloc(sizeof *report + most);
     if (!report) return NULL;
     *report = *draft;
     report->references = 1;
-    report->bytes = bytes;
+    report->bytes = draft->positions.len;
     char *at = report->data;
     report->positions = keep(&at, draft->positions);
-    for (unsigned p = 0; p < PARTITION_COUNT; p++) report->parts[p].seen = keep(&at, draft->parts[p].seen);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        struct vector_part *part = &report->parts[p];
+        part->seen =
+            part->is_patch ? keep_patched(&at, earlier->parts[p].seen, part->seen) : keep(&at, part->seen);
+        part->is_patch = false;
+        report->bytes += part->seen.len;
+        if (has_changed(draft, earlier, p))
+            keep_news(&at, &earlier->parts[p], part);
+        else
+            part->news = keep(&at, part->news);
+    }
     return report;
 }
 
@@ -39,7 +96,7 @@ void vectors_release(struct vector_report *report)
     if (report && --report->references == 0) free(report);
 }
 
-void vectors_write(const struct vector_report *report, uint64_t base, struct buffer *out)
+void vectors_write(const struct vector_report *report, uint64_t base, bool may_patch, struct buffer *out)
 {
     write_alias(out, report->alias);
     write_varint(out, report->round);
@@ -53,8 +110,9 @@ void vectors_write(const struct vector_report *report, uint64_t base, struct buf
         if (part->round <= base) continue;
         write_byte(out, p);
         write_varint(out, report->round - part->round);
-        write_byte(out, 2U * part->holding + part->has_missing);
-        write_string(out, part->seen);
+        const bool is_patch = may_patch && part->news_base && part->news_base <= base;
+        write_byte(out, (is_patch ? IS_PATCH : 0) + 2U * part->holding + part->has_missing);
+        write_string(out, is_patch ? part->news : part->seen);
     }
 }
 
@@ -80,8 +138,9 @@ bool vectors_read(struct reader *reader, struct vector_report *draft, uint64_t *
         part->round = draft->round - age;
         const uint8_t flags = read_byte(reader);
         part->has_missing = flags & 1;
-        part->holding = flags / 2;
-        reader_require(reader, part->holding <= HOLDING_SEALED);
+        part->holding = (flags & ~IS_PATCH) / 2;
+        part->is_patch = flags & IS_PATCH;
+        reader_require(reader, part->holding <= HOLDING_SEALED && (*base || !part->is_patch));
         part->seen = read_string(reader);
         for (within = reader_within(reader, part->seen); reader_has_more(&within);) read_dot(&within);
         reader->failed |= within.failed;

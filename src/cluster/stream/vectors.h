@@ -3,10 +3,11 @@
  *     report    alias u16 | round | base | clock | heard u64 | roster u64 | length of positions |
  *               positions | parts
  *     position  alias u16 | position
- *     part      partition u8 | rounds since it changed | 2 * holding + has missing keys u8 |
+ *     part      partition u8 | rounds since it changed | 8 * is a patch + 2 * holding + has missing keys u8 |
  *               vector, with its length
  *
- * A message has only the parts that have changed after round `base`. The vectors are read after the clock and
+ * A message has only the parts that have changed after round `base`. From PROTOCOL_0_3 on a part may be a
+ * *patch*, with only the dots that have changed. The vectors are read after the clock and
  * the positions, so a node that has seen all of them has these positions complete, and every change that the
  * origin has made before that time. The positions name each running origin that it knows, even at 0.
  *
@@ -21,8 +22,11 @@
 struct vector_part {
     uint64_t round; /* in which it changed last; 0: never */
     struct slice seen;
-    bool has_missing; /* crdt_has_missing() */
-    uint8_t holding;  /* enum holding (placement/rules/holding.h) */
+    bool has_missing;   /* crdt_has_missing() */
+    uint8_t holding;    /* enum holding (placement/rules/holding.h) */
+    bool is_patch;      /* in a draft: `seen` has only the dots that differ from the earlier report's */
+    uint64_t news_base; /* not 0: `news` has the dots that differ from any round since this one */
+    struct slice news;
 };
 
 struct vector_report {
@@ -34,16 +38,17 @@ struct vector_report {
     uint64_t roster;  /* see crdt/partition/crdt.h */
     struct slice positions;
     struct vector_part parts[PARTITION_COUNT];
-    size_t bytes; /* of `data` */
+    size_t bytes; /* of its positions and vectors */
     char data[];
 };
 
-/* A copy of `draft` that owns its slices, with one reference. NULL: no memory. */
-struct vector_report *vectors_create(const struct vector_report *draft);
+/* A copy of `draft` that owns its slices, with one reference. `earlier` is of the same origin, and may be
+ * NULL for a draft without patches. NULL: no memory. */
+struct vector_report *vectors_create(const struct vector_report *draft, const struct vector_report *earlier);
 struct vector_report *vectors_retain(struct vector_report *report);
 void vectors_release(struct vector_report *report); /* may be NULL */
 
-void vectors_write(const struct vector_report *report, uint64_t base, struct buffer *out);
+void vectors_write(const struct vector_report *report, uint64_t base, bool may_patch, struct buffer *out);
 /* Validates and localizes a message. The parts that it lacks have round 0. False: it is malformed. */
 bool vectors_read(struct reader *reader, struct vector_report *draft, uint64_t *base);
 /* Takes the parts that `draft` lacks from an earlier report. */

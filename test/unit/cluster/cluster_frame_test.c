@@ -311,16 +311,18 @@ static void test_a_report_is_sent_as_a_difference(void **state)
         const unsigned changed = (unsigned)prng_below(&prng, PARTITION_COUNT);
         uint64_t base = mine ? mine->round : 0;
         dots[changed] = dot_make(theirs.round, OTHER);
-        theirs.parts[changed] = (struct vector_part){
-            theirs.round, {(const char *)&dots[changed], 8}, theirs.round % 2, theirs.round / 2 % 4};
+        theirs.parts[changed] = (struct vector_part){.round = theirs.round,
+                                                     .seen = {(const char *)&dots[changed], 8},
+                                                     .has_missing = theirs.round % 2,
+                                                     .holding = theirs.round / 2 % 4};
         theirs.clock_ms = (int64_t)theirs.round * 200;
         if (prng_below(&prng, 3) == 0) continue; /* the link is busy */
         buffer_clear(&message);
-        vectors_write(&theirs, base, &message);
+        vectors_write(&theirs, base, true, &message);
         assert_true(buffer_len(&message) <= 28 + 12 * (theirs.round - base));
         assert_true(read_report(&message, buffer_len(&message), &draft, &base));
         if (mine) vectors_complete(&draft, mine);
-        struct vector_report *next = vectors_create(&draft);
+        struct vector_report *next = vectors_create(&draft, mine);
         vectors_release(mine);
         mine = next;
         assert_true(mine->alias == aliases[SELF] && mine->clock_ms == theirs.clock_ms && mine->heard == 6);
@@ -336,6 +338,62 @@ static void test_a_report_is_sent_as_a_difference(void **state)
     buffer_free(&message);
 }
 
+#define ORIGINS 40
+
+/* Replaces `*held` as a follower does. Returns the length of the message. */
+static size_t pass_report(const struct vector_report *from, struct vector_report **held)
+{
+    static struct vector_report draft;
+    uint16_t same[ORIGINS + 1];
+    struct buffer message = {0};
+    uint64_t base = *held ? (*held)->round : 0;
+    for (uint16_t alias = 0; alias <= ORIGINS; alias++) same[alias] = alias;
+    vectors_write(from, base, true, &message);
+    struct reader reader = reader_of(buffer_contents(&message));
+    reader.aliases = same;
+    reader.last_alias = ORIGINS;
+    assert_true(vectors_read(&reader, &draft, &base));
+    if (*held) vectors_complete(&draft, *held);
+    struct vector_report *next = vectors_create(&draft, *held);
+    vectors_release(*held);
+    *held = next;
+    const size_t len = buffer_len(&message);
+    buffer_free(&message);
+    return len;
+}
+
+static void test_a_patch_has_only_the_dots_that_changed(void **state)
+{
+    static struct vector_report draft;
+    struct vector_report *reports[3] = {0}; /* of the origin, a relay and its follower */
+    uint64_t times[ORIGINS + 1] = {0};
+    struct prng prng;
+    prng_seed(&prng, 4);
+    for (uint64_t round = 1; round < 2000; round++) {
+        uint64_t dots[ORIGINS];
+        size_t count = 0;
+        const bool is_dropped = round % 300 == 0;
+        if (is_dropped) memset(times, 0, sizeof times);
+        times[1 + prng_below(&prng, ORIGINS)] = round;
+        for (uint16_t alias = 1; alias <= ORIGINS; alias++)
+            if (times[alias]) dots[count++] = dot_make(times[alias], alias);
+        draft = (struct vector_report){.alias = 1, .round = round, .positions = SLICE("")};
+        draft.parts[7] = (struct vector_part){.round = round, .seen = {(const char *)dots, 8 * count}};
+        struct vector_report *next = vectors_create(&draft, reports[0]);
+        vectors_release(reports[0]);
+        reports[0] = next;
+        for (int hop = 1; hop < 3 && prng_below(&prng, 5); hop++) {
+            const bool is_current = hop == 1 && reports[1] && reports[1]->round == round - 1 && !is_dropped;
+            const size_t len = pass_report(reports[hop - 1], &reports[hop]);
+            if (is_current) assert_in_range(len, 1, 40);
+            assert_int_equal(reports[hop]->parts[7].seen.len, 8 * count);
+            for (uint16_t alias = 1; alias <= ORIGINS; alias++)
+                assert_int_equal(time_in(reports[hop]->parts[7].seen, alias), times[alias]);
+        }
+    }
+    for (int i = 0; i < 3; i++) vectors_release(reports[i]);
+}
+
 static void test_a_malformed_report_is_refused(void **state)
 {
     static struct vector_report theirs;
@@ -346,10 +404,10 @@ static void test_a_malformed_report_is_refused(void **state)
     for (int fault = 0; fault <= 5; fault++) {
         theirs = (struct vector_report){.alias = fault == 1 ? 3 : SELF, .round = 2, .positions = SLICE("")};
         dot = dot_make(5, fault == 2 ? 3 : OTHER); /* aliases that were never introduced */
-        theirs.parts[9] =
-            (struct vector_part){2, {(const char *)&dot, fault == 3 ? 7 : 8}, false, fault == 5 ? 4 : 0};
+        theirs.parts[9] = (struct vector_part){
+            .round = 2, .seen = {(const char *)&dot, fault == 3 ? 7 : 8}, .holding = fault == 5 ? 4 : 0};
         buffer_clear(&message);
-        vectors_write(&theirs, 0, &message);
+        vectors_write(&theirs, 0, true, &message);
         assert_int_equal(read_report(&message, buffer_len(&message) - (fault == 4), &draft, &base),
                          fault == 0);
     }
@@ -364,6 +422,7 @@ int main(void)
         cmocka_unit_test(test_an_older_peer_gets_plain_barriers_for_notices),
         cmocka_unit_test(test_damaged_frames_are_refused_or_readable),
         cmocka_unit_test(test_a_report_is_sent_as_a_difference),
+        cmocka_unit_test(test_a_patch_has_only_the_dots_that_changed),
         cmocka_unit_test(test_a_malformed_report_is_refused),
     };
     return cmocka_run_group_tests(tests, set_up, NULL);
