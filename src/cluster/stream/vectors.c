@@ -26,28 +26,26 @@ static uint64_t dot_at(const char *at)
 static struct slice keep_patched(char **at, struct slice old, struct slice patch)
 {
     char *const begin = *at;
+    size_t patched = 0;
     keep(at, old);
-    for (const char *dot = patch.ptr; dot < patch.ptr + patch.len; dot += sizeof(uint64_t)) {
-        char *place = begin;
-        while (place < *at && dot_alias(dot_at(place)) != dot_alias(dot_at(dot))) place += sizeof(uint64_t);
-        memcpy(place, dot, sizeof(uint64_t));
-        if (place == *at) *at += sizeof(uint64_t);
+    for (char *place = begin; place < *at && patched < patch.len; place += sizeof(uint64_t)) {
+        if (dot_alias(dot_at(place)) != dot_alias(dot_at(patch.ptr + patched))) continue;
+        memcpy(place, patch.ptr + patched, sizeof(uint64_t));
+        patched += sizeof(uint64_t);
     }
-    return (struct slice){begin, (size_t)(*at - begin)};
+    return (struct slice){begin, old.len};
 }
 
-/* It finds none if an origin has left the vector, or has moved within it. */
+/* Only vectors of the same origins have news, so that a patch leaves the dots in their sender's order. */
 static void keep_news(char **at, const struct vector_part *old, struct vector_part *part)
 {
-    size_t matched = 0;
     part->news = (struct slice){*at, 0};
-    for (size_t i = 0; i < part->seen.len; i += sizeof(uint64_t)) {
-        const uint64_t dot = dot_at(part->seen.ptr + i);
-        const uint64_t before = matched < old->seen.len ? dot_at(old->seen.ptr + matched) : 0;
-        if (dot_alias(dot) == dot_alias(before)) matched += sizeof dot;
+    part->news_base = part->seen.len == old->seen.len ? old->round : 0;
+    for (size_t i = 0; i < part->seen.len && part->news_base; i += sizeof(uint64_t)) {
+        const uint64_t dot = dot_at(part->seen.ptr + i), before = dot_at(old->seen.ptr + i);
+        if (dot_alias(dot) != dot_alias(before)) part->news_base = 0;
         if (dot != before) part->news.len += keep(at, (struct slice){part->seen.ptr + i, sizeof dot}).len;
     }
-    part->news_base = matched == old->seen.len ? old->round : 0;
 }
 
 static bool has_changed(const struct vector_report *draft, const struct vector_report *earlier, unsigned p)
@@ -61,7 +59,7 @@ struct vector_report *vectors_create(const struct vector_report *draft, const st
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const struct vector_part *part = &draft->parts[p];
         CHECK(earlier || !part->is_patch);
-        most += part->seen.len + (part->is_patch ? earlier->parts[p].seen.len : 0) +
+        most += (part->is_patch ? earlier->parts[p].seen.len : part->seen.len) +
                 (has_changed(draft, earlier, p) ? part->seen.len : part->news.len);
     }
     struct vector_report *report = malloc(sizeof *report + most);

@@ -374,7 +374,9 @@ static void test_a_patch_has_only_the_dots_that_changed(void **state)
         size_t count = 0;
         const bool is_dropped = round % 300 == 0;
         if (is_dropped) memset(times, 0, sizeof times);
-        times[1 + prng_below(&prng, ORIGINS)] = round;
+        uint64_t *time = &times[1 + prng_below(&prng, ORIGINS)];
+        const bool has_same_origins = *time != 0;
+        *time = round;
         for (uint16_t alias = 1; alias <= ORIGINS; alias++)
             if (times[alias]) dots[count++] = dot_make(times[alias], alias);
         draft = (struct vector_report){.alias = 1, .round = round, .positions = SLICE("")};
@@ -383,12 +385,11 @@ static void test_a_patch_has_only_the_dots_that_changed(void **state)
         vectors_release(reports[0]);
         reports[0] = next;
         for (int hop = 1; hop < 3 && prng_below(&prng, 5); hop++) {
-            const bool is_current = hop == 1 && reports[1] && reports[1]->round == round - 1 && !is_dropped;
+            const bool is_current = hop == 1 && reports[1] && reports[1]->round == round - 1 && has_same_origins;
             const size_t len = pass_report(reports[hop - 1], &reports[hop]);
             if (is_current) assert_in_range(len, 1, 40);
             assert_int_equal(reports[hop]->parts[7].seen.len, 8 * count);
-            for (uint16_t alias = 1; alias <= ORIGINS; alias++)
-                assert_int_equal(time_in(reports[hop]->parts[7].seen, alias), times[alias]);
+            assert_memory_equal(reports[hop]->parts[7].seen.ptr, dots, 8 * count);
         }
     }
     for (int i = 0; i < 3; i++) vectors_release(reports[i]);
