@@ -11,6 +11,7 @@ struct verification {
     struct key_note counted;
     uint64_t newest[ITEM_TYPE_COUNT];
     uint64_t shown_cells, unsettled_keys;
+    bool has_hidden_delivery;
     const char *fault;
     char key[64];
     struct buffer text;
@@ -92,6 +93,32 @@ static void verify_key(void *context, uint8_t db, struct slice name)
     require(v, shown && v->shown_cells == entry_count(k->entry), "an element has no cell that shows");
     require(v, item_deadline(k->entry->item) == k->expiry.at_ms, "the key has not its expiry time");
     require(v, !key_shows(k, ITEM_STREAM) || group_verify(k), "a group is not what its cells show");
+}
+
+static void find_hidden_delivery(void *context, const struct named_cell *named, unsigned status)
+{
+    struct verification *v = context;
+    struct group_cell_name name;
+    struct open_group g;
+    struct group_entry shown;
+    struct cell cell;
+    if (named->type != ITEM_STREAM || !group_cell_name_read(named->name, &name) || name.tag != GROUP_PENDING)
+        return;
+    group_open(&g, &v->k, name.group);
+    group_get_cell(&g, GROUP_PENDING, name.rest, &cell);
+    v->has_hidden_delivery |= !group_show_pending(&g.cells, &cell, &shown);
+    cell_free(&cell);
+    group_close(&g);
+}
+
+bool crdt_has_hidden_delivery(struct crdt *crdt, uint8_t db, struct slice key)
+{
+    struct verification v = {.crdt = crdt};
+    const struct applying before = crdt_enter(crdt);
+    key_open(&v.k, crdt, db, key);
+    side_each_cell(crdt, &v.k.key, find_hidden_delivery, &v);
+    crdt_leave(crdt, before);
+    return v.has_hidden_delivery;
 }
 
 static void count_unsettled(void *context, uint8_t db, struct slice name)

@@ -106,6 +106,27 @@ void cell_add(struct cell *cell, const struct cell_entry *entry)
     cell->count++;
 }
 
+void cell_add_unsorted(struct cell *cell, const struct cell_entry *entry)
+{
+    if (cell->count < cell->capacity || grow(cell)) cell->entries[cell->count++] = *entry;
+}
+
+static int compare_entries(const void *first, const void *second, void *cell)
+{
+    const struct origins *origins = ((const struct cell *)cell)->origins;
+    return is_before(origins, first, second) ? -1 : is_before(origins, second, first);
+}
+
+void cell_sort(struct cell *cell)
+{
+    uint32_t sorted = 1;
+    while (sorted < cell->count &&
+           is_before(cell->origins, &cell->entries[sorted - 1], &cell->entries[sorted]))
+        sorted++;
+    if (sorted < cell->count)
+        qsort_r(cell->entries, cell->count, sizeof *cell->entries, compare_entries, cell);
+}
+
 void cell_remove(struct cell *cell, uint32_t index)
 {
     CHECK(index < cell->count);

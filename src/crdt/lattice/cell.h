@@ -64,6 +64,9 @@ struct cell {
 void cell_init(struct cell *cell, const struct origins *origins);
 void cell_free(struct cell *cell); /* it is empty afterwards, and may be used again */
 void cell_add(struct cell *cell, const struct cell_entry *entry); /* which it does not have */
+/* For many entries in any order: cell_sort() must follow. */
+void cell_add_unsorted(struct cell *cell, const struct cell_entry *entry);
+void cell_sort(struct cell *cell);
 void cell_remove(struct cell *cell, uint32_t index);
 struct slice cell_keep(struct cell *cell, struct slice bytes); /* a copy that lives as long as the cell */
 void cell_keep_payloads(struct cell *cell);                    /* it borrows nothing any more */

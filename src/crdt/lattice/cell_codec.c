@@ -143,7 +143,7 @@ static uint64_t read_entry(struct cell *cell, struct reader *reader, unsigned ta
     if (has_payload(tag))
         entry.value =
             shown && tag & TAG_SHOWN ? shown_payload(cell, entry.kind, shown->value) : read_string(reader);
-    cell_add(cell, &entry);
+    cell_add_unsorted(cell, &entry);
     return last_dot_of(&entry);
 }
 
@@ -158,6 +158,7 @@ void cell_read(struct cell *cell, struct reader *reader, const struct cell_shown
         else
             last_dot = read_entry(cell, reader, tag, shown);
     }
+    if (cell->count > 1) cell_sort(cell);
 }
 
 struct expiry expiry_read(struct reader *reader, const struct cell_shown *shown)

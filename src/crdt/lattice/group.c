@@ -202,6 +202,18 @@ bool group_has_delivered(const struct group *group, struct mark added)
     return false;
 }
 
+bool group_had_passed(const struct group *group, const struct vector *seen, struct mark added)
+{
+    const uint32_t creations = group->creations.count;
+    struct group_entry each;
+    for (uint32_t at = 0; next_position(group, &at, &each);) {
+        const struct cell_entry *entry = at <= creations ? &group->creations.entries[at - 1]
+                                                         : &group->progress.entries[at - 1 - creations];
+        if (vector_covers(seen, entry->dot) && marks_cover(each.position, added)) return true;
+    }
+    return false;
+}
+
 /* What a creation begins behind was never delivered under it, so it cannot have been acknowledged either. */
 static bool began_behind(const struct group *group, struct slice lineage, struct mark added)
 {

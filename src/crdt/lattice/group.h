@@ -81,6 +81,8 @@ bool group_outlives_a_creation(const struct cell *creations, const struct cell_e
 bool group_is_contested(const struct group *group); /* it has concurrent progress */
 struct stream_id group_last_id(const struct group *group);
 bool group_has_delivered(const struct group *group, struct mark added);
+/* The same, by the entries that `seen` covers. */
+bool group_had_passed(const struct group *group, const struct vector *seen, struct mark added);
 /* False: the cell does not show. */
 bool group_show_pending(const struct group *group, const struct cell *cell, struct group_entry *shown);
 bool group_show_consumer(const struct group *group, const struct cell *cell, struct group_entry *shown);

@@ -77,18 +77,14 @@ static void end(struct group_change *c)
 
 /* ---- progress ---- */
 
-static void remove_if_acknowledged(void *context, const struct named_cell *named, unsigned status)
+static void remove_if_acknowledged(void *context, struct slice cell_name, struct slice unused)
 {
     struct group_change *c = context;
     struct group_cell_name name;
     struct group_entry shown;
     struct cell cell;
-    if (named->type != ITEM_STREAM || !group_cell_name_read(named->name, &name) ||
-        name.tag != GROUP_PENDING || !slice_equal(name.group, c->g.name))
-        return;
-    cell_init(&cell, c->g.k->crdt->origins);
-    cell_decode(&cell, named->bytes, NULL);
-    c->g.k->failed |= cell.failed;
+    if (!group_cell_name_read(cell_name, &name) || !slice_equal(name.group, c->g.name)) return;
+    group_get_cell(&c->g, GROUP_PENDING, name.rest, &cell);
     if (!group_show_pending(&c->g.cells, &cell, &shown))
         replace_cell(c, GROUP_PENDING, name.rest, NULL, NULL);
     cell_free(&cell);
@@ -101,7 +97,8 @@ static void begin_progress(struct group_change *c)
     if (c->has_progress) return;
     c->has_progress = true;
     marks_raise(&c->history, mark_of(k->crdt->origins, c->dot));
-    if (group_is_contested(&c->g.cells)) side_each_cell(k->crdt, &k->key, remove_if_acknowledged, c);
+    if (group_is_contested(&c->g.cells))
+        side_each_field(k->crdt, SIDE_GROUPS, &k->key, remove_if_acknowledged, c);
 }
 
 /* A claim repeats the first deliveries, and replaces earlier claims. */

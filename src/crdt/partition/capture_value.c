@@ -89,7 +89,7 @@ static void append_edit(struct writing *w)
     w->change.key = k->key.name;
     w->change.expiry = k->expiry;
     change_prepare(k->crdt, &w->change);
-    cells_append_edit(k, &w->left.entries[0]);
+    edits_add_newest(k, &w->left.entries[0]);
     change_emit(k->crdt, w->change.dot);
 }
 

@@ -46,6 +46,7 @@ static bool is_finished(enum item_type type, struct slice name, const struct cel
 static void put_hidden_string(struct open_key *k, const struct cell *cell)
 {
     struct buffer *encoded = &k->crdt->encoded;
+    edits_drop_index(k);
     if (!cell || cell->count == 0) {
         if (k->note.entries[ITEM_STRING]) side_remove(k->crdt, SIDE_STRING, &k->key);
         k->note.entries[ITEM_STRING] = 0;
@@ -60,16 +61,6 @@ static void put_hidden_string(struct open_key *k, const struct cell *cell)
     k->note.entries[ITEM_STRING] = 1;
     k->note.has_text_work = !forget_is_done(cell);
     k->failed |= encoded->failed || !side_set(k->crdt, SIDE_STRING, &k->key, buffer_contents(encoded));
-}
-
-void cells_append_edit(struct open_key *k, const struct cell_entry *edit)
-{
-    struct buffer *encoded = &k->crdt->encoded;
-    buffer_clear(encoded);
-    cell_write_entry(edit, encoded);
-    k->failed |= encoded->failed || !side_append(k->crdt, SIDE_STRING, &k->key, buffer_contents(encoded));
-    k->note.text_tip = edit->dot;
-    k->note.has_text_work = true;
 }
 
 static void count(uint32_t *counter, unsigned bit, unsigned before, unsigned after)
@@ -105,6 +96,7 @@ void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name
     count(&k->note.cells, SIDE_PRESENT, (unsigned)before, status);
     count(&k->note.entries[type], SIDE_HAS_ENTRIES, (unsigned)before, status);
     count(&k->note.unfinished, SIDE_UNFINISHED, (unsigned)before, status);
+    if (type == ITEM_STREAM && before && !k->note.entries[type]) side_remove(k->crdt, SIDE_GROUPS, &k->key);
 }
 
 static bool is_in(const struct partition *partition, struct slice bytes)
@@ -205,10 +197,12 @@ struct walk {
     cells_visit *visit;
     void *context;
     struct cell cell;
+    uint64_t count;
 };
 
 static void walk_cell(struct walk *walk, enum item_type type, struct slice name)
 {
+    walk->count += name.len > 0;
     if (!cell_is_empty(&walk->cell)) walk->visit(walk->context, type, name, &walk->cell);
     walk->k->failed |= walk->cell.failed;
     cell_free(&walk->cell);
@@ -243,6 +237,29 @@ void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, 
     walk_cell(&walk, ITEM_STRING, SLICE(""));
     if (k->note.cells && (which & CELLS_HIDDEN) == CELLS_HIDDEN)
         side_each_cell(k->crdt, &k->key, walk_hidden, &walk);
+}
+
+bool cells_some(struct open_key *k, struct key_cursor *cursor, unsigned *work, cells_visit *visit,
+                void *context)
+{
+    struct walk walk = {.k = k, .visit = visit, .context = context};
+    cell_init(&walk.cell, k->crdt->origins);
+    if (cursor->stage == KEY_AT_START) {
+        cursor->type = k->entry->item ? item_type(k->entry->item) : ITEM_STRING;
+        cursor->stage = KEY_IN_ELEMENTS;
+        if (k->entry->item) read_own(k, &walk.cell);
+        walk_cell(&walk, cursor->type, SLICE(""));
+        cells_each(k, CELLS_STRING, visit, context);
+    }
+    if (cursor->stage == KEY_IN_ELEMENTS && !shown_some(k, cursor, *work, walk_shown, &walk))
+        *cursor = (struct key_cursor){.stage = k->note.cells ? KEY_IN_SIDE : KEY_AT_END};
+    while (cursor->stage == KEY_IN_SIDE && walk.count <= *work) {
+        cursor->at = side_scan_cells(k->crdt, &k->key, cursor->at, walk_hidden, &walk);
+        if (!cursor->at) cursor->stage = KEY_AT_END;
+    }
+    const bool has_more = cursor->stage != KEY_AT_END;
+    *work = has_more || walk.count > *work ? 0 : *work - (unsigned)walk.count;
+    return has_more;
 }
 
 struct editing {

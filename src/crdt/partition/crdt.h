@@ -127,6 +127,18 @@ bool crdt_scan(struct crdt *crdt, struct crdt_cursor *cursor, crdt_visit *visit,
  * it is a value that no other node has. */
 uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key);
 
+/* A place among the cells of one key. All zeros at first. */
+struct key_cursor {
+    enum { KEY_AT_START, KEY_IN_ELEMENTS, KEY_IN_SIDE, KEY_AT_END } stage;
+    uint8_t type;
+    uint64_t at, seq;
+};
+
+/* The digest in slices, for a large key. It adds to `*sum`, and takes one from `*work` for each element.
+ * True: there is more. The sum means nothing if the key changes between two slices. */
+bool crdt_digest_some(struct crdt *crdt, uint8_t db, struct slice key, struct key_cursor *cursor,
+                      unsigned *work, uint64_t *sum);
+
 /* Has `watch` called for each key whose exported state may have changed, and with a key whose `ptr` is NULL
  * for all of a database. The callback must not use the partition. NULL: nobody watches. */
 void crdt_watch(struct crdt *crdt, crdt_visit *watch, void *context);
@@ -185,5 +197,7 @@ void crdt_why(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *ou
 
 /* For tests: do the values, their metadata and the side table agree? False: `complaint`. */
 bool crdt_verify(struct crdt *crdt, char *complaint, size_t size);
+/* For tests: has the stream a delivery that lost to a concurrent acknowledgement? */
+bool crdt_has_hidden_delivery(struct crdt *crdt, uint8_t db, struct slice key);
 
 #endif

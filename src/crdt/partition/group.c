@@ -49,6 +49,79 @@ struct mark group_entry_added(struct open_key *k, struct stream_id id)
     return added;
 }
 
+/* ---- the index ----
+ *
+ * Concurrent progress hides a pending cell whose entry another node has delivered and acknowledged. SIDE_GROUPS has
+ * the names of the hidden cells, for the next progress to remove.
+ *
+ * As a rule, the change that hides a cell names it, so no others need a look. A cell is *exposed* if that may not
+ * hold: its entry was deleted, or was made pending again after the group had passed it. Only a writer that has not
+ * seen the cell can hide it, so the key's note keeps the time of the newest exposed one. */
+
+void group_index_hidden(struct open_key *k, struct slice cell_name, bool is_hidden)
+{
+    k->failed |=
+        !side_put_field(k->crdt, SIDE_GROUPS, &k->key, cell_name, is_hidden ? SLICE("h") : SLICE(""));
+}
+
+void group_note_exposed(struct open_key *k, const struct cell *pending)
+{
+    const uint64_t time = pending->count ? dot_time(pending->entries[pending->count - 1].dot) : 0;
+    if (time > k->note.exposed_time) k->note.exposed_time = time;
+}
+
+void group_note_own_removal(struct open_key *k, struct stream_id id)
+{
+    const struct value *stream = &k->entry->value;
+    uint8_t id_bytes[STREAM_ID_BYTES];
+    stream_id_put(id_bytes, id);
+    for (uint32_t rank = 0; rank < stream_group_count(stream); rank++) {
+        const struct stream_group *group = stream_group_at(stream, rank);
+        struct open_group g;
+        struct cell cell;
+        if (!stream_pending_find(stream, group, id)) continue;
+        group_open(&g, k, stream_group_name(group));
+        group_get_cell(&g, GROUP_PENDING, (struct slice){(const char *)id_bytes, sizeof id_bytes}, &cell);
+        group_note_exposed(k, &cell);
+        cell_free(&cell);
+        group_close(&g);
+    }
+}
+
+/* Does the change deliver an entry anew that its writer's group had passed? */
+static bool delivers_again(struct open_key *k, struct slice group, const struct cell *pending)
+{
+    struct open_group g;
+    bool was_passed = false;
+    group_open(&g, k, group);
+    for (uint32_t i = 0; i < pending->count; i++) {
+        struct group_entry each;
+        CHECK(group_entry_read(GROUP_PENDING, pending->entries[i].value, &each));
+        if (each.is_claim || vector_covers(&k->crdt->seen, pending->entries[i].dot)) continue;
+        was_passed |=
+            group_had_passed(&g.cells, k->store_leads ? &k->crdt->seen : &k->crdt->their_seen, each.added);
+    }
+    group_close(&g);
+    return was_passed;
+}
+
+static void note_pending(struct open_key *k, struct slice name, struct slice group, const struct cell *cell)
+{
+    if (k->store_leads || !cell->count) group_index_hidden(k, name, false);
+    if (cell->count && delivers_again(k, group, cell)) group_note_exposed(k, cell);
+}
+
+/* May the writer of the incoming change lack an exposed cell? */
+static bool may_hide_unnamed(const struct open_key *k)
+{
+    const struct crdt *crdt = k->crdt;
+    for (uint32_t alias = 1; alias < crdt->seen.len; alias++) {
+        const uint64_t theirs = vector_time(&crdt->their_seen, (uint16_t)alias);
+        if (theirs < crdt->seen.times[alias] && theirs < k->note.exposed_time) return true;
+    }
+    return false;
+}
+
 /* ---- what a join has changed ---- */
 
 struct pending_search {
@@ -65,14 +138,14 @@ static void note_if_pending(void *context, const struct named_cell *cell, unsign
         write_string(search->names, cell->name);
 }
 
-/* Concurrent progress, old or new, bears on every pending entry of its group. One that has taken over the
- * position of a creation that is gone here may have passed entries without naming them. */
+/* Progress that has taken over the position of a creation which is gone here may have passed entries without
+ * naming them. */
 static void note_progress(struct open_key *k, struct slice group, const struct cell *next)
 {
     struct pending_search search = {&k->crdt->changed_cells, group};
     struct open_group g;
     group_open(&g, k, group);
-    if (g.cells.progress.count > 1 || next->count > 1)
+    if ((g.cells.progress.count > 1 || next->count > 1) && may_hide_unnamed(k))
         side_each_cell(k->crdt, &k->key, note_if_pending, &search);
     for (uint32_t i = 0; i < next->count; i++)
         k->checks_all_groups |= group_outlives_a_creation(&g.cells.creations, &next->entries[i]);
@@ -82,8 +155,9 @@ static void note_progress(struct open_key *k, struct slice group, const struct c
 void group_note_change(struct open_key *k, struct slice name, const struct cell *cell)
 {
     struct group_cell_name parts;
-    if (k->store_leads || k->checks_all_groups) return;
     bool is_of_group = group_cell_name_read(name, &parts);
+    if (is_of_group && parts.tag == GROUP_PENDING) note_pending(k, name, parts.group, cell);
+    if (k->store_leads || k->checks_all_groups) return;
     k->checks_all_groups = is_of_group ? parts.tag == GROUP_CREATIONS : !k->entry->item;
     bool has_groups = key_shows(k, ITEM_STREAM) && stream_group_count(&k->entry->value) > 0;
     if (k->checks_all_groups ||
@@ -105,6 +179,7 @@ static bool drop_dead_entries(void *context, enum item_type type, struct slice n
     for (uint32_t i = count; i-- > 0 && !g.k->failed;)
         if (!group_is_live(&g.cells.creations, &cell->entries[i])) cell_remove(cell, i);
     group_close(&g);
+    if (parts.tag == GROUP_PENDING && !cell->count) group_index_hidden(context, name, false);
     return cell->count != count;
 }
 

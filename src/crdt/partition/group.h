@@ -27,6 +27,10 @@ struct mark group_entry_added(struct open_key *k, struct stream_id id);
 
 /* A cell of the stream is about to be stored: the next stream_refresh() looks at it. */
 void group_note_change(struct open_key *k, struct slice name, const struct cell *cell);
+/* These keep track of hidden and exposed pending cells (group.c). */
+void group_index_hidden(struct open_key *k, struct slice cell_name, bool is_hidden);
+void group_note_exposed(struct open_key *k, const struct cell *pending);
+void group_note_own_removal(struct open_key *k, struct stream_id id); /* of a stream's entry */
 /* Removes the entries whose creations are gone, from the cells that were noted. No client can tell. */
 void group_drop_dead(struct open_key *k);
 

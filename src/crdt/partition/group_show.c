@@ -1,8 +1,7 @@
 /* Brings the groups of a stream in line with their cells, after a join. See group.h.
  *
- * Usually only the cells that a change names are looked at. While nodes work on one group concurrently, each
- * change also scans the group's pending entries. A repair, and creating or destroying a group, scan the whole
- * stream. */
+ * Usually only the cells that a change names are looked at. A repair, and creating or destroying a
+ * group, scan the whole stream. */
 #include "crdt/partition/group.h"
 
 #include "crdt/partition/producers.h"
@@ -97,9 +96,19 @@ static bool find_pending(struct showing *s, struct stream_id id, struct group_en
     stream_id_put(id_bytes, id);
     group_get_cell(&s->g, GROUP_PENDING, (struct slice){(const char *)id_bytes, sizeof id_bytes}, &cell);
     bool has_cell = group_show_pending(&s->g.cells, &cell, shown);
+    const struct mark added = group_entry_added(s->g.k, id);
+    if (cell.count && !s->differs) {
+        group_index_hidden(s->g.k, buffer_contents(&s->g.cell_name), !has_cell);
+        /* A repair or a load does not tell how the cell came to be. */
+        if (!added.time || s->g.k->checks_all_groups) group_note_exposed(s->g.k, &cell);
+    }
+    if (cell.count && !has_cell && s->differs) {
+        struct slice unused;
+        *s->differs |= !side_get_field(s->g.k->crdt, SIDE_GROUPS, &s->g.k->key,
+                                       buffer_contents(&s->g.cell_name), &unused);
+    }
     cell_free(&cell);
     if (has_cell && !slice_equal(shown->consumer, STREAM_NOBODY)) return true;
-    struct mark added = group_entry_added(s->g.k, id);
     *shown =
         (struct group_entry){.consumer = STREAM_NOBODY, .delivered_ms = s->g.k->crdt->partition->env->now_ms};
     bool is_late = stream_id_compare(id, s->last_id) <= 0 && !group_has_delivered(&s->g.cells, added);

@@ -156,12 +156,14 @@ struct key_note {
     uint32_t cells;                    /* in the side table, apart from the string's */
     uint32_t unfinished;               /* of these: compaction has work there */
     uint32_t entries[ITEM_TYPE_COUNT]; /* cells there that have entries, the string's included */
-    uint64_t text_tip;  /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
-    bool is_emptied;    /* by a removal, not by eviction */
-    bool is_behind;     /* it is known only up to crdt->key_behind */
-    bool is_missing;    /* crdt->key_missing covers what was evicted of it */
-    bool has_text_work; /* compaction has work in the string's cell */
-    bool is_stale;      /* its metadata is void until crdt_commit() writes it anew */
+    uint64_t text_tip;     /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
+    uint64_t exposed_time; /* of a stream's groups (group.c) */
+    bool is_emptied;       /* by a removal, not by eviction */
+    bool is_behind;        /* it is known only up to crdt->key_behind */
+    bool is_missing;       /* crdt->key_missing covers what was evicted of it */
+    bool has_text_work;    /* compaction has work in the string's cell */
+    bool has_edit_index;
+    bool is_stale; /* its metadata is void until crdt_commit() writes it anew */
 };
 
 /* Concurrent entries that a join has found in one cell. `dot` 0: none. */
@@ -262,7 +264,13 @@ void durable_log_lost_db(struct crdt *crdt, uint8_t db);
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
 /* ---- side.c ---- */
-enum side_record { SIDE_NOTE = 'N', SIDE_STRING = 'S', SIDE_CELLS = 'C' };
+enum side_record {
+    SIDE_NOTE = 'N',
+    SIDE_STRING = 'S',
+    SIDE_CELLS = 'C',
+    SIDE_EDITS = 'E',
+    SIDE_GROUPS = 'G'
+};
 enum side_status { SIDE_PRESENT = 1, SIDE_HAS_ENTRIES = 2, SIDE_UNFINISHED = 4 };
 
 /* Slices live until the side table changes. What allocates returns false without memory. */
@@ -270,6 +278,15 @@ bool side_get(struct crdt *crdt, enum side_record record, const struct key *key,
 bool side_set(struct crdt *crdt, enum side_record record, const struct key *key, struct slice bytes);
 bool side_append(struct crdt *crdt, enum side_record record, const struct key *key, struct slice bytes);
 void side_remove(struct crdt *crdt, enum side_record record, const struct key *key);
+void side_remove_key(struct crdt *crdt, const struct key *key); /* all its records but the note */
+/* The fields of an index. An empty `value` removes one. */
+bool side_get_field(struct crdt *crdt, enum side_record record, const struct key *key, struct slice field,
+                    struct slice *value);
+bool side_put_field(struct crdt *crdt, enum side_record record, const struct key *key, struct slice field,
+                    struct slice value);
+typedef void side_field_visit(void *context, struct slice field, struct slice value);
+void side_each_field(struct crdt *crdt, enum side_record record, const struct key *key,
+                     side_field_visit *visit, void *context);
 /* The cells other than the string's. These return the status that the cell had, or -1 without memory. */
 unsigned side_get_cell(struct crdt *crdt, const struct key *key, enum item_type type, struct slice name,
                        struct slice *bytes);
@@ -278,6 +295,8 @@ int side_put_cell(struct crdt *crdt, const struct key *key, enum item_type type,
                   struct slice stored);
 typedef void side_cell_visit(void *context, const struct named_cell *cell, unsigned status);
 void side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context);
+uint64_t side_scan_cells(struct crdt *crdt, const struct key *key, uint64_t cursor, side_cell_visit *visit,
+                         void *context);
 uint64_t side_scan_notes(struct crdt *crdt, uint8_t db, uint64_t cursor, crdt_visit *visit, void *context);
 
 void side_drop_db(struct crdt *crdt, uint8_t db);
@@ -312,6 +331,9 @@ int shown_set_in(struct entry *entry, enum item_type type, struct slice name, st
                  int64_t expires_at_ms);
 void shown_read(struct cell *cell, enum item_type type, const struct shown *shown);
 typedef void shown_visit(void *context, struct slice name, const struct shown *shown);
+/* Goes on from the cursor, for about `most` elements. True: there are more. */
+bool shown_some(struct open_key *k, struct key_cursor *cursor, uint64_t most, shown_visit *visit,
+                void *context);
 void shown_each(struct open_key *k, shown_visit *visit, void *context);
 /* These set k->failed without memory. Their slices must not point into the partition. */
 void shown_set(struct open_key *k, enum item_type type, struct slice name, struct slice value,
@@ -331,14 +353,16 @@ void cells_get_hidden(struct open_key *k, enum item_type type, struct slice name
 /* Stores a cell and shows it. The name must not point into the partition or the side table. */
 void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell);
 void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
-/* Adds an EDIT that is newer than note.text_tip. The store has its result. */
-void cells_append_edit(struct open_key *k, const struct cell_entry *edit);
 void cells_put_each(struct open_key *k, struct slice named_cells);
 /* Hidden cells are in the side table. CELLS_STRING is only the hidden string. */
 enum cells_which { CELLS_NONE, CELLS_INLINE = 1, CELLS_STRING = 2, CELLS_HIDDEN = 6, CELLS_ALL = 7 };
 /* Returns true if it has changed the cell, which counts only in cells_edit(). It must not change the key. */
 typedef bool cells_visit(void *context, enum item_type type, struct slice name, struct cell *cell);
 void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
+/* All cells in slices, each of which uses up `*work`. True: there are more. A key that changes between two
+ * slices may have cells missed or repeated. */
+bool cells_some(struct open_key *k, struct key_cursor *cursor, unsigned *work, cells_visit *visit,
+                void *context);
 /* May visit a cell twice, with the same contents. */
 void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
 bool cells_has_other_types(const struct open_key *k, enum item_type type);
@@ -381,6 +405,13 @@ void change_join_key(struct open_key *k, const struct vector *known, struct slic
  * seen. */
 void change_prepare(struct crdt *crdt, const struct change *change);
 void change_emit(struct crdt *crdt, uint64_t dot);
+
+/* ---- edits.c ---- */
+/* Costs what the edit does, however long the string is. False: the change needs a join. */
+bool edits_apply_in_place(struct open_key *k, const struct change *change);
+/* An EDIT that is newer than note.text_tip. The store has its result. */
+void edits_add_newest(struct open_key *k, const struct cell_entry *entry);
+void edits_drop_index(struct open_key *k);
 
 /* ---- receive.c ---- */
 /* For MIGRATE, which must not delete a write that it has not sent. */

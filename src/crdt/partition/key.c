@@ -20,7 +20,8 @@ enum {
     NOTE_STALE = 8,
     NOTE_TIP = 16,
     NOTE_TEXT_WORK = 32,
-    NOTE_UNSETTLED = 64
+    NOTE_UNSETTLED = 64,
+    NOTE_EDIT_INDEX = 128
 };
 
 bool key_is_fresh(const struct item *item)
@@ -55,11 +56,13 @@ static void read_note(struct open_key *k)
     note->is_behind = flags & NOTE_BEHIND;
     note->is_stale = flags & NOTE_STALE;
     note->has_text_work = flags & NOTE_TEXT_WORK;
+    note->has_edit_index = flags & NOTE_EDIT_INDEX;
     k->is_unsettled = flags & NOTE_UNSETTLED;
     note->generation = (uint32_t)read_varint(&reader);
     note->cells = (uint32_t)read_varint(&reader);
     note->unfinished = (uint32_t)read_varint(&reader);
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) note->entries[type] = (uint32_t)read_varint(&reader);
+    if (note->entries[ITEM_STREAM]) note->exposed_time = read_varint(&reader);
     if (flags & NOTE_TIP) note->text_tip = read_dot(&reader);
     if (note->is_behind) vector_read(&crdt->key_behind, read_string(&reader));
     if (flags & NOTE_MISSING) {
@@ -112,12 +115,13 @@ static bool write_note(struct open_key *k, bool is_unsettled)
     write_byte(out, (note->is_emptied ? NOTE_EMPTIED : 0) | (note->is_behind ? NOTE_BEHIND : 0) |
                         (note->is_missing ? NOTE_MISSING : 0) | (note->is_stale ? NOTE_STALE : 0) |
                         (note->text_tip ? NOTE_TIP : 0) | (note->has_text_work ? NOTE_TEXT_WORK : 0) |
-                        (is_unsettled ? NOTE_UNSETTLED : 0));
+                        (is_unsettled ? NOTE_UNSETTLED : 0) | (note->has_edit_index ? NOTE_EDIT_INDEX : 0));
     expiry_write(k->entry->item ? EXPIRY_UNSET : k->expiry, NULL, out);
     write_varint(out, note->generation);
     write_varint(out, note->cells);
     write_varint(out, note->unfinished);
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) write_varint(out, note->entries[type]);
+    if (note->entries[ITEM_STREAM]) write_varint(out, note->exposed_time);
     if (note->text_tip) write_word(out, note->text_tip);
     if (note->is_behind) vector_write_string(&crdt->key_behind, out);
     if (note->is_missing) {
@@ -240,8 +244,7 @@ void key_drop(struct open_key *k)
     k->is_unchanged = false;
     if (k->store_leads) key_detach(k);
     if (k->entry->item) mutate_key_delete(k->entry, k->reason);
-    if (note->entries[ITEM_STRING]) side_remove(k->crdt, SIDE_STRING, &k->key);
-    if (note->cells) side_remove(k->crdt, SIDE_CELLS, &k->key);
+    if (note->entries[ITEM_STRING] || note->cells) side_remove_key(k->crdt, &k->key);
     *note = (struct key_note){.generation = note->generation, .is_missing = note->is_missing};
     k->expiry = EXPIRY_UNSET;
     k->own_len = 0;
@@ -281,8 +284,8 @@ static void give_up(struct open_key *k)
         crdt->has_failed = true;
         capture_defer(k);
     }
-    for (const char *record = (const char[]){SIDE_NOTE, SIDE_STRING, SIDE_CELLS, 0}; *record; record++)
-        side_remove(crdt, *record, &k->key);
+    side_remove(crdt, SIDE_NOTE, &k->key);
+    side_remove_key(crdt, &k->key);
     if (!k->store_leads && k->entry->item) mutate_key_delete(k->entry, RECORD_EVICTED);
 }
 

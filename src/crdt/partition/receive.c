@@ -2,53 +2,8 @@
 #include "crdt/partition/shortcut.h"
 
 #include "base/mutant.h"
-#include "crdt/lattice/edit.h"
 #include "crdt/partition/observe.h"
 #include "store/mutate/mutate.h"
-
-/* ---- an edit that is newer than all that its string has ---- */
-
-static int write_bits(struct crdt *crdt, struct entry *entry, const struct edit *edit)
-{
-    struct buffer *bytes = &crdt->text;
-    char digits[NUMBER_I64_MAX + 1];
-    struct slice old = entry_string(entry, digits);
-    buffer_clear(bytes);
-    if (edit->offset < old.len) {
-        size_t held = old.len - edit->offset;
-        buffer_append(bytes, old.ptr + edit->offset, held < edit->bytes.len ? held : edit->bytes.len);
-    }
-    edit_apply(&(struct edit){EDIT_BITS, 0, edit->bytes, edit->mask}, bytes, true);
-    return bytes->failed ? VALUE_NO_MEMORY : mutate_string_write(entry, edit->offset, buffer_contents(bytes));
-}
-
-/* It costs what the edit does, however long the string is. False: the general way has to be taken. */
-static bool apply_newest_edit(struct open_key *k, const struct change *change)
-{
-    struct crdt *crdt = k->crdt;
-    struct edit edit;
-    enum hll_result joined;
-    if (!k->note.text_tip || change->scope != CHANGE_ADDS || change->type != ITEM_STRING || !change->cell ||
-        change->cell->count != 1 || change->more.len || !k->entry->item ||
-        cells_has_other_types(k, ITEM_STRING))
-        return false;
-    const struct cell_entry *entry = &change->cell->entries[0];
-    if (entry->kind != CELL_EDIT || !dot_is_before(crdt->origins, k->note.text_tip, entry->dot) ||
-        !edit_read(entry->value, &edit) || edit.bytes.len == 0 ||
-        (edit.kind == EDIT_APPEND ? entry_string_len(k->entry) : edit.offset) + edit.bytes.len >
-            EDIT_TEXT_MAX)
-        return false;
-    int result = edit.kind == EDIT_APPEND  ? mutate_string_append(k->entry, edit.bytes)
-                 : edit.kind == EDIT_WRITE ? mutate_string_write(k->entry, edit.offset, edit.bytes)
-                 : edit.kind == EDIT_BITS  ? write_bits(crdt, k->entry, &edit)
-                                           : mutate_string_join(k->entry, edit.bytes, &joined);
-    k->failed |= result != VALUE_OK;
-    if (!vector_covers(&crdt->their_seen, k->note.text_tip))
-        k->meeting.mine = (struct unseen){k->note.text_tip, CELL_EDIT, ITEM_STRING};
-    cells_append_edit(k, entry);
-    expiry_join(crdt->origins, &k->expiry, change->expiry);
-    return true;
-}
 
 /* ---- where keys may be missing ---- */
 
@@ -121,7 +76,7 @@ void receive_key(struct open_key *k, const struct change *change, const struct v
     key_note_merge(k);
     if (MUTANT(evicted_key_takes_part)) evicted_forget(crdt);
     if (LIKELY(!k->note.is_behind && !(evicted_any(&crdt->missing, k->key.db) && key_is_absent(k)))) {
-        if (!apply_newest_edit(k, change)) join(k, &crdt->seen, change, their_seen);
+        if (!edits_apply_in_place(k, change)) join(k, &crdt->seen, change, their_seen);
     } else if (change->scope != CHANGE_KEY && !has_all_causes(k, their_seen)) {
         miss(k, change);
     } else {

@@ -51,26 +51,43 @@ static bool digest_cell(void *context, enum item_type type, struct slice name, s
     return false;
 }
 
-uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key)
+/* Of what belongs to no cell. */
+static uint64_t digest_head(struct open_key *k, uint64_t seed)
+{
+    struct crdt *crdt = k->crdt;
+    const uint64_t sum = MUTANT(digest_ignores_ttl) ? 0 : expiry_digest(crdt->origins, k->expiry, seed);
+    if (!k->note.is_behind) return sum;
+    buffer_clear(&crdt->encoded);
+    vector_write(&crdt->key_behind, &crdt->encoded);
+    k->failed |= crdt->encoded.failed;
+    const uint64_t behind = vector_digest(crdt->origins, buffer_contents(&crdt->encoded));
+    return sum + hash_bytes(&behind, sizeof behind, seed);
+}
+
+bool crdt_digest_some(struct crdt *crdt, uint8_t db, struct slice key, struct key_cursor *cursor,
+                      unsigned *work, uint64_t *sum)
 {
     struct open_key k;
     struct digesting digesting = {.seed = hash_bytes(key.ptr, key.len, db)};
     struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, db, key);
-    cells_each(&k, CELLS_ALL, digest_cell, &digesting);
-    if (MUTANT(digest_ignores_ttl)) k.expiry = EXPIRY_UNSET;
-    digesting.sum += expiry_digest(crdt->origins, k.expiry, digesting.seed);
-    if (k.note.is_behind) {
-        buffer_clear(&crdt->encoded);
-        vector_write(&crdt->key_behind, &crdt->encoded);
-        uint64_t behind = vector_digest(crdt->origins, buffer_contents(&crdt->encoded));
-        digesting.sum += hash_bytes(&behind, sizeof behind, digesting.seed);
-    }
+    const bool has_more = cells_some(&k, cursor, work, digest_cell, &digesting);
+    if (!has_more) digesting.sum += digest_head(&k, digesting.seed);
     crdt_leave(crdt, before);
     /* Without memory the key differs from everybody's, so that it is compared again. */
-    if (k.failed || (k.note.is_behind && crdt->encoded.failed))
-        return hash_bytes(&crdt->origins->ids[crdt->node->self], sizeof(uint64_t), digesting.seed) | 1;
-    return digesting.sum;
+    if (k.failed)
+        digesting.sum =
+            hash_bytes(&crdt->origins->ids[crdt->node->self], sizeof(uint64_t), digesting.seed) | 1;
+    *sum += digesting.sum;
+    return has_more;
+}
+
+uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key)
+{
+    struct key_cursor cursor = {0};
+    uint64_t sum = 0;
+    while (crdt_digest_some(crdt, db, key, &cursor, &(unsigned){UINT32_MAX}, &sum)) continue;
+    return sum;
 }
 
 /* ---- export ---- */

@@ -167,74 +167,108 @@ void shown_read(struct cell *cell, enum item_type type, const struct shown *show
     }
 }
 
-static void each_in_set(const struct value *value, shown_visit *visit, void *context)
+struct showing {
+    shown_visit *visit;
+    void *context;
+    uint64_t left; /* elements that may still be visited */
+};
+
+static void visit_one(struct showing *s, struct slice name, const struct shown *shown)
 {
-    struct set_iter iter;
-    struct shown shown;
-    struct slice member;
-    for (set_iter_begin(&iter, value); set_iter_next(&iter, &member);) {
-        fill(&shown, SLICE(""), member, EXPIRY_NONE);
-        visit(context, member, &shown);
-    }
+    s->left -= s->left > 0;
+    s->visit(s->context, name, shown);
 }
 
-static void each_in_zset(const struct value *value, shown_visit *visit, void *context)
+static void visit_member(void *context, struct slice member)
+{
+    struct shown shown;
+    fill(&shown, SLICE(""), member, EXPIRY_NONE);
+    visit_one(context, member, &shown);
+}
+
+static void visit_field(void *context, const struct hash_field *field)
+{
+    struct shown shown;
+    fill(&shown, field->value, field->value, field->deadline_ms);
+    visit_one(context, field->field, &shown);
+}
+
+/* These return true if there are more. */
+static bool some_in_table(const struct value *value, struct key_cursor *cursor, struct showing *s)
+{
+    do
+        cursor->at = cursor->type == ITEM_SET ? set_scan(value, cursor->at, visit_member, s)
+                                              : hash_scan(value, cursor->at, visit_field, s);
+    while (cursor->at && s->left);
+    return cursor->at != 0;
+}
+
+static bool some_in_zset(const struct value *value, struct key_cursor *cursor, struct showing *s)
 {
     struct zset_iter iter;
     struct shown shown;
     struct slice member;
-    for (zset_iter_seek(value, 0, &iter); zset_iter_next(&iter, &member, &shown.score);) {
+    for (zset_iter_seek(value, (uint32_t)cursor->at, &iter); zset_iter_next(&iter, &member, &shown.score);
+         cursor->at++) {
+        if (!s->left) return true;
         fill_member(&shown, member);
-        visit(context, member, &shown);
+        visit_one(s, member, &shown);
     }
+    return false;
 }
 
-static void each_in_list(const struct value *value, shown_visit *visit, void *context)
+static bool some_in_list(const struct value *value, struct key_cursor *cursor, struct showing *s)
 {
     struct list_iter iter;
     struct shown shown;
     struct position position;
     struct slice stored;
-    for (list_iter_seek(value, 0, &iter); list_iter_next(&iter, &stored);) {
+    for (list_iter_seek(value, (uint32_t)cursor->at, &iter); list_iter_next(&iter, &stored); cursor->at++) {
+        if (!s->left) return true;
         fill(&shown, stored, stored, EXPIRY_NONE);
-        visit(context, shown_list_position(stored, &position), &shown);
+        visit_one(s, shown_list_position(stored, &position), &shown);
     }
+    return false;
 }
 
-static void each_in_stream(const struct value *value, shown_visit *visit, void *context)
+static bool some_in_stream(const struct value *value, struct key_cursor *cursor, struct showing *s)
 {
     struct stream_iter iter;
     struct shown shown;
     struct stream_entry entry;
     uint8_t name[STREAM_ENTRY_NAME] = {STREAM_TAG_ENTRY};
-    for (stream_iter_seek(value, (struct stream_id){0}, false, &iter); stream_iter_next(&iter, &entry);) {
+    for (stream_iter_seek(value, (struct stream_id){cursor->at, cursor->seq}, false, &iter);
+         stream_iter_next(&iter, &entry);) {
+        cursor->at = entry.id.ms;
+        cursor->seq = entry.id.seq;
+        if (!s->left) return true;
         stream_id_put(name + 1, entry.id);
         fill(&shown, entry.fields, entry.fields, EXPIRY_NONE);
-        visit(context, (struct slice){(const char *)name, sizeof name}, &shown);
+        visit_one(s, (struct slice){(const char *)name, sizeof name}, &shown);
     }
+    return false;
 }
 
-static void each_in_hash(const struct value *value, shown_visit *visit, void *context)
+bool shown_some(struct open_key *k, struct key_cursor *cursor, uint64_t most, shown_visit *visit,
+                void *context)
 {
-    struct hash_iter iter;
-    struct shown shown;
-    struct hash_field field;
-    for (hash_iter_begin(&iter, value); hash_iter_next(&iter, &field);) {
-        fill(&shown, field.value, field.value, field.deadline_ms);
-        visit(context, field.field, &shown);
+    struct showing s = {visit, context, most};
+    const struct value *value = &k->entry->value;
+    if (!key_shows(k, cursor->type)) return false;
+    switch ((enum item_type)cursor->type) {
+    case ITEM_SET:
+    case ITEM_HASH: return some_in_table(value, cursor, &s);
+    case ITEM_ZSET: return cursor->at < entry_count(k->entry) && some_in_zset(value, cursor, &s);
+    case ITEM_LIST: return cursor->at < entry_count(k->entry) && some_in_list(value, cursor, &s);
+    case ITEM_STREAM: return some_in_stream(value, cursor, &s);
+    case ITEM_STRING: break;
     }
+    return false;
 }
 
 void shown_each(struct open_key *k, shown_visit *visit, void *context)
 {
-    switch (item_type(k->entry->item)) {
-    case ITEM_SET: each_in_set(&k->entry->value, visit, context); break;
-    case ITEM_ZSET: each_in_zset(&k->entry->value, visit, context); break;
-    case ITEM_LIST: each_in_list(&k->entry->value, visit, context); break;
-    case ITEM_STREAM: each_in_stream(&k->entry->value, visit, context); break;
-    case ITEM_HASH: each_in_hash(&k->entry->value, visit, context); break;
-    case ITEM_STRING: break;
-    }
+    shown_some(k, &(struct key_cursor){.type = item_type(k->entry->item)}, UINT64_MAX, visit, context);
 }
 
 /* ---- writing ---- */

@@ -1,9 +1,13 @@
-/* The side table: a second partition, which no client sees. A key has up to three records there, named by a
+/* The side table: a second partition, which no client sees. A key has up to five records there, named by a
  * letter and the key, in the key's database:
  *
  *     SIDE_NOTE     a string: struct key_note (key.c)
  *     SIDE_STRING   a string: the string's cell, to which an edit can be appended
- *     SIDE_CELLS    a hash: type and name of a cell -> a byte of status and the cell */
+ *     SIDE_CELLS    a hash: type and name of a cell -> a byte of status and the cell
+ *     SIDE_EDITS    a hash: an index of the string's edits (edits.c)
+ *     SIDE_GROUPS   a hash: the names of the hidden pending cells of consumer groups (group.c)
+ *
+ * The indexes follow from the cells, and are neither stored nor sent. */
 #include "crdt/partition/internal.h"
 
 #include "store/mutate/mutate_hash.h"
@@ -61,6 +65,49 @@ void side_remove(struct crdt *crdt, enum side_record record, const struct key *k
     if (find(crdt, record, key, 0, &entry)) mutate_key_delete(&entry, RECORD_DELETED);
 }
 
+void side_remove_key(struct crdt *crdt, const struct key *key)
+{
+    static const enum side_record records[] = {SIDE_STRING, SIDE_CELLS, SIDE_EDITS, SIDE_GROUPS};
+    for (size_t i = 0; i < ARRAY_LEN(records); i++) side_remove(crdt, records[i], key);
+}
+
+/* ---- indexes ---- */
+
+bool side_get_field(struct crdt *crdt, enum side_record record, const struct key *key, struct slice field,
+                    struct slice *value)
+{
+    struct entry entry;
+    struct hash_field found;
+    if (!find(crdt, record, key, 0, &entry) || !hash_find(&entry.value, field, &found)) return false;
+    *value = found.value;
+    return true;
+}
+
+bool side_put_field(struct crdt *crdt, enum side_record record, const struct key *key, struct slice field,
+                    struct slice value)
+{
+    struct entry entry;
+    bool is_new;
+    find(crdt, record, key, 0, &entry);
+    if (value.len == 0) {
+        if (entry.item) mutate_hash_remove(&entry, field, RECORD_DELETED);
+        return true;
+    }
+    return !crdt->side_name.failed && mutate_hash_prepare(&entry, NULL, 0) == VALUE_OK &&
+           mutate_hash_set(&entry, field, value, HASH_NO_DEADLINE, &is_new) == VALUE_OK;
+}
+
+void side_each_field(struct crdt *crdt, enum side_record record, const struct key *key,
+                     side_field_visit *visit, void *context)
+{
+    struct entry entry;
+    struct hash_iter iter;
+    struct hash_field field;
+    if (!find(crdt, record, key, 0, &entry)) return;
+    for (hash_iter_begin(&iter, &entry.value); hash_iter_next(&iter, &field);)
+        visit(context, field.field, field.value);
+}
+
 /* ---- cells ---- */
 
 static struct slice find_cells(struct crdt *crdt, const struct key *key, enum item_type type,
@@ -101,18 +148,36 @@ int side_put_cell(struct crdt *crdt, const struct key *key, enum item_type type,
     return mutate_hash_set(&entry, field, stored, HASH_NO_DEADLINE, &is_new) == VALUE_OK ? status : -1;
 }
 
+struct cell_scan {
+    side_cell_visit *visit;
+    void *context;
+};
+
+static void visit_cell(void *context, const struct hash_field *field)
+{
+    const struct cell_scan *scan = context;
+    struct named_cell cell = {.type = (uint8_t)field->field.ptr[0],
+                              .name = {field->field.ptr + 1, field->field.len - 1},
+                              .bytes = {field->value.ptr + 1, field->value.len - 1}};
+    scan->visit(scan->context, &cell, (uint8_t)field->value.ptr[0]);
+}
+
 void side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context)
 {
     struct entry entry;
     struct hash_iter iter;
     struct hash_field field;
     if (!find(crdt, SIDE_CELLS, key, 0, &entry)) return;
-    for (hash_iter_begin(&iter, &entry.value); hash_iter_next(&iter, &field);) {
-        struct named_cell cell = {.type = (uint8_t)field.field.ptr[0],
-                                  .name = {field.field.ptr + 1, field.field.len - 1},
-                                  .bytes = {field.value.ptr + 1, field.value.len - 1}};
-        visit(context, &cell, (uint8_t)field.value.ptr[0]);
-    }
+    for (hash_iter_begin(&iter, &entry.value); hash_iter_next(&iter, &field);)
+        visit_cell(&(struct cell_scan){visit, context}, &field);
+}
+
+uint64_t side_scan_cells(struct crdt *crdt, const struct key *key, uint64_t cursor, side_cell_visit *visit,
+                         void *context)
+{
+    struct entry entry;
+    if (!find(crdt, SIDE_CELLS, key, 0, &entry)) return 0;
+    return hash_scan(&entry.value, cursor, visit_cell, &(struct cell_scan){visit, context});
 }
 
 /* ---- all notes ---- */

@@ -167,6 +167,7 @@ static void remove_entry(struct open_key *k, struct stream_id id)
                             .name = stream_entry_name(id, name),
                             .cell = &left};
     capture_change(k, &change, NULL);
+    if (!k->failed) group_note_own_removal(k, id);
     /* After concurrent additions the count of entries ever added may rest on the number that are there. */
     struct stream_state state;
     if (!k->failed && read_head(k, &state) && state.added != stream_state(&k->entry->value).added)

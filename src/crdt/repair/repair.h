@@ -42,10 +42,10 @@
  * One compaction counts as made after the join, so that it may differ in what that would have dropped: the
  * receiver's forgetting the expiry time of a late key.
  *
- * Costs. `work` counts keys that are looked at, and each REPAIR_WORK_BYTES of a key that is sent or joined.
- * Beyond it, a step may pass on the keys that were written since the step before, which is how an exchange
- * ends under any steady load. A message that is received yields at most one key. A key is always digested and
- * sent whole, however large it is.
+ * Costs. `work` counts keys that are looked at, elements that go into the tree, and each REPAIR_WORK_BYTES of
+ * a key that is sent or joined. Beyond it, a step may pass on the keys that were written since the step
+ * before, which is how an exchange ends under any steady load. A message that is received yields at most one
+ * key. A key is always offered and sent whole, however large it is.
  *
  * Flow control. While the link is congested, call neither function of a source, and no `step` of a receiver.
  * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX, by the size of the tree,

@@ -44,6 +44,8 @@ struct repair_source {
 #define IN(state) (1U << SOURCE_##state)
 #define IN_ROUND  (IN(DIGESTING) | IN(DESCENDING) | IN(LISTING) | IN(OFFERING) | IN(OFFERED))
 
+#define FEW_CELLS 16
+
 static const char NO_MEMORY[] = "the source of the repair ran out of memory";
 
 static bool is_in(const struct repair_source *source, unsigned states)
@@ -153,7 +155,10 @@ static bool on_have(struct repair_source *source, struct reader *body)
     struct repair_key key = message_read_name(body, source->tree->partition->databases);
     if (!message_is_read(body)) return false;
     ranges_add(&source->listed, repair_key_range(key, source->listed.depth));
-    if (crdt_digest(source->tree->crdt, key.db, key.name) == 0) send_key(source, key);
+    uint64_t digest = 0;
+    const bool is_large = crdt_digest_some(source->tree->crdt, key.db, key.name, &(struct key_cursor){0},
+                                           &(unsigned){FEW_CELLS}, &digest);
+    if (!is_large && digest == 0) send_key(source, key);
     return true;
 }
 

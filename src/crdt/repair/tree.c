@@ -58,6 +58,7 @@ static void drop_pass(struct repair_tree *tree)
 {
     tree_release(tree->next);
     tree->next = NULL;
+    tree->cursor = (struct key_cursor){0};
     ranges_free(&tree->scanned);
     key_scan_free(&tree->scan);
 }
@@ -99,11 +100,14 @@ static void end_pass(struct repair_tree *tree)
 
 static bool continue_pass(struct repair_tree *tree, unsigned *work)
 {
-    struct repair_key key;
-    enum key_scan_result result;
-    while ((result = key_scan_next(&tree->scan, work, &key)) == KEY_SCAN_FOUND)
-        tree->next->sums[repair_key_range(key, tree->next->depth) + 1] +=
-            crdt_digest(tree->crdt, key.db, key.name);
+    struct repair_key *key = &tree->key;
+    enum key_scan_result result = KEY_SCAN_FOUND;
+    while (tree->cursor.stage != KEY_AT_START ||
+           (result = key_scan_next(&tree->scan, work, key)) == KEY_SCAN_FOUND) {
+        uint64_t *sum = &tree->next->sums[repair_key_range(*key, tree->next->depth) + 1];
+        if (crdt_digest_some(tree->crdt, key->db, key->name, &tree->cursor, work, sum)) break;
+        tree->cursor = (struct key_cursor){0};
+    }
     if (result == KEY_SCAN_END) end_pass(tree);
     return result != KEY_SCAN_NO_MEMORY;
 }

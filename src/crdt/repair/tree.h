@@ -37,6 +37,8 @@ struct repair_tree {
     struct tree_version *next; /* NULL: there is none. Until its end, sums[i + 1] is leaf i alone */
     struct ranges scanned;     /* without `bits`: all */
     struct key_scan scan;
+    struct repair_key key;    /* the one that it has found last, */
+    struct key_cursor cursor; /* ... and how far that is digested. A change meanwhile makes its leaf stale */
     /* exchanges */
     size_t dirty_bytes;
     uint64_t joins_begun;

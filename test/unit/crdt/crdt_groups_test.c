@@ -3,6 +3,8 @@
  * changes and a repair give the same groups, and no acknowledged entry is delivered or pending again. */
 #include "crdt_show.h"
 
+#include "crdt/lattice/group.h"
+
 #define ENTRIES_MAX 64
 
 static struct {
@@ -198,9 +200,53 @@ static void test_xack_wins_over_xclaim_after_xgroup_setid(void **state)
     world_end();
 }
 
+static unsigned looks;
+
+bool __real_group_show_pending(const struct group *group, const struct cell *cell, struct group_entry *shown);
+bool __wrap_group_show_pending(const struct group *group, const struct cell *cell, struct group_entry *shown);
+bool __wrap_group_show_pending(const struct group *group, const struct cell *cell, struct group_entry *shown)
+{
+    looks++;
+    return __real_group_show_pending(group, cell, shown);
+}
+
+/* Returns how often a pending cell is looked at while two nodes read and acknowledge. */
+static unsigned count_looks(unsigned pending)
+{
+    struct node *const nodes = world.nodes;
+    world_begin("workers on two nodes", 1, 2, 0);
+    world.skips_verify = true;
+    run(nodes, "XGROUP CREATE k g 0 MKSTREAM");
+    for (unsigned i = 1; i <= pending + 10; i++) run(nodes, "XADD k %u f 1", i);
+    for (unsigned i = 0; i < pending; i++) run(nodes, "XREADGROUP GROUP g old COUNT 1 STREAMS k >");
+    run(nodes, "XTRIM k MAXLEN %u", pending / 2);
+    deliver_all();
+    for (unsigned i = 1; i <= 10; i++) {
+        if (i == 2) looks = 0; /* a node's first change leaves it open which trimmed entries its peer knows */
+        FOR_EACH_MEMBER(node) run(node, "XREADGROUP GROUP g %c COUNT 1 STREAMS k >", node->name);
+        run(nodes, "XACK k g %u", pending + i);
+        deliver_all();
+    }
+    const unsigned counted = looks;
+    world.skips_verify = false;
+    FOR_EACH_MEMBER(node) {
+        node_verify(node);
+        run(node, "XPENDING k g");
+        assert_int_equal(word_number(answer.words[0]), pending);
+    }
+    world_end();
+    return counted;
+}
+
+static void test_concurrent_workers_look_only_at_their_entries(void **state)
+{
+    assert_int_equal(count_looks(300), count_looks(30));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        world_test(test_concurrent_workers_look_only_at_their_entries),
         world_test(test_a_node_shows_what_the_one_that_it_follows_shows),
         world_test(test_changes_and_repair_agree_and_xack_is_final),
         world_test(test_xack_wins_over_xclaim_after_xgroup_setid),

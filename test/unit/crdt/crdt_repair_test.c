@@ -322,9 +322,30 @@ static void test_a_write_during_the_hold_fails_it(void **state)
     assert_int_equal(wire.receiver_status, REPAIR_FAILED);
 }
 
+static void test_a_large_key_is_digested_in_slices(void **state)
+{
+    static const char *const additions[] = {"HSET k f%d v", "SADD k m%d",     "ZADD k 1 m%d",
+                                            "RPUSH k e%d",  "XADD k * f v%d", "HINCRBYFLOAT k f%d 0.1"};
+    for (size_t i = 0; i < ARRAY_LEN(additions); i++) {
+        struct node *node = &world.nodes[0];
+        struct key_cursor cursor = {0};
+        uint64_t sum = 0;
+        unsigned slices = 1;
+        world_begin("a large key", 1, 2, 0);
+        world.skips_verify = true;
+        for (int n = 0; n < 2000; n++) run(&world.nodes[n / 1000], additions[i], n % 1500);
+        deliver_all();
+        while (crdt_digest_some(node->crdt, 0, SLICE("{t}k"), &cursor, &(unsigned){50}, &sum)) slices++;
+        assert_in_range(slices, 20, 60);
+        assert_int_equal(sum, crdt_digest(world.nodes[1].crdt, 0, SLICE("{t}k")));
+        world_end();
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        world_test(test_a_large_key_is_digested_in_slices),
         link_test(test_cost_follows_the_difference),
         link_test(test_a_key_in_both_tables_counts_once),
         link_test(test_trees_of_different_depths),

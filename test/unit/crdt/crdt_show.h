@@ -260,16 +260,20 @@ static inline void expect_nothing_left(struct node *node, unsigned large_keys)
 {
     struct buffer names = {0}, text = {0};
     size_t count = list_keys(node, NULL, &names);
+    unsigned indexes = 0;
     for (size_t i = 0; i < count; i++) {
         const struct key_name *name = (const struct key_name *)names.begin + i;
         buffer_clear(&text);
         show_key(node, name->db, name->bytes, SHOW_GROUPS, &text);
         expect(buffer_len(&text), "%c keeps state of %s in db %d, which no client sees", node->name,
                name->bytes, name->db);
+        /* It stays, with its name in an index, until the group is used again. */
+        indexes += crdt_has_hidden_delivery(node->crdt, name->db, (struct slice){name->bytes, name->len});
         large_keys += *text.begin == '<' && strstr(text_of(&text), "{");
     }
-    expect(crdt_side_entries(node->crdt) <= UINT64_C(2) * large_keys, "%c keeps %llu side records at rest",
-           node->name, (unsigned long long)crdt_side_entries(node->crdt));
+    expect(crdt_side_entries(node->crdt) <= UINT64_C(2) * large_keys + indexes,
+           "%c keeps %llu side records at rest", node->name,
+           (unsigned long long)crdt_side_entries(node->crdt));
     expect(crdt_side_records(node->crdt) == 0, "%c has unsettled keys at rest", node->name);
     buffer_free(&names);
     buffer_free(&text);

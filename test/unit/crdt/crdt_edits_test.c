@@ -1,0 +1,96 @@
+/* Edits that arrive out of order (crdt/partition/edits.c). After each step crdt_verify() compares the string
+ * with a replay of its cell. */
+#include "crdt_show.h"
+
+#include "crdt/lattice/show.h"
+
+#define A (&world.nodes[0])
+#define B (&world.nodes[1])
+
+static unsigned replays;
+
+struct slice __real_show_value(const struct cell *cell, enum show_as as, struct buffer *scratch);
+struct slice __wrap_show_value(const struct cell *cell, enum show_as as, struct buffer *scratch);
+struct slice __wrap_show_value(const struct cell *cell, enum show_as as, struct buffer *scratch)
+{
+    replays++;
+    return __real_show_value(cell, as, scratch);
+}
+
+enum family { UNIONS, WRITES, APPENDS, FAMILIES };
+
+static void edit(struct node *node, enum family family)
+{
+    const unsigned number = (unsigned)draw(100000);
+    advance_clock(node, now_of(node) + (int64_t)draw(3));
+    if (family == UNIONS)
+        run(node, "PFADD k %u", number);
+    else if (family == APPENDS)
+        run(node, "APPEND k %u", number);
+    else if (draw(3) == 0)
+        run(node, "SETRANGE k %u %u", (unsigned)draw(30), number);
+    else if (draw(2))
+        run(node, "SETBIT k %u %u", (unsigned)draw(300), number % 2);
+    else
+        run(node, "BITFIELD k SET u17 %u %u", (unsigned)draw(300), number);
+}
+
+static void test_a_cut_is_merged_without_a_replay(void **state)
+{
+    for (enum family family = 0; family < FAMILIES; family++) {
+        world_begin("two nodes edit one string", 1, 2, 0);
+        for (int i = 0; i < 2; i++) edit(A, family);
+        deliver_all();
+        for (int i = 0; i < 200; i++) edit(i % 2 ? A : B, family);
+        world.skips_verify = true;
+        replays = 0;
+        deliver_all();
+        assert_int_equal(replays, 0);
+        world.skips_verify = false;
+        FOR_EACH_MEMBER(node) node_verify(node);
+        expect_equal_digests(A, B);
+        world_end();
+    }
+}
+
+static void play(uint64_t seed)
+{
+    enum family family = seed % FAMILIES;
+    world_begin("edits in any order", seed, 3, 0);
+    for (int step = 0; step < 200; step++) {
+        const uint64_t index = draw(3);
+        struct node *node = &world.nodes[index];
+        struct node *other = &world.nodes[(index + 1 + draw(2)) % 3];
+        switch (draw(100)) {
+        case 0: family = draw(FAMILIES); break;
+        case 1: run(node, draw(2) ? "DEL k" : "SET k text"); break;
+        case 2: repair(node, other); break;
+        case 3 ... 8: report(node, other); break;
+        case 9 ... 12: compact(node, 0); break;
+        case 13 ... 45: deliver(node, other, 1 + draw(4)); break;
+        default: edit(node, family);
+        }
+    }
+    deliver_all();
+    repair_all();
+    rest(4);
+    FOR_EACH_MEMBER(node) {
+        expect_equal_digests(A, node);
+        expect_nothing_left(node, 0);
+    }
+    world_end();
+}
+
+static void test_edits_in_any_order(void **state)
+{
+    play_seeds(play, 90);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        world_test(test_a_cut_is_merged_without_a_replay),
+        world_test(test_edits_in_any_order),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
