@@ -77,11 +77,11 @@
 #define SPAN_MAX      SLAB_RUN_ABOVE
 #define BINS          104u
 #define RUN_TRIES     8u
-#define EARLY_PAGES   32u  /* page table entries inside page 0 */
-#define MIXED_OBJECTS 64u /* of a class, in mixed pages, */
+#define EARLY_PAGES   32u    /* page table entries inside page 0 */
+#define MIXED_OBJECTS 64u    /* of a class, in mixed pages, */
 #define MIXED_UNITS   60000u /* ... and their units */
-#define LEAVING       0x80u /* in the `extent` of a head */
-#define DIRTY_MIN     16u   /* free pages kept committed: at least, at most */
+#define LEAVING       0x80u  /* in the `extent` of a head */
+#define DIRTY_MIN     16u    /* free pages kept committed: at least, at most */
 #define DIRTY_MAX     1024u
 #define DIRTY_MANY    0x3fffu /* a free run with so many or more of them counts them anew */
 #define CLEAN_BATCH   64u /* dirty pages of a run for which a system call is made while objects are freed */

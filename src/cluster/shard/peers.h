@@ -94,7 +94,7 @@ void peers_set_factor(struct shard *shard, int64_t factor); /* CONFIG SET: for t
 
 /* ---- vitals.c ---- */
 void peers_report_thread(const struct peers_shard *own); /* each shard, at its start */
-void peers_report_vitals(struct peers_shard *own); /* on shard 0, at the end of an iteration */
+void peers_report_vitals(struct peers_shard *own);       /* on shard 0, at the end of an iteration */
 
 /* ---- visit.c ---- */
 void peers_visit_some(struct shard *shard);

@@ -1,5 +1,5 @@
 /* Checks the invariants of internal.h, for tests and the simulator. */
-#include "crdt/partition/group.h"
+#include "crdt/partition/stream/group.h"
 
 #include <stdio.h>
 

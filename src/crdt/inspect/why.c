@@ -1,6 +1,6 @@
 /* DEBUG WHY: a key's recent conflicts, and its changes that some member may still lack, in words. */
 #include "crdt/partition/internal.h"
-#include "crdt/partition/producers.h"
+#include "crdt/partition/stream/producers.h"
 
 #include <inttypes.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* The cells of an open key, wherever they are stored: reading and writing one, going through all, and
  * choosing the type that shows. */
-#include "crdt/partition/group.h"
+#include "crdt/partition/stream/group.h"
 
 #include "base/mutant.h"
 #include "store/mutate/mutate.h"

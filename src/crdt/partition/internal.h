@@ -157,7 +157,7 @@ struct key_note {
     uint32_t unfinished;               /* of these: compaction has work there */
     uint32_t entries[ITEM_TYPE_COUNT]; /* cells there that have entries, the string's included */
     uint64_t text_tip;     /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
-    uint64_t exposed_time; /* of a stream's groups (group.c) */
+    uint64_t exposed_time; /* of a stream's groups (stream/group.c) */
     bool is_emptied;       /* by a removal, not by eviction */
     bool is_behind;        /* it is known only up to crdt->key_behind */
     bool is_missing;       /* crdt->key_missing covers what was evicted of it */
@@ -544,7 +544,7 @@ void expire_hide_or_revive(struct open_key *k); /* after a join, for a key that 
 void expire_free_key(struct open_key *k);       /* if it has expired, and nobody can have extended it */
 void expire_due(struct crdt *crdt, const struct entry *entry); /* store_peers.frees_due */
 
-/* ---- stream.c ---- */
+/* ---- stream/stream.c ---- */
 #define STREAM_HEAD_BYTES 24U /* the last ID, and the number of entries ever added */
 #define STREAM_HEAD_MAX   40U /* ... and the highest ID deleted, if it came with imported data */
 #define STREAM_ENTRY_NAME 17U

@@ -3,10 +3,10 @@
  * that is behind, and a list that has run out of positions.
  *
  * It is one change that replaces the key, and one for each element. */
-#include "crdt/partition/group.h"
+#include "crdt/partition/stream/group.h"
 
 #include "base/mutant.h"
-#include "crdt/partition/producers.h"
+#include "crdt/partition/stream/producers.h"
 #include "store/mutate/mutate.h"
 #include "types/list.h"
 #include "types/stream.h"

@@ -5,7 +5,7 @@
  *     SIDE_STRING   a string: the string's cell, to which an edit can be appended
  *     SIDE_CELLS    a hash: type and name of a cell -> a byte of status and the cell
  *     SIDE_EDITS    a hash: an index of the string's edits (edits.c)
- *     SIDE_GROUPS   a hash: the names of the hidden pending cells of consumer groups (group.c)
+ *     SIDE_GROUPS   a hash: the names of the hidden pending cells of consumer groups (stream/group.c)
  *
  * The indexes follow from the cells, and are neither stored nor sent. */
 #include "crdt/partition/internal.h"

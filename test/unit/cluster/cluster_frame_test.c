@@ -385,7 +385,8 @@ static void test_a_patch_has_only_the_dots_that_changed(void **state)
         vectors_release(reports[0]);
         reports[0] = next;
         for (int hop = 1; hop < 3 && prng_below(&prng, 5); hop++) {
-            const bool is_current = hop == 1 && reports[1] && reports[1]->round == round - 1 && has_same_origins;
+            const bool is_current =
+                hop == 1 && reports[1] && reports[1]->round == round - 1 && has_same_origins;
             const size_t len = pass_report(reports[hop - 1], &reports[hop]);
             if (is_current) assert_in_range(len, 1, 40);
             assert_int_equal(reports[hop]->parts[7].seen.len, 8 * count);

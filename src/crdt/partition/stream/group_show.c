@@ -2,9 +2,9 @@
  *
  * Usually only the cells that a change names are looked at. A repair, and creating or destroying a
  * group, scan the whole stream. */
-#include "crdt/partition/group.h"
+#include "crdt/partition/stream/group.h"
 
-#include "crdt/partition/producers.h"
+#include "crdt/partition/stream/producers.h"
 #include "store/mutate/mutate_group.h"
 
 struct showing {

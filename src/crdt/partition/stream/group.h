@@ -1,8 +1,8 @@
 /* Consumer groups of an open key. Their cells (lattice/group.h) are always in the side table, and the stream
  * in the partition has what they show. An entry that a group has passed without delivering it is pending for
  * STREAM_NOBODY there. Tests: test/unit/crdt/crdt_*_test.c. */
-#ifndef WEFT_CRDT_PARTITION_GROUP_H
-#define WEFT_CRDT_PARTITION_GROUP_H
+#ifndef WEFT_CRDT_PARTITION_STREAM_GROUP_H
+#define WEFT_CRDT_PARTITION_STREAM_GROUP_H
 
 #include "crdt/lattice/group.h"
 #include "crdt/partition/internal.h"

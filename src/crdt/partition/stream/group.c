@@ -1,7 +1,7 @@
 /* Reading a group's cells, and keeping track of those that a join has changed. See group.h. */
-#include "crdt/partition/group.h"
+#include "crdt/partition/stream/group.h"
 
-#include "crdt/partition/producers.h"
+#include "crdt/partition/stream/producers.h"
 #include "types/stream_group.h"
 
 struct slice group_cell_name(struct open_group *g, enum group_tag tag, struct slice rest)
@@ -51,12 +51,12 @@ struct mark group_entry_added(struct open_key *k, struct stream_id id)
 
 /* ---- the index ----
  *
- * Concurrent progress hides a pending cell whose entry another node has delivered and acknowledged. SIDE_GROUPS has
- * the names of the hidden cells, for the next progress to remove.
+ * Concurrent progress hides a pending cell whose entry another node has delivered and acknowledged.
+ * SIDE_GROUPS has the names of the hidden cells, for the next progress to remove.
  *
- * As a rule, the change that hides a cell names it, so no others need a look. A cell is *exposed* if that may not
- * hold: its entry was deleted, or was made pending again after the group had passed it. Only a writer that has not
- * seen the cell can hide it, so the key's note keeps the time of the newest exposed one. */
+ * As a rule, the change that hides a cell names it, so no others need a look. A cell is *exposed* if that may
+ * not hold: its entry was deleted, or was made pending again after the group had passed it. Only a writer
+ * that has not seen the cell can hide it, so the key's note keeps the time of the newest exposed one. */
 
 void group_index_hidden(struct open_key *k, struct slice cell_name, bool is_hidden)
 {

@@ -1,6 +1,6 @@
 /* This node's commands on consumer groups become changes. A record says which entries it is about, and the
  * stream says what has become of them. See group.h. */
-#include "crdt/partition/group.h"
+#include "crdt/partition/stream/group.h"
 
 #include "store/mutate/mutate_group.h"
 

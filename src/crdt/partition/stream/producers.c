@@ -1,5 +1,5 @@
 /* See producers.h. */
-#include "crdt/partition/producers.h"
+#include "crdt/partition/stream/producers.h"
 
 #include "store/mutate/mutate_producers.h"
 

@@ -8,8 +8,8 @@
  * A receipt that a node drops is removed like any element: as far as that node had seen it. Each write also
  * writes the stream's head, so that no cell outlives its stream. The counters are each node's own. Tests:
  * test/unit/crdt/crdt_groups_test.c, test/blackbox/commands/stream_newer_test.py. */
-#ifndef WEFT_CRDT_PARTITION_PRODUCERS_H
-#define WEFT_CRDT_PARTITION_PRODUCERS_H
+#ifndef WEFT_CRDT_PARTITION_STREAM_PRODUCERS_H
+#define WEFT_CRDT_PARTITION_STREAM_PRODUCERS_H
 
 #include "crdt/partition/internal.h"
 

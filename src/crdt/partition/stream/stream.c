@@ -1,10 +1,10 @@
 /* Streams. An entry is a cell under its ID. The stream's own cell, its head, has the last ID and the number
  * of entries ever added; of several values the greatest count. Each XADD replaces the head, so a stream
  * outlives a DEL that had not seen it. */
-#include "crdt/partition/group.h"
+#include "crdt/partition/stream/group.h"
 
 #include "base/mutant.h"
-#include "crdt/partition/producers.h"
+#include "crdt/partition/stream/producers.h"
 #include "store/hidden.h"
 #include "store/mutate/mutate_stream.h"
 
