@@ -17,6 +17,7 @@
 #define BATCH              100
 #define COMMAND_ELEMENTS   1000
 #define ITERATION_ELEMENTS 5000
+#define SPREAD_MS          1500
 #define SECOND_BYTES       40000
 #define CALM_SECONDS       7 /* anti-entropy runs every five */
 
@@ -182,6 +183,14 @@ static void watch_expiry(struct run *run)
         watch_second(run, KNOWN_EXPIRY_RESENDS, "in which 50 fields expire");
 }
 
+static bool has_no_repair(const struct run *run)
+{
+    FOR_RUNNING(process, run) {
+        if (process->node->cluster && atomic_load(&process->node->cluster->partitions_lacking)) return false;
+    }
+    return true;
+}
+
 /* Before the faults, since a repair may send what they have kept from a node. */
 static void set_up(struct run *run)
 {
@@ -195,7 +204,9 @@ static void set_up(struct run *run)
     CHECK(cost->counter_count);
     snprintf(cost->key, sizeof cost->key, "{%s}large", apps_shared_tag(run, 2));
     build(run);
-    run_wait(run, 1500);
+    run_wait(run, SPREAD_MS);
+    /* A backlog that is smaller than the key leaves the rest of the build to repairs. */
+    for (int tries = 0; tries < 10 && !has_no_repair(run); tries++) run_wait(run, SPREAD_MS);
     change(run);
     watch_second(run, KNOWN_NONE, "with a change of one element");
     if (run->plan.settings.large == LARGE_EXPIRING) watch_expiry(run);
