@@ -8,6 +8,8 @@
  * It also keeps each tag's `owed`, which rest.c demands in the end. */
 #include "sim/apps/placement/placement.h"
 
+#include <inttypes.h>
+
 #include "persist/wal/log.h"
 #include "shard/take.h"
 
@@ -125,9 +127,13 @@ static void look_at_copy(struct process *m, int tag, struct buffer *scratch)
     buffer_append(&copy->encoded, scratch->begin, buffer_len(scratch));
     copies_read(m, tag, &now);
     run->result.counts.checked[ORACLE_DURABILITY] += !placed(m)->has_loaded && m->life > 1;
-    if (!placed(m)->has_loaded && !seen_covers(&now, &copy->durable))
-        run_fail(run, ORACLE_DURABILITY, NULL, "node %d has started without durable writes of {%s}", m->id,
-                 tag_at(run, tag)->name);
+    const int lacking = placed(m)->has_loaded ? -1 : find_lack(&now, &copy->durable);
+    if (lacking >= 0)
+        run_fail(run, ORACLE_DURABILITY, NULL,
+                 "node %d has started without durable writes of {%s} from node %d: it has time %" PRIu64
+                 ", not %" PRIu64,
+                 m->id, tag_at(run, tag)->name, placement_of(run)->starts[lacking].process->id,
+                 now.times[lacking], copy->durable.times[lacking]);
     if (!seen_covers(&now, &copy->live) && copy->state != HOLDING_DROPS)
         run_fail(run, ORACLE_DROP, NULL, "node %d has lost writes of {%s} without a handover", m->id,
                  tag_at(run, tag)->name);
@@ -137,14 +143,13 @@ static void look_at_copy(struct process *m, int tag, struct buffer *scratch)
     if (process_stores(m)) add_unsynced(m, copy);
 }
 
-/* A partition that a suspended shard has locked may be in the middle of an operation. */
+/* A partition that is locked may be in the middle of an operation, which is not in the WAL yet. */
 static void copies_look_at_shards(struct process *m)
 {
     struct buffer *scratch = &placement_of(m->run)->scratch;
-    const bool is_suspended = process_is_preempted(m);
     if (!atomic_load(&m->node->cluster->is_loaded)) return;
     for (int tag = 0; tag < placement_of(m->run)->tag_count; tag++)
-        if (!is_suspended || !placed(m)->has_loaded ||
+        if (!placed(m)->has_loaded ||
             !take_word(m->node, m->node->partitions[tag_at(m->run, tag)->partition]))
             look_at_copy(m, tag, scratch);
     placed(m)->has_loaded = true;
@@ -320,6 +325,7 @@ static void on_step(struct process *m, int actor)
     if (actor < RUN_SHARDS_MAX) copies_look_at_shards(m);
     if (actor == RUN_LOG) copies_look_at_log(m);
     if (actor == RUN_CLUSTER) copies_look_at_placement(m);
+    if (actor == RUN_CLUSTER && m->run->plan.settings.eviction) ledger_note_early_compaction(m);
 }
 
 static void on_tick(struct run *run)

@@ -47,6 +47,7 @@ struct view {
     /* Since the key was last reset: */
     uint64_t removed; /* the sum of the IDs that were taken away */
     bool has_void, has_late;
+    bool has_compacted;
     bool was_evicted_apart; /* while nodes were not in contact */
 };
 
@@ -118,6 +119,22 @@ void ledger_note_forgetting(const struct process *forgotten)
     }
 }
 
+/* docs/replication.md: a key that is absent without a tombstone may have been evicted, and can come back. */
+void ledger_note_early_compaction(const struct process *m)
+{
+    struct run *run = m->run;
+    for (int tag = 0; tag < run->plan.settings.ledger && atomic_load(&m->node->cluster->silent); tag++) {
+        size_t count;
+        const struct ledger_entry *entries = entries_of(run, tag, &count);
+        if (!crdt_has_missing(process_crdt(m, tag_at(run, tag)->partition))) continue;
+        for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
+            struct ledger_write *write = ledger_write(run, entry->write);
+            if (entry->effect == REMOVES && write->time <= placed(m)->copies[tag].live.times[write->start])
+                write->is_compacted = write->is_compacted || is_lacked(run, tag, write);
+        }
+    }
+}
+
 /* A key's name is "{tag}number". False: it is none of ours. */
 static bool open_view(struct view *view, struct process *m, struct slice name)
 {
@@ -174,8 +191,9 @@ static void apply_entry(struct view *view, const struct ledger_entry *entry)
         *presence = write->is_void || (write->evictors && view->was_evicted_apart) ? EITHER : PRESENT;
     } else if (*presence == ABSENT || (entry->effect == STARTS_AFRESH && view->was_evicted_apart)) {
         return;
-    } else if (write->is_void) {
+    } else if (write->is_void || write->is_compacted) {
         *presence = EITHER;
+        view->has_compacted |= write->is_compacted;
     } else {
         *presence = entry->effect == REMOVES || view->was_evicted_apart ? ABSENT : EVICTED;
         view->removed += *presence == ABSENT ? entry->added : 0;
@@ -260,6 +278,7 @@ static void count_look(const struct view *view, bool is_exempt)
 {
     struct run *run = view->process->run;
     const enum exemption reason = view->was_evicted_apart ? EXEMPT_LEDGER_EVICTED
+                                  : view->has_compacted   ? EXEMPT_LEDGER_COMPACTED
                                   : view->has_late        ? EXEMPT_LEDGER_FORGOTTEN
                                                           : EXEMPT_LEDGER_VOID;
     if (!run_exempts(run, reason, is_exempt)) run->result.counts.checked[ORACLE_CONTENTS]++;
