@@ -83,7 +83,10 @@ void expire_hide_or_revive(struct open_key *k)
 {
     if (!k->entry->item || k->crdt->is_replaying) return; /* whoever loads it may be no member */
     if (expire_has_passed(k->crdt, k->expiry)) {
-        if (!item_is_hidden(k->entry->item)) entry_hide(k->entry, false);
+        if (item_is_hidden(k->entry->item)) return;
+        entry_hide(k->entry, false);
+        /* Caches take it for evicted once they have freed it, so it must be gone before they compare again. */
+        if (k->arrives && crdt_has_missing(k->crdt)) partition_wake_hidden(k->crdt->partition);
     } else if (k->was_hidden) {
         k->crdt->partition->env->is_muted = false;
         entry_emit_revived(k->entry);

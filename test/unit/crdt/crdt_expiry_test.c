@@ -164,6 +164,30 @@ static void test_only_keys_from_before_the_last_contact_are_kept(void **state)
     world_end();
 }
 
+/* Otherwise caches that free it at different moments would hand it back and forth for ever. */
+static void test_a_cache_soon_frees_an_expired_key_that_a_repair_returns(void **state)
+{
+    world_begin("expiry", 1, 2, 3);
+    run(A, "SET k 1 PX 100");
+    run(A, "SET evicted 1");
+    deliver_all();
+    evict(A, 0, "evicted");
+    run(A, "DEL evicted");
+    deliver_all();
+    align_clocks(20000);
+    for (int i = 0; i < 5; i++) {
+        report_all();
+        pass(A, 200);
+    }
+    assert_int_equal(items_of(A), 0);
+    repair(A, B);
+    assert_int_equal(items_of(A), 1);
+    advance_clock(A, now_of(A) + 1000);
+    while (partition_expire(A->partition, 100)) continue;
+    assert_int_equal(items_of(A), 0);
+    world_end();
+}
+
 static void test_hidden_keys_are_evicted_under_noeviction(void **state)
 {
     begin(2);
@@ -271,14 +295,16 @@ static void test_a_replica_has_what_clients_see(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {world_test(test_a_key_expires_once_without_the_peer),
-                                       world_test(test_a_new_key_replaces_a_hidden_one_silently),
-                                       world_test(test_what_is_loaded_expired_has_no_event),
-                                       world_test(test_randomkey_names_no_expired_key),
-                                       world_test(test_fields_expire_without_the_peer_and_can_be_renewed),
-                                       world_test(test_writes_to_an_expired_field_begin_it_anew),
-                                       world_test(test_only_keys_from_before_the_last_contact_are_kept),
-                                       world_test(test_hidden_keys_are_evicted_under_noeviction),
-                                       world_test(test_a_replica_has_what_clients_see)};
+    const struct CMUnitTest tests[] = {
+        world_test(test_a_key_expires_once_without_the_peer),
+        world_test(test_a_new_key_replaces_a_hidden_one_silently),
+        world_test(test_what_is_loaded_expired_has_no_event),
+        world_test(test_randomkey_names_no_expired_key),
+        world_test(test_fields_expire_without_the_peer_and_can_be_renewed),
+        world_test(test_writes_to_an_expired_field_begin_it_anew),
+        world_test(test_only_keys_from_before_the_last_contact_are_kept),
+        world_test(test_a_cache_soon_frees_an_expired_key_that_a_repair_returns),
+        world_test(test_hidden_keys_are_evicted_under_noeviction),
+        world_test(test_a_replica_has_what_clients_see)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
