@@ -188,30 +188,48 @@ static void fill(struct cluster_link *link)
     *told = now;
 }
 
+/* A link to the node's previous process may still deliver its last messages, and a second link may close
+ * before it has delivered any. */
+static void follow_newest_link(struct cluster_thread *t, unsigned node, const struct cluster_link *closing)
+{
+    const struct cluster_link *newest = NULL;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link != closing && link->state == LINK_OPEN && link->log->node == node &&
+            (!newest || link->opened_us > newest->opened_us))
+            newest = link;
+    if (newest && node != t->shared->node)
+        set(t, node, newest->peer_condition.condition, newest->peer_condition.trails);
+}
+
 static void take(struct cluster_link *link, struct reader *reader)
 {
     const unsigned condition = read_byte(reader);
     const uint64_t trailed = read_word(reader);
     link->peer_linked = read_word(reader);
     reader_require(reader, condition < CONDITION_COUNT);
-    if (!reader->failed && link->log->node != link->thread->shared->node)
-        set(link->thread, link->log->node, condition, trailed);
+    if (reader->failed) return;
+    link->peer_condition = (struct condition_notice){.trails = trailed, .condition = (uint8_t)condition};
+    follow_newest_link(link->thread, link->log->node, NULL);
 }
 
-static void note_link_change(struct cluster_link *link)
+static void note_link_change(struct cluster_link *link, const struct cluster_link *closing)
 {
     struct cluster_thread *t = link->thread;
     if (link->state != LINK_OPEN) return;
+    follow_newest_link(t, link->log->node, closing);
     t->condition->link_changed_us[link->log->node] = t->now_us;
     judge(t);
 }
 
 static void link_opened(struct cluster_link *link)
 {
-    if (link->log->node != link->thread->shared->node)
-        set(link->thread, link->log->node, CONDITION_FIT,
-            link_understands(link, LINK_CONDITION) ? UINT64_MAX : 0);
-    note_link_change(link);
+    link->peer_condition.trails = link_understands(link, LINK_CONDITION) ? UINT64_MAX : 0;
+    note_link_change(link, NULL);
+}
+
+static void link_closed(struct cluster_link *link)
+{
+    note_link_change(link, link);
 }
 
 static bool start(struct cluster_thread *t, const struct config *config)
@@ -226,5 +244,5 @@ const struct cluster_protocol condition_protocol = {PROTOCOL_STATE(condition),
                                                     .tick = tick,
                                                     .step = step,
                                                     .link_opened = link_opened,
-                                                    .link_closed = note_link_change,
+                                                    .link_closed = link_closed,
                                                     .fill = fill};

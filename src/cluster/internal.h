@@ -132,7 +132,7 @@ struct cluster_link {
     bool was_catching_up;
     uint32_t told_patterns; /* the version of home/view.h */
     struct wal_sync_link sync;
-    struct condition_notice told_condition;
+    struct condition_notice told_condition, peer_condition;
     struct eviction_settings told_eviction;
     uint64_t hash_seed;   /* the peer's; 0: unknown */
     uint64_t peer_linked; /* the node IDs to which the peer has a direct link */

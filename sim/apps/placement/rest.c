@@ -91,6 +91,10 @@ static bool is_placed(struct process *m, uint64_t living, struct unrest *why)
         if (map->partitions[p].serving != map->partitions[p].assigned || map->partitions[p].gaining)
             return explain(why, "node %d sees partition %u served by %" PRIx64 ", not by %" PRIx64, m->id, p,
                            map->partitions[p].serving, map->partitions[p].assigned);
+    for (unsigned p = 0; p < PARTITION_COUNT && m->run->plan.settings.slots; p++)
+        if (map->partitions[p].best != first->partitions[p].best)
+            return explain(why, "node %d names node %u as the primary of partition %u", m->id,
+                           map->partitions[p].best, p);
     if (atomic_load(&m->node->cluster->spread.moving)) return explain(why, "node %d counts moves", m->id);
     return true;
 }
