@@ -135,6 +135,7 @@ struct forward_proxy {
     bool is_interrupted, is_handed_back, is_stalled, has_said_blocked;
     uint8_t flags, hops;
     int64_t began_us;
+    uint64_t earlier_position; /* covers what its client has written here before; 0: it has not needed that */
     struct bitmap256 partitions; /* REQUEST_SPANS */
 };
 
@@ -391,9 +392,12 @@ void splice_replies(struct forward_shard *own, struct forward_client *client); /
 /* ---- writes.c ---- */
 void writes_note(const struct forward_shard *own, struct forward_client *client,
                  const struct forward_plan *plan);
-/* F3. The partitions whose last write has to be replicated before the plan runs. */
 /* A node that is only catching up keeps a client until the better holder has that client's writes. */
 uint64_t writes_find_lacking(const struct forward_shard *own, const struct session *session);
+/* A proxy does not know what its client has written here before. If it may pass on commands for this node's
+ * own partitions, it takes all of this node's writes for the client's. */
+void writes_assume_earlier(const struct forward_shard *own, struct forward_client *client);
+/* F3. The partitions whose last write has to be replicated before the plan runs. */
 struct bitmap256 writes_unsettled(const struct forward_shard *own, const struct forward_client *client,
                                   const struct forward_plan *plan);
 /* The client has no window. True: it has one now, or is closed. */

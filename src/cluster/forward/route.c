@@ -304,6 +304,8 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     if (UNLIKELY(plan.home_use & HOME_LISTED) && !(plan.home_use & HOME_NEEDED) &&
         home_routes_lacks_write(own, session))
         return lack_holder(own, client, call, LACKS_WRITES);
+    if (UNLIKELY(own->map->diverts) && session->flags & SESSION_PROXY && !is_here)
+        writes_assume_earlier(own, client);
     const struct bitmap256 unsettled = writes_unsettled(own, client, &plan);
     if (!bitmap_is_empty(&unsettled) && (window || writes_settle(own, client, &unsettled)))
         return session->flags & SESSION_CLOSING ? SERVICE_FORWARD_DONE : await_window(session);

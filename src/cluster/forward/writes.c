@@ -22,8 +22,11 @@ static struct forward_writes writes_on(const struct forward_shard *own, const st
                                        unsigned node)
 {
     const struct session *session = client->session;
+    const uint64_t earlier = client->proxy.earlier_position;
     if (node == own->self)
-        return (struct forward_writes){cluster_origin(own->cluster), session->told, session->written, 0};
+        return (struct forward_writes){cluster_origin(own->cluster),
+                                       session->told > earlier ? session->told : earlier, session->written,
+                                       0};
     const struct forward_writes *writes = find(client, node);
     return writes ? *writes : (struct forward_writes){.origin = node};
 }
@@ -136,6 +139,18 @@ uint64_t writes_find_lacking(const struct forward_shard *own, const struct sessi
         if (atomic_load(&own->cluster->nodes[forward_first(left)].acked) < session->told)
             lacking |= left & -left;
     return lacking;
+}
+
+void writes_assume_earlier(const struct forward_shard *own, struct forward_client *client)
+{
+    const struct bitmap256 *served = &own->map->served;
+    if (client->proxy.earlier_position ||
+        atomic_load(&own->cluster->nodes[own->self].condition) == CONDITION_STALLED ||
+        MUTANT(proxy_forgets_earlier_writes))
+        return;
+    client->proxy.earlier_position = peers_own_position(own->cluster);
+    for (int p = bitmap_next(served, 0); p >= 0; p = bitmap_next(served, (unsigned)p + 1))
+        if (!client->writers[p]) client->writers[p] = (uint8_t)own->self;
 }
 
 struct bitmap256 writes_unsettled(const struct forward_shard *own, const struct forward_client *client,

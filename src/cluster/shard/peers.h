@@ -158,6 +158,7 @@ int64_t peers_count_copies(const struct node *node, const struct session *sessio
                            const struct command_wait *wants);
 void peers_client_waits(struct shard *shard, const struct command_wait *wants);
 void peers_answer_waiters(struct peers_shard *own);
+uint64_t peers_own_position(const struct cluster *cluster); /* of all operations that have ended here */
 struct token_entry peers_token_entry(const struct cluster *cluster, uint64_t origin, uint64_t position);
 
 #endif

@@ -78,8 +78,7 @@ struct token_entry peers_token_entry(const struct cluster *cluster, uint64_t ori
     return (struct token_entry){origin, position, version - has_ended};
 }
 
-/* Of all operations that have ended on this node. */
-static uint64_t own_position(const struct cluster *cluster)
+uint64_t peers_own_position(const struct cluster *cluster)
 {
     uint64_t own = atomic_load(&cluster->positions[cluster->crdt.self].complete);
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) {
@@ -101,7 +100,7 @@ static void make_token(const struct cluster *cluster, bool is_partial, struct to
         if (exposed > atomic_load(is_partial ? &position->barred : &position->listed))
             token->entries[token->count++] = peers_token_entry(cluster, origins->ids[alias], exposed);
     }
-    const uint64_t own = own_position(cluster);
+    const uint64_t own = peers_own_position(cluster);
     if (own) token->entries[token->count++] = peers_token_entry(cluster, cluster_origin(cluster), own);
 }
 
@@ -168,7 +167,7 @@ void cmd_waitaof(struct command_context *ctx)
     wait.needs_wal = local || (wait.epoch == UINT64_MAX && ctx->config->appendonly);
     if (wait.needs_wal && !ctx->in_multi) wait.epoch = persist_await(ctx->shard);
     wait.offset = followers_offset(node);
-    wait.position = node->cluster ? own_position(node->cluster) : 0;
+    wait.position = node->cluster ? peers_own_position(node->cluster) : 0;
     copies_wait(ctx, &wait, is_uncommitted(ctx->shard));
 }
 
