@@ -223,17 +223,22 @@ static void take_backlog(struct cluster_link *link, struct reader *reader)
     log->doubts_messages = log != link->log;
 }
 
-/* Frames behind the position in a report are newer than its clock. */
+/* A report that names this process was made after it had started, and so were the frames behind that report.
+ * Clocks cannot tell: the cluster's time may have been set back. */
 static void settle_messages(const struct cluster_thread *t, struct replog *log,
                             const struct vector_report *report)
 {
-    const int64_t started_us = t->started_us + atomic_load(&t->shared->zero_us) + t->shared->skew_max_us;
     uint16_t alias;
-    uint64_t position;
-    if (!log->doubts_messages || report->clock_ms <= started_us / 1000) return;
+    uint64_t position, reported = 0;
+    bool is_later = false;
+    if (!log->doubts_messages) return;
+    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);) {
+        is_later |= (t->own && alias == t->own->alias) || MUTANT(old_report_ends_doubt);
+        if (alias == log->alias) reported = position;
+    }
+    if (!is_later) return;
     log->doubts_messages = false;
-    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);)
-        if (alias == log->alias && position >= log->messages_from) log->messages_from = position + 1;
+    if (reported >= log->messages_from) log->messages_from = reported + 1;
 }
 
 static void take_report(struct cluster_link *link, struct reader *reader)
