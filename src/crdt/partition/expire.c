@@ -170,6 +170,8 @@ static bool waits_for_clocks(struct crdt *crdt, int64_t expired_ms)
     if (expired_ms < crdt->present.clock_ms) return false;
     if (expired_ms < now_ms - HIDDEN_RECENT_MS && expired_ms < crdt->kept_waits_ms)
         crdt->kept_waits_ms = expired_ms;
+    /* Reports alone do not visit a quiet partition, and other caches fetch the key for as long as it stays. */
+    if (crdt_has_missing(crdt)) partition_wake_hidden(crdt->partition);
     return true;
 }
 
