@@ -434,7 +434,7 @@ void hot_reads_tick(struct forward_shard *own);
 /* ---- tracked_reads.c ---- */
 /* A command has been written to the window's streams to these nodes. */
 void tracked_reads_note(const struct forward_shard *own, struct forward_client *client,
-                        const struct command *command, uint64_t nodes);
+                        const struct command *command, const struct forward_plan *plan);
 unsigned tracked_reads_flags(const struct forward_client *client); /* for the requests of its window */
 void tracked_reads_check(const struct forward_shard *own, struct forward_client *client); /* its links */
 void tracked_reads_take(const struct forward_shard *own, uint64_t client_id, enum request_kind kind,

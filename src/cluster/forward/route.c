@@ -247,7 +247,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
         request_split(own, client, call);
     else
         write_span(own, client, call, plan);
-    if (UNLIKELY(session->tracking_mode)) tracked_reads_note(own, client, call->command, plan->nodes);
+    if (UNLIKELY(session->tracking_mode)) tracked_reads_note(own, client, call->command, plan);
     if (call->command->handler == cmd_watch) note_watch(own, client, plan);
     if (plan->hole.fetch.number) write_string(&client->window->streams[plan->node]->hot, call->argv[1]);
     client->window->partitions = bitmap_or(client->window->partitions, plan->partitions);

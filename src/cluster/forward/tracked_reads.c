@@ -6,7 +6,8 @@
  *
  *  - The entry node flushes a client's cache when a link that it has read over has closed.
  *  - A holder invalidates all tracked keys of a partition that it ceases to serve.
- *  - A proxy that has to pass a read on flushes its client's cache, since only one hop is tracked. */
+ *  - A proxy that has to pass a read on flushes its client's cache, since only one hop is tracked.
+ *  - So does a node that catches up, for a BCAST client: it may never have the value that was read. */
 #include "cluster/forward/internal.h"
 
 #include "base/mutant.h"
@@ -30,11 +31,17 @@ void tracked_reads_check(const struct forward_shard *own, struct forward_client 
 }
 
 void tracked_reads_note(const struct forward_shard *own, struct forward_client *client,
-                        const struct command *command, uint64_t nodes)
+                        const struct command *command, const struct forward_plan *plan)
 {
     const bool is_proxy = client->session->flags & SESSION_PROXY;
+    const uint64_t nodes = plan->nodes;
+    const uint64_t home = plan->home_use & HOME_NEEDED ? forward_bit(own->home) : 0;
     client->window->tracks = tracking_notes_reads(client->session);
-    if (!client->window->tracks || command->flags & COMMAND_WRITE) return;
+    if (command->flags & COMMAND_WRITE) return;
+    if (client->session->tracking_mode & TRACKING_BCAST && nodes & ~forward_bit(own->self) & ~home &&
+        !MUTANT(broadcast_trusts_forwarded_read))
+        flush_cache(own, client);
+    if (!client->window->tracks) return;
     if (!is_proxy && !client->tracked_links) client->tracked_links = calloc(ORIGIN_NODES, sizeof(uint64_t));
     bool is_covered = client->tracked_links != NULL;
     for (uint64_t left = nodes; left && is_covered; left &= left - 1) {
