@@ -159,6 +159,7 @@ SUITES = [
     ('layers', 5, 'test/counted.py test/layers_test.py'),
     ('quickstart', 15, 'test/docs/quickstart_test.py --server {server}'),
     ('mutants', 10, 'test/counted.py test/mutants_test.py'),
+    ('client-counts', 2, 'test/blackbox/clients/client_counts_test.py --server {server} --shards 2'),
     ('client-info', 1, 'test/blackbox/clients/client_info_test.py --server {server} --shards 2'),
     ('hash-set', 10, 'test/blackbox/commands/hash_set_test.py --server {server} --shards 2'),
     ('gather', 10, 'test/blackbox/shards/gather_test.py --server {server}'),

@@ -88,8 +88,10 @@ static void forget(struct session *s, uint32_t kept)
 
 void session_unwatch(struct session *s)
 {
+    if (!s->watch_count) return;
     forget(s, 0);
     s->watch_void = 0;
+    session_recount(s);
 }
 
 bool session_watch_is_dirty(const struct session *s, struct partition *const *partitions)
@@ -190,6 +192,7 @@ void cmd_watch(struct command_context *ctx)
         command_out_of_memory(ctx);
         return;
     }
+    session_recount(ctx->session);
     reply_ok(ctx->reply);
 }
 

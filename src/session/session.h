@@ -24,6 +24,7 @@
 #include "io/io.h"
 #include "resp/parser.h"
 #include "base/bitmap.h"
+#include "session/counts.h"
 #include "session/tracking.h"
 
 enum session_block {
@@ -215,6 +216,9 @@ struct session {
     uint16_t moving_to;
     bool detaching;
     bool has_just_moved; /* cron has not looked at it since */
+    /* counts.h: a bit for each state in which it is counted, and where; NULL: nowhere */
+    uint8_t counted_states;
+    struct session_counts *counts;
     uint64_t id;
     bool follows_redirects; /* CLIENT CAPA redirect */
     struct acl_user *user;  /* who it is, also before it is let in; a reference of its own */

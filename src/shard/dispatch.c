@@ -348,6 +348,7 @@ static void end_transaction(struct session *session)
 {
     session_multi_reset(session);
     session->watch_void = session->watch_count;
+    session_recount(session);
     if (session->relay) session->relay->ends_watch = true;
 }
 

@@ -103,6 +103,7 @@ struct shard {
     struct session *sessions, *cron_at;                /* where cron goes on; NULL: with the first */
     struct session *sessions_by_id[SESSION_ID_CHAINS]; /* chained by id_next */
     uint32_t session_count;
+    struct session_counts client_counts;
     int intake; /* completions that the next turn takes at most */
     struct session *ready, *ready_last;
     struct session *output;
@@ -361,6 +362,7 @@ bool clients_limit_input(struct shard *shard, struct session *session);
 void clients_flush_output(struct shard *shard);
 void clients_release_if_done(struct shard *shard, struct session *session);
 void clients_cron(struct shard *shard);
+void clients_weigh(struct shard *shard, struct session *session); /* brings client_bytes up to date for it */
 void clients_take_session(struct shard *shard, struct session *session, io_socket socket);
 void clients_detach_if_quiet(struct shard *shard, struct session *session);
 void clients_detached(struct shard *shard, struct session *session, io_socket socket);

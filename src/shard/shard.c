@@ -146,6 +146,7 @@ void shard_want_output(struct shard *shard, struct session *session)
 void shard_wait_in(struct session **list, struct session *session, enum session_block why)
 {
     session->block = (uint8_t)why;
+    if (why == SESSION_WAITS_PAUSE) session_recount(session);
     session->wait_next = *list;
     session->wait_link = list;
     if (*list) (*list)->wait_link = &session->wait_next;
@@ -178,6 +179,7 @@ void shard_wake(struct shard *shard, struct session *session)
 {
     session->wait_next = NULL;
     session->block = SESSION_RUNNING;
+    if (session->counted_states & 1u << SESSION_STATE_BLOCKED) session_recount(session);
     shard_set_ready(shard, session);
 }
 

@@ -128,6 +128,7 @@ static void wait_here(struct shard *shard, struct session *session)
 {
     struct waiter *w = session->waiter;
     session->block = SESSION_WAITS_KEYS;
+    session_recount(session);
     if (UNLIKELY(!w->wants.count)) HOOKS_CALL_ALL(shard->node, client_waits, shard, &w->wants);
     atomic_store_explicit(&w->shard, shard->index, memory_order_relaxed);
     if (w->deadline.key != INT64_MAX) heap_push(&shard->wait_deadlines, &w->deadline, w->deadline.key);
@@ -489,6 +490,7 @@ void wait_interrupt(struct shard *shard, struct session *session)
     if (session->block != SESSION_WAITS_KEYS) return;
     stop_waiting(shard, session->waiter);
     session->block = SESSION_RUNNING;
+    session_recount(session);
 }
 
 bool wait_unblock(struct shard *shard, struct session *session, bool with_error)

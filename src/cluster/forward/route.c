@@ -76,6 +76,7 @@ static void check_watches(struct forward_shard *own, struct forward_client *clie
                                       ? own->home != own->self
                                       : !bitmap_has(&own->map->served, session->watches[i].partition->id);
     if (client->has_lost_watch) session->watch_void = session->watch_count;
+    session_recount(session);
 }
 
 static void note_watch(const struct forward_shard *own, struct forward_client *client,

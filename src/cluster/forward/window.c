@@ -83,6 +83,7 @@ static void destroy(struct forward_shard *own, struct forward_client *client)
     free(window);
     client->relay.request_bytes = client->relay.reply_bytes = 0;
     client->relay.is_blocked = false;
+    session_recount(client->session);
     client->session->flags &= ~(uint32_t)(SESSION_OWED | SESSION_PARKED);
 }
 
@@ -168,6 +169,7 @@ static void finish(struct forward_shard *own, struct forward_client *client)
 {
     struct session *session = client->session;
     client->relay.is_blocked = false;
+    session_recount(session);
     DCHECK(client->window->is_sealed && !client->window->awaited);
     if (client->window->flags & REQUEST_COUNTS) void_copies(own, &client->window->partitions);
     if (!client->window->is_parked) {
@@ -384,6 +386,7 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     add_bytes(own, client, source->node, bytes);
     if (state == REPLY_BLOCKED && client->window->is_parked) {
         client->relay.is_blocked = true;
+        session_recount(client->session);
         if (client->session->flags & SESSION_PEER_END) clients_close(own->shard, client->session);
     }
     if (state >= REPLY_DONE) end_stream(own, client, source->node, state);

@@ -152,6 +152,7 @@ static void link_session(struct shard *shard, struct session *s)
     s->id_next = NULL;
     if (s->id) *link_of_id(shard, s->id) = s;
     if (s->id) tracking_session_arrives(shard, s);
+    if (s->id) session_count_in(s, &shard->client_counts);
     shard->session_count++;
 }
 
@@ -159,6 +160,11 @@ static void set_weight(struct shard *shard, struct session *s, uint64_t weight)
 {
     memory_count_clients(shard, shard->client_bytes + weight - s->weight);
     s->weight = weight;
+}
+
+void clients_weigh(struct shard *shard, struct session *s)
+{
+    set_weight(shard, s, s->flags & SESSION_CLOSING ? 0 : session_own_memory(s));
 }
 
 static void forget_weight(struct shard *shard, struct session *s)
@@ -180,6 +186,7 @@ static void unlink_session(struct shard *shard, struct session *s)
     if (s->all_next) s->all_next->all_previous = s->all_previous;
     if (s->id) *link_of_id(shard, s->id) = s->id_next;
     if (s->id) tracking_session_leaves(shard, s);
+    session_count_in(s, NULL);
     shard->session_count--;
     forget_weight(shard, s);
     monitor_remove(s);
@@ -254,6 +261,7 @@ static void stop_waiting(struct shard *shard, struct session *s)
         take_give_up(shard, s);
     shard_wait_end(s);
     s->block = SESSION_RUNNING;
+    session_recount(s);
 }
 
 void clients_close(struct shard *shard, struct session *s)
@@ -836,6 +844,7 @@ void clients_cron(struct shard *shard)
     for (; shard->cron_at && count; count--) {
         struct session *s = shard->cron_at;
         shard->cron_at = s->all_next;
+        DCHECK(session_is_counted_right(s));
         if (s->moving_socket != IO_SOCKET_NONE) {
             clients_go_on_moving(shard, s);
             continue;
@@ -849,7 +858,7 @@ void clients_cron(struct shard *shard)
         else if (!(s->flags & (SESSION_CLOSING | SESSION_MUTE)) && !MUTANT(soft_limit_idle))
             enforce_output_limit(shard, s);
         s->has_just_moved = false;
-        set_weight(shard, s, s->flags & SESSION_CLOSING ? 0 : session_own_memory(s));
+        clients_weigh(shard, s);
         client_eviction_weigh(shard, s);
         clients_release_if_done(shard, s);
     }

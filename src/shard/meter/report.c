@@ -25,30 +25,37 @@ struct question {
 void report_count_session(struct stats_census *census, const struct session *s)
 {
     uint64_t input = s->input ? s->input_len : s->tail_len, output = session_output_bytes(s);
-    census->blocked += session_is_blocked(s);
-    census->watching += s->watch_count > s->watch_void;
-    census->listening += s->subscribed.all.count > 0;
     if (input > census->input_bytes) census->input_bytes = input;
     if (output > census->output_bytes) census->output_bytes = output;
 }
 
-static void count_sessions(struct shard *shard, struct report_numbers *out, struct report_most *most)
+/* Measures the buffers of a few sessions now. Those of more are as clients_cron() has last seen them. */
+static struct stats_census measure_buffers(struct shard *shard)
 {
     struct stats_census census = {0};
-    uint64_t clients = 0, bytes = 0;
+    if (shard->session_count > REPORT_SESSIONS_FEW) {
+        const struct stats_census *last = &shard->census, *next = &shard->counting;
+        census.input_bytes = last->input_bytes > next->input_bytes ? last->input_bytes : next->input_bytes;
+        census.output_bytes =
+            last->output_bytes > next->output_bytes ? last->output_bytes : next->output_bytes;
+        return census;
+    }
+    for (struct session *s = shard->sessions; s; s = s->all_next) {
+        clients_weigh(shard, s);
+        if (s->id) report_count_session(&census, s);
+    }
+    return census;
+}
+
+static void count_sessions(struct shard *shard, struct report_numbers *out, struct report_most *most)
+{
     /* Who is about to go must not count against maxmemory: keys would be evicted for him. */
     for (struct session *s = shard->output; s; s = s->output_next) client_eviction_weigh(shard, s);
     client_eviction_settle(shard);
-    for (struct session *s = shard->sessions; s; s = s->all_next) {
-        s->weight = s->id && !(s->flags & SESSION_CLOSING) ? session_own_memory(s) : 0;
-        if (s->id == 0) continue;
-        clients++;
-        bytes += s->weight;
-        report_count_session(&census, s);
-    }
+    const struct stats_census census = measure_buffers(shard);
     report_copy_counters(shard, &census, out, most);
-    out->clients = clients;
-    out->client_bytes = bytes + clients_pool_bytes(shard);
+    out->clients = shard->client_counts.in_state[SESSION_STATE_CONNECTED];
+    out->client_bytes = shard->client_bytes + clients_pool_bytes(shard);
 }
 
 /* ---- partitions ---- */
@@ -182,9 +189,9 @@ void report_copy_counters(const struct shard *shard, const struct stats_census *
     numbers->cpu_user_us = (uint64_t)usage.thread_user_us;
     numbers->cpu_system_us = (uint64_t)usage.thread_system_us;
     numbers->cpu_wait_us = (uint64_t)usage.thread_waited_us;
-    numbers->clients_blocked = census->blocked;
-    numbers->clients_watching = census->watching;
-    numbers->clients_listening = census->listening;
+    numbers->clients_blocked = shard->client_counts.in_state[SESSION_STATE_BLOCKED];
+    numbers->clients_watching = shard->client_counts.in_state[SESSION_STATE_WATCHING];
+    numbers->clients_listening = shard->client_counts.in_state[SESSION_STATE_SUBSCRIBED];
     *most = (struct report_most){.input_buffer = census->input_bytes,
                                  .output_buffer = census->output_bytes,
                                  .turn_commands = shard->turn_most_commands,
@@ -262,7 +269,7 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
     count_sessions(shard, &numbers, &most);
     numbers.clients_of_node = shard->index == 0 ? atomic_load(&shard->node->client_count) : 0;
     count_partitions(shard, question, &numbers, databases);
-    memory_count_clients(shard, numbers.client_bytes - clients_pool_bytes(shard));
+    memory_count_clients(shard, shard->client_bytes); /* and the pool */
     memory_count(shard); /* the node's budget is up to date when all have answered */
     reply_raw(&part->bytes, &numbers, sizeof numbers);
     reply_raw(&part->bytes, &most, sizeof most);

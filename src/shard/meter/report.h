@@ -63,6 +63,8 @@ enum report_part {
     REPORT_SIZES_IF_FEW = 1 << 4,
 };
 #define REPORT_SIZES_FEW 16384
+/* A shard with more sessions reports their memory and largest buffers from its periodic pass over them. */
+#define REPORT_SESSIONS_FEW 100
 
 #define REPORT_SIZE_BINS 34 /* length 0, 1, 2-3, 4-7 ... */
 struct report_sizes {

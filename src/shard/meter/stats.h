@@ -86,7 +86,6 @@ uint64_t error_stats_count(const struct error_stats *errors, struct slice code);
 /* ---- clients, as a walk over them finds them ---- */
 
 struct stats_census {
-    uint32_t blocked, watching, listening;
     uint64_t input_bytes, output_bytes; /* the most of one */
 };
 

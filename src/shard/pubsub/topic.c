@@ -210,6 +210,7 @@ struct subscription *topic_join(struct shard *shard, struct session *session, en
     subscribed->counts[kind]++;
     subscribed->bytes += SUBSCRIPTION_BYTES;
     session->flags |= SESSION_LISTENS;
+    session_recount(session);
     show_in(audience, subscription);
     return subscription;
 }
@@ -226,6 +227,7 @@ void topic_leave(struct shard *shard, struct subscription *subscription)
     session->subscribed.counts[topic->kind]--;
     session->subscribed.bytes -= SUBSCRIPTION_BYTES;
     if (!session->subscribed.all.count) session->flags &= ~(uint32_t)SESSION_LISTENS;
+    session_recount(session);
     free(subscription);
     leave(shard, audience);
     end_if_empty(shard, topic);
