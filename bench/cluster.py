@@ -46,7 +46,7 @@ class Cluster:
 
     def __init__(self, size, network=False, first=None, args=()):
         self.links = [free_port() for _ in range(size)]
-        self.network = Network(dict(enumerate(self.links, 1))) if network else None
+        self.network = Network(dict(enumerate(self.links, 1)), free_port) if network else None
         self.reached = [self.network.port(n) for n in range(1, size + 1)] if network else self.links
         self.args, self.nodes = args, []
         for _ in range(first or size):

@@ -65,6 +65,7 @@ def free_port():
     global _last_port
     for port in list(range(_last_port + 1, PORT + PORT_COUNT)) + list(range(PORT, _last_port + 1)):
         with contextlib.suppress(OSError), socket.socket() as s:
+            s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # as servers do: TIME_WAIT is no obstacle
             s.bind(('127.0.0.1', port))
             _last_port = port
             return port

@@ -32,7 +32,7 @@ class _Way:
 
 
 class Network:
-    def __init__(self, links):
+    def __init__(self, links, next_port=lambda: 0):
         self.delay_s = self.damage = 0
         self._random = random.Random(1)
         self.cuts = set()
@@ -43,7 +43,8 @@ class Network:
         self._listeners = {}
         for node in links:
             listener = socket.socket()
-            listener.bind(('127.0.0.1', 0))
+            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            listener.bind(('127.0.0.1', next_port()))
             listener.listen(64)
             self._listeners[node] = listener
         self._running = True
@@ -90,6 +91,8 @@ class Network:
     def close(self):
         self._running = False
         for listener in self._listeners.values():
+            with contextlib.suppress(OSError):
+                listener.shutdown(socket.SHUT_RDWR)  # ends accept(), which would keep the port
             listener.close()
 
     def _accept(self, node):
