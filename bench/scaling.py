@@ -2,6 +2,7 @@
 """Costs that must not grow: server CPU for one operation at a usual size and at ten times that size.
 
     bench/scaling.py [--peer redis] [--shards 1] [--rounds 3] [word ...]
+    bench/scaling.py --cluster [option ...] [word ...]      writes on cluster members; see --cluster --help
 
 A word selects the cases whose name contains it. Each size gets a fresh server, and the cheapest round counts. The last
 column marks the cases in which weft's cost grows more than 3 times, and more than twice as much as the peer's; the exit
@@ -17,6 +18,7 @@ import time
 from dataclasses import dataclass
 from typing import Callable, Iterable, Iterator, Sequence
 
+import scaling_cluster
 from servers import ALL_CORES, Server, Spec, find_peers, weft_spec
 
 Command = Sequence[object]
@@ -211,6 +213,7 @@ CASES = [
             [*each(rig.size, 'SUBSCRIBE c#'), *each(rig.size, 'UNSUBSCRIBE c#')], rig.size)}),
     Case('clients on one channel', 500, clients('SUBSCRIBE news'), {
         'SUBSCRIBE, UNSUBSCRIBE': repeated('SUBSCRIBE news', 'UNSUBSCRIBE news'),
+        'INFO clients': repeated('INFO clients', count=50),
         'PUBSUB NUMSUB': repeated('PUBSUB NUMSUB news')}),
     Case('idle clients', 500, clients('PING'), {
         'SET': repeated('SET k# v'),
@@ -225,6 +228,7 @@ CASES = [
     Case('clients blocked on their own keys', 500, clients('BLPOP queue:# 10000', blocked=True), {
         'RPUSH, LPOP': repeated('RPUSH other v', 'LPOP other'),
         'MULTI, EXEC': repeated('MULTI', 'SET a 1', 'SET b 1', 'EXEC'),
+        'INFO clients': repeated('INFO clients', count=50),
         'EVAL': repeated('EVAL return(1) 0')}),
     Case('clients blocked on one key', 500, clients('BLPOP queue 0', blocked=True), {
         'RPUSH that serves one': repeated('RPUSH queue v', count=50)}),
@@ -285,6 +289,8 @@ def costs(spec: Spec, case: Case, size: int, rounds: int) -> dict[str, float]:
 
 
 def main() -> int:
+    if '--cluster' in sys.argv[1:]:
+        return scaling_cluster.main([word for word in sys.argv[1:] if word != '--cluster'])
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--peer', default='redis')
     parser.add_argument('--shards', type=int, default=1)
