@@ -111,6 +111,11 @@ queues: deps-test build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster
 network: deps-test build/weft-server
 	WEFT_NETWORK_S=$$(($(MINUTES) * 60)) WEFT_NETWORK_SEED=$(SEED) $(PY) test/blackbox/cluster/network_test.py --shards 2
 
+.PHONY: soak
+#: soak                churn keys on three nodes for MINUTES=60, with restarts; memory must level off; takes ARGS
+soak: MINUTES = 60
+soak: deps-test build/weft-server ; $(PY) test/soak/run.py --minutes $(MINUTES) --seed $(SEED) $(ARGS)
+
 #: upgrade             test upgrades of clusters of the releases 0.2.0 and 0.1.0, which it builds once
 upgrade: deps-test build/weft-server
 	$(PY) test/blackbox/upgrade/rolling_upgrade_test.py --shards 2
