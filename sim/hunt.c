@@ -138,7 +138,6 @@ static void print_finding(const struct hunt_options *hunt, const struct run_resu
     char replay[1000];
     printf("FAILED    at %.6f virtual s, step %" PRIu64 "\n", (double)finding->at_us / 1e6, finding->step);
     printf("oracle: %s\n", oracle_names[finding->oracle]);
-    if (finding->known) printf("known fault: %s\n", known_fault_names[finding->known]);
     printf("%s\n", finding->complaint);
     printf("replay: %s\n", hunt_replay(hunt, hunt->run.plan.seed, replay, sizeof replay));
 }
@@ -188,12 +187,7 @@ int hunt_one(const struct hunt_options *hunt)
             failed = true;
         }
     }
-    if (!failed) {
-        printf("verdict: every oracle held");
-        for (int i = 1, known = 0; i < KNOWN_FAULTS; i++)
-            if (result.known[i]) printf("%s %s", known++ ? "," : " but for the known faults", known_fault_names[i]);
-        printf("\n");
-    }
+    if (!failed) printf("verdict: every oracle held\n");
     printf("hash: %s\n", hash);
     return failed ? 1 : 0;
 }
@@ -208,9 +202,6 @@ struct totals {
     uint64_t litmus_played[LITMUS_TESTS_MAX];
     struct oracle_counts counts;
     uint64_t played[SCRIPT_VERBS_MAX];
-    struct {
-        uint64_t count, first[4];
-    } known[KNOWN_FAULTS]; /* seeds */
     struct feature_pairs pairs;
     double *ratios;
 };
@@ -273,11 +264,6 @@ static void add(struct totals *totals, const struct told *told, uint64_t seed)
     totals->ratios[totals->seeds++] = (double)r->virtual_us / 1e6 / told->seconds;
     oracle_counts_add(&totals->counts, &r->counts);
     for (int i = 0; i < SCRIPT_VERBS_MAX; i++) totals->played[i] += r->played[i];
-    for (int i = 0; i < KNOWN_FAULTS; i++) {
-        if (r->known[i] && totals->known[i].count < ARRAY_LEN(totals->known[i].first))
-            totals->known[i].first[totals->known[i].count] = seed;
-        totals->known[i].count += r->known[i] != 0;
-    }
     totals->commands += r->commands;
     totals->errors += r->errors;
     totals->steps += r->steps;
@@ -304,14 +290,6 @@ static int compare_doubles(const void *a, const void *b)
 
 static void report_apps(const struct totals *totals)
 {
-    printf("known faults found:\n");
-    for (int i = 1; i < KNOWN_FAULTS; i++) {
-        if (!totals->known[i].count) continue;
-        printf("  %-28s by %" PRIu64 " seeds, first", known_fault_names[i], totals->known[i].count);
-        for (size_t k = 0; k < totals->known[i].count && k < ARRAY_LEN(totals->known[i].first); k++)
-            printf(" %" PRIu64, totals->known[i].first[k]);
-        printf("\n");
-    }
     printf("faults fired:\n");
     for (int i = 0; faults_verb(i); i++) printf("  %-24s %" PRIu64 "\n", faults_verb(i), totals->played[i]);
 }
@@ -390,7 +368,6 @@ static void take_job(const struct hunt_options *hunt, struct job *job, struct to
             totals->failed++;
             printf("seed %" PRIu64 " FAILED: oracle: %s\n  %s\n  replay: %s\n", job->seed,
                    oracle_names[told->result.finding.oracle], told->result.finding.complaint, replay);
-            if (told->result.finding.known) printf("  known fault: %s\n", known_fault_names[told->result.finding.known]);
         }
     }
     fflush(stdout);

@@ -51,7 +51,6 @@ static const char usage[] =
     "  --set NAME=VALUES    fix a setting, or give the choices for it, such as nodes=3,5-7; repeatable\n"
     "  --list               print the settings, and the verbs of scripts\n"
     "  --full               run the long form of each seed\n"
-    "  --find NAME          fail on this fault of sim/oracle/known.def, instead of only counting it\n"
     "  --dry-run            with --count, only print the settings, faults and pairs of features that are "
     "drawn\n"
     "  --cost               with --spread or --home, measure a calm cluster of --nodes nodes\n"
@@ -151,7 +150,6 @@ enum option_key {
     OPTION_PLAIN,
     OPTION_SET,
     OPTION_LIST,
-    OPTION_FIND,
     OPTION_DRY_RUN,
     OPTION_HELP,
 };
@@ -199,7 +197,6 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"plain", 0, 0, OPTION_PLAIN},
                                              {"set", 1, 0, OPTION_SET},
                                              {"list", 0, 0, OPTION_LIST},
-                                             {"find", 1, 0, OPTION_FIND},
                                              {"dry-run", 0, 0, OPTION_DRY_RUN},
                                              {"help", 0, 0, OPTION_HELP},
                                              {0}};
@@ -357,7 +354,6 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_LIST: print_list(); exit(0);
     case OPTION_FULL: plan->is_full = true; break;
     case OPTION_COST: hunt->measures_cost = true; break;
-    case OPTION_FIND: run->wanted = index_of(optarg, known_fault_names, KNOWN_FAULTS, "no such known fault:"); break;
     case OPTION_STOP_EARLY: hunt->stops_early = true; break;
     case OPTION_DRY_RUN: hunt->is_dry = true; break;
     case OPTION_SCENARIO: hunt->scenario_path = optarg; break;

@@ -17,8 +17,7 @@ static bool still_fails(struct shrinking *s, const struct run_options *options)
 {
     struct run_result result;
     s->tries++;
-    if (hunt_try(options, &result) != s->verdict || result.finding.known != s->result.finding.known)
-        return false;
+    if (hunt_try(options, &result) != s->verdict) return false;
     s->result = result;
     return true;
 }
@@ -65,7 +64,6 @@ static void print_scenario(const struct shrinking *s)
     printf("# %s: %.*s\n", s->verdict == ORACLES ? "crash" : oracle_names[s->verdict],
            (int)strcspn(finding->complaint, "\n"), finding->complaint);
     printf("options --plain --seed %" PRIu64, plan->seed);
-    if (finding->known) printf(" --find %s", known_fault_names[finding->known]);
     for (int i = 0; i < plan->only_count; i++)
         if (!fault_script_draws(plan->only[i]) || strstr(plan->settings, "noise"))
             printf(" --only %s", plan->only[i]);

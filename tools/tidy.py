@@ -51,7 +51,7 @@ PURE_SYMBOLS = set('''
     strcasecmp strcat strchr strchrnul strcmp strcpy strcspn strdup strlen strncasecmp strncat strncmp strncpy strndup
     strnlen strpbrk strrchr strspn strstr strtod strtol strtold strtoll strtoul strtoull strcasestr
     snprintf vsnprintf asprintf vasprintf sscanf
-    qsort bsearch abort tolower toupper strerror
+    qsort qsort_r bsearch abort tolower toupper strerror
     acos asin atan atan2 cbrt ceil cos exp exp2 expm1 fabs floor fmax fmin fmod frexp hypot ldexp llrint log log10 log1p
     log2 lround llround modf nearbyint pow powl rint round scalbn sin sincos sqrt tan trunc
     fmodl floorl ceill roundl fabsl frexpl ldexpl

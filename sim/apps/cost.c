@@ -41,8 +41,6 @@ struct cost {
     int counter_count;
     uint64_t at_step, at_command; /* the sum of the counters, at the start of this step; of this command */
     uint64_t of_iteration[RUN_NODES_MAX][PLAN_SHARDS_MAX];
-    enum known_fault suspect;
-    bool was_unlinked;
     void (*host_point)(void *context, const struct shard *shard, enum node_point point);
 };
 
@@ -90,12 +88,9 @@ static void on_command(struct process *process, const struct executed *x)
     if (reset_is_under_way(run)) return; /* replacing the whole key is no small change */
     if (x->argc < 2 || !slice_equal(x->argv[1], (struct slice){cost->key, strlen(cost->key)})) return;
     run->result.counts.checked[ORACLE_COST]++;
-    const bool was_removed = run->plan.is_cluster && (cost->was_unlinked || apps_evictors(run, x->argv[1]));
     if (visited > COMMAND_ELEMENTS)
-        run_blame(run, was_removed ? KNOWN_RENEWAL_WALK : cost->suspect, ORACLE_COST,
-                  "%.*s on node %d visits %" PRIu64 " elements", (int)x->argv[0].len, x->argv[0].ptr,
-                  process->id, visited);
-    cost->at_step += visited > COMMAND_ELEMENTS ? visited : 0;
+        run_fail(run, ORACLE_COST, NULL, "%.*s on node %d visits %" PRIu64 " elements", (int)x->argv[0].len,
+                 x->argv[0].ptr, process->id, visited);
 }
 
 static void on_step(struct process *process, int actor)
@@ -107,8 +102,8 @@ static void on_step(struct process *process, int actor)
     if (turn_is_open(process, actor)) return;
     run->result.counts.checked[ORACLE_COST] += *visited && process_serves(process);
     if (*visited > ITERATION_ELEMENTS && process_serves(process))
-        run_blame(run, run->plan.is_cluster ? KNOWN_WHOLE_KEY_WALK : KNOWN_NONE, ORACLE_COST,
-                  "one iteration of node %d visits %" PRIu64 " elements", process->id, *visited);
+        run_fail(run, ORACLE_COST, NULL, "one iteration of node %d visits %" PRIu64 " elements", process->id,
+                 *visited);
     *visited = 0;
 }
 
@@ -157,7 +152,7 @@ static uint64_t sent_bytes(const struct process *process)
     return process->node->cluster ? atomic_load(&process->node->cluster->sent_bytes) : 0;
 }
 
-static void watch_second(struct run *run, enum known_fault suspect, const char *when)
+static void watch_second(struct run *run, const char *when)
 {
     uint64_t before[RUN_NODES_MAX] = {0}, peers = 0;
     FOR_RUNNING(process, run) before[process->index] = sent_bytes(process);
@@ -167,8 +162,8 @@ static void watch_second(struct run *run, enum known_fault suspect, const char *
         const uint64_t sent = sent_bytes(process) - before[process->index];
         run->result.counts.checked[ORACLE_COST]++;
         if (sent > SECOND_BYTES * (peers - 1))
-            run_blame(run, suspect, ORACLE_COST, "node %d sends %" PRIu64 " bytes in a second %s",
-                      process->id, sent, when);
+            run_fail(run, ORACLE_COST, NULL, "node %d sends %" PRIu64 " bytes in a second %s", process->id,
+                     sent, when);
     }
 }
 
@@ -179,8 +174,7 @@ static void watch_expiry(struct run *run)
     for (int i = 0; i < 50 * CALM_SECONDS; i++)
         app_say(&cost->app, "HPEXPIRE %s %d FIELDS 1 %" PRIx64, cost->key, 500 + 20 * i, element_name(i));
     run_wait(run, 500);
-    for (int i = 0; i < CALM_SECONDS; i++)
-        watch_second(run, KNOWN_EXPIRY_RESENDS, "in which 50 fields expire");
+    for (int i = 0; i < CALM_SECONDS; i++) watch_second(run, "in which 50 fields expire");
 }
 
 static bool has_no_repair(const struct run *run)
@@ -208,16 +202,11 @@ static void set_up(struct run *run)
     /* A backlog that is smaller than the key leaves the rest of the build to repairs. */
     for (int tries = 0; tries < 10 && !has_no_repair(run); tries++) run_wait(run, SPREAD_MS);
     change(run);
-    watch_second(run, KNOWN_NONE, "with a change of one element");
+    watch_second(run, "with a change of one element");
     if (run->plan.settings.large == LARGE_EXPIRING) watch_expiry(run);
     if (draw_one_in(&run->workload, 2) || !app_open(&cost->app, cost->app.process, NULL)) return;
-    cost->suspect = run->plan.is_cluster && strchr("HZ", kinds[run->plan.settings.large].add[0])
-                        ? KNOWN_COUNTERS_UNLINK
-                        : KNOWN_NONE;
     app_say(&cost->app, "UNLINK %s", cost->key);
-    watch_second(run, cost->suspect, "with an UNLINK");
-    cost->suspect = KNOWN_NONE;
-    cost->was_unlinked = true;
+    watch_second(run, "with an UNLINK");
 }
 
 static bool applies(const struct plan *plan)

@@ -12,13 +12,6 @@ const char *const oracle_names[ORACLES] = {
     "equal",    "lease",      "serves",       "survival",     "job",    "lock",     "cache",
     "majority", "health",     "monotonic",    "invalidation", "cost",   "scenario"};
 
-const char *const known_fault_names[KNOWN_FAULTS] = {
-    "",
-#define X(id, name, text) #name,
-#include "sim/oracle/known.def"
-#undef X
-};
-
 static const struct {
     enum oracle oracle;
     const char *reason, *page;

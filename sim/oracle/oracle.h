@@ -59,15 +59,6 @@ enum exemption {
     EXEMPTIONS
 };
 
-enum known_fault {
-    KNOWN_NONE,
-#define X(id, name, text) KNOWN_##id,
-#include "sim/oracle/known.def"
-#undef X
-    KNOWN_FAULTS
-};
-extern const char *const known_fault_names[KNOWN_FAULTS];
-
 /* A look at a key counts once: as checked, or under the exemption that weakened or prevented the check. */
 struct oracle_counts {
     uint64_t checked[ORACLES], exempt[EXEMPTIONS];

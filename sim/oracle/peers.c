@@ -548,7 +548,7 @@ static void find_uncompacted(void *context, uint8_t db, struct slice key)
     key_open(&k, crdt, db, key);
     if (!k.is_unsettled || k.note.is_behind || k.note.is_missing) return;
     bool has_ttl = k.expiry.at_ms != EXPIRY_NONE;
-    cells_each(&k, CELLS_HIDDEN, find_ttl, &has_ttl);
+    cells_each(&k, CELLS_ALL & ~CELLS_INLINE, find_ttl, &has_ttl);
     if (!has_ttl)
         (void)snprintf(search->what, search->size, "database %d, key %.*s: node %d does not compact it", db,
                        (int)key.len, key.ptr, process->index);

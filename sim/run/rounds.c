@@ -49,18 +49,6 @@ void run_abort(struct run *run, enum oracle oracle, const char *format, ...)
     longjmp(run->on_finding, 1);
 }
 
-void run_blame(struct run *run, enum known_fault known, enum oracle oracle, const char *format, ...)
-{
-    char text[sizeof run->result.finding.complaint];
-    FORMAT_ARGS(text, sizeof text, format);
-    if (run->result.finding.found || run->options.oracle_off[oracle]) return;
-    if (known && !run->result.known[known]++)
-        run_note(run, "KNOWN FAULT %s: %s", known_fault_names[known], text);
-    if (known && known != run->options.wanted) return;
-    run_fail(run, oracle, NULL, "%s", text);
-    run->result.finding.known = known;
-}
-
 /* ---- rounds ---- */
 
 static bool is_serving(const void *process)

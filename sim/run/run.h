@@ -53,7 +53,6 @@ struct fibers;
 struct finding {
     bool found;
     enum oracle oracle;
-    enum known_fault known;
     int64_t at_us;
     uint64_t step;
     uint64_t op;
@@ -64,9 +63,6 @@ struct finding {
 void run_fail(struct run *run, enum oracle oracle, const struct trace_place *place, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 
-/* The same, but a fault of known.def is only counted, unless the run looks for it. */
-void run_blame(struct run *run, enum known_fault known, enum oracle oracle, const char *format, ...)
-    __attribute__((format(printf, 4, 5)));
 /* The same as run_fail(), and ends the run at once. Not on a node's stack. */
 _Noreturn void run_abort(struct run *run, enum oracle oracle, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
@@ -444,7 +440,6 @@ struct run_options {
     FILE *tape; /* what was executed, for oracle 14; NULL: none */
     bool verbose;
     const struct fault_script *script; /* NULL: the seed draws the faults */
-    enum known_fault wanted;           /* that counts as a finding */
     void (*play)(struct run *run);     /* in place of the rounds, once the nodes serve; or NULL */
     void *context;                     /* of the caller of run_start() */
     const uint8_t *dropped_units; /* shrinking: bit client * RUN_UNITS_MAX + unit set: not sent. NULL: none */
@@ -462,7 +457,7 @@ struct run_result {
     uint64_t executed[RUN_SHARDS_MAX];
     struct finding finding;
     struct oracle_counts counts;
-    uint64_t known[KNOWN_FAULTS], played[SCRIPT_VERBS_MAX];
+    uint64_t played[SCRIPT_VERBS_MAX];
     uint32_t units[RUN_CLIENTS_MAX];          /* that clients drew */
     uint64_t undecided;                       /* keys whose history the checker gave up on */
     uint64_t litmus_played[LITMUS_TESTS_MAX]; /* instances played to their end */

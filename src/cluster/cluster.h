@@ -79,6 +79,9 @@ struct cluster_partition {
     /* For this node's report. The cluster thread reads these while the partition is not in `collect`. */
     struct buffer collected;
     bool has_missing;
+    /* The holder's again: a visit that has paused, and the partitions that it keeps locked. */
+    struct fiber *paused;
+    struct bitmap256 paused_with;
 };
 
 /* A peer's report that the partitions are checking. `report` is valid while any bit of `todo` is set. */

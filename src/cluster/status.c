@@ -65,7 +65,9 @@ void status_publish_table(struct cluster_thread *t)
                                      : entry->flags & MEMBER_IS_SERVING ? CLUSTER_MEMBER_SERVES
                                                                         : CLUSTER_MEMBER_JOINS);
     }
-    atomic_store(&t->shared->protocol, member_table_protocol(&t->status->table));
+    const unsigned protocol = member_table_protocol(&t->status->table);
+    atomic_store(&t->shared->protocol, protocol);
+    atomic_store(&t->shared->crdt.sends_parts, protocol >= PROTOCOL_0_3);
     atomic_store(&t->shared->rules, member_table_rules(&t->status->table));
     atomic_store(&t->shared->id, t->status->table.cluster_id);
     atomic_store(&t->shared->state, (uint8_t)t->status->state);

@@ -36,6 +36,9 @@ enum dotted_op {
     DOTTED_HOME_ENTRY,
     DOTTED_HOME_RECORDS,
     DOTTED_HOME_CLEAR,
+    /* Parts of a REPAIR_KEY and a KEY (crdt/partition/large/parts.h), which 0.2.0 must not take for whole */
+    DOTTED_REPAIR_PART,
+    DOTTED_PART,
     DOTTED_OP_COUNT
 };
 

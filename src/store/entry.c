@@ -177,6 +177,8 @@ void entry_free_parts(struct entry *entry)
     enum item_representation representation = item_representation(entry->item);
     if (representation < ITEM_LARGE) return;
     if (representation == ITEM_COLLECTION) {
+        const struct store_peers *peers = partition_peers(entry->partition);
+        if (UNLIKELY(peers != NULL) && peers->keeps && peers->keeps(peers->context, entry)) return;
         if (!pending_take(entry)) collection_free(entry);
         return;
     }

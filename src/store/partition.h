@@ -74,6 +74,8 @@ struct store_peers {
     void (*removes)(void *context, const struct entry *entry, struct slice element);
     void (*removes_range)(void *context, const struct entry *entry, uint32_t index, uint32_t count);
     void (*replaces)(void *context, const struct entry *entry);
+    /* A collection is about to be freed. True: it has been kept instead (kept.h). */
+    bool (*keeps)(void *context, const struct entry *entry);
     void (*flushes)(void *context, struct partition *partition,
                     uint8_t db); /* before a database is emptied */
 };
@@ -191,6 +193,7 @@ struct partition {
     struct keyspace first;        /* keyspace 0: the only one most nodes use */
     struct follow_table *follows; /* NULL when nobody follows a key */
     struct keyspace *others;      /* keyspaces 1 … databases - 1 */
+    uint64_t kept_bytes;          /* kept.h */
     uint16_t id, index;           /* keyspace.h */
     uint16_t databases;
     bool has_one_writer;                             /* its keys have no dots, even on a cluster member */
@@ -242,7 +245,7 @@ static inline void partition_hold(struct partition *partition, struct store_env 
 }
 static inline uint64_t partition_memory(const struct partition *partition) /* bytes in use, accounted */
 {
-    return partition->slab.used_bytes;
+    return partition->slab.used_bytes - partition->kept_bytes;
 }
 uint64_t partition_keys(const struct partition *partition, uint8_t db); /* without hidden ones */
 uint64_t partition_expires(const struct partition *partition, uint8_t db);

@@ -132,6 +132,7 @@ struct scan {
 
 static void scan_item(void *context, slab_handle handle)
 {
+    MARK("work.hash_scan");
     const struct scan *scan = context;
     struct hash_field field = item_field(scan->slab, handle);
     scan->visit(scan->context, &field);

@@ -59,8 +59,8 @@ struct prng;
     L(consumer_moves, 256, 1, "pending entries of a consumer that still moves when memory is compacted")     \
     L(image_bytes, 16384, 64, "bytes of an image that are told at once, while the partition is held")        \
     L(edits_rest, 100, 0, "ms that settled increments lie beside a value that is changed all the time")      \
-    L(edits_sum, 16, 1, "increments that are added up anew when an older one arrives")                       \
-    L(recent_bytes, 4096, 32, "bytes of a run of SETs that are only written down (crdt/recent.h)")
+    L(large_cells, 1024, 2, "cells beyond which a member handles a key in parts")                            \
+    L(pause_cells, 256, 8, "cells of one key between two chances to pause (crdt_allow_pauses)")
 
 #define LIMIT_MOST_OF(name, most, least, what) LIMIT_MOST_##name = most,
 enum { LIMITS(LIMIT_MOST_OF) };

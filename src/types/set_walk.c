@@ -169,6 +169,7 @@ struct scan {
 static void scan_item(void *context, slab_handle item)
 {
     const struct scan *scan = context;
+    MARK("work.set_scan");
     scan->visit(scan->context, set_item_member(scan->slab, item));
 }
 

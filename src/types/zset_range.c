@@ -217,6 +217,7 @@ static void scan_visit(void *context, slab_handle item)
 {
     const struct scan *scan = context;
     const uint8_t *bytes = slab_ptr(scan->slab, item);
+    MARK("work.zset_scan");
     scan->visit(scan->context, zset_item_member(bytes), zset_item_score(bytes));
 }
 

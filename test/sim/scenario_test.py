@@ -39,16 +39,6 @@ def catches(path, mutant):
     assert status == 0, 'it also fails without the mutant:\n' + text
 
 
-def fails_as_expected(path):
-    status, text = sim('--scenario', path, '--count', SEEDS, '--stop-early')
-    assert status == 1 and 'known fault: %s\n' % path.stem in text, 'if it is fixed, see sim/oracle/known.def\n' + text
-
-
-def each_known_fault_has_a_scenario():
-    names = re.findall(r'^X\(\w+, (\w+),', (ROOT / 'sim/oracle/known.def').read_text(), re.M)
-    assert sorted(names) == sorted(path.stem for path in SCENARIOS.glob('known/*.txt'))
-
-
 def each_exemption_cites_a_section_of_the_manual():
     table = (ROOT / 'sim/oracle/exemptions.def').read_text()
     citations = re.findall(r'"([\w-]+\.md)#([\w-]+)"\)', table)
@@ -136,10 +126,10 @@ def checks():
             for log in re.search(r'log=(\S+)', path.read_text())[1].split(','):
                 yield passes, path, '--set', 'log=' + log
         else:
-            yield fails_as_expected if path.parent.name == 'known' else passes, path
+            yield passes, path
         for mutant in ' '.join(re.findall(r'^catches (.*)', path.read_text(), re.M)).split():
             yield catches, path, mutant
-    for check in (each_known_fault_has_a_scenario, each_exemption_cites_a_section_of_the_manual,
+    for check in (each_exemption_cites_a_section_of_the_manual,
                   exemptions_end_with_the_round_that_has_evicted_keys,
                   seeds_lose_the_home_while_a_durable_cluster_recovers,
                   all_pairs_of_features_are_drawn, a_seed_shrinks_into_a_scenario_that_fails,

@@ -319,6 +319,7 @@ static void stop(struct shard *shard)
     struct peers_shard *own = peers_state(shard);
     if (own->serves && shard_node(shard)->cluster) peers_causal_follow_gate(own, false);
     if (own->map) peers_return_map(own);
+    peers_free_fibers(own);
     buffer_free(&own->scratch);
     buffer_free(&own->used);
 }

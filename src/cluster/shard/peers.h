@@ -25,6 +25,12 @@ struct peers_difference {
     int64_t full_us; /* monotonic: when the allowance of log lines will have been refilled */
 };
 
+enum peers_progress {
+    PEERS_IDLE,  /* until something arrives */
+    PEERS_LATER, /* it is short of memory, or a link is congested */
+    PEERS_MORE,  /* its time is up */
+};
+
 /* The service's state on one shard. */
 struct peers_shard {
     struct shard *shard;
@@ -42,9 +48,16 @@ struct peers_shard {
     bool is_visiting;
     unsigned cursor;         /* the partition at which they go on */
     int64_t due_us, poll_us; /* monotonic */
-    struct bitmap256 pinned; /* partitions that it keeps locked for a repair */
+    struct bitmap256 pinned; /* partitions that it keeps locked for a repair, or a visit that has paused */
     struct buffer scratch;
     uint64_t joined_keys, joined_hash; /* that a join has changed visibly; the last one's */
+    /* pause.c: the visit that runs */
+    struct fibers *fibers;
+    struct fiber *fiber;
+    unsigned visited;
+    unsigned slice_work; /* of all visits in this iteration */
+    int64_t until_us;
+    enum peers_progress progress;
     /* eviction/shard/partners.c */
     struct buffer used; /* names for the partners (eviction/sharing.h) */
     int64_t used_due_us;
@@ -98,14 +111,16 @@ void peers_report_vitals(struct peers_shard *own);       /* on shard 0, at the e
 
 /* ---- visit.c ---- */
 void peers_visit_some(struct shard *shard);
+enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t until_us); /* it is held */
+
+/* ---- pause.c ---- */
+/* Begins a visit, or goes on with the one that has paused. It does not pause if `until_us` is INT64_MAX. */
+enum peers_progress peers_run_visit(struct peers_shard *own, unsigned partition, int64_t until_us);
+bool peers_slice_is_over(struct peers_shard *own, unsigned work, int64_t until_us); /* after this work */
+void peers_free_fibers(struct peers_shard *own);
 
 /* ---- stream/shard/apply.c; the partition is held ---- */
 void peers_enqueue(struct cluster_partition *part, struct frame_batch *batch);
-enum peers_progress {
-    PEERS_IDLE,  /* until something arrives */
-    PEERS_LATER, /* it is short of memory, or a link is congested */
-    PEERS_MORE,  /* its time is up */
-};
 enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us);
 enum peers_progress peers_drop(struct peers_shard *own, unsigned partition); /* all of it */
 void peers_drop_waiting(struct peers_shard *own, unsigned partition);
@@ -117,10 +132,9 @@ void peers_end_batch(struct peers_shard *own, struct frame_batch *batch); /* it 
 void peers_take_parcel(struct peers_shard *own, struct parcel *parcel);
 enum peers_progress peers_repair(struct peers_shard *own, unsigned partition, int64_t until_us);
 bool peers_repair_holds_writes(const struct cluster_partition *part);
-bool peers_repair_is_joining(const struct cluster_partition *part); /* then only peers_repair() may use it */
 bool peers_repair_may_hold(const struct peers_shard *own, const struct cluster_partition *part); /* longer */
 void peers_repair_give_up(struct peers_shard *own, unsigned partition, const char *why);
-void peers_repair_end_all(struct peers_shard *own, unsigned partition); /* unless it is joining */
+void peers_repair_end_all(struct peers_shard *own, unsigned partition);
 void peers_repair_free(struct cluster_partition *part);
 /* Does an exchange with a number in this range wait before its join? `seen` is its source's vector. */
 bool peers_repair_is_staged(const struct cluster_partition *part, uint64_t first, uint64_t last,

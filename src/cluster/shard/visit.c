@@ -8,12 +8,13 @@
 #include "store/follow.h"
 #include "store/hidden.h"
 
-#define SLICE_US       500  /* of one iteration */
-#define RETRY_US       1000 /* until a partition that was busy is tried again */
-#define POLL_US        5000 /* between two steps of an exchange that waits */
-#define WHEEL_AHEAD_MS 1000
-#define COMPACT_WORK   256
-#define COMPACT_GAP_US 50000
+#define SLICE_US         500  /* of one iteration */
+#define RETRY_US         1000 /* until a partition that was busy is tried again */
+#define POLL_US          5000 /* between two steps of an exchange that waits */
+#define WHEEL_AHEAD_MS   1000
+#define COMPACT_WORK     256
+#define COMPACT_GAP_US   50000
+#define REST_US_PER_CELL 2
 #define REST_US_PER_RECORD                                                                                   \
     (INT64_C(5) * PARTITION_COUNT) /* so that passes in vain take about a tenth of a core */
 
@@ -113,12 +114,13 @@ static enum peers_progress compact(struct peers_shard *own, unsigned p, bool is_
     if (!part->is_compacting) part->records_at_pass = crdt_side_records(part->crdt);
     do {
         part->is_compacting = crdt_compact(part->crdt, COMPACT_WORK);
-    } while (part->is_compacting && io_monotonic_us(shard_io(own->shard)) < until_us);
+    } while (part->is_compacting && !peers_slice_is_over(own, COMPACT_WORK, until_us));
     if (part->is_compacting) return PEERS_MORE;
     const uint64_t left = crdt_side_records(part->crdt);
     const bool was_in_vain = left > part->records_at_pass / 2;
-    part->compacts_after_us =
-        now_us + (left ? COMPACT_GAP_US : 0) + (was_in_vain ? (int64_t)left * REST_US_PER_RECORD : 0);
+    part->compacts_after_us = now_us + (left ? COMPACT_GAP_US : 0) +
+                              (was_in_vain ? (int64_t)left * REST_US_PER_RECORD : 0) +
+                              (int64_t)crdt_cells_in_vain(part->crdt) * REST_US_PER_CELL;
     return PEERS_IDLE;
 }
 
@@ -127,7 +129,7 @@ static enum peers_progress most(enum peers_progress first, enum peers_progress s
     return first > second ? first : second;
 }
 
-static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t until_us)
+enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t until_us)
 {
     struct cluster *cluster = own->cluster;
     struct cluster_partition *part = &cluster->partitions[p];
@@ -140,15 +142,12 @@ static enum peers_progress visit(struct peers_shard *own, unsigned p, int64_t un
         peers_add_barrier(own, p);
         if (cluster->is_causal) peers_remove_overflow(own, p);
     }
-    if (peers_repair_is_joining(part)) peers_repair(own, p, until_us);
-    if (peers_repair_is_joining(part)) return PEERS_MORE;
     const uint32_t drop_round = atomic_load(&cluster->drop_round);
     correct_wheel(shard_node(own->shard)->partitions[p]);
     follow_members(cluster, part);
     take_letters(own, part);
     const bool is_exchanging = shared_has(&cluster->exchanging, p);
     if (UNLIKELY(is_exchanging)) progress = peers_repair(own, p, until_us);
-    if (peers_repair_is_joining(part)) return PEERS_MORE;
     if (UNLIKELY(shared_has(&cluster->spread.drops, p))) progress = peers_drop(own, p);
     const enum peers_progress applied = part->receiver ? PEERS_IDLE : peers_apply(own, p, until_us);
     if (UNLIKELY(drop_round != part->drop_round) && applied != PEERS_MORE) {
@@ -207,20 +206,50 @@ static bool lock(struct peers_shard *own, unsigned first, struct bitmap256 *held
     return true;
 }
 
+/* The partitions of blocked clients' targets stay locked too. Their holder might otherwise wait for this one
+ * while the visit waits for theirs. */
+static void keep_locks(struct peers_shard *own, unsigned first, const struct bitmap256 *held, bool was_paused)
+{
+    struct partition *const *partitions = shard_node(own->shard)->partitions;
+    for (int p = bitmap_next(held, 0); p >= 0; p = bitmap_next(held, (unsigned)p + 1))
+        take_pin(own->shard, partitions[p], was_paused || bitmap_has(&own->pinned, (unsigned)p));
+    bitmap_add(&own->pinned, first);
+    own->cluster->partitions[first].paused_with = *held;
+}
+
+static void leave_targets(struct peers_shard *own, unsigned first, struct bitmap256 *held)
+{
+    for (int p = bitmap_next(held, 0); p >= 0; p = bitmap_next(held, (unsigned)p + 1)) {
+        if ((unsigned)p == first) continue;
+        take_unpin(own->shard, shard_node(own->shard)->partitions[p]);
+        bitmap_drop(held, (unsigned)p);
+    }
+}
+
 static enum peers_progress lock_and_visit(struct peers_shard *own, unsigned p, int64_t until_us)
 {
     struct shard *shard = own->shard;
+    const struct cluster_partition *part = &own->cluster->partitions[p];
+    const bool was_paused = bitmap_has(&own->pinned, p) && part->paused;
     struct bitmap256 held;
-    if (!lock(own, p, &held)) return PEERS_LATER;
-    shared_drop(&own->cluster->work, p); /* what comes from now on is news */
+    if (was_paused)
+        held = part->paused_with;
+    else if (!lock(own, p, &held))
+        return PEERS_LATER;
+    if (!was_paused) shared_drop(&own->cluster->work, p); /* what comes from now on is news */
     own->is_visiting = true;
-    const enum peers_progress progress = visit(own, p, until_us);
+    const enum peers_progress progress = peers_run_visit(own, p, until_us);
     if (progress != PEERS_IDLE) shared_add(&own->cluster->work, p);
     if (UNLIKELY(shard_env(shard)->has_effects)) wait_unit_ends(shard, &held);
     memory_note_arrival(shard);
-    leave(own, &held);
+    if (UNLIKELY(part->paused != NULL)) {
+        keep_locks(own, p, &held, was_paused);
+    } else {
+        if (was_paused) leave_targets(own, p, &held);
+        leave(own, &held);
+    }
     own->is_visiting = false;
-    return progress;
+    return was_paused ? PEERS_MORE : progress;
 }
 
 /* A lock must not be kept across a change of the shards, a stop, or for long. */
@@ -230,8 +259,8 @@ static void release_pins(struct peers_shard *own)
     const bool must_end = atomic_load(&node->stop) || atomic_load(&node->resharding);
     for (int p = bitmap_next(&own->pinned, 0); p >= 0; p = bitmap_next(&own->pinned, (unsigned)p + 1)) {
         const struct cluster_partition *part = &own->cluster->partitions[p];
-        if (must_end && peers_repair_is_joining(part)) lock_and_visit(own, (unsigned)p, INT64_MAX);
-        if (peers_repair_is_joining(part) || !bitmap_has(&own->pinned, (unsigned)p)) continue;
+        if (must_end && part->paused) lock_and_visit(own, (unsigned)p, INT64_MAX);
+        if (part->paused || !bitmap_has(&own->pinned, (unsigned)p)) continue;
         if (!must_end && peers_repair_may_hold(own, part)) continue;
         peers_repair_give_up(own, (unsigned)p, "it has kept clients waiting for too long");
         take_unpin(own->shard, node->partitions[p]);
@@ -260,6 +289,7 @@ static void visit_all(struct peers_shard *own, struct bitmap256 todo)
     struct io *io = shard_io(own->shard);
     const int64_t now_us = io_monotonic_us(io);
     unsigned fetched = 0;
+    own->slice_work = 0;
     for (unsigned visited = 1; !bitmap_is_empty(&todo); visited++) {
         int p = bitmap_next(&todo, own->cursor);
         if (p < 0) p = bitmap_next(&todo, 0);

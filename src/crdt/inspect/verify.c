@@ -57,12 +57,12 @@ static bool verify_cell(void *context, enum item_type type, struct slice name, s
     return false;
 }
 
-static void count_hidden(void *context, const struct named_cell *cell, unsigned status)
+static void count_hidden(void *context, const struct named_cell *cell, unsigned tier)
 {
     struct key_note *counted = context;
-    counted->cells++;
-    counted->unfinished += (status & SIDE_UNFINISHED) != 0;
-    counted->entries[cell->type] += (status & SIDE_HAS_ENTRIES) != 0;
+    counted->cells[tier]++;
+    *(tier == TIER_REMAINS ? &counted->taken : &counted->entries[cell->type]) +=
+        cell_bytes_have_entries(cell->bytes);
 }
 
 static void verify_key(void *context, uint8_t db, struct slice name)
@@ -80,9 +80,12 @@ static void verify_key(void *context, uint8_t db, struct slice name)
             "the key has no metadata");
     require(v, vector_covers(&v->crdt->seen, k->expiry.dot), "the expiry time is not covered by the vector");
     side_each_cell(v->crdt, &k->key, count_hidden, &counted);
+    for (uint64_t at = 0; (at = side_scan_cells(v->crdt, &k->key, TIER_REMAINS, at, count_hidden, &counted));)
+        continue;
     counted.entries[ITEM_STRING] = side_get(v->crdt, SIDE_STRING, &k->key, &bytes);
     require(v,
-            counted.cells == k->note.cells && counted.unfinished == k->note.unfinished &&
+            memcmp(counted.cells, k->note.cells, sizeof counted.cells) == 0 &&
+                counted.taken == k->note.taken &&
                 memcmp(counted.entries, k->note.entries, sizeof counted.entries) == 0,
             "the note miscounts its cells");
     cells_each(k, CELLS_ALL, verify_cell, v);
@@ -95,7 +98,7 @@ static void verify_key(void *context, uint8_t db, struct slice name)
     require(v, !key_shows(k, ITEM_STREAM) || group_verify(k), "a group is not what its cells show");
 }
 
-static void find_hidden_delivery(void *context, const struct named_cell *named, unsigned status)
+static void find_hidden_delivery(void *context, const struct named_cell *named, unsigned tier)
 {
     struct verification *v = context;
     struct group_cell_name name;

@@ -164,8 +164,8 @@ static const char *add_to_repair(struct buffer *repair, struct crdt *crdt, enum 
 
 static bool is_in_place(enum dotted_op op, bool is_in_snapshot, bool is_in_repair)
 {
-    if (is_in_snapshot != (op >= DOTTED_STATE && op <= DOTTED_CLEAR)) return false;
-    if (op == DOTTED_REPAIR_KEY || op == DOTTED_REPAIR_END) return is_in_repair;
+    if (is_in_snapshot != ((op >= DOTTED_STATE && op <= DOTTED_CLEAR) || op == DOTTED_PART)) return false;
+    if (op == DOTTED_REPAIR_KEY || op == DOTTED_REPAIR_PART || op == DOTTED_REPAIR_END) return is_in_repair;
     return !is_in_repair || op == DOTTED_EVICTION || op == DOTTED_COMPACTION || op == DOTTED_REPAIR_BEGIN;
 }
 

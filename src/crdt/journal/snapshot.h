@@ -4,7 +4,8 @@
  * replaces an earlier one, so the records add up to the state at the end of the last slice. Each slice begins
  * with a STATE, whose vector covers the keys of that slice.
  *
- * A key is one record, however large. A database that was flushed, or whose changed keys no longer fit their
+ * A large key is written in parts, and only its changed cells again. The last slice marks each as complete. A
+ * database that was flushed, or whose changed keys no longer fit their
  * queue, is cleared and scanned again within one slice, so that the snapshot always ends.
  *
  * Threading: whoever holds the partition, between atomic operations and outside a repair's join. */
@@ -12,7 +13,7 @@
 #define WEFT_CRDT_JOURNAL_SNAPSHOT_H
 
 #include "crdt/journal/journal.h"
-#include "crdt/repair/dirty.h"
+#include "crdt/repair/walks.h"
 
 /* Must not be moved. */
 struct journal_snapshot {
@@ -21,6 +22,8 @@ struct journal_snapshot {
     struct journal_output output;
     struct crdt_cursor cursor;
     struct dirty_set changed;
+    struct dirty_set in_parts; /* the keys that have any */
+    struct key_walks walks;
     struct buffer payload;
     uint64_t bytes; /* of payloads, so far */
     uint16_t partition;

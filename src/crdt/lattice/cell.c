@@ -141,6 +141,13 @@ bool cell_has_kind(const struct cell *cell, enum cell_kind kind)
     return false;
 }
 
+bool cell_is_live(const struct cell *cell)
+{
+    for (uint32_t i = 0; i < cell->count; i++)
+        if (cell->entries[i].kind != CELL_TAKEN) return true;
+    return false;
+}
+
 /* ---- the join ---- */
 
 static bool is_in_scope(const struct cell_entry *entry, const struct cell *theirs, enum cell_scope scope)
@@ -236,6 +243,26 @@ void cell_take_sums(const struct cell *cell, uint64_t dot, struct cell *left)
                                    .value = SLICE("")};
         if (!find(left, &taken)) cell_add(left, &taken); /* of two SUMs of a run the newer counts */
     }
+}
+
+bool cell_reset(struct cell *cell, uint64_t dot, const struct vector *seen)
+{
+    struct cell sums;
+    const uint32_t count = cell->count;
+    cell_init(&sums, cell->origins);
+    cell->count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct cell_entry entry = cell->entries[i];
+        if (entry.kind == CELL_TAKEN || (seen && !vector_covers(seen, entry.dot)))
+            cell->entries[cell->count++] = entry;
+        else if (entry.kind == CELL_SUM && dot)
+            cell_add(&sums, &entry);
+    }
+    const bool has_changed = cell->count != count;
+    cell_take_sums(&sums, dot, cell);
+    cell->failed |= sums.failed;
+    cell_free(&sums);
+    return has_changed;
 }
 
 void cell_normalize_list(struct cell *cell)

@@ -76,6 +76,7 @@ static inline bool cell_is_empty(const struct cell *cell)
     return cell->count == 0 && cell->expiry.dot == 0;
 }
 bool cell_has_kind(const struct cell *cell, enum cell_kind kind);
+bool cell_is_live(const struct cell *cell); /* has it more than TAKENs and an expiry time? */
 
 /* The entries that the other side of a join speaks for. Only CELL_SCOPE_STATE takes in TAKEN and
  * TOMBSTONE. */
@@ -93,6 +94,9 @@ bool expiry_join(const struct origins *origins, struct expiry *mine, struct expi
 
 /* A reset with this dot removes the SUMs of `cell`: adds a TAKEN for each to `left`. */
 void cell_take_sums(const struct cell *cell, uint64_t dot, struct cell *left);
+/* Removes the entries but TAKENs that `seen` covers, or with NULL all of them. Unless `dot` is 0, it takes
+ * their SUMs. True: the cell has changed. */
+bool cell_reset(struct cell *cell, uint64_t dot, const struct vector *seen);
 /* A list cell keeps only its newest LSET, and nothing without its element. */
 void cell_normalize_list(struct cell *cell);
 

@@ -170,6 +170,11 @@ struct expiry expiry_read(struct reader *reader, const struct cell_shown *shown)
 
 /* ---- on the bytes ---- */
 
+bool cell_bytes_have_entries(struct slice bytes)
+{
+    return bytes.len > 0 && !((uint8_t)bytes.ptr[0] & TAG_EXPIRY);
+}
+
 void expiry_check_shown(struct reader *reader)
 {
     unsigned tag = read_byte(reader);

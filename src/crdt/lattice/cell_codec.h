@@ -39,6 +39,7 @@ static inline size_t expiry_shown_len(const uint8_t *item)
     while (len && item[len] & 0x80) len++;
     return len + 1;
 }
+bool cell_bytes_have_entries(struct slice bytes); /* as cell_write() leaves them */
 void expiry_check_shown(struct reader *reader);
 /* Reads a SUM of integers, or with `run` 0 a VALUE that is an integer. False: the item is anything else. */
 bool cell_read_integer(struct reader *reader, uint64_t *dot, uint64_t *run, uint64_t *total);

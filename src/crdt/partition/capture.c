@@ -10,7 +10,10 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "crdt/partition/large/removed.h"
 #include "types/list.h"
+
+#define REPEATED_MAX 128 /* remains of a key */
 
 /* ---- hooks of the store ---- */
 
@@ -75,10 +78,27 @@ static void removes(void *context, const struct entry *entry, struct slice eleme
     if (crdt->stash.meta_len == 0) crdt->stash.kind = STASH_NONE; /* no record follows */
 }
 
+static void name_range(struct crdt *crdt, const struct entry *entry, uint32_t index, uint32_t count)
+{
+    struct open_key k;
+    struct list_iter iter;
+    struct position position;
+    struct slice stored;
+    key_open_entry(&k, crdt, (struct entry *)entry);
+    if (count > crdt->node->large_cells) {
+        crdt_tell_watch(crdt, k.key.db, k.key.name);
+        return;
+    }
+    list_iter_seek(&entry->value, index, &iter);
+    for (; k.names_cells && count > 0 && list_iter_next(&iter, &stored); count--)
+        key_name_cell(&k, ITEM_LIST, shown_list_position(stored, &position));
+}
+
 static void removes_range(void *context, const struct entry *entry, uint32_t index, uint32_t count)
 {
     struct crdt *crdt = crdt_of(context, entry->partition);
     if (!crdt) return;
+    if (UNLIKELY(crdt->cell_followers)) name_range(crdt, entry, index, count);
     begin_stash(crdt, entry, STASH_RANGE, SLICE(""));
     shown_list_position(list_get(&entry->value, index), &crdt->stash.first);
     if (count == 1)
@@ -98,11 +118,23 @@ static bool keep_remains(void *context, enum item_type type, struct slice name, 
     return false;
 }
 
+static bool removes_briefly(const struct crdt *crdt, uint64_t cells)
+{
+    return cells > crdt->node->large_cells && crdt_sends_parts(crdt);
+}
+
 static void stash_cells(struct open_key *k)
 {
-    begin_stash(k->crdt, k->entry, STASH_CELLS, SLICE(""));
-    if (!k->note.is_stale && (key_shows(k, ITEM_HASH) || key_shows(k, ITEM_ZSET)))
-        cells_each(k, CELLS_INLINE, keep_remains, k->crdt);
+    const bool may_leave = !k->note.is_stale && (key_shows(k, ITEM_HASH) || key_shows(k, ITEM_ZSET));
+    const bool is_kept = may_leave && removes_briefly(k->crdt, entry_count(k->entry)) && removed_expect(k);
+    begin_stash(k->crdt, k->entry, is_kept ? STASH_VALUE : STASH_CELLS, SLICE(""));
+    if (may_leave && !is_kept) cells_each(k, CELLS_INLINE, keep_remains, k->crdt);
+}
+
+static bool keeps(void *context, const struct entry *entry)
+{
+    struct crdt *crdt = ((struct crdt_node *)context)->partitions[entry->partition->id];
+    return crdt && removed_keeps(crdt, entry);
 }
 
 static void replaces(void *context, const struct entry *entry)
@@ -152,6 +184,7 @@ void capture_set_hooks(struct crdt_node *node)
                                        .removes = removes,
                                        .removes_range = removes_range,
                                        .replaces = replaces,
+                                       .keeps = keeps,
                                        .flushes = flushes,
                                        .frees_due = frees_due};
 }
@@ -163,7 +196,7 @@ struct leaving {
     struct buffer cells;
 };
 
-/* A change to the whole key also repeats its resets and tombstones, for a node that has evicted it. */
+/* A change to the whole key also repeats its tombstones and a few resets, for a node that has evicted it. */
 static bool write_left(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     struct leaving *leaving = context;
@@ -185,10 +218,15 @@ void capture_change(struct open_key *k, struct change *change, struct cell *mine
     struct crdt *crdt = k->crdt;
     struct leaving leaving = {.change = change};
     bool is_whole = change->scope == CHANGE_KEY;
-    if (is_whole ? k->note.cells || k->note.entries[ITEM_STRING] || !k->store_leads
+    change->takes_sums =
+        is_whole && k->store_leads && (k->has_expected || removes_briefly(crdt, key_hidden_cells(k)));
+    if (change->takes_sums) removed_create(k, change);
+    if (is_whole ? key_has_side_cells(k) || k->note.entries[ITEM_STRING] || !k->store_leads
                  : cells_has_other_types(k, change->type)) {
+        const bool repeats = is_whole && k->note.cells[TIER_REMAINS] <= REPEATED_MAX;
         buffer_append(&leaving.cells, change->more.ptr, change->more.len);
-        cells_each(k, cells_concerned(k, is_whole, change->type), write_left, &leaving);
+        cells_each(k, cells_concerned(k, is_whole, change->type) | (repeats ? CELLS_REMAINS : 0), write_left,
+                   &leaving);
         change->more = buffer_contents(&leaving.cells);
         k->failed |= leaving.cells.failed;
     }
@@ -224,6 +262,8 @@ void capture_spill(struct open_key *k)
     struct named_cell named;
     struct cell cell;
     cell_init(&cell, crdt->origins);
+    k->has_expected =
+        UNLIKELY(crdt->expected != NULL) && capture_has_stash(crdt, &k->key, STASH_VALUE, SLICE(""));
     if (!capture_has_stash(crdt, &k->key, STASH_CELLS, SLICE(""))) buffer_clear(&crdt->stash.bytes);
     if (k->own_len > 1 + sizeof(uint64_t) && !k->note.is_stale) {
         cell_decode(&cell, (struct slice){(const char *)k->own, k->own_len},

@@ -1,8 +1,9 @@
-/* The cells of an open key, wherever they are stored: reading and writing one, going through all, and
- * choosing the type that shows. */
+/* The cells of an open key, wherever they are stored: reading and writing one, and choosing the type that
+ * shows. */
 #include "crdt/partition/stream/group.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/large/removed.h"
 #include "store/mutate/mutate.h"
 
 /* ---- reading ---- */
@@ -10,12 +11,17 @@
 void cells_get_hidden(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
 {
     struct slice bytes;
-    if (type == ITEM_STRING ? k->note.entries[type] && side_get(k->crdt, SIDE_STRING, &k->key, &bytes)
-                            : k->note.cells && side_get_cell(k->crdt, &k->key, type, name, &bytes))
+    bool is_found =
+        type == ITEM_STRING && k->note.entries[type] && side_get(k->crdt, SIDE_STRING, &k->key, &bytes);
+    for (unsigned tier = 0; type != ITEM_STRING && !is_found && tier < SIDE_TIERS; tier++)
+        is_found = k->note.cells[tier] && side_get_cell(k->crdt, &k->key, tier, type, name, &bytes);
+    if (is_found)
         cell_decode(cell, bytes, NULL);
+    else if (UNLIKELY(k->note.removed))
+        removed_get_cell(k, type, name, cell);
 }
 
-static void read_own(struct open_key *k, struct cell *cell)
+void cells_get_own(struct open_key *k, struct cell *cell)
 {
     struct cell_shown shown = {.value = SLICE("")};
     if (key_shows(k, ITEM_STRING)) shown.value = entry_string(k->entry, k->digits);
@@ -27,7 +33,7 @@ void cells_get(struct open_key *k, enum item_type type, struct slice name, struc
 {
     if (key_shows(k, type)) {
         if (is_own_cell(type, name))
-            read_own(k, cell);
+            cells_get_own(k, cell);
         else if (shown_find(k, type, name, shown))
             shown_read(cell, type, shown);
     }
@@ -63,40 +69,54 @@ static void put_hidden_string(struct open_key *k, const struct cell *cell)
     k->failed |= encoded->failed || !side_set(k->crdt, SIDE_STRING, &k->key, buffer_contents(encoded));
 }
 
-static void count(uint32_t *counter, unsigned bit, unsigned before, unsigned after)
+/* True: the tier had the cell. */
+static bool put_in_tier(struct open_key *k, enum side_tier tier, enum item_type type, struct slice name,
+                        struct slice bytes)
 {
-    *counter += (uint32_t)((after & bit) != 0) - (uint32_t)((before & bit) != 0);
+    const enum side_before before = side_put_cell(k->crdt, &k->key, tier, type, name, bytes);
+    uint32_t *with_entries = tier == TIER_REMAINS ? &k->note.taken : &k->note.entries[type];
+    k->failed |= before == SIDE_NO_MEMORY;
+    if (before == SIDE_NO_MEMORY) return false;
+    k->note.cells[tier] += (uint32_t)(bytes.len > 0) - (uint32_t)(before != SIDE_WAS_ABSENT);
+    *with_entries += (uint32_t)cell_bytes_have_entries(bytes) - (uint32_t)(before == SIDE_HAD_ENTRIES);
+    return before != SIDE_WAS_ABSENT;
 }
 
-/* `cell` NULL: it is in the side table no more. */
-void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell)
+static enum side_tier tier_of(struct open_key *k, enum item_type type, struct slice name,
+                              const struct cell *cell)
+{
+    if (!cell_is_live(cell)) return TIER_REMAINS;
+    return is_finished(type, name, cell) && !expire_has_passed(k->crdt, cell->expiry) ? TIER_FINISHED
+                                                                                      : TIER_UNFINISHED;
+}
+
+void cells_store_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell)
 {
     struct buffer *encoded = &k->crdt->encoded;
-    unsigned status = 0;
-    if (type == ITEM_STRING) {
-        put_hidden_string(k, cell);
-        return;
-    }
-    buffer_clear(encoded);
-    if (cell && !cell_is_empty(cell)) {
-        status =
-            SIDE_PRESENT | (cell->count ? SIDE_HAS_ENTRIES : 0) |
-            (is_finished(type, name, cell) && !expire_has_passed(k->crdt, cell->expiry) ? 0
-                                                                                        : SIDE_UNFINISHED);
+    const bool had_streams = type == ITEM_STREAM && k->note.entries[type];
+    const unsigned wanted = cell && !cell_is_empty(cell) ? tier_of(k, type, name, cell) : SIDE_TIERS;
+    bool is_found = false;
+    if (wanted != SIDE_TIERS) {
         compact_note_expiry(k->crdt, cell->expiry);
         k->crdt->causes.is_forced |= forget_has_expired(&k->crdt->stability, cell->expiry) && k->hides_fields;
-        write_byte(encoded, status);
+        buffer_clear(encoded);
         cell_write(cell, NULL, encoded);
-    } else if (k->note.cells == 0) {
-        return;
+        k->failed |= encoded->failed;
+        is_found = encoded->failed || put_in_tier(k, wanted, type, name, buffer_contents(encoded));
     }
-    int before = encoded->failed ? -1 : side_put_cell(k->crdt, &k->key, type, name, buffer_contents(encoded));
-    k->failed |= before < 0;
-    if (before < 0) return;
-    count(&k->note.cells, SIDE_PRESENT, (unsigned)before, status);
-    count(&k->note.entries[type], SIDE_HAS_ENTRIES, (unsigned)before, status);
-    count(&k->note.unfinished, SIDE_UNFINISHED, (unsigned)before, status);
-    if (type == ITEM_STREAM && before && !k->note.entries[type]) side_remove(k->crdt, SIDE_GROUPS, &k->key);
+    for (unsigned tier = 0; !is_found && tier < SIDE_TIERS; tier++)
+        is_found = tier != wanted && k->note.cells[tier] && put_in_tier(k, tier, type, name, SLICE(""));
+    if (!is_found && UNLIKELY(k->note.removed)) removed_forget_cell(k, type, name);
+    if (had_streams && !k->note.entries[type]) side_remove(k->crdt, SIDE_GROUPS, &k->key);
+}
+
+void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell)
+{
+    key_name_cell(k, type, name);
+    if (type == ITEM_STRING)
+        put_hidden_string(k, cell);
+    else
+        cells_store_hidden(k, type, name, cell);
 }
 
 static bool is_in(const struct partition *partition, struct slice bytes)
@@ -187,125 +207,8 @@ void cells_put_each(struct open_key *k, struct slice named_cells)
         cell_decode(&cell, named.bytes, NULL);
         cells_put(k, named.type, named.name, &cell);
         cell_free(&cell);
+        crdt_count_cell(k->crdt);
     }
-}
-
-/* ---- all cells ---- */
-
-struct walk {
-    struct open_key *k;
-    cells_visit *visit;
-    void *context;
-    struct cell cell;
-    uint64_t count;
-};
-
-static void walk_cell(struct walk *walk, enum item_type type, struct slice name)
-{
-    walk->count += name.len > 0;
-    if (!cell_is_empty(&walk->cell)) walk->visit(walk->context, type, name, &walk->cell);
-    walk->k->failed |= walk->cell.failed;
-    cell_free(&walk->cell);
-}
-
-static void walk_shown(void *context, struct slice name, const struct shown *shown)
-{
-    struct walk *walk = context;
-    enum item_type type = item_type(walk->k->entry->item);
-    shown_read(&walk->cell, type, shown);
-    walk_cell(walk, type, name);
-}
-
-static void walk_hidden(void *context, const struct named_cell *named, unsigned status)
-{
-    struct walk *walk = context;
-    cell_decode(&walk->cell, named->bytes, NULL);
-    walk_cell(walk, named->type, named->name);
-}
-
-void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, void *context)
-{
-    struct walk walk = {.k = k, .visit = visit, .context = context};
-    cell_init(&walk.cell, k->crdt->origins);
-    if (which & CELLS_INLINE && k->entry->item) {
-        read_own(k, &walk.cell);
-        walk_cell(&walk, item_type(k->entry->item), SLICE(""));
-        shown_each(k, walk_shown, &walk);
-    }
-    if (!(which & CELLS_HIDDEN)) return;
-    cells_get_hidden(k, ITEM_STRING, SLICE(""), &walk.cell);
-    walk_cell(&walk, ITEM_STRING, SLICE(""));
-    if (k->note.cells && (which & CELLS_HIDDEN) == CELLS_HIDDEN)
-        side_each_cell(k->crdt, &k->key, walk_hidden, &walk);
-}
-
-bool cells_some(struct open_key *k, struct key_cursor *cursor, unsigned *work, cells_visit *visit,
-                void *context)
-{
-    struct walk walk = {.k = k, .visit = visit, .context = context};
-    cell_init(&walk.cell, k->crdt->origins);
-    if (cursor->stage == KEY_AT_START) {
-        cursor->type = k->entry->item ? item_type(k->entry->item) : ITEM_STRING;
-        cursor->stage = KEY_IN_ELEMENTS;
-        if (k->entry->item) read_own(k, &walk.cell);
-        walk_cell(&walk, cursor->type, SLICE(""));
-        cells_each(k, CELLS_STRING, visit, context);
-    }
-    if (cursor->stage == KEY_IN_ELEMENTS && !shown_some(k, cursor, *work, walk_shown, &walk))
-        *cursor = (struct key_cursor){.stage = k->note.cells ? KEY_IN_SIDE : KEY_AT_END};
-    while (cursor->stage == KEY_IN_SIDE && walk.count <= *work) {
-        cursor->at = side_scan_cells(k->crdt, &k->key, cursor->at, walk_hidden, &walk);
-        if (!cursor->at) cursor->stage = KEY_AT_END;
-    }
-    const bool has_more = cursor->stage != KEY_AT_END;
-    *work = has_more || walk.count > *work ? 0 : *work - (unsigned)walk.count;
-    return has_more;
-}
-
-struct editing {
-    struct open_key *k;
-    cells_visit *visit;
-    void *context;
-    struct buffer changed;
-    uint64_t survivors; /* of the type that shows */
-    bool skips_empty;   /* the item goes whole, if no cell of it survives */
-    bool has_skipped;
-};
-
-static bool edit_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
-{
-    struct editing *editing = context;
-    bool has_changed = editing->visit(editing->context, type, name, cell);
-    if (type == ITEM_LIST) cell_normalize_list(cell);
-    editing->survivors += key_shows(editing->k, type) && show_newest_dot(cell);
-    if (!has_changed) return false;
-    editing->k->is_unchanged = false;
-    if (cell->count == 0) crdt_forget_expiry(editing->k->crdt, &cell->expiry);
-    if (editing->skips_empty && cell_is_empty(cell))
-        editing->has_skipped = true;
-    else
-        named_cell_write(type, name, cell, &editing->changed);
-    return false;
-}
-
-/* Changes are gathered first, since iterators do not survive them. */
-void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context)
-{
-    struct editing editing = {.k = k, .visit = visit, .context = context, .skips_empty = which == CELLS_ALL};
-    CHECK(!k->store_leads || !(which & CELLS_INLINE));
-    cells_each(k, which & CELLS_INLINE, edit_cell, &editing);
-    editing.skips_empty = false;
-    cells_each(k, which & CELLS_HIDDEN, edit_cell, &editing);
-    if (editing.has_skipped && editing.survivors) {
-        buffer_clear(&editing.changed);
-        cells_each(k, which, edit_cell, &editing);
-    } else if (which == CELLS_ALL && k->entry->item && !editing.survivors) {
-        mutate_key_delete(k->entry, k->reason);
-        k->own_len = 0;
-    }
-    k->failed |= editing.changed.failed;
-    if (!k->failed) cells_put_each(k, buffer_contents(&editing.changed));
-    buffer_free(&editing.changed);
 }
 
 /* ---- the type that shows ---- */
@@ -325,7 +228,7 @@ enum cells_which cells_concerned(const struct open_key *k, bool is_whole, enum i
     for (unsigned other = ITEM_STRING + 1; other < ITEM_TYPE_COUNT; other++)
         is_only_string &= other == type || !k->note.entries[other];
     if (is_only_string) return CELLS_STRING;
-    return k->store_leads ? CELLS_HIDDEN : CELLS_ALL;
+    return k->store_leads ? CELLS_HIDDEN : CELLS_LIVE;
 }
 
 struct contest {
@@ -368,11 +271,13 @@ static void hide_value(struct open_key *k, struct contest *contest)
     if (k->failed) return;
     mutate_key_delete(k->entry, RECORD_OVERWRITTEN);
     k->own_len = 0;
+    k->names_cells = false;
     for (struct reader reader = reader_of(buffer_contents(&contest->cells));
          named_cell_next(&reader, &named);) {
         cell_decode(&cell, named.bytes, NULL);
         cells_put_hidden(k, named.type, named.name, &cell);
         cell_free(&cell);
+        crdt_count_cell(k->crdt);
     }
     buffer_clear(&contest->cells);
 }
@@ -399,10 +304,10 @@ static bool has_hidden_rival(struct open_key *k, struct contest *contest)
 /* Looks at the whole key, but only while two types compete. */
 void cells_choose_type(struct open_key *k)
 {
-    if (LIKELY(k->note.cells == 0 && k->note.entries[ITEM_STRING] == 0)) return;
+    if (LIKELY(key_hidden_cells(k) == 0 && k->note.entries[ITEM_STRING] == 0)) return;
     struct contest contest = {.k = k, .origins = k->crdt->origins};
     if (!has_hidden_rival(k, &contest)) return;
-    cells_each(k, CELLS_ALL, note_newest, &contest);
+    cells_each(k, CELLS_LIVE, note_newest, &contest);
     if (MUTANT(first_type_stays) && k->entry->item) return;
     if (key_shows(k, contest.winner)) return;
     if (k->entry->item) hide_value(k, &contest);

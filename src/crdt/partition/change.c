@@ -4,15 +4,33 @@
  *     | scope + 8 * type | db | dot | key | expiry time | name | [ last ] | cell | further named cells |
  *
  * Key, name, last and cell have their lengths in front. A change to a database ends behind its dot.
- * The usual changes have a shorter encoding: shortcut.h. */
+ * The usual changes have a shorter encoding: shortcut.h.
+ *
+ * `takes_sums` is a first further cell: a tombstone of the string, one tick after the change. To a node of
+ * 0.2.0 that is a cause which has not arrived, so it gets such a removal by a repair. */
 #include "crdt/partition/observe.h"
 
-#include <stdlib.h>
-
 #include "base/mutant.h"
+#include "crdt/partition/large/cell_index.h"
+#include "crdt/partition/large/removed.h"
+#include "crdt/partition/shortcut.h"
 #include "store/mutate/mutate_list.h"
 
 #define SCOPE_BITS 3
+
+static const uint8_t takes_sums_head[] = {ITEM_STRING, 0, 1 + sizeof(uint64_t), CELL_TOMBSTONE};
+
+static bool read_takes_sums(struct reader *reader, uint64_t dot)
+{
+    struct reader ahead = *reader;
+    const struct slice head = read_bytes(&ahead, sizeof takes_sums_head);
+    if (dot_time(read_word(&ahead)) != dot_time(dot) + 1 || ahead.failed ||
+        memcmp(head.ptr, takes_sums_head, head.len) != 0)
+        return false;
+    read_bytes(reader, head.len);
+    read_dot(reader);
+    return true;
+}
 
 void change_write(const struct change *change, struct buffer *out)
 {
@@ -28,6 +46,10 @@ void change_write(const struct change *change, struct buffer *out)
         cell_write_string(change->cell, out);
     else
         write_byte(out, 0);
+    if (change->takes_sums) {
+        buffer_append(out, takes_sums_head, sizeof takes_sums_head);
+        write_word(out, dot_make(dot_time(change->dot) + 1, dot_alias(change->dot)));
+    }
     buffer_append(out, change->more.ptr, change->more.len);
 }
 
@@ -48,7 +70,21 @@ void change_read(struct reader *reader, struct change *change, struct cell *cell
     cell_read(cell, &within, NULL);
     reader->failed |= within.failed;
     if (cell_is_empty(cell) && change->scope != CHANGE_CELLS) change->cell = NULL;
+    change->takes_sums = change->scope == CHANGE_KEY && read_takes_sums(reader, change->dot);
     change->more = read_rest(reader);
+}
+
+bool crdt_is_short_removal(struct slice change)
+{
+    struct reader reader = reader_of(change);
+    if ((read_byte(&reader) & (SHORT_FLAG | ((1 << SCOPE_BITS) - 1))) != CHANGE_KEY) return false;
+    read_byte(&reader);
+    const uint64_t dot = read_dot(&reader);
+    read_string(&reader);
+    expiry_read(&reader, NULL);
+    read_string(&reader);
+    read_string(&reader);
+    return read_takes_sums(&reader, dot);
 }
 
 void change_prepare(struct crdt *crdt, const struct change *change)
@@ -80,8 +116,7 @@ struct joining {
     const struct vector *known, *their_seen;
     const struct change *change;
     enum cell_scope scope;
-    struct named_cell *theirs; /* sorted */
-    size_t count;
+    struct cell_index theirs;
 };
 
 static void join_held(const struct joining *joining, enum item_type type, struct slice name,
@@ -89,6 +124,8 @@ static void join_held(const struct joining *joining, enum item_type type, struct
 {
     if (mine->count && !joining->k->store_leads)
         conflicts_meet(joining->k, type, name, mine, theirs, joining->their_seen);
+    if (scope == CELL_SCOPE_RUN && type != ITEM_STRING && theirs)
+        removal_note_increment(joining->k, mine, theirs);
     bool has_changed = cell_join(mine, joining->known, theirs, joining->their_seen, scope);
     /* XACK of a late entry names a cell that was empty before, too. */
     has_changed |= type == ITEM_STREAM && scope == CELL_SCOPE_ALL;
@@ -114,43 +151,21 @@ static void join_named(const struct joining *joining, const struct named_cell *n
     cell_decode(&theirs, named->bytes, NULL);
     join_cell(joining, named->type, named->name, &theirs, scope);
     cell_free(&theirs);
+    crdt_count_cell(joining->k->crdt);
 }
 
 /* ---- all of a key ---- */
 
-static int compare_named(const void *first, const void *second)
-{
-    const struct named_cell *a = first;
-    const struct named_cell *b = second;
-    if (a->type != b->type) return (int)a->type - (int)b->type;
-    if (a->name.len != b->name.len) return a->name.len < b->name.len ? -1 : 1;
-    return a->name.len ? memcmp(a->name.ptr, b->name.ptr, a->name.len) : 0;
-}
-
-static bool index_cells(struct joining *joining, struct slice cells)
-{
-    struct named_cell named;
-    for (struct reader reader = reader_of(cells); named_cell_next(&reader, &named);) joining->count++;
-    joining->theirs = malloc((joining->count + 1) * sizeof named);
-    if (!joining->theirs) return false;
-    size_t at = 0;
-    for (struct reader reader = reader_of(cells); named_cell_next(&reader, &named);)
-        joining->theirs[at++] = named;
-    qsort(joining->theirs, joining->count, sizeof named, compare_named);
-    return true;
-}
-
 static bool join_with_theirs(void *context, enum item_type type, struct slice name, struct cell *mine)
 {
     const struct joining *joining = context;
-    const struct named_cell wanted = {.type = type, .name = name};
-    const struct named_cell *named =
-        bsearch(&wanted, joining->theirs, joining->count, sizeof *named, compare_named);
-    if (MUTANT(repair_removes_nothing) && !named) return false;
-    if (!named) return cell_join(mine, joining->known, NULL, joining->their_seen, joining->scope);
+    struct named_cell named;
+    const bool is_named = cell_index_find(&joining->theirs, type, name, &named);
+    if (MUTANT(repair_removes_nothing) && !is_named) return false;
+    if (!is_named) return cell_join(mine, joining->known, NULL, joining->their_seen, joining->scope);
     struct cell theirs;
     cell_init(&theirs, mine->origins);
-    cell_decode(&theirs, named->bytes, NULL);
+    cell_decode(&theirs, named.bytes, NULL);
     conflicts_meet(joining->k, type, name, mine, &theirs, joining->their_seen);
     bool has_changed = cell_join(mine, joining->known, &theirs, joining->their_seen, joining->scope);
     cell_free(&theirs);
@@ -163,14 +178,23 @@ void change_join_key(struct open_key *k, const struct vector *known, struct slic
 {
     struct joining joining = {.k = k, .known = known, .their_seen = their_seen, .scope = scope};
     struct named_cell named;
-    if (!k->store_leads) key_note_merge(k);
+    key_note_merge(k);
     if (key_has_entries(k)) {
-        k->failed |= !index_cells(&joining, cells);
-        if (!k->failed) cells_edit(k, k->store_leads ? CELLS_HIDDEN : CELLS_ALL, join_with_theirs, &joining);
-        free(joining.theirs);
+        k->failed |= !cell_index_build(&joining.theirs, k->crdt, cells);
+        if (!k->failed) cells_edit(k, CELLS_ALL, join_with_theirs, &joining);
+        cell_index_free(&joining.theirs);
     }
     for (struct reader reader = reader_of(cells); named_cell_next(&reader, &named);)
         join_named(&joining, &named, CELL_SCOPE_NONE);
+}
+
+void change_join_cells(struct open_key *k, struct slice cells, const struct vector *their_seen)
+{
+    const struct joining joining = {.k = k, .known = &k->crdt->seen, .their_seen = their_seen};
+    struct named_cell named;
+    key_note_merge(k);
+    for (struct reader reader = reader_of(cells); named_cell_next(&reader, &named);)
+        join_named(&joining, &named, CELL_SCOPE_STATE);
 }
 
 /* ---- a change ---- */
@@ -188,9 +212,7 @@ static bool remove_seen(void *context, enum item_type type, struct slice name, s
     const struct change *change = joining->change;
     bool is_in_scope = change->scope == CHANGE_KEY || type != change->type ||
                        (change->scope == CHANGE_RANGE && is_in_range(joining, name));
-    if (is_in_scope && (type != change->type || !change->cell || type == ITEM_STRING))
-        conflicts_meet(joining->k, type, name, mine, NULL, joining->their_seen);
-    return is_in_scope && cell_join(mine, joining->known, NULL, joining->their_seen, CELL_SCOPE_ALL);
+    return is_in_scope && removal_join_cell(joining->k, change, joining->their_seen, type, name, mine);
 }
 
 /* In a list that shows. Elements that the change had not seen split the range into runs. */
@@ -210,7 +232,9 @@ static void remove_range(const struct joining *joining)
             if (position_compare(k->crdt->origins, name, joining->change->last) > 0) break;
             goes_on = !vector_covers(joining->their_seen, position_dot(name));
             if (MUTANT(trim_removes_unseen)) goes_on = false;
+            if (!goes_on) key_name_cell(k, ITEM_LIST, name);
             run += !goes_on;
+            crdt_count_cell(k->crdt);
         }
         mutate_list_remove(k->entry, index, run);
         if (!goes_on) return;
@@ -238,9 +262,11 @@ void change_join(struct open_key *k, const struct vector *known, const struct ch
     struct joining joining = {.k = k, .known = known, .their_seen = their_seen, .change = change};
     struct named_cell named;
     expiry_join(k->crdt->origins, &k->expiry, change->expiry);
-    const enum cells_which edited = needs_all_cells(k, change)
-                                        ? cells_concerned(k, change->scope == CHANGE_KEY, change->type)
-                                        : CELLS_NONE;
+    enum cells_which edited = needs_all_cells(k, change)
+                                  ? cells_concerned(k, change->scope == CHANGE_KEY, change->type)
+                                  : CELLS_NONE;
+    if (change->scope == CHANGE_KEY) k->names_cells = false;
+    if (UNLIKELY(k->removal != NULL) && removal_join_at_once(k, change, their_seen)) edited = CELLS_STRING;
     if (edited) cells_edit(k, edited, remove_seen, &joining);
     if (change->scope == CHANGE_RANGE && !(edited & CELLS_INLINE) && k->entry->item && !k->store_leads)
         remove_range(&joining);

@@ -74,7 +74,7 @@ static bool is_valid_entry(enum item_type type, struct slice name, const struct 
     return false;
 }
 
-static void check_name(struct reader *reader, enum item_type type, struct slice name)
+void check_cell_name(struct reader *reader, enum item_type type, struct slice name)
 {
     static const char no_id[STREAM_ID_BYTES];
     struct group_cell_name group;
@@ -109,7 +109,7 @@ static bool check_named_cells(struct reader *reader, const struct origins *origi
     cell_init(&cell, origins);
     while (named_cell_next(&cells, &named)) {
         struct reader within = reader_within(reader, named.bytes);
-        check_name(&within, named.type, named.name);
+        check_cell_name(&within, named.type, named.name);
         cell_read(&cell, &within, NULL);
         check_cell(&within, named.type, named.name, &cell);
         has_entries |= cell.count > 0;
@@ -131,7 +131,7 @@ static void check_change(struct reader *reader, const struct origins *origins, u
     reader_require(reader,
                    change.scope <= CHANGE_DB && change.type < ITEM_TYPE_COUNT && change.db < databases);
     if (change.scope != CHANGE_DB && !reader->failed) {
-        if (change.cell || change.scope == CHANGE_RANGE) check_name(reader, change.type, change.name);
+        if (change.cell || change.scope == CHANGE_RANGE) check_cell_name(reader, change.type, change.name);
         if (change.scope == CHANGE_RANGE) {
             reader_require(reader, change.type == ITEM_LIST);
             position_check(reader, change.last);
@@ -157,7 +157,8 @@ static void check_key(struct reader *reader, const struct origins *origins, unsi
     check_vector(reader, message.behind);
     check_vector(reader, message.missing);
     bool has_entries = check_named_cells(reader, origins, message.cells);
-    reader_require(reader, has_entries == ((message.flags & KEY_HAS_ENTRIES) != 0));
+    reader_require(reader,
+                   message.flags & KEY_PART || has_entries == ((message.flags & KEY_HAS_ENTRIES) != 0));
 }
 
 static void check_summary(struct reader *reader)
@@ -208,7 +209,7 @@ static bool covers_cell(const struct bound *bound, const struct cell *cell)
     return covers(bound, cell->expiry.dot);
 }
 
-static bool covers_named_cells(const struct crdt *crdt, const struct bound *bound, struct slice bytes)
+static bool covers_named_cells(struct crdt *crdt, const struct bound *bound, struct slice bytes)
 {
     struct named_cell named;
     struct cell cell;
@@ -218,6 +219,7 @@ static bool covers_named_cells(const struct crdt *crdt, const struct bound *boun
         cell_decode(&cell, named.bytes, NULL);
         is_covered = covers_cell(bound, &cell);
         cell_free(&cell);
+        crdt_count_cell(crdt);
     }
     return is_covered;
 }
@@ -225,7 +227,11 @@ static bool covers_named_cells(const struct crdt *crdt, const struct bound *boun
 bool key_message_is_covered(struct crdt *crdt, const struct key_message *message, const struct vector *seen)
 {
     const struct bound bound = {seen, 0};
-    return covers(&bound, message->expiry.dot) && covers_named_cells(crdt, &bound, message->cells);
+    const struct applying before = crdt_enter(crdt);
+    const bool is_covered =
+        covers(&bound, message->expiry.dot) && covers_named_cells(crdt, &bound, message->cells);
+    crdt_leave(crdt, before);
+    return is_covered;
 }
 
 bool change_is_covered(struct crdt *crdt, const struct change *change, const struct vector *their_seen)

@@ -1,6 +1,6 @@
 /* What members report, what is stable by that, and the passes that compact keys. The
  * rules for a single cell are in lattice/forget.h. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/large/removed.h"
 
 #include <stdlib.h>
 
@@ -9,6 +9,7 @@
 #include "store/hidden.h"
 
 #define FREE_WORK     1000U
+#define SHRINK_MS     3000
 #define KEYS_PER_HINT 8 /* hints alone begin a pass if there are this few keys for each */
 
 /* ---- stability ---- */
@@ -81,6 +82,7 @@ void compact_update_stability(struct crdt *crdt)
         wake_hidden(crdt);
     crdt->everywhere_ms = everywhere_ms;
     notices_age_marks(crdt);
+    removal_age_log(crdt);
     if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint) || may_be_cut_off(crdt)) return;
     crdt->heard = 0;
     crdt->ripe_generation = crdt->generation - 1;
@@ -186,15 +188,28 @@ static bool find_rival(void *context, enum item_type type, struct slice name, st
     return false;
 }
 
+static bool needs_slices(const struct open_key *k)
+{
+    return k->note.removed || (uint64_t)k->note.cells[TIER_UNFINISHED] + k->note.cells[TIER_REMAINS] >
+                                  k->crdt->node->large_cells;
+}
+
+/* The cells that compaction looks at together with the key's head. */
+static enum cells_which cells_with_head(const struct open_key *k)
+{
+    return CELLS_STRING | (needs_slices(k) ? 0 : CELLS_UNFINISHED | CELLS_REMAINS);
+}
+
 static void compact_cells(struct open_key *k)
 {
     struct compaction_pass pass = {.k = k, .frees_fields = expire_may_drop_fields(k)};
     bool has_other_types = k->entry->item && cells_has_other_types(k, item_type(k->entry->item));
-    if (!has_other_types && !k->note.unfinished && !k->note.entries[ITEM_STRING]) return;
-    if (has_other_types) cells_each(k, CELLS_HIDDEN, find_rival, &pass);
+    for (unsigned type = 0; has_other_types && type < ITEM_TYPE_COUNT; type++)
+        if (k->note.entries[type] && !key_shows(k, type))
+            cells_each(k, type == ITEM_STRING ? CELLS_STRING : CELLS_HIDDEN, find_rival, &pass);
     pass.is_everywhere = pass.has_rival;
-    if (pass.has_rival) cells_each(k, CELLS_ALL, check_everywhere, &pass);
-    cells_edit(k, CELLS_HIDDEN, compact_cell, &pass);
+    if (pass.has_rival) cells_each(k, CELLS_LIVE, check_everywhere, &pass);
+    cells_edit(k, cells_with_head(k) | (pass.has_rival ? CELLS_HIDDEN : 0), compact_cell, &pass);
 }
 
 static void ripen_note(struct open_key *k)
@@ -217,10 +232,11 @@ void compact_behind(struct open_key *k)
 static void compact_key(struct open_key *k)
 {
     k->is_unchanged = true;
+    k->note.is_due = false;
     ripen_note(k);
     if (k->note.is_behind) {
         compact_behind(k);
-        if (k->note.unfinished) cells_edit(k, CELLS_HIDDEN, is_spent, &(struct compaction_pass){.k = k});
+        cells_edit(k, cells_with_head(k) & CELLS_REMAINS, is_spent, &(struct compaction_pass){.k = k});
         return;
     }
     if (k->expiry.at_ms != EXPIRY_NONE) expire_free_key(k);
@@ -265,16 +281,103 @@ static bool begin_pass(struct crdt *crdt)
     return true;
 }
 
+static void end_key(struct open_key *k, bool was_large)
+{
+    struct crdt *crdt = k->crdt;
+    key_close(k);
+    crdt->causes.is_forced |= k->is_unsettled && !k->is_unchanged; /* one step may allow the next */
+    if (was_large && (!k->is_unchanged || k->note.removed))
+        crdt->large.shrunk_ms = crdt->partition->env->now_ms;
+}
+
 static void compact_named(struct crdt *crdt, uint8_t db, struct slice name)
 {
     struct open_key k;
+    crdt->cells_counted = 0;
     key_open(&k, crdt, db, name);
     if (!k.is_unsettled) return;
+    const bool is_large = key_is_large(&k);
     key_mute_if_hidden(&k);
     compact_key(&k);
-    key_close(&k);
+    k.is_incomplete = is_large && k.is_unchanged;
+    end_key(&k, is_large);
     if (crdt->stability.silent && !k.is_unchanged) durable_log_compaction(&k);
-    crdt->causes.is_forced |= k.is_unsettled && !k.is_unchanged; /* one step may allow the next */
+    if (!needs_slices(&k) || k.failed) return;
+    write_byte(&crdt->large.keys, db);
+    write_string(&crdt->large.keys, name);
+}
+
+/* True: there is more. Only the last slice may let another type show, since that looks at all cells. */
+static bool compact_slice(struct crdt *crdt, uint8_t db, struct slice name, unsigned *work)
+{
+    struct large_sweep *large = &crdt->large;
+    struct open_key k;
+    key_open(&k, crdt, db, name);
+    struct compaction_pass pass = {.k = &k, .frees_fields = expire_may_drop_fields(&k)};
+    key_mute_if_hidden(&k);
+    k.is_unchanged = true;
+    bool has_more = removed_compact(&k, work);
+    const unsigned before = *work;
+    crdt->cells_counted = 0;
+    has_more = has_more || cells_edit_some(&k, CELLS_UNFINISHED | CELLS_REMAINS, &large->cursor, work,
+                                           k.note.is_behind ? is_spent : compact_cell, &pass);
+    large->has_changed |= !k.is_unchanged;
+    large->cells_in_vain += k.is_unchanged ? before - *work : 0;
+    const bool is_quiet =
+        !k.entry->item && !cells_has_other_types(&k, ITEM_HASH); /* its fields have expired */
+    k.is_incomplete = k.is_unchanged || is_quiet;
+    end_key(&k, true);
+    if (!has_more && large->has_changed && crdt->stability.silent) durable_log_compaction(&k);
+    return has_more && !k.failed;
+}
+
+static void compact_large(struct crdt *crdt, unsigned *work)
+{
+    struct large_sweep *large = &crdt->large;
+    struct reader reader = reader_of(buffer_contents(&large->keys));
+    read_bytes(&reader, large->taken);
+    const uint8_t db = read_byte(&reader);
+    const struct slice name = read_string(&reader);
+    crdt->causes.is_forced |= large->keys.failed;
+    if (!large->keys.failed && compact_slice(crdt, db, name, work)) return;
+    large->cursor = (struct key_cursor){0};
+    large->has_changed = false;
+    large->taken = (size_t)((const char *)reader.at - large->keys.begin);
+    if (reader_has_more(&reader) && !large->keys.failed) return;
+    buffer_clear(&large->keys);
+    large->taken = 0;
+}
+
+static void compact_bucket(struct crdt *crdt, struct buffer *keys, unsigned *work)
+{
+    struct crdt_cursor *sweep = &crdt->sweep;
+    const uint8_t db = (uint8_t)sweep->db;
+    buffer_clear(keys);
+    sweep->at = side_scan_notes(crdt, db, sweep->at, gather_key, keys);
+    sweep->db += sweep->at == 0;
+    for (struct reader reader = reader_of(buffer_contents(keys));
+         !keys->failed && reader_has_more(&reader);) {
+        compact_named(crdt, db, read_string(&reader));
+        *work -= *work > 0;
+    }
+    crdt->causes.is_forced |= keys->failed;
+}
+
+static bool has_keys_left(const struct crdt *crdt)
+{
+    return buffer_len(&crdt->large.keys) || crdt->large.keys.failed ||
+           crdt->sweep.db < crdt->partition->databases;
+}
+
+uint64_t crdt_cells_in_vain(const struct crdt *crdt)
+{
+    return crdt->large.cells_in_vain;
+}
+
+bool crdt_is_shrinking(const struct crdt *crdt)
+{
+    const int64_t age_ms = crdt->partition->env->now_ms - crdt->large.shrunk_ms;
+    return crdt->removed || (age_ms > -SHRINK_MS && age_ms < SHRINK_MS);
 }
 
 bool crdt_compact(struct crdt *crdt, unsigned work)
@@ -284,24 +387,22 @@ bool crdt_compact(struct crdt *crdt, unsigned work)
     if (!crdt_reserve(crdt)) return false;
     bool is_freeing = partition_free_some(&crdt->side, FREE_WORK);
     if (is_at_start) {
+        crdt->large.cells_in_vain = 0;
         compact_update_stability(crdt);
         if (!begin_pass(crdt)) return is_freeing;
     }
     struct applying before = crdt_enter(crdt);
     struct buffer keys = {0};
-    for (unsigned done = 0; done < work && sweep->db < crdt->partition->databases; buffer_clear(&keys)) {
-        uint8_t db = (uint8_t)sweep->db;
-        sweep->at = side_scan_notes(crdt, db, sweep->at, gather_key, &keys);
-        sweep->db += sweep->at == 0;
-        for (struct reader reader = reader_of(buffer_contents(&keys));
-             !keys.failed && reader_has_more(&reader); done++)
-            compact_named(crdt, db, read_string(&reader));
-        crdt->causes.is_forced |= keys.failed;
+    while (work > 0 && has_keys_left(crdt)) {
+        if (buffer_len(&crdt->large.keys) || crdt->large.keys.failed)
+            compact_large(crdt, &work);
+        else
+            compact_bucket(crdt, &keys, &work);
     }
     buffer_free(&keys);
     crdt_leave(crdt, before);
     crdt_trim(crdt);
-    if (sweep->db < crdt->partition->databases) return true;
+    if (has_keys_left(crdt)) return true;
     *sweep = (struct crdt_cursor){0};
-    return is_freeing;
+    return crdt->side.pending != 0;
 }

@@ -1,9 +1,9 @@
 /* A partition's replicated state: its life, its clock and its vectors. See crdt.h. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/large/removed.h"
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  17
+#define VECTOR_COUNT  18
 #define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
@@ -24,6 +24,7 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
                                                   &crdt->their_missing.settled,
                                                   &crdt->removals.checkpoint,
                                                   &crdt->removals.unmarked,
+                                                  &crdt->sums.checkpoint,
                                                   &crdt->present.seen};
     memcpy(all, vectors, sizeof vectors);
 }
@@ -41,6 +42,7 @@ void crdt_node_init(struct crdt_node *node, uint64_t origin)
 {
     node->self = origins_intern(&node->origins, origin);
     CHECK(node->self);
+    node->large_cells = LIMIT(large_cells);
     capture_set_hooks(node);
 }
 
@@ -86,6 +88,10 @@ void crdt_destroy(struct crdt *crdt)
     free_scratch(crdt, 0);
     buffer_free(&crdt->side_name);
     buffer_free(&crdt->context);
+    buffer_free(&crdt->sums.newer);
+    buffer_free(&crdt->sums.older);
+    buffer_free(&crdt->large.keys);
+    removed_free_all(crdt);
     free(crdt->history);
     key_marks_clear(&crdt->removals.newer);
     key_marks_clear(&crdt->removals.older);
@@ -106,10 +112,38 @@ bool crdt_reserve(struct crdt *crdt)
     return true;
 }
 
-void crdt_watch(struct crdt *crdt, crdt_visit *watch, void *context)
+void crdt_watch(struct crdt *crdt, crdt_watcher *watch, void *context)
 {
     crdt->watch = watch;
     crdt->watch_context = context;
+}
+
+void crdt_follow_cells(struct crdt *crdt, bool begins)
+{
+    crdt->cell_followers += begins ? 1 : -1;
+}
+
+void crdt_allow_pauses(struct crdt *crdt, void (*pause)(void *context), void *context)
+{
+    crdt->pause = pause;
+    crdt->pause_context = context;
+    crdt->cells_counted = 0;
+}
+
+unsigned crdt_take_cell_count(struct crdt *crdt)
+{
+    const unsigned count = crdt->cells_counted;
+    crdt->cells_counted = 0;
+    return count;
+}
+
+void crdt_offer_pause(struct crdt *crdt)
+{
+    crdt->cells_counted = 0;
+    if (!crdt->pause || crdt->is_paused) return;
+    crdt->is_paused = true;
+    crdt->pause(crdt->pause_context);
+    crdt->is_paused = false;
 }
 
 void crdt_trim(struct crdt *crdt)

@@ -44,6 +44,8 @@ struct crdt_node {
     /* Takes an eviction notice and its vector (notices.h), valid during the call. May be NULL. */
     void (*notify)(void *context, struct crdt *crdt, struct slice dots, struct slice notice);
     _Atomic bool shares_evictions, all_members_evict;
+    uint32_t large_cells;     /* a key with more is large; set by crdt_node_init() */
+    _Atomic bool sends_parts; /* all members understand parts.h and removed.h */
     void *context;
     /* Takes a record for the WAL (durable.h), valid during the call. `body.ptr` is NULL if there was no
      * memory to encode it. NULL: nothing is kept. */
@@ -69,9 +71,16 @@ uint64_t crdt_own_time(const struct crdt *crdt); /* of this start's newest chang
  * snapshot is reading the partition, so try again later. */
 bool crdt_drop(struct crdt *crdt);
 uint64_t crdt_side_bytes(const struct crdt *crdt);
-uint64_t crdt_side_entries(const struct crdt *crdt); /* up to three for a key */
+uint64_t crdt_side_entries(const struct crdt *crdt); /* a few for a key */
 /* The keys that compaction has still to look at: 0 in an idle, healthy cluster. Any thread. */
 uint64_t crdt_side_records(const struct crdt *crdt);
+
+/* While it goes through a large key or many keys, it calls `pause` after every few hundred cells. That may
+ * let the thread do other things, but the partition has to stay locked. NULL: no more. */
+void crdt_allow_pauses(struct crdt *crdt, void (*pause)(void *context), void *context);
+void crdt_offer_pause(struct crdt *crdt); /* calls it now */
+/* The cells that it has visited since then. The count begins anew, so that small changes do not pause. */
+unsigned crdt_take_cell_count(struct crdt *crdt);
 
 /* ---- commands on this node ---- */
 
@@ -94,7 +103,7 @@ bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint3
 enum crdt_result {
     CRDT_DONE,
     CRDT_KNOWN,     /* it has the change already */
-    CRDT_WAITS,     /* it lacks what the change had seen, or cannot unfold that: wait, or repair */
+    CRDT_WAITS,     /* it lacks what the change had seen, or cannot read it: wait, or repair */
     CRDT_NO_MEMORY, /* nothing has changed */
 };
 
@@ -104,6 +113,11 @@ bool crdt_has_seen(const struct crdt *crdt, struct slice seen); /* does its vect
 /* Of a context, crdt_has_seen() checks only the listed dots. This checks its fold. `gained`: what the
  * partition will also have seen by then, or NULL. */
 bool crdt_can_unfold(const struct crdt *crdt, const struct vector *gained, struct slice context);
+
+/* The short removal of a large key may need a repair although nothing that it had seen is lacking. */
+bool crdt_is_short_removal(struct slice change);
+/* Of one whose context it can unfold, before or after its origin's earlier changes. */
+bool crdt_can_apply_removal(struct crdt *crdt, struct slice change, struct slice seen);
 
 /* ---- hints for the CPU's cache ---- */
 
@@ -127,21 +141,18 @@ bool crdt_scan(struct crdt *crdt, struct crdt_cursor *cursor, crdt_visit *visit,
  * it is a value that no other node has. */
 uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key);
 
-/* A place among the cells of one key. All zeros at first. */
-struct key_cursor {
-    enum { KEY_AT_START, KEY_IN_ELEMENTS, KEY_IN_SIDE, KEY_AT_END } stage;
+/* The type ITEM_STRING stands for a key's head and its own cells. */
+struct cell_name {
     uint8_t type;
-    uint64_t at, seq;
+    struct slice name;
 };
 
-/* The digest in slices, for a large key. It adds to `*sum`, and takes one from `*work` for each element.
- * True: there is more. The sum means nothing if the key changes between two slices. */
-bool crdt_digest_some(struct crdt *crdt, uint8_t db, struct slice key, struct key_cursor *cursor,
-                      unsigned *work, uint64_t *sum);
-
-/* Has `watch` called for each key whose exported state may have changed, and with a key whose `ptr` is NULL
- * for all of a database. The callback must not use the partition. NULL: nobody watches. */
-void crdt_watch(struct crdt *crdt, crdt_visit *watch, void *context);
+/* `cell` NULL: any cell. A key whose `ptr` is NULL: any key of the database. Must not use the partition. */
+typedef void crdt_watcher(void *context, uint8_t db, struct slice key, const struct cell_name *cell);
+/* Has `watch` called for each key whose exported state may have changed. NULL: nobody watches. */
+void crdt_watch(struct crdt *crdt, crdt_watcher *watch, void *context);
+/* While more calls have begun than ended, watchers get the changed cells of large keys where they can. */
+void crdt_follow_cells(struct crdt *crdt, bool begins);
 
 /* These append one message to `out`. A key without state can be exported too. */
 void crdt_export_seen(const struct crdt *crdt, struct buffer *out); /* CRDT_VECTOR */
@@ -176,9 +187,13 @@ void crdt_set_away(struct crdt *crdt, uint64_t away);
 /* A member reports its vector and its clock. False: the report does not count, because this node lacks
  * changes that it names, or for lack of memory. `alias` is of the member's present origin. */
 bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clock_ms, uint64_t roster);
-/* Drops what the reports allow, in about `work` keys. True: the pass goes on with the next call. No pass
- * begins while nothing has changed since the last one. Expired keys are freed by partition_expire(). */
+/* Drops what the reports allow, in about `work` keys or cells. True: the pass goes on with the next call. No
+ * pass begins while nothing has changed since the last one. partition_expire() frees expired keys. */
 bool crdt_compact(struct crdt *crdt, unsigned work);
+uint64_t crdt_cells_in_vain(const struct crdt *crdt); /* of large keys, that the last pass left unchanged */
+/* Has expiry or compaction changed a large key in the last seconds? Members do that at different moments, so
+ * their digests differ meanwhile. */
+bool crdt_is_shrinking(const struct crdt *crdt);
 
 /* ---- for operators ---- */
 

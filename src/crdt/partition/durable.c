@@ -105,7 +105,7 @@ void durable_log_compaction(const struct open_key *k)
 
 /* ---- writing a snapshot ---- */
 
-void durable_watch(struct crdt *crdt, crdt_visit *watch, void *context)
+void durable_watch(struct crdt *crdt, crdt_watcher *watch, void *context)
 {
     crdt->snapshot_watch = watch;
     crdt->snapshot_context = context;
@@ -207,7 +207,9 @@ bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t
     case DOTTED_STATE:
     case DOTTED_REPAIR_BEGIN: kind = CRDT_SUMMARY; break;
     case DOTTED_KEY:
+    case DOTTED_PART:
     case DOTTED_COMPACTION:
+    case DOTTED_REPAIR_PART:
     case DOTTED_REPAIR_KEY: kind = CRDT_KEY; break;
     default: return false;
     }
@@ -287,12 +289,24 @@ static bool restore_key(struct crdt *crdt, struct reader *reader, const struct v
     struct open_key k;
     key_message_read(reader, &message);
     if (!key_message_is_covered(crdt, &message, seen)) return false;
-    open_empty(&k, crdt, message.db, message.key);
+    if ((message.flags & (KEY_PART | KEY_FIRST)) == KEY_PART)
+        key_open(&k, crdt, message.db, message.key);
+    else
+        open_empty(&k, crdt, message.db, message.key);
     k.expiry = message.expiry;
-    change_join_key(&k, &(struct vector){0}, message.cells, seen, CELL_SCOPE_STATE);
+    k.is_incomplete = (message.flags & (KEY_PART | KEY_LAST)) == KEY_PART;
+    k.checks_all_groups = message.flags & KEY_PART;
+    if (message.flags & KEY_PART)
+        cells_put_each(&k, message.cells);
+    else
+        change_join_key(&k, &(struct vector){0}, message.cells, seen, CELL_SCOPE_STATE);
+    k.has_stream_changed |=
+        message.flags & KEY_LAST && (key_shows(&k, ITEM_STREAM) || k.note.entries[ITEM_STREAM]);
     k.checks_all_groups = k.has_stream_changed;
-    if (k.has_stream_changed) stream_refresh(&k);
-    k.note.is_emptied = message.flags & KEY_EMPTIED;
+    if (k.has_stream_changed && !k.is_incomplete) stream_refresh(&k);
+    k.note.is_emptied = message.flags & KEY_EMPTIED ||
+                        (message.flags & KEY_HAS_ENTRIES && message.flags & KEY_LAST && !key_has_entries(&k));
+    k.note.generation = crdt->generation;
     k.note.is_behind = message.flags & KEY_BEHIND;
     k.note.is_missing = message.flags & KEY_MISSING;
     vector_read(&crdt->key_behind, message.behind);
@@ -352,6 +366,10 @@ static void forget_all(struct crdt *crdt)
     evicted_forget(crdt);
     vector_clear(&crdt->seen);
     vector_clear(&crdt->checkpoint);
+    vector_clear(&crdt->sums.checkpoint);
+    buffer_clear(&crdt->large.keys);
+    crdt->large = (struct large_sweep){.keys = crdt->large.keys};
+    crdt->unknown_removal = 0;
     vector_clear(&crdt->removals.checkpoint);
     vector_clear(&crdt->removals.unmarked);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) {
@@ -389,6 +407,7 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
     case DOTTED_PEER_CHANGE: lag = read_string(&reader); return replay_change(crdt, lag, read_rest(&reader));
     case DOTTED_EVICTION: replay_eviction(crdt, &reader); return true;
     case DOTTED_REPAIR_BEGIN: crdt->has_replay_failed = !crdt_repair_begin(crdt, payload); return true;
+    case DOTTED_REPAIR_PART:
     case DOTTED_REPAIR_KEY: crdt_repair_key(crdt, payload); return true;
     case DOTTED_REPAIR_END:
         crdt->has_lost_key |= read_byte(&reader) != 0;
@@ -397,6 +416,7 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
     case DOTTED_COMPACTION: return replay_compaction(crdt, &reader);
     case DOTTED_DROP: forget_all(crdt); return true;
     case DOTTED_STATE: return restore_state(crdt, &reader);
+    case DOTTED_PART:
     case DOTTED_KEY: return restore_key(crdt, &reader, &crdt->seen);
     case DOTTED_STRING: return restore_string(crdt, &reader);
     case DOTTED_CLEAR: clear(crdt, read_byte(&reader)); return true;

@@ -6,6 +6,7 @@
  *     EVICTION       | flags | db | key |
  *     REPAIR_BEGIN   | summary |
  *     REPAIR_KEY     | key |
+ *     REPAIR_PART    | key |                        the cells of a large key that differ (parts.h)
  *     REPAIR_END     | has it lost a key? |
  *     COMPACTION     | key |                        what is left of it
  *     DROP           |                              the partition is as if it had never seen anything
@@ -13,6 +14,7 @@
  *     STATE          | has it lost a key? | epoch of what is missing | summary |
  *     KEY            | key |                        replaces all that an earlier record said of the key
  *     STRING         | short change |               the same, for a string of one write
+ *     PART           | key |                        replaces the cells that it names (parts.h)
  *     CLEAR          | db |                         drops all that earlier records said of its keys
  *
  * The lag is the part of the change's vector that is behind the partition's, one word for each origin, in the
@@ -33,7 +35,7 @@
 /* ---- writing a snapshot ---- */
 
 /* Like crdt_watch(), and independent of it. */
-void durable_watch(struct crdt *crdt, crdt_visit *watch, void *context);
+void durable_watch(struct crdt *crdt, crdt_watcher *watch, void *context);
 void durable_export_state(const struct crdt *crdt, struct buffer *out);
 /* Returns DOTTED_KEY or DOTTED_STRING. Sets `out->failed` for a key that has no dots yet. */
 enum dotted_op durable_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);

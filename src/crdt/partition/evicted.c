@@ -66,7 +66,7 @@ static bool note_cell(void *context, enum item_type type, struct slice name, str
     return false;
 }
 
-static void note_all_seen(struct open_key *k, const struct vector *seen)
+void evicted_note_vector(struct open_key *k, const struct vector *seen)
 {
     for (uint32_t alias = 1; alias < seen->len; alias++)
         if (seen->times[alias]) note_dot(k, dot_make(seen->times[alias], (uint16_t)alias));
@@ -76,11 +76,12 @@ void evicted_drop(struct open_key *k, bool may_estimate)
 {
     struct crdt *crdt = k->crdt;
     bool is_large = may_estimate && k->entry->item && entry_count(k->entry) > LOOKED_AT_MAX;
-    cells_each(k, is_large ? CELLS_HIDDEN : CELLS_ALL, note_cell, k);
+    const bool skips_side = may_estimate && key_has_side_cells(k) && key_is_large(k);
+    if (!skips_side) cells_each(k, is_large ? CELLS_ALL & ~CELLS_INLINE : CELLS_ALL, note_cell, k);
     evicted_note_expiry(k, k->expiry);
     if (key_has_entries(k)) evicted_note_key(k, k->expiry);
-    if (is_large) note_all_seen(k, &crdt->seen);
-    if (is_large && key_shows(k, ITEM_HASH)) crdt->forgotten = crdt->clock;
+    if (is_large || skips_side) evicted_note_vector(k, &crdt->seen);
+    if (skips_side || (is_large && key_shows(k, ITEM_HASH))) crdt->forgotten = crdt->clock;
     k->reason = RECORD_EVICTED;
     key_drop(k);
 }
@@ -164,6 +165,7 @@ bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct s
         cell_decode(&cell, named.bytes, NULL);
         search_cell(&search, named.type, named.name, &cell);
         cell_free(&cell);
+        crdt_count_cell(crdt);
     }
     return search.is_found;
 }
@@ -171,6 +173,9 @@ bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct s
 bool evicted_covers_any_held(struct open_key *k, const struct vector *vector)
 {
     struct search search = {vector, false};
-    cells_each(k, CELLS_ALL, search_cell, &search);
+    struct key_cursor cursor = {0};
+    while (cells_some(k, CELLS_ALL, &cursor, &(unsigned){LIMIT(pause_cells)}, search_cell, &search) &&
+           !search.is_found)
+        crdt_offer_pause(k->crdt);
     return search.is_found;
 }

@@ -85,7 +85,7 @@ void expire_hide_or_revive(struct open_key *k)
     if (expire_has_passed(k->crdt, k->expiry)) {
         if (item_is_hidden(k->entry->item)) return;
         entry_hide(k->entry, false);
-        /* Caches take it for evicted once they have freed it, so it must be gone before they compare again. */
+        /* Caches take it for evicted once they have freed it, so it must go before they compare again. */
         if (k->arrives && crdt_has_missing(k->crdt)) partition_wake_hidden(k->crdt->partition);
     } else if (k->was_hidden) {
         k->crdt->partition->env->is_muted = false;
@@ -138,7 +138,7 @@ void expire_free_key(struct open_key *k)
     present.silent |= crdt->away & crdt->members;
     if (k->entry->item && !k->was_hidden) return; /* the timing wheel announces it first */
     if (forget_has_expired(&present, k->expiry) && !may_be_renewed(k))
-        cells_edit(k, CELLS_ALL, free_cell, &present);
+        cells_edit(k, CELLS_LIVE, free_cell, &present);
 }
 
 /* ---- the timing wheel ---- */
@@ -151,13 +151,17 @@ static void look_at_key(struct crdt *crdt, uint8_t db, struct slice name)
     if (k.note.is_stale) return;
     key_mute_if_hidden(&k);
     k.is_unchanged = true;
+    const bool is_large = key_is_large(&k);
     if (!k.was_hidden)
         refiles = expire_may_drop_fields(&k) && hide_due_fields(&k);
+    else if (is_large)
+        k.note.is_due = crdt->causes.is_forced = true; /* compaction can pause */
     else if (k.note.is_behind)
         compact_behind(&k);
     else
         expire_free_key(&k);
     key_close(&k);
+    if (is_large && !k.is_unchanged) crdt->large.shrunk_ms = crdt->partition->env->now_ms;
     if (crdt->stability.silent && k.was_hidden && !k.is_unchanged) durable_log_compaction(&k);
     if (refiles && k.entry->item) entry_refile(k.entry);
 }
@@ -170,7 +174,7 @@ static bool waits_for_clocks(struct crdt *crdt, int64_t expired_ms)
     if (expired_ms < crdt->present.clock_ms) return false;
     if (expired_ms < now_ms - HIDDEN_RECENT_MS && expired_ms < crdt->kept_waits_ms)
         crdt->kept_waits_ms = expired_ms;
-    /* Reports alone do not visit a quiet partition, and other caches fetch the key for as long as it stays. */
+    /* Reports do not visit a quiet partition, and other caches fetch the key for as long as it stays. */
     if (crdt_has_missing(crdt)) partition_wake_hidden(crdt->partition);
     return true;
 }

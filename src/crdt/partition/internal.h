@@ -4,6 +4,7 @@
  *
  *     it shows, and compaction is done with it   in its element's metadata; a string's and a stream's own
  *                                                cell in the key's
+ *     a large key was removed a moment ago       in the removed value (removed.h)
  *     otherwise                                  in the side table; if it shows, its metadata is all zeros
  *
  * So the side table is also the list of all that compaction has still to look at.
@@ -25,6 +26,7 @@
 #include "crdt/lattice/show.h"
 #include "crdt/partition/durable.h"
 #include "crdt/partition/key_marks.h"
+#include "crdt/partition/large/parts.h"
 #include "types/meta.h"
 #include "types/stream.h"
 
@@ -47,7 +49,7 @@ struct removals {
 
 /* What a mutator is about to destroy, kept for the record that follows. */
 struct stash {
-    enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS } kind;
+    enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS, STASH_VALUE } kind;
     struct buffer bytes; /* the cell's value, or named cells */
     uint64_t key_hash, name_hash;
     uint8_t db;
@@ -55,6 +57,22 @@ struct stash {
     uint8_t meta[META_MAX];
     int64_t expires_at_ms;
     struct position first, last;
+};
+
+/* The SUMs of large keys that increments have replaced lately (removal.c). */
+struct sum_log {
+    struct buffer newer, older;
+    struct vector checkpoint; /* covers the increments of `older` */
+};
+
+/* The large keys that a pass of compaction has come to, and has still to go through. */
+struct large_sweep {
+    struct buffer keys; /* each with its database in front */
+    size_t taken;
+    struct key_cursor cursor; /* in the next one */
+    bool has_changed;         /* the same */
+    uint64_t cells_in_vain;
+    int64_t shrunk_ms; /* for crdt_is_shrinking() */
 };
 
 /* The last conflicts of a partition, for DEBUG WHY. */
@@ -91,9 +109,14 @@ struct crdt {
     bool has_failed;   /* for lack of memory, in the operation under way */
     bool is_replaying, has_replay_failed; /* durable.c */
     bool has_context;                     /* `context` is `seen` */
-    crdt_visit *watch;
+    bool is_paused;
+    uint16_t cell_followers;
+    uint32_t cells_counted; /* since the last offer to pause */
+    void (*pause)(void *context);
+    void *pause_context;
+    crdt_watcher *watch;
     void *watch_context;
-    crdt_visit *snapshot_watch;
+    crdt_watcher *snapshot_watch;
     struct buffer context;  /* for this node's next change */
     struct buffer change;   /* the one that is being made */
     struct buffer deferred; /* keys for crdt_commit() */
@@ -115,6 +138,7 @@ struct crdt {
     struct vector checkpoint;
     uint64_t heard; /* the members that have reported in this generation */
     struct crdt_cursor sweep;
+    struct large_sweep large;
     struct sweep_causes causes;
     _Atomic uint64_t unsettled_keys;
     int64_t stability_updated_ms;
@@ -126,6 +150,11 @@ struct crdt {
     int64_t started_ms, expired_before_ms;
     int64_t kept_waits_ms; /* for present.clock_ms: the earliest expiry time of such a kept key */
     bool holds_back;       /* XREAD has not been given an entry, because it was not stable */
+    /* removed.h */
+    struct removed_value *removed, *expected;
+    uint64_t removals_made;
+    uint64_t unknown_removal; /* the dot of one that has to wait for a repair */
+    struct sum_log sums;
     /* observe.h */
     _Atomic uint64_t conflicts[CRDT_CONFLICT_KINDS];
     struct conflict_history *history;
@@ -150,12 +179,16 @@ struct crdt {
 
 #define OWN_CELL_MAX 104U /* bytes: the rest of a key's metadata is its flags and its expiry time */
 
+/* The side table keeps a key's cells apart by what is left to do with them. The first two are live. */
+enum side_tier { TIER_FINISHED, TIER_UNFINISHED, TIER_REMAINS, SIDE_TIERS };
+
 /* The side table's note on a key. */
 struct key_note {
     uint32_t generation;               /* in which the key was emptied or evicted */
-    uint32_t cells;                    /* in the side table, apart from the string's */
-    uint32_t unfinished;               /* of these: compaction has work there */
-    uint32_t entries[ITEM_TYPE_COUNT]; /* cells there that have entries, the string's included */
+    uint32_t cells[SIDE_TIERS];        /* in the side table, apart from the string's */
+    uint32_t taken;                    /* of the remains: those with a TAKEN */
+    uint32_t removed;                  /* values (removed.h) */
+    uint32_t entries[ITEM_TYPE_COUNT]; /* live cells there, and the string's */
     uint64_t text_tip;     /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
     uint64_t exposed_time; /* of a stream's groups (stream/group.c) */
     bool is_emptied;       /* by a removal, not by eviction */
@@ -163,6 +196,7 @@ struct key_note {
     bool is_missing;       /* crdt->key_missing covers what was evicted of it */
     bool has_text_work;    /* compaction has work in the string's cell */
     bool has_edit_index;
+    bool is_due;   /* it is large and has expired, so compaction frees it */
     bool is_stale; /* its metadata is void until crdt_commit() writes it anew */
 };
 
@@ -182,16 +216,21 @@ struct open_key {
     struct entry found;
     struct expiry expiry;
     struct key_note note;
-    bool has_note;     /* in the side table, as it is stored */
-    bool store_leads;  /* a mutator has changed the value, or is about to: only metadata is written */
-    bool failed;       /* for lack of memory */
-    bool is_new;       /* the mutator has made the item, and no change has begun the key yet */
-    bool skips_cell;   /* the caller of change_join() stores the cell that the change names */
-    bool is_revealing; /* all hidden cells of a type are being shown */
-    bool was_hidden;   /* its item had expired, and clients had been told so */
-    bool hides_fields; /* those that have expired leave the hash */
-    bool is_unsettled; /* as its stored note says: it counts in crdt->unsettled_keys */
-    bool arrives;      /* a repair is joined into a key that has no item */
+    bool has_note;      /* in the side table, as it is stored */
+    bool store_leads;   /* a mutator has changed the value, or is about to: only metadata is written */
+    bool failed;        /* for lack of memory */
+    bool is_new;        /* the mutator has made the item, and no change has begun the key yet */
+    bool skips_cell;    /* the caller of change_join() stores the cell that the change names */
+    bool is_revealing;  /* all hidden cells of a type are being shown */
+    bool was_hidden;    /* its item had expired, and clients had been told so */
+    bool hides_fields;  /* those that have expired leave the hash */
+    bool is_unsettled;  /* as its stored note says: it counts in crdt->unsettled_keys */
+    bool arrives;       /* a repair is joined into a key that has no item */
+    bool had_item;      /* when it was opened */
+    bool names_cells;   /* the watchers have been told of each cell that has changed */
+    bool has_expected;  /* its value goes to crdt->expected */
+    bool is_incomplete; /* more parts of it are to be loaded */
+    const struct removal *removal; /* of the change that is being joined, or NULL */
     struct meeting meeting;
     bool has_stream_changed;
     bool checks_all_groups;           /* and not only crdt->changed_cells */
@@ -205,6 +244,26 @@ struct open_key {
 static inline bool key_shows(const struct open_key *k, enum item_type type)
 {
     return k->entry->item && item_type(k->entry->item) == type;
+}
+
+static inline uint64_t key_hidden_cells(const struct open_key *k) /* that are live */
+{
+    return (uint64_t)k->note.cells[TIER_FINISHED] + k->note.cells[TIER_UNFINISHED];
+}
+
+static inline bool key_has_side_cells(const struct open_key *k)
+{
+    return key_hidden_cells(k) || k->note.cells[TIER_REMAINS] || k->note.removed;
+}
+
+static inline uint64_t key_live_cells(const struct open_key *k) /* one that shows may count twice */
+{
+    return key_hidden_cells(k) + (k->entry->item ? entry_count(k->entry) : 0);
+}
+
+static inline bool key_is_large(const struct open_key *k)
+{
+    return k->note.removed || key_live_cells(k) + k->note.cells[TIER_REMAINS] > k->crdt->node->large_cells;
 }
 
 static inline enum show_as show_as_of(enum item_type type)
@@ -247,10 +306,20 @@ static inline void crdt_see(struct crdt *crdt, uint64_t dot) /* a change that it
     vector_add(&crdt->seen, dot);
     crdt->has_context = crdt->has_context && context_update(&crdt->context, dot);
 }
+static inline void crdt_tell_watch_of(const struct crdt *crdt, uint8_t db, struct slice key,
+                                      const struct cell_name *cell)
+{
+    if (crdt->watch) crdt->watch(crdt->watch_context, db, key, cell);
+    if (UNLIKELY(crdt->snapshot_watch != NULL)) crdt->snapshot_watch(crdt->snapshot_context, db, key, cell);
+}
 static inline void crdt_tell_watch(const struct crdt *crdt, uint8_t db, struct slice key)
 {
-    if (crdt->watch) crdt->watch(crdt->watch_context, db, key);
-    if (UNLIKELY(crdt->snapshot_watch != NULL)) crdt->snapshot_watch(crdt->snapshot_context, db, key);
+    crdt_tell_watch_of(crdt, db, key, NULL);
+}
+/* In each loop over the cells of a key. The hooks and the sink of a mutator never pause. */
+static inline void crdt_count_cell(struct crdt *crdt)
+{
+    if (UNLIKELY(++crdt->cells_counted >= LIMIT(pause_cells)) && crdt->is_applying) crdt_offer_pause(crdt);
 }
 void crdt_trim(struct crdt *crdt);                                 /* gives back large scratch buffers */
 void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* drops it, if it is stable */
@@ -267,11 +336,10 @@ void durable_log_failure(const struct open_key *k); /* it is given up for lack o
 enum side_record {
     SIDE_NOTE = 'N',
     SIDE_STRING = 'S',
-    SIDE_CELLS = 'C',
+    SIDE_CELLS = '0', /* plus the tier */
     SIDE_EDITS = 'E',
     SIDE_GROUPS = 'G'
 };
-enum side_status { SIDE_PRESENT = 1, SIDE_HAS_ENTRIES = 2, SIDE_UNFINISHED = 4 };
 
 /* Slices live until the side table changes. What allocates returns false without memory. */
 bool side_get(struct crdt *crdt, enum side_record record, const struct key *key, struct slice *bytes);
@@ -287,16 +355,26 @@ bool side_put_field(struct crdt *crdt, enum side_record record, const struct key
 typedef void side_field_visit(void *context, struct slice field, struct slice value);
 void side_each_field(struct crdt *crdt, enum side_record record, const struct key *key,
                      side_field_visit *visit, void *context);
-/* The cells other than the string's. These return the status that the cell had, or -1 without memory. */
-unsigned side_get_cell(struct crdt *crdt, const struct key *key, enum item_type type, struct slice name,
-                       struct slice *bytes);
-/* `stored` is a byte of status and the cell; empty: the cell goes. */
-int side_put_cell(struct crdt *crdt, const struct key *key, enum item_type type, struct slice name,
-                  struct slice stored);
-typedef void side_cell_visit(void *context, const struct named_cell *cell, unsigned status);
-void side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context);
-uint64_t side_scan_cells(struct crdt *crdt, const struct key *key, uint64_t cursor, side_cell_visit *visit,
-                         void *context);
+/* The cells other than the string's. */
+bool side_get_cell(struct crdt *crdt, const struct key *key, enum side_tier tier, enum item_type type,
+                   struct slice name, struct slice *bytes);
+enum side_before { SIDE_NO_MEMORY, SIDE_WAS_ABSENT, SIDE_HAD_NO_ENTRIES, SIDE_HAD_ENTRIES };
+/* Empty `bytes` remove the cell. */
+enum side_before side_put_cell(struct crdt *crdt, const struct key *key, enum side_tier tier,
+                               enum item_type type, struct slice name, struct slice bytes);
+typedef void side_cell_visit(void *context, const struct named_cell *cell, unsigned tier);
+void side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit,
+                    void *context); /* live */
+uint64_t side_scan_cells(struct crdt *crdt, const struct key *key, enum side_tier tier, uint64_t cursor,
+                         side_cell_visit *visit, void *context);
+/* A tier can leave the table whole. These work on its hash then. */
+struct kept_value;
+bool side_take_cells(struct crdt *crdt, const struct key *key, enum side_tier tier, struct kept_value *kept);
+struct slice side_field_of(struct crdt *crdt, enum item_type type, struct slice name);
+bool side_find_in(struct crdt *crdt, const struct value *cells, enum item_type type, struct slice name,
+                  struct slice *bytes);
+uint64_t side_scan_in(const struct value *cells, enum side_tier tier, uint64_t cursor, side_cell_visit *visit,
+                      void *context);
 uint64_t side_scan_notes(struct crdt *crdt, uint8_t db, uint64_t cursor, crdt_visit *visit, void *context);
 
 void side_drop_db(struct crdt *crdt, uint8_t db);
@@ -310,7 +388,12 @@ void key_mute_if_hidden(const struct open_key *k);
 void key_close(struct open_key *k);
 bool key_is_fresh(const struct item *item);     /* it has no metadata yet */
 bool key_has_own_cell(const struct item *item); /* in its metadata */
-bool key_has_entries(const struct open_key *k);
+bool key_has_entries(const struct open_key *k); /* a removed value is taken to have some */
+static inline void key_name_cell(const struct open_key *k, enum item_type type, struct slice name)
+{
+    if (UNLIKELY(k->names_cells) && !is_own_cell(type, name))
+        crdt_tell_watch_of(k->crdt, k->key.db, k->key.name, &(struct cell_name){(uint8_t)type, name});
+}
 bool key_is_absent(const struct open_key *k); /* nothing at all is known of it */
 /* The item is about to go, or holds another value: its metadata is void. */
 void key_detach(struct open_key *k);
@@ -335,6 +418,9 @@ typedef void shown_visit(void *context, struct slice name, const struct shown *s
 bool shown_some(struct open_key *k, struct key_cursor *cursor, uint64_t most, shown_visit *visit,
                 void *context);
 void shown_each(struct open_key *k, shown_visit *visit, void *context);
+/* A few elements of a hash, set or sorted set. Returns the next cursor, or 0 at the end. */
+uint64_t shown_scan(const struct value *value, enum item_type type, uint64_t cursor, shown_visit *visit,
+                    void *context);
 /* These set k->failed without memory. Their slices must not point into the partition. */
 void shown_set(struct open_key *k, enum item_type type, struct slice name, struct slice value,
                const struct cell *cell);
@@ -349,26 +435,43 @@ struct slice shown_list_position(struct slice stored, struct position *position)
 /* Payloads are borrowed from the partition and the side table. `shown` keeps what backs them. */
 void cells_get(struct open_key *k, enum item_type type, struct slice name, struct cell *cell,
                struct shown *shown);
+void cells_get_own(struct open_key *k, struct cell *cell); /* from the key's metadata */
 void cells_get_hidden(struct open_key *k, enum item_type type, struct slice name, struct cell *cell);
 /* Stores a cell and shows it. The name must not point into the partition or the side table. */
 void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell);
+/* `cell` NULL: it is in the side table no more. The second is for a cell that only moves. */
 void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
+void cells_store_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
 void cells_put_each(struct open_key *k, struct slice named_cells);
-/* Hidden cells are in the side table. CELLS_STRING is only the hidden string. */
-enum cells_which { CELLS_NONE, CELLS_INLINE = 1, CELLS_STRING = 2, CELLS_HIDDEN = 6, CELLS_ALL = 7 };
-/* Returns true if it has changed the cell, which counts only in cells_edit(). It must not change the key. */
-typedef bool cells_visit(void *context, enum item_type type, struct slice name, struct cell *cell);
-void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
-/* All cells in slices, each of which uses up `*work`. True: there are more. A key that changes between two
- * slices may have cells missed or repeated. */
-bool cells_some(struct open_key *k, struct key_cursor *cursor, unsigned *work, cells_visit *visit,
-                void *context);
-/* May visit a cell twice, with the same contents. */
-void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
+enum cells_which {
+    CELLS_NONE,
+    CELLS_INLINE = 1,
+    CELLS_STRING = 2,   /* in the side table */
+    CELLS_FINISHED = 4, /* a bit for each tier */
+    CELLS_UNFINISHED = 8,
+    CELLS_REMAINS = 16,
+    CELLS_REMOVED = 32,
+    CELLS_HIDDEN = CELLS_STRING | CELLS_FINISHED | CELLS_UNFINISHED,
+    CELLS_LIVE = CELLS_INLINE | CELLS_HIDDEN,
+    CELLS_ALL = CELLS_LIVE | CELLS_REMAINS | CELLS_REMOVED,
+};
 bool cells_has_other_types(const struct open_key *k, enum item_type type);
 /* The cells to go through for a change that concerns more than those that it names. */
 enum cells_which cells_concerned(const struct open_key *k, bool is_whole, enum item_type type);
 void cells_choose_type(struct open_key *k);
+
+/* ---- walk.c ---- */
+/* Returns true if it has changed the cell, which counts only in an edit. It must not change the key. */
+typedef bool cells_visit(void *context, enum item_type type, struct slice name, struct cell *cell);
+/* These two may pause. The second may visit a cell twice, with the same contents. */
+void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
+void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context);
+/* The same in slices, each of which uses up `*work`. True: there are more. A cell that changes between two
+ * slices may be missed or repeated. */
+bool cells_some(struct open_key *k, enum cells_which which, struct key_cursor *cursor, unsigned *work,
+                cells_visit *visit, void *context);
+bool cells_edit_some(struct open_key *k, enum cells_which which, struct key_cursor *cursor, unsigned *work,
+                     cells_visit *visit, void *context);
 
 /* ---- change.c ---- */
 /* Each also speaks for all types but its own. */
@@ -392,6 +495,7 @@ struct change {
     struct slice name, last; /* `last`: CHANGE_RANGE only */
     const struct cell *cell; /* the one of that name, or NULL */
     struct slice more;       /* further named cells */
+    bool takes_sums;         /* a CHANGE_KEY that does not list the TAKENs of elements (removed.h) */
 };
 void change_write(const struct change *change, struct buffer *out);
 void change_read(struct reader *reader, struct change *change, struct cell *cell);
@@ -401,6 +505,8 @@ void change_join(struct open_key *k, const struct vector *known, const struct ch
 /* Joins named cells into all of the key. */
 void change_join_key(struct open_key *k, const struct vector *known, struct slice cells,
                      const struct vector *their_seen, enum cell_scope scope);
+/* Joins the state of each named cell, and leaves the others. */
+void change_join_cells(struct open_key *k, struct slice cells, const struct vector *their_seen);
 /* A change that is made here is encoded before it is joined. Then it is handed to the node, and counts as
  * seen. */
 void change_prepare(struct crdt *crdt, const struct change *change);
@@ -464,6 +570,7 @@ bool evicted_is_allowed(const struct open_key *k); /* by this node's policy */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
 void evicted_note_expiry(struct open_key *k, struct expiry expiry);
 void evicted_note_key(struct open_key *k, struct expiry expiry); /* of which anything goes missing */
+void evicted_note_vector(struct open_key *k, const struct vector *vector); /* anything that it covers */
 void evicted_drop_key(struct open_key *k);                /* evicts it: it falls back to "nothing seen" */
 void evicted_drop(struct open_key *k, bool may_estimate); /* the same, without a record in the WAL */
 void evicted_forget(struct crdt *crdt);                   /* nothing is missing any more */
@@ -488,12 +595,18 @@ struct summary {
 void summary_read(struct reader *reader, struct summary *summary);
 
 enum { KEY_HAS_ENTRIES = 1, KEY_EMPTIED = 2, KEY_BEHIND = 4, KEY_MISSING = 8 };
+enum { KEY_PART = 16, KEY_FIRST = 32, KEY_LAST = 64 }; /* parts.h */
 struct key_message {
     uint8_t db, flags;
     struct slice key, behind, missing, cells;
     struct expiry expiry;
 };
 void key_message_read(struct reader *reader, struct key_message *message);
+struct key_message key_message_of(struct slice bytes); /* which are valid */
+void key_message_write_head(struct open_key *k, unsigned flags, bool is_for_peer, struct buffer *out);
+/* Corrects the flags of the message from `start` on, once its cells are known. */
+void key_message_finish(struct buffer *out, size_t start, bool is_whole, bool has_entries);
+void repair_lose_key(struct crdt *crdt, uint8_t db, struct slice key); /* for lack of memory */
 
 /* ---- notices.c ---- */
 void notices_mark(struct crdt *crdt, const struct key *key);
@@ -520,6 +633,7 @@ enum settlement notices_settle(struct crdt *crdt, const struct key_message *thei
 
 /* ---- check.c ---- */
 bool check_is_score(struct slice value);
+void check_cell_name(struct reader *reader, enum item_type type, struct slice name);
 /* Does its sender's vector cover all of the key? If not, the sender is faulty. */
 bool key_message_is_covered(struct crdt *crdt, const struct key_message *message, const struct vector *seen);
 /* Does the change name only what its sender had seen, and itself? */

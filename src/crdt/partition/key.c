@@ -8,7 +8,7 @@
  *
  * The expiry time is in the note only while there is no item. A change that only removes elements keeps the
  * length of the metadata, so the item does not move under a mutator that still reads it. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/large/removed.h"
 
 #include "store/mutate/mutate.h"
 
@@ -59,8 +59,11 @@ static void read_note(struct open_key *k)
     note->has_edit_index = flags & NOTE_EDIT_INDEX;
     k->is_unsettled = flags & NOTE_UNSETTLED;
     note->generation = (uint32_t)read_varint(&reader);
-    note->cells = (uint32_t)read_varint(&reader);
-    note->unfinished = (uint32_t)read_varint(&reader);
+    for (int tier = 0; tier < SIDE_TIERS; tier++) note->cells[tier] = (uint32_t)read_varint(&reader);
+    if (note->cells[TIER_REMAINS]) note->taken = (uint32_t)read_varint(&reader);
+    const uint64_t removed = read_varint(&reader);
+    note->removed = (uint32_t)(removed >> 1);
+    note->is_due = removed & 1;
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) note->entries[type] = (uint32_t)read_varint(&reader);
     if (note->entries[ITEM_STREAM]) note->exposed_time = read_varint(&reader);
     if (flags & NOTE_TIP) note->text_tip = read_dot(&reader);
@@ -75,15 +78,16 @@ static void read_note(struct open_key *k)
 static bool needs_note(const struct open_key *k)
 {
     const struct key_note *note = &k->note;
-    return note->cells || note->entries[ITEM_STRING] || note->is_emptied || note->is_behind ||
-           note->is_missing || note->is_stale || (!k->entry->item && k->expiry.dot);
+    return key_has_side_cells(k) || note->is_due || note->entries[ITEM_STRING] || note->is_emptied ||
+           note->is_behind || note->is_missing || note->is_stale || (!k->entry->item && k->expiry.dot);
 }
 
 /* Not so a key whose state merely does not fit its metadata: a counter of many nodes, a stream's groups. */
 static bool has_work_left(const struct open_key *k)
 {
     const struct key_note *note = &k->note;
-    if (note->unfinished || note->has_text_work || note->is_emptied || note->is_missing || note->is_stale)
+    if (note->cells[TIER_UNFINISHED] || note->cells[TIER_REMAINS] || note->removed || note->is_due ||
+        note->has_text_work || note->is_emptied || note->is_missing || note->is_stale)
         return true;
     if (!k->entry->item) return note->is_behind || k->expiry.dot;
     return cells_has_other_types(k, item_type(k->entry->item));
@@ -118,8 +122,9 @@ static bool write_note(struct open_key *k, bool is_unsettled)
                         (is_unsettled ? NOTE_UNSETTLED : 0) | (note->has_edit_index ? NOTE_EDIT_INDEX : 0));
     expiry_write(k->entry->item ? EXPIRY_UNSET : k->expiry, NULL, out);
     write_varint(out, note->generation);
-    write_varint(out, note->cells);
-    write_varint(out, note->unfinished);
+    for (int tier = 0; tier < SIDE_TIERS; tier++) write_varint(out, note->cells[tier]);
+    if (note->cells[TIER_REMAINS]) write_varint(out, note->taken);
+    write_varint(out, (uint64_t)note->removed << 1 | note->is_due);
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) write_varint(out, note->entries[type]);
     if (note->entries[ITEM_STREAM]) write_varint(out, note->exposed_time);
     if (note->text_tip) write_word(out, note->text_tip);
@@ -196,7 +201,12 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->store_leads = store_leads;
     k->reason = RECORD_DELETED;
     k->own_len = 0;
+    k->has_expected = k->is_incomplete = false;
+    k->removal = NULL;
+    k->had_item = entry->item != NULL;
     if (!entry->item || read_meta(k)) read_note(k);
+    k->names_cells =
+        UNLIKELY(crdt->cell_followers) && !k->note.is_behind && !k->note.is_stale && key_is_large(k);
 }
 
 void key_open(struct open_key *k, struct crdt *crdt, uint8_t db, struct slice name)
@@ -220,7 +230,7 @@ void key_mute_if_hidden(const struct open_key *k)
 
 bool key_has_entries(const struct open_key *k)
 {
-    bool has_any = k->entry->item != NULL;
+    bool has_any = k->entry->item || k->note.taken || k->note.removed;
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) has_any |= k->note.entries[type] > 0;
     return has_any;
 }
@@ -236,15 +246,17 @@ void key_detach(struct open_key *k)
     k->found = (struct entry){.partition = k->crdt->partition, .key = k->key};
     k->entry = &k->found;
     k->own_len = 0;
+    k->names_cells = false;
 }
 
 void key_drop(struct open_key *k)
 {
     struct key_note *note = &k->note;
-    k->is_unchanged = false;
+    k->is_unchanged = k->names_cells = false;
     if (k->store_leads) key_detach(k);
     if (k->entry->item) mutate_key_delete(k->entry, k->reason);
-    if (note->entries[ITEM_STRING] || note->cells) side_remove_key(k->crdt, &k->key);
+    if (note->entries[ITEM_STRING] || key_has_side_cells(k)) side_remove_key(k->crdt, &k->key);
+    if (note->removed) removed_drop_key(k);
     *note = (struct key_note){.generation = note->generation, .is_missing = note->is_missing};
     k->expiry = EXPIRY_UNSET;
     k->own_len = 0;
@@ -254,8 +266,8 @@ void key_drop(struct open_key *k)
 
 static void show(struct open_key *k)
 {
-    if (k->has_stream_changed) stream_refresh(k);
-    cells_choose_type(k);
+    if (k->has_stream_changed && !k->is_incomplete) stream_refresh(k);
+    if (!k->is_incomplete) cells_choose_type(k);
     if (k->failed || !k->entry->item || item_deadline(k->entry->item) == k->expiry.at_ms) return;
     k->failed = mutate_key_expire(k->entry, k->expiry.at_ms) != VALUE_OK;
 }
@@ -286,6 +298,7 @@ static void give_up(struct open_key *k)
     }
     side_remove(crdt, SIDE_NOTE, &k->key);
     side_remove_key(crdt, &k->key);
+    removed_drop_key(k);
     if (!k->store_leads && k->entry->item) mutate_key_delete(k->entry, RECORD_EVICTED);
 }
 
@@ -299,5 +312,9 @@ void key_close(struct open_key *k)
     if (UNLIKELY(k->was_hidden || k->arrives) && !k->store_leads) expire_hide_or_revive(k);
     k->crdt->partition->env->is_muted = false;
     k->is_unchanged &= k->expiry.dot == expiry_dot;
-    if (!k->is_unchanged || k->failed) crdt_tell_watch(k->crdt, k->key.db, k->key.name);
+    if (k->is_unchanged && !k->failed) return;
+    const bool has_named = k->names_cells && !k->failed && !k->note.is_behind && !k->note.is_stale &&
+                           k->had_item == (k->entry->item != NULL);
+    crdt_tell_watch_of(k->crdt, k->key.db, k->key.name,
+                       has_named ? &(struct cell_name){ITEM_STRING, SLICE("")} : NULL);
 }

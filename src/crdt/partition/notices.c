@@ -238,7 +238,7 @@ enum settlement notices_settle(struct crdt *crdt, const struct key_message *thei
 {
     struct open_key k;
     enum settlement settlement = SETTLE_BY_JOIN;
-    if (LIKELY(!crdt->shares_with_source) || theirs->flags & (KEY_BEHIND | KEY_EMPTIED) ||
+    if (LIKELY(!crdt->shares_with_source) || theirs->flags & (KEY_BEHIND | KEY_EMPTIED | KEY_PART) ||
         !crdt_reserve(crdt))
         return settlement;
     const struct applying before = crdt_enter(crdt);

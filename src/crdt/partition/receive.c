@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "crdt/partition/observe.h"
+#include "crdt/partition/large/removed.h"
 #include "store/mutate/mutate.h"
 
 /* ---- where keys may be missing ---- */
@@ -100,31 +101,40 @@ static enum crdt_result admit(struct crdt *crdt, uint64_t dot, struct slice seen
     return CRDT_DONE;
 }
 
-static void apply_to_key(struct crdt *crdt, const struct change *change)
+static enum crdt_result apply_to_key(struct crdt *crdt, struct change *change)
 {
     const bool has_events = events_are_on(crdt);
     struct events_before before;
+    struct removal removal = {0};
     struct open_key k;
     if (has_events) events_look(crdt, change->db, change->key, change, &before);
     key_open(&k, crdt, change->db, change->key);
-    key_mute_if_hidden(&k);
-    const struct expiry old = k.expiry;
-    receive_key(&k, change, &crdt->their_seen);
-    conflicts_of_change(&k, change, old);
-    key_close(&k);
-    if (has_events) events_of_change(crdt, change, &before);
+    const enum crdt_result result =
+        change->scope == CHANGE_KEY ? removal_prepare(&k, change, &removal) : CRDT_DONE;
+    if (result == CRDT_DONE) {
+        key_mute_if_hidden(&k);
+        const struct expiry old = k.expiry;
+        receive_key(&k, change, &crdt->their_seen);
+        conflicts_of_change(&k, change, old);
+        key_close(&k);
+        if (has_events) events_of_change(crdt, change, &before);
+    }
+    if (UNLIKELY(removal.unseen.begin != NULL)) buffer_free(&removal.unseen);
+    return result;
 }
 
-static enum crdt_result apply(struct crdt *crdt, const struct change *change)
+static enum crdt_result apply(struct crdt *crdt, struct change *change)
 {
-    if (!change_is_covered(crdt, change, &crdt->their_seen)) return CRDT_WAITS;
+    enum crdt_result result = CRDT_DONE;
     struct applying before = crdt_enter(crdt);
-    if (change->scope == CHANGE_DB)
+    if (!change_is_covered(crdt, change, &crdt->their_seen))
+        result = CRDT_WAITS;
+    else if (change->scope == CHANGE_DB)
         flush_receive(crdt, change, &crdt->their_seen);
     else
-        apply_to_key(crdt, change);
+        result = apply_to_key(crdt, change);
     crdt_leave(crdt, before);
-    return CRDT_DONE;
+    return result;
 }
 
 static enum crdt_result apply_long(struct crdt *crdt, struct reader *reader, struct slice seen)

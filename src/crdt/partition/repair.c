@@ -1,11 +1,10 @@
-/* Whole states: digests, their export, and the repair that joins them. See crdt.h.
+/* Whole states: their export, and the repair that joins them. See crdt.h.
  *
  *     summary   | seen | missing: all, settled, in which databases, of any key | forgotten |
  *     key       | db | key | flags | expiry time | [ behind ] | [ missing ] | named cells |
  */
 #include "crdt/partition/observe.h"
 
-#include "base/hash.h"
 #include "base/mutant.h"
 #include "store/evict.h"
 
@@ -36,60 +35,6 @@ bool crdt_scan(struct crdt *crdt, struct crdt_cursor *cursor, crdt_visit *visit,
     return cursor->db < crdt->partition->databases;
 }
 
-/* ---- digests ---- */
-
-struct digesting {
-    uint64_t seed, sum;
-};
-
-static bool digest_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
-{
-    struct digesting *digesting = context;
-    uint64_t position = type == ITEM_LIST ? position_digest(cell->origins, name) : 0;
-    if (type == ITEM_LIST) name = (struct slice){(const char *)&position, sizeof position};
-    digesting->sum += cell_digest(cell, hash_bytes(name.ptr, name.len, digesting->seed + type));
-    return false;
-}
-
-/* Of what belongs to no cell. */
-static uint64_t digest_head(struct open_key *k, uint64_t seed)
-{
-    struct crdt *crdt = k->crdt;
-    const uint64_t sum = MUTANT(digest_ignores_ttl) ? 0 : expiry_digest(crdt->origins, k->expiry, seed);
-    if (!k->note.is_behind) return sum;
-    buffer_clear(&crdt->encoded);
-    vector_write(&crdt->key_behind, &crdt->encoded);
-    k->failed |= crdt->encoded.failed;
-    const uint64_t behind = vector_digest(crdt->origins, buffer_contents(&crdt->encoded));
-    return sum + hash_bytes(&behind, sizeof behind, seed);
-}
-
-bool crdt_digest_some(struct crdt *crdt, uint8_t db, struct slice key, struct key_cursor *cursor,
-                      unsigned *work, uint64_t *sum)
-{
-    struct open_key k;
-    struct digesting digesting = {.seed = hash_bytes(key.ptr, key.len, db)};
-    struct applying before = crdt_enter(crdt);
-    key_open(&k, crdt, db, key);
-    const bool has_more = cells_some(&k, cursor, work, digest_cell, &digesting);
-    if (!has_more) digesting.sum += digest_head(&k, digesting.seed);
-    crdt_leave(crdt, before);
-    /* Without memory the key differs from everybody's, so that it is compared again. */
-    if (k.failed)
-        digesting.sum =
-            hash_bytes(&crdt->origins->ids[crdt->node->self], sizeof(uint64_t), digesting.seed) | 1;
-    *sum += digesting.sum;
-    return has_more;
-}
-
-uint64_t crdt_digest(struct crdt *crdt, uint8_t db, struct slice key)
-{
-    struct key_cursor cursor = {0};
-    uint64_t sum = 0;
-    while (crdt_digest_some(crdt, db, key, &cursor, &(unsigned){UINT32_MAX}, &sum)) continue;
-    return sum;
-}
-
 /* ---- export ---- */
 
 void crdt_export_seen(const struct crdt *crdt, struct buffer *out)
@@ -118,27 +63,55 @@ void summary_read(struct reader *reader, struct summary *summary)
     summary->forgotten = read_varint(reader);
 }
 
+void key_message_write_head(struct open_key *k, unsigned flags, bool is_for_peer, struct buffer *out)
+{
+    struct crdt *crdt = k->crdt;
+    write_byte(out, k->key.db);
+    write_string(out, k->key.name);
+    write_byte(out, flags | (k->note.is_emptied ? KEY_EMPTIED : 0) | (k->note.is_behind ? KEY_BEHIND : 0) |
+                        (k->note.is_missing ? KEY_MISSING : 0) | (key_has_entries(k) ? KEY_HAS_ENTRIES : 0));
+    expiry_write(k->expiry, NULL, out);
+    if (k->note.is_behind) vector_write_string(&crdt->key_behind, out);
+    if (k->note.is_missing)
+        vector_write_string(is_for_peer ? notices_exported_missing(k) : &crdt->key_missing, out);
+}
+
+/* A removed value may turn out to have left nothing. */
+void key_message_finish(struct buffer *out, size_t start, bool is_whole, bool has_entries)
+{
+    if (out->failed || !is_whole) return;
+    const struct slice key = key_message_of((struct slice){out->begin + start, buffer_len(out) - start}).key;
+    char *flags = out->begin + (key.ptr - out->begin) + key.len;
+    const unsigned kept = (uint8_t)*flags & (KEY_EMPTIED | KEY_BEHIND | KEY_MISSING);
+    *flags = (char)(kept | (has_entries ? KEY_HAS_ENTRIES : *flags & KEY_HAS_ENTRIES ? KEY_EMPTIED : 0));
+}
+
+struct export
+{
+    struct buffer *out;
+    bool has_entries;
+};
+
 static bool export_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
-    named_cell_write(type, name, cell, context);
+    struct export *export = context;
+    export->has_entries |= cell->count > 0;
+    named_cell_write(type, name, cell, export->out);
     return false;
 }
 
 static void export_key(struct crdt *crdt, uint8_t db, struct slice key, bool is_for_peer, struct buffer *out)
 {
     struct open_key k;
+    struct export export = {.out = out};
+    const size_t start = buffer_len(out);
     struct applying before = crdt_enter(crdt);
+    crdt->cells_counted = 0;
     key_open(&k, crdt, db, key);
-    write_byte(out, db);
-    write_string(out, key);
-    write_byte(out, (k.note.is_emptied ? KEY_EMPTIED : 0) | (k.note.is_behind ? KEY_BEHIND : 0) |
-                        (k.note.is_missing ? KEY_MISSING : 0) | (key_has_entries(&k) ? KEY_HAS_ENTRIES : 0));
-    expiry_write(k.expiry, NULL, out);
-    if (k.note.is_behind) vector_write_string(&crdt->key_behind, out);
-    if (k.note.is_missing)
-        vector_write_string(is_for_peer ? notices_exported_missing(&k) : &crdt->key_missing, out);
-    cells_each(&k, CELLS_ALL, export_cell, out);
+    key_message_write_head(&k, 0, is_for_peer, out);
+    cells_each(&k, CELLS_ALL, export_cell, &export);
     out->failed |= k.failed;
+    if (k.note.removed) key_message_finish(out, start, true, export.has_entries);
     crdt_leave(crdt, before);
 }
 
@@ -163,6 +136,15 @@ void key_message_read(struct reader *reader, struct key_message *message)
     message->cells = read_rest(reader);
 }
 
+struct key_message key_message_of(struct slice bytes)
+{
+    struct reader reader = reader_of(bytes);
+    struct key_message message;
+    key_message_read(&reader, &message);
+    CHECK(!reader.failed);
+    return message;
+}
+
 /* ---- the repair ---- */
 
 struct emptied_scan {
@@ -175,7 +157,7 @@ static void visit_if_emptied(void *context, uint8_t db, struct slice name)
     const struct emptied_scan *emptied = context;
     struct open_key k;
     key_open(&k, emptied->crdt, db, name);
-    if (k.note.is_emptied && crdt_digest(emptied->crdt, db, name) == 0)
+    if ((k.note.is_emptied || k.note.removed) && crdt_digest(emptied->crdt, db, name) == 0)
         emptied->scan.visit(emptied->scan.context, db, name);
 }
 
@@ -258,7 +240,10 @@ static void join_key(struct open_key *k, const struct key_message *theirs, const
     bool had_entries = key_has_entries(k);
     expiry_join(k->crdt->origins, &k->expiry, theirs->expiry);
     known = MUTANT(repair_revives_removed) ? &(struct vector){0} : known;
-    change_join_key(k, known, theirs->cells, their_known, CELL_SCOPE_STATE);
+    if (theirs->flags & KEY_PART)
+        change_join_cells(k, theirs->cells, their_known);
+    else
+        change_join_key(k, known, theirs->cells, their_known, CELL_SCOPE_STATE);
     /* Unlike a change, a state does not name the entries that a group has passed. */
     k->checks_all_groups = k->has_stream_changed;
     if (k->has_stream_changed) stream_refresh(k);
@@ -284,6 +269,22 @@ static void join_where_missing(struct open_key *k, const struct key_message *the
     crdt->has_lost_key |= key_is_absent(k) && k->note.is_missing;
 }
 
+/* The source has all of the key. If this node has lost it since it compared it, the part is of no use. */
+static void join_part(struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    if (!k->note.is_behind && !(key_is_absent(k) && evicted_any(&crdt->missing, k->key.db))) {
+        join_key(k, theirs, &crdt->seen, &crdt->their_seen);
+        return;
+    }
+    evicted_note_vector(k, &crdt->their_seen);
+    evicted_note_key(k, theirs->expiry);
+    notices_mark(crdt, &k->key);
+    crdt->forgotten = crdt->clock;
+    crdt->has_lost_key = true;
+    if (evicted_is_allowed(k) || key_is_absent(k)) evicted_drop_key(k);
+}
+
 void crdt_repair_keep_evicted(struct crdt *crdt)
 {
     crdt->keeps_evicted = vector_dominates(&crdt->seen, &crdt->their_seen);
@@ -307,20 +308,11 @@ bool crdt_repair_source_has_missing(const struct crdt *crdt)
     return !bitmap_is_empty(&crdt->their_missing.dbs);
 }
 
-static struct key_message read_key(struct slice bytes)
-{
-    struct reader reader = reader_of(bytes);
-    struct key_message message;
-    key_message_read(&reader, &message);
-    CHECK(!reader.failed);
-    return message;
-}
-
 static void repair_key(struct crdt *crdt, struct slice bytes)
 {
-    const struct key_message theirs = read_key(bytes);
+    const struct key_message theirs = key_message_of(bytes);
     struct open_key k;
-    durable_log(crdt, DOTTED_REPAIR_KEY, SLICE(""), bytes);
+    durable_log(crdt, theirs.flags & KEY_PART ? DOTTED_REPAIR_PART : DOTTED_REPAIR_KEY, SLICE(""), bytes);
     const bool has_room = crdt_reserve(crdt);
     struct applying before = crdt_enter(crdt);
     const bool has_events = events_are_on(crdt);
@@ -332,6 +324,8 @@ static void repair_key(struct crdt *crdt, struct slice bytes)
     const struct expiry old = k.expiry;
     if (!has_room)
         k.failed = true; /* it counts as evicted: the vector is about to say that its entries were seen */
+    else if (theirs.flags & KEY_PART)
+        join_part(&k, &theirs);
     else if (k.note.is_behind || theirs.flags & KEY_BEHIND || evicted_any(&crdt->missing, theirs.db) ||
              evicted_any(&crdt->their_missing, theirs.db))
         join_where_missing(&k, &theirs);
@@ -370,7 +364,7 @@ static bool repair_key_known_as(struct crdt *crdt, const struct key_message *the
 
 void crdt_repair_key(struct crdt *crdt, struct slice bytes)
 {
-    const struct key_message theirs = read_key(bytes);
+    const struct key_message theirs = key_message_of(bytes);
     if (!key_message_is_covered(crdt, &theirs, &crdt->their_seen) || stays_evicted(crdt, &theirs)) return;
     const enum settlement settlement = notices_settle(crdt, &theirs);
     if (settlement == SETTLE_RESTORE) {
@@ -395,11 +389,17 @@ void crdt_repair_late_key(struct crdt *crdt, uint8_t db, struct slice key)
     crdt_leave(crdt, before);
     const struct key_message unknown = {.db = db, .key = key, .expiry = EXPIRY_UNSET, .cells = SLICE("")};
     if (is_safe || repair_key_known_as(crdt, &unknown, &(struct vector){0})) return;
-    const struct applying again = crdt_enter(crdt);
+    repair_lose_key(crdt, db, key);
+}
+
+void repair_lose_key(struct crdt *crdt, uint8_t db, struct slice key)
+{
+    struct open_key k;
+    const struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, db, key);
     k.failed = true;
     key_close(&k);
-    crdt_leave(crdt, again);
+    crdt_leave(crdt, before);
 }
 
 /* What the source lacks of changes that this node had not seen, this node lacks now. */

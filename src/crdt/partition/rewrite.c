@@ -6,6 +6,7 @@
 #include "crdt/partition/stream/group.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/large/removed.h"
 #include "crdt/partition/stream/producers.h"
 #include "store/mutate/mutate.h"
 #include "types/list.h"
@@ -138,7 +139,9 @@ void rewrite_drop_failed(struct crdt *crdt)
 
 void crdt_commit(struct crdt *crdt)
 {
+    if (UNLIKELY(crdt->is_paused)) return; /* it has made no change of its own, and needs its buffers */
     crdt->stash.kind = STASH_NONE;
+    if (UNLIKELY(crdt->expected != NULL)) removed_cancel(crdt);
     if (UNLIKELY(buffer_len(&crdt->deferred) || crdt->has_failed)) {
         finish_deferred(crdt);
         rewrite_drop_failed(crdt);

@@ -160,3 +160,15 @@ struct slice short_replace_sum(const struct plain_key *key, const struct plain_s
     const size_t len = (size_t)(cell_put_sum(at, change->dot, change->run, change->total) - (uint8_t *)meta);
     return (struct slice){meta, len - 1 - key->expiry.len <= OWN_CELL_MAX ? len : 0};
 }
+
+void short_name_cell(struct crdt *crdt, const struct entry *entry, const struct short_change *change)
+{
+    struct position position;
+    struct cell_name cell = {change->type, change->name};
+    const bool is_large = change->type != ITEM_STRING && entry_count(entry) > crdt->node->large_cells;
+    if (change->form == SHORT_PUSH) {
+        position_at_end(&position, change->end, change->dot);
+        cell.name = position_name(&position);
+    }
+    crdt_tell_watch_of(crdt, change->db, change->key, is_large ? &cell : NULL);
+}

@@ -75,6 +75,16 @@ bool short_find_sum(const struct plain_key *key, uint64_t run, uint16_t alias, s
 struct slice short_replace_sum(const struct plain_key *key, const struct plain_sum *sum,
                                const struct short_change *change, char meta[META_MAX + 32]);
 
+void short_name_cell(struct crdt *crdt, const struct entry *entry, const struct short_change *change);
+static inline void short_tell_watch(struct crdt *crdt, const struct entry *entry,
+                                    const struct short_change *change)
+{
+    if (UNLIKELY(crdt->cell_followers))
+        short_name_cell(crdt, entry, change);
+    else
+        crdt_tell_watch(crdt, change->db, change->key);
+}
+
 /* ---- the two ways. False: they decline, and have changed nothing ---- */
 
 bool short_capture(struct crdt *crdt, struct entry *entry, const struct record *record);

@@ -125,7 +125,7 @@ bool short_apply(struct crdt *crdt, const struct short_change *change)
     struct entry entry;
     entry_find(&entry, crdt->partition, &key);
     const enum outcome outcome = apply_any(crdt, &entry, change);
-    if (outcome == APPLIED) crdt_tell_watch(crdt, change->db, change->key);
+    if (outcome == APPLIED) short_tell_watch(crdt, &entry, change);
     if (outcome == OUT_OF_MEMORY) {
         struct open_key k;
         key_open(&k, crdt, change->db, change->key);

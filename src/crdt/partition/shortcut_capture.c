@@ -130,6 +130,6 @@ bool short_capture(struct crdt *crdt, struct entry *entry, const struct record *
     buffer_clear(&crdt->change);
     short_write(&change, &crdt->change);
     change_emit(crdt, change.dot);
-    crdt_tell_watch(crdt, change.db, change.key);
+    short_tell_watch(crdt, entry, &change);
     return true;
 }

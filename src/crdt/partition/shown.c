@@ -104,6 +104,7 @@ void shown_annotate_list(struct open_key *k, uint32_t index, struct slice name, 
     char meta[META_MAX];
     k->failed |= list_set_meta(&k->entry->value, index, list_meta(name, cell, meta)) != VALUE_OK;
     k->key.name = item_key(k->entry->item);
+    key_name_cell(k, ITEM_LIST, name);
 }
 
 /* ---- reading ---- */
@@ -193,40 +194,56 @@ static void visit_field(void *context, const struct hash_field *field)
     visit_one(context, field->field, &shown);
 }
 
-/* These return true if there are more. */
+static void visit_scored(void *context, struct slice member, double score)
+{
+    struct shown shown = {.score = score};
+    fill_member(&shown, member);
+    visit_one(context, member, &shown);
+}
+
+static uint64_t scan(const struct value *value, enum item_type type, uint64_t cursor, struct showing *s)
+{
+    if (type == ITEM_SET) return set_scan(value, cursor, visit_member, s);
+    return type == ITEM_HASH ? hash_scan(value, cursor, visit_field, s)
+                             : zset_scan(value, cursor, visit_scored, s);
+}
+
+uint64_t shown_scan(const struct value *value, enum item_type type, uint64_t cursor, shown_visit *visit,
+                    void *context)
+{
+    return scan(value, type, cursor, &(struct showing){visit, context, 0});
+}
+
+/* These return true if there are more. Their cursors stay right when elements come and go. */
 static bool some_in_table(const struct value *value, struct key_cursor *cursor, struct showing *s)
 {
-    do
-        cursor->at = cursor->type == ITEM_SET ? set_scan(value, cursor->at, visit_member, s)
-                                              : hash_scan(value, cursor->at, visit_field, s);
+    do cursor->at = scan(value, cursor->type, cursor->at, s);
     while (cursor->at && s->left);
     return cursor->at != 0;
 }
 
-static bool some_in_zset(const struct value *value, struct key_cursor *cursor, struct showing *s)
+/* In their order, which is faster to read and to insert. */
+static void all_in_zset(const struct value *value, struct showing *s)
 {
     struct zset_iter iter;
-    struct shown shown;
     struct slice member;
-    for (zset_iter_seek(value, (uint32_t)cursor->at, &iter); zset_iter_next(&iter, &member, &shown.score);
-         cursor->at++) {
-        if (!s->left) return true;
-        fill_member(&shown, member);
-        visit_one(s, member, &shown);
-    }
-    return false;
+    double score;
+    for (zset_iter_seek(value, 0, &iter); zset_iter_next(&iter, &member, &score);)
+        visit_scored(s, member, score);
 }
 
-static bool some_in_list(const struct value *value, struct key_cursor *cursor, struct showing *s)
+static bool some_in_list(struct open_key *k, struct key_cursor *cursor, struct showing *s)
 {
     struct list_iter iter;
-    struct shown shown;
-    struct position position;
+    struct shown shown = {.index = 0};
     struct slice stored;
-    for (list_iter_seek(value, (uint32_t)cursor->at, &iter); list_iter_next(&iter, &stored); cursor->at++) {
+    if (cursor->position.len) find_in_list(k, position_name(&cursor->position), &shown);
+    if (shown.index == list_count(&k->entry->value)) return false;
+    for (list_iter_seek(&k->entry->value, shown.index, &iter); list_iter_next(&iter, &stored);) {
+        const struct slice name = shown_list_position(stored, &cursor->position);
         if (!s->left) return true;
         fill(&shown, stored, stored, EXPIRY_NONE);
-        visit_one(s, shown_list_position(stored, &position), &shown);
+        visit_one(s, name, &shown);
     }
     return false;
 }
@@ -256,10 +273,13 @@ bool shown_some(struct open_key *k, struct key_cursor *cursor, uint64_t most, sh
     const struct value *value = &k->entry->value;
     if (!key_shows(k, cursor->type)) return false;
     switch ((enum item_type)cursor->type) {
+    case ITEM_ZSET:
+        if (most < UINT64_MAX) return some_in_table(value, cursor, &s);
+        all_in_zset(value, &s);
+        break;
     case ITEM_SET:
     case ITEM_HASH: return some_in_table(value, cursor, &s);
-    case ITEM_ZSET: return cursor->at < entry_count(k->entry) && some_in_zset(value, cursor, &s);
-    case ITEM_LIST: return cursor->at < entry_count(k->entry) && some_in_list(value, cursor, &s);
+    case ITEM_LIST: return some_in_list(k, cursor, &s);
     case ITEM_STREAM: return some_in_stream(value, cursor, &s);
     case ITEM_STRING: break;
     }

@@ -1,15 +1,16 @@
-/* The side table: a second partition, which no client sees. A key has up to five records there, named by a
+/* The side table: a second partition, which no client sees. A key has up to seven records there, named by a
  * letter and the key, in the key's database:
  *
  *     SIDE_NOTE     a string: struct key_note (key.c)
  *     SIDE_STRING   a string: the string's cell, to which an edit can be appended
- *     SIDE_CELLS    a hash: type and name of a cell -> a byte of status and the cell
+ *     SIDE_CELLS    a hash for each tier: type and name of a cell -> the cell
  *     SIDE_EDITS    a hash: an index of the string's edits (edits.c)
  *     SIDE_GROUPS   a hash: the names of the hidden pending cells of consumer groups (stream/group.c)
  *
  * The indexes follow from the cells, and are neither stored nor sent. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/large/removed.h"
 
+#include "store/kept.h"
 #include "store/mutate/mutate_hash.h"
 
 static void follow_holder(struct crdt *crdt)
@@ -67,8 +68,9 @@ void side_remove(struct crdt *crdt, enum side_record record, const struct key *k
 
 void side_remove_key(struct crdt *crdt, const struct key *key)
 {
-    static const enum side_record records[] = {SIDE_STRING, SIDE_CELLS, SIDE_EDITS, SIDE_GROUPS};
+    static const enum side_record records[] = {SIDE_STRING, SIDE_EDITS, SIDE_GROUPS};
     for (size_t i = 0; i < ARRAY_LEN(records); i++) side_remove(crdt, records[i], key);
+    for (unsigned tier = 0; tier < SIDE_TIERS; tier++) side_remove(crdt, SIDE_CELLS + tier, key);
 }
 
 /* ---- indexes ---- */
@@ -110,47 +112,74 @@ void side_each_field(struct crdt *crdt, enum side_record record, const struct ke
 
 /* ---- cells ---- */
 
-static struct slice find_cells(struct crdt *crdt, const struct key *key, enum item_type type,
-                               struct slice name, struct entry *entry)
+static struct slice append_field(struct crdt *crdt, enum item_type type, struct slice name)
 {
-    find(crdt, SIDE_CELLS, key, 1 + name.len, entry);
-    if (crdt->side_name.failed) return SLICE("");
-    const char *field = crdt->side_name.at;
-    write_byte(&crdt->side_name, type);
-    buffer_append(&crdt->side_name, name.ptr, name.len);
+    struct buffer *out = &crdt->side_name;
+    if (out->failed || !buffer_room(out, 1 + name.len)) return SLICE("");
+    const char *field = out->at;
+    write_byte(out, type);
+    buffer_append(out, name.ptr, name.len);
     return (struct slice){field, 1 + name.len};
 }
 
-unsigned side_get_cell(struct crdt *crdt, const struct key *key, enum item_type type, struct slice name,
-                       struct slice *bytes)
+struct slice side_field_of(struct crdt *crdt, enum item_type type, struct slice name)
 {
-    struct entry entry;
-    struct hash_field found;
-    struct slice field = find_cells(crdt, key, type, name, &entry);
-    if (!entry.item || !hash_find(&entry.value, field, &found)) return 0;
-    *bytes = (struct slice){found.value.ptr + 1, found.value.len - 1};
-    return (uint8_t)found.value.ptr[0];
+    buffer_clear(&crdt->side_name);
+    return append_field(crdt, type, name);
 }
 
-int side_put_cell(struct crdt *crdt, const struct key *key, enum item_type type, struct slice name,
-                  struct slice stored)
+static bool find_field(const struct value *cells, struct slice field, struct slice *bytes)
+{
+    struct hash_field found;
+    if (!hash_find(cells, field, &found)) return false;
+    *bytes = found.value;
+    return true;
+}
+
+bool side_find_in(struct crdt *crdt, const struct value *cells, enum item_type type, struct slice name,
+                  struct slice *bytes)
+{
+    return find_field(cells, side_field_of(crdt, type, name), bytes);
+}
+
+bool side_get_cell(struct crdt *crdt, const struct key *key, enum side_tier tier, enum item_type type,
+                   struct slice name, struct slice *bytes)
 {
     struct entry entry;
-    struct hash_field found;
+    return find(crdt, SIDE_CELLS + tier, key, 1 + name.len, &entry) &&
+           find_field(&entry.value, append_field(crdt, type, name), bytes);
+}
+
+enum side_before side_put_cell(struct crdt *crdt, const struct key *key, enum side_tier tier,
+                               enum item_type type, struct slice name, struct slice bytes)
+{
+    struct entry entry;
+    struct slice old;
     bool is_new;
-    struct slice field = find_cells(crdt, key, type, name, &entry);
-    int status = entry.item && hash_find(&entry.value, field, &found) ? (uint8_t)found.value.ptr[0] : 0;
-    if (stored.len == 0) {
-        if (status) mutate_hash_remove(&entry, field, RECORD_DELETED);
-        return status;
+    find(crdt, SIDE_CELLS + tier, key, 1 + name.len, &entry);
+    const struct slice field = append_field(crdt, type, name);
+    enum side_before before = SIDE_WAS_ABSENT;
+    if (entry.item && find_field(&entry.value, field, &old))
+        before = cell_bytes_have_entries(old) ? SIDE_HAD_ENTRIES : SIDE_HAD_NO_ENTRIES;
+    if (bytes.len == 0) {
+        if (before != SIDE_WAS_ABSENT) mutate_hash_remove(&entry, field, RECORD_DELETED);
+        return before;
     }
-    if (crdt->side_name.failed || mutate_hash_prepare(&entry, NULL, 0) != VALUE_OK) return -1;
-    return mutate_hash_set(&entry, field, stored, HASH_NO_DEADLINE, &is_new) == VALUE_OK ? status : -1;
+    if (crdt->side_name.failed || mutate_hash_prepare(&entry, NULL, 0) != VALUE_OK) return SIDE_NO_MEMORY;
+    return mutate_hash_set(&entry, field, bytes, HASH_NO_DEADLINE, &is_new) == VALUE_OK ? before
+                                                                                        : SIDE_NO_MEMORY;
+}
+
+bool side_take_cells(struct crdt *crdt, const struct key *key, enum side_tier tier, struct kept_value *kept)
+{
+    struct entry entry;
+    return find(crdt, SIDE_CELLS + tier, key, 0, &entry) && kept_take_key(kept, &entry, RECORD_DELETED);
 }
 
 struct cell_scan {
     side_cell_visit *visit;
     void *context;
+    enum side_tier tier;
 };
 
 static void visit_cell(void *context, const struct hash_field *field)
@@ -158,26 +187,34 @@ static void visit_cell(void *context, const struct hash_field *field)
     const struct cell_scan *scan = context;
     struct named_cell cell = {.type = (uint8_t)field->field.ptr[0],
                               .name = {field->field.ptr + 1, field->field.len - 1},
-                              .bytes = {field->value.ptr + 1, field->value.len - 1}};
-    scan->visit(scan->context, &cell, (uint8_t)field->value.ptr[0]);
+                              .bytes = field->value};
+    scan->visit(scan->context, &cell, scan->tier);
 }
 
 void side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context)
 {
-    struct entry entry;
-    struct hash_iter iter;
-    struct hash_field field;
-    if (!find(crdt, SIDE_CELLS, key, 0, &entry)) return;
-    for (hash_iter_begin(&iter, &entry.value); hash_iter_next(&iter, &field);)
-        visit_cell(&(struct cell_scan){visit, context}, &field);
+    for (unsigned tier = 0; tier < TIER_REMAINS; tier++) {
+        struct entry entry;
+        struct hash_iter iter;
+        struct hash_field field;
+        if (!find(crdt, SIDE_CELLS + tier, key, 0, &entry)) continue;
+        for (hash_iter_begin(&iter, &entry.value); hash_iter_next(&iter, &field); crdt_count_cell(crdt))
+            visit_cell(&(struct cell_scan){visit, context, tier}, &field);
+    }
 }
 
-uint64_t side_scan_cells(struct crdt *crdt, const struct key *key, uint64_t cursor, side_cell_visit *visit,
-                         void *context)
+uint64_t side_scan_in(const struct value *cells, enum side_tier tier, uint64_t cursor, side_cell_visit *visit,
+                      void *context)
+{
+    return hash_scan(cells, cursor, visit_cell, &(struct cell_scan){visit, context, tier});
+}
+
+uint64_t side_scan_cells(struct crdt *crdt, const struct key *key, enum side_tier tier, uint64_t cursor,
+                         side_cell_visit *visit, void *context)
 {
     struct entry entry;
-    if (!find(crdt, SIDE_CELLS, key, 0, &entry)) return 0;
-    return hash_scan(&entry.value, cursor, visit_cell, &(struct cell_scan){visit, context});
+    if (!find(crdt, SIDE_CELLS + tier, key, 0, &entry)) return 0;
+    return side_scan_in(&entry.value, tier, cursor, visit, context);
 }
 
 /* ---- all notes ---- */
@@ -216,5 +253,6 @@ void side_drop_db(struct crdt *crdt, uint8_t db)
     if (partition_keys(&crdt->side, db) == 0) return;
     do cursor = side_scan_notes(crdt, db, cursor, uncount_note, crdt);
     while (cursor);
+    removed_drop_db(crdt, db);
     mutate_flush(&crdt->side, db);
 }

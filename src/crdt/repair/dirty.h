@@ -1,15 +1,17 @@
-/* The keys that have changed during an exchange and have not been passed on yet: a queue of names.
+/* The keys that have changed during an exchange and have not been passed on yet: a queue of names. Of
+ * large keys it may have single cells instead.
  *
- * A key that is written again and again is mostly in it once, but may be in it more often. What does not fit
- * is remembered by its database only. */
+ * A key that is written again and again is mostly in it once, but may be in it more often. When it is nearly
+ * full, a cell counts as its whole key. What does not fit is remembered by its database only. */
 #ifndef WEFT_CRDT_REPAIR_DIRTY_H
 #define WEFT_CRDT_REPAIR_DIRTY_H
 
 #include "crdt/repair/keys.h"
 
-/* All zeros but for `limit_bytes` is an empty set. */
+/* All zeros but for the first two members is an empty set. */
 struct dirty_set {
     size_t limit_bytes;
+    bool takes_cells;
     struct bitmap256 lost_dbs; /* any key of these may have changed */
     uint64_t added;            /* names, since the last step */
     struct buffer older, newer;
@@ -18,8 +20,8 @@ struct dirty_set {
     struct dirty_set *next; /* of the same tree */
 };
 
-/* A name whose `ptr` is NULL stands for all of the database. */
-void dirty_add(struct dirty_set *set, struct repair_key key);
+/* A name whose `ptr` is NULL stands for all of the database. `cell` NULL: all of the key. */
+void dirty_add(struct dirty_set *set, struct repair_key key, const struct cell_name *cell);
 void dirty_free(struct dirty_set *set);
 
 static inline size_t dirty_bytes(const struct dirty_set *set)
@@ -27,7 +29,8 @@ static inline size_t dirty_bytes(const struct dirty_set *set)
     return buffer_len(&set->older) - set->taken + buffer_len(&set->newer);
 }
 
-typedef size_t dirty_send(void *context, struct repair_key key); /* returns the bytes that it has sent */
+/* Returns the bytes that it has sent. */
+typedef size_t dirty_send(void *context, struct repair_key key, const struct cell_name *cell);
 
 /* For each step before the end of a round. Keys stay while the set is at most half full, so that a hot key is
  * sent seldom. */

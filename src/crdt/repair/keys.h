@@ -29,6 +29,23 @@ static inline struct repair_key repair_key_read(struct reader *reader)
     return (struct repair_key){db, read_string(reader)};
 }
 
+static inline bool repair_key_equal(struct repair_key key, struct repair_key other)
+{
+    return key.db == other.db && slice_equal(key.name, other.name);
+}
+
+static inline void cell_name_write(struct cell_name cell, struct buffer *out)
+{
+    write_byte(out, cell.type);
+    write_string(out, cell.name);
+}
+
+static inline struct cell_name cell_name_read(struct reader *reader)
+{
+    uint8_t type = read_byte(reader);
+    return (struct cell_name){type, read_string(reader)};
+}
+
 static inline void work_spend(unsigned *work, size_t bytes)
 {
     size_t cost = 1 + bytes / REPAIR_WORK_BYTES;

@@ -10,11 +10,12 @@
 #include "crdt/repair/keys.h"
 
 #define REPAIR_VERSION     1U
+#define REPAIR_WITH_PARTS  2U /* the version in which large keys travel in parts */
 #define REPAIR_FANOUT_BITS 4U /* levels of the tree that one EXPAND descends at most */
 
 enum repair_message {
     /* from the receiver */
-    MESSAGE_BEGIN = 1, /* REPAIR_VERSION: byte | databases */
+    MESSAGE_BEGIN = 1, /* version: byte | databases */
     MESSAGE_EXPAND,    /* node | levels: byte */
     MESSAGE_SCOPE,     /* depth: byte | a bit for each range */
     MESSAGE_HAVE,      /* name */
@@ -33,6 +34,10 @@ enum repair_message {
     MESSAGE_KEY, /* CRDT_KEY */
     /* lost databases | it has joined a repair meanwhile: byte | CRDT_SUMMARY: string | seal: word */
     MESSAGE_SUMMARY,
+    /* with REPAIR_WITH_PARTS */
+    MESSAGE_OFFER_RANGES, /* name | depth: byte | a word for each range of its cells */
+    MESSAGE_WANT_RANGES,  /* name | depth: byte | a bit for each range */
+    MESSAGE_FETCH_CELL,   /* name | the cell's name, by crdt_write_cell_name() */
 };
 
 /* One end of the link. All zeros at first. */

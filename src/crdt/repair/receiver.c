@@ -20,6 +20,7 @@
 #include "crdt/repair/message.h"
 #include "crdt/repair/spool.h"
 #include "crdt/repair/tree.h"
+#include "crdt/repair/walks.h"
 
 enum receiver_state {
     RECEIVER_STARTING,   /* is about to send BEGIN */
@@ -46,6 +47,8 @@ struct repair_receiver {
     struct repair_tree *tree;
     struct channel channel;
     struct dirty_set dirty;
+    struct key_walks walks; /* of offered keys */
+    enum spool_result walk_result;
     struct spool spool;
     struct buffer local; /* a key or a summary with this node's aliases */
     struct repair_counts counts;
@@ -89,6 +92,7 @@ static void free_unneeded(struct repair_receiver *receiver)
     }
     if (is_in(receiver, IN(JOINING) | ENDED)) {
         tree_unwatch(receiver->tree, &receiver->dirty);
+        key_walks_free(&receiver->walks);
         buffer_free(&receiver->local);
     }
     if (is_in(receiver, ENDED)) spool_free(&receiver->spool);
@@ -200,7 +204,7 @@ static void repeat_round(struct repair_receiver *receiver, struct bitmap256 dbs)
     enter(receiver, RECEIVER_STARTING);
 }
 
-static size_t join_late_key(void *context, struct repair_key key)
+static size_t join_late_key(void *context, struct repair_key key, const struct cell_name *cell)
 {
     crdt_repair_late_key(context, key.db, key.name);
     return 0;
@@ -210,7 +214,7 @@ static size_t join_late_key(void *context, struct repair_key key)
 static void join_late_keys(struct repair_receiver *receiver)
 {
     struct dirty_set late = receiver->dirty;
-    receiver->dirty = (struct dirty_set){.next = late.next};
+    receiver->dirty = (struct dirty_set){.takes_cells = late.takes_cells, .next = late.next};
     while (!dirty_drain(&late, UINT32_MAX, join_late_key, receiver->tree->crdt)) continue;
     dirty_free(&late);
 }
@@ -234,7 +238,7 @@ static void stage(struct repair_receiver *receiver)
     const bool has_late_keys = dirty_bytes(dirty) > 0 || !bitmap_is_empty(&dirty->lost_dbs);
     struct dirty_set *next = dirty->next;
     dirty_free(dirty);
-    *dirty = (struct dirty_set){.next = next};
+    *dirty = (struct dirty_set){.takes_cells = dirty->takes_cells, .next = next};
     if (has_late_keys) dirty->lost_dbs = bitmap_all();
     enter(receiver, RECEIVER_STAGED);
 }
@@ -292,6 +296,54 @@ static bool fetches_emptied_keys(struct repair_receiver *receiver, struct slice 
     return receiver->state == RECEIVER_HOLDING;
 }
 
+/* ---- large keys (R7) ---- */
+
+/* A failure shows at the end of the call, since it would free the walk. */
+static size_t spool_names(void *context, struct repair_key key, enum part_place place, struct slice cells)
+{
+    struct repair_receiver *receiver = context;
+    buffer_clear(&receiver->local);
+    crdt_export_part(receiver->tree->crdt, key.db, key.name, place, false, cells, &receiver->local);
+    if (!receiver->walks.failed)
+        receiver->walk_result = receiver->local.failed ? SPOOL_NO_MEMORY
+                                                       : spool_add(&receiver->spool, key,
+                                                                   buffer_contents(&receiver->local), true);
+    receiver->walks.failed |= receiver->walk_result != SPOOL_OK;
+    return 0;
+}
+
+/* The sums began as the negatives of the source's. */
+static void compare_ranges(struct repair_receiver *receiver, struct key_walk *walk)
+{
+    const uint32_t count = 1U << walk->ranges.depth;
+    for (uint32_t range = 0; range < count; range++)
+        if (walk->sums[range]) ranges_add(&walk->ranges, range);
+    if (walk->ranges.count == 0) {
+        message_send_empty(&receiver->channel, MESSAGE_SKIP);
+    } else if (walk->ranges.count > count - count / 4) {
+        message_send_name(&receiver->channel, MESSAGE_WANT, walk->key);
+    } else {
+        struct key_walk *next = key_walks_add(&receiver->walks, WALK_NAMES, walk->key, &walk->ranges.depth);
+        if (next) memcpy(next->ranges.bits, walk->ranges.bits, ranges_bytes(walk->ranges.depth));
+    }
+}
+
+static void end_walk(void *context, struct key_walk *walk)
+{
+    struct repair_receiver *receiver = context;
+    if (walk->kind == WALK_DIGESTS) {
+        compare_ranges(receiver, walk);
+        return;
+    }
+    struct buffer *out = message_open(&receiver->channel, MESSAGE_WANT_RANGES);
+    repair_key_write(walk->key, out);
+    write_byte(out, walk->ranges.depth);
+    buffer_append(out, walk->ranges.bits, ranges_bytes(walk->ranges.depth));
+    message_close(&receiver->channel);
+}
+
+static const struct key_walks_owner walks_owner = {.send_part = spool_names, .end_walk = end_walk};
+
 /* ---- messages: each handler returns false for a malformed one ---- */
 
 static bool on_accept(struct repair_receiver *receiver, struct reader *body)
@@ -334,10 +386,28 @@ static bool on_offer(struct repair_receiver *receiver, struct reader *body)
     struct repair_key key = message_read_name(body, receiver->tree->partition->databases);
     uint64_t digest = read_word(body);
     if (!message_is_read(body)) return false;
-    if (crdt_digest(receiver->tree->crdt, key.db, key.name) == digest)
+    const struct key_size size = crdt_key_size(receiver->tree->crdt, key.db, key.name);
+    const bool is_larger = receiver->walks.has_parts && size.cells && !size.is_behind;
+    if (!is_larger && crdt_digest(receiver->tree->crdt, key.db, key.name) == digest)
         message_send_empty(&receiver->channel, MESSAGE_SKIP);
     else
         message_send_name(&receiver->channel, MESSAGE_WANT, key);
+    return true;
+}
+
+static bool on_offer_ranges(struct repair_receiver *receiver, struct reader *body)
+{
+    struct repair_key key = message_read_name(body, receiver->tree->partition->databases);
+    const unsigned depth = read_byte(body);
+    if (body->failed || depth > CELL_DEPTH_MAX || (size_t)(body->end - body->at) != sizeof(uint64_t) << depth)
+        return false;
+    const struct key_size size = crdt_key_size(receiver->tree->crdt, key.db, key.name);
+    if (!size.cells || size.is_behind) {
+        message_send_name(&receiver->channel, MESSAGE_WANT, key);
+        return true;
+    }
+    struct key_walk *walk = key_walks_add(&receiver->walks, WALK_DIGESTS, key, &depth);
+    for (uint32_t range = 0; walk && range < 1U << depth; range++) walk->sums[range] = -read_word(body);
     return true;
 }
 
@@ -366,12 +436,12 @@ static bool localize(struct repair_receiver *receiver, enum crdt_message kind, s
 static bool on_key(struct repair_receiver *receiver, struct reader *body)
 {
     if (!localize(receiver, CRDT_KEY, read_rest(body))) return false;
-    struct slice message = buffer_contents(&receiver->local);
-    struct repair_key key = message_key_name(message);
+    struct repair_key key = message_key_name(buffer_contents(&receiver->local));
     if (PARTITION_OF_SLOT(key_slot(key.name.ptr, key.name.len)) != receiver->tree->partition->id)
         return false;
-    receiver->counts.keys_received++;
-    check_spool(receiver, spool_add(&receiver->spool, key, message));
+    const bool continues = crdt_part_continues(buffer_contents(&receiver->local));
+    receiver->counts.keys_received += !continues;
+    check_spool(receiver, spool_add(&receiver->spool, key, buffer_contents(&receiver->local), continues));
     return true;
 }
 
@@ -408,6 +478,7 @@ static const struct {
     [MESSAGE_OFFERED] = {IN(CHOOSING), on_offered},
     [MESSAGE_KEY] = {COMPARING | IN(DRAINING) | IN(HOLDING) | SUMMING, on_key},
     [MESSAGE_SUMMARY] = {SUMMING, on_summary},
+    [MESSAGE_OFFER_RANGES] = {IN(CHOOSING), on_offer_ranges},
 };
 
 /* ---- steps ---- */
@@ -420,7 +491,7 @@ static void start(struct repair_receiver *receiver)
     receiver->root.has_come = false;
     receiver->counts.rounds++;
     struct buffer *out = message_open(&receiver->channel, MESSAGE_BEGIN);
-    write_byte(out, REPAIR_VERSION);
+    write_byte(out, receiver->walks.has_parts ? REPAIR_WITH_PARTS : REPAIR_VERSION);
     message_write_dbs(receiver->dbs, out);
     message_close(&receiver->channel);
     enter(receiver, RECEIVER_STARTED);
@@ -445,10 +516,14 @@ static void list(struct repair_receiver *receiver, unsigned work)
     enter(receiver, RECEIVER_CHOOSING);
 }
 
-static size_t fetch(void *context, struct repair_key key)
+static size_t fetch(void *context, struct repair_key key, const struct cell_name *cell)
 {
     struct repair_receiver *receiver = context;
-    return message_send_name(&receiver->channel, MESSAGE_FETCH, key);
+    if (!cell) return message_send_name(&receiver->channel, MESSAGE_FETCH, key);
+    struct buffer *out = message_open(&receiver->channel, MESSAGE_FETCH_CELL);
+    repair_key_write(key, out);
+    crdt_write_cell_name(receiver->tree->crdt, *cell, out);
+    return message_close(&receiver->channel);
 }
 
 static void drain(struct repair_receiver *receiver, unsigned work, enum receiver_state next)
@@ -459,12 +534,41 @@ static void drain(struct repair_receiver *receiver, unsigned work, enum receiver
     enter(receiver, next);
 }
 
+struct assembly {
+    struct crdt *crdt;
+    struct key_parts parts;
+};
+
+static void add_part(void *context, struct slice message)
+{
+    struct assembly *assembly = context;
+    key_parts_add(&assembly->parts, assembly->crdt, message);
+}
+
+/* Without memory the key is lost, as in any join. `newest` is overwritten, and read again last. */
+static enum spool_result join_parts(struct repair_receiver *receiver, struct slice newest)
+{
+    struct assembly assembly = {.crdt = receiver->tree->crdt};
+    const enum spool_result result = spool_each_part(&receiver->spool, add_part, &assembly);
+    assembly.parts.cells.failed |= result != SPOOL_OK;
+    if (result != SPOOL_IO_ERROR) {
+        const struct repair_key key = message_key_name(newest);
+        key_parts_join(&assembly.parts, assembly.crdt, key.db, key.name);
+    }
+    buffer_free(&assembly.parts.head);
+    buffer_free(&assembly.parts.cells);
+    return result == SPOOL_IO_ERROR ? result : SPOOL_OK;
+}
+
 static void join(struct repair_receiver *receiver, unsigned work)
 {
     struct slice message;
     enum spool_result result;
     while ((result = spool_next(&receiver->spool, &work, &message)) == SPOOL_OK) {
-        crdt_repair_key(receiver->tree->crdt, message);
+        if (!crdt_is_part(message))
+            crdt_repair_key(receiver->tree->crdt, message);
+        else if ((result = join_parts(receiver, message)) != SPOOL_OK)
+            break;
         receiver->counts.keys_joined++;
     }
     if (result == SPOOL_END) {
@@ -480,7 +584,9 @@ static void join(struct repair_receiver *receiver, unsigned work)
 
 static enum repair_status end_call(struct repair_receiver *receiver)
 {
-    if (receiver->channel.out->failed) fail(receiver, NO_MEMORY);
+    if (check_spool(receiver, receiver->walk_result) &&
+        (receiver->channel.out->failed || receiver->walks.failed))
+        fail(receiver, NO_MEMORY);
     receiver->channel.out = NULL;
     receiver->aliases = NULL;
     CHECK(is_in(receiver, ENDED) || (receiver->open_expands > 0) == (receiver->state == RECEIVER_DESCENDING));
@@ -491,6 +597,7 @@ static enum repair_status end_call(struct repair_receiver *receiver)
     case RECEIVER_TORN: return REPAIR_TORN;
     case RECEIVER_DIGESTING:
         return receiver->version && !receiver->root.has_come ? REPAIR_WAITING : REPAIR_WORKING;
+    case RECEIVER_CHOOSING: return receiver->walks.first ? REPAIR_WORKING : REPAIR_WAITING;
     case RECEIVER_STARTING:
     case RECEIVER_LISTING:
     case RECEIVER_DRAINING:
@@ -521,7 +628,12 @@ enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsign
 {
     CHECK(work > 0);
     receiver->channel.out = out;
-    if (is_in(receiver, IN(STARTED) | COMPARING)) dirty_relieve(&receiver->dirty, fetch, receiver);
+    if (is_in(receiver, IN(STARTED) | COMPARING) || receiver->walks.first)
+        dirty_relieve(&receiver->dirty, fetch, receiver);
+    if (receiver->walks.first) {
+        key_walks_run(&receiver->walks, &work);
+        return end_call(receiver);
+    }
     switch (receiver->state) {
     case RECEIVER_STARTING: start(receiver); break;
     case RECEIVER_DIGESTING: digest(receiver, work); break;
@@ -583,7 +695,11 @@ struct repair_receiver *repair_receiver_create(struct repair_tree *tree, const s
                                          .spool = {.file = *spool, .seed = tree->partition->env->hash_seed},
                                          .dbs = bitmap_all()};
     tree->has_receiver = true;
-    tree_watch(tree, &receiver->dirty);
+    receiver->walks = (struct key_walks){.crdt = tree->crdt,
+                                         .owner = &walks_owner,
+                                         .context = receiver,
+                                         .has_parts = crdt_sends_parts(tree->crdt)};
+    tree_watch(tree, &receiver->dirty, receiver->walks.has_parts);
     return receiver;
 }
 

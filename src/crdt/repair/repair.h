@@ -39,13 +39,18 @@
  *     not seen, the receiver FETCHes its emptied keys like late ones. Otherwise it would take them for whole,
  *     and remove the evicted entries from other nodes.
  *
+ *  R7 A large key travels in parts (partition/large/parts.h), and R1 to R3 hold for each of its cells. Its
+ *     offer has a digest for each range of cells. The receiver asks for the ranges that differ, and first
+ *     spools its own cells there as empty: those that the source does not send, it does not have.
+ *
  * One compaction counts as made after the join, so that it may differ in what that would have dropped: the
  * receiver's forgetting the expiry time of a late key.
  *
  * Costs. `work` counts keys that are looked at, elements that go into the tree, and each REPAIR_WORK_BYTES of
  * a key that is sent or joined. Beyond it, a step may pass on the keys that were written since the step
  * before, which is how an exchange ends under any steady load. A message that is received yields at most one
- * key. A key is always offered and sent whole, however large it is.
+ * small key. A large key is joined in one step, which pauses (crdt_allow_pauses). Without `sends_parts` of
+ * the receiver's node it is also offered and sent that way.
  *
  * Flow control. While the link is congested, call neither function of a source, and no `step` of a receiver.
  * A receiver always takes messages: its answers are bounded by REPAIR_OFFERS_MAX, by the size of the tree,

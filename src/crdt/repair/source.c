@@ -11,6 +11,7 @@
 
 #include "crdt/repair/message.h"
 #include "crdt/repair/tree.h"
+#include "crdt/repair/walks.h"
 
 enum source_state {
     SOURCE_NEW,
@@ -31,6 +32,7 @@ struct repair_source {
     struct repair_tree *tree;
     struct channel channel;
     struct dirty_set dirty;
+    struct key_walks walks;
     uint64_t joins_before; /* the tree's, at the first BEGIN */
     /* the round */
     struct bitmap256 dbs;
@@ -44,7 +46,7 @@ struct repair_source {
 #define IN(state) (1U << SOURCE_##state)
 #define IN_ROUND  (IN(DIGESTING) | IN(DESCENDING) | IN(LISTING) | IN(OFFERING) | IN(OFFERED))
 
-#define FEW_CELLS 16
+#define FEW_CELLS 16U
 
 static const char NO_MEMORY[] = "the source of the repair ran out of memory";
 
@@ -78,7 +80,9 @@ static void enter(struct repair_source *source, enum source_state state)
         ranges_free(&source->scope);
         ranges_free(&source->listed);
     }
-    if (is_in(source, IN(DONE) | IN(FAILED))) tree_unwatch(source->tree, &source->dirty);
+    if (!is_in(source, IN(DONE) | IN(FAILED))) return;
+    tree_unwatch(source->tree, &source->dirty);
+    key_walks_free(&source->walks);
 }
 
 static void fail(struct repair_source *source, const char *error)
@@ -95,18 +99,41 @@ static size_t send_key(void *context, struct repair_key key)
     return message_close(&source->channel);
 }
 
+static size_t send_part(void *context, struct repair_key key, enum part_place place, struct slice cells)
+{
+    struct repair_source *source = context;
+    crdt_export_part(source->tree->crdt, key.db, key.name, place, true, cells,
+                     message_open(&source->channel, MESSAGE_KEY));
+    return message_close(&source->channel);
+}
+
+static void offer_ranges(void *context, struct key_walk *walk)
+{
+    struct repair_source *source = context;
+    if (walk->kind != WALK_DIGESTS) return;
+    struct buffer *out = message_open(&source->channel, MESSAGE_OFFER_RANGES);
+    repair_key_write(walk->key, out);
+    write_byte(out, walk->ranges.depth);
+    buffer_append(out, walk->sums, sizeof *walk->sums << walk->ranges.depth);
+    message_close(&source->channel);
+}
+
+static const struct key_walks_owner walks_owner = {send_key, send_part, offer_ranges};
+
 /* ---- messages: each handler returns false for a malformed one ---- */
 
 static bool on_begin(struct repair_source *source, struct reader *body)
 {
-    if (read_byte(body) != REPAIR_VERSION) {
+    const unsigned version = read_byte(body);
+    if (version != REPAIR_VERSION && version != REPAIR_WITH_PARTS) {
         fail(source, "the receiver speaks another version of the repair protocol");
         return true;
     }
     source->dbs = message_read_dbs(body);
     if (!message_is_read(body)) return false;
     if (source->state == SOURCE_NEW) {
-        tree_watch(source->tree, &source->dirty);
+        source->walks.has_parts = version == REPAIR_WITH_PARTS;
+        tree_watch(source->tree, &source->dirty, source->walks.has_parts);
         source->joins_before = source->tree->joins_begun;
     }
     source->dirty.lost_dbs = bitmap_without(source->dirty.lost_dbs, source->dbs);
@@ -157,7 +184,7 @@ static bool on_have(struct repair_source *source, struct reader *body)
     ranges_add(&source->listed, repair_key_range(key, source->listed.depth));
     uint64_t digest = 0;
     const bool is_large = crdt_digest_some(source->tree->crdt, key.db, key.name, &(struct key_cursor){0},
-                                           &(unsigned){FEW_CELLS}, &digest);
+                                           &(unsigned){FEW_CELLS}, 0, &digest);
     if (!is_large && digest == 0) send_key(source, key);
     return true;
 }
@@ -174,7 +201,32 @@ static bool on_fetch(struct repair_source *source, struct reader *body)
 {
     struct repair_key key = message_read_name(body, source->tree->partition->databases);
     if (!message_is_read(body)) return false;
-    send_key(source, key);
+    key_walks_send(&source->walks, key, NULL);
+    return true;
+}
+
+static bool on_fetch_cell(struct repair_source *source, struct reader *body)
+{
+    struct repair_key key = message_read_name(body, source->tree->partition->databases);
+    struct position room;
+    struct cell_name cell;
+    if (body->failed || !source->walks.has_parts ||
+        !crdt_read_cell_name(source->tree->crdt, read_rest(body), &room, &cell))
+        return false;
+    key_walks_send(&source->walks, key, &cell);
+    return true;
+}
+
+static bool on_want_ranges(struct repair_source *source, struct reader *body)
+{
+    struct repair_key key = message_read_name(body, source->tree->partition->databases);
+    const unsigned depth = read_byte(body);
+    const struct slice bits = read_rest(body);
+    if (body->failed || source->open_offers == 0 || depth > CELL_DEPTH_MAX || bits.len != ranges_bytes(depth))
+        return false;
+    source->open_offers--;
+    struct key_walk *walk = key_walks_add(&source->walks, WALK_CELLS, key, &depth);
+    if (walk) memcpy(walk->ranges.bits, bits.ptr, bits.len);
     return true;
 }
 
@@ -220,6 +272,8 @@ static const struct {
     [MESSAGE_FETCH] = {IN_ROUND | IN(SUMMED_UP), on_fetch},
     [MESSAGE_FINISH] = {IN(DESCENDING) | IN(OFFERED) | IN(SUMMED_UP), on_finish},
     [MESSAGE_DONE] = {IN(SUMMED_UP), on_done},
+    [MESSAGE_WANT_RANGES] = {IN(OFFERING) | IN(OFFERED), on_want_ranges},
+    [MESSAGE_FETCH_CELL] = {IN_ROUND | IN(SUMMED_UP), on_fetch_cell},
 };
 
 /* ---- steps ---- */
@@ -235,25 +289,42 @@ static void digest(struct repair_source *source, unsigned work)
     enter(source, SOURCE_DESCENDING);
 }
 
-static void offer_key(struct repair_source *source, struct repair_key key)
+/* A range has about sqrt(cells) / 8 cells: 128 of a million, for which all digests take 64 KB. */
+static unsigned depth_for(uint64_t cells)
 {
+    unsigned depth = 1;
+    while (depth < CELL_DEPTH_MAX && cells >> depth > FEW_CELLS && UINT64_C(1) << 2 * depth < 64 * cells)
+        depth++;
+    return depth;
+}
+
+static void offer_key(struct repair_source *source, struct repair_key key, unsigned *work)
+{
+    struct crdt *crdt = source->tree->crdt;
+    const struct key_size size = crdt_key_size(crdt, key.db, key.name);
+    source->open_offers++;
+    if (size.cells && !size.is_behind && source->walks.has_parts) {
+        key_walks_add(&source->walks, WALK_DIGESTS, key, &(unsigned){depth_for(size.cells)});
+        return;
+    }
+    const uint64_t digest = crdt_digest(crdt, key.db, key.name);
     struct buffer *out = message_open(&source->channel, MESSAGE_OFFER);
     repair_key_write(key, out);
-    write_word(out, crdt_digest(source->tree->crdt, key.db, key.name));
+    write_word(out, digest);
     message_close(&source->channel);
-    source->open_offers++;
+    if (size.cells) *work = 0;
 }
 
 static void offer(struct repair_source *source, unsigned work)
 {
     struct repair_key key;
     enum key_scan_result result = KEY_SCAN_PAUSED;
-    while (source->open_offers < REPAIR_OFFERS_MAX &&
+    while (source->open_offers < REPAIR_OFFERS_MAX && !source->walks.first &&
            (result = key_scan_next(&source->scan, &work, &key)) == KEY_SCAN_FOUND) {
         if (ranges_has(&source->listed, repair_key_range(key, source->listed.depth)))
-            offer_key(source, key);
+            offer_key(source, key, &work);
         else
-            work_spend(&work, send_key(source, key));
+            work_spend(&work, key_walks_send(&source->walks, key, NULL));
     }
     if (result == KEY_SCAN_NO_MEMORY) fail(source, NO_MEMORY);
     if (result != KEY_SCAN_END) return;
@@ -263,7 +334,7 @@ static void offer(struct repair_source *source, unsigned work)
 
 static void drain(struct repair_source *source, unsigned work)
 {
-    if (!dirty_drain(&source->dirty, work, send_key, source)) return;
+    if (!key_walks_drain(&source->walks, &source->dirty, work) || source->walks.failed) return;
     struct buffer *out = message_open(&source->channel, MESSAGE_SUMMARY);
     message_write_dbs(source->dirty.lost_dbs, out);
     write_byte(out, source->tree->joins_begun != source->joins_before);
@@ -285,10 +356,11 @@ static void begin_call(struct repair_source *source, struct buffer *out)
 
 static enum repair_status end_call(struct repair_source *source)
 {
-    if (source->channel.out->failed) fail(source, NO_MEMORY);
+    if (source->channel.out->failed || source->walks.failed) fail(source, NO_MEMORY);
     source->channel.out = NULL;
     CHECK(source->open_offers <= REPAIR_OFFERS_MAX);
     CHECK((source->version != NULL) == (source->state == SOURCE_DESCENDING));
+    if (source->walks.first && is_in(source, IN_ROUND)) return REPAIR_WORKING;
     switch (source->state) {
     case SOURCE_DONE: return REPAIR_DONE;
     case SOURCE_FAILED: return REPAIR_FAILED;
@@ -316,7 +388,10 @@ enum repair_status repair_source_step(struct repair_source *source, unsigned wor
 {
     CHECK(work > 0);
     begin_call(source, out);
-    if (is_in(source, IN_ROUND)) dirty_relieve(&source->dirty, send_key, source);
+    if (is_in(source, IN_ROUND)) {
+        dirty_relieve(&source->dirty, key_walks_send, &source->walks);
+        if (!key_walks_run(&source->walks, &work) || work == 0) return end_call(source);
+    }
     switch (source->state) {
     case SOURCE_DIGESTING: digest(source, work); break;
     case SOURCE_OFFERING: offer(source, work); break;
@@ -329,7 +404,9 @@ enum repair_status repair_source_step(struct repair_source *source, unsigned wor
 struct repair_source *repair_source_create(struct repair_tree *tree)
 {
     struct repair_source *source = calloc(1, sizeof *source);
-    if (source) source->tree = tree;
+    if (!source) return NULL;
+    source->tree = tree;
+    source->walks = (struct key_walks){.crdt = tree->crdt, .owner = &walks_owner, .context = source};
     return source;
 }
 

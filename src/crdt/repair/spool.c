@@ -12,7 +12,7 @@
 struct record_head {
     struct spool_key_id id;
     uint64_t previous;
-    uint64_t len : 56, db : 8;
+    uint64_t len : 55, continues : 1, db : 8;
 };
 
 enum spool_result spool_open(struct spool *spool, unsigned depth)
@@ -34,16 +34,17 @@ void spool_free(struct spool *spool)
 
 /* ---- writing ---- */
 
-enum spool_result spool_add(struct spool *spool, struct repair_key key, struct slice message)
+enum spool_result spool_add(struct spool *spool, struct repair_key key, struct slice message, bool continues)
 {
     struct spool_chain *chain = &spool->chains[repair_key_range(key, spool->depth)];
-    if (chain->records == SPOOL_CHAIN_MAX) return SPOOL_FULL;
+    if (chain->keys == SPOOL_CHAIN_MAX || chain->records == UINT32_MAX / 2) return SPOOL_FULL;
     XXH128_hash_t id = XXH3_128bits_withSeed(key.name.ptr, key.name.len, spool->seed + key.db);
-    const struct record_head head = {{{id.low64, id.high64 | 1}}, chain->newest, message.len, key.db};
+    const struct record_head head = {
+        {{id.low64, id.high64 | 1}}, chain->newest, message.len, continues, key.db};
     if (!spool->file.append(spool->file.context, &head, sizeof head) ||
         !spool->file.append(spool->file.context, message.ptr, message.len))
         return SPOOL_IO_ERROR;
-    *chain = (struct spool_chain){spool->bytes, chain->records + 1};
+    *chain = (struct spool_chain){spool->bytes, chain->records + 1, chain->keys + !continues};
     spool->bytes += sizeof head + message.len;
     if (chain->records > spool->longest_chain) spool->longest_chain = chain->records;
     if (message.len > spool->longest_message) spool->longest_message = message.len;
@@ -110,12 +111,52 @@ enum spool_result spool_next(struct spool *spool, unsigned *work, struct slice *
         const uint64_t offset = spool->chain.newest;
         if (!file->read(file->context, offset, &head, sizeof head) || head.len > spool->longest_message)
             return SPOOL_IO_ERROR;
-        spool->chain = (struct spool_chain){head.previous, spool->chain.records - 1};
+        spool->chain = (struct spool_chain){.newest = head.previous, .records = spool->chain.records - 1};
         if (!see(spool, head.id) || (spool->valid_from && offset < spool->valid_from[head.db])) continue;
         if (!file->read(file->context, offset + sizeof head, spool->message, head.len)) return SPOOL_IO_ERROR;
         *message = (struct slice){spool->message, head.len};
+        spool->offset = offset;
         work_spend(work, head.len);
         return SPOOL_OK;
     }
     return SPOOL_PAUSED;
+}
+
+struct place {
+    uint64_t offset, len;
+};
+
+static enum spool_result find_parts(struct spool *spool, struct buffer *places)
+{
+    struct record_head head;
+    struct spool_key_id id = {0};
+    uint64_t offset = spool->offset;
+    for (uint32_t left = spool->chain.records + 1; left > 0; left--, offset = head.previous) {
+        if (!spool->file.read(spool->file.context, offset, &head, sizeof head) ||
+            head.len > spool->longest_message)
+            return SPOOL_IO_ERROR;
+        if (offset == spool->offset) id = head.id;
+        if (memcmp(&head.id, &id, sizeof id) != 0) continue;
+        if (spool->valid_from && offset < spool->valid_from[head.db]) break;
+        buffer_append(places, &(struct place){offset + sizeof head, head.len}, sizeof(struct place));
+        if (!head.continues) break;
+    }
+    return places->failed ? SPOOL_NO_MEMORY : SPOOL_OK;
+}
+
+enum spool_result spool_each_part(struct spool *spool, void (*visit)(void *context, struct slice message),
+                                  void *context)
+{
+    struct buffer places = {0};
+    struct place place;
+    enum spool_result result = find_parts(spool, &places);
+    for (size_t at = buffer_len(&places); at > 0 && result == SPOOL_OK; at -= sizeof place) {
+        memcpy(&place, places.begin + at - sizeof place, sizeof place);
+        if (spool->file.read(spool->file.context, place.offset, spool->message, place.len))
+            visit(context, (struct slice){spool->message, place.len});
+        else
+            result = SPOOL_IO_ERROR;
+    }
+    buffer_free(&places);
+    return result;
 }

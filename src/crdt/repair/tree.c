@@ -19,27 +19,30 @@ void tree_release(struct tree_version *version)
 
 /* ---- writes ---- */
 
-static void note_change(void *context, uint8_t db, struct slice name)
+static void note_change(void *context, uint8_t db, struct slice name, const struct cell_name *cell)
 {
     struct repair_tree *tree = context;
     struct repair_key key = {db, name};
-    for (struct dirty_set *set = tree->dirty_sets; set; set = set->next) dirty_add(set, key);
+    for (struct dirty_set *set = tree->dirty_sets; set; set = set->next) dirty_add(set, key, cell);
     if (MUTANT(tree_keeps_stale_digests)) return;
     if (tree->is_all_stale) return;
     if (name.ptr) ranges_add(&tree->stale, repair_key_range(key, tree->stale.depth));
     tree->is_all_stale = !name.ptr || ranges_is_full(&tree->stale);
 }
 
-void tree_watch(struct repair_tree *tree, struct dirty_set *set)
+void tree_watch(struct repair_tree *tree, struct dirty_set *set, bool takes_cells)
 {
-    *set = (struct dirty_set){.limit_bytes = tree->dirty_bytes, .next = tree->dirty_sets};
+    *set = (struct dirty_set){
+        .limit_bytes = tree->dirty_bytes, .takes_cells = takes_cells, .next = tree->dirty_sets};
     tree->dirty_sets = set;
+    if (takes_cells) crdt_follow_cells(tree->crdt, true);
 }
 
 void tree_unwatch(struct repair_tree *tree, struct dirty_set *set)
 {
     struct dirty_set **link = &tree->dirty_sets;
     while (*link && *link != set) link = &(*link)->next;
+    if (*link && set->takes_cells) crdt_follow_cells(tree->crdt, false);
     if (*link) *link = set->next;
     dirty_free(set);
 }
@@ -105,7 +108,7 @@ static bool continue_pass(struct repair_tree *tree, unsigned *work)
     while (tree->cursor.stage != KEY_AT_START ||
            (result = key_scan_next(&tree->scan, work, key)) == KEY_SCAN_FOUND) {
         uint64_t *sum = &tree->next->sums[repair_key_range(*key, tree->next->depth) + 1];
-        if (crdt_digest_some(tree->crdt, key->db, key->name, &tree->cursor, work, sum)) break;
+        if (crdt_digest_some(tree->crdt, key->db, key->name, &tree->cursor, work, 0, sum)) break;
         tree->cursor = (struct key_cursor){0};
     }
     if (result == KEY_SCAN_END) end_pass(tree);

@@ -7,6 +7,7 @@
 #ifndef WEFT_CRDT_REPAIR_TREE_H
 #define WEFT_CRDT_REPAIR_TREE_H
 
+#include "crdt/partition/large/parts.h"
 #include "crdt/repair/dirty.h"
 
 struct tree_version {
@@ -53,12 +54,12 @@ static inline uint64_t tree_ticket(const struct repair_tree *tree)
     return tree->passes_begun;
 }
 
-/* Works towards a version that is right about all keys that have not changed since the ticket was taken.
+/* Works towards a version that is right about all cells that have not changed since the ticket was taken.
  * Sets `*version` when it has one, which the caller releases. False: no memory. */
 bool tree_refresh(struct repair_tree *tree, uint64_t ticket, unsigned work, struct tree_version **version);
 
 /* The set gets all changes in between. Unwatching frees its memory, and may be repeated. */
-void tree_watch(struct repair_tree *tree, struct dirty_set *set);
+void tree_watch(struct repair_tree *tree, struct dirty_set *set, bool takes_cells);
 void tree_unwatch(struct repair_tree *tree, struct dirty_set *set);
 
 #endif

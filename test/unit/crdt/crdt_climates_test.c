@@ -631,6 +631,8 @@ static void begin_history(uint64_t seed, enum climate climate)
     unsigned caches = seed % 3 == 0 ? (unsigned)prng_below(&prng, 1U << size) : 0;
     world_begin(titles[climate], seed, size, caches);
     if (caches && seed % 2) world_share_evictions();
+    /* The oracle follows evictions only through streams, and a large key's removal may take a repair. */
+    if (caches && climate == LAGGING) world_set_large_cells(LIMIT(large_cells));
     oracle.count = 0;
     history.climate = climate;
     history.keys = key_sets[draw(sizeof key_sets / sizeof *key_sets)];

@@ -329,6 +329,7 @@ static void play_files(uint64_t seed, bool shares)
     const unsigned caches = shares ? 7 : seed / 2 % 2 ? seed / 4 % 8 : 0;
     begin("files load as the node was", seed, caches);
     if (shares) world_share_evictions();
+    if (world.large_cells) build_large_keys(KEEPER);
     for (int step = 0; step < 150; step++) {
         random_step(compacts);
         if ((files.is_saving ? draw(2) : !draw(25)) && save_some(1 + draw(300)))
@@ -360,7 +361,7 @@ static void test_files_load_with_shared_eviction(void **state)
 static void test_files_load_as_the_node_was(void **state)
 {
     play_seeds(play_history, 200);
-    const unsigned of_wal = 1U << DOTTED_COMPACTION | 1U << DOTTED_DROP;
+    const unsigned of_wal = 1U << DOTTED_COMPACTION | 1U << DOTTED_DROP | 1U << DOTTED_REPAIR_PART;
     const unsigned of_home = 1U << DOTTED_HOME_ENTRY | 1U << DOTTED_HOME_RECORDS | 1U << DOTTED_HOME_CLEAR;
     if (!getenv("SEED")) assert_int_equal(ops_seen | of_wal, ((1U << DOTTED_OP_COUNT) - 2) & ~of_home);
 }

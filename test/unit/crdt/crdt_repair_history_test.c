@@ -13,7 +13,7 @@ static struct line line;
 static unsigned fillers;
 static struct transfer all_keys;
 static struct {
-    unsigned holds, further_rounds, late_writes_without_hold;
+    unsigned holds, ranges, fetched_cells, further_rounds, late_writes_without_hold;
 } reached;
 
 /* ---- the full exchange ---- */
@@ -197,6 +197,7 @@ static void play_until_join(uint64_t seed)
         .prng = &world.prng, .keys = TYPED_KEYS, .many = 10, .value_max = 400, .streams = true};
     fillers = draw(2) ? 4 : 4 + (unsigned)draw(FILLERS_MAX - 4);
     fill(THIRD, 0, fillers * 3 / 4, "1");
+    build_large_keys(THIRD);
     for (uint64_t count = draw(30); count > 0; count--) random_write(THIRD);
     if (draw(8)) side_repair(RECEIVER, THIRD);
     if (draw(8)) side_repair(SOURCE, THIRD);
@@ -214,6 +215,8 @@ static void play_until_join(uint64_t seed)
         has_held |= hold() == REPAIR_HOLD_WRITES;
     }
     reached.holds += has_held;
+    reached.ranges += pipe_has(&wire.to_source, MESSAGE_WANT_RANGES, 0);
+    reached.fetched_cells += pipe_has(&wire.to_source, MESSAGE_FETCH_CELL, 0);
     reached.late_writes_without_hold += has_late_writes && !has_held;
     reached.further_rounds += repair_receiver_counts(wire.receiver).rounds > 1;
     note("A joins");
@@ -264,6 +267,7 @@ static void test_a_repair_equals_a_full_exchange(void **state)
     play_history(3622); /* the source drops its note on a spooled key */
     if (getenv("SEED")) return;
     assert_true(reached.holds > 0 && reached.further_rounds > 0 && reached.late_writes_without_hold > 0);
+    assert_true(reached.ranges > 0 && reached.fetched_cells > 0);
 }
 
 int main(void)

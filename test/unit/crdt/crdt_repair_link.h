@@ -100,7 +100,7 @@ static int link_teardown(void **state)
 #define link_test(test) cmocka_unit_test_teardown(test, link_teardown)
 
 /* Sets the keys f<first> to f<end - 1>, spread over two databases. */
-static void fill(struct node *node, unsigned first, unsigned end, const char *value)
+static inline void fill(struct node *node, unsigned first, unsigned end, const char *value)
 {
     for (unsigned i = first; i < end; i++) {
         char text[100];

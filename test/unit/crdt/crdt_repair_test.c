@@ -180,7 +180,7 @@ static void test_a_receiver_that_loses_track_compares_again(void **state)
     assert_int_equal(repair_receiver_counts(wire.receiver).rounds, 2);
 }
 
-static size_t count_key(void *context, struct repair_key key)
+static size_t count_key(void *context, struct repair_key key, const struct cell_name *cell)
 {
     ((unsigned *)context)[key.db]++;
     return 0;
@@ -194,7 +194,7 @@ static void test_a_dirty_set_tells_databases_apart(void **state)
     const struct slice name = {(const char *)&number, sizeof number};
     const struct repair_key keys[] = {{0, name}, {1, name}};
     while (repair_key_range(keys[0], RANGE_DEPTH_MAX) != repair_key_range(keys[1], RANGE_DEPTH_MAX)) number++;
-    for (int i = 0; i < 100; i++) dirty_add(&set, keys[i / 50]);
+    for (int i = 0; i < 100; i++) dirty_add(&set, keys[i / 50], NULL);
     assert_true(dirty_drain(&set, 1, count_key, sent));
     assert_true(sent[0] == 1 && sent[1] == 1 && bitmap_is_empty(&set.lost_dbs));
     dirty_free(&set);
@@ -335,7 +335,7 @@ static void test_a_large_key_is_digested_in_slices(void **state)
         world.skips_verify = true;
         for (int n = 0; n < 2000; n++) run(&world.nodes[n / 1000], additions[i], n % 1500);
         deliver_all();
-        while (crdt_digest_some(node->crdt, 0, SLICE("{t}k"), &cursor, &(unsigned){50}, &sum)) slices++;
+        while (crdt_digest_some(node->crdt, 0, SLICE("{t}k"), &cursor, &(unsigned){50}, 0, &sum)) slices++;
         assert_in_range(slices, 20, 60);
         assert_int_equal(sum, crdt_digest(world.nodes[1].crdt, 0, SLICE("{t}k")));
         world_end();

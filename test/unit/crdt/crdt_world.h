@@ -88,6 +88,8 @@ static struct world {
     bool skips_verify;
     bool shares_evictions; /* in repairs between caches; notices are lost unless a test passes them on */
     bool keeps_used;
+    unsigned repaired_removals;
+    uint32_t large_cells; /* 0: as shipped. Otherwise small keys take the ways of large ones */
 } world;
 
 /* ---- text ---- */
@@ -242,6 +244,11 @@ static void add_key_name(void *context, uint8_t db, struct slice key)
     buffer_append(context, &name, sizeof name);
 }
 
+static void note_watched(void *context, uint8_t db, struct slice key, const struct cell_name *cell)
+{
+    add_key_name(context, db, key);
+}
+
 static int compare_key_names(const void *a, const void *b)
 {
     return memcmp(a, b, sizeof(struct key_name));
@@ -387,6 +394,8 @@ static void node_start(struct node *node)
     *node->shared = (struct crdt_node){.emit = keep_change, .context = node};
     crdt_node_init(node->shared, origin_id(prng_next(&world.prng), node->id));
     atomic_store(&node->shared->shares_evictions, world.shares_evictions && node->is_cache);
+    atomic_store(&node->shared->sends_parts, true);
+    if (world.large_cells) node->shared->large_cells = world.large_cells;
     for (uint64_t unused = draw(3); unused > 0; unused--) /* shifts the aliases of all others */
         origins_intern(&node->shared->origins, origin_id(prng_next(&world.prng), 63));
     store->env.peers = &node->shared->hooks;
@@ -395,7 +404,7 @@ static void node_start(struct node *node)
     store->env.record_sink_context = node;
     node->crdt = crdt_create(node->shared, node->partition, &slab_memory);
     assert_non_null(node->crdt);
-    crdt_watch(node->crdt, add_key_name, &node->watched);
+    crdt_watch(node->crdt, note_watched, &node->watched);
     crdt_set_members(node->crdt, member_bits(), 0);
 }
 
@@ -423,6 +432,8 @@ static void world_begin(const char *title, uint64_t seed, int size, unsigned cac
     world.starts = 0;
     world.is_running = true;
     world.keeps_used = seed % 4 < 2;
+    world.large_cells = (uint32_t[]){0, 0, 0, 2, 6}[seed % 5];
+    world.repaired_removals = 0;
     world.splits_batches = world.skips_verify = world.shares_evictions = false;
     for (int i = 0; i < size; i++) {
         world_start_node(i, caches >> i & 1, START_MS);
@@ -444,6 +455,13 @@ static inline void world_share_evictions(void)
     world.shares_evictions = true;
     for (struct node *node = world.nodes; node < world.nodes + world.size; node++)
         atomic_store(&node->shared->shares_evictions, node->is_cache);
+}
+
+static inline void world_set_large_cells(uint32_t cells)
+{
+    world.large_cells = cells;
+    for (struct node *node = world.nodes; node < world.nodes + world.size; node++)
+        node->shared->large_cells = cells;
 }
 
 static void world_end(void)
@@ -593,6 +611,19 @@ __attribute__((format(printf, 2, 3), unused)) static bool run(struct node *node,
     return run_noted(node, parse_line(0, text), text);
 }
 
+/* Where small keys count as large: some of the generator's keys get many ranges, and take many slices. */
+static inline void build_large_keys(struct node *node)
+{
+    static const char *const additions[] = {"HSET H0 f%d 1",    "HINCRBY H2 f%d 1", "ZADD Z0 1 m%d",
+                                            "ZINCRBY Z2 1 m%d", "SADD T0 m%d",      "RPUSH L0 e%d",
+                                            "XADD X0 * f %d"};
+    const bool skipped_verify = world.skips_verify;
+    world.skips_verify = true;
+    for (size_t i = 0; world.large_cells && i < ARRAY_LEN(additions); i++)
+        for (int n = (int)draw(2) * (int)draw(150); n > 0; n--) run(node, additions[i], n);
+    world.skips_verify = skipped_verify;
+}
+
 /* False: there is no such key. */
 static inline bool evict(struct node *node, uint8_t db, const char *name)
 {
@@ -696,7 +727,10 @@ static enum crdt_result send_change(struct node *to, const struct node *from, si
         free_message(seen);
         seen = localize(&translation, CRDT_VECTOR, vector);
     }
+    const bool is_foreseen = crdt_is_short_removal(change) && crdt_has_seen(to->crdt, seen) &&
+                             crdt_can_apply_removal(to->crdt, change, seen);
     enum crdt_result result = crdt_apply(to->crdt, change, seen);
+    expect(!is_foreseen || result != CRDT_WAITS, "%c cannot apply a removal after all", to->name);
     node_commit_nothing(to, "applying a change");
     to->has_learned |= result == CRDT_DONE;
     if (result == CRDT_DONE)
@@ -714,6 +748,8 @@ static inline const struct batch *next_batch(const struct node *to, const struct
     return (const struct batch *)from->batches.begin + next;
 }
 
+static inline size_t repair(struct node *to, struct node *from);
+
 /* Sends up to `most` batches, in order, and returns how many were taken. */
 static inline unsigned deliver(struct node *to, const struct node *from, unsigned most)
 {
@@ -724,6 +760,12 @@ static inline unsigned deliver(struct node *to, const struct node *from, unsigne
             note("%c gets batch %u of %c", to->name, to->known.batches[from->start] + 1U, from->name);
         for (size_t i = batch->first; i < batch->end; i++) {
             enum crdt_result result = send_change(to, from, i);
+            if (result == CRDT_WAITS && due == CRDT_DONE &&
+                crdt_is_short_removal(change_at(from, i, &(struct slice){0}))) {
+                world.repaired_removals++;
+                repair(to, &world.nodes[from - world.nodes]);
+                return taken + 1;
+            }
             expect(result == due || (world.splits_batches && result != CRDT_NO_MEMORY),
                    "%c answers %d to a change of %c, not %d", to->name, result, from->name, due);
             if (result == CRDT_WAITS) return taken;

@@ -1,6 +1,6 @@
 /* Shard 0's part of `consistency causal` (cluster/causal/causal.h): it runs jobs while it holds all
- * partitions, as a script does. Whether a frame or a repair can be shown whole is decided on vectors alone,
- * before anything changes. */
+ * partitions, as a script does. Whether a frame or a repair can be shown whole is decided before anything
+ * changes, and as a rule on vectors alone. */
 #include "cluster/shard/peers.h"
 
 #include "crdt/lattice/vector.h"
@@ -46,6 +46,19 @@ static bool will_have_seen(const struct cluster *cluster, const struct outlook *
     return true;
 }
 
+/* What a join would leave of the key cannot be foreseen, so there a newer repair has to bring the removal. */
+static bool can_remove(struct peers_shard *own, const struct outlook *outlook, unsigned p,
+                       const struct frame_entry *entry)
+{
+    struct bitmap256 used = {0};
+    if (outlook) return false;
+    bitmap_add(&used, p);
+    take_use(own->shard, &used);
+    struct causal_job *job = atomic_load(&own->cluster->causal.todo);
+    job->used = bitmap_or(job->used, used);
+    return crdt_can_apply_removal(own->cluster->partitions[p].crdt, entry->bytes, entry->seen);
+}
+
 /* A repair's receiver holds back other nodes' changes until it has joined. */
 static bool can_apply_batch(struct peers_shard *own, const struct outlook *outlook,
                             const struct frame_batch *batch, uint64_t *last_dot)
@@ -63,6 +76,8 @@ static bool can_apply_batch(struct peers_shard *own, const struct outlook *outlo
         if ((is_change && is_held) || !will_have_seen(cluster, outlook, p, entry.seen, *last_dot))
             return false;
         if (!crdt_can_unfold(cluster->partitions[p].crdt, outlook ? &outlook->gained[p] : NULL, entry.seen))
+            return false;
+        if (is_change && UNLIKELY(crdt_is_short_removal(entry.bytes)) && !can_remove(own, outlook, p, &entry))
             return false;
         if (is_change) *last_dot = reader.last_dot;
     }

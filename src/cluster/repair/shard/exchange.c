@@ -144,7 +144,7 @@ static enum peers_progress run_source(struct peers_shard *own, struct cluster_ex
             exchange->status = repair_source_step(exchange->source, STEP_WORK, &exchange->out);
         if (!has_input && exchange->status != REPAIR_WORKING) break;
         if (!has_input) exchange->heard_us = shard_monotonic_us(own->shard);
-        if ((!has_input || done % 64 == 0) && io_monotonic_us(shard_io(own->shard)) >= until_us)
+        if ((!has_input || done % 64 == 0) && peers_slice_is_over(own, STEP_WORK, until_us))
             return PEERS_MORE;
     }
     return PEERS_IDLE;
@@ -206,7 +206,6 @@ enum peers_progress peers_repair(struct peers_shard *own, unsigned partition, in
     struct cluster_partition *part = &own->cluster->partitions[partition];
     const enum peers_progress received =
         part->receiver ? peers_receiver_run(own, partition, until_us) : PEERS_IDLE;
-    if (peers_repair_is_joining(part)) return received;
     const enum peers_progress given = run_sources(own, part, until_us);
     if (!part->receiver && !part->sources) shared_drop(&own->cluster->exchanging, partition);
     return received > given ? received : given;

@@ -1,7 +1,7 @@
 /* The receiving end of a partition's repair (exchange.h).
  *
- * It stages the keys that differ in memory, or on a causal node also on disk, and joins them in slices. The
- * partition stays locked from the first slice to the last, and the WAL's replay ignores a join without its
+ * It stages the keys that differ in memory, or on a causal node also on disk, and joins them in one
+ * visit. The partition stays locked when that pauses, and the WAL's replay ignores a join without its
  * end. */
 #include "cluster/repair/shard/exchange.h"
 
@@ -50,7 +50,6 @@ void peers_repair_give_up(struct peers_shard *own, unsigned partition, const cha
     struct cluster_partition *part = &own->cluster->partitions[partition];
     struct cluster_exchange *exchange = part->receiver;
     if (!exchange) return;
-    CHECK(!peers_repair_is_joining(part));
     if (exchange->has_opened) exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
     send_result(own, exchange->first, PARCEL_FAILED, why);
     exchange->first = NULL;
@@ -87,7 +86,8 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
         return;
     }
     peers_repair_give_up(own, parcel->partition, "another has begun");
-    if (shared_has(&own->cluster->spread.ignored, parcel->partition)) {
+    if (shared_has(&own->cluster->spread.ignored, parcel->partition) ||
+        (parcel->kind == PARCEL_COMPARE && crdt_is_shrinking(part->crdt))) {
         send_result(own, parcel, PARCEL_SKIPPED, NULL);
         return;
     }
@@ -144,7 +144,7 @@ static enum peers_progress step_receiver(struct peers_shard *own, struct cluster
         exchange->status = repair_receiver_step(exchange->receiver, STEP_WORK, &exchange->out);
         if (exchange->status != REPAIR_WORKING) break;
         exchange->heard_us = shard_monotonic_us(own->shard);
-        if (io_monotonic_us(shard_io(own->shard)) >= until_us) return PEERS_MORE;
+        if (peers_slice_is_over(own, STEP_WORK, until_us)) return PEERS_MORE;
     }
     return PEERS_IDLE;
 }
@@ -209,13 +209,11 @@ static bool has_news(const struct cluster_partition *part)
     return !crdt_has_seen(part->crdt, repair_receiver_source_seen(part->receiver->receiver));
 }
 
-/* Begins the join or goes on with it. A blocked client must not be served from a half-joined partition, so
- * one that clients wait on or watch is joined without a pause. So are the few keys of anti-entropy. */
-static void join(struct peers_shard *own, unsigned p, int64_t until_us)
+/* In a visit it pauses, and the partition stays locked. */
+static void join(struct peers_shard *own, unsigned p)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
-    const bool may_pause = exchange->first->kind == PARCEL_START && !crdt_partition(part->crdt)->follows;
     if (exchange->status == REPAIR_STAGED && !overflow_read(own, exchange)) exchange->status = REPAIR_FAILED;
     if (exchange->status == REPAIR_STAGED) {
         exchange->has_news = has_news(part);
@@ -229,7 +227,7 @@ static void join(struct peers_shard *own, unsigned p, int64_t until_us)
     own->joined_keys = own->joined_hash = 0;
     while (exchange->status == REPAIR_WORKING) {
         exchange->status = repair_receiver_step(exchange->receiver, STEP_WORK, &exchange->out);
-        if (may_pause && io_monotonic_us(shard_io(own->shard)) >= until_us) break;
+        if (exchange->status == REPAIR_WORKING) crdt_offer_pause(part->crdt);
     }
     exchange->joined_keys += own->joined_keys;
     if (exchange->status == REPAIR_DONE) exchange_flush(own, exchange); /* the end of an open source */
@@ -239,13 +237,13 @@ static void join(struct peers_shard *own, unsigned p, int64_t until_us)
 
 bool peers_repair_join(struct peers_shard *own, unsigned partition)
 {
-    join(own, partition, INT64_MAX);
+    join(own, partition);
     return finish_receiver(own, partition);
 }
 
 /* On a causal node, a join that brings no new change keeps the order as it is. Anti-entropy leaves any other
  * to the frames. */
-static void run_staged(struct peers_shard *own, unsigned p, int64_t until_us)
+static void run_staged(struct peers_shard *own, unsigned p)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
@@ -258,7 +256,7 @@ static void run_staged(struct peers_shard *own, unsigned p, int64_t until_us)
         if (!exchange->is_reported)
             exchange->is_reported = exchange_answer(own, exchange->first, PARCEL_STAGED, SLICE(""));
     } else if (peers_repair_can_join(part)) {
-        join(own, p, until_us);
+        join(own, p);
     } else {
         end_receiver(own, part, PARCEL_STALE);
     }
@@ -287,33 +285,22 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
     if (exchange->stays_open &&
         atomic_load(&own->cluster->staged_bytes) > atomic_load(&own->cluster->backlog_limit) / 8)
         overflow_write(own, exchange);
-    if (exchange->status == REPAIR_STAGED) run_staged(own, p, until_us);
+    if (exchange->status == REPAIR_STAGED) run_staged(own, p);
     return progress;
 }
 
 enum peers_progress peers_receiver_run(struct peers_shard *own, unsigned p, int64_t until_us)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
-    enum peers_progress progress = PEERS_IDLE;
-    if (peers_repair_is_joining(part))
-        join(own, p, until_us);
-    else
-        progress = compare(own, p, until_us);
+    const enum peers_progress progress = compare(own, p, until_us);
     if (part->receiver && part->receiver->status >= REPAIR_DONE) finish_receiver(own, p);
-    return peers_repair_is_joining(part) ? PEERS_MORE : progress;
-}
-
-bool peers_repair_is_joining(const struct cluster_partition *part)
-{
-    return UNLIKELY(part->receiver != NULL) &&
-           repair_receiver_hold(part->receiver->receiver) == REPAIR_HOLD_ALL;
+    return progress;
 }
 
 bool peers_repair_holds_writes(const struct cluster_partition *part)
 {
     return UNLIKELY(part->receiver != NULL) &&
-           (repair_receiver_hold(part->receiver->receiver) == REPAIR_HOLD_WRITES ||
-            peers_repair_is_joining(part));
+           repair_receiver_hold(part->receiver->receiver) == REPAIR_HOLD_WRITES;
 }
 
 bool peers_repair_may_hold(const struct peers_shard *own, const struct cluster_partition *part)

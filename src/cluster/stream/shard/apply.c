@@ -105,7 +105,8 @@ enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int
             }
             dequeue(at);
             peers_end_batch(own, batch);
-            if (++applied % 8 == 0 && io_monotonic_us(shard_io(own->shard)) >= until_us) return PEERS_MORE;
+            const unsigned cells = crdt_take_cell_count(part->crdt);
+            if ((++applied % 8 == 0 || cells) && peers_slice_is_over(own, cells, until_us)) return PEERS_MORE;
         }
     }
     return is_short && part->queues ? PEERS_LATER : PEERS_IDLE;

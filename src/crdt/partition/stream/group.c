@@ -129,7 +129,7 @@ struct pending_search {
     struct slice group;
 };
 
-static void note_if_pending(void *context, const struct named_cell *cell, unsigned status)
+static void note_if_pending(void *context, const struct named_cell *cell, unsigned tier)
 {
     const struct pending_search *search = context;
     struct group_cell_name name;

@@ -201,7 +201,7 @@ struct pass {
     bool is_of_creations;
 };
 
-static void show_side_cell(void *context, const struct named_cell *cell, unsigned status)
+static void show_side_cell(void *context, const struct named_cell *cell, unsigned tier)
 {
     const struct pass *pass = context;
     struct group_cell_name name;

@@ -162,7 +162,7 @@ struct pass {
     bool *differs;
 };
 
-static void show_side_cell(void *context, const struct named_cell *cell, unsigned status)
+static void show_side_cell(void *context, const struct named_cell *cell, unsigned tier)
 {
     const struct pass *pass = context;
     if (cell->type == ITEM_STREAM && producers_is_cell(cell->name))

@@ -1,0 +1,166 @@
+/* Going through the cells of an open key, whole or in slices. */
+#include "crdt/partition/large/removed.h"
+
+#include "store/mutate/mutate.h"
+
+struct walk {
+    struct open_key *k;
+    cells_visit *visit;
+    void *context;
+    bool is_whole;
+    struct cell cell;
+    uint64_t count;
+};
+
+static bool visit_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct walk *walk = context;
+    walk->count += name.len > 0;
+    if (!cell_is_empty(cell)) walk->visit(walk->context, type, name, cell);
+    walk->k->failed |= cell->failed;
+    cell_free(cell);
+    if (walk->is_whole) crdt_count_cell(walk->k->crdt);
+    return false;
+}
+
+static void visit_shown(void *context, struct slice name, const struct shown *shown)
+{
+    struct walk *walk = context;
+    const enum item_type type = item_type(walk->k->entry->item);
+    shown_read(&walk->cell, type, shown);
+    visit_cell(walk, type, name, &walk->cell);
+}
+
+static void visit_hidden(void *context, const struct named_cell *named, unsigned tier)
+{
+    struct walk *walk = context;
+    cell_decode(&walk->cell, named->bytes, NULL);
+    visit_cell(walk, named->type, named->name, &walk->cell);
+}
+
+static void visit_own_cells(struct walk *walk, enum cells_which which)
+{
+    struct open_key *k = walk->k;
+    if (which & CELLS_INLINE && k->entry->item) {
+        cells_get_own(k, &walk->cell);
+        visit_cell(walk, item_type(k->entry->item), SLICE(""), &walk->cell);
+    }
+    if (which & CELLS_STRING && k->note.entries[ITEM_STRING]) {
+        cells_get_hidden(k, ITEM_STRING, SLICE(""), &walk->cell);
+        visit_cell(walk, ITEM_STRING, SLICE(""), &walk->cell);
+    }
+}
+
+/* False: the stage is done. */
+static bool walk_stage(struct walk *walk, enum cells_which which, struct key_cursor *cursor, uint64_t most)
+{
+    struct open_key *k = walk->k;
+    if (cursor->stage == KEY_AT_START) {
+        visit_own_cells(walk, which);
+        return false;
+    }
+    if (cursor->stage == KEY_IN_REMOVED)
+        return which & CELLS_REMOVED && k->note.removed && removed_scan(k, cursor, visit_cell, walk);
+    if (cursor->stage == KEY_IN_ELEMENTS)
+        return which & CELLS_INLINE && shown_some(k, cursor, most, visit_shown, walk);
+    const unsigned tier = cursor->stage - KEY_IN_SIDE;
+    if (!(which & CELLS_FINISHED << tier) || !k->note.cells[tier]) return false;
+    cursor->at = side_scan_cells(k->crdt, &k->key, tier, cursor->at, visit_hidden, walk);
+    return cursor->at != 0;
+}
+
+static void walk_some(struct walk *walk, enum cells_which which, struct key_cursor *cursor, uint64_t most)
+{
+    const struct entry *entry = walk->k->entry;
+    cell_init(&walk->cell, walk->k->crdt->origins);
+    while (cursor->stage != KEY_AT_END) {
+        const uint64_t left = walk->count < most ? most - walk->count : 1;
+        if (walk_stage(walk, which, cursor, walk->is_whole ? UINT64_MAX : left)) {
+            if (walk->count >= most) return;
+            continue;
+        }
+        cursor->stage++;
+        cursor->type = cursor->stage == KEY_IN_ELEMENTS && entry->item ? item_type(entry->item) : 0;
+        cursor->at = cursor->seq = cursor->position.len = 0;
+    }
+}
+
+void cells_each(struct open_key *k, enum cells_which which, cells_visit *visit, void *context)
+{
+    struct walk walk = {.k = k, .visit = visit, .context = context, .is_whole = true};
+    struct key_cursor cursor;
+    cursor.stage = KEY_AT_START;
+    if (which) walk_some(&walk, which, &cursor, UINT64_MAX);
+}
+
+bool cells_some(struct open_key *k, enum cells_which which, struct key_cursor *cursor, unsigned *work,
+                cells_visit *visit, void *context)
+{
+    struct walk walk = {.k = k, .visit = visit, .context = context};
+    walk_some(&walk, which, cursor, *work);
+    const bool has_more = cursor->stage != KEY_AT_END;
+    *work = has_more || walk.count > *work ? 0 : *work - (unsigned)walk.count;
+    return has_more;
+}
+
+/* ---- changing them: changes are gathered first, since iterators do not survive them ---- */
+
+struct editing {
+    struct open_key *k;
+    cells_visit *visit;
+    void *context;
+    struct buffer changed;
+    uint64_t survivors; /* of the type that shows */
+    bool skips_empty;   /* the item goes whole, if no cell of it survives */
+    bool has_skipped;
+};
+
+static bool edit_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
+{
+    struct editing *editing = context;
+    bool has_changed = editing->visit(editing->context, type, name, cell);
+    if (type == ITEM_LIST) cell_normalize_list(cell);
+    editing->survivors += key_shows(editing->k, type) && show_newest_dot(cell);
+    if (!has_changed) return false;
+    editing->k->is_unchanged = false;
+    if (cell->count == 0) crdt_forget_expiry(editing->k->crdt, &cell->expiry);
+    if (editing->skips_empty && cell_is_empty(cell))
+        editing->has_skipped = true;
+    else
+        named_cell_write(type, name, cell, &editing->changed);
+    return false;
+}
+
+static void put_changed(struct editing *editing)
+{
+    editing->k->failed |= editing->changed.failed;
+    if (!editing->k->failed) cells_put_each(editing->k, buffer_contents(&editing->changed));
+    buffer_free(&editing->changed);
+}
+
+void cells_edit(struct open_key *k, enum cells_which which, cells_visit *visit, void *context)
+{
+    struct editing editing = {.k = k, .visit = visit, .context = context, .skips_empty = true};
+    CHECK(!(which & CELLS_INLINE) || (!k->store_leads && (which & CELLS_LIVE) == CELLS_LIVE));
+    cells_each(k, which & CELLS_INLINE, edit_cell, &editing);
+    editing.skips_empty = false;
+    cells_each(k, which & ~CELLS_INLINE, edit_cell, &editing);
+    if (editing.has_skipped && editing.survivors) {
+        buffer_clear(&editing.changed);
+        cells_each(k, which, edit_cell, &editing);
+    } else if (which & CELLS_INLINE && k->entry->item && !editing.survivors) {
+        mutate_key_delete(k->entry, k->reason);
+        k->own_len = 0;
+        k->names_cells = false;
+    }
+    put_changed(&editing);
+}
+
+bool cells_edit_some(struct open_key *k, enum cells_which which, struct key_cursor *cursor, unsigned *work,
+                     cells_visit *visit, void *context)
+{
+    struct editing editing = {.k = k, .visit = visit, .context = context};
+    const bool has_more = cells_some(k, which, cursor, work, edit_cell, &editing);
+    put_changed(&editing);
+    return has_more;
+}
