@@ -17,6 +17,7 @@ from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, wait_voters  # noqa: E402
 from placement import wait_placed  # noqa: E402
 from releases import begin, end, released_server, replace  # noqa: E402
+from server import ServerFailed  # noqa: E402
 
 suite = Suite('rolling upgrade')
 LAST, LAST_PROTOCOL = '0.2.0', '9'
@@ -184,6 +185,56 @@ def both_versions_merge_all_types_alike(t):
             writers.wait(200)
             cluster.network.heal()
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
+
+
+def count_in_large_key(cluster, node):
+    cluster.nodes[node].conn().pipeline([('ZINCRBY', 'board', 1, 'player%d' % i) for i in range(3000)])
+
+
+@suite.test
+def a_large_key_is_removed_and_repaired_across_versions(t):
+    with Cluster(t, 3, DURABLE + ['--cluster-backlog-size', '1mb'], binary=released_server(LAST)) as cluster:
+        for node in 1, 2, 3:
+            replace(cluster.nodes[node], t.options.server)
+            cluster.wait_linked()
+            count_in_large_key(cluster, 3)
+            cluster.wait_equal()
+            cluster.network.isolate(3)
+            cluster.call(1, 'UNLINK', 'board')
+            cluster.call(3, 'ZINCRBY', 'board', 5, 'player7')
+            cluster.overflow_backlog(1)
+            cluster.network.heal()
+            cluster.wait_equal()
+            equal(cluster.call(2, 'ZRANGE', 'board', 0, -1, 'WITHSCORES'), [b'player7', b'5'])
+
+
+@suite.test
+def the_old_version_refuses_parts_and_copies_from_peers(t):
+    def refuses_and_copies(s):
+        end(s)
+        before = sorted(os.listdir(os.path.join(s.dir, 'weft-data')))
+        with contextlib.suppress(ServerFailed):
+            begin(s, released_server(LAST))
+        equal(s.process.wait(30), 1, s.log_tail())
+        true(b'Cannot load' in s.log(), s.log_tail())
+        true(set(before) <= set(os.listdir(os.path.join(s.dir, 'weft-data'))), 'it keeps the files')
+        s.kill()
+        shutil.rmtree(os.path.join(s.dir, 'weft-data'))
+        begin(s, released_server(LAST))
+        cluster.wait_linked()
+        cluster.wait_equal()
+
+    with Cluster(t, 3, DURABLE + ['--save', '']) as cluster:
+        wait_until(lambda: all(cluster.info(node)['cluster_protocol'] == '10' for node in cluster.nodes), 10, 'parts')
+        count_in_large_key(cluster, 1)
+        cluster.wait_equal()
+        cluster.call(3, 'SAVE')
+        cluster.call(2, 'UNLINK', 'board')
+        cluster.call(2, 'ZINCRBY', 'board', 5, 'player7')
+        cluster.wait_equal()
+        for node in 3, 2:       # one has parts in its snapshot, the other a short removal in its WAL
+            refuses_and_copies(cluster.nodes[node])
+            equal(cluster.call(node, 'ZRANGE', 'board', 0, -1, 'WITHSCORES'), [b'player7', b'5'])
 
 
 @suite.test
