@@ -570,7 +570,7 @@ bool evicted_is_allowed(const struct open_key *k); /* by this node's policy */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
 void evicted_note_expiry(struct open_key *k, struct expiry expiry);
 void evicted_note_key(struct open_key *k, struct expiry expiry); /* of which anything goes missing */
-void evicted_note_vector(struct open_key *k, const struct vector *vector); /* anything that it covers */
+void evicted_note_vector(struct open_key *k, const struct vector *seen); /* anything that it covers */
 void evicted_drop_key(struct open_key *k);                /* evicts it: it falls back to "nothing seen" */
 void evicted_drop(struct open_key *k, bool may_estimate); /* the same, without a record in the WAL */
 void evicted_forget(struct crdt *crdt);                   /* nothing is missing any more */

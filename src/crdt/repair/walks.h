@@ -46,7 +46,7 @@ struct key_walks {
 struct key_walk *key_walks_add(struct key_walks *walks, enum key_walk_kind kind, struct repair_key key,
                                const unsigned *depth);
 /* A dirty_send. What it sends later, it reads later. */
-size_t key_walks_send(void *walks, struct repair_key key, const struct cell_name *cell);
+size_t key_walks_send(void *context, struct repair_key key, const struct cell_name *cell);
 /* True: nothing is left to send. */
 bool key_walks_run(struct key_walks *walks, unsigned *work);
 /* For each step at the end of a round. True: both are empty. */
