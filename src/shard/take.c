@@ -294,9 +294,8 @@ void take_use(struct shard *shard, const struct bitmap256 *used)
 }
 
 /* Who is about to back out of one does so at once. */
-void take_mark_all(struct shard *shard, struct session *session)
+static void mark_all(struct shard *shard)
 {
-    MARK("take.script_marks");
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         struct partition *partition = shard->node->partitions[p];
         for (uint64_t nobody = 0;
@@ -305,9 +304,29 @@ void take_mark_all(struct shard *shard, struct session *session)
             cpu_relax();
         }
         partition->env = &shard->env;
-        hold(shard, session, p);
     }
+}
+
+void take_mark_all(struct shard *shard, struct session *session)
+{
+    MARK("take.script_marks");
+    mark_all(shard);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) hold(shard, session, p);
     leave_exclusive(shard);
+}
+
+void take_pause_everything(struct shard *shard, struct session_unit *unit, bool has_paused_before)
+{
+    sinks_suspend(shard, unit);
+    if (has_paused_before) return;
+    mark_all(shard);
+    shard->holders++;
+    if (shard->excludes) leave_exclusive(shard);
+}
+
+void take_resume_everything(struct shard *shard, struct session_unit *unit)
+{
+    sinks_resume(shard, unit);
 }
 
 void take_end_exclusive(struct shard *shard, const struct bitmap256 *used)

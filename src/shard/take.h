@@ -78,6 +78,10 @@ void take_end_exclusive(struct shard *shard, const struct bitmap256 *used);
 /* The same for any shard, also one that is alone. take_use() names the partitions that are used. */
 bool take_everything(struct shard *shard);
 void take_leave_everything(struct shard *shard, const struct bitmap256 *used);
+/* It has to stand still. It keeps all partitions until take_end_all(), and `unit` keeps what it has changed,
+ * so that the operation stays one. */
+void take_pause_everything(struct shard *shard, struct session_unit *unit, bool has_paused_before);
+void take_resume_everything(struct shard *shard, struct session_unit *unit);
 
 /* ---- a range, within this turn: from `first` up to `end`, exclusive ---- */
 bool take_try_range(struct shard *shard, unsigned first, unsigned end); /* false: none is held */

@@ -1,5 +1,5 @@
-/* A visit runs on a fiber, so that it can pause in the middle of a large key. Its partitions stay locked
- * meanwhile, and the shard serves the others. See peers.h. */
+/* A visit or a causal job runs on a fiber, so that it can pause in the middle of a large key. Its partitions
+ * stay locked meanwhile, and the shard serves the others. See peers.h. */
 #include "cluster/shard/peers.h"
 
 #include "base/mark.h"
@@ -52,32 +52,45 @@ static void pause_if_due(void *context)
     own->difference.full_us = full_us;
 }
 
-static void run(void *context)
+void peers_allow_pauses(struct peers_shard *own, struct crdt *crdt)
+{
+    if (LIKELY(own->fiber)) crdt_allow_pauses(crdt, pause_if_due, own);
+}
+
+bool peers_run_slice(struct peers_shard *own, struct fiber **paused, void (*run)(void *own), int64_t until_us)
+{
+    struct store_env *env = shard_env(own->shard);
+    const bool expiry_paused = env->expiry_paused;
+    const bool expired_stay = env->expired_stay;
+    if (UNLIKELY(!own->fibers)) own->fibers = fibers_create(STACK_BYTES);
+    own->fiber = *paused || !own->fibers ? *paused : fiber_begin(own->fibers, run, own);
+    own->until_us = until_us;
+    if (UNLIKELY(!own->fiber)) { /* there is no memory */
+        run(own);
+        return true;
+    }
+    *paused = fiber_go_on(own->fiber) ? NULL : own->fiber;
+    env->expiry_paused = expiry_paused;
+    env->expired_stay = expired_stay;
+    env->is_muted = false;
+    return !*paused;
+}
+
+static void visit(void *context)
 {
     struct peers_shard *own = context;
     const unsigned p = own->visited;
     struct crdt *crdt = own->cluster->partitions[p].crdt;
-    crdt_allow_pauses(crdt, pause_if_due, own);
+    peers_allow_pauses(own, crdt);
     own->progress = peers_visit(own, p, own->until_us);
     crdt_allow_pauses(crdt, NULL, NULL);
 }
 
 enum peers_progress peers_run_visit(struct peers_shard *own, unsigned partition, int64_t until_us)
 {
-    struct cluster_partition *part = &own->cluster->partitions[partition];
-    struct store_env *env = shard_env(own->shard);
-    const bool expiry_paused = env->expiry_paused;
-    const bool expired_stay = env->expired_stay;
-    if (UNLIKELY(!own->fibers)) own->fibers = fibers_create(STACK_BYTES);
-    own->fiber = part->paused || !own->fibers ? part->paused : fiber_begin(own->fibers, run, own);
-    if (UNLIKELY(!own->fiber)) return peers_visit(own, partition, until_us); /* there is no memory */
     own->visited = partition;
-    own->until_us = until_us;
-    part->paused = fiber_go_on(own->fiber) ? NULL : own->fiber;
-    env->expiry_paused = expiry_paused;
-    env->expired_stay = expired_stay;
-    env->is_muted = false;
-    return part->paused ? PEERS_MORE : own->progress;
+    const bool has_ended = peers_run_slice(own, &own->cluster->partitions[partition].paused, visit, until_us);
+    return has_ended ? own->progress : PEERS_MORE;
 }
 
 void peers_free_fibers(struct peers_shard *own)

@@ -332,7 +332,7 @@ static void configure(struct shard *shard)
 
 static bool delays_stop(const struct shard *shard)
 {
-    return !bitmap_is_empty(&peers_state(shard)->pinned);
+    return !bitmap_is_empty(&peers_state(shard)->pinned) || peers_state(shard)->paused_job;
 }
 
 static void begin(struct shard *shard)

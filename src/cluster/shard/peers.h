@@ -63,6 +63,8 @@ struct peers_shard {
     int64_t used_due_us;
     /* causal/shard/jobs.c */
     unsigned busy_tries;
+    struct fiber *paused_job;     /* it keeps all partitions locked */
+    struct session_unit job_unit; /* what that has changed so far */
     bool has_reopened; /* the node serves again, and blocked clients have not looked at their keys */
     struct peers_difference difference;
     /* clients in WAIT and SESSION WAIT */
@@ -117,6 +119,10 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
 /* Begins a visit, or goes on with the one that has paused. It does not pause if `until_us` is INT64_MAX. */
 enum peers_progress peers_run_visit(struct peers_shard *own, unsigned partition, int64_t until_us);
 bool peers_slice_is_over(struct peers_shard *own, unsigned work, int64_t until_us); /* after this work */
+void peers_allow_pauses(struct peers_shard *own, struct crdt *crdt); /* within peers_run_slice() */
+/* Begins `run`, or goes on with *paused. False: it has paused (again). */
+bool peers_run_slice(struct peers_shard *own, struct fiber **paused, void (*run)(void *own),
+                     int64_t until_us);
 void peers_free_fibers(struct peers_shard *own);
 
 /* ---- stream/shard/apply.c; the partition is held ---- */

@@ -1,13 +1,14 @@
 /* Shard 0's part of `consistency causal` (cluster/causal/causal.h): it runs jobs while it holds all
  * partitions, as a script does. Whether a frame or a repair can be shown whole is decided before anything
- * changes, and as a rule on vectors alone. */
+ * changes, and as a rule on vectors alone. A long job pauses like a long script: it keeps the partitions, and
+ * reaches the WAL as one operation. */
 #include "cluster/shard/peers.h"
 
 #include "crdt/lattice/vector.h"
 #include "shard/take.h"
 #include "store/follow.h"
 
-#define SLICE_US    500 /* of one hold, unless it joins a repair */
+#define SLICE_US    500 /* of one iteration */
 #define EAGER_TRIES 32  /* to get all partitions, before it sleeps between tries */
 #define RETRY_US    1000
 #define STOPS_MAX   64
@@ -24,6 +25,14 @@ struct outlook {
     struct vector gained[PARTITION_COUNT];
     struct bitmap256 staged;
 };
+
+static void use(struct peers_shard *own, struct causal_job *job, struct bitmap256 used)
+{
+    take_use(own->shard, &used);
+    job->used = bitmap_or(job->used, used);
+    for (int p = bitmap_next(&used, 0); p >= 0; p = bitmap_next(&used, (unsigned)p + 1))
+        peers_allow_pauses(own, own->cluster->partitions[p].crdt);
+}
 
 /* ---- what can be applied ---- */
 
@@ -53,9 +62,7 @@ static bool can_remove(struct peers_shard *own, const struct outlook *outlook, u
     struct bitmap256 used = {0};
     if (outlook) return false;
     bitmap_add(&used, p);
-    take_use(own->shard, &used);
-    struct causal_job *job = atomic_load(&own->cluster->causal.todo);
-    job->used = bitmap_or(job->used, used);
+    use(own, atomic_load(&own->cluster->causal.todo), used);
     return crdt_can_apply_removal(own->cluster->partitions[p].crdt, entry->bytes, entry->seen);
 }
 
@@ -130,8 +137,7 @@ static bool apply_frame(struct peers_shard *own, struct causal_job *job, struct 
     bool is_whole = true;
     bool is_short = false;
     for (uint32_t i = 0; i < frame->batch_count; i++) bitmap_add(&used, frame->batches[i].partition);
-    take_use(own->shard, &used);
-    job->used = bitmap_or(job->used, used);
+    use(own, job, used);
     for (uint32_t i = 0; is_whole && i < frame->batch_count; i++)
         is_whole = peers_apply_batch(own, &frame->batches[i], &is_short);
     /* Not earlier: a report of this node covers the causes that its frames name. */
@@ -142,7 +148,7 @@ static bool apply_frame(struct peers_shard *own, struct causal_job *job, struct 
 static void apply_frames(struct peers_shard *own, struct causal_job *job)
 {
     struct io *io = shard_io(own->shard);
-    const int64_t until_us = io_monotonic_us(io) + SLICE_US;
+    const int64_t until_us = own->until_us;
     struct stops stops = {0};
     for (size_t i = 0; i < job->count; i++) {
         struct causal_step *step = &job->steps[i];
@@ -191,8 +197,7 @@ static enum causal_outcome foresee(struct peers_shard *own, struct causal_job *j
 static void join_repair(struct peers_shard *own, struct causal_job *job)
 {
     struct outlook outlook = {0};
-    job->used = bitmap_all();
-    take_use(own->shard, &job->used);
+    use(own, job, bitmap_all());
     job->outcome = foresee(own, job, &outlook);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         vector_free(&outlook.gained[p]);
@@ -237,31 +242,74 @@ static void wake_blocked(struct peers_shard *own)
 
 /* ---- an iteration ---- */
 
+static void run_job(void *context)
+{
+    struct peers_shard *own = context;
+    struct causal_job *job = atomic_load(&own->cluster->causal.todo);
+    if (job->target)
+        join_repair(own, job);
+    else
+        apply_frames(own, job);
+    for (int p = bitmap_next(&job->used, 0); p >= 0; p = bitmap_next(&job->used, (unsigned)p + 1))
+        crdt_allow_pauses(own->cluster->partitions[p].crdt, NULL, NULL);
+}
+
+static bool take_partitions(struct peers_shard *own)
+{
+    struct shard *shard = own->shard;
+    if (!shard_has_mode(shard, SHARD_LOADING) && take_everything(shard)) {
+        own->busy_tries = 0;
+        return true;
+    }
+    const int64_t due_us =
+        ++own->busy_tries < EAGER_TRIES ? SERVICE_AT_ONCE : shard_monotonic_us(shard) + RETRY_US;
+    if (due_us < own->due_us) own->due_us = due_us;
+    return false;
+}
+
+/* False: it has paused. Locks must not be kept across a stop or a change of the shards. */
+static bool run_slice(struct peers_shard *own)
+{
+    struct shard *shard = own->shard;
+    const bool was_paused = own->paused_job;
+    const bool must_end =
+        atomic_load(&shard_node(shard)->stop) || atomic_load(&shard_node(shard)->resharding);
+    if (was_paused) take_resume_everything(shard, &own->job_unit);
+    own->slice_work = 0;
+    const int64_t until_us = must_end ? INT64_MAX : io_monotonic_us(shard_io(shard)) + SLICE_US;
+    if (peers_run_slice(own, &own->paused_job, run_job, until_us)) return true;
+    take_pause_everything(shard, &own->job_unit, was_paused);
+    own->due_us = SERVICE_AT_ONCE;
+    return false;
+}
+
 void peers_causal_run(struct peers_shard *own)
 {
     struct shard *shard = own->shard;
     struct causal_shared *shared = &own->cluster->causal;
     struct causal_job *job = atomic_load(&shared->todo);
-    if ((!job && !own->has_reopened) || atomic_load(&shard_node(shard)->stop)) return;
-    if (shard_has_mode(shard, SHARD_LOADING) || !take_everything(shard)) {
-        const int64_t due_us =
-            ++own->busy_tries < EAGER_TRIES ? SERVICE_AT_ONCE : shard_monotonic_us(shard) + RETRY_US;
-        if (due_us < own->due_us) own->due_us = due_us;
+    const bool was_paused = own->paused_job;
+    if (!was_paused &&
+        ((!job && !own->has_reopened) || atomic_load(&shard_node(shard)->stop) || !take_partitions(own)))
+        return;
+    own->is_visiting = true;
+    if (job && !run_slice(own)) {
+        own->is_visiting = false;
         return;
     }
-    own->busy_tries = 0;
-    own->is_visiting = true;
-    if (job && job->target) join_repair(own, job);
-    if (job && !job->target) apply_frames(own, job);
     if (own->has_reopened) wake_blocked(own);
     struct bitmap256 used = job ? job->used : (struct bitmap256){0};
+    if (was_paused) used = bitmap_all();
     if (UNLIKELY(shard_env(shard)->has_effects)) {
         used = bitmap_all(); /* a blocked client may move what has arrived */
         take_use(shard, &used);
         wait_unit_ends(shard, &used);
     }
     memory_note_arrival(shard);
-    take_leave_everything(shard, &used);
+    if (was_paused)
+        take_end_all(shard, &used);
+    else
+        take_leave_everything(shard, &used);
     own->is_visiting = false;
     if (!job) return;
     atomic_store(&shared->todo, NULL);
