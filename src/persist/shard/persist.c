@@ -21,6 +21,7 @@
 
 #define QUEUE_BYTES  (16u << 20)  /* on their way to the log: images wait above that */
 #define TURN_SLICES  16           /* of an image */
+#define DOTTED_SLICE 4            /* a full slice of a member counts as so many: its cells cost more */
 #define TURN_US      250          /* ... for so long */
 #define RETRY_US     1000         /* ... or after this time, if it had to wait */
 #define BEHIND_BYTES (256u << 20) /* ... and writes above that */
@@ -523,7 +524,8 @@ static bool save(struct shard *shard, struct partition *partition, uint32_t roun
     while (atomic_load(&saves->done[partition->id]) != round && *slices > 0 &&
            log_save_can_go_on(saves, partition)) {
         bool done = log_save_some(log, saves, partition, round);
-        *slices = io_monotonic_us(shard_io(shard)) < until_us ? *slices - 1 : 0;
+        const int cost = saves->crdt && !done ? DOTTED_SLICE : 1;
+        *slices = io_monotonic_us(shard_io(shard)) < until_us ? *slices - cost : 0;
         if (done) break;
     }
     take_leave(shard, partition);
