@@ -9,7 +9,8 @@
  *   compacted. A node whose policy may evict it drops it if it may be outdated. A write rewrites it
  *   whole.
  * - While only keys with a TTL are missing, under a volatile-* policy, a key without one is never in doubt
- *   just because its writer had not seen them. The price: an evicted key of the same name is replaced. */
+ *   just because its writer had not seen them. The price: an evicted key of the same name is replaced. And if
+ *   the side that lacks it has seen all of it, it has been deleted or has got a TTL since, so it may go. */
 #include "crdt/partition/internal.h"
 
 #include "store/mutate/mutate.h"
@@ -144,19 +145,20 @@ void evicted_settle(struct open_key *k, const struct vector *known, const struct
 struct search {
     const struct vector *vector;
     bool is_found;
+    bool seeks_unseen;
 };
 
 static bool search_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     struct search *search = context;
     for (uint32_t i = 0; i < cell->count; i++)
-        search->is_found |= vector_covers(search->vector, cell->entries[i].dot);
+        search->is_found |= vector_covers(search->vector, cell->entries[i].dot) != search->seeks_unseen;
     return false;
 }
 
 bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct slice named_cells)
 {
-    struct search search = {vector, false};
+    struct search search = {.vector = vector};
     struct named_cell named;
     struct cell cell;
     cell_init(&cell, crdt->origins);
@@ -170,12 +172,31 @@ bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct s
     return search.is_found;
 }
 
-bool evicted_covers_any_held(struct open_key *k, const struct vector *vector)
+static bool search_held(struct open_key *k, struct search search)
 {
-    struct search search = {vector, false};
     struct key_cursor cursor = {0};
     while (cells_some(k, CELLS_ALL, &cursor, &(unsigned){LIMIT(pause_cells)}, search_cell, &search) &&
            !search.is_found)
         crdt_offer_pause(k->crdt);
     return search.is_found;
+}
+
+bool evicted_covers_any_held(struct open_key *k, const struct vector *vector)
+{
+    return search_held(k, (struct search){.vector = vector});
+}
+
+void evicted_drop_if_outdated(struct open_key *k, const struct missing *missing, const struct vector *seen)
+{
+    struct crdt *crdt = k->crdt;
+    const struct config *config = crdt->partition->env->config;
+    if (!k->note.is_behind || missing->is_any_key || k->expiry.at_ms != EXPIRY_NONE || crdt->is_replaying)
+        return;
+    if (!config->maxmemory_bytes || config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return;
+    if (!vector_covers(seen, k->expiry.dot) ||
+        search_held(k, (struct search){.vector = seen, .seeks_unseen = true}))
+        return;
+    const bool was_any_key = crdt->missing.is_any_key;
+    evicted_drop_key(k);
+    crdt->missing.is_any_key = was_any_key;
 }

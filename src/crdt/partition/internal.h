@@ -566,6 +566,8 @@ static inline bool evicted_may_be_unseen(const struct missing *missing, struct e
 {
     return missing->is_any_key || !others.dot || others.at_ms != EXPIRY_NONE;
 }
+/* After a join with a side that lacked the key, and has these vectors. */
+void evicted_drop_if_outdated(struct open_key *k, const struct missing *missing, const struct vector *seen);
 bool evicted_is_allowed(const struct open_key *k); /* by this node's policy */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
 void evicted_note_expiry(struct open_key *k, struct expiry expiry);

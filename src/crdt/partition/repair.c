@@ -257,15 +257,17 @@ static void join_where_missing(struct open_key *k, const struct key_message *the
     struct crdt *crdt = k->crdt;
     vector_read(&crdt->their_behind, theirs->behind);
     find_known(k, theirs);
-    bool were_absent = key_is_absent(k) && is_absent(theirs);
+    const bool was_absent = key_is_absent(k);
     bool is_suspect =
         evicted_covers_any_held(k, &crdt->their_seen) || evicted_covers_any(crdt, &crdt->seen, theirs->cells);
     join_key(k, theirs, &crdt->known, &crdt->their_known);
-    if (were_absent) return;
+    if (was_absent && is_absent(theirs)) return;
     vector_merge(&crdt->known, &crdt->their_known);
     vector_copy(&crdt->their_known, &crdt->seen);
     vector_merge(&crdt->their_known, &crdt->their_seen);
     evicted_settle(k, &crdt->known, &crdt->their_known, is_suspect);
+    if (was_absent) evicted_drop_if_outdated(k, &crdt->missing, &crdt->seen);
+    if (is_absent(theirs)) evicted_drop_if_outdated(k, &crdt->their_missing, &crdt->their_seen);
     crdt->has_lost_key |= key_is_absent(k) && k->note.is_missing;
 }
 
