@@ -13,6 +13,7 @@
 
 #include "sim/apps/placement/placement.h"
 
+#define UNNOTICED_US 5500000 /* until a node gives up a silent link, and says so */
 #define BOUND_US  10000000
 #define PERIOD_US 500000
 #define KINDS     4 /* of keys: a home key, and ordinary ones in different partitions */
@@ -176,6 +177,8 @@ static void check_health(const struct process *process, int kind, int64_t since_
     struct run *run = process->run;
     const struct probe *probe = &probes_of(run)->all[process->index][kind];
     if (nemesis_of(run)->noise_until_us > since_us) return; /* the client's own connection may be broken */
+    /* It cannot know of a new cut yet, and the probes may have missed the moment since the one before. */
+    if (condition_of(process)->cut_at_us > run_now_us(run) - UNNOTICED_US) return;
     run->result.counts.checked[ORACLE_HEALTH]++;
     FOR_RUNNING(other, run) {
         const struct probe *theirs = &probes_of(run)->all[other->index][kind];

@@ -25,6 +25,8 @@ void nemesis_prolong(struct run *run, int64_t *until_us, int ms, bool hinders)
 void nemesis_cut_until(struct process *from, const struct process *to, int64_t until_us)
 {
     int64_t *cut_until_us = &condition_of(from)->cut_until_us[to->index];
+    if (*cut_until_us <= run_now_us(from->run))
+        condition_of(from)->cut_at_us = condition_of(to)->cut_at_us = run_now_us(from->run);
     if (until_us > *cut_until_us) *cut_until_us = until_us;
     io_sim_cut(from->world, to->world, true);
 }

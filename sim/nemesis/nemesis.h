@@ -22,6 +22,7 @@ struct condition {
     enum duty duty;
     int64_t until_us[AILMENTS];
     int64_t cut_until_us[RUN_NODES_MAX], slow_until_us[RUN_NODES_MAX]; /* of what it sends, by index */
+    int64_t cut_at_us; /* when the latest cut of one of its links began */
     struct app admin;
     int64_t commands_at_us; /* when its operator next looks at it */
     struct health_check {
