@@ -116,6 +116,11 @@ network: deps-test build/weft-server
 soak: MINUTES = 60
 soak: deps-test build/weft-server ; $(PY) test/soak/run.py --minutes $(MINUTES) --seed $(SEED) $(ARGS)
 
+.PHONY: restarts
+#: restarts            restart one writing member of three STARTS=5000 times; the cluster must keep working
+restarts: STARTS = 5000
+restarts: deps-test build/weft-server ; $(PY) test/soak/restarts.py --starts $(STARTS)
+
 #: upgrade             test upgrades of clusters of the releases 0.2.0 and 0.1.0, which it builds once
 upgrade: deps-test build/weft-server
 	$(PY) test/blackbox/upgrade/rolling_upgrade_test.py --shards 2

@@ -208,7 +208,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The node knows of 3,500 or more starts of members; the limit is 4,095."
+          summary: "The node knows 3,500 or more origins, of at most 4,095."
           runbook: "docs/runbook.md#weftoriginsnearlimit"
       - alert: WeftFarBehind
         expr: "weft_cluster_far_behind == 1"

@@ -42,10 +42,10 @@ static const struct preset presets[] = {
 };
 
 /* A feature is a setting that is not plain, or one that has a certain value. */
-static const char *const features[] = {"cluster=no", "nodes=2",      "nodes=5",    "factor",  "zones",
-                                       "home=some",  "home=all",     "witness",    "causal",  "eviction",
-                                       "log=none",   "log=everysec", "log=always", "archive", "slots",
-                                       "tracking",   "scripts",      "pubsub",     "types",   "large"};
+static const char *const features[] = {
+    "cluster=no", "nodes=2",  "nodes=5",  "factor",   "zones",        "home=some",  "home=all",
+    "witness",    "causal",   "eviction", "log=none", "log=everysec", "log=always", "archive",
+    "slots",      "tracking", "scripts",  "pubsub",   "types",        "large",      "origins"};
 _Static_assert(ARRAY_LEN(features) <= FEATURES_MAX, "a bit for each");
 
 /* The pairs that the server does not support. The second gives way, unless the command line names it. */
@@ -54,7 +54,7 @@ static const struct {
 } refused[] = {{"cluster=no", "nodes"},  {"cluster=no", "spares"}, {"cluster=no", "factor"},
                {"cluster=no", "zones"},  {"cluster=no", "home"},   {"cluster=no", "witness"},
                {"cluster=no", "causal"}, {"factor", "causal"},     {"witness", "causal"},
-               {"nodes=1", "witness"}};
+               {"nodes=1", "witness"},   {"cluster=no", "origins"}};
 
 const struct preset *preset_find(const char *name)
 {

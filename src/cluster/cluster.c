@@ -296,6 +296,7 @@ static void begin_shared(struct cluster *cluster, struct io *io, const struct co
     cluster->node = (unsigned)config->cluster_node_id;
     cluster->is_causal = config->consistency == CONFIG_CONSISTENCY_CAUSAL;
     cluster->skew_max_us = config->cluster_max_skew_ms * 1000;
+    cluster->origins_kept = CLUSTER_ORIGINS_KEPT;
     io_entropy(io, &chance, sizeof chance);
     crdt_node_init(&cluster->crdt, origin_id(chance, cluster->node));
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&cluster->shards[i].since_ms, INT64_MAX);

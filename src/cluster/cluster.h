@@ -126,6 +126,8 @@ struct cluster_member {
     _Atomic int64_t trip_us, skew_ms;
 };
 
+#define CLUSTER_ORIGINS_KEPT 512 /* from here on, starts reuse origins (origins/reuse.h) */
+
 /* By an origin's alias. */
 struct cluster_position {
     _Atomic uint64_t complete;
@@ -162,6 +164,7 @@ struct cluster {
     unsigned node;
     bool is_causal;
     int64_t skew_max_us;
+    unsigned origins_kept;                 /* CLUSTER_ORIGINS_KEPT, except in tests */
     struct subscriber_counts *subscribers; /* shard/pubsub/counts.h */
 
     /* From the shards. */
@@ -198,6 +201,8 @@ struct cluster {
     struct shared_bitmap compact;
     struct shared_bitmap barriers;   /* ... to add a FRAME_BARRIER */
     struct shared_bitmap exchanging; /* ... now and then, for a repair */
+    struct shared_bitmap reuses;     /* ... to make their dots with `reused_alias` */
+    _Atomic uint16_t reused_alias;
     struct cluster_check checks[ORIGIN_NODES];
     _Atomic uint64_t checking; /* node IDs */
     _Atomic uint64_t members, silent, away;

@@ -1,6 +1,8 @@
 /* See condition.h. */
 #include "cluster/internal.h"
 
+#include "cluster/origins/reuse.h"
+
 #define WAKE_TICKS    5 /* an idle shard is woken, so that it shows that it runs */
 #define STALL_TICKS   (2000 / MEMBERSHIP_TICK_MS)
 #define HUNG_TICKS    (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
@@ -128,6 +130,7 @@ static void judge(struct cluster_thread *t)
     uint64_t trailed = 0;
     if (condition == CONDITION_FIT && t->shared->is_causal && !atomic_load(&t->shared->serves))
         condition = CONDITION_CATCHING_UP;
+    if (condition == CONDITION_FIT && reuse_holds_serving(t)) condition = CONDITION_CATCHING_UP;
     for (uint64_t nodes = t->status->nodes & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
         if (!trails(t, node)) continue;

@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "cluster/adopt/adoption.h"
+#include "cluster/origins/reuse.h"
 #include "io/unsent.h"
 
 #define SAVE_RETRY_US 1000000
@@ -24,6 +25,9 @@ static void follow_table(struct cluster_thread *t)
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct member_entry *entry = &t->status->table.entries[node];
         const uint64_t origin = entry->version && !(entry->flags & MEMBER_IS_FORGOTTEN) ? entry->origin : 0;
+        const uint64_t reused = origin && entry->is_reusing ? entry->reused : 0;
+        t->wants_round |= reused != t->reused[node];
+        t->reused[node] = reused;
         if (origin == t->origins[node]) continue;
         t->origins[node] = origin;
         t->table_changed_us = t->now_us;
@@ -92,6 +96,10 @@ void cluster_save_table(struct cluster_thread *t)
     take_table_path(t);
     if (!t->has_unsaved_table || !t->table_path || !atomic_load(&t->shared->is_stored)) return;
     if (t->status->state == MEMBERSHIP_LOADING || (t->now_us < t->saves_after_us && !t->stop_us)) return;
+    /* Gossip may have brought back the entry of an earlier start, which home_disk_load() would misread. */
+    if (t->status->table.entries[t->shared->node].origin != t->status->origin &&
+        !MUTANT(saved_table_names_earlier_start))
+        return;
     if (!atomic_load(&t->shared->is_logged)) make_table_directory(t);
     /* In the oldest format that a member may need, so that this node can go back to such a version. */
     size_t len = member_table_encode(&t->status->table, member_table_rules(&t->status->table), table);
@@ -147,7 +155,7 @@ void cluster_serve(struct cluster_thread *t, bool is_first)
     spread_decide(t);
     t->spread.owes_serve =
         adoption_phase(t->shared) == ADOPTION_JOINS && !bitmap_covers(t->spread.serves, bitmap_all());
-    if (t->spread.owes_serve || !adoption_lets_serve(t)) return;
+    if (t->spread.owes_serve || !adoption_lets_serve(t) || !reuse_lets_serve(t)) return;
     if (is_first) say_serving(t);
     status_publish_table(t);
     atomic_store(&t->shared->serves, true);

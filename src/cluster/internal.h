@@ -48,6 +48,9 @@ struct replog {
     int64_t report_us;
     bool is_report_relayed;
     uint64_t checked_round, counted_round, counted_roster;
+    int64_t named_us; /* no later frame is its own, or has it among its causes */
+    bool has_ended;   /* as of the last tick; see origins/retire.c */
+    bool is_unlisted; /* this node's reports leave it out */
     struct subscriber_copy subscribers;
     struct causal_origin causal;
     struct spread_peer spread;
@@ -123,7 +126,9 @@ struct cluster_link {
     /* while it is open */
     struct replog *log; /* the peer's own */
     struct parcel_route *route;
-    uint32_t last_alias, told_aliases;
+    struct stream_names names;
+    uint32_t last_alias;                 /* of the peer */
+    uint32_t told_aliases, told_version; /* of this node's origins */
     struct link_follow *follows;
     unsigned follow_count, follow_turn;
     uint64_t asked, ack_wanted, ack_sent; /* positions */
@@ -216,6 +221,7 @@ struct cluster_thread {
     bool has_unsaved_table;
     int64_t table_changed_us, saves_after_us;
     uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */
+    uint64_t reused[ORIGIN_NODES];  /* ... and the ended origins that they reuse */
     int64_t linked_us[ORIGIN_NODES], heard_us[ORIGIN_NODES]; /* when that was last so */
     int64_t duplicate_id_us;                                 /* when it was last reported; 0: never */
     uint64_t logged_links;                                   /* node IDs */
@@ -249,6 +255,7 @@ struct cluster_thread {
     struct hot_state *hot;
     struct lag_state *lag;
     struct publish_state *publish;
+    struct reuse_state *reuse;
     struct tls_watch *tls_watch;
     struct transit_state *transit;
     struct trouble_state *trouble;
@@ -309,6 +316,11 @@ struct replog *peer_read_log(struct cluster_link *link, struct reader *reader); 
 void peer_gossip(struct cluster_link *link);
 void peer_follow(struct cluster_link *link, uint64_t origin, bool follows);
 
+/* ---- origins/aliases.c, origins/retire.c ---- */
+void aliases_tell(struct cluster_link *link);                   /* what has changed */
+void aliases_release(struct cluster_thread *t, uint16_t alias); /* nothing here names its stream any more */
+unsigned retire_listed_max(const struct cluster_thread *t);     /* ended origins in a report */
+
 /* ---- stream/subscribers.c ---- */
 void subscribers_send(struct cluster_link *link, struct link_follow *follow); /* if anything is due */
 void subscribers_end_follow(struct link_follow *follow);
@@ -332,12 +344,17 @@ void replog_deliver(struct cluster_thread *t, struct frame *frame); /* to the pa
 void replog_raise_complete(struct cluster_thread *t, struct replog *log, uint64_t position);
 /* Up to here all members have it complete. */
 uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log);
+/* Drops the frames that were made or have arrived by then. False: some have still to be applied. */
+bool replog_drop_until(struct cluster_thread *t, int64_t until_us);
+void replog_free(struct cluster_thread *t, struct replog *log); /* it is no longer in `all_logs` */
 void replog_step(struct cluster_thread *t); /* notes what has been applied, and keeps the bounds */
 
 /* ---- stream/publish.c: this node's frames and reports ---- */
 void publish_changes(struct cluster_thread *t, bool is_urgent);
-/* The partitions that have something to compact or to expire, so that they need every report. */
 void roster_begin_round(struct cluster_thread *t);
+/* Do all members state the present roster, and have this node's partitions all that they have reported? */
+bool roster_is_settled(const struct cluster_thread *t);
+/* The partitions that have something to compact or to expire, so that they need every report. */
 struct bitmap256 publish_unsettled(const struct cluster_thread *t);
 uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or heard through a relay */
 
@@ -353,8 +370,9 @@ void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest rep
 void repair_pass_fail(struct cluster_thread *t);    /* it is tried again later, perhaps with another peer */
 
 /* ---- causal/causal.c ---- */
-bool causal_stages(const struct cluster_thread *t);     /* do repairs stop before their join? */
-bool causal_needs_room(const struct cluster_thread *t); /* for the frames that a staged repair needs */
+bool causal_stages(const struct cluster_thread *t);        /* do repairs stop before their join? */
+bool causal_holds_reports(const struct cluster_thread *t); /* or frames, for a job */
+bool causal_needs_room(const struct cluster_thread *t);    /* for the frames that a staged repair needs */
 
 /* ---- causal/detours.c ---- */
 bool causal_take_detour(struct cluster_link *link); /* false: the link's stalled report needs a repair */

@@ -10,7 +10,9 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &catch_up_protocol,
     &condition_protocol,
     &spread_protocol, /* acts on the reports that have just been made and checked */
+    &reuse_protocol,
     &members_protocol,
+    &retire_protocol,
     &replog_protocol,
     &causal_protocol,
     &repair_protocol,

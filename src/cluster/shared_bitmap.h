@@ -21,11 +21,9 @@ static inline void shared_add(struct shared_bitmap *set, unsigned index)
     if (!shared_has(set, index)) atomic_fetch_or(&set->words[index / 64], UINT64_C(1) << (index % 64));
 }
 
-/* True: it was the last one of its word, so the set may be empty now. */
-static inline bool shared_drop(struct shared_bitmap *set, unsigned index)
+static inline void shared_drop(struct shared_bitmap *set, unsigned index)
 {
-    uint64_t bit = UINT64_C(1) << (index % 64);
-    return atomic_fetch_and(&set->words[index / 64], ~bit) == bit;
+    atomic_fetch_and(&set->words[index / 64], ~(UINT64_C(1) << (index % 64)));
 }
 
 static inline void shared_merge(struct shared_bitmap *set, struct bitmap256 more)
@@ -53,6 +51,13 @@ static inline unsigned shared_count(const struct shared_bitmap *set)
     unsigned count = 0;
     for (int i = 0; i < 4; i++) count += (unsigned)__builtin_popcountll(atomic_load(&set->words[i]));
     return count;
+}
+
+/* True: the set has become empty. */
+static inline bool shared_drop_last(struct shared_bitmap *set, unsigned index)
+{
+    const uint64_t bit = UINT64_C(1) << (index % 64);
+    return atomic_fetch_and(&set->words[index / 64], ~bit) == bit && !shared_count(set);
 }
 
 #endif

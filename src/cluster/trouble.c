@@ -191,7 +191,7 @@ static bool has_risen(uint64_t *seen, uint64_t now)
 static void trouble_step(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
-    const uint32_t origins = origins_last_alias(&cluster->crdt.origins);
+    const uint32_t origins = atomic_load(&cluster->crdt.origins.known);
     unsigned shown = 0;
     if (has_risen(&t->trouble->refused_seen, atomic_load(&cluster->refused_changes)))
         cluster_complain(t, "This node has refused invalid changes from a peer, and may lack them until the "
@@ -203,8 +203,8 @@ static void trouble_step(struct cluster_thread *t)
                          "faulty memory: please send DOCTOR REPORT");
     if (origins >= CLUSTER_ORIGINS_MANY)
         cluster_complain(t,
-                         "This node knows of over %u starts of members, and cannot link with new ones beyond "
-                         "%u. See WeftOriginsNearLimit in docs/runbook.md",
+                         "This node knows over %u origins of at most %u, because nodes have started while a "
+                         "member was away. See WeftOriginsNearLimit in docs/runbook.md",
                          CLUSTER_ORIGINS_MANY - 1, ORIGINS_MAX - 1);
     watch_health(t);
     struct home_keys *keys = home_current_keys(&cluster->home);

@@ -168,10 +168,9 @@ void doctor_origin_limit(const struct doctor_case *c, struct doctor_finding *f)
                      f))
         return;
     if (f->severity == DOCTOR_CRITICAL) f->explains = CAUSE(PEER_LAG) | CAUSE(CUT_OFF) | CAUSE(DEAD_MEMBER);
-    doctor_say(f, "This node knows of %s starts of members. At %s it cannot link with a node that restarts.",
+    doctor_say(f, "This node knows %s origins of at most %s. Each start while a member is away adds one.",
                COUNT(e.most[FIGURE_ORIGINS]), COUNT(c->origins_max));
     f->advice =
-        "Stop any member that restarts in a loop. Then restart all nodes at once, which forgets the "
-        "starts that wrote nothing. If cluster_origins stays high, move the data to a new cluster with "
-        "--export and --import.";
+        "Stop any member that restarts in a loop. Start the members that are away, or use CLUSTER FORGET, "
+        "and upgrade any that run 0.2.0. Starts then reuse origins, and the number stops growing.";
 }

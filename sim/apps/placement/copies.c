@@ -10,10 +10,13 @@
 
 #include <inttypes.h>
 
+#include "cluster/shard/peers.h"
+#include "crdt/partition/internal.h"
 #include "persist/wal/log.h"
 #include "shard/take.h"
 
-#define MOVE_TICK_US 2000  /* while a partition with data moves, */
+#define MOVE_TICK_US 2000 /* while a partition with data moves, */
+#define FEW_ORIGINS  3
 #define MOVE_US      30000 /* ... which is so long after each step */
 
 struct unsynced_vector {
@@ -49,6 +52,51 @@ static int start_of(const struct run *run, uint64_t origin)
     return start;
 }
 
+/* Credits a vector's entry to the starts that have made the dots up to it. */
+static void add_entry(const struct run *run, int tag, uint64_t origin, uint64_t time, struct seen *seen)
+{
+    const int own = start_of(run, origin);
+    CHECK(own >= 0);
+    for (int index = placement_of(run)->start_count - 1; index > own; index--) {
+        const struct node_start *start = &placement_of(run)->starts[index];
+        for (int i = REUSE_SPANS_MAX - 1; i >= 0 && start->reused == origin; i--) {
+            const struct reuse_span *span = &start->spans[tag][i];
+            if (time < span->first || time > span->last || !span->first) continue;
+            if (time > seen->times[index]) seen->times[index] = time;
+            time = span->follows;
+        }
+    }
+    if (time > seen->times[own]) seen->times[own] = time;
+}
+
+static void note_reused_dot(struct process *m, int tag, const struct crdt *crdt, uint64_t dot)
+{
+    struct node_start *start = &placement_of(m->run)->starts[placed(m)->start];
+    const uint64_t before = vector_time(&crdt->seen, dot_alias(dot));
+    struct reuse_span *span = start->spans[tag];
+    while (span->first && span->last != before) CHECK(++span < start->spans[tag] + REUSE_SPANS_MAX);
+    if (!span->first) *span = (struct reuse_span){.follows = before, .first = dot_time(dot)};
+    span->last = dot_time(dot);
+    start->reused = dot_origin(crdt->origins, dot);
+}
+
+static void emit(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more)
+{
+    struct process *m = context;
+    for (int tag = 0; change.ptr && crdt->self != crdt->node->self && tag < placement_of(m->run)->tag_count;
+         tag++)
+        if (tag_at(m->run, tag)->partition == crdt->partition->id)
+            note_reused_dot(m, tag, crdt, crdt_change_dot(change));
+    peers_emit(context, crdt, change, seen, has_seen_more);
+}
+
+uint64_t copies_own_time(const struct process *m, int tag)
+{
+    struct seen seen;
+    copies_read(m, tag, &seen);
+    return seen.times[placed(m)->start];
+}
+
 void copies_read(const struct process *m, int tag, struct seen *seen)
 {
     const struct origins *origins = &m->node->cluster->crdt.origins;
@@ -57,9 +105,7 @@ void copies_read(const struct process *m, int tag, struct seen *seen)
     *seen = (struct seen){0};
     for (struct reader reader = reader_of(buffer_contents(&encoded)); reader_has_more(&reader);) {
         const uint64_t dot = read_dot(&reader);
-        const int start = start_of(m->run, dot_origin(origins, dot));
-        CHECK(start >= 0);
-        seen->times[start] = dot_time(dot);
+        add_entry(m->run, tag, dot_origin(origins, dot), dot_time(dot), seen);
     }
     buffer_free(&encoded);
 }
@@ -311,6 +357,10 @@ static void note_start(struct process *m)
     placed(m)->start = placement->start_count++;
     placement->starts[placed(m)->start].process = m;
     placement->starts[placed(m)->start].origin = cluster_origin(m->node->cluster);
+    if (!m->run->plan.settings.origins) return;
+    CHECK(m->node->cluster->crdt.emit == peers_emit && m->node->cluster->crdt.context == m);
+    m->node->cluster->crdt.emit = emit;
+    m->node->cluster->origins_kept = FEW_ORIGINS;
 }
 
 static void on_process(struct process *m, enum process_event event)

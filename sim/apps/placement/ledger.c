@@ -19,6 +19,7 @@
 
 #include <inttypes.h>
 
+#include "crdt/partition/internal.h"
 #include "cluster/shard/peers.h"
 #include "sim/workload/answer.h"
 
@@ -74,8 +75,7 @@ bool ledger_is_newer(const struct run *run, uint32_t id, uint32_t other)
     const struct ledger_write *first = ledger_write(run, id);
     const struct ledger_write *second = ledger_write(run, other);
     if (first->time != second->time) return first->time > second->time;
-    return id != other &&
-           placement_of(run)->starts[first->start].origin > placement_of(run)->starts[second->start].origin;
+    return first->origin > second->origin;
 }
 
 static const struct ledger_entry *entries_of(const struct run *run, int tag, size_t *count)
@@ -421,7 +421,8 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
     struct run *run = m->run;
     struct copy *copy = &placed(m)->copies[view->tag];
     struct ledger_write *write = ledger_write(run, id);
-    uint64_t time = crdt_own_time(process_crdt(m, tag_at(run, view->tag)->partition));
+    const struct crdt *crdt = process_crdt(m, tag_at(run, view->tag)->partition);
+    uint64_t time = copies_own_time(m, view->tag);
     const uint64_t before = copy->own_time > copy->live.times[placed(m)->start]
                                 ? copy->own_time
                                 : copy->live.times[placed(m)->start];
@@ -433,7 +434,8 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
     if (!has_dot) time = before + 1;
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     make_void(view, before, time);
-    *write = (struct ledger_write){.start = placed(m)->start, .time = copy->own_time = time};
+    *write = (struct ledger_write){
+        .start = placed(m)->start, .time = copy->own_time = time, .origin = crdt->origins->ids[crdt->self]};
     write->is_late = view->key == KEY_COUNTER && placement_of(run)->forgotten_living;
     run->result.counts.checked[ORACLE_ONCE]++;
     NOTE_TAG(run, view->tag, "  node %d makes write %u to key %u", m->id, id, view->key);
@@ -493,6 +495,13 @@ static void note_removal(struct view *view, uint32_t only, bool is_reset, bool h
 {
     struct run *run = view->process->run;
     const uint32_t removal = ledger_new_id(run);
+    struct copy *copy = &placed(view->process)->copies[view->tag];
+    if (has_missed && copy->is_own_time_assumed) { /* the new dots are those of the rewrite before it */
+        fill_view(view);
+        if (!may_miss(view) && copies_own_time(view->process, view->tag) > copy->own_time)
+            copy->own_time = copies_own_time(view->process, view->tag);
+        free(view->presence);
+    }
     if (!note_write(view, removal, false)) return;
     ledger_write(run, removal)->is_reset = is_reset;
     if (is_reset) clients_note_reset(run, view->tag, view->key);

@@ -11,6 +11,8 @@
 #include "shard/node.h"
 #include "sim/nemesis/nemesis.h"
 
+#define REUSE_SPANS_MAX 4 /* a partition can be dropped, and come back without its last writes */
+
 /* A version vector, by the index of a start. */
 struct seen {
     uint64_t times[NEMESIS_STARTS_MAX];
@@ -20,6 +22,12 @@ struct seen {
 struct node_start {
     struct process *process;
     uint64_t origin;
+    uint64_t reused; /* the ended origin with which it has made dots, or 0 */
+    /* By tag, the times of these dots, in spans. One begins after `follows`, which the partition had of that
+     * origin. Without these the oracles could not tell a write that was lost from one that was removed. */
+    struct reuse_span {
+        uint64_t follows, first, last;
+    } spans[TAGS_MAX][REUSE_SPANS_MAX];
     /* Copies that were destroyed when it ended, or with its disk. */
     int64_t destroyed_us;
     struct seen destroyed[TAGS_MAX];
@@ -109,6 +117,7 @@ static inline const struct placement_map *process_map(const struct process *proc
 
 /* ---- copies.c ---- */
 bool seen_covers(const struct seen *seen, const struct seen *other);
+uint64_t copies_own_time(const struct process *m, int tag); /* of its newest write that it has; 0: none */
 void copies_read(const struct process *m, int tag, struct seen *seen);
 /* Time stops at such a step; `process` NULL and `tag` -1 match any. False: it has not happened. */
 bool placement_await(struct run *run, struct move move, int most_ms);
@@ -139,16 +148,16 @@ void clients_note_reset(struct run *run, int tag, uint32_t key);
 /* ---- ledger.c ---- */
 enum ledger_key { KEY_COUNTER, KEY_SET, KEY_HASH, KEY_LIST, KEY_EXPIRING, KEY_HOT, KEY_REGISTERS };
 struct ledger_write {
-    int start; /* on which it has run; -1: it has not */
-    uint64_t time;
-    bool is_void;       /* it was lost, and its origin's later writes make it look deleted */
-    int64_t shown_us;   /* of the hot key: when a holder last had it as the value */
-    bool is_late;       /* it was on its way to or from a node while that was forgotten */
-    uint64_t evictors;  /* the nodes that have evicted its key since, */
-    int64_t evicted_us; /* ... and when the first has */
-    uint32_t run;       /* of an increment: the first one in the same running sum */
-    bool is_compacted;  /* a removal that a cache has compacted without a member that lacked it */
-    bool is_reset;      /* a removal at rest, after which no earlier write may show */
+    int start;             /* on which it has run; -1: it has not */
+    uint64_t time, origin; /* of its dot */
+    bool is_void;          /* it was lost, and its origin's later writes make it look deleted */
+    int64_t shown_us;      /* of the hot key: when a holder last had it as the value */
+    bool is_late;          /* it was on its way to or from a node while that was forgotten */
+    uint64_t evictors;     /* the nodes that have evicted its key since, */
+    int64_t evicted_us;    /* ... and when the first has */
+    uint32_t run;          /* of an increment: the first one in the same running sum */
+    bool is_compacted;     /* a removal that a cache has compacted without a member that lacked it */
+    bool is_reset;         /* a removal at rest, after which no earlier write may show */
 };
 uint32_t ledger_new_id(struct run *run);
 struct ledger_write *ledger_write(const struct run *run, uint32_t id);

@@ -319,6 +319,11 @@ bool causal_stages(const struct cluster_thread *t)
     return t->shared->is_causal && keeps_order(t);
 }
 
+bool causal_holds_reports(const struct cluster_thread *t)
+{
+    return t->causal->has_job || t->causal->target;
+}
+
 bool causal_needs_room(const struct cluster_thread *t)
 {
     return causal_stages(t) && t->causal->failures;

@@ -83,10 +83,17 @@ uint16_t read_alias(struct reader *reader)
     uint16_t alias = 0;
     struct slice bytes = read_bytes(reader, sizeof alias);
     if (bytes.len) memcpy(&alias, bytes.ptr, sizeof alias);
-    if (!reader->aliases) return alias;
-    reader_require(reader, alias && alias <= reader->last_alias && reader->aliases[alias]);
-    if (reader->failed) return 0;
-    alias = reader->aliases[alias];
-    memcpy((char *)bytes.ptr, &alias, sizeof alias);
     return alias;
+}
+
+uint16_t localize_alias(struct reader *reader, struct stream_names *names)
+{
+    const uint16_t theirs = read_alias(reader);
+    reader_require(reader, theirs < names->count && names->of[theirs].origin);
+    if (reader->failed) return 0;
+    struct stream_name *name = &names->of[theirs];
+    if (UNLIKELY(!name->alias)) name->alias = origins_meet(names->origins, name->origin);
+    reader_require(reader, name->alias);
+    memcpy((uint8_t *)reader->at - sizeof name->alias, &name->alias, sizeof name->alias);
+    return name->alias;
 }

@@ -4,7 +4,7 @@
  * A new kind needs a protocol in message.c, and a channel in channels.h unless it is short and may overtake
  * all others.
  *
- * Origins are named by the sender's aliases (u16), which MESSAGE_ALIASES introduces first. */
+ * Origins are named by the sender's aliases (u16), which LINK_ORIGINS or LINK_ALIASES introduces first. */
 #ifndef WEFT_CLUSTER_LINK_MESSAGE_H
 #define WEFT_CLUSTER_LINK_MESSAGE_H
 
@@ -20,7 +20,7 @@ enum link_message {
     LINK_BLOCK = 32,     /* other messages, compressed (base/squeeze.h); they may go on in the next block */
     LINK_CLOCK,          /* a reading (clock.c) */
     LINK_GOSSIP,         /* state u8 | member table */
-    LINK_ALIASES,        /* the origin u64 of each further alias */
+    LINK_ALIASES,        /* the origin u64 of each further alias, in PROTOCOL_0_2 */
     LINK_FOLLOW,         /* alias | position: send the frames after it, and the origin's reports */
     LINK_UNFOLLOW,       /* alias */
     LINK_FRAME,          /* stream/frame.h */
@@ -60,6 +60,7 @@ enum link_message {
     LINK_TUNNEL,    /* tunnel.h */
     LINK_EVICTION,  /* eviction/sharing.h */
     LINK_USED,
+    LINK_ORIGINS, /* alias | dots may contain it u8 | origin u64, for each alias that is new or has changed */
     LINK_KINDS_END
 };
 
@@ -90,7 +91,19 @@ static inline void write_alias(struct buffer *out, uint16_t alias)
     buffer_append(out, &alias, sizeof alias);
 }
 
-/* A reader with aliases rewrites it in place, like a dot. */
 uint16_t read_alias(struct reader *reader);
+
+/* A peer's aliases, where they name streams. Such an origin gets an alias here only when it is named. */
+struct stream_names {
+    struct origins *origins;
+    uint32_t count;
+    struct stream_name {
+        uint64_t origin; /* 0: the peer has not introduced it */
+        uint16_t alias;  /* this node's; 0: it has to be looked up */
+    } * of;
+};
+
+/* Reads a peer's alias, and rewrites it in place, like a dot. */
+uint16_t localize_alias(struct reader *reader, struct stream_names *names);
 
 #endif

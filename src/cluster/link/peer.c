@@ -1,4 +1,4 @@
-/* An open link: its aliases and gossip, and how its messages get to their protocols (protocols.h). */
+/* An open link: its gossip, and how its messages get to their protocols (protocols.h). */
 #include "cluster/internal.h"
 
 void peer_open(struct cluster_link *link, uint64_t origin)
@@ -24,19 +24,9 @@ void peer_close(struct cluster_link *link)
     link->route = NULL;
 }
 
-static void tell_aliases(struct cluster_link *link)
-{
-    const struct origins *origins = &link->thread->shared->crdt.origins;
-    const uint32_t last = origins_last_alias(origins);
-    if (link->told_aliases == last) return;
-    size_t begun = link_message_begin(&link->out, LINK_ALIASES);
-    while (link->told_aliases < last) write_word(&link->out, origins->ids[++link->told_aliases]);
-    link_message_end(&link->out, begun);
-}
-
 size_t peer_message_begin(struct cluster_link *link, enum link_message kind)
 {
-    tell_aliases(link);
+    aliases_tell(link);
     return link_message_begin(&link->out, kind);
 }
 
@@ -56,30 +46,11 @@ void peer_gossip(struct cluster_link *link)
 
 struct replog *peer_read_log(struct cluster_link *link, struct reader *reader)
 {
-    const uint16_t alias = read_alias(reader);
+    const uint16_t alias = localize_alias(reader, &link->names);
     struct replog *log = reader->failed ? NULL : replog_of(link->thread, alias);
     if (!log && !reader->failed) link_fail(link, CAUSE_NETWORK);
     return log;
 }
-
-static void take_aliases(struct cluster_link *link, struct reader *reader)
-{
-    while (reader_has_more(reader)) {
-        const uint64_t origin = read_word(reader);
-        reader_require(reader, origin_node(origin) && link->last_alias < ORIGINS_MAX - 1);
-        if (reader->failed) return;
-        const uint16_t alias = origins_intern(&link->thread->shared->crdt.origins, origin);
-        if (!alias) {
-            replog_of_origin(link->thread, origin); /* complains */
-            link_fail(link, CAUSE_NETWORK);
-            return;
-        }
-        link->route->aliases[++link->last_alias] = alias;
-    }
-}
-
-const struct cluster_protocol aliases_protocol = {.messages = {{LINK_ALIASES, .read = take_aliases}},
-                                                  .fill = tell_aliases};
 
 void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
 {

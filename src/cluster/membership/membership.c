@@ -128,18 +128,16 @@ static void propose_factor(struct membership *m)
 static void claim_entry(struct membership *m)
 {
     struct member_entry *known = &m->status.table.entries[own_node(m)];
-    struct member_entry own = {known->version,
-                               m->status.origin,
-                               known->replaces,
-                               0,
-                               m->announced,
-                               m->options.factor,
-                               "",
-                               m->options.endpoint,
-                               0,
-                               0};
-    own.protocol = m->options.protocol;
-    own.release = m->options.release;
+    struct member_entry own = {.version = known->version,
+                               .origin = m->status.origin,
+                               .replaces = known->replaces,
+                               .address = m->announced,
+                               .factor = m->options.factor,
+                               .endpoint = m->options.endpoint,
+                               .protocol = m->options.protocol,
+                               .release = m->options.release,
+                               .is_reusing = m->reused != 0,
+                               .reused = m->reused ? m->reused : known->reused};
     memcpy(own.zone, m->options.zone, sizeof own.zone);
     if (m->status.drains) own.flags |= MEMBER_IS_DRAINING;
     if (m->options.is_witness) own.flags |= MEMBER_IS_WITNESS;
@@ -184,6 +182,16 @@ static void start_new_rules(struct membership *m)
     const unsigned common = member_table_protocol(table);
     if (common == member_table_rules(table)) return;
     table->rules = common < m->options.newest_rule ? (uint16_t)common : m->options.newest_rule;
+    m->generation++;
+}
+
+/* A node of 0.2.0 refuses frames whose dots have another origin than their stream. */
+static void reuse(struct membership *m, uint64_t origin)
+{
+    struct member_table *table = &m->status.table;
+    CHECK(origin_node(origin) == own_node(m) && member_table_protocol(table) >= PROTOCOL_0_3);
+    m->reused = origin;
+    if (table->rules < PROTOCOL_0_3) table->rules = PROTOCOL_0_3;
     m->generation++;
 }
 
@@ -336,6 +344,7 @@ static void handle(struct membership *m, const struct membership_event *event)
     case ON_FORGET: forget(m, event->node); break;
     case ON_FACTOR: change_factor(m, (uint8_t)event->factor); break;
     case ON_DRAIN: m->status.drains = event->drains; break;
+    case ON_REUSE: reuse(m, event->origin); break;
     case ON_LEAVE:
         m->has_left = true;
         forget(m, own_node(m));

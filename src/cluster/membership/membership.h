@@ -130,6 +130,7 @@ enum membership_event_kind {
     ON_FORGET,   /* node */
     ON_FACTOR,   /* factor: an operator sets the cluster's replication factor */
     ON_DRAIN,    /* drains */
+    ON_REUSE,    /* origin: this process reuses it. All members speak PROTOCOL_0_3, whose rules begin */
     ON_LEAVE,    /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */

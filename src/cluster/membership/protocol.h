@@ -5,7 +5,8 @@
  *  - A new rule of merging or voting, or a new form of frames and reports, which any member may relay. These
  *    must not differ between members. Raise PROTOCOL_NEWEST_RULE, and apply the rule only once the member
  *    table's `rules` have reached that version. That happens when all members speak it. It is never undone:
- *    `rules` are gossiped and saved, and a node with an older protocol is no longer linked. */
+ *    `rules` are gossiped and saved, and a node with an older protocol is no longer linked. The first
+ *    reuse of an origin raises `rules` to PROTOCOL_0_3. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_PROTOCOL_H
 #define WEFT_CLUSTER_MEMBERSHIP_PROTOCOL_H
 

@@ -53,7 +53,9 @@ int member_entry_compare(const struct member_entry *a, const struct member_entry
     if (!order) order = strcmp(a->endpoint.hostname, b->endpoint.hostname);
     /* Last, so that nodes which do not know these fields order all else in the same way. */
     if (!order) order = a->protocol - b->protocol;
-    return order ? order : (a->release > b->release) - (a->release < b->release);
+    if (!order) order = (a->release > b->release) - (a->release < b->release);
+    if (!order) order = (a->reused > b->reused) - (a->reused < b->reused);
+    return order ? order : a->is_reusing - b->is_reusing;
 }
 
 static uint8_t *put(uint8_t *at, const void *bytes, size_t len)
@@ -98,7 +100,10 @@ size_t member_table_encode(const struct member_table *table, unsigned protocol,
             at = varint_put(at, endpoint->console_port);
             *at++ = (uint8_t)endpoint->console_has_tls;
         }
-        if (has_versions) at = varint_put(varint_put(at, entry->protocol), entry->release);
+        if (!has_versions) continue;
+        at = varint_put(varint_put(at, entry->protocol), entry->release);
+        *at++ = entry->reused ? 1 + entry->is_reusing : 0;
+        if (entry->reused) at = put(at, &entry->reused, sizeof entry->reused);
     }
     uint32_t checksum = crc32c(0, out, (size_t)(at - out));
     return (size_t)(put(at, &checksum, sizeof checksum) - out);
@@ -172,6 +177,10 @@ static void read_entry(struct reader *reader, uint8_t format, struct member_entr
     if (format == FORMAT_WITH_VERSIONS) {
         entry->protocol = (uint16_t)read_at_most(reader, UINT16_MAX);
         entry->release = (uint32_t)read_at_most(reader, UINT32_MAX);
+        const uint64_t reuse = read_at_most(reader, 2);
+        entry->is_reusing = reuse == 2;
+        entry->reused = reuse ? read_word(reader) : 0;
+        reader_require(reader, !reuse || origin_node(entry->reused) == origin_node(entry->origin));
     }
     reader_require(reader, !(entry->flags & ~ALL_FLAGS));
     reader_require(reader, entry->version > 0 && entry->version <= INT64_MAX);

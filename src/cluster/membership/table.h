@@ -7,12 +7,12 @@
  *             entries, by ascending node ID | CRC32C u32 of all that
  *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host |
  *             [ factor u8 | zone length | zone ] | [ TLS port | host name length | host name ] |
- *             [ console port | console has TLS u8 ] | [ protocol | release ]
+ *             [ console port | console has TLS u8 ] | [ protocol | release | reuse u8 | [ origin u64 ] ]
  *
- * Format 3 needs PROTOCOL_0_3, and has the factor, the rules and each entry's protocol and release. Otherwise
- * a table has format 2, and the factor, once one has been set. An entry has its other optional parts if flags
- * 8, 32 and 64 are set. Numbers without a width are varints. Pure. Tests:
- * test/unit/cluster/membership_table_test.c. */
+ * Format 3 needs PROTOCOL_0_3, and has the factor, the rules and the last part of each entry. `reuse` is 0
+ * without a reused origin, 2 if this process reuses it, and 1 if an earlier one did. Otherwise a table has
+ * format 2, and the factor, once one has been set. An entry has its other optional parts if flags 8, 32 and
+ * 64 are set. Numbers without a width are varints. Pure. Tests: test/unit/cluster/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 #define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 
@@ -22,7 +22,7 @@
 
 #define MEMBER_ADDRESS_HOST_MAX 256 /* with the NUL */
 #define MEMBER_ZONE_MAX         64  /* with the NUL */
-#define MEMBER_TABLE_BYTES_MAX  (36 + ORIGIN_NODES * (60 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
+#define MEMBER_TABLE_BYTES_MAX  (36 + ORIGIN_NODES * (69 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
 /* A process of release 0.3.0 or later raises its entry's version to this when it serves. So the next one can
  * tell, in the encoding of 0.2.0, whether its predecessor's CONFIG REWRITE would have left a note. */
 #define MEMBER_VERSION_NOTES (UINT64_C(1) << 20)
@@ -60,6 +60,8 @@ struct member_entry {
     /* Both are 0 if the entry has come in an older format; the same entry with them is the greater one. */
     uint16_t protocol; /* the newest that the process speaks */
     uint32_t release;  /* release_number() */
+    bool is_reusing;   /* this process, and not only an earlier one */
+    uint64_t reused;   /* the origin that the node has last reused (origins/reuse.h), or 0 */
 };
 
 /* All zeros is an empty table. */

@@ -2,6 +2,7 @@
 #include "cluster/internal.h"
 
 #include "cluster/adopt/adoption.h"
+#include "cluster/origins/reuse.h"
 
 #define STEP_GAP_US 10000
 
@@ -241,7 +242,9 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
     own->confirmed &= facts.serving; /* whoever has stopped serving may have lost it since */
     facts.confirmed = own->confirmed;
     facts.lacks_own_writes = lacks_own_writes(t, view, p, &facts);
-    const enum holding next = holding_next(own->state, &facts);
+    enum holding next = holding_next(own->state, &facts);
+    if (own->state == HOLDING_GAINS && next == HOLDING_SERVES && facts.is_patient && reuse_is_near(t))
+        next = HOLDING_GAINS;
     /* This node's own report may not show a copy yet that has just been made. */
     if (own->state == HOLDING_GAINS && !facts.has_data && !with_data(view, facts.verified, p))
         own->left_with = find_absent_holders(t, view, p, &facts);

@@ -7,8 +7,9 @@
 
 #include "base/mutant.h"
 
-#define PATIENCE_US       500000 /* plus four round trips */
-#define START_PATIENCE_US 30000  /* while the node does not serve yet */
+#define PATIENCE_US       500000  /* plus four round trips */
+#define START_PATIENCE_US 30000   /* while the node does not serve yet */
+#define UNLISTED_US       5000000 /* for a peer to acknowledge the last frames of an origin that has ended */
 #define LAG_US            1000000
 
 static uint64_t furthest(const struct replog *log)
@@ -56,13 +57,20 @@ static void note_acks(struct cluster_thread *t, const struct replog *sender)
 {
     uint16_t alias;
     uint64_t position;
+    unsigned listed = 0;
     if (t->origins[sender->node] != sender->origin) return;
     for (struct reader reader = reader_of(sender->report->positions);
          positions_next(&reader, &alias, &position);) {
         struct replog *log = replog_of(t, alias);
+        listed++;
         bool is_possible = log && (log != t->own || position <= log->received);
         if (is_possible && position > log->acked[sender->node]) log->acked[sender->node] = position;
     }
+    /* A full list may leave out an origin for good. What its sender lacks of that, a repair brings. */
+    for (struct replog *log = t->all_logs; log && listed > retire_listed_max(t); log = log->next)
+        if (log->has_ended && t->now_us > log->named_us + UNLISTED_US &&
+            log->acked[sender->node] < log->complete && !vectors_list(sender->report, log->alias))
+            log->acked[sender->node] = log->complete;
 }
 
 static void abandon_check(struct cluster_thread *t, unsigned node)

@@ -85,7 +85,7 @@ static bool check_reports(struct peers_shard *own, unsigned p)
             has_counted |=
                 crdt_hear(crdt, report->alias, report->parts[p].seen, report->clock_ms, report->roster);
         }
-        if (shared_drop(&check->todo, p)) own->lane->wakes |= !shared_count(&check->todo);
+        own->lane->wakes |= shared_drop_last(&check->todo, p);
     }
     return has_counted;
 }
@@ -98,7 +98,7 @@ static void collect(struct peers_shard *own, unsigned p)
     buffer_clear(&part->collected);
     crdt_export_seen(part->crdt, &part->collected);
     part->has_missing = crdt_has_missing(part->crdt);
-    if (shared_drop(&cluster->collect, p)) own->lane->wakes |= !shared_count(&cluster->collect);
+    own->lane->wakes |= shared_drop_last(&cluster->collect, p);
 }
 
 /* A pass that is not due yet is asked for again by the next report. */
@@ -145,6 +145,10 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
     const uint32_t drop_round = atomic_load(&cluster->drop_round);
     correct_wheel(shard_node(own->shard)->partitions[p]);
     follow_members(cluster, part);
+    if (UNLIKELY(shared_has(&cluster->reuses, p))) {
+        crdt_reuse_origin(part->crdt, atomic_load(&cluster->reused_alias));
+        own->lane->wakes |= shared_drop_last(&cluster->reuses, p);
+    }
     take_letters(own, part);
     const bool is_exchanging = shared_has(&cluster->exchanging, p);
     if (UNLIKELY(is_exchanging)) progress = peers_repair(own, p, until_us);
@@ -154,8 +158,10 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
         part->drop_round = drop_round;
         peers_drop_waiting(own, p);
     }
-    if (UNLIKELY(shared_has(&cluster->barriers, p)) && shared_drop(&cluster->barriers, p))
+    if (UNLIKELY(shared_has(&cluster->barriers, p))) {
         peers_add_barrier(own, p);
+        shared_drop(&cluster->barriers, p);
+    }
     const bool has_counted = check_reports(own, p);
     collect(own, p);
     peers_serve_archive(cluster, p);

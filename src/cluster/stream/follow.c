@@ -245,7 +245,7 @@ static void take_report(struct cluster_link *link, struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
     uint64_t base;
-    if (!vectors_read(reader, t->draft, &base)) return;
+    if (!vectors_read(reader, &link->names, t->draft, &base)) return;
     struct replog *log = replog_of(t, t->draft->alias);
     reader_require(reader, log != t->own);
     if (!log || reader->failed || !cluster_is_current(t, log)) return;
@@ -281,8 +281,12 @@ static void take_frame(struct cluster_link *link, uint8_t *message, size_t len)
 {
     const bool is_part = message[offsetof(struct message_head, kind)] == LINK_PART_FRAME;
     struct cluster_thread *t = link->thread;
-    const struct frame_sender sender = {&t->shared->crdt.origins, link->route->aliases, link->last_alias,
-                                        t->databases, is_part};
+    const struct frame_sender sender = {&t->shared->crdt.origins,
+                                        link->route->aliases,
+                                        link->last_alias,
+                                        t->databases,
+                                        is_part,
+                                        &link->names};
     bool is_malformed;
     struct frame *frame = frame_parse(message, len, &sender, &is_malformed);
     struct replog *log = frame ? replog_of(t, frame->alias) : NULL;

@@ -234,7 +234,8 @@ static bool check_batch(struct frame *frame, struct slice entries, const struct 
         if (reader.failed || (has_seen && !localize(sender, seen_kind, entry.seen))) return false;
         if (entry.kind == FRAME_CHANGE)
             reader_require(&reader, (has_seen || has_vector) && localize(sender, CRDT_CHANGE, entry.bytes) &&
-                                        dot_alias(crdt_change_dot(entry.bytes)) == frame->alias);
+                                        dot_node(sender->origins, crdt_change_dot(entry.bytes)) ==
+                                            dot_node(sender->origins, frame->alias));
         else if (entry.kind == FRAME_BARRIER)
             reader_require(&reader, has_seen && (!entry.bytes.len ||
                                                  eviction_notice_read(entry.bytes, sender->databases,
@@ -253,13 +254,13 @@ static bool check_frame(struct frame *frame, struct reader *reader, const struct
 {
     frame->is_part = sender->sends_part;
     if (frame->is_part) read_bytes(reader, sizeof(struct bitmap256));
-    frame->alias = read_alias(reader);
+    frame->alias = localize_alias(reader, sender->names);
     frame->after = read_varint(reader);
     frame->position = read_varint(reader);
     frame->causes = read_string(reader);
     struct reader causes = reader_within(reader, frame->causes);
     while (reader_has_more(&causes)) {
-        reader_require(&causes, read_alias(&causes) != frame->alias);
+        reader_require(&causes, localize_alias(&causes, sender->names) != frame->alias);
         read_varint(&causes);
     }
     struct reader batches = *reader;

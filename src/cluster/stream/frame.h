@@ -89,6 +89,7 @@ struct frame_sender {
     uint32_t last_alias;
     unsigned databases;
     bool sends_part; /* the message is a LINK_PART_FRAME */
+    struct stream_names *names;
 };
 /* Validates and localizes a malloc'ed message, which is the frame's from then on. NULL: it is malformed, or
  * there is no memory; the message is freed. */

@@ -146,6 +146,17 @@ static bool is_round_due(struct cluster_thread *t)
            (t->now_us < t->changed_us + BUSY_FOR_US && since_us >= bytes * 1000000 / REPORT_BYTES_PER_S);
 }
 
+/* The oldest comes first, so that a node which learns of them gets its logs in the same order. */
+static void list_positions(const struct cluster_thread *t, struct buffer *out)
+{
+    uint16_t aliases[ORIGINS_MAX];
+    unsigned count = 0;
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if ((log->complete && !log->is_unlisted) || cluster_is_current(t, log)) aliases[count++] = log->alias;
+    buffer_clear(out);
+    while (count--) positions_add(out, aliases[count], t->logs[aliases[count]]->complete);
+}
+
 static void begin_round(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
@@ -155,10 +166,7 @@ static void begin_round(struct cluster_thread *t)
     t->publish->round_us = t->now_us;
     t->round_clock_ms = clock_promise_ms(t);
     roster_begin_round(t);
-    buffer_clear(&t->publish->round_positions);
-    for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->complete || cluster_is_current(t, log))
-            positions_add(&t->publish->round_positions, log->alias, log->complete);
+    list_positions(t, &t->publish->round_positions);
     t->publish->collected = shared_take(&cluster->changed); /* after the clock and the positions */
     const struct bitmap256 unsettled = publish_unsettled(t);
     shared_merge(&cluster->collect, t->publish->collected);

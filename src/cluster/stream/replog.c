@@ -27,11 +27,11 @@ struct replog *replog_of(struct cluster_thread *t, uint16_t alias)
 
 struct replog *replog_of_origin(struct cluster_thread *t, uint64_t origin)
 {
-    const uint16_t alias = origins_intern(&t->shared->crdt.origins, origin);
+    const uint16_t alias = origins_meet(&t->shared->crdt.origins, origin);
     if (!alias)
         cluster_complain(t,
-                         "This node has met more than %u starts of nodes, and cannot link with further ones. "
-                         "See the limits in docs/replication.md",
+                         "This node knows %u origins, and cannot link with further ones. See "
+                         "WeftOriginsNearLimit in docs/runbook.md",
                          ORIGINS_MAX - 1);
     return alias ? replog_of(t, alias) : NULL;
 }
@@ -78,6 +78,15 @@ void replog_deliver(struct cluster_thread *t, struct frame *frame)
     cluster_visit(t, touched);
 }
 
+static void note_names(struct cluster_thread *t, struct replog *log, const struct frame *frame)
+{
+    uint16_t alias;
+    uint64_t position;
+    log->named_us = t->now_us;
+    for (struct reader reader = reader_of(frame->causes); positions_next(&reader, &alias, &position);)
+        if ((log = replog_of(t, alias))) log->named_us = t->now_us;
+}
+
 bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *frame)
 {
     CHECK(frame->position > log->received);
@@ -88,6 +97,7 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
     log->frames[(log->first + log->count++) & (log->capacity - 1)] = frame;
     log->received = frame->position;
     frame->made_us = t->now_us;
+    note_names(t, log, frame);
     frame->is_history = frame->position < log->messages_from || log->doubts_messages;
     if (MUTANT(backlog_is_published)) frame->is_history = false;
     frame->entries_before = log->entries;
@@ -181,6 +191,16 @@ static void remove_first(struct cluster_thread *t, struct replog *log, bool is_n
     if (log->capacity > 16 && log->count < log->capacity / 4) resize(log, log->capacity / 2);
 }
 
+bool replog_drop_until(struct cluster_thread *t, int64_t until_us)
+{
+    bool has_all = true;
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        while (log->applied && replog_at(log, 0)->made_us <= until_us) remove_first(t, log, true);
+        has_all &= !log->count || replog_at(log, 0)->made_us > until_us;
+    }
+    return has_all;
+}
+
 /* Its causes, or an earlier frame, may have been lost with the origin. Then it never becomes complete. */
 static bool is_orphan(const struct cluster_thread *t, const struct replog *log, const struct frame *frame)
 {
@@ -248,14 +268,20 @@ void replog_step(struct cluster_thread *t)
     steer_input(t);
 }
 
+void replog_free(struct cluster_thread *t, struct replog *log)
+{
+    for (size_t i = 0; i < log->count; i++) frame_release(replog_at(log, i));
+    vectors_release(log->report);
+    t->logs[log->alias] = NULL;
+    free((void *)log->frames);
+    free(log);
+}
+
 static void replog_free_all(struct cluster_thread *t)
 {
     for (struct replog *log; (log = t->all_logs);) {
         t->all_logs = log->next;
-        for (size_t i = 0; i < log->count; i++) frame_release(replog_at(log, i));
-        vectors_release(log->report);
-        free((void *)log->frames);
-        free(log);
+        replog_free(t, log);
     }
 }
 

@@ -29,7 +29,9 @@ static bool may_get_late_changes(const struct cluster_thread *t)
 static uint64_t find_roster(const struct cluster_thread *t)
 {
     if (has_ended(t, t->own) || may_get_late_changes(t)) return CRDT_NO_ROSTER;
-    const uint64_t digest = hash_bytes(t->origins, sizeof t->origins, 0);
+    uint64_t digest = hash_bytes(t->origins, sizeof t->origins, 0);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (t->reused[node]) digest = hash_bytes(&t->reused[node], sizeof t->reused[node], digest);
     return digest > CRDT_ANY_ROSTER ? digest : ~digest;
 }
 
@@ -58,4 +60,17 @@ void roster_begin_round(struct cluster_thread *t)
         roster->disputed_rounds++;
     atomic_store(&node->roster,
                  roster->disputed_rounds < DISPUTED_ROUNDS_MAX ? roster->stated : CRDT_ANY_ROSTER);
+    for (unsigned id = 1; id < ORIGIN_NODES; id++) {
+        const uint16_t alias = atomic_load(&node->reused[id]);
+        if (t->reused[id] != (alias ? node->origins.ids[alias] : 0))
+            atomic_store(&node->reused[id],
+                         t->reused[id] ? origins_intern(&node->origins, t->reused[id]) : 0);
+    }
+}
+
+bool roster_is_settled(const struct cluster_thread *t)
+{
+    const uint64_t others = t->status->members & ~node_id_bit(t->shared->node);
+    return !(others & ~atomic_load(&t->shared->crdt.caught_up_with)) && t->roster.stated != CRDT_NO_ROSTER &&
+           t->roster.stated == find_roster(t);
 }

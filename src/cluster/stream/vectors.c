@@ -114,12 +114,11 @@ void vectors_write(const struct vector_report *report, uint64_t base, bool may_p
     }
 }
 
-bool vectors_read(struct reader *reader, struct vector_report *draft, uint64_t *base)
+bool vectors_read(struct reader *reader, struct stream_names *names, struct vector_report *draft,
+                  uint64_t *base)
 {
-    uint16_t alias;
-    uint64_t position;
     memset(draft, 0, sizeof *draft);
-    draft->alias = read_alias(reader);
+    draft->alias = localize_alias(reader, names);
     draft->round = read_varint(reader);
     *base = read_varint(reader);
     draft->clock_ms = read_signed(reader);
@@ -127,7 +126,10 @@ bool vectors_read(struct reader *reader, struct vector_report *draft, uint64_t *
     draft->roster = read_word(reader);
     draft->positions = read_string(reader);
     struct reader within = reader_within(reader, draft->positions);
-    while (positions_next(&within, &alias, &position)) continue;
+    while (reader_has_more(&within)) {
+        localize_alias(&within, names);
+        read_varint(&within);
+    }
     reader_require(reader, !within.failed && *base < draft->round && draft->clock_ms >= 0);
     while (reader_has_more(reader)) {
         struct vector_part *part = &draft->parts[read_byte(reader)];
@@ -150,4 +152,13 @@ void vectors_complete(struct vector_report *draft, const struct vector_report *e
 {
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (!draft->parts[p].round) draft->parts[p] = earlier->parts[p];
+}
+
+bool vectors_list(const struct vector_report *report, uint16_t alias)
+{
+    uint16_t listed;
+    uint64_t position;
+    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &listed, &position);)
+        if (listed == alias) return true;
+    return false;
 }

@@ -9,7 +9,8 @@
  * A message has only the parts that have changed after round `base`. From PROTOCOL_0_3 on a part may be a
  * *patch*, with only the dots that have changed. The vectors are read after the clock and
  * the positions, so a node that has seen all of them has these positions complete, and every change that the
- * origin has made before that time. The positions name each running origin that it knows, even at 0.
+ * origin has made before that time. The positions name each running origin that it knows, even at 0, and
+ * those that have ended last (origins/retire.c). The oldest comes first.
  *
  * A report is immutable; only the cluster thread counts its references. Pure. Tests:
  * test/unit/cluster/cluster_frame_test.c. */
@@ -50,9 +51,12 @@ void vectors_release(struct vector_report *report); /* may be NULL */
 
 void vectors_write(const struct vector_report *report, uint64_t base, bool may_patch, struct buffer *out);
 /* Validates and localizes a message. The parts that it lacks have round 0. False: it is malformed. */
-bool vectors_read(struct reader *reader, struct vector_report *draft, uint64_t *base);
+bool vectors_read(struct reader *reader, struct stream_names *names, struct vector_report *draft,
+                  uint64_t *base);
 /* Takes the parts that `draft` lacks from an earlier report. */
 void vectors_complete(struct vector_report *draft, const struct vector_report *earlier);
+
+bool vectors_list(const struct vector_report *report, uint16_t alias); /* among its positions */
 
 /* For a list of positions, here or in a frame. False: that was all. */
 static inline bool positions_next(struct reader *reader, uint16_t *alias, uint64_t *position)

@@ -8,7 +8,8 @@
  *
  *     ORIGINS   | varint first alias | the 8-byte ID of that origin, and of those that follow |
  *
- * With first alias 1 it begins a new table, as after each restart. Other payloads: crdt/partition/durable.h.
+ * With first alias 1 it begins a new table, as after each restart. Otherwise it replaces the table from that
+ * alias on, which it has to before a recycled alias is used. Other payloads: crdt/partition/durable.h.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_journal_test.c. */
 #ifndef WEFT_CRDT_JOURNAL_JOURNAL_H
@@ -21,6 +22,7 @@
 struct journal {
     uint64_t sequence;   /* of the last record */
     uint32_t last_alias; /* that this process has declared */
+    uint32_t version;    /* of the origins, as of then */
 };
 
 /* Where records go. */

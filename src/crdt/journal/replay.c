@@ -71,10 +71,15 @@ static const char *declare(struct stream *stream, struct slice payload)
     if (first == 0 || count == 0 || ids.len % sizeof *stream->ids) return malformed;
     if (first > stream->last_alias + 1 || first + count > ORIGINS_MAX) return misplaced;
     if (first == 1) buffer_free(&stream->repair); /* its writer has stopped before the END */
+    const uint32_t known = stream->last_alias;
     stream->last_alias = (uint32_t)(first + count - 1);
     if (!make_room(stream, stream->last_alias)) return no_memory;
-    memcpy(stream->ids + first, ids.ptr, ids.len);
-    memset(stream->aliases + first, 0, count * sizeof *stream->aliases);
+    reader = reader_of(ids);
+    for (uint64_t alias = first; alias <= stream->last_alias; alias++) {
+        const uint64_t id = read_word(&reader);
+        if (alias > known || id != stream->ids[alias]) stream->aliases[alias] = 0;
+        stream->ids[alias] = id;
+    }
     stream->aliases[0] = 0;
     return NULL;
 }
@@ -88,12 +93,13 @@ static bool intern(struct journal_replay *replay, struct stream *stream, uint32_
 }
 
 /* An origin that the reader knows already costs nothing. */
-static void find_known(const struct origins *origins, struct stream *stream)
+static void find_known(struct origins *origins, struct stream *stream)
 {
     const uint32_t last_known = origins_last_alias(origins);
     for (uint32_t alias = 1; alias <= stream->last_alias; alias++)
         for (uint32_t known = 1; known <= last_known && !stream->aliases[alias]; known++)
-            if (origins->ids[known] == stream->ids[alias]) stream->aliases[alias] = (uint16_t)known;
+            if (origins_id(origins, known) == stream->ids[alias])
+                stream->aliases[alias] = origins_intern(origins, stream->ids[alias]);
 }
 
 static bool try_localize(struct journal_replay *replay, const struct stream *stream, const struct crdt *crdt,

@@ -173,7 +173,8 @@ static bool is_released(const struct stability *stability, const struct cell *ce
     if (MUTANT(reset_released_early)) return true;
     if (vector_covers(&stability->everywhere, taken->dot)) return true;
     if (counter == stability->self) return vector_covers(stability->own_seen, taken->dot);
-    return report && report->alias == counter && vector_covers(&report->seen, taken->dot);
+    return report && (report->alias == counter || report->reused == counter) &&
+           vector_covers(&report->seen, taken->dot);
 }
 
 /* Of two resets that saw the same SUM, the newer stays. */

@@ -11,6 +11,7 @@ struct member_report {
     int64_t clock_ms;
     uint64_t roster; /* see crdt/partition/crdt.h */
     uint16_t alias;  /* of its origin; 0: it has not reported to this start of ours */
+    uint16_t reused; /* the ended origin as which it makes dots, or 0 */
 };
 
 struct stability {

@@ -22,7 +22,7 @@ static bool note_cell(void *context, enum item_type type, struct slice name, str
 int64_t crdt_peer_write_ms(struct crdt *crdt, uint8_t db, struct slice key, enum item_type type,
                            struct slice element)
 {
-    struct newest newest = {.self = crdt->node->self};
+    struct newest newest = {.self = crdt->self};
     struct open_key k;
     const struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, db, key);
@@ -42,7 +42,7 @@ int64_t crdt_peer_write_ms(struct crdt *crdt, uint8_t db, struct slice key, enum
 
 int64_t crdt_peer_expiry_ms(struct crdt *crdt, uint8_t db, struct slice key)
 {
-    struct newest newest = {.self = crdt->node->self};
+    struct newest newest = {.self = crdt->self};
     struct open_key k;
     const struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, db, key);

@@ -123,7 +123,7 @@ static void edit_string(struct writing *w, const struct record *record)
 static bool may_continue(const struct crdt *crdt, const struct cell_entry *sum)
 {
     unsigned self = dot_node(crdt->origins, crdt->node->self);
-    if (dot_alias(sum->dot) == crdt->node->self) return true;
+    if (dot_alias(sum->dot) == crdt->self) return true;
     if (dot_node(crdt->origins, sum->run) != self) return false;
     return !(crdt->members & ~(UINT64_C(1) << self) & ~atomic_load(&crdt->node->caught_up_with));
 }

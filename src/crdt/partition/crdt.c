@@ -40,7 +40,7 @@ static void free_scratch(struct crdt *crdt, size_t above_bytes)
 
 void crdt_node_init(struct crdt_node *node, uint64_t origin)
 {
-    node->self = origins_intern(&node->origins, origin);
+    node->self = origins_meet(&node->origins, origin);
     CHECK(node->self);
     node->large_cells = LIMIT(large_cells);
     capture_set_hooks(node);
@@ -62,6 +62,7 @@ struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
     crdt->node = node;
     crdt->origins = &node->origins;
     crdt->partition = partition;
+    crdt->self = node->self;
     crdt->has_seen_more = true;
     crdt->generation = 1;
     crdt->causes.next_expiry_ms = crdt->kept_waits_ms = INT64_MAX;
@@ -176,6 +177,26 @@ uint64_t crdt_own_time(const struct crdt *crdt)
     return vector_time(&crdt->seen, crdt->node->self);
 }
 
+static void set_self(struct crdt *crdt, uint16_t alias)
+{
+    crdt->self = crdt->stability.self = alias;
+    crdt->is_self_kept = crdt->has_context = false;
+    crdt->has_seen_more = true;
+}
+
+void crdt_reuse_origin(struct crdt *crdt, uint16_t alias)
+{
+    CHECK(dot_node(crdt->origins, alias) == dot_node(crdt->origins, crdt->node->self));
+    if (vector_covers(&crdt->seen, crdt->dropped_dot) && crdt_reserve(crdt)) set_self(crdt, alias);
+}
+
+void crdt_end_reuse(struct crdt *crdt)
+{
+    if (crdt->self == crdt->node->self) return;
+    crdt->dropped_dot = dot_make(vector_time(&crdt->seen, crdt->self), crdt->self);
+    set_self(crdt, crdt->node->self);
+}
+
 bool crdt_has_seen(const struct crdt *crdt, struct slice seen)
 {
     for (struct reader reader = reader_of(seen); reader_has_more(&reader);) {
@@ -201,6 +222,7 @@ static bool may_fold(const void *user, uint16_t alias)
     const unsigned node = dot_node(crdt->origins, alias);
     const struct member_report *report = crdt->stability.reports[node];
     if (vector_time(&crdt->present.seen, alias) != crdt->seen.times[alias]) return false;
+    if (alias == crdt->self || alias == atomic_load(&crdt->node->reused[node])) return false;
     if (node == dot_node(crdt->origins, crdt->node->self)) return alias != crdt->node->self;
     return !(crdt->members >> node & 1) || (report && report->alias && report->alias != alias);
 }
@@ -258,7 +280,9 @@ uint64_t crdt_next_dot(struct crdt *crdt)
 {
     uint64_t wall = dot_time_of_ms(crdt->partition->env->now_ms);
     crdt->clock = wall > crdt->clock ? wall : crdt->clock + 1;
-    return dot_make(crdt->clock, crdt->node->self);
+    if (UNLIKELY(!crdt->is_self_kept))
+        crdt->is_self_kept = origins_intern(&crdt->node->origins, crdt->origins->ids[crdt->self]);
+    return dot_make(crdt->clock, crdt->self);
 }
 
 void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry)

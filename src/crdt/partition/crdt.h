@@ -36,6 +36,8 @@ struct crdt_node {
     /* A bit for each member of which all partitions have a report with the present roster. That includes
      * whatever this node's earlier starts had sent to that member alone. */
     _Atomic uint64_t caught_up_with;
+    /* By node ID: the ended origin that the member reuses, or 0. Set after a `roster` that includes it. */
+    _Atomic uint16_t reused[ORIGIN_NODES];
     /* Takes a change that was made here. `seen` is its context (lattice/context.h); that differs
      * from that of the partition's previous change, apart from that change itself, only if `has_seen_more`.
      * The slices are valid during the call. `change.ptr` is NULL if there was no memory to encode it. */
@@ -66,7 +68,10 @@ void crdt_destroy(struct crdt *crdt);
 void crdt_set_passive(struct crdt *crdt, bool is_passive);
 struct partition *crdt_partition(const struct crdt *crdt);
 bool crdt_has_missing(const struct crdt *crdt);  /* may keys be absent because of eviction? */
-uint64_t crdt_own_time(const struct crdt *crdt); /* of this start's newest change that it has; 0: none */
+uint64_t crdt_own_time(const struct crdt *crdt); /* of its newest dot with this start's origin; 0: none */
+/* Makes its dots as this ended origin of its node, until it is dropped. It must have all that origin's
+ * changes, apart from those that it has made itself and dropped: without these the call does nothing. */
+void crdt_reuse_origin(struct crdt *crdt, uint16_t alias);
 /* Forgets all keys and the vector, which is no removal for other nodes. No repair may be under way. False: a
  * snapshot is reading the partition, so try again later. */
 bool crdt_drop(struct crdt *crdt);

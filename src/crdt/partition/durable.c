@@ -389,6 +389,7 @@ bool crdt_drop(struct crdt *crdt)
 {
     if (crdt->snapshot_watch || !crdt_reserve(crdt)) return false;
     struct applying before = crdt_enter(crdt);
+    crdt_end_reuse(crdt);
     forget_all(crdt);
     durable_log(crdt, DOTTED_DROP, SLICE(""), SLICE(""));
     crdt_leave(crdt, before);

@@ -103,6 +103,8 @@ struct crdt {
     struct vector seen;
     uint64_t clock;          /* the time of the newest dot that it has made or seen */
     uint32_t reserved_alias; /* all vectors have room up to it */
+    uint16_t self;           /* the alias of its dots: the node's own, or one that is reused */
+    bool is_self_kept;       /* see struct origins */
     bool has_seen_more;
     bool is_applying;  /* the mutators that run are its own */
     bool has_lost_key; /* since the last repair ended: for lack of memory, or dropped in a repair */
@@ -128,7 +130,8 @@ struct crdt {
     void *snapshot_context;
     struct partition side;
     struct store_env side_env;
-    uint64_t forgotten; /* the highest rank among the expiry times that it no longer holds */
+    uint64_t forgotten;   /* the highest rank among the expiry times that it no longer holds */
+    uint64_t dropped_dot; /* its newest with a reused origin, when it was last dropped */
     /* compaction */
     uint64_t members;
     struct stability stability;
@@ -296,6 +299,7 @@ struct applying {
 struct applying crdt_enter(struct crdt *crdt);
 void crdt_leave(struct crdt *crdt, struct applying before);
 uint64_t crdt_next_dot(struct crdt *crdt);
+void crdt_end_reuse(struct crdt *crdt);     /* before its vector is cleared */
 bool crdt_write_context(struct crdt *crdt); /* false: no memory */
 static inline bool crdt_need_context(struct crdt *crdt)
 {
@@ -571,7 +575,7 @@ void evicted_drop_if_outdated(struct open_key *k, const struct missing *missing,
 bool evicted_is_allowed(const struct open_key *k); /* by this node's policy */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
 void evicted_note_expiry(struct open_key *k, struct expiry expiry);
-void evicted_note_key(struct open_key *k, struct expiry expiry); /* of which anything goes missing */
+void evicted_note_key(struct open_key *k, struct expiry expiry);         /* of which anything goes missing */
 void evicted_note_vector(struct open_key *k, const struct vector *seen); /* anything that it covers */
 void evicted_drop_key(struct open_key *k);                /* evicts it: it falls back to "nothing seen" */
 void evicted_drop(struct open_key *k, bool may_estimate); /* the same, without a record in the WAL */

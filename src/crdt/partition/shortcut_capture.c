@@ -21,7 +21,7 @@ bool short_counts(const struct crdt *crdt, const struct item *item)
 {
     struct plain_key key;
     struct plain_sum sum;
-    return short_plain_key(item, &key) && short_find_sum(&key, 0, crdt->node->self, &sum);
+    return short_plain_key(item, &key) && short_find_sum(&key, 0, crdt->self, &sum);
 }
 
 /* Metadata of another length may move the item, into which the change points. */
@@ -30,7 +30,7 @@ static bool capture_add(struct crdt *crdt, struct entry *entry, const struct pla
 {
     char bytes[META_MAX + 32];
     struct plain_sum sum;
-    if (!short_find_sum(key, 0, crdt->node->self, &sum)) return false;
+    if (!short_find_sum(key, 0, crdt->self, &sum)) return false;
     change->form = SHORT_ADD;
     change->dot = crdt_next_dot(crdt);
     change->run = sum.run;

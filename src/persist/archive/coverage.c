@@ -12,7 +12,7 @@ static uint32_t sum_by_alias(const struct member_vectors *vectors, const struct 
     uint16_t cap_of[ORIGINS_MAX]; /* by alias: an index into `caps`, or its count */
     for (uint32_t alias = 1; alias <= last_alias; alias++) {
         uint16_t index = 0;
-        out->entries[alias] = (struct coverage_entry){.origin = vectors->origins->ids[alias]};
+        out->entries[alias] = (struct coverage_entry){.origin = origins_id(vectors->origins, alias)};
         while (caps && index < caps->count && caps->entries[index].origin != out->entries[alias].origin)
             index++;
         cap_of[alias] = index;

@@ -23,7 +23,15 @@
 static const char text[] = "keys, values and messages are taken from these bytes";
 static const uint16_t aliases[] = {0, 3, 1};
 static struct origins origins;
-static const struct frame_sender sender = {&origins, aliases, OTHER, 16, false};
+static struct stream_names names;
+static const struct frame_sender sender = {&origins, aliases, OTHER, 16, false, &names};
+
+static struct stream_names names_of(const uint16_t *own, uint32_t last_alias, struct stream_name *room)
+{
+    for (uint32_t alias = 0; alias <= last_alias; alias++)
+        room[alias] = (struct stream_name){own[alias] ? 1 : 0, own[alias]};
+    return (struct stream_names){&origins, last_alias + 1, room};
+}
 
 /* An entry, with the receiver's aliases. */
 struct expected {
@@ -50,6 +58,8 @@ static int set_up(void **state)
 {
     for (unsigned node = 1; node <= 3; node++)
         origins_intern(&origins, origin_id(node * UINT64_C(1000), node));
+    static struct stream_name room[OTHER + 1];
+    names = names_of(aliases, OTHER, room);
     return 0;
 }
 
@@ -199,10 +209,13 @@ static struct frame *receive_part(const struct frame *sent, struct bitmap256 ign
 {
     struct buffer out = {0};
     bool is_malformed;
+    struct stream_name room[4];
+    struct stream_names sent_names = names_of(sent_as, 3, room);
     frame_write_part(sent, ignored, hides_notices, &out);
     uint8_t *message = memcpy(malloc(buffer_len(&out)), out.begin, buffer_len(&out));
-    struct frame *frame = frame_parse(message, buffer_len(&out),
-                                      &(struct frame_sender){&origins, sent_as, 3, 16, true}, &is_malformed);
+    struct frame *frame =
+        frame_parse(message, buffer_len(&out),
+                    &(struct frame_sender){&origins, sent_as, 3, 16, true, &sent_names}, &is_malformed);
     assert_non_null(frame);
     buffer_free(&out);
     return frame;
@@ -294,7 +307,7 @@ static bool read_report(const struct buffer *message, size_t len, struct vector_
     struct reader reader = reader_of((struct slice){message->begin, len});
     reader.aliases = aliases;
     reader.last_alias = OTHER;
-    return vectors_read(&reader, draft, base);
+    return vectors_read(&reader, &names, draft, base);
 }
 
 static void test_a_report_is_sent_as_a_difference(void **state)
@@ -352,7 +365,9 @@ static size_t pass_report(const struct vector_report *from, struct vector_report
     struct reader reader = reader_of(buffer_contents(&message));
     reader.aliases = same;
     reader.last_alias = ORIGINS;
-    assert_true(vectors_read(&reader, &draft, &base));
+    struct stream_name room[ORIGINS + 1];
+    struct stream_names same_names = names_of(same, ORIGINS, room);
+    assert_true(vectors_read(&reader, &same_names, &draft, &base));
     if (*held) vectors_complete(&draft, *held);
     struct vector_report *next = vectors_create(&draft, *held);
     vectors_release(*held);

@@ -35,6 +35,8 @@ static struct member_table draw_table(struct prng *prng)
         memset(entry->zone, 'z', prng_below(prng, 2));
         entry->protocol = (uint16_t)prng_below(prng, 2);
         entry->release = (uint32_t)prng_below(prng, 2);
+        entry->reused = prng_below(prng, 2) ? prng_below(prng, 2) * ORIGIN_NODES + node : 0;
+        entry->is_reusing = entry->reused && prng_below(prng, 2);
     }
     table.rules = (uint16_t)prng_below(prng, PROTOCOL_NEWEST + 1);
     return table;
@@ -52,7 +54,8 @@ static bool are_equal(const struct member_table *a, const struct member_table *b
         if (x->version != y->version || x->origin != y->origin || x->replaces != y->replaces ||
             x->flags != y->flags || memcmp(&x->address, &y->address, sizeof x->address) ||
             memcmp(&x->endpoint, &y->endpoint, sizeof x->endpoint) || x->factor != y->factor ||
-            strcmp(x->zone, y->zone) != 0 || x->protocol != y->protocol || x->release != y->release)
+            strcmp(x->zone, y->zone) != 0 || x->protocol != y->protocol || x->release != y->release ||
+            x->reused != y->reused || x->is_reusing != y->is_reusing)
             return false;
     }
     return a->cluster_id == b->cluster_id && a->factor_version == b->factor_version &&
@@ -106,8 +109,8 @@ static size_t seal(size_t len)
 static void the_encoding_is_fixed(void **state)
 {
     struct member_table expected = {.cluster_id = 9}, table = {0};
-    expected.entries[2] =
-        (struct member_entry){5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}, 0, 0};
+    expected.entries[2] = (struct member_entry){
+        5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}, 0, 0, false, 0};
     assert_int_equal(member_table_encode(&expected, PROTOCOL_0_2, bytes), SAMPLE_LEN + 4);
     assert_memory_equal(bytes, sample, SAMPLE_LEN);
     assert_int_equal(join_bytes(&table, seal(SAMPLE_LEN)), MEMBER_TABLE_CHANGED);
@@ -124,7 +127,7 @@ static void the_encoding_of_a_factor_and_a_zone_is_fixed(void **state)
     struct member_table expected = {.cluster_id = 9, .factor_version = 4, .factor = 3};
     struct member_table table = {0};
     expected.entries[2] =
-        (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}, 0, 0};
+        (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}, 0, 0, false, 0};
     assert_int_equal(member_table_encode(&expected, PROTOCOL_0_2, bytes), sizeof placed - 1 + 4);
     assert_memory_equal(bytes, placed, sizeof placed - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_CHANGED);
@@ -138,12 +141,13 @@ static void the_encoding_of_versions_is_fixed(void **state)
     static const char versioned[] = "\x03\x09\0\0\0\0\0\0\0"
                                     "\0\0\x0a" /* no factor; the rules */
                                     "\x42\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"
-                                    "\x05\0\x01\x02\0" /* version, flags, ports, host */
-                                    "\x0b\x81\x06";    /* protocol, release */
+                                    "\x05\0\x01\x02\0"        /* version, flags, ports, host */
+                                    "\x0b\x81\x06"            /* protocol, release */
+                                    "\x02\x82\0\0\0\0\0\0\0"; /* it reuses this origin */
     struct member_table expected = {.cluster_id = 9, .rules = 10};
     struct member_table table = {0};
     expected.entries[2] =
-        (struct member_entry){5, 0x42, 0, 0, {1, 2, ""}, 0, "", {0}, 11, release_number(0, 3, 1)};
+        (struct member_entry){5, 0x42, 0, 0, {1, 2, ""}, 0, "", {0}, 11, release_number(0, 3, 1), true, 0x82};
     assert_int_equal(member_table_encode(&expected, PROTOCOL_0_3, bytes), sizeof versioned - 1 + 4);
     assert_memory_equal(bytes, versioned, sizeof versioned - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof versioned - 1)), MEMBER_TABLE_CHANGED);
@@ -204,13 +208,14 @@ static void the_largest_table_fits(void **state)
 {
     struct member_table table = {.cluster_id = UINT64_MAX, .factor_version = INT64_MAX}, empty = {0};
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        table.entries[node] =
-            (struct member_entry){INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}, 0, 0};
+        table.entries[node] = (struct member_entry){
+            INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}, 0, 0, false, 0};
         memset(table.entries[node].zone, 'z', MEMBER_ZONE_MAX - 1);
         memset(table.entries[node].address.host, 'h', MEMBER_ADDRESS_HOST_MAX - 1);
         table.entries[node].endpoint = (struct member_endpoint){UINT16_MAX, UINT16_MAX, 1, ""};
         table.entries[node].protocol = UINT16_MAX;
         table.entries[node].release = UINT32_MAX;
+        table.entries[node].reused = node;
         memset(table.entries[node].endpoint.hostname, 'n', MEMBER_ADDRESS_HOST_MAX - 1);
     }
     assert_true(member_table_encode(&table, PROTOCOL_NEWEST, bytes) <= MEMBER_TABLE_BYTES_MAX);

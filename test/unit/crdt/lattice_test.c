@@ -35,6 +35,27 @@ static void test_a_full_table_of_origins_refuses_only_new_ones(void **state)
     assert_int_equal(origins_intern(&table, 154), 2);
 }
 
+static void test_only_an_alias_without_dots_is_recycled(void **state)
+{
+    static struct origins table;
+    struct origin_entry entry = {0};
+    assert_int_equal(origins_intern(&table, 101), 1);
+    assert_int_equal(origins_meet(&table, 102), 2);
+    assert_int_equal(origins_meet(&table, 103), 3);
+    assert_int_equal(origins_intern(&table, 103), 3);
+    for (uint16_t alias = 1; alias <= 3; alias++) origins_release(&table, alias);
+    const uint32_t version = table.version;
+    assert_int_equal(origins_meet(&table, 104), 2);
+    assert_int_equal(origins_meet(&table, 102), 4);
+    assert_int_equal(table.known, 4);
+    assert_int_equal(table.kept, 2);
+    assert_true(origins_next_changed(&table, version, &entry));
+    assert_true(entry.alias == 2 && entry.id == 104 && entry.is_recycled && !entry.is_kept);
+    assert_true(origins_next_changed(&table, version, &entry));
+    assert_true(entry.alias == 4 && !entry.is_recycled);
+    assert_false(origins_next_changed(&table, version, &entry));
+}
+
 /* ---- amounts ---- */
 
 static void test_an_amount_is_the_same_after_it_has_travelled(void **state)
@@ -253,6 +274,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_dots_are_ordered_by_time_then_by_origin),
         cmocka_unit_test(test_a_full_table_of_origins_refuses_only_new_ones),
+        cmocka_unit_test(test_only_an_alias_without_dots_is_recycled),
         cmocka_unit_test(test_an_amount_is_the_same_after_it_has_travelled),
         cmocka_unit_test(test_integers_add_exactly_and_infinities_cancel),
         cmocka_unit_test(test_random_insertions_keep_a_list_in_order),

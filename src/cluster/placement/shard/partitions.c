@@ -42,6 +42,7 @@ enum peers_progress peers_drop(struct peers_shard *own, unsigned partition)
     CHECK(crdt_own_time(part->crdt) == part->handed_over_time); /* M1 of placement/rules/map.h */
     peers_repair_end_all(own, partition);
     if (!crdt_drop(part->crdt)) return PEERS_LATER;
+    shared_drop(&cluster->reuses, partition);
     repair_tree_destroy(part->tree);
     part->tree = NULL;
     part->is_compacting = false;

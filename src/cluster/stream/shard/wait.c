@@ -98,7 +98,7 @@ static void make_token(const struct cluster *cluster, bool is_partial, struct to
         const struct cluster_position *position = &cluster->positions[alias];
         const uint64_t exposed = atomic_load(&position->exposed);
         if (exposed > atomic_load(is_partial ? &position->barred : &position->listed))
-            token->entries[token->count++] = peers_token_entry(cluster, origins->ids[alias], exposed);
+            token->entries[token->count++] = peers_token_entry(cluster, origins_id(origins, alias), exposed);
     }
     const uint64_t own = peers_own_position(cluster);
     if (own) token->entries[token->count++] = peers_token_entry(cluster, cluster_origin(cluster), own);
@@ -108,7 +108,7 @@ static bool is_complete(const struct cluster *cluster, const struct token_entry 
 {
     const struct origins *origins = &cluster->crdt.origins;
     uint32_t alias = origins_last_alias(origins);
-    while (alias > 0 && origins->ids[alias] != entry->origin) alias--;
+    while (alias > 0 && origins_id(origins, alias) != entry->origin) alias--;
     return alias == cluster->crdt.self || atomic_load(&cluster->positions[alias].complete) >= entry->position;
 }
 

@@ -1,0 +1,31 @@
+/* Reusing origins, so that vectors and the table of aliases stop growing with the number of restarts.
+ *
+ * Once the data names `origins_kept` origins, a start makes its dots as an origin of its node that ended long
+ * ago. A newer dot tells everybody that its maker has seen all older ones of that origin, so the start must
+ * have them all, and no other process may use the origin. Both hold once the roster is settled: all members
+ * agree on who runs, and this node has all that they have.
+ *
+ *     roster settled ─▶ claim in the member table ─▶ roster settled, with the claim ─▶ partitions reuse it
+ *
+ * A node goes through its origins in the order of their IDs, and skips the more recently used half. The
+ * member table holds its place, even if the changes of a start have reached nobody.
+ *
+ * A starting node waits for this for `cluster-start-wait-ms`. Whatever it writes before, and in a partition
+ * that it has not caught up with, has the start's own origin, which later starts can reuse in turn. Close to
+ * ORIGINS_MAX it waits for as long as it takes.
+ *
+ * Any old state still merges, but for changes that no member had when their origin was reused: those count as
+ * seen and removed. Tests: the simulator's setting `origins`, and `make restarts`. */
+#ifndef WEFT_CLUSTER_ORIGINS_REUSE_H
+#define WEFT_CLUSTER_ORIGINS_REUSE_H
+
+#include <stdbool.h>
+
+struct cluster_thread;
+
+bool reuse_lets_serve(struct cluster_thread *t); /* if not, it calls cluster_serve() later */
+bool reuse_holds_serving(const struct cluster_thread *t);
+/* Will a partition that this node gains be able to reuse an origin in a moment? */
+bool reuse_is_near(const struct cluster_thread *t);
+
+#endif
