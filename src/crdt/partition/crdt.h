@@ -113,6 +113,10 @@ enum crdt_result {
 };
 
 enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen); /* a CRDT_CONTEXT */
+/* Around a run of changes, during which nobody may read the partition. A string whose edits have to be
+ * replayed is then replayed once, at the end. */
+void crdt_begin_run(struct crdt *crdt);
+void crdt_end_run(struct crdt *crdt);
 uint64_t crdt_change_dot(struct slice change);
 bool crdt_has_seen(const struct crdt *crdt, struct slice seen); /* does its vector cover this one? */
 /* Of a context, crdt_has_seen() checks only the listed dots. This checks its fold. `gained`: what the

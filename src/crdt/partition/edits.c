@@ -12,6 +12,9 @@
  *     ""                    ->  struct series
  *     offset / 8, as u64    ->  { dot | the bits of that word which it has written last }*
  *
+ * Any other late edit needs a replay. So does a late append, once finding their places has cost as much. A
+ * run of changes only stores the edits of such a string, and replays them at its end.
+ *
  * Tests: test/unit/crdt/crdt_edits_test.c. */
 #include "crdt/partition/internal.h"
 
@@ -20,6 +23,7 @@
 #include "store/mutate/mutate.h"
 
 #define INDEXED_BYTES_MAX 4096 /* a longer write would cost more in the index than a replay does */
+#define ENTRY_COST_BYTES  64U  /* reading an entry takes as long as copying so much */
 #define WORD_BYTES        8U
 
 enum edit_class { CLASS_NONE, CLASS_UNION, CLASS_WRITE, CLASS_APPEND };
@@ -175,7 +179,7 @@ static int apply_on_top(struct open_key *k, const struct edit *edit)
     return mutate_string_join(k->entry, edit->bytes, &joined);
 }
 
-/* False: the newer appends are not all there, since the string would have been too long. */
+/* False: a replay is cheaper, or the newer appends are not all there, since the string would be too long. */
 static bool insert(struct open_key *k, uint64_t dot, struct slice bytes)
 {
     struct buffer *tail = &k->crdt->text;
@@ -184,11 +188,13 @@ static bool insert(struct open_key *k, uint64_t dot, struct slice bytes)
     struct edit newer;
     const struct slice old = entry_string(k->entry, digits);
     size_t moved = 0;
+    if (k->crdt->is_in_run && (uint64_t)k->crdt->edits_read * ENTRY_COST_BYTES > old.len) return false;
     cell_init(&cell, k->crdt->origins);
     cells_get_hidden(k, ITEM_STRING, SLICE(""), &cell);
     for (uint32_t i = cell.count; i-- > 0 && dot_is_before(cell.origins, dot, cell.entries[i].dot);)
         if (edit_read(cell.entries[i].value, &newer)) moved += newer.bytes.len;
     k->failed |= cell.failed;
+    k->crdt->edits_read += cell.count;
     cell_free(&cell);
     if (k->failed || moved > old.len || old.len + moved > EDIT_TEXT_MAX) return false;
     buffer_clear(tail);
@@ -221,6 +227,59 @@ static bool apply_late(struct open_key *k, const struct cell_entry *entry)
     return true;
 }
 
+/* ---- replays at the end of a run ---- */
+
+static bool owes_replay(const struct open_key *k)
+{
+    const struct slice owed = buffer_contents(&k->crdt->replayed_key);
+    return k->crdt->owes_replay && (uint8_t)owed.ptr[0] == k->key.db &&
+           slice_equal((struct slice){owed.ptr + 1, owed.len - 1}, k->key.name);
+}
+
+/* False: it has to be made now. */
+static bool defer_replay(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    if (!crdt->is_in_run || crdt->owes_replay || k->failed) return false;
+    buffer_clear(&crdt->replayed_key);
+    write_byte(&crdt->replayed_key, k->key.db);
+    buffer_append(&crdt->replayed_key, k->key.name.ptr, k->key.name.len);
+    crdt->owes_replay = !crdt->replayed_key.failed;
+    return crdt->owes_replay;
+}
+
+void crdt_begin_run(struct crdt *crdt)
+{
+    crdt->is_in_run = true;
+    crdt->edits_read = 0;
+}
+
+/* Another change may have replaced the string since. */
+void crdt_end_run(struct crdt *crdt)
+{
+    crdt->is_in_run = false;
+    if (LIKELY(!crdt->owes_replay)) return;
+    struct reader owed = reader_of(buffer_contents(&crdt->replayed_key));
+    const uint8_t db = read_byte(&owed);
+    const struct applying before = crdt_enter(crdt);
+    struct open_key k;
+    struct cell cell;
+    key_open(&k, crdt, db, read_rest(&owed));
+    key_mute_if_hidden(&k);
+    cell_init(&cell, crdt->origins);
+    cells_get_hidden(&k, ITEM_STRING, SLICE(""), &cell);
+    k.failed |= cell.failed;
+    if (cell.count) cells_put(&k, ITEM_STRING, SLICE(""), &cell);
+    cell_free(&cell);
+    key_close(&k);
+    crdt_leave(crdt, before);
+    crdt->owes_replay = false;
+    buffer_free(&crdt->replayed_key);
+    crdt_trim(crdt);
+}
+
+/* ---- a change ---- */
+
 static bool is_one_edit(const struct open_key *k, const struct change *change, struct edit *edit)
 {
     if (!k->note.text_tip || change->scope != CHANGE_ADDS || change->type != ITEM_STRING || !change->cell ||
@@ -240,11 +299,15 @@ bool edits_apply_in_place(struct open_key *k, const struct change *change)
     if (!is_one_edit(k, change, &edit)) return false;
     const struct cell_entry *entry = &change->cell->entries[0];
     const uint64_t tip = k->note.text_tip;
-    if (dot_is_before(crdt->origins, tip, entry->dot)) {
+    if (vector_covers(&crdt->seen, entry->dot)) return false;
+    if (owes_replay(k)) {
+        edits_drop_index(k);
+        store_entry(k, entry);
+    } else if (dot_is_before(crdt->origins, tip, entry->dot)) {
         k->failed |= apply_on_top(k, &edit) != VALUE_OK;
         edits_add_newest(k, entry);
     } else {
-        if (vector_covers(&crdt->seen, entry->dot) || !apply_late(k, entry)) return false;
+        if (!apply_late(k, entry) && !defer_replay(k)) return false;
         store_entry(k, entry);
     }
     if (!vector_covers(&crdt->their_seen, tip))

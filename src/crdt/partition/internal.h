@@ -112,8 +112,10 @@ struct crdt {
     bool is_replaying, has_replay_failed; /* durable.c */
     bool has_context;                     /* `context` is `seen` */
     bool is_paused;
+    bool is_in_run, owes_replay; /* edits.c */
     uint16_t cell_followers;
     uint32_t cells_counted; /* since the last offer to pause */
+    uint32_t edits_read;    /* for late appends, in this run */
     void (*pause)(void *context);
     void *pause_context;
     crdt_watcher *watch;
@@ -124,6 +126,7 @@ struct crdt {
     struct buffer deferred; /* keys for crdt_commit() */
     struct slice unlogged;  /* the change of another node that is being applied, until it is in the WAL */
     uint64_t incoming;      /* the dot of the last change that came in */
+    struct buffer logged_vector;
     struct vector their_seen;
     struct context_cache their_context; /* of `their_seen` */
     struct stash stash;
@@ -175,7 +178,8 @@ struct crdt {
     bool shares_with_source; /* crdt_repair_share_evictions() */
     bool follows_notice;
     struct buffer changed_cells; /* names, for stream_refresh() */
-    struct buffer side_name, text, encoded, copy, logged_vector;
+    struct buffer side_name, text, encoded, copy;
+    struct buffer replayed_key; /* of `owes_replay`: | db | name | */
 };
 
 /* ---- a key that is being changed ---- */

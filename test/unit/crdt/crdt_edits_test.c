@@ -53,6 +53,36 @@ static void test_a_cut_is_merged_without_a_replay(void **state)
     }
 }
 
+static void deliver_as_run(struct node *to, struct node *from, unsigned most)
+{
+    world.skips_verify = true;
+    crdt_begin_run(to->crdt);
+    deliver(to, from, most);
+    crdt_end_run(to->crdt);
+    node_commit_nothing(to, "the end of a run");
+    world.skips_verify = false;
+    node_verify(to);
+}
+
+static void test_a_run_of_mixed_edits_is_replayed_once(void **state)
+{
+    world_begin("two nodes append to one string, and write into it", 1, 2, 0);
+    for (int i = 0; i < 2; i++) edit(A, APPENDS);
+    deliver_all();
+    for (int i = 0; i < 200; i++) edit(i % 2 ? A : B, i % 4 < 2 ? APPENDS : WRITES);
+    world.skips_verify = true;
+    replays = 0;
+    crdt_begin_run(A->crdt);
+    assert_in_range(deliver(A, B, 100), 50, 100); /* a write may change nothing */
+    crdt_end_run(A->crdt);
+    assert_int_equal(replays, 1);
+    deliver_as_run(B, A, 100);
+    node_commit_nothing(A, "the end of a run");
+    node_verify(A);
+    expect_equal_digests(A, B);
+    world_end();
+}
+
 static void play(uint64_t seed)
 {
     enum family family = seed % FAMILIES;
@@ -67,7 +97,8 @@ static void play(uint64_t seed)
         case 2: repair(node, other); break;
         case 3 ... 8: report(node, other); break;
         case 9 ... 12: compact(node, 0); break;
-        case 13 ... 45: deliver(node, other, 1 + draw(4)); break;
+        case 13 ... 30: deliver(node, other, 1 + draw(4)); break;
+        case 31 ... 45: deliver_as_run(node, other, 1 + draw(12)); break;
         default: edit(node, family);
         }
     }
@@ -90,6 +121,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         world_test(test_a_cut_is_merged_without_a_replay),
+        world_test(test_a_run_of_mixed_edits_is_replayed_once),
         world_test(test_edits_in_any_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

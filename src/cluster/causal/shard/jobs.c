@@ -138,8 +138,12 @@ static bool apply_frame(struct peers_shard *own, struct causal_job *job, struct 
     bool is_short = false;
     for (uint32_t i = 0; i < frame->batch_count; i++) bitmap_add(&used, frame->batches[i].partition);
     use(own, job, used);
-    for (uint32_t i = 0; is_whole && i < frame->batch_count; i++)
+    for (uint32_t i = 0; is_whole && i < frame->batch_count; i++) {
+        struct crdt *crdt = own->cluster->partitions[frame->batches[i].partition].crdt;
+        crdt_begin_run(crdt);
         is_whole = peers_apply_batch(own, &frame->batches[i], &is_short);
+        crdt_end_run(crdt);
+    }
     /* Not earlier: a report of this node covers the causes that its frames name. */
     if (frame->batch_count) cluster_expose(own->cluster, frame->alias, frame->position);
     return is_whole;

@@ -88,7 +88,7 @@ bool peers_apply_batch(struct peers_shard *own, struct frame_batch *batch, bool 
     return result != CRDT_WAITS && result != CRDT_NO_MEMORY && !reader.bytes.failed;
 }
 
-enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us)
+static enum peers_progress apply_queues(struct peers_shard *own, unsigned partition, int64_t until_us)
 {
     struct cluster_partition *part = &own->cluster->partitions[partition];
     bool is_short = false;
@@ -110,6 +110,16 @@ enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int
         }
     }
     return is_short && part->queues ? PEERS_LATER : PEERS_IDLE;
+}
+
+enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int64_t until_us)
+{
+    struct cluster_partition *part = &own->cluster->partitions[partition];
+    if (!part->queues) return PEERS_IDLE;
+    crdt_begin_run(part->crdt);
+    const enum peers_progress progress = apply_queues(own, partition, until_us);
+    crdt_end_run(part->crdt);
+    return progress;
 }
 
 void peers_drop_waiting(struct peers_shard *own, unsigned partition)
