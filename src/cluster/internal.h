@@ -255,6 +255,7 @@ struct cluster_thread {
     struct hot_state *hot;
     struct lag_state *lag;
     struct publish_state *publish;
+    struct retire_state *retire;
     struct reuse_state *reuse;
     struct tls_watch *tls_watch;
     struct transit_state *transit;

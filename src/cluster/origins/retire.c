@@ -11,6 +11,10 @@
 #define LISTED_SHARE 8 /* of cluster->origins_kept */
 #define LISTED_MIN   2
 
+struct retire_state {
+    uint32_t version; /* of the origins, at the last tick */
+};
+
 unsigned retire_listed_max(const struct cluster_thread *t)
 {
     const unsigned share = t->shared->origins_kept / LISTED_SHARE;
@@ -75,10 +79,22 @@ static void move_ended_to_front(struct cluster_thread *t)
     t->all_logs = ended;
 }
 
+/* A message that was discarded may have been the only one to name an origin. */
+static void add_missing_logs(struct cluster_thread *t)
+{
+    const struct origins *origins = &t->shared->crdt.origins;
+    const uint32_t version = atomic_load(&origins->version);
+    if (version == t->retire->version) return;
+    for (struct origin_entry entry = {0}; origins_next_changed(origins, t->retire->version, &entry);)
+        if (!entry.is_kept) replog_of(t, entry.alias);
+    t->retire->version = version;
+}
+
 static void retire_tick(struct cluster_thread *t)
 {
     const unsigned listed_max = retire_listed_max(t);
     unsigned ended = 0;
+    add_missing_logs(t);
     move_ended_to_front(t);
     for (struct replog **at = &t->all_logs, *log; (log = *at);) {
         ended += log->has_ended;
@@ -93,4 +109,4 @@ static void retire_tick(struct cluster_thread *t)
     }
 }
 
-const struct cluster_protocol retire_protocol = {.tick = retire_tick};
+const struct cluster_protocol retire_protocol = {PROTOCOL_STATE(retire), .tick = retire_tick};
