@@ -219,6 +219,7 @@ struct cluster_thread {
     char *table_path;         /* NULL: the table is not saved */
     uint32_t table_moves;     /* counts the changes of that path */
     bool has_unsaved_table;
+    uint64_t saved_versions; /* a digest */
     int64_t table_changed_us, saves_after_us;
     uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */
     uint64_t reused[ORIGIN_NODES];  /* ... and the ended origins that they reuse */
@@ -285,6 +286,12 @@ void cluster_load_table(struct cluster_thread *t); /* ON_LOADED */
 void cluster_save_table(struct cluster_thread *t); /* if it is due */
 /* Is it the origin of a member, or at the other end of a link? */
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
+
+/* ---- versions.c; the member table has a path ---- */
+void cluster_save_versions(struct cluster_thread *t);
+/* Returns the saved table with the members' versions, in `room`; or else as it is. */
+struct slice cluster_add_versions(struct cluster_thread *t, struct slice saved,
+                                  uint8_t room[MEMBER_TABLE_BYTES_MAX]);
 
 /* ---- link/timeline.c ---- */
 void cluster_load_timeline(struct cluster_thread *t);

@@ -51,6 +51,18 @@ def counters_are_exact_whoever_restarts(t):
 
 
 @suite.test
+def a_start_remembers_the_version_of_a_member_that_is_away(t):
+    with Cluster(t, 2, DURABLE) as cluster:
+        version = cluster.peer(1, 2)['version']
+        equal(version, cluster.nodes[2].info()['weft_version'])
+        for node in 1, 2:
+            end(cluster.nodes[node], in_order=True)
+        cluster.nodes[1].start()
+        wait_until(lambda: cluster.info(1)['cluster_state'] == 'serving', 30, 'node 1 serves')
+        equal(cluster.peer(1, 2)['version'], version)
+
+
+@suite.test
 def half_a_repair_deletes_nothing(t):
     with Cluster(t, 3, DURABLE) as cluster:
         end(cluster.nodes[3], True)
