@@ -74,7 +74,7 @@ static void note_reused_dot(struct process *m, int tag, const struct crdt *crdt,
     struct node_start *start = &placement_of(m->run)->starts[placed(m)->start];
     const uint64_t before = vector_time(&crdt->seen, dot_alias(dot));
     struct reuse_span *span = start->spans[tag];
-    while (span->first && span->last != before) CHECK(++span < start->spans[tag] + REUSE_SPANS_MAX);
+    for (; span->first && span->last != before; span++) CHECK(span + 1 < start->spans[tag] + REUSE_SPANS_MAX);
     if (!span->first) *span = (struct reuse_span){.follows = before, .first = dot_time(dot)};
     span->last = dot_time(dot);
     start->reused = dot_origin(crdt->origins, dot);

@@ -242,7 +242,7 @@ static bool defer_replay(struct open_key *k)
     struct crdt *crdt = k->crdt;
     if (!crdt->is_in_run || crdt->owes_replay || k->failed) return false;
     buffer_clear(&crdt->replayed_key);
-    write_byte(&crdt->replayed_key, k->key.db);
+    buffer_append(&crdt->replayed_key, &k->key.db, sizeof k->key.db);
     buffer_append(&crdt->replayed_key, k->key.name.ptr, k->key.name.len);
     crdt->owes_replay = !crdt->replayed_key.failed;
     return crdt->owes_replay;
