@@ -57,6 +57,7 @@ struct fiber {
     void (*run)(void *argument);
     void *argument;
     bool ended, runs;
+    unsigned tsan_uses;
     struct side own, caller;
 };
 
@@ -225,6 +226,18 @@ static void first_context(struct fiber *fiber)
 
 /* ---- stacks ---- */
 
+/* ThreadSanitizer's context is slow to make, so a stack keeps it for a while. Each run leaves frames. */
+#define TSAN_USES_MAX 256
+
+static void end_tsan(struct fiber *fiber)
+{
+#if WITH_TSAN
+    if (fiber->own.tsan) __tsan_destroy_fiber(fiber->own.tsan);
+#endif
+    fiber->own.tsan = NULL;
+    fiber->tsan_uses = 0;
+}
+
 struct fibers *fibers_create(size_t stack_bytes)
 {
     struct fibers *fibers = calloc(1, sizeof *fibers);
@@ -240,6 +253,7 @@ void fibers_destroy(struct fibers *fibers)
     for (struct fiber *fiber = fibers->all, *next; fiber; fiber = next) {
         next = fiber->next;
         if (fiber->run) fiber_drop(fiber);
+        end_tsan(fiber);
         munmap(fiber->mapping, fibers->page + fibers->stack_bytes);
     }
     free(fibers);
@@ -280,7 +294,7 @@ struct fiber *fiber_begin(struct fibers *fibers, void (*run)(void *argument), vo
     fiber->argument = argument;
     fiber->ended = false;
 #if WITH_TSAN
-    fiber->own.tsan = __tsan_create_fiber(0);
+    if (!fiber->own.tsan) fiber->own.tsan = __tsan_create_fiber(0);
 #endif
 #if OWN_SWITCH
     fiber->own.top = first_frame((uintptr_t)fiber, enter, fiber);
@@ -293,7 +307,7 @@ struct fiber *fiber_begin(struct fibers *fibers, void (*run)(void *argument), vo
 static void release(struct fiber *fiber)
 {
 #if WITH_TSAN
-    __tsan_destroy_fiber(fiber->own.tsan);
+    if (!fiber->ended || ++fiber->tsan_uses == TSAN_USES_MAX) end_tsan(fiber);
 #endif
     fiber->run = NULL;
     fiber->next_free = fiber->fibers->free;
