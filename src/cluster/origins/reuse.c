@@ -14,6 +14,7 @@ struct reuse_state {
     int64_t patience_us;
     int64_t waits_since_us; /* to serve; 0: it has not begun to */
     bool owes_serve, has_served;
+    uint64_t earlier_time;
     bool has_offered;
     uint64_t offered_gains; /* spread.gains, as of then */
     uint32_t pool_version;  /* of the origins, when the next two were set */
@@ -63,14 +64,14 @@ static int compare_times(const void *first, const void *second)
     return (a->id > b->id) - (a->id < b->id);
 }
 
-/* 0: no memory. */
-static uint64_t choose(const struct cluster_thread *t)
+/* ID 0: no memory. */
+static struct candidate choose(const struct cluster_thread *t)
 {
     const uint64_t last = t->status->table.entries[t->shared->node].reused;
     struct candidate *all = malloc(ORIGINS_MAX * sizeof *all);
     struct vector newest = {0};
     size_t count = 0;
-    uint64_t chosen = 0;
+    struct candidate chosen = {0};
     if (all && vector_reserve(&newest, origins_last_alias(&t->shared->crdt.origins))) {
         find_newest_times(t, &newest);
         for (struct origin_entry entry = {0}; next_in_pool(t, &entry);)
@@ -79,7 +80,7 @@ static uint64_t choose(const struct cluster_thread *t)
         qsort(all, count, sizeof *all, compare_times);
     }
     for (size_t i = 0; i < (count + 1) / 2; i++)
-        if (!chosen || all[i].id - last < chosen - last) chosen = all[i].id;
+        if (!chosen.id || all[i].id - last < chosen.id - last) chosen = all[i];
     free(all);
     vector_free(&newest);
     return chosen;
@@ -113,8 +114,10 @@ static bool is_pending(const struct cluster_thread *t)
 
 static void claim(struct cluster_thread *t)
 {
-    const uint64_t origin = choose(t);
+    const struct candidate chosen = choose(t);
+    const uint64_t origin = chosen.id;
     if (!origin) return;
+    t->reuse->earlier_time = chosen.newest_time;
     MARK("origins.claimed");
     atomic_store(&t->shared->reused_alias, origins_intern(&t->shared->crdt.origins, origin));
     cluster_tell(t, (struct membership_event){.kind = ON_REUSE, .origin = origin});
@@ -154,6 +157,11 @@ bool reuse_lets_serve(struct cluster_thread *t)
 bool reuse_holds_serving(const struct cluster_thread *t)
 {
     return t->reuse->owes_serve;
+}
+
+uint64_t reuse_earlier_time(const struct cluster_thread *t)
+{
+    return t->reuse->earlier_time;
 }
 
 bool reuse_is_near(const struct cluster_thread *t)

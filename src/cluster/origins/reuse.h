@@ -20,11 +20,13 @@
 #define WEFT_CLUSTER_ORIGINS_REUSE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 struct cluster_thread;
 
 bool reuse_lets_serve(struct cluster_thread *t); /* if not, it calls cluster_serve() later */
 bool reuse_holds_serving(const struct cluster_thread *t);
+uint64_t reuse_earlier_time(const struct cluster_thread *t); /* of the newest dot from before this start */
 /* Will a partition that this node gains be able to reuse an origin in a moment? */
 bool reuse_is_near(const struct cluster_thread *t);
 

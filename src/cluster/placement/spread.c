@@ -75,13 +75,20 @@ static bool is_partial(const struct cluster_thread *t, const struct view *view)
 
 /* ---- one partition ---- */
 
-static uint64_t own_time(const struct cluster_thread *t, unsigned p)
+static uint64_t time_of(const struct cluster_thread *t, unsigned p, uint16_t alias)
 {
     for (struct reader reader = reader_of(t->own->report->parts[p].seen); reader_has_more(&reader);) {
         const uint64_t dot = read_dot(&reader);
-        if (dot_alias(dot) == t->own->alias) return dot_time(dot);
+        if (dot_alias(dot) == alias) return dot_time(dot);
     }
     return 0;
+}
+
+/* Of this start's newest write with a reused origin; 0: none. */
+static uint64_t reused_time(const struct cluster_thread *t, unsigned p)
+{
+    const uint64_t time = time_of(t, p, atomic_load(&t->shared->reused_alias));
+    return time > reuse_earlier_time(t) ? time : 0;
 }
 
 /* What the others have of it. Returns those that are known to have nothing. An old report does not tell
@@ -122,16 +129,19 @@ static bool lacks_own_writes(struct cluster_thread *t, const struct view *view, 
 {
     struct spread_partition *own = &t->spread.partitions[p];
     const uint64_t unlinked = view->members & ~view->linked & ~node_id_bit(t->shared->node);
-    if (own->state != HOLDING_GAINS || own_time(t, p) >= own->dropped_time) return false;
+    if (own->state != HOLDING_GAINS) return false;
+    if (time_of(t, p, t->own->alias) >= own->dropped_time && reused_time(t, p) >= own->dropped_reused_time)
+        return false;
     if (may_receive_dropped(t, view, own)) own->unacked_us = t->now_us;
     const bool is_patient = facts->is_patient || t->now_us <= own->unacked_us + t->spread.patience_us;
-    if (!unlinked && !(facts->having & ~facts->verified) && !is_patient) own->dropped_time = 0;
+    if (!unlinked && !(facts->having & ~facts->verified) && !is_patient)
+        own->dropped_time = own->dropped_reused_time = 0;
     if (unlinked && !facts->is_patient && !facts->serving)
         cluster_complain(t,
                          "This node cannot take partitions back that it had handed to nodes which are "
                          "unreachable, such as node %u. Start these, or restart this node",
                          (unsigned)__builtin_ctzll(unlinked));
-    return own->dropped_time != 0;
+    return own->dropped_time || own->dropped_reused_time;
 }
 
 static bool is_final(struct cluster_thread *t, struct spread_partition *own, uint64_t shards_version)
@@ -159,8 +169,9 @@ static void begin_drop(struct cluster_thread *t, unsigned p)
 {
     struct spread_partition *own = &t->spread.partitions[p];
     struct bitmap256 partition = {0};
-    const uint64_t time = own_time(t, p);
+    const uint64_t time = time_of(t, p, t->own->alias);
     if (time > own->dropped_time) own->dropped_time = time;
+    if (reused_time(t, p) > own->dropped_reused_time) own->dropped_reused_time = reused_time(t, p);
     own->dropped_position = t->own->received;
     t->shared->partitions[p].handed_over_time = time;
     shared_add(&t->shared->spread.drops, p);

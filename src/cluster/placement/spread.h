@@ -44,14 +44,15 @@ struct spread_shared {
 
 struct spread_partition {
     enum holding state;
-    int64_t since_us;          /* in that state; SERVES counts from GAINS */
-    uint64_t sealed_in;        /* the version of the first map that does not serve it */
-    uint64_t final_round;      /* the first report that has its last vector; 0: unknown yet */
-    uint64_t confirmed;        /* node IDs */
-    uint64_t left_with;        /* it was taken empty, and these absent nodes have its data */
-    uint64_t dropped_time;     /* of this origin's newest write that was dropped with it */
-    uint64_t dropped_position; /* of this origin's stream at that time */
-    int64_t unacked_us;        /* then a member had not acknowledged that position */
+    int64_t since_us;             /* in that state; SERVES counts from GAINS */
+    uint64_t sealed_in;           /* the version of the first map that does not serve it */
+    uint64_t final_round;         /* the first report that has its last vector; 0: unknown yet */
+    uint64_t confirmed;           /* node IDs */
+    uint64_t left_with;           /* it was taken empty, and these absent nodes have its data */
+    uint64_t dropped_time;        /* of this origin's newest write that was dropped with it */
+    uint64_t dropped_reused_time; /* the same with a reused origin (origins/reuse.h) */
+    uint64_t dropped_position;    /* of this origin's stream at that time */
+    int64_t unacked_us;           /* then a member had not acknowledged that position */
 };
 
 enum handover_stage {
