@@ -94,12 +94,15 @@ static void retire_tick(struct cluster_thread *t)
 {
     const unsigned listed_max = retire_listed_max(t);
     unsigned ended = 0;
+    unsigned with_frames = 0; /* reports list no others */
     add_missing_logs(t);
     move_ended_to_front(t);
     for (struct replog **at = &t->all_logs, *log; (log = *at);) {
         ended += log->has_ended;
-        log->is_unlisted = log->has_ended && ended > listed_max;
-        if (log->has_ended && ended > 2 * listed_max && !is_named(t, log) &&
+        with_frames += log->has_ended && log->complete;
+        log->is_unlisted = log->has_ended && with_frames > listed_max;
+        const bool is_listed = log->complete && !log->is_unlisted;
+        if (log->has_ended && !is_listed && ended > 2 * listed_max && !is_named(t, log) &&
             replog_drop_until(t, log->named_us)) {
             *at = log->next;
             forget(t, log);

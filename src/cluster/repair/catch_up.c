@@ -66,10 +66,12 @@ static void note_acks(struct cluster_thread *t, const struct replog *sender)
         bool is_possible = log && (log != t->own || position <= log->received);
         if (is_possible && position > log->acked[sender->node]) log->acked[sender->node] = position;
     }
-    /* A full list may leave out an origin for good. What its sender lacks of that, a repair brings. */
-    for (struct replog *log = t->all_logs; log && listed > retire_listed_max(t); log = log->next)
-        if (log->has_ended && t->now_us > log->named_us + UNLISTED_US &&
-            log->acked[sender->node] < log->complete && !vectors_list(sender->report, log->alias))
+    /* A full list may leave out an origin for good, and nobody learns of one that this node leaves out. What
+     * the sender lacks of these, a repair brings. */
+    for (struct replog *log = t->all_logs; log; log = log->next)
+        if (log->has_ended && (log->is_unlisted || listed > retire_listed_max(t)) &&
+            t->now_us > log->named_us + UNLISTED_US && log->acked[sender->node] < log->complete &&
+            !vectors_list(sender->report, log->alias))
             log->acked[sender->node] = log->complete;
 }
 
