@@ -84,6 +84,7 @@ void log_fail(struct log *log, const char *what, int64_t error)
     else if (fails_request || !has_wal)
         log_image_say_failure(log, what, error);
     if (fails_request) {
+        atomic_store(&log->report.image_began_s, io_realtime_us(log->io) / 1000000); /* for the next retry */
         atomic_store(&log->report.image_failed, true);
         log->image_ticket = atomic_load(&log->image_asked);
         atomic_store(&log->image_done, log->image_ticket);

@@ -5,6 +5,7 @@ import os
 import shutil
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from data_node import RDB_WITH_X, Node, write  # noqa: E402
@@ -204,7 +205,8 @@ def an_unwritable_directory_is_named_as_the_cause(t):
     node.play('rules')
     has(node.log(), 'Cannot save data: %s is not writable' % node.dir)
     for saves in (1, 2):
-        equal(node.conn.call('SAVE')[0], '-')
+        equal(node.conn.call('SAVE'), ('-', b'ERR'))
+        time.sleep(0.3)     # the automatic retry is not due yet, so it does not stand in the way of the next SAVE
         lines = [line for line in node.log().splitlines() if 'Saving failed' in line]
         equal(len(lines), saves)
         has(lines[-1], node.dir, 'Permission denied', 'write permission')
