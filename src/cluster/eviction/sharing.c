@@ -10,6 +10,7 @@
 
 struct eviction_state {
     struct eviction_settings of[ORIGIN_NODES]; /* kept while a member is away */
+    uint64_t apart;                            /* node IDs that have evicted independently of this node */
     int64_t compared_us;
 };
 
@@ -55,6 +56,14 @@ static bool accepts(struct eviction_settings own, struct eviction_settings other
                                (own.mode == CONFIG_EVICTION_AUTO && own.limit_bytes == other.limit_bytes));
 }
 
+/* A new maxmemory reaches the members one by one. A repair settles what they have evicted in between. */
+static void reconcile(struct cluster_thread *t, uint64_t nodes)
+{
+    t->eviction->apart &= ~nodes;
+    for (; nodes; nodes &= nodes - 1)
+        shared_merge(&t->shared->eviction.wanted[__builtin_ctzll(nodes)], t->spread.serves);
+}
+
 static void find_partners(struct cluster_thread *t)
 {
     const struct eviction_settings own = own_settings(t);
@@ -64,9 +73,13 @@ static void find_partners(struct cluster_thread *t)
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
         const struct eviction_settings other = t->eviction->of[node];
         if (t->status->table.entries[node].flags & MEMBER_IS_WITNESS) continue;
-        if (accepts(own, other) && accepts(other, own)) partners |= node_id_bit(node);
+        if (accepts(own, other) && accepts(other, own))
+            partners |= node_id_bit(node);
+        else if (other.are_known)
+            t->eviction->apart |= node_id_bit(node);
         all_evict &= other.limit_bytes != 0;
     }
+    reconcile(t, partners & t->eviction->apart);
     atomic_store(&t->shared->eviction.partners, partners);
     atomic_store(&t->shared->crdt.shares_evictions, partners != 0);
     atomic_store(&t->shared->crdt.all_members_evict, all_evict);

@@ -149,6 +149,24 @@ REMOVALS = {
 
 
 @suite.test
+def a_limit_that_changes_node_by_node_leaves_no_key_split(t):
+    with Cluster(t, 2, cache()) as cluster:
+        wait_partners(cluster, [1, 1])
+        log_in(cluster.nodes[2].conn())
+        cluster.call(2, 'CONFIG', 'SET', 'maxmemory', '64mb')
+        wait_partners(cluster, [0, 0])
+        churn(cluster, 1, 2, lambda: evicted(cluster, 1) > 1000)
+        true(keys_of(cluster, 1) < keys_of(cluster, 2), 'node 1 has evicted alone')
+        cluster.call(1, 'CONFIG', 'SET', 'maxmemory', '64mb')
+        with cluster.nodes[1].conn() as c, cluster.nodes[2].conn() as sticky:
+            def is_restored():      # under writes to all partitions, which keep anti-entropy away
+                for conn in c, sticky:
+                    conn.pipeline([('INCR', 'visits:%d' % i) for i in range(2000)])
+                return c('EXISTS', *SESSIONS) == users(sticky).count(b'ada') == len(SESSIONS)
+            wait_until(is_restored, 30, 'node 1 has the sessions again', 0)
+
+
+@suite.test
 def a_removal_on_a_node_that_has_evicted_the_key_reaches_the_others(t):
     with Cluster(t, 2, [*cache(), '--cluster-eviction', 'independent']) as cluster:
         wait_partners(cluster, [0, 0])
