@@ -360,7 +360,7 @@ void shown_set(struct open_key *k, enum item_type type, struct slice name, struc
 static void remove_field(struct open_key *k, struct slice name)
 {
     struct hash_field field;
-    const bool has_expired = !k->hides_fields && hash_earliest(&k->entry->value, &field) &&
+    const bool has_expired = !k->hides_fields && hash_earliest_ms(&k->entry->value) != INT64_MAX &&
                              hash_find(&k->entry->value, name, &field) &&
                              expire_has_passed(k->crdt, (struct expiry){.at_ms = field.deadline_ms});
     k->crdt->partition->env->stats.expired_fields += has_expired;
