@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Draws CPU per GET and SET over the number of threads, as SVG, from what `SECTIONS=shards make bench` measured.
 
-    bench/graph.py [build/bench/shards.json [docs/shards.svg]]
+    bench/graph.py [build/bench/shards.json [docs/internals/shards.svg]]
 """
 import json
 import math
@@ -77,7 +77,7 @@ def draw(results):
 
 def main():
     source, target = (sys.argv[1:] + [os.path.join(ROOT, 'build', 'bench', 'shards.json'),
-                                      os.path.join(ROOT, 'docs', 'shards.svg')][len(sys.argv) - 1:])[:2]
+                                      os.path.join(ROOT, 'docs', 'internals', 'shards.svg')][len(sys.argv) - 1:])[:2]
     with open(source) as f:
         results = json.load(f)['results']
     with open(target, 'w') as f:

@@ -1,4 +1,4 @@
-/* Reports (contract in report.h). The JSON's fields are explained in docs/benchmarks.md. */
+/* Reports (contract in report.h). The JSON's fields are explained in docs/internals/benchmarks.md. */
 #include "report.h"
 
 #include <stdio.h>

@@ -27,7 +27,7 @@ Sections:
     streams   a queue: entries added and trimmed, entries read by a group, P=16
 
 Tables go to stdout, everything measured to build/bench/<section>.json. The gates of the design are checked and printed
-beside the figures; they do not decide the exit status. How to read all this: docs/benchmarks.md.
+beside the figures; they do not decide the exit status. How to read all this: docs/internals/benchmarks.md.
 """
 import collections
 import contextlib

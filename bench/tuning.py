@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""Is weft-tune honest, and is its search any good? Prints Markdown tables (docs/tuning.md). `make evolve-evidence`.
+"""Is weft-tune honest, and is its search any good? Prints Markdown tables (docs/operate/tuning.md).
+`make evolve-evidence`.
 
     bench/tuning.py               on real servers: about 15 minutes, on a quiet machine
     bench/tuning.py --synthetic   on a noisy function whose optimum is known: no server runs; TPE computes for 4 minutes

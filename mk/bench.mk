@@ -1,4 +1,4 @@
-# Benchmarks and tuning. See docs/benchmarks.md and docs/tuning.md.
+# Benchmarks and tuning. See docs/internals/benchmarks.md and docs/operate/tuning.md.
 
 # Libraries that benchmarks and tests load into the server with LD_PRELOAD.
 build/bench/%.so: bench/preload/%.c | deps

@@ -24,7 +24,7 @@ unexport CPPFLAGS CFLAGS LDFLAGS LDLIBS
 
 # The libraries' flags are also asked for at their first use, after the packages are installed.
 FIND_LIBRARIES = $(shell CC='$(CC) $(EXTRA_CFLAGS)' tools/libraries.sh $1)$(if $(filter 0,$(.SHELLSTATUS)),, \
-    $(error tools/libraries.sh failed; see docs/install.md))
+    $(error tools/libraries.sh failed; see docs/start/install.md))
 LIBRARY_CFLAGS = $(eval LIBRARY_CFLAGS := $$(call FIND_LIBRARIES,cflags))$(LIBRARY_CFLAGS)
 LIBRARY_LIBS   = $(eval LIBRARY_LIBS := $$(call FIND_LIBRARIES,libs))$(LIBRARY_LIBS)
 

@@ -1,4 +1,4 @@
-# Man pages, installation, the Debian package and the container image. See docs/install.md.
+# Man pages, installation, the Debian package and the container image. See docs/start/install.md.
 
 PREFIX     ?= /usr/local
 SYSCONFDIR ?= /etc

@@ -1,4 +1,4 @@
-# Unit tests, helper programs for tests, and the targets that run tests. See docs/testing.md.
+# Unit tests, helper programs for tests, and the targets that run tests. See docs/internals/testing.md.
 
 # test/unit/<feature>/<name>_test.c becomes $(OUT)/test/unit/<name>_test, so names are unique across the features.
 UNIT_SRC := $(wildcard test/unit/*/*_test.c)

@@ -282,7 +282,8 @@ static uint8_t *dropped_units(char *text)
     return set;
 }
 
-static void __attribute__((format(printf, 2, 3))) add_setting(struct plan_options *plan, const char *format, ...)
+static void __attribute__((format(printf, 2, 3)))
+add_setting(struct plan_options *plan, const char *format, ...)
 {
     size_t len = strlen(plan->settings);
     len += FORMAT_ARGS(plan->settings + len, sizeof plan->settings - len, format);
@@ -294,7 +295,8 @@ static void print_list(void)
 {
     printf("Settings:\n");
     settings_print_help();
-    printf("\nVerbs (*: only with applications). Nodes are IDs from 1 on, or home, follower, other-follower, mover,\n"
+    printf("\nVerbs (*: only with applications). Nodes are IDs from 1 on, or home, follower, other-follower, "
+           "mover,\n"
            "heir, gone or all, with commas between them:\n");
     faults_print_help();
     printf("\nKinds of faults that a seed draws for applications, for --only and --no-faults:");
@@ -429,9 +431,12 @@ static int measure(struct run_options options, const char *settings, void (*play
 static int measure_cost(const struct run_options *options)
 {
     if (options->plan.nodes < 3) refuse("--cost needs", "--nodes 3 or more");
-    if (options->plan.preset == preset_find("home")) return measure(*options, "home=some locks=yes shards=2", home_measure);
-    printf("| nodes | factor | links | idle, KB/s | 200 writes/s, KB/s | whole report, KB | vector, bytes |\n");
-    return measure(*options, "factor=2", placement_measure) || measure(*options, "factor=0", placement_measure);
+    if (options->plan.preset == preset_find("home"))
+        return measure(*options, "home=some locks=yes shards=2", home_measure);
+    printf(
+        "| nodes | factor | links | idle, KB/s | 200 writes/s, KB/s | whole report, KB | vector, bytes |\n");
+    return measure(*options, "factor=2", placement_measure) ||
+           measure(*options, "factor=0", placement_measure);
 }
 
 int main(int argc, char **argv)

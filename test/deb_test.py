@@ -25,8 +25,8 @@ CLI = 'redis-cli -p 6380 '
 KEYS = 1000000
 STEPS = []
 # newcomer.py runs the whole of this block. Here the package is already installed.
-_, _, *ENABLE_CONSOLE = manual.block('docs/install.md', 'make deb').commands
-TAKE_OVER = manual.block('docs/install.md', 'sudo systemctl disable').text
+_, _, *ENABLE_CONSOLE = manual.block('docs/start/install.md', 'make deb').commands
+TAKE_OVER = manual.block('docs/start/install.md', 'sudo systemctl disable').text
 
 
 def sh(script, **how):

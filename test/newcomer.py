@@ -25,20 +25,21 @@ from fresh_debian import ENGINE, ROOT, apt_settings, boot, run, true, unpack  # 
 # The commands are taken from the manual on import, so `make test` notices when a page no longer has them.
 GET_MAKE = manual.replace(manual.inline('README.md', 'apt-get update'), 'install', 'install -y')
 SESSION = manual.block('README.md', '$ redis-cli\n').text
-START_REPLICA = manual.block('docs/migration.md', 'weft-server').text.strip()
-RECORD, TUNE = manual.block('docs/tuning.md', 'weft-tune --record').commands
-BUILD_SOURCE, START_SERVICE = manual.block('docs/install.md', 'make &&').commands
-BUILD_DEB, *INSTALL_DEB = manual.block('docs/install.md', 'make deb').commands
-LOAD_DEB = manual.replace(manual.block('docs/install.md', 'port=').text, '--duration 60', '--duration 1')
-BUILD_IMAGE = manual.inline('docs/install.md', 'make image')
-START_IMAGE = manual.block('docs/install.md', 'export REDIS_PASSWORD').text
+START_REPLICA = manual.block('docs/start/migration.md', 'weft-server').text.strip()
+RECORD, TUNE = manual.block('docs/operate/tuning.md', 'weft-tune --record').commands
+BUILD_SOURCE, START_SERVICE = manual.block('docs/start/install.md', 'make &&').commands
+BUILD_DEB, *INSTALL_DEB = manual.block('docs/start/install.md', 'make deb').commands
+LOAD_DEB = manual.replace(manual.block('docs/start/install.md', 'port=').text, '--duration 60', '--duration 1')
+BUILD_IMAGE = manual.inline('docs/start/install.md', 'make image')
+START_IMAGE = manual.block('docs/start/install.md', 'export REDIS_PASSWORD').text
 # redis-benchmark's -l has no end.
-LOAD_IMAGE = manual.replace(manual.block('docs/install.md', 'redis-benchmark').text, ' -l\n', ' -n 1000 -t set,get')
-CREATE_KIND = manual.block('docs/kubernetes.md', 'docker build').text
-DEPLOY_KIND = manual.block('docs/kubernetes.md', 'PASSWORD=').text
-FORWARD_KIND, LOAD_KIND = manual.block('docs/kubernetes.md', 'kubectl port-forward').commands
+LOAD_IMAGE = manual.block('docs/start/install.md', 'redis-benchmark').text
+LOAD_IMAGE = manual.replace(LOAD_IMAGE, ' -l\n', ' -n 1000 -t set,get')
+CREATE_KIND = manual.block('docs/operate/kubernetes.md', 'docker build').text
+DEPLOY_KIND = manual.block('docs/operate/kubernetes.md', 'PASSWORD=').text
+FORWARD_KIND, LOAD_KIND = manual.block('docs/operate/kubernetes.md', 'kubectl port-forward').commands
 LOAD_KIND = manual.replace(LOAD_KIND, ' -l', ' -n 1000')
-DELETE_KIND = manual.inline('docs/kubernetes.md', 'kind delete')
+DELETE_KIND = manual.inline('docs/operate/kubernetes.md', 'kind delete')
 
 # Mounts and processes end with the command. It is pivot_root, since Podman does not work after a chroot.
 ENTER = '''mount --bind "$0" "$0"; cd "$0"

@@ -148,7 +148,7 @@ def check_mentions(tree: Tree, path: str, text: str) -> Iterator[Fault]:
         matches = [match for match in PAGE_MENTION.finditer(text) if match[1].startswith('docs/')]
     else:
         matches = [*PAGE_MENTION.finditer(text), *DOCS_MENTION.finditer(text)]
-    bases = '', os.path.dirname(path), 'docs', 'docs/reference'
+    bases = '', os.path.dirname(path), 'docs', 'docs/reference', 'docs/operate'
     for match in matches:
         places = [os.path.normpath(os.path.join(base, match[1])) for base in bases]
         place = next((place for place in places if place in tree.paths), match[1])

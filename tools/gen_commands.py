@@ -465,20 +465,21 @@ DIFFERENCES = (
     "Redis 8.8's subkey notifications do not exist, and INFO has no key size histograms.",
     "XINFO STREAM shows the fields of Redis 8.6 and 8.8 only for streams that use those features, unless "
     "`stream-info-extended` is set. Their state reaches replicas and RDB files only with `stream-export-extended` "
-    "(docs/migration.md).",
+    "(docs/start/migration.md).",
     "weft writes its own WAL and snapshot formats. It reads Redis's RDB and append-only files and can export RDB "
-    "(docs/persistence.md, docs/migration.md).",
+    "(docs/operate/persistence.md, docs/start/migration.md).",
     "Replicas receive the effects of commands, not the original commands. `redis.set_repl` does not filter them.",
-    "On an active-active cluster concurrent writes are merged, and a few commands are refused (docs/consistency.md).",
+    "On an active-active cluster concurrent writes are merged, and a few commands are refused "
+    "(docs/develop/consistency.md).",
     "While a long script runs, commands without keys, such as PING, are answered, and MULTI queues commands. With "
     "`busy-reply-to-all yes` they fail with `BUSY`.",
-    "FUNCTION KILL resets the local variables of all libraries (docs/clients.md).",
+    "FUNCTION KILL resets the local variables of all libraries (docs/develop/clients.md).",
     "CLIENT LIST and CLIENT INFO have no `tot-net-in`, `tot-net-out` or `tot-cmds`.",
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",
     "ACL rules for modules are refused, and ACL CAT omits commands that weft does not have.",
-    "Some INFO fields are constant (docs/monitoring.md), and some directives have no effect "
+    "Some INFO fields are constant (docs/operate/monitoring.md), and some directives have no effect "
     "([configuration](configuration.md)).")
 
 
@@ -495,7 +496,7 @@ def write_page(groups):
                  otherwise. It reports `redis_version` 8.4.0, the last release whose core data commands and reply
                  fields it has with default settings: 8.6 adds XINFO fields, and 8.8 arrays and subkey notifications.
                  These are the differences; the tables below note those of single commands. See also
-                 [limits](../limits.md)."""), "",
+                 [limits](../start/limits.md)."""), "",
              *(pages.item(pages.link_pages(text)) for text in DIFFERENCES), "",
              "## Commands", "",
              f"Of the {len(of_redis)} commands and subcommands of Redis and Valkey that are listed here:", "",

@@ -2,8 +2,8 @@
 """Generates everything that follows from the table of metrics, src/telemetry/metrics.json.
 
     tools/gen_metrics.py          build/gen/metric_ids.h, metric_table.c    ids, rows, values; the sections of INFO
-    tools/gen_metrics.py --docs   docs/reference/metrics.md; with src/telemetry/views.json also docs/runbook.md, and
-                                  the dashboards and alert rules in deploy/
+    tools/gen_metrics.py --docs   docs/reference/metrics.md; with src/telemetry/views.json also
+                                  docs/operate/runbook.md, and the dashboards and alert rules in deploy/
     tools/gen_metrics.py --check  fails when these are not what the tables say
 
 The table is a list of rows, one a line, in the order of INFO. A row with `section` begins one:
@@ -217,7 +217,7 @@ def metrics_page(sections):
     out = ['<!-- %s. -->' % MADE, '# Metrics', '',
            pages.paragraph(pages.link_pages('''
                This page lists every metric and INFO field, with its name in each system. To set up the export, and
-               for the reasons why some fields are constant, see docs/monitoring.md.''')), '',
+               for the reasons why some fields are constant, see docs/operate/monitoring.md.''')), '',
            pages.item('''
                **INFO** is the field's name in the section of that heading. A row without a type appears only there. A
                name such as `db<N>` stands for one line per item.'''),
@@ -253,7 +253,7 @@ def promql(alert, metrics):
 def runbook(alerts, metrics):
     out = ['<!-- %s and views.json. -->' % MADE, '# Runbook', '',
            pages.paragraph('''
-               This page explains each alert in [deploy/prometheus/alerts.yml](../deploy/prometheus/alerts.yml) and
+               This page explains each alert in [deploy/prometheus/alerts.yml](../../deploy/prometheus/alerts.yml) and
                what to do about it. For any alert, first run `redis-cli --raw DOCTOR` on the node (see
                [troubleshooting](troubleshooting.md)).''')]
     for alert in alerts:
@@ -266,7 +266,7 @@ def runbook(alerts, metrics):
 # ---- deploy/ ----
 
 def annotations(alert):
-    return {'summary': alert['summary'], 'runbook': 'docs/runbook.md#' + alert['name'].lower()}
+    return {'summary': alert['summary'], 'runbook': 'docs/operate/runbook.md#' + alert['name'].lower()}
 
 
 RULE_OBJECT = ['apiVersion: monitoring.coreos.com/v1', 'kind: PrometheusRule', 'metadata:', '  name: weft', '  labels:',
@@ -360,7 +360,7 @@ def load_views():
 def documents(sections, metrics):
     views = load_views()
     return {'docs/reference/metrics.md': metrics_page(sections),
-            'docs/runbook.md': runbook(views['alerts'], metrics),
+            'docs/operate/runbook.md': runbook(views['alerts'], metrics),
             'deploy/prometheus/alerts.yml': rules(views['alerts'], metrics),
             'deploy/kubernetes/components/prometheus-operator/rules.yaml': rules(views['alerts'], metrics, RULE_OBJECT),
             'deploy/grafana/weft.json': json.dumps(grafana(views['panels'], metrics), indent=1) + '\n',

@@ -37,8 +37,8 @@ each_file() {
 }
 # The same for the manual and the files that it links to. They keep the layout of the source tree, so that links work.
 each_manual_file() {
-    for file in LICENSE README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md docs/*.* docs/reference/* \
-        bench/profiles/* $(find deploy -type f ! -path 'deploy/debian/*'); do
+    for file in LICENSE README.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md \
+        $(find docs -type f ! -path 'docs/man/*') bench/profiles/* $(find deploy -type f ! -path 'deploy/debian/*'); do
         $1 644 "$file" "share/doc/weft/$file"
     done
 }

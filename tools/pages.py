@@ -18,5 +18,5 @@ def item(text: str) -> str:
 
 
 def link_pages(text: str) -> str:
-    """Turns names such as docs/limits.md into links, for a page in docs/reference/."""
-    return re.sub(r'docs/([\w-]+)\.md', lambda match: f'[{match[1]}](../{match[1]}.md)', text)
+    """Turns names such as docs/start/limits.md into links, for a page in docs/reference/."""
+    return re.sub(r'docs/(\w+)/([\w-]+)\.md', lambda match: f'[{match[2]}](../{match[1]}/{match[2]}.md)', text)

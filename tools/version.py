@@ -13,7 +13,7 @@ import sys
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 # Each file, and the text that stands before the version in it.
 COPIES = {'Dockerfile': 'image.version="', 'deploy/kubernetes/base/kustomization.yaml': 'newTag: ',
-          'docs/kubernetes.md': ' weft:', 'docs/upgrades.md': 'This manual describes weft '}
+          'docs/operate/kubernetes.md': ' weft:', 'docs/operate/upgrades.md': 'This manual describes weft '}
 
 
 def version() -> str:

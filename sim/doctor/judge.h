@@ -1,4 +1,5 @@
-/* judge: is DOCTOR right? The simulator knows, as it has done the harm (ward.h, docs/troubleshooting.md).
+/* judge: is DOCTOR right? The simulator knows, as it has done the harm (ward.h,
+ * docs/operate/troubleshooting.md).
  *
  * An operator asks DOCTOR FINDINGS of node 0 every two seconds. A *healthy* seed fails if any answer in 30 s has
  * any finding. A seed with an *incident* fails if there is a finding before it, or unless, within 30 s of it, two

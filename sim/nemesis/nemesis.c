@@ -185,7 +185,7 @@ void nemesis_limit_memory(struct run *run, int64_t bytes)
     FOR_PROCESSES(process, run) condition_of(process)->commands_at_us = 0;
 }
 
-/* As docs/placement.md says: drain it, wait until it holds nothing, and stop it. */
+/* As docs/operate/placement.md says: drain it, wait until it holds nothing, and stop it. */
 static void go_on_retiring(struct process *process)
 {
     const struct spread_shared *spread = &process->node->cluster->spread;

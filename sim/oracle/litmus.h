@@ -1,7 +1,7 @@
 /* litmus: tiny programs on up to four clients and four keys, whose outcomes tell which orders of memory are
  * kept (Alglave, Maranget, Sarkar, Sewell: "Litmus: running tests against hardware", 2011). As data:
  * litmus.c. Each instance has keys of its own, which fall on any shards. The players of a node begin a round
- * of instances at the same moment; what they read must be an outcome that docs/design.md allows.
+ * of instances at the same moment; what they read must be an outcome that docs/internals/design.md allows.
  *
  * Programs: commands in the words of the wire, where x y z w are keys, and u is a user; between two of them stands
  *   ;   the next is sent at once (a pipeline)

@@ -265,8 +265,8 @@ bool peers_count_exactly(const struct process *process)
     return is_exact;
 }
 
-/* The exceptions of docs/consistency.md. The workload fits into a backlog of a megabyte. A node without
- * persistence has no directory here. */
+/* The exceptions of docs/develop/consistency.md. The workload fits into a backlog of a megabyte. A node
+ * without persistence has no directory here. */
 static bool may_stop_serving(const struct process *process)
 {
     const struct plan *plan = &process->run->plan;
@@ -278,7 +278,8 @@ static bool may_stop_serving(const struct process *process)
     return false;
 }
 
-/* A causal node that catches up by partition may be left with a part of a repair (docs/consistency.md). */
+/* A causal node that catches up by partition may be left with a part of a repair
+ * (docs/develop/consistency.md). */
 static void note_broken_repair(const struct process *process, struct watch *watch)
 {
     struct peers *peers = process->run->peers;

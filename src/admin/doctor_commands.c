@@ -1,4 +1,4 @@
-/* DOCTOR, for people, and DOCTOR FINDINGS, for programs (docs/troubleshooting.md).
+/* DOCTOR, for people, and DOCTOR FINDINGS, for programs (docs/operate/troubleshooting.md).
  * Tests: test/blackbox/telemetry/doctor_test.py. */
 #include <stdio.h>
 

@@ -1,4 +1,4 @@
-/* DOCTOR REPORT: one text for a bug report (docs/troubleshooting.md).
+/* DOCTOR REPORT: one text for a bug report (docs/operate/troubleshooting.md).
  *
  * It is made of numbers and of weft's own words. No byte of it comes from a client, nor from a directive that
  * takes free text: so a directive or metric that is added later cannot bring a secret in.

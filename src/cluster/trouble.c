@@ -204,7 +204,7 @@ static void trouble_step(struct cluster_thread *t)
     if (origins >= CLUSTER_ORIGINS_MANY)
         cluster_complain(t,
                          "This node knows over %u origins of at most %u, because nodes have started while a "
-                         "member was away. See WeftOriginsNearLimit in docs/runbook.md",
+                         "member was away. See WeftOriginsNearLimit in docs/operate/runbook.md",
                          CLUSTER_ORIGINS_MANY - 1, ORIGINS_MAX - 1);
     watch_health(t);
     struct home_keys *keys = home_current_keys(&cluster->home);

@@ -171,7 +171,7 @@ struct config {
     /* weft */
     int64_t shards; /* 0: one per CPU */
     enum config_io io;
-    /* what changes speed only: docs/tuning.md */
+    /* what changes speed only: docs/operate/tuning.md */
     int64_t batch_commands, turn_target_us, receive_buffer_bytes, reply_buffer_bytes;
     int64_t background_slice_us, spin_us, packed_max_entries, eviction_tenacity;
     int64_t maxmemory_samples, lfu_log_factor, lfu_decay_time;

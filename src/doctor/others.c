@@ -26,7 +26,7 @@ void doctor_archive_lag(const struct doctor_case *c, struct doctor_finding *f)
                    c->archive == DOCTOR_ARCHIVE_FENCED ? "another node writes to this archive"
                                                        : "the archive has failed");
         f->advice =
-            "INFO archive and the server log give the reason. See docs/archive.md for how to recover.";
+            "INFO archive and the server log give the reason. To recover, see docs/operate/archive.md.";
         return;
     }
     if (c->archive == DOCTOR_NO_ARCHIVE ||

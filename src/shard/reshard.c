@@ -10,7 +10,7 @@
  *   DISMISS those end, and are taken apart
  *
  * Shard 0 leads. A phase is a message to every actor; who answers last knocks at shard 0
- * (docs/design.md).
+ * (docs/internals/design.md).
  */
 #include "shard/hooks.h"
 #include "shard/meter/sample.h"

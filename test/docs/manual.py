@@ -11,8 +11,8 @@ import textwrap
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 # The first block of every page in docs/ is a quick start, except on these pages, which hold no recipe for users.
-WITHOUT_QUICK_START = {'docs/benchmarks.md', 'docs/design.md', 'docs/formats.md', 'docs/runbook.md', 'docs/testing.md',
-                       'docs/simulator.md'}
+WITHOUT_QUICK_START = {'docs/internals/benchmarks.md', 'docs/internals/design.md', 'docs/internals/formats.md',
+                       'docs/internals/simulator.md', 'docs/internals/testing.md', 'docs/operate/runbook.md'}
 # So is every block in README.md, every block under one of these headings, and every block above a page's first section.
 HEADINGS = {'Quick start', 'Try it', 'Set it up', 'From source', 'Debian package', 'Container image', 'Moving in',
             'By language', 'Sessions', 'Locks', 'Queues', 'Users and ACLs', 'TLS'}
@@ -56,7 +56,8 @@ def quick_starts(page, text):
 
 
 def pages():
-    return ['README.md', *sorted(glob.glob('docs/*.md', root_dir=ROOT))]
+    found = sorted(glob.glob('docs/**/*.md', root_dir=ROOT, recursive=True))
+    return ['README.md', *(page for page in found if not page.startswith('docs/reference/'))]
 
 
 def block(page, first_words):

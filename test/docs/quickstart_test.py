@@ -70,7 +70,8 @@ def start_cluster(reader, more_args=''):
     ports = first, first + 1, first + 2
     reader.clone()
     reader.env['ARGS'] = '--port %d %s' % (first, more_args)
-    process = reader.start(manual.inline('docs/replication.md', 'make cluster'), lambda: is_linked(reader, ports))
+    command = manual.inline('docs/operate/replication.md', 'make cluster')
+    process = reader.start(command, lambda: is_linked(reader, ports))
     return process, ports
 
 
@@ -129,7 +130,7 @@ def readme(t, reader, make, session, diagnostics):
     wait_until(lambda: 'redis_up 1' in reader.run('curl -sS %smetrics' % url), 10, 'metrics', 0.1)
 
 
-@follows('docs/operating.md', 'weft-server  ')
+@follows('docs/operate/operating.md', 'weft-server  ')
 def operating(t, reader, starting):
     plain, with_file, piped, usage = starting.commands
     reader.write('etc/weft/weft.conf', 'maxmemory 1mb\nmaxclients 77\n')
@@ -142,7 +143,7 @@ def operating(t, reader, starting):
     true('maxmemory-policy' in reader.run(usage), 'the directives')
 
 
-@follows('docs/eviction.md', 'maxmemory')
+@follows('docs/operate/eviction.md', 'maxmemory')
 def eviction(t, reader, directives):
     reader.write('weft.conf', reader.localize(directives.text))
     reader.start('weft-server weft.conf')
@@ -150,7 +151,7 @@ def eviction(t, reader, directives):
     equal((int(info['maxmemory']), info['maxmemory_policy']), (4 << 30, 'allkeys-lfu'))
 
 
-@follows('docs/persistence.md', 'weft-server')
+@follows('docs/operate/persistence.md', 'weft-server')
 def persistence(t, reader, restore):
     start, save = restore.commands
     reader.write('etc/weft/weft.conf', 'repl-diskless-sync-delay 0\n')
@@ -168,7 +169,7 @@ def persistence(t, reader, restore):
     equal(reader.ask(6379, 'GET', 'greeting'), b'hello')
 
 
-@follows('docs/archive.md', 'weft-server --durable')
+@follows('docs/operate/archive.md', 'weft-server --durable')
 def archive_in_s3(t, reader, start):
     with MockStore(bucket='my-bucket') as store:
         reader.env.update(store.env, AWS_ENDPOINT_URL=store.endpoint)
@@ -183,7 +184,7 @@ def archive_in_s3(t, reader, start):
         equal(reader.ask(6379, 'GET', 'greeting'), b'hello')
 
 
-@follows('docs/archive.md', 'mkdir')
+@follows('docs/operate/archive.md', 'mkdir')
 def archive_in_a_directory(t, reader, story):
     # The page's sleeps suffice on an idle machine. On a busy one, the test also waits for what they are meant for.
     for command in story.commands:
@@ -197,7 +198,7 @@ def archive_in_a_directory(t, reader, story):
     equal(said, '"hello"')
 
 
-@follows('docs/replication.md', 'redis-cli -p 7001')
+@follows('docs/operate/replication.md', 'redis-cli -p 7001')
 def replication_try_it(t, reader, story):
     def type_at_prompt(words):
         prompts = cluster.output().count('> ')
@@ -219,7 +220,7 @@ def replication_try_it(t, reader, story):
             type_at_prompt(then[1])
 
 
-@follows('docs/replication.md', 'weft-server')
+@follows('docs/operate/replication.md', 'weft-server')
 def replication_set_it_up(t, reader, start):
     command, = start.commands
     seeds = re.findall(r'[\d.]+:16379', command)
@@ -237,7 +238,7 @@ def replication_set_it_up(t, reader, start):
     wait_until(lambda: reader.ask(ports[2], 'GET', 'greeting') == b'hello', 10, 'the key replicates')
 
 
-@follows('docs/placement.md', 'redis-cli CONFIG SET')
+@follows('docs/operate/placement.md', 'redis-cli CONFIG SET')
 def placement(t, reader, story):
     _, ports = start_cluster(reader)
     reader.names = {'redis-cli': 'redis-cli -p %d' % ports[0]}
@@ -249,7 +250,7 @@ def placement(t, reader, story):
     equal([reader.ask(x, 'GET', 'greeting') for x in ports], [b'hello'] * 3)
 
 
-@follows('docs/home-keys.md', 'cluster-home-keys "lock')
+@follows('docs/operate/home-keys.md', 'cluster-home-keys "lock')
 def home_keys(t, reader, setting):
     reader.typed.add(setting.text)
     _, ports = start_cluster(reader, '--' + setting.text.strip())
@@ -257,7 +258,7 @@ def home_keys(t, reader, setting):
     equal([reader.ask(x, 'SET', 'lock:a', x, 'NX') for x in ports], [b'OK', None, None])
 
 
-@follows('docs/consistency.md', 'node1>')
+@follows('docs/develop/consistency.md', 'node1>')
 def consistency(t, reader, transcript):
     _, ports = start_cluster(reader)
     # Nodes that found a cluster together agree on its ID a moment after they serve, and a token names that ID.
@@ -270,7 +271,7 @@ def consistency(t, reader, transcript):
     equal(reader.ask(ports[1], 'GET', 'cart:7'), b'book')
 
 
-@follows('docs/migration.md', 'weft-server', '$ redis-cli', 'old>')
+@follows('docs/start/migration.md', 'weft-server', '$ redis-cli', 'old>')
 def migration_in(t, reader, start, watch, switch):
     start_redis(t, reader, 6379)
     reader.names = {'old.example': '127.0.0.1'}
@@ -296,7 +297,7 @@ def migration_in(t, reader, start, watch, switch):
     equal((reader.ask(6380, 'MGET', 'before', 'after'), reader.ask(6380, 'INCR', 'new')), ([b'sync', b'sync'], 1))
 
 
-@follows('docs/migration.md', 'redis-cli -p NEW')
+@follows('docs/start/migration.md', 'redis-cli -p NEW')
 def migration_out(t, reader, steps):
     reader.start('weft-server --repl-diskless-sync-delay 0')
     reader.run('redis-cli SET greeting hello; redis-cli CONFIG SET requirepass PASSWORD')
@@ -313,14 +314,14 @@ def migration_out(t, reader, steps):
     equal((reader.ask(6380, 'GET', 'greeting'), reader.ask(6380, 'INCR', 'new')), (b'hello', 1))
 
 
-@follows('docs/monitoring.md', 'weft-server --http-port')
+@follows('docs/operate/monitoring.md', 'weft-server --http-port')
 def monitoring(t, reader, block):
     start, scrape = block.commands
     reader.start(start)
     wait_until(lambda: 'redis_up 1' in reader.run(scrape), 10, 'metrics', 0.1)
 
 
-@follows('docs/troubleshooting.md', 'redis-cli')
+@follows('docs/operate/troubleshooting.md', 'redis-cli')
 def troubleshooting(t, reader, block):
     reader.start('weft-server')
     text, findings, _ = map(reader.run, block.commands)
@@ -329,7 +330,7 @@ def troubleshooting(t, reader, block):
     true(reader.info()['weft_version'] in reader.read('weft-report.txt'), 'the report names the version')
 
 
-@follows('docs/security.md', 'cat > users.acl')
+@follows('docs/operate/security.md', 'cat > users.acl')
 def security_users(t, reader, block):
     write, start = block.commands
     reader.run(write)
@@ -341,7 +342,7 @@ def security_users(t, reader, block):
     true('NOAUTH' in reader.run('redis-cli PING || true'), 'the default user is off')
 
 
-@follows('docs/security.md', 'curve=', 'weft-server --port 0', 'redis-cli --tls', 'redis.Redis')
+@follows('docs/operate/security.md', 'curve=', 'weft-server --port 0', 'redis-cli --tls', 'redis.Redis')
 def security_tls(t, reader, certificates, start, cli, python):
     for command in certificates.commands:
         reader.run(command)
@@ -353,7 +354,7 @@ def security_tls(t, reader, certificates, start, cli, python):
     true(not listens(reader.ports[6379]), 'the server is TLS-only')
 
 
-@follows('docs/clients.md', 'import redis', 'const Redis', 'Sidekiq', 'redisContext')
+@follows('docs/develop/clients.md', 'import redis', 'const Redis', 'Sidekiq', 'redisContext')
 def clients_by_language(t, reader, python, javascript, ruby, c):
     modules, hiredis = os.path.join(manual.ROOT, 'build', 'client-node'), redis_source.hiredis()
     npm.install(os.path.join(TESTS, 'clients', 'node'), modules)
@@ -374,7 +375,7 @@ def clients_by_language(t, reader, python, javascript, ruby, c):
             true('expire' in str(watcher.read()), command + ' sets the key with a TTL')
 
 
-@follows('docs/scripts.md', 'local function hit')
+@follows('docs/develop/scripts.md', 'local function hit')
 def scripts(t, reader, limiter):
     reader.start('weft-server')
     with resp.Conn(reader.ports[6379]) as c:
@@ -383,7 +384,7 @@ def scripts(t, reader, limiter):
     reader.typed.update(limiter.commands)  # EVAL has run all its lines
 
 
-@follows('docs/clients.md', 'SET session', 'SESSION TOKEN', 'SET lock', 'EVAL', 'XGROUP', 'XREADGROUP')
+@follows('docs/develop/clients.md', 'SET session', 'SESSION TOKEN', 'SET lock', 'EVAL', 'XGROUP', 'XREADGROUP')
 def clients_recipes(t, reader, session, token, lock, unlock, produce, work):
     reader.start('weft-server')
     equal(reader.session(session.commands).splitlines(), ['OK', r'"{\"user\":7}"', '(integer) 1'])

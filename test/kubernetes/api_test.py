@@ -28,7 +28,7 @@ from manifests import DEPLOY, ROOT, container_of, kubectl, render  # noqa: E402
 
 PROGRAMS = 'etcd', 'kube-apiserver', 'kube-controller-manager'
 CONTROLLERS = 'statefulset,serviceaccount,endpointslice,disruption'
-QUICK_START = manual.block('docs/kubernetes.md', 'PASSWORD=').text
+QUICK_START = manual.block('docs/operate/kubernetes.md', 'PASSWORD=').text
 suite = Suite('a real control plane')
 
 

@@ -155,13 +155,13 @@ def the_operator_gets_the_same_alerts_and_each_has_its_page(t):
     rules = yaml.safe_load(read('deploy/prometheus/alerts.yml'))
     equal(find(MONITORED['one-node'], 'PrometheusRule')['spec'], rules)
     equal([rule['annotations']['runbook'] for group in rules['groups'] for rule in group['rules']],
-          ['docs/runbook.md#' + x.lower() for x in re.findall(r'^## (\w+)\n\n\*\*.*\n\n    .*\n\n.{40}',
-                                                              read('docs/runbook.md'), re.M)])
+          ['docs/operate/runbook.md#' + x.lower() for x in re.findall(r'^## (\w+)\n\n\*\*.*\n\n    .*\n\n.{40}',
+                                                              read('docs/operate/runbook.md'), re.M)])
 
 
 @suite.test
 def the_overlay_of_the_docs_does_what_they_say(t):
-    own, = re.findall(r'^```yaml\n(.*?)^```', read('docs/kubernetes.md'), re.M | re.S)
+    own, = re.findall(r'^```yaml\n(.*?)^```', read('docs/operate/kubernetes.md'), re.M | re.S)
     objects = render_own(yaml.safe_load(own))
     equal(objections(objects), [])
     equal({x['metadata']['namespace'] for x in objects}, {'cache'})

@@ -41,7 +41,7 @@ def catches(path, mutant):
 
 def each_exemption_cites_a_section_of_the_manual():
     table = (ROOT / 'sim/oracle/exemptions.def').read_text()
-    citations = re.findall(r'"([\w-]+\.md)#([\w-]+)"\)', table)
+    citations = re.findall(r'"([\w/-]+\.md)#([\w-]+)"\)', table)
     assert len(citations) == table.count('\nX(') > 0
     for page, anchor in citations:
         headings = re.findall(r'^#+ (.*)', (ROOT / 'docs' / page).read_text(), re.M)
@@ -122,7 +122,7 @@ def bad_scenarios_are_refused():
 
 def checks():
     for path in sorted(SCENARIOS.rglob('*.txt')):
-        if path.parent.name == 'survival':      # the cells of the table in docs/home-keys.md
+        if path.parent.name == 'survival':      # the cells of the table in docs/operate/home-keys.md
             for log in re.search(r'log=(\S+)', path.read_text())[1].split(','):
                 yield passes, path, '--set', 'log=' + log
         else:

@@ -3,7 +3,8 @@
 
     test/sim/sim_test.py [--sim build/weft-sim] [--full] [--count N] [--first-seed 1] [--jobs 2]
 
-Each seed is a whole run: nodes, clients and faults on virtual time (docs/testing.md). The seeds are always the same.
+Each seed is a whole run: nodes, clients and faults on virtual time (docs/internals/testing.md). The seeds are always
+the same.
 --full (`make sim`) plays more of each kind, and `make hunt` plays new ones.
 """
 import argparse

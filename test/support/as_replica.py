@@ -59,7 +59,7 @@ def settle(master, *nodes):
 
 
 class Writer(masters.Writer):
-    """Without what no replica can be sure to get right (docs/migration.md): that is kept to keys where it can."""
+    """Without what no replica can be sure to get right (docs/start/migration.md): that is kept to keys where it can."""
 
     def __init__(self, server, seed):
         self.is_of_redis7 = server.info('server')['redis_version'].startswith('7.0.')

@@ -19,7 +19,7 @@ import manual  # noqa: E402
 
 HOLDERS, WITNESS = (1, 2, 3), 4
 LIBRARY = "#!lua name=kept\nredis.register_function('kept', function() return 7 end)"
-GOING_BACK = manual.block('docs/upgrades.md', 'weft-server /etc/weft/weft.conf --export').text
+GOING_BACK = manual.block('docs/operate/upgrades.md', 'weft-server /etc/weft/weft.conf --export').text
 
 
 @contextlib.contextmanager
@@ -84,7 +84,7 @@ def follow(cluster, node, script):
 
 def restore_rdb_files(cluster, factor):
     for node in cluster.nodes:
-        follow(cluster, node, commands('persistence.md', 'Restore RDB files'))
+        follow(cluster, node, commands('operate/persistence.md', 'Restore RDB files'))
     start_all(cluster)
     wait_placed(cluster, factor)
     for node in HOLDERS:

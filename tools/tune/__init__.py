@@ -6,7 +6,7 @@
 
 goal.py says what is better, stats.py how sure that is. record.py makes a profile of a running server, live.py and
 keeper.py tune one; node.py is the way there. The standard library only; `make` zips this folder into
-build/weft-tune. The user's page is docs/tuning.md. Tests: test/tune_test.py.
+build/weft-tune. The user's page is docs/operate/tuning.md. Tests: test/tune_test.py.
 """
 import sys
 

@@ -3,7 +3,7 @@
 A *trial* compares two settings in pairs of short windows, in random order. One directive moves by one step at a time:
 a glance, then a verdict on new windows, and at the end all that was won is tried once more against what was found. Only
 then does anything stay (keeper.py). The node does not know how long its clients wait, so latency is that of PINGs which
-wait in the same turns as their commands do. The guard rails are listed in docs/tuning.md.
+wait in the same turns as their commands do. The guard rails are listed in docs/operate/tuning.md.
 
 Tests: test/blackbox/config/tune_node_test.py.
 """

@@ -1,4 +1,4 @@
-"""A profile: the load to tune for. Its text has one `name value` a line; docs/tuning.md lists them.
+"""A profile: the load to tune for. Its text has one `name value` a line; docs/operate/tuning.md lists them.
 
 A profile may come from anywhere, so it can name only such directives as keep a scratch server to itself.
 """

@@ -1,4 +1,4 @@
-# What all overlays share: docs/kubernetes.md. The Secret `weft` is not here, so that no password is a default.
+# What all overlays share: docs/operate/kubernetes.md. The Secret `weft` is not here, so that no password is a default.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

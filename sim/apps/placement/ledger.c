@@ -119,7 +119,8 @@ void ledger_note_forgetting(const struct process *forgotten)
     }
 }
 
-/* docs/replication.md: a key that is absent without a tombstone may have been evicted, and can come back. */
+/* docs/operate/replication.md: a key that is absent without a tombstone may have been evicted, and can come
+ * back. */
 void ledger_note_early_compaction(const struct process *m)
 {
     struct run *run = m->run;
@@ -256,7 +257,8 @@ static uint64_t sum_ids(const struct view *view, enum presence presence)
 
 /* The sum of the IDs that may or may not show.
  *
- * docs/replication.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has not seen.
+ * docs/operate/replication.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has
+ * not seen.
  * Its running sum then brings deleted increments back. But no increment is lost, or counts twice. */
 static uint64_t sum_doubtful(const struct view *view)
 {
@@ -367,8 +369,8 @@ static void check_read(struct view *view, const struct answer *answer)
 
 /* ---- writes ---- */
 
-/* docs/placement.md: a node does not wait for writes that it has handed to a forgotten member. One that stops
- * without persistence forgets itself, up to a second before its process ends. */
+/* docs/operate/placement.md: a node does not wait for writes that it has handed to a forgotten member. One
+ * that stops without persistence forgets itself, up to a second before its process ends. */
 static bool is_only_on_forgotten(struct run *run, int tag, const struct ledger_write *write)
 {
     uint64_t keepers = 0;

@@ -365,7 +365,7 @@ static void take_hello(struct cluster_link *link, struct slice body)
     }
     size_t begun = link_message_begin(&link->out, LINK_REFUSAL);
     BUFFER_APPEND_LITERAL(&link->out,
-                          "it runs a version with another replication protocol (docs/upgrades.md)");
+                          "it runs a version with another replication protocol (docs/operate/upgrades.md)");
     link_message_end(&link->out, begun);
     send_more(link);
     link_fail(link, CAUSE_NETWORK);

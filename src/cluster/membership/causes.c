@@ -5,7 +5,7 @@
 static const char *const texts[CAUSE_COUNT] = {
     [CAUSE_NETWORK] = "The connection failed or was closed",
     [CAUSE_SECRET] = "It has another cluster-secret, and is not linked. Start all nodes with the same one",
-    [CAUSE_VERSION] = "It has another replication protocol, and is not linked. See docs/upgrades.md",
+    [CAUSE_VERSION] = "It has another replication protocol, and is not linked. See docs/operate/upgrades.md",
     [CAUSE_MALFORMED] =
         "It sent an invalid message, and its link was closed. Check its version and the network",
     [CAUSE_DATABASES] = "It has another number of databases, and is not linked. Set the same on all nodes",

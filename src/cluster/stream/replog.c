@@ -31,7 +31,7 @@ struct replog *replog_of_origin(struct cluster_thread *t, uint64_t origin)
     if (!alias)
         cluster_complain(t,
                          "This node knows %u origins, and cannot link with further ones. See "
-                         "WeftOriginsNearLimit in docs/runbook.md",
+                         "WeftOriginsNearLimit in docs/operate/runbook.md",
                          ORIGINS_MAX - 1);
     return alias ? replog_of(t, alias) : NULL;
 }

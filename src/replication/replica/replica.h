@@ -1,5 +1,5 @@
 /* replica: the node follows a Redis or Valkey, its *master*, until it is told to stop (REPLICAOF). The way in
- * for data that is in use: docs/migration.md.
+ * for data that is in use: docs/start/migration.md.
  *
  *   master ──▶ link: greeting, PSYNC ──▶ copy: a snapshot in place of all data ──▶ stream: its commands
  *                └────────── +CONTINUE: the master still has what was missed ──────────▲

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""weft follows a master (docs/migration.md): Redis 7.0, 8.0 and Valkey 9 under writes of every kind, without a
+"""weft follows a master (docs/start/migration.md): Redis 7.0, 8.0 and Valkey 9 under writes of every kind, without a
 difference afterwards; links that break, masters that die or are hostile; what clients and the log see meanwhile.
 
 WEFT_MIGRATION_COMMANDS: so many each real server gets; WEFT_MIGRATION_SEED."""

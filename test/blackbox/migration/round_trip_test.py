@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""Live migration from Redis 8.8 to weft and back (docs/migration.md), under traffic that uses the commands of Redis
-8.2 to 8.8, functions and MIGRATE. All keys must be equal after each switch, with consumer groups and producers.
+"""Live migration from Redis 8.8 to weft and back (docs/start/migration.md), under traffic that uses the commands of
+Redis 8.2 to 8.8, functions and MIGRATE. All keys must be equal after each switch, with consumer groups and producers.
 
 WEFT_MIGRATION_COMMANDS: the number of commands in each direction; WEFT_MIGRATION_SEED."""
 import os

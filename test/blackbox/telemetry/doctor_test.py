@@ -1,5 +1,6 @@
 #!/usr/bin/python3
-"""DOCTOR on real servers: each incident is made to happen, and has to be the first finding (docs/troubleshooting.md).
+"""DOCTOR on real servers: each incident is made to happen, and has to be the first finding
+(docs/operate/troubleshooting.md).
 
 Incidents take seconds in which nothing is to be done, so all are under way at once, each with servers of its own; the
 tests only fetch their results. Findings that a lack of CPU can cause may stand before the one that is waited for: the

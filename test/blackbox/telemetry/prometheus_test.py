@@ -22,7 +22,7 @@ from heavy import call_every_command, usual_load  # noqa: E402
 
 suite = Suite('prometheus')
 OPENMETRICS = {'Accept': 'application/openmetrics-text;version=1.0.0,text/plain;version=0.0.4;q=0.5'}
-# What redis_exporter has, and /metrics has not; see docs/monitoring.md.
+# What redis_exporter has, and /metrics has not; see docs/operate/monitoring.md.
 NOT_IN_METRICS = re.compile(r'redis_(exporter_.*|target_scrape_.*|last_key_groups_.*|config_client_output_buffer_.*|'
                             r'config_io_threads|db_avg_ttl_seconds|db_keys_cached|total_(blocking|watched)_keys.*|'
                             r'latency_percentiles_usec_(sum|count))$')

@@ -120,7 +120,7 @@ class Load:
 
 
 def roll(cluster, load, steps):
-    """The steps of docs/upgrades.md."""
+    """The steps of docs/operate/upgrades.md."""
     for node, binary in steps:
         load.wait()
         replace(cluster.nodes[node], binary)

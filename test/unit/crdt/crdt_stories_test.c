@@ -1,6 +1,6 @@
-/* The outcomes of concurrent writes (docs/consistency.md), as scripts for three nodes A, B and C. Each script
- * is played four times: the nodes meet by changes or by repair, and they compact as early as they can or not
- * before the end. Steps are separated by "; " and are 200 ms apart.
+/* The outcomes of concurrent writes (docs/develop/consistency.md), as scripts for three nodes A, B and C.
+ * Each script is played four times: the nodes meet by changes or by repair, and they compact as early as they
+ * can or not before the end. Steps are separated by "; " and are 200 ms apart.
  *
  *     A SET k 1           a command, which must not fail; "@900" is the time 900 ms after the start
  *     A GET k -> 1        ... with this reply (an error's start is enough). "all" runs it on every node

@@ -101,7 +101,7 @@ static void print_page(FILE *out)
         out,
         "# Simulator faults\n\n"
         "These are the faults that the simulator can inject, as defined in `sim/io/sim_fault.h`.\n"
-        "[Testing](../testing.md) explains how to run the simulator. This page is the output of\n"
+        "[Testing](../internals/testing.md) explains how to run the simulator. This page is the output of\n"
         "`build/debug/test/unit/sim_fault_test page`, and that test fails if the two differ.\n\n"
         "Each fault has a rate, in occurrences per million of its unit. Rates start at 0, which disables\n"
         "the fault. If a fault has a parameter (@ in its description), the @ column gives the default.\n"

@@ -1,4 +1,4 @@
-# Scraping and alerts for the Prometheus Operator, whose custom resources must be installed: docs/kubernetes.md.
+# Scraping and alerts for the Prometheus Operator, whose custom resources must be installed: docs/operate/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

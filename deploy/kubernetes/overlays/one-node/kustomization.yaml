@@ -1,4 +1,4 @@
-# One node with a volume: docs/kubernetes.md.
+# One node with a volume: docs/operate/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# Three or more nodes, of which two hold each key: docs/kubernetes.md.
+# Three or more nodes, of which two hold each key: docs/operate/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,4 +1,4 @@
-# Three nodes that all take writes: docs/kubernetes.md.
+# Three nodes that all take writes: docs/operate/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
