@@ -97,6 +97,7 @@ SUITES = [
     ('export', 60, 'test/blackbox/telemetry/export_test.py --server {server} --shards 2'),
     ('otlp-delta', 15, 'test/blackbox/telemetry/otlp_delta_test.py --server {server} --shards 2'),
     ('claims', 25, 'test/blackbox/home/claims_test.py --server {server} --shards 2'),
+    ('presets', 25, 'test/blackbox/home/presets_test.py --server {server} --shards 2'),
     ('links', 50, 'test/blackbox/cluster/links_test.py --server {server} --shards 2'),
     ('cluster-observe', 40, 'test/blackbox/cluster/cluster_observe_test.py --server {server} --shards 2'),
     ('member', 20, 'test/blackbox/cluster/member_test.py --server {server} --shards 2'),

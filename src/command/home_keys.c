@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/glob.h"
+#include "command/home_presets.h"
 
 /* Removes the first word from *text, and returns it. Empty: there is none. */
 static struct slice take_word(struct slice *text)
@@ -27,7 +28,9 @@ static const char *preset_of(struct slice word)
 bool home_keys_check(struct slice text, char *error, size_t error_len)
 {
     snprintf(error, error_len, "the patterns must not be longer than %d bytes", HOME_KEYS_TEXT_MAX);
-    if (text.len > HOME_KEYS_TEXT_MAX) return false;
+    char expanded[HOME_KEYS_TEXT_MAX];
+    text = home_presets_expand(text, expanded);
+    if (!text.ptr) return false;
     snprintf(error, error_len, "a pattern must not contain a control character; ? matches any byte");
     for (size_t i = 0; i < text.len; i++)
         if ((uint8_t)text.ptr[i] < ' ' || text.ptr[i] == 0x7f) return false;

@@ -9,6 +9,7 @@
 #include "persist/archive/archive.h"
 #include "persist/archive/ticket.h"
 #include "command/command.h"
+#include "command/home_presets.h"
 #include "config/config_text.h"
 #include "io/world.h"
 #include "server/features.h"
@@ -102,6 +103,15 @@ static void warn(void *context, const char *sentence)
     add_note(((struct config_reader *)context)->notes, CONFIG_LOG_WARNING, sentence);
 }
 
+bool start_expand_presets(struct config *config)
+{
+    char bytes[HOME_KEYS_TEXT_MAX];
+    const struct slice given = config_text_slice(&config->cluster_home_keys);
+    const struct slice expanded = home_presets_expand(given, bytes);
+    return !expanded.ptr || slice_equal(expanded, given) ||
+           config_text_try_set(&config->cluster_home_keys, expanded);
+}
+
 bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
                        struct config_text *notes, char fatal[CONFIG_FATAL_MAX])
 {
@@ -123,6 +133,10 @@ bool start_load_config(struct config *config, struct io *io, const struct config
     }
     bool loaded = config_load(config, arguments, stdin_text, &loader, fatal);
     free(text);
+    if (loaded && !start_expand_presets(config)) {
+        snprintf(fatal, CONFIG_FATAL_MAX, "cluster-home-keys: " CONFIG_NO_MEMORY);
+        return false;
+    }
     return loaded;
 }
 

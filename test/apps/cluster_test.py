@@ -26,7 +26,8 @@ IS_FULL = 'WEFT_APP_JOBS' in os.environ
 JOBS = int(os.environ.get('WEFT_APP_JOBS', 150))
 PATIENCE_S = 180
 PROGRAMS = {'bullmq': ['node', 'member.js'], 'sidekiq': ['ruby', 'member.rb'],
-            'celery': [sys.executable, 'member.py'], 'rq': [sys.executable, 'member.py']}
+            'celery': [sys.executable, 'member.py'], 'rq': [sys.executable, 'member.py'],
+            'laravel': ['php', 'member.php']}
 
 
 class Members:
@@ -147,6 +148,12 @@ def celery_runs_each_job_once(t):
 @suite.test
 def rq_runs_each_job_once(t):
     check_once(t, 'rq', 'rq:queue:default')
+
+
+@suite.test
+def laravel_runs_each_job_once(t):
+    """Its jobs also take one lock, and the workers end if another node has it too."""
+    check_once(t, 'laravel', 'laravel_database_queues:default', 'laravel_database_queues:default:reserved')
 
 
 @suite.test

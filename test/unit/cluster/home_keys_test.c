@@ -6,6 +6,7 @@
 #include <cmocka.h>
 
 #include "command/home_keys.h"
+#include "command/home_presets.h"
 
 static struct slice text(const char *string)
 {
@@ -130,6 +131,80 @@ static void presets_have_the_keys_of_their_libraries(void **state)
     assert_null(home_keys_preset(text("bull")));
 }
 
+static enum key_class class_by_template(const char *words, const char *key)
+{
+    char bytes[HOME_KEYS_TEXT_MAX];
+    const struct slice patterns = home_presets_expand(text(words), bytes);
+    assert_non_null(patterns.ptr);
+    assert_null(memchr(patterns.ptr, '@', patterns.len));
+    struct home_keys *keys = home_keys_create(patterns, patterns);
+    const enum key_class class = home_keys_classify(keys, text(key));
+    assert_false(bitmap_has(&keys->first_bytes, '#')); /* most other keys need no match */
+    home_keys_release(keys);
+    return class;
+}
+
+static void templates_have_the_keys_of_their_libraries(void **state)
+{
+    (void)state;
+    static const char *const cases[][16] = {
+        {"@asynq", "asynq:{default}:pending", "asynq:{low}:t:1", "asynq:queues", "asynq:sema:mail"},
+        {"@laravel", "laravel_database_queues:default", "laravel-database-queues:{mail}:reserved",
+         "laravel_horizon:master:a", "laravel_database_laravel_cache:laravel_unique_job:App\\Jobs\\Mail7",
+         "laravel_database_laravel_unique_job:Mail:7",
+         "laravel-database-laravel-cache-laravel-queue-overlap:a",
+         "laravel_database_laravel_cache_:framework/schedule-0a1b",
+         "laravel_database_framework\\command-mail", "laravel-database-laravel-cache-lock:report",
+         "laravel_database_lock:report", "laravel-database-laravel-cache-illuminate:cache:flexible:lock:a",
+         "laravel_database_laravel_cache_session:0123456789012345678901234567890123456789"},
+        {"@laravel=my-shop", "my-shop-database-queues:default", "my-shop-database-my-shop-cache-lock:a"},
+        {"@redisson", "{lock:a}:id:1:rwlock_timeout:1", "redisson_lock_queue:{lock:a}",
+         "redisson_unlock_latch:{lock:a}:0a1b", "redisson_lock__channel:lock:{a}", "redisson_bqs:{queue:a}",
+         "redisson_delay_queue_timeout:{queue:a}", "redisson_countdownlatch__channel__{lock:a}"},
+        {"@redisson=orders", "orders", "orders:7", "{orders}:timeout", "redisson_sc:{orders:7}"},
+        {"@resque", "resque:queue:mail", "resque:queues", "resque:pruning_dead_workers_in_progress"},
+        {"@resque=shop", "shop:queue:mail"},
+    };
+    static const char *const ordinary[] = {"session:1",
+                                           "laravel_database_laravel_cache:user:1",
+                                           "laravel_database_laravel_cache:block:1",
+                                           "laravel_database_laravel_cache:user:session:1",
+                                           "laravel_database_laravel_cache:queues:1",
+                                           "other_database_queues:default",
+                                           "redisson__timeout__set:{cache}",
+                                           "redisson_lock_queue:{block:a}"};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const char *word = cases[i][0];
+        char error[256];
+        assert_true(home_keys_check(text(word), error, sizeof error));
+        for (const char *const *key = cases[i] + 1; *key; key++) {
+            assert_int_equal(class_by_template(word, *key), KEY_AT_HOME);
+            if (!strchr(word, '=')) assert_string_equal(home_keys_preset_matching(text(*key)), word + 1);
+        }
+        for (size_t k = 0; k < ARRAY_LEN(ordinary); k++)
+            assert_int_equal(class_by_template(word, ordinary[k]), KEY_ORDINARY);
+    }
+}
+
+static void expansion_changes_only_templates(void **state)
+{
+    (void)state;
+    char bytes[HOME_KEYS_TEXT_MAX], error[256], longest[HOME_KEYS_TEXT_MAX + 1];
+    assert_true(slice_equal(home_presets_expand(text(" a%  @rq @asynq [@]asynq @resque=a=b "), bytes),
+                            text(" a%  @rq asynq:* [@]asynq a=b:* ")));
+    assert_non_null(home_presets_expand(text(""), bytes).ptr);
+    static const char *const bad[] = {"@asynq=a", "@laravel=", "@resque=@rq", "@resque=a,b", "@rq=a", "@=a"};
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
+        assert_false(home_keys_check(text(bad[i]), error, sizeof error));
+        assert_non_null(strstr(error, bad[i]));
+    }
+    memset(longest, 'a', HOME_KEYS_TEXT_MAX);
+    strcpy(longest + HOME_KEYS_TEXT_MAX - strlen(" @asynq"), " @asynq"); /* which grows by one byte */
+    assert_false(home_keys_check(text(longest), error, sizeof error));
+    assert_non_null(strstr(error, "4096 bytes"));
+    assert_true(home_keys_check(text(longest + 1), error, sizeof error));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -138,6 +213,8 @@ int main(void)
         cmocka_unit_test(it_keeps_its_own_texts_until_the_last_release),
         cmocka_unit_test(bad_texts_are_explained),
         cmocka_unit_test(presets_have_the_keys_of_their_libraries),
+        cmocka_unit_test(templates_have_the_keys_of_their_libraries),
+        cmocka_unit_test(expansion_changes_only_templates),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
