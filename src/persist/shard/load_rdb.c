@@ -4,6 +4,7 @@
 
 #include "shard/control.h"
 #include "persist/shard/export.h"
+#include "persist/shard/load_subkeys.h"
 #include "persist/shard/losses.h"
 #include "persist/wal/recover.h"
 #include "shard/script/libraries.h"
@@ -36,6 +37,7 @@ struct load_snapshot {
     uint64_t taken, bytes; /* ... of at least so many */
     int64_t stream_db;
     struct losses losses;
+    struct subkeys subkeys;
     bool only_checks;
     bool is_aof_base;  /* commands follow */
     char text[160];    /* for `wrong` */
@@ -50,6 +52,7 @@ static bool wants(void *context, struct slice name)
     struct load_snapshot *r = context;
     uint16_t partition = partition_of_key(name);
     r->partition = shard_node(r->shard)->partitions[partition];
+    subkeys_forget_key(&r->subkeys);
     return partition >= r->first && partition < r->end;
 }
 
@@ -117,6 +120,12 @@ static int take_key(void *context, const struct rdb_file_key *from)
         .deadline_ms = from->deadline_ms == RDB_NO_DEADLINE ? ITEM_NO_DEADLINE : from->deadline_ms,
         .type = from->type,
         .has_metadata = from->has_metadata};
+    const bool may_have_subkeys = r->file.version <= SUBKEYS_RDB_VERSION && p->type != RDB_STRING;
+    if (may_have_subkeys && !r->only_checks &&
+        subkeys_follow_key(&r->subkeys, p->partition, &p->key) != RDB_OK) {
+        r->wrong = "out of memory";
+        return RDB_NO_MEMORY;
+    }
     r->lookups[r->count++] =
         (struct key_lookup){.partition = p->partition, .hash = p->key.hash, .db = p->key.db};
     return r->count == BATCH || !from->in_place ? put_batch(r) : RDB_OK;
@@ -141,12 +150,23 @@ static void warn_of_share(struct node *node)
                        "The RDB file that is being loaded " EXPORT_SHARE_ADVICE);
 }
 
+/* A failure ends the reading. */
+static void take_subkey_note(struct load_snapshot *r, struct slice name, struct slice value)
+{
+    if (!subkeys_want_note(&r->subkeys, name)) return;
+    r->file.result = put_batch(r);
+    if (r->file.result != RDB_OK) return;
+    r->file.result = subkeys_take_note(&r->subkeys, name, value);
+    if (r->file.result != RDB_OK) r->wrong = "out of memory";
+}
+
 static void take_note(void *context, struct slice name, struct slice value)
 {
     struct load_snapshot *r = context;
     const struct node_host *host = &shard_node(r->shard)->host;
     char line[128];
     int64_t number;
+    take_subkey_note(r, name, value);
     if (slice_equal(name, SLICE("used-mem")) && number_parse_i64(value.ptr, value.len, &number))
         atomic_store(&shard_node(r->shard)->loading.used_bytes, number);
     bool says_aof = slice_equal(name, SLICE("aof-base")) || slice_equal(name, SLICE("aof-preamble"));
@@ -269,6 +289,7 @@ void load_snapshot_end(struct load_snapshot *r)
     tell_empty(r);
     warn_of_modules(r);
     losses_log(&r->losses, r->shard);
+    subkeys_end(&r->subkeys, r->shard);
     rdb_file_free(&r->file);
     free(r);
 }
@@ -291,6 +312,7 @@ static void take_masters_note(void *context, struct slice name, struct slice val
 {
     struct load_snapshot *r = context;
     int64_t db;
+    take_subkey_note(r, name, value);
     if (slice_equal(name, SLICE("repl-stream-db")) && number_parse_i64(value.ptr, value.len, &db) && db > 0)
         r->stream_db = db;
 }

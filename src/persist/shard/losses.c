@@ -19,20 +19,25 @@ void losses_add(struct losses *losses, const struct key *key)
     losses->first_db = key->db;
 }
 
-void losses_log(const struct losses *losses, const struct shard *shard)
+void losses_log_as(const struct losses *losses, const struct shard *shard, const char *what)
 {
     const struct node_host *host = &shard_node(shard)->host;
     char line[384];
     char more[48] = "";
     if (losses->keys == 0 || !host->log) return;
     if (losses->keys > 1) (void)snprintf(more, sizeof more, ", and %" PRIu64 " more", losses->keys - 1);
-    (void)snprintf(line, sizeof line,
-                   "Dropped the metadata that a module had attached to a key, as weft has no modules; its "
-                   "value is kept: key '%s' in database %u%s",
+    (void)snprintf(line, sizeof line, "%s: key '%s' in database %u%s", what,
                    shard_config(shard)->telemetry_keys ? losses->first_key
                                                        : "(hidden; set telemetry-keys yes)",
                    losses->first_db, more);
     host->log(host->context, CONFIG_LOG_WARNING, line);
+}
+
+void losses_log(const struct losses *losses, const struct shard *shard)
+{
+    losses_log_as(losses, shard,
+                  "Dropped the metadata that a module had attached to a key, as weft has no modules; its "
+                  "value is kept");
 }
 
 void command_warn_of_losses(const struct command_context *ctx)

@@ -20,5 +20,7 @@ struct losses {
 void losses_add(struct losses *losses, const struct key *key);
 /* One warning, if any key was counted. */
 void losses_log(const struct losses *losses, const struct shard *shard);
+/* The same for another kind of loss, which the sentence `what` names. */
+void losses_log_as(const struct losses *losses, const struct shard *shard, const char *what);
 
 #endif

@@ -366,9 +366,10 @@ int rdb_check_footer(const void *payload, size_t len)
 
 const char *rdb_unknown_type_hint(uint8_t type, bool is_valkey)
 {
-    enum { ARRAY = 28, TEMPLATE_FIRST = 29, TEMPLATE_LAST = 32 };
+    enum { ARRAY = 28, TEMPLATE_FIRST = 29, TEMPLATE_LAST = 32, KEYDB_CRON = 64 };
     if (is_valkey) return "";
     if (type == ARRAY) return " (an array)";
+    if (type == KEYDB_CRON) return " (a job of KEYDB.CRON)";
     return type >= TEMPLATE_FIRST && type <= TEMPLATE_LAST ? " (a hash with a template)" : "";
 }
 
