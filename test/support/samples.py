@@ -192,10 +192,10 @@ def stream_content(c, key):
     return b'stream', c('PEXPIRETIME', key), [facts[name] for name in names] + [groups]
 
 
-def contents(c):
+def contents(c, databases=range(16)):
     """{'db key': [type, expiry time, value]}, as JSON can hold it."""
     found = {}
-    for db in range(16):
+    for db in databases:
         c('SELECT', db)
         for key in sorted(c('KEYS', '*')):
             found['%d %s' % (db, key.decode())] = (stream_content if c('TYPE', key) == b'stream' else content)(c, key)
