@@ -6,13 +6,16 @@ INSTALL    := PREFIX='$(PREFIX)' SYSCONFDIR='$(SYSCONFDIR)' DESTDIR='$(DESTDIR)'
 MANUALS    := $(patsubst docs/man/%.in,build/man/%,$(wildcard docs/man/*.in))
 
 all: $(MANUALS)
-# These two pages include their program's --help.
+# These pages include their program's --help.
+build/man/weft-compare.1: tools/compare
+build/man/weft-compare.1: PROGRAM = tools/compare
 build/man/weft-bench.1: build/weft-bench
 build/man/weft-tune.1: build/weft-tune
+build/man/%: PROGRAM = build/$(basename $*)
 build/man/%: docs/man/%.in tools/gen_man.py tools/gen_config.py src/config/directives.json src/base/version.h | deps
 	$(call SHOW,GEN)
 	@mkdir -p $(@D)
-	$(Q)$(PY) tools/gen_man.py $< build/$(basename $*) > $@.new && mv $@.new $@
+	$(Q)$(PY) tools/gen_man.py $< $(PROGRAM) > $@.new && mv $@.new $@
 
 #= Install and package
 .PHONY: install uninstall deb deb-test image image-test newcomer portable

@@ -130,6 +130,7 @@ SUITES = [
     ('import', 5, 'test/blackbox/migration/import_test.py --server {server} --shards 3'),
     ('keydb', 3, 'test/blackbox/migration/keydb_test.py --server {server} --shards 3'),
     ('redis-cluster', 10, 'test/blackbox/migration/redis_cluster_test.py --server {server} --shards 2'),
+    ('compare', 5, 'test/blackbox/migration/compare_test.py --server {server} --shards 1'),
     ('replica', 60, 'test/blackbox/migration/replica_test.py --server {server} --shards 2'),
     ('round-trip', 5, 'test/blackbox/migration/round_trip_test.py --server {server} --shards 2'),
     ('followers-1', 10, 'test/blackbox/migration/followers_test.py --server {server} --shards 1 redis_7_follows '

@@ -23,6 +23,7 @@ each_file() {
     for file in "build/${SERVER_BUILD:-release}/weft-server" build/release/weft-bench build/weft-tune; do
         $1 755 "$file" "bin/${file##*/}"
     done
+    $1 755 tools/compare bin/weft-compare
     for file in docs/man/*.in; do
         page=$(basename "$file" .in)
         $1 644 "build/man/$page" "share/man/man${page##*.}/$page"
@@ -58,7 +59,7 @@ if [ "${1-}" = --manual ]; then
 fi
 each_file check
 each_file put
-echo "weft-server, weft-bench and weft-tune are in $top/bin."
+echo "weft-server, weft-bench, weft-tune and weft-compare are in $top/bin."
 if [ -z "$DESTDIR" ] && [ "$(id -u)" != 0 ]; then
     echo "Not running as root, so the systemd service was not installed."
     exit 0
