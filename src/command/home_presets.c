@@ -34,8 +34,8 @@ static const struct preset_template {
 } templates[] = {
     {"asynq", "asynq:*", {NULL}},
     {"laravel", LARAVEL_PATTERNS, {"laravel"}},
-    /* Applications name their objects. An object's further keys are {NAME}:... and redisson_...:{NAME}, without
-     * the braces if NAME has a hash tag. Its scripts also declare channels of that form as keys. */
+    /* Applications name their objects. An object's further keys are {NAME}:... and redisson_...:{NAME},
+     * without the braces if NAME has a hash tag. Its scripts also declare such channels as keys. */
     {"redisson", "%* {%* redisson_*[:{]%*", {"lock:", "queue:"}},
     {"resque", "%:*", {"resque"}},
 };

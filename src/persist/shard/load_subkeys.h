@@ -1,6 +1,6 @@
 /* KeyDB's subkey expiries (EXPIREMEMBER) in an RDB file. Two AUX fields for each follow their key:
  *
- *     key and value | "keydb-subexpire-key" member | "keydb-subexpire-when" Unix ms | "keydb-subexpire-key" ...
+ *     key and value | "keydb-subexpire-key" member | "keydb-subexpire-when" Unix ms | ...
  *
  * A member whose time has passed is removed. Otherwise a hash field gets the TTL, and a member of a set or
  * sorted set stays without one, which is logged. Like KeyDB, this ignores pairs that name nothing.

@@ -199,7 +199,7 @@ static void expansion_changes_only_templates(void **state)
         assert_non_null(strstr(error, bad[i]));
     }
     memset(longest, 'a', HOME_KEYS_TEXT_MAX);
-    strcpy(longest + HOME_KEYS_TEXT_MAX - strlen(" @asynq"), " @asynq"); /* which grows by one byte */
+    memcpy(longest + sizeof longest - sizeof " @asynq", " @asynq", sizeof " @asynq"); /* grows by a byte */
     assert_false(home_keys_check(text(longest), error, sizeof error));
     assert_non_null(strstr(error, "4096 bytes"));
     assert_true(home_keys_check(text(longest + 1), error, sizeof error));
