@@ -32,7 +32,8 @@ The others are a metric (they have a `type`), a field of INFO (they have `info`)
     fields        with `lines`: the names of those lines, for the reference; <word> marks a part that varies
 
 views.json has the dashboards' panels, and the alerts: `when` is PromQL with {id} for a metric, `example` has series in
-promtool's notation, a value a minute, with which it must fire.
+promtool's notation, a value a minute, with which it must fire. A panel has a line for each node, unless `across` (sum
+or max) combines all series of the selected nodes into one.
 """
 import argparse
 import json
@@ -284,7 +285,7 @@ def rules(alerts, metrics, within=()):
     return '\n'.join(['# %s and views.json.' % MADE, *within, *('  ' * bool(within) + line for line in out)]) + '\n'
 
 
-def grafana_targets(row):
+def grafana_targets(row, across):
     """Pairs of query and legend."""
     label = EACH[row['each']][0]
     name, chosen = row['prometheus'], '{instance=~"$instance"}'
@@ -292,6 +293,8 @@ def grafana_targets(row):
         return [('histogram_quantile(%s, sum by (le) (rate(%s_bucket%s[$__rate_interval])))' % (q, name, chosen), q)
                 for q in ('0.5', '0.99', '0.999')]
     series = 'rate(%s%s[$__rate_interval])' % (name, chosen) if row['type'] == 'counter' else name + chosen
+    if across:
+        return [('%s(%s)' % (across, series), row['id'].replace('_', ' '))]
     return [(series, '{{instance}} ' + ('{{%s}}' % label if label else row['id'].replace('_', ' ')))]
 
 
@@ -313,7 +316,7 @@ def grafana(panels, metrics):
             out.append({'id': len(out) + 1, 'type': 'row', 'title': panel['row'],
                         'gridPos': {'x': 0, 'y': y, 'w': 24, 'h': 1}})
             y += 1
-        targets = [target for row in rows for target in grafana_targets(row)]
+        targets = [target for row in rows for target in grafana_targets(row, panel.get('across'))]
         out.append({'id': len(out) + 1, 'type': 'timeseries', 'title': panel['title'], 'datasource': source,
                     'description': ' '.join(row['help'] for row in rows), 'gridPos': {'x': x, 'y': y, 'w': 8, 'h': 8},
                     'fieldConfig': {'defaults': {'unit': grafana_unit(rows[0]), 'min': 0}, 'overrides': []},
@@ -328,14 +331,16 @@ def grafana(panels, metrics):
             'panels': out}
 
 
-def datadog_queries(row):
+def datadog_queries(row, across):
     label = EACH[row['each']][1]
     if row['type'] == 'histogram':
         return ['%s:%s{$host}' % (p, row['datadog']) for p in ('p50', 'p99', 'p99.9')]
-    query = '%s{$host} by {%s}' % (row['datadog'], 'host,' + label if label else 'host')
+    query = row['datadog'] + '{$host}' + ('' if across else ' by {%s}' % ('host,' + label if label else 'host'))
     if row['type'] == 'gauge':
-        return ['avg:' + query]
-    return ['per_second(avg:%s)' % query if row.get('datadog_gauge') else 'sum:%s.as_rate()' % query]
+        return ['%s:%s' % (across or 'avg', query)]
+    if row.get('datadog_gauge'):
+        return ['per_second(%s:%s)' % (across or 'avg', query)]
+    return ['%s:%s.as_rate()' % (across or 'sum', query)]
 
 
 def datadog(panels, metrics):
@@ -344,7 +349,7 @@ def datadog(panels, metrics):
         if 'row' in panel:
             groups.append({'type': 'group', 'layout_type': 'ordered', 'title': panel['row'], 'widgets': []})
         requests = [{'q': query, 'display_type': 'line'} for name in panel['metrics']
-                    for query in datadog_queries(metrics[name])]
+                    for query in datadog_queries(metrics[name], panel.get('across'))]
         groups[-1]['widgets'].append({'definition': {'type': 'timeseries', 'title': panel['title'],
                                                      'requests': requests}})
     return {'title': 'weft', 'description': MADE + ' and views.json.', 'layout_type': 'ordered',

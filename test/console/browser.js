@@ -573,6 +573,28 @@ const PARTS = {
         await shows(/^Dead member[^]*Node 3 is dead/, '.findings li');
     },
 
+    async standaloneOverview() {
+        await visit('overview');
+        assert.doesNotMatch(await text(), /Partitions|Forwarded/);
+    },
+
+    async clusterOverview() { // node 2 has a zone with markup, and node 1 a hot replica of its key
+        const field = (name) => new RegExp(`cluster_${name}:(\\d+)`).exec(cli('INFO cluster'))[1];
+        await visit('overview');
+        await shows(/Nodes\s+2 of 2\s+reachable, in 2 zones[^]*Copies\s+1\s[^]*256 of 256[^]*Home\s+node [12]\s+of 2 voters/);
+        await shows(/Forwarded\s+[1-9][^]*Hot replicas\s+1\s+[1-9][\d.]* (B|KiB), [1-9][\d.]*( k)? hits/);
+        await shows(/Maximum lag\s+lag\s*\d[^]*Forwards per second\s+sent\s*\d[^]*Hot replica hits per second\s+hits\s*[1-9]/);
+        await shows(/Serves/, '[aria-label=Partitions]');
+        const column = (n) => page.locator(`[aria-label=Partitions] td:nth-child(${n})`).allInnerTexts();
+        assert.deepEqual(await column(1), [given.zone, 'a']);
+        assert.equal((await column(6))[1], field('partitions_served'));
+        assert.equal(await page.locator('main img').count(), 0);
+        await audit('cluster-overview');
+        process.kill(given.second, 'SIGKILL');
+        await shows(new RegExp(`Nodes\\s+1 of 2[^]*${field('partitions_served')} of 256[^]*Home\\s+missing[^]*by this node, [1-9]`));
+        assert.equal(await page.locator('[aria-label=Partitions]').count(), 1);
+    },
+
     async encrypted() {
         const { protocol, subjectName } = await (await page.goto(given.url)).securityDetails();
         assert.deepEqual([protocol, subjectName], ['TLS 1.3', 'server']);

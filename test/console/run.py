@@ -29,6 +29,8 @@ import server as servers  # noqa: E402
 import web  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from homes import homed  # noqa: E402
+from placement import key_on, wait_placed  # noqa: E402
 from slots import slotted, wait_agreed  # noqa: E402
 
 OUT = os.path.join(servers.ROOT, 'build', 'console-test')
@@ -131,6 +133,28 @@ def over_tls(t):
                       'optional', shards=2)
         with shop(s):
             browse('encrypted rights' + (' views commands' if IS_FULL else ''), s, trusted=folder + '/server.crt')
+
+
+@suite.test
+def overview_of_a_cluster(t):
+    def keep_reading():
+        while not over.wait(0.02):
+            c.pipeline([('GET', key)] * 10)
+    zones, over = {1: 'a', 2: '<img>&amp;'}, threading.Event()
+    with homed(t, 2, '--cluster-replication-factor', 1, '--cluster-grace-ms', 3600000, http=True,
+               each=lambda node: ['--cluster-zone', zones[node]]) as cluster:
+        wait_placed(cluster, 1)
+        key, c = key_on(cluster, 2), cluster.nodes[1].conn()
+        c('SET', key, 'hot')
+        reader = threading.Thread(target=keep_reading)
+        reader.start()
+        try:
+            browse('clusterOverview', cluster.nodes[1], zone=zones[2], second=cluster.nodes[2].pid)
+        finally:
+            over.set()
+            reader.join()
+            cluster.nodes[2].kill()
+    browse('standaloneOverview', web.start(t))
 
 
 def three_nodes(t):

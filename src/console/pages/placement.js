@@ -37,6 +37,7 @@ export function keyCounter() {
     }));
 }
 
+// `keys` is a keyCounter(). Without one, nothing waits for other nodes.
 export async function totals(keys) {
     const [nodes, i] = await Promise.all([members(), info()]);
     const copies = holders(nodes, SERVED), wanted = holders(nodes, ASSIGNED);
@@ -47,7 +48,7 @@ export async function totals(keys) {
     return [deaths, tiles([
         ['Nodes', `${nodes.filter(isLinked).length} of ${nodes.length}`, `reachable, in ${counted(zones, 'zone')}`],
         ['Copies', Number(i.cluster_replication_factor) || 'all', 'the replication factor'],
-        ['Keys in the cluster', count(served === PARTITIONS ? await keys() : null), 'in database 0'],
+        ...(keys ? [['Keys in the cluster', count(served === PARTITIONS ? await keys() : null), 'in database 0']] : []),
         ['Partitions served', `${served} of ${PARTITIONS}`,
             short ? `${short} with too few copies` : 'with all their copies'],
         ['Partitions moving', whole(i.cluster_partitions_moving), 'to other nodes']])];

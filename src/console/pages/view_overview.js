@@ -2,8 +2,9 @@
 import { call, info } from './api.js';
 import { Recording, lines, percentile, rate } from './chart.js';
 import { attempt, badge, button, download, h, icon, route, tiles } from './dom.js';
+import { map, totals } from './placement.js';
 import { infoRows, toArray } from './resp.js';
-import { clock, count, counted, escaped, micros, perSecond, percent, readable, seconds, size, whole } from './text.js';
+import { clock, count, counted, escaped, micros, millis, perSecond, percent, readable, seconds, size, whole } from './text.js';
 
 const NAME_KEPT = 120; // bytes: a longer name may have been cut
 const PLACES = [ // where to look on, by a finding's cause
@@ -45,14 +46,45 @@ async function figures() {
         ['Uptime', seconds(i.uptime_in_seconds), i.loading === '1' ? `loading: ${i.loading_loaded_perc ?? 0} %` : `on ${i.io_backend}`]]);
 }
 
+function home(i) {
+    if (!i.cluster_home_keys) return ['Home', 'none', 'there are no home keys'];
+    return Number(i.cluster_home) ? ['Home', `node ${i.cluster_home}`, `of ${counted(i.cluster_home_voters.split(',').length, 'voter')}`]
+        : ['Home', 'missing', 'home keys are not served'];
+}
+
+async function traffic() {
+    const i = await info();
+    return tiles([
+        ['Maximum lag', millis(Math.max(0, ...infoRows(i, 'peer').map((p) => p.lag_ms))), 'of a peer behind this node'], home(i),
+        ['Forwarded', count(i.cluster_forwarded_commands), `by this node, ${count(i.cluster_forward_failures)} failed`],
+        ['Hot replicas', whole(i.cluster_hot_replicas), `${size(i.cluster_hot_replica_bytes)}, ${count(i.cluster_hot_replica_hits)} hits`]]);
+}
+
+// Stands where the cluster's cards go, once INFO has shown that this node is a member. The other cards do not wait for that.
+function clusterCards(page, chart) {
+    const place = h('div', { hidden: true });
+    page.fill(place, async () => {
+        if (!(await info()).cluster_node_id || page.signal.aborted) return null;
+        place.after(page.part(() => totals()), page.part(traffic),
+            page.card('Partitions', map, { tools: h('a', { href: route('nodes') }, 'All about the nodes') }),
+            chart('Maximum lag', millis, { lag: (row) => row.cluster_lag_ms }),
+            chart('Forwards per second', count, { sent: rate('cluster_forwarded_commands'), served: rate('cluster_forwards_served'), failed: rate('cluster_forward_failures') }),
+            chart('Hot replica hits per second', count, { hits: rate('cluster_hot_replica_hits') }));
+        return null;
+    }, { once: true });
+    return place;
+}
+
 export default function (page) {
     const recording = new Recording(page, ['commands', 'errors', 'latency', 'used_memory', 'used_memory_rss', 'bytes_in', 'bytes_out',
-        'connected_clients', 'blocked_clients', 'keyspace_misses', 'expired_keys', 'evicted_keys']);
+        'connected_clients', 'blocked_clients', 'keyspace_misses', 'expired_keys', 'evicted_keys',
+        'cluster_lag_ms', 'cluster_forwarded_commands', 'cluster_forwards_served', 'cluster_forward_failures', 'cluster_hot_replica_hits']);
     const chart = (...what) => lines(page, recording, ...what);
     const report = attempt(async () => download('weft-report.txt', toArray(await call('DOCTOR', 'REPORT'))));
     return [
         page.card('Findings', findings, { tools: button('Download report', report, '.small') }),
         page.part(figures),
+        clusterCards(page, chart),
         chart('Commands per second', count, { all: rate('commands'), errors: rate('errors') }),
         chart('Execution time', micros, { p99: (row) => percentile(row.latency, 0.99), median: (row) => percentile(row.latency, 0.5) }),
         chart('Memory', size, { used: (row) => row.used_memory, resident: (row) => row.used_memory_rss }),

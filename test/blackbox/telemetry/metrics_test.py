@@ -6,6 +6,7 @@ import os
 import pathlib
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
@@ -15,6 +16,8 @@ import urllib.request
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import resp  # noqa: E402
 import server as servers  # noqa: E402
+import web  # noqa: E402
+from cluster import Cluster  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
 
 sys.path.insert(0, os.path.join(servers.ROOT, 'tools'))
@@ -194,6 +197,59 @@ def the_dashboards_queries_are_promql(t):
         with open(os.path.join(folder, 'rules.yml'), 'w') as f:
             json.dump({'groups': [{'name': 'panels', 'rules': rules}]}, f)
         promtool(folder, 'check', 'rules', 'rules.yml')
+
+
+def dashboard(product):
+    return json.loads(pathlib.Path(servers.ROOT, 'deploy', product, 'weft.json').read_text())
+
+
+@suite.test
+def the_dashboards_combine_the_nodes_of_a_cluster(t):
+    queries = {panel['title']: panel['targets'][0]['expr'].replace('$__rate_interval', '5m').replace('$instance', 'a|b')
+               for panel in dashboard('grafana')['panels'] if 'targets' in panel}
+    series = {'weft_cluster_serving': '1x10', 'redis_commands_processed_total': '0+600x10',
+              'weft_cluster_partitions_moving': '40x10', 'weft_cluster_hot_replica_hits_total': '0+60x10'}
+    wanted = {'Nodes that serve, are cut off or are far behind': 2, 'Commands and errors of all nodes': 20,
+              'Partitions that are moving, unserved or without their data': 40,
+              'Hot replica hits and forwards of all nodes': 2}
+    case = {'interval': '1m',
+            'input_series': [{'series': '%s{instance="%s"}' % (name, node), 'values': values}
+                             for name, values in series.items() for node in ('a', 'b', 'other')],
+            'promql_expr_test': [{'expr': 'round(%s, 0.5)' % queries[title], 'eval_time': '10m',
+                                  'exp_samples': [{'labels': '{}', 'value': value}]}
+                                 for title, value in wanted.items()]}
+    with tempfile.TemporaryDirectory() as folder:
+        pathlib.Path(folder, 'cases.yml').write_text(json.dumps({'tests': [case]}))
+        promtool(folder, 'test', 'rules', 'cases.yml')
+
+
+@suite.test
+def a_member_exports_what_the_clusters_panels_show(t):
+    rows = ('Whole cluster', 'Partitions', 'Forwarding', 'Hot replicas')
+    groups = [widget['definition'] for widget in dashboard('datadog')['widgets']]
+    equal(tuple(group['title'] for group in groups[-len(rows):]), rows)
+    sent = {re.search(r':([\w.]+)\{', request['q'])[1] for group in groups[-len(rows):] for widget in group['widgets']
+            for request in widget['definition']['requests']}
+    panels = dashboard('grafana')['panels']
+    panels = panels[[panel['title'] for panel in panels].index(rows[0]):]
+    scraped = {re.search(r'(\w+)\{', target['expr'])[1] for panel in panels for target in panel.get('targets', [])}
+    equal(len(sent), len(scraped))
+    with socket.socket(type=socket.SOCK_DGRAM) as statsd:
+        statsd.bind(('127.0.0.1', 0))
+        statsd.settimeout(servers.PATIENCE_S)
+        with Cluster(t, 2, ['--statsd-address', '127.0.0.1:%d' % statsd.getsockname()[1], '--telemetry-interval', 1],
+                     http=True) as cluster:
+            cluster.call(1, 'SET', 'k', 'v')
+
+            def all_have_come():
+                sent.difference_update(re.findall(r'^([\w.]+):', statsd.recv(65536).decode(), re.M))
+                scraped.difference_update(re.findall(r'^\w+', web.ask(cluster.nodes[1], '/metrics').body.decode(), re.M)
+                                          if scraped else ())
+                return not sent and not scraped
+            try:
+                wait_until(all_have_come, 10, 'all metrics are exported', 0)
+            finally:
+                equal(sent | scraped, set(), 'not exported')
 
 
 @suite.test
