@@ -1,4 +1,4 @@
-# weft's image: docs/start/install.md.
+# weft's image: docs/start/containers.md.
 #
 #   docker build -t weft .      compiles in the first stage; needs nothing but Docker 23 or later
 #   make image                  compiles on this machine, and uses only the last stage; needs no registry

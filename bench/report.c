@@ -1,4 +1,4 @@
-/* Reports (contract in report.h). The JSON's fields are explained in docs/internals/benchmarks.md. */
+/* Reports (contract in report.h). The JSON's fields are explained in docs/internals/benchmarking.md. */
 #include "report.h"
 
 #include <stdio.h>

@@ -3,7 +3,7 @@
  * The way of a run: options.c reads the command line → workload.c compiles the commands into templates →
  * client.c dials (dial.c) and drives the connections, reply.c counts what comes back, latency.c how long it
  * took, cpu.c what it cost → report.c. sampler.c chooses the keys. `weft-bench --help` lists the options,
- * docs/internals/benchmarks.md says how it is used. in_process.c is another way:
+ * docs/internals/benchmarking.md says how it is used. in_process.c is another way:
  * the server and its clients in this process; tests: test/bench_test.py. */
 #include <stdio.h>
 #include <stdlib.h>

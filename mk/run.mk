@@ -5,7 +5,7 @@
 #: run                 build the server and run it; pass options as in ARGS='--port 7000'
 run: deps-run build/weft-server
 	build/weft-server $(ARGS)
-#: cluster             run three active-active nodes on a network that you can break (docs/operate/replication.md)
+#: cluster             run three active-active nodes on a network that you can break (README.md)
 cluster: deps-run build/weft-server ; @$(PY) tools/cluster.py $(ARGS)
 
 # `make`, `make all`, `make run` and `make cluster` use one job per CPU, unless you choose a number with -j.

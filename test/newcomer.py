@@ -30,10 +30,10 @@ RECORD, TUNE = manual.block('docs/operate/tuning.md', 'weft-tune --record').comm
 BUILD_SOURCE, START_SERVICE = manual.block('docs/start/install.md', 'make &&').commands
 BUILD_DEB, *INSTALL_DEB = manual.block('docs/start/install.md', 'make deb').commands
 LOAD_DEB = manual.replace(manual.block('docs/start/install.md', 'port=').text, '--duration 60', '--duration 1')
-BUILD_IMAGE = manual.inline('docs/start/install.md', 'make image')
-START_IMAGE = manual.block('docs/start/install.md', 'export REDIS_PASSWORD').text
+BUILD_IMAGE = manual.inline('docs/start/containers.md', 'make image')
+START_IMAGE = manual.block('docs/start/containers.md', 'export REDIS_PASSWORD').text
 # redis-benchmark's -l has no end.
-LOAD_IMAGE = manual.block('docs/start/install.md', 'redis-benchmark').text
+LOAD_IMAGE = manual.block('docs/start/containers.md', 'redis-benchmark').text
 LOAD_IMAGE = manual.replace(LOAD_IMAGE, ' -l\n', ' -n 1000 -t set,get')
 CREATE_KIND = manual.block('docs/operate/kubernetes.md', 'docker build').text
 DEPLOY_KIND = manual.block('docs/operate/kubernetes.md', 'PASSWORD=').text

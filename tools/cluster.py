@@ -4,8 +4,7 @@
     tools/cluster.py [--nodes 3] [--port 7001] [weft-server ARGUMENT ...]
 
 Node N serves clients at 127.0.0.1:PORT+N-1. Commands are read from standard input; type `help` to list them. At the
-end of input the nodes stop, and their temporary data and logs are deleted. See docs/operate/replication.md for a
-walkthrough.
+end of input the nodes stop, and their temporary data and logs are deleted. See README.md for a walkthrough.
 """
 import argparse
 import os

@@ -462,10 +462,10 @@ DIFFERENCES = (
     "the other probabilistic types, and vector sets.",
     "weft assigns slots by itself, so the commands that move or measure them are refused or unknown, such as CLUSTER "
     "SETSLOT, CLUSTER MIGRATION, CLUSTER SLOT-STATS and TRIMSLOTS. So are Valkey's CLUSTERSCAN and import mode.",
-    "Redis 8.8's subkey notifications do not exist, and INFO has no key size histograms.",
+    "Redis 8.8's subkey notifications do not exist.",
     "XINFO STREAM shows the fields of Redis 8.6 and 8.8 only for streams that use those features, unless "
     "`stream-info-extended` is set. Their state reaches replicas and RDB files only with `stream-export-extended` "
-    "(docs/start/migration.md).",
+    "(docs/start/leaving.md).",
     "weft writes its own WAL and snapshot formats. It reads Redis's RDB and append-only files and can export RDB "
     "(docs/operate/persistence.md, docs/start/migration.md).",
     "Replicas receive the effects of commands, not the original commands. `redis.set_repl` does not filter them.",
@@ -473,13 +473,13 @@ DIFFERENCES = (
     "(docs/develop/consistency.md).",
     "While a long script runs, commands without keys, such as PING, are answered, and MULTI queues commands. With "
     "`busy-reply-to-all yes` they fail with `BUSY`.",
-    "FUNCTION KILL resets the local variables of all libraries (docs/develop/clients.md).",
+    "FUNCTION KILL resets the local variables of all libraries (docs/develop/scripts.md).",
     "CLIENT LIST and CLIENT INFO have no `tot-net-in`, `tot-net-out` or `tot-cmds`.",
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",
     "ACL rules for modules are refused, and ACL CAT omits commands that weft does not have.",
-    "Some INFO fields are constant (docs/operate/monitoring.md), and some directives have no effect "
+    "Some INFO fields are constant (docs/operate/info.md), and some directives have no effect "
     "([configuration](configuration.md)).")
 
 

@@ -292,7 +292,7 @@ def page(rows):
                applied in this order, and the last value wins:'''), '',
            '1. The file named on the command line.',
            '2. Standard input, if `-` is given.',
-           pages.link_pages('3. Environment variables, such as `WEFT_PORT=7000` (see docs/start/install.md).'),
+           pages.link_pages('3. Environment variables, such as `WEFT_PORT=7000` (see docs/operate/operating.md).'),
            '4. Command-line options, such as `--port 7000` or `--port=7000`.', '',
            pages.paragraph('''
                An unknown directive or a value out of range stops the server at startup, with the file name and line

@@ -5,7 +5,7 @@ memory       beside Redis 8.0, nothing on disk: strings, MGET, inserts and delet
 three-way    beside Redis 7.4 and 8.0, nothing on disk: strings
 persistent   weft's log, alone and with the S3 archive, beside the AOF of Redis 8.0, for each --fsync
 
-Every Redis runs with and without io-threads. How it is measured, and how to read it: docs/internals/benchmarks.md.
+Every Redis runs with and without io-threads. How it is measured, and how to read it: docs/internals/design-tools.md.
 """
 import argparse
 import collections

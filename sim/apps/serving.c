@@ -1,7 +1,7 @@
 /* The oracle `serves` for causal nodes: a node that has served goes on serving, whatever happens to its
  * links.
  *
- * docs/develop/consistency.md makes an exception for a large repair on a node whose disk fails. */
+ * docs/develop/causal.md makes an exception for a large repair on a node whose disk fails. */
 #include "sim/apps/placement/placement.h"
 
 #define PERIOD_US 100000

@@ -1,4 +1,4 @@
-/* METRICS LIST and HISTORY: the flight recorder, read by the telemetry actor (docs/operate/monitoring.md).
+/* METRICS LIST and HISTORY: the flight recorder, read by the telemetry actor (docs/operate/inspecting.md).
  * Tests: test/blackbox/telemetry/metrics_test.py. */
 #include <stdlib.h>
 

@@ -1,7 +1,7 @@
 /* bucket: named objects in a folder or in an S3 bucket, behind one door.
  *
  *     file:///path
- *     s3://bucket/prefix?endpoint=https://host:port&region=…      (all parameters: docs/operate/archive.md)
+ *     s3://bucket/prefix?endpoint=https://host:port&region=…      (see docs/operate/object-stores.md)
  *
  * A bucket shares its owner's io and thread, and is driven by the owner's turn:
  *

@@ -1,5 +1,5 @@
 /* What s3://bucket/prefix?name=value&… says, together with AWS's variables and the profile
- * (docs/operate/archive.md). Tests: test/unit/persist/aws_test.c. */
+ * (docs/operate/object-stores.md). Tests: test/unit/persist/aws_test.c. */
 #ifndef WEFT_BUCKET_S3_ADDRESS_H
 #define WEFT_BUCKET_S3_ADDRESS_H
 

@@ -290,7 +290,7 @@ void command_error_syntax(struct command_context *ctx)
 }
 
 const char command_unmerged[] =
-    "ERR This operation is not supported with active-active replication (see docs/operate/replication.md)";
+    "ERR This operation is not supported with active-active replication (see docs/develop/consistency.md)";
 
 void command_error_wrong_type(struct command_context *ctx)
 {

@@ -1,4 +1,4 @@
-/* The files of the web console, which the program has inside (docs/operate/monitoring.md). They are written
+/* The files of the web console, which the program has inside (docs/operate/inspecting.md). They are written
  * in pages/; tools/gen_console.py adds what the directives mean, and makes a table of them.
  * All is constant, and lives for ever: any thread. Tests: test/console/. */
 #ifndef WEFT_CONSOLE_FILES_H

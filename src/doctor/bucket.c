@@ -9,7 +9,7 @@ static const char *advice_on(int status)
     case 401:
     case 403:
         return "Check the credentials (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, or the role) and their "
-               "permissions; docs/operate/archive.md has the required policy. Retrying will not fix this.";
+               "permissions; docs/operate/object-stores.md has the policy. Retrying will not fix this.";
     case 404:
         return "Create the bucket, or correct its name and the endpoint in archive-url. Retrying will not "
                "fix this.";

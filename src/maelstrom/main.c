@@ -308,7 +308,7 @@ int main(int argc, char **argv)
              "Runs a weft node that speaks the Maelstrom protocol on stdin and stdout.\n"
              "The workloads lin-kv, txn-list-append and echo need no option. Select broadcast, g-set,\n"
              "g-counter, pn-counter or txn-rw-register with --workload.\n"
-             "Several nodes form a cluster. See docs/internals/testing.md.");
+             "Several nodes form a cluster. See docs/internals/guarantees.md.");
     else if (arguments.action == CONFIG_SHOW_VERSION)
         puts("weft v=" WEFT_VERSION " redis=" COMMAND_REDIS_VERSION);
     else

@@ -13,7 +13,7 @@
  * 2. STOPPING=1 is said when nothing can take it back, as systemd kills who stays after it. A save may fail.
  * 3. Nothing waits for systemd. A message is the whole state, so one that was not taken is made anew.
  *
- * Main thread only. Why: docs/internals/design.md. Tests: test/blackbox/config/notify_test.py. */
+ * Main thread only. Why: docs/internals/design-tools.md. Tests: test/blackbox/config/notify_test.py. */
 #ifndef WEFT_SERVER_NOTIFY_H
 #define WEFT_SERVER_NOTIFY_H
 

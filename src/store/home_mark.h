@@ -1,5 +1,5 @@
-/* Which state of the home keys a node has (docs/internals/design.md). It is replicated and stored with their
- * data. */
+/* Which state of the home keys a node has (docs/internals/design-cluster.md). It is replicated and stored
+ * with their data. */
 #ifndef WEFT_STORE_HOME_MARK_H
 #define WEFT_STORE_HOME_MARK_H
 

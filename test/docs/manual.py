@@ -11,11 +11,10 @@ import textwrap
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 # The first block of every page in docs/ is a quick start, except on these pages, which hold no recipe for users.
-WITHOUT_QUICK_START = {'docs/internals/benchmarks.md', 'docs/internals/design.md', 'docs/internals/formats.md',
-                       'docs/internals/simulator.md', 'docs/internals/testing.md', 'docs/operate/runbook.md'}
+WITHOUT_QUICK_START = 'docs/internals/', 'docs/operate/runbook.md'
 # So is every block in README.md, every block under one of these headings, and every block above a page's first section.
-HEADINGS = {'Quick start', 'Try it', 'Set it up', 'From source', 'Debian package', 'Container image', 'Moving in',
-            'By language', 'Sessions', 'Locks', 'Queues', 'Users and ACLs', 'TLS'}
+HEADINGS = {'Quick start', 'Set it up', 'From source', 'Debian package', 'Container image', 'Moving in',
+            'By language', 'Sessions', 'Locks', 'Queues', 'Users and ACLs', 'TLS for clients'}
 PART = re.compile(r'^(?P<level>#+) (?P<heading>.*)\n'
                   r'|^```(?P<language>\w*)\n(?P<fenced>(?s:.*?))^```\n'
                   r'|(?<=\n\n)(?P<indented>(?: {4,}.*\n)+)', re.M)
@@ -49,7 +48,7 @@ def parse(page, text):
 
 
 def quick_starts(page, text):
-    if page in WITHOUT_QUICK_START:
+    if page.startswith(WITHOUT_QUICK_START):
         return []
     return [x for number, x in enumerate(parse(page, text))
             if page == 'README.md' or number == 0 or x.heading is None or x.heading in HEADINGS]

@@ -70,7 +70,7 @@ def start_cluster(reader, more_args=''):
     ports = first, first + 1, first + 2
     reader.clone()
     reader.env['ARGS'] = '--port %d %s' % (first, more_args)
-    command = manual.inline('docs/operate/replication.md', 'make cluster')
+    command = manual.inline('README.md', 'make cluster')
     process = reader.start(command, lambda: is_linked(reader, ports))
     return process, ports
 
@@ -151,8 +151,8 @@ def eviction(t, reader, directives):
     equal((int(info['maxmemory']), info['maxmemory_policy']), (4 << 30, 'allkeys-lfu'))
 
 
-@follows('docs/operate/persistence.md', 'weft-server')
-def persistence(t, reader, restore):
+@follows('docs/operate/backup.md', 'weft-server /etc/weft/weft.conf --import /backup/backup')
+def backup(t, reader, restore):
     start, save = restore.commands
     reader.write('etc/weft/weft.conf', 'repl-diskless-sync-delay 0\n')
     plain = 'weft-server /etc/weft/weft.conf'
@@ -169,7 +169,7 @@ def persistence(t, reader, restore):
     equal(reader.ask(6379, 'GET', 'greeting'), b'hello')
 
 
-@follows('docs/operate/archive.md', 'weft-server --durable')
+@follows('docs/operate/object-stores.md', 'weft-server --durable')
 def archive_in_s3(t, reader, start):
     with MockStore(bucket='my-bucket') as store:
         reader.env.update(store.env, AWS_ENDPOINT_URL=store.endpoint)
@@ -198,8 +198,8 @@ def archive_in_a_directory(t, reader, story):
     equal(said, '"hello"')
 
 
-@follows('docs/operate/replication.md', 'redis-cli -p 7001')
-def replication_try_it(t, reader, story):
+@follows('README.md', 'redis-cli -p 7001')
+def readme_three_nodes(t, reader, story):
     def type_at_prompt(words):
         prompts = cluster.output().count('> ')
         print(words, file=cluster.stdin, flush=True)
@@ -258,7 +258,7 @@ def home_keys(t, reader, setting):
     equal([reader.ask(x, 'SET', 'lock:a', x, 'NX') for x in ports], [b'OK', None, None])
 
 
-@follows('docs/develop/consistency.md', 'node1>')
+@follows('docs/develop/causal.md', 'node1>')
 def consistency(t, reader, transcript):
     _, ports = start_cluster(reader)
     # Nodes that found a cluster together agree on its ID a moment after they serve, and a token names that ID.
@@ -297,7 +297,7 @@ def migration_in(t, reader, start, watch, switch):
     equal((reader.ask(6380, 'MGET', 'before', 'after'), reader.ask(6380, 'INCR', 'new')), ([b'sync', b'sync'], 1))
 
 
-@follows('docs/start/migration.md', 'redis-cli -p NEW')
+@follows('docs/start/leaving.md', 'redis-cli -p NEW')
 def migration_out(t, reader, steps):
     reader.start('weft-server --repl-diskless-sync-delay 0')
     reader.run('redis-cli SET greeting hello; redis-cli CONFIG SET requirepass PASSWORD')
@@ -321,6 +321,19 @@ def monitoring(t, reader, block):
     wait_until(lambda: 'redis_up 1' in reader.run(scrape), 10, 'metrics', 0.1)
 
 
+@follows('docs/operate/exporters.md', 'CLIENT TRACE')
+def exporters(t, reader, block):
+    reader.start('weft-server')
+    equal(reader.session(block.commands).splitlines(), ['OK', '(nil)'])
+
+
+@follows('docs/operate/inspecting.md', 'redis-cli')
+def inspecting(t, reader, block):
+    reader.start('weft-server')
+    hot_keys, delayed, history = map(reader.run, block.commands)
+    true(hot_keys and delayed and 'connected_clients' in history, history)
+
+
 @follows('docs/operate/troubleshooting.md', 'redis-cli')
 def troubleshooting(t, reader, block):
     reader.start('weft-server')
@@ -342,7 +355,7 @@ def security_users(t, reader, block):
     true('NOAUTH' in reader.run('redis-cli PING || true'), 'the default user is off')
 
 
-@follows('docs/operate/security.md', 'curve=', 'weft-server --port 0', 'redis-cli --tls', 'redis.Redis')
+@follows('docs/operate/tls.md', 'curve=', 'weft-server --port 0', 'redis-cli --tls', 'redis.Redis')
 def security_tls(t, reader, certificates, start, cli, python):
     for command in certificates.commands:
         reader.run(command)
@@ -375,6 +388,13 @@ def clients_by_language(t, reader, python, javascript, ruby, c):
             true('expire' in str(watcher.read()), command + ' sets the key with a TTL')
 
 
+@follows('docs/develop/cluster-clients.md', 'weft-server')
+def cluster_clients(t, reader, block):
+    start, write = block.commands
+    reader.start(start)
+    equal((reader.run(write), reader.info()['cluster_enabled']), ('OK', '1'))
+
+
 @follows('docs/develop/scripts.md', 'local function hit')
 def scripts(t, reader, limiter):
     reader.start('weft-server')
@@ -384,7 +404,7 @@ def scripts(t, reader, limiter):
     reader.typed.update(limiter.commands)  # EVAL has run all its lines
 
 
-@follows('docs/develop/clients.md', 'SET session', 'SESSION TOKEN', 'SET lock', 'EVAL', 'XGROUP', 'XREADGROUP')
+@follows('docs/develop/recipes.md', 'SET session', 'SESSION TOKEN', 'SET lock', 'EVAL', 'XGROUP', 'XREADGROUP')
 def clients_recipes(t, reader, session, token, lock, unlock, produce, work):
     reader.start('weft-server')
     equal(reader.session(session.commands).splitlines(), ['OK', r'"{\"user\":7}"', '(integer) 1'])

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Writes the fixtures of a release into a new directory, which the suites then check too. See
-docs/internals/testing.md.
+docs/internals/releasing.md.
 
     test/released/record.py VERSION COMMIT [--server PATH]
 

@@ -122,7 +122,7 @@ def bad_scenarios_are_refused():
 
 def checks():
     for path in sorted(SCENARIOS.rglob('*.txt')):
-        if path.parent.name == 'survival':      # the cells of the table in docs/operate/home-keys.md
+        if path.parent.name == 'survival':      # the cells of the table in docs/operate/home-recovery.md
             for log in re.search(r'log=(\S+)', path.read_text())[1].split(','):
                 yield passes, path, '--set', 'log=' + log
         else:

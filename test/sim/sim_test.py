@@ -3,7 +3,7 @@
 
     test/sim/sim_test.py [--sim build/weft-sim] [--full] [--count N] [--first-seed 1] [--jobs 2]
 
-Each seed is a whole run: nodes, clients and faults on virtual time (docs/internals/testing.md). The seeds are always
+Each seed is a whole run: nodes, clients and faults on virtual time (docs/internals/simulator.md). The seeds are always
 the same.
 --full (`make sim`) plays more of each kind, and `make hunt` plays new ones.
 """

@@ -119,7 +119,7 @@ void ledger_note_forgetting(const struct process *forgotten)
     }
 }
 
-/* docs/operate/replication.md: a key that is absent without a tombstone may have been evicted, and can come
+/* docs/operate/merge-limits.md: a key that is absent without a tombstone may have been evicted, and can come
  * back. */
 void ledger_note_early_compaction(const struct process *m)
 {
@@ -257,7 +257,7 @@ static uint64_t sum_ids(const struct view *view, enum presence presence)
 
 /* The sum of the IDs that may or may not show.
  *
- * docs/operate/replication.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has
+ * docs/operate/merge-limits.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has
  * not seen.
  * Its running sum then brings deleted increments back. But no increment is lost, or counts twice. */
 static uint64_t sum_doubtful(const struct view *view)

@@ -111,7 +111,7 @@ static bool meets_old_member(struct cluster_thread *t, const struct findings *fo
     if (found->old_serving >= 0 && atomic_load(&adoption->data) == ADOPTION_PLAIN) {
         cluster_complain(
             t, "This node has data of its own, and members of its cluster still run 0.1.0. It joins "
-               "when all of them have been upgraded (docs/operate/upgrades.md)");
+               "when all of them have been upgraded (docs/operate/upgrade-from-0-1.md)");
     } else if (found->old_serving >= 0) {
         choose_source(t, found);
         atomic_store(&t->shared->adoption->rests, true);

@@ -1,4 +1,4 @@
-/* Home keys: what the cluster thread shares with the shards. docs/internals/design.md has the reasons.
+/* Home keys: what the cluster thread shares with the shards. docs/internals/design-cluster.md says why.
  *
  *       the home                                             every other member
  *     shards ─ entries ─▶ cluster thread ─ stream, or copy ─▶ cluster thread ─▶ shard 0 applies them

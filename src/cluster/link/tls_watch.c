@@ -48,8 +48,8 @@ static void note_accepted(struct cluster_thread *t, const char *host, const char
     snprintf(watch->accepted_host, sizeof watch->accepted_host, "%.*s", IO_ADDRESS_MAX - 1, host);
     if (is_known)
         cluster_complain(
-            t, "Connections from %.64s to the cluster port: TLS failed: %s. See docs/operate/security.md",
-            host, why);
+            t, "Connections from %.64s to the cluster port: TLS failed: %s. See docs/operate/tls.md", host,
+            why);
 }
 
 /* Prefers a member to a former one at the same address. 0: there is neither. */
@@ -77,8 +77,8 @@ void tls_watch_note(struct cluster_thread *t, const struct member_address *peer,
     if (node && t->status->table.entries[node].flags & MEMBER_IS_FORGOTTEN) return;
     if (node) snprintf(name, sizeof name, "Node %u at ", node);
     t->tls_watch->dialled[node] = (struct tls_sighting){why, t->now_us};
-    cluster_complain(t, "%s%.64s:%u: TLS failed: %s. See docs/operate/security.md", name, peer->host,
-                     peer->port, why);
+    cluster_complain(t, "%s%.64s:%u: TLS failed: %s. See docs/operate/tls.md", name, peer->host, peer->port,
+                     why);
 }
 
 static void tls_watch_tick(struct cluster_thread *t)

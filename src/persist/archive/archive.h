@@ -4,7 +4,7 @@
  *
  * It reads what the log has written, from the disk, and shards know nothing of it: so no client waits for a
  * bucket, and the queue is the log itself, whose segments stay until they are shipped. What the objects are:
- * manifest.h. Why: docs/internals/design.md.
+ * manifest.h. Why: docs/internals/design-storage.md.
  *
  * Invariants
  *  A1 The archive is what its newest manifest says. That is created, never replaced, by who knows the one

@@ -87,7 +87,7 @@ static void warn_of_store(struct archive *a)
             a, CONFIG_LOG_WARNING,
             "The archive's bucket is versioned: deleting an object frees no space, and delete markers "
             "slow down listings. Add a lifecycle rule that expires noncurrent versions and delete "
-            "markers (docs/operate/archive.md)");
+            "markers (docs/operate/object-stores.md)");
     }
 }
 

@@ -1,5 +1,5 @@
 /* push: what the telemetry actor sends by itself: metrics as DogStatsD (statsd.c); metrics, spans and the
- * log's lines as OTLP (otlp.c). It shares the actor's io and thread. For users: docs/operate/monitoring.md.
+ * log's lines as OTLP (otlp.c). It shares the actor's io and thread. For users: docs/operate/exporters.md.
  *
  * No receiver is waited for. Metrics that could not be sent are given up when the next ones are due, which
  * have what counters have grown by meanwhile; spans and lines wait within their bounds (base/span.h). The log

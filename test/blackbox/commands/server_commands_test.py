@@ -746,9 +746,9 @@ def everything_at_once(t):
 # ---- INFO: every field
 
 def constant_fields():
-    """docs/operate/monitoring.md: the fields that never move, with their value."""
-    with open(os.path.join(servers.ROOT, 'docs', 'operate', 'monitoring.md')) as f:
-        lines = f.read().split('### Constant fields\n')[1].split('\n#')[0].splitlines()
+    """docs/operate/info.md: the fields that never move, with their value."""
+    with open(os.path.join(servers.ROOT, 'docs', 'operate', 'info.md')) as f:
+        lines = f.read().split('## Constant fields\n')[1].split('\n#')[0].splitlines()
     rows = [[cell.strip() for cell in line.split('|')[1:-1]] for line in lines if line.startswith('| ')]
     return {name: value for names, value, why in rows[1:] if '---' not in names for name in names.split()}
 
@@ -823,7 +823,7 @@ def use_keys(c, look):
 
 @suite.test
 def info_fields_move_or_are_constant(t):
-    """Each field is counted for real, or docs/operate/monitoring.md says why not."""
+    """Each field is counted for real, or docs/operate/info.md says why not."""
     need_weft(t)
     server = t.start(shards=2)
     c = server.conn()
@@ -850,16 +850,16 @@ def info_fields_move_or_are_constant(t):
     wait_until(lambda: c('ROLE')[3] == b'connected', 20, 'it follows')
     look()
     constant = constant_fields()
-    equal(sorted(set(constant) - set(seen[0])), [], 'fields of docs/operate/monitoring.md that INFO does not have')
+    equal(sorted(set(constant) - set(seen[0])), [], 'fields of docs/operate/info.md that INFO does not have')
     fixed = {'total_system_memory', 'total_system_memory_human', 'used_memory_startup', 'rdb_last_save_time',
              'used_cpu_sys_main_thread'}  # counted in ticks of the clock, of which so short a test may see none
     problems = []
     for name in seen[0]:
         values = {s[name] for s in seen}
         if name in constant and values != {constant[name]}:
-            problems.append('%s is %s, not what docs/operate/monitoring.md says' % (name, sorted(values)))
+            problems.append('%s is %s, not what docs/operate/info.md says' % (name, sorted(values)))
         elif name not in constant and name not in fixed and len(values) == 1:
-            problems.append('%s stays %s, and docs/operate/monitoring.md does not say why' % (name, values))
+            problems.append('%s stays %s, and docs/operate/info.md does not say why' % (name, values))
     equal(problems, [])
 
 

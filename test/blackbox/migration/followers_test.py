@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Others follow weft (docs/start/migration.md): Redis 7.0, 8.0 and Valkey 9 under writes of every kind, without a
+"""Others follow weft (docs/start/leaving.md): Redis 7.0, 8.0 and Valkey 9 under writes of every kind, without a
 difference afterwards; followers that are stopped, cut off, too old or hostile; `redis-cli --rdb`; members of a cluster.
 
 WEFT_MIGRATION_COMMANDS: so many are said while they follow; WEFT_MIGRATION_SEED."""

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """What a restart finds after each way to stop, flush, switch and start, on weft and on a real Redis.
 
-docs/operate/persistence.md has the table that CASES proves."""
+docs/operate/persistence.md summarizes what CASES proves."""
 import glob
 import os
 import resource

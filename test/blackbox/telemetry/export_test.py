@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What weft sends by itself (docs/operate/monitoring.md), at real receivers (receivers.py): DogStatsD, OTLP, the log's
+"""What weft sends by itself (docs/operate/exporters.md), at real receivers (receivers.py): DogStatsD, OTLP, the log's
 formats."""
 import contextlib
 import json
