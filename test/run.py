@@ -162,6 +162,7 @@ SUITES = [
     ('check-docs', 5, 'test/counted.py test/check_docs_test.py'),
     ('layers', 5, 'test/counted.py test/layers_test.py'),
     ('quickstart', 15, 'test/docs/quickstart_test.py --server {server}'),
+    ('topologies', 15, 'test/docs/topology_test.py --server {server} --shards 2'),
     ('mutants', 10, 'test/counted.py test/mutants_test.py'),
     ('client-counts', 2, 'test/blackbox/clients/client_counts_test.py --server {server} --shards 2'),
     ('client-info', 1, 'test/blackbox/clients/client_info_test.py --server {server} --shards 2'),
