@@ -10,6 +10,7 @@
 
 #include "cluster/placement/rules/choice.h"
 #include "cluster/placement/rules/holding.h"
+#include "cluster/placement/rules/primaries.h"
 #include "cluster/placement/rules/ranking.h"
 
 #define NODE(id) (UINT64_C(1) << (id))
@@ -186,6 +187,37 @@ static void a_holder_keeps_its_commands_until_the_next_has_its_writes(void **sta
     assert_int_equal(choice_candidates(&conditions, holders, 1), NODE(2));
 }
 
+static void primaries_have_few_ranges_and_even_shares(void **state)
+{
+    const struct {
+        unsigned nodes, factor, ranges;
+    } cases[] = {{3, 0, 3}, {7, 0, 7}, {3, 2, 90}, {6, 3, 110}};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const uint64_t nodes = rank(1, cases[i].nodes, 0);
+        uint64_t assigned[PARTITION_COUNT];
+        uint64_t candidates[PARTITION_COUNT];
+        uint8_t all[PARTITION_COUNT];
+        uint8_t without_one[PARTITION_COUNT];
+        unsigned shares[ORIGIN_NODES] = {0};
+        unsigned ranges = 0;
+        for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+            assigned[p] = ranking_holders(&ranking, p, nodes, cases[i].factor);
+            candidates[p] = assigned[p] & ~NODE(1);
+        }
+        primaries_choose(assigned, assigned, all);
+        primaries_choose(assigned, candidates, without_one);
+        for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+            assert_true(assigned[p] & NODE(all[p]) && candidates[p] & NODE(without_one[p]));
+            assert_true(all[p] == 1 || without_one[p] == all[p]);
+            ranges += !p || all[p] != all[p - 1];
+            shares[all[p]]++;
+        }
+        assert_in_range(ranges, cases[i].nodes, cases[i].ranges);
+        for (unsigned node = 1; node <= cases[i].nodes; node++)
+            assert_in_range(shares[node] * cases[i].nodes, PARTITION_COUNT * 3 / 4, PARTITION_COUNT * 5 / 4);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -197,6 +229,7 @@ int main(void)
         cmocka_unit_test(a_node_that_reaches_no_holder_serves_what_it_has),
         cmocka_unit_test(a_node_drops_only_what_all_new_holders_have_confirmed),
         cmocka_unit_test(a_drop_ends_before_the_partition_is_taken_again),
+        cmocka_unit_test(primaries_have_few_ranges_and_even_shares),
         cmocka_unit_test(holders_in_the_best_condition_are_chosen),
         cmocka_unit_test(a_holder_keeps_its_commands_until_the_next_has_its_writes),
     };
