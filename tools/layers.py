@@ -37,6 +37,8 @@ ROWS = (
     'cluster/home/lease',
     ' '.join(('cluster', 'cluster/link', 'cluster/hot', *CLUSTER_FEATURES)),
     ' '.join(directory + '/shard' for directory in ('cluster', *CLUSTER_FEATURES)),
+    'cluster/settings',
+    'cluster/backup',
     'cluster/slots',
     'cluster/sentinel',
     'cluster/forward',

@@ -121,6 +121,13 @@ struct slice acl_join_rule(const struct slice *words, size_t count, size_t *take
 bool acl_user_set_all(struct acl_user *user, const struct slice *words, size_t count, bool all_channels,
                       struct buffer *why);
 
+/* Applies rules as acl_user_describe() writes them. Anything but OK: some may have been applied. */
+enum acl_rule_result acl_user_set_words(struct acl_user *user, struct slice text);
+static inline bool acl_user_set_text(struct acl_user *user, struct slice text)
+{
+    return acl_user_set_words(user, text) == ACL_RULE_OK;
+}
+
 /* "on sanitize-payload ~* &* +@all": the rules that make this user from a new one. */
 void acl_user_describe(const struct acl_user *user, struct buffer *out);
 /* Parts of it for ACL GETUSER. */

@@ -264,6 +264,25 @@ bool acl_user_set_all(struct acl_user *user, const struct slice *words, size_t c
     return true;
 }
 
+enum acl_rule_result acl_user_set_words(struct acl_user *user, struct slice text)
+{
+    struct buffer words = {0};
+    struct buffer why = {0};
+    for (const char *at = text.ptr, *end = at + text.len; at < end;) {
+        const char *space = memchr(at, ' ', (size_t)(end - at));
+        const struct slice word = {at, (size_t)((space ? space : end) - at)};
+        if (word.len) buffer_append(&words, &word, sizeof word);
+        at = space ? space + 1 : end;
+    }
+    const bool works =
+        !words.failed && acl_user_set_all(user, (const struct slice *)(void *)words.begin,
+                                          buffer_len(&words) / sizeof(struct slice), false, &why);
+    const bool has_memory = !words.failed && !why.failed;
+    buffer_free(&words);
+    buffer_free(&why);
+    return works ? ACL_RULE_OK : has_memory ? ACL_RULE_SYNTAX : ACL_RULE_NO_MEMORY;
+}
+
 /* ---- describing ---- */
 
 void acl_user_describe(const struct acl_user *user, struct buffer *out)

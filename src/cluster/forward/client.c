@@ -97,7 +97,7 @@ bool forward_is_stuck(const struct forward_shard *own, struct forward_client *cl
     return now_us > client->stuck_since_us + (needs_home ? HOME_PATIENCE_US : PATIENCE_US);
 }
 
-/* ---- users: they are not replicated, so a request carries its user's name and rules ---- */
+/* ---- users: they may differ between nodes, so a request carries its user's name and rules ---- */
 
 static void describe(const struct acl_user *user, struct buffer *out)
 {
@@ -120,30 +120,12 @@ struct slice forward_rules(struct forward_client *client)
     return client->rules.failed ? (struct slice){0} : buffer_contents(&client->rules);
 }
 
-static bool apply_rules(struct acl_user *user, struct slice text)
-{
-    struct buffer words = {0};
-    struct buffer why = {0};
-    for (const char *at = text.ptr, *end = at + text.len; at < end;) {
-        const char *space = memchr(at, ' ', (size_t)(end - at));
-        const struct slice word = {at, (size_t)((space ? space : end) - at)};
-        if (word.len) buffer_append(&words, &word, sizeof word);
-        at = space ? space + 1 : end;
-    }
-    const bool works =
-        !words.failed && acl_user_set_all(user, (const struct slice *)(void *)words.begin,
-                                          buffer_len(&words) / sizeof(struct slice), false, &why);
-    buffer_free(&words);
-    buffer_free(&why);
-    return works;
-}
-
 static struct acl_user *create_user(struct slice rules)
 {
     struct reader reader = reader_of(rules);
     struct acl_user *user = acl_user_create(rules.len ? read_string(&reader) : SLICE("default"), false);
     const struct slice text = rules.len ? read_rest(&reader) : SLICE("on ~* &* +@all");
-    if (!user || reader.failed || !apply_rules(user, text)) {
+    if (!user || reader.failed || !acl_user_set_text(user, text)) {
         acl_user_release(user);
         return NULL;
     }

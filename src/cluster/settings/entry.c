@@ -1,0 +1,207 @@
+/* See entry.h. */
+#include "cluster/settings/entry.h"
+
+#include <stdlib.h>
+
+#include "base/mutant.h"
+#include "base/sha256.h"
+
+#define COUNT_MAX (UINT64_C(1) << 62) /* so that it cannot overflow */
+
+/* Reads a list of credentials. `count` is 0 after the last. */
+struct credential_cursor {
+    struct reader reader;
+    struct slice name;
+    uint64_t count;
+};
+
+static void advance(struct credential_cursor *at)
+{
+    at->count = 0;
+    if (!reader_has_more(&at->reader)) return;
+    at->name = read_string(&at->reader);
+    at->count = read_varint(&at->reader);
+    reader_require(&at->reader, at->count && at->count < COUNT_MAX);
+}
+
+static struct credential_cursor first_of(struct slice credentials)
+{
+    struct credential_cursor at = {.reader = reader_of(credentials.len ? credentials : SLICE(""))};
+    advance(&at);
+    return at;
+}
+
+static bool is_password(struct slice credential)
+{
+    return credential.len == 1 + SHA256_HEX_LEN && credential.ptr[0] == '#';
+}
+
+bool setting_read(struct slice bytes, struct setting *setting)
+{
+    struct reader reader = reader_of(bytes.len ? bytes : SLICE(""));
+    *setting = (struct setting){.value = SLICE(""), .credentials = SLICE("")};
+    if (!bytes.len) return true;
+    setting->life = read_varint(&reader);
+    setting->changed_ms = read_varint(&reader);
+    setting->value = read_string(&reader);
+    setting->credentials = read_rest(&reader);
+    if (reader.failed || !setting->life || setting->life >= COUNT_MAX || setting->changed_ms >= COUNT_MAX)
+        return false;
+    struct slice last = SLICE("");
+    struct credential_cursor at = first_of(setting->credentials);
+    for (; at.count && !at.reader.failed; advance(&at)) {
+        const bool is_known = is_password(at.name) || slice_equal(at.name, SLICE("on")) ||
+                              slice_equal(at.name, SLICE("nopass"));
+        if (!is_known || slice_compare(last, at.name) >= 0) return false;
+        last = at.name;
+    }
+    return !at.reader.failed;
+}
+
+uint64_t setting_count(const struct setting *setting, struct slice credential)
+{
+    for (struct credential_cursor at = first_of(setting->credentials); at.count; advance(&at))
+        if (slice_equal(at.name, credential)) return at.count;
+    return 0;
+}
+
+/* ---- writing ---- */
+
+static void write_head(struct buffer *out, uint64_t life, uint64_t changed_ms, struct slice value)
+{
+    write_varint(out, life);
+    write_varint(out, changed_ms);
+    write_string(out, value);
+}
+
+/* Writes the credentials of both lists, each with combine() of its two counts. A list that lacks one has
+ * 0. */
+static void merge(struct slice first, struct slice second, uint64_t (*combine)(uint64_t a, uint64_t b),
+                  struct buffer *out)
+{
+    struct credential_cursor a = first_of(first);
+    struct credential_cursor b = first_of(second);
+    while (a.count || b.count) {
+        const int order = a.count && b.count ? slice_compare(a.name, b.name) : a.count ? -1 : 1;
+        write_string(out, order <= 0 ? a.name : b.name);
+        write_varint(out, combine(order <= 0 ? a.count : 0, order >= 0 ? b.count : 0));
+        if (order <= 0) advance(&a);
+        if (order >= 0) advance(&b);
+    }
+}
+
+static uint64_t higher(uint64_t a, uint64_t b)
+{
+    return a > b ? a : b;
+}
+
+static uint64_t follow(uint64_t count, uint64_t is_there)
+{
+    return count + (count % 2 != is_there);
+}
+
+static uint64_t lowest(uint64_t a, uint64_t b)
+{
+    return a && (!b || a < b) ? a : b;
+}
+
+void setting_join(const struct setting *a, const struct setting *b, struct buffer *out)
+{
+    if (a->life != b->life) a = b = a->life > b->life ? a : b;
+    const bool keeps_a = a->changed_ms != b->changed_ms ? a->changed_ms > b->changed_ms
+                                                        : slice_compare(a->value, b->value) > 0;
+    write_head(out, a->life, keeps_a ? a->changed_ms : b->changed_ms, keeps_a ? a->value : b->value);
+    uint64_t (*combine)(uint64_t, uint64_t) = higher;
+    if (MUTANT(edit_undoes_revocation)) combine = lowest;
+    merge(a->credentials, b->credentials, combine, out);
+}
+
+static uint64_t next_time(const struct setting *old, int64_t now_ms)
+{
+    return higher(old->changed_ms + 1, now_ms > 0 ? (uint64_t)now_ms : 0);
+}
+
+void setting_set_value(const struct setting *old, struct slice value, int64_t now_ms, struct buffer *out)
+{
+    write_head(out, 1, next_time(old, now_ms), value);
+}
+
+/* ---- users ---- */
+
+static int compare_slices(const void *a, const void *b)
+{
+    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
+}
+
+/* Its rules without the credentials, and those as a list in which each count is 1. False: no memory. */
+static bool take_apart(const struct acl_user *user, struct buffer *rules, struct buffer *credentials)
+{
+    if (!user) return true;
+    struct acl_user *copy = acl_user_copy(user);
+    if (!copy) return false;
+    qsort(copy->passwords.items ? copy->passwords.items : &copy->name, copy->passwords.count,
+          sizeof(struct slice), compare_slices);
+    for (uint32_t i = 0; i < copy->passwords.count; i++) {
+        write_varint(credentials, 1 + SHA256_HEX_LEN);
+        write_byte(credentials, '#');
+        buffer_append(credentials, copy->passwords.items[i].ptr, SHA256_HEX_LEN);
+        write_varint(credentials, 1);
+    }
+    const struct slice flags[] = {user->needs_no_password ? SLICE("nopass") : SLICE(""),
+                                  user->is_on ? SLICE("on") : SLICE("")};
+    for (size_t i = 0; i < ARRAY_LEN(flags); i++) {
+        if (!flags[i].len) continue;
+        write_string(credentials, flags[i]);
+        write_varint(credentials, 1);
+    }
+    const bool is_bare = acl_user_set_text(copy, SLICE("off resetpass"));
+    if (is_bare) acl_user_describe(copy, rules);
+    acl_user_release(copy);
+    return is_bare && !rules->failed && !credentials->failed;
+}
+
+void setting_set_user(const struct setting *old, const struct acl_user *before, const struct acl_user *after,
+                      int64_t now_ms, struct buffer *out)
+{
+    if (!after) {
+        write_head(out, old->life ? old->life + old->life % 2 : 2, 0, SLICE(""));
+        return;
+    }
+    struct buffer rules[2] = {0};
+    struct buffer credentials[2] = {0};
+    struct setting base = *old;
+    out->failed |= !take_apart(old->life ? NULL : before, &rules[0], &credentials[0]) ||
+                   !take_apart(after, &rules[1], &credentials[1]);
+    /* Other nodes may begin the entry from the same configured user, and must learn what has gone of it. */
+    if (!setting_exists(old))
+        base =
+            (struct setting){old->life + 1, 0, buffer_contents(&rules[0]), buffer_contents(&credentials[0])};
+    const struct slice value = buffer_contents(&rules[1]);
+    if (!out->failed) {
+        write_head(out, base.life,
+                   slice_equal(base.value, value) ? base.changed_ms : next_time(&base, now_ms), value);
+        merge(base.credentials, buffer_contents(&credentials[1]), follow, out);
+    }
+    for (int i = 0; i < 2; i++) {
+        buffer_free(&rules[i]);
+        buffer_free(&credentials[i]);
+    }
+}
+
+struct acl_user *setting_make_user(const struct setting *setting, struct slice name, bool *is_understood)
+{
+    CHECK(setting_exists(setting));
+    struct acl_user *user = acl_user_create(name, false);
+    if (!user) return NULL;
+    const enum acl_rule_result result = acl_user_set_words(user, setting->value);
+    *is_understood = result == ACL_RULE_OK;
+    bool is_whole =
+        result != ACL_RULE_NO_MEMORY && (*is_understood || acl_user_set_text(user, SLICE("reset")));
+    for (struct credential_cursor at = first_of(setting->credentials); at.count && is_whole; advance(&at)) {
+        const bool yields = slice_equal(at.name, SLICE("nopass")) && user->passwords.count; /* concurrent */
+        if (at.count % 2 && !yields) is_whole = acl_user_set(user, at.name, false) != ACL_RULE_NO_MEMORY;
+    }
+    if (is_whole) return user;
+    acl_user_release(user);
+    return NULL;
+}

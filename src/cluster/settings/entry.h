@@ -1,0 +1,48 @@
+/* One shared user or directive, as a CRDT.
+ *
+ *     entry   life | time of the value in ms | value | { credential | count }*, in the order of credentials
+ *
+ * Numbers are varints, and texts have a length. A *credential* is what lets a client in: "on", "nopass", or
+ * "#" and a password's hash. The value has the user's other rules, or the directive's value.
+ *
+ * `life` and the counts rise by one with each creation and each removal, so they are odd while the thing
+ * exists. A join keeps the entry with the higher life whole. Of equal lives it keeps the later value, and the
+ * higher count of each credential. So:
+ *
+ *  - a deletion beats any concurrent edit;
+ *  - a revoked credential comes back only through a node that has seen the revocation.
+ *
+ * An empty slice is no entry. Pure. Tests: test/unit/cluster/settings_entry_test.c. */
+#ifndef WEFT_CLUSTER_SETTINGS_ENTRY_H
+#define WEFT_CLUSTER_SETTINGS_ENTRY_H
+
+#include "acl/acl.h"
+#include "crdt/lattice/codec.h"
+
+struct setting {
+    uint64_t life, changed_ms;
+    struct slice value, credentials;
+};
+
+/* The slices point into `bytes`. False: they are malformed. */
+bool setting_read(struct slice bytes, struct setting *setting);
+static inline bool setting_exists(const struct setting *setting)
+{
+    return setting->life % 2;
+}
+/* 0: the credential has never been there. */
+uint64_t setting_count(const struct setting *setting, struct slice credential);
+
+/* These append an entry to `out`, which has `failed` without memory. */
+
+void setting_join(const struct setting *a, const struct setting *b, struct buffer *out);
+void setting_set_value(const struct setting *old, struct slice value, int64_t now_ms, struct buffer *out);
+/* The user has been `before` on this node, or has not existed: NULL. It is deleted if `after` is NULL. */
+void setting_set_user(const struct setting *old, const struct acl_user *before, const struct acl_user *after,
+                      int64_t now_ms, struct buffer *out);
+
+/* For an entry that exists. NULL: no memory. If this version cannot read the rules, the user may nothing, and
+ * *is_understood is false. */
+struct acl_user *setting_make_user(const struct setting *setting, struct slice name, bool *is_understood);
+
+#endif
