@@ -156,8 +156,8 @@ static void say_serving(struct cluster_thread *t)
 void cluster_serve(struct cluster_thread *t, bool is_first)
 {
     spread_decide(t);
-    t->spread.owes_serve =
-        adoption_phase(t->shared) == ADOPTION_JOINS && !bitmap_covers(t->spread.serves, bitmap_all());
+    t->spread.owes_serve = adoption_phase(t->shared) == ADOPTION_JOINS &&
+                           !bitmap_covers(t->spread.serves, adoption_needs(t->shared));
     if (t->spread.owes_serve || !adoption_lets_serve(t) || !reuse_lets_serve(t)) return;
     if (is_first) say_serving(t);
     status_publish_table(t);

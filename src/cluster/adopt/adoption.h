@@ -1,6 +1,7 @@
 /* Adoption: how data without dots gets into a cluster. It comes from a former standalone server, an RDB or
  * AOF file, or a member of release 0.1.0. If two nodes gave dots to the same data, a join would double every
- * list. So such nodes take turns, the newest data first, and each copies the cluster before it writes.
+ * list. So such nodes take turns, the newest data first, and each copies the cluster before it writes,
+ * with a replication factor only the partitions that it has keys of.
  *
  *     LOADING ─▶ SURVEYS ─▶ STASHES ─▶ JOINS ─▶ WRITES ─▶ SAVES ─▶ SPREADS ─▶ MEMBER
  *        │        ▲ │ └─────────────── it is empty ───────────────────────────▶ ▲
@@ -67,6 +68,8 @@ struct adoption {
     struct member_address seeds[MEMBERSHIP_SEEDS_MAX]; /* constant */
     unsigned seed_count;
     bool has_serving_peer; /* when its turn came */
+    /* Partitions in which it has nothing to write, so that it need not copy them. Set before JOINS. */
+    struct shared_bitmap unneeded;
     /* Encoded, or empty. The cluster thread's in SURVEYS, FOLLOWS and MEMBER; else shard 0's. */
     struct buffer basis;
     struct adoption_work *work; /* the shards' */
@@ -75,6 +78,13 @@ struct adoption {
 static inline enum adoption_phase adoption_phase(const struct cluster *cluster)
 {
     return atomic_load(&cluster->adoption->phase);
+}
+
+/* The partitions that the node must hold to add its data. */
+static inline struct bitmap256 adoption_needs(const struct cluster *cluster)
+{
+    if (adoption_phase(cluster) == ADOPTION_MEMBER) return (struct bitmap256){0};
+    return bitmap_without(bitmap_all(), shared_load(&cluster->adoption->unneeded));
 }
 
 /* ---- the cluster thread (turn.c) ---- */

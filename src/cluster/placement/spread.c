@@ -10,7 +10,7 @@
 struct view {
     uint64_t members, draining, witnesses, eligible;
     uint64_t linked, heard, started;
-    bool holds_all;
+    struct bitmap256 also_held;              /* by this node, whatever the ranking says */
     const struct replog *logs[ORIGIN_NODES]; /* of their present origins; NULL: it has not reported */
 };
 
@@ -51,7 +51,7 @@ static void look_at_members(struct cluster_thread *t, struct view *view)
     view->draining = nodes_with(table, MEMBER_IS_DRAINING) & view->members;
     view->witnesses = nodes_with(table, MEMBER_IS_WITNESS) & view->members;
     view->started = nodes_with(table, MEMBER_IS_SERVING) & view->members & ~self;
-    view->holds_all = t->shared->is_causal || adoption_phase(t->shared) != ADOPTION_MEMBER;
+    view->also_held = t->shared->is_causal ? bitmap_all() : adoption_needs(t->shared);
     for (const struct replog *log = t->all_logs; log; log = log->next)
         if (log != t->own && log->report && log->origin == t->origins[log->node]) view->logs[log->node] = log;
     for (const struct cluster_link *link = t->links; link; link = link->next)
@@ -240,7 +240,7 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
     struct placement_partition *place = &spread->draft.partitions[p];
     const uint64_t self = node_id_bit(t->shared->node);
     place->assigned = ranking_holders(&spread->ranking, p, view->eligible, t->status->table.factor);
-    if (view->holds_all) place->assigned |= self;
+    if (bitmap_has(&view->also_held, p)) place->assigned |= self;
     struct holding_facts facts = {.is_assigned = place->assigned & self,
                                   .has_started = t->status->state == MEMBERSHIP_SERVING,
                                   .has_data = t->own->report->parts[p].seen.len != 0,
@@ -361,7 +361,8 @@ static void spread_step(struct cluster_thread *t)
     take_wishes(t);
     if (spread->is_partial) handover_step(t);
     if (spread->is_due && t->now_us >= spread->stepped_us + STEP_GAP_US) spread_decide(t);
-    if (spread->owes_serve && bitmap_covers(spread->serves, bitmap_all())) cluster_serve(t, true);
+    if (spread->owes_serve && bitmap_covers(spread->serves, adoption_needs(t->shared)))
+        cluster_serve(t, true);
 }
 
 /* While all hold everything, only the links change the map without a change of the member table. */

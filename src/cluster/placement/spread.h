@@ -74,9 +74,10 @@ struct spread_peer {
 
 struct spread {
     bool is_partial, has_started, has_had_share;
-    bool is_due;     /* something has happened that may move a partition */
-    bool owes_serve; /* the node waits for all partitions before it adds data of its own */
-    bool may_divert; /* cluster-forward-when-unfit */
+    bool is_due;      /* something has happened that may move a partition */
+    bool owes_serve;  /* the node waits for the partitions to which it adds data of its own */
+    bool may_divert;  /* cluster-forward-when-unfit */
+    bool shows_slots; /* cluster-enabled */
     int64_t stepped_us, patience_us, unserved_since_us;
     uint64_t gains;            /* how often a partition has begun to gain */
     uint64_t absent;           /* node IDs */

@@ -248,6 +248,9 @@ static int end_stashing(struct shard *shard, struct adopt_shard *own)
         error = read_file(shard, ATTEMPT_FILE, &own->attempts);
         if (buffer_len(&own->attempts) > ATTEMPTS_MAX * sizeof(uint64_t)) error = -EFBIG;
     }
+    struct adoption *adoption = cluster_of(shard)->adoption;
+    for (unsigned p = 0; p < PARTITION_COUNT && atomic_load(&adoption->data) == ADOPTION_PLAIN; p++)
+        if (!buffer_len(&adoption->work->stashes[p].commands)) shared_add(&adoption->unneeded, p);
     if (!error) enter(shard, ADOPTION_JOINS);
     return error;
 }
