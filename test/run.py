@@ -54,6 +54,11 @@ SUITES = [
     ('client-cluster', 20, 'test/clients/cluster_test.py --server {server} --shards 2'),
     ('slots', 10, 'test/blackbox/cluster/slots_test.py --server {server} --shards 2'),
     ('sentinel', 25, 'test/blackbox/cluster/sentinel_test.py --server {server} --shards 2'),
+    ('sentinel-port', 25, 'test/blackbox/cluster/sentinel_port_test.py --server {server} --shards 2'),
+    ('primaries', 10, 'test/blackbox/cluster/primaries_test.py --server {server} --shards 2'),
+    ('shared-settings', 30, 'test/blackbox/cluster/shared_settings_test.py --server {server} --shards 2'),
+    ('secret-rotation', 15, 'test/blackbox/cluster/secret_rotation_test.py --server {server} --shards 2'),
+    ('whole-backup', 35, 'test/blackbox/placement/whole_backup_test.py --server {server} --shards 2'),
     ('waitaof', 20, 'test/blackbox/persistence/waitaof_test.py --server {server} --shards 2'),
     ('witness', 30, 'test/blackbox/home/witness_test.py --server {server} --shards 2'),
     ('home-keyspace', 30, 'test/blackbox/home/home_keyspace_test.py --server {server} --shards 2'),
@@ -224,7 +229,7 @@ CUT = {
     'acl-4', 'archive-cluster', 'blocking-4', 'client-redis-py', 'cluster-1', 'config', 'differential-valkey9', 'dump',
     'eval-4', 'eviction', 'forwarding', 'functions', 'home-clients', 'home-copy', 'hot-replicas', 'http', 'import',
     'large-values', 'member-files', 'pubsub-4', 'released-stored', 'round-trip', 'server-commands-4', 'slow-links',
-    'tls', 'tracking', 'wire',
+    'sentinel-port', 'shared-settings', 'tls', 'tracking', 'whole-backup', 'wire',
 }
 assert ON_EPOLL | CUT <= {row[0] for row in SUITES}, 'ON_EPOLL and CUT name rows of SUITES'
 UNIT_SECONDS = 5

@@ -23,7 +23,8 @@ The table is a list of rows, one a line, in the order of --help:
     change        mutable | immutable | protected | fixed (weft's own: may be set to what it is, so that a client
                   can write back all that CONFIG GET told it)
     flags         hidden, sensitive, multi, deny-loading, unset-if-empty, start-only, list (a string that a
-                  file may give as several words), shared (its value belongs to the cluster)
+                  file may give as several words), shared (its value belongs to the cluster), own (of one node:
+                  cluster-shared-settings leaves it alone, like sensitive and tunable ones)
     state         effect | idle | pending (src/config/config.h says what they mean)
     field         the member of struct config; idle rows may have one (for INFO), else they get a slot, as pending do
     reason        idle: ends "no effect here because ..."; pending: the error
@@ -52,7 +53,7 @@ PAGE = os.path.join(ROOT, 'docs/reference/configuration.md')
 KINDS = 'bool int memory memory-or-percent octal enum string special file'.split()
 CHANGES = 'mutable immutable protected fixed'.split()
 STATES = 'effect idle pending'.split()
-FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only list shared'.split()
+FLAGS = 'hidden sensitive multi deny-loading unset-if-empty start-only list shared own'.split()
 KEYS = set('name alias valkey group kind default min max values enum words change flags state field reason help '
            'readers tune also'.split())
 # Members of struct config that a special directive fills, for --check.
@@ -274,6 +275,8 @@ def meaning(row):
         text += ' Also accepts %s.' % ', '.join('`%s`' % value.split('=')[0] for value in row['also'])
     if 'tune' in row:
         text += pages.link_pages(' Tunable: see docs/operate/tuning.md.')
+    if row.get('change') == 'mutable' and {'own', 'sensitive'} & set(row.get('flags', [])):
+        text += '' if row['name'] == 'requirepass' else ' Per node.'
     if 'hidden' in row.get('flags', []):
         text += ' Hidden: `CONFIG GET` needs the exact name.'
     if row['state'] == 'idle':
@@ -297,7 +300,8 @@ def page(rows):
            pages.paragraph('''
                An unknown directive or a value out of range stops the server at startup, with the file name and line
                number. `CONFIG GET`, `CONFIG SET` and `CONFIG REWRITE` work as in Redis 8.0, including their error
-               messages.'''), '',
+               messages. With `cluster-shared-settings`, `CONFIG SET` holds on all members, except for `dir` and the
+               directives that are marked "per node" or "tunable".'''), '',
            'weft knows %d directives: those of Redis 7.0 to 8.8, Valkey 9.1 and KeyDB, and its own.' % len(rows), '',
            '- **%d take effect.**' % count['effect'],
            pages.item('''

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "acl/file.h"
+#include "cluster/settings/settings.h"
 #include "config/config_text.h"
 #include "shard/control.h"
 #include "shard/rows.h"
@@ -195,13 +196,26 @@ struct order {
     struct slice argv[];
 };
 
+static void share(struct shard *shard, const struct order *order, const struct acl *before)
+{
+    const int end = slice_is_word(order->argv[1], "SETUSER") ? 3 : order->argc;
+    for (int i = 2; i < end; i++) settings_note_user(shard, before, order->argv[i]);
+    if (slice_is_word(order->argv[1], "LOAD")) settings_note_acl_load(shard, before);
+    if (slice_is_word(order->argv[1], "SAVE")) settings_note_written(shard, false, true);
+    settings_commit(shard);
+}
+
 static void users_change(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct order *order = argument;
-    if (shard_index(shard) == 0)
-        part->numbers[PART_DONE] = order->run(shard, order, part);
-    else
+    if (shard_index(shard) != 0) {
         users_refresh(shard);
+        return;
+    }
+    struct acl *before = acl_retain(shard_node(shard)->acl);
+    part->numbers[PART_DONE] = order->run(shard, order, part);
+    if (part->numbers[PART_DONE]) share(shard, order, before);
+    acl_release(before);
 }
 
 static void ask(struct command_context *ctx,

@@ -9,11 +9,13 @@
 #include "admin/config.h"
 
 #include "cluster/home/shard/service.h"
+#include "cluster/settings/settings.h"
 #include "cluster/shard/shared_config.h"
 #include "persist/shard/persist.h"
 #include "replication/replica/replica.h"
 
 #include "base/mutant.h"
+#include "command/home_presets.h"
 #include "config/config_environment.h"
 #include "config/config_text.h"
 
@@ -26,7 +28,8 @@ struct change {
     struct config_update update;
     bool reshards; /* it has set node->resharding */
     bool sets_tls, sets_replicaof;
-    bool is_dropped; /* shard 0 had no memory for it, so no shard applies it */
+    bool is_from_client; /* and not from another member */
+    bool is_dropped;     /* shard 0 had no memory for it, so no shard applies it */
 };
 
 enum {
@@ -66,9 +69,16 @@ void cmd_config_get(struct command_context *ctx)
 static bool follow_password(struct shard *shard, const struct config_update *update)
 {
     struct slice password = config_text_slice(&update->values.requirepass);
-    return !config_update_sets(update, shard_config(shard), SLICE("requirepass")) ||
-           slice_equal(password, config_text_slice(&shard_config(shard)->requirepass)) ||
-           users_set_password(shard, password);
+    const struct config *config = shard_config(shard);
+    if (!config_update_sets(update, config, SLICE("requirepass"))) return true;
+    /* With shared users, the password in force may be another than this node's directive says. */
+    if (!config->cluster_shared_settings && slice_equal(password, config_text_slice(&config->requirepass)))
+        return true;
+    struct acl *before = acl_retain(shard_node(shard)->acl);
+    const bool is_set = users_set_password(shard, password);
+    if (is_set) settings_note_user(shard, before, SLICE("default"));
+    acl_release(before);
+    return is_set;
 }
 
 static void follow(struct shard *shard, void *argument, struct scatter_part *part)
@@ -96,6 +106,8 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
             peers_set_factor(shard, config->cluster_replication_factor);
         if (config_update_sets(&change->update, &old, SLICE("cluster-home-keys")))
             home_settings_request(shard, config_text_slice(&config->cluster_home_keys));
+        if (change->is_from_client) settings_note_config(shard, &change->update, &old);
+        settings_commit(shard);
         if (shard_node(shard)->host.configured)
             shard_node(shard)->host.configured(shard_node(shard)->host.context, config);
     } else {
@@ -127,6 +139,10 @@ static bool change_send(struct command_context *ctx, struct change *change, cons
     scatter_set_release(ctx, change_release);
     config_update_init(&change->update, next, words, count,
                        atomic_fetch_add(&shard_node(ctx->shard)->config_stamp, 1) + 1);
+    if (!slice_equal(config_text_slice(&next->cluster_secret),
+                     config_text_slice(&ctx->config->cluster_secret)))
+        config_update_add(&change->update, SLICE("cluster-secret-previous"));
+    change->is_from_client = ctx->session->id != 0;
     change->reshards = next->shards != ctx->config->shards;
     change->sets_tls = secure_find_change(words, count) < count;
     change->sets_replicaof = count && slice_equal(words[0], SLICE("replicaof"));
@@ -196,12 +212,29 @@ static void refuse_tls(char error[CONFIG_ERROR_MAX], struct slice directive)
 }
 
 /* Also if the value equals this node's own, which may not be the cluster's. */
-static bool may_set_home_keys(struct shard *shard, const struct slice *words, size_t count,
-                              char reason[CONFIG_ERROR_MAX])
+static bool may_set_home_keys(struct shard *shard, struct config *next, const struct slice *words,
+                              size_t count, char reason[CONFIG_ERROR_MAX])
 {
+    snprintf(reason, CONFIG_ERROR_MAX, CONFIG_NO_MEMORY);
+    if (!home_presets_expand_config(next)) return false;
+    const struct slice patterns = config_text_slice(&next->cluster_home_keys);
     for (size_t i = 0; i < count; i += 2)
         if (config_name_equal(words[i], SLICE("cluster-home-keys")))
-            return home_settings_allow(shard_node(shard), words[i + 1], reason, CONFIG_ERROR_MAX);
+            return home_settings_allow(shard_node(shard), patterns, reason, CONFIG_ERROR_MAX);
+    return true;
+}
+
+/* The peers still have the old secret, unless the client says otherwise. False: `reason`. */
+static bool rotate_secret(const struct command_context *ctx, struct config *next,
+                          char reason[CONFIG_ERROR_MAX])
+{
+    const struct config_text *old = &ctx->config->cluster_secret;
+    if (slice_equal(config_text_slice(old), config_text_slice(&next->cluster_secret))) return true;
+    snprintf(reason, CONFIG_ERROR_MAX, "a member of a cluster needs a secret");
+    if (shard_node(ctx->shard)->cluster && !next->cluster_secret.len) return false;
+    for (int i = 2; i < ctx->argc; i += 2)
+        if (config_name_equal(ctx->argv[i], SLICE("cluster-secret-previous"))) return true;
+    config_text_share(&next->cluster_secret_previous, old);
     return true;
 }
 
@@ -229,8 +262,10 @@ static void ask(struct command_context *ctx)
     size_t tls = secure_find_change(words, count);
     if (set && tls < count && !secure_judge(shard, &next))
         refuse_tls(error, words[tls]);
-    else if (set && !may_set_home_keys(shard, words, count, reason))
+    else if (set && !may_set_home_keys(shard, &next, words, count, reason))
         config_set_error(error, "cluster-home-keys", reason);
+    else if (set && !rotate_secret(ctx, &next, reason))
+        config_set_error(error, "cluster-secret", reason);
     else if (set && !prepare(shard, ctx->config, &next, &name, reason))
         config_set_error(error, name, reason);
     if (error[0]) {
@@ -325,6 +360,7 @@ int shard_rewrite_config(struct shard *shard, bool force)
     config_free(&in_force);
     buffer_free(&users);
     error = fresh ? io_file_store_atomic(shard_io(shard), config->file.ptr, fresh, fresh_len) : -ENOMEM;
+    if (!error) settings_note_written(shard, true, !config->aclfile.len);
     free(fresh);
     free(old);
     return error;

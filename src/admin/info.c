@@ -8,6 +8,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "cluster/sentinel/sentinel.h"
+
 /* ---- writing ---- */
 
 void info_line(struct buffer *out, const char *format, ...)
@@ -69,12 +71,28 @@ static bool is_wanted(const struct command_context *ctx, const struct info_secti
     return wanted;
 }
 
+static bool is_of_sentinels(const struct info_section *section)
+{
+    static const char *const names[] = {"server", "clients", "cpu", "stats"};
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
+        if (strcmp(section->name, names[i]) == 0) return true;
+    return false;
+}
+
+static void begin_section(struct buffer *text, const char *title)
+{
+    if (buffer_len(text)) BUFFER_APPEND_LITERAL(text, "\r\n");
+    info_line(text, "# %s", title);
+}
+
 void cmd_info(struct command_context *ctx)
 {
+    const enum session_role role = ctx->session->role;
     uint32_t wanted = 0;
     unsigned needed = 0;
     for (int i = 0; info_sections[i].name; i++) {
         if (!is_wanted(ctx, &info_sections[i])) continue;
+        if (role == SESSION_OF_SENTINEL && !is_of_sentinels(&info_sections[i])) continue;
         wanted |= 1u << i;
         needed |= info_sections[i].parts;
     }
@@ -85,13 +103,20 @@ void cmd_info(struct command_context *ctx)
     struct snapshot snapshot;
     struct shard *shard = ctx->shard;
     snapshot_take(&snapshot, shard_node(shard), ctx->config, report, shard_io(shard), shard_now_us(shard));
+    if (role == SESSION_OF_SENTINEL) snapshot.mode = "sentinel";
     struct buffer text;
     buffer_init(&text);
     for (int i = 0; info_sections[i].name; i++) {
         if (!(wanted >> i & 1)) continue;
-        if (buffer_len(&text)) BUFFER_APPEND_LITERAL(&text, "\r\n");
-        info_line(&text, "# %s", info_sections[i].title);
-        info_sections[i].write(&snapshot, &text);
+        begin_section(&text, info_sections[i].title);
+        if (role == SESSION_OF_REPLICA && strcmp(info_sections[i].name, "replication") == 0)
+            sentinel_write_info(ctx, &text);
+        else
+            info_sections[i].write(&snapshot, &text);
+    }
+    if (role == SESSION_OF_SENTINEL && is_wanted(ctx, &(struct info_section){.name = "sentinel"})) {
+        begin_section(&text, "Sentinel");
+        sentinel_write_info(ctx, &text);
     }
     if (text.failed)
         command_out_of_memory(ctx);

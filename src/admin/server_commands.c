@@ -1,5 +1,6 @@
 /* Commands about the process: TIME, ROLE, LOLWUT, SHUTDOWN, CONFIG RESETSTAT, MEMORY PURGE. Tests:
  * test/blackbox/commands/server_commands_test.py. */
+#include "cluster/sentinel/sentinel.h"
 #include "replication/primary/followers.h"
 #include "cluster/shard/peers.h"
 #include "persist/shard/persist.h"
@@ -40,7 +41,10 @@ void cmd_time(struct command_context *ctx)
 
 void cmd_role(struct command_context *ctx)
 {
-    if (!replica_reply_role(ctx)) followers_reply_role(ctx);
+    if (ctx->session->role != SESSION_OF_SERVER)
+        sentinel_reply_role(ctx);
+    else if (!replica_reply_role(ctx))
+        followers_reply_role(ctx);
 }
 
 /* ---- LOLWUT ---- */

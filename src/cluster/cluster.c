@@ -335,9 +335,9 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     const char *why = check_config(t, config);
     if (!why) why = begin_membership(t, config);
     if (!why && !protocols_start(t, config)) why = "no memory for the cluster";
-    if (!why) t->secret = (struct slice){strdup(config->cluster_secret.ptr), config->cluster_secret.len};
+    if (!why) t->secrets = secrets_create(config);
     if (why) snprintf(error, error_len, "%s", why);
-    if (!why && t->secret.ptr && t->draft && t->own && cluster->subscribers &&
+    if (!why && t->secrets && t->draft && t->own && cluster->subscribers &&
         begin_listening(t, config, error, error_len))
         return cluster;
     cluster_destroy(cluster);
@@ -376,7 +376,8 @@ void cluster_destroy(struct cluster *cluster)
     free(t->table_path);
     claims_free(&cluster->claims);
     free(t->draft);
-    free((char *)t->secret.ptr);
+    free(atomic_load(&cluster->secrets));
+    free(t->secrets);
     free(t);
     free(cluster);
 }

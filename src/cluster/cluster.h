@@ -38,24 +38,34 @@
 #include "cluster/hot/subscriptions.h"
 #include "cluster/membership/membership.h"
 #include "cluster/repair/parcel.h"
+#include "cluster/sentinel_ports.h"
 #include "cluster/shared_bitmap.h"
 #include "cluster/placement/spread.h"
 #include "cluster/transit.h"
 #include "cluster/stream/vectors.h"
 #include "config/config.h"
 #include "crdt/partition/crdt.h"
+#include "cluster/link/secrets.h"
 #include "cluster/link/tls_watch.h"
 #include "io/tls/tls.h"
 #include "io/tls/tls_slot.h"
 #include "persist/archive/coverage.h"
+#include "store/replay/image.h"
 
 struct adoption;
 struct cluster_exchange;
 struct cluster_thread;
 struct repair_tree;
+struct settings;
 struct subscriber_counts;
 
 enum cluster_letter { CLUSTER_BATCH, CLUSTER_PARCEL }; /* struct frame_batch, struct parcel */
+
+/* An image for a backup (backup/backup.h), which needs the partition's changes. */
+struct followed_image {
+    struct followed_image *next;
+    struct image image;
+};
 
 struct cluster_partition {
     _Alignas(64) struct inbox inbox;                       /* from the cluster thread */
@@ -65,10 +75,11 @@ struct cluster_partition {
     /* The rest is the holder's. */
     struct crdt *crdt;
     struct hot_table *hot_table; /* its keys of which other nodes have copies; or NULL */
-    uint32_t sequence;           /* of its last entry in a lane */
-    bool is_active;              /* loading has ended */
-    bool is_compacting;          /* a pass is under way */
-    struct frame_batch *queues;  /* the batches that wait, in one queue for each origin */
+    struct followed_image *images;
+    uint32_t sequence;          /* of its last entry in a lane */
+    bool is_active;             /* loading has ended */
+    bool is_compacting;         /* a pass is under way */
+    struct frame_batch *queues; /* the batches that wait, in one queue for each origin */
     uint32_t drop_round, members_round;
     uint64_t records_at_pass;
     int64_t compacts_after_us;
@@ -114,6 +125,7 @@ struct cluster_member {
     _Atomic uint64_t unheard_ms; /* for so long it has been neither linked nor relayed */
     _Atomic uint16_t port, client_port, tls_port, console_port;
     _Atomic bool console_has_tls;
+    _Atomic uint64_t sentinel_ports; /* sentinel_ports_pack() */
     _Atomic uint64_t host[MEMBER_ADDRESS_HOST_MAX / 8], hostname[MEMBER_ADDRESS_HOST_MAX / 8];
     _Atomic uint64_t origin,
         version;                    /* of its entry in the member table; `origin` is 0 once it is forgotten */
@@ -166,6 +178,7 @@ struct cluster {
     int64_t skew_max_us;
     unsigned origins_kept;                 /* CLUSTER_ORIGINS_KEPT, except in tests */
     struct subscriber_counts *subscribers; /* shard/pubsub/counts.h */
+    struct settings *settings;             /* settings/settings.h */
 
     /* From the shards. */
     struct log_epochs epochs; /* a lane's epoch is the position of its frame */
@@ -181,7 +194,11 @@ struct cluster {
     _Atomic bool evicts;                            /* this node's policy may evict keys */
     _Atomic bool is_logged;                         /* it has a WAL */
     _Atomic bool is_stored;                         /* its data outlives the process */
-    _Atomic(char *) table_path; /* malloc'ed: where to save the member table from now on */
+    _Atomic(char *) table_path;        /* malloc'ed: where to save the member table from now on */
+    _Atomic(struct secrets *) secrets; /* those to use from now on; or NULL */
+    _Atomic bool has_sentinel_clients; /* some member has been asked for the master */
+    _Atomic uint32_t dismissals;       /* rises when a former master closes its clients */
+    _Atomic bool has_shown_slots;      /* this node has been asked for the slot map */
     _Atomic bool is_loaded;
     _Atomic uint64_t restorers;  /* node IDs: they restore other parts of the archive than this node */
     _Atomic bool waits_for_data; /* it is empty, and its archive says that another member is not */

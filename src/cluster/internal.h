@@ -93,6 +93,7 @@ struct cluster_link {
     enum membership_cause failure;
     struct member_address address; /* that was dialled, or the host that has connected */
     struct link_greeting own, theirs;
+    struct link_trust trust;
     uint16_t protocol; /* that both ends speak, once they have greeted each other */
     struct span *span; /* of its making, or of frames that are not acknowledged yet; or NULL */
     uint64_t traced_position;
@@ -139,6 +140,8 @@ struct cluster_link {
     struct wal_sync_link sync;
     struct condition_notice told_condition, peer_condition;
     struct eviction_settings told_eviction;
+    uint64_t told_sentinel_ports;
+    bool told_sentinel_clients;
     uint64_t hash_seed;   /* the peer's; 0: unknown */
     uint64_t peer_linked; /* the node IDs to which the peer has a direct link */
 };
@@ -208,7 +211,7 @@ struct cluster_thread {
     /* settings */
     uint16_t databases;
     enum config_compression compression;
-    struct slice secret; /* malloc'ed */
+    struct secrets *secrets;
     /* membership */
     struct membership *membership;
     const struct membership_status *status;

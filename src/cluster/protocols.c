@@ -27,6 +27,8 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &claims_protocol,
     &wal_sync_protocol,
     &tls_watch_protocol,
+    &secrets_protocol,
+    &sentinel_ports_protocol,
     &tunnel_protocol,
     &link_protocol, /* sends what the steps above have queued */
     &lag_protocol,

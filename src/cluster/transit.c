@@ -54,6 +54,23 @@ bool transit_send_large(struct transit *transit, unsigned node, uint64_t link, s
     return post(transit, transit_batch_create(node, link, message), true);
 }
 
+void transit_read_mail(struct transit *transit, struct transit_mail *mail,
+                       void (*read)(void *context, const struct transit_batch *batch, struct reader *body),
+                       void *context)
+{
+    if (LIKELY(inbox_is_empty(&mail->inbox))) return;
+    for (struct letter *letter = inbox_take(&mail->inbox), *next; letter; letter = next) {
+        struct transit_batch *batch = batch_of(letter);
+        struct reader body = reader_of((struct slice){(const char *)batch->message, batch->len});
+        next = letter->next;
+        read_bytes(&body, sizeof(struct message_head) + 1);
+        read(context, batch, &body);
+        if (body.failed) atomic_fetch_or(&transit->broken, node_id_bit(batch->node));
+        atomic_fetch_sub(&mail->bytes, (int64_t)batch->len);
+        transit_batch_free(batch);
+    }
+}
+
 bool transit_uses(const struct cluster_link *link)
 {
     return link->state == LINK_OPEN &&
@@ -163,14 +180,17 @@ static void deliver_held(struct cluster_thread *t)
 
 static void enqueue(struct cluster_thread *t, struct transit_batch *batch)
 {
-    t->transit->is_used = true;
+    t->transit->is_used |= transit_batch_kind(batch) != LINK_SETTINGS;
     if (!batch->link || batch->link != atomic_load(&t->shared->transit.links[batch->node])) {
         t->transit->shards_to_wake = UINT64_MAX;
         end_batch(t, batch);
         return;
     }
-    const struct cluster_link *link = batch->is_large ? link_find(t, batch->link) : NULL;
-    if (link && link_understands(link, LINK_LARGE_REQUESTS)) {
+    const bool is_new = link_message_protocol(transit_batch_kind(batch)) > PROTOCOL_OLDEST;
+    const struct cluster_link *link = batch->is_large || is_new ? link_find(t, batch->link) : NULL;
+    if (is_new && !(link && link_understands(link, transit_batch_kind(batch)))) {
+        end_batch(t, batch);
+    } else if (batch->is_large && link && link_understands(link, LINK_LARGE_REQUESTS)) {
         const bool has_requests = transit_batch_kind(batch) == LINK_REQUESTS;
         link_message_set_kind(batch->message, has_requests ? LINK_LARGE_REQUESTS : LINK_LARGE_REPLIES);
         append(&t->transit->large[batch->node], batch);
@@ -254,6 +274,27 @@ static void transit_receive(struct cluster_link *link, uint8_t *message, size_t 
     t->transit->is_used = true;
 }
 
+static void transit_receive_mail(struct cluster_link *link, uint8_t *message, size_t len)
+{
+    struct cluster_thread *t = link->thread;
+    struct transit *transit = &t->shared->transit;
+    const bool is_backup = message[offsetof(struct message_head, kind)] == LINK_BACKUP;
+    struct transit_mail *mail = is_backup ? &transit->backups : &transit->settings;
+    const bool has_lane = len > sizeof(struct message_head);
+    const bool is_taken = has_lane && !t->stop_us && atomic_load(&mail->bytes) < TRANSIT_UNMERGED_BYTES;
+    struct transit_batch *batch = is_taken ? malloc(sizeof *batch) : NULL;
+    if (!batch) {
+        if (!t->stop_us) link_fail(link, has_lane ? CAUSE_NETWORK : CAUSE_MALFORMED);
+        free(message);
+        return;
+    }
+    *batch =
+        (struct transit_batch){.node = link->log->node, .link = link->id, .message = message, .len = len};
+    atomic_fetch_add(&mail->bytes, (int64_t)len);
+    inbox_push(&mail->inbox, &batch->letter);
+    t->transit->shards_to_wake |= 1;
+}
+
 static void transit_receive_large(struct cluster_link *link, uint8_t *message, size_t len)
 {
     const bool has_requests = message[offsetof(struct message_head, kind)] == LINK_LARGE_REQUESTS;
@@ -275,6 +316,8 @@ static void transit_free(struct cluster_thread *t)
     deliver_held(t);
     free_inbox(&transit->sources.inbox);
     free_inbox(&transit->moves);
+    free_inbox(&transit->settings.inbox);
+    free_inbox(&transit->backups.inbox);
     free_inbox(&transit->outgoing);
     for (unsigned i = 0; i < TRANSIT_LANES; i++) free_inbox(&transit->shards[i].inbox);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) drop_queues(t, node);
@@ -287,7 +330,9 @@ const struct cluster_protocol transit_protocol = {
                  {LINK_LARGE_REQUESTS, .take = transit_receive_large},
                  {LINK_LARGE_REPLIES, .take = transit_receive_large},
                  {LINK_SOURCES, .take = transit_receive},
-                 {LINK_MOVE, .take = transit_receive}},
+                 {LINK_MOVE, .take = transit_receive},
+                 {LINK_SETTINGS, .take = transit_receive_mail},
+                 {LINK_BACKUP, .take = transit_receive_mail}},
     .destroy = transit_free,
     .tick = transit_tick,
     .step = transit_step,

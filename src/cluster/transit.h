@@ -6,6 +6,8 @@
  * after a restart. So between two shards, batches arrive in order and at most once, and `links` tells of
  * every loss. The exception is a *large* batch, which later batches may pass unless they are large too.
  *
+ * A batch of a kind that the peer's protocol lacks is dropped too.
+ *
  * The first byte of a batch is its *lane*: the index of the shard whose clients it concerns. */
 #ifndef WEFT_CLUSTER_TRANSIT_H
 #define WEFT_CLUSTER_TRANSIT_H
@@ -25,7 +27,7 @@ struct transit_batch {
     struct letter letter;
     unsigned node; /* at the other end */
     uint64_t link;
-    uint8_t *message; /* malloc'ed: LINK_REQUESTS, LINK_REPLIES, LINK_HOT or LINK_SOURCES, with its head */
+    uint8_t *message; /* malloc'ed: a whole message, with its head */
     size_t len;
     bool is_large;
 };
@@ -41,6 +43,12 @@ struct transit_sources {
     struct transit_source_peer {
         uint64_t link, sent_ids[SOURCE_KINDS];
     } peers[ORIGIN_NODES];
+};
+
+/* Messages of one kind, for shard 0. */
+struct transit_mail {
+    struct inbox inbox;
+    _Atomic int64_t bytes; /* beyond TRANSIT_UNMERGED_BYTES, the next one closes its link */
 };
 
 struct transit {
@@ -61,6 +69,7 @@ struct transit {
     } shards[TRANSIT_LANES];
     struct transit_sources sources;
     struct inbox moves; /* LINK_MOVE, to shard 0 */
+    struct transit_mail settings, backups;
 };
 
 /* The shard that runs the requests of one lane of a node. */
@@ -98,6 +107,11 @@ static inline void transit_batch_free(struct transit_batch *batch)
 struct transit_batch *transit_batch_create(unsigned node, uint64_t link, struct buffer *message);
 bool transit_send(struct transit *transit, unsigned node, uint64_t link, struct buffer *message);
 bool transit_send_large(struct transit *transit, unsigned node, uint64_t link, struct buffer *message);
+
+/* Passes each batch to `read`, with the body that follows its lane. A reader that fails closes the link. */
+void transit_read_mail(struct transit *transit, struct transit_mail *mail,
+                       void (*read)(void *context, const struct transit_batch *batch, struct reader *body),
+                       void *context);
 
 /* ---- the cluster thread ---- */
 

@@ -88,6 +88,9 @@ struct command_context {
     /* The partitions that this node serves; NULL: all. No command may use another (command_serves()). */
     const struct bitmap256 *served;
     const struct bitmap256 *local; /* those of `served` that have no better holder; NULL with it */
+    /* A member with cluster-enabled announces changes only in those of which it is the primary. Else NULL. */
+    const struct bitmap256 *primary;
+    const struct bitmap256 *unrouted; /* plain requests for these need no routing; NULL: all */
     /* Routes "all" and "scan": those that the command covers, none outside `served`; NULL: all. */
     const struct bitmap256 *visible;
     const struct home_keys *home_keys; /* NULL: there are none */

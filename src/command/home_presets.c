@@ -4,6 +4,8 @@
  * New ones go into `templates`. */
 #include "command/home_presets.h"
 
+#include "config/config_text.h"
+
 #include "base/glob.h"
 
 static const struct {
@@ -136,4 +138,13 @@ const char *home_keys_preset_matching(struct slice key)
         if (any_matches(patterns, key)) return templates[i].name;
     }
     return NULL;
+}
+
+bool home_presets_expand_config(struct config *config)
+{
+    char bytes[HOME_KEYS_TEXT_MAX];
+    const struct slice given = config_text_slice(&config->cluster_home_keys);
+    const struct slice expanded = home_presets_expand(given, bytes);
+    return !expanded.ptr || slice_equal(expanded, given) ||
+           config_text_try_set(&config->cluster_home_keys, expanded);
 }

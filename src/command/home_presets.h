@@ -14,4 +14,9 @@
  * does not fit. */
 struct slice home_presets_expand(struct slice text, char out[HOME_KEYS_TEXT_MAX]);
 
+struct config;
+/* The same in cluster-home-keys. A value that then is too long stays, for home_keys_check() to refuse. False:
+ * no memory. */
+bool home_presets_expand_config(struct config *config);
+
 #endif

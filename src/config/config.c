@@ -110,7 +110,7 @@ const char *config_database_error(const struct config *config, int64_t number)
 enum config_author config_author_of(const struct config *config, const char *name)
 {
     const struct config_row *row = find_value(config_slice(name));
-    CHECK(row && row->flags & CONFIG_FLAG_SHARED);
+    CHECK(row);
     return (enum config_author)config->authors[row - config_rows];
 }
 
@@ -259,6 +259,39 @@ bool config_is_sensitive(struct slice name)
     return row && (row->flags & CONFIG_FLAG_SENSITIVE);
 }
 
+static bool is_shareable(const struct config_row *row)
+{
+    const unsigned unshared =
+        CONFIG_FLAG_OWN | CONFIG_FLAG_SENSITIVE | CONFIG_FLAG_TUNABLE | CONFIG_FLAG_SHARED;
+    return row->kind != CONFIG_KIND_FILE && row->change == CONFIG_MUTABLE && row->state != CONFIG_PENDING &&
+           !(row->flags & unshared);
+}
+
+const char *config_next_shareable(size_t *at, bool with_idle)
+{
+    while (*at < config_row_count) {
+        const struct config_row *row = &config_rows[(*at)++];
+        if (is_shareable(row) && (with_idle || row->state == CONFIG_EFFECT)) return row->name;
+    }
+    return NULL;
+}
+
+bool config_is_shareable(struct slice name)
+{
+    const struct config_row *row = find_value(name);
+    return row && is_shareable(row);
+}
+
+bool config_has_default(const struct config *config, struct slice name)
+{
+    return config_row_is_default(config, find_value(name));
+}
+
+bool config_has_value(const struct config *config, struct slice name, struct slice value)
+{
+    return config_row_has_value(config, find_value(name), value);
+}
+
 /* May this row be set at run time, as the i-th of these pairs? */
 static bool may_set(const struct config *config, const struct config_row *row, const struct slice *words,
                     size_t i, unsigned flags, char error[CONFIG_ERROR_MAX])
@@ -320,6 +353,11 @@ void config_update_init(struct config_update *update, const struct config *confi
     memset(update->is_set, 0, sizeof update->is_set);
     for (size_t i = 0; i < count; i += 2) update->is_set[find_value(words[i]) - config_rows] = true;
     update->stamp = stamp;
+}
+
+void config_update_add(struct config_update *update, struct slice name)
+{
+    update->is_set[find_value(name) - config_rows] = true;
 }
 
 static bool update_sets_row(const struct config_update *update, const struct config *config, size_t index)

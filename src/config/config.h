@@ -212,7 +212,9 @@ struct config {
     enum config_compression cluster_compression;
     enum config_eviction cluster_eviction;
     enum config_consistency consistency;
-    bool tls_cluster;
+    bool tls_cluster, tls_sentinel, cluster_shared_settings;
+    int64_t sentinel_port, sentinel_replica_port;
+    struct config_text cluster_secret_previous, import_share;
     struct config_text cluster_seeds, cluster_secret, cluster_announce_ip, cluster_zone, availability_zone;
     struct config_text cluster_home_keys, sentinel_master_name;
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
@@ -427,6 +429,7 @@ struct config_update {
 /* `words`: the `count` words that were set on `config`. config_free() its `values` afterwards. */
 void config_update_init(struct config_update *update, const struct config *config, const struct slice *words,
                         size_t count, uint64_t stamp);
+void config_update_add(struct config_update *update, struct slice name); /* one that follows from those */
 /* Would config_follow() set this directive? */
 bool config_update_sets(const struct config_update *update, const struct config *config, struct slice name);
 /* A directive that has followed this stamp or a later one stays as it is, so all copies come to the same
@@ -434,6 +437,13 @@ bool config_update_sets(const struct config_update *update, const struct config 
 void config_follow(struct config *config, const struct config_update *update);
 /* "ERR CONFIG SET failed (possibly related to argument 'name') - reason". */
 void config_set_error(char error[CONFIG_ERROR_MAX], const char *name, const char *reason);
+/* The directives that cluster-shared-settings shares. Returns the name of the next one, or NULL after the
+ * last. `*at` is 0 at first. With `with_idle`, also those that have no effect. */
+const char *config_next_shareable(size_t *at, bool with_idle);
+bool config_is_shareable(struct slice name);
+/* These two take the name of a directive that exists. `value` is as CONFIG GET shows it. */
+bool config_has_default(const struct config *config, struct slice name);
+bool config_has_value(const struct config *config, struct slice name, struct slice value);
 /* May this argument of CONFIG SET be shown in MONITOR and SLOWLOG? */
 bool config_is_sensitive(struct slice name);
 

@@ -114,6 +114,7 @@ static const struct {
     [DOCTOR_HOME_LOSS] = {"home-loss", doctor_home_loss},
     [DOCTOR_NEEDS_HOME] = {"needs-home", doctor_needs_home},
     [DOCTOR_FEW_VOTERS] = {"few-voters", doctor_few_voters},
+    [DOCTOR_SETTINGS_DRIFT] = {"settings-drift", doctor_settings_drift},
     [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},
 };
 

@@ -152,6 +152,14 @@ struct doctor_claims {
     char text[512]; /* which they are, and the line to add, in printable ASCII; "": it is to be hidden */
 };
 
+/* Users or directives that differ between this node and another. */
+struct doctor_drift {
+    unsigned peer; /* 0: there are none */
+    int64_t since_us;
+    bool has_users, is_shared;
+    char names[256]; /* in printable ASCII; "": they are to be hidden */
+};
+
 struct doctor_case {
     int64_t now_us;
     const int64_t (*seconds)[DOCTOR_FIGURES]; /* the oldest first */
@@ -188,6 +196,7 @@ struct doctor_case {
     unsigned unserved_partitions;
     bool has_factor;
     struct doctor_claims claims;
+    struct doctor_drift drift;
     int64_t homeless_since_us; /* it has home keys, and knows no home; 0: not so */
     int64_t fragile_since_us;  /* the loss of one more voter would leave no majority; 0: not so */
     int64_t home_loss_us;      /* it became the home after a majority had lost state; 0: never */
@@ -241,6 +250,7 @@ enum doctor_cause {
     DOCTOR_HOME_LOSS,
     DOCTOR_NEEDS_HOME,
     DOCTOR_FEW_VOTERS,
+    DOCTOR_SETTINGS_DRIFT,
     DOCTOR_ARCHIVE_UNFENCED,
     DOCTOR_CAUSES
 };

@@ -174,3 +174,20 @@ void doctor_origin_limit(const struct doctor_case *c, struct doctor_finding *f)
         "Stop any member that restarts in a loop. Start the members that are away, or use CLUSTER FORGET, "
         "and upgrade any that run 0.2.0. Starts then reuse origins, and the number stops growing.";
 }
+
+void doctor_settings_drift(const struct doctor_case *c, struct doctor_finding *f)
+{
+    const struct doctor_drift *drift = &c->drift;
+    const int64_t rollout_us = 10 * SECOND_US; /* a script that changes one node after the other takes less */
+    if (!drift->peer || c->now_us < drift->since_us + rollout_us) return;
+    f->severity = drift->has_users ? DOCTOR_WARNING : DOCTOR_NOTICE;
+    f->since_us = drift->since_us;
+    doctor_set_subject(f, ABOUT_PEER, &(struct doctor_name){.number = drift->peer});
+    doctor_say(f, "The %s of this node and node %u differ: %s.", drift->has_users ? "ACL users" : "settings",
+               drift->peer, *drift->names ? drift->names : "the names are hidden");
+    f->advice = drift->is_shared
+                    ? "Their configurations differ. ACL SETUSER, ACL DELUSER and CONFIG SET on one member "
+                      "change all that have cluster-shared-settings."
+                    : "Unless that is intended, make the same change on every node, or start all with "
+                      "cluster-shared-settings yes.";
+}

@@ -209,7 +209,7 @@ static void store_nothing(struct config *config)
     config_text_free(&config->archive_url);
 }
 
-static bool make_node(struct program *p, const struct config *config)
+static bool make_node(struct program *p, struct config *config)
 {
     struct node_host host = {.context = p,
                              .io_create = host_io_create,

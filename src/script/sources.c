@@ -138,6 +138,7 @@ static void bury(struct script_sources *sources, struct script_source *entry, ui
     entry->name.ptr = entry->text;
     entry->code = (struct slice){entry->text + name_len, 0};
     entry->is_tombstone = entry->has_replaced = true;
+    entry->is_from_peer = false;
     insert(sources, entry, stamp);
 }
 
@@ -157,6 +158,14 @@ bool script_sources_delete(struct script_sources *sources, struct slice name, in
     struct script_source *entry = find(&sources->live, name);
     if (entry && !reserve(&sources->tombstones, 1)) return false;
     if (entry) bury(sources, entry, next_stamp(sources, now_us));
+    return true;
+}
+
+bool script_sources_repeat_deletion(struct script_sources *sources, struct slice name)
+{
+    struct script_source *tombstone = find(&sources->tombstones, name);
+    if (!tombstone || !tombstone->is_from_peer) return false;
+    tombstone->is_from_peer = false;
     return true;
 }
 
@@ -199,6 +208,7 @@ bool script_sources_merge(struct script_sources *sources, const struct script_so
         reserve(table_of(sources, entry), 1) ? script_source_create(entry->name, entry->code) : NULL;
     if (!copy) return false;
     copy->is_tombstone = entry->is_tombstone;
+    copy->is_from_peer = entry->is_from_peer;
     if (entry->is_tombstone && !entry->name.len) {
         drop_up_to(sources, &sources->live, entry->stamp);
         drop_up_to(sources, &sources->tombstones, entry->stamp);

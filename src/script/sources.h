@@ -25,6 +25,7 @@ struct script_source {
     uint64_t stamp; /* microseconds since 1970, or a little more */
     struct script_source *older, *newer;
     bool is_tombstone;
+    bool is_from_peer;       /* it has come by a link, and no client has repeated the change here */
     bool has_replaced;       /* there was code under this name just before */
     struct slice name, code; /* in `text` */
     char text[];
@@ -59,9 +60,11 @@ bool script_sources_delete(struct script_sources *sources, struct slice name, in
 /* Deletes all that is older, also what is not known here yet. */
 bool script_sources_delete_older(struct script_sources *sources, int64_t now_us);
 
-/* Copies the name, code, stamp and `is_tombstone` of `entry`, unless something newer is there. False: no
- * memory. */
+/* Copies the name, code, stamp, `is_tombstone` and `is_from_peer` of `entry`, unless something newer is
+ * there. False: no memory. */
 bool script_sources_merge(struct script_sources *sources, const struct script_source *entry);
+/* True, once: the name has a tombstone that `is_from_peer`. */
+bool script_sources_repeat_deletion(struct script_sources *sources, struct slice name);
 /* The stamp of the last script_sources_delete_older(), here or elsewhere; or 0. */
 uint64_t script_sources_floor(const struct script_sources *sources);
 

@@ -1,7 +1,9 @@
 /* See features.h. To add a feature, give it a `struct service` and list it here. */
 #include "server/features.h"
 
+#include "cluster/backup/backup.h"
 #include "cluster/forward/forward.h"
+#include "cluster/settings/settings.h"
 #include "cluster/sentinel/sentinel.h"
 #include "cluster/adopt/shard/service.h"
 #include "cluster/home/shard/service.h"
@@ -18,7 +20,11 @@
  * - Redirects and forwarding go by the placement map that the peers have taken, and by the home.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service,      &replica_service, &persist_service,  &peers_service,
-    &adopt_service,     &home_service,    &redirect_service, &forwarding_service,
-    &followers_service, &migrate_service, &sentinel_service, NULL,
+    &load_service,      &replica_service,
+    &persist_service,   &peers_service,
+    &adopt_service,     &home_service,
+    &redirect_service,  &forwarding_service,
+    &followers_service, &migrate_service,
+    &sentinel_service,  &settings_service,
+    &backup_service,    NULL,
 };

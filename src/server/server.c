@@ -17,7 +17,6 @@
 #include "io/world.h"
 #include "shard/clients/console.h"
 #include "server/line.h"
-#include "server/start.h"
 
 #define PATH_LEN_MAX 4096
 #define SENTENCE_MAX 2000
@@ -196,11 +195,6 @@ bool server_prepare(const struct config *old, struct config *next, const char **
     config_text_set(&before, SLICE(""));
     if (!is_known) {
         snprintf(reason, CONFIG_ERROR_MAX, "Invalid locale name");
-        return false;
-    }
-    *name = "cluster-home-keys";
-    if (!start_expand_presets(next)) {
-        snprintf(reason, CONFIG_ERROR_MAX, CONFIG_NO_MEMORY);
         return false;
     }
     *name = "dir";

@@ -15,6 +15,8 @@
 #include "server/features.h"
 #include "server/import.h"
 #include "persist/shard/load.h"
+#include "cluster/placement/rules/ranking.h"
+#include "cluster/settings/settings.h"
 #include "cluster/shard/peers.h"
 #include "persist/shard/persist.h"
 #include "shard/shard.h"
@@ -103,15 +105,6 @@ static void warn(void *context, const char *sentence)
     add_note(((struct config_reader *)context)->notes, CONFIG_LOG_WARNING, sentence);
 }
 
-bool start_expand_presets(struct config *config)
-{
-    char bytes[HOME_KEYS_TEXT_MAX];
-    const struct slice given = config_text_slice(&config->cluster_home_keys);
-    const struct slice expanded = home_presets_expand(given, bytes);
-    return !expanded.ptr || slice_equal(expanded, given) ||
-           config_text_try_set(&config->cluster_home_keys, expanded);
-}
-
 bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
                        struct config_text *notes, char fatal[CONFIG_FATAL_MAX])
 {
@@ -133,7 +126,7 @@ bool start_load_config(struct config *config, struct io *io, const struct config
     }
     bool loaded = config_load(config, arguments, stdin_text, &loader, fatal);
     free(text);
-    if (loaded && !start_expand_presets(config)) {
+    if (loaded && !home_presets_expand_config(config)) {
         snprintf(fatal, CONFIG_FATAL_MAX, "cluster-home-keys: " CONFIG_NO_MEMORY);
         return false;
     }
@@ -151,26 +144,35 @@ static struct node *fail(const struct node_host *host, const char *reason)
     return NULL;
 }
 
-struct node *start_node(const struct node_host *host, const struct config *config, struct io *first,
+struct node *start_node(const struct node_host *host, struct config *config, struct io *first,
                         size_t partition_limit)
 {
     static const char lack[] = "Not enough memory, file descriptors or address space to start this many "
                                "shards. Raise the limits, or lower `shards`";
     uint64_t seed;
     io_entropy(first, &seed, sizeof seed);
+    char reason[LOG_REASON_MAX] = "";
+    const bool is_member = host->cluster_start && config->cluster_node_id && !config->export_file.len;
+    struct settings *settings = is_member ? settings_open(host, first, config, reason, sizeof reason) : NULL;
+    if (is_member && !settings) return fail(host, reason);
     struct node *node = node_create(host, server_features, config, &memory, partition_limit, seed);
+    if (!node) settings_close(settings);
     if (!node) return fail(host, lack);
     node->started_us = io_realtime_us(first);
     node->started_monotonic_us = io_monotonic_us(first);
-    char reason[LOG_REASON_MAX] = "";
     if (!telemetry_open(node, config, reason, sizeof reason) ||
         (host->log_start && !persist_open(node, config, first, peers_standing, reason))) {
         persist_close(node);
         telemetry_close(node);
         node_destroy(node);
+        settings_close(settings);
         return fail(host, reason);
     }
-    if (host->cluster_start && !peers_open(node, config, reason, sizeof reason)) return fail(host, reason);
+    if (host->cluster_start && !peers_open(node, config, reason, sizeof reason)) {
+        settings_close(settings);
+        return fail(host, reason);
+    }
+    if (is_member) node->cluster->settings = settings;
     for (uint16_t i = 0; i < config->shards; i++) {
         int error = 0;
         struct io *io = i == 0 ? first : host->io_create(host->context, &error);
@@ -195,6 +197,10 @@ static void end_tickets(struct node *node)
 int start_serving(struct node *node, char *error, size_t error_len)
 {
     if (shard_read_users(node->shards[0], error, error_len) != 0) return -1;
+    if (!settings_start_users(node->shards[0])) {
+        snprintf(error, error_len, "no memory for the shared users");
+        return -1;
+    }
     if (shard_listen(node->shards[0], error, error_len) != 0) return -1;
     if (!telemetry_start(node, error, error_len)) return -1;
     end_tickets(node);
@@ -249,6 +255,33 @@ static void warn_of_unread_aof(struct node *node, const char *path)
     node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
 }
 
+/* The Kth share has the partitions that node K holds among the nodes 1 to N, whatever the factor is. */
+static bool import_share(struct node *node, const struct config *config, char *error, size_t error_len)
+{
+    const char *text = config->import_share.ptr, *slash = strchr(text, '/');
+    uint64_t share = 0, count = 0;
+    struct io_dir_entry *entries;
+    size_t entry_count;
+    const bool is_directory =
+        io_dir_list(shard_io(node->shards[0]), config->import_file.ptr, &entries, &entry_count) == 0;
+    if (is_directory) io_dir_free(entries, entry_count);
+    if (!slash || !number_parse_u64(text, (size_t)(slash - text), &share) ||
+        !number_parse_u64(slash + 1, strlen(slash + 1), &count) || !share || share > count ||
+        count >= ORIGIN_NODES) {
+        snprintf(error, error_len,
+                 "import-share must be K/N, such as 2/3, with K from 1 to N and N at most 63");
+        return false;
+    }
+    if (!config->import_file.len || is_directory) {
+        snprintf(error, error_len, "import-share needs `--import` with an RDB file");
+        return false;
+    }
+    const struct bitmap256 own = ranking_find_first((unsigned)share, ((UINT64_C(1) << count) - 1) << 1);
+    node->loading.skipped = bitmap_without(bitmap_all(), own);
+    return load_begin(node, &load_rdb, &(struct load_file){.path = config->import_file.ptr}, 1, error,
+                      error_len);
+}
+
 static bool load(struct node *node, const struct config *config, char *error, size_t error_len)
 {
     if (node->found && node->found->count) {
@@ -258,6 +291,7 @@ static bool load(struct node *node, const struct config *config, char *error, si
     struct load_file snapshot = {.path = config->dbfilename.ptr};
     struct io *io = shard_io(node->shards[0]);
     const char *const logs[] = {config->appenddirname.ptr, config->appendfilename.ptr};
+    if (config->import_share.len) return import_share(node, config, error, error_len);
     if (config->import_file.len) return import_begin(node, config->import_file.ptr, error, error_len);
     for (size_t i = 0; i < ARRAY_LEN(logs); i++) {
         if (!import_exists(io, logs[i])) continue;
@@ -310,6 +344,7 @@ void start_undo(struct node *node)
         shard_destroy(shard);
         if (its != first) node->host.io_destroy(node->host.context, its);
     }
+    if (node->cluster) settings_close(node->cluster->settings);
     peers_close(node);
     persist_close(node);
     telemetry_close(node);

@@ -12,14 +12,11 @@
  * Log lines are appended to `notes` (or NULL): each is a byte with its enum config_log, a sentence, a NUL. */
 bool start_load_config(struct config *config, struct io *io, const struct config_arguments *arguments,
                        struct config_text *notes, char fatal[CONFIG_FATAL_MAX]);
-/* Replaces the presets of home_presets.h in cluster-home-keys. A value that then is too long stays, for
- * home_keys_check() to refuse. False: no memory. */
-bool start_expand_presets(struct config *config);
 /* A node with config->shards shards (none of 0) which do not run yet; the first has `first` as its io, the
  * host makes the others. A partition can hold `partition_limit` bytes. NULL: out of memory or address
  * space, or the host's log said why.
  */
-struct node *start_node(const struct node_host *host, const struct config *config, struct io *first,
+struct node *start_node(const struct node_host *host, struct config *config, struct io *first,
                         size_t partition_limit);
 /* Listens, and starts the log, or the archive, which has the first word. 0, or -1 with a sentence. */
 int start_serving(struct node *node, char *error, size_t error_len);

@@ -172,9 +172,10 @@ void cmd_hello(struct command_context *ctx)
     reply_bulk_text(r, "id");
     reply_integer(r, (int64_t)s->id);
     reply_bulk_text(r, "mode");
-    reply_bulk_text(r, ctx->config->cluster_enabled ? "cluster" : "standalone");
+    const char *mode = ctx->config->cluster_enabled ? "cluster" : "standalone";
+    reply_bulk_text(r, s->role == SESSION_OF_SENTINEL ? "sentinel" : mode);
     reply_bulk_text(r, "role");
-    reply_bulk_text(r, session_is_on_replica(ctx->session) ? "replica" : "master");
+    reply_bulk_text(r, session_is_on_replica(s) || s->role == SESSION_OF_REPLICA ? "replica" : "master");
     reply_bulk_text(r, "modules");
     reply_empty_array(r);
     if (!zone.len) return;

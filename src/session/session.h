@@ -76,6 +76,10 @@ enum session_flag {
     SESSION_PARKED = 1 << 30, /* the command at the head of its input runs on another node */
 };
 
+/* What the node is to a client, by the port that it has come in by (cluster/sentinel/sentinel.h). */
+enum session_role { SESSION_OF_SERVER, SESSION_OF_SENTINEL, SESSION_OF_REPLICA };
+
+#define SESSION_PINNED        (UINT32_C(1) << 31) /* a flag: it stays on shard 0, and takes no fast path */
 #define SESSION_IGNORES_INPUT (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY | SESSION_MUTE)
 /* Flags that change neither how a command runs nor how it is answered. */
 #define SESSION_NEUTRAL (SESSION_READY | SESSION_OUTPUT | SESSION_UNIX | SESSION_NO_EVICT | SESSION_GUEST)
@@ -220,8 +224,12 @@ struct session {
     uint8_t counted_states;
     struct session_counts *counts;
     uint64_t id;
-    bool follows_redirects; /* CLIENT CAPA redirect */
-    struct acl_user *user;  /* who it is, also before it is let in; a reference of its own */
+    bool follows_redirects;        /* CLIENT CAPA redirect */
+    bool ignores_slots;            /* it is no Redis Cluster client (cluster/slots/redirect.c) */
+    int64_t moved_us;              /* monotonic: when it was last told that its slot map is outdated; or 0 */
+    uint8_t role;                  /* enum session_role */
+    struct buffer sentinel_topics; /* cluster/sentinel/events.c */
+    struct acl_user *user;         /* who it is, also before it is let in; a reference of its own */
     struct slice name, library_name, library_version; /* malloc'ed */
     char address[IO_ADDRESS_MAX], local_address[IO_ADDRESS_MAX];
     int64_t created_us, last_active_us;

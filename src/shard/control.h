@@ -62,7 +62,7 @@ void users_settle(struct shard *shard, struct session *session);
 
 /* ---- listeners and TLS ---- */
 
-enum shard_door_kind { DOOR_TCP, DOOR_TLS, DOOR_UNIX, DOOR_KINDS };
+enum shard_door_kind { DOOR_TCP, DOOR_TLS, DOOR_SENTINEL, DOOR_REPLICA, DOOR_UNIX, DOOR_KINDS };
 
 /* Could shard 0 listen on what `next` adds to `old`? NULL, or the reason; *name is then the directive. */
 const char *listen_probe(struct shard *shard, const struct config *old, const struct config *next,

@@ -1092,7 +1092,7 @@ static __attribute__((noinline)) void execute_general(struct shard *shard, struc
  * serves only some partitions attaches a relay, which remembers where the session has written. */
 static inline bool is_local(const struct shard *shard, const struct request *request)
 {
-    const struct bitmap256 *local = shard->ctx.local;
+    const struct bitmap256 *local = shard->ctx.unrouted;
     struct session_relay *relay = request->session->relay;
     if (LIKELY(!((uintptr_t)local | (uintptr_t)relay))) return true;
     if (local && !bitmap_has(local, request->partition)) return false;

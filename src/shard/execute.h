@@ -49,7 +49,10 @@ void shard_wake_list(struct shard *shard, struct session **list);   /* puts a wh
 void shard_set_ready(struct shard *shard, struct session *session); /* it has input */
 /* Takes a session out of the list that it waits in, if any. */
 void shard_wait_end(struct session *session);
-void shard_wake(struct shard *shard, struct session *session);        /* one that is in no list any more */
+void shard_wake(struct shard *shard, struct session *session); /* one that is in no list any more */
+/* Runs a command that asks all shards, for a session without a client. Call it again with the same arguments
+ * until it returns true: the reply is then in session->out. */
+bool scatter_run_unattended(struct shard *shard, struct session *session, const struct slice *argv, int argc);
 void shard_want_output(struct shard *shard, struct session *session); /* send it in this iteration */
 
 void meter_refresh_time(struct shard *shard); /* before a command: rereads the clock if it is stale */

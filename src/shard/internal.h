@@ -351,7 +351,8 @@ void scatter_free(struct session *session);
 /* ---- clients.c: accepting, closing, limits, output ---- */
 void clients_configure(struct shard *shard); /* the config has changed */
 void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kind door, int64_t error);
-struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix);
+struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, enum shard_door_kind door);
+bool listen_has_tls(const struct config *config, enum shard_door_kind door);
 void clients_received(struct shard *shard, struct session *session, const struct io_completion *completion);
 void clients_sent(struct shard *shard, struct session *session, int64_t result);
 void clients_closed(struct shard *shard, struct session *session);

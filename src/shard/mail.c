@@ -61,7 +61,8 @@ static void take_in(struct shard *shard, const struct message *message)
     switch ((enum message_kind)message->kind) {
     case MESSAGE_SCATTER: scatter_answer(shard, message->payload); break;
     case MESSAGE_SOCKET:
-        clients_adopt(shard, (io_socket)message->words[0], message->words[1], message->words[2]);
+        clients_adopt(shard, (io_socket)message->words[0], message->words[1],
+                      (enum shard_door_kind)message->words[2]);
         break;
     case MESSAGE_SESSION: clients_take_session(shard, message->payload, (io_socket)message->words[0]); break;
     case MESSAGE_FEED: monitor_fed(shard, message); break;

@@ -184,7 +184,8 @@ struct node_loading {
     /* Nobody knows yet what is to be loaded, and `plan` and `total_bytes` are shard 0's: load_hold(). */
     _Atomic bool is_held;
     bool (*go_on)(struct node *node, const struct config *config, char *error, size_t error_len);
-    struct load_plan *then; /* what shard 0 alone goes on with */
+    struct bitmap256 skipped; /* partitions whose keys in an RDB file are left out */
+    struct load_plan *then;   /* what shard 0 alone goes on with */
     uint64_t rest_at; /* where the snapshot ended in its file, if more follows there; UINT64_MAX: none does */
     uint16_t shards;  /* that load */
     _Atomic uint16_t shards_left;
@@ -226,6 +227,8 @@ struct node {
         _Alignas(64) _Atomic uint64_t clients;
         _Atomic uint64_t prefixes;
     } tracking_counts;
+    /* BCAST clients may have cached keys of a partition of which this node is not the primary. */
+    _Atomic bool has_stray_readers[PARTITION_COUNT];
     _Alignas(64) int64_t expiry_ms
         [PARTITION_COUNT];        /* each one's next deadline; written by its holder, read by all (atomic) */
     _Atomic uint16_t shard_count; /* that serve clients and keep house */
@@ -287,8 +290,9 @@ struct node {
     const char *io_name;
     int compiler[3]; /* its version; 0.0.0 where a run must not depend on it */
     char os[128];
-    char executable[1024];              /* absolute path */
-    _Atomic uint16_t port, tls_port;    /* that it listens on */
+    char executable[1024];           /* absolute path */
+    _Atomic uint16_t port, tls_port; /* that it listens on */
+    _Atomic uint16_t sentinel_port, replica_port;
     _Atomic int64_t tls_expires_s;      /* when the certificate ends: seconds since 1970; 0: there is none */
     struct tls_slot tls[NODE_TLS_USES]; /* filled by clients/secure.c; empty where the use is off */
 };

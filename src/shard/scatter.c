@@ -290,3 +290,24 @@ void scatter_free(struct session *session)
     free(scatter);
     session->scatter = NULL;
 }
+
+bool scatter_run_unattended(struct shard *shard, struct session *session, const struct slice *argv, int argc)
+{
+    const struct command *container;
+    struct command_context ctx = shard->ctx;
+    ctx.command = command_resolve(argv, (size_t)argc, &container);
+    ctx.argv = argv;
+    ctx.argc = argc;
+    ctx.in_multi = false;
+    ctx.session = session;
+    ctx.reply = &session->out;
+    if (!session->scatter) {
+        ctx.command->handler(&ctx);
+        if (!session->scatter) return true;
+        scatter_send(shard, session->scatter);
+    }
+    if (!scatter_is_answered(session->scatter)) return false;
+    ctx.command->handler(&ctx);
+    scatter_free(session);
+    return true;
+}

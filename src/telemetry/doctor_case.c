@@ -11,6 +11,7 @@
 #include "shard/meter/census.h"
 #include "shard/meter/hotkeys.h"
 #include "shard/control.h"
+#include "cluster/settings/settings.h"
 #include "replication/replica/replica.h"
 #include "telemetry/recorder.h"
 #include "telemetry/telemetry.h"
@@ -45,6 +46,7 @@ struct part {
     struct doctor_readers readers;
     int64_t script_since_us;
     struct replica_report replica;
+    struct settings_drift drift; /* shard 0's */
     struct command_sums commands[COMMAND_COUNT_MAX];
 };
 
@@ -129,6 +131,7 @@ static void begin_part(struct shard *shard, struct part *part)
     struct service_reports reports;
     service_reports_take(shard, &reports);
     service_reports_read(shard_node(shard), &reports, &replica_service, &part->replica);
+    if (shard_index(shard) == 0) settings_find_drift(shard, &part->drift);
     for (uint16_t id = 0; id < command_count(); id++) {
         const struct command_stats *stats = &shard_command_stats(shard)[id];
         part->commands[id] = (struct command_sums){stats->calls, stats->failed + stats->rejected, stats->ns};
@@ -375,6 +378,13 @@ static void look_at_claims(struct doctor_claims *out, const struct cluster *clus
     if (!hides) memcpy(out->text, advice.text, sizeof advice.text);
 }
 
+static void look_at_drift(struct doctor_drift *out, const struct settings_drift *drift, bool shows_names)
+{
+    _Static_assert(sizeof drift->names == sizeof out->names, "the names fit");
+    *out = (struct doctor_drift){drift->peer, drift->since_us, drift->has_users, drift->is_shared, ""};
+    if (shows_names || !drift->has_users) memcpy(out->names, drift->names, sizeof out->names);
+}
+
 static void look_at_archive(struct doctor_case *c, const struct archive *archive)
 {
     struct archive_report report;
@@ -457,6 +467,7 @@ static void examine(const struct node *node, int64_t now_us, const void *argumen
     count_slow_log(g);
     look_at_node(&e->c, node, &part_of(parts, 0)->replica);
     if (node->cluster) look_at_claims(&e->c.claims, node->cluster, q->hides_keys);
+    look_at_drift(&e->c.drift, &part_of(parts, 0)->drift, q->shows_names);
     if (!q->shows_names) e->c.bucket.error[0] = 0; /* it may name a host, a path or an account */
     e->count = doctor_examine(&e->c, e->findings);
     q->reply(e, out);

@@ -77,7 +77,7 @@ static void label_instance(const struct snapshot *s, struct metric_series *serie
     label(series, "role", NULL, "%s", s->role);
     label(series, "redis_version", NULL, "%s", COMMAND_REDIS_VERSION);
     label(series, "redis_build_id", NULL, "%s", WEFT_VERSION);
-    label(series, "redis_mode", NULL, "%s", s->config->cluster_enabled ? "cluster" : "standalone");
+    label(series, "redis_mode", NULL, "%s", s->mode);
     label(series, "os", NULL, "%s", s->node->os);
     label(series, "maxmemory_policy", NULL, "%s", s->policy);
     label(series, "tcp_port", NULL, "%d", s->port);

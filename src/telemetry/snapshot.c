@@ -83,6 +83,7 @@ static void take_replication(struct snapshot *s)
     s->follows = replica->role & REPLICA_FOLLOWS;
     s->is_linked = s->follows && !(replica->role & REPLICA_DOWN);
     s->role = s->follows ? "slave" : "master";
+    s->mode = s->config->cluster_enabled ? "cluster" : "standalone";
     followers_report(s->node, &s->followers);
     s->offset = replica->id[0] ? (uint64_t)replica->offset : followers_offset(s->node);
     if (replica->id[0])

@@ -38,7 +38,7 @@ struct snapshot {
     } load;
     /* replication with Redis */
     struct replica_report replica; /* all zeros: it has nothing to do with a master */
-    const char *role;
+    const char *role, *mode;
     bool follows, is_linked;
     char history[NODE_ID_LEN + 1];
     uint64_t offset;

@@ -46,18 +46,21 @@ struct question {
     uint8_t proof[HMAC_BYTES];
 } __attribute__((packed));
 
-static void sign(const struct survey *survey, const void *bytes, size_t len, uint8_t proof[HMAC_BYTES])
+static void sign(const struct survey *survey, unsigned secret, struct slice bytes, uint8_t proof[HMAC_BYTES])
 {
-    hmac_make(survey->thread->secret.ptr, survey->thread->secret.len, bytes, len, proof);
+    const struct slice key = survey->thread->secrets->of[secret];
+    hmac_make(key.ptr, key.len, bytes.ptr, bytes.len, proof);
 }
 
-/* Does it end with the proof of the rest? */
-static bool is_signed(const struct survey *survey, struct slice body)
+/* The secret by which it ends with the proof of the rest, or -1. */
+static int find_signer(const struct survey *survey, struct slice body)
 {
     uint8_t proof[HMAC_BYTES];
-    if (body.len < HMAC_BYTES) return false;
-    sign(survey, body.ptr, body.len - HMAC_BYTES, proof);
-    return hmac_equal(proof, (const uint8_t *)body.ptr + body.len - HMAC_BYTES);
+    for (unsigned secret = 0; body.len >= HMAC_BYTES && secret < survey->thread->secrets->count; secret++) {
+        sign(survey, secret, (struct slice){body.ptr, body.len - HMAC_BYTES}, proof);
+        if (hmac_equal(proof, (const uint8_t *)body.ptr + body.len - HMAC_BYTES)) return (int)secret;
+    }
+    return -1;
 }
 
 /* ---- standings ---- */
@@ -125,13 +128,15 @@ bool survey_answer(struct survey *survey, struct slice hello, struct buffer *out
     if (hello.len != sizeof question || question.mark != MARK_WORD) return false;
     const size_t begun = link_message_begin(out, LINK_STANDINGS);
     const size_t body = buffer_len(out);
-    if (is_signed(survey, hello)) { /* else the answer is empty, and the links report the wrong secret */
+    const int secret = find_signer(survey, hello);
+    if (secret >= 0) { /* else the answer is empty, and the links report the wrong secret */
         hear(survey, &question.standing);
         buffer_append(out, question.greeting.nonce, sizeof question.greeting.nonce);
         write_standings(survey, out);
         if (question.wants_basis && can_give_basis(cluster))
             buffer_append(out, cluster->adoption->basis.begin, buffer_len(&cluster->adoption->basis));
-        if (!out->failed) sign(survey, out->begin + body, buffer_len(out) - body, proof);
+        if (!out->failed)
+            sign(survey, (unsigned)secret, (struct slice){out->begin + body, buffer_len(out) - body}, proof);
         buffer_append(out, proof, sizeof proof);
     }
     link_message_end(out, begun);
@@ -149,7 +154,7 @@ static enum survey_result take_standings(struct survey *survey, struct survey_se
     const struct survey_call *call = &seed->call;
     struct buffer *kept = &survey->thread->shared->adoption->basis;
     struct basis basis;
-    if (!is_signed(survey, body)) return SURVEY_SILENT;
+    if (find_signer(survey, body) < 0) return SURVEY_SILENT;
     struct reader reader = reader_of((struct slice){body.ptr, body.len - HMAC_BYTES});
     const struct slice nonce = read_bytes(&reader, sizeof call->nonce);
     const struct slice all = read_bytes(&reader, read_byte(&reader) * sizeof(struct standing));
@@ -212,7 +217,9 @@ static void ask(struct survey *survey, struct survey_call *call)
     if (question.standing.phase == ADOPTION_MEMBER) question.standing.phase = ADOPTION_SPREADS;
     io_entropy(t->io, call->nonce, sizeof call->nonce);
     memcpy(question.greeting.nonce, call->nonce, sizeof call->nonce);
-    sign(survey, &question, offsetof(struct question, proof), question.proof);
+    const unsigned secret = call->nonce[0] % t->secrets->count; /* the seed may know only one of them */
+    sign(survey, secret, (struct slice){(const char *)&question, offsetof(struct question, proof)},
+         question.proof);
     send_message(call, LINK_HELLO, &question, sizeof question);
 }
 
@@ -231,10 +238,10 @@ static enum survey_result take_challenge(struct survey *survey, struct survey_se
     } __attribute__((packed)) text = {.runs = {cluster_origin(survey->thread->shared), theirs.run}};
     memcpy(text.nonces[0], seed->call.nonce, sizeof theirs.nonce);
     memcpy(text.nonces[1], theirs.nonce, sizeof theirs.nonce);
-    sign(survey, &text, sizeof text, proof);
+    sign(survey, 0, (struct slice){(const char *)&text, sizeof text}, proof);
     if (!hmac_equal(proof, (const uint8_t *)body.ptr + body.len - HMAC_BYTES)) return SURVEY_OLD_REFUSES;
     text.by_dialler = 1;
-    sign(survey, &text, sizeof text, proof);
+    sign(survey, 0, (struct slice){(const char *)&text, sizeof text}, proof);
     seed->node = theirs.node;
     seed->call.has_proved = true;
     send_message(&seed->call, LINK_PROOF, proof, sizeof proof);

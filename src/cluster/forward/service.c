@@ -1,6 +1,7 @@
 /* The service: follows the map and the links, and sends and receives batches. See forward.h. */
 #include "cluster/forward/internal.h"
 
+#include "replication/primary/followers.h"
 #include "session/waiter.h"
 #include "shard/take.h"
 
@@ -21,7 +22,7 @@ static void follow_map(const struct forward_shard *own, struct session *session,
     for (uint32_t i = 0; i < session->watch_count; i++)
         if (!partition_is_served(session->watches[i].partition, served))
             session->watches[i].token = UINT64_MAX;
-    if (session->flags & SESSION_FOLLOWER && !forward_serves_all(own)) clients_close(own->shard, session);
+    if (followers_is_replica(session) && !forward_serves_all(own)) clients_close(own->shard, session);
     tracked_reads_end_broadcast(own, session);
 }
 
@@ -147,6 +148,7 @@ static void begin(struct shard *shard)
     if (!has_new_map) return;
     shard_context(shard)->served = is_partial ? &own->map->served : NULL;
     shard_context(shard)->local = is_partial ? &own->map->local : NULL;
+    if (!shard_config(shard)->cluster_enabled) shard_context(shard)->unrouted = shard_context(shard)->local;
     own->has_new_map = is_engaged;
     tracked_reads_follow_map(own);
 }
@@ -232,16 +234,6 @@ static bool session_outlives_stop(const struct session *session)
     return forward_client_of(session)->proxy.is_running && now_us < own->stop_us + STOP_US;
 }
 
-static const char *refuse(const struct shard *shard, const struct session *session,
-                          const struct command *command)
-{
-    const struct forward_shard *own = forward_state(shard);
-    if (LIKELY(command->route != COMMAND_ROUTE_SESSION) || !own->is_partial) return NULL;
-    if ((command->handler == cmd_psync || command->handler == cmd_sync) && !forward_serves_all(own))
-        return "ERR This node holds only a part of the cluster's data, so it cannot have a replica";
-    return NULL;
-}
-
 static int64_t buffered_bytes(const struct node *node)
 {
     const struct cluster *cluster = node->cluster;
@@ -264,6 +256,5 @@ const struct service forwarding_service = {
     .tick = tick,
     .end = end,
     .admits_local_keys = true,
-    .refuse = refuse,
     .forward = route_command,
 };

@@ -65,9 +65,11 @@ static inline enum link_channel link_channel_of(uint8_t kind)
         [LINK_SOURCES] = CHANNEL_COMMANDS,
         [LINK_MOVE] = CHANNEL_COMMANDS,
         [LINK_USED] = CHANNEL_COMMANDS,
+        [LINK_SETTINGS] = CHANNEL_COMMANDS,
 
         [LINK_LARGE_REQUESTS] = CHANNEL_LARGE,
         [LINK_LARGE_REPLIES] = CHANNEL_LARGE,
+        [LINK_BACKUP] = CHANNEL_LARGE,
 
         [LINK_TUNNEL] = CHANNEL_TUNNEL,
 

@@ -2,11 +2,10 @@
  *
  *     dials                               accepts
  *     HELLO      greeting          ─▶
- *                                  ◀─     CHALLENGE  greeting, proof
+ *                                  ◀─     CHALLENGE  greeting, a proof for each secret
  *     PROOF                        ─▶
  *
- * A proof is an HMAC-SHA256 by the secret over both greetings and the side that gives it, so it is good for
- * this connection and direction only. Before it, nobody gets memory for more than a greeting.
+ * secrets.h describes the proofs. Before one has fitted, nobody gets memory for more than a greeting.
  *
  * Each greeting names a range of protocols, and the link speaks the newest that is in both.
  *
@@ -27,7 +26,6 @@
 
 #include "base/span.h"
 #include "cluster/adopt/adoption.h"
-#include "io/hmac.h"
 #include "io/unsent.h"
 
 #define FAR_US        5000                        /* a round trip from which `auto` compresses */
@@ -307,25 +305,6 @@ void link_step_all(struct cluster_thread *t)
 
 /* ---- the handshake ---- */
 
-static void prove(const struct cluster_link *link, bool by_dialler, uint8_t proof[HMAC_BYTES])
-{
-    const struct slice secret = link->thread->secret;
-    const struct {
-        struct link_greeting dialler, acceptor;
-        uint8_t by_dialler;
-    } __attribute__((packed)) text = {link->is_dialled ? link->own : link->theirs,
-                                      link->is_dialled ? link->theirs : link->own, by_dialler};
-    hmac_make(secret.ptr, secret.len, &text, sizeof text, proof);
-}
-
-static void write_proof(struct cluster_link *link)
-{
-    uint8_t proof[HMAC_BYTES];
-    prove(link, link->is_dialled, proof);
-    buffer_append(&link->out, proof, sizeof proof);
-    link->proved_us = link->thread->now_us;
-}
-
 static void greet(struct cluster_link *link)
 {
     char address[IO_ADDRESS_MAX] = "?";
@@ -339,7 +318,8 @@ static void greet(struct cluster_link *link)
     cluster_greet_timeline(link->thread, &link->own);
     size_t begun = link_message_begin(&link->out, link->is_dialled ? LINK_HELLO : LINK_CHALLENGE);
     buffer_append(&link->out, &link->own, sizeof link->own);
-    if (!link->is_dialled) write_proof(link);
+    if (!link->is_dialled) secrets_write_proofs(link);
+    link->proved_us = link->thread->now_us;
     link_message_end(&link->out, begun);
 }
 
@@ -384,11 +364,10 @@ static bool is_spare(const struct cluster_link *link)
 
 static void take_proof(struct cluster_link *link, struct slice given)
 {
-    uint8_t proof[HMAC_BYTES];
     struct member_address address = {0};
     const struct link_greeting *theirs = &link->theirs;
-    prove(link, !link->is_dialled, proof);
-    if (given.len != sizeof proof || !hmac_equal(proof, (const uint8_t *)given.ptr)) {
+    const int secret = secrets_take_proofs(link, given);
+    if (secret < 0) {
         link_fail(link, link->is_dialled ? CAUSE_SECRET : CAUSE_NETWORK);
         return;
     }
@@ -401,8 +380,9 @@ static void take_proof(struct cluster_link *link, struct slice given)
     }
     if (link->is_dialled) {
         size_t begun = link_message_begin(&link->out, LINK_PROOF);
-        write_proof(link);
+        secrets_write_proof(link, (unsigned)secret);
         link_message_end(&link->out, begun);
+        link->proved_us = link->thread->now_us;
         send_more(link); /* even if the link is refused below: the peer is to see why */
     }
     if (!cluster_check_timeline(link)) return;
@@ -417,10 +397,12 @@ static void take_proof(struct cluster_link *link, struct slice given)
 
 static void take_challenge(struct cluster_link *link, struct slice body)
 {
-    if (body.len < HMAC_BYTES || !take_greeting(link, (struct slice){body.ptr, body.len - HMAC_BYTES}))
+    const size_t most = sizeof link->trust.proofs;
+    const size_t len = body.len >= sizeof link->theirs + most ? most : HMAC_BYTES;
+    if (body.len < len || !take_greeting(link, (struct slice){body.ptr, body.len - len}))
         link_fail(link, CAUSE_VERSION);
     else
-        take_proof(link, (struct slice){body.ptr + body.len - HMAC_BYTES, HMAC_BYTES});
+        take_proof(link, (struct slice){body.ptr + body.len - len, len});
 }
 
 static void take_handshake(struct cluster_link *link, unsigned kind, struct slice body)

@@ -13,7 +13,7 @@
 /* The head, and the kinds up to REFUSAL, are the same in all versions. */
 enum link_message {
     LINK_HELLO = 1,      /* greeting (link.c) */
-    LINK_CHALLENGE,      /* greeting | proof */
+    LINK_CHALLENGE,      /* greeting | proofs */
     LINK_PROOF,          /* proof */
     LINK_REFUSAL = 5,    /* text */
     LINK_STANDINGS = 31, /* the answer to a survey (adopt/survey.h) */
@@ -61,6 +61,10 @@ enum link_message {
     LINK_EVICTION,  /* eviction/sharing.h */
     LINK_USED,
     LINK_ORIGINS, /* alias | dots may contain it u8 | origin u64, for each alias that is new or has changed */
+    LINK_SECRETS, /* secrets.h */
+    LINK_SENTINEL, /* sentinel_ports.h */
+    LINK_SETTINGS, /* settings/settings.h */
+    LINK_BACKUP,   /* backup/backup.h */
     LINK_KINDS_END
 };
 

@@ -1,6 +1,8 @@
 /* What other threads see of placement: the shards' map, and the counts for INFO. See spread.h. */
 #include "cluster/internal.h"
 
+#include "cluster/placement/rules/primaries.h"
+
 #define COMPARED_AT       offsetof(struct placement_map, factor)
 #define UNSERVED_AFTER_US 3000000 /* until then a partition may just be changing hands */
 
@@ -28,6 +30,7 @@ bool spread_create(struct cluster_thread *t, const struct config *config)
     struct spread_shared *shared = &t->shared->spread;
     const unsigned node = t->shared->node;
     spread->takes = spread->serves = spread->draft.served = spread->draft.local = bitmap_all();
+    spread->shows_slots = config->cluster_enabled;
     spread->may_divert = config->cluster_forward_when_unfit;
     spread->patience_us = config->cluster_start_wait_ms * 1000;
     spread->draft.members = spread->draft.linked = node_id_bit(node);
@@ -59,14 +62,20 @@ uint64_t spread_map_oldest(const struct cluster_thread *t)
 }
 
 /* Holders that stay are better than those that hand the partition over, and neighbours better than others. */
-static uint8_t pick(const struct spread *spread, unsigned p, uint64_t candidates, uint64_t neighbours)
+static uint64_t narrow(const struct spread *spread, unsigned p, uint64_t candidates, uint64_t neighbours)
 {
     const uint64_t assigned = candidates & spread->draft.partitions[p].assigned;
     const uint64_t staying = assigned ? assigned : candidates;
-    return (uint8_t)ranking_best(&spread->ranking, p, staying & neighbours ? staying & neighbours : staying);
+    return staying & neighbours ? staying & neighbours : staying;
 }
 
-static void choose_holders(struct cluster_thread *t, unsigned p, uint64_t neighbours)
+/* Those from which `first` and `best` are chosen. */
+struct contenders {
+    uint64_t near[PARTITION_COUNT], all[PARTITION_COUNT];
+};
+
+static void choose_holders(struct cluster_thread *t, unsigned p, uint64_t neighbours,
+                           struct contenders *contenders)
 {
     struct spread *spread = &t->spread;
     struct placement_partition *place = &spread->draft.partitions[p];
@@ -76,16 +85,38 @@ static void choose_holders(struct cluster_thread *t, unsigned p, uint64_t neighb
     const bool has_fresh_copy = place->serving & ~last.serving & node_id_bit(self) &&
                                 t->now_us < spread->partitions[p].since_us + REPORT_FRESH_US;
     if (!atomic_load(&t->shared->serves) || has_fresh_copy) last = (struct placement_partition){0};
-    place->first = pick(spread, p, choice_candidates(&t->conditions, place->serving, last.first), neighbours);
-    place->best = pick(spread, p, choice_candidates(&t->conditions, place->serving, last.best), 0);
+    contenders->near[p] =
+        narrow(spread, p, choice_candidates(&t->conditions, place->serving, last.first), neighbours);
+    contenders->all[p] = narrow(spread, p, choice_candidates(&t->conditions, place->serving, last.best), 0);
+    place->first = (uint8_t)ranking_best(&spread->ranking, p, contenders->near[p]);
+    place->best = (uint8_t)ranking_best(&spread->ranking, p, contenders->all[p]);
     const uint64_t near = choice_candidates(&t->conditions, place->serving, last.nearest);
     /* With full copies, clients expect their own node's data while it catches up. */
     const bool may_leave =
         spread->may_divert && (spread->is_partial || t->conditions.of[self] == CONDITION_CANNOT_WRITE);
     const bool stays =
         spread->is_partial ? !may_leave && place->serving & node_id_bit(self) : !may_leave || !near;
-    place->nearest = near & node_id_bit(self) || stays ? (uint8_t)self : pick(spread, p, near, neighbours);
+    place->nearest = near & node_id_bit(self) || stays
+                         ? (uint8_t)self
+                         : (uint8_t)ranking_best(&spread->ranking, p, narrow(spread, p, near, neighbours));
     if (place->nearest == self) bitmap_add(&spread->draft.local, p);
+}
+
+/* Release 0.2.0 goes by the ranking, and all nodes must show the same slots. */
+static void gather_ranges(struct cluster_thread *t, const struct contenders *contenders, uint64_t neighbours)
+{
+    struct placement_partition *places = t->spread.draft.partitions;
+    uint64_t assigned[PARTITION_COUNT];
+    uint8_t primaries[PARTITION_COUNT];
+    if (!t->spread.shows_slots || member_table_protocol(&t->status->table) < PROTOCOL_0_3) return;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) assigned[p] = places[p].assigned;
+    primaries_choose(assigned, contenders->all, primaries);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        places[p].best = primaries[p];
+        if (assigned[p] & neighbours) assigned[p] &= neighbours;
+    }
+    primaries_choose(assigned, contenders->near, primaries);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) places[p].first = primaries[p];
 }
 
 /* Returns the partitions that nobody in reach serves. */
@@ -95,6 +126,7 @@ static unsigned finish_draft(struct cluster_thread *t)
     struct placement_map *draft = &spread->draft;
     const unsigned self = t->shared->node;
     const uint64_t neighbours = ranking_neighbours(&spread->ranking, self, draft->members);
+    struct contenders contenders;
     unsigned unserved = 0;
     draft->factor = t->status->table.factor;
     draft->is_partial = spread->is_partial;
@@ -106,9 +138,10 @@ static unsigned finish_draft(struct cluster_thread *t)
         if (t->conditions.of[node] > CONDITION_CATCHING_UP) draft->unfit |= node_id_bit(node);
     }
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-        choose_holders(t, p, neighbours);
+        choose_holders(t, p, neighbours, &contenders);
         unserved += !draft->partitions[p].serving;
     }
+    gather_ranges(t, &contenders, neighbours);
     draft->diverts = !bitmap_covers(draft->local, draft->served);
     return unserved;
 }

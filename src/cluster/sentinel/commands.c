@@ -9,17 +9,6 @@
 
 #define COMMON_FIELDS 5
 
-/* Sets of nodes have a bit for each node ID. */
-struct scene {
-    unsigned self;
-    unsigned master; /* 0: none */
-    uint64_t named;  /* the members that are no witnesses */
-    uint64_t reachable;
-    uint64_t voters; /* only this node if there are no home keys */
-    uint64_t replicas, sentinels;
-    uint64_t term;
-};
-
 static uint64_t bit_of(unsigned node)
 {
     return UINT64_C(1) << node;
@@ -35,27 +24,13 @@ static unsigned quorum_of(const struct scene *scene)
     return count_of(scene->voters) / 2 + 1;
 }
 
-static struct scene take_scene(const struct command_context *ctx)
+/* A client that asks for the master shows that the cluster has Sentinel clients. */
+static struct scene take_scene_for_client(const struct command_context *ctx)
 {
-    const struct cluster *cluster = shard_node(ctx->shard)->cluster;
-    struct topology topology;
-    topology_take(ctx->shard, &topology);
-    struct scene scene = {.self = topology.self,
-                          .master = topology.self,
-                          .named = topology.members,
-                          .reachable = topology.reachable,
-                          .voters = bit_of(topology.self)};
-    if (!cluster) return scene;
-    scene.named &= ~peers_state(ctx->shard)->map->witnesses;
-    if (atomic_load(&cluster->home.is_used)) {
-        scene.master = sentinel_home(ctx->shard);
-        scene.voters = atomic_load(&cluster->home.voters);
-        scene.term = atomic_load(&cluster->home.serving_term);
-    }
-    if (!cluster_takes_clients(cluster) || !(scene.named & bit_of(scene.master))) scene.master = 0;
-    scene.replicas = scene.named & ~bit_of(scene.master);
-    scene.sentinels = scene.named & ~bit_of(scene.self);
-    return scene;
+    struct cluster *cluster = shard_node(ctx->shard)->cluster;
+    if (cluster && !atomic_exchange(&cluster->has_sentinel_clients, true))
+        peers_state(ctx->shard)->lane->wakes = true;
+    return scene_take(ctx->shard);
 }
 
 static struct slice master_name(const struct command_context *ctx)
@@ -70,7 +45,7 @@ static bool take_named_scene(struct command_context *ctx, struct scene *scene)
         reply_error(ctx->reply, "ERR No such master with that name");
         return false;
     }
-    *scene = take_scene(ctx);
+    *scene = scene_take(ctx->shard);
     return true;
 }
 
@@ -98,12 +73,6 @@ static void reply_endpoint(struct command_context *ctx, const struct endpoint *e
     reply_bulkf(ctx->reply, is_up ? "%s" : "s_down,%s,disconnected", role);
 }
 
-static bool is_up(const struct command_context *ctx, const struct scene *scene, unsigned node)
-{
-    const struct cluster_member *member = &shard_node(ctx->shard)->cluster->nodes[node];
-    return scene->reachable & bit_of(node) && atomic_load(&member->state) == CLUSTER_MEMBER_SERVES;
-}
-
 /* Clients expect an address even for a master that is down: they get this node's. */
 static void reply_master(struct command_context *ctx, const struct scene *scene)
 {
@@ -123,8 +92,9 @@ static void reply_replica(struct command_context *ctx, const struct scene *scene
 {
     struct endpoint endpoint, master;
     topology_endpoint(ctx->session, node, &endpoint);
+    sentinel_choose_port(ctx->shard, node, SESSION_OF_REPLICA, &endpoint);
     topology_endpoint(ctx->session, scene->master ? scene->master : scene->self, &master);
-    const bool is_well = is_up(ctx, scene, node);
+    const bool is_well = scene->up & bit_of(node);
     const char *host = sentinel_host(ctx->config, &endpoint);
     reply_map(ctx->reply, COMMON_FIELDS + 4);
     reply_bulk_text(ctx->reply, "name");
@@ -140,16 +110,18 @@ static void reply_sentinel(struct command_context *ctx, const struct scene *scen
 {
     struct endpoint endpoint;
     topology_endpoint(ctx->session, node, &endpoint);
+    sentinel_choose_port(ctx->shard, node, SESSION_OF_SENTINEL, &endpoint);
     reply_map(ctx->reply, COMMON_FIELDS);
     reply_field(ctx->reply, "name", endpoint.id);
-    reply_endpoint(ctx, &endpoint, "sentinel", is_up(ctx, scene, node));
+    reply_endpoint(ctx, &endpoint, "sentinel", scene->up & bit_of(node));
 }
 
 /* ---- discovery ---- */
 
 void cmd_sentinel_address(struct command_context *ctx)
 {
-    const unsigned master = slice_equal(ctx->argv[2], master_name(ctx)) ? take_scene(ctx).master : 0;
+    const unsigned master =
+        slice_equal(ctx->argv[2], master_name(ctx)) ? take_scene_for_client(ctx).master : 0;
     struct endpoint endpoint;
     if (!master) {
         reply_null_array(ctx->reply);
@@ -169,7 +141,7 @@ void cmd_sentinel_master(struct command_context *ctx)
 
 void cmd_sentinel_masters(struct command_context *ctx)
 {
-    const struct scene scene = take_scene(ctx);
+    const struct scene scene = take_scene_for_client(ctx);
     reply_array(ctx->reply, 1);
     reply_master(ctx, &scene);
 }
@@ -195,7 +167,7 @@ void cmd_sentinel_sentinels(struct command_context *ctx)
 void cmd_sentinel_myid(struct command_context *ctx)
 {
     struct endpoint endpoint;
-    topology_endpoint(ctx->session, take_scene(ctx).self, &endpoint);
+    topology_endpoint(ctx->session, scene_take(ctx->shard).self, &endpoint);
     reply_bulk_text(ctx->reply, endpoint.id);
 }
 

@@ -1,16 +1,40 @@
-/* Every node answers as a Redis Sentinel that watches one master: the home (cluster/home/home.h).
+/* Every node answers as a Redis Sentinel that watches one master: the home (cluster/home/home.h), or without
+ * home keys the working member with the lowest ID. The others are its replicas. Witnesses are never named.
  *
- * Any node takes any command, so the answer only saves clients a hop. A node that knows of no home names no
- * master, and clients then ask the next one, which may be on the majority's side. Without home keys a node
- * names itself. Witnesses are never named. All functions run on a shard's thread.
+ *     port                    SENTINEL as well as all other commands. Its only event is +switch-master
+ *     sentinel-port           a Sentinel and nothing else, with events of its own (port.c)
+ *     sentinel-replica-port   as `port`, but ROLE, INFO and HELLO say that the node is a replica
  *
- * Tests: test/blackbox/cluster/sentinel_test.py, test/apps/sentinel_test.py. */
+ * Any node takes any command on `port`, so the answer only saves clients a hop. A node that knows of no home
+ * names no master, and clients then ask the next one, which may be on the majority's side.
+ *
+ * All functions run on a shard's thread. Tests: test/blackbox/cluster/sentinel_test.py and
+ * sentinel_port_test.py, test/apps/sentinel_test.py. */
 #ifndef WEFT_CLUSTER_SENTINEL_SENTINEL_H
 #define WEFT_CLUSTER_SENTINEL_SENTINEL_H
 
 #include "cluster/slots/topology.h"
 
-extern const struct service sentinel_service; /* publishes +switch-master */
+extern const struct service sentinel_service; /* events.c */
+
+/* Sets of nodes have a bit for each node ID. */
+struct scene {
+    unsigned self;
+    unsigned master; /* 0: none */
+    uint64_t named;  /* the members that are no witnesses */
+    uint64_t reachable;
+    uint64_t up;     /* those of `named` that are reachable and serve */
+    uint64_t voters; /* only this node if there are no home keys */
+    uint64_t replicas, sentinels;
+    uint64_t term;
+};
+
+/* ---- scene.c ---- */
+
+struct scene scene_take(const struct shard *shard);
+/* Changes a node's endpoint to its port for this role, if it has one with the endpoint's transport. */
+void sentinel_choose_port(const struct shard *shard, unsigned node, enum session_role role,
+                          struct endpoint *endpoint);
 
 /* Sentinel has no way to say "the host that you have connected to". */
 static inline const char *sentinel_host(const struct config *config, const struct endpoint *endpoint)
@@ -19,12 +43,19 @@ static inline const char *sentinel_host(const struct config *config, const struc
     return host[0] ? host : endpoint->ip;
 }
 
-/* 0: there is none, or it is a witness. */
-static inline unsigned sentinel_home(const struct shard *shard)
-{
-    const unsigned home = home_of_term(atomic_load(&shard_node(shard)->cluster->home.serving_term));
-    const struct placement_map *map = peers_state(shard)->map;
-    return (map->members & ~map->witnesses) >> home & 1 ? home : 0;
-}
+/* ---- port.c ---- */
+
+/* The gate of the service, for sessions of the sentinel-port. */
+const char *sentinel_refuse(const struct shard *shard, const struct session *session,
+                            const struct command *command);
+enum service_forward sentinel_subscribe(struct shard *shard, struct session *session,
+                                        const struct command *command, const struct slice *argv, int argc);
+void sentinel_publish(struct shard *shard, struct slice channel, struct slice message); /* shard 0 */
+
+/* ---- roles.c: for a session that has not come in by `port` ---- */
+
+void sentinel_reply_role(struct command_context *ctx);
+/* The lines of INFO's section Sentinel, or for a replica's session of Replication. */
+void sentinel_write_info(const struct command_context *ctx, struct buffer *out);
 
 #endif

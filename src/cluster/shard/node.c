@@ -118,6 +118,8 @@ void peers_configure(const struct node *node, const struct config *config)
     atomic_store(&cluster->claims.hides_from_log, config->hide_user_data_from_log);
     atomic_store(&cluster->is_logged, persist_logs(config));
     atomic_store(&cluster->is_stored, persist_is_on(config));
+    struct secrets *secrets = secrets_create(config);
+    if (secrets) free(atomic_exchange(&cluster->secrets, secrets));
     if (!node->host.log_start) return; /* it has no directory */
     snprintf(path, sizeof path, "%s/" LOG_FOLDER "/members", config->dir.len ? config->dir.ptr : ".");
     char *copy = strdup(path);

@@ -115,6 +115,9 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
         home_take_record(shard, record);
         return false;
     }
+    for (struct followed_image *followed = part->images; UNLIKELY(followed != NULL);
+         followed = followed->next)
+        image_follow(&followed->image, record);
     home_note_stray(shard, own->cluster, record);
     if (UNLIKELY(!part->is_active)) return false;
     if (UNLIKELY(own->is_visiting && part->receiver)) count_joined_key(own, record);

@@ -170,6 +170,15 @@ void peers_note_joined_key(struct peers_shard *own, const struct record *record)
 void peers_log_difference(struct peers_shard *own, unsigned peer); /* if the join has changed a key */
 
 /* ---- sources.c ---- */
+struct sources_route {
+    unsigned node;
+    uint64_t link; /* 0: there is none, and nothing is sent */
+    enum link_message message;
+    uint8_t lane;
+};
+/* Sends the entries after *sent_id, and advances that. False: some are left for later. */
+bool peers_send_sources(struct shard *shard, const struct sources_route *route,
+                        const struct script_sources *sources, uint64_t *sent_id);
 void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t id);
 void peers_sources_run(struct shard *shard); /* on shard 0, after its visits */
 

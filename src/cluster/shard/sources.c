@@ -19,42 +19,50 @@
 #define MESSAGE_BYTES (1U << 20) /* or more, for one large entry */
 #define RETRY_US      1000
 
-/* ---- sending: all partitions are held ---- */
+/* ---- sending ---- */
 
 /* Sends the next entries after *sent_id. False: no memory. */
-static bool send_message(struct shard *shard, unsigned node, enum source_kind kind, uint64_t *sent_id)
+static bool send_message(struct shard *shard, const struct sources_route *route,
+                         const struct script_sources *sources, uint64_t *sent_id)
 {
-    struct transit *transit = &shard_node(shard)->cluster->transit;
-    const struct script_sources *sources = libraries_sources(shard_node(shard), kind);
     const struct script_source *entry = script_sources_after(sources, *sent_id);
     struct buffer message = {0};
-    const size_t begun = link_message_begin(&message, LINK_SOURCES);
-    write_byte(&message, kind);
+    const size_t begun = link_message_begin(&message, route->message);
+    write_byte(&message, route->lane);
     while (entry && buffer_len(&message) < MESSAGE_BYTES &&
            buffer_room(&message, source_record_size_max(entry))) {
         message.at += source_record_encode(entry, (uint8_t *)message.at);
         entry = entry->newer;
     }
     link_message_end(&message, begun);
-    if (!transit_send(transit, node, transit->sources.peers[node].link, &message)) return false;
+    if (!transit_send(&shard_node(shard)->cluster->transit, route->node, route->link, &message)) return false;
     *sent_id = entry ? entry->id - 1 : sources->last_id;
     peers_state(shard)->lane->wakes = true;
     return true;
 }
 
-/* False: something is left for later. */
+bool peers_send_sources(struct shard *shard, const struct sources_route *route,
+                        const struct script_sources *sources, uint64_t *sent_id)
+{
+    const struct transit *transit = &shard_node(shard)->cluster->transit;
+    while (route->link && *sent_id < sources->last_id)
+        if (atomic_load(&transit->unsent_bytes[route->node]) > TRANSIT_CONGESTED_BYTES ||
+            !send_message(shard, route, sources, sent_id))
+            return false;
+    return true;
+}
+
+/* All partitions are held. False: something is left for later. */
 static bool send_to(struct shard *shard, unsigned node)
 {
     struct transit *transit = &shard_node(shard)->cluster->transit;
     struct transit_source_peer *peer = &transit->sources.peers[node];
     const uint64_t link = atomic_load(&transit->links[node]);
     if (peer->link != link) *peer = (struct transit_source_peer){.link = link};
-    for (int kind = 0; link && kind < SOURCE_KINDS; kind++) {
-        while (peer->sent_ids[kind] < libraries_sources(shard_node(shard), kind)->last_id)
-            if (atomic_load(&transit->unsent_bytes[node]) > TRANSIT_CONGESTED_BYTES ||
-                !send_message(shard, node, kind, &peer->sent_ids[kind]))
-                return false;
-    }
+    for (unsigned kind = 0; kind < SOURCE_KINDS; kind++)
+        if (!peers_send_sources(shard, &(struct sources_route){node, link, LINK_SOURCES, (uint8_t)kind},
+                                libraries_sources(shard_node(shard), kind), &peer->sent_ids[kind]))
+            return false;
     return true;
 }
 
@@ -86,6 +94,7 @@ static bool merge_message(struct shard *shard, const struct transit_batch *batch
     while (at < batch->len) {
         struct script_source entry;
         const size_t len = source_record_decode(batch->message + at, batch->len - at, &entry);
+        entry.is_from_peer = true;
         if (!len || !script_sources_merge(sources, &entry)) break;
         at += len;
     }

@@ -6,10 +6,13 @@
 #include "base/crc.h"
 #include "cluster/slots/topology.h"
 
+#define RELOAD_US 1000000 /* after MOVED, commands by the old map may still arrive */
+
 /* Sessions point to the two sets, so a command that has waited for locks sees those of the current map. */
 struct redirect_shard {
     uint64_t map_version; /* 0: the service is not in use */
-    struct bitmap256 served, primary;
+    struct bitmap256 served, primary, unrouted;
+    int64_t lost_us[PARTITION_COUNT]; /* monotonic: when this node last ceased to be the primary */
 };
 
 static struct redirect_shard *own_state(const struct shard *shard)
@@ -24,11 +27,13 @@ struct key_survey {
     const struct home_keys *home_keys;
     int slot; /* of the last key; -1: there is none */
     bool has_several_slots, lacks_key;
+    struct bitmap256 partitions; /* also of home keys */
 };
 
 static void survey_key(struct key_survey *survey, struct slice name)
 {
     const int slot = key_slot(name.ptr, name.len);
+    bitmap_add(&survey->partitions, PARTITION_OF_SLOT(slot));
     if (home_keys_classify(survey->home_keys, name)) return; /* it is forwarded */
     survey->has_several_slots |= survey->slot >= 0 && survey->slot != slot;
     survey->lacks_key |= !bitmap_has(survey->served, PARTITION_OF_SLOT(slot));
@@ -103,6 +108,43 @@ static bool has_better_primary(const struct shard *shard, const struct command *
     return !bitmap_has(&map->local, partition) && (map->is_partial || command->flags & COMMAND_WRITE);
 }
 
+/* Whether a client that has sent a key to this node, which is not its primary, is to get MOVED. A client that
+ * follows the slots would never reload them otherwise, and its SCAN would miss a node that has come back. A
+ * plain client gives itself away by a key of which this node has not been the primary. */
+static bool has_outdated_map(const struct shard *shard, struct session *session, unsigned partition)
+{
+    const int64_t now_us = shard_monotonic_us(shard);
+    const int64_t known_us = session->moved_us ? session->moved_us : session->created_us;
+    if (session->ignores_slots || !topology_primary(shard, partition)) return false;
+    if (own_state(shard)->lost_us[partition] > known_us &&
+        atomic_load(&shard_node(shard)->cluster->has_shown_slots)) {
+        session->moved_us = now_us;
+        return true;
+    }
+    session->ignores_slots = !session->moved_us || now_us > session->moved_us + RELOAD_US;
+    return false;
+}
+
+static bool is_sent_away(const struct shard *shard, struct session *session, const struct command *command,
+                         const struct key_survey *survey)
+{
+    if (survey->lacks_key || survey->slot < 0) return survey->lacks_key;
+    session->ignores_slots |= survey->has_several_slots;
+    if (survey->has_several_slots) return false;
+    const unsigned partition = PARTITION_OF_SLOT(survey->slot);
+    return has_better_primary(shard, command, partition) ||
+           (!bitmap_has(&own_state(shard)->primary, partition) &&
+            has_outdated_map(shard, session, partition));
+}
+
+static void note_stray_readers(const struct shard *shard, struct bitmap256 partitions)
+{
+    struct node *node = shard_node(shard);
+    if (LIKELY(!atomic_load_explicit(&node->tracking_counts.prefixes, memory_order_relaxed))) return;
+    for (int p = bitmap_next(&partitions, 0); p >= 0; p = bitmap_next(&partitions, (unsigned)p + 1))
+        atomic_store(&node->has_stray_readers[p], true);
+}
+
 static enum service_forward forward(struct shard *shard, struct session *session,
                                     const struct command *command, const struct slice *argv, int argc)
 {
@@ -111,8 +153,6 @@ static enum service_forward forward(struct shard *shard, struct session *session
     const bool runs_queue = command->flags & COMMAND_RUNS_QUEUE && session->in_multi && !session->multi.dirty;
     const bool flushes = runs_queue ? queue_writes_everywhere(&session->multi) : writes_everywhere(command);
     session->visible = flushes ? &own->served : &own->primary;
-    const struct placement_map *map = peers_state(shard)->map;
-    if (!map->is_partial && !map->diverts) return SERVICE_RUNS_HERE;
 
     struct key_survey survey = {
         .served = &own->served, .home_keys = shard_context(shard)->home_keys, .slot = -1};
@@ -120,9 +160,10 @@ static enum service_forward forward(struct shard *shard, struct session *session
         survey_transaction(&survey, session);
     else
         survey_command(&survey, command, argv, argc);
-    if (!survey.lacks_key && (survey.slot < 0 || survey.has_several_slots ||
-                              !has_better_primary(shard, command, PARTITION_OF_SLOT(survey.slot))))
+    if (!is_sent_away(shard, session, command, &survey)) {
+        note_stray_readers(shard, bitmap_without(survey.partitions, own->primary));
         return SERVICE_RUNS_HERE;
+    }
     redirect(shard, session, command, &survey);
     return SERVICE_FORWARD_DONE;
 }
@@ -133,16 +174,27 @@ static void follow_map(struct shard *shard)
 {
     struct redirect_shard *own = own_state(shard);
     const struct placement_map *map = peers_state(shard)->map;
-    *own = (struct redirect_shard){.map_version = map->version, .served = map->served};
+    const struct bitmap256 before = own->primary;
+    own->map_version = map->version;
+    own->served = map->served;
+    own->primary = (struct bitmap256){0};
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (topology_primary(shard, p) == shard_node(shard)->cluster->node) bitmap_add(&own->primary, p);
     own->primary = bitmap_and(own->primary, own->served);
+    own->unrouted = bitmap_and(own->primary, map->local);
+    if (!peers_state(shard)->has_served) return;
+    const struct bitmap256 lost = bitmap_without(before, own->primary);
+    for (int p = bitmap_next(&lost, 0); p >= 0; p = bitmap_next(&lost, (unsigned)p + 1))
+        own->lost_us[p] = shard_monotonic_us(shard);
+    note_stray_readers(shard, lost);
 }
 
 static void start(struct shard *shard)
 {
     if (!shard_node(shard)->cluster || !shard_config(shard)->cluster_enabled) return;
     follow_map(shard);
+    shard_context(shard)->primary = &own_state(shard)->primary;
+    shard_context(shard)->unrouted = &own_state(shard)->unrouted;
     service_set_active(shard, &redirect_service, true);
     service_set_gate(shard, &redirect_service, true);
 }

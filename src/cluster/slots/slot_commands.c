@@ -32,12 +32,11 @@ static void visit_key(void *context, struct entry *entry)
     walk->found++;
 }
 
-/* As in Redis, a slot that this node does not serve has no keys here. */
+/* As in Redis, a slot has keys only on its primary. */
 static void walk_slot(const struct command_context *ctx, struct slot_walk *walk)
 {
     const unsigned partition = PARTITION_OF_SLOT(walk->slot);
-    if (shard_node(ctx->shard)->cluster && !bitmap_has(&peers_state(ctx->shard)->map->served, partition))
-        return;
+    if (ctx->primary && !bitmap_has(ctx->primary, partition)) return;
     KEYSPACE_EACH(each, ctx->partitions) {
         uint64_t cursor = 0;
         if (each->id != partition && !partition_is_sibling(each)) continue;

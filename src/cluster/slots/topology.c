@@ -3,14 +3,12 @@
 
 #include <stdio.h>
 
-#define LONE_NODE 1 /* stands for a server without cluster-node-id */
-
 /* ---- primaries ---- */
 
 unsigned topology_primary(const struct shard *shard, unsigned partition)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
-    if (!cluster) return LONE_NODE;
+    if (!cluster) return TOPOLOGY_LONE_NODE;
     /* During an upgrade it passes all commands to a member of 0.1.0, and knows no other. */
     if (atomic_load(&cluster->forwards)) return cluster->node;
     const struct placement_partition *place = &peers_state(shard)->map->partitions[partition];
@@ -20,14 +18,21 @@ unsigned topology_primary(const struct shard *shard, unsigned partition)
 void topology_take(const struct shard *shard, struct topology *topology)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
-    topology->self = cluster ? cluster->node : LONE_NODE;
+    topology->self = cluster ? cluster->node : TOPOLOGY_LONE_NODE;
     topology->members = topology->reachable = UINT64_C(1) << topology->self;
     if (cluster) {
         topology->members |= peers_state(shard)->map->members & ~peers_state(shard)->map->witnesses;
         topology->reachable |= peers_state(shard)->map->linked;
     }
-    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+    topology->unserved = 0;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         topology->primaries[p] = (uint8_t)topology_primary(shard, p);
+        if (topology->primaries[p]) continue;
+        /* Some clients refuse a map with holes, and could not use the other slots either. */
+        const uint64_t assigned = peers_state(shard)->map->partitions[p].assigned & topology->members;
+        topology->primaries[p] = assigned ? (uint8_t)__builtin_ctzll(assigned) : 0;
+        topology->unserved++;
+    }
 }
 
 bool topology_next_range(const struct topology *topology, struct slot_range *range)
@@ -102,7 +107,8 @@ void topology_endpoint(const struct session *session, unsigned node, struct endp
     const struct config *config = shard_config(session->shard);
     *endpoint = (struct endpoint){0};
     const uint16_t local_port = split_local_address(session, endpoint->ip);
-    endpoint->is_tls = config->tls_port && local_port == config->tls_port;
+    endpoint->is_tls = session->role == SESSION_OF_SERVER ? config->tls_port && local_port == config->tls_port
+                                                          : config->tls_sentinel;
     topology_describe(session->shard, node, endpoint);
 }
 

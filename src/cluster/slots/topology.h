@@ -12,11 +12,14 @@
 
 #include "cluster/shard/names.h"
 
+#define TOPOLOGY_LONE_NODE 1 /* stands for a server without cluster-node-id */
+
 /* Sets of nodes have a bit for each node ID. */
 struct topology {
     unsigned self;
     uint64_t members, reachable;        /* `members` has this node, and no other witness */
-    uint8_t primaries[PARTITION_COUNT]; /* 0: no reachable node serves it */
+    uint8_t primaries[PARTITION_COUNT]; /* 0: no member may hold it */
+    unsigned unserved; /* so many have no holder in reach, and show a node that should hold them */
 };
 
 /* How one client reaches a node. */
@@ -33,7 +36,7 @@ struct slot_range {
 };
 
 void topology_take(const struct shard *shard, struct topology *topology);
-unsigned topology_primary(const struct shard *shard, unsigned partition); /* 0: there is none */
+unsigned topology_primary(const struct shard *shard, unsigned partition); /* 0: none is in reach */
 /* Moves `range`, all zeros at first, to the next one that has a primary. False: there is no more. */
 bool topology_next_range(const struct topology *topology, struct slot_range *range);
 

@@ -20,6 +20,13 @@ static bool takes_clients(const struct command_context *ctx)
     return !cluster || cluster_takes_clients(cluster);
 }
 
+static void take_for_client(const struct command_context *ctx, struct topology *topology)
+{
+    struct cluster *cluster = shard_node(ctx->shard)->cluster;
+    if (cluster) atomic_store(&cluster->has_shown_slots, true);
+    topology_take(ctx->shard, topology);
+}
+
 /* A node that has not joined knows too little. On this error clients ask the next one. */
 static bool take_for_routing(struct command_context *ctx, struct topology *topology)
 {
@@ -28,7 +35,7 @@ static bool take_for_routing(struct command_context *ctx, struct topology *topol
         reply_error(ctx->reply, "LOADING This node is joining its cluster. Ask another node for the slots");
         return false;
     }
-    topology_take(ctx->shard, topology);
+    take_for_client(ctx, topology);
     return true;
 }
 
@@ -210,7 +217,7 @@ void cmd_cluster_nodes(struct command_context *ctx)
     struct topology topology;
     struct reply text;
     if (!is_in_cluster(ctx)) return;
-    topology_take(ctx->shard, &topology);
+    take_for_client(ctx, &topology);
     reply_init(&text, 2);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         if (ctx->config->cluster_enabled && has_node(topology.members, node))
@@ -237,11 +244,9 @@ static struct summary summarize(const struct command_context *ctx)
         return summary;
     }
     topology_take(ctx->shard, &topology);
-    summary.failed_slots = KEY_SLOTS;
-    for (struct slot_range range = {0}; topology_next_range(&topology, &range);) {
-        summary.failed_slots -= range.last + 1 - range.first;
+    summary.failed_slots = topology.unserved * PARTITION_SLOTS;
+    for (struct slot_range range = {0}; topology_next_range(&topology, &range);)
         primaries |= UINT64_C(1) << range.primary;
-    }
     summary.nodes = (unsigned)__builtin_popcountll(topology.members);
     summary.primaries = (unsigned)__builtin_popcountll(primaries);
     return summary;

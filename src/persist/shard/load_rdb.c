@@ -39,6 +39,7 @@ struct load_snapshot {
     struct losses losses;
     struct subkeys subkeys;
     bool only_checks;
+    bool says_aof;
     bool is_aof_base;  /* commands follow */
     char text[160];    /* for `wrong` */
     const char *wrong; /* with a key */
@@ -53,7 +54,8 @@ static bool wants(void *context, struct slice name)
     uint16_t partition = partition_of_key(name);
     r->partition = shard_node(r->shard)->partitions[partition];
     subkeys_forget_key(&r->subkeys);
-    return partition >= r->first && partition < r->end;
+    return partition >= r->first && partition < r->end &&
+           !bitmap_has(&shard_node(r->shard)->loading.skipped, partition);
 }
 
 static const char *name_damaged(struct load_snapshot *r, const struct key *key)
@@ -139,7 +141,8 @@ static void take_sizes(void *context, uint64_t db, uint64_t keys)
     uint64_t most = r->bytes / 5, each = (keys < most ? keys : most) / PARTITION_COUNT;
     if (each < SIZES_MIN || db >= node->partitions[0]->databases) return;
     for (unsigned p = r->first; p < r->end; p++)
-        partition_reserve_keys(node->partitions[p], (uint8_t)db, (uint32_t)each);
+        if (!bitmap_has(&node->loading.skipped, p))
+            partition_reserve_keys(node->partitions[p], (uint8_t)db, (uint32_t)each);
 }
 
 static void warn_of_share(struct node *node)
@@ -170,6 +173,7 @@ static void take_note(void *context, struct slice name, struct slice value)
     if (slice_equal(name, SLICE("used-mem")) && number_parse_i64(value.ptr, value.len, &number))
         atomic_store(&shard_node(r->shard)->loading.used_bytes, number);
     bool says_aof = slice_equal(name, SLICE("aof-base")) || slice_equal(name, SLICE("aof-preamble"));
+    r->says_aof |= says_aof && slice_equal(value, SLICE("1"));
     if (says_aof && slice_equal(value, SLICE("1")) && shard_node(r->shard)->loading.then)
         r->is_aof_base = shard_env(r->shard)->expiry_paused = true; /* until take() returns */
     if (slice_equal(name, SLICE(EXPORT_SHARE_FIELD)) && shard_index(r->shard) == 0)
@@ -257,6 +261,11 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     env->expiry_paused = was_paused;
     if (!is_right) return false;
     if (!r->file.ended) return true;
+    if (r->says_aof && !bitmap_is_empty(&shard_node(r->shard)->loading.skipped) &&
+        (*taken < input->len || !input->is_last)) {
+        snprintf(why, LOAD_WHY_MAX, "import-share needs an RDB file, and this is an AOF");
+        return false;
+    }
     if (*taken < input->len || !input->is_last) note_rest(r, r->taken);
     *taken = LOAD_ENOUGH;
     return true;

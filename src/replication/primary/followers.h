@@ -33,10 +33,20 @@ extern const struct service followers_service;
 void followers_begin_all(struct shard *shard);
 /* Followers get the command that has run, in these words. */
 void followers_repeat(const struct command_context *ctx, const struct slice *argv, int argc);
+bool followers_is_replica(const struct session *session); /* it wants changes, and not only a snapshot */
 /* Of the stream: all that has been changed is before it. */
 uint64_t followers_offset(const struct node *node);
 /* How many say how far they are, and were heard within min-replicas-max-lag. */
 int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us);
+
+/* ---- shard 0: a snapshot of partitions that other nodes may hold (cluster/backup/backup.h) ---- */
+/* A number of the snapshot that waits for the records of all partitions; 0: none does. The other functions
+ * need one. */
+uint64_t followers_gathering(const struct shard *shard);
+bool followers_can_gather(const struct shard *shard); /* false: its thread has enough to write for now */
+void followers_add_records(struct shard *shard, unsigned partition, struct slice records);
+void followers_forget_partition(struct shard *shard, unsigned partition); /* its records begin again */
+void followers_end_gathering(struct shard *shard, bool has_field_ttls, const char *failure); /* NULL: none */
 
 /* ---- for INFO and ROLE: any shard; each field by itself is true ---- */
 struct follower_report {

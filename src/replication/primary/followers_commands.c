@@ -120,12 +120,23 @@ static struct follower_wish *follow(struct command_context *ctx)
         return NULL;
     }
     if (!wish_of(ctx)) return NULL;
+    /* A replica names its port, and tries SYNC when PSYNC is refused. Anybody else wants a backup. */
+    if (followers_lack_partitions(shard) && (session->wish->port || ctx->argc > 1)) {
+        reply_error(ctx->reply, "ERR " FOLLOWER_ONLY_A_PART);
+        return NULL;
+    }
+    session->wish->only_snapshot |= followers_lack_partitions(shard);
     session->flags |= SESSION_FOLLOWER | SESSION_REPLY_OFF;
     if (shard_index(shard) != 0 || session->flags & SESSION_MOVING)
         clients_move(shard, session, 0);
     else
         followers_expect(shard);
     return session->wish;
+}
+
+bool followers_is_replica(const struct session *session)
+{
+    return session->flags & SESSION_FOLLOWER && !session->wish->only_snapshot;
 }
 
 void cmd_sync(struct command_context *ctx)

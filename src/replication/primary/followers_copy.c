@@ -101,6 +101,15 @@ static uint64_t spare_bytes(const struct shard *shard)
     return 4 * SPARE_BYTES + (image_bytes ? image_bytes : (uint64_t)node_memory(shard_node(shard)));
 }
 
+/* A node that holds everything for now may hand partitions over while its snapshot is made. */
+static bool has_to_gather(struct shard *shard, const struct followers *all)
+{
+    bool has_replica = false;
+    for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
+        has_replica |= follower_is(f, FOLLOWER_WAITS) && !f->session->wish->only_snapshot;
+    return followers_lack_partitions(shard) || (shard_context(shard)->served && !has_replica);
+}
+
 static void begin(struct shard *shard, struct followers *all)
 {
     const struct node *node = shard_node(shard);
@@ -117,6 +126,10 @@ static void begin(struct shard *shard, struct followers *all)
                                                 .databases = node->partitions[0]->databases},
                                    .users = 1,
                                    .began_us = shard_monotonic_us(shard)};
+    if (has_to_gather(shard, all)) {
+        copy->parts = PARTS_ARE_AWAITED;
+        copy->partition = PARTITION_COUNT; /* the home keys are on every member */
+    }
     struct snapshot *snapshot = &copy->snapshot;
     snapshot->stream_idmp_duration_s = shard_config(shard)->stream_idmp_duration_s;
     snapshot->stream_idmp_maxsize = shard_config(shard)->stream_idmp_maxsize;
@@ -162,7 +175,49 @@ static bool image_a_while(struct shard *shard, struct followers *all, struct fol
         followers_state(shard)->leads_at_us = shard_monotonic_us(shard);
         break;
     }
-    return copy->partition == parts;
+    return copy->partition == parts && copy->parts != PARTS_ARE_AWAITED;
+}
+
+/* ---- partitions of other nodes ---- */
+
+uint64_t followers_gathering(const struct shard *shard)
+{
+    const struct followers *all = followers_of(shard_node(shard));
+    const struct follower_copy *copy = all ? all->copy : NULL;
+    const bool gathers = copy && copy->state == COPY_IMAGES && copy->parts == PARTS_ARE_AWAITED &&
+                         !atomic_load(&copy->snapshot.error);
+    return gathers ? (uint64_t)copy->began_us + 1 : 0;
+}
+
+bool followers_can_gather(const struct shard *shard)
+{
+    return !snapshot_is_behind(&followers_of(shard_node(shard))->copy->snapshot);
+}
+
+void followers_add_records(struct shard *shard, unsigned partition, struct slice records)
+{
+    if (records.len) snapshot_add(&followers_of(shard_node(shard))->copy->snapshot, partition, records);
+}
+
+void followers_forget_partition(struct shard *shard, unsigned partition)
+{
+    snapshot_add(&followers_of(shard_node(shard))->copy->snapshot, partition, SLICE(""));
+}
+
+static void refuse_waiting(struct shard *shard, struct followers *all, const char *why)
+{
+    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
+        if (follower_is(f, FOLLOWER_WAITS)) followers_refuse(shard, f->session, why);
+}
+
+void followers_end_gathering(struct shard *shard, bool has_field_ttls, const char *failure)
+{
+    struct followers *all = followers_of(shard_node(shard));
+    all->copy->parts = PARTS_ARE_GATHERED;
+    all->copy->has_field_ttls = has_field_ttls;
+    if (!failure) return;
+    snapshot_fail(&all->copy->snapshot, -ECANCELED);
+    refuse_waiting(shard, all, failure);
 }
 
 /* ---- the cut ---- */
@@ -170,11 +225,15 @@ static bool image_a_while(struct shard *shard, struct followers *all, struct fol
 /* Gives it to all who wait and can read the same version. Returns that; 0: nobody wants it. */
 static uint16_t give(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
-    bool is_timed = export_version(shard_node(shard)) != RDB_FILE_VERSION;
+    bool is_timed = copy->has_field_ttls || export_version(shard_node(shard)) != RDB_FILE_VERSION;
     uint16_t version = 0;
     for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         if (!follower_is(f, FOLLOWER_WAITS)) continue;
         const struct follower_wish *wish = f->session->wish;
+        if (copy->parts != PARTS_ARE_OWN && !wish->only_snapshot) { /* it is of no one moment */
+            if (followers_lack_partitions(shard)) followers_refuse(shard, f->session, FOLLOWER_ONLY_A_PART);
+            continue;
+        }
         uint16_t wanted = is_timed ? followers_timed_version(shard, wish) : RDB_FILE_VERSION;
         if (shard_config(shard)->stream_export_extended) wanted = RDB_FILE_VERSION_STREAMS;
         if (!wanted) followers_refuse(shard, f->session, FOLLOWER_NO_DEADLINES);
@@ -223,7 +282,8 @@ void followers_copy_step(struct shard *shard, struct followers *all)
     if (!copy && is_awaited) begin(shard, all);
     if (!copy || copy->state == COPY_OPENS) return;
     followers_state(shard)->leads_at_us = shard_monotonic_us(shard) + LOOK_US;
-    if (copy->state == COPY_WRITES ? copy->users == 1 : !is_awaited)
+    const bool has_lost_parts = copy->parts == PARTS_ARE_OWN && followers_lack_partitions(shard);
+    if (copy->state == COPY_WRITES ? copy->users == 1 : !is_awaited || has_lost_parts)
         snapshot_fail(&copy->snapshot, -ECANCELED);
     bool has_failed = atomic_load(&copy->snapshot.error) != 0;
     if (copy->state == COPY_ASKS && (has_failed || all_tell(shard, all))) copy->state = COPY_IMAGES;

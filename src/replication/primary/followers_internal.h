@@ -63,6 +63,8 @@ struct follower_copy {
     struct io_file *file;
     struct io_thread *thread;
     unsigned partition; /* whose image is under way */
+    enum { PARTS_ARE_OWN, PARTS_ARE_AWAITED, PARTS_ARE_GATHERED } parts;
+    bool has_field_ttls; /* among those that were gathered */
     unsigned users;
     int64_t began_us; /* monotonic */
 };
@@ -108,6 +110,11 @@ static inline bool follower_is(const struct follower *follower, enum follower_st
 {
     return atomic_load_explicit(&follower->state, memory_order_relaxed) == (int)state;
 }
+static inline bool followers_lack_partitions(struct shard *shard)
+{
+    const struct bitmap256 *served = shard_context(shard)->served;
+    return served && !bitmap_covers(*served, bitmap_all());
+}
 /* `dir` is empty if somebody had removed the folder before the start. */
 static inline const char *followers_folder(const struct config *config)
 {
@@ -118,6 +125,7 @@ static inline const char *followers_folder(const struct config *config)
 #define FOLLOWER_NO_DEADLINES                                                                                \
     "some hash fields have TTLs, which need Redis 7.4 or Valkey 9 on the replica (for 7.4, set "             \
     "repl-field-deadlines yes)"
+#define FOLLOWER_ONLY_A_PART "This node holds only a part of the cluster's data, so it cannot have a replica"
 void followers_say(struct shard *shard, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* It has not been answered yet: it is told why not, and closed. */

@@ -64,9 +64,23 @@ struct snapshot_image *snapshot_image_begin(struct snapshot *snapshot, struct pa
 
 void snapshot_image_end(struct snapshot_image *image)
 {
-    if (image->chunks.first) send_first(image);
+    if (image->chunks.first && image->chunks.first->len) send_first(image);
+    log_chunks_free(&image->snapshot->chunks, &image->chunks);
     image_end(&image->image);
     free(image);
+}
+
+void snapshot_add(struct snapshot *snapshot, unsigned partition, struct slice records)
+{
+    struct log_chunk *chunk = log_chunk_create(&snapshot->chunks, records.len);
+    if (!chunk) {
+        snapshot_fail(snapshot, -ENOMEM);
+        return;
+    }
+    memcpy(chunk->records, records.ptr, records.len);
+    chunk->len = records.len;
+    chunk->block.partition = (uint16_t)partition;
+    inbox_push(&snapshot->inbox, &chunk->letter);
 }
 
 /* ---- the thread: files ---- */
@@ -130,8 +144,20 @@ static void append(struct maker *m, struct io_file *file, uint64_t *end, struct 
 
 /* ---- until the cut ---- */
 
+static void forget(struct maker *m, uint16_t partition)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < m->span_count; i++)
+        if (m->spans[i].partition != partition) m->spans[kept++] = m->spans[i];
+    m->span_count = kept;
+}
+
 static void keep(struct maker *m, const struct log_chunk *chunk)
 {
+    if (!chunk->len) {
+        forget(m, chunk->block.partition);
+        return;
+    }
     if (m->span_count == m->span_room) {
         struct span *more = realloc(m->spans, (2 * m->span_room + PARTITION_COUNT) * sizeof *more);
         if (!more) {

@@ -68,6 +68,8 @@ struct snapshot_image {
 };
 /* NULL: no memory, and the snapshot has failed. */
 struct snapshot_image *snapshot_image_begin(struct snapshot *snapshot, struct partition *partition);
+/* Instead of an image: the next records of one that is taken elsewhere. None: those before are void. */
+void snapshot_add(struct snapshot *snapshot, unsigned partition, struct slice records);
 void snapshot_image_end(struct snapshot_image *image); /* at the cut; frees it */
 
 #endif

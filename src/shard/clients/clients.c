@@ -57,7 +57,8 @@ static void refuse_socket(struct shard *shard, io_socket socket, enum shard_door
 {
     MARK("clients.refused");
     shard->stats.rejected_connections++;
-    struct session *s = door != DOOR_TLS ? session_create(shard, 0, shard->now_monotonic_us) : NULL;
+    struct session *s =
+        listen_has_tls(&shard->config, door) ? NULL : session_create(shard, 0, shard->now_monotonic_us);
     struct io_conn *conn = s ? io_attach(shard->io, socket, s) : NULL;
     if (!conn) {
         if (s) session_destroy(s);
@@ -86,7 +87,6 @@ static void warn_of_descriptors(struct shard *shard, int64_t error)
 
 void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kind door, int64_t error)
 {
-    bool is_unix = door == DOOR_UNIX;
     if (error < 0 || socket == IO_SOCKET_NONE) {
         warn_of_descriptors(shard, error);
         return;
@@ -99,25 +99,25 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
         return;
     }
     io_socket plain = socket;
-    if (door == DOOR_TLS) socket = tls_slot_accept(&node->tls[NODE_TLS_CLIENTS], plain);
+    if (listen_has_tls(&shard->config, door)) socket = tls_slot_accept(&node->tls[NODE_TLS_CLIENTS], plain);
     if (socket == IO_SOCKET_NONE) {
         io_discard(shard->io, plain);
         return;
     }
-    uint16_t target = emptiest(shard);
+    uint16_t target = door == DOOR_SENTINEL ? 0 : emptiest(shard);
     uint64_t id = ++shard->next_client_id;
     atomic_fetch_add(&node->client_count, 1);
     struct message *message = target != shard->index ? mail_reserve(shard, target) : NULL;
     count(shard, message ? target : shard->index, 1);
     if (!message) {
-        struct session *s = clients_adopt(shard, socket, id, is_unix);
+        struct session *s = clients_adopt(shard, socket, id, door);
         if (s && target != shard->index) clients_move(shard, s, target); /* when there is room again */
         return;
     }
     message->kind = MESSAGE_SOCKET;
     message->words[0] = (uint64_t)socket;
     message->words[1] = id;
-    message->words[2] = is_unix;
+    message->words[2] = door;
 }
 
 /* ---- a session's life ---- */
@@ -224,10 +224,13 @@ struct session *clients_adopt_console(struct shard *shard, io_socket socket)
     return s;
 }
 
-struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix)
+struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, enum shard_door_kind door)
 {
-    struct session *s = adopt(shard, socket, id, is_unix);
+    struct session *s = adopt(shard, socket, id, door == DOOR_UNIX);
     if (!s) return NULL;
+    if (door == DOOR_REPLICA) s->role = SESSION_OF_REPLICA;
+    if (door == DOOR_SENTINEL) s->role = SESSION_OF_SENTINEL;
+    if (door == DOOR_SENTINEL) s->flags |= SESSION_PINNED;
     if (shard->config.protected_mode && session_needs_no_password(s) && !session_is_local(s)) {
         reply_error(&s->out, "DENIED weft runs in protected mode: no password is set, so only connections "
                              "from the loopback interface are accepted. Set a password (requirepass), set "

@@ -121,7 +121,7 @@ void gather_step(struct shard *shard)
     uint32_t on_the_way = 0;
     const bool may_move = !atomic_load(&shard->node->resharding) && !atomic_load(&shard->node->stop);
     for (struct session *s = shard->sessions; s && own->surplus && may_move; s = s->all_next) {
-        if (s->flags & (SESSION_CLOSING | SESSION_FOLLOWER | SESSION_PROXY)) continue;
+        if (s->flags & (SESSION_CLOSING | SESSION_FOLLOWER | SESSION_PROXY | SESSION_PINNED)) continue;
         own->surplus--;
         if (!(s->flags & SESSION_MOVING)) {
             const uint16_t target = next_target(shard);

@@ -1,5 +1,5 @@
-/* Listening: shard 0 accepts for all, through up to three doors: plain TCP, TLS, a Unix socket. The first
- * two have a listener for each address of `bind`; the user of an accept is its door. CONFIG SET port,
+/* Listening: shard 0 accepts for all, through these doors: plain TCP, TLS, Sentinel's two, a Unix socket. All
+ * but that have a listener for each address of `bind`; the user of an accept is its door. CONFIG SET port,
  * tls-port or bind opens them anew; where that fails, what was there before is opened again. */
 #include "shard/clients/listen.h"
 #include "shard/internal.h"
@@ -16,7 +16,21 @@ const char *listen_numeric(const char *address)
 
 static int64_t port_of(const struct config *config, enum shard_door_kind kind)
 {
+    if (kind == DOOR_SENTINEL) return config->sentinel_port;
+    if (kind == DOOR_REPLICA) return config->sentinel_replica_port;
     return kind == DOOR_TLS ? config->tls_port : config->port;
+}
+
+bool listen_has_tls(const struct config *config, enum shard_door_kind door)
+{
+    return door == DOOR_TLS || (config->tls_sentinel && (door == DOOR_SENTINEL || door == DOOR_REPLICA));
+}
+
+static _Atomic uint16_t *bound_port(struct node *node, enum shard_door_kind kind)
+{
+    if (kind == DOOR_SENTINEL) return &node->sentinel_port;
+    if (kind == DOOR_REPLICA) return &node->replica_port;
+    return kind == DOOR_TLS ? &node->tls_port : &node->port;
 }
 
 enum shard_door_kind listen_door_kind(const struct shard *shard, const void *accept_user)
@@ -53,12 +67,10 @@ static int listen_on(struct shard *shard, enum shard_door_kind kind, const char 
         io_listen_tcp(shard->io, address, (uint16_t)port, (int)shard->config.tcp_backlog, door, slot);
     if (result == 0) {
         uint16_t bound = io_listener_port(*slot);
-        if (kind == DOOR_TLS)
-            shard->node->tls_port = bound;
-        else
-            shard->node->port = bound;
+        static const char *const uses[DOOR_KINDS] = {"", " (TLS)", " (Sentinel)", " (as Sentinel's replica)"};
+        *bound_port(shard->node, kind) = bound;
         door->count++;
-        tell(shard, address, bound, kind == DOOR_TLS ? " (TLS)" : "");
+        tell(shard, address, bound, uses[kind]);
         return 0;
     }
     snprintf(error, error_len, "Could not create server TCP listening socket %s:%lld: %s", address,
@@ -77,8 +89,10 @@ static int listen_tcp(struct shard *shard, enum shard_door_kind kind, const stru
                       char *error, size_t error_len)
 {
     int64_t port = port_of(config, kind);
-    for (int i = 0; port && i < config->bind_count; i++) {
+    const bool is_on = kind == DOOR_REPLICA ? config->sentinel_port != 0 : port != 0;
+    for (int i = 0; is_on && i < config->bind_count; i++) {
         const char *address = config->bind[i].ptr;
+        if (!port) port = shard->node->replica_port; /* the kernel chooses it for the first address */
         bool optional = *address == '-';
         if (optional) address++;
         int result = listen_on(shard, kind, listen_numeric(address), port, error, error_len);
@@ -113,10 +127,9 @@ static int listen_unix(struct shard *shard, char *error, size_t error_len)
 int shard_listen(struct shard *shard, char *error, size_t error_len)
 {
     const struct config *config = &shard->config;
-    if (!secure_configure(shard, error, error_len) ||
-        listen_tcp(shard, DOOR_TCP, config, error, error_len) != 0 ||
-        listen_tcp(shard, DOOR_TLS, config, error, error_len) != 0)
-        return -1;
+    if (!secure_configure(shard, error, error_len)) return -1;
+    for (enum shard_door_kind kind = DOOR_TCP; kind < DOOR_UNIX; kind++)
+        if (listen_tcp(shard, kind, config, error, error_len) != 0) return -1;
     return listen_unix(shard, error, error_len);
 }
 
@@ -132,7 +145,7 @@ int listen_again(struct shard *shard, const struct config *old)
 {
     char error[256];
     int result = 0;
-    for (enum shard_door_kind kind = DOOR_TCP; kind <= DOOR_TLS; kind++) {
+    for (enum shard_door_kind kind = DOOR_TCP; kind < DOOR_UNIX; kind++) {
         if (port_of(old, kind) == port_of(&shard->config, kind) && same_addresses(old, &shard->config))
             continue;
         shut(shard, kind);

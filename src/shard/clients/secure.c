@@ -37,7 +37,9 @@ static bool has_ca(const struct config *config)
 
 static bool is_needed(const struct config *config, enum node_tls_use use)
 {
-    if (use == NODE_TLS_CLIENTS) return config->tls_port || (config->http_port && config->http_tls);
+    if (use == NODE_TLS_CLIENTS)
+        return config->tls_port || (config->http_port && config->http_tls) ||
+               (config->sentinel_port && config->tls_sentinel);
     if (use == NODE_TLS_PEERS) return config->tls_cluster && config->cluster_node_id;
     /* A member without a plain port follows a member of 0.1.0 over TLS. */
     const bool is_tls_only_member = config->cluster_node_id && config->tls_port && !config->port;

@@ -32,6 +32,7 @@ static void notify_key(struct store_env *env, const char *event, struct slice ke
     struct slice name = {event, strlen(event)};
     if (!node->topics[TOPIC_EVERYWHERE].count && !node->patterns.count) return;
     if (!key.len) key.ptr = "";
+    if (shard->ctx.primary && !bitmap_has(shard->ctx.primary, partition_of_key(key))) return;
     if (env->event_classes & CONFIG_EVENT_KEYSPACE) publish(shard, "space", db, key, name);
     if (env->event_classes & CONFIG_EVENT_KEYEVENT) publish(shard, "event", db, name, key);
 }

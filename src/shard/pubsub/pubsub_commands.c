@@ -170,6 +170,13 @@ void cmd_reset(struct command_context *ctx)
 
 /* ---- PUBSUB ---- */
 
+/* NULL: only this node's subscribers count. Redis Cluster's clients add up those of all nodes themselves. */
+static struct subscriber_counts *counts_of_cluster(const struct command_context *ctx)
+{
+    const bool adds_up = ctx->config->cluster_enabled && !(ctx->session->flags & SESSION_CONSOLE);
+    return adds_up ? NULL : shard_node(ctx->shard)->subscribers;
+}
+
 struct listing {
     struct command_context *ctx;
     uint64_t listed;
@@ -200,7 +207,7 @@ static void list_channels(struct command_context *ctx, enum topic_kind kind)
     const struct node *node = shard_node(ctx->shard);
     size_t mark = reply_defer(ctx->reply, 0);
     struct listing listing = {.ctx = ctx};
-    if (node->subscribers)
+    if (counts_of_cluster(ctx))
         counts_each_name(node->subscribers, kind, list_name, &listing);
     else
         for (int place = 0; place <= TOPIC_EVERYWHERE; place++)
@@ -219,7 +226,7 @@ void cmd_pubsub_shardchannels(struct command_context *ctx)
 
 static void count_subscribers(struct command_context *ctx, enum topic_kind kind)
 {
-    struct subscriber_counts *counts = shard_node(ctx->shard)->subscribers;
+    struct subscriber_counts *counts = counts_of_cluster(ctx);
     reply_array(ctx->reply, 2 * (uint64_t)(ctx->argc - 2));
     for (int i = 2; i < ctx->argc; i++) {
         reply_bulk_slice(ctx->reply, ctx->argv[i]);
@@ -241,7 +248,7 @@ void cmd_pubsub_shardnumsub(struct command_context *ctx)
 void cmd_pubsub_numpat(struct command_context *ctx)
 {
     const struct node *node = shard_node(ctx->shard);
-    const uint64_t patterns = node->subscribers
+    const uint64_t patterns = counts_of_cluster(ctx)
                                   ? counts_each_name(node->subscribers, TOPIC_PATTERN, NULL, NULL)
                                   : atomic_load(&node->topic_counts[TOPIC_PATTERN]);
     reply_integer(ctx->reply, (int64_t)patterns);

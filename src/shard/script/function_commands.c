@@ -51,13 +51,22 @@ static bool make_room(struct change *change)
     return true;
 }
 
-/* Marks the library that this one replaces. */
-static bool claim_name(const struct change *change, struct slice name)
+/* Redis Cluster's clients send a change to each primary in turn, and replication may be faster than they
+ * are. */
+static bool repeats_peer(const struct command_context *ctx, const struct script_source *source)
 {
+    const struct script_source *old = script_sources_find(&ctx->shard->node->functions.sources, source->name);
+    return ctx->config->cluster_enabled && old && old->is_from_peer && slice_equal(old->code, source->code);
+}
+
+/* Marks the library that this one replaces. */
+static bool claim_name(const struct change *change, const struct script_source *source)
+{
+    const struct slice name = source->name;
     const struct command_context *ctx = change->ctx;
     struct script_library *old = script_registry_library(change->registry, name);
     if (!old) return true;
-    if (old->id && (change->policy != POLICY_APPEND || ctx->obeys)) {
+    if (old->id && (change->policy != POLICY_APPEND || ctx->obeys || repeats_peer(ctx, source))) {
         script_registry_mark_obsolete(change->registry, old);
         return true;
     }
@@ -87,7 +96,7 @@ static bool stage(struct change *change, struct slice code)
         source = script_source_create((struct slice){name.begin, buffer_len(&name)}, code);
     buffer_free(&name);
     if (!source) return has_name && lack_memory(change);
-    if (!claim_name(change, source->name) || !load(change, source)) {
+    if (!claim_name(change, source) || !load(change, source)) {
         free(source);
         return false;
     }
@@ -235,7 +244,8 @@ static void delete_library(struct change *change)
         libraries_changed(ctx->shard, SOURCE_LIBRARY, id);
         script_registry_remove(change->registry, script_registry_library(change->registry, ctx->argv[2]));
         functions_mark_current(ctx->shard);
-    } else if (!ctx->obeys) {
+    } else if (!ctx->obeys &&
+               !(ctx->config->cluster_enabled && script_sources_repeat_deletion(sources, ctx->argv[2]))) {
         reply_error(ctx->reply, "ERR Library not found");
         return;
     }

@@ -149,8 +149,19 @@ void broadcast_unsubscribe(struct shard *shard, struct session *session)
 
 /* ---- changes ---- */
 
+/* Redis Cluster's clients listen on every primary. A client that reads from another holder may listen only
+ * there. */
+static bool is_left_to_primary(const struct shard *shard, struct slice key)
+{
+    if (LIKELY(!shard->ctx.primary)) return false;
+    const unsigned p = partition_of_key(key);
+    return !bitmap_has(shard->ctx.primary, p) &&
+           !atomic_load_explicit(&shard->node->has_stray_readers[p], memory_order_relaxed);
+}
+
 void broadcast_note(struct shard *shard, struct slice key, uint64_t silent_reader)
 {
+    if (is_left_to_primary(shard, key)) return;
     struct buffer *changes = &shard->tracking.changes;
     const struct change_head head = {silent_reader, key.len};
     if (buffer_len(changes) >= CHANGES_MAX) broadcast_send(shard);

@@ -1,0 +1,345 @@
+/* See backup.h. */
+#include "cluster/backup/backup.h"
+
+#include "cluster/shard/peers.h"
+#include "persist/shard/export.h"
+#include "replication/primary/followers.h"
+#include "shard/take.h"
+#include "types/limits.h"
+
+#define ANSWER_BYTES (1U << 20)
+#define LATE_BYTES   (256U << 20) /* of changes that have not been fetched */
+#define SLICE_US     250
+#define LOOK_US      1000
+#define RETRY_US     100000
+#define SILENCE_US   10000000 /* of a holder, after which another is asked */
+#define PATIENCE_US  15000000 /* without any answer that helps */
+#define UNUSED_US    30000000 /* of an image, after which it is given up */
+
+enum message_lane { LANE_ASK, LANE_ANSWER };
+enum answer_kind { ANSWER_MORE, ANSWER_LAST, ANSWER_REFUSED };
+
+struct question {
+    uint64_t number, link;
+    uint8_t partition;
+    bool begins;
+};
+
+/* What this node does for one other, or for itself. */
+struct loan {
+    struct followed_image followed; /* it and `records` are the partition's holder's while `is_open` */
+    struct buffer records;
+    bool is_open, is_asked;
+    uint8_t partition;
+    struct question question;
+    int64_t asked_us;
+};
+
+/* This node's own backup. */
+struct fetch {
+    uint64_t snapshot; /* followers_gathering(); 0: there is none */
+    struct question question;
+    unsigned partition, holder; /* holder 0: none is chosen */
+    uint64_t refusers;          /* of this partition */
+    bool is_asked, has_field_ttls;
+    int64_t asked_us, progress_us;
+};
+
+struct backup_state {
+    struct fetch fetch;
+    uint64_t last_number;
+    uint64_t borrowers; /* node IDs whose loans are open or asked */
+    bool has_more;
+    struct loan *loans; /* by node ID; NULL until the first */
+};
+
+static struct backup_state *own_state(const struct shard *shard)
+{
+    return service_state(shard, &backup_service);
+}
+
+static struct cluster *cluster_of(const struct shard *shard)
+{
+    return shard_node(shard)->cluster;
+}
+
+/* A message that is lost shows as a silence. */
+static void send_message(struct shard *shard, unsigned node, uint64_t link, struct buffer *message)
+{
+    link_message_end(message, 0);
+    transit_send(&cluster_of(shard)->transit, node, link, message);
+    peers_state(shard)->lane->wakes = true;
+}
+
+/* ---- fetching ---- */
+
+static void give_up_holder(struct fetch *fetch)
+{
+    fetch->refusers |= node_id_bit(fetch->holder);
+    fetch->holder = 0;
+    fetch->is_asked = false;
+}
+
+static void take_answer(struct shard *shard, unsigned node, uint64_t number, enum answer_kind kind,
+                        bool has_field_ttls, struct slice records)
+{
+    struct fetch *fetch = &own_state(shard)->fetch;
+    if (!fetch->is_asked || node != fetch->holder || number != fetch->question.number) return;
+    if (kind == ANSWER_REFUSED || followers_gathering(shard) != fetch->snapshot) {
+        give_up_holder(fetch);
+        return;
+    }
+    if (fetch->question.begins) followers_forget_partition(shard, fetch->partition);
+    followers_add_records(shard, fetch->partition, records);
+    fetch->has_field_ttls |= has_field_ttls;
+    fetch->is_asked = fetch->question.begins = false;
+    fetch->progress_us = shard_monotonic_us(shard);
+    own_state(shard)->has_more = true;
+    if (kind != ANSWER_LAST) return;
+    fetch->partition++;
+    fetch->holder = 0;
+    fetch->refusers = 0;
+}
+
+static void take_question(struct shard *shard, unsigned node, const struct question *question);
+
+/* 0: none can be asked now. */
+static unsigned choose_holder(const struct shard *shard, const struct fetch *fetch)
+{
+    const struct placement_partition *place = &peers_state(shard)->map->partitions[fetch->partition];
+    const uint64_t holders = place->serving & ~fetch->refusers;
+    if (holders >> place->nearest & 1) return place->nearest;
+    return holders ? (unsigned)__builtin_ctzll(holders) : 0;
+}
+
+static void ask(struct shard *shard, struct fetch *fetch)
+{
+    const struct cluster *cluster = cluster_of(shard);
+    if (!fetch->holder) {
+        fetch->holder = choose_holder(shard, fetch);
+        fetch->question = (struct question){.link = atomic_load(&cluster->transit.links[fetch->holder]),
+                                            .partition = (uint8_t)fetch->partition,
+                                            .begins = true};
+    }
+    if (!fetch->holder && shard_monotonic_us(shard) > fetch->asked_us + RETRY_US) fetch->refusers = 0;
+    if (!fetch->holder) return;
+    fetch->question.number = ++own_state(shard)->last_number;
+    fetch->is_asked = true;
+    fetch->asked_us = shard_monotonic_us(shard);
+    if (fetch->holder == cluster->node) {
+        take_question(shard, cluster->node, &fetch->question);
+        return;
+    }
+    struct buffer message = {0};
+    link_message_begin(&message, LINK_BACKUP);
+    write_byte(&message, LANE_ASK);
+    write_varint(&message, fetch->question.number);
+    write_byte(&message, fetch->question.partition);
+    write_byte(&message, fetch->question.begins);
+    send_message(shard, fetch->holder, fetch->question.link, &message);
+}
+
+/* NULL: the backup can go on. */
+static const char *find_obstacle(const struct shard *shard, const struct fetch *fetch)
+{
+    struct cluster *cluster = cluster_of(shard);
+    struct home_text patterns;
+    if (atomic_load(&cluster->protocol) < PROTOCOL_0_3 &&
+        !bitmap_covers(peers_state(shard)->map->served, bitmap_all()))
+        return "this node holds only a part of the data, and a member of 0.2.0 cannot send it the rest";
+    if (home_patterns(&cluster->home, &patterns, NULL))
+        return "keys are moving because cluster-home-keys has changed. Try again when that is complete";
+    if (shard_monotonic_us(shard) > fetch->progress_us + PATIENCE_US)
+        return "some partitions have no holder that answers, so the backup would lack keys. See CLUSTER "
+               "PLACEMENT";
+    return NULL;
+}
+
+static void step_fetch(struct shard *shard, struct fetch *fetch)
+{
+    const int64_t now_us = shard_monotonic_us(shard);
+    const uint64_t snapshot = followers_gathering(shard);
+    if (LIKELY(!snapshot && !fetch->snapshot)) return;
+    if (snapshot != fetch->snapshot) *fetch = (struct fetch){.snapshot = snapshot, .progress_us = now_us};
+    if (!snapshot) return;
+    const bool has_room = followers_can_gather(shard);
+    if (!has_room) fetch->progress_us = now_us;
+    const char *obstacle = find_obstacle(shard, fetch);
+    if (obstacle || fetch->partition == PARTITION_COUNT) {
+        followers_end_gathering(shard, fetch->has_field_ttls, obstacle);
+        return;
+    }
+    if (fetch->is_asked &&
+        (now_us > fetch->asked_us + SILENCE_US ||
+         fetch->question.link != atomic_load(&cluster_of(shard)->transit.links[fetch->holder])))
+        give_up_holder(fetch);
+    if (!fetch->is_asked && has_room) ask(shard, fetch);
+}
+
+/* ---- lending ---- */
+
+static void take_question(struct shard *shard, unsigned node, const struct question *question)
+{
+    struct backup_state *own = own_state(shard);
+    if (!own->loans) own->loans = calloc(ORIGIN_NODES, sizeof *own->loans);
+    if (!own->loans) return;
+    own->loans[node].question = *question;
+    own->loans[node].is_asked = own->has_more = true;
+    own->loans[node].asked_us = shard_monotonic_us(shard);
+    own->borrowers |= node_id_bit(node);
+}
+
+static void take_record(void *context, const struct record *record)
+{
+    struct buffer *records = context;
+    records->failed |= buffer_len(records) > LATE_BYTES;
+    if (!records->failed && buffer_room(records, record_size_max(record)))
+        records->at += record_encode(record, (uint8_t *)records->at);
+}
+
+/* The partition is held, here and in the next. */
+static void open_loan(struct shard *shard, struct loan *loan)
+{
+    struct cluster_partition *part = &cluster_of(shard)->partitions[loan->question.partition];
+    loan->partition = loan->question.partition;
+    loan->records = (struct buffer){0};
+    image_begin(&loan->followed.image, shard_node(shard)->partitions[loan->partition], take_record,
+                &loan->records);
+    loan->followed.next = part->images;
+    part->images = &loan->followed;
+    loan->is_open = true;
+    loan->question.begins = false;
+}
+
+static void close_loan(struct cluster *cluster, struct loan *loan)
+{
+    struct followed_image **at = &cluster->partitions[loan->partition].images;
+    while (*at != &loan->followed) at = &(*at)->next;
+    *at = loan->followed.next;
+    image_end(&loan->followed.image);
+    buffer_free(&loan->records);
+    loan->is_open = false;
+}
+
+static void answer(struct shard *shard, unsigned node, struct loan *loan, enum answer_kind kind)
+{
+    const bool has_field_ttls = export_version(shard_node(shard)) != RDB_FILE_VERSION;
+    const struct slice records = kind == ANSWER_REFUSED ? SLICE("") : buffer_contents(&loan->records);
+    struct buffer message = {0};
+    loan->is_asked = false;
+    if (node == cluster_of(shard)->node) {
+        take_answer(shard, node, loan->question.number, kind, has_field_ttls, records);
+        return;
+    }
+    link_message_begin(&message, LINK_BACKUP);
+    write_byte(&message, LANE_ANSWER);
+    write_varint(&message, loan->question.number);
+    write_byte(&message, kind);
+    write_byte(&message, has_field_ttls);
+    buffer_append(&message, records.ptr, records.len);
+    send_message(shard, node, atomic_load(&cluster_of(shard)->transit.links[node]), &message);
+}
+
+/* The partition is held. */
+static void go_on_with_image(struct shard *shard, unsigned node, struct loan *loan)
+{
+    const int64_t until_us = io_monotonic_us(shard_io(shard)) + SLICE_US;
+    const struct peers_shard *peers = peers_state(shard);
+    const bool serves = peers->serves && bitmap_has(&peers->map->served, loan->partition);
+    bool has_more = serves;
+    while (has_more && (has_more = image_some(&loan->followed.image, LIMIT(image_bytes))) &&
+           buffer_len(&loan->records) < ANSWER_BYTES) {
+        if (io_monotonic_us(shard_io(shard)) < until_us) continue;
+        own_state(shard)->has_more = true;
+        return;
+    }
+    const enum answer_kind kind = !serves || loan->records.failed ? ANSWER_REFUSED
+                                  : has_more                      ? ANSWER_MORE
+                                                                  : ANSWER_LAST;
+    answer(shard, node, loan, kind);
+    if (kind == ANSWER_MORE)
+        buffer_free(&loan->records);
+    else
+        close_loan(cluster_of(shard), loan);
+}
+
+static void step_loan(struct shard *shard, unsigned node, struct loan *loan)
+{
+    const bool is_over =
+        loan->is_open &&
+        (loan->is_asked ? loan->question.begins || loan->question.partition != loan->partition
+                        : shard_monotonic_us(shard) > loan->asked_us + UNUSED_US);
+    if (!loan->is_open && loan->is_asked && !loan->question.begins) answer(shard, node, loan, ANSWER_REFUSED);
+    if (!is_over && !loan->is_asked) return;
+    struct partition *partition =
+        shard_node(shard)->partitions[loan->is_open ? loan->partition : loan->question.partition];
+    if (!take_try(shard, partition)) return;
+    if (is_over) {
+        close_loan(cluster_of(shard), loan);
+    } else {
+        if (!loan->is_open) open_loan(shard, loan);
+        go_on_with_image(shard, node, loan);
+    }
+    take_leave(shard, partition);
+}
+
+/* ---- the service ---- */
+
+static void read_message(void *context, const struct transit_batch *batch, struct reader *body)
+{
+    const uint64_t number = read_varint(body);
+    const uint8_t first = read_byte(body);
+    const bool second = read_byte(body);
+    reader_require(body, transit_batch_lane(batch) == LANE_ASK || first <= ANSWER_REFUSED);
+    if (body->failed) return;
+    if (transit_batch_lane(batch) == LANE_ASK)
+        take_question(context, batch->node, &(struct question){number, batch->link, first, second});
+    else
+        take_answer(context, batch->node, number, first, second, read_rest(body));
+}
+
+static void background(struct shard *shard)
+{
+    struct backup_state *own = own_state(shard);
+    struct transit *transit = &cluster_of(shard)->transit;
+    own->has_more = false;
+    transit_read_mail(transit, &transit->backups, read_message, shard);
+    step_fetch(shard, &own->fetch);
+    for (uint64_t nodes = own->borrowers; nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        step_loan(shard, node, &own->loans[node]);
+        if (!own->loans[node].is_open && !own->loans[node].is_asked) own->borrowers &= ~node_id_bit(node);
+    }
+}
+
+static int64_t due_us(const struct shard *shard)
+{
+    const struct backup_state *own = own_state(shard);
+    bool is_asked = false;
+    for (uint64_t nodes = own->borrowers; nodes; nodes &= nodes - 1)
+        is_asked |= own->loans[__builtin_ctzll(nodes)].is_asked;
+    if (own->has_more) return SERVICE_AT_ONCE;
+    return is_asked ? shard_monotonic_us(shard) + LOOK_US : INT64_MAX;
+}
+
+static void start(struct shard *shard)
+{
+    service_set_active(shard, &backup_service, cluster_of(shard) && shard_index(shard) == 0);
+}
+
+/* No other shard runs any more. */
+static void stop(struct shard *shard)
+{
+    const struct backup_state *own = own_state(shard);
+    for (unsigned node = 0; own->loans && node < ORIGIN_NODES; node++)
+        if (own->loans[node].is_open) close_loan(cluster_of(shard), &own->loans[node]);
+    free(own->loans);
+}
+
+const struct service backup_service = {
+    .state_bytes = sizeof(struct backup_state),
+    .start = start,
+    .stop = stop,
+    .due_us = due_us,
+    .background = background,
+};

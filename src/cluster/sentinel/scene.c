@@ -1,0 +1,52 @@
+/* Who is the master, and where clients find each node. See sentinel.h. */
+#include "cluster/sentinel/sentinel.h"
+
+static uint64_t find_serving(const struct cluster *cluster, uint64_t nodes)
+{
+    uint64_t serving = 0;
+    for (; nodes; nodes &= nodes - 1)
+        if (atomic_load(&cluster->nodes[__builtin_ctzll(nodes)].state) == CLUSTER_MEMBER_SERVES)
+            serving |= nodes & -nodes;
+    return serving;
+}
+
+static void look_at_cluster(const struct shard *shard, struct scene *scene)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    const struct placement_map *map = peers_state(shard)->map;
+    scene->named = (scene->named | map->members) & ~map->witnesses;
+    scene->reachable |= map->linked;
+    scene->up = find_serving(cluster, scene->named & scene->reachable);
+    const uint64_t fit = scene->up & ~map->unfit ? scene->up & ~map->unfit : scene->up;
+    if (fit) scene->master = (unsigned)__builtin_ctzll(fit);
+    if (atomic_load(&cluster->home.is_used)) {
+        scene->term = atomic_load(&cluster->home.serving_term);
+        scene->master = home_of_term(scene->term);
+        scene->voters = atomic_load(&cluster->home.voters);
+    }
+    if (!cluster_takes_clients(cluster) || !(scene->named & node_id_bit(scene->master))) scene->master = 0;
+}
+
+struct scene scene_take(const struct shard *shard)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    const unsigned self = cluster ? cluster->node : TOPOLOGY_LONE_NODE;
+    const uint64_t own = node_id_bit(self);
+    struct scene scene = {
+        .self = self, .master = self, .named = own, .reachable = own, .up = own, .voters = own};
+    if (cluster) look_at_cluster(shard, &scene);
+    scene.replicas = scene.named & ~node_id_bit(scene.master);
+    scene.sentinels = scene.named & ~own;
+    return scene;
+}
+
+void sentinel_choose_port(const struct shard *shard, unsigned node, enum session_role role,
+                          struct endpoint *endpoint)
+{
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    if (!cluster || role == SESSION_OF_SERVER) return;
+    const struct sentinel_ports ports =
+        sentinel_ports_unpack(atomic_load(&cluster->nodes[node].sentinel_ports));
+    if (ports.sentinel && ports.has_tls == endpoint->is_tls)
+        endpoint->port = role == SESSION_OF_SENTINEL ? ports.sentinel : ports.replica;
+}
