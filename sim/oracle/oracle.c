@@ -10,7 +10,7 @@ const char *const oracle_names[ORACLES] = {
     "bank",     "durability", "peers",        "archive",      "answer", "contents", "once",
     "served",   "own-writes", "hot",          "drop",         "loss",   "restart",  "settles",
     "equal",    "lease",      "serves",       "survival",     "job",    "lock",     "cache",
-    "majority", "health",     "monotonic",    "invalidation", "cost",   "scenario"};
+    "majority", "health",     "monotonic",    "invalidation", "cost",   "login",    "scenario"};
 
 static const struct {
     enum oracle oracle;

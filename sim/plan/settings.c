@@ -43,9 +43,9 @@ static const struct preset presets[] = {
 
 /* A feature is a setting that is not plain, or one that has a certain value. */
 static const char *const features[] = {
-    "cluster=no", "nodes=2",  "nodes=5",  "factor",   "zones",        "home=some",  "home=all",
-    "witness",    "causal",   "eviction", "log=none", "log=everysec", "log=always", "archive",
-    "slots",      "tracking", "scripts",  "pubsub",   "types",        "large",      "origins"};
+    "cluster=no", "nodes=2",  "nodes=5",  "factor",       "zones",      "home=some", "home=all", "witness",
+    "causal",     "eviction", "log=none", "log=everysec", "log=always", "archive",   "slots",    "tracking",
+    "scripts",    "pubsub",   "types",    "large",        "origins",    "users"};
 _Static_assert(ARRAY_LEN(features) <= FEATURES_MAX, "a bit for each");
 
 /* The pairs that the server does not support. The second gives way, unless the command line names it. */
@@ -223,6 +223,7 @@ static void drop_idle(struct settings *s)
     if (!s->home) s->patterns = s->locks = s->ballast_kb = 0;
     if (!s->cluster || s->home == HOME_ALL) s->ledger = 0;
     if (!s->ledger) s->hot = 0;
+    if (!s->cluster) s->users = 0;
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;
     s->noise = s->cold = s->reckless = 0;
