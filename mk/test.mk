@@ -147,10 +147,10 @@ s3: deps-test build/weft-server build/weft-bench
 #: console             test the web console in Chromium, with three nodes, 10 million keys and 10,000 clients
 console: deps-test build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.py
 
-#: kubernetes          test deploy/kubernetes in a real cluster of one machine; needs root, and micromamba or conda
+#: kubernetes          test the chart and the overlays in a cluster of one machine; needs root, and micromamba or conda
 kubernetes: deps-test build/weft-server
 	$(PY) test/kubernetes/real_test.py
-	for part in manifests api life; do WEFT_KUBERNETES=full $(PY) test/kubernetes/$${part}_test.py || exit 1; done
+	for part in chart manifests api life; do WEFT_KUBERNETES=full $(PY) test/kubernetes/$${part}_test.py || exit 1; done
 
 #: tls-scan            scan the server's TLS port with testssl.sh, which takes a few minutes
 tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py

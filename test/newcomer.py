@@ -7,8 +7,8 @@ Each path gets a fresh root with a clone of the last commit, and of this machine
 packages. `migration` and `tuning` go on where `run` has ended. Installing is the time in apt-get, building the rest of
 `make`. Starting has a network of its own, so the ports of the docs are free. Needs root.
 
-`kind` runs only when it is named. It uses this machine, which must have Docker, kind, kubectl, redis-tools, access to
-Docker Hub, and ports 6379 and 8379 free.
+`kind` runs only when it is named. It uses this machine, which must have Docker, kind, kubectl, Helm, redis-tools,
+access to Docker Hub, and ports 6379 and 8379 free.
 """
 import os
 import re
@@ -36,7 +36,7 @@ START_IMAGE = manual.block('docs/start/containers.md', 'export REDIS_PASSWORD').
 LOAD_IMAGE = manual.block('docs/start/containers.md', 'redis-benchmark').text
 LOAD_IMAGE = manual.replace(LOAD_IMAGE, ' -l\n', ' -n 1000 -t set,get')
 CREATE_KIND = manual.block('docs/operate/kubernetes.md', 'docker build').text
-DEPLOY_KIND = manual.block('docs/operate/kubernetes.md', 'PASSWORD=').text
+DEPLOY_KIND = manual.block('docs/operate/kubernetes.md', 'helm install').text
 FORWARD_KIND, LOAD_KIND = manual.block('docs/operate/kubernetes.md', 'kubectl port-forward').commands
 LOAD_KIND = manual.replace(LOAD_KIND, ' -l', ' -n 1000')
 DELETE_KIND = manual.inline('docs/operate/kubernetes.md', 'kind delete')
@@ -189,7 +189,7 @@ def deb(machine):
 
 
 def kind(machine):
-    missing = [name for name in ('docker', 'kind', 'kubectl', 'redis-benchmark') if not shutil.which(name)]
+    missing = [name for name in ('docker', 'kind', 'kubectl', 'helm', 'redis-benchmark') if not shutil.which(name)]
     true(not missing, 'This needs ' + ', '.join(missing))
     # A cluster and a kubeconfig of its own, which leave this machine's untouched.
     env = dict(os.environ, KIND_CLUSTER_NAME='weft-newcomer-%d' % os.getpid(), KUBECONFIG=machine.root + '.kubeconfig')

@@ -153,6 +153,7 @@ SUITES = [
     ('install', 30, 'test/counted.py test/install_test.py'),
     ('deps', 2, 'test/counted.py test/deps_test.py'),
     ('kubernetes-manifests', 10, 'test/kubernetes/manifests_test.py --server {server}'),
+    ('kubernetes-chart', 5, 'test/kubernetes/chart_test.py --server {server}'),
     ('kubernetes-spreading', 1, 'test/kubernetes/spreading_test.py --server {server}'),
     ('kubernetes-pre-stop', 15, 'test/kubernetes/pre_stop_test.py --server {server} --shards 1'),
     ('kubernetes-life', 60, 'test/kubernetes/life_test.py --server {server}'),

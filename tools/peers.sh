@@ -11,6 +11,7 @@
 #                                            writes <cache>/bin/nft
 #   tools/peers.sh kubernetes                prints the directory that has Kubernetes, etcd and CoreDNS. They come
 #                                            from conda-forge, through micromamba, mamba or conda
+#   tools/peers.sh helm                      prints the path of Helm, which comes from there too
 #   tools/peers.sh sysroot-arm64|-amd64      prints a root with the libraries that weft is built against, for that
 #                                            architecture and this machine's release of Debian
 #   tools/peers.sh                           the three servers, one "name path" line each (those to be had)
@@ -299,6 +300,11 @@ provide_kubernetes() {
         "kubernetes-client=$version" etcd coredns && echo "$top/bin"
 }
 
+# Debian has no Helm.
+provide_helm() {
+    from_conda helm-4 "Helm 4" kubernetes-helm=4 && echo "$top/bin/helm"
+}
+
 # Debian has no Redis after 8.0.
 provide_redis88() {
     from_conda redis-8.8 "Redis 8.8" redis-server=8.8 && echo "$top/bin/redis-server"
@@ -333,7 +339,7 @@ check() {
 
 if [ $# -gt 1 ]; then
     die "usage: tools/peers.sh [redis|redis7|redis8|redis88|valkey|valkey9|check|sysroot-ARCH|qemu-user|" \
-        "containerd|kubernetes|one of: $PROGRAMS]"
+        "containerd|kubernetes|helm|one of: $PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
@@ -348,7 +354,7 @@ elif [ "${1-}" = valkey ]; then
     provide_newest valkey valkey9
 elif [ "${1-}" = qemu-user ]; then
     provide_qemu
-elif [ "${1-}" = containerd ] || [ "${1-}" = kubernetes ] || [ "${1-}" = redis88 ]; then
+elif [ "${1-}" = containerd ] || [ "${1-}" = kubernetes ] || [ "${1-}" = helm ] || [ "${1-}" = redis88 ]; then
     "provide_$1"
 elif [ $# -eq 1 ]; then
     case " $PROGRAMS " in

@@ -2,7 +2,7 @@
 """The version of weft, which src/base/version.h defines.
 
     tools/version.py           prints it
-    tools/version.py --docs    writes it into the files that need it as plain text
+    tools/version.py --docs    writes it into the files that need it as plain text; then run tools/gen_kubernetes.py
     tools/version.py --check   fails while one of those has another version
 """
 import argparse
@@ -12,7 +12,7 @@ import sys
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 # Each file, and the text that stands before the version in it.
-COPIES = {'Dockerfile': 'image.version="', 'deploy/kubernetes/base/kustomization.yaml': 'newTag: ',
+COPIES = {'Dockerfile': 'image.version="', 'deploy/helm/weft/Chart.yaml': 'ersion: ',  # version and appVersion
           'docs/operate/kubernetes.md': ' weft:', 'docs/operate/upgrades.md': 'This manual describes weft '}
 
 

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
-"""deploy/kubernetes in a real control plane: etcd, kube-apiserver and kube-controller-manager on loopback, with the
-Pod Security level `restricted` enforced. There is no kubelet, so no pod runs: this program says when one is ready.
+"""The chart and the overlays in a real control plane: etcd, kube-apiserver and kube-controller-manager on loopback,
+with the Pod Security level `restricted` enforced. There is no kubelet, so no pod runs: this program says when one is
+ready.
 
     test/kubernetes/api_test.py [name ...]
 
@@ -20,15 +21,17 @@ import tempfile
 import time
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-sys.path[:0] = [os.path.join(TESTS, name) for name in ('support', 'docs')]
+sys.path[:0] = [os.path.join(TESTS, name) for name in ('support', 'docs', '../tools')]
+import gen_kubernetes  # noqa: E402
 import manual  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
-from manifests import DEPLOY, ROOT, container_of, kubectl, render  # noqa: E402
+from manifests import CHART, DEPLOY, ROOT, container_of, kubectl, render  # noqa: E402
 
 PROGRAMS = 'etcd', 'kube-apiserver', 'kube-controller-manager'
 CONTROLLERS = 'statefulset,serviceaccount,endpointslice,disruption'
-QUICK_START = manual.block('docs/operate/kubernetes.md', 'PASSWORD=').text
+QUICK_START = manual.block('docs/operate/kubernetes.md', 'helm install').text
+KUSTOMIZE_START = manual.block('deploy/README.md', 'PASSWORD=').text
 suite = Suite('a real control plane')
 
 
@@ -95,6 +98,16 @@ class Namespace:
         equal((done.returncode, done.stderr), (0, ''), ' '.join(words))
         return done.stdout
 
+    def helm_command(self):
+        try:
+            return [gen_kubernetes.helm(), *control_plane()[1:3], '--namespace', self.name]
+        except gen_kubernetes.NoHelm as error:
+            raise Skip(str(error)) from error
+
+    def helm(self, *words, refusal=''):
+        done = subprocess.run([*self.helm_command(), *words], text=True, capture_output=True)
+        true(bool(done.returncode) == bool(refusal) and refusal in done.stderr, '%r: %s' % (words, done.stderr))
+
     def all(self, kind):
         return {x['metadata']['name']: x for x in json.loads(self('get', kind, '-o', 'json'))['items']}
 
@@ -125,20 +138,61 @@ def three_nodes(name):
     return space
 
 
-@suite.test
-def the_quick_start_deploys_three_nodes(t):
-    space = Namespace('quickstart')
-    ask = shlex.join([*control_plane(), '--namespace', space.name])
-    shell = subprocess.Popen(['bash', '-ec', 'kubectl() { command %s "$@"; }\n%s' % (ask, QUICK_START)], cwd=ROOT,
+def check_quick_start(space, commands, **programs):
+    programs['kubectl'] = [*control_plane(), '--namespace', space.name]
+    functions = ''.join('%s() { command %s "$@"; }\n' % (name, shlex.join(words)) for name, words in programs.items())
+    shell = subprocess.Popen(['bash', '-ec', functions + commands + 'echo "$PASSWORD"'], cwd=ROOT,
                              stdout=subprocess.PIPE, text=True)
     space.wait_for_pods(3)
-    equal(shell.poll(), None, 'the last command waits for the pods')
+    equal(shell.poll(), None, 'it waits for the pods')
     for name in space.all('pods'):
         space.report(name, True)
-    password = shell.communicate(timeout=servers.PATIENCE_S)[0].split()[0]
+    password = shell.communicate(timeout=servers.PATIENCE_S)[0].split()[-1]
     equal(shell.returncode, 0)
     secret = space.all('secrets')['weft']['data']
     equal((sorted(secret), base64.b64decode(secret['password']).decode()), (['cluster-secret', 'password'], password))
+
+
+@suite.test
+def the_quick_start_deploys_three_nodes(t):
+    space = Namespace('quickstart')
+    check_quick_start(space, QUICK_START, helm=space.helm_command())
+
+
+@suite.test
+def so_does_that_of_kustomize(t):
+    check_quick_start(Namespace('kustomize'), KUSTOMIZE_START)
+
+
+@suite.test
+def the_generated_secret_outlasts_all_that_helm_does(t):
+    def secret():
+        return space.all('secrets')['weft']['data']
+    space = Namespace('secret')
+    space.helm('install', 'weft', CHART)
+    space.helm('install', 'other', CHART)
+    first = secret()
+    equal(first.items() & space.all('secrets')['other-weft']['data'].items(), set(), 'what two releases share')
+    space.helm('upgrade', 'weft', CHART, '--set', 'config.hz=20')
+    equal(secret(), first)
+    space('patch', 'secret', 'weft', '-p', '{"stringData": {"password": "rotated"}}')
+    rotated = {**first, 'password': base64.b64encode(b'rotated').decode()}
+    for words in (('upgrade', 'weft', CHART), ('rollback', 'weft', '1'), ('uninstall', 'weft'),
+                  ('install', 'weft', CHART)):
+        space.helm(*words)
+        equal(secret(), rotated, words[0])
+
+
+@suite.test
+def the_chart_refuses_an_incomplete_secret_and_the_loss_of_a_majority(t):
+    space = Namespace('refusals')
+    space('create', 'secret', 'generic', 'mine', '--from-literal=password=something')
+    space.helm('install', 'weft', CHART, '--set', 'existingSecret=mine', refusal='lacks the key cluster-secret')
+    space.helm('install', 'weft', CHART, '--set', 'replicas=6')
+    space.helm('upgrade', 'weft', CHART, '--set', 'replicas=3', refusal='scale to 4 first')
+    for count in 4, 3, 0:
+        space.helm('upgrade', 'weft', CHART, '--set', 'replicas=%d' % count)
+        space.wait_for_pods(count)
 
 
 @suite.test

@@ -53,6 +53,7 @@ def fetch_programs():
     """Needs the network. Returns the variables that tell Machine where they are."""
     peers = os.path.join(ROOT, 'tools', 'peers.sh')
     return {'WEFT_KUBERNETES_BIN': sandbox.need('no Kubernetes', peers, 'kubernetes'),
+            'WEFT_HELM': sandbox.need('no Helm', peers, 'helm'),
             'WEFT_CONTAINERD_ROOT': sandbox.need('no container runtime', peers, 'containerd')}
 
 
@@ -72,6 +73,7 @@ class Machine:
         os.environ['KUBECONFIG'] = KUBECONFIG
         os.makedirs(STATE + '/bin')
         os.symlink(self.runtime + '/../../bin/nft', STATE + '/bin/nft')
+        os.symlink(os.environ['WEFT_HELM'], STATE + '/bin/helm')
         os.environ['PATH'] = STATE + '/bin' + os.pathsep + os.environ['PATH']
         shutil.rmtree(LOGS, ignore_errors=True)
         os.makedirs(LOGS)
@@ -97,6 +99,11 @@ class Machine:
     def load_image(self, archive):
         subprocess.run(['ctr', '--address', CONTAINERD, '--namespace', 'k8s.io', 'images', 'import', '-'],
                        input=archive, stdout=subprocess.DEVNULL, check=True)
+
+    def kill_container(self, container_id):
+        """With SIGKILL. Even a forced deletion of the pod would send SIGTERM first."""
+        subprocess.run(['ctr', '--address', CONTAINERD, '--namespace', 'k8s.io', 'tasks', 'kill', '--signal', 'KILL',
+                        container_id.removeprefix('containerd://')], check=True)
 
     def add_volume(self, namespace, claim):
         """Waits until the claim is bound: the scheduler can miss that event, and then retries after five minutes."""

@@ -9,9 +9,13 @@ import tempfile
 
 import yaml
 
+import npm
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 DEPLOY = os.path.join(ROOT, 'deploy', 'kubernetes')
+CHART = os.path.join(ROOT, 'deploy', 'helm', 'weft')
+OUT = os.path.join(ROOT, 'build', 'kubernetes-test')
 OVERLAYS = sorted(os.listdir(os.path.join(DEPLOY, 'overlays')))
 
 
@@ -39,6 +43,14 @@ def render(overlay, *components, **variables):
     settings = {'name': 'weft', 'behavior': 'merge', 'literals': ['%s=%s' % pair for pair in variables.items()]}
     return render_own({'resources': ['../deploy/kubernetes/overlays/' + overlay], 'configMapGenerator': [settings],
                        'components': ['../deploy/kubernetes/components/' + name for name in components]})
+
+
+def objections(objects):
+    """What the schemas of Kubernetes and the Prometheus Operator have against these, in one list (schemas.js)."""
+    npm.install(HERE, OUT)
+    out = subprocess.check_output(['node', os.path.join(HERE, 'schemas.js')], input=json.dumps(objects).encode(),
+                                  env=dict(os.environ, NODE_PATH=os.path.join(OUT, 'node_modules')))
+    return sum(json.loads(out), [])
 
 
 def find(objects, kind, name='weft'):

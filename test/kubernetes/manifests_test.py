@@ -5,11 +5,8 @@ says: that its parts fit together.
     test/kubernetes/manifests_test.py [--server PATH] [name ...]
 """
 import copy
-import filecmp
-import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 
@@ -18,10 +15,9 @@ import yaml
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 import server as servers  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
-from manifests import (HERE, OVERLAYS, ROOT, container_of, find, pod_of, port_of, render, render_own,  # noqa: E402
-                       selects, size_of)
+from manifests import (HERE, OVERLAYS, ROOT, container_of, find, objections, pod_of, port_of, render,  # noqa: E402
+                       render_own, selects, size_of)
 
-OUT = os.path.join(ROOT, 'build', 'kubernetes-test')
 suite = Suite("Kubernetes' manifests")
 PLAIN = {overlay: render(overlay) for overlay in OVERLAYS}
 MONITORED = {overlay: render(overlay, 'prometheus-operator') for overlay in OVERLAYS}
@@ -30,20 +26,6 @@ MONITORED = {overlay: render(overlay, 'prometheus-operator') for overlay in OVER
 def read(path):
     with open(os.path.join(ROOT, path), encoding='utf-8') as f:
         return f.read()
-
-
-def objections(objects):
-    """Of all objects, in one list."""
-    lock, installed = os.path.join(HERE, 'package-lock.json'), os.path.join(OUT, 'node_modules', 'lock.json')
-    if not (os.path.exists(installed) and filecmp.cmp(lock, installed, False)):
-        os.makedirs(OUT, exist_ok=True)
-        for name in ('package.json', 'package-lock.json'):
-            shutil.copy(os.path.join(HERE, name), OUT)
-        subprocess.run(['npm', 'ci', '--silent', '--no-audit', '--ignore-scripts'], cwd=OUT, check=True, timeout=300)
-        shutil.copy(lock, installed)
-    out = subprocess.check_output(['node', os.path.join(HERE, 'schemas.js')], input=json.dumps(objects).encode(),
-                                  env=dict(os.environ, NODE_PATH=os.path.join(OUT, 'node_modules')))
-    return sum(json.loads(out), [])
 
 
 @suite.test
@@ -109,9 +91,26 @@ def pods_are_confined_and_no_secret_is_a_default(t):
                                              'capabilities': {'drop': ['ALL']}})
         equal((pod['securityContext']['runAsNonRoot'], pod['securityContext']['seccompProfile']['type'],
                pod['automountServiceAccountToken']), (True, 'RuntimeDefault', bool(rules)))
-        names = [*find(objects, 'ConfigMap')['data'], *(x['name'] for x in container['env'])]
+        previous = {'name': 'WEFT_CLUSTER_SECRET_PREVIOUS', 'valueFrom': {'secretKeyRef': {
+            'name': 'weft', 'key': 'cluster-secret-previous', 'optional': True}}}
+        names = [*find(objects, 'ConfigMap')['data'], *(x['name'] for x in container['env'] if x != previous)]
         equal([x for x in names if re.search('PASS|SECRET', x) and not x.endswith('_FILE')], [])
         equal([x for x in objects if x['kind'] == 'Secret'], [])
+
+
+@suite.test
+def what_an_installation_cannot_change_is_as_it_was_released(t):
+    labels = {'app.kubernetes.io/name': 'weft'}
+    released = {'serviceName': 'weft-pods', 'podManagementPolicy': 'Parallel', 'ordinals': {'start': 1},
+                'selector': {'matchLabels': labels}, 'volumeClaimTemplates': [{
+                    'metadata': {'name': 'data', 'labels': labels},
+                    'spec': {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '5Gi'}}}}]}
+    base = render_own({'resources': ['../deploy/kubernetes/base']})
+    for objects in base, *PLAIN.values():
+        spec = find(objects, 'StatefulSet')['spec']
+        equal({field: spec[field] for field in spec.keys() - {'replicas', 'template'}}, released)
+        equal(find(objects, 'Service', 'weft-pods')['spec']['clusterIP'], 'None')
+    equal(find(base, 'Service')['spec']['selector'], labels)
 
 
 @suite.test
@@ -161,7 +160,7 @@ def the_operator_gets_the_same_alerts_and_each_has_its_page(t):
 
 @suite.test
 def the_overlay_of_the_docs_does_what_they_say(t):
-    own, = re.findall(r'^```yaml\n(.*?)^```', read('docs/operate/kubernetes.md'), re.M | re.S)
+    own, = re.findall(r'^```yaml\n(.*?)^```', read('deploy/README.md'), re.M | re.S)
     objects = render_own(yaml.safe_load(own))
     equal(objections(objects), [])
     equal({x['metadata']['namespace'] for x in objects}, {'cache'})

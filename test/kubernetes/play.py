@@ -104,7 +104,15 @@ class Pod:
         for source in self.container['envFrom']:
             out.update(find(self.play.objects, 'ConfigMap', source['configMapRef']['name'])['data'])
         for x in self.container['env']:
-            out[x['name']] = x['value'] if 'value' in x else fields[x['valueFrom']['fieldRef']['fieldPath']]
+            if 'value' in x:
+                out[x['name']] = x['value']
+            elif 'fieldRef' in x['valueFrom']:
+                out[x['name']] = fields[x['valueFrom']['fieldRef']['fieldPath']]
+            else:
+                source = x['valueFrom']['secretKeyRef']
+                secret = self.play.secrets[source['name']]
+                if source['key'] in secret or not source.get('optional'):
+                    out[x['name']] = secret[source['key']]
         return out
 
     def _outside(self, word):

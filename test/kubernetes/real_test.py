@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""deploy/kubernetes in a real Kubernetes of one machine (machine.py), with an image of the local build.
+"""The chart and the overlays in a real Kubernetes of one machine (machine.py), with an image of the local build.
 
     test/kubernetes/real_test.py [--server PATH] [name ...]         make kubernetes
 
@@ -12,6 +12,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 import images  # noqa: E402
+import jobs  # noqa: E402
 import sandbox  # noqa: E402
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
@@ -19,6 +20,7 @@ from installation import SERVICE, Clients, Installation  # noqa: E402
 from machine import Machine, fetch_programs  # noqa: E402
 from manifests import container_of, render  # noqa: E402
 from placement import local_keys, wait_placed  # noqa: E402
+from release import Namespace, Release  # noqa: E402
 
 # Pods 4 and 5 differ, so some partitions have no other holder. Only a drain saves those when both are removed.
 ZONES = {1: 'zone-a', 2: 'zone-b', 3: 'zone-c', 4: 'zone-a', 5: 'zone-b'}
@@ -137,11 +139,133 @@ def one_node_restarts_under_load(t):
         equal(weft.failed_hooks(), [])
 
 
+def rotate_password(weft, queue):
+    old, new = weft.secret('password'), 'the new password'
+    weft.call(1, 'ACL', 'SETUSER', 'default', '>' + new)
+    machine().wait(lambda: all(weft.accepts(n, new) for n in weft.pods), 'all pods accept the new password')
+    weft.change_secret({'password': new})
+    queue.restart_clients()
+    weft.call(2, 'ACL', 'SETUSER', 'default', '<' + old)
+    machine().wait(lambda: not any(weft.accepts(n, old) for n in weft.pods), 'no pod accepts the old password')
+
+
+def rotate_cluster_secret(weft):
+    old, new = weft.secret('cluster-secret'), 'the new secret of the cluster'
+    for previous in old, None:
+        weft.change_secret({'cluster-secret': new, 'cluster-secret-previous': previous})
+        weft.restart()
+        for n in weft.pods:
+            equal([weft.setting(n, 'cluster-secret'), weft.setting(n, 'cluster-secret-previous')],
+                  [new, previous or ''])
+
+
+def rotate_certificate(weft):
+    def is_reloaded(n):
+        weft.call(n, 'CONFIG', 'SET', 'tls-cert-file', '/etc/weft/tls/tls.crt')
+        return weft.certificate_of(n) == new
+    old, new = weft.certificate_of(1), weft.space.issue_certificate(weft.name)
+    true(new != old, 'it is another one')
+    # The kubelet refreshes a pod's Secrets every minute or so, or as soon as the pod changes.
+    weft.space.kubectl('annotate', 'pods', '--all', 'example.com/certificate=renewed')
+    machine().wait(lambda: all(map(is_reloaded, weft.pods)), 'all pods present the new certificate')
+
+
+@suite.test
+def bullmq_loses_no_job_in_the_life_of_a_release(t):
+    load_image(t.options.server)
+    machine().load_image(images.weft('weft:next', t.options.server))
+    with Namespace(machine(), 'jobs') as space:
+        space.issue_certificate('weft')
+        weft = Release(space, 'weft', range(1, 6), tls={'secret': 'certificate'}, sentinel={'enabled': True})
+        weft.wait_for_pods(3)
+        first_secrets = weft.secrets()
+        with jobs.Queue(weft) as queue:
+            with queue.during('helm install'):
+                equal([weft.setting(1, name) for name in ('cluster-home-keys', 'appendfsync')], ['*', 'always'])
+
+            with queue.during('a rolling upgrade'), weft.rollout():
+                weft.upgrade(image={'tag': 'next'}, config={'maxclients': 5000})
+            equal({pod['spec']['containers'][0]['image'] for pod in weft.pods.values()}, {'weft:next'})
+            equal({weft.setting(n, 'maxclients') for n in weft.pods}, {'5000'})
+            equal(weft.secrets(), first_secrets)
+
+            with queue.during('the home is killed'):
+                weft.kill(weft.home())
+            with queue.during('the pod behind the Service is killed'):
+                weft.kill(weft.behind_service())
+
+            with queue.during('a new password'):
+                rotate_password(weft, queue)
+            with queue.during('a new certificate'):
+                rotate_certificate(weft)
+            with queue.during('a new cluster secret'):
+                rotate_cluster_secret(weft)
+            equal([n for n in weft.pods if weft.accepts(n, first_secrets['password'])], [], 'after two restarts')
+
+            with queue.during('to five pods and back'):
+                for count in 5, 3:
+                    weft.upgrade(replicas=count)
+                    weft.wait_for_pods(count)
+                    weft.wait_for_voters()
+            queue.finish()
+        equal({weft.info(n)['cluster_home_losses'] for n in weft.pods}, {'0'})
+        equal(space.failed_hooks(), [])
+
+
+@suite.test
+def two_releases_are_sites_of_one_cluster_and_a_third_stays_apart(t):
+    def site(name, offset, other):
+        numbers = range(offset + 1, offset + 4)
+        announced = [{'host': '%s-%d.sites.svc' % (name, n), 'port': 17000 + n} for n in numbers]
+        return Release(space, name, numbers, mode='partitioned', replicas=3, existingSecret='shared',
+                       config={'cluster-zone': name}, resources=small,
+                       sites={'nodeIdOffset': offset, 'extraSeeds': [other], 'announce': announced,
+                              'serviceType': 'ClusterIP'})
+
+    def peers(release, n):
+        return {int(name[4:]): text for name, text in release.info(n).items() if name.startswith('peer')}
+
+    def wait_for_members(members):
+        def knows_all(release, n):
+            found = peers(release, n)
+            return {n, *found} == members and all('link=up' in text for text in found.values()) and \
+                release.info(n)['cluster_partitions_moving'] == '0'
+        machine().wait(lambda: all(knows_all(x, n) for x in (east, west) for n in x.pods), 'these are the members')
+    load_image(t.options.server)
+    small = {'requests': {'cpu': '50m'}, 'limits': {'cpu': '1', 'memory': '256Mi'}}
+    with Namespace(machine(), 'sites') as space:
+        space.kubectl('create', 'secret', 'generic', 'shared', '--from-literal=password=the password',
+                      '--from-literal=cluster-secret=the secret of both sites')
+        space.issue_certificate('weft')
+        east = site('weft-east', 0, 'weft-west-11.sites.svc:17011')
+        west = site('weft-west', 10, 'weft-east-1.sites.svc:17001')
+        apart = Release(space, 'weft', [1], mode='single', resources=small,
+                        tls={'secret': 'certificate', 'http': True})
+        for release, count in (east, 3), (west, 3), (apart, 1):
+            release.wait_for_pods(count)
+        wait_for_members({1, 2, 3, 11, 12, 13})
+        true('host=weft-west-12.sites.svc,' in peers(east, 1)[12] and 'link_port=17012,' in peers(east, 1)[12],
+             peers(east, 1)[12])
+        keys = ['key:%d' % n for n in range(300)]
+        for key in keys:
+            east.call(1, 'SET', key, 'east')
+
+        west.upgrade(replicas=2)
+        west.wait_for_pods(2)
+        wait_for_members({1, 2, 3, 11, 12})
+        machine().wait(lambda: sum(int(west.call(n, 'EXISTS', *keys)) for n in west.pods) == 600, 'west has the keys')
+        equal((apart.call(apart.behind_service(), 'DBSIZE'), space.failed_hooks()), (0, []))
+        equal([space.endpoints(x.name) for x in (east, west, apart)],
+              [{pod['metadata']['name'] for pod in x.pods.values()} for x in (east, west, apart)])
+
+
 if __name__ == '__main__':
     try:
         if not sandbox.is_inside():
             sandbox.check_machine()
-            sys.exit(sandbox.run_again(**fetch_programs()))
+            programs = fetch_programs()
+            jobs.install()
+            sys.exit(sandbox.run_again(**programs))
         sandbox.furnish()
         machine()
     except sandbox.Unavailable as error:

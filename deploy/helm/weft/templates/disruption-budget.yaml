@@ -1,10 +1,9 @@
 # One pod at a time. A single node can be evicted, too: else it would block every drain.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: weft
+{{ include "weft.metadata" (list . "") }}
 spec:
   maxUnavailable: 1
   selector:
     matchLabels:
-      app.kubernetes.io/name: weft
+      {{- include "weft.selector" . | nindent 6 }}

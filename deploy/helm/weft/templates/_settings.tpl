@@ -1,0 +1,110 @@
+{{/* The server's directives: the chart's choices, and `config` over them. values.yaml gives the reasons. */}}
+
+{{/* A value as the server reads it. YAML turns `yes` into a boolean, and Helm would print 1000000 as 1e+06. */}}
+{{- define "weft.text" -}}
+{{- if kindIs "bool" . -}}
+{{- ternary "yes" "no" . -}}
+{{- else if and (kindIs "float64" .) (eq (floor .) (float64 .)) -}}
+{{- int64 . -}}
+{{- else -}}
+{{- . -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "weft.maxmemory" -}}
+{{- $limit := dig "limits" "memory" "" .Values.resources | default "" | include "weft.text" -}}
+{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $number := regexFind "^[0-9]+([.][0-9]+)?" $limit -}}
+{{- $unit := get $units (trimPrefix $number $limit) -}}
+{{- $share := include "weft.isCluster" . | empty | ternary 0.75 0.5 -}}
+{{- if not $limit -}}
+  {{- fail "set resources.limits.memory or config.maxmemory" -}}
+{{- else if not (and $number $unit) -}}
+  {{- fail (printf "resources.limits.memory is %q; write it like 512Mi or 4Gi" $limit) -}}
+{{- else if lt (mulf $number $unit) 67108864.0 -}}
+  {{- fail (printf "resources.limits.memory is %q, which is less than 64Mi" $limit) -}}
+{{- end -}}
+{{- divf (mulf $number $unit $share) 1048576 | int64 }}mb
+{{- end -}}
+
+{{/* The first three pods, so that scaling from three on restarts nothing. Short names hold in any namespace. */}}
+{{- define "weft.seeds" -}}
+{{- $name := include "weft.name" . -}}
+{{- $seeds := list -}}
+{{- range until (include "weft.replicas" . | int | default 3 | min 3 | int) -}}
+  {{- $seeds = append $seeds (printf "%s-%d.%s-pods:16379" $name (include "weft.firstOrdinal" $ | add .) $name) -}}
+{{- end -}}
+{{- concat $seeds .Values.sites.extraSeeds | join "," -}}
+{{- end -}}
+
+{{/* The ConfigMap's data. */}}
+{{- define "weft.variables" -}}
+{{- $set := dict "maxmemory-policy" "noeviction" "appendonly" "yes" "http-port" 8379 -}}
+{{- if kindIs "invalid" .Values.config.maxmemory -}}
+  {{- $_ := set $set "maxmemory" (include "weft.maxmemory" .) -}}
+{{- end -}}
+{{- if include "weft.isCluster" . -}}
+  {{- $_ := set $set "cluster-port" 16379 -}}
+  {{- $_ = set $set "cluster-seeds" (include "weft.seeds" .) -}}
+  {{- $_ = set $set "cluster-start-wait-ms" 60000 -}}
+  {{- $_ = set $set "cluster-shared-settings" "yes" -}}
+{{- end -}}
+{{- if eq .Values.mode "consistent" -}}
+  {{- $_ := set $set "cluster-home-keys" "*" -}}
+  {{- $_ = set $set "appendfsync" "always" -}}
+{{- else if eq .Values.mode "partitioned" -}}
+  {{- $_ := set $set "cluster-replication-factor" .Values.replicationFactor -}}
+  {{- $_ = set $set "cluster-grace-ms" 300000 -}}
+{{- end -}}
+{{- if include "weft.drains" . -}}
+  {{- $_ := set $set "unixsocket" "/dev/shm/weft.sock" -}}{{/* for the preStop hook */}}
+{{- end -}}
+{{- if .Values.sentinel.enabled -}}
+  {{- $_ := set $set "sentinel-port" 26379 -}}
+{{- end -}}
+{{- if include "weft.namesPodsToClients" . -}}
+  {{- $_ := set $set "cluster-preferred-endpoint-type" "hostname" -}}
+{{- end -}}
+
+{{- if .Values.tls.secret -}}
+  {{- $authClients := include "weft.text" .Values.tls.authClients -}}
+  {{- $_ := set $set "tls-cert-file" "/etc/weft/tls/tls.crt" -}}
+  {{- $_ = set $set "tls-key-file" "/etc/weft/tls/tls.key" -}}
+  {{- $_ = set $set "tls-auth-clients" $authClients -}}
+  {{- if or (include "weft.hasTls" (list . "links")) (ne $authClients "no") -}}
+    {{- $_ = set $set "tls-ca-cert-file" "/etc/weft/tls/ca.crt" -}}
+  {{- end -}}
+  {{- if .Values.tls.clients -}}
+    {{- $_ = set $set "port" 0 -}}
+    {{- $_ = set $set "tls-port" 6379 -}}
+    {{- if .Values.sentinel.enabled }}{{ $_ = set $set "tls-sentinel" "yes" }}{{ end -}}
+  {{- end -}}
+  {{- if include "weft.hasTls" (list . "links") }}{{ $_ = set $set "tls-cluster" "yes" }}{{ end -}}
+  {{- if .Values.tls.http }}{{ $_ = set $set "http-tls" "yes" }}{{ end -}}
+{{- end -}}
+
+{{- range $directive, $value := .Values.config -}}
+  {{- if kindIs "slice" $value -}}
+    {{- $words := list -}}
+    {{- range $value }}{{ $words = append $words (include "weft.text" .) }}{{ end -}}
+    {{- $_ := set $set $directive (join (has $directive (list "user" "rename-command") | ternary "\n" " ") $words) -}}
+  {{- else if not (kindIs "invalid" $value) -}}
+    {{- $_ := set $set $directive $value -}}
+  {{- end -}}
+{{- end -}}
+
+{{- $variables := dict -}}
+{{- range $directive, $value := $set -}}
+  {{- $_ := set $variables (print "WEFT_" (upper $directive | replace "-" "_")) (include "weft.text" $value) -}}
+{{- end -}}
+{{- toYaml $variables -}}
+{{- end -}}
+
+{{/* A configuration file for each pod of sites.announce. Pods share their variables, and the image has no shell. */}}
+{{- define "weft.nodeFiles" -}}
+{{- range $index, $address := .Values.sites.announce }}
+{{ include "weft.firstOrdinal" $ | add $index }}.conf: |
+  cluster-announce-ip {{ $address.host }}
+  cluster-announce-bus-port {{ $address.port | default 16379 | int }}
+{{- end -}}
+{{- end -}}
