@@ -9,6 +9,7 @@ import tempfile
 
 import resp
 from harness import equal, true
+from machine import LOGS
 from manifests import CHART
 
 KEY = '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes'
@@ -65,7 +66,10 @@ class Namespace:
         return {x['targetRef']['name'] for part in slices for x in part['endpoints'] if x['conditions']['ready']}
 
     def failed_hooks(self):
-        return [x['message'] for x in self.get('events')['items'] if x['reason'] == 'FailedPreStopHook']
+        """Except in pods that were killed, where no hook can run."""
+        killed = {uid for release in self.releases for uid in release.killed}
+        return [x['involvedObject']['name'] for x in self.get('events')['items']
+                if x['reason'] == 'FailedPreStopHook' and x['involvedObject']['uid'] not in killed]
 
     def __enter__(self):
         return self
@@ -85,7 +89,7 @@ class Release:
 
     def __init__(self, space, name, numbers, **values):
         self.space, self.name, self.numbers, self.values = space, name, list(numbers), values
-        self.pods, self._killed = {}, set()
+        self.pods, self.killed = {}, set()
         for n in numbers:
             space.add_claim('data-%s-%d' % (name, n))
         space.helm('install', name, CHART, '--values', '-', given=values)
@@ -113,10 +117,10 @@ class Release:
     def kill(self, n):
         """Its server gets no warning. Another pod, with another address, takes its place."""
         pod = self.pods[n]
-        self._killed.add(pod['metadata']['uid'])
+        self.killed.add(pod['metadata']['uid'])
         self.space.machine.kill_container(pod['status']['containerStatuses'][0]['containerID'])
         self.space.kubectl('delete', 'pod', pod['metadata']['name'], '--grace-period=1', '--wait=false')
-        self.wait_for_pods(len(self.pods), self._killed)
+        self.wait_for_pods(len(self.pods), self.killed)
 
     def secrets(self):
         data = self.space.get('secret', self._secret_name)['data']
@@ -135,8 +139,8 @@ class Release:
         """Until just the first `count` are there and ready, and none has a UID in `replaced`."""
         def is_ready(pod):
             uid, status = pod['metadata']['uid'], pod['status']
-            true(uid in self._killed or not any(x['restartCount'] for x in status.get('containerStatuses', ())),
-                 pod['metadata']['name'] + ' has crashed')
+            true(uid in self.killed or not any(x['restartCount'] for x in status.get('containerStatuses', ())),
+                 '%s has crashed: see %s' % (pod['metadata']['name'], LOGS))
             return uid not in replaced and 'deletionTimestamp' not in pod['metadata'] and any(
                 (x['type'], x['status']) == ('Ready', 'True') for x in status.get('conditions', ()))
 
