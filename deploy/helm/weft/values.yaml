@@ -1,4 +1,4 @@
-# The chart's values, with their defaults. docs/kubernetes.md says how to install and operate it.
+# The chart's values, with their defaults. docs/operate/kubernetes.md says how to install and operate it.
 
 # consistent     All keys are home keys, and the WAL is synced before each reply, so any Redis application is safe.
 #                It needs a majority of the pods. Removed pods drain first.
@@ -79,7 +79,7 @@ sites:
   serviceType: ""
 
 # A pod runs one shard per CPU of the limit. Without a CPU limit set `shards` in `config`, and without a memory limit
-# `maxmemory`. The memory request is the limit unless you set it. See docs/operating.md for sizing.
+# `maxmemory`. The memory request is the limit unless you set it. See docs/operate/sizing.md.
 resources:
   requests:
     cpu: 250m

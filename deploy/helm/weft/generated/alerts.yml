@@ -9,7 +9,7 @@ groups:
           severity: critical
         annotations:
           summary: "A node that was up ten minutes ago is not responding."
-          runbook: "docs/runbook.md#weftgone"
+          runbook: "docs/operate/runbook.md#weftgone"
       - alert: WeftShardStuck
         expr: "weft_snapshot_age_seconds > 5"
         for: 1m
@@ -17,7 +17,7 @@ groups:
           severity: critical
         annotations:
           summary: "A shard has been stuck for more than 5 seconds, and its clients are waiting."
-          runbook: "docs/runbook.md#weftshardstuck"
+          runbook: "docs/operate/runbook.md#weftshardstuck"
       - alert: WeftScriptBusy
         expr: "weft_script_busy == 1"
         for: 0m
@@ -25,7 +25,7 @@ groups:
           severity: critical
         annotations:
           summary: "A script has exceeded busy-reply-threshold, and commands that access keys fail with BUSY."
-          runbook: "docs/runbook.md#weftscriptbusy"
+          runbook: "docs/operate/runbook.md#weftscriptbusy"
       - alert: WeftMemoryNearLimit
         expr: "redis_memory_used_bytes > 0.9 * redis_memory_max_bytes and redis_memory_max_bytes > 0 and rate(redis_evicted_keys_total[5m]) == 0"
         for: 5m
@@ -33,7 +33,7 @@ groups:
           severity: warning
         annotations:
           summary: "Memory use is above 90% of maxmemory, and no keys are being evicted."
-          runbook: "docs/runbook.md#weftmemorynearlimit"
+          runbook: "docs/operate/runbook.md#weftmemorynearlimit"
       - alert: WeftWritesRefusedForMemory
         expr: "rate(weft_oom_errors_total[2m]) > 0"
         for: 1m
@@ -41,7 +41,7 @@ groups:
           severity: critical
         annotations:
           summary: "Writes are failing with OOM errors."
-          runbook: "docs/runbook.md#weftwritesrefusedformemory"
+          runbook: "docs/operate/runbook.md#weftwritesrefusedformemory"
       - alert: WeftMachineMemory
         expr: "redis_memory_used_rss_bytes > 0.9 * redis_total_system_memory_bytes"
         for: 5m
@@ -49,7 +49,7 @@ groups:
           severity: critical
         annotations:
           summary: "The process uses more than 90% of the machine's or container's memory."
-          runbook: "docs/runbook.md#weftmachinememory"
+          runbook: "docs/operate/runbook.md#weftmachinememory"
       - alert: WeftClientsNearLimit
         expr: "redis_connected_clients > 0.9 * redis_max_clients"
         for: 2m
@@ -57,7 +57,7 @@ groups:
           severity: warning
         annotations:
           summary: "Client connections exceed 90% of maxclients."
-          runbook: "docs/runbook.md#weftclientsnearlimit"
+          runbook: "docs/operate/runbook.md#weftclientsnearlimit"
       - alert: WeftConnectionsRefused
         expr: "rate(redis_rejected_connections_total[2m]) > 0"
         for: 1m
@@ -65,7 +65,7 @@ groups:
           severity: critical
         annotations:
           summary: "Client connections are being rejected."
-          runbook: "docs/runbook.md#weftconnectionsrefused"
+          runbook: "docs/operate/runbook.md#weftconnectionsrefused"
       - alert: WeftShardSaturated
         expr: "rate(weft_shard_cpu_seconds_total[2m]) > 0.9"
         for: 10m
@@ -73,7 +73,7 @@ groups:
           severity: warning
         annotations:
           summary: "A shard uses more than 90% of a CPU."
-          runbook: "docs/runbook.md#weftshardsaturated"
+          runbook: "docs/operate/runbook.md#weftshardsaturated"
       - alert: WeftStarvedOfCpu
         expr: "rate(weft_cpu_wait_seconds_total[2m]) > 0.2 * weft_shards"
         for: 5m
@@ -81,7 +81,7 @@ groups:
           severity: warning
         annotations:
           summary: "Shards spend more than 20% of their time waiting for a CPU."
-          runbook: "docs/runbook.md#weftstarvedofcpu"
+          runbook: "docs/operate/runbook.md#weftstarvedofcpu"
       - alert: WeftLogFails
         expr: "redis_aof_last_write_status == 0"
         for: 0m
@@ -89,7 +89,7 @@ groups:
           severity: critical
         annotations:
           summary: "The WAL cannot be written, so writes are refused."
-          runbook: "docs/runbook.md#weftlogfails"
+          runbook: "docs/operate/runbook.md#weftlogfails"
       - alert: WeftImageFails
         expr: "redis_rdb_last_bgsave_status == 0"
         for: 5m
@@ -97,7 +97,7 @@ groups:
           severity: warning
         annotations:
           summary: "The last snapshot failed."
-          runbook: "docs/runbook.md#weftimagefails"
+          runbook: "docs/operate/runbook.md#weftimagefails"
       - alert: WeftDiskNearlyFull
         expr: "weft_disk_free_bytes < 2 * weft_data_bytes"
         for: 5m
@@ -105,7 +105,7 @@ groups:
           severity: warning
         annotations:
           summary: "Free disk space is less than twice the size of the data."
-          runbook: "docs/runbook.md#weftdisknearlyfull"
+          runbook: "docs/operate/runbook.md#weftdisknearlyfull"
       - alert: WeftDiskSlow
         expr: "rate(redis_aof_delayed_fsync[5m]) > 0"
         for: 2m
@@ -113,7 +113,7 @@ groups:
           severity: warning
         annotations:
           summary: "WAL fsyncs are so slow that replies have to wait for them."
-          runbook: "docs/runbook.md#weftdiskslow"
+          runbook: "docs/operate/runbook.md#weftdiskslow"
       - alert: WeftArchiveLags
         expr: "weft_archive_lag_seconds > 60"
         for: 5m
@@ -121,7 +121,7 @@ groups:
           severity: warning
         annotations:
           summary: "The archive is more than a minute behind. Newer writes would be lost with the machine."
-          runbook: "docs/runbook.md#weftarchivelags"
+          runbook: "docs/operate/runbook.md#weftarchivelags"
       - alert: WeftArchiveStopped
         expr: "weft_archive_state >= 5"
         for: 1m
@@ -129,7 +129,7 @@ groups:
           severity: critical
         annotations:
           summary: "The node has stopped uploading to the archive."
-          runbook: "docs/runbook.md#weftarchivestopped"
+          runbook: "docs/operate/runbook.md#weftarchivestopped"
       - alert: WeftArchiveUnfenced
         expr: "weft_archive_unfenced == 1"
         for: 5m
@@ -137,7 +137,7 @@ groups:
           severity: warning
         annotations:
           summary: "The object store ignores conditional writes, so a second writer could damage the archive."
-          runbook: "docs/runbook.md#weftarchiveunfenced"
+          runbook: "docs/operate/runbook.md#weftarchiveunfenced"
       - alert: WeftPeerUnreachable
         expr: "weft_peer_link_up == 0"
         for: 1m
@@ -145,7 +145,7 @@ groups:
           severity: warning
         annotations:
           summary: "The link to a cluster peer is down."
-          runbook: "docs/runbook.md#weftpeerunreachable"
+          runbook: "docs/operate/runbook.md#weftpeerunreachable"
       - alert: WeftCutOff
         expr: "weft_cluster_cut_off == 1"
         for: 1m
@@ -153,7 +153,7 @@ groups:
           severity: critical
         annotations:
           summary: "The node has no link to any other member."
-          runbook: "docs/runbook.md#weftcutoff"
+          runbook: "docs/operate/runbook.md#weftcutoff"
       - alert: WeftNoHome
         expr: "weft_cluster_home_missing == 1"
         for: 1m
@@ -161,7 +161,7 @@ groups:
           severity: critical
         annotations:
           summary: "The node knows of no home for its home keys."
-          runbook: "docs/runbook.md#weftnohome"
+          runbook: "docs/operate/runbook.md#weftnohome"
       - alert: WeftPartitionsUnserved
         expr: "weft_cluster_partitions_unserved > 0 and weft_cluster_serving == 1"
         for: 1m
@@ -169,7 +169,7 @@ groups:
           severity: critical
         annotations:
           summary: "The node reaches no holder of some partitions."
-          runbook: "docs/runbook.md#weftpartitionsunserved"
+          runbook: "docs/operate/runbook.md#weftpartitionsunserved"
       - alert: WeftKeysMissing
         expr: "weft_cluster_partitions_missing > 0"
         for: 0m
@@ -177,7 +177,7 @@ groups:
           severity: critical
         annotations:
           summary: "The node serves partitions without their data."
-          runbook: "docs/runbook.md#weftkeysmissing"
+          runbook: "docs/operate/runbook.md#weftkeysmissing"
       - alert: WeftMemberDead
         expr: "weft_peer_unheard_seconds > 300"
         for: 0m
@@ -185,7 +185,7 @@ groups:
           severity: warning
         annotations:
           summary: "A member has not been heard for 5 minutes, directly or through another node."
-          runbook: "docs/runbook.md#weftmemberdead"
+          runbook: "docs/operate/runbook.md#weftmemberdead"
       - alert: WeftSilentMember
         expr: "weft_cluster_silent_members > 0"
         for: 1m
@@ -193,7 +193,7 @@ groups:
           severity: warning
         annotations:
           summary: "CRDT metadata has outgrown the backlog limit, so compaction leaves out a member."
-          runbook: "docs/runbook.md#weftsilentmember"
+          runbook: "docs/operate/runbook.md#weftsilentmember"
       - alert: WeftDuplicateNodeId
         expr: "weft_cluster_duplicate_id == 1"
         for: 1m
@@ -201,7 +201,7 @@ groups:
           severity: critical
         annotations:
           summary: "Two running processes have the same cluster-node-id."
-          runbook: "docs/runbook.md#weftduplicatenodeid"
+          runbook: "docs/operate/runbook.md#weftduplicatenodeid"
       - alert: WeftOriginsNearLimit
         expr: "weft_cluster_origins >= 3500"
         for: 0m
@@ -209,7 +209,7 @@ groups:
           severity: warning
         annotations:
           summary: "The node knows 3,500 or more origins, of at most 4,095."
-          runbook: "docs/runbook.md#weftoriginsnearlimit"
+          runbook: "docs/operate/runbook.md#weftoriginsnearlimit"
       - alert: WeftFarBehind
         expr: "weft_cluster_far_behind == 1"
         for: 2m
@@ -217,7 +217,7 @@ groups:
           severity: warning
         annotations:
           summary: "The node is more than 10 seconds behind a peer."
-          runbook: "docs/runbook.md#weftfarbehind"
+          runbook: "docs/operate/runbook.md#weftfarbehind"
       - alert: WeftPeerLags
         expr: "weft_peer_lag_seconds > 10 and weft_peer_link_up == 1"
         for: 2m
@@ -225,7 +225,7 @@ groups:
           severity: warning
         annotations:
           summary: "A peer is connected but more than 10 seconds behind."
-          runbook: "docs/runbook.md#weftpeerlags"
+          runbook: "docs/operate/runbook.md#weftpeerlags"
       - alert: WeftDivergence
         expr: "increase(weft_cluster_differing_keys_total[1h]) > 0"
         for: 0m
@@ -233,7 +233,7 @@ groups:
           severity: critical
         annotations:
           summary: "Anti-entropy found a key whose value differs between nodes."
-          runbook: "docs/runbook.md#weftdivergence"
+          runbook: "docs/operate/runbook.md#weftdivergence"
       - alert: WeftClockOff
         expr: "abs(weft_cluster_skew_seconds) > 0.25"
         for: 5m
@@ -241,7 +241,7 @@ groups:
           severity: warning
         annotations:
           summary: "This machine's clock differs from the cluster's time by more than 250 ms."
-          runbook: "docs/runbook.md#weftclockoff"
+          runbook: "docs/operate/runbook.md#weftclockoff"
       - alert: WeftMasterLinkDown
         expr: "redis_master_link_up == 0"
         for: 1m
@@ -249,7 +249,7 @@ groups:
           severity: critical
         annotations:
           summary: "This replica's link to its primary is down."
-          runbook: "docs/runbook.md#weftmasterlinkdown"
+          runbook: "docs/operate/runbook.md#weftmasterlinkdown"
       - alert: WeftCertificateEnds
         expr: "weft_tls_certificate_expires_in_seconds < 14 * 86400"
         for: 0m
@@ -257,4 +257,4 @@ groups:
           severity: warning
         annotations:
           summary: "The TLS certificate expires within two weeks."
-          runbook: "docs/runbook.md#weftcertificateends"
+          runbook: "docs/operate/runbook.md#weftcertificateends"
