@@ -65,6 +65,9 @@ enum handover_stage {
 struct spread_peer {
     struct bitmap256 unserved, ignored; /* by its newest report */
     struct bitmap256 verified;          /* holding.h */
+    /* Once it has ended: the partitions that are known to have its changes up to `vouched_position`. */
+    struct bitmap256 vouched;
+    uint64_t vouched_position;
     /* The partitions that it has sealed, and that this node is about to confirm (handover.c). */
     enum handover_stage stage;
     struct bitmap256 confirms, stored; /* `stored`: as of its report of `stored_round` */

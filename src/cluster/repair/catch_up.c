@@ -185,6 +185,23 @@ static void note_verified(struct cluster_thread *t, unsigned node)
     t->spread.is_due |= t->spread.is_partial;
 }
 
+/* An origin that has ended sends no report to a node that starts later. Its position is complete here once
+ * peers that have it have covered all of this node's partitions. */
+static void vouch_for_ended(struct cluster_thread *t, const struct report_check *check, struct replog *log,
+                            uint64_t position)
+{
+    struct spread_peer *known = &log->spread;
+    if (position <= log->complete) return;
+    if (known->vouched_position <= log->complete) known->vouched = (struct bitmap256){0};
+    if (known->vouched_position <= log->complete || position < known->vouched_position)
+        known->vouched_position = position;
+    for (int p = bitmap_next(&check->covered, 0); p >= 0; p = bitmap_next(&check->covered, (unsigned)p + 1))
+        if (check->report->parts[p].holding == HOLDING_SERVES) bitmap_add(&known->vouched, (unsigned)p);
+    known->vouched = bitmap_and(known->vouched, t->spread.takes);
+    if (bitmap_covers(known->vouched, t->spread.takes))
+        replog_raise_complete(t, log, known->vouched_position);
+}
+
 /* A node that holds only some partitions has only a part of other origins' changes. */
 static void count_report(struct cluster_thread *t, struct report_check *check)
 {
@@ -195,7 +212,11 @@ static void count_report(struct cluster_thread *t, struct report_check *check)
     for (struct reader reader = reader_of(check->report->positions);
          positions_next(&reader, &alias, &position);) {
         struct replog *log = replog_of(t, alias);
-        if (log && log != t->own && (is_whole || log == sender)) replog_raise_complete(t, log, position);
+        if (!log || log == t->own) continue;
+        if (is_whole || log == sender)
+            replog_raise_complete(t, log, position);
+        else if (t->spread.is_partial && log->has_ended)
+            vouch_for_ended(t, check, log, position);
     }
     if (t->roster.stated != CRDT_NO_ROSTER && check->report->roster == t->roster.stated &&
         check->gains == t->spread.gains)

@@ -26,6 +26,18 @@ def a_token_carries_writes_to_any_node(t):
 
 
 @suite.test
+def a_token_outlasts_a_rolling_restart(t):
+    with placed(t, 3, 2) as cluster:
+        c = cluster.nodes[2].conn()
+        c.pipeline([('SET', key_on(cluster, *pair), 1) for pair in ((1, 2), (2, 3), (1, 3))])
+        token = c('SESSION', 'TOKEN')
+        for restarted in 2, 3, 1:
+            cluster.wait_stable()
+            cluster.restart(restarted)
+            equal([cluster.call(node, 'SESSION', 'WAIT', token, 0) for node in cluster.nodes], [1, 1, 1])
+
+
+@suite.test
 def a_wait_times_out_while_a_holder_lacks_the_write(t):
     with placed(t, 3, 2) as cluster:
         key, two, three = key_on(cluster, 2, 3), cluster.nodes[2].conn(), cluster.nodes[3].conn()
