@@ -142,7 +142,6 @@ struct cluster_link {
     struct eviction_settings told_eviction;
     uint64_t told_sentinel_ports;
     bool told_sentinel_clients;
-    uint64_t hash_seed;   /* the peer's; 0: unknown */
     uint64_t peer_linked; /* the node IDs to which the peer has a direct link */
 };
 

@@ -111,6 +111,8 @@ bool dispatch_is_served(const struct shard *shard, const struct command *command
 static __attribute__((noinline)) void note_idle_write(const struct command_context *ctx)
 {
     const enum command_route route = ctx->command->route;
+    const bool is_plain_getex = ctx->command->handler == cmd_getex && ctx->argc < 4; /* it sets no deadline */
+    if (is_plain_getex || ctx->command->handler == cmd_persist) return;
     if (!ctx->waits && !ctx->obeys && (route == COMMAND_ROUTE_KEY || route == COMMAND_ROUTE_KEYS) &&
         ctx->command->handler != cmd_migrate)
         command_miss_keys(ctx);

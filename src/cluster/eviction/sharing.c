@@ -10,6 +10,7 @@
 
 struct eviction_state {
     struct eviction_settings of[ORIGIN_NODES]; /* kept while a member is away */
+    uint64_t hash_seeds[ORIGIN_NODES];         /* the same; 0: unknown */
     uint64_t apart;                            /* node IDs that have evicted independently of this node */
     int64_t compared_us;
 };
@@ -103,8 +104,9 @@ static void take_settings(struct cluster_link *link, struct reader *reader)
 {
     struct eviction_settings settings = {.mode = read_byte(reader), .are_known = true};
     settings.limit_bytes = read_varint(reader);
-    link->hash_seed = read_word(reader);
+    const uint64_t hash_seed = read_word(reader);
     if (reader->failed) return;
+    link->thread->eviction->hash_seeds[link->log->node] = hash_seed;
     link->thread->eviction->of[link->log->node] = settings;
     find_partners(link->thread);
 }
@@ -124,22 +126,37 @@ bool eviction_is_shared(const struct cluster_link *link)
 
 /* ---- use ---- */
 
-static void send_used_to(struct cluster_link *link, struct slice names)
+/* The link to a node; else, with `may_relay`, to a peer that hears it. NULL: there is none with room. */
+static struct cluster_link *find_way(const struct cluster_thread *t, unsigned node, bool may_relay)
 {
+    struct cluster_link *way = NULL;
+    for (struct cluster_link *link = t->links; link; link = link->next) {
+        if (link->state != LINK_OPEN || !link_understands(link, LINK_USED)) continue;
+        const struct vector_report *report = link->log->report;
+        if (link->log->node == node || (!way && may_relay && report && report->heard & node_id_bit(node)))
+            way = link;
+    }
+    return way && !link_is_congested(way, CHANNEL_COMMANDS) ? way : NULL;
+}
+
+static void send_used_to(struct cluster_link *link, const struct replog *receiver, struct slice names)
+{
+    const uint64_t hash_seed = link->thread->eviction->hash_seeds[receiver->node];
     size_t begun = 0;
     int last_db = -1;
     for (struct reader reader = reader_of(names); reader_has_more(&reader);) {
         const uint8_t partition = read_byte(&reader);
         const uint8_t db = read_byte(&reader);
         const struct slice name = read_string(&reader);
-        if (bitmap_has(&link->log->spread.ignored, partition)) continue;
+        if (bitmap_has(&receiver->spread.ignored, partition)) continue;
         if (db != last_db) {
             if (last_db >= 0) link_message_end(&link->out, begun);
             begun = link_message_begin(&link->out, LINK_USED);
+            write_byte(&link->out, (uint8_t)receiver->node);
             write_byte(&link->out, db);
             last_db = db;
         }
-        const uint32_t hash = usage_short_hash(hash_bytes(name.ptr, name.len, link->hash_seed));
+        const uint32_t hash = usage_short_hash(hash_bytes(name.ptr, name.len, hash_seed));
         uint8_t entry[USED_ENTRY_BYTES] = {partition};
         memcpy(entry + 1, &hash, sizeof hash);
         buffer_append(&link->out, entry, sizeof entry);
@@ -150,17 +167,35 @@ static void send_used_to(struct cluster_link *link, struct slice names)
 static void send_used(void *context, struct slice names)
 {
     const struct cluster_thread *t = context;
-    for (struct cluster_link *link = t->links; link; link = link->next)
-        if (eviction_is_shared(link) && link->hash_seed && !link_is_congested(link, CHANNEL_COMMANDS))
-            send_used_to(link, names);
+    const uint64_t partners = atomic_load(&t->shared->eviction.partners);
+    for (const struct replog *log = t->all_logs; log; log = log->next) {
+        if (log->has_ended || !(partners & node_id_bit(log->node)) || !t->eviction->hash_seeds[log->node])
+            continue;
+        struct cluster_link *way = find_way(t, log->node, true);
+        if (way) send_used_to(way, log, names);
+    }
+}
+
+static void pass_used_on(const struct cluster_thread *t, uint8_t node, struct slice body)
+{
+    struct cluster_link *link = find_way(t, node, false);
+    if (!link) return;
+    const size_t begun = link_message_begin(&link->out, LINK_USED);
+    write_byte(&link->out, node);
+    buffer_append(&link->out, body.ptr, body.len);
+    link_message_end(&link->out, begun);
 }
 
 static void take_used(struct cluster_link *link, struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
+    const uint8_t node = read_byte(reader);
     const struct slice body = read_rest(reader);
     reader_require(reader, body.len % USED_ENTRY_BYTES == 1 && (uint8_t)body.ptr[0] < t->databases);
-    if (!reader->failed && !t->stop_us && used_queue_push(&t->shared->eviction.incoming, body))
+    if (reader->failed || t->stop_us) return;
+    if (node != t->shared->node)
+        pass_used_on(t, node, body);
+    else if (used_queue_push(&t->shared->eviction.incoming, body))
         t->host.wake_shards(t->host.context, 1);
 }
 

@@ -9,10 +9,11 @@
  *        shard ── names ──▶ cluster thread ── LINK_USED ──▶ cluster thread ──▶ any shard marks the keys
  *
  *    A key is named by 32 bits of its hash under the receiver's seed, enough to find its bucket there.
+ *    If the link to the receiver is broken, another peer passes the message on.
  *    Whatever exceeds a bound or meets a busy partition is dropped. That costs only hit rate.
  *
  *     LINK_EVICTION   enum config_eviction u8 | maxmemory, or 0 if it never evicts | hash seed u64
- *     LINK_USED       database u8 | { partition u8 | short hash u32 }*
+ *     LINK_USED       receiving node u8 | database u8 | { partition u8 | short hash u32 }*
  *
  * Tests: test/blackbox/memory/shared_eviction_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_EVICTION_SHARING_H
@@ -26,7 +27,7 @@
 #define USED_QUEUE_BYTES (1 << 20) /* in each of the two inboxes */
 
 /* malloc'ed. To the cluster thread: { partition u8 | database u8 | name with its length }*. To the shards:
- * the body of a LINK_USED. */
+ * a LINK_USED from its database on. */
 struct used_letter {
     struct letter letter;
     size_t len;

@@ -630,6 +630,9 @@ struct eviction_news {
 struct eviction_news notices_before_eviction(const struct open_key *k);
 void notices_after_eviction(struct open_key *k, struct eviction_news news);
 bool notices_invalidate(struct crdt *crdt, struct entry *absent); /* store_peers.invalidates */
+/* Whether an absent key without a note is exported with a vector too. A receiver that has seen that one may
+ * keep the key, although it lacks other changes of the partition. */
+bool notices_vouch_for_absent(const struct open_key *k);
 /* In place of crdt->key_missing. Between operations only. */
 const struct vector *notices_exported_missing(const struct open_key *k);
 /* What a repair does with a key that one side may have evicted. */

@@ -198,9 +198,20 @@ void crdt_repair_share_evictions(struct crdt *crdt)
     crdt->keeps_evicted = false;
 }
 
+bool notices_vouch_for_absent(const struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    if (!is_sharing(crdt) || !atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed) ||
+        !key_is_absent(k) || !evicted_any(&crdt->missing, k->key.db))
+        return false;
+    narrow_marks(crdt);
+    return !is_marked(crdt, &k->key);
+}
+
 const struct vector *notices_exported_missing(const struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
+    if (!k->note.is_missing) return &crdt->removals.unmarked; /* the summary covers its entries */
     if (!is_sharing(crdt)) return &crdt->key_missing;
     narrow_marks(crdt);
     return is_marked(crdt, &k->key) ? &crdt->seen : cover_removals(crdt, &crdt->key_missing);

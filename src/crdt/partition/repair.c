@@ -66,14 +66,14 @@ void summary_read(struct reader *reader, struct summary *summary)
 void key_message_write_head(struct open_key *k, unsigned flags, bool is_for_peer, struct buffer *out)
 {
     struct crdt *crdt = k->crdt;
+    const bool is_missing = k->note.is_missing || (is_for_peer && notices_vouch_for_absent(k));
     write_byte(out, k->key.db);
     write_string(out, k->key.name);
     write_byte(out, flags | (k->note.is_emptied ? KEY_EMPTIED : 0) | (k->note.is_behind ? KEY_BEHIND : 0) |
-                        (k->note.is_missing ? KEY_MISSING : 0) | (key_has_entries(k) ? KEY_HAS_ENTRIES : 0));
+                        (is_missing ? KEY_MISSING : 0) | (key_has_entries(k) ? KEY_HAS_ENTRIES : 0));
     expiry_write(k->expiry, NULL, out);
     if (k->note.is_behind) vector_write_string(&crdt->key_behind, out);
-    if (k->note.is_missing)
-        vector_write_string(is_for_peer ? notices_exported_missing(k) : &crdt->key_missing, out);
+    if (is_missing) vector_write_string(is_for_peer ? notices_exported_missing(k) : &crdt->key_missing, out);
 }
 
 /* A removed value may turn out to have left nothing. */

@@ -123,6 +123,22 @@ def three_nodes_keep_about_as_many_keys_as_one(t):
 
 
 @suite.test
+def use_is_relayed_around_a_broken_link(t):
+    with Cluster(t, 3, cache()) as cluster:
+        wait_partners(cluster, [2, 2, 2])
+        sticky = cluster.nodes[1].conn()
+        log_in(sticky)
+        cluster.wait_stable()
+        cluster.network.cut(1, 3)
+        cluster.network.close_cut_links()
+
+        def idle_s():
+            return cluster.call(3, 'OBJECT', 'IDLETIME', SESSIONS[0])
+        wait_until(lambda: idle_s() >= 3, 30, 'the key is idle on node 3', 0.2)
+        wait_until(lambda: users(sticky) and idle_s() < 3, 30, 'node 3 knows of the reads', 0.2)
+
+
+@suite.test
 def a_split_destroys_nothing_that_the_other_side_uses(t):
     for backlog in '1mb', '64mb':
         with Cluster(t, 2, [*cache(), '--cluster-backlog-size', backlog]) as cluster:
@@ -152,6 +168,7 @@ REMOVALS = {
 def a_limit_that_changes_node_by_node_leaves_no_key_split(t):
     with Cluster(t, 2, cache()) as cluster:
         wait_partners(cluster, [1, 1])
+        time.sleep(4)       # a key is in use if its idle time is under half the age of the cache
         log_in(cluster.nodes[2].conn())
         cluster.call(2, 'CONFIG', 'SET', 'maxmemory', '64mb')
         wait_partners(cluster, [0, 0])
@@ -161,6 +178,7 @@ def a_limit_that_changes_node_by_node_leaves_no_key_split(t):
         with cluster.nodes[1].conn() as c, cluster.nodes[2].conn() as sticky:
             def is_restored():      # under writes to all partitions, which keep anti-entropy away
                 for conn in c, sticky:
+                    users(sticky)
                     conn.pipeline([('INCR', 'visits:%d' % i) for i in range(2000)])
                 return c('EXISTS', *SESSIONS) == users(sticky).count(b'ada') == len(SESSIONS)
             wait_until(is_restored, 30, 'node 1 has the sessions again', 0)
@@ -172,13 +190,17 @@ def a_removal_on_a_node_that_has_evicted_the_key_reaches_the_others(t):
         wait_partners(cluster, [0, 0])
         one, two = cluster.nodes[1].conn(), cluster.nodes[2].conn()
         one.pipeline([(write[0], name, *write[1:]) for name, (write, _) in REMOVALS.items()])
+        one('SET', 'renewed', 1, 'EX', 9999)
         cluster.wait_stable()
         two('CONFIG', 'SET', 'maxmemory', 1)
         wait_until(lambda: two('DBSIZE') == 0, 60, 'node 2 has evicted everything')
         two('CONFIG', 'SET', 'maxmemory', '12mb')
-        equal(one('DBSIZE'), len(REMOVALS))
+        equal(one('DBSIZE'), len(REMOVALS) + 1)
+        two.pipeline([('GETEX', 'renewed'), ('GETEX', 'renewed', 'PERSIST'), ('PERSIST', 'renewed')])
         two.pipeline([(name, name, *more) for name, (_, more) in REMOVALS.items()])
-        wait_until(lambda: one('DBSIZE') == 0, 60, 'node 1 has dropped them')
+        wait_until(lambda: not one('EXISTS', *REMOVALS), 60, 'node 1 has dropped them')
+        cluster.wait_stable()
+        equal(one('KEYS', '*'), [b'renewed'], 'these commands shorten nothing')
 
 
 @suite.test

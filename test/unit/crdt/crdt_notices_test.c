@@ -164,6 +164,25 @@ static void test_a_key_in_use_survives_a_split_that_was_quiet_at_first(void **st
     world_end();
 }
 
+static void test_a_key_in_use_survives_an_old_eviction_beside_unseen_writes(void **state)
+{
+    for (int has_removed = 0; has_removed < 2; has_removed++) {
+        begin("an eviction whose note has been compacted");
+        atomic_store(&B->shared->all_members_evict, true);
+        evict(B, 0, "k");
+        run(B, "SET j 1");
+        deliver_all();
+        rest(4);
+        run(B, has_removed ? "DEL k" : "SET j 2");
+        lose_changes(B);
+        assert_true(has_field(A, "g"));
+        repair(A, B);
+        repair(B, A);
+        assert_true(has_field(A, "g") != has_removed && has_field(B, "g") != has_removed);
+        world_end();
+    }
+}
+
 static void test_an_idle_third_node_leaves_a_key_to_its_user(void **state)
 {
     begin_with("an eviction that a repair passes on", 3);
@@ -231,6 +250,7 @@ int main(void)
         world_test(test_a_removed_field_does_not_come_back),
         world_test(test_a_removed_field_does_not_come_back_through_a_third_node),
         world_test(test_a_key_in_use_survives_a_split_that_was_quiet_at_first),
+        world_test(test_a_key_in_use_survives_an_old_eviction_beside_unseen_writes),
         world_test(test_an_idle_third_node_leaves_a_key_to_its_user),
         world_test(test_removals_of_other_keys_do_not_cost_a_key_in_use),
         cmocka_unit_test(test_marks_forget_nothing_at_their_bound),
