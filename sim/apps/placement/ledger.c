@@ -36,7 +36,13 @@ struct ledger_entry {
     enum effect effect;
 };
 
-enum presence { ABSENT, EVICTED, PRESENT, EITHER }; /* EVICTED: absent, unless a running sum brings it back */
+enum presence {
+    ABSENT,
+    EVICTED,        /* absent, unless a running sum brings it back */
+    EITHER_EVICTED, /* the same for one that was EITHER, which the sum may not contain */
+    PRESENT,
+    EITHER,
+};
 
 /* A key as one node has to show it. */
 struct view {
@@ -196,7 +202,9 @@ static void apply_entry(struct view *view, const struct ledger_entry *entry)
         *presence = EITHER;
         view->has_compacted |= write->is_compacted;
     } else {
-        *presence = entry->effect == REMOVES || view->was_evicted_apart ? ABSENT : EVICTED;
+        const enum presence evicted =
+            *presence == EITHER || *presence == EITHER_EVICTED ? EITHER_EVICTED : EVICTED;
+        *presence = entry->effect == REMOVES || view->was_evicted_apart ? ABSENT : evicted;
         view->removed += *presence == ABSENT ? entry->added : 0;
     }
 }
@@ -212,6 +220,7 @@ static void bring_sums_back(struct view *view, const struct ledger_entry *entrie
         bool *sum_goes_on = &goes_on[ledger_write(run, entry->added)->run];
         *sum_goes_on |= *presence == PRESENT;
         if (*presence == EVICTED && *sum_goes_on) *presence = PRESENT;
+        if (*presence == EITHER_EVICTED && *sum_goes_on) *presence = EITHER;
     }
     free(goes_on);
 }
