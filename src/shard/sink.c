@@ -140,8 +140,5 @@ void sinks_resume(struct shard *shard, struct session_unit *unit)
 
 void sinks_abandon(struct shard *shard)
 {
-    for (unsigned left = shard->dirty_sinks; left; left &= left - 1) {
-        const struct change_sink *sink = sink_at(shard, first_place(left));
-        if (sink->abandon) sink->abandon(shard);
-    }
+    if (shard->dirty_sinks) atomic_store(&shard->node->units_are_void, true);
 }

@@ -24,8 +24,6 @@ struct change_sink {
     void (*suspend)(struct shard *shard, void *state, struct session_unit *unit);
     /* Takes back what `suspend` has put into `unit`, if anything, even if closed. True: it is dirty again. */
     bool (*resume)(struct shard *shard, void *state, struct session_unit *unit);
-    /* The node stops in the middle of the operation that has made the sink dirty. May be NULL. */
-    void (*abandon)(struct shard *shard);
 };
 
 /* A closed sink gets no records, but still a commit if it is dirty. If all are closed, none are built. */

@@ -178,12 +178,6 @@ static bool resume(struct shard *shard, void *state, struct session_unit *unit)
     return true;
 }
 
-/* Nothing of the unit is to be found after a restart. */
-static void abandon(struct shard *shard)
-{
-    atomic_store(&shard_node(shard)->units_are_void, true);
-}
-
 struct bitmap256 persist_uncommitted(const struct shard *shard)
 {
     return own_state(shard)->changed;
@@ -569,7 +563,7 @@ static int64_t due_us(const struct shard *shard)
 }
 
 static const struct change_sink wal_sink = {
-    .record = take_record, .commit = commit, .suspend = suspend, .resume = resume, .abandon = abandon};
+    .record = take_record, .commit = commit, .suspend = suspend, .resume = resume};
 
 const struct service persist_service = {
     .state_bytes = sizeof(struct persist_shard),

@@ -151,12 +151,6 @@ static bool resume(struct shard *shard, void *state, struct session_unit *unit)
     return true;
 }
 
-/* No follower is to get a part of the unit. */
-static void abandon(struct shard *shard)
-{
-    atomic_store(&shard_node(shard)->units_are_void, true);
-}
-
 /* ---- WAIT ---- */
 
 uint64_t followers_offset(const struct node *node)
@@ -354,7 +348,7 @@ static int64_t buffered_bytes(const struct node *node)
 }
 
 static const struct change_sink sink = {
-    .record = take_record, .commit = commit, .suspend = suspend, .resume = resume, .abandon = abandon};
+    .record = take_record, .commit = commit, .suspend = suspend, .resume = resume};
 
 const struct service followers_service = {
     .state_bytes = sizeof(struct followers_shard),

@@ -265,7 +265,9 @@ static void drop(struct shard *shard)
     struct script_engine *engine = eval->function_engine ? eval->function_engine : eval->engine;
     script_reply_killed(engine, eval->name, eval->ctx.reply);
     script_engine_reset(engine);
-    if (atomic_load(&shard->node->stop)) sinks_abandon(shard); /* it has written, and is not done */
+    if (!atomic_load(&shard->node->stop)) return;
+    sinks_abandon(shard);                /* it has written, and is not done */
+    clients_close(shard, eval->session); /* nobody has killed it: the client must reconnect, not give up */
 }
 
 /* Others learn that there is nothing to wait for. */

@@ -368,5 +368,24 @@ def a_forwarded_write_is_durable_when_it_is_answered(t):
         equal(c('GET', far), b'100')
 
 
+@suite.test
+def a_script_whose_node_stops_is_uncertain_and_leaves_nothing(t):
+    spin = "redis.call('SET', KEYS[1], 1) while true do end"
+    with placed(t, 3, 2, '--save', '') as cluster:
+        key = key_on(cluster, 2, 3)
+        c = cluster.nodes[1].conn()
+        for node in 2, 3:
+            cluster.call(node, 'CONFIG', 'SET', 'busy-reply-threshold', 1)
+        c.send([('EVAL', spin, 1, key)])
+
+        def find_busy():
+            return [node for node in (2, 3) if b'Slow script detected' in cluster.nodes[node].log()]
+        wait_until(find_busy, 30, 'the script runs')
+        busy, = find_busy()
+        cluster.nodes.pop(busy).stop()
+        fails(c.read(), 'UNCERTAIN')
+        equal(cluster.call(5 - busy, 'GET', key), None)
+
+
 if __name__ == '__main__':
     suite.main()

@@ -109,16 +109,8 @@ static bool sink_resume(struct shard *shard, void *state, struct session_unit *u
     return true;
 }
 
-static void sink_abandon(struct shard *shard)
-{
-    note(TRACE_LIFE, "abandon");
-}
-
-static const struct change_sink recording = {.record = sink_record,
-                                             .commit = sink_commit,
-                                             .suspend = sink_suspend,
-                                             .resume = sink_resume,
-                                             .abandon = sink_abandon};
+static const struct change_sink recording = {
+    .record = sink_record, .commit = sink_commit, .suspend = sink_suspend, .resume = sink_resume};
 static const struct change_sink annotating = {
     .annotate = sink_annotate, .commit = sink_commit, .suspend = sink_suspend, .resume = sink_resume};
 
@@ -140,7 +132,8 @@ static const char *fake_refuse(const struct shard *shard, enum fake fake, uint32
 #define TRACED_HOOK(fake, hook, kind)                                                                        \
     static void hook##_##fake(struct shard *shard)                                                           \
     {                                                                                                        \
-        note(kind, "%c:" #hook, state_of(shard, fake)->name);                                                \
+        note(kind, "%c:" #hook "%s", state_of(shard, fake)->name,                                            \
+             atomic_load(&shard_node(shard)->units_are_void) ? "(void)" : "");                               \
     }
 
 #define DEFINE_HOOKS(fake)                                                                                   \
@@ -444,14 +437,14 @@ static void a_suspended_script_is_committed_whole(void **state)
 static void a_stop_abandons_an_unfinished_script(void **state)
 {
     set_sink(A, true);
-    set_sink(B, true); /* has no such hook */
+    set_sink(B, true);
     start_trace(TRACE_LIFE);
     say(0, "EVAL \"redis.call('set','x',1) while true do redis.call('info') end\" 0");
     while (!state_of(shard_at(0), A)->suspended && !state_of(shard_at(1), A)->suspended)
         assert_true(script_node_turn(&sn, io_sim_now_us(sn.world) + SCRIPT_HEAR_US));
     node_stop(sn.node, 0);
     script_node_stop(&sn);
-    EXPECT_TRACE("abandon a:stop b:stop c:stop a:stop b:stop c:stop");
+    EXPECT_TRACE("a:stop(void) b:stop(void) c:stop(void) a:stop(void) b:stop(void) c:stop(void)");
 }
 
 /* ---- refusals ---- */
