@@ -234,6 +234,7 @@ static uint16_t give(struct shard *shard, struct followers *all, struct follower
             if (followers_lack_partitions(shard)) followers_refuse(shard, f->session, FOLLOWER_ONLY_A_PART);
             continue;
         }
+        if (copy->parts != PARTS_ARE_OWN && f->asked_us > copy->began_us) continue; /* parts are older */
         uint16_t wanted = is_timed ? followers_timed_version(shard, wish) : RDB_FILE_VERSION;
         if (shard_config(shard)->stream_export_extended) wanted = RDB_FILE_VERSION_STREAMS;
         if (!wanted) followers_refuse(shard, f->session, FOLLOWER_NO_DEADLINES);

@@ -41,6 +41,7 @@ struct follower {
     uint64_t copied;            /* bytes of that */
     uint64_t sent;              /* offset */
     uint64_t traffic;           /* of its session, when it was heard last */
+    int64_t asked_us;           /* monotonic */
     bool has_waited;            /* for its snapshot, when it was last looked after */
     char *buffer;               /* BACKLOG_BLOCK_BYTES, while it reads */
     size_t reading;             /* bytes; 0: no read is under way. Until then its place is not free */

@@ -293,6 +293,7 @@ static void welcome(struct shard *shard, struct followers *all, struct session *
     }
     f->read.done = read_done;
     f->session = session;
+    f->asked_us = shard_monotonic_us(shard);
     f->copied = 0;
     f->sent = goes_on ? (uint64_t)wish->offset : 0;
     wish->follower = f;

@@ -79,6 +79,23 @@ def a_backup_under_writes_and_moves_lacks_no_key(t):
 
 
 @suite.test
+def a_backup_has_all_writes_before_its_request_while_another_is_made(t):
+    with placed(t, 2, 1) as cluster:
+        fill(cluster, 1)
+        server, near = cluster.nodes[1], [key_on(cluster, 1, prefix='late%d' % i) for i in range(50)]
+        cluster.network.delay_s = 0.2
+        first = server.conn()
+        first.send([('SYNC',)])
+        wait_until(lambda: server.info('stats')['sync_full'] == '1', 30, 'the first has begun')
+        server.conn().pipeline([('SET', key, 1) for key in near])
+        with ThreadPoolExecutor(1) as pool:
+            second = pool.submit(back_up, server)
+            wait_until(lambda: server.info('stats')['sync_full'] == '2', 30, 'the second has been requested')
+            cluster.network.delay_s = 0
+        equal(load(t, second.result()).conn()('EXISTS', *near), len(near))
+
+
+@suite.test
 def a_backup_goes_on_without_one_holder_and_fails_without_both(t):
     with placed(t, 3, 2) as cluster:
         fill(cluster, 1)
