@@ -121,7 +121,7 @@ struct slice acl_join_rule(const struct slice *words, size_t count, size_t *take
 bool acl_user_set_all(struct acl_user *user, const struct slice *words, size_t count, bool all_channels,
                       struct buffer *why);
 
-/* Applies rules as acl_user_describe() writes them. Anything but OK: some may have been applied. */
+/* Applies rules as acl_file_store_rules() writes them. Anything but OK: some may have been applied. */
 enum acl_rule_result acl_user_set_words(struct acl_user *user, struct slice text);
 static inline bool acl_user_set_text(struct acl_user *user, struct slice text)
 {

@@ -16,11 +16,16 @@ bool acl_file_has_blanks(struct slice text)
     return false;
 }
 
-void acl_file_write_user(const struct acl_user *user, struct buffer *out)
+static void write_name(const struct acl_user *user, struct buffer *out)
 {
     BUFFER_APPEND_LITERAL(out, "user ");
     buffer_append(out, user->name.ptr, user->name.len);
     BUFFER_APPEND_LITERAL(out, " ");
+}
+
+void acl_file_write_user(const struct acl_user *user, struct buffer *out)
+{
+    write_name(user, out);
     acl_user_describe(user, out);
 }
 
@@ -51,7 +56,7 @@ static void store_selector(const struct acl_selector *selector, struct buffer *o
     buffer_free(&rules);
 }
 
-void acl_file_store_user(const struct acl_user *user, struct buffer *out)
+void acl_file_store_rules(const struct acl_user *user, struct buffer *out)
 {
     struct acl_user root = {.is_on = user->is_on,
                             .needs_no_password = user->needs_no_password,
@@ -60,8 +65,14 @@ void acl_file_store_user(const struct acl_user *user, struct buffer *out)
                             .passwords = user->passwords,
                             .selectors = user->selectors,
                             .selector_count = 1};
-    acl_file_write_user(&root, out);
+    acl_user_describe(&root, out);
     for (uint32_t i = 1; i < user->selector_count; i++) store_selector(&user->selectors[i], out);
+}
+
+void acl_file_store_user(const struct acl_user *user, struct buffer *out)
+{
+    write_name(user, out);
+    acl_file_store_rules(user, out);
 }
 
 /* ---- reading ---- */

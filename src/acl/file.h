@@ -13,6 +13,7 @@ bool acl_file_has_blanks(struct slice text);
 void acl_file_write_user(const struct acl_user *user, struct buffer *out); /* without line end */
 /* The same for a file that will be read again: words inside selectors are quoted where they need it. */
 void acl_file_store_user(const struct acl_user *user, struct buffer *out);
+void acl_file_store_rules(const struct acl_user *user, struct buffer *out); /* without "user" and the name */
 /* All users of a file's text, in any encoding of config_decode(); lines that begin with '#' are comments.
  * The user "default", if it has none, is `otherwise`, or as in a new server. NULL: `why`
  * says in Redis's words what is wrong in which line of `name` (it has failed, or is empty: no memory). */

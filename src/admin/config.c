@@ -234,6 +234,10 @@ static bool rotate_secret(const struct command_context *ctx, struct config *next
     if (shard_node(ctx->shard)->cluster && !next->cluster_secret.len) return false;
     for (int i = 2; i < ctx->argc; i += 2)
         if (config_name_equal(ctx->argv[i], SLICE("cluster-secret-previous"))) return true;
+    const struct slice previous = config_text_slice(&ctx->config->cluster_secret_previous);
+    snprintf(reason, CONFIG_ERROR_MAX,
+             "peers may still need cluster-secret-previous. Clear that first, or set it in the same command");
+    if (previous.len && !slice_equal(previous, config_text_slice(&next->cluster_secret))) return false;
     config_text_share(&next->cluster_secret_previous, old);
     return true;
 }

@@ -1,6 +1,8 @@
 /* A session's forwarding state: its life, its waiting, and its user. */
 #include "cluster/forward/internal.h"
 
+#include "acl/file.h"
+
 #define PATIENCE_US      3000000 /* holders change hands within a second or two */
 #define HOME_PATIENCE_US (2 * LEASE_US + 1000000)
 #define UNSTUCK_US       1000000 /* without a failure for so long, patience begins anew */
@@ -104,7 +106,7 @@ static void describe(const struct acl_user *user, struct buffer *out)
     struct acl_user *copy = acl_user_copy(user);
     out->failed |= !copy || acl_user_set(copy, SLICE("resetpass"), false) != ACL_RULE_OK;
     write_string(out, user->name);
-    if (!out->failed) acl_user_describe(copy, out);
+    if (!out->failed) acl_file_store_rules(copy, out);
     acl_user_release(copy);
 }
 

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "acl/file.h"
 #include "base/mutant.h"
 #include "base/sha256.h"
 
@@ -155,7 +156,7 @@ static bool take_apart(const struct acl_user *user, struct buffer *rules, struct
         write_varint(credentials, 1);
     }
     const bool is_bare = acl_user_set_text(copy, SLICE("off resetpass"));
-    if (is_bare) acl_user_describe(copy, rules);
+    if (is_bare) acl_file_store_rules(copy, rules);
     acl_user_release(copy);
     return is_bare && !rules->failed && !credentials->failed;
 }

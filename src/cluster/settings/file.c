@@ -13,10 +13,11 @@
 #include "base/crc.h"
 #include "base/sha256.h"
 
-#define FORMAT        1
-#define FILE_MAX      (1U << 30)
-#define RETRY_US      1000000
-#define PAUSE_PER_USE 10 /* many changes in a row spend at most a tenth of the time on storing */
+#define CREDENTIAL_LEN (1 + SHA256_HEX_LEN)
+#define FORMAT         1
+#define FILE_MAX       (1U << 30)
+#define RETRY_US       1000000
+#define PAUSE_PER_USE  10 /* many changes in a row spend at most a tenth of the time on storing */
 
 struct stored_entry {
     struct slice name, bytes;
@@ -268,6 +269,13 @@ struct settings *settings_open(const struct node_host *host, struct io *io, stru
     return NULL;
 }
 
+static struct slice name_password(const struct acl_user *user, uint32_t index, char room[CREDENTIAL_LEN])
+{
+    room[0] = '#';
+    memcpy(room + 1, user->passwords.items[index].ptr, SHA256_HEX_LEN);
+    return (struct slice){room, CREDENTIAL_LEN};
+}
+
 /* How the configured passwords stand in the entry. */
 struct standing_of_passwords {
     uint32_t valid, revoked;
@@ -277,45 +285,62 @@ static struct standing_of_passwords judge_passwords(const struct setting *known,
 {
     struct standing_of_passwords standing = {0};
     for (uint32_t i = 0; i < user->passwords.count; i++) {
-        char credential[1 + SHA256_HEX_LEN] = "#";
-        memcpy(credential + 1, user->passwords.items[i].ptr, SHA256_HEX_LEN);
-        const uint64_t count = setting_count(known, (struct slice){credential, sizeof credential});
+        char credential[CREDENTIAL_LEN];
+        const uint64_t count = setting_count(known, name_password(user, i, credential));
         standing.valid += count % 2;
         standing.revoked += count && count % 2 == 0;
     }
     return standing;
 }
 
-/* A password of `default` that is valid already is no news: an operator who rotates it has added it by ACL
- * SETUSER, and will remove the old one when no client needs it. False: no memory. */
+/* Gives `default` the configured passwords in place of its own, and changes nothing else. False: no
+ * memory. */
+static bool replace_passwords(struct shard *shard, struct settings *settings,
+                              const struct acl_user *configured)
+{
+    const struct setting known = settings_find(settings, SETTINGS_USER, configured->name);
+    struct buffer bytes = {0};
+    bool is_understood = false;
+    struct acl_user *user = setting_make_user(&known, configured->name, &is_understood);
+    bool has_memory = user && acl_user_set_text(user, SLICE("resetpass"));
+    for (uint32_t i = 0; has_memory && i < configured->passwords.count; i++) {
+        char credential[CREDENTIAL_LEN];
+        has_memory = acl_user_set_text(user, name_password(configured, i, credential));
+    }
+    if (has_memory && is_understood) {
+        settings_say(&shard_node(shard)->host, CONFIG_LOG_NOTICE,
+                     "The configured requirepass has been edited, and becomes the cluster's");
+        setting_set_user(&known, NULL, user, io_realtime_us(shard_io(shard)) / 1000, &bytes);
+        has_memory = settings_put(settings, SETTINGS_USER, configured->name, &bytes);
+    }
+    acl_user_release(user);
+    return has_memory;
+}
+
+/* A file may be older than a revocation, whatever has been edited in it, so only a new requirepass counts.
+ * One that is valid already is no news: an operator who rotates it has added it by ACL SETUSER, and will
+ * remove the old one when no client needs it. False: no memory. */
 static bool start_user(struct shard *shard, struct settings *settings, const struct stored_entry *entry)
 {
-    const struct node_host *host = &shard_node(shard)->host;
     const struct slice name = {entry->name.ptr + 1, entry->name.len - 1};
-    const struct config *config = settings->started.config;
-    const bool is_default = slice_equal(name, SLICE("default"));
-    if (!is_edited(settings, entry, !is_default || is_from_file(config, "requirepass"))) return true;
+    if (!is_edited(settings, entry, false)) return true;
     const struct setting known = settings_find(settings, SETTINGS_USER, name);
     const struct acl_user *user = acl_find(settings->started.acl, name);
-    const struct standing_of_passwords passwords =
-        user ? judge_passwords(&known, user) : (struct standing_of_passwords){0};
+    struct standing_of_passwords passwords = {0};
+    if (slice_equal(name, SLICE("default")) && settings->started.config->requirepass.len &&
+        user->passwords.count && setting_exists(&known)) {
+        passwords = judge_passwords(&known, user);
+        if (passwords.valid == user->passwords.count) return true;
+        if (!passwords.valid && !passwords.revoked) return replace_passwords(shard, settings, user);
+    }
     char shown[80] = "";
     settings_append_name(shown, sizeof shown, name, sizeof shown);
-    if (is_default && config->requirepass.len && passwords.valid && passwords.valid == user->passwords.count)
-        return true;
-    if (passwords.revoked) {
-        settings_say(
-            host, CONFIG_LOG_WARNING,
-            "The configuration of the user '%s' is ignored, since it has a password that was revoked. "
-            "To allow that again, use ACL SETUSER",
-            shown);
-        return true;
-    }
-    struct buffer bytes = {0};
-    setting_set_user(&known, NULL, user, io_realtime_us(shard_io(shard)) / 1000, &bytes);
-    settings_say(host, CONFIG_LOG_NOTICE,
-                 "The configured user '%s' has been edited, and becomes the cluster's", shown);
-    return settings_put(settings, SETTINGS_USER, name, &bytes);
+    settings_say(
+        &shard_node(shard)->host, CONFIG_LOG_WARNING,
+        "The edited configuration of the user '%s' is ignored, since %s. To change the user, run ACL "
+        "SETUSER, DELUSER or LOAD",
+        shown, passwords.revoked ? "it has a password that was revoked" : "the cluster has its own");
+    return true;
 }
 
 bool settings_start_users(struct shard *shard)

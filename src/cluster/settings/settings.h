@@ -8,8 +8,8 @@
  * The entries are kept and sent like function libraries (script/sources.h, shard/sources.c): a new link gets
  * all of them, and then each one that changes here. A name is "u" and a user's, or "c" and a directive's. A
  * user or directive without an entry is as this node's configuration says. One with an entry is as that says,
- * until a start finds that an operator has edited its configured value, which then becomes a change like any
- * other.
+ * until a start finds that an operator has edited a directive's configured value, which then becomes a change
+ * like any other. Edits of configured users only cause a warning.
  *
  *     LINK_SETTINGS   0 u8 | source record ...
  *                     1 u8 | a summary (drift.c), also without cluster-shared-settings

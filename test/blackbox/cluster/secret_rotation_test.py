@@ -57,6 +57,8 @@ def a_node_with_only_the_retired_secret_is_shut_out(t):
         for node in 1, 2:
             cluster.call(node, 'CONFIG', 'SET', 'cluster-secret', NEW)
         equal(cluster.call(1, 'CONFIG', 'GET', 'cluster-secret-previous')[1], SECRET.encode())
+        reply = cluster.nodes[1].conn().call('CONFIG', 'SET', 'cluster-secret', 'a third')
+        true(b'may still need cluster-secret-previous' in reply[1], repr(reply))
         cluster.restart(3)
         for node in 1, 2:
             cluster.call(node, 'CONFIG', 'SET', 'cluster-secret-previous', '')

@@ -153,7 +153,31 @@ def an_edited_file_counts_and_a_rewritten_one_does_not(t):
         edit(cluster.nodes[1], '>first', '>second')
         cluster.restart(2, 1)
         wait_value(cluster, 'timeout', b'100')
-        wait_login(cluster, 'app', 'second')
+        equal(admitting(cluster, 'app', 'second'), set(), 'a file does not bring a deleted user back')
+        true(b"configuration of the user 'app' is ignored" in cluster.nodes[1].log(), 'the log says so')
+
+
+@suite.test
+def no_start_undoes_a_revocation(t):
+    users = 'user gone on >a ~* +@all\nuser disabled on >a ~* +@all\nuser reader on >a ~* +@all\n'
+    with Cluster(t, 2, SHARED, prepare=config_file(users)) as cluster:
+        admin = cluster.nodes[1].conn()
+        admin('ACL', 'DELUSER', 'gone')
+        admin('ACL', 'SETUSER', 'disabled', 'off')
+        admin('ACL', 'SETUSER', 'reader', '-@write', '(+set ~a))')
+        admin('ACL', 'SETUSER', 'default', '>pw', '-flushall')
+        wait_login(cluster, 'default', 'wrong', ())
+        rules = admin('ACL', 'LIST')
+        server = cluster.nodes[2]
+        for text in users + 'acl-pubsub-default allchannels\n', users + 'requirepass new\n':
+            pathlib.Path(server.config).write_text(text)
+            server.restart()
+            password = 'new' if 'new' in text else 'pw'
+            wait_login(cluster, 'default', password)
+            c = server.conn()
+            c('AUTH', password)
+            hashes = [hashlib.sha256(word.encode()).hexdigest().encode() for word in ('pw', password)]
+            equal(c('ACL', 'LIST'), [line.replace(*hashes) for line in rules])
 
 
 @suite.test
@@ -174,7 +198,7 @@ def acl_load_holds_on_all(t):
 def a_restricted_user_gains_nothing_through_another_node(t):
     with placed(t, 2, 1, *SHARED, '--cluster-home-keys', 'h:*') as cluster:
         far = key_on(cluster, 2, prefix='secret')
-        cluster.call(2, 'ACL', 'SETUSER', 'app', 'on', '>pw', '~{app:*', '+@all', '-@admin')
+        cluster.call(2, 'ACL', 'SETUSER', 'app', 'on', '>pw', '~{app:*', '+@all', '-@admin', '(+get ~a))')
         wait_login(cluster, 'app', 'pw')
         near = key_on(cluster, 2, prefix='app:')
         for server in cluster.nodes.values():
