@@ -228,7 +228,7 @@ struct session {
     bool ignores_slots;            /* it is no Redis Cluster client (cluster/slots/redirect.c) */
     int64_t moved_us;              /* monotonic: when it was last told that its slot map is outdated; or 0 */
     uint8_t role;                  /* enum session_role */
-    struct buffer sentinel_topics; /* cluster/sentinel/events.c */
+    struct buffer sentinel_topics; /* sentinel_topics.h */
     struct acl_user *user;         /* who it is, also before it is let in; a reference of its own */
     struct slice name, library_name, library_version; /* malloc'ed */
     char address[IO_ADDRESS_MAX], local_address[IO_ADDRESS_MAX];

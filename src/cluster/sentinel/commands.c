@@ -73,6 +73,13 @@ static void reply_endpoint(struct command_context *ctx, const struct endpoint *e
     reply_bulkf(ctx->reply, is_up ? "%s" : "s_down,%s,disconnected", role);
 }
 
+/* Some clients tell by this field, and not by the flags, that another member is down. */
+static void reply_down_time(struct command_context *ctx, unsigned node)
+{
+    reply_number(ctx->reply, "s-down-time",
+                 atomic_load(&shard_node(ctx->shard)->cluster->nodes[node].unheard_ms));
+}
+
 /* Clients expect an address even for a master that is down: they get this node's. */
 static void reply_master(struct command_context *ctx, const struct scene *scene)
 {
@@ -96,10 +103,11 @@ static void reply_replica(struct command_context *ctx, const struct scene *scene
     topology_endpoint(ctx->session, scene->master ? scene->master : scene->self, &master);
     const bool is_well = scene->up & bit_of(node);
     const char *host = sentinel_host(ctx->config, &endpoint);
-    reply_map(ctx->reply, COMMON_FIELDS + 4);
+    reply_map(ctx->reply, COMMON_FIELDS + 4 + !is_well);
     reply_bulk_text(ctx->reply, "name");
     reply_bulkf(ctx->reply, strchr(host, ':') ? "[%s]:%u" : "%s:%u", host, endpoint.port);
     reply_endpoint(ctx, &endpoint, "slave", is_well);
+    if (!is_well) reply_down_time(ctx, node);
     reply_field(ctx->reply, "role-reported", "slave");
     reply_field(ctx->reply, "master-link-status", is_well && scene->master ? "ok" : "err");
     reply_field(ctx->reply, "master-host", scene->master ? sentinel_host(ctx->config, &master) : "?");
@@ -111,9 +119,11 @@ static void reply_sentinel(struct command_context *ctx, const struct scene *scen
     struct endpoint endpoint;
     topology_endpoint(ctx->session, node, &endpoint);
     sentinel_choose_port(ctx->shard, node, SESSION_OF_SENTINEL, &endpoint);
-    reply_map(ctx->reply, COMMON_FIELDS);
+    const bool is_up = scene->up & bit_of(node);
+    reply_map(ctx->reply, COMMON_FIELDS + !is_up);
     reply_field(ctx->reply, "name", endpoint.id);
-    reply_endpoint(ctx, &endpoint, "sentinel", scene->up & bit_of(node));
+    reply_endpoint(ctx, &endpoint, "sentinel", is_up);
+    if (!is_up) reply_down_time(ctx, node);
 }
 
 /* ---- discovery ---- */

@@ -68,6 +68,7 @@ static void append_master(const struct shard *shard, unsigned node, bool is_tls,
 static struct buffer describe_switch(const struct shard *shard, const struct events *own, bool is_tls)
 {
     struct buffer message = {0};
+    if (!buffer_grow(&message, ADDRESS_BYTES)) return message;
     const struct endpoint next = find_endpoint(shard, own->master, SESSION_OF_SERVER, is_tls);
     append_master(shard, own->previous, is_tls, &message);
     append_address(shard, &next, &message);
@@ -123,6 +124,14 @@ static void publish_node(struct shard *shard, const char *channel, unsigned node
 static void publish_nodes(struct shard *shard, const char *channel, uint64_t nodes, enum session_role role)
 {
     for (; nodes; nodes &= nodes - 1) publish_node(shard, channel, (unsigned)__builtin_ctzll(nodes), role);
+}
+
+/* Clients forget the replicas at a switch. */
+static void end_switch(struct shard *shard, struct events *own)
+{
+    own->previous = 0;
+    if (shard_config(shard)->sentinel_port)
+        publish_nodes(shard, "+slave", own->scene.up & own->scene.replicas, SESSION_OF_REPLICA);
 }
 
 /* While own->master is still the old one. */
@@ -219,7 +228,7 @@ static void before_replies(struct shard *shard)
         own->map_version = peers_state(shard)->map->version;
         if (UNLIKELY(own->previous) && shard_monotonic_us(shard) >= own->publish_us) {
             own->publish_us = shard_monotonic_us(shard) + RETRY_US;
-            if (publish_switch(shard, own)) own->previous = 0;
+            if (publish_switch(shard, own)) end_switch(shard, own);
         }
         dismiss_if_due(shard, own);
     }

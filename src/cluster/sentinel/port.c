@@ -1,12 +1,11 @@
 /* Sessions of the sentinel-port: the commands that they have, and their subscriptions. See sentinel.h.
  *
  * They stay on shard 0. Their subscriptions are no topics of shard/pubsub/, so that they neither get nor
- * count for the messages of applications:
- *
- *     session->sentinel_topics   { enum topic_kind u8 | name }* */
+ * count for the messages of applications. */
 #include "cluster/sentinel/sentinel.h"
 
 #include "base/glob.h"
+#include "session/sentinel_topics.h"
 #include "shard/execute.h"
 
 #define TOPICS_BYTES_MAX 65536
@@ -23,21 +22,14 @@ const char *sentinel_refuse(const struct shard *shard, const struct session *ses
 {
     static const char *const names[] = {"sentinel", "subscribe", "psubscribe", "unsubscribe", "punsubscribe",
                                         "ping",     "echo",      "info",       "role",        "hello",
-                                        "auth",     "quit",      "command",    "acl|whoami"};
+                                        "auth",     "quit",      "command",    "client",      "acl|whoami"};
     if (LIKELY(session->role != SESSION_OF_SENTINEL)) return NULL;
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (is_named(command, names[i])) return NULL;
-    if (is_named(command, "client") && !is_named(command, "client|tracking")) return NULL;
     return "ERR unknown command for a Sentinel. Ask it for the master's address, and connect there";
 }
 
 /* ---- subscribing ---- */
-
-static struct reader read_topics(const struct session *session)
-{
-    return reader_of(buffer_len(&session->sentinel_topics) ? buffer_contents(&session->sentinel_topics)
-                                                           : SLICE(""));
-}
 
 static void confirm(struct session *session, const struct command *command, const struct slice *name)
 {
@@ -57,7 +49,7 @@ static void confirm(struct session *session, const struct command *command, cons
 /* The item of this topic, or with `name` NULL of the first of its kind. Empty: there is none. */
 static struct slice find_topic(const struct session *session, enum topic_kind kind, const struct slice *name)
 {
-    for (struct reader topics = read_topics(session); reader_has_more(&topics);) {
+    for (struct reader topics = session_read_sentinel_topics(session); reader_has_more(&topics);) {
         const char *item = (const char *)topics.at;
         const bool is_of_kind = read_byte(&topics) == kind;
         const struct slice known = read_string(&topics);
@@ -127,7 +119,7 @@ enum service_forward sentinel_subscribe(struct shard *shard, struct session *ses
 
 static void deliver(struct shard *shard, struct session *session, struct slice channel, struct slice message)
 {
-    for (struct reader topics = read_topics(session); reader_has_more(&topics);) {
+    for (struct reader topics = session_read_sentinel_topics(session); reader_has_more(&topics);) {
         const bool is_pattern = read_byte(&topics) == TOPIC_PATTERN;
         const struct slice name = read_string(&topics);
         if (is_pattern ? !glob_match(name, channel, false) : !slice_equal(name, channel)) continue;

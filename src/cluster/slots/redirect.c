@@ -26,7 +26,7 @@ struct key_survey {
     const struct bitmap256 *served;
     const struct home_keys *home_keys;
     int slot; /* of the last key; -1: there is none */
-    bool has_several_slots, lacks_key;
+    bool has_several_slots, lacks_key, has_script;
     struct bitmap256 partitions; /* also of home keys */
 };
 
@@ -44,6 +44,7 @@ static void survey_command(struct key_survey *survey, const struct command *comm
                            int argc)
 {
     struct command_keys keys;
+    survey->has_script |= command->route == COMMAND_ROUTE_SCRIPT;
     if (command->route == COMMAND_ROUTE_KEY) {
         if (command->key_first < argc) survey_key(survey, argv[command->key_first]);
         return;
@@ -161,6 +162,8 @@ static enum service_forward forward(struct shard *shard, struct session *session
     else
         survey_command(&survey, command, argv, argc);
     if (!is_sent_away(shard, session, command, &survey)) {
+        if (survey.has_script && (session->ignores_slots || bitmap_is_empty(&survey.partitions)))
+            survey.partitions = bitmap_all(); /* it may read keys that it has not declared */
         note_stray_readers(shard, bitmap_without(survey.partitions, own->primary));
         return SERVICE_RUNS_HERE;
     }

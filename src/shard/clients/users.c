@@ -21,6 +21,7 @@
 #include "config/config_environment.h"
 #include "config/config_text.h"
 #include "session/client.h"
+#include "session/sentinel_topics.h"
 #include "session/waiter.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/internal.h"
@@ -213,6 +214,10 @@ static bool hears_too_much(const struct session *s, const struct acl_user *user)
     for (struct chain_node *node = chain_walk(all, NULL); node; node = chain_walk(all, node)) {
         const struct topic *topic = OWNER_OF(node, struct subscription, node)->audience->topic;
         if (!acl_may_hear(user, topic->name, topic->kind == TOPIC_PATTERN)) return true;
+    }
+    for (struct reader topics = session_read_sentinel_topics(s); reader_has_more(&topics);) {
+        const bool is_pattern = read_byte(&topics) == TOPIC_PATTERN;
+        if (!acl_may_hear(user, read_string(&topics), is_pattern)) return true;
     }
     return false;
 }

@@ -22,8 +22,7 @@ def key_of(owners, node):
 def write_all(cluster, owners):
     for key in KEYS:
         cluster.call(owners[slot_of(key.decode())], 'SET', key, 1)
-    for node in cluster.nodes:      # a script sees all that the node has
-        wait_until(lambda: cluster.call(node, 'EVAL', "return redis.call('DBSIZE')", 0) == len(KEYS), 30, 'all arrive')
+    cluster.wait_stable()
 
 
 def pushes(c):
@@ -63,12 +62,14 @@ def subscribers_events_and_keys_count_once(t):
 
 @suite.test
 def a_plain_client_that_tracks_one_node_misses_no_invalidation(t):
-    with slotted(t, 2, 'all') as cluster:
-        key = key_of(wait_agreed(cluster), 2)
-        c = listen(cluster, 'CLIENT', 'TRACKING', 'ON', 'BCAST')[0]
-        equal(c('GET', key), None)
-        cluster.call(2, 'SET', key, 1)
-        wait_until(lambda: pushes(c) == [[key]], 30, 'the key is invalidated')
+    for read in ('GET',), ('EVAL', "return redis.call('GET', ARGV[1])", 0):
+        with slotted(t, 2, 'all') as cluster:
+            key = key_of(wait_agreed(cluster), 2)
+            c = listen(cluster, 'CLIENT', 'TRACKING', 'ON', 'BCAST')[0]
+            equal(c(*read, key), None)
+            cluster.call(2, 'SET', key, 1)
+            wait_until(lambda: pushes(c) == [[key]], 30, 'the key is invalidated')
+        t.stop_all()
 
 
 @suite.test

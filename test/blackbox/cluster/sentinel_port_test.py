@@ -72,6 +72,16 @@ def it_is_a_sentinel_and_nothing_else(t):
 
 
 @suite.test
+def a_subscriber_whose_user_loses_the_channel_is_closed(t):
+    port = servers.free_port()
+    s = t.start(['--sentinel-port', port])
+    c = resp.Conn(port)
+    c('SUBSCRIBE', '+switch-master')
+    s.conn()('ACL', 'SETUSER', 'default', 'resetchannels')
+    true(c.at_end(), 'it is closed')
+
+
+@suite.test
 def replicas_say_that_they_are(t):
     ports = Ports()
     with Cluster(t, 3, QUICK, each=ports) as cluster:
@@ -100,6 +110,7 @@ def all_name_one_master_without_home_keys(t):
         jedis('SUBSCRIBE', '+switch-master')
         lettuce('PSUBSCRIBE', '*')
         rueidis('HELLO', 3)
+        equal(rueidis.call('CLIENT', 'TRACKING', 'ON', 'OPTIN'), OK)
         rueidis('SUBSCRIBE', '+sdown')
         equal(b' '.join(rueidis(*ADDRESS)), addresses[1], 'RESP3 has commands beside subscriptions')
         cluster.nodes[1].kill()
@@ -109,6 +120,9 @@ def all_name_one_master_without_home_keys(t):
         wait_until(lambda: down in events_until(lettuce, b'+sdown'), 30, 'the master is down')
         wait_until(lambda: events_until(lettuce, switch[0])[-1] == switch, 30, 'the switch comes after that')
         equal(events_until(rueidis, b'+sdown'), [down])
+        true(events_until(lettuce, b'+slave')[0][1].endswith(b'@ mymaster ' + addresses[2]), 'it has a replica')
+        for what in 'REPLICAS', 'SENTINELS':
+            equal([b's-down-time' in row for row in listed(resp.Conn(ports[2]), what)], [True, False])
 
 
 @suite.test

@@ -86,7 +86,7 @@
 {{- $owners := dict
     "existingSecret" (list "requirepass" "cluster-secret" "cluster-secret-previous")
     "replicationFactor" (list "cluster-replication-factor")
-    "sentinel.enabled" (list "sentinel-port")
+    "sentinel.enabled" (list "sentinel-port" "sentinel-replica-port")
     "sites" (list "cluster-node-id" "cluster-seeds" "cluster-announce-ip" "cluster-announce-bus-port")
     "tls" (list "tls-port" "tls-cluster" "tls-sentinel" "http-tls" "tls-auth-clients"
         "tls-cert-file" "tls-key-file") -}}

@@ -61,6 +61,7 @@
 {{- end -}}
 {{- if .Values.sentinel.enabled -}}
   {{- $_ := set $set "sentinel-port" 26379 -}}
+  {{- $_ = set $set "sentinel-replica-port" 26380 -}}
 {{- end -}}
 {{- if include "weft.namesPodsToClients" . -}}
   {{- $_ := set $set "cluster-preferred-endpoint-type" "hostname" -}}
