@@ -45,7 +45,7 @@ static bool take_named_scene(struct command_context *ctx, struct scene *scene)
         reply_error(ctx->reply, "ERR No such master with that name");
         return false;
     }
-    *scene = scene_take(ctx->shard);
+    *scene = take_scene_for_client(ctx);
     return true;
 }
 

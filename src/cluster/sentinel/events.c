@@ -164,8 +164,8 @@ static void dismiss_if_due(struct shard *shard, struct events *own)
     const int64_t now_us = shard_monotonic_us(shard);
     if (!own->deposed_us || now_us < own->dismiss_us) return;
     const bool is_cut_off = !own->scene.master;
-    if (shard_config(shard)->sentinel_port ||
-        (is_cut_off && atomic_load(&node->cluster->has_sentinel_clients))) {
+    if ((shard_config(shard)->sentinel_port || is_cut_off) &&
+        atomic_load(&node->cluster->has_sentinel_clients)) {
         atomic_fetch_add(&node->cluster->dismissals, 1);
         service_activate_everywhere(node, &sentinel_service);
         node_knock(node, UINT64_MAX >> (64 - shard_count_running(shard)));

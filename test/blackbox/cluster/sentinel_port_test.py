@@ -2,6 +2,7 @@
 """sentinel-port on the wire, with the exchanges of Jedis, Lettuce, Redisson, StackExchange.Redis and rueidis."""
 import os
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import certificates  # noqa: E402
@@ -141,6 +142,17 @@ def a_deposed_or_cut_off_home_closes_its_clients(t):
                 equal(sentinel.call('SENTINEL', 'FAILOVER', 'mymaster'), OK)
             true(all(c.at_end() for c in clients), 'they are closed')
             equal(sentinel('PING'), b'PONG')
+
+
+@suite.test
+def no_client_is_closed_while_nobody_has_asked_for_the_master(t):
+    with Cluster(t, 3, QUICK, each=Ports()) as cluster:
+        cluster.nodes[1].stop()
+        client = cluster.nodes[2].conn()
+        wait_until(lambda: cluster.peer(2, 1)['link'] == 'down', 30, 'node 2 is the master')
+        cluster.restart(1)
+        time.sleep(4)       # longer than a former master waits
+        equal(client('PING'), b'PONG')
 
 
 @suite.test
