@@ -40,13 +40,13 @@ OBJECTS = os.environ.get('WEFT_OBJECTS', 'build/release')
 GENERATED = ('command_handlers.h', 'metric_ids.h')
 PURE_HEADERS = set('''
     assert.h ctype.h errno.h float.h inttypes.h limits.h math.h stdalign.h stdarg.h stdatomic.h stdbool.h stddef.h
-    stdint.h stdio.h stdlib.h string.h strings.h
+    malloc.h stdint.h stdio.h stdlib.h string.h strings.h
     emmintrin.h immintrin.h nmmintrin.h smmintrin.h tmmintrin.h arm_neon.h
     sanitizer/asan_interface.h xxhash.h zstd.h jansson.h http_parser.h llhttp.h lauxlib.h lua.h lualib.h
     openssl/sha.h
 '''.split())
 PURE_SYMBOLS = set('''
-    malloc calloc realloc free aligned_alloc
+    malloc calloc realloc free aligned_alloc malloc_trim
     memchr memcmp memcpy memmem memmove memrchr memset rawmemchr
     strcasecmp strcat strchr strchrnul strcmp strcpy strcspn strdup strlen strncasecmp strncat strncmp strncpy strndup
     strnlen strpbrk strrchr strspn strstr strtod strtol strtold strtoll strtoul strtoull strcasestr

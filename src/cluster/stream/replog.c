@@ -4,6 +4,8 @@
  * follow its origin. Beyond `cluster-backlog-size` the oldest applied frames go regardless. */
 #include "cluster/internal.h"
 
+#include <malloc.h>
+
 #include "shard/pubsub/counts.h"
 
 #define UNAPPLIED_MAX  (64 << 20) /* bytes; at most half the backlog */
@@ -11,6 +13,8 @@
 #define STUCK_US       30000000   /* ... or so long one frame may wait */
 #define ORPHAN_US      10000000   /* so long a frame of an ended origin may wait to become complete */
 #define PREFETCH_AHEAD 8
+#define SURPLUS_BYTES  (32 << 20)
+#define SURPLUS_US     5000000
 
 struct replog *replog_of(struct cluster_thread *t, uint16_t alias)
 {
@@ -291,9 +295,20 @@ static void step(struct cluster_thread *t)
     if (!t->shared->is_causal) replog_step(t);
 }
 
+/* By itself malloc returns only the top of its heap, so the backlog of an outage would stay in the RSS. */
+static void return_surplus(struct cluster_thread *t)
+{
+    if (t->log_bytes > t->log_peak_bytes) t->log_peak_bytes = t->log_bytes;
+    if (t->log_peak_bytes < 4 * t->log_bytes + SURPLUS_BYTES) t->log_needed_us = t->now_us;
+    if (t->now_us < t->log_needed_us + SURPLUS_US) return;
+    t->log_peak_bytes = t->log_bytes;
+    malloc_trim(0);
+}
+
 static int64_t due_us(const struct cluster_thread *t)
 {
     return cluster_poll_if(t, t->crowded_us);
 }
 
-const struct cluster_protocol replog_protocol = {.destroy = replog_free_all, .step = step, .due_us = due_us};
+const struct cluster_protocol replog_protocol = {
+    .destroy = replog_free_all, .tick = return_surplus, .step = step, .due_us = due_us};
