@@ -318,6 +318,10 @@ static const struct story groups[] = {
      "<3-1=b 5-1=a> g{3-1>?}"},
     {"a late entry is read first", LATE_JOB "A XADD k 6-1 f c; sync; C" READS("cy") " -> {t}k 3-1 f b",
      "<3-1=b 5-1=a 6-1=c> g{3-1>cy 5-1>ann 6-1>?}"},
+    {"a late entry that its reader saw replaced",
+     "A XGROUP CREATE k g 0 MKSTREAM; sync; A XADD k 3-1 f a; A XADD k 6-1 f c; B XADD k 3-1 f b; C gets A; "
+     "C gets B; B XDEL k 3-1; C" READS("cy") "; C XACK k g 3-1; A gets B; A gets C; C" READS("cy"),
+     "<3-1=a 6-1=c> g{6-1>cy}"},
     {"a late entry can be claimed", LATE_JOB "sync; C XAUTOCLAIM k g cy 0 0 COUNT 1",
      "<3-1=b 5-1=a> g{3-1>cy 5-1>ann}"},
     {"XACK, later XCLAIM", ONE_JOB "A" READS("ann") "; sync; A XACK k g 5-1; B XCLAIM k g bob 0 5-1",

@@ -7,6 +7,8 @@
 #include "crdt/partition/stream/producers.h"
 #include "store/mutate/mutate_group.h"
 
+#define LATE_LOOKED_AT 16
+
 struct showing {
     struct open_group g;
     struct value *stream;
@@ -165,6 +167,18 @@ static void show_progress(struct showing *s, struct stream_id after)
         if (!group_has_delivered(&s->g.cells, group_entry_added(s->g.k, each.id))) show_pending(s, each.id);
 }
 
+/* Progress may cover a late entry without naming it, if its writer saw another entry under the same ID. Only
+ * those that are next to be delivered are looked at, so a long list costs nothing more. */
+static void show_first_late(struct showing *s)
+{
+    const struct stream_consumer *nobody = stream_consumer_find(s->stream, s->group, STREAM_NOBODY);
+    struct stream_id ids[LATE_LOOKED_AT];
+    uint32_t count = 0;
+    for (; nobody && count < nobody->pending.count && count < LATE_LOOKED_AT; count++)
+        ids[count] = stream_pending_id(stream_pending_at(s->stream, &nobody->pending, count));
+    for (uint32_t i = 0; i < count && !s->g.k->failed; i++) show_pending(s, ids[i]);
+}
+
 /* All but the cells of pending entries and consumers that the stream lacks. */
 static void show_group(struct open_key *k, struct slice name, bool *differs)
 {
@@ -190,6 +204,7 @@ static void show_cell(struct open_key *k, const struct group_cell_name *name, bo
     if (s.group && name->tag == GROUP_PENDING) show_pending(&s, stream_id_get(name->rest.ptr));
     if (s.group && name->tag == GROUP_CONSUMER) show_consumer(&s, name->rest);
     if (s.group && name->tag == GROUP_PROGRESS) show_progress(&s, s.group->last_id);
+    if (s.group && name->tag == GROUP_PROGRESS) show_first_late(&s);
     group_close(&s.g);
 }
 
