@@ -196,7 +196,7 @@ struct forward_shard {
     bool has_new_home, has_new_home_keys;
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
     uint64_t map_version;
-    const struct acl *acl;     /* no reference: only to notice that the users have changed */
+    uint64_t acl_stamp;        /* to notice that the users have changed */
     struct bitmap256 unserved; /* partitions whose tracked keys it has invalidated */
     uint64_t own_link;         /* stands for a link to this shard itself */
     uint32_t link_changes, takers;

@@ -204,8 +204,8 @@ static void end(struct shard *shard)
     struct forward_shard *own = forward_state(shard);
     if (own->outboxes || own->wakes_cluster) batch_send_all(own);
     if (LIKELY(!own->is_engaged)) return;
-    own->sweeps |= own->acl != shard_acl(shard);
-    own->acl = shard_acl(shard);
+    own->sweeps |= own->acl_stamp != shard_acl(shard)->stamp;
+    own->acl_stamp = shard_acl(shard)->stamp;
     add_count(&own->transit->sent_commands, &own->sent);
     add_count(&own->transit->served_commands, &own->served);
     add_count(&own->transit->failed_commands, &own->failed);
