@@ -7,6 +7,10 @@
 #include "store/internal.h"
 #include "store/replay/tell.h"
 
+/* Short elements cost more time than their bytes suggest. */
+#define WHOLE_ELEMENTS 1024 /* a collection with more is written in parts */
+#define ELEMENT_BYTES  16   /* each counts as so many more bytes */
+
 /* A large collection that is being told. */
 struct image_part {
     struct image_part *next;
@@ -105,7 +109,10 @@ static void tell_key(void *context, struct entry *entry)
 {
     struct image *image = context;
     if (item_is_hidden(entry->item)) return; /* the record of its deletion is in the past */
-    if (!tell_is_large(entry) || !part_begin(image, entry)) tell_value(entry, tell, image);
+    const uint64_t count = item_representation(entry->item) == ITEM_COLLECTION ? entry_count(entry) : 0;
+    if ((tell_is_large(entry) || count > WHOLE_ELEMENTS) && part_begin(image, entry)) return;
+    tell_value(entry, tell, image);
+    image->bytes += count * ELEMENT_BYTES;
 }
 
 static void tell_bucket(struct image *image, uint8_t db)
