@@ -51,10 +51,10 @@ _Static_assert(ARRAY_LEN(features) <= FEATURES_MAX, "a bit for each");
 /* The pairs that the server does not support. The second gives way, unless the command line names it. */
 static const struct {
     const char *first, *second;
-} refused[] = {{"cluster=no", "nodes"},  {"cluster=no", "spares"}, {"cluster=no", "factor"},
-               {"cluster=no", "zones"},  {"cluster=no", "home"},   {"cluster=no", "witness"},
-               {"cluster=no", "causal"}, {"factor", "causal"},     {"witness", "causal"},
-               {"nodes=1", "witness"},   {"cluster=no", "origins"}};
+} refused[] = {{"cluster=no", "nodes"},  {"cluster=no", "spares"},  {"cluster=no", "factor"},
+               {"cluster=no", "zones"},  {"cluster=no", "home"},    {"cluster=no", "witness"},
+               {"cluster=no", "causal"}, {"factor", "causal"},      {"witness", "causal"},
+               {"nodes=1", "witness"},   {"cluster=no", "origins"}, {"cluster=no", "users"}};
 
 const struct preset *preset_find(const char *name)
 {
@@ -223,7 +223,6 @@ static void drop_idle(struct settings *s)
     if (!s->home) s->patterns = s->locks = s->ballast_kb = 0;
     if (!s->cluster || s->home == HOME_ALL) s->ledger = 0;
     if (!s->ledger) s->hot = 0;
-    if (!s->cluster) s->users = 0;
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;
     s->noise = s->cold = s->reckless = 0;

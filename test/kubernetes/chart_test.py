@@ -208,7 +208,7 @@ def two_releases_share_no_name_and_no_pod(t):
 
 @suite.test
 def the_values_of_the_docs_do_what_they_say(t):
-    with open(ROOT + '/docs/kubernetes.md') as f:
+    with open(ROOT + '/docs/operate/kubernetes.md') as f:
         sized, site = (render(yaml.safe_load(x)) for x in re.findall(r'^```yaml\n(.*?)^```', f.read(), re.M | re.S))
     has(variables(sized), WEFT_MAXMEMORY='2048mb', WEFT_CLUSTER_HOME_KEYS='@bullmq')
     equal([x['metadata']['name'] for x in site if x['kind'] == 'Service' and x['spec'].get('type') == 'LoadBalancer'],

@@ -56,7 +56,7 @@ def files_of_a_share_say_so(t):
         keys = local_keys(cluster, 1)
         for node, s in cluster.nodes.items():
             true(MARK in files[node].read_bytes() and WARNING in s.log(), 'save-rdb on node %d' % node)
-            kind, text = s.conn().call('SYNC')
+            kind, text = s.conn().call('PSYNC', '?', -1)
             true(kind == '-' and b'only a part' in text, text)
         stop_all(cluster)
         for s in cluster.nodes[1], cluster.nodes[WITNESS]:

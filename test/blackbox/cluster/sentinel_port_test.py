@@ -147,10 +147,11 @@ def a_deposed_or_cut_off_home_closes_its_clients(t):
 @suite.test
 def no_client_is_closed_while_nobody_has_asked_for_the_master(t):
     with Cluster(t, 3, QUICK, each=Ports()) as cluster:
-        cluster.nodes[1].stop()
+        cluster.nodes[1].kill()
         client = cluster.nodes[2].conn()
         wait_until(lambda: cluster.peer(2, 1)['link'] == 'down', 30, 'node 2 is the master')
-        cluster.restart(1)
+        cluster.nodes[1].start()
+        cluster.wait_linked()
         time.sleep(4)       # longer than a former master waits
         equal(client('PING'), b'PONG')
 

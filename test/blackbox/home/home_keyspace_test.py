@@ -6,7 +6,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, wait_home  # noqa: E402
-from slots import slot_of  # noqa: E402
+from slots import slot_of, wait_agreed  # noqa: E402
 
 suite = Suite('home-keyspace')
 
@@ -59,9 +59,13 @@ def they_are_found_by_slot(t):
         last = next(tag for tag in map(str, range(10000)) if slot_of(tag) // 64 == 255)
         tags = b'a', last.encode()
         cluster.nodes[1].conn().pipeline([('SET', name % tag, 1) for tag in tags for name in (b'h:{%s}', b'{%s}')])
-        for c in connections(cluster, 4):
-            for tag in tags:
-                slot = slot_of(tag.decode())
+        owners = wait_agreed(cluster)
+        for tag in tags:
+            slot = slot_of(tag.decode())
+            primary = cluster.nodes[owners[slot]]
+            wait_until(lambda: primary.conn()('CLUSTER', 'COUNTKEYSINSLOT', slot) == 2, 30, 'the primary has both')
+            equal(cluster.call(3 - owners[slot], 'CLUSTER', 'COUNTKEYSINSLOT', slot), 0)
+            for c in [primary.conn() for _ in range(4)]:
                 equal(c('CLUSTER', 'COUNTKEYSINSLOT', slot), 2)
                 equal(sorted(c('CLUSTER', 'GETKEYSINSLOT', slot, 10)), [b'h:{%s}' % tag, b'{%s}' % tag])
                 equal(len(c('CLUSTER', 'GETKEYSINSLOT', slot, 1)), 1)

@@ -229,8 +229,9 @@ def only_members_with_like_settings_share_by_default(t):
         wait_partners(cluster, [2, 2, 2])
         cluster.call(1, 'CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
         wait_partners(cluster, [0, 1, 1])
-        churn(cluster, 2, 2, lambda: evicted(cluster, 2) > 0)
-        equal(evicted(cluster, 1), 0)
+        before = [evicted(cluster, node) for node in (1, 2)]    # they may have followed node 3 meanwhile
+        churn(cluster, 2, 2, lambda: evicted(cluster, 2) > before[1])
+        equal(evicted(cluster, 1), before[0])
 
 
 if __name__ == '__main__':
