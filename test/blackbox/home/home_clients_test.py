@@ -65,6 +65,18 @@ def each_node_publishes_the_events_of_one_server(t):
 
 
 @suite.test
+def a_replica_publishes_events_between_the_entries_that_it_catches_up_on(t):
+    with homed(t, 3) as cluster:
+        wait_voters(cluster)
+        home, replica, _ = (cluster.nodes[node] for node in roles(cluster))
+        listener, c = listen(replica, 'E$'), home.conn()
+        keys = [b'h:%d' % i for i in range(500)]
+        for key in keys:
+            c('SET', key, 1)
+        equal([key for _, key in heard_until(listener, keys[-1])], keys)
+
+
+@suite.test
 def other_keys_in_a_command_have_only_the_configured_events(t):
     with homed(t, 2) as cluster:
         home = cluster.nodes[wait_home(cluster)]

@@ -24,7 +24,11 @@ void home_events_publish(struct home_shard *own, struct slice events)
         const uint8_t db = read_byte(&reader);
         const struct slice name = read_string(&reader);
         const struct slice key = read_string(&reader);
-        if (reader.failed || class_bit >= 32 || !name.len || name.ptr[name.len - 1]) return;
+        if (reader.failed || class_bit >= 32 || !name.len || name.ptr[name.len - 1]) break;
         if (env->event_classes >> class_bit & 1) env->notify(env, name.ptr, key, db);
     }
+    /* The next entry may follow under the same lock. */
+    struct bitmap256 held = {0};
+    bitmap_add(&held, HOME_PARTITION);
+    if (env->has_effects) wait_unit_ends(own->shard, &held);
 }
