@@ -241,43 +241,56 @@ bool hll_make_dense(struct hll *hll)
     return true;
 }
 
-static bool fits_sparse(const uint8_t *registers)
-{
-    uint32_t used = 0, high = 0;
-    for (int i = 0; i < HLL_REGISTERS; i++) {
-        used += registers[i] > 0;
-        high += registers[i] > VALUE_MAX;
-    }
-    return used <= HLL_JOIN_USED_MAX && high == 0;
-}
-
-/* Each run as long as it can be. */
-static void pack_sparse(struct hll *hll, const uint8_t *registers)
-{
-    uint8_t *to = hll->bytes + HLL_HEADER_LEN;
-    for (uint32_t i = 0, end; i < HLL_REGISTERS; i = end) {
-        uint32_t most = registers[i] ? i + VALUE_RUN_MAX : HLL_REGISTERS;
-        for (end = i + 1; end < most && end < HLL_REGISTERS && registers[end] == registers[i];) end++;
-        to = put_run(to, registers[i], end - i);
-    }
-    hll->len = (uint32_t)(to - hll->bytes);
-}
-
 static enum hll_result join_registers(struct hll *hll, struct slice other)
 {
     uint8_t before[HLL_REGISTERS] = {0}, joined[HLL_REGISTERS];
-    bool was_dense = hll_is_dense(hll_string(hll)), is_dense = was_dense || hll_is_dense(other);
     if (!hll_merge(before, hll_string(hll))) return HLL_CORRUPT;
     memcpy(joined, before, sizeof joined);
     if (!hll_merge(joined, other)) return HLL_CORRUPT;
-    if (!is_dense && fits_sparse(joined))
-        pack_sparse(hll, joined);
-    else
-        hll_pack(hll, joined);
+    hll_pack(hll, joined);
     return memcmp(joined, before, sizeof joined) == 0 ? HLL_SAME : HLL_CHANGED;
 }
 
-/* The same where only few registers rise. */
+/* Encodes `len` equal registers in runs that are as long as possible. */
+static uint8_t *put_runs(uint8_t *to, uint8_t value, uint32_t len)
+{
+    for (; value && len > VALUE_RUN_MAX; len -= VALUE_RUN_MAX) to = put_run(to, value, VALUE_RUN_MAX);
+    return put_run(to, value, len);
+}
+
+/* Merges two sparse encodings run by run, so the cost follows their lengths and not the register count. */
+static enum hll_result join_sparse(struct hll *hll, struct slice other)
+{
+    uint8_t codes[3 * HLL_JOIN_USED_MAX + 2], *to = codes; /* a byte for each register, two for each gap */
+    struct hll_run mine = {0}, theirs = {0}, pending = {0};
+    uint32_t my_offset = HLL_HEADER_LEN, their_offset = HLL_HEADER_LEN, used = 0;
+    enum hll_result result = HLL_SAME;
+    for (uint32_t left = HLL_REGISTERS; left > 0;) {
+        if (!mine.len && !hll_run_next(hll_string(hll), &my_offset, &mine)) return HLL_CORRUPT;
+        if (!theirs.len && !hll_run_next(other, &their_offset, &theirs)) return HLL_CORRUPT;
+        if (mine.len > left || theirs.len > left) return HLL_CORRUPT;
+        const uint32_t len = mine.len < theirs.len ? mine.len : theirs.len;
+        const uint8_t value = mine.value > theirs.value ? mine.value : theirs.value;
+        used += value ? len : 0;
+        if (used > HLL_JOIN_USED_MAX) return join_registers(hll, other);
+        if (value > mine.value) result = HLL_CHANGED;
+        if (value != pending.value) {
+            to = put_runs(to, pending.value, pending.len);
+            pending = (struct hll_run){.value = value};
+        }
+        pending.len += len;
+        mine.len -= len;
+        theirs.len -= len;
+        left -= len;
+    }
+    if (my_offset != hll->len || their_offset != other.len) return HLL_CORRUPT;
+    to = put_runs(to, pending.value, pending.len);
+    memcpy(hll->bytes + HLL_HEADER_LEN, codes, (size_t)(to - codes));
+    hll->len = HLL_HEADER_LEN + (uint32_t)(to - codes);
+    return result;
+}
+
+/* Touches only the registers that `sparse` has set. */
 static enum hll_result join_to_dense(struct hll *hll, struct slice sparse)
 {
     enum hll_result result = HLL_SAME;
@@ -294,9 +307,9 @@ static enum hll_result join_to_dense(struct hll *hll, struct slice sparse)
 
 enum hll_result hll_join(struct hll *hll, struct slice other)
 {
-    bool is_dense = hll_is_dense(hll_string(hll));
     hll_drop_cache(hll);
-    return (is_dense && !hll_is_dense(other) ? join_to_dense : join_registers)(hll, other);
+    if (hll_is_dense(other)) return join_registers(hll, other);
+    return hll_is_dense(hll_string(hll)) ? join_to_dense(hll, other) : join_sparse(hll, other);
 }
 
 /* ---- the estimate ---- */

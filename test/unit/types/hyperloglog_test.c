@@ -119,6 +119,44 @@ static void joining_counts_what_both_counted(void **state)
     }
 }
 
+/* Nodes of all releases must store the same bytes: each run is as long as its code allows. */
+static void check_longest_runs(const struct hll *hll)
+{
+    struct hll_run run, previous = {.value = UINT8_MAX};
+    for (uint32_t offset = HLL_HEADER_LEN; hll_run_next(hll_string(hll), &offset, &run); previous = run) {
+        assert_true(run.value != previous.value || (run.value && previous.len == 4));
+        assert_int_equal(run.size, run.len > 64 ? 2 : 1);
+    }
+}
+
+static void sparse_unions_have_one_encoding(void **state)
+{
+    static const uint32_t counts[] = {0, 1, 9, 200, HLL_JOIN_USED_MAX, HLL_JOIN_USED_MAX + 1};
+    static struct hll parts[2];
+    struct prng prng;
+    prng_seed(&prng, test_seed());
+    for (unsigned round = 0; round < 10 * ARRAY_LEN(counts); round++) {
+        const uint32_t count = counts[round % ARRAY_LEN(counts)];
+        const uint32_t width = prng_below(&prng, 2) ? HLL_REGISTERS : count; /* narrow: long runs */
+        const uint32_t first = prng_below(&prng, 2) ? HLL_REGISTERS - width : 0;
+        uint8_t expected[HLL_REGISTERS] = {0}, before[HLL_REGISTERS] = {0};
+        for (int i = 0; i < 2; i++) hll_init(&parts[i]);
+        for (uint32_t used = 0; used < count;) {
+            const struct hll_rank rank = {(uint16_t)(first + prng_below(&prng, width)),
+                                          prng_below(&prng, 8) ? 1 : 32};
+            hll_raise(&parts[prng_below(&prng, 2)], rank, UINT64_MAX);
+            used += expected[rank.index] == 0;
+            if (rank.rank > expected[rank.index]) expected[rank.index] = rank.rank;
+        }
+        assert_true(hll_merge(before, hll_string(&parts[0])));
+        assert_int_equal(hll_join(&parts[0], hll_string(&parts[1])),
+                         memcmp(before, expected, sizeof before) ? HLL_CHANGED : HLL_SAME);
+        check_registers(&parts[0], expected);
+        assert_int_equal(hll_is_dense(hll_string(&parts[0])), count > HLL_JOIN_USED_MAX);
+        if (count <= HLL_JOIN_USED_MAX) check_longest_runs(&parts[0]);
+    }
+}
+
 static void estimates_are_near(void **state)
 {
     struct hll hll;
@@ -184,6 +222,7 @@ int main(void)
         cmocka_unit_test(same_as_plain_registers),
         cmocka_unit_test(merging_keeps_the_greater),
         cmocka_unit_test(joining_counts_what_both_counted),
+        cmocka_unit_test(sparse_unions_have_one_encoding),
         cmocka_unit_test(estimates_are_near),
         cmocka_unit_test(hostile_strings),
     };
