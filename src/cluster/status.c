@@ -190,6 +190,7 @@ static void publish_memory(struct cluster_thread *t)
     atomic_store(&cluster->link_bytes, links);
     atomic_store(&cluster->side_bytes, bytes);
     atomic_store(&cluster->side_records, records);
+    atomic_store(&cluster->crdt.is_short_of_room, bytes > (uint64_t)atomic_load(&cluster->backlog_limit) / 2);
 }
 
 static void status_publish_rest(struct cluster_thread *t)

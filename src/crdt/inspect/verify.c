@@ -124,6 +124,22 @@ bool crdt_has_hidden_delivery(struct crdt *crdt, uint8_t db, struct slice key)
     return v.has_hidden_delivery;
 }
 
+static void note_field(void *context, struct slice field, struct slice value)
+{
+    *(bool *)context = true;
+}
+
+bool crdt_has_exposed_dots(struct crdt *crdt, uint8_t db, struct slice key)
+{
+    struct open_key k;
+    bool has_field = false;
+    const struct applying before = crdt_enter(crdt);
+    key_open(&k, crdt, db, key);
+    if (k.note.entries[ITEM_STREAM]) side_each_field(crdt, SIDE_EXPOSED, &k.key, note_field, &has_field);
+    crdt_leave(crdt, before);
+    return has_field;
+}
+
 static void count_unsettled(void *context, uint8_t db, struct slice name)
 {
     struct verification *v = context;

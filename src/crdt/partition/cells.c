@@ -107,7 +107,7 @@ void cells_store_hidden(struct open_key *k, enum item_type type, struct slice na
     for (unsigned tier = 0; !is_found && tier < SIDE_TIERS; tier++)
         is_found = tier != wanted && k->note.cells[tier] && put_in_tier(k, tier, type, name, SLICE(""));
     if (!is_found && UNLIKELY(k->note.removed)) removed_forget_cell(k, type, name);
-    if (had_streams && !k->note.entries[type]) side_remove(k->crdt, SIDE_GROUPS, &k->key);
+    if (had_streams && !k->note.entries[type]) side_remove_group_indexes(k->crdt, &k->key);
 }
 
 void cells_put_hidden(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell)

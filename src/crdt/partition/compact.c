@@ -12,6 +12,11 @@
 #define SHRINK_MS     3000
 #define KEYS_PER_HINT 8 /* hints alone begin a pass if there are this few keys for each */
 
+#define LONG_STRING_BYTES  (64U << 10)
+#define EDITS_SHARE        32U   /* a long string's edits are folded once they take 1/32 of its size, */
+#define BYTES_PER_QUIET_MS 1024U /* or once none has come for a second per megabyte, */
+#define QUIET_MS_MAX       30000 /* or for this long */
+
 /* ---- stability ---- */
 
 static uint64_t without_self(const struct crdt *crdt, uint64_t nodes)
@@ -196,6 +201,27 @@ static bool needs_slices(const struct open_key *k)
                                   k->crdt->node->large_cells;
 }
 
+/* Folding edits copies the string, and so does the next edit after that. A long one that is still being
+ * edited therefore waits until enough edits share that cost. */
+static bool postpones_string(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    struct slice cell;
+    if (!k->note.text_tip || !k->note.has_text_work || !key_shows(k, ITEM_STRING)) return false;
+    const size_t len = entry_string_len(k->entry);
+    if (len < LONG_STRING_BYTES || atomic_load(&crdt->node->is_short_of_room) ||
+        edits_cost_more_than_folding(k) || !side_get(crdt, SIDE_STRING, &k->key, &cell) ||
+        cell.len > len + len / EDITS_SHARE)
+        return false;
+    const int64_t edited_ms = dot_ms(k->note.text_tip);
+    const int64_t quiet_ms = (int64_t)(len / BYTES_PER_QUIET_MS);
+    const int64_t due_ms = edited_ms + (quiet_ms < QUIET_MS_MAX ? quiet_ms : QUIET_MS_MAX);
+    const bool is_from_the_future = edited_ms > crdt->partition->env->now_ms + QUIET_MS_MAX;
+    if (is_from_the_future || due_ms < crdt->stability.clock_ms) return false;
+    compact_note_expiry(crdt, (struct expiry){.at_ms = due_ms});
+    return true;
+}
+
 /* The cells that compaction looks at together with the key's head. */
 static enum cells_which cells_with_head(const struct open_key *k)
 {
@@ -211,7 +237,9 @@ static void compact_cells(struct open_key *k)
             cells_each(k, type == ITEM_STRING ? CELLS_STRING : CELLS_HIDDEN, find_rival, &pass);
     pass.is_everywhere = pass.has_rival;
     if (pass.has_rival) cells_each(k, CELLS_LIVE, check_everywhere, &pass);
-    cells_edit(k, cells_with_head(k) | (pass.has_rival ? CELLS_HIDDEN : 0), compact_cell, &pass);
+    enum cells_which which = cells_with_head(k) | (pass.has_rival ? CELLS_HIDDEN : 0);
+    if (!pass.has_rival && postpones_string(k)) which &= ~CELLS_STRING;
+    cells_edit(k, which, compact_cell, &pass);
 }
 
 static void ripen_note(struct open_key *k)

@@ -46,8 +46,9 @@ struct crdt_node {
     /* Takes an eviction notice and its vector (notices.h), valid during the call. May be NULL. */
     void (*notify)(void *context, struct crdt *crdt, struct slice dots, struct slice notice);
     _Atomic bool shares_evictions, all_members_evict;
-    uint32_t large_cells;     /* a key with more is large; set by crdt_node_init() */
-    _Atomic bool sends_parts; /* all members understand parts.h and removed.h */
+    _Atomic bool is_short_of_room; /* for metadata, so compaction postpones nothing */
+    uint32_t large_cells;          /* a key with more is large; set by crdt_node_init() */
+    _Atomic bool sends_parts;      /* all members understand parts.h and removed.h */
     void *context;
     /* Takes a record for the WAL (durable.h), valid during the call. `body.ptr` is NULL if there was no
      * memory to encode it. NULL: nothing is kept. */
@@ -223,5 +224,7 @@ void crdt_why(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *ou
 bool crdt_verify(struct crdt *crdt, char *complaint, size_t size);
 /* For tests: has the stream a delivery that lost to a concurrent acknowledgement? */
 bool crdt_has_hidden_delivery(struct crdt *crdt, uint8_t db, struct slice key);
+/* For tests: has the stream groups, and an index of their exposed cells (stream/group.c)? */
+bool crdt_has_exposed_dots(struct crdt *crdt, uint8_t db, struct slice key);
 
 #endif

@@ -24,13 +24,15 @@
 
 #define INDEXED_BYTES_MAX 4096 /* a longer write would cost more in the index than a replay does */
 #define ENTRY_COST_BYTES  64U  /* reading an entry takes as long as copying so much */
+#define FOLD_COPIES       8U   /* folding edits and editing again cost as much as so many copies */
 #define WORD_BYTES        8U
 
 enum edit_class { CLASS_NONE, CLASS_UNION, CLASS_WRITE, CLASS_APPEND };
 
 struct series {
-    uint64_t after; /* the dot of the entry before it, or 0 */
-    uint64_t class; /* enum edit_class */
+    uint64_t after;        /* the dot of the entry before it, or 0 */
+    uint64_t class;        /* enum edit_class */
+    uint64_t entries_read; /* to find the places of late appends */
 };
 
 struct owner {
@@ -88,6 +90,12 @@ static void claim_bytes(struct open_key *k, uint64_t dot, const struct edit *edi
     }
 }
 
+static void store_series(struct open_key *k, const struct series *series)
+{
+    k->failed |= !side_put_field(k->crdt, SIDE_EDITS, &k->key, SLICE(""),
+                                 (struct slice){(const char *)series, sizeof *series});
+}
+
 static struct series build_index(struct open_key *k)
 {
     struct cell cell;
@@ -103,8 +111,7 @@ static struct series build_index(struct open_key *k)
     series.after = first ? cell.entries[first - 1].dot : 0;
     cell_free(&cell);
     k->note.has_edit_index = true;
-    k->failed |= !side_put_field(k->crdt, SIDE_EDITS, &k->key, SLICE(""),
-                                 (struct slice){(const char *)&series, sizeof series});
+    store_series(k, &series);
     return series;
 }
 
@@ -116,6 +123,12 @@ static struct series find_series(struct open_key *k)
     if (side_get_field(k->crdt, SIDE_EDITS, &k->key, SLICE(""), &stored))
         memcpy(&series, stored.ptr, sizeof series);
     return series;
+}
+
+bool edits_cost_more_than_folding(struct open_key *k)
+{
+    return k->note.has_edit_index && find_series(k).entries_read * ENTRY_COST_BYTES >
+                                         (uint64_t)entry_string_len(k->entry) * FOLD_COPIES;
 }
 
 void edits_drop_index(struct open_key *k)
@@ -180,7 +193,7 @@ static int apply_on_top(struct open_key *k, const struct edit *edit)
 }
 
 /* False: a replay is cheaper, or the newer appends are not all there, since the string would be too long. */
-static bool insert(struct open_key *k, uint64_t dot, struct slice bytes)
+static bool insert(struct open_key *k, struct series series, uint64_t dot, struct slice bytes)
 {
     struct buffer *tail = &k->crdt->text;
     char digits[NUMBER_I64_MAX + 1];
@@ -195,7 +208,9 @@ static bool insert(struct open_key *k, uint64_t dot, struct slice bytes)
         if (edit_read(cell.entries[i].value, &newer)) moved += newer.bytes.len;
     k->failed |= cell.failed;
     k->crdt->edits_read += cell.count;
+    series.entries_read += cell.count;
     cell_free(&cell);
+    store_series(k, &series);
     if (k->failed || moved > old.len || old.len + moved > EDIT_TEXT_MAX) return false;
     buffer_clear(tail);
     buffer_append(tail, bytes.ptr, bytes.len);
@@ -216,7 +231,7 @@ static bool apply_late(struct open_key *k, const struct cell_entry *entry)
     if (k->failed || !class || class != series.class ||
         !dot_is_before(k->crdt->origins, series.after, entry->dot))
         return false;
-    if (class == CLASS_APPEND) return insert(k, entry->dot, edit.bytes);
+    if (class == CLASS_APPEND) return insert(k, series, entry->dot, edit.bytes);
     if (class == CLASS_UNION) {
         k->failed = mutate_string_join(k->entry, edit.bytes, &joined) != VALUE_OK;
         return joined != HLL_CORRUPT;

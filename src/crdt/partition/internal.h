@@ -196,12 +196,11 @@ struct key_note {
     uint32_t taken;                    /* of the remains: those with a TAKEN */
     uint32_t removed;                  /* values (removed.h) */
     uint32_t entries[ITEM_TYPE_COUNT]; /* live cells there, and the string's */
-    uint64_t text_tip;     /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
-    uint64_t exposed_time; /* of a stream's groups (stream/group.c) */
-    bool is_emptied;       /* by a removal, not by eviction */
-    bool is_behind;        /* it is known only up to crdt->key_behind */
-    bool is_missing;       /* crdt->key_missing covers what was evicted of it */
-    bool has_text_work;    /* compaction has work in the string's cell */
+    uint64_t text_tip;  /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
+    bool is_emptied;    /* by a removal, not by eviction */
+    bool is_behind;     /* it is known only up to crdt->key_behind */
+    bool is_missing;    /* crdt->key_missing covers what was evicted of it */
+    bool has_text_work; /* compaction has work in the string's cell */
     bool has_edit_index;
     bool is_due;   /* it is large and has expired, so compaction frees it */
     bool is_stale; /* its metadata is void until crdt_commit() writes it anew */
@@ -346,7 +345,8 @@ enum side_record {
     SIDE_STRING = 'S',
     SIDE_CELLS = '0', /* plus the tier */
     SIDE_EDITS = 'E',
-    SIDE_GROUPS = 'G'
+    SIDE_GROUPS = 'G',
+    SIDE_EXPOSED = 'X'
 };
 
 /* Slices live until the side table changes. What allocates returns false without memory. */
@@ -355,6 +355,7 @@ bool side_set(struct crdt *crdt, enum side_record record, const struct key *key,
 bool side_append(struct crdt *crdt, enum side_record record, const struct key *key, struct slice bytes);
 void side_remove(struct crdt *crdt, enum side_record record, const struct key *key);
 void side_remove_key(struct crdt *crdt, const struct key *key); /* all its records but the note */
+void side_remove_group_indexes(struct crdt *crdt, const struct key *key);
 /* The fields of an index. An empty `value` removes one. */
 bool side_get_field(struct crdt *crdt, enum side_record record, const struct key *key, struct slice field,
                     struct slice *value);
@@ -525,6 +526,7 @@ void change_emit(struct crdt *crdt, uint64_t dot);
 bool edits_apply_in_place(struct open_key *k, const struct change *change);
 /* An EDIT that is newer than note.text_tip. The store has its result. */
 void edits_add_newest(struct open_key *k, const struct cell_entry *entry);
+bool edits_cost_more_than_folding(struct open_key *k); /* of a string that shows */
 void edits_drop_index(struct open_key *k);
 
 /* ---- receive.c ---- */

@@ -1,4 +1,4 @@
-/* The side table: a second partition, which no client sees. A key has up to seven records there, named by a
+/* The side table: a second partition, which no client sees. A key has up to eight records there, named by a
  * letter and the key, in the key's database:
  *
  *     SIDE_NOTE     a string: struct key_note (key.c)
@@ -6,6 +6,7 @@
  *     SIDE_CELLS    a hash for each tier: type and name of a cell -> the cell
  *     SIDE_EDITS    a hash: an index of the string's edits (edits.c)
  *     SIDE_GROUPS   a hash: the names of the hidden pending cells of consumer groups (stream/group.c)
+ *     SIDE_EXPOSED  a hash: alias of an origin -> its newest dot in an exposed pending cell (likewise)
  *
  * The indexes follow from the cells, and are neither stored nor sent. */
 #include "crdt/partition/large/removed.h"
@@ -66,10 +67,17 @@ void side_remove(struct crdt *crdt, enum side_record record, const struct key *k
     if (find(crdt, record, key, 0, &entry)) mutate_key_delete(&entry, RECORD_DELETED);
 }
 
+void side_remove_group_indexes(struct crdt *crdt, const struct key *key)
+{
+    side_remove(crdt, SIDE_GROUPS, key);
+    side_remove(crdt, SIDE_EXPOSED, key);
+}
+
 void side_remove_key(struct crdt *crdt, const struct key *key)
 {
-    static const enum side_record records[] = {SIDE_STRING, SIDE_EDITS, SIDE_GROUPS};
-    for (size_t i = 0; i < ARRAY_LEN(records); i++) side_remove(crdt, records[i], key);
+    side_remove(crdt, SIDE_STRING, key);
+    side_remove(crdt, SIDE_EDITS, key);
+    side_remove_group_indexes(crdt, key);
     for (unsigned tier = 0; tier < SIDE_TIERS; tier++) side_remove(crdt, SIDE_CELLS + tier, key);
 }
 

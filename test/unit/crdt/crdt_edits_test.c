@@ -53,6 +53,72 @@ static void test_a_cut_is_merged_without_a_replay(void **state)
     }
 }
 
+static void begin_long_string(void)
+{
+    world_begin("a long string", 1, 2, 0);
+    run(A, "SETRANGE k %u x", 1U << 20);
+    deliver_all();
+    rest(12);
+    FOR_EACH_MEMBER(node) assert_int_equal(crdt_side_records(node->crdt), 0);
+}
+
+/* Returns whether both nodes still have edits to fold after compaction. */
+static bool edit_and_compact(void)
+{
+    run(A, "SETRANGE k %u y", (unsigned)draw(1000));
+    deliver_all();
+    rest(2);
+    return crdt_side_records(A->crdt) && crdt_side_records(B->crdt);
+}
+
+static void test_a_long_string_is_compacted_once_it_is_quiet(void **state)
+{
+    begin_long_string();
+    for (int i = 0; i < 10; i++) assert_true(edit_and_compact());
+    expect_equal_digests(A, B);
+    rest(6);
+    FOR_EACH_MEMBER(node) assert_int_equal(crdt_side_records(node->crdt), 0);
+    expect_equal_digests(A, B);
+    world_end();
+}
+
+static void test_a_long_string_is_compacted_once_its_edits_add_up(void **state)
+{
+    begin_long_string();
+    world.skips_verify = true;
+    for (int i = 0; i < 200; i++) run(A, "SETRANGE k %d %0200d", i, i);
+    assert_false(edit_and_compact());
+    world_end();
+}
+
+static void test_a_long_string_is_compacted_once_late_appends_cost_more(void **state)
+{
+    begin_long_string();
+    world.skips_verify = true;
+    for (int i = 0; i < 400; i++) {
+        FOR_EACH_MEMBER(node) run(node, "APPEND k x");
+        deliver_all();
+    }
+    rest(2);
+    assert_false(crdt_side_records(A->crdt) && crdt_side_records(B->crdt));
+    world_end();
+}
+
+static void test_a_long_string_is_compacted_at_once_where_memory_is_short(void **state)
+{
+    begin_long_string();
+    atomic_store(&B->shared->is_short_of_room, true);
+    assert_false(edit_and_compact());
+    assert_int_equal(crdt_side_records(A->crdt), 1);
+    repair(B, A);
+    repair(A, B);
+    rest(8);
+    expect_equal_digests(A, B);
+    run(B, "STRLEN k");
+    assert_int_equal(word_number(answer.words[0]), (1U << 20) + 1);
+    world_end();
+}
+
 static void deliver_as_run(struct node *to, struct node *from, unsigned most)
 {
     world.skips_verify = true;
@@ -123,6 +189,10 @@ int main(void)
         world_test(test_a_cut_is_merged_without_a_replay),
         world_test(test_a_run_of_mixed_edits_is_replayed_once),
         world_test(test_edits_in_any_order),
+        world_test(test_a_long_string_is_compacted_once_it_is_quiet),
+        world_test(test_a_long_string_is_compacted_once_its_edits_add_up),
+        world_test(test_a_long_string_is_compacted_once_late_appends_cost_more),
+        world_test(test_a_long_string_is_compacted_at_once_where_memory_is_short),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

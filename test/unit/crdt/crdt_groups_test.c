@@ -200,7 +200,7 @@ static void test_xack_wins_over_xclaim_after_xgroup_setid(void **state)
     world_end();
 }
 
-static unsigned looks;
+static unsigned looks, scans;
 
 bool __real_group_show_pending(const struct group *group, const struct cell *cell, struct group_entry *shown);
 bool __wrap_group_show_pending(const struct group *group, const struct cell *cell, struct group_entry *shown);
@@ -210,8 +210,20 @@ bool __wrap_group_show_pending(const struct group *group, const struct cell *cel
     return __real_group_show_pending(group, cell, shown);
 }
 
+struct named_cell;
+typedef void side_cell_visit(void *context, const struct named_cell *cell, unsigned tier);
+void __real_side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context);
+void __wrap_side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context);
+void __wrap_side_each_cell(struct crdt *crdt, const struct key *key, side_cell_visit *visit, void *context)
+{
+    scans++;
+    __real_side_each_cell(crdt, key, visit, context);
+}
+
+enum prelude { NOTHING, A_RESTART, AN_UNSEEN_XDEL };
+
 /* Returns how often a pending cell is looked at while two nodes read and acknowledge. */
-static unsigned count_looks(unsigned pending)
+static unsigned count_looks(unsigned pending, enum prelude prelude)
 {
     struct node *const nodes = world.nodes;
     world_begin("workers on two nodes", 1, 2, 0);
@@ -221,13 +233,19 @@ static unsigned count_looks(unsigned pending)
     for (unsigned i = 0; i < pending; i++) run(nodes, "XREADGROUP GROUP g old COUNT 1 STREAMS k >");
     run(nodes, "XTRIM k MAXLEN %u", pending / 2);
     deliver_all();
+    if (prelude == A_RESTART) restart(&nodes[1], NULL);
+    if (prelude == AN_UNSEEN_XDEL) {
+        run(&nodes[1], "XCLAIM k g new 0 %u", pending);
+        run(&nodes[1], "XDEL k %u", pending);
+    }
+    looks = scans = 0;
     for (unsigned i = 1; i <= 10; i++) {
-        if (i == 2) looks = 0; /* a node's first change leaves it open which trimmed entries its peer knows */
         FOR_EACH_MEMBER(node) run(node, "XREADGROUP GROUP g %c COUNT 1 STREAMS k >", node->name);
         run(nodes, "XACK k g %u", pending + i);
         deliver_all();
     }
     const unsigned counted = looks;
+    if (prelude != AN_UNSEEN_XDEL) assert_int_equal(scans, 0);
     world.skips_verify = false;
     FOR_EACH_MEMBER(node) {
         node_verify(node);
@@ -240,7 +258,8 @@ static unsigned count_looks(unsigned pending)
 
 static void test_concurrent_workers_look_only_at_their_entries(void **state)
 {
-    assert_int_equal(count_looks(300), count_looks(30));
+    for (enum prelude each = NOTHING; each <= AN_UNSEEN_XDEL; each++)
+        assert_int_equal(count_looks(300, each), count_looks(30, each));
 }
 
 int main(void)

@@ -269,6 +269,7 @@ static inline void expect_nothing_left(struct node *node, unsigned large_keys)
                name->bytes, name->db);
         /* It stays, with its name in an index, until the group is used again. */
         indexes += crdt_has_hidden_delivery(node->crdt, name->db, (struct slice){name->bytes, name->len});
+        indexes += crdt_has_exposed_dots(node->crdt, name->db, (struct slice){name->bytes, name->len});
         large_keys += *text.begin == '<' && strstr(text_of(&text), "{");
     }
     expect(crdt_side_entries(node->crdt) <= UINT64_C(2) * large_keys + indexes,

@@ -111,7 +111,7 @@ static void take_hidden(struct open_key *k, struct removed_value *removed)
         if (k->note.cells[tier]) k->failed |= !side_take_cells(k->crdt, &k->key, tier, &removed->parts[tier]);
         k->note.cells[tier] = 0;
     }
-    if (k->note.entries[ITEM_STREAM]) side_remove(k->crdt, SIDE_GROUPS, &k->key);
+    if (k->note.entries[ITEM_STREAM]) side_remove_group_indexes(k->crdt, &k->key);
     for (unsigned type = ITEM_STRING + 1; type < ITEM_TYPE_COUNT; type++) k->note.entries[type] = 0;
 }
 

@@ -56,7 +56,7 @@ struct mark group_entry_added(struct open_key *k, struct stream_id id)
  *
  * As a rule, the change that hides a cell names it, so no others need a look. A cell is *exposed* if that may
  * not hold: its entry was deleted, or was made pending again after the group had passed it. Only a writer
- * that has not seen the cell can hide it, so the key's note keeps the time of the newest exposed one. */
+ * that has not seen the cell can hide it, so SIDE_EXPOSED has each origin's newest exposed dot. */
 
 void group_index_hidden(struct open_key *k, struct slice cell_name, bool is_hidden)
 {
@@ -64,10 +64,27 @@ void group_index_hidden(struct open_key *k, struct slice cell_name, bool is_hidd
         !side_put_field(k->crdt, SIDE_GROUPS, &k->key, cell_name, is_hidden ? SLICE("h") : SLICE(""));
 }
 
+/* 0: the origin has no exposed cell. */
+static uint64_t newest_exposed(const struct open_key *k, uint16_t alias)
+{
+    struct slice value;
+    uint64_t dot = 0;
+    if (side_get_field(k->crdt, SIDE_EXPOSED, &k->key, (struct slice){(const char *)&alias, sizeof alias},
+                       &value))
+        memcpy(&dot, value.ptr, sizeof dot);
+    return dot;
+}
+
 void group_note_exposed(struct open_key *k, const struct cell *pending)
 {
-    const uint64_t time = pending->count ? dot_time(pending->entries[pending->count - 1].dot) : 0;
-    if (time > k->note.exposed_time) k->note.exposed_time = time;
+    for (uint32_t i = 0; i < pending->count; i++) {
+        const uint64_t dot = pending->entries[i].dot;
+        const uint16_t alias = dot_alias(dot);
+        if (dot_time(dot) <= dot_time(newest_exposed(k, alias))) continue;
+        k->failed |= !side_put_field(k->crdt, SIDE_EXPOSED, &k->key,
+                                     (struct slice){(const char *)&alias, sizeof alias},
+                                     (struct slice){(const char *)&dot, sizeof dot});
+    }
 }
 
 void group_note_own_removal(struct open_key *k, struct stream_id id)
@@ -117,7 +134,8 @@ static bool may_hide_unnamed(const struct open_key *k)
     const struct crdt *crdt = k->crdt;
     for (uint32_t alias = 1; alias < crdt->seen.len; alias++) {
         const uint64_t theirs = vector_time(&crdt->their_seen, (uint16_t)alias);
-        if (theirs < crdt->seen.times[alias] && theirs < k->note.exposed_time) return true;
+        if (theirs < crdt->seen.times[alias] && theirs < dot_time(newest_exposed(k, (uint16_t)alias)))
+            return true;
     }
     return false;
 }
@@ -125,28 +143,40 @@ static bool may_hide_unnamed(const struct open_key *k)
 /* ---- what a join has changed ---- */
 
 struct pending_search {
-    struct buffer *names;
+    struct crdt *crdt;
     struct slice group;
 };
 
-static void note_if_pending(void *context, const struct named_cell *cell, unsigned tier)
+/* Does the writer of the incoming change lack any of the cell? */
+static bool is_unseen(struct crdt *crdt, struct slice bytes)
+{
+    struct cell cell;
+    cell_init(&cell, crdt->origins);
+    cell_decode(&cell, bytes, NULL);
+    bool lacks = cell.failed;
+    for (uint32_t i = 0; i < cell.count; i++) lacks |= !vector_covers(&crdt->their_seen, cell.entries[i].dot);
+    cell_free(&cell);
+    return lacks;
+}
+
+static void note_if_unseen_pending(void *context, const struct named_cell *cell, unsigned tier)
 {
     const struct pending_search *search = context;
     struct group_cell_name name;
     if (cell->type == ITEM_STREAM && group_cell_name_read(cell->name, &name) && name.tag == GROUP_PENDING &&
-        slice_equal(name.group, search->group))
-        write_string(search->names, cell->name);
+        slice_equal(name.group, search->group) && is_unseen(search->crdt, cell->bytes))
+        write_string(&search->crdt->changed_cells, cell->name);
 }
 
 /* Progress that has taken over the position of a creation which is gone here may have passed entries without
  * naming them. */
 static void note_progress(struct open_key *k, struct slice group, const struct cell *next)
 {
-    struct pending_search search = {&k->crdt->changed_cells, group};
+    struct pending_search search = {k->crdt, group};
     struct open_group g;
     group_open(&g, k, group);
     if ((g.cells.progress.count > 1 || next->count > 1) && may_hide_unnamed(k))
-        side_each_cell(k->crdt, &k->key, note_if_pending, &search);
+        side_each_cell(k->crdt, &k->key, note_if_unseen_pending, &search);
     for (uint32_t i = 0; i < next->count; i++)
         k->checks_all_groups |= group_outlives_a_creation(&g.cells.creations, &next->entries[i]);
     group_close(&g);
