@@ -4,6 +4,7 @@
     bench/cluster.py [--rounds 5] [--seconds 1] [--keys 1000000] [--join-keys 5000000] [SECTION ...]      all of them
 
 lag      from a SET on one node to its keyspace event on another: loopback, and 50 ms away (a relay delays the links)
+busy     how long a node that runs slow commands or scripts without a break stays behind after --keys SETs on its peer
 cpu      CPU of a node for each kind of write, with two peers and alone; and of a peer for it
 queue    CPU of a node for RPUSH and LPOP on one queue: alone, with two peers, and behind --keys jobs that one of them
          has not heard of
@@ -141,7 +142,27 @@ def lag(options):
                 '%d ms away' % delay_ms if delay_ms else 'loopback', percentile(lags, 0.5), percentile(lags, 0.99)))
 
 
-WRITES = (('SET', 1, 'set:1', 100000), ('SET', 16, 'set:1', 100000), ('INCR', 16, 'incr:1', 100000),
+def busy(options: argparse.Namespace) -> None:
+    for command in ('DEBUG', 'SLEEP', 0.02), ('EVAL', 'for i = 1, 3000000 do end', 0):
+        with Cluster(2, args=['--enable-debug-command', 'yes']) as cluster, \
+                concurrent.futures.ThreadPoolExecutor() as pool:
+            writer, slow = cluster.nodes
+
+            def occupy() -> None:
+                with Conn(slow.port) as c:
+                    while c.pipeline([command, ('DBSIZE',)])[1][1] < options.keys:
+                        pass
+
+            clients = [pool.submit(occupy) for _ in range(3)]
+            writer.load('--keys', options.keys, '--requests', 0, '--preload=string')
+            began = time.monotonic()
+            for client in clients:
+                client.result()
+            print('busy     beside %-5s %.2f s behind' % (command[0], time.monotonic() - began))
+
+
+WRITES = (('SET', 1, 'set:1', 100000), ('SET', 16, 'set:1', 100000), ('SET EX', 16, 'set:1', 100000),
+          ('INCR', 16, 'incr:1', 100000),
           ('HSET', 16, 'hset:1', 1000), ('ZADD', 16, 'zadd:1', 1000), ('push, pop', 16, 'lpush:1,rpop:1', 1000))
 
 
@@ -154,6 +175,7 @@ def cpu(options):
 
     for name, pipeline, mix, keys in WRITES:
         words = ['--mix', mix, '--keys', keys, '--elements', 100, '--value-size', 64]
+        words += ['--ttl', 9999] if name == 'SET EX' else []
         with Cluster(3) as cluster, alone() as other:
             for server in cluster.nodes[0], other:
                 server.load(*words, '--requests', 0, '--preload')
@@ -428,8 +450,8 @@ def spread(options):
         print('spread   a seventh moves %.2f times its share' % ((copied() - before) / (options.keys * 2 / 7)))
 
 
-SECTIONS = {f.__name__: f for f in (lag, cpu, queue, memory, wire, origins, compress, idle, total, away, restart, join,
-                                    spread)}
+SECTIONS = {f.__name__: f for f in (lag, busy, cpu, queue, memory, wire, origins, compress, idle, total, away, restart,
+                                    join, spread)}
 
 
 def main():

@@ -159,6 +159,7 @@ struct shard {
     bool stalled;                /* it comes late: what clients have sent meanwhile may be unread yet */
     uint32_t crons, quiet_crons; /* that ran; ... since something happened */
     uint32_t expire_cursor;
+    int64_t expire_looked_ms;
     uint64_t turns_at_cron;
     bool more_to_expire;
     bool active_expire_off; /* DEBUG SET-ACTIVE-EXPIRE 0 */

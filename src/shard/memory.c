@@ -470,9 +470,12 @@ void memory_expire(struct shard *shard, int64_t slice_us)
 {
     _Atomic int64_t *next_ms = &shard->node->doors[shard->index].next_expiry_ms;
     if (!MUTANT(expiry_never_done)) shard->more_to_expire = false;
+    /* A locked partition is retried by the wall clock, so a step back would delay the retry. */
+    const bool has_gone_back = shard->env.now_ms < shard->expire_looked_ms;
     if (shard->active_expire_off || shard->pause_until_us ||
-        shard->env.now_ms < atomic_load_explicit(next_ms, memory_order_relaxed))
+        (shard->env.now_ms < atomic_load_explicit(next_ms, memory_order_relaxed) && !has_gone_back))
         return;
+    shard->expire_looked_ms = shard->env.now_ms;
     unsigned first, end;
     bool out_of_time = false, any = false;
     int64_t start_us = io_monotonic_us(shard->io), next = INT64_MAX;

@@ -5,6 +5,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "io/fiber.h"
+#include "shard/slice.h"
 
 #define STACK_BYTES (1U << 20) /* only what is used takes memory */
 #define SLICE_WORK  2048U      /* keys or cells in one iteration, however fast they are */
@@ -17,6 +18,14 @@ struct visit_state {
     uint64_t joined_keys, joined_hash;
     struct peers_difference difference;
 };
+
+int64_t peers_begin_slice(struct peers_shard *own, int64_t blocked_since_us)
+{
+    const int64_t slice_us = shard_replication_slice_us(own->shard, blocked_since_us);
+    own->slice_work = 0;
+    own->extra_cells = SLICE_WORK * (unsigned)(slice_us / REPLICATION_SLICE_MIN_US - 1);
+    return slice_us;
+}
 
 bool peers_slice_is_over(struct peers_shard *own, unsigned work, int64_t until_us)
 {

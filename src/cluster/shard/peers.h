@@ -46,16 +46,18 @@ struct peers_shard {
     struct session_untold *suspended; /* operations that go on later */
     /* visits */
     bool is_visiting;
-    unsigned cursor;         /* the partition at which they go on */
-    int64_t due_us, poll_us; /* monotonic */
-    struct bitmap256 pinned; /* partitions that it keeps locked for a repair, or a visit that has paused */
+    unsigned cursor;          /* the partition at which they go on */
+    int64_t due_us, poll_us;  /* monotonic */
+    int64_t blocked_since_us; /* no visit has got its lock since then; or 0 */
+    struct bitmap256 pinned;  /* partitions that it keeps locked for a repair, or a visit that has paused */
     struct buffer scratch;
     uint64_t joined_keys, joined_hash; /* that a join has changed visibly; the last one's */
     /* pause.c: the visit that runs */
     struct fibers *fibers;
     struct fiber *fiber;
     unsigned visited;
-    unsigned slice_work; /* of all visits in this iteration */
+    unsigned slice_work;  /* of all visits in this iteration */
+    unsigned extra_cells; /* that small changes may still merge in a long slice, on top of that */
     int64_t until_us;
     enum peers_progress progress;
     /* eviction/shard/partners.c */
@@ -63,6 +65,7 @@ struct peers_shard {
     int64_t used_due_us;
     /* causal/shard/jobs.c */
     unsigned busy_tries;
+    int64_t job_blocked_since_us;
     struct fiber *paused_job;     /* it keeps all partitions locked */
     struct session_unit job_unit; /* what that has changed so far */
     bool has_reopened; /* the node serves again, and blocked clients have not looked at their keys */
@@ -118,6 +121,8 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
 /* ---- pause.c ---- */
 /* Begins a visit, or goes on with the one that has paused. It does not pause if `until_us` is INT64_MAX. */
 enum peers_progress peers_run_visit(struct peers_shard *own, unsigned partition, int64_t until_us);
+/* Returns its length in microseconds; see shard/slice.h. */
+int64_t peers_begin_slice(struct peers_shard *own, int64_t blocked_since_us);
 bool peers_slice_is_over(struct peers_shard *own, unsigned work, int64_t until_us); /* after this work */
 void peers_allow_pauses(struct peers_shard *own, struct crdt *crdt); /* within peers_run_slice() */
 /* Begins `run`, or goes on with *paused. False: it has paused (again). */

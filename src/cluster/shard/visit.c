@@ -8,7 +8,6 @@
 #include "store/follow.h"
 #include "store/hidden.h"
 
-#define SLICE_US         500  /* of one iteration */
 #define RETRY_US         1000 /* until a partition that was busy is tried again */
 #define POLL_US          5000 /* between two steps of an exchange that waits */
 #define WHEEL_AHEAD_MS   1000
@@ -238,10 +237,13 @@ static enum peers_progress lock_and_visit(struct peers_shard *own, unsigned p, i
     const struct cluster_partition *part = &own->cluster->partitions[p];
     const bool was_paused = bitmap_has(&own->pinned, p) && part->paused;
     struct bitmap256 held;
-    if (was_paused)
+    if (was_paused) {
         held = part->paused_with;
-    else if (!lock(own, p, &held))
+    } else if (!lock(own, p, &held)) {
+        if (!own->blocked_since_us) own->blocked_since_us = shard_monotonic_us(shard);
         return PEERS_LATER;
+    }
+    own->blocked_since_us = 0;
     if (!was_paused) shared_drop(&own->cluster->work, p); /* what comes from now on is news */
     own->is_visiting = true;
     const enum peers_progress progress = peers_run_visit(own, p, until_us);
@@ -294,17 +296,17 @@ static void visit_all(struct peers_shard *own, struct bitmap256 todo)
 {
     struct io *io = shard_io(own->shard);
     const int64_t now_us = io_monotonic_us(io);
+    const int64_t until_us = now_us + peers_begin_slice(own, own->blocked_since_us);
     unsigned fetched = 0;
-    own->slice_work = 0;
     for (unsigned visited = 1; !bitmap_is_empty(&todo); visited++) {
         int p = bitmap_next(&todo, own->cursor);
         if (p < 0) p = bitmap_next(&todo, 0);
         if (visited > fetched) fetched += peers_prefetch_visits(own, &todo, (unsigned)p);
         bitmap_drop(&todo, (unsigned)p);
         own->cursor = (unsigned)p + 1;
-        const enum peers_progress progress = lock_and_visit(own, (unsigned)p, now_us + SLICE_US);
+        const enum peers_progress progress = lock_and_visit(own, (unsigned)p, until_us);
         if (progress == PEERS_LATER && now_us + RETRY_US < own->due_us) own->due_us = now_us + RETRY_US;
-        if (progress == PEERS_MORE || (visited % 8 == 0 && io_monotonic_us(io) >= now_us + SLICE_US)) {
+        if (progress == PEERS_MORE || (visited % 8 == 0 && io_monotonic_us(io) >= until_us)) {
             own->due_us = SERVICE_AT_ONCE;
             return;
         }

@@ -11,6 +11,9 @@
 #include "server/features.h"
 #include "shard/migrate/migrate.h"
 #include "shard/sink.h"
+#include "shard/slice.h"
+#include "shard/take.h"
+#include "sim/io/sim_fault.h"
 
 #define STAMP 7 /* b's annotation */
 
@@ -23,7 +26,7 @@ struct fake_state {
     int buffered, set_aside; /* records of the running operation, and of the suspended one */
     const struct session_unit *suspended;
     const char *refusal, *write_error;
-    int64_t due_us;
+    int64_t due_us, longest_slice_us;
 };
 
 static const struct service fakes[FAKES];
@@ -123,6 +126,14 @@ static void fake_start(struct shard *shard, enum fake fake)
     note(TRACE_LIFE, "%c:start%d", own->name, shard_index(shard));
 }
 
+static void fake_background(struct shard *shard, enum fake fake)
+{
+    struct fake_state *own = state_of(shard, fake);
+    const int64_t slice_us = shard_replication_slice_us(shard, 0);
+    if (slice_us > own->longest_slice_us) own->longest_slice_us = slice_us;
+    note(TRACE_LOOP, "%c:background", own->name);
+}
+
 static const char *fake_refuse(const struct shard *shard, enum fake fake, uint32_t flags)
 {
     return flags & COMMAND_WRITE ? state_of(shard, fake)->refusal : NULL;
@@ -142,7 +153,10 @@ static const char *fake_refuse(const struct shard *shard, enum fake fake, uint32
     TRACED_HOOK(fake, before_commands, TRACE_LOOP)                                                           \
     TRACED_HOOK(fake, after_commands, TRACE_LOOP)                                                            \
     TRACED_HOOK(fake, before_replies, TRACE_LOOP)                                                            \
-    TRACED_HOOK(fake, background, TRACE_LOOP)                                                                \
+    static void background_##fake(struct shard *shard)                                                       \
+    {                                                                                                        \
+        fake_background(shard, fake);                                                                        \
+    }                                                                                                        \
     TRACED_HOOK(fake, tick, TRACE_TICKS)                                                                     \
     TRACED_HOOK(fake, end, TRACE_LOOP)                                                                       \
     static void start_##fake(struct shard *shard)                                                            \
@@ -298,6 +312,27 @@ static void hooks_run_in_order(void **state)
     EXPECT_TRACE("b:tick c:tick");
 }
 
+/* A command is timed by reading the clock a few times, and each reading here takes `cost_us`. */
+static int64_t slice_after_command(int64_t cost_us)
+{
+    struct shard *shard = shard_at(0);
+    state_of(shard, A)->longest_slice_us = 0;
+    io_sim_look_cost(shard_io(shard), cost_us);
+    EXPECT("SET k v", "+OK");
+    return state_of(shard, A)->longest_slice_us;
+}
+
+static void replication_gets_as_much_time_as_slow_commands(void **state)
+{
+    service_set_active(shard_at(0), &fakes[A], true);
+    assert_int_equal(slice_after_command(0), 500);
+    assert_in_range(slice_after_command(2000), 2000, 10000);
+    assert_int_equal(slice_after_command(60000), 50000);
+    assert_int_equal(slice_after_command(0), 500);
+    const int64_t blocked_since_us = shard_monotonic_us(shard_at(0)) - 7000;
+    assert_int_equal(shard_replication_slice_us(shard_at(0), blocked_since_us), 7000);
+}
+
 static void the_earliest_active_deadline_ends_the_sleep(void **state)
 {
     struct shard *shard = shard_at(0);
@@ -447,6 +482,31 @@ static void a_stop_abandons_an_unfinished_script(void **state)
     EXPECT_TRACE("a:stop(void) b:stop(void) c:stop(void) a:stop(void) b:stop(void) c:stop(void)");
 }
 
+/* ---- locks ---- */
+
+static uint64_t count_stored_keys(void)
+{
+    uint64_t count = 0;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        count += partition_count_hint(sn.node->partitions[p], false);
+    return count;
+}
+
+static void pinned_keys_expire_at_release_although_the_clock_went_back(void **state)
+{
+    EXPECT("SET k v PX 50", "+OK");
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        assert_true(take_try(shard_at(0), sn.node->partitions[p]));
+        take_pin(shard_at(0), sn.node->partitions[p], false);
+    }
+    script_node_wait(&sn, 2000000);
+    assert_int_equal(count_stored_keys(), 1);
+    io_sim_clock_step(sn.world, -1000000);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) take_unpin(shard_at(0), sn.node->partitions[p]);
+    script_node_wait(&sn, SCRIPT_QUIET_US);
+    assert_int_equal(count_stored_keys(), 0);
+}
+
 /* ---- refusals ---- */
 
 static void only_closed_gates_are_asked(void **state)
@@ -545,6 +605,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(inactive_services_get_only_lifecycle_hooks, one_shard),
         TEST(hooks_run_in_order, one_shard),
+        TEST(replication_gets_as_much_time_as_slow_commands, one_shard),
         TEST(the_earliest_active_deadline_ends_the_sleep, one_shard),
         TEST(activation_everywhere_reaches_later_shards, two_shards),
         TEST(records_pass_open_sinks_from_last_to_first, one_shard),
@@ -555,6 +616,7 @@ int main(void)
         TEST(sinks_may_close_and_open_during_a_suspension, two_shards),
         TEST(a_suspended_script_is_committed_whole, two_shards),
         TEST(a_stop_abandons_an_unfinished_script, two_shards),
+        TEST(pinned_keys_expire_at_release_although_the_clock_went_back, two_shards),
         TEST(only_closed_gates_are_asked, one_shard),
         TEST(the_first_write_error_wins, one_shard),
         TEST(stalled_writes_run_when_the_mode_ends, one_shard),

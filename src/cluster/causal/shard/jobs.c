@@ -8,8 +8,7 @@
 #include "shard/take.h"
 #include "store/follow.h"
 
-#define SLICE_US    500 /* of one iteration */
-#define EAGER_TRIES 32  /* to get all partitions, before it sleeps between tries */
+#define EAGER_TRIES 32 /* to get all partitions, before it sleeps between tries */
 #define RETRY_US    1000
 #define STOPS_MAX   64
 
@@ -265,6 +264,7 @@ static bool take_partitions(struct peers_shard *own)
         own->busy_tries = 0;
         return true;
     }
+    if (!own->busy_tries) own->job_blocked_since_us = shard_monotonic_us(shard);
     const int64_t due_us =
         ++own->busy_tries < EAGER_TRIES ? SERVICE_AT_ONCE : shard_monotonic_us(shard) + RETRY_US;
     if (due_us < own->due_us) own->due_us = due_us;
@@ -279,8 +279,9 @@ static bool run_slice(struct peers_shard *own)
     const bool must_end =
         atomic_load(&shard_node(shard)->stop) || atomic_load(&shard_node(shard)->resharding);
     if (was_paused) take_resume_everything(shard, &own->job_unit);
-    own->slice_work = 0;
-    const int64_t until_us = must_end ? INT64_MAX : io_monotonic_us(shard_io(shard)) + SLICE_US;
+    const int64_t slice_us = peers_begin_slice(own, own->job_blocked_since_us);
+    own->job_blocked_since_us = 0;
+    const int64_t until_us = must_end ? INT64_MAX : io_monotonic_us(shard_io(shard)) + slice_us;
     if (peers_run_slice(own, &own->paused_job, run_job, until_us)) return true;
     take_pause_everything(shard, &own->job_unit, was_paused);
     own->due_us = SERVICE_AT_ONCE;

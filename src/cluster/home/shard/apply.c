@@ -3,12 +3,12 @@
 
 #include "base/mutant.h"
 #include "persist/shard/persist.h"
+#include "shard/slice.h"
 #include "shard/take.h"
 #include "shard/tracking/tracking.h"
 #include "store/internal.h"
 #include "store/replay/apply.h"
 
-#define SLICE_US  500
 #define BATCH     16  /* letters between two looks at the clock */
 #define RETRY_US  100 /* the lock is busy */
 #define LATER_US  10000
@@ -171,7 +171,9 @@ static void prefetch_batch(struct home_shard *own)
 static void carry_out_some(struct home_shard *own)
 {
     struct io *io = shard_io(own->shard);
-    const int64_t until_us = io_monotonic_us(io) + SLICE_US;
+    const int64_t until_us =
+        io_monotonic_us(io) + shard_replication_slice_us(own->shard, own->blocked_since_us);
+    own->blocked_since_us = 0;
     int64_t bytes = 0;
     uint64_t count = 0;
     while (own->first && !own->store->is_changed) {
@@ -218,6 +220,7 @@ void home_apply_some(struct home_shard *own)
         !atomic_load(&shard_node(shard)->cluster->vitals.cannot_write))
         return;
     if (!take_try(shard, locked) && !take_insist(shard, locked)) {
+        if (!own->blocked_since_us) own->blocked_since_us = shard_monotonic_us(shard);
         own->due_us = shard_monotonic_us(shard) + RETRY_US;
         return;
     }

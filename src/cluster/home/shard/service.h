@@ -43,6 +43,7 @@ struct home_shard {
     /* shard 0 */
     struct letter *first, *last; /* that it has taken from the inbox */
     int64_t due_us;
+    int64_t blocked_since_us; /* the lock has been busy since then; or 0 */
     bool has_copies;
     bool has_logged_stop;   /* that it waits for a copy */
     int64_t moves_until_us; /* the end of the slice */

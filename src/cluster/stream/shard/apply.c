@@ -106,7 +106,10 @@ static enum peers_progress apply_queues(struct peers_shard *own, unsigned partit
             dequeue(at);
             peers_end_batch(own, batch);
             const unsigned cells = crdt_take_cell_count(part->crdt);
-            if ((++applied % 8 == 0 || cells) && peers_slice_is_over(own, cells, until_us)) return PEERS_MORE;
+            const unsigned extra = cells < own->extra_cells ? cells : own->extra_cells;
+            own->extra_cells -= extra;
+            if ((++applied % 8 == 0 || cells) && peers_slice_is_over(own, cells - extra, until_us))
+                return PEERS_MORE;
         }
     }
     return is_short && part->queues ? PEERS_LATER : PEERS_IDLE;
