@@ -226,9 +226,10 @@ struct node {
         _Atomic uint64_t items;
         _Alignas(64) _Atomic uint64_t clients;
         _Atomic uint64_t prefixes;
+        _Atomic uint64_t last_broadcast_reader; /* the highest client ID that has asked for BCAST */
     } tracking_counts;
-    /* BCAST clients may have cached keys of a partition of which this node is not the primary. */
-    _Atomic bool has_stray_readers[PARTITION_COUNT];
+    /* BCAST clients up to this ID may have cached keys of a partition whose primary is another node. */
+    _Atomic uint64_t last_stray_reader[PARTITION_COUNT];
     _Alignas(64) int64_t expiry_ms
         [PARTITION_COUNT];        /* each one's next deadline; written by its holder, read by all (atomic) */
     _Atomic uint16_t shard_count; /* that serve clients and keep house */

@@ -13,6 +13,7 @@ struct redirect_shard {
     uint64_t map_version; /* 0: the service is not in use */
     struct bitmap256 served, primary, unrouted;
     int64_t lost_us[PARTITION_COUNT]; /* monotonic: when this node last ceased to be the primary */
+    uint64_t last_reader;             /* last_broadcast_reader() when this shard last ran */
 };
 
 static struct redirect_shard *own_state(const struct shard *shard)
@@ -138,12 +139,21 @@ static bool is_sent_away(const struct shard *shard, struct session *session, con
             has_outdated_map(shard, session, partition));
 }
 
-static void note_stray_readers(const struct shard *shard, struct bitmap256 partitions)
+static uint64_t last_broadcast_reader(const struct shard *shard)
 {
-    struct node *node = shard_node(shard);
-    if (LIKELY(!atomic_load_explicit(&node->tracking_counts.prefixes, memory_order_relaxed))) return;
-    for (int p = bitmap_next(&partitions, 0); p >= 0; p = bitmap_next(&partitions, (unsigned)p + 1))
-        atomic_store(&node->has_stray_readers[p], true);
+    return atomic_load(&shard_node(shard)->tracking_counts.last_broadcast_reader);
+}
+
+/* A read counts for every BCAST client so far, because it may read through another connection. */
+static void note_stray_readers(const struct shard *shard, struct bitmap256 partitions, uint64_t last_reader)
+{
+    if (LIKELY(!last_reader)) return;
+    for (int p = bitmap_next(&partitions, 0); p >= 0; p = bitmap_next(&partitions, (unsigned)p + 1)) {
+        _Atomic uint64_t *noted = &shard_node(shard)->last_stray_reader[p];
+        uint64_t known = atomic_load(noted);
+        while (known < last_reader && !atomic_compare_exchange_weak(noted, &known, last_reader)) {
+        }
+    }
 }
 
 static enum service_forward forward(struct shard *shard, struct session *session,
@@ -164,7 +174,8 @@ static enum service_forward forward(struct shard *shard, struct session *session
     if (!is_sent_away(shard, session, command, &survey)) {
         if (survey.has_script && (session->ignores_slots || bitmap_is_empty(&survey.partitions)))
             survey.partitions = bitmap_all(); /* it may read keys that it has not declared */
-        note_stray_readers(shard, bitmap_without(survey.partitions, own->primary));
+        note_stray_readers(shard, bitmap_without(survey.partitions, own->primary),
+                           last_broadcast_reader(shard));
         return SERVICE_RUNS_HERE;
     }
     redirect(shard, session, command, &survey);
@@ -189,7 +200,8 @@ static void follow_map(struct shard *shard)
     const struct bitmap256 lost = bitmap_without(before, own->primary);
     for (int p = bitmap_next(&lost, 0); p >= 0; p = bitmap_next(&lost, (unsigned)p + 1))
         own->lost_us[p] = shard_monotonic_us(shard);
-    note_stray_readers(shard, lost);
+    /* An idle shard sees a new map late. Clients that came meanwhile have not read by the old one. */
+    note_stray_readers(shard, lost, own->last_reader);
 }
 
 static void start(struct shard *shard)
@@ -202,8 +214,14 @@ static void start(struct shard *shard)
     service_set_gate(shard, &redirect_service, true);
 }
 
+static void note_readers(struct shard *shard)
+{
+    own_state(shard)->last_reader = last_broadcast_reader(shard);
+}
+
 static void configure(struct shard *shard)
 {
+    note_readers(shard);
     if (own_state(shard)->map_version) follow_map(shard);
 }
 
@@ -217,6 +235,7 @@ const struct service redirect_service = {
     .start = start,
     .configure = configure,
     .begin = begin,
+    .end = note_readers,
     .admits_local_keys = true,
     .forward = forward,
 };

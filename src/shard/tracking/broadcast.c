@@ -9,16 +9,18 @@
 #define CHANGES_MAX  (1U << 20) /* bytes; more are sent in several batches */
 #define CHANGES_KEPT (16U << 10)
 #define PREFIX_BYTES 64 /* that a subscription counts for, beside its name */
+#define ALL_READERS  UINT64_MAX
 
 /* In shard->tracking.changes, each is followed by its name. */
 struct change_head {
-    uint64_t silent_reader;
+    uint64_t silent_reader, last_reader;
     size_t len;
 };
 
 struct change {
     struct slice name;
     uint64_t silent_reader; /* it has made all changes of this key, and has NOLOOP; or 0 */
+    uint64_t last_reader;   /* clients with a higher ID do not hear of it */
 };
 
 static int compare_names(struct slice a, struct slice b)
@@ -124,6 +126,8 @@ bool broadcast_subscribe(struct shard *shard, struct session *session, const str
     size_t index;
     broadcast_send(shard); /* earlier changes are not for this client */
     io_mutex_lock(&node->tracking->prefix_lock);
+    if (session->id > atomic_load(&node->tracking_counts.last_broadcast_reader))
+        atomic_store(&node->tracking_counts.last_broadcast_reader, session->id);
     for (size_t i = 0; works && i < count; i++)
         if (!find_prefix(&session->tracking.prefixes, names[i], &index))
             works = is_new[i] = join(node, session, names[i], index);
@@ -149,21 +153,21 @@ void broadcast_unsubscribe(struct shard *shard, struct session *session)
 
 /* ---- changes ---- */
 
-/* Redis Cluster's clients listen on every primary. A client that reads from another holder may listen only
- * there. */
-static bool is_left_to_primary(const struct shard *shard, struct slice key)
+/* The newest connection that must hear of a change to this key. A slot's primary notifies all; another holder
+ * notifies only connections old enough to have read the slot there. */
+static uint64_t last_reader_of(const struct shard *shard, struct slice key)
 {
-    if (LIKELY(!shard->ctx.primary)) return false;
+    if (LIKELY(!shard->ctx.primary)) return ALL_READERS;
     const unsigned p = partition_of_key(key);
-    return !bitmap_has(shard->ctx.primary, p) &&
-           !atomic_load_explicit(&shard->node->has_stray_readers[p], memory_order_relaxed);
+    if (bitmap_has(shard->ctx.primary, p)) return ALL_READERS;
+    return atomic_load_explicit(&shard->node->last_stray_reader[p], memory_order_relaxed);
 }
 
 void broadcast_note(struct shard *shard, struct slice key, uint64_t silent_reader)
 {
-    if (is_left_to_primary(shard, key)) return;
     struct buffer *changes = &shard->tracking.changes;
-    const struct change_head head = {silent_reader, key.len};
+    const struct change_head head = {silent_reader, last_reader_of(shard, key), key.len};
+    if (!head.last_reader) return;
     if (buffer_len(changes) >= CHANGES_MAX) broadcast_send(shard);
     shard->tracking.is_due = true;
     if (!buffer_room(changes, sizeof head + key.len)) {
@@ -185,7 +189,7 @@ static size_t sort_changes(const struct buffer *noted, struct buffer *out)
     for (const char *at = noted->begin; at < noted->at;) {
         struct change_head head;
         memcpy(&head, at, sizeof head);
-        const struct change change = {{at + sizeof head, head.len}, head.silent_reader};
+        const struct change change = {{at + sizeof head, head.len}, head.silent_reader, head.last_reader};
         buffer_append(out, &change, sizeof change);
         at += sizeof head + head.len;
     }
@@ -194,25 +198,29 @@ static size_t sort_changes(const struct buffer *noted, struct buffer *out)
     size_t kept = 0;
     if (count) qsort(changes, count, sizeof *changes, compare_changes);
     for (size_t i = 0; i < count; i++) {
-        if (!kept || !slice_equal(changes[kept - 1].name, changes[i].name))
-            changes[kept++] = changes[i];
-        else if (changes[kept - 1].silent_reader != changes[i].silent_reader)
-            changes[kept - 1].silent_reader = 0;
+        if (!kept || !slice_equal(changes[kept - 1].name, changes[i].name)) changes[kept++] = changes[i];
+        struct change *merged = &changes[kept - 1];
+        if (merged->silent_reader != changes[i].silent_reader) merged->silent_reader = 0;
+        if (merged->last_reader < changes[i].last_reader) merged->last_reader = changes[i].last_reader;
     }
     return kept;
 }
 
-/* Writes the array of the keys that `reader` has to hear of; 0 hears of all. False: there are none. */
+static bool hears_of(const struct change *change, uint64_t reader)
+{
+    return reader != change->silent_reader && reader <= change->last_reader;
+}
+
+/* Writes the array of the keys that `reader` has to hear of. False: there are none. */
 static bool write_batch(struct reply *out, const struct change *first, const struct change *end,
                         uint64_t reader)
 {
     uint64_t count = 0;
-    for (const struct change *change = first; change < end; change++)
-        count += !reader || change->silent_reader != reader;
+    for (const struct change *change = first; change < end; change++) count += hears_of(change, reader);
     reply_clear(out);
     reply_array(out, count);
     for (const struct change *change = first; change < end; change++)
-        if (!reader || change->silent_reader != reader) reply_bulk_slice(out, change->name);
+        if (hears_of(change, reader)) reply_bulk_slice(out, change->name);
     return count > 0;
 }
 
@@ -226,11 +234,11 @@ static void send_prefix(struct shard *shard, const struct tracking_prefix *prefi
                         const struct change *end, struct reply *batch)
 {
     const uint64_t *readers = readers_of(&prefix->readers);
-    bool has_silent = false;
+    bool differs_by_reader = false;
     for (const struct change *change = first; change < end; change++)
-        has_silent |= change->silent_reader != 0;
+        differs_by_reader |= change->silent_reader || change->last_reader != ALL_READERS;
     for (size_t i = 0; i < readers_count(&prefix->readers); i++) {
-        if ((i == 0 || has_silent) && !write_batch(batch, first, end, readers[i])) continue;
+        if ((i == 0 || differs_by_reader) && !write_batch(batch, first, end, readers[i])) continue;
         post_batch(shard, readers[i], batch);
     }
 }

@@ -54,7 +54,8 @@ def subscribers_events_and_keys_count_once(t):
             invalidated.extend(key for c in tracking for keys in pushes(c) for key in keys)
             return set(heard) == set(invalidated) == set(KEYS)
         wait_until(have_come, 30, 'each key is announced')
-        equal((sorted(heard), sorted(invalidated)), (sorted(KEYS), sorted(KEYS)))
+        equal(sorted(heard), sorted(KEYS), 'events')
+        equal(sorted(invalidated), sorted(KEYS), 'invalidations')
         slot = slot_of('key1')
         equal(sum(cluster.call(node, 'CLUSTER', 'COUNTKEYSINSLOT', slot) for node in cluster.nodes), 1)
         equal([cluster.call(node, 'PUBSUB', 'NUMSUB', '__keyevent@0__:set')[1] for node in cluster.nodes], [1, 1, 1])
@@ -70,6 +71,27 @@ def a_plain_client_that_tracks_one_node_misses_no_invalidation(t):
             cluster.call(2, 'SET', key, 1)
             wait_until(lambda: pushes(c) == [[key]], 30, 'the key is invalidated')
         t.stop_all()
+
+
+@suite.test
+def only_earlier_clients_hear_of_a_slot_that_has_moved(t):
+    with slotted(t, 2, 'all') as cluster:
+        before = wait_agreed(cluster)
+        moved, kept = key_of(before, 2), key_of(before, 1)
+        dead = cluster.nodes.pop(2)
+        dead.kill()
+        wait_agreed(cluster)
+        earlier = listen(cluster, 'CLIENT', 'TRACKING', 'ON', 'BCAST')[0]
+        equal(earlier('GET', moved), None)
+        cluster.nodes[2] = dead.start()
+        equal(wait_agreed(cluster), before)
+        later = listen(cluster, 'CLIENT', 'TRACKING', 'ON', 'BCAST')[0]
+        cluster.call(2, 'SET', moved, 1)
+        wait_until(lambda: [moved] in pushes(earlier), 30, 'the client that has cached the key hears of it')
+        cluster.call(1, 'SET', kept, 1)
+        heard = []
+        wait_until(lambda: heard.extend(pushes(later)) or [kept] in heard, 30, 'the later client hears of its key')
+        equal(heard, [[kept]])
 
 
 @suite.test
