@@ -161,6 +161,49 @@ static void holder_changes(struct run *run)
     clients_use_register(entry, 0, false);
 }
 
+/* Delays replication behind a large value, so that forwarded commands overtake later writes. */
+static void hold_stream(struct process *from, struct process *to)
+{
+    struct app *bulk = &nemesis_of(from->run)->bulk;
+    nemesis_cut(from, to, 700);
+    if (app_open(bulk, from, NULL)) app_say(bulk, "SET fill:{%s} !1000000", tag_at(from->run, 0)->name);
+    run_wait(from->run, 100);
+}
+
+/* A client has written on its own node while all nodes held everything. Then a factor takes the partition away. */
+static void factor_is_lowered(struct run *run)
+{
+    struct process *holder = ranked(run, 0);
+    struct process *entry = ranked(run, 1);
+    placement_of(run)->is_strict = true;
+    hold_stream(entry, holder);
+    clients_use_register(entry, 0, true);
+    nemesis_command(entry, "CONFIG SET cluster-replication-factor 1");
+    await(entry, HOLDING_FINAL);
+    clients_use_register(entry, 0, false);
+}
+
+/* A client's node has not heard of a handover. The old holder passes the read on, which must not
+ * overtake the write on their link. */
+static void read_is_passed_on(struct run *run)
+{
+    struct process *old = ranked(run, 0);
+    struct process *next = ranked(run, 1);
+    struct process *entry = ranked(run, 2);
+    placement_of(run)->is_strict = true;
+    nemesis_cut(next, entry, 2500);
+    nemesis_command(old, "CLUSTER DRAIN");
+    await(next, HOLDING_SERVES);
+    nemesis_cut(next, old, 200);
+    hold_stream(old, next);
+    clients_use_register(entry, 0, true);
+    nemesis_cut(old, entry, 700);
+    await(old, HOLDING_FINAL);
+    if (process_map(entry)->partitions[tag_at(run, 0)->partition].nearest != old->id)
+        run_abort(run, ORACLE_SCENARIO, "node %d does not forward to node %d", entry->id, old->id);
+    clients_use_register(entry, 0, false);
+}
+
 /* A hot key changes, and its holder's messages no longer reach a node with a replica. */
 static void silent_holder(struct run *run)
 {
@@ -302,6 +345,8 @@ static const struct {
     {"second_link", "nodes=5 factor=1 log=always", second_link},
     {"checked_report_is_dropped", "nodes=3 factor=2 log=always", checked_report_is_dropped},
     {"holder_changes", "nodes=3 factor=2 log=none", holder_changes},
+    {"factor_is_lowered", "nodes=2 factor=0 log=none", factor_is_lowered},
+    {"read_is_passed_on", "nodes=3 factor=1 log=none", read_is_passed_on},
     {"silent_holder", "nodes=3 factor=1 log=none", silent_holder},
     {"old_report", "nodes=3 factor=2 log=always", old_report},
     {"blank_start", "nodes=3 factor=1 log=always", blank_start},

@@ -2,6 +2,7 @@
 #include "cluster/forward/internal.h"
 
 #include "acl/file.h"
+#include "base/mutant.h"
 
 #define PATIENCE_US      3000000 /* holders change hands within a second or two */
 #define HOME_PATIENCE_US (2 * LEASE_US + 1000000)
@@ -33,10 +34,9 @@ struct forward_client *forward_attach(struct forward_shard *own, struct session 
     client->window_limit = FIRST_WINDOW;
     session->relay = &client->relay;
     own->is_engaged = true;
-    const struct bitmap256 *written = &session->written; /* F3, for a command that runs at the home */
-    for (int p = own->home_keys ? bitmap_next(written, 0) : -1; p >= 0;
-         p = bitmap_next(written, (unsigned)p + 1))
-        client->writers[p] = (uint8_t)own->self;
+    const struct bitmap256 *written = &session->written; /* F3, for its writes before it was routed */
+    for (int p = bitmap_next(written, 0); p >= 0; p = bitmap_next(written, (unsigned)p + 1))
+        if (!MUTANT(forward_forgets_local_writes)) client->writers[p] = (uint8_t)own->self;
     if (session->flags & SESSION_PROXY)
         own->proxy_count++;
     else

@@ -42,7 +42,7 @@ enum request_flag {
     REQUEST_NO_TOUCH = 1 << 1,
     REQUEST_WATCHES = 1 << 2, /* an earlier request has left a proxy that watches keys */
     REQUEST_SPANS = 1 << 3,   /* it has the partitions that its one command covers */
-    REQUEST_COUNTS = 1 << 4,  /* it has the writes that its WAIT concerns */
+    REQUEST_COUNTS = 1 << 4,  /* it has the writes that its WAIT or KEYS waits for, and makes none */
     REQUEST_TRACKS = 1 << 5,  /* its reads are tracked; with this or the next, it has its client's ID */
     REQUEST_NOLOOP = 1 << 6,
     REQUEST_FLUSHES_HOME = 1 << 7, /* with REQUEST_SPANS: its command also covers the home keys */
@@ -110,7 +110,8 @@ struct forward_window {
     bool tracks;    /* its reads are tracked for client-side caching */
     uint8_t flags;  /* REQUEST_SPANS, REQUEST_COUNTS */
     uint8_t watch_node;
-    uint8_t home_node; /* to which its commands on home keys go; 0: it has none */
+    uint8_t home_node;   /* to which its commands on home keys go; 0: it has none */
+    uint8_t home_lister; /* whose copy of the home keys its KEYS, SCAN or DBSIZE reads; or 0 */
     uint64_t nodes, awaited;
     int64_t expires_us; /* monotonic: from then on, nodes that have not answered count as 0. 0: never */
     struct bitmap256 partitions; /* of its commands */
@@ -394,8 +395,8 @@ void writes_note(const struct forward_shard *own, struct forward_client *client,
                  const struct forward_plan *plan);
 /* A node that is only catching up keeps a client until the better holder has that client's writes. */
 uint64_t writes_find_lacking(const struct forward_shard *own, const struct session *session);
-/* A proxy does not know what its client has written here before. If it may pass on commands for this node's
- * own partitions, it takes all of this node's writes for the client's. */
+/* A proxy does not know what its client has written here before. Before it passes a command on, it takes
+ * all of this node's writes for the client's, also those to partitions that have just been handed over. */
 void writes_assume_earlier(const struct forward_shard *own, struct forward_client *client);
 /* F3. The partitions whose last write has to be replicated before the plan runs. */
 struct bitmap256 writes_unsettled(const struct forward_shard *own, const struct forward_client *client,

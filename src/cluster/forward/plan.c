@@ -123,7 +123,8 @@ static void plan_transaction(const struct forward_shard *own, const struct forwa
     }
     if (spans) plan->partitions = bitmap_all();
     const bool has_no_keys = bitmap_is_empty(&plan->partitions) && !(plan->home_use & HOME_NEEDED);
-    plan->is_alone = stays || plan->selects || allowed != UINT64_MAX || has_no_keys;
+    plan->is_alone =
+        stays || plan->home_use & HOME_LISTED || plan->selects || allowed != UINT64_MAX || has_no_keys;
     plan_whole(own, client, allowed, plan);
     if (spans && plan->problem == PLAN_NO_COMMON_HOLDER) plan->problem = PLAN_NEEDS_ALL;
     if (plan->problem || !stays || plan->node == own->self) return;

@@ -240,6 +240,10 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     if (!window_open(own, client, plan->nodes)) return SERVICE_FORWARD_DONE;
     if (plan->hole.writes) writes_note(own, client, plan);
     if (plan->home_use & HOME_NEEDED) client->window->home_node = (uint8_t)own->home;
+    if (plan->home_use & HOME_LISTED && session->home_written && !plan->hole.writes &&
+        bitmap_has(&plan->partitions, HOME_PARTITION))
+        client->window->home_lister =
+            (uint8_t)(plan->kind == PLAN_WHOLE ? plan->node : plan_holder(own, client, HOME_PARTITION));
     if (is_prepared)
         write_prepared(own, client, plan);
     else if (plan->kind == PLAN_WHOLE)
@@ -305,8 +309,7 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     if (UNLIKELY(plan.home_use & HOME_LISTED) && !(plan.home_use & HOME_NEEDED) &&
         home_routes_lacks_write(own, session))
         return lack_holder(own, client, call, LACKS_WRITES);
-    if (UNLIKELY(own->map->diverts) && session->flags & SESSION_PROXY && !is_here)
-        writes_assume_earlier(own, client);
+    if (session->flags & SESSION_PROXY && !is_here) writes_assume_earlier(own, client);
     const struct bitmap256 unsettled = writes_unsettled(own, client, &plan);
     if (!bitmap_is_empty(&unsettled) && (window || writes_settle(own, client, &unsettled)))
         return session->flags & SESSION_CLOSING ? SERVICE_FORWARD_DONE : await_window(session);

@@ -233,6 +233,7 @@ static unsigned flags_of(const struct forward_client *client, unsigned node)
     return client->window->flags | tracked_reads_flags(client) | (session->resp == 3 ? REQUEST_RESP3 : 0) |
            (session->flags & SESSION_NO_TOUCH ? REQUEST_NO_TOUCH : 0) |
            (node == client->window->home_node ? REQUEST_FLUSHES_HOME : 0) |
+           (node == client->window->home_lister ? REQUEST_COUNTS : 0) |
            (node == client->window->watch_node ? REQUEST_WATCHES : 0);
 }
 
@@ -254,7 +255,8 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
     write_byte(out, client->proxy.hops + (node != own->self));
     batch_write_timeout(own, out, client->window->is_parked ? client->relay.timeout_us : 0);
     write_string(out, (struct slice){session->address, strlen(session->address)});
-    write_string(out, flags & REQUEST_COUNTS ? SLICE("") : rules); /* the WAIT may be this node's own */
+    /* A WAIT may be this node's own, so it runs without the user's rules. */
+    write_string(out, client->window->flags & REQUEST_COUNTS ? SLICE("") : rules);
     if (flags & REQUEST_SPANS) batch_write_partitions(out, &stream->partitions);
     if (flags & REQUEST_COUNTS) {
         writes_encode(own, client, node, out);

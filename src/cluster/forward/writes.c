@@ -49,6 +49,10 @@ static void encode(struct forward_writes writes, uint64_t home_index, struct buf
 void writes_encode(const struct forward_shard *own, const struct forward_client *client, unsigned node,
                    struct buffer *out)
 {
+    if (node == client->window->home_lister) {
+        encode((struct forward_writes){.origin = node}, client->session->home_written, out);
+        return;
+    }
     encode(writes_on(own, client, node),
            node == client->window->home_node ? client->session->home_written : 0, out);
 }
@@ -143,13 +147,12 @@ uint64_t writes_find_lacking(const struct forward_shard *own, const struct sessi
 
 void writes_assume_earlier(const struct forward_shard *own, struct forward_client *client)
 {
-    const struct bitmap256 *served = &own->map->served;
     if (client->proxy.earlier_position ||
         atomic_load(&own->cluster->nodes[own->self].condition) == CONDITION_STALLED ||
         MUTANT(proxy_forgets_earlier_writes))
         return;
     client->proxy.earlier_position = peers_own_position(own->cluster);
-    for (int p = bitmap_next(served, 0); p >= 0; p = bitmap_next(served, (unsigned)p + 1))
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (!client->writers[p]) client->writers[p] = (uint8_t)own->self;
 }
 

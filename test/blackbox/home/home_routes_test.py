@@ -2,18 +2,46 @@
 """Clients of a node that loses its way to the home or to a holder, and of a cache whose keys are all home keys."""
 import concurrent.futures
 import os
+import select
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
-from placement import wait_awaited, wait_placed  # noqa: E402
+from placement import holders, wait_awaited, wait_placed  # noqa: E402
 from queries import OK, fails  # noqa: E402
 import resp  # noqa: E402
 import web  # noqa: E402
 
 suite = Suite('home-routes', spread=True)
+
+# ---- listing keys ----
+
+LAST_PARTITION_KEY = 'k176'
+
+
+@suite.test
+def a_holder_that_lists_home_keys_waits_for_the_clients_writes(t):
+    with homed(t, 3, '--cluster-replication-factor', 1) as cluster:
+        wait_placed(cluster, 1)
+        lister, = holders(cluster, LAST_PARTITION_KEY)
+        while (home := wait_voters(cluster)) == lister:
+            cluster.nodes[home].stop(keeps_dir=True)
+            wait_home(cluster, but=home)
+            cluster.nodes[home].start()
+            cluster.wait_linked()
+            wait_placed(cluster, 1)
+        entry, = set(cluster.nodes) - {home, lister}
+        insist(cluster.nodes[entry], 'DBSIZE')
+        with cluster.nodes[entry].conn() as c:
+            cluster.network.cut(home, lister)
+            c('SET', 'h:new', 1)
+            c.send([('KEYS', '*')])
+            select.select([c.sock], [], [], 0.2)    # a stale reply would come now
+            cluster.network.heal()
+            equal(resp.plain(c.read()), [b'h:new'])
+
 
 # ---- blocking commands ----
 
