@@ -1,12 +1,14 @@
 /* A large key with small changes. The oracle `cost`: none of these costs in proportion to the key.
  *
- *  - A command visits at most COMMAND_ELEMENTS, and an iteration of a serving shard ITERATION_ELEMENTS.
+ *  - A command visits at most COMMAND_ELEMENTS, and an iteration of a serving shard ITERATION_ELEMENTS
+ *    beyond those that LRANGE returns.
  *  - Without faults, a node sends each peer at most SECOND_BYTES in a second with one command, or with none.
  *
  * The server counts the elements that it visits by marks whose names begin with "work." (base/mark.h). */
 #include "sim/workload/app.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #include "base/mark.h"
 #include "cluster/cluster.h"
@@ -79,12 +81,21 @@ static void on_launch(struct process *process, struct node_host *host)
     host->point = on_point;
 }
 
+/* A client that reads a whole list has asked for each element of the reply. */
+static uint64_t requested_elements(const struct executed *x)
+{
+    const bool is_range = slice_equal(x->argv[0], SLICE("LRANGE")) && slice_begins(x->reply, "*");
+    return is_range ? strtoull(x->reply.ptr + 1, NULL, 10) : 0;
+}
+
 static void on_command(struct process *process, const struct executed *x)
 {
     struct run *run = process->run;
     struct cost *cost = cost_of(run);
     const uint64_t visited = work_done(cost) - cost->at_command;
+    const uint64_t requested = requested_elements(x);
     cost->at_command += visited;
+    cost->at_step += requested < visited ? requested : visited;
     if (reset_is_under_way(run)) return; /* replacing the whole key is no small change */
     if (x->argc < 2 || !slice_equal(x->argv[1], (struct slice){cost->key, strlen(cost->key)})) return;
     run->result.counts.checked[ORACLE_COST]++;

@@ -441,7 +441,8 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
      * next write of a transaction can get the dot that was assumed for it. */
     const bool has_dot = time > before || (is_addition && time == before && copy->is_own_time_assumed);
     if (!has_dot && !(is_addition && was_evicted(view))) return false;
-    copy->is_own_time_assumed = !has_dot;
+    /* The second of two rewrites in a row finds the dots of the first, and its own are still to come. */
+    copy->is_own_time_assumed = !has_dot || (copy->is_own_time_assumed && is_addition && was_evicted(view));
     if (!has_dot) time = before + 1;
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     make_void(view, before, time);

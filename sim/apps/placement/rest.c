@@ -310,7 +310,8 @@ static struct key_count count_keys(struct run *run, uint64_t nodes)
 {
     const struct placement_map *map = process_map(first_of(run, nodes));
     struct key_count sum = {0};
-    add_keys(&sum, run, nodes, -1);
+    const uint64_t listers = map->partitions[HOME_PARTITION].assigned; /* they count the home keys */
+    add_keys(&sum, run, nodes & listers ? nodes : listers, -1);
     for (int p = 0; p < (int)PARTITION_COUNT; p++) add_keys(&sum, run, map->partitions[p].assigned, p);
     return sum;
 }
