@@ -821,6 +821,22 @@ def use_keys(c, look):
     look()
 
 
+def use_cpu(server, look):
+    """The kernel divides a thread's time between user and system by its clock ticks, so a short load may move only
+    one of them. Writes give each shard both kinds of work."""
+    conns = [server.conn() for _ in range(8)]
+    names = 'used_cpu_user', 'used_cpu_sys', 'used_cpu_user_main_thread', 'used_cpu_sys_main_thread'
+    before = fields(conns[0], 'cpu')
+
+    def have_moved():
+        for c in conns:
+            c.pipeline([['SET', key, 'v'] for key in KEYS])
+        now = fields(conns[0], 'cpu')
+        return all(now[name] != before[name] for name in names)
+    wait_until(have_moved, 10, 'CPU time of both kinds counts', pause_s=0)
+    look()
+
+
 @suite.test
 def info_fields_move_or_are_constant(t):
     """Each field is counted for real, or docs/operate/info.md says why not."""
@@ -836,6 +852,7 @@ def info_fields_move_or_are_constant(t):
         seen.append({line.split(':', 1)[0]: line.split(':', 1)[1] for name in names
                      for line in sections[name].split('\r\n') if ':' in line})
     look()
+    use_cpu(server, look)
     use_connections(server, c, look)
     use_keys(c, look)
     c('DEBUG', 'CHANGE-REPL-ID')
@@ -851,8 +868,7 @@ def info_fields_move_or_are_constant(t):
     look()
     constant = constant_fields()
     equal(sorted(set(constant) - set(seen[0])), [], 'fields of docs/operate/info.md that INFO does not have')
-    fixed = {'total_system_memory', 'total_system_memory_human', 'used_memory_startup', 'rdb_last_save_time',
-             'used_cpu_sys_main_thread'}  # counted in ticks of the clock, of which so short a test may see none
+    fixed = {'total_system_memory', 'total_system_memory_human', 'used_memory_startup', 'rdb_last_save_time'}
     problems = []
     for name in seen[0]:
         values = {s[name] for s in seen}
