@@ -622,6 +622,8 @@ static void apply_limits(struct folding *f)
         const struct fold_absence *absence = &f->fold->absences[i];
         if (!(key->open & absence->limit) && (f->has_ttl || absence->limit != FOLD_BIT(AWAY)))
             apply_absence(f, absence);
+        /* A node with a wrong clock has freed the key without the members on which it still lives. */
+        if (absence->until_ms > f->clock->now_ms) key->limits |= key->open & FOLD_BIT(WRONG_CLOCK);
     }
 }
 
