@@ -149,6 +149,10 @@ static const char *find_obstacle(const struct shard *shard, const struct fetch *
         return "this node holds only a part of the data, and a member of 0.2.0 cannot send it the rest";
     if (home_patterns(&cluster->home, &patterns, NULL))
         return "keys are moving because cluster-home-keys has changed. Try again when that is complete";
+    if (bitmap_next(&peers_state(shard)->map->orphaned, fetch->partition) >= 0)
+        return "all holders of some partitions are away, so the backup would lack keys. Start one of them, "
+               "or "
+               "run CLUSTER FORGET for those that are lost";
     if (shard_monotonic_us(shard) > fetch->progress_us + PATIENCE_US)
         return "some partitions have no holder that answers, so the backup would lack keys. See CLUSTER "
                "PLACEMENT";
@@ -245,7 +249,8 @@ static void go_on_with_image(struct shard *shard, unsigned node, struct loan *lo
 {
     const int64_t until_us = io_monotonic_us(shard_io(shard)) + SLICE_US;
     const struct peers_shard *peers = peers_state(shard);
-    const bool serves = peers->serves && bitmap_has(&peers->map->served, loan->partition);
+    const bool serves = peers->serves && bitmap_has(&peers->map->served, loan->partition) &&
+                        !bitmap_has(&peers->map->orphaned, loan->partition);
     bool has_more = serves;
     while (has_more && (has_more = image_some(&loan->followed.image, LIMIT(image_bytes))) &&
            buffer_len(&loan->records) < ANSWER_BYTES) {

@@ -231,6 +231,14 @@ static uint64_t find_absent_holders(const struct cluster_thread *t, const struct
     return holders;
 }
 
+/* Needs no memory of how the partition came here, so it also holds after a restart and for a copy of a copy. */
+static bool are_all_holders_absent(const struct cluster_thread *t, const struct view *view, unsigned p)
+{
+    const uint64_t absent = t->spread.absent;
+    const uint64_t nodes = view->members & ~view->witnesses;
+    return absent && !(ranking_holders(&t->spread.ranking, p, nodes, t->status->table.factor) & ~absent);
+}
+
 /* True: compaction has to wait for other nodes than before. */
 static bool step_partition(struct cluster_thread *t, const struct view *view, unsigned p,
                            struct spread_counts *counts)
@@ -265,6 +273,7 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
     own->left_with &= spread->absent;
     if (own->state == HOLDING_SERVES) counts->left_with |= own->left_with;
     counts->missing += own->state == HOLDING_SERVES && own->left_with;
+    if (own->left_with || are_all_holders_absent(t, view, p)) bitmap_add(&spread->draft.orphaned, p);
     counts->awaited += own->state != HOLDING_SERVES && facts.is_assigned;
 
     const uint64_t having = (facts.having & view->heard) | (own->state != HOLDING_NONE ? self : 0);

@@ -107,6 +107,25 @@ def a_backup_goes_on_without_one_holder_and_fails_without_both(t):
 
 
 @suite.test
+def a_backup_fails_while_partitions_are_served_without_their_keys(t):
+    with placed(t, 4, 2, '--cluster-grace-ms', 1000, '--appendonly', 'yes') as cluster:
+        fill(cluster, 1)
+        cluster.wait_stable()
+        holders = [cluster.nodes.pop(node) for node in (3, 4)]
+        for server in holders:
+            server.stop(keeps_dir=True)
+        for _ in range(2):
+            wait_placed(cluster, 2)
+            for server in cluster.nodes.values():
+                true('holders of some partitions are away' in back_up(server), 'it is refused')
+            cluster.call(1, 'MSET', *(word for i in range(2000) for word in ('new:%d' % i, 1)))
+            cluster.restart(2)
+        cluster.nodes[3] = holders[0].start()
+        wait_placed(cluster, 2)
+        equal(load(t, back_up(cluster.nodes[1])).conn()('DBSIZE'), KEYS + 2000)
+
+
+@suite.test
 def a_replica_is_still_refused(t):
     with placed(t, 2, 1) as cluster:
         c = cluster.nodes[1].conn()
