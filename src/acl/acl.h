@@ -109,6 +109,8 @@ enum acl_rule_result {
 };
 /* The only one that he has from now on; "": he needs none. False: no memory. */
 bool acl_user_set_password(struct acl_user *user, struct slice password);
+/* Replaces the passwords and `nopass` by those of `source`. False: no memory. */
+bool acl_user_copy_passwords(struct acl_user *user, const struct acl_user *source);
 /* What ACL SETUSER says of it. */
 const char *acl_rule_text(enum acl_rule_result result);
 /* Applies one rule. Anything but OK: the user is as he was, or has to be thrown away (NO_MEMORY). */

@@ -113,6 +113,15 @@ bool acl_user_set_password(struct acl_user *user, struct slice password)
     return !password.len || acl_texts_add(&user->passwords, (struct slice){hex, SHA256_HEX_LEN});
 }
 
+bool acl_user_copy_passwords(struct acl_user *user, const struct acl_user *source)
+{
+    acl_texts_clear(&user->passwords);
+    user->needs_no_password = source->needs_no_password;
+    for (uint32_t i = 0; i < source->passwords.count; i++)
+        if (!acl_texts_add(&user->passwords, source->passwords.items[i])) return false;
+    return true;
+}
+
 /* ---- rules ---- */
 
 static bool is_word(struct slice rule, const char *word)

@@ -348,7 +348,7 @@ static bool load(struct shard *shard, const struct order *order, struct scatter_
 {
     struct buffer why;
     buffer_init(&why);
-    bool is_loaded = users_load(shard, &why);
+    bool is_loaded = users_load(shard, settings_has_user(shard, SLICE("default")), &why);
     tell(part, &why);
     return is_loaded;
 }

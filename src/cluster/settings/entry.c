@@ -75,9 +75,11 @@ static void write_head(struct buffer *out, uint64_t life, uint64_t changed_ms, s
     write_string(out, value);
 }
 
+typedef uint64_t combine_counts(uint64_t a, uint64_t b, int64_t now_ms);
+
 /* Writes the credentials of both lists, each with combine() of its two counts. A list that lacks one has
  * 0. */
-static void merge(struct slice first, struct slice second, uint64_t (*combine)(uint64_t a, uint64_t b),
+static void merge(struct slice first, struct slice second, combine_counts *combine, int64_t now_ms,
                   struct buffer *out)
 {
     struct credential_cursor a = first_of(first);
@@ -85,7 +87,7 @@ static void merge(struct slice first, struct slice second, uint64_t (*combine)(u
     while (a.count || b.count) {
         const int order = a.count && b.count ? slice_compare(a.name, b.name) : a.count ? -1 : 1;
         write_string(out, order <= 0 ? a.name : b.name);
-        write_varint(out, combine(order <= 0 ? a.count : 0, order >= 0 ? b.count : 0));
+        write_varint(out, combine(order <= 0 ? a.count : 0, order >= 0 ? b.count : 0, now_ms));
         if (order <= 0) advance(&a);
         if (order >= 0) advance(&b);
     }
@@ -96,12 +98,18 @@ static uint64_t higher(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
-static uint64_t follow(uint64_t count, uint64_t is_there)
+static uint64_t highest(uint64_t a, uint64_t b, int64_t now_ms)
 {
-    return count + (count % 2 != is_there);
+    return higher(a, b);
 }
 
-static uint64_t lowest(uint64_t a, uint64_t b)
+static uint64_t follow(uint64_t count, uint64_t is_there, int64_t now_ms)
+{
+    if (count % 2 == is_there) return count;
+    return is_there || now_ms < 0 ? count + 1 : higher(count + 1, 2 * (uint64_t)now_ms);
+}
+
+static uint64_t lowest(uint64_t a, uint64_t b, int64_t now_ms)
 {
     return a && (!b || a < b) ? a : b;
 }
@@ -112,9 +120,9 @@ void setting_join(const struct setting *a, const struct setting *b, struct buffe
     const bool keeps_a = a->changed_ms != b->changed_ms ? a->changed_ms > b->changed_ms
                                                         : slice_compare(a->value, b->value) > 0;
     write_head(out, a->life, keeps_a ? a->changed_ms : b->changed_ms, keeps_a ? a->value : b->value);
-    uint64_t (*combine)(uint64_t, uint64_t) = higher;
+    combine_counts *combine = highest;
     if (MUTANT(edit_undoes_revocation)) combine = lowest;
-    merge(a->credentials, b->credentials, combine, out);
+    merge(a->credentials, b->credentials, combine, 0, out);
 }
 
 static uint64_t next_time(const struct setting *old, int64_t now_ms)
@@ -165,7 +173,7 @@ void setting_set_user(const struct setting *old, const struct acl_user *before, 
                       int64_t now_ms, struct buffer *out)
 {
     if (!after) {
-        write_head(out, old->life ? old->life + old->life % 2 : 2, 0, SLICE(""));
+        write_head(out, follow(old->life ? old->life : 1, false, now_ms), 0, SLICE(""));
         return;
     }
     struct buffer rules[2] = {0};
@@ -181,7 +189,7 @@ void setting_set_user(const struct setting *old, const struct acl_user *before, 
     if (!out->failed) {
         write_head(out, base.life,
                    slice_equal(base.value, value) ? base.changed_ms : next_time(&base, now_ms), value);
-        merge(base.credentials, buffer_contents(&credentials[1]), follow, out);
+        merge(base.credentials, buffer_contents(&credentials[1]), follow, now_ms, out);
     }
     for (int i = 0; i < 2; i++) {
         buffer_free(&rules[i]);

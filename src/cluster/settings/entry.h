@@ -5,12 +5,12 @@
  * Numbers are varints, and texts have a length. A *credential* is what lets a client in: "on", "nopass", or
  * "#" and a password's hash. The value has the user's other rules, or the directive's value.
  *
- * `life` and the counts rise by one with each creation and each removal, so they are odd while the thing
- * exists. A join keeps the entry with the higher life whole. Of equal lives it keeps the later value, and the
- * higher count of each credential. So:
+ * `life` and the counts are odd while the thing exists. A creation raises them by one, and a removal to at
+ * least twice its time in ms. A join keeps the entry with the higher life whole. Of equal lives it keeps the
+ * later value, and the higher count of each credential. So:
  *
  *  - a deletion beats any concurrent edit;
- *  - a revoked credential comes back only through a node that has seen the revocation.
+ *  - a revoked credential comes back only through a node that has seen that revocation, or a later one.
  *
  * An empty slice is no entry. Pure. Tests: test/unit/cluster/settings_entry_test.c. */
 #ifndef WEFT_CLUSTER_SETTINGS_ENTRY_H

@@ -185,6 +185,12 @@ static struct settings *sharing(const struct shard *shard)
     return settings && settings->is_shared ? settings : NULL;
 }
 
+bool settings_has_user(const struct shard *shard, struct slice name)
+{
+    const struct settings *settings = sharing(shard);
+    return settings && find_entry(settings, SETTINGS_USER, name);
+}
+
 static void warn_of_memory(const struct shard *shard)
 {
     settings_say(&shard_node(shard)->host, CONFIG_LOG_WARNING,

@@ -35,6 +35,9 @@ struct settings *settings_open(const struct node_host *host, struct io *io, stru
 bool settings_start_users(struct shard *shard);
 void settings_close(struct settings *settings); /* may be NULL */
 
+/* Has the user been changed at run time on some member? Then this node's configuration may be outdated. */
+bool settings_has_user(const struct shard *shard, struct slice name);
+
 /* ---- changes by clients, after they have been made ---- */
 
 void settings_note_user(struct shard *shard, const struct acl *before, struct slice name);

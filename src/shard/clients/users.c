@@ -314,18 +314,12 @@ void users_publish(struct shard *shard, struct acl *acl)
     node_knock(node, others);
 }
 
-/* The same users, of whom `default` has this password. NULL: no memory. */
-static struct acl *with_password(const struct acl *acl, struct slice password)
+bool users_set_password(struct shard *shard, struct slice password)
 {
+    const struct acl *acl = shard->node->acl;
     struct acl_user *user = acl_user_copy(acl_default(acl));
     struct acl *next = user && acl_user_set_password(user, password) ? acl_with(acl, user) : NULL;
     if (!next) acl_user_release(user);
-    return next;
-}
-
-bool users_set_password(struct shard *shard, struct slice password)
-{
-    struct acl *next = with_password(shard->node->acl, password);
     if (next) users_publish(shard, next);
     return next != NULL;
 }
@@ -406,27 +400,36 @@ static void audit_default(const struct shard *shard, const struct acl *acl, bool
     warn(shard, line);
 }
 
-/* If the text does not declare the user `default`, that is as requirepass makes it. */
-static bool read_text(struct shard *shard, struct slice text, const char *name, struct buffer *why)
+/* The user `default` for a text that does not declare it. NULL: no memory. */
+static struct acl_user *make_default(const struct shard *shard, bool keeps_default)
 {
-    struct slice password = config_text_slice(&shard->config.requirepass);
-    struct acl *fresh = acl_create(password);
-    struct acl *acl = fresh ? acl_file_read(text, name, all_channels(shard), acl_default(fresh), why) : NULL;
-    bool is_declared = acl && acl_default(acl) != acl_default(fresh);
-    acl_release(fresh);
-    if (acl && requirepass_wins(&shard->config, acl)) {
-        struct acl *read = acl;
-        acl = with_password(read, password);
-        acl_release(read);
+    struct acl *acl = keeps_default ? acl_retain(shard->node->acl)
+                                    : acl_create(config_text_slice(&shard->config.requirepass));
+    struct acl_user *user = acl ? acl_user_copy(acl_default(acl)) : NULL;
+    acl_release(acl);
+    return user;
+}
+
+static bool read_text(struct shard *shard, struct slice text, const char *name, bool keeps_default,
+                      struct buffer *why)
+{
+    struct acl_user *otherwise = make_default(shard, keeps_default);
+    struct acl *acl = otherwise ? acl_file_read(text, name, all_channels(shard), otherwise, why) : NULL;
+    bool is_declared = acl && acl_default(acl) != otherwise;
+    if (is_declared && requirepass_wins(&shard->config, acl) &&
+        !acl_user_copy_passwords(acl_default(acl), otherwise)) {
+        acl_release(acl);
+        acl = NULL;
     }
+    acl_user_release(otherwise);
     if (!acl) return false;
-    audit_default(shard, acl, is_declared);
+    if (is_declared || !keeps_default) audit_default(shard, acl, is_declared);
     acl_succeed(acl, shard->node->acl);
     users_publish(shard, acl);
     return true;
 }
 
-bool users_load(struct shard *shard, struct buffer *why)
+bool users_load(struct shard *shard, bool keeps_default, struct buffer *why)
 {
     const char *name = shard->config.aclfile.ptr;
     size_t len;
@@ -440,7 +443,7 @@ bool users_load(struct shard *shard, struct buffer *why)
         buffer_append(why, reason, strlen(reason));
         return false;
     }
-    bool is_read = read_text(shard, (struct slice){text, len}, name, why);
+    bool is_read = read_text(shard, (struct slice){text, len}, name, keeps_default, why);
     free(text);
     return is_read;
 }
@@ -459,9 +462,9 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
     }
     buffer_init(&why);
     if (config->aclfile.len)
-        is_read = users_load(shard, &why);
+        is_read = users_load(shard, false, &why);
     else if (lines.len)
-        is_read = read_text(shard, lines, "the configuration", &why);
+        is_read = read_text(shard, lines, "the configuration", false, &why);
     if (!is_read)
         snprintf(error, error_len, "Aborting startup because of ACL errors: %.*s", (int)buffer_len(&why),
                  buffer_len(&why) ? why.begin : "");

@@ -195,6 +195,34 @@ def acl_load_holds_on_all(t):
 
 
 @suite.test
+def acl_load_does_not_bring_back_a_nodes_own_requirepass(t):
+    for args, env, saves in ((['--requirepass', 'old'], {}, False), ([], {}, False),
+                             ([], {'WEFT_REQUIREPASS': 'old'}, False), ([], {'WEFT_REQUIREPASS': 'old'}, True)):
+        servers = []
+
+        def with_file(node, server):
+            pathlib.Path(server.dir, 'users.acl').write_text('user admin on >a ~* +@all\n')
+            servers.append(server)
+        with Cluster(t, 2, SHARED, prepare=with_file) as cluster:
+            for server in servers:
+                server.args += ['--aclfile', os.path.join(server.dir, 'users.acl'), *args]
+                server.env = env
+                server.restart()
+            first, second = admins = [cluster.nodes[node].conn() for node in (1, 2)]
+            for admin in admins:
+                admin('AUTH', 'admin', 'a')
+            first('CONFIG', 'SET', 'requirepass', 'new')
+            wait_login(cluster, 'default', 'old', ())
+            if saves:
+                second('ACL', 'SAVE')
+            with open(os.path.join(cluster.nodes[2].dir, 'users.acl'), 'a') as file:
+                file.write('user loaded on >b\n')
+            second('ACL', 'LOAD')
+            wait_login(cluster, 'loaded', 'b')
+            equal((admitting(cluster, 'default', 'old'), admitting(cluster, 'default', 'new')), (set(), {1, 2}))
+
+
+@suite.test
 def a_restricted_user_gains_nothing_through_another_node(t):
     with placed(t, 2, 1, *SHARED, '--cluster-home-keys', 'h:*') as cluster:
         far = key_on(cluster, 2, prefix='secret')

@@ -129,6 +129,26 @@ static void a_concurrent_nopass_does_not_open_a_user_with_a_password(void **stat
     for (int i = 0; i < 2; i++) buffer_free(&entries[i]);
 }
 
+static void a_revocation_beats_an_earlier_one_that_was_undone(void **state)
+{
+    static const char *const revocations[] = {"off", "<0", "reset", NULL};
+    for (size_t i = 0; i < ARRAY_LEN(revocations); i++) {
+        struct buffer entries[2] = {0};
+        for (int64_t now_ms = 100; now_ms < 103; now_ms++) {
+            edit(&entries[0], revocations[i], now_ms);
+            edit(&entries[0], "on >0", now_ms);
+        }
+        edit(&entries[1], revocations[i], 200);
+        assert_true(admits(&entries[0], 0));
+        join(&entries[0], &entries[1]);
+        assert_false(admits(&entries[0], 0));
+        edit(&entries[0], "on >0", 150); /* it has seen the revocation, so its clock does not matter */
+        join(&entries[1], &entries[0]);
+        assert_true(admits(&entries[1], 0));
+        for (int k = 0; k < 2; k++) buffer_free(&entries[k]);
+    }
+}
+
 static void malformed_entries_are_refused(void **state)
 {
     const struct slice entries[] = {SLICE("\1"), SLICE("\0\0\0"), SLICE("\1\0\0\5+@all\1"),
@@ -143,6 +163,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(revoked_passwords_stay_revoked),
         cmocka_unit_test(a_concurrent_nopass_does_not_open_a_user_with_a_password),
+        cmocka_unit_test(a_revocation_beats_an_earlier_one_that_was_undone),
         cmocka_unit_test(malformed_entries_are_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
