@@ -104,6 +104,8 @@ bool journal_snapshot_step(struct journal_snapshot *snapshot, uint64_t bytes)
         (snapshot->is_scanned || scan_some(snapshot, bytes)) &&
         key_walks_drain(&snapshot->walks, changed, (unsigned)(1 + bytes / REPAIR_WORK_BYTES));
     while (is_complete && !dirty_drain(&snapshot->in_parts, UINT32_MAX, complete_key, snapshot)) continue;
+    if (is_complete && durable_export_last_state(snapshot->crdt, &snapshot->payload))
+        write_payload(snapshot, DOTTED_STATE);
     snapshot->failed |= snapshot->walks.failed || !bitmap_is_empty(&snapshot->in_parts.lost_dbs);
     return !is_complete && !snapshot->failed;
 }

@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/mutant.h"
 #include "crdt/partition/large/removed.h"
+#include "crdt/partition/removals.h"
 #include "types/list.h"
 
 #define REPEATED_MAX 128 /* remains of a key */
@@ -413,7 +414,7 @@ static bool is_removal(const struct record *record)
 void crdt_capture(struct crdt *crdt, struct record *record)
 {
     struct entry *entry = (struct entry *)crdt->partition->env->changed;
-    if (is_removal(record)) notices_mark(crdt, &entry->key);
+    if (is_removal(record)) removals_mark(crdt, &entry->key);
     if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
     const struct slice old = entry->item ? contents_of(entry->item) : (struct slice){0};
     if (crdt->has_failed || !short_capture(crdt, entry, record)) capture_in_open_key(crdt, entry, record);

@@ -168,7 +168,8 @@ static void check_summary(struct reader *reader)
     check_vector(reader, summary.seen);
     check_vector(reader, summary.all_missing);
     check_vector(reader, summary.settled_missing);
-    reader_require(reader, summary.forgotten <= TIME_MAX);
+    check_vector(reader, summary.unmarked);
+    reader_require(reader, summary.forgotten <= TIME_MAX && summary.marks.len % sizeof(uint32_t) == 0);
 }
 
 bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint32_t last_alias,

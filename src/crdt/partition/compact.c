@@ -6,6 +6,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "crdt/partition/removals.h"
 #include "store/hidden.h"
 
 #define FREE_WORK     1000U
@@ -86,7 +87,7 @@ void compact_update_stability(struct crdt *crdt)
     if (everywhere_ms > crdt->everywhere_ms || crdt->present.clock_ms > crdt->kept_waits_ms)
         wake_hidden(crdt);
     crdt->everywhere_ms = everywhere_ms;
-    notices_age_marks(crdt);
+    removals_age(crdt);
     removal_age_log(crdt);
     if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint) || may_be_cut_off(crdt)) return;
     crdt->heard = 0;

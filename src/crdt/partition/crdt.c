@@ -1,9 +1,10 @@
 /* A partition's replicated state: its life, its clock and its vectors. See crdt.h. */
 #include "crdt/partition/large/removed.h"
+#include "crdt/partition/removals.h"
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  18
+#define VECTOR_COUNT  19
 #define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
@@ -24,6 +25,7 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
                                                   &crdt->their_missing.settled,
                                                   &crdt->removals.checkpoint,
                                                   &crdt->removals.unmarked,
+                                                  &crdt->removals.taken_until,
                                                   &crdt->sums.checkpoint,
                                                   &crdt->present.seen};
     memcpy(all, vectors, sizeof vectors);
@@ -97,6 +99,7 @@ void crdt_destroy(struct crdt *crdt)
     free(crdt->history);
     key_marks_clear(&crdt->removals.newer);
     key_marks_clear(&crdt->removals.older);
+    key_marks_clear(&crdt->removals.taken);
     partition_destroy(&crdt->side);
     crdt->node->partitions[crdt->partition->id] = NULL;
     free(crdt);
@@ -160,7 +163,7 @@ void crdt_trim(struct crdt *crdt)
 void crdt_set_passive(struct crdt *crdt, bool is_passive)
 {
     crdt->is_applying = is_passive;
-    notices_mark_all(crdt); /* what is loaded does not show its removals */
+    if (!is_passive) removals_end_load(crdt);
 }
 
 struct partition *crdt_partition(const struct crdt *crdt)

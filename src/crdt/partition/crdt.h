@@ -167,6 +167,8 @@ void crdt_follow_cells(struct crdt *crdt, bool begins);
 /* These append one message to `out`. A key without state can be exported too. */
 void crdt_export_seen(const struct crdt *crdt, struct buffer *out); /* CRDT_VECTOR */
 void crdt_export_summary(const struct crdt *crdt, struct buffer *out);
+/* For a repair, and the end of a snapshot: with the keys that have lost anything (removals.h). */
+void crdt_export_summary_with_marks(const struct crdt *crdt, struct buffer *out);
 void crdt_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 /* For a repair: of an evicted key, it may claim that more is missing (notices.h). */
 void crdt_export_key_to_peer(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);

@@ -2,6 +2,7 @@
 #include "crdt/partition/durable.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/removals.h"
 #include "crdt/partition/shortcut.h"
 #include "store/mutate/mutate.h"
 
@@ -12,7 +13,8 @@ enum {
     EVICTION_ESTIMATES = 2,  /* a large key's entries were not looked at */
     EVICTION_NO_MEMORY = 4,
     EVICTION_OF_DB = 8, /* of all its keys, for lack of memory */
-    EVICTION_FLAGS = 15
+    EVICTION_MISS = 16, /* nothing is evicted: a write has missed the key, which gets a mark (removals.h) */
+    EVICTION_FLAGS = 31
 };
 
 /* ---- writing the WAL ---- */
@@ -72,6 +74,11 @@ void durable_log_eviction(const struct open_key *k)
                      (k->store_leads ? EVICTION_ESTIMATES : 0));
 }
 
+void durable_log_miss(const struct open_key *k)
+{
+    log_eviction(k->crdt, &k->key, EVICTION_MISS);
+}
+
 void durable_log_failure(const struct open_key *k)
 {
     k->crdt->has_replay_failed = true;
@@ -116,6 +123,14 @@ void durable_export_state(const struct crdt *crdt, struct buffer *out)
     write_byte(out, crdt->has_lost_key);
     write_varint(out, crdt->missing_epoch);
     crdt_export_summary(crdt, out);
+}
+
+bool durable_export_last_state(const struct crdt *crdt, struct buffer *out)
+{
+    if (!removals_are_exported(crdt)) return false;
+    durable_export_state(crdt, out);
+    removals_export(crdt, out);
+    return true;
 }
 
 static void find(struct crdt *crdt, uint8_t db, struct slice name, struct entry *entry)
@@ -233,6 +248,7 @@ static bool replay_change(struct crdt *crdt, struct slice lag, struct slice chan
     vector_write(&crdt->their_seen, seen);
     enum crdt_result result = seen->failed ? CRDT_NO_MEMORY : crdt_apply(crdt, change, buffer_contents(seen));
     crdt->has_replay_failed |= result == CRDT_NO_MEMORY;
+    removals_narrow(crdt); /* after a flush */
     return result == CRDT_DONE;
 }
 
@@ -247,6 +263,10 @@ static void replay_eviction(struct crdt *crdt, struct reader *reader)
         return;
     }
     key_open(&k, crdt, db, read_rest(reader));
+    if (flags & EVICTION_MISS) {
+        removals_mark(crdt, &k.key);
+        return;
+    }
     crdt->missing.is_any_key |= (flags & EVICTION_OF_ANY_KEY) != 0;
     k.failed = flags & EVICTION_NO_MEMORY;
     if (!k.failed) evicted_drop(&k, flags & EVICTION_ESTIMATES);
@@ -261,10 +281,14 @@ static bool restore_state(struct crdt *crdt, struct reader *reader)
 {
     crdt->has_lost_key = read_byte(reader);
     crdt->missing_epoch = (uint32_t)read_varint(reader);
+    struct reader again = *reader;
+    struct summary summary;
     if (!crdt_repair_begin(crdt, read_rest(reader))) {
         crdt->has_replay_failed = true;
         return false;
     }
+    summary_read(&again, &summary);
+    removals_restore(crdt, &summary);
     if (!vector_dominates(&crdt->their_seen, &crdt->seen)) return false;
     vector_copy(&crdt->seen, &crdt->their_seen);
     crdt->has_context = false;
@@ -372,6 +396,7 @@ static void forget_all(struct crdt *crdt)
     crdt->unknown_removal = 0;
     vector_clear(&crdt->removals.checkpoint);
     vector_clear(&crdt->removals.unmarked);
+    vector_clear(&crdt->removals.taken_until);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) {
         struct member_report *report = crdt->stability.reports[node];
         if (!report) continue;

@@ -37,6 +37,8 @@
 /* Like crdt_watch(), and independent of it. */
 void durable_watch(struct crdt *crdt, crdt_watcher *watch, void *context);
 void durable_export_state(const struct crdt *crdt, struct buffer *out);
+/* The STATE that ends a snapshot, since it has the marks (removals.h). False: there is no need for one. */
+bool durable_export_last_state(const struct crdt *crdt, struct buffer *out);
 /* Returns DOTTED_KEY or DOTTED_STRING. Sets `out->failed` for a key that has no dots yet. */
 enum dotted_op durable_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 

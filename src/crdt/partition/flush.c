@@ -5,6 +5,7 @@
 #include "crdt/partition/internal.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/removals.h"
 #include "store/mutate/mutate.h"
 
 struct survey {
@@ -127,7 +128,7 @@ void flush_capture(struct crdt *crdt, uint8_t db)
 {
     struct survey survey = {.crdt = crdt, .their_seen = &crdt->seen, .db = db};
     struct applying before = crdt_enter(crdt);
-    notices_mark_all(crdt);
+    removals_mark_all(crdt);
     survey_all(&survey);
     take_sums(&survey);
     const struct change change = {.dot = crdt_next_dot(crdt), .scope = CHANGE_DB, .db = db};
@@ -143,7 +144,7 @@ void flush_capture(struct crdt *crdt, uint8_t db)
 void flush_receive(struct crdt *crdt, const struct change *change, const struct vector *their_seen)
 {
     struct survey survey = {.crdt = crdt, .their_seen = their_seen, .db = change->db};
-    notices_mark_all(crdt);
+    removals_mark_all(crdt);
     survey_all(&survey);
     survey.lists_all = survey.has_unseen;
     if (MUTANT(flush_removes_unseen)) survey.lists_all = false;

@@ -40,11 +40,12 @@ struct missing {
     bool is_any_key;       /* else only keys with a TTL, under a volatile-* policy */
 };
 
-/* By hash, the keys that have lost anything which some member may not have seen. See notices.h. */
+/* By hash, the keys that have lost anything which some member may not have seen. See removals.h. */
 struct removals {
-    struct key_marks newer, older;
+    struct key_marks newer, older, taken;
     struct vector checkpoint; /* covers the removals of `older` */
-    struct vector unmarked;   /* covers those of keys without a mark */
+    struct vector taken_until, unmarked;
+    bool has_taken; /* `unmarked` may not cover `taken_until` */
 };
 
 /* What a mutator is about to destroy, kept for the record that follows. */
@@ -334,6 +335,7 @@ void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* drops it, 
 /* ---- durable.c: what goes to the WAL ---- */
 void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct slice body);
 void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
+void durable_log_miss(const struct open_key *k); /* one that has no dot */
 void durable_log_eviction(const struct open_key *k);
 void durable_log_compaction(const struct open_key *k); /* after key_close() */
 void durable_log_lost_db(struct crdt *crdt, uint8_t db);
@@ -603,6 +605,8 @@ struct summary {
     struct bitmap256 dbs;
     bool is_any_key_missing;
     uint64_t forgotten;
+    bool has_marks; /* and with them these two (removals.h) */
+    struct slice unmarked, marks;
 };
 void summary_read(struct reader *reader, struct summary *summary);
 
@@ -621,10 +625,6 @@ void key_message_finish(struct buffer *out, size_t start, bool is_whole, bool ha
 void repair_lose_key(struct crdt *crdt, uint8_t db, struct slice key); /* for lack of memory */
 
 /* ---- notices.c ---- */
-void notices_mark(struct crdt *crdt, const struct key *key);
-void notices_mark_all(struct crdt *crdt);
-void notices_inherit_removals(struct crdt *crdt); /* before `seen` takes in `their_seen` */
-void notices_age_marks(struct crdt *crdt);        /* after `stability` has changed */
 struct eviction_news {
     bool is_shared, has_removals;
     uint64_t rank;

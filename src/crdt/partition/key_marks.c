@@ -2,6 +2,7 @@
 #include "crdt/partition/key_marks.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define FIRST_SLOTS 16
 
@@ -59,4 +60,20 @@ void key_marks_clear(struct key_marks *marks)
 {
     free(marks->slots);
     *marks = (struct key_marks){0};
+}
+
+void key_marks_write(const struct key_marks *marks, struct buffer *out)
+{
+    for (uint32_t i = 0; i < marks->slot_count; i++)
+        if (marks->slots[i]) buffer_append(out, &marks->slots[i], sizeof *marks->slots);
+}
+
+void key_marks_read(struct key_marks *marks, struct slice bytes, uint64_t max_count)
+{
+    const size_t count = bytes.len / sizeof(uint32_t);
+    for (size_t i = 0; i < count; i++) {
+        uint32_t mark;
+        memcpy(&mark, bytes.ptr + i * sizeof mark, sizeof mark);
+        key_marks_add(marks, mark, max_count + count);
+    }
 }

@@ -2,77 +2,13 @@
 #include "crdt/partition/notices.h"
 
 #include "base/mutant.h"
-#include "crdt/partition/internal.h"
+#include "crdt/partition/removals.h"
 #include "store/evict.h"
 #include "store/usage.h"
-
-/* A partition marks at least so many keys one by one, and twice as many as it holds. */
-#define MARKS_MIN 1024
 
 static bool is_sharing(const struct crdt *crdt)
 {
     return atomic_load_explicit(&crdt->node->shares_evictions, memory_order_relaxed) && !crdt->is_replaying;
-}
-
-/* ---- keys that have lost anything ---- */
-
-static bool is_marked(const struct crdt *crdt, const struct key *key)
-{
-    return key_marks_have(&crdt->removals.newer, key->hash) ||
-           key_marks_have(&crdt->removals.older, key->hash);
-}
-
-void notices_mark(struct crdt *crdt, const struct key *key)
-{
-    if (crdt->removals.newer.has_all) return;
-    if (crdt->partition->env->config->maxmemory_bytes && !crdt->is_replaying)
-        key_marks_add(&crdt->removals.newer, key->hash,
-                      MARKS_MIN + 2 * partition_count_hint(crdt->partition, false));
-    else
-        notices_mark_all(crdt);
-}
-
-void notices_mark_all(struct crdt *crdt)
-{
-    key_marks_add_all(&crdt->removals.newer);
-}
-
-/* Replaces a mark on all keys by a vector, which no longer matters to a peer that has seen it. Only between
- * operations does `seen` cover all removals. */
-static void narrow_marks(struct crdt *crdt)
-{
-    struct removals *removals = &crdt->removals;
-    if (!removals->newer.has_all && !removals->older.has_all) return;
-    vector_copy(&removals->unmarked, &crdt->seen);
-    removals->newer.has_all = removals->older.has_all = false;
-}
-
-/* Of an evicted key without a mark: covers all that it had, and all that was removed from it. */
-static const struct vector *cover_removals(struct crdt *crdt, const struct vector *missing)
-{
-    if (missing != &crdt->known) vector_copy(&crdt->known, missing);
-    vector_merge(&crdt->known, &crdt->removals.unmarked);
-    return &crdt->known;
-}
-
-/* A repair does not say from which keys its changes have removed something. */
-void notices_inherit_removals(struct crdt *crdt)
-{
-    for (uint32_t alias = 1; alias < crdt->their_seen.len; alias++) {
-        const uint64_t dot = dot_make(crdt->their_seen.times[alias], (uint16_t)alias);
-        if (!vector_covers(&crdt->seen, dot)) vector_add(&crdt->removals.unmarked, dot);
-    }
-}
-
-void notices_age_marks(struct crdt *crdt)
-{
-    struct removals *removals = &crdt->removals;
-    if (!vector_dominates(&crdt->stability.everywhere, &removals->checkpoint)) return;
-    vector_merge(&removals->unmarked, &removals->checkpoint); /* for a member that returns with an old disk */
-    key_marks_clear(&removals->older);
-    removals->older = removals->newer;
-    removals->newer = (struct key_marks){0};
-    vector_copy(&removals->checkpoint, &crdt->seen);
 }
 
 /* ---- sending ---- */
@@ -103,8 +39,9 @@ struct eviction_news notices_before_eviction(const struct open_key *k)
     const bool is_victim = item && k->store_leads;
     const uint64_t rank = is_victim ? evict_rank(item, env) : evict_usual_rank(env);
     if (is_victim) evict_note_victim(env, rank);
-    if (is_victim) narrow_marks(crdt);
-    return (struct eviction_news){.is_shared = true, .has_removals = is_marked(crdt, &k->key), .rank = rank};
+    if (is_victim) removals_narrow(crdt);
+    return (struct eviction_news){
+        .is_shared = true, .has_removals = removals_are_marked(crdt, &k->key), .rank = rank};
 }
 
 void notices_after_eviction(struct open_key *k, struct eviction_news news)
@@ -123,10 +60,12 @@ bool notices_invalidate(struct crdt *crdt, struct entry *absent)
     key_open(&k, crdt, absent->key.db, absent->key.name); /* it may be here, expired */
     crdt_leave(crdt, before);
     if (!key_is_absent(&k)) return false;
-    narrow_marks(crdt); /* a miss may have no dot, and then no vector covers it */
-    notices_mark(crdt, &k.key);
+    removals_narrow(crdt); /* a miss may have no dot, and then no vector covers it */
+    removals_mark(crdt, &k.key);
+    const bool gets_dot = atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed);
+    if (!gets_dot && crdt->away && removals_are_exported(crdt)) durable_log_miss(&k);
     post(&k, NOTICE_INVALIDATED, 0, &crdt->seen);
-    return atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed);
+    return gets_dot;
 }
 
 /* ---- receiving ---- */
@@ -193,7 +132,7 @@ bool crdt_take_notice(struct crdt *crdt, const struct eviction_notice *notice, s
 
 void crdt_repair_share_evictions(struct crdt *crdt)
 {
-    narrow_marks(crdt);
+    removals_narrow(crdt);
     crdt->shares_with_source = true;
     crdt->keeps_evicted = false;
 }
@@ -204,17 +143,19 @@ bool notices_vouch_for_absent(const struct open_key *k)
     if (!is_sharing(crdt) || !atomic_load_explicit(&crdt->node->all_members_evict, memory_order_relaxed) ||
         !key_is_absent(k) || !evicted_any(&crdt->missing, k->key.db))
         return false;
-    narrow_marks(crdt);
-    return !is_marked(crdt, &k->key);
+    removals_narrow(crdt);
+    return !removals_are_marked(crdt, &k->key);
 }
 
 const struct vector *notices_exported_missing(const struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
-    if (!k->note.is_missing) return &crdt->removals.unmarked; /* the summary covers its entries */
+    if (!k->note.is_missing)
+        return removals_cover(crdt, &k->key, &(struct vector){0}); /* the summary has its entries */
     if (!is_sharing(crdt)) return &crdt->key_missing;
-    narrow_marks(crdt);
-    return is_marked(crdt, &k->key) ? &crdt->seen : cover_removals(crdt, &crdt->key_missing);
+    removals_narrow(crdt);
+    return removals_are_marked(crdt, &k->key) ? &crdt->seen
+                                              : removals_cover(crdt, &k->key, &crdt->key_missing);
 }
 
 /* The source lacks a key that is here. */
@@ -239,8 +180,8 @@ static enum settlement settle_absent(struct open_key *k, const struct key_messag
     vector_copy(&crdt->known, &crdt->missing.settled);
     if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
     const bool was_evicted = evicted_any(&crdt->missing, k->key.db) && concerns(&crdt->known, theirs->expiry);
-    return was_evicted && !is_marked(crdt, &k->key) &&
-                   vector_dominates(&crdt->their_seen, cover_removals(crdt, &crdt->known))
+    return was_evicted && !removals_are_marked(crdt, &k->key) &&
+                   vector_dominates(&crdt->their_seen, removals_cover(crdt, &k->key, &crdt->known))
                ? SETTLE_RESTORE
                : SETTLE_BY_JOIN;
 }

@@ -15,10 +15,8 @@
  *
  * A repair usually drops a key that one side has evicted, since that side may have changed it first. It keeps
  * or restores the key if the other side has seen all that was evicted of it. For that, the vector of an
- * evicted key must also cover its removed elements, which leave no entry. A partition therefore marks the
- * hashes of keys that have lost anything, until all members have seen that, and tells a repair that all of a
- * marked key's vector is missing. Where it does not know those keys, as after a load, a flush or a
- * repair, one vector covers the removals of all, and is added to the vector of each.
+ * evicted key must also cover its removed elements (removals.h). Of a marked key, a repair is told that all of the
+ * partition's vector is missing.
  *
  *     notice   enum notice_kind u8 | database u8 | policy u8 | rank | key
  *

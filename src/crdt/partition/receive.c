@@ -2,6 +2,7 @@
 #include "crdt/partition/shortcut.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/removals.h"
 #include "crdt/partition/observe.h"
 #include "crdt/partition/large/removed.h"
 #include "store/mutate/mutate.h"
@@ -45,7 +46,7 @@ static void miss(struct open_key *k, const struct change *change)
         evicted_note_cell(k, &cell);
     }
     if (!k->note.is_missing || !vector_covers(&k->crdt->key_missing, change->dot))
-        notices_mark(k->crdt, &k->key);
+        removals_mark(k->crdt, &k->key);
     if (evicted_is_allowed(k) || key_is_absent(k)) evicted_drop_key(k);
 }
 
@@ -53,7 +54,7 @@ static void note_emptied(struct open_key *k)
 {
     k->note.is_emptied = !key_has_entries(k);
     if (k->note.is_emptied) k->note.generation = k->crdt->generation;
-    if (!k->entry->item) notices_mark(k->crdt, &k->key);
+    if (!k->entry->item) removals_mark(k->crdt, &k->key);
 }
 
 static void join(struct open_key *k, const struct vector *known, const struct change *change,
@@ -114,6 +115,7 @@ static enum crdt_result apply_to_key(struct crdt *crdt, struct change *change)
     if (result == CRDT_DONE) {
         key_mute_if_hidden(&k);
         const struct expiry old = k.expiry;
+        if (UNLIKELY(crdt->is_replaying)) removals_replay_change(crdt, &k.key, change);
         receive_key(&k, change, &crdt->their_seen);
         conflicts_of_change(&k, change, old);
         key_close(&k);
@@ -180,6 +182,8 @@ static enum crdt_result apply_short(struct crdt *crdt, struct reader *reader, st
     CHECK(!reader->failed);
     enum crdt_result result = admit(crdt, change.dot, seen);
     if (result != CRDT_DONE) return result;
+    if (UNLIKELY(crdt->is_replaying) && change.form == SHORT_POP)
+        removals_mark(crdt, &(struct key){.name = change.key});
     struct applying before = crdt_enter(crdt);
     bool is_applied =
         events_are_on(crdt) ? apply_short_with_events(crdt, &change) : short_apply(crdt, &change);

@@ -1,11 +1,12 @@
 /* Whole states: their export, and the repair that joins them. See crdt.h.
  *
- *     summary   | seen | missing: all, settled, in which databases, of any key | forgotten |
+ *     summary   | seen | missing: all, settled, in which databases, of any key | forgotten | [ marks ] |
  *     key       | db | key | flags | expiry time | [ behind ] | [ missing ] | named cells |
  */
 #include "crdt/partition/observe.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/removals.h"
 #include "store/evict.h"
 
 /* ---- going through the keys ---- */
@@ -53,6 +54,12 @@ void crdt_export_summary(const struct crdt *crdt, struct buffer *out)
     write_varint(out, crdt->forgotten);
 }
 
+void crdt_export_summary_with_marks(const struct crdt *crdt, struct buffer *out)
+{
+    crdt_export_summary(crdt, out);
+    if (removals_are_exported(crdt)) removals_export(crdt, out);
+}
+
 void summary_read(struct reader *reader, struct summary *summary)
 {
     summary->seen = read_string(reader);
@@ -61,6 +68,9 @@ void summary_read(struct reader *reader, struct summary *summary)
     for (size_t i = 0; i < ARRAY_LEN(summary->dbs.words); i++) summary->dbs.words[i] = read_varint(reader);
     summary->is_any_key_missing = read_byte(reader) != 0;
     summary->forgotten = read_varint(reader);
+    summary->has_marks = reader_has_more(reader);
+    summary->unmarked = summary->has_marks ? read_string(reader) : SLICE("");
+    summary->marks = read_rest(reader);
 }
 
 void key_message_write_head(struct open_key *k, unsigned flags, bool is_for_peer, struct buffer *out)
@@ -196,6 +206,7 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->their_missing.is_any_key = summary.is_any_key_missing;
     crdt->their_forgotten = summary.forgotten;
     crdt->keeps_evicted = crdt->shares_with_source = false;
+    removals_take(crdt, &summary);
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
     durable_log(crdt, DOTTED_REPAIR_BEGIN, SLICE(""), bytes);
@@ -281,7 +292,7 @@ static void join_part(struct open_key *k, const struct key_message *theirs)
     }
     evicted_note_vector(k, &crdt->their_seen);
     evicted_note_key(k, theirs->expiry);
-    notices_mark(crdt, &k->key);
+    removals_mark(crdt, &k->key);
     crdt->forgotten = crdt->clock;
     crdt->has_lost_key = true;
     if (evicted_is_allowed(k) || key_is_absent(k)) evicted_drop_key(k);
@@ -335,7 +346,7 @@ static void repair_key(struct crdt *crdt, struct slice bytes)
         join_key(&k, &theirs, &crdt->seen, &crdt->their_seen);
     conflicts_of_repair(&k, old, theirs.expiry);
     key_close(&k);
-    if (!k.entry->item && !key_is_absent(&k)) notices_mark(crdt, &k.key);
+    if (!k.entry->item && !key_is_absent(&k)) removals_mark(crdt, &k.key);
     if (crdt->shares_with_source && k.arrives && k.entry->item)
         evict_rank_in_middle(k.entry->item, crdt->partition->env);
     /* A replay may still hold an entry that was compacted here, and would keep it if the peer has it too. */
@@ -426,7 +437,6 @@ void crdt_repair_end(struct crdt *crdt)
         evicted_forget(crdt); /* it has got back all that it lacked */
     crdt->has_lost_key = crdt->shares_with_source = false;
     inherit_missing(crdt);
-    notices_inherit_removals(crdt);
     vector_merge(&crdt->seen, &crdt->their_seen);
     crdt->has_context = false;
     if (crdt->their_forgotten > crdt->forgotten) crdt->forgotten = crdt->their_forgotten;

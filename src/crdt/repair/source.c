@@ -339,7 +339,7 @@ static void drain(struct repair_source *source, unsigned work)
     message_write_dbs(source->dirty.lost_dbs, out);
     write_byte(out, source->tree->joins_begun != source->joins_before);
     size_t mark = write_string_open(out);
-    crdt_export_summary(source->tree->crdt, out);
+    crdt_export_summary_with_marks(source->tree->crdt, out);
     write_string_close(out, mark);
     message_write_seal(&source->channel);
     message_close(&source->channel);

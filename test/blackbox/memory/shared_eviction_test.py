@@ -156,6 +156,38 @@ def a_split_destroys_nothing_that_the_other_side_uses(t):
         t.stop_all()
 
 
+@suite.test
+def a_restart_during_a_split_destroys_nothing_that_the_other_side_uses(t):
+    wal, snapshots = ['--appendonly', 'yes', '--appendfsync', 'always'], ['--save', '3600 1']
+    for persistence in wal, snapshots:
+        with Cluster(t, 2, [*cache(), *persistence]) as cluster:
+            wait_partners(cluster, [1, 1])
+            sticky = cluster.nodes[1].conn()
+            log_in(sticky)
+            sticky.pipeline([('HSET', key, 'user', 'ada', 'admin', 1) for key in ('removed', 'missed')])
+            equal(sticky('WAIT', 1, 0), 1)
+            cluster.network.isolate(2)
+            cluster.network.close_cut_links()
+            equal(cluster.call(2, 'HDEL', 'removed', 'admin'), 1)
+            churn(cluster, 2, 1, lambda: not cluster.call(2, 'EXISTS', 'removed', 'missed', *SESSIONS))
+            for words in ('PING',), ('HDEL', 'missed', 'admin'):
+                cluster.call(2, *words)
+                if persistence is wal:
+                    cluster.nodes[2].kill()
+                    cluster.nodes[2].start()
+                else:
+                    cluster.nodes[2].restart()
+            sticky.pipeline([('HGET', key, 'user') for key in ('removed', 'missed', *SESSIONS)])
+            cluster.network.heal()
+
+            def is_settled():
+                equal(set(users(sticky)), {b'ada'})
+                return (not any(sticky('HEXISTS', key, 'admin') for key in ('removed', 'missed')) and
+                        cluster.call(2, 'EXISTS', *SESSIONS) == len(SESSIONS))
+            wait_until(is_settled, 120, 'the sessions are back on node 2, and the removals have arrived')
+        t.stop_all()
+
+
 REMOVALS = {
     'GETDEL': (('SET', 'old'), ()), 'EXPIRE': (('SET', 'old'), (0,)), 'PEXPIRE': (('SET', 'old'), (100,)),
     'HDEL': (('HSET', 'a', 1), ('a',)), 'SREM': (('SADD', 'a'), ('a',)), 'ZREM': (('ZADD', 1, 'a'), ('a',)),

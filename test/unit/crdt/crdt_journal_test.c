@@ -397,6 +397,89 @@ static void test_evictions_survive_a_restart(void **state)
     play_seeds(play_shortage, 100);
 }
 
+static bool has_key(struct node *node, const char *key)
+{
+    run(node, "EXISTS %s", key);
+    return word_is(answer.words[0], "1");
+}
+
+/* What the server does after a write to `k` that has changed nothing. */
+static void miss_k(struct node *node)
+{
+    struct key key = {.name = SLICE(TAG "k")};
+    struct entry entry;
+    key.hash = key_hash(&node->store->env, key.name);
+    assert_false(entry_find(&entry, node->partition, &key));
+    mutate_key_miss(&entry);
+    assert_int_equal(node_commit(node), atomic_load(&node->shared->all_members_evict));
+}
+
+/* A is cut off, takes something from `k`, evicts that and `used`, and restarts. */
+static void play_restart_in_split(const char *const story[2], bool saves, bool evicts_first)
+{
+    begin("a cache restarts during a split", 1, 7);
+    world_share_evictions();
+    run(PEER, "%s", story[0]);
+    run(PEER, "HSET used f 1");
+    run(PEER, "EXPIRE used 1000");
+    deliver_all();
+    rest(4);
+    node_lose_contact(KEEPER, PEER);
+    if (evicts_first) evict(KEEPER, 0, "k");
+    run(KEEPER, "%s", story[1]);
+    if (evicts_first) miss_k(KEEPER);
+    run(KEEPER, "SET other 1");
+    if (!evicts_first) evict(KEEPER, 0, "k");
+    evict(KEEPER, 0, "used");
+    lose_changes(KEEPER);
+    for (int i = 0; i < 2; i++) {
+        if (saves) save();
+        restart_keeper();
+        node_lose_contact(KEEPER, PEER);
+    }
+    repair(KEEPER, PEER);
+    expect(has_key(KEEPER, "used"), "a key without removals does not come back");
+    expect(!has_key(KEEPER, "k"), "%s is undone", story[1]);
+    end();
+}
+
+static void test_a_restart_in_a_split_tells_removals_from_evictions(void **state)
+{
+    static const char *const stories[][2] = {{"HSET k a 1 b 2", "HDEL k a"},
+                                             {"HINCRBY k a 1", "HDEL k a"},
+                                             {"SADD k a b", "SREM k a"},
+                                             {"ZADD k 1 a 2 b", "ZPOPMIN k"},
+                                             {"RPUSH k a b", "LPOP k"},
+                                             {"RPUSH k a b c", "LREM k 1 b"},
+                                             {"RPUSH k a b c", "LTRIM k 0 0"},
+                                             {"XADD k 1 f v", "XDEL k 1"},
+                                             {"SET k v", "GETDEL k"},
+                                             {"SET k v", "EXPIRE k 100"},
+                                             {"HSET k a 1", "HEXPIRE k 100 FIELDS 1 a"}};
+    for (size_t i = 0; i < ARRAY_LEN(stories); i++)
+        for (unsigned way = 0; way < 4; way++) play_restart_in_split(stories[i], way & 1, way & 2);
+}
+
+static void test_a_miss_without_a_dot_survives_a_restart(void **state)
+{
+    begin("a miss on a cache that does not know its peers", 1, 7);
+    world_share_evictions();
+    run(PEER, "HSET k a 1 b 2");
+    deliver_all();
+    rest(4);
+    node_lose_contact(KEEPER, PEER);
+    atomic_store(&KEEPER->shared->all_members_evict, false);
+    evict(KEEPER, 0, "k");
+    miss_k(KEEPER);
+    run(KEEPER, "SET other 1");
+    lose_changes(KEEPER);
+    restart_keeper();
+    node_lose_contact(KEEPER, PEER);
+    repair(KEEPER, PEER);
+    assert_false(has_key(KEEPER, "k"));
+    end();
+}
+
 static void play_handover(uint64_t seed)
 {
     struct buffer seen = {0};
@@ -686,6 +769,8 @@ int main(void)
         cmocka_unit_test_teardown(test_a_key_that_was_freed_early_stays_away_after_a_restart, teardown),
         cmocka_unit_test_teardown(test_compaction_without_members_survives_a_restart, teardown),
         cmocka_unit_test_teardown(test_evictions_survive_a_restart, teardown),
+        cmocka_unit_test_teardown(test_a_restart_in_a_split_tells_removals_from_evictions, teardown),
+        cmocka_unit_test_teardown(test_a_miss_without_a_dot_survives_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_dropped_partition_is_as_if_it_had_never_been_held, teardown),
         cmocka_unit_test_teardown(test_a_partition_is_not_dropped_under_a_snapshot, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),

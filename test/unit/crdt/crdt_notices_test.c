@@ -183,6 +183,25 @@ static void test_a_key_in_use_survives_an_old_eviction_beside_unseen_writes(void
     }
 }
 
+static void test_a_repair_within_one_side_of_a_split_costs_no_key_in_use(void **state)
+{
+    for (int has_removed = 0; has_removed < 2; has_removed++) {
+        begin_with("B and C are cut off from A, and C repairs from B", 3);
+        node_lose_contact(B, A);
+        node_lose_contact(C, A);
+        run(B, has_removed ? "HDEL k g" : "DEL other");
+        run(B, "SET j 1");
+        lose_changes(B);
+        evict(B, 0, "k");
+        repair(C, B);
+        assert_true(has_field(A, "g"));
+        repair(A, C);
+        repair(C, A);
+        assert_true(has_field(A, "g") != has_removed && has_field(C, "g") != has_removed);
+        world_end();
+    }
+}
+
 static void test_an_idle_third_node_leaves_a_key_to_its_user(void **state)
 {
     begin_with("an eviction that a repair passes on", 3);
@@ -251,6 +270,7 @@ int main(void)
         world_test(test_a_removed_field_does_not_come_back_through_a_third_node),
         world_test(test_a_key_in_use_survives_a_split_that_was_quiet_at_first),
         world_test(test_a_key_in_use_survives_an_old_eviction_beside_unseen_writes),
+        world_test(test_a_repair_within_one_side_of_a_split_costs_no_key_in_use),
         world_test(test_an_idle_third_node_leaves_a_key_to_its_user),
         world_test(test_removals_of_other_keys_do_not_cost_a_key_in_use),
         cmocka_unit_test(test_marks_forget_nothing_at_their_bound),

@@ -457,6 +457,14 @@ static inline void world_share_evictions(void)
         atomic_store(&node->shared->shares_evictions, node->is_cache);
 }
 
+/* The node knows that all members are caches of this release, and that it cannot reach `away`. */
+static inline void node_lose_contact(struct node *node, const struct node *away)
+{
+    atomic_store(&node->shared->all_members_evict, true);
+    atomic_store(&node->shared->sends_parts, true);
+    crdt_set_away(node->crdt, UINT64_C(1) << away->id);
+}
+
 static inline void world_set_large_cells(uint32_t cells)
 {
     world.large_cells = cells;
@@ -809,7 +817,7 @@ static size_t export_state(struct node *from, struct node *to, struct transfer *
     struct buffer names = {0}, message = {0};
     size_t count = list_keys(from, to, &names), exported = 0;
     buffer_clear(&transfer->messages);
-    crdt_export_summary(from->crdt, &message);
+    (to ? crdt_export_summary_with_marks : crdt_export_summary)(from->crdt, &message);
     add_message(transfer, &message);
     for (size_t i = 0; i < count; i++) {
         const struct key_name *name = (const struct key_name *)names.begin + i;
