@@ -231,7 +231,7 @@ static uint64_t find_absent_holders(const struct cluster_thread *t, const struct
     return holders;
 }
 
-/* Needs no memory of how the partition came here, so it also holds after a restart and for a copy of a copy. */
+/* Unlike `left_with`, this still holds after a restart, and on a second holder that has copied it. */
 static bool are_all_holders_absent(const struct cluster_thread *t, const struct view *view, unsigned p)
 {
     const uint64_t absent = t->spread.absent;

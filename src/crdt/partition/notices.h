@@ -15,8 +15,8 @@
  *
  * A repair usually drops a key that one side has evicted, since that side may have changed it first. It keeps
  * or restores the key if the other side has seen all that was evicted of it. For that, the vector of an
- * evicted key must also cover its removed elements (removals.h). Of a marked key, a repair is told that all of the
- * partition's vector is missing.
+ * evicted key must also cover its removed elements (removals.h). Of a marked key, a repair is told that all
+ * of the partition's vector is missing.
  *
  *     notice   enum notice_kind u8 | database u8 | policy u8 | rank | key
  *

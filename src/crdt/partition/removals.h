@@ -10,9 +10,9 @@
  *
  * Marks may name too many keys, and vectors may cover too much. That costs a key in use, never a removal.
  *
- * A WAL shows which of its changes remove something, but a snapshot or a repair does not. The summary of a node
- * that evicts therefore ends with the marks, once all members can read them. Without them, its whole vector
- * counts as `unmarked`.
+ * A WAL shows which of its changes remove something, but a snapshot or a repair does not. The summary of a
+ * node that evicts therefore ends with the marks, once all members can read them. Without them, its whole
+ * vector counts as `unmarked`.
  *
  *     marks   unmarked, with its length | { low 32 bits of a key's hash with seed 0 }*
  *
