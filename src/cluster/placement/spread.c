@@ -270,9 +270,10 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
     else if (own->state != HOLDING_SERVES)
         own->left_with = 0;
     if (next != own->state) enter(t, p, next);
-    own->left_with &= spread->absent;
-    if (own->state == HOLDING_SERVES) counts->left_with |= own->left_with;
-    counts->missing += own->state == HOLDING_SERVES && own->left_with;
+    own->left_with &= spread->absent | facts.having;
+    if (with_data(view, own->left_with & ~spread->absent & facts.verified, p)) own->left_with = 0;
+    if (own->state == HOLDING_SERVES) counts->left_with |= own->left_with & spread->absent;
+    counts->missing += own->state == HOLDING_SERVES && own->left_with & spread->absent;
     if (own->left_with || are_all_holders_absent(t, view, p)) bitmap_add(&spread->draft.orphaned, p);
     counts->awaited += own->state != HOLDING_SERVES && facts.is_assigned;
 

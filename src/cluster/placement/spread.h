@@ -48,7 +48,7 @@ struct spread_partition {
     uint64_t sealed_in;           /* the version of the first map that does not serve it */
     uint64_t final_round;         /* the first report that has its last vector; 0: unknown yet */
     uint64_t confirmed;           /* node IDs */
-    uint64_t left_with;           /* it was taken empty, and these absent nodes have its data */
+    uint64_t left_with;           /* it was taken empty, and none of these has brought its data yet */
     uint64_t dropped_time;        /* of this origin's newest write that was dropped with it */
     uint64_t dropped_reused_time; /* the same with a reused origin (origins/reuse.h) */
     uint64_t dropped_position;    /* of this origin's stream at that time */

@@ -7,7 +7,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import QUICK, Cluster  # noqa: E402
+from cluster import QUICK, Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import insist  # noqa: E402
 from placement import KEYS, fill, key_on, placed, set_factor, wait_placed  # noqa: E402
@@ -110,7 +110,7 @@ def a_backup_goes_on_without_one_holder_and_fails_without_both(t):
 def a_backup_fails_while_partitions_are_served_without_their_keys(t):
     with placed(t, 4, 2, '--cluster-grace-ms', 1000, '--appendonly', 'yes') as cluster:
         fill(cluster, 1)
-        cluster.wait_stable()
+        cluster.wait_equal()
         holders = [cluster.nodes.pop(node) for node in (3, 4)]
         for server in holders:
             server.stop(keeps_dir=True)
@@ -122,7 +122,10 @@ def a_backup_fails_while_partitions_are_served_without_their_keys(t):
             cluster.restart(2)
         cluster.nodes[3] = holders[0].start()
         wait_placed(cluster, 2)
-        equal(load(t, back_up(cluster.nodes[1])).conn()('DBSIZE'), KEYS + 2000)
+        wait_until(lambda: not any(number(cluster, node, 'partitions_missing') for node in cluster.nodes), 60,
+                   'one holder is enough')
+        wait_until(lambda: os.path.exists(back_up(cluster.nodes[1])), 60, 'a backup succeeds', 0.2)
+        equal(load(t, os.path.join(cluster.nodes[1].dir, 'backup.rdb')).conn()('DBSIZE'), KEYS + 2000)
 
 
 @suite.test
