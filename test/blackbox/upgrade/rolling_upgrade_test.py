@@ -208,24 +208,31 @@ def a_large_key_is_removed_and_repaired_across_versions(t):
             equal(cluster.call(2, 'ZRANGE', 'board', 0, -1, 'WITHSCORES'), [b'player7', b'5'])
 
 
+def refuses_and_copies(cluster, node):
+    """The last release must not load a part of files that it cannot read whole."""
+    s = cluster.nodes[node]
+    end(s)
+    before = sorted(os.listdir(os.path.join(s.dir, 'weft-data')))
+    with contextlib.suppress(ServerFailed):
+        begin(s, released_server(LAST))
+    equal(s.process.wait(30), 1, s.log_tail())
+    true(b'Cannot load' in s.log(), s.log_tail())
+    true(set(before) <= set(os.listdir(os.path.join(s.dir, 'weft-data'))), 'it keeps the files')
+    s.kill()
+    shutil.rmtree(os.path.join(s.dir, 'weft-data'))
+    begin(s, released_server(LAST))
+    cluster.wait_linked()
+    cluster.wait_equal()
+
+
+def wait_new_formats(cluster):
+    wait_until(lambda: all(cluster.info(node)['cluster_protocol'] == '10' for node in cluster.nodes), 10, 'protocol 10')
+
+
 @suite.test
 def the_old_version_refuses_parts_and_copies_from_peers(t):
-    def refuses_and_copies(s):
-        end(s)
-        before = sorted(os.listdir(os.path.join(s.dir, 'weft-data')))
-        with contextlib.suppress(ServerFailed):
-            begin(s, released_server(LAST))
-        equal(s.process.wait(30), 1, s.log_tail())
-        true(b'Cannot load' in s.log(), s.log_tail())
-        true(set(before) <= set(os.listdir(os.path.join(s.dir, 'weft-data'))), 'it keeps the files')
-        s.kill()
-        shutil.rmtree(os.path.join(s.dir, 'weft-data'))
-        begin(s, released_server(LAST))
-        cluster.wait_linked()
-        cluster.wait_equal()
-
     with Cluster(t, 3, DURABLE + ['--save', '']) as cluster:
-        wait_until(lambda: all(cluster.info(node)['cluster_protocol'] == '10' for node in cluster.nodes), 10, 'parts')
+        wait_new_formats(cluster)
         count_in_large_key(cluster, 1)
         cluster.wait_equal()
         cluster.call(3, 'SAVE')
@@ -233,8 +240,24 @@ def the_old_version_refuses_parts_and_copies_from_peers(t):
         cluster.call(2, 'ZINCRBY', 'board', 5, 'player7')
         cluster.wait_equal()
         for node in 3, 2:       # one has parts in its snapshot, the other a short removal in its WAL
-            refuses_and_copies(cluster.nodes[node])
+            refuses_and_copies(cluster, node)
             equal(cluster.call(node, 'ZRANGE', 'board', 0, -1, 'WITHSCORES'), [b'player7', b'5'])
+
+
+@suite.test
+def the_old_version_refuses_marks_of_removals_and_copies_from_peers(t):
+    with Cluster(t, 3, ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru']) as cluster:
+        wait_new_formats(cluster)
+        cluster.nodes[1].conn().pipeline([('HSET', 'session%d' % i, 'user', i, 'cart', 1) for i in range(1000)])
+        cluster.nodes[1].conn().pipeline([('HDEL', 'session%d' % i, 'cart') for i in range(1000)])
+        data = cluster.wait_equal()
+        refuses_and_copies(cluster, 1)
+        for node in 2, 3:       # beside an old member, their last snapshots have no marks
+            wait_until(lambda: cluster.info(node)['cluster_protocol'] == LAST_PROTOCOL, 10, 'it has seen the old one')
+            replace(cluster.nodes[node], released_server(LAST))
+            cluster.wait_linked()
+        equal(cluster.wait_equal(), data)
+        equal((len(data), cluster.call(3, 'HGETALL', 'session7')), (1000, [b'user', b'7']))
 
 
 @suite.test
