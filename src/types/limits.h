@@ -52,7 +52,7 @@ struct prng;
     L(inbox_bytes, 268435456, 1024, "bytes of published messages on their way to a shard")                   \
     L(cron_clients, 1000, 1, "clients that are looked after at once, or a tenth of them all")                \
     L(moving_clients, 64, 1, "clients on their way to other shards at once")                                 \
-    L(piece_bytes, 1048576, 4096, "bytes sent at once, so that it is seen how far a slow reader is")         \
+    L(piece_bytes, 523864, 4096, "bytes sent at once, so that it is seen how far a slow reader is")          \
     L(sort_room, 1000, 1, "elements more than SORT's LIMIT asks for, until the others are sorted out")       \
     L(list_cut, 2048, 16, "elements of a list that are cut out in whole chunks, and freed later")            \
     L(stream_cut, 8, 1, "chunks of a stream that are freed at once when it is trimmed")                      \

@@ -540,6 +540,11 @@ static void evict_clients(struct shard *shard)
  * keep nobody waiting. */
 #define SMALL_PIECE_BYTES (LIMIT(piece_bytes) < METER_MUCH_BYTES ? LIMIT(piece_bytes) : METER_MUCH_BYTES)
 
+/* A piece is eight full TCP segments of the loopback interface. With a whole number of pages, every piece of
+ * a stored value would start at the same offset in a page, and the kernel's copy then took 60% longer on an
+ * AMD Zen 3. */
+_Static_assert(LIMIT_MOST(piece_bytes) % SLAB_PAGE_BYTES, "pieces start at varying offsets in a page");
+
 static void send_piece(struct session *s)
 {
     struct io_slice slices[IO_SEND_SLICES_MAX];

@@ -12,7 +12,7 @@
 /* `received`: the bytes that are there of the request at which the session's parser has stopped. */
 static inline bool direct_input_pays(const struct session *session, size_t received)
 {
-    return session->parser.need > received + LIMIT(piece_bytes) / 32;
+    return session->parser.need > received + LIMIT(piece_bytes) / 16;
 }
 
 /* Between two rounds, for a session in the ready list. Moves its input to its tail, and appends at most `max`
