@@ -155,8 +155,14 @@ class Cluster:
         wait_until(lambda: all(map(sees_all, self.nodes)), 60, 'each node is linked with all others', 0.005)
 
     def wait_stable(self):
-        """Every node knows that all have all changes."""
-        wait_until(lambda: all(self.info(n)['cluster_unsettled_keys'] == '0' for n in self.nodes), 60, 'all is stable')
+        """Every node knows that all have the changes made before this call, and has compacted their metadata."""
+        began = time.monotonic()
+
+        def is_stable(node):
+            waited_ms = (time.monotonic() - began) * 1000
+            info = self.info(node)      # a plain SET leaves no metadata, so only the horizon shows that it has arrived
+            return int(info['cluster_horizon_age_ms']) < waited_ms and info['cluster_unsettled_keys'] == '0'
+        wait_until(lambda: all(map(is_stable, self.nodes)), 60, 'all is stable', 0.05)
 
     def overflow_backlog(self, node):
         """Writes more than a cluster-backlog-size of 1mb, so a peer that is cut off or down needs a repair."""
