@@ -19,14 +19,22 @@ def main():
     got = subprocess.run([sys.executable, os.path.join(HERE, 'concurrency_test.py'), '--server',
                           os.path.join(HERE, 'faulty_server.py')], env=env, stdout=subprocess.PIPE)
     text = got.stdout.decode('utf-8', 'replace')
-    found = re.findall(r'^  FAILED (\w+)', text, re.M)
     blind = re.findall(r'^  ok (\w+)', text, re.M)
     for name in blind:
         print('FAILED: %s saw nothing wrong with a server that breaks its promise' % name)
+    found, failed = 0, len(blind)
     for name, lines in re.findall(r'^  FAILED (\w+)\n((?:      .*\n)*)', text, re.M):
-        print('  %s found: %s' % (name, lines.strip().split('\n')[-1].strip()[:150]))
-    print('%d passed, %d failed' % (len(found), len(blind) + (not found)))
-    return 1 if blind or not found else 0
+        # Only an assertion is a finding. Crowd wraps its clients' exceptions as "AssertionError: client: Type: ...".
+        kinds = re.findall(r'^      ([\w.]+): (?:\w+: ([A-Z]\w+): )?', lines, re.M)
+        if kinds and (kinds[-1][1] or kinds[-1][0]) == 'AssertionError':
+            found += 1
+            print('  %s found: %s' % (name, lines.strip().split('\n')[-1].strip()[:150]))
+        else:
+            failed += 1
+            print('FAILED: %s broke before it could check anything\n%s' % (name, lines))
+    failed += not found
+    print('%d passed, %d failed' % (found, failed))
+    return 1 if failed else 0
 
 
 if __name__ == '__main__':
