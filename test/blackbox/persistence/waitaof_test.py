@@ -11,7 +11,7 @@ from cluster import Cluster, at_once  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
-from placement import wait_placed  # noqa: E402
+from placement import key_on, placed  # noqa: E402
 
 suite = Suite('WAITAOF')
 ALWAYS = ['--appendonly', 'yes', '--appendfsync', 'always']
@@ -161,15 +161,28 @@ def members_count_for_home_keys_through_any_node(t):
 
 @suite.test
 def with_a_factor_only_holders_count(t):
-    with Cluster(t, 3, [*ALWAYS, '--cluster-replication-factor', 2]) as cluster:
-        wait_placed(cluster, 2)
-        replies = set()
-        for key in range(12):
+    with placed(t, 3, 2, *ALWAYS) as cluster:
+        for holders in (1, 2), (1, 3), (2, 3):
             with cluster.nodes[1].conn() as c:
-                c('SET', key, 1)
-                if c.call('WAITAOF', 1, 1, 0)[0] != '-':        # the write has run on this node
-                    replies.add(tuple(c('WAITAOF', 1, 2, 50)))
-        true(replies == {(1, 1)}, repr(replies))
+                c('SET', key_on(cluster, *holders), 1)
+                equal([c('WAITAOF', 1, 1, 0), c('WAITAOF', 1, 2, 50)], [[1, 1]] * 2, repr(holders))
+
+
+@suite.test
+def writes_from_before_a_restart_of_their_holder_are_not_confirmed(t):
+    with placed(t, 2, 1, *NEVER) as cluster:
+        keys = [key_on(cluster, node) for node in (1, 2)]
+        clients = [cluster.nodes[1].conn() for _ in keys]
+        for c in clients:
+            c('SET', keys[1], 'not synced')
+        cluster.nodes[2].restart()
+        cluster.wait_linked()
+        wait_until(lambda: clients[0].call('GET', keys[1])[0] != '-', 30, 'node 2 serves again')
+        for c, key in zip(clients, keys):
+            c('SET', key, 'after the restart')
+            equal([c('WAITAOF', 1, 0, 0), c('WAITAOF', 1, 0, 0)], [[0, 0]] * 2)
+            c('SET', key, 'repeated')
+            equal(c('WAITAOF', 1, 0, 0), [1, 0])
 
 
 if __name__ == '__main__':
