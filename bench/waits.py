@@ -17,7 +17,7 @@ from collections.abc import Callable
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
 import server as servers  # noqa: E402
 from cluster import Cluster  # type: ignore[attr-defined]  # noqa: E402 (the tests' module, not bench/cluster.py)
-from harness import Context  # noqa: E402
+from harness import Context, Suite  # noqa: E402
 
 HOLDBACK_S = 0.3
 
@@ -65,7 +65,7 @@ def main() -> bool:
     parser = argparse.ArgumentParser(description=__doc__.split('\n')[0])
     parser.add_argument('--rounds', type=int, default=5)
     rounds = parser.parse_args().rounds
-    context, is_late = Context(None, types.SimpleNamespace(server=servers.WEFT, shards=2)), False
+    context, is_late = Context(Suite('waits'), types.SimpleNamespace(server=servers.WEFT, shards=2)), False
     for measure, bound_s in BOUNDS_S.items():
         times_s = []
         for _ in range(rounds):
