@@ -349,10 +349,11 @@ def unread(rows):
         if os.path.basename(os.path.dirname(path)) != 'config':
             with open(path, encoding='utf-8') as f:
                 text += f.read()
+    words = set(re.findall(r'\w+', text))
     for row in rows:
         if row['state'] == 'effect':
             word = row.get('field') or SPECIAL_FIELDS.get(row['name']) or FILE_READERS[row['name']]
-            if not re.search(r'(->|\.|\b)%s\b' % re.escape(word), text):
+            if word not in words:
                 yield row['name']
 
 
