@@ -3,6 +3,7 @@
 also on a disk that keeps only what was synced (disk.py).
 
 WEFT_KILLS=200: so many kills (default 12). That `everysec` loses at most a second is judged by the simulator."""
+import contextlib
 import glob
 import os
 import random
@@ -73,9 +74,42 @@ def an_image_has_everything(t):
         kill(s)
 
 
+def slow_syncs(delay_us):
+    """The environment of a server with `--io epoll` whose syncs take so much longer."""
+    subprocess.run(['make', '-s', '-C', servers.ROOT, 'build/bench/syncs.so'], check=True)
+    return {'LD_PRELOAD': os.path.join(servers.ROOT, 'build/bench/syncs.so'), 'WEFT_SYNC_US': str(delay_us),
+            'ASAN_OPTIONS': 'verify_asan_link_order=0'}
+
+
+@suite.test
+def writes_during_the_final_save_are_kept(t):
+    """Slow syncs keep the server saving long after the snapshot has passed the keys that are written."""
+    s = t.start(['--save', '3600 1', '--io', 'epoll'], env=slow_syncs(100000))
+    acknowledged = []
+
+    def wrote_while_it_saved():
+        c, before = s.conn(), len(acknowledged)
+        c('SET', 'early', before)
+        s.process.terminate()
+        wait_until(lambda: b'Saving before exiting' in s.log(), 10, 'the final save has begun', 0.001)
+        with contextlib.suppress(ConnectionClosed, ConnectionError):
+            while True:
+                key = 'late%d' % len(acknowledged)
+                equal(c('SET', key, 1), b'OK')
+                acknowledged.append(key)
+                time.sleep(0.001)
+        equal(s.process.wait(servers.PATIENCE_S), 0)
+        kill(s)
+        c = again(s)
+        equal(c('GET', 'early'), b'%d' % before)
+        equal([key for key in acknowledged if not c('EXISTS', key)], [], 'lost')
+        return len(acknowledged) - before >= 10
+    wait_until(wrote_while_it_saved, 60, 'ten writes are acknowledged during one final save')
+
+
 @suite.test
 def a_polite_stop_saves(t):
-    """... if there are rules; what comes while it saves is kept, too. SHUTDOWN NOSAVE does not."""
+    """... if there are rules. SHUTDOWN NOSAVE does not."""
     s = start(t, '--save', '3600 1')
     with s.conn() as c:
         c('SET', 'a', 1)
@@ -305,11 +339,8 @@ def a_full_disk_refuses_writes_and_recovers(t):
 
 @suite.test
 def slow_syncs_are_latency_events(t):
-    subprocess.run(['make', '-s', '-C', servers.ROOT, 'build/bench/syncs.so'], check=True)
-    env = {'LD_PRELOAD': os.path.join(servers.ROOT, 'build/bench/syncs.so'), 'WEFT_SYNC_US': '30000',
-           'ASAN_OPTIONS': 'verify_asan_link_order=0'}
     c = t.start(['--appendonly', 'yes', '--appendfsync', 'always', '--latency-monitor-threshold', 20, '--io', 'epoll'],
-                env=env).conn()
+                env=slow_syncs(30000)).conn()
 
     def longest_ms():
         c('SET', 'k', 1)

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """Scripts that lock only their KEYS: they run beside what holds other partitions, and stay atomic."""
+import collections
 import concurrent.futures
 import os
 import random
@@ -61,17 +62,23 @@ def sums_hold_beside_scripts_that_stray(t):
     c('MSET', *(word for account in ACCOUNTS for word in (account, 0)))
 
     def work(seed):
-        rng = random.Random(seed)
+        rng, moved = random.Random(seed), collections.Counter()
         with s.conn() as own:
             for _ in range(150):
                 pairs = [rng.sample(ACCOUNTS, 2) for _ in range(20)]
+                moved.subtract(payer for payer, _ in pairs)
+                moved.update(payee for _, payee in pairs)
                 name = own('SCRIPT', 'LOAD', TRANSFER)
                 lines = [('EVALSHA', name, 2, *pair) if seed else ('EVAL', STRAYING, 1, *pair) for pair in pairs]
                 *replies, balances = own.pipeline(lines + [('MGET', *ACCOUNTS)])
                 equal([plain(reply) for reply in replies], [None] * len(pairs))
                 equal(sum(map(int, plain(balances))), 0)
+        return moved
     with concurrent.futures.ThreadPoolExecutor(4) as pool:
-        list(pool.map(work, range(4)))
+        moves = list(pool.map(work, range(4)))
+    wanted = [sum(moved[account] for moved in moves) for account in ACCOUNTS]
+    true(any(wanted), 'the transfers do not cancel out')
+    equal(list(map(int, c('MGET', *ACCOUNTS))), wanted, 'each transfer has run once')
 
 
 @suite.test
