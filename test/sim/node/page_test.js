@@ -493,15 +493,16 @@ async function testBig() {
     await page.keyboard.press(' ');
     check('a frame of playing costs little, all in sight', whole < 50, whole);
     check('and close up', near < 50, near);
-    const took = await page.evaluate(() => new Promise((done) => {
-        const start = performance.now();
+    const beforeFilter = await spent();
+    await page.evaluate(() => new Promise((done) => {
         document.getElementById('filter').value = 'applied user:1';
         document.getElementById('filter').dispatchEvent(new Event('input'));
         const poll = () => (/of/.test(document.getElementById('shown').textContent) && parseInt(document.getElementById('shown').textContent.replace(/,/g, ''), 10) < 90000
-            ? done(performance.now() - start) : setTimeout(poll, 10));
+            ? done() : setTimeout(poll, 10));
         poll();
     }));
-    check('filters in little time', took < 5000, took);
+    const took = await spent() - beforeFilter;
+    check('filters in little CPU time', took < 5000, took);
     check('few elements', (await page.evaluate(() => document.querySelectorAll('*').length)) < 1500);
     console.log(total + ' events: open after ' + loaded + ' ms, a frame of playing costs ' + whole.toFixed(1) + ' ms with all in sight, ' + near.toFixed(1) + ' ms close up');
     await close(page, 'big');
