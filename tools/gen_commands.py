@@ -479,7 +479,7 @@ DIFFERENCES = (
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",
     "ACL rules for modules are refused, and ACL CAT omits commands that weft does not have.",
-    "Some INFO fields are constant (docs/operate/info.md), and some directives have no effect "
+    "Some INFO fields are constant (docs/reference/info.md), and some directives have no effect "
     "([configuration](configuration.md)).")
 
 

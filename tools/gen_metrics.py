@@ -218,7 +218,7 @@ def metrics_page(sections):
     out = ['<!-- %s. -->' % MADE, '# Metrics', '',
            pages.paragraph(pages.link_pages('''
                This page lists every metric and INFO field, with its name in each system. To set up the export, see
-               docs/operate/monitoring.md. Some fields are constant: see docs/operate/info.md.''')), '',
+               docs/operate/monitoring.md. Some fields are constant: see docs/reference/info.md.''')), '',
            pages.item('''
                **INFO** is the field's name in the section of that heading. A row without a type appears only there. A
                name such as `db<N>` stands for one line per item.'''),

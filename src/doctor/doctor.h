@@ -4,7 +4,7 @@
  *         slow commands, clients, peers              cause before what it has caused
  *
  * Pure: it reads no clock and takes no memory, and one case always has the same findings. Who gathers the
- * case: telemetry/doctor_case.c. The rules in words: docs/operate/doctor-causes.md. Cost: rules times
+ * case: telemetry/doctor_case.c. The rules in words: docs/reference/doctor-causes.md. Cost: rules times
  * seconds.
  * Tests: test/unit/telemetry/doctor_test.c, test/blackbox/telemetry/doctor_test.py; its judge is the
  * simulator, sim/doctor/. */

@@ -746,8 +746,8 @@ def everything_at_once(t):
 # ---- INFO: every field
 
 def constant_fields():
-    """docs/operate/info.md: the fields that never move, with their value."""
-    with open(os.path.join(servers.ROOT, 'docs', 'operate', 'info.md')) as f:
+    """docs/reference/info.md: the fields that never move, with their value."""
+    with open(os.path.join(servers.ROOT, 'docs', 'reference', 'info.md')) as f:
         lines = f.read().split('## Constant fields\n')[1].split('\n#')[0].splitlines()
     rows = [[cell.strip() for cell in line.split('|')[1:-1]] for line in lines if line.startswith('| ')]
     return {name: value for names, value, why in rows[1:] if '---' not in names for name in names.split()}
@@ -839,7 +839,7 @@ def use_cpu(server, look):
 
 @suite.test
 def info_fields_move_or_are_constant(t):
-    """Each field is counted for real, or docs/operate/info.md says why not."""
+    """Each field is counted for real, or docs/reference/info.md says why not."""
     need_weft(t)
     server = t.start(shards=2)
     c = server.conn()
@@ -867,15 +867,15 @@ def info_fields_move_or_are_constant(t):
     wait_until(lambda: c('ROLE')[3] == b'connected', 20, 'it follows')
     look()
     constant = constant_fields()
-    equal(sorted(set(constant) - set(seen[0])), [], 'fields of docs/operate/info.md that INFO does not have')
+    equal(sorted(set(constant) - set(seen[0])), [], 'fields of docs/reference/info.md that INFO does not have')
     fixed = {'total_system_memory', 'total_system_memory_human', 'used_memory_startup', 'rdb_last_save_time'}
     problems = []
     for name in seen[0]:
         values = {s[name] for s in seen}
         if name in constant and values != {constant[name]}:
-            problems.append('%s is %s, not what docs/operate/info.md says' % (name, sorted(values)))
+            problems.append('%s is %s, not what docs/reference/info.md says' % (name, sorted(values)))
         elif name not in constant and name not in fixed and len(values) == 1:
-            problems.append('%s stays %s, and docs/operate/info.md does not say why' % (name, values))
+            problems.append('%s stays %s, and docs/reference/info.md does not say why' % (name, values))
     equal(problems, [])
 
 
