@@ -1,7 +1,7 @@
 # The chart's values, with their defaults. docs/operate/kubernetes.md says how to install and operate it.
 
-# consistent     All keys are home keys, and the WAL is synced before each reply, so any Redis application is safe.
-#                It needs a majority of the pods. Removed pods drain first.
+# consistent     All keys are home keys, and the WAL is synced before each reply. It needs a majority of the pods.
+#                docs/operate/home-keys.md lists its differences from one Redis. Removed pods drain first.
 # active-active  Every pod holds all the data and takes writes by itself. Concurrent writes merge. Locks, rate limits
 #                and queues need `cluster-home-keys` in `config`.
 # partitioned    As active-active, but only `replicationFactor` pods hold each key. Removed pods drain first.
