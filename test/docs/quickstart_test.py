@@ -238,6 +238,32 @@ def replication_set_it_up(t, reader, start):
     wait_until(lambda: reader.ask(ports[2], 'GET', 'greeting') == b'hello', 10, 'the key replicates')
 
 
+@follows('docs/start/production.md', 'printf', 'cluster-node-id', 'export', 'curl')
+def production(t, reader, secrets, configuration, check, backup):
+    # Each machine is a loopback address here, with a directory of its own.
+    nodes = 1, 2, 3
+    reader.names = {'10.0.0.': '127.0.0.', '16379': servers.free_port()}
+    for command in secrets.commands:
+        reader.run(command)
+    install = manual.inline(secrets.page, 'sudo install')
+    reader.run('mkdir -p /etc/weft; ' + manual.replace(install, 'sudo install -o weft', 'install'))
+    reader.typed.add(configuration.text)
+    for node in nodes:
+        lines = configuration.commands
+        text = '\n'.join([x.removesuffix('1') + str(node) for x in lines[:4]] + lines[4:])
+        reader.write('%d/weft.conf' % node, reader.localize(manual.replace(text, '/var/lib/weft', str(node))))
+        reader.start('env -u WEFT_PORT weft-server %d/weft.conf' % node, lambda: True)
+    for node in nodes:
+        probe = 'curl -fs http://10.0.0.%d:8379/health/ready >/dev/null && echo ready || true' % node
+        wait_until(lambda: reader.run(probe) == 'ready', 30, 'node %d is ready' % node, 0.1)
+    for command in check.commands + backup.commands:
+        reader.run(command)
+    true('greeting' in reader.read('backup.rdb'), 'the backup has the key')
+    members = reader.run('redis-cli --tls --cacert ca.crt CLUSTER NODES')
+    true(all('127.0.0.%d:' % node in members for node in nodes), members)
+    true('NOAUTH' in reader.run('env -u REDISCLI_AUTH redis-cli --tls --cacert ca.crt PING || true'), 'the password')
+
+
 @follows('docs/operate/placement.md', 'redis-cli CONFIG SET')
 def placement(t, reader, story):
     _, ports = start_cluster(reader)
