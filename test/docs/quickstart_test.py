@@ -108,9 +108,9 @@ def new_blocks_are_noticed(t):
 
 @follows('README.md', 'make run', '$ redis-cli\n', '$ redis-cli --raw')
 def readme(t, reader, make, session, diagnostics):
-    run, test = make.commands
+    run, test, *other_tiers = make.commands
     true(without_comment(test) in manual.read('.ci/run').split('\n'), 'CI runs `%s`, which runs this suite' % test)
-    reader.typed.add(test)
+    reader.typed.update((test, *other_tiers))  # these would run this suite again
     reader.clone()
     server = reader.start(run)
 
