@@ -110,7 +110,7 @@ spec:
             weight: 100
       containers:
       - name: weft
-        image: weft:0.3.0
+        image: weft:0.4.0
         envFrom:
         - configMapRef:
             name: weft
