@@ -181,3 +181,62 @@ APART = {
         XADD stream:large 600-0 from 2
     '''),
 }
+
+# Keys of more than 1,024 elements, which members store in parts since release 0.3.0.
+PARTS_SIZE = 1100
+CREATE_IN_PARTS = [
+    ['HSET', 'parts:hash', *interleave(numbered('f', PARTS_SIZE), numbered('v', PARTS_SIZE))],
+    ['HPEXPIREAT', 'parts:hash', FAR_MS, 'FIELDS', 3, *numbered('f', 3)],
+    ['SADD', 'parts:set', *numbered('m', PARTS_SIZE)],
+    ['RPUSH', 'parts:list', *numbered('e', PARTS_SIZE)],
+    ['ZADD', 'parts:board', *interleave(range(PARTS_SIZE), numbered('player', PARTS_SIZE))],
+    *(['ZINCRBY', 'parts:board', 1, player] for player in numbered('player', 20)),
+    *(['XADD', 'parts:stream', f'{i}-1', 'f', 1] for i in range(PARTS_SIZE)),
+]
+
+CHANGE_IN_PARTS = script('''
+    HSET parts:hash f7 changed added 1
+    HDEL parts:hash f8
+    SREM parts:set m7
+    LSET parts:list 7 changed
+    ZINCRBY parts:board 2 player7
+    XDEL parts:stream 7-1
+''')
+
+PARTS_APART = {
+    1: script('UNLINK parts:board'),
+    2: script('''
+        ZINCRBY parts:board 5 player7
+        SADD parts:set from-2
+    '''),
+}
+
+# Shared users and settings. Each member's configuration has the user `leaver`, and none of these directives.
+SETTINGS_ARGS = ['--cluster-shared-settings', 'yes', '--user', 'leaver', 'on', '>old', '~*', '+@all']
+SETTINGS_DIRECTIVES = 'maxmemory', 'notify-keyspace-events', 'slowlog-max-len'
+CHANGE_SETTINGS = script('''
+    ACL SETUSER app on >first >revoked ~app:* &news +@read '(~other +set)'
+    ACL SETUSER paused on >word ~* +@all
+    CONFIG SET maxmemory 100mb notify-keyspace-events Ex
+''')
+
+SETTINGS_APART = {
+    1: script('''
+        ACL DELUSER leaver
+        ACL SETUSER app <revoked
+        CONFIG SET maxmemory 200mb
+    '''),
+    2: script('''
+        ACL SETUSER leaver >edited
+        ACL SETUSER app >second
+        ACL SETUSER paused off
+        CONFIG SET slowlog-max-len 77
+    '''),
+}
+
+# A cache. Member 1 removes the field `cart` from some sessions, misses one in a write, and evicts them all.
+CACHE_ARGS = ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru']
+SESSIONS = numbered('session:', 24)
+EVICTED_BEFORE_SAVE, EVICTED_AFTER_SAVE = SESSIONS[:12], SESSIONS[12:]
+WITHOUT_CART = EVICTED_BEFORE_SAVE[:4] + EVICTED_AFTER_SAVE[:4]
+MISSED = SESSIONS[-1]

@@ -14,7 +14,8 @@ from homes import wait_voters
 def deployment(t):
     """Servers for which nearly every field and metric applies: two members with an archive, and a replica."""
     with tempfile.TemporaryDirectory() as bucket:
-        args = ['--shards', 2, '--appendonly', 'yes', '--maxmemory', '1gb', '--archive-url', 'file://' + bucket]
+        args = ['--shards', 2, '--appendonly', 'yes', '--maxmemory', '1gb', '--archive-url', 'file://' + bucket,
+                '--maxmemory-policy', 'allkeys-lru', '--cluster-shared-settings', 'yes']
         with Cluster(t, 2, args, http=True) as cluster:
             member = cluster.nodes[1]
             replica = web.start(t, '--replicaof', '127.0.0.1', member.port, shards=2)

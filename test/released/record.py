@@ -8,6 +8,7 @@ Without --server it builds the commit's server first."""
 import argparse
 import json
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -15,17 +16,18 @@ import tarfile
 import tempfile
 import time
 
+import formats
 import history
 import names
 import stored
 import server as servers
 from archives import archived
-from cluster import Cluster, config_file
+from cluster import Cluster, config_file, number
 from harness import Suite, true, wait_until
-from homes import change
+from homes import change, insist, wait_voters
 from placement import set_factor, wait_placed
 from queries import play
-from releases import server_of_commit
+from releases import end, server_of_commit
 
 suite = Suite('record the fixtures of a release')
 CREATE, CHANGE = history.CREATE + history.CREATE_NEWER, history.CHANGE + history.CHANGE_NEWER
@@ -120,12 +122,12 @@ def cluster(t):
             write_expected(f'{t.options.release}/cluster-archive.jsonl', stored.contents(writer))
             pack(f'{t.options.release}/cluster-archive', directory, 'bucket')
             members.network.cut(1, 2)
-            for number, s in members.nodes.items():
-                play(s, history.APART[number])
-                write_expected(f'{t.options.release}/member-{number}.jsonl', stored.contents(s))
+            for node, s in members.nodes.items():
+                play(s, history.APART[node])
+                write_expected(f'{t.options.release}/member-{node}.jsonl', stored.contents(s))
             time.sleep(1)
-            for number, s in members.nodes.items():
-                pack(f'{t.options.release}/member-{number}', s.dir, 'weft-data')  # what a kill would leave
+            for node, s in members.nodes.items():
+                pack(f'{t.options.release}/member-{node}', s.dir, 'weft-data')  # what a kill would leave
             # What the members come to without a restart is also what they must come to after one.
             members.network.heal()
             members.wait_equal()
@@ -165,10 +167,149 @@ def cluster_with_a_factor(t):
                 pack(f'{t.options.release}/factor-archive', directory, 'bucket')
                 for node, s in members.nodes.items():
                     pack(f'{t.options.release}/factor-{node}', s.dir, 'weft-data')
-            rewritten = members.file(1).read_text().splitlines()
+            rewritten = pathlib.Path(one.config).read_text().splitlines()
             write_expected(f'{t.options.release}/factor.conf',
                            [line for line in rewritten if re.search('cluster-(replication-factor|home-keys) ', line)])
         t.stop_all()  # before their bucket is removed
+
+
+def pack_running(name, members, read=stored.contents):
+    """Records what a kill would leave of each member, and what it must then hold."""
+    for node, s in members.nodes.items():
+        write_expected(f'{name}-{node}.jsonl', read(s))
+    time.sleep(1)   # for what no reply waits for, such as evictions and a peer's changes
+    for node, s in members.nodes.items():
+        with s.suspended():
+            pack(f'{name}-{node}', s.dir, 'weft-data')
+
+
+def wait_new_formats(members):
+    wait_until(lambda: all(number(members, node, 'protocol') >= 10 for node in members.nodes), 10,
+               'each member knows the version of the other')
+
+
+@suite.test
+def stopped_cluster(t):
+    """Three members with a factor, home keys and default persistence stop in turn. The first misses some writes."""
+    with Cluster(t, 3, UNUSED_ADDRESS + ['--shards', 2]) as members:
+        one, two = members.nodes[1], members.nodes[2]
+        play(one, history.CREATE_SMALL + history.CREATE_NEWER + history.CHANGE)
+        members.wait_equal()
+        set_factor(members, 1, 2)
+        change(members, 1, 'hash:* stream:* only-on-*')
+        wait_placed(members, 2)
+        wait_voters(members)
+        members.wait_stable()
+        end(one)
+        insist(two, 'EXISTS', 'hash:small')
+        play(two, history.CHANGE_NEWER + history.APART[1] + history.APART[2])
+        write_expected(f'{t.options.release}/stopped.jsonl', stored.contents(two))
+        end(two)
+        end(members.nodes[3])
+        for node, s in members.nodes.items():
+            pack(f'{t.options.release}/stopped-{node}', s.dir, 'weft-data')
+
+
+@suite.test
+def shared_settings(t):
+    """Two members without persistence have changed users and directives, at last during a partition."""
+    def wait_same():
+        wait_until(lambda: stored.settings(members.nodes[1]) == stored.settings(members.nodes[2]), 30, 'both agree')
+
+    with Cluster(t, 2, UNUSED_ADDRESS + history.SETTINGS_ARGS + ['--save', '']) as members:
+        play(members.nodes[1], history.CHANGE_SETTINGS)
+        wait_same()
+        members.network.cut(1, 2)
+        for node, commands in history.SETTINGS_APART.items():
+            play(members.nodes[node], commands)
+        pack_running(f'{t.options.release}/settings', members, stored.settings)
+        members.network.heal()
+        wait_same()
+        write_expected(f'{t.options.release}/settings-merged.jsonl', stored.settings(members.nodes[1]))
+
+
+@suite.test
+def large_keys(t):
+    """Member 1 has parts in its snapshot and a short removal in its WAL. Member 2's WAL has a repair in parts."""
+    with Cluster(t, 2, DURABLE + UNUSED_ADDRESS + ['--shards', 2, '--cluster-backlog-size', '1mb']) as members:
+        wait_new_formats(members)
+        play(members.nodes[1], history.CREATE_IN_PARTS)
+        members.wait_equal()
+        for s in members.nodes.values():
+            save(s)
+        members.network.cut(1, 2)
+        play(members.nodes[1], history.CHANGE_IN_PARTS)
+        members.overflow_backlog(1)
+        members.network.heal()
+        members.wait_equal()
+        members.wait_stable()
+        members.network.cut(1, 2)
+        for node, commands in history.PARTS_APART.items():
+            play(members.nodes[node], commands)
+        pack_running(f'{t.options.release}/large', members)
+        members.network.heal()
+        members.wait_equal()
+        write_expected(f'{t.options.release}/large-merged.jsonl', stored.contents(members.nodes[1]))
+
+
+def evict(server, policy, keys):
+    """The policy must take exactly these keys. Some of them lose a field first."""
+    play(server, [['HDEL', key, 'cart'] for key in keys if key in history.WITHOUT_CART])
+    with server.conn() as c:
+        c('CONFIG', 'SET', 'maxmemory-policy', policy, 'maxmemory', 1)
+        wait_until(lambda: c('EXISTS', *keys) == 0, 30, 'they are evicted')
+        c('CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru', 'maxmemory', '100mb')
+
+
+def record_cache(t, name, evicting):
+    """Member 1 evicts during a partition, before and after its snapshot. Member 2 keeps all keys."""
+    with Cluster(t, 2, DURABLE + UNUSED_ADDRESS + ['--shards', 2],
+                 each=lambda node: history.CACHE_ARGS if node in evicting else ()) as members:
+        one = members.nodes[1]
+        wait_new_formats(members)
+        play(one, [['HSET', key, 'user', key, 'cart', 1] for key in history.SESSIONS])
+        play(one, [['PEXPIREAT', key, history.FAR_MS] for key in history.EVICTED_BEFORE_SAVE])
+        members.wait_equal()
+        members.wait_stable()
+        save(members.nodes[2])
+        members.network.cut(1, 2)
+        members.network.close_cut_links()
+        time.sleep(5)   # until member 2 counts as away, which INFO does not show
+        evict(one, 'volatile-lru', history.EVICTED_BEFORE_SAVE)
+        save(one)
+        evict(one, 'allkeys-lru', history.EVICTED_AFTER_SAVE)
+        play(one, [['PEXPIREAT', history.MISSED, history.FAR_MS], ['SET', 'after-eviction', 1]])
+        pack_running(f'{t.options.release}/{name}', members)
+
+
+@suite.test
+def caches(t):
+    record_cache(t, 'cache', evicting=(1, 2))
+
+
+@suite.test
+def cache_beside_a_full_member(t):
+    """Only here is a miss stored as an eviction flag."""
+    record_cache(t, 'mixed-cache', evicting=(1,))
+
+
+@suite.test
+def reused_origins(t):
+    """Member 2 starts and writes until it has reused origins, which takes more than 512 starts."""
+    with Cluster(t, 2, UNUSED_ADDRESS + ['--shards', 2, '--appendonly', 'yes']) as members:
+        two, left = members.nodes[2], 3
+        while left:
+            left -= 'members 3' in formats.small_files(two.dir)
+            play(two, [['INCR', '{starts}:count'], ['RPUSH', '{starts}:list', 1], ['WAIT', 1, 0]])
+            end(two)
+            os.remove(two.log_path)
+            two.start()
+        members.wait_equal()
+        write_expected(f'{t.options.release}/reused.jsonl', stored.contents(two))
+        for node, s in members.nodes.items():
+            save(s)
+            end(s)
+            pack(f'{t.options.release}/reused-{node}', s.dir, 'weft-data')
 
 
 def git(*words):

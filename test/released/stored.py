@@ -4,12 +4,16 @@ import glob
 import hashlib
 import json
 import os
+import pathlib
+import re
 import sys
 import tarfile
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
+from cluster import Cluster  # noqa: E402
 from harness import equal  # noqa: E402
+from history import SETTINGS_DIRECTIVES  # noqa: E402
 
 RELEASES = sorted(os.path.dirname(path) for path in glob.glob('*/names.txt', root_dir=HERE))
 DATABASES = 16
@@ -67,6 +71,17 @@ def contents(server):
     return lines + sorted(json.dumps(as_text(pick(library, 'library_name', 'library_code'))) for library in libraries)
 
 
+def settings(server):
+    """One line of JSON for each user, and for each directive that history.py shares."""
+    def sort_passwords(user):   # their order differs between members
+        return re.sub(rb'( #\w+)+', lambda hashes: b' ' + b' '.join(sorted(hashes[0].split())), user)
+
+    with server.conn() as c:
+        users = sorted(map(sort_passwords, c('ACL', 'LIST')))
+        directives = [c('CONFIG', 'GET', name) for name in SETTINGS_DIRECTIVES]
+    return [json.dumps(as_text(line)) for line in users + directives]
+
+
 def having(fixture):
     """That fixture of each release that has it."""
     found = [f'{release}/{fixture}' for release in RELEASES if os.path.exists(f'{HERE}/{release}/{fixture}.tar.xz')]
@@ -88,3 +103,12 @@ def unpack(name, directory):
     with tarfile.open(os.path.join(HERE, name + '.tar.xz')) as archive:
         archive.extractall(directory)
     return directory
+
+
+def restarted(t, size, prefix, args, **how):
+    """A Cluster whose node N starts with the files of the fixture PREFIX-N, and with PREFIX.conf if there is one."""
+    def prepare(node, s):
+        config = pathlib.Path(HERE, prefix + '.conf')
+        s.config = str(config) if config.exists() else None
+        unpack(f'{prefix}-{node}', s.dir)
+    return Cluster(t, size, args, prepare=prepare, **how)

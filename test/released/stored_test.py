@@ -4,20 +4,36 @@
     test/released/stored_test.py [--server PATH] [name ...]
 """
 import os
-import pathlib
 import subprocess
 import tempfile
 
+import formats
+import history
 import stored
 import server as servers
-from cluster import Cluster, member_args, restart_all
+from cluster import member_args, restart_all
 from harness import Suite, equal, wait_until
 from homes import wait_patterns, wait_voters
 from placement import wait_placed
+from queries import OK
+from relay import Network
 
 suite = Suite('data of releases')
 DURABLE = ['--appendonly', 'yes']
 SHARES = 'version-3/shares'  # written by record_dotted.py, not by a release
+# What each fixture was recorded for, in the words of formats.py.
+FEATURES = {
+    '0.3.0/settings-1': {'settings 1'},
+    '0.3.0/settings-2': {'settings 1'},
+    '0.3.0/reused-1': {'members 3'},
+    '0.3.0/reused-2': {'members 3'},
+    **{f'0.3.0/{name}-{node}': {'home 1', 'members 2', 'versions 3'}
+       for name in ('factor', 'stopped') for node in (1, 2, 3)},
+    '0.3.0/large-1': {'parts', 'short removal'},
+    '0.3.0/large-2': {'parts', 'repair in parts'},
+    '0.3.0/cache-1': {'marks of removals', 'eviction'},
+    '0.3.0/mixed-cache-1': {'marks of removals', 'eviction', 'miss'},
+}
 
 
 def beside(fixture, name):
@@ -31,13 +47,25 @@ def archives():
               for fixture in stored.having('node-archive') + stored.having('factor-archive'))]
 
 
-def restarted(t, size, prefix):
-    """Node N starts with the files of the fixture PREFIX-N, and with PREFIX.conf if there is one."""
-    def prepare(node, s):
-        config = pathlib.Path(stored.HERE, prefix + '.conf')
-        s.config = str(config) if config.exists() else None
-        stored.unpack(f'{prefix}-{node}', s.dir)
-    return Cluster(t, size, DURABLE + ['--shards', 2], prepare=prepare)
+def restarted(t, size, prefix, *args, **how):
+    return stored.restarted(t, size, prefix, [*DURABLE, '--shards', 2, *args], **how)
+
+
+def split_network(links):
+    network = Network(links)
+    network.cut(1, 2)
+    return network
+
+
+def apart(t, prefix, *args, **how):
+    """Two members that cannot reach each other yet."""
+    return restarted(t, 2, prefix, '--cluster-start-wait-ms', 0, *args, network=split_network, awaits_links=False,
+                     **how)
+
+
+def clusters(name):
+    """The prefix of that cluster's fixtures, in each release that has them."""
+    return [fixture.removesuffix('-1') for fixture in stored.having(name + '-1')]
 
 
 def start_on(t, fixture, args, shards):
@@ -175,19 +203,26 @@ def a_member_starts_alone(t):
             stored.assert_holds(start_on(t, fixture, DURABLE + flags, 2), fixture)
 
 
+def check_merge(t, name):
+    with restarted(t, 2, name) as cluster:
+        if name.startswith('0.1.0/'):
+            wait_until(lambda: any(int(cluster.info(n)['cluster_returned_changes']) for n in (1, 2)), 20, 'the rejoin')
+        cluster.wait_equal()
+        for s in cluster.nodes.values():
+            stored.assert_holds(s, beside(name, 'members-merged'))
+    t.stop_all()
+
+
+@suite.test
+def members_of_0_1_0_merge_what_only_their_own_wal_has(t):
+    for _ in range(5):  # how the second member learns that the first has converted varies
+        check_merge(t, '0.1.0/member')
+
+
 @suite.test
 def members_merge_what_only_their_own_wal_has(t):
-    for fixture in stored.having('member-1'):
-        converts = fixture.startswith('0.1.0/')
-        for _ in range(5 if converts else 1):  # how the second member learns that the first has converted varies
-            with restarted(t, 2, beside(fixture, 'member')) as cluster:
-                if converts:
-                    wait_until(lambda: any(int(cluster.info(n)['cluster_returned_changes']) for n in (1, 2)), 20,
-                               'the rejoin')
-                cluster.wait_equal()
-                for s in cluster.nodes.values():
-                    stored.assert_holds(s, beside(fixture, 'members-merged'))
-            t.stop_all()
+    for name in clusters('member')[1:]:
+        check_merge(t, name)
 
 
 @suite.test
@@ -205,6 +240,114 @@ def members_keep_their_factor_and_home_keys(t):
                     stored.assert_holds(s, name)
                 wait_patterns(cluster, 'hash:* stream:* only-on-*')
                 equal([s.log().count(b'Changing cluster-home-keys') for s in cluster.nodes.values()], [0] * 3, start)
+        t.stop_all()
+
+
+@suite.test
+def fixtures_have_the_formats_of_their_release(t):
+    def features(fixture):
+        with tempfile.TemporaryDirectory() as directory:
+            return formats.features(stored.unpack(fixture, directory))
+
+    for fixture, wanted in FEATURES.items():
+        equal(features(fixture) & wanted, wanted, fixture)
+    equal(features('0.2.0/member-1'), {'members 1'}, 'an earlier release has none of them')
+
+
+@suite.test
+def members_keep_and_merge_shared_users_and_settings(t):
+    def admits(s, user, password):
+        with s.conn() as c:
+            return c.call('AUTH', user, password) == OK
+
+    for name in clusters('settings'):
+        with apart(t, name, *history.SETTINGS_ARGS) as cluster:
+            for node, s in cluster.nodes.items():
+                equal(stored.settings(s), stored.expected(f'{name}-{node}'))
+            cluster.network.heal()
+            cluster.wait_linked()
+            for start in 'first', 'second':
+                if start == 'second':
+                    restart_all(cluster)
+                for s in cluster.nodes.values():
+                    wait_until(lambda: stored.settings(s) == stored.expected(name + '-merged'), 30, 'it has merged')
+                    equal([admits(s, 'app', password) for password in ('first', 'second', 'revoked')],
+                          [True, True, False])
+                    equal([admits(s, 'leaver', 'old'), admits(s, 'paused', 'word')], [False, False])
+        t.stop_all()
+
+
+@suite.test
+def large_keys_open_and_merge(t):
+    """Only the increment that the removal of the board had not seen is left of it."""
+    for name in clusters('large'):
+        with apart(t, name) as cluster:
+            for node, s in cluster.nodes.items():
+                stored.assert_holds(s, f'{name}-{node}')
+            cluster.network.heal()
+            cluster.wait_linked()
+            equal(cluster.wait_equal()[b'parts:board'][1], [b'player7', b'5'])
+            for s in cluster.nodes.values():
+                stored.assert_holds(s, name + '-merged')
+        t.stop_all()
+
+
+@suite.test
+def large_keys_open_without_a_cluster(t):
+    for fixture in stored.having('large-1') + stored.having('large-2'):
+        assert_keeps(start_on(t, fixture, DURABLE, 3), fixture)
+
+
+def sessions(cluster, node):
+    with cluster.nodes[node].conn() as c:
+        return {key: sorted(fields) for key in history.SESSIONS if (fields := c('HKEYS', key))}
+
+
+@suite.test
+def a_cache_remembers_which_evicted_keys_had_removals(t):
+    """Member 2 uses all sessions. They return to member 1, but for those that it had removed from or missed."""
+    gone = {*history.WITHOUT_CART, history.MISSED}
+    wanted = {key: [b'cart', b'user'] for key in history.SESSIONS if key not in gone}
+    for name in clusters('cache'):
+        with apart(t, name, *history.CACHE_ARGS) as cluster:
+            for node, s in cluster.nodes.items():
+                stored.assert_holds(s, f'{name}-{node}')
+            cluster.network.heal()
+            wait_until(lambda: sessions(cluster, 2) == wanted == sessions(cluster, 1), 30, 'the sessions in use return')
+            equal(cluster.wait_equal()[b'after-eviction'][1], b'1')
+        t.stop_all()
+
+
+@suite.test
+def the_evictions_of_a_cache_cost_a_full_member_nothing(t):
+    """It keeps every session. The fields that the cache has removed do not return to the cache."""
+    for name in clusters('mixed-cache'):
+        with apart(t, name, each=lambda node: history.CACHE_ARGS if node == 1 else ()) as cluster:
+            for node, s in cluster.nodes.items():
+                stored.assert_holds(s, f'{name}-{node}')
+            cluster.network.heal()
+            cluster.wait_linked()
+            cluster.wait_stable()
+            equal(cluster.call(2, 'GET', 'after-eviction'), b'1')
+            equal([cluster.call(2, 'HGET', key, 'user').decode() for key in history.SESSIONS], history.SESSIONS)
+            equal({key for key, fields in sessions(cluster, 2).items() if b'cart' in fields} | {*history.WITHOUT_CART},
+                  {*history.SESSIONS})
+            equal([key for key in history.WITHOUT_CART if cluster.call(1, 'HEXISTS', key, 'cart')], [])
+        t.stop_all()
+
+
+@suite.test
+def members_go_on_reusing_origins(t):
+    for name in clusters('reused'):
+        with restarted(t, 2, name) as cluster:
+            for s in cluster.nodes.values():
+                stored.assert_holds(s, name)
+                equal(s.info()['cluster_protocol_required'], '10')
+            count = cluster.call(1, 'LLEN', '{starts}:list')
+            for added in 1, 2, 3:
+                equal(cluster.call(2, 'INCR', '{starts}:count'), count + added)
+                cluster.restart(2)
+            equal(cluster.wait_equal()[b'{starts}:count'][1], b'%d' % (count + 3))
         t.stop_all()
 
 
