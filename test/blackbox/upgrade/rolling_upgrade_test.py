@@ -9,18 +9,20 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
+import formats  # noqa: E402
 import resp  # noqa: E402
+import stored  # noqa: E402
 from archives import Bucket, archived  # noqa: E402
 from backups import go_back  # noqa: E402
-from cluster import Cluster, Writers, at_once  # noqa: E402
+from cluster import QUICK, Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, wait_voters  # noqa: E402
 from placement import wait_placed  # noqa: E402
-from releases import begin, end, released_server, replace  # noqa: E402
-from server import ServerFailed  # noqa: E402
+from releases import LAST, begin, end, released_server, replace  # noqa: E402
 
 suite = Suite('rolling upgrade')
-LAST, LAST_PROTOCOL = '0.2.0', '9'
+LAST_PROTOCOL = '10'
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 FACTOR = ['--cluster-replication-factor', 2]
 NOT_RUN = (b'LOADING', b'CLUSTERDOWN', b'TRYAGAIN')
@@ -208,21 +210,19 @@ def a_large_key_is_removed_and_repaired_across_versions(t):
             equal(cluster.call(2, 'ZRANGE', 'board', 0, -1, 'WITHSCORES'), [b'player7', b'5'])
 
 
-def refuses_and_copies(cluster, node):
-    """The last release must not load a part of files that it cannot read whole."""
+def go_back_alone(cluster, node, feature):
+    """Restarts the node with the last release, on files with that feature. It cannot copy from its peers."""
     s = cluster.nodes[node]
+    data = cluster.wait_equal()
     end(s)
-    before = sorted(os.listdir(os.path.join(s.dir, 'weft-data')))
-    with contextlib.suppress(ServerFailed):
-        begin(s, released_server(LAST))
-    equal(s.process.wait(30), 1, s.log_tail())
-    true(b'Cannot load' in s.log(), s.log_tail())
-    true(set(before) <= set(os.listdir(os.path.join(s.dir, 'weft-data'))), 'it keeps the files')
-    s.kill()
-    shutil.rmtree(os.path.join(s.dir, 'weft-data'))
+    true(feature in formats.features(s.dir), 'its files have ' + feature)
+    cluster.network.isolate(node)
+    cluster.network.close_cut_links()
     begin(s, released_server(LAST))
+    equal(cluster.contents(node), data)
+    cluster.network.heal()
     cluster.wait_linked()
-    cluster.wait_equal()
+    equal(cluster.wait_equal(), data)
 
 
 def wait_new_formats(cluster):
@@ -230,8 +230,8 @@ def wait_new_formats(cluster):
 
 
 @suite.test
-def the_old_version_refuses_parts_and_copies_from_peers(t):
-    with Cluster(t, 3, DURABLE + ['--save', '']) as cluster:
+def the_old_version_reads_parts(t):
+    with Cluster(t, 3, DURABLE + QUICK + ['--save', '']) as cluster:
         wait_new_formats(cluster)
         count_in_large_key(cluster, 1)
         cluster.wait_equal()
@@ -239,23 +239,26 @@ def the_old_version_refuses_parts_and_copies_from_peers(t):
         cluster.call(2, 'UNLINK', 'board')
         cluster.call(2, 'ZINCRBY', 'board', 5, 'player7')
         cluster.wait_equal()
-        for node in 3, 2:       # one has parts in its snapshot, the other a short removal in its WAL
-            refuses_and_copies(cluster, node)
+        for node, feature in (3, 'parts'), (2, 'short removal'):
+            go_back_alone(cluster, node, feature)
             equal(cluster.call(node, 'ZRANGE', 'board', 0, -1, 'WITHSCORES'), [b'player7', b'5'])
 
 
 @suite.test
-def the_old_version_refuses_marks_of_removals_and_copies_from_peers(t):
-    with Cluster(t, 3, ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru']) as cluster:
+def the_old_version_reads_marks_of_removals(t):
+    with Cluster(t, 3, QUICK + ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru']) as cluster:
         wait_new_formats(cluster)
         cluster.nodes[1].conn().pipeline([('HSET', 'session%d' % i, 'user', i, 'cart', 1) for i in range(1000)])
+        cluster.wait_equal()
+        end(cluster.nodes[3])       # marks are kept until all members have seen the removals
+        away = cluster.nodes.pop(3)
         cluster.nodes[1].conn().pipeline([('HDEL', 'session%d' % i, 'cart') for i in range(1000)])
         data = cluster.wait_equal()
-        refuses_and_copies(cluster, 1)
-        for node in 2, 3:       # beside an old member, their last snapshots have no marks
-            wait_until(lambda: cluster.info(node)['cluster_protocol'] == LAST_PROTOCOL, 10, 'it has seen the old one')
-            replace(cluster.nodes[node], released_server(LAST))
-            cluster.wait_linked()
+        go_back_alone(cluster, 1, 'marks of removals')
+        replace(cluster.nodes[2], released_server(LAST))
+        cluster.nodes[3] = away
+        begin(away, released_server(LAST))
+        cluster.wait_linked()
         equal(cluster.wait_equal(), data)
         equal((len(data), cluster.call(3, 'HGETALL', 'session7')), (1000, [b'user', b'7']))
 
@@ -267,7 +270,7 @@ def full_caches_of_both_versions_work_together(t):
         for node in 1, 2:
             replace(cluster.nodes[node], t.options.server)
         cluster.wait_linked()
-        wait_until(lambda: cluster.info(1)['cluster_eviction_partners'] == '1', 10, 'the new nodes share evictions')
+        wait_until(lambda: cluster.info(1)['cluster_eviction_partners'] == '2', 10, 'all nodes share evictions')
         clients = [s.conn() for s in cluster.nodes.values()]
         for i in range(120):
             clients[i % 3].pipeline([('SET', 'fill:%d:%d' % (i, k), 'x' * 4000) for k in range(50)])
@@ -275,7 +278,7 @@ def full_caches_of_both_versions_work_together(t):
             c('SET', 'last', id(c))
             equal(c('WAIT', 2, 0), 2)
             equal({other('GET', 'last') for other in clients}, {b'%d' % id(c)})
-        true(int(cluster.nodes[3].info('stats')['evicted_keys']) > 0, 'the old node evicts by itself')
+        true(int(cluster.nodes[3].info('stats')['evicted_keys']) > 0, 'the old node evicts')
         true(b'invalid message' not in cluster.nodes[3].log(), cluster.nodes[3].log_tail())
 
 
@@ -294,7 +297,7 @@ def causal_nodes_of_both_versions_converge_after_a_silent_link(t):
 
 
 @suite.test
-def each_peer_gets_only_what_it_understands(t):
+def members_of_both_versions_show_and_acknowledge_each_other(t):
     def shows(node, versions, protocol):
         wait_until(lambda: ({peer: cluster.peer(node, peer)['version'] for peer in versions},
                             cluster.info(node)['cluster_protocol']) == (versions, protocol), 10,
@@ -307,43 +310,50 @@ def each_peer_gets_only_what_it_understands(t):
         version = cluster.nodes[1].info()['weft_version']
         shows(1, {2: version, 3: LAST}, LAST_PROTOCOL)
         c = cluster.nodes[1].conn()
-        c('SET', 'k', 'v' * 10**6)      # in pieces to node 2, and whole to node 3
-        equal((c('WAIT', 2, 0), c('WAITAOF', 1, 1, 0), c('WAITAOF', 1, 2, 300)), (2, [1, 1], [1, 1]))
+        c('SET', 'k', 'v' * 10**6)      # it is sent in pieces
+        equal((c('WAIT', 2, 0), c('WAITAOF', 1, 2, 0)), (2, [1, 2]))
         true(b'invalid message' not in cluster.nodes[3].log(), cluster.nodes[3].log_tail())
 
-        end(cluster.nodes[3])       # a member that is down still holds the cluster back, also after a restart
+        end(cluster.nodes[3])       # the version of a member that is down is still known after a restart
         replace(cluster.nodes[1], t.options.server)
-        shows(1, {2: version, 3: 'unknown'}, LAST_PROTOCOL)
+        shows(1, {2: version, 3: LAST}, LAST_PROTOCOL)
         begin(cluster.nodes[3], t.options.server)
         shows(1, {2: version, 3: version}, '10')
         equal(cluster.nodes[1].conn()('WAITAOF', 1, 2, 0), [1, 2])
 
 
 @suite.test
-def a_cluster_with_newer_rules_refuses_an_old_node(t):
-    """No rule is newer than the last release yet, so this gives a node the member table that one would leave."""
-    def crc32c(data):
-        crc = 0xffffffff
-        for byte in data:
-            crc ^= byte
-            for _ in range(8):
-                crc = crc >> 1 ^ 0x82f63b78 * (crc & 1)
-        return (crc ^ 0xffffffff).to_bytes(4, 'little')
+def a_cluster_that_has_reused_origins_rolls_forward_and_back(t):
+    """Its member table has the newest rules, with which older nodes are refused."""
+    old = released_server(LAST)
+    with stored.restarted(t, 2, LAST + '/reused', DURABLE, binary=old) as cluster:
+        count = int(cluster.call(1, 'GET', '{starts}:count'))
+        for node, binary in (2, t.options.server), (1, t.options.server), (2, old), (1, old):
+            replace(cluster.nodes[node], binary)
+            cluster.wait_linked()
+            cluster.call(node, 'INCR', '{starts}:count')
+            count += 1
+            equal(cluster.wait_equal()[b'{starts}:count'][1], b'%d' % count)
+            equal([cluster.info(n)['cluster_protocol_required'] for n in cluster.nodes], [LAST_PROTOCOL] * 2)
 
-    with Cluster(t, 3, ['--cluster-start-wait-ms', 200], binary=released_server(LAST)) as cluster:
+
+@suite.test
+def both_versions_share_users_and_settings(t):
+    def change_on(node):
+        cluster.call(node, 'ACL', 'SETUSER', 'from-%d' % node, 'on', '>word', '+get')
+        cluster.call(node, 'CONFIG', 'SET', 'slowlog-max-len', node)
+        wanted = stored.settings(cluster.nodes[node])
+        wait_until(lambda: all(stored.settings(s) == wanted for s in cluster.nodes.values()), 30, 'both have it')
+        return wanted
+
+    old = released_server(LAST)
+    with Cluster(t, 2, QUICK + ['--cluster-shared-settings', 'yes'], binary=old) as cluster:
         replace(cluster.nodes[2], t.options.server)
+        change_on(1)
+        wanted = change_on(2)
         end(cluster.nodes[1])
-        table = b'\x03' + bytes(8) + b'\0\0\x0a'
-        with open(os.path.join(cluster.nodes[1].dir, 'weft-data', 'members'), 'wb') as f:
-            f.write(table + crc32c(table))
-        begin(cluster.nodes[1], t.options.server)
-        wait_until(lambda: cluster.info(2)['cluster_protocol_required'] == '10', 10, 'the rules spread')
-        for node in 1, 2, 3:
-            wait_until(lambda node=node: 'another replication protocol' in repr(cluster.info(node)), 20,
-                       'node %d names the cause' % node)
-        equal([cluster.peer(node, 3)['link'] for node in (1, 2)], ['down', 'down'])
-        replace(cluster.nodes[3], t.options.server)
-        cluster.wait_linked()
+        replace(cluster.nodes[2], old)
+        equal(stored.settings(cluster.nodes[2]), wanted, 'the old version reads the file of the new one')
 
 
 if __name__ == '__main__':
