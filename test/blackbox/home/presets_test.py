@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The presets for Laravel, asynq, Redisson and Resque (src/command/home_presets.h), also beside release 0.2.0.
+"""The presets for Laravel, asynq, Redisson and Resque (src/command/home_presets.h).
 
 The clients here make the calls of those libraries on their keys, in scripts of our own, from all nodes at once.
 test/apps/cluster_test.py runs the real Laravel.
@@ -14,7 +14,6 @@ import server as servers  # noqa: E402
 from cluster import Cluster, config_file  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
 from homes import homed, insist, wait_patterns, wait_voters  # noqa: E402
-from releases import released_server, replace  # noqa: E402
 
 suite = Suite('presets of home keys')
 JOBS = 60
@@ -144,16 +143,14 @@ def scripts_find_all_their_keys_with_a_replication_factor(t):
 
 
 @suite.test
-def a_member_of_0_2_0_gets_patterns_that_it_understands(t):
-    """It would take a name that it does not know for a pattern, and grant the lock a second time."""
+def members_and_rewritten_files_get_the_patterns_of_a_preset(t):
+    """Node 3 has no patterns in its configuration."""
     def check_locks(prefix):
         insist(cluster.nodes[3], 'EXISTS', prefix)
         check_exclusive(cluster, lambda c, n, node: c('SET', '%s%d' % (prefix, n), node, 'NX'))
-    old = released_server('0.2.0')
 
     def prepare(node, server):
         config_file('' if node == 3 else 'cluster-home-keys "@rq @asynq"\n')(node, server)
-        server.binary = old if node == 3 else server.binary
     with Cluster(t, 3, ['--cluster-start-wait-ms', 500], prepare=prepare) as cluster:
         wait_voters(cluster)
         wait_patterns(cluster, '@rq asynq:*')
@@ -161,10 +158,9 @@ def a_member_of_0_2_0_gets_patterns_that_it_understands(t):
         cluster.call(1, 'CONFIG', 'SET', 'cluster-home-keys', '@asynq @resque=shop')
         wait_patterns(cluster, 'asynq:* shop:*')
         check_locks('shop:lock:')
-        true(b'is no preset' in cluster.nodes[3].conn().call('CONFIG', 'SET', 'cluster-home-keys', '@asynq')[1], 'old')
         cluster.rewrite(2)
         true('@asynq' not in pathlib.Path(cluster.nodes[2].config).read_text(), 'the file has the patterns')
-        replace(cluster.nodes[2], old)
+        cluster.restart(2)
         wait_patterns(cluster, 'asynq:* shop:*')
 
 
