@@ -30,7 +30,6 @@ ROWS = (
     'persist/archive',
     'persist/shard',
     'replication/replica',
-    'replication/forward',
     'replication/primary',
     'cluster/membership',
     'cluster/placement/rules',

@@ -210,7 +210,6 @@ struct cluster {
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
     _Atomic bool serves;
     _Atomic unsigned rules;       /* member_table_rules() */
-    _Atomic bool forwards;        /* it serves through a member of 0.1.0 (adopt/adoption.h) */
     _Atomic bool is_eager;        /* wake the thread when a frame has been applied */
     _Atomic uint64_t hung;        /* node IDs: they are linked, but have run no commands for five seconds */
     struct shared_bitmap work;    /* partitions that need a visit */
@@ -322,13 +321,7 @@ static inline int64_t cluster_time_us(const struct cluster *cluster, int64_t wal
 
 static inline bool cluster_takes_clients(const struct cluster *cluster)
 {
-    return atomic_load(&cluster->serves) || atomic_load(&cluster->forwards);
-}
-
-/* A node that forwards has no membership yet, but is as healthy as the member that runs its commands. */
-static inline enum membership_health cluster_health(const struct cluster *cluster)
-{
-    return atomic_load(&cluster->forwards) ? MEMBERSHIP_HEALTHY : atomic_load(&cluster->health);
+    return atomic_load(&cluster->serves);
 }
 
 static inline bool cluster_has_member(const struct cluster *cluster, unsigned node)

@@ -39,7 +39,7 @@ enum session_block {
     SESSION_WAITS_TURN,      /* its command goes on in the next one (store/mutate/carry.h) */
     SESSION_WAITS_LOG,       /* which has too much to write already */
     SESSION_WAITS_MIGRATE,   /* for the target of its MIGRATE (shard/migrate/) */
-    SESSION_WAITS_FORWARD,   /* another server runs its command (replication/forward/, cluster/forward/) */
+    SESSION_WAITS_FORWARD,   /* another node runs its command (cluster/forward/) */
 };
 
 enum session_flag {
@@ -70,7 +70,6 @@ enum session_flag {
     SESSION_FOLLOWER = 1 << 24,     /* has asked for PSYNC or SYNC (replication/primary/followers.h) */
     SESSION_CONSOLE = 1 << 25,      /* came by the HTTP port (shard/clients/console.h) */
     SESSION_TRACED = 1 << 26,       /* `trace_parent` is for its next command */
-    SESSION_FORWARDED = 1 << 27,    /* the command at the head of its input has gone to another server */
     SESSION_PROXY = 1 << 28,  /* has no socket: it runs commands for a client of another node (relay.h) */
     SESSION_OWED = 1 << 29,   /* its output is held until other nodes' replies have been inserted */
     SESSION_PARKED = 1 << 30, /* the command at the head of its input runs on another node */

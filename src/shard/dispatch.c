@@ -919,13 +919,10 @@ __attribute__((always_inline)) static inline enum verdict run(struct shard *shar
     char buf[USERS_REASON_MAX];
     enum verdict verdict;
     const bool is_plain = is_fast || request->is_plain;
-    if (DETOUR(has_flags) &&
-        session->flags & (SESSION_RESHARDS | SESSION_WAITED | SESSION_FORWARDED | SESSION_PARKED)) {
+    if (DETOUR(has_flags) && session->flags & (SESSION_RESHARDS | SESSION_WAITED | SESSION_PARKED)) {
         if (session->flags & SESSION_PARKED) return resume_parked(session, command);
         if (session->flags & SESSION_RESHARDS) return await_reshard(shard, session);
-        if (session->flags & SESSION_WAITED) return wait_answer(shard, session) ? DONE : WAIT;
-        if (!forward(shard, session, request, argv, &verdict)) clients_close(shard, session);
-        return verdict;
+        return wait_answer(shard, session) ? DONE : WAIT;
     }
     if (!is_plain && UNLIKELY(!command)) {
         refuse_unknown(shard, session, request, argv);
@@ -1071,7 +1068,7 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
             note_shown(shard, session, request->command, flags_before & SESSION_WAITED);
         if (DETOUR(is_tracking) && verdict == DONE)
             tracking_after_command(shard, session, request->command, argv, (int)request->argc,
-                                   flags_before & (SESSION_WAITED | SESSION_FORWARDED | SESSION_PARKED));
+                                   flags_before & (SESSION_WAITED | SESSION_PARKED));
         if (DETOUR(goes_on) && verdict == DONE)
             session->gathers_since_us = 0; /* the next one has not been let in */
         if (UNLIKELY(session->out.failed)) clients_cut(shard, session);

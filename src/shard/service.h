@@ -91,8 +91,8 @@ struct service {
                           const struct command *command);
     /* For scripts and for blocked clients that are about to be served; `flags` are a command's. */
     const char *(*refuse_flags)(const struct shard *shard, uint32_t flags);
-    /* May pass a command that is allowed to run to another server. WAITS: the session is blocked, and has
-     * SESSION_FORWARDED until this is called again. DONE: it has its reply, or is closed. */
+    /* May pass a command that is allowed to run to another node. WAITS: the session is blocked.
+     * DONE: it has its reply, or is closed. */
     enum service_forward (*forward)(struct shard *shard, struct session *session,
                                     const struct command *command, const struct slice *argv, int argc);
 };

@@ -104,7 +104,7 @@ static void take_peers(struct snapshot *s, const struct cluster *cluster)
                                           [MEMBERSHIP_CUT_OFF] = "cut-off",
                                           [MEMBERSHIP_FAR_BEHIND] = "far-behind"};
     struct snapshot_peers *peers = &s->peers;
-    peers->health = healths[cluster_health(cluster)];
+    peers->health = healths[atomic_load(&cluster->health)];
     peers->subscriber_bytes = counts_bytes(cluster->subscribers);
     peers->skew_ms = (uint64_t)llabs(atomic_load(&cluster->nodes[cluster->node].skew_ms));
     for (uint16_t node = 1; node < ORIGIN_NODES; node++) {

@@ -101,7 +101,6 @@ static const char *why_unready(const struct telemetry *t)
     const struct node *node = t->node;
     uint32_t role = atomic_load(&node->role);
     if (atomic_load(&node->stop) || atomic_load(&node->last_image)) return "The node is shutting down.";
-    if (node->cluster && atomic_load(&node->cluster->forwards)) role = 0;
     if (load_is_under_way(node) || role & REPLICA_LOADS) return "The node is loading its data.";
     if (node->cluster && !cluster_takes_clients(node->cluster)) return "The node is joining its cluster.";
     /* Otherwise a rolling restart would go on to the only node that has them. */
@@ -174,7 +173,7 @@ static const char *why_keys_fail(const struct telemetry *t, char text[REASON_MAX
 static void serve_cluster(struct telemetry *t, struct http_call *call)
 {
     const struct cluster *cluster = t->node->cluster;
-    const enum membership_health health = cluster ? cluster_health(cluster) : MEMBERSHIP_HEALTHY;
+    const enum membership_health health = cluster ? atomic_load(&cluster->health) : MEMBERSHIP_HEALTHY;
     const char *trouble = why_unready(t);
     char text[REASON_MAX];
     if (!trouble && health == MEMBERSHIP_STARTING) trouble = "The node is joining its cluster.";

@@ -4,13 +4,11 @@
  * with a replication factor only the partitions that it has keys of.
  *
  *     LOADING ─▶ SURVEYS ─▶ STASHES ─▶ JOINS ─▶ WRITES ─▶ SAVES ─▶ SPREADS ─▶ MEMBER
- *        │        ▲ │ └─────────────── it is empty ───────────────────────────▶ ▲
- *        │        │ ▼                                                           │
- *        │       FOLLOWS                                                        │
+ *        │          └─────────────── it is empty ───────────────────────────▶ ▲
  *        └─────────────────────────── its data has dots ────────────────────────┘
  *
  *     SURVEYS  asks its seeds what they are and have (survey.h), until it is its turn. It has no links.
- *     FOLLOWS  a member of 0.1.0 serves. This node is its replica, and forwards its clients' commands to it.
+ *              It stays here while a member of 0.1.0 runs, since that member's data still changes.
  *     STASHES  turns its data into commands, and empties the partitions.
  *     JOINS    catches up as an empty node.
  *     WRITES   runs the commands: the keys that the cluster lacks, or, if the cluster began with another
@@ -27,17 +25,18 @@
  *  A3 A key is written in one operation, and so are a partition's changes. A second attempt skips those that
  *     the cluster has from the first.
  *
- * Tests: test/blackbox/cluster/adoption_test.py, upgrade_test.py, test/released/stored_test.py. */
+ * Tests: test/blackbox/cluster/adoption_test.py, test/blackbox/upgrade/old_members_test.py,
+ * test/released/stored_test.py. */
 #ifndef WEFT_CLUSTER_ADOPT_ADOPTION_H
 #define WEFT_CLUSTER_ADOPT_ADOPTION_H
 
 #include "cluster/cluster.h"
 
-/* Both enums are sent in surveys. */
+/* Both enums are sent in surveys. Only older releases send ADOPTION_FOLLOWS and ADOPTION_MIRROR. */
 enum adoption_phase {
     ADOPTION_LOADING,
     ADOPTION_SURVEYS,
-    ADOPTION_FOLLOWS,
+    ADOPTION_FOLLOWS, /* it is the replica of a member of 0.1.0 */
     ADOPTION_STASHES,
     ADOPTION_JOINS,
     ADOPTION_WRITES,
@@ -60,17 +59,13 @@ struct adoption {
     _Atomic uint32_t lineage;      /* names its cluster of 0.1.0; 0: unknown */
     _Atomic uint64_t former_nodes; /* a bit for each member of that cluster */
     _Atomic bool is_share;         /* of a cluster's keys, which other nodes may be importing too */
-    _Atomic bool rests;            /* the WAL does, or will */
-    /* The member of 0.1.0 to follow: its client port, and above 16 bits its index in `seeds`. 0: none. */
-    _Atomic uint32_t source;
-    _Atomic uint32_t forwards_to;                      /* the same for clients' commands */
-    _Atomic int64_t source_ahead_ms;                   /* of this node's clock */
+    _Atomic bool rests;            /* the WAL does */
     struct member_address seeds[MEMBERSHIP_SEEDS_MAX]; /* constant */
     unsigned seed_count;
     bool has_serving_peer; /* when its turn came */
     /* Partitions in which it has nothing to write, so that it need not copy them. Set before JOINS. */
     struct shared_bitmap unneeded;
-    /* Encoded, or empty. The cluster thread's in SURVEYS, FOLLOWS and MEMBER; else shard 0's. */
+    /* Encoded, or empty. The cluster thread's in SURVEYS and MEMBER; else shard 0's. */
     struct buffer basis;
     struct adoption_work *work; /* the shards' */
 };

@@ -40,7 +40,7 @@ struct basis_write {
 
 struct basis {
     uint32_t lineage;   /* names the cluster of 0.1.0; 0: unknown */
-    int64_t floor_ms;   /* it covers all changes up to then. For a replica's copy, which has no stamps */
+    int64_t floor_ms;   /* it covers all changes up to then; set by an ADOPTION_MIRROR, which has no stamps */
     int64_t written_ms; /* a later dot is of a write after the upgrade */
     struct basis_part {
         struct slice stamps, writes;

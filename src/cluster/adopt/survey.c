@@ -1,11 +1,10 @@
 /* See survey.h. */
 #include "cluster/adopt/survey.h"
 
-#include <errno.h>
-
 #include "base/crc.h"
 #include "cluster/adopt/basis.h"
 #include "cluster/internal.h"
+#include "cluster/link/refusal.h"
 #include "io/hmac.h"
 
 #define ASK_US     100000 /* between two questions to a seed */
@@ -13,29 +12,13 @@
 #define HELLO_MAX  512
 #define MARK_WORD  UINT64_C(0x3179657672757321)
 
-/* Protocol 8, of release 0.1.0. */
-#define OLD_VERSION     8
-#define OLD_TABLE       6 /* the kind of message */
-#define OLD_STATE_JOINS 1
+#define OLD_VERSION 8 /* the protocol of release 0.1.0 */
 
 struct old_greeting {
     uint16_t version, node;
     uint64_t run;
     uint8_t nonce[16];
     uint16_t oldest_version, databases;
-} __attribute__((packed));
-
-struct old_table {
-    uint64_t cluster_id;
-    int64_t newest_ms;
-    uint16_t origin, candidate;
-} __attribute__((packed));
-
-struct old_member { /* its host follows, with a NUL */
-    uint16_t origin, port, client_port;
-    uint32_t round;
-    uint8_t state;
-    uint64_t birth;
 } __attribute__((packed));
 
 struct question {
@@ -169,7 +152,9 @@ static enum survey_result take_standings(struct survey *survey, struct survey_se
         struct standing standing;
         memcpy(&standing, all.ptr + at, sizeof standing);
         hear(survey, &standing);
-        if (at == 0) seed->is_self = standing.origin == cluster_origin(survey->thread->shared);
+        if (at != 0) continue;
+        seed->is_self = standing.origin == cluster_origin(survey->thread->shared);
+        if (standing.phase != ADOPTION_LOADING) seed->old_node = 0;
     }
     return SURVEY_ANSWERED;
 }
@@ -223,51 +208,6 @@ static void ask(struct survey *survey, struct survey_call *call)
     send_message(call, LINK_HELLO, &question, sizeof question);
 }
 
-/* ---- a member of 0.1.0 ---- */
-
-static enum survey_result take_challenge(struct survey *survey, struct survey_seed *seed, struct slice body)
-{
-    struct old_greeting theirs;
-    uint8_t proof[HMAC_BYTES];
-    if (body.len < sizeof theirs + HMAC_BYTES || seed->call.has_proved) return SURVEY_SILENT;
-    memcpy(&theirs, body.ptr, sizeof theirs);
-    struct {
-        uint8_t nonces[2][sizeof theirs.nonce];
-        uint64_t runs[2];
-        uint8_t by_dialler;
-    } __attribute__((packed)) text = {.runs = {cluster_origin(survey->thread->shared), theirs.run}};
-    memcpy(text.nonces[0], seed->call.nonce, sizeof theirs.nonce);
-    memcpy(text.nonces[1], theirs.nonce, sizeof theirs.nonce);
-    sign(survey, 0, (struct slice){(const char *)&text, sizeof text}, proof);
-    if (!hmac_equal(proof, (const uint8_t *)body.ptr + body.len - HMAC_BYTES)) return SURVEY_OLD_REFUSES;
-    text.by_dialler = 1;
-    sign(survey, 0, (struct slice){(const char *)&text, sizeof text}, proof);
-    seed->node = theirs.node;
-    seed->call.has_proved = true;
-    send_message(&seed->call, LINK_PROOF, proof, sizeof proof);
-    return SURVEY_PENDING;
-}
-
-static enum survey_result take_table(const struct survey *survey, struct survey_seed *seed, struct slice body)
-{
-    struct old_table table;
-    struct old_member member;
-    if (body.len < sizeof table) return SURVEY_OLD_REFUSES;
-    memcpy(&table, body.ptr, sizeof table);
-    for (size_t at = sizeof table; at + sizeof member < body.len;) {
-        memcpy(&member, body.ptr + at, sizeof member);
-        at += sizeof member;
-        at += strnlen(body.ptr + at, body.len - at) + 1;
-        if (member.origin != table.origin || member.state <= OLD_STATE_JOINS || !member.client_port) continue;
-        const int64_t ahead_ms = table.newest_ms - io_realtime_us(survey->thread->io) / 1000;
-        if (ahead_ms > seed->ahead_ms) seed->ahead_ms = ahead_ms;
-        seed->client_port = member.client_port;
-        seed->lineage = (uint32_t)(table.cluster_id >> 32) | 1;
-        return SURVEY_OLD_SERVES;
-    }
-    return SURVEY_OLD_STARTS;
-}
-
 /* ---- input ---- */
 
 static void end_question(struct survey_seed *seed, enum survey_result result)
@@ -279,11 +219,19 @@ static void end_question(struct survey_seed *seed, enum survey_result result)
 static enum survey_result take_answer(struct survey *survey, struct survey_seed *seed, unsigned kind,
                                       struct slice body)
 {
+    struct old_greeting theirs;
     if (kind == LINK_STANDINGS) return take_standings(survey, seed, body);
-    if (kind == LINK_CHALLENGE) return take_challenge(survey, seed, body);
-    if (!seed->call.has_proved) return SURVEY_SILENT;
-    if (kind == LINK_REFUSAL) return SURVEY_OLD_REFUSES;
-    return kind == OLD_TABLE ? take_table(survey, seed, body) : SURVEY_PENDING;
+    if (kind != LINK_CHALLENGE || body.len < sizeof theirs) return SURVEY_SILENT;
+    memcpy(&theirs, body.ptr, sizeof theirs);
+    if (theirs.version > OLD_VERSION || !theirs.node || theirs.node >= ORIGIN_NODES) return SURVEY_SILENT;
+    seed->old_node = theirs.node;
+    return SURVEY_OLD;
+}
+
+/* A node that greets to open a link gets no answer yet, unless it could never be linked. */
+static void answer_caller(struct survey *survey, struct slice hello, struct buffer *out)
+{
+    if (!survey_answer(survey, hello, out) && refusal_is_old_greeting(hello)) refusal_write(hello, out);
 }
 
 /* `seed` is NULL if the other side has dialled. */
@@ -298,12 +246,10 @@ static void take_messages(struct survey *survey, struct survey_call *call, struc
         if (is_sound && buffer_len(&call->in) < len) return;
         const bool is_whole = is_sound && crc32c(0, body.ptr, body.len) == head.body_sum;
         if (seed) {
-            const enum survey_result result =
-                is_whole ? take_answer(survey, seed, head.kind, body) : SURVEY_SILENT;
-            if (result != SURVEY_PENDING) end_question(seed, result);
+            end_question(seed, is_whole ? take_answer(survey, seed, head.kind, body) : SURVEY_SILENT);
         } else {
             buffer_clear(&call->out);
-            if (is_whole && head.kind == LINK_HELLO) survey_answer(survey, body, &call->out);
+            if (is_whole && head.kind == LINK_HELLO) answer_caller(survey, body, &call->out);
             send_out(call);
         }
         if (call->is_closing) return;
@@ -341,7 +287,7 @@ static void complete(struct survey *survey, struct survey_call *call, struct sur
     const bool has_ended = completion->result < 0 || (completion->op == IO_RECV && completion->result == 0);
     if (fails_at_tls(survey, call, seed != NULL) || has_ended || call->in.failed ||
         buffer_len(&call->in) > (seed ? BASIS_BYTES_MAX : HELLO_MAX)) {
-        if (seed) seed->result = completion->result == -ECONNREFUSED ? SURVEY_DOWN : SURVEY_SILENT;
+        if (seed) seed->result = SURVEY_SILENT;
         hang_up(call);
     } else if (completion->op == IO_CONNECT) {
         ask(survey, call);
@@ -386,7 +332,7 @@ static void dial(const struct survey *survey, struct survey_seed *seed, const st
     call->began_us = t->now_us;
     call->address = *address;
     call->conn = tls_slot_connect(t->host.tls_out, t->io, address->host, address->port, call, &error);
-    if (!call->conn) seed->result = error == -ECONNREFUSED ? SURVEY_DOWN : SURVEY_SILENT;
+    if (!call->conn) seed->result = SURVEY_SILENT;
 }
 
 void survey_step(struct survey *survey, bool asks)

@@ -1,11 +1,11 @@
 /* Surveys: a node that has no links yet asks its seeds what they are. Each question has a connection of its
- * own to the cluster port. It is a greeting of 0.1.0's protocol with more behind it, so both versions answer:
+ * own to the cluster port. It is a greeting of 0.1.0's protocol with more behind it, so all releases answer:
  *
  *     HELLO  greeting | mark | standing | wants basis | proof ─▶
- *                                       this version:  ◀─ STANDINGS  count | standings | basis | proof
- *                                       0.1.0:         ◀─ CHALLENGE, PROOF ─▶, ◀─ WELCOME, CLOCK, TABLE
+ *                                       since 0.2.0:   ◀─ STANDINGS  count | standings | basis | proof
+ *                                       0.1.0:         ◀─ CHALLENGE
  *
- * Of 0.1.0's table it reads only whether the member serves, and at which port. An answer includes the
+ * A CHALLENGE only shows that a member of 0.1.0 runs there, and the asker hangs up. An answer includes the
  * standings that its sender has heard lately, so nodes with a common seed learn of each other. A question
  * carries the asker's standing, so of two nodes that decide at the same time at least one knows of the other.
  *
@@ -29,16 +29,13 @@ struct standing {
 enum survey_result {
     SURVEY_PENDING,
     SURVEY_SILENT,
-    SURVEY_DOWN, /* the connection was refused */
     SURVEY_ANSWERED,
-    SURVEY_OLD_SERVES,
-    SURVEY_OLD_STARTS,
-    SURVEY_OLD_REFUSES,
+    SURVEY_OLD, /* it runs 0.1.0 */
 };
 
 struct survey_call {
     struct io_conn *conn; /* NULL: the slot is free */
-    bool is_closing, is_sending, has_proved;
+    bool is_closing, is_sending;
     int64_t began_us;
     struct member_address address; /* that was dialled, or the host that has connected */
     uint8_t nonce[16];
@@ -49,11 +46,8 @@ struct survey_seed {
     struct survey_call call;
     enum survey_result result;
     bool is_self;
-    /* Of a member of 0.1.0: */
-    unsigned node;
-    uint16_t client_port;
-    uint32_t lineage;
-    int64_t ahead_ms; /* its cluster's time is at least so far ahead of this node's clock */
+    /* The ID of the member of 0.1.0 that has run there, until a later release has loaded its data; else 0. */
+    unsigned old_node;
 };
 
 struct survey {

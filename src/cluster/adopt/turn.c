@@ -1,5 +1,4 @@
-/* The cluster thread's part of an adoption: whom to follow, and when it is this node's turn. See
- * adoption.h. */
+/* The cluster thread's part of an adoption: when it is this node's turn. See adoption.h. */
 #include "cluster/adopt/survey.h"
 
 #include "cluster/internal.h"
@@ -12,49 +11,27 @@
 struct adoption_turn {
     struct survey survey;
     enum adoption_phase phase; /* at the last step */
-    int64_t since_us;          /* ... and since when */
+    int64_t since_us;          /* ... and since when, or when it last waited for a member of 0.1.0 */
     int64_t start_wait_us;
     bool is_source; /* cluster-upgrade-source */
-    int followed;   /* the seed that it followed last, or -1 */
     int64_t waited_ms;
 };
 
 /* What the survey has found. */
 struct findings {
-    unsigned nodes, answered, down, pending; /* this node counts as one that has answered */
-    int old_serving;                         /* a seed, or -1 */
-    int old_refusing;
-    unsigned old_unlisted; /* a node ID, or 0 */
-    unsigned ahead;        /* a node whose turn it is, or 0 */
+    unsigned nodes, answered, pending; /* this node counts as one that has answered */
+    unsigned ahead;                    /* a node whose turn it is, or 0 */
     bool has_member, has_serving, has_loader, has_waiter;
 };
 
 static void count_seeds(const struct cluster_thread *t, struct findings *found)
 {
-    const struct adoption *adoption = t->shared->adoption;
-    const struct adoption_turn *turn = t->adoption;
-    const struct survey_seed *seeds = turn->survey.seeds;
-    uint64_t listed = node_id_bit(t->shared->node);
-    for (int i = 0; i < (int)adoption->seed_count; i++) {
-        const enum survey_result result = seeds[i].result;
-        if (seeds[i].is_self) continue;
+    for (unsigned i = 0; i < t->shared->adoption->seed_count; i++) {
+        const struct survey_seed *seed = &t->adoption->survey.seeds[i];
+        if (seed->is_self) continue;
         found->nodes++;
-        found->answered += result == SURVEY_ANSWERED;
-        found->pending += result == SURVEY_PENDING;
-        found->down += result != SURVEY_ANSWERED &&
-                       (result == SURVEY_DOWN || result == SURVEY_OLD_STARTS || i == turn->followed);
-        listed |= node_id_bit(seeds[i].node % ORIGIN_NODES);
-        if (result == SURVEY_OLD_REFUSES) found->old_refusing = i;
-        if (result != SURVEY_OLD_SERVES) continue;
-        /* A StatefulSet replaces the lowest ID last. */
-        if (found->old_serving < 0 || i == turn->followed ||
-            (found->old_serving != turn->followed && seeds[i].node < seeds[found->old_serving].node))
-            found->old_serving = i;
-    }
-    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        const int64_t dialled_us = turn->survey.old_dialled_us[node];
-        if (dialled_us && t->now_us < dialled_us + SURVEY_FRESH_US && !(listed & node_id_bit(node)))
-            found->old_unlisted = node;
+        found->answered += seed->result == SURVEY_ANSWERED;
+        found->pending += seed->result == SURVEY_PENDING;
     }
 }
 
@@ -63,7 +40,7 @@ static struct findings find(const struct cluster_thread *t)
     const struct adoption *adoption = t->shared->adoption;
     const bool is_empty = atomic_load(&adoption->data) == ADOPTION_EMPTY;
     const int64_t rank_ms = atomic_load(&adoption->rank_ms);
-    struct findings found = {.nodes = 1, .answered = 1, .old_serving = -1, .old_refusing = -1};
+    struct findings found = {.nodes = 1, .answered = 1};
     count_seeds(t, &found);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct standing *other = survey_standing(&t->adoption->survey, node);
@@ -90,47 +67,49 @@ static void enter(struct cluster_thread *t, enum adoption_phase phase)
 
 /* ---- members of 0.1.0 ---- */
 
-static void choose_source(struct cluster_thread *t, const struct findings *found)
-{
-    struct adoption *adoption = t->shared->adoption;
-    uint32_t source = 0;
-    if (found->old_serving >= 0) {
-        const struct survey_seed *seed = &t->adoption->survey.seeds[found->old_serving];
-        source = (uint32_t)found->old_serving << 16 | seed->client_port;
-        t->adoption->followed = found->old_serving;
-        atomic_store(&adoption->lineage, seed->lineage);
-        atomic_store(&adoption->source_ahead_ms, seed->ahead_ms);
-    }
-    if (atomic_exchange(&adoption->source, source) != source) t->host.wake_shards(t->host.context, 1);
-}
-
-/* True: a member of 0.1.0 keeps this node from going on. */
-static bool meets_old_member(struct cluster_thread *t, const struct findings *found)
+/* A seed that has run 0.1.0 since this node's start has newer data than this node. So it is awaited even
+ * after it has stopped, and whether or not most seeds answer. A basis shows that the cluster has gone on
+ * without it. */
+static bool awaits_old_seed(struct cluster_thread *t, unsigned index)
 {
     const struct adoption *adoption = t->shared->adoption;
-    if (found->old_serving >= 0 && atomic_load(&adoption->data) == ADOPTION_PLAIN) {
-        cluster_complain(
-            t, "This node has data of its own, and members of its cluster still run 0.1.0. It joins "
-               "when all of them have been upgraded (docs/operate/upgrade-from-0-1.md)");
-    } else if (found->old_serving >= 0) {
-        choose_source(t, found);
-        atomic_store(&t->shared->adoption->rests, true);
-        enter(t, ADOPTION_FOLLOWS);
-    } else if (found->old_refusing >= 0) {
-        const struct member_address *seed = &adoption->seeds[found->old_refusing];
-        cluster_complain(t,
-                         "%.64s:%u runs 0.1.0 and refuses this node. Check that both have the same "
-                         "cluster-secret and databases, and different node IDs",
-                         seed->host, seed->port);
-    } else if (found->old_unlisted) {
-        cluster_complain(t,
-                         "Node %u runs 0.1.0, and this node does not reach it through cluster-seeds. During "
-                         "the upgrade cluster-seeds must name all members",
-                         found->old_unlisted);
-    } else {
-        return false;
+    const struct survey_seed *seed = &t->adoption->survey.seeds[index];
+    const struct member_address *address = &adoption->seeds[index];
+    if (seed->result == SURVEY_OLD) {
+        cluster_complain(t, "Node %u at %.64s:%u: %s", seed->old_node, address->host, address->port,
+                         membership_cause_text(CAUSE_OLD_RELEASE));
+        cluster_complain(t, "%s", membership_cause_text(CAUSE_WAITS_FOR_UPGRADE));
+        return true;
     }
+    if (!seed->old_node || buffer_len(&adoption->basis)) return false;
+    if (seed->result != SURVEY_ANSWERED)
+        cluster_complain(t,
+                         "Node %u at %.64s:%u ran 0.1.0 until it stopped, and has newer data than this node. "
+                         "Start it with this version. If it is gone for good, restart this node",
+                         seed->old_node, address->host, address->port);
     return true;
+}
+
+/* Converting the data beside a running member of 0.1.0 would split the cluster in two. */
+static bool awaits_old_members(struct cluster_thread *t)
+{
+    const struct survey *survey = &t->adoption->survey;
+    uint64_t listed = node_id_bit(t->shared->node);
+    bool waits = false;
+    for (unsigned i = 0; i < t->shared->adoption->seed_count; i++) {
+        waits |= awaits_old_seed(t, i);
+        listed |= node_id_bit(survey->seeds[i].old_node);
+    }
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const int64_t dialled_us = survey->old_dialled_us[node];
+        if (!dialled_us || t->now_us >= dialled_us + SURVEY_FRESH_US || listed & node_id_bit(node)) continue;
+        /* If it has been upgraded since it dialled, it has a standing. */
+        if (survey->heard_us[node] > dialled_us) continue;
+        cluster_complain(t, "Node %u: %s", node, membership_cause_text(CAUSE_OLD_RELEASE));
+        cluster_complain(t, "%s", membership_cause_text(CAUSE_WAITS_FOR_UPGRADE));
+        waits = true;
+    }
+    return waits;
 }
 
 /* ---- this node's turn ---- */
@@ -139,12 +118,10 @@ static bool meets_old_member(struct cluster_thread *t, const struct findings *fo
 static bool awaits_former_peers(struct cluster_thread *t, const struct findings *found, int64_t waited_us)
 {
     const struct adoption *adoption = t->shared->adoption;
-    const bool is_mirror = atomic_load(&adoption->data) == ADOPTION_MIRROR;
-    const unsigned known = found->answered + (is_mirror ? found->down : 0);
     if (buffer_len(&adoption->basis)) return false;
-    if (found->has_loader && !is_mirror) return true;
-    if (known == found->nodes) /* its seeds may not name all former peers */
-        return !is_mirror && waited_us < OLD_DIAL_US &&
+    if (found->has_loader) return true;
+    if (found->answered == found->nodes) /* its seeds may not name all former peers */
+        return waited_us < OLD_DIAL_US &&
                (unsigned)__builtin_popcountll(atomic_load(&adoption->former_nodes)) > found->nodes;
     if (t->adoption->is_source) return false;
     if (waited_us < MAJORITY_US) return true;
@@ -210,11 +187,11 @@ static bool has_spread(const struct cluster_thread *t)
 
 static void advance(struct cluster_thread *t, enum adoption_phase phase)
 {
-    if (phase == ADOPTION_SURVEYS || phase == ADOPTION_FOLLOWS) {
+    if (phase == ADOPTION_SURVEYS) {
         const struct findings found = find(t);
-        if (phase == ADOPTION_FOLLOWS)
-            choose_source(t, &found);
-        else if (!meets_old_member(t, &found) && is_turn(t, &found))
+        if (awaits_old_members(t))
+            t->adoption->since_us = t->now_us;
+        else if (is_turn(t, &found))
             take_turn(t, &found);
     } else if (phase == ADOPTION_SPREADS && has_spread(t)) {
         enter(t, ADOPTION_MEMBER);
@@ -263,7 +240,6 @@ static bool adoption_create(struct cluster_thread *t, const struct config *confi
     turn->survey.thread = t;
     turn->start_wait_us = config->cluster_start_wait_ms * 1000;
     turn->is_source = config->cluster_upgrade_source;
-    turn->followed = -1;
     return seeds_parse(config->cluster_seeds.ptr, adoption->seeds, &adoption->seed_count);
 }
 

@@ -26,6 +26,7 @@
 
 #include "base/span.h"
 #include "cluster/adopt/adoption.h"
+#include "cluster/link/refusal.h"
 #include "io/unsent.h"
 
 #define FAR_US        5000                        /* a round trip from which `auto` compresses */
@@ -343,10 +344,7 @@ static void take_hello(struct cluster_link *link, struct slice body)
         link->state = LINK_PROVING;
         return;
     }
-    size_t begun = link_message_begin(&link->out, LINK_REFUSAL);
-    BUFFER_APPEND_LITERAL(&link->out,
-                          "it runs a version with another replication protocol (docs/operate/upgrades.md)");
-    link_message_end(&link->out, begun);
+    refusal_write(body, &link->out);
     send_more(link);
     link_fail(link, CAUSE_NETWORK);
 }
@@ -409,8 +407,10 @@ static void take_handshake(struct cluster_link *link, unsigned kind, struct slic
 {
     if (link->is_dialled && kind == LINK_CHALLENGE)
         take_challenge(link, body);
+    else if (link->is_dialled && kind == LINK_REFUSAL)
+        link_fail(link, refusal_is_of_old_release(body) ? CAUSE_OLD_RELEASE : CAUSE_VERSION);
     else if (link->is_dialled)
-        link_fail(link, kind == LINK_REFUSAL ? CAUSE_VERSION : CAUSE_MALFORMED);
+        link_fail(link, CAUSE_MALFORMED);
     else if (link->state == LINK_GREETING && kind == LINK_HELLO)
         take_hello(link, body);
     else if (link->state == LINK_PROVING && kind == LINK_PROOF)

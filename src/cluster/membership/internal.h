@@ -45,6 +45,7 @@ struct target {
     int64_t tried_ms, backoff_ms;
     int64_t reached_ms; /* when it was linked last, or named */
     bool is_used, is_dialling;
+    bool is_old;   /* the last dial has ended with CAUSE_OLD_RELEASE */
     bool is_heard; /* a seed: its table has been joined, or it is this node */
 };
 
@@ -142,6 +143,7 @@ static inline void report(struct membership *m, enum membership_cause cause, uns
 struct link *links_find(struct membership *m, uint64_t id);
 struct link *links_find_open(struct membership *m, uint64_t origin);
 void links_meet(struct membership *m, const struct member_address *address);
+bool links_have_old_member(const struct membership *m); /* or such a seed */
 void links_accept(struct membership *m);
 void links_tunnel(struct membership *m, unsigned node);
 void links_greet(struct membership *m, struct link *link, const struct membership_hello *hello);

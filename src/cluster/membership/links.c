@@ -64,6 +64,13 @@ bool links_reach_all(struct membership *m)
     return !(member_table_nodes(&m->status.table) & ~m->status.linked & ~node_bit(own_node(m)));
 }
 
+bool links_have_old_member(const struct membership *m)
+{
+    for (unsigned index = 1; index < FIRST_MEET; index++)
+        if (m->targets[index].is_old && m->targets[index].is_used && !is_forgotten(m, index)) return true;
+    return false;
+}
+
 /* ---- opening and closing ---- */
 
 /* NULL: all links are in use. */
@@ -100,12 +107,13 @@ void links_accept(struct membership *m)
     if (m->status.state != MEMBERSHIP_LOADING && strangers < STRANGERS_MAX) begin_link(m, DO_ADMIT, 0, 0);
 }
 
-static void end_dial(struct membership *m, const struct link *link)
+static void end_dial(struct membership *m, const struct link *link, bool is_old)
 {
     struct target *target = &m->targets[link->target];
     if (!link->target) return;
     CHECK(target->is_dialling);
     target->is_dialling = false;
+    target->is_old = is_old;
     target->tried_ms = m->now_ms;
     if (link->target >= FIRST_SEED) target->origin = link->origin;
     if (link->target >= FIRST_MEET && link->origin) target->is_used = false;
@@ -122,8 +130,8 @@ static void update_linked(struct membership *m)
 void links_close(struct membership *m, struct link *link, enum membership_cause cause)
 {
     CHECK(link->phase != LINK_FREE);
-    bool is_trouble = cause == CAUSE_SECRET || cause == CAUSE_VERSION || cause == CAUSE_MALFORMED ||
-                      cause == CAUSE_DATABASES;
+    bool is_trouble = cause == CAUSE_SECRET || cause == CAUSE_VERSION || cause == CAUSE_OLD_RELEASE ||
+                      cause == CAUSE_MALFORMED || cause == CAUSE_DATABASES;
     if (is_trouble && !is_forgotten(m, link->target))
         report(m, cause, link->origin ? origin_node(link->origin) : wanted_node(link->target),
                link->target && link->phase == LINK_GREETING ? &m->targets[link->target].address : NULL);
@@ -132,7 +140,7 @@ void links_close(struct membership *m, struct link *link, enum membership_cause 
     if (link->phase == LINK_OPEN)
         routes_remove_link(m, link);
     else
-        end_dial(m, link);
+        end_dial(m, link, cause == CAUSE_OLD_RELEASE);
     emit(m, DO_CLOSE, link)->cause = cause;
     link->phase = LINK_FREE;
     update_linked(m);
@@ -173,7 +181,7 @@ void links_greet(struct membership *m, struct link *link, const struct membershi
         return;
     }
     if (other) links_close(m, other, CAUSE_DUPLICATE_LINK);
-    end_dial(m, link);
+    end_dial(m, link, false);
     link->phase = LINK_OPEN;
     link->heard_ms = m->now_ms;
     update_linked(m);
@@ -238,6 +246,7 @@ static void dial_if_due(struct membership *m, unsigned index)
     if (is_reached(m, target)) {
         target->reached_ms = m->now_ms;
         target->backoff_ms = BACKOFF_MIN_MS;
+        target->is_old = false; /* it has been upgraded, and has dialled first */
         if (index < FIRST_SEED) return;
         pause_ms = SEED_RECHECK_MS;
     }

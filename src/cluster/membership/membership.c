@@ -62,9 +62,12 @@ static void load(struct membership *m, const struct membership_event *event)
 static void advance_start(struct membership *m)
 {
     if (m->status.state != MEMBERSHIP_SEEKING && m->status.state != MEMBERSHIP_JOINING) return;
+    /* The start wait begins anew when the last old member stops, so that it has time to come back upgraded. */
+    const bool has_old_member = links_have_old_member(m);
+    if (has_old_member) m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
     bool is_late = m->now_ms >= m->start_ends_ms;
     m->restorers &= ~m->status.linked;
-    bool is_ready = !m->repair.link && !m->restorers && (is_late || links_reach_all(m));
+    bool is_ready = !has_old_member && !m->repair.link && !m->restorers && (is_late || links_reach_all(m));
     for (const struct link *link = m->links; link < m->links + m->link_end; link++)
         if (link->phase == LINK_OPEN)
             is_ready &= link->sync == SYNC_DONE || (link->sync == SYNC_FAILED && is_late);
@@ -269,6 +272,7 @@ static void update_status(struct membership *m)
         if (silent & nodes & node_bit(node)) report(m, CAUSE_SILENT_MEMBER, node, NULL);
     if (status->state == MEMBERSHIP_WAITING && !m->repair.link && m->now_ms >= m->start_ends_ms)
         report(m, CAUSE_WAITS_FOR_DATA, 0, NULL);
+    if (status->state != MEMBERSHIP_SERVING && links_have_old_member(m)) report(m, CAUSE_WAITS_FOR_UPGRADE, 0, NULL);
     if (status->state != MEMBERSHIP_SERVING && m->restorers && m->now_ms >= m->start_ends_ms)
         report(m, CAUSE_WAITS_FOR_RESTORER, (unsigned)__builtin_ctzll(m->restorers), NULL);
 }
@@ -294,7 +298,8 @@ static void handle_open_link(struct membership *m, struct link *link, const stru
         if (is_repairing) m->repair.progress_ms = m->now_ms;
         break;
     case ON_REPAIR_DONE:
-        if (is_repairing && m->repair.is_from_serving) enter(m, MEMBERSHIP_SERVING);
+        if (is_repairing && m->repair.is_from_serving && m->status.state != MEMBERSHIP_SERVING)
+            enter(m, links_have_old_member(m) ? MEMBERSHIP_JOINING : MEMBERSHIP_SERVING);
         if (is_repairing) routes_finish_repair(m);
         break;
     case ON_REPAIR_FAILED:

@@ -16,7 +16,8 @@
  *     LOADING   has no links.
  *     WAITING   never serves for lack of peers: its archive says that another member has the data.
  *     SEEKING   has no open link, JOINING has one. With no other seed or member there is nobody to wait for.
- *     SERVING   is final.
+ *     SERVING   is final. It does not begin while a member or seed runs a release that is too old to be linked:
+ *               the two would take writes apart, and a rolling upgrade would go on to stop the nodes with the data.
  *
  * A link carries both directions, whichever side dialled it. Link IDs are never reused.
  *
@@ -72,9 +73,10 @@ enum membership_health {
 
 /* Why a link ends, or what an operator should know. */
 enum membership_cause {
-    CAUSE_NETWORK, /* the caller finds these four */
+    CAUSE_NETWORK, /* the caller finds these five */
     CAUSE_SECRET,
     CAUSE_VERSION,
+    CAUSE_OLD_RELEASE, /* the peer is too old to be linked */
     CAUSE_MALFORMED,
     CAUSE_DATABASES,
     CAUSE_TIMEOUT,
@@ -90,6 +92,7 @@ enum membership_cause {
     CAUSE_DUPLICATE_ID,
     CAUSE_WAITS_FOR_DATA,
     CAUSE_WAITS_FOR_RESTORER,
+    CAUSE_WAITS_FOR_UPGRADE,
     CAUSE_SILENT_MEMBER,
     CAUSE_TLS, /* the caller finds it, and reports it */
     CAUSE_COUNT,

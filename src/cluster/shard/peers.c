@@ -3,7 +3,6 @@
 
 #include "base/crc.h"
 #include "base/mutant.h"
-#include "cluster/adopt/shard/service.h"
 #include "cluster/home/shard/service.h"
 #include "command/string/msetex.h"
 #include "shard/pubsub/counts.h"
@@ -260,7 +259,7 @@ static bool reserve(const struct shard *shard, const struct session *session,
 }
 
 /* Before the partition's first visit an eviction would leave no note, and look like a removal.
- * Data without dots may go: it can wait for that visit throughout an upgrade. */
+ * Data without dots may go: it waits for that visit until its turn to be adopted. */
 static bool may_evict(const struct shard *shard, const struct partition *partition)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
@@ -286,7 +285,7 @@ static void prefetch(const struct shard *shard, const struct request *batch, uin
 static const char *refuse(const struct shard *shard, const struct session *session,
                           const struct command *command)
 {
-    if (!service_needs_data(session, command) || adopt_lets_in(shard, command)) return NULL;
+    if (!service_needs_data(session, command)) return NULL;
     if (command->handler == cmd_cluster_meet)
         return NULL; /* it may be waiting for the node that this names */
     if (peers_state(shard)->has_served)

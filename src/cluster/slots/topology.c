@@ -9,8 +9,6 @@ unsigned topology_primary(const struct shard *shard, unsigned partition)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
     if (!cluster) return TOPOLOGY_LONE_NODE;
-    /* During an upgrade it passes all commands to a member of 0.1.0, and knows no other. */
-    if (atomic_load(&cluster->forwards)) return cluster->node;
     const struct placement_partition *place = &peers_state(shard)->map->partitions[partition];
     return shard_config(shard)->cluster_prefer_own_zone ? place->first : place->best;
 }

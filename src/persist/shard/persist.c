@@ -44,7 +44,7 @@ struct persist_shard {
     bool is_full;                     /* SHARD_STALLS_WRITES */
     bool saves, saves_soon;           /* it writes a snapshot, and goes on at once, or in a moment */
     bool ends_dotted_run;             /* persist_may_end_load() has asked the WAL to rest */
-    bool is_held;                     /* persist_hold() */
+    bool is_held;                     /* persist_is_held() */
     bool wakes_log;                   /* at the end of the iteration */
     bool awaits_log, awaits_log_anew; /* clients wait: WAITAOF, SAVE, SHUTDOWN */
 };
@@ -425,7 +425,8 @@ void persist_rest(struct shard *shard, bool rests)
     hold_replies(shard, true);
 }
 
-bool persist_hold(struct shard *shard)
+/* True once the WAL rests. */
+static bool hold_wal(struct shard *shard)
 {
     struct log *log = shard_node(shard)->log;
     persist_rest(shard, true);
@@ -451,7 +452,7 @@ bool persist_may_end_load(struct shard *shard)
     struct node *node = own->node;
     if (shard_index(shard) == 0 && node->crdt && node->loading.total_bytes &&
         !atomic_load(&node->loading.has_dots))
-        return persist_hold(shard);
+        return hold_wal(shard);
     if (shard_index(shard) != 0 || !node->log || node->crdt || !atomic_load(&node->loading.has_dots))
         return true;
     if (!own->ends_dotted_run) log_rest(node->log, true);

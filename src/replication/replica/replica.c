@@ -54,9 +54,9 @@ static void unblock_writers(struct shard *shard)
 static void adopt_role(struct shard *shard, uint8_t role)
 {
     replica_state(shard)->role = role;
-    service_set_gate(shard, &replica_service, role != 0 && !shard_node(shard)->cluster);
+    service_set_gate(shard, &replica_service, role != 0);
     shard_set_mode(shard, SHARD_MIRRORS, role != 0);
-    shard_set_mode(shard, SHARD_IS_REPLICA, role & REPLICA_FOLLOWS && !shard_node(shard)->cluster);
+    shard_set_mode(shard, SHARD_IS_REPLICA, role & REPLICA_FOLLOWS);
 }
 
 static void replica_look(struct shard *shard)
@@ -76,13 +76,6 @@ void replica_configure(struct shard *shard)
 {
     if (shard_index(shard) == 0 && !shard_config(shard)->export_file.len) replica_begin(shard);
     replica_look(shard);
-}
-
-void replica_follow(struct shard *shard, const struct replica_source *source)
-{
-    CHECK(shard_index(shard) == 0 && shard_node(shard)->cluster);
-    replica_state(shard)->peer = source ? *source : (struct replica_source){0};
-    replica_configure(shard);
 }
 
 bool replica_has_halted(const struct node *node)
@@ -149,7 +142,7 @@ bool replica_reply_role(struct command_context *ctx)
         [REPLICA_HALTED] = "none"};
     const struct node *node = shard_node(ctx->shard);
     bool is_up = !(replica_role(ctx->shard) & REPLICA_DOWN);
-    if (!(replica_role(ctx->shard) & REPLICA_FOLLOWS) || node->cluster) return false;
+    if (!(replica_role(ctx->shard) & REPLICA_FOLLOWS)) return false;
     reply_array(ctx->reply, 5);
     reply_bulk_text(ctx->reply, "slave");
     reply_bulk_text(ctx->reply, ctx->config->master_host);

@@ -49,23 +49,6 @@ struct replica_report {
     bool is_copying, has_halted;
 };
 
-/* A server to follow, or to forward commands to. */
-struct replica_source {
-    const char *host; /* outlives the node; empty: none */
-    uint16_t port;
-    bool uses_tls;
-};
-
-/* The words of the AUTH for such a server; returns their number, or 0. A `peer` of the same cluster has this
- * node's `requirepass`, unless `masterauth` is set. */
-int replica_credentials(const struct config *config, bool is_peer, struct slice words[3]);
-
-/* ---- shard 0 of a cluster member ---- */
-/* Follows `source` in place of `replicaof`; NULL: no longer. Clients and INFO do not see a replica, and the
- * caller keeps their commands from the data. */
-void replica_follow(struct shard *shard, const struct replica_source *source);
-void replica_describe(const struct shard *shard, struct replica_report *out); /* unchanged without a link */
-
 /* ---- every shard ---- */
 void replica_configure(struct shard *shard); /* `replicaof` has been set, perhaps to what it was */
 unsigned replica_role(const struct shard *shard) __attribute__((pure)); /* as this shard acts by it */

@@ -111,7 +111,7 @@ void replica_copy_cut(struct replica *r)
     struct replica_copy *c = r->copy;
     if (atomic_load(&shard_node(r->shard)->stop))
         c->phase = ENDS; /* the log rests for good */
-    else if (!c->has_arrived || (c->phase == KEEPS && !replica_primary(r->shard).host[0]))
+    else if (!c->has_arrived || (c->phase == KEEPS && !shard_config(r->shard)->master_host[0]))
         give_up(c); /* after REPLICAOF NO ONE clients write, unless they hear -LOADING already */
 }
 
@@ -276,8 +276,7 @@ static bool clear(struct replica_copy *c)
             mutate_flush(node->partitions[p], (uint8_t)db);
     tracking_end_flush(c->replica->shard);
     c->replica->place = (struct replica_place){0};
-    /* A member copies only during an upgrade from 0.1.0, whose members each had their own libraries. */
-    return node->crdt || libraries_delete_all(c->replica->shard);
+    return libraries_delete_all(c->replica->shard);
 }
 
 static bool may_begin(const struct replica *r)

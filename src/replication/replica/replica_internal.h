@@ -98,7 +98,6 @@ void replica_stream_cut(struct replica *r); /* forgets what has not run */
 /* ---- the service ---- */
 struct replica_shard {
     struct replica *link;                /* shard 0, while it has to do with a master */
-    struct replica_source peer;          /* of replica_follow(); its host is NULL if there is none */
     uint8_t role;                        /* enum replica_role */
     char redirect[CONFIG_HOST_MAX + 24]; /* the last -REDIRECT error */
 };
@@ -106,14 +105,6 @@ struct replica_shard {
 static inline struct replica_shard *replica_state(const struct shard *shard)
 {
     return service_state(shard, &replica_service);
-}
-
-static inline struct replica_source replica_primary(const struct shard *shard)
-{
-    const struct config *config = shard_config(shard);
-    if (replica_state(shard)->peer.host) return replica_state(shard)->peer;
-    return (struct replica_source){config->master_host, (uint16_t)config->master_port,
-                                   config->tls_replication};
 }
 
 /* Its hooks in replica_link.c. They do nothing on a shard without a link. */

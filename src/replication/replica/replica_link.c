@@ -150,12 +150,12 @@ static __attribute__((format(printf, 2, 0))) bool set_why(struct replica *r, con
 /* Another try may do. */
 static __attribute__((format(printf, 2, 3))) void fail(struct replica *r, const char *format, ...)
 {
-    const struct replica_source primary = replica_primary(r->shard);
+    const struct config *config = shard_config(r->shard);
     va_list args;
     va_start(args, format);
     if (set_why(r, format, args))
         replica_say(r, CONFIG_LOG_WARNING, "The link to the primary %s:%d is down: %s; retrying",
-                    primary.host, primary.port, r->why);
+                    config->master_host, (int)config->master_port, r->why);
     va_end(args);
     end_link(r, REPLICA_RESTS);
 }
@@ -192,8 +192,8 @@ void replica_leave_out(struct replica *r, uint64_t count)
 
 void replica_begin(struct shard *shard)
 {
-    const struct replica_source primary = replica_primary(shard);
-    bool follows = primary.host[0];
+    const struct config *config = shard_config(shard);
+    bool follows = config->master_host[0];
     struct replica *r = replica_state(shard)->link;
     if (!r && !follows) return;
     if (!r) {
@@ -212,7 +212,8 @@ void replica_begin(struct shard *shard)
     r->why[0] = 0;
     replica_set_role(shard, REPLICA_FOLLOWS | REPLICA_DOWN, follows);
     if (follows) {
-        replica_say(r, CONFIG_LOG_NOTICE, "This node is now a replica of %s:%d", primary.host, primary.port);
+        replica_say(r, CONFIG_LOG_NOTICE, "This node is now a replica of %s:%d", config->master_host,
+                    (int)config->master_port);
     } else {
         replica_say(r, CONFIG_LOG_NOTICE, "MASTER MODE enabled, at offset %" PRId64 " of the former primary",
                     r->place.offset);
@@ -223,8 +224,8 @@ void replica_begin(struct shard *shard)
 static void dial(struct replica *r)
 {
     struct shard *shard = r->shard;
-    const struct replica_source primary = replica_primary(shard);
-    struct tls_slot *tls = primary.uses_tls ? &shard_node(shard)->tls[NODE_TLS_OUTGOING] : NULL;
+    const struct config *config = shard_config(shard);
+    struct tls_slot *tls = config->tls_replication ? &shard_node(shard)->tls[NODE_TLS_OUTGOING] : NULL;
     int error = 0;
     r->dial_us = shard_monotonic_us(shard) + REDIAL_US;
     if (!r->session) r->session = r->player.session = session_create(shard, 0, shard_monotonic_us(shard));
@@ -234,7 +235,8 @@ static void dial(struct replica *r)
     }
     if (r->tls_failure) secure_reload_outgoing(shard); /* the files may have been renewed */
     r->tls_failure = NULL;
-    r->conn = tls_slot_connect(tls, shard_io(shard), primary.host, primary.port, r, &error);
+    r->conn =
+        tls_slot_connect(tls, shard_io(shard), config->master_host, (uint16_t)config->master_port, r, &error);
     r->is_paused = false;
     r->lost = -error;
     r->greeting = 0;
@@ -247,21 +249,13 @@ static void dial(struct replica *r)
 
 enum greeting { ASK_PING, ASK_AUTH, ASK_PORT, ASK_ADDRESS, ASK_CAPA, ASK_VERSION, ASK_PSYNC };
 
-int replica_credentials(const struct config *config, bool is_peer, struct slice words[3])
+static void send_password(struct replica *r)
 {
-    const bool has_own = config->masterauth.len > 0;
-    int count = 0;
-    if (!has_own && !(is_peer && config->requirepass.len)) return 0;
-    words[count++] = SLICE("AUTH");
-    if (has_own && config->masteruser.len) words[count++] = config_text_slice(&config->masteruser);
-    words[count++] = config_text_slice(has_own ? &config->masterauth : &config->requirepass);
-    return count;
-}
-
-static void send_password(struct replica *r, const struct slice *words, int count)
-{
-    reply_array(&r->out, (uint64_t)count);
-    for (int i = 0; i < count; i++) reply_bulk_slice(&r->out, words[i]);
+    const struct config *config = shard_config(r->shard);
+    reply_array(&r->out, config->masteruser.len ? 3 : 2);
+    reply_bulk_text(&r->out, "AUTH");
+    if (config->masteruser.len) reply_bulk_slice(&r->out, config_text_slice(&config->masteruser));
+    reply_bulk_slice(&r->out, config_text_slice(&config->masterauth));
     send_out(r);
 }
 
@@ -276,13 +270,11 @@ static int64_t own_port(const struct shard *shard)
 static void ask(struct replica *r)
 {
     const struct config *config = shard_config(r->shard);
-    struct slice words[3];
-    const int count = replica_credentials(config, replica_state(r->shard)->peer.host != NULL, words);
-    if (r->greeting == ASK_AUTH && !count) r->greeting++;
+    if (r->greeting == ASK_AUTH && !config->masterauth.len) r->greeting++;
     if (r->greeting == ASK_ADDRESS && !config->replica_announce_ip.len) r->greeting++;
     switch ((enum greeting)r->greeting) {
     case ASK_PING: send_words(r, "PING"); break;
-    case ASK_AUTH: send_password(r, words, count); break;
+    case ASK_AUTH: send_password(r); break;
     case ASK_PORT: send_words(r, "REPLCONF listening-port %" PRId64, own_port(r->shard)); break;
     case ASK_ADDRESS: send_words(r, "REPLCONF ip-address %.255s", config->replica_announce_ip.ptr); break;
     case ASK_CAPA: send_words(r, "REPLCONF capa eof capa psync2 capa weft"); break;
@@ -445,7 +437,7 @@ static enum replica_pace work(struct replica *r)
     if (r->copy) return replica_copy_step(r);
     switch (r->state) {
     case REPLICA_RESTS:
-        if (!replica_primary(r->shard).host[0] || atomic_load(&shard_node(r->shard)->stop))
+        if (!shard_config(r->shard)->master_host[0] || atomic_load(&shard_node(r->shard)->stop))
             return REPLICA_WAITS;
         if (r->conn || shard_has_mode(r->shard, SHARD_LOADING) || shard_monotonic_us(r->shard) < r->dial_us)
             return REPLICA_WAITS;
@@ -471,7 +463,7 @@ static void judge_silence(struct replica *r)
     if (is_late && r->conn && !r->closes) r->tls_failure = io_tls_explain(r->conn);
     if (r->tls_failure)
         fail(r, "the TLS handshake or connection failed: %s", r->tls_failure);
-    else if (is_cut_at_once && !replica_primary(r->shard).uses_tls)
+    else if (is_cut_at_once && !shard_config(r->shard)->tls_replication)
         fail(r, "the primary closed the connection without a reply; if that is its TLS port, set "
                 "tls-replication yes");
     else if (r->lost == LOST_AT_END)
@@ -540,7 +532,7 @@ static void control_flow(struct replica *r, bool hungers)
 
 static bool has_ended(const struct replica *r)
 {
-    bool is_wanted = replica_primary(r->shard).host[0] && !atomic_load(&shard_node(r->shard)->stop);
+    bool is_wanted = shard_config(r->shard)->master_host[0] && !atomic_load(&shard_node(r->shard)->stop);
     return !is_wanted && !r->conn && !r->copy && !(r->session && r->session->flags & SESSION_READY);
 }
 
@@ -582,10 +574,9 @@ struct session *replica_session(struct shard *shard)
     return r && !(replica_role(shard) & REPLICA_DOWN) && r->state == REPLICA_PLAYS ? r->session : NULL;
 }
 
-void replica_describe(const struct shard *shard, struct replica_report *out)
+static void describe(const struct shard *shard, struct replica_report *out)
 {
     const struct replica *r = replica_state(shard)->link;
-    if (!r) return;
     *out = (struct replica_report){.offset = r->place.offset,
                                    .read_offset = r->place.offset,
                                    .heard_us = r->heard_us,
@@ -609,8 +600,8 @@ void replica_describe(const struct shard *shard, struct replica_report *out)
 void replica_report(const struct shard *shard, void *report)
 {
     struct replica_report whole;
-    if (!replica_state(shard)->link || shard_node(shard)->cluster) return;
-    replica_describe(shard, &whole);
+    if (!replica_state(shard)->link) return;
+    describe(shard, &whole);
     memcpy(report, &whole, sizeof whole);
 }
 

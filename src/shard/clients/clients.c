@@ -686,7 +686,7 @@ void clients_sent(struct shard *shard, struct session *s, int64_t result)
 void clients_detach_if_quiet(struct shard *shard, struct session *s)
 {
     if (s->flags & (SESSION_CLOSING | SESSION_READY | SESSION_OUTPUT | SESSION_CLOSE_AFTER_REPLY |
-                    SESSION_MUTE | SESSION_OWED | SESSION_PARKED | SESSION_FORWARDED))
+                    SESSION_MUTE | SESSION_OWED | SESSION_PARKED))
         return;
     if (s->detaching || s->scatter || s->migration || s->sending || s->input || reply_len(&s->out) ||
         (s->block && s->block != SESSION_WAITS_RESHARD && s->block != SESSION_WAITS_KEYS &&

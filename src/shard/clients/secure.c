@@ -41,9 +41,7 @@ static bool is_needed(const struct config *config, enum node_tls_use use)
         return config->tls_port || (config->http_port && config->http_tls) ||
                (config->sentinel_port && config->tls_sentinel);
     if (use == NODE_TLS_PEERS) return config->tls_cluster && config->cluster_node_id;
-    /* A member without a plain port follows a member of 0.1.0 over TLS. */
-    const bool is_tls_only_member = config->cluster_node_id && config->tls_port && !config->port;
-    return config->tls_replication || (has_ca(config) && (config->tls_cluster || is_tls_only_member));
+    return config->tls_replication || (has_ca(config) && config->tls_cluster);
 }
 
 static struct tls_context *create(struct io *io, const struct config *config, enum node_tls_use use,

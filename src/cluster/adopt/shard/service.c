@@ -1,5 +1,4 @@
-/* The service: shard 0 takes an adoption through its phases, and every shard forwards commands while the node
- * follows a member of 0.1.0. See service.h. */
+/* The service: shard 0 takes an adoption through its phases. See service.h. */
 #include "cluster/adopt/shard/service.h"
 
 #include <errno.h>
@@ -9,7 +8,6 @@
 
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
-#include "replication/forward/forward.h"
 #include "shard/execute.h"
 #include "shard/sink.h"
 #include "shard/take.h"
@@ -22,11 +20,8 @@
 #define BASIS_FILE   "upgrade-basis"
 #define ATTEMPT_FILE "upgrade-attempts" /* the origins that have begun to write this node's changes */
 
+/* Only shard 0 uses it. */
 struct adopt_shard {
-    struct forwarder *forwarder;
-    uint32_t forwards_to; /* as of this iteration */
-    /* Shard 0's. */
-    struct following following;
     bool has_more;
     enum { PLAN_NONE, PLAN_NOTHING, PLAN_KEYS, PLAN_CHANGES } plan;
     unsigned partition; /* how far this phase has come */
@@ -47,7 +42,8 @@ static struct cluster *cluster_of(const struct shard *shard)
     return shard_node(shard)->cluster;
 }
 
-void adopt_say(const struct shard *shard, enum config_log level, const char *format, ...)
+static __attribute__((format(printf, 3, 4))) void adopt_say(const struct shard *shard, enum config_log level,
+                                                            const char *format, ...)
 {
     const struct node_host *host = &shard_node(shard)->host;
     char line[1024];
@@ -138,7 +134,7 @@ static bool has_keys(const struct node *node)
     return false;
 }
 
-/* Files with dots may be those of a node that has only ever followed a member of 0.1.0. */
+/* An earlier release may have left files with dots on a node that only ever replicated a member of 0.1.0. */
 static bool has_seen_changes(const struct cluster *cluster)
 {
     struct buffer seen = {0};
@@ -207,7 +203,7 @@ static void make_plan(struct shard *shard, struct adopt_shard *own)
     own->written_ms = basis.written_ms;
     if (data == ADOPTION_OLD && is_related)
         own->plan = PLAN_CHANGES;
-    else if (data == ADOPTION_EMPTY || (data == ADOPTION_MIRROR && is_related) || discards)
+    else if (data == ADOPTION_EMPTY || discards)
         own->plan = PLAN_NOTHING;
     else
         own->plan = PLAN_KEYS;
@@ -295,11 +291,8 @@ static int write_partition(struct shard *shard, struct adopt_shard *own, const s
 
 static void make_basis(struct adoption *adoption, int64_t written_ms)
 {
-    const bool is_mirror = atomic_load(&adoption->data) == ADOPTION_MIRROR;
-    struct basis basis = {.lineage = atomic_load(&adoption->lineage),
-                          .floor_ms = is_mirror ? atomic_load(&adoption->rank_ms) : 0,
-                          .written_ms = written_ms};
-    for (unsigned p = 0; p < PARTITION_COUNT && !is_mirror; p++) {
+    struct basis basis = {.lineage = atomic_load(&adoption->lineage), .written_ms = written_ms};
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         const struct history *history = &adoption->work->histories[p];
         const size_t writes = history->write_count < HISTORY_WRITES ? history->write_count : HISTORY_WRITES;
         basis.parts[p].stamps = buffer_contents(&history->stamps);
@@ -314,7 +307,7 @@ static int end_writing(struct shard *shard, struct adopt_shard *own)
     struct cluster *cluster = cluster_of(shard);
     struct adoption *adoption = cluster->adoption;
     const enum adoption_data data = atomic_load(&adoption->data);
-    if (own->plan == PLAN_KEYS && data != ADOPTION_PLAIN && !buffer_len(&adoption->basis))
+    if (own->plan == PLAN_KEYS && data == ADOPTION_OLD && !buffer_len(&adoption->basis))
         make_basis(adoption, own->written_ms);
     const int error = write_file(shard, BASIS_FILE, &adoption->basis);
     if (error) return error;
@@ -406,7 +399,6 @@ static void background(struct shard *shard)
     if (shard_index(shard) != 0 || atomic_load(&node->stop)) return;
     if (phase == ADOPTION_LOADING && !load_is_under_way(node) && !shard_has_mode(shard, SHARD_LOADING))
         end_loading(shard);
-    if (phase == ADOPTION_FOLLOWS) adopt_follow(shard, &own->following);
     if (phase == ADOPTION_STASHES || phase == ADOPTION_WRITES)
         error = work_some(shard, own, phase == ADOPTION_WRITES);
     if (phase == ADOPTION_SAVES) await_snapshot(shard, own);
@@ -418,7 +410,6 @@ static void background(struct shard *shard)
 /* Data without dots expires and is evicted as on a standalone server. */
 static void before_commands(struct shard *shard)
 {
-    struct adopt_shard *own = own_state(shard);
     struct node *node = shard_node(shard);
     struct cluster *cluster = node->cluster;
     const enum adoption_phase phase = adoption_phase(cluster);
@@ -427,49 +418,7 @@ static void before_commands(struct shard *shard)
         phase == ADOPTION_LOADING ? !atomic_load(&node->loading.has_dots) : phase < ADOPTION_JOINS;
     shard_env(shard)->peers = is_plain ? NULL : &cluster->crdt.hooks;
     sink_set_open(shard, &adopt_service, false);
-    own->forwards_to = atomic_load(&cluster->adoption->forwards_to);
-    if (own->forwards_to && !own->forwarder) own->forwarder = forward_create(shard);
-    if (!own->forwarder) own->forwards_to = 0;
-    if (own->forwarder && (phase != ADOPTION_FOLLOWS || atomic_load(&node->resharding)))
-        forward_sweep(own->forwarder, true);
-    if (phase == ADOPTION_MEMBER && forward_is_idle(own->forwarder))
-        service_set_active(shard, &adopt_service, false);
-}
-
-bool adopt_lets_in(const struct shard *shard, const struct command *command)
-{
-    return own_state(shard)->forwards_to && (forward_takes(command) || !(command->flags & COMMAND_ADMIN));
-}
-
-static enum service_forward forward(struct shard *shard, struct session *session,
-                                    const struct command *command, const struct slice *argv, int argc)
-{
-    const struct adopt_shard *own = own_state(shard);
-    if (!own->forwarder) return SERVICE_RUNS_HERE;
-    const struct replica_source target = adopt_source(shard, own->forwards_to);
-    return forward_command(own->forwarder, own->forwards_to ? &target : NULL, session, command, argv, argc);
-}
-
-static bool complete(struct shard *shard, const struct io_completion *completion)
-{
-    struct forwarder *forwarder = own_state(shard)->forwarder;
-    return forwarder && forward_complete(forwarder, completion);
-}
-
-static void tick(struct shard *shard)
-{
-    if (own_state(shard)->forwarder) forward_sweep(own_state(shard)->forwarder, false);
-}
-
-static void end(struct shard *shard)
-{
-    struct forwarder *forwarder = own_state(shard)->forwarder;
-    if (forwarder && atomic_load(&shard_node(shard)->stop)) forward_sweep(forwarder, true);
-}
-
-static bool delays_stop(const struct shard *shard)
-{
-    return !forward_is_idle(own_state(shard)->forwarder);
+    if (phase == ADOPTION_MEMBER) service_set_active(shard, &adopt_service, false);
 }
 
 static int64_t due_us(const struct shard *shard)
@@ -480,8 +429,7 @@ static int64_t due_us(const struct shard *shard)
         (phase == ADOPTION_LOADING && !shard_index(shard) && !shard_has_mode(shard, SHARD_LOADING)))
         return SERVICE_AT_ONCE;
     const bool polls = shard_index(shard) == 0 && phase > ADOPTION_SURVEYS && phase < ADOPTION_SPREADS;
-    if (!polls && forward_is_idle(own->forwarder)) return INT64_MAX;
-    return shard_monotonic_us(shard) + (phase == ADOPTION_FOLLOWS ? 10 * POLL_US : POLL_US);
+    return polls ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;
 }
 
 static bool take_record(struct shard *shard, void *state, const struct record *record)
@@ -508,7 +456,6 @@ static void start(struct shard *shard)
 
 static void stop(struct shard *shard)
 {
-    forward_destroy(own_state(shard)->forwarder);
     buffer_free(&own_state(shard)->attempts);
 }
 
@@ -536,12 +483,7 @@ const struct service adopt_service = {
     .sink = &sink,
     .start = start,
     .stop = stop,
-    .delays_stop = delays_stop,
     .due_us = due_us,
-    .complete = complete,
     .before_commands = before_commands,
     .background = background,
-    .tick = tick,
-    .end = end,
-    .forward = forward,
 };

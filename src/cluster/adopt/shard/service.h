@@ -9,7 +9,7 @@
 
 #include "cluster/adopt/adoption.h"
 #include "cluster/adopt/basis.h"
-#include "replication/replica/replica.h"
+#include "shard/service.h"
 
 #define HISTORY_WRITES 256 /* of a partition that a basis remembers */
 
@@ -48,8 +48,6 @@ struct adoption_work {
 /* ---- service.c; no partition ---- */
 bool adopt_open(struct cluster *cluster); /* before there are shards. False: no memory */
 void adopt_close(struct cluster *cluster);
-/* May the command run, although the node has not joined? Then the service forwards it if it needs data. */
-bool adopt_lets_in(const struct shard *shard, const struct command *command);
 
 /* ---- history.c ---- */
 void history_set_hooks(struct cluster *cluster);
@@ -69,16 +67,5 @@ void stash_changes(struct shard *shard, struct partition *partition, const struc
 /* Runs about `bytes` of the commands. A write of a peer after `written_ms` wins. False: no memory. */
 bool stash_write(struct shard *shard, struct crdt *crdt, struct stash *stash, size_t bytes,
                  int64_t written_ms, struct stash_counts *counts);
-
-/* ---- follow.c; shard 0, no partition ---- */
-struct following {
-    uint32_t source;  /* as in struct adoption */
-    int64_t began_us; /* monotonic */
-    bool has_served;
-};
-struct replica_source adopt_source(const struct shard *shard, uint32_t source);
-void adopt_follow(struct shard *shard, struct following *following); /* a step in ADOPTION_FOLLOWS */
-void adopt_say(const struct shard *shard, enum config_log level, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
 
 #endif
