@@ -299,6 +299,7 @@ static void begin_shared(struct cluster *cluster, struct io *io, const struct co
     cluster->origins_kept = CLUSTER_ORIGINS_KEPT;
     io_entropy(io, &chance, sizeof chance);
     crdt_node_init(&cluster->crdt, origin_id(chance, cluster->node));
+    cluster->crdt.sends_parts = true;
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&cluster->shards[i].since_ms, INT64_MAX);
     atomic_init(&cluster->epochs.now, 1);
     atomic_init(&cluster->causal.joins, CAUSAL_MAY_JOIN);

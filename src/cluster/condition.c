@@ -182,7 +182,6 @@ static void fill(struct cluster_link *link)
     if (told->exists && told->condition == now.condition && told->trails == now.trails &&
         told->linked == now.linked)
         return;
-    if (!link_understands(link, LINK_CONDITION)) return;
     const size_t begun = link_message_begin(&link->out, LINK_CONDITION);
     write_byte(&link->out, now.condition);
     write_word(&link->out, now.trails);
@@ -226,7 +225,7 @@ static void note_link_change(struct cluster_link *link, const struct cluster_lin
 
 static void link_opened(struct cluster_link *link)
 {
-    link->peer_condition.trails = link_understands(link, LINK_CONDITION) ? UINT64_MAX : 0;
+    link->peer_condition.trails = UINT64_MAX;
     note_link_change(link, NULL);
 }
 

@@ -3,8 +3,7 @@
  *     LINK_CONDITION   enum node_condition u8 | the nodes that it trails u64 | its direct links u64
  *
  * A node *trails* a member until it has all that a recent report of that member names. Placement chooses
- * holders by these facts (placement/rules/choice.h), and the home resigns by them. A peer of 0.2.0 says
- * nothing, and counts as fit and current.
+ * holders by these facts (placement/rules/choice.h), and the home resigns by them.
  *
  * Tests: test/blackbox/placement/holder_choice_test.py, the simulator's oracles `health` and `monotonic`. */
 #ifndef WEFT_CLUSTER_CONDITION_H

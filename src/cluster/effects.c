@@ -70,10 +70,8 @@ void cluster_load_table(struct cluster_thread *t)
     if (is_stored && !table && error != -ENOENT)
         cluster_say(t, CONFIG_LOG_WARNING, "Cannot read %.300s: %s. Members will be learned from peers",
                     t->table_path, strerror(-error));
-    uint8_t room[MEMBER_TABLE_BYTES_MAX];
-    const struct slice saved = cluster_add_versions(t, (struct slice){table, table ? len : 0}, room);
     cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
-                                              .table = saved,
+                                              .table = {table, table ? len : 0},
                                               .waited_ms = adoption_waited_ms(t),
                                               .restorers = atomic_load(&t->shared->restorers),
                                               .waits_for_data = atomic_load(&t->shared->waits_for_data)});
@@ -103,11 +101,9 @@ void cluster_save_table(struct cluster_thread *t)
         !MUTANT(saved_table_names_earlier_start))
         return;
     if (!atomic_load(&t->shared->is_logged)) make_table_directory(t);
-    /* In the oldest format that a member may need, so that this node can go back to such a version. */
-    size_t len = member_table_encode(&t->status->table, member_table_rules(&t->status->table), table);
+    size_t len = member_table_encode(&t->status->table, table);
     t->has_unsaved_table =
         !cluster_save_timeline(t) || io_file_store_atomic(t->io, t->table_path, table, len) != 0;
-    if (!t->has_unsaved_table) cluster_save_versions(t);
     t->saves_after_us = t->now_us + (t->has_unsaved_table ? SAVE_RETRY_US : 0);
 }
 

@@ -128,8 +128,8 @@ struct cluster_link {
     struct replog *log; /* the peer's own */
     struct parcel_route *route;
     struct stream_names names;
-    uint32_t last_alias;                 /* of the peer */
-    uint32_t told_aliases, told_version; /* of this node's origins */
+    uint32_t last_alias;   /* of the peer */
+    uint32_t told_version; /* of this node's origins */
     struct link_follow *follows;
     unsigned follow_count, follow_turn;
     uint64_t asked, ack_wanted, ack_sent; /* positions */
@@ -144,11 +144,6 @@ struct cluster_link {
     bool told_sentinel_clients;
     uint64_t peer_linked; /* the node IDs to which the peer has a direct link */
 };
-
-static inline bool link_understands(const struct cluster_link *link, enum link_message kind)
-{
-    return link_message_protocol(kind) <= link->protocol;
-}
 
 /* The `fill` hooks run before each send, also while a channel still has pieces to send. A hook adds to a
  * channel other than CHANNEL_CONTROL only if it has room, or else bounds what it has under way by itself. */
@@ -221,7 +216,6 @@ struct cluster_thread {
     char *table_path;         /* NULL: the table is not saved */
     uint32_t table_moves;     /* counts the changes of that path */
     bool has_unsaved_table;
-    uint64_t saved_versions; /* a digest */
     int64_t table_changed_us, saves_after_us;
     uint64_t origins[ORIGIN_NODES]; /* of the members, when the table was last looked at */
     uint64_t reused[ORIGIN_NODES];  /* ... and the ended origins that they reuse */
@@ -290,12 +284,6 @@ void cluster_load_table(struct cluster_thread *t); /* ON_LOADED */
 void cluster_save_table(struct cluster_thread *t); /* if it is due */
 /* Is it the origin of a member, or at the other end of a link? */
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
-
-/* ---- versions.c; the member table has a path ---- */
-void cluster_save_versions(struct cluster_thread *t);
-/* Returns the saved table with the members' versions, in `room`; or else as it is. */
-struct slice cluster_add_versions(struct cluster_thread *t, struct slice saved,
-                                  uint8_t room[MEMBER_TABLE_BYTES_MAX]);
 
 /* ---- link/timeline.c ---- */
 void cluster_load_timeline(struct cluster_thread *t);

@@ -26,7 +26,6 @@ static void fill(struct cluster_link *link)
     const uint64_t ports = atomic_load(&cluster->nodes[cluster->node].sentinel_ports);
     const bool has_clients = atomic_load(&cluster->has_sentinel_clients);
     if (LIKELY(ports == link->told_sentinel_ports && has_clients == link->told_sentinel_clients)) return;
-    if (!link_understands(link, LINK_SENTINEL)) return;
     const size_t begun = link_message_begin(&link->out, LINK_SENTINEL);
     write_word(&link->out, ports);
     write_byte(&link->out, has_clients);

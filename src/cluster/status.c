@@ -65,9 +65,7 @@ void status_publish_table(struct cluster_thread *t)
                                      : entry->flags & MEMBER_IS_SERVING ? CLUSTER_MEMBER_SERVES
                                                                         : CLUSTER_MEMBER_JOINS);
     }
-    const unsigned protocol = member_table_protocol(&t->status->table);
-    atomic_store(&t->shared->protocol, protocol);
-    atomic_store(&t->shared->crdt.sends_parts, protocol >= PROTOCOL_0_3);
+    atomic_store(&t->shared->protocol, member_table_protocol(&t->status->table));
     atomic_store(&t->shared->rules, member_table_rules(&t->status->table));
     atomic_store(&t->shared->id, t->status->table.cluster_id);
     atomic_store(&t->shared->state, (uint8_t)t->status->state);
@@ -205,9 +203,6 @@ static void status_publish_rest(struct cluster_thread *t)
         if (link->state != LINK_OPEN) continue;
         atomic_store(&cluster->nodes[link->log->node].is_compressed, link_compresses(link));
         atomic_store(&cluster->nodes[link->log->node].trip_us, link->trip_us);
-        /* That release does not put its version into the member table. */
-        if (link->protocol == PROTOCOL_0_2 && t->origins[link->log->node] == link->log->origin)
-            atomic_store(&cluster->nodes[link->log->node].release, release_number(0, 2, 0));
     }
     publish_horizon(t);
     publish_final_versions(t);

@@ -186,11 +186,7 @@ static void enqueue(struct cluster_thread *t, struct transit_batch *batch)
         end_batch(t, batch);
         return;
     }
-    const bool is_new = link_message_protocol(transit_batch_kind(batch)) > PROTOCOL_OLDEST;
-    const struct cluster_link *link = batch->is_large || is_new ? link_find(t, batch->link) : NULL;
-    if (is_new && !(link && link_understands(link, transit_batch_kind(batch)))) {
-        end_batch(t, batch);
-    } else if (batch->is_large && link && link_understands(link, LINK_LARGE_REQUESTS)) {
+    if (batch->is_large) {
         const bool has_requests = transit_batch_kind(batch) == LINK_REQUESTS;
         link_message_set_kind(batch->message, has_requests ? LINK_LARGE_REQUESTS : LINK_LARGE_REPLIES);
         append(&t->transit->large[batch->node], batch);

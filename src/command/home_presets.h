@@ -1,8 +1,8 @@
-/* The presets of `cluster-home-keys` that are newer than release 0.2.0.
+/* The presets of `cluster-home-keys` that a cluster stores as their patterns.
  *
- * A member of 0.2.0 takes an unknown `@name` from the home log for a literal pattern, and would silently
- * treat those keys as ordinary ones. So these names never reach the cluster: they are replaced by their
- * patterns where the directive is read, at the start and in CONFIG SET. Some take a parameter: `@name=text`.
+ * A member takes an unknown `@name` from the home log for a literal pattern, and would silently treat those
+ * keys as ordinary ones. So these names never reach the cluster: they are replaced by their patterns where
+ * the directive is read, at the start and in CONFIG SET. Some take a parameter: `@name=text`.
  *
  * Pure. Tests: test/unit/cluster/home_keys_test.c, test/blackbox/home/presets_test.py. */
 #ifndef WEFT_COMMAND_HOME_PRESETS_H

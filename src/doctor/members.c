@@ -171,8 +171,8 @@ void doctor_origin_limit(const struct doctor_case *c, struct doctor_finding *f)
     doctor_say(f, "This node knows %s origins of at most %s. Each start while a member is away adds one.",
                COUNT(e.most[FIGURE_ORIGINS]), COUNT(c->origins_max));
     f->advice =
-        "Stop any member that restarts in a loop. Start the members that are away, or use CLUSTER FORGET, "
-        "and upgrade any that run 0.2.0. Starts then reuse origins, and the number stops growing.";
+        "Stop any member that restarts in a loop. Start the members that are away, or use CLUSTER FORGET. "
+        "Starts then reuse origins, and the number stops growing.";
 }
 
 void doctor_settings_drift(const struct doctor_case *c, struct doctor_finding *f)

@@ -136,7 +136,11 @@ static void open_side(struct side *side, const uint8_t *challenge)
 {
     static const struct member_table table = {
         .cluster_id = 99, .entries[NODE] = {1, ORIGIN, 0, MEMBER_IS_SERVING, {PORT, 6380, "127.0.0.1"}}};
-    const uint64_t origins[] = {ORIGIN, ORIGIN + ORIGIN_NODES};
+    const struct {
+        uint16_t alias;
+        uint8_t is_kept;
+        uint64_t origin;
+    } __attribute__((packed)) origins[] = {{1, true, ORIGIN}, {2, true, ORIGIN + ORIGIN_NODES}};
     uint8_t gossip[1 + MEMBER_TABLE_BYTES_MAX] = {MEMBERSHIP_SERVING}, proof[HMAC_BYTES];
     struct {
         struct link_greeting dialler, acceptor;
@@ -145,8 +149,8 @@ static void open_side(struct side *side, const uint8_t *challenge)
     memcpy(&text.acceptor, challenge, sizeof text.acceptor);
     hmac_make(SECRET, strlen(SECRET), &text, sizeof text, proof);
     say(side, LINK_PROOF, proof, sizeof proof);
-    say(side, LINK_ALIASES, origins, sizeof origins);
-    say(side, LINK_GOSSIP, gossip, 1 + member_table_encode(&table, PROTOCOL_NEWEST, gossip + 1));
+    say(side, LINK_ORIGINS, origins, sizeof origins);
+    say(side, LINK_GOSSIP, gossip, 1 + member_table_encode(&table, gossip + 1));
     side->is_open = true;
 }
 

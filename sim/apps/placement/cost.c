@@ -69,7 +69,7 @@ static void print_sizes(struct run *run)
     FOR_PROCESSES(m, run) {
         const struct vector_report *report = cluster_inspect(m->node->cluster).report;
         struct buffer whole = {0};
-        vectors_write(report, 0, false, &whole);
+        vectors_write(report, 0, &whole);
         if (buffer_len(&whole) > report_bytes) report_bytes = buffer_len(&whole);
         for (unsigned p = 0; p < PARTITION_COUNT; p++)
             if (report->parts[p].seen.len > vector_bytes) vector_bytes = report->parts[p].seen.len;

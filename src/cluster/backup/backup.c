@@ -144,9 +144,6 @@ static const char *find_obstacle(const struct shard *shard, const struct fetch *
 {
     struct cluster *cluster = cluster_of(shard);
     struct home_text patterns;
-    if (atomic_load(&cluster->protocol) < PROTOCOL_0_3 &&
-        !bitmap_covers(peers_state(shard)->map->served, bitmap_all()))
-        return "this node holds only a part of the data, and a member of 0.2.0 cannot send it the rest";
     if (home_patterns(&cluster->home, &patterns, NULL))
         return "keys are moving because cluster-home-keys has changed. Try again when that is complete";
     if (bitmap_next(&peers_state(shard)->map->orphaned, fetch->partition) >= 0)

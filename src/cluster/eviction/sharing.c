@@ -91,7 +91,6 @@ static void tell_settings(struct cluster_link *link)
     const struct eviction_settings own = own_settings(link->thread);
     const struct eviction_settings told = link->told_eviction;
     if (told.are_known && told.limit_bytes == own.limit_bytes && told.mode == own.mode) return;
-    if (!link_understands(link, LINK_EVICTION)) return;
     const size_t begun = link_message_begin(&link->out, LINK_EVICTION);
     write_byte(&link->out, own.mode);
     write_varint(&link->out, own.limit_bytes);
@@ -111,13 +110,6 @@ static void take_settings(struct cluster_link *link, struct reader *reader)
     find_partners(link->thread);
 }
 
-static void link_opened(struct cluster_link *link)
-{
-    if (link_understands(link, LINK_EVICTION)) return;
-    link->thread->eviction->of[link->log->node] = (struct eviction_settings){0};
-    find_partners(link->thread);
-}
-
 bool eviction_is_shared(const struct cluster_link *link)
 {
     return link->state == LINK_OPEN &&
@@ -131,7 +123,7 @@ static struct cluster_link *find_way(const struct cluster_thread *t, unsigned no
 {
     struct cluster_link *way = NULL;
     for (struct cluster_link *link = t->links; link; link = link->next) {
-        if (link->state != LINK_OPEN || !link_understands(link, LINK_USED)) continue;
+        if (link->state != LINK_OPEN) continue;
         const struct vector_report *report = link->log->report;
         if (link->log->node == node || (!way && may_relay && report && report->heard & node_id_bit(node)))
             way = link;
@@ -230,5 +222,4 @@ const struct cluster_protocol eviction_protocol = {
     .destroy = destroy,
     .tick = tick,
     .step = step,
-    .link_opened = link_opened,
     .fill = tell_settings};

@@ -115,10 +115,6 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
     if (uses_token(own, client->session, call->command)) return session_tokens_route(own, client, call);
     if (asks_home && client->session->flags & SESSION_PROXY) return hand_back(client);
     if (asks_home || (handler == cmd_wait && client->write_count)) return writes_wait(own, client, call);
-    if (handler == cmd_waitaof && client->write_count && atomic_load(&own->cluster->protocol) < PROTOCOL_0_3)
-        return reject(own, client->session, call,
-                      "ERR WAITAOF covers writes that other nodes have run only when all members have been "
-                      "upgraded. Use WAIT until then");
     if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
         return lack_holder(own, client, call, LACKS_WRITES);
     if (handler == cmd_waitaof && client->write_count) return writes_wait(own, client, call);

@@ -3,17 +3,9 @@
  * those that its shards have applied. See home.h. */
 #include "cluster/home/internal.h"
 
-/* A node of release 0.2.0 takes each entry that a peer has for acknowledged. */
-static bool has_old_peer(const struct cluster_thread *t)
-{
-    for (const struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN && link->protocol < PROTOCOL_0_3) return true;
-    return false;
-}
-
 bool acks_wait_for_sync(const struct cluster_thread *t)
 {
-    return atomic_load(&t->shared->home.syncing) == HOME_SYNCS_ALWAYS && !has_old_peer(t);
+    return atomic_load(&t->shared->home.syncing) == HOME_SYNCS_ALWAYS;
 }
 
 static void note_if_synced(struct cluster_thread *t, const struct home_logged *logged)
@@ -56,7 +48,7 @@ void acks_add_facts(struct cluster_thread *t, struct lease_facts *facts)
     if (syncs) follow_wal(t, &pair);
 
     const struct home_mark *next = newest;
-    if (is_stopping && !has_old_peer(t)) next = &pair.newest.mark;
+    if (is_stopping) next = &pair.newest.mark;
     if (awaits_sync) next = &disk->synced.mark;
     const bool is_void = disk->held.group != newest->group || home_mark_is_before(newest, &disk->held);
     if (is_void) disk->held = (struct home_mark){0};

@@ -8,15 +8,14 @@
 /* LINK_HOME: kind u8 | request | the rest. A follower numbers its requests, and ignores old answers. */
 enum home_message {
     MESSAGE_FOLLOW,  /* term u64 | mark | [ { keyspace u8 | key }*, with their length ]: send what comes after
-                        the mark. Keys ask for a patch, and need PROTOCOL_0_3 */
+                        the mark. Keys ask for a patch */
     MESSAGE_CREDIT,  /* bytes: the follower has made room for so much of the request's answers */
     MESSAGE_ENTRIES, /* the index that all members have | the committed one | { entry | its events }* */
     MESSAGE_COPY_BEGIN,
     MESSAGE_COPY_PART, /* change records */
     MESSAGE_COPY_END,  /* an entry */
     MESSAGE_HAND_OVER, /* a term in place of the request: its home should choose a successor */
-    /* PROTOCOL_0_3 */
-    MESSAGE_DIVERGED, /* mark: the home lacks the request's entry. This is its last one that may be shared */
+    MESSAGE_DIVERGED,  /* mark: the home lacks the request's entry. This is its last one that may be shared */
     MESSAGE_PATCH_BEGIN, /* the parts and the end of a copy follow */
 };
 

@@ -72,7 +72,6 @@ static void begin_patch(struct cluster_thread *t, unsigned node)
 static void answer_request(struct cluster_thread *t, unsigned node)
 {
     struct home_stream *stream = &t->home->streams[node];
-    const struct cluster_link *link = link_find(t, stream->link);
     if (home_ring_has(&t->home->ring, &stream->from)) {
         stream->sent_index = stream->from.index;
         stream->state = STREAM_FLOWS;
@@ -80,7 +79,7 @@ static void answer_request(struct cluster_thread *t, unsigned node)
         return;
     }
     const struct home_mark *earlier = home_ring_find(&t->home->ring, &stream->from);
-    if (earlier && link && link->protocol >= PROTOCOL_0_3) {
+    if (earlier) {
         stream->from = *earlier;
         stream->state = STREAM_DIVERGED;
         return;
@@ -159,7 +158,7 @@ static struct home_letter *read_keys(struct cluster_link *link, struct reader *r
         read_byte(&each);
         read_string(&each);
     }
-    reader_require(reader, !each.failed && link->protocol >= PROTOCOL_0_3);
+    reader_require(reader, !each.failed);
     struct home_letter *letter = reader->failed ? NULL : home_letter_create(HOME_MAKE_PATCH, keys, SLICE(""));
     if (!letter && !reader->failed) link_fail(link, CAUSE_NETWORK);
     return letter;

@@ -283,7 +283,7 @@ static void home_fill(struct cluster_link *link)
     if (!(own->status->send_to & node_id_bit(node)) || !disk_lets_speak(link->thread)) return;
     uint8_t message[LEASE_MESSAGE_MAX];
     const size_t begun = link_message_begin(&link->out, LINK_LEASE);
-    buffer_append(&link->out, message, lease_write(own->lease, node, link->protocol < PROTOCOL_0_3, message));
+    buffer_append(&link->out, message, lease_write(own->lease, node, message));
     link_message_end(&link->out, begun);
 }
 
@@ -308,7 +308,7 @@ static void home_take_message(struct cluster_link *link, struct reader *reader)
 {
     const enum home_message kind = read_byte(reader);
     const uint64_t request = read_varint(reader);
-    reader_require(reader, kind <= (link->protocol < PROTOCOL_0_3 ? MESSAGE_HAND_OVER : MESSAGE_PATCH_BEGIN));
+    reader_require(reader, kind <= MESSAGE_PATCH_BEGIN);
     if (reader->failed || !link->thread->home->lease)
         read_rest(reader);
     else if (kind == MESSAGE_HAND_OVER)

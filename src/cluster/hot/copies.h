@@ -71,7 +71,7 @@ struct hot_ticket {
     uint16_t partition;
 };
 
-/* In place of an expiry time. A node of 0.2.0 takes it for one that never comes. */
+/* In place of an expiry time. */
 #define HOT_ABSENT (INT64_MAX - 1)
 
 /* The holder's promise to report a change. */

@@ -7,9 +7,9 @@
  *                      ├─ TUNNEL ─── queue ─ a piece in each send ─┤
  *                      └─ STREAM ─── queue ─ a piece in each send ─┘
  *
- * While nothing is queued, output of up to one piece is sent as it is. So is all output to a peer of
- * PROTOCOL_0_2. A *piece* is a head (message.h) and the next bytes of one channel, wherever its messages
- * begin and end. It has no checksum of its body, because those messages have theirs.
+ * While nothing is queued, output of up to one piece is sent as it is. A *piece* is a head (message.h)
+ * and the next bytes of one channel, wherever its messages begin and end. It has no checksum of its body,
+ * because those messages have theirs.
  *
  * Order
  *  O1 The messages of one channel arrive in the order in which they were written.
@@ -163,8 +163,8 @@ static inline bool link_reader_has_input(const struct link_reader *reader, struc
 }
 
 /* Shortens `data` up to the end of the next message. That is malloc'ed with its head, and is the caller's.
- * `protocol` is 0 until the link is open. */
-enum link_read link_reader_next(struct link_reader *reader, unsigned protocol, struct slice *data,
+ * Until the link is open, a message can only be whole, uncompressed and short. */
+enum link_read link_reader_next(struct link_reader *reader, bool is_open, struct slice *data,
                                 uint8_t **message);
 size_t link_reader_frame_bytes(const struct link_reader *reader); /* so much of a frame has arrived, or 0 */
 size_t link_reader_memory_bytes(const struct link_reader *reader);

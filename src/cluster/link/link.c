@@ -17,8 +17,8 @@
  * link.
  *
  * A node that cannot apply changes as fast as they come is *crowded*. It asks its peers to hold
- * CHANNEL_STREAM, and keeps reading the other channels. It stops reading a link only if the peer does not
- * know LINK_HOLD, or if IN_FLIGHT_MAX more has come on that channel. */
+ * CHANNEL_STREAM, and keeps reading the other channels. It stops reading a link only if IN_FLIGHT_MAX more
+ * has come on that channel. */
 #include "cluster/internal.h"
 
 #include <errno.h>
@@ -208,7 +208,6 @@ static void send_block(struct cluster_link *link)
 static void tell_crowded(struct cluster_link *link)
 {
     link->told_crowded = link->is_crowded;
-    if (!link_understands(link, LINK_HOLD)) return;
     const size_t begun = link_message_begin(&link->out, LINK_HOLD);
     write_byte(&link->out, link->is_crowded);
     link_message_end(&link->out, begun);
@@ -219,8 +218,7 @@ static bool needs_pieces(const struct cluster_link *link)
     size_t bytes = buffer_len(&link->out);
     for (int i = 0; i < link->sending_count; i++) bytes += link->sending_frames[i]->len;
     return link->queues.bytes || link->is_held ||
-           (bytes > link_piece_bytes(&link->queues) && link->state == LINK_OPEN &&
-            link_understands(link, LINK_STREAM_PIECE));
+           (bytes > link_piece_bytes(&link->queues) && link->state == LINK_OPEN);
 }
 
 /* These two move the output into the next send, and return the number of its slices. */
@@ -263,8 +261,6 @@ static void send_more(struct cluster_link *link)
     if (link->is_crowded != link->told_crowded) tell_crowded(link);
     if (link->out.failed) link_fail(link, CAUSE_NETWORK);
     if (link->has_failed || (!buffer_len(&link->out) && !link->sending_count && !link->queues.bytes)) return;
-    CHECK(link->state != LINK_OPEN || link->protocol == PROTOCOL_NEWEST ||
-          link_messages_belong_to((struct slice){link->out.begin, buffer_len(&link->out)}, link->protocol));
     link->sending_parcel_bytes += link->out_parcel_bytes;
     link->out_parcel_bytes = 0;
     const int count = needs_pieces(link) ? take_pieces(link, slices) : take_whole(link, slices);
@@ -474,8 +470,8 @@ void link_receive(struct cluster_link *link, struct slice data)
         atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
     while (link_reader_has_input(&link->reader, data) && takes_input(link)) {
         uint8_t *message;
-        const unsigned protocol = link->state == LINK_OPEN ? link->protocol : 0;
-        const enum link_read result = link_reader_next(&link->reader, protocol, &data, &message);
+        const enum link_read result =
+            link_reader_next(&link->reader, link->state == LINK_OPEN, &data, &message);
         if (result == LINK_READ_MESSAGE)
             take_message(link, message);
         else if (result != LINK_READ_ALL)
@@ -506,8 +502,7 @@ void link_set_crowded(struct cluster_link *link, bool is_crowded)
     const uint64_t bytes = link->reader.bytes[CHANNEL_STREAM];
     if (!link->is_crowded) link->crowded_at_bytes = bytes;
     link->is_crowded = is_crowded;
-    const bool peer_holds =
-        link_understands(link, LINK_HOLD) && bytes - link->crowded_at_bytes <= IN_FLIGHT_MAX;
+    const bool peer_holds = bytes - link->crowded_at_bytes <= IN_FLIGHT_MAX;
     set_paused(link, is_crowded && !peer_holds);
 }
 
@@ -527,8 +522,7 @@ static void connected(struct cluster_link *link, int error)
 /* Without the bound the link still works, but heartbeats wait longer. */
 static void limit_unsent(struct cluster_link *link)
 {
-    if (link->conn && link_understands(link, LINK_STREAM_PIECE))
-        io_limit_unsent(link->conn, 2 * (int)link_piece_bytes(&link->queues));
+    if (link->conn) io_limit_unsent(link->conn, 2 * (int)link_piece_bytes(&link->queues));
 }
 
 static void follow_pace(struct cluster_link *link)

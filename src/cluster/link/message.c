@@ -2,23 +2,9 @@
 #include "cluster/link/message.h"
 
 #include "base/crc.h"
-#include "cluster/membership/protocol.h"
 
-unsigned link_message_protocol(enum link_message kind)
-{
-    _Static_assert(LINK_MOVE == 58, "released kinds keep their numbers: add new ones at the end");
-    return kind <= LINK_MOVE ? PROTOCOL_0_2 : kind < LINK_KINDS_END ? PROTOCOL_0_3 : UINT16_MAX;
-}
-
-bool link_messages_belong_to(struct slice messages, unsigned protocol)
-{
-    struct message_head head;
-    for (size_t at = 0; at < messages.len; at += sizeof head + head.len) {
-        memcpy(&head, messages.ptr + at, sizeof head);
-        if (link_message_protocol(head.kind) > protocol) return false;
-    }
-    return true;
-}
+_Static_assert(LINK_MOVE == 58 && LINK_BACKUP == 78,
+               "released kinds keep their numbers: add new ones at the end");
 
 static uint32_t sum_head(const struct message_head *head)
 {

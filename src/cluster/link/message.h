@@ -1,10 +1,10 @@
 /* The messages of a link (membership/protocol.h). Each has a head and a body. Numbers without a width are
  * varints.
  *
- * A new kind needs a protocol in message.c, and a channel in channels.h unless it is short and may overtake
+ * A new kind needs a new protocol version, and a channel in channels.h unless it is short and may overtake
  * all others.
  *
- * Origins are named by the sender's aliases (u16), which LINK_ORIGINS or LINK_ALIASES introduces first. */
+ * Origins are named by the sender's aliases (u16), which LINK_ORIGINS introduces first. */
 #ifndef WEFT_CLUSTER_LINK_MESSAGE_H
 #define WEFT_CLUSTER_LINK_MESSAGE_H
 
@@ -20,8 +20,7 @@ enum link_message {
     LINK_BLOCK = 32,     /* other messages, compressed (base/squeeze.h); they may go on in the next block */
     LINK_CLOCK,          /* a reading (clock.c) */
     LINK_GOSSIP,         /* state u8 | member table */
-    LINK_ALIASES,        /* the origin u64 of each further alias, in PROTOCOL_0_2 */
-    LINK_FOLLOW,         /* alias | position: send the frames after it, and the origin's reports */
+    LINK_FOLLOW = 36,    /* alias | position: send the frames after it, and the origin's reports */
     LINK_UNFOLLOW,       /* alias */
     LINK_FRAME,          /* stream/frame.h */
     LINK_GAP,            /* alias | position: no frames up to it will come */
@@ -44,11 +43,10 @@ enum link_message {
     LINK_HOME,           /* home/internal.h */
     LINK_PATTERNS,       /* home/settings.h */
     LINK_MOVE,           /* home/shard/move.h */
-    /* PROTOCOL_0_3 */
-    LINK_ASK_SYNC,   /* stream/wal_sync.h */
-    LINK_SYNCED,     /* position | home term u64 | home index */
-    LINK_BACKLOG,    /* alias | position: the frames up to it are older than the receiver's LINK_FOLLOW */
-    LINK_HOME_PIECE, /* the next bytes of a channel (channels.h) */
+    LINK_ASK_SYNC,       /* stream/wal_sync.h */
+    LINK_SYNCED,         /* position | home term u64 | home index */
+    LINK_BACKLOG,        /* alias | position: the frames up to it are older than the receiver's LINK_FOLLOW */
+    LINK_HOME_PIECE,     /* the next bytes of a channel (channels.h) */
     LINK_COMMANDS_PIECE,
     LINK_LARGE_PIECE,
     LINK_TUNNEL_PIECE,
@@ -65,7 +63,6 @@ enum link_message {
     LINK_SENTINEL, /* sentinel_ports.h */
     LINK_SETTINGS, /* settings/settings.h */
     LINK_BACKUP,   /* backup/backup.h */
-    LINK_KINDS_END
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */
@@ -74,11 +71,6 @@ struct message_head {
     uint8_t kind;
     uint32_t body_sum, head_sum;
 } __attribute__((packed));
-
-/* The first protocol that has this kind of message. */
-unsigned link_message_protocol(enum link_message kind);
-/* Does `protocol` have each of these whole messages? */
-bool link_messages_belong_to(struct slice messages, unsigned protocol);
 
 /* The body is appended to `out` between these two. */
 size_t link_message_begin(struct buffer *out, enum link_message kind);

@@ -40,7 +40,7 @@ void peer_gossip(struct cluster_link *link)
     size_t begun = peer_message_begin(link, LINK_GOSSIP);
     uint8_t table[MEMBER_TABLE_BYTES_MAX];
     write_byte(&link->out, status->state);
-    buffer_append(&link->out, table, member_table_encode(&status->table, link->protocol, table));
+    buffer_append(&link->out, table, member_table_encode(&status->table, table));
     link_message_end(&link->out, begun);
 }
 
@@ -55,8 +55,7 @@ struct replog *peer_read_log(struct cluster_link *link, struct reader *reader)
 void peer_receive(struct cluster_link *link, uint8_t *message, size_t len)
 {
     const enum link_message kind = message[offsetof(struct message_head, kind)];
-    const struct message_handler *handler =
-        link_understands(link, kind) ? link->thread->handlers[kind] : NULL;
+    const struct message_handler *handler = link->thread->handlers[kind];
     if (handler && handler->take) {
         handler->take(link, message, len);
         return;

@@ -7,7 +7,6 @@
 #include <stdlib.h>
 
 #include "base/crc.h"
-#include "cluster/membership/protocol.h"
 
 #define HEAD_BYTES sizeof(struct message_head)
 
@@ -98,14 +97,14 @@ static enum link_read read_piece(struct link_reader *reader, struct link_input *
 /* ---- whole messages and pieces, as they follow each other on the wire or in blocks ---- */
 
 /* After a head. LINK_READ_ALL: its body may follow. */
-static inline enum link_read begin(struct link_reader *reader, unsigned protocol, struct link_input *in)
+static inline enum link_read begin(struct link_reader *reader, bool is_open, struct link_input *in)
 {
     const struct message_head *head = &in->head;
     if (!link_message_head_is_sound(head)) return LINK_READ_DAMAGED;
-    if (!protocol && head->len > LINK_GREETING_MAX) return LINK_READ_TOO_LONG;
+    if (!is_open && head->len > LINK_GREETING_MAX) return LINK_READ_TOO_LONG;
     if (channel_of_piece(head->kind) != CHANNEL_CONTROL) {
         reader->bytes[channel_of_piece(head->kind)] += head->len;
-        return protocol >= PROTOCOL_0_3 && head->len && !head->body_sum ? LINK_READ_ALL : LINK_READ_MALFORMED;
+        return is_open && head->len && !head->body_sum ? LINK_READ_ALL : LINK_READ_MALFORMED;
     }
     const enum link_channel channel = link_channel_of(head->kind);
     if (reader->channels[channel].have) return LINK_READ_MALFORMED; /* O1 */
@@ -113,14 +112,14 @@ static inline enum link_read begin(struct link_reader *reader, unsigned protocol
     return begin_body(in) ? LINK_READ_ALL : LINK_READ_TOO_LONG;
 }
 
-static enum link_read read_input(struct link_reader *reader, unsigned protocol, struct link_input *in,
+static enum link_read read_input(struct link_reader *reader, bool is_open, struct link_input *in,
                                  struct slice *data, uint8_t **message)
 {
     enum link_read result = LINK_READ_ALL;
     while (result == LINK_READ_ALL && data->len) {
         if (in->have < HEAD_BYTES) {
             if (!read_head(in, data)) break;
-            result = begin(reader, protocol, in);
+            result = begin(reader, is_open, in);
             if (result != LINK_READ_ALL) break;
         }
         result = in->message ? read_body(in, data, message) : read_piece(reader, in, data, message);
@@ -128,16 +127,16 @@ static enum link_read read_input(struct link_reader *reader, unsigned protocol, 
     return result;
 }
 
-enum link_read link_reader_next(struct link_reader *reader, unsigned protocol, struct slice *data,
+enum link_read link_reader_next(struct link_reader *reader, bool is_open, struct slice *data,
                                 uint8_t **message)
 {
     while (link_reader_has_input(reader, *data)) {
         const bool is_inner = reader->plain.len != 0;
         struct link_input *in = is_inner ? &reader->inner : &reader->outer;
         const enum link_read result =
-            read_input(reader, protocol, in, is_inner ? &reader->plain : data, message);
+            read_input(reader, is_open, in, is_inner ? &reader->plain : data, message);
         if (result == LINK_READ_ALL) continue;
-        if (result != LINK_READ_MESSAGE || in->head.kind != LINK_BLOCK || !protocol) return result;
+        if (result != LINK_READ_MESSAGE || in->head.kind != LINK_BLOCK || !is_open) return result;
         const struct slice block = {(const char *)*message + HEAD_BYTES, in->head.len};
         const bool is_block = !is_inner && squeeze_read(&reader->decompressor, block, &reader->plain);
         free(*message);

@@ -115,7 +115,7 @@ static void link_opened(struct cluster_link *link)
 
 static void fill(struct cluster_link *link)
 {
-    if (LIKELY(!link->trust.owes_proofs) || !link_understands(link, LINK_SECRETS)) return;
+    if (LIKELY(!link->trust.owes_proofs)) return;
     const size_t begun = link_message_begin(&link->out, LINK_SECRETS);
     secrets_write_proofs(link);
     link_message_end(&link->out, begun);

@@ -37,8 +37,7 @@ struct link_trust {
 struct secrets *secrets_create(const struct config *config); /* NULL: no memory */
 
 void secrets_write_proof(struct cluster_link *link, unsigned secret);
-/* The oldest secret's proof is the last, and so the one that release 0.2.0 looks at. */
-void secrets_write_proofs(struct cluster_link *link);
+void secrets_write_proofs(struct cluster_link *link); /* one for each secret */
 /* Remembers the peer's proofs. Returns the newest of this node's secrets that one of them fits, or -1. */
 int secrets_take_proofs(struct cluster_link *link, struct slice proofs);
 

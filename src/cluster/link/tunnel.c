@@ -63,15 +63,10 @@ bool tunnel_has_room(const struct cluster_link *link)
 
 /* ---- the node in the middle ---- */
 
-static bool can_carry(const struct cluster_link *link)
-{
-    return transit_uses(link) && link_understands(link, LINK_TUNNEL);
-}
-
 static void relay(struct cluster_link *from, struct tunnel_message head, struct slice bytes)
 {
     struct cluster_link *to = from->thread->links;
-    while (to && !(can_carry(to) && to->log->node == head.to)) to = to->next;
+    while (to && !(transit_uses(to) && to->log->node == head.to)) to = to->next;
     if (to && buffer_len(&to->out) + to->queues.channels[CHANNEL_TUNNEL].bytes < RELAYED_BYTES)
         post(to, head, &(struct io_slice){bytes.ptr, bytes.len}, 1);
     else
@@ -154,7 +149,7 @@ static struct cluster_link *choose_carrier(const struct cluster_thread *t, unsig
     struct cluster_link *carriers[ORIGIN_NODES];
     unsigned count = 0;
     for (struct cluster_link *link = t->links; link; link = link->next)
-        if (can_carry(link) && link->peer_linked & node_id_bit(node)) carriers[count++] = link;
+        if (transit_uses(link) && link->peer_linked & node_id_bit(node)) carriers[count++] = link;
     return count ? carriers[t->tunnels->turn++ % count] : NULL;
 }
 

@@ -62,7 +62,7 @@ static void load(struct membership *m, const struct membership_event *event)
 static void advance_start(struct membership *m)
 {
     if (m->status.state != MEMBERSHIP_SEEKING && m->status.state != MEMBERSHIP_JOINING) return;
-    /* The start wait begins anew when the last old member stops, so that it has time to come back upgraded. */
+    /* The start wait begins when the last old member stops, so that it has time to come back upgraded. */
     const bool has_old_member = links_have_old_member(m);
     if (has_old_member) m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
     bool is_late = m->now_ms >= m->start_ends_ms;
@@ -188,11 +188,11 @@ static void start_new_rules(struct membership *m)
     m->generation++;
 }
 
-/* A node of 0.2.0 refuses frames whose dots have another origin than their stream. */
+/* Peers of 0.3.0 rely on the raised `rules` to refuse nodes of 0.2.0, which cannot merge a reused origin. */
 static void reuse(struct membership *m, uint64_t origin)
 {
     struct member_table *table = &m->status.table;
-    CHECK(origin_node(origin) == own_node(m) && member_table_protocol(table) >= PROTOCOL_0_3);
+    CHECK(origin_node(origin) == own_node(m));
     m->reused = origin;
     if (table->rules < PROTOCOL_0_3) table->rules = PROTOCOL_0_3;
     m->generation++;
@@ -272,7 +272,8 @@ static void update_status(struct membership *m)
         if (silent & nodes & node_bit(node)) report(m, CAUSE_SILENT_MEMBER, node, NULL);
     if (status->state == MEMBERSHIP_WAITING && !m->repair.link && m->now_ms >= m->start_ends_ms)
         report(m, CAUSE_WAITS_FOR_DATA, 0, NULL);
-    if (status->state != MEMBERSHIP_SERVING && links_have_old_member(m)) report(m, CAUSE_WAITS_FOR_UPGRADE, 0, NULL);
+    if (status->state != MEMBERSHIP_SERVING && links_have_old_member(m))
+        report(m, CAUSE_WAITS_FOR_UPGRADE, 0, NULL);
     if (status->state != MEMBERSHIP_SERVING && m->restorers && m->now_ms >= m->start_ends_ms)
         report(m, CAUSE_WAITS_FOR_RESTORER, (unsigned)__builtin_ctzll(m->restorers), NULL);
 }

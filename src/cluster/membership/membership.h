@@ -16,8 +16,8 @@
  *     LOADING   has no links.
  *     WAITING   never serves for lack of peers: its archive says that another member has the data.
  *     SEEKING   has no open link, JOINING has one. With no other seed or member there is nobody to wait for.
- *     SERVING   is final. It does not begin while a member or seed runs a release that is too old to be linked:
- *               the two would take writes apart, and a rolling upgrade would go on to stop the nodes with the data.
+ *     SERVING   is final. It does not begin while a member or seed runs a release that is too old to be
+ *               linked: the cluster would split, and a rolling upgrade would stop the nodes with the data.
  *
  * A link carries both directions, whichever side dialled it. Link IDs are never reused.
  *
@@ -133,7 +133,7 @@ enum membership_event_kind {
     ON_FORGET,   /* node */
     ON_FACTOR,   /* factor: an operator sets the cluster's replication factor */
     ON_DRAIN,    /* drains */
-    ON_REUSE,    /* origin: this process reuses it. All members speak PROTOCOL_0_3, whose rules begin */
+    ON_REUSE,    /* origin: this process reuses it */
     ON_LEAVE,    /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */

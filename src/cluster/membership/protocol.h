@@ -1,26 +1,24 @@
 /* Versions of the link protocol, and what each one adds. A change to the protocol is one of two kinds:
  *
- *  - A new message, or a new form of one. Each link speaks the lower of its two ends' versions, so a node
- *    sends only what that peer understands. link/message.c lists the version of each kind of message.
+ *  - A new message, or a new form of one. Each link speaks the lower of its two ends' versions, so send it
+ *    only if the link's `protocol` has it.
  *  - A new rule of merging or voting, or a new form of frames and reports, which any member may relay. These
  *    must not differ between members. Raise PROTOCOL_NEWEST_RULE, and apply the rule only once the member
  *    table's `rules` have reached that version. That happens when all members speak it. It is never undone:
- *    `rules` are gossiped and saved, and a node with an older protocol is no longer linked. The first
- *    reuse of an origin raises `rules` to PROTOCOL_0_3. */
+ *    `rules` are gossiped and saved, and a node with an older protocol is no longer linked.
+ *
+ * Links reach back one release: PROTOCOL_OLDEST is the protocol of the previous one. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_PROTOCOL_H
 #define WEFT_CLUSTER_MEMBERSHIP_PROTOCOL_H
 
 #include <stdint.h>
 
 enum {
-    PROTOCOL_0_2 = 9, /* release 0.2.0 */
-    PROTOCOL_0_3 =
-        10, /* members' versions in the member table; messages from LINK_ASK_SYNC on; patches of the
-                          home keys and of reports, and the extension of the lease's messages */
+    PROTOCOL_0_3 = 10, /* releases 0.3.0 and 0.4.0 */
 
-    PROTOCOL_OLDEST = PROTOCOL_0_2,
+    PROTOCOL_OLDEST = PROTOCOL_0_3,
     PROTOCOL_NEWEST = PROTOCOL_0_3,
-    PROTOCOL_NEWEST_RULE = PROTOCOL_0_2,
+    PROTOCOL_NEWEST_RULE = PROTOCOL_0_3,
 };
 
 /* A version of weft as one number. */

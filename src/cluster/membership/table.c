@@ -70,15 +70,12 @@ static uint8_t *put_endpoint(uint8_t *at, const struct member_endpoint *endpoint
     return put(varint_put(varint_put(at, endpoint->tls_port), len), endpoint->hostname, len);
 }
 
-size_t member_table_encode(const struct member_table *table, unsigned protocol,
-                           uint8_t out[MEMBER_TABLE_BYTES_MAX])
+size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX])
 {
-    CHECK(protocol >= member_table_rules(table));
-    const bool has_versions = protocol >= PROTOCOL_0_3;
-    out[0] = has_versions ? FORMAT_WITH_VERSIONS : table->factor_version ? FORMAT_WITH_FACTOR : FORMAT_PLAIN;
+    out[0] = FORMAT_WITH_VERSIONS;
     uint8_t *at = put(out + 1, &table->cluster_id, sizeof table->cluster_id);
-    if (out[0] != FORMAT_PLAIN) at = put(varint_put(at, table->factor_version), &table->factor, 1);
-    if (has_versions) at = varint_put(at, table->rules);
+    at = put(varint_put(at, table->factor_version), &table->factor, 1);
+    at = varint_put(at, table->rules);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct member_entry *entry = &table->entries[node];
         if (!entry->version) continue;
@@ -100,7 +97,6 @@ size_t member_table_encode(const struct member_table *table, unsigned protocol,
             at = varint_put(at, endpoint->console_port);
             *at++ = (uint8_t)endpoint->console_has_tls;
         }
-        if (!has_versions) continue;
         at = varint_put(varint_put(at, entry->protocol), entry->release);
         *at++ = entry->reused ? 1 + entry->is_reusing : 0;
         if (entry->reused) at = put(at, &entry->reused, sizeof entry->reused);

@@ -9,10 +9,10 @@
  *             [ factor u8 | zone length | zone ] | [ TLS port | host name length | host name ] |
  *             [ console port | console has TLS u8 ] | [ protocol | release | reuse u8 | [ origin u64 ] ]
  *
- * Format 3 needs PROTOCOL_0_3, and has the factor, the rules and the last part of each entry. `reuse` is 0
- * without a reused origin, 2 if this process reuses it, and 1 if an earlier one did. Otherwise a table has
- * format 2, and the factor, once one has been set. An entry has its other optional parts if flags 8, 32 and
- * 64 are set. Numbers without a width are varints. Pure. Tests: test/unit/cluster/membership_table_test.c. */
+ * Format 3 is written, and has the factor, the rules and the last part of each entry. Files of earlier
+ * releases may have format 2, with the factor, or format 1. `reuse` is 0 without a reused origin, 2 if this
+ * process reuses it, and 1 if an earlier one did. An entry has its other optional parts if flags 8, 32 and 64
+ * are set. Numbers without a width are varints. Pure. Tests: test/unit/cluster/membership_table_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 #define WEFT_CLUSTER_MEMBERSHIP_TABLE_H
 
@@ -24,7 +24,7 @@
 #define MEMBER_ZONE_MAX         64  /* with the NUL */
 #define MEMBER_TABLE_BYTES_MAX  (36 + ORIGIN_NODES * (69 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
 /* A process of release 0.3.0 or later raises its entry's version to this when it serves. So the next one can
- * tell, in the encoding of 0.2.0, whether its predecessor's CONFIG REWRITE would have left a note. */
+ * tell, in any format of the table, whether its predecessor's CONFIG REWRITE would have left a note. */
 #define MEMBER_VERSION_NOTES (UINT64_C(1) << 20)
 
 struct member_address {
@@ -93,9 +93,7 @@ static inline unsigned member_table_rules(const struct member_table *table)
 
 /* The newest protocol that all members are known to speak. */
 unsigned member_table_protocol(const struct member_table *table);
-/* For a reader that speaks `protocol`, which is at least member_table_rules(). */
-size_t member_table_encode(const struct member_table *table, unsigned protocol,
-                           uint8_t out[MEMBER_TABLE_BYTES_MAX]);
+size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX]);
 /* Joins an encoded table. If any part of it is invalid, nothing changes. */
 enum member_join member_table_join(struct member_table *table, struct slice encoded);
 /* A bit for each node that has an entry and is not forgotten. */

@@ -3,20 +3,11 @@
 
 /* ---- sending ---- */
 
-/* A node of 0.2.0 takes further aliases only. After a change of one that it has, it needs a new link. */
-static void tell_further(struct cluster_link *link, const struct origins *origins)
+void aliases_tell(struct cluster_link *link)
 {
-    const uint32_t last = origins_last_alias(origins);
-    for (struct origin_entry entry = {0}; origins_next_changed(origins, link->told_version, &entry);)
-        if (entry.is_recycled && entry.alias <= link->told_aliases) link_fail(link, CAUSE_NETWORK);
-    if (link->told_aliases == last) return;
-    const size_t begun = link_message_begin(&link->out, LINK_ALIASES);
-    while (link->told_aliases < last) write_word(&link->out, origins_id(origins, ++link->told_aliases));
-    link_message_end(&link->out, begun);
-}
-
-static void tell_changed(struct cluster_link *link, const struct origins *origins)
-{
+    const struct origins *origins = &link->thread->shared->crdt.origins;
+    const uint32_t version = atomic_load(&origins->version);
+    if (version == link->told_version) return;
     const size_t begun = link_message_begin(&link->out, LINK_ORIGINS);
     for (struct origin_entry entry = {0}; origins_next_changed(origins, link->told_version, &entry);) {
         write_alias(&link->out, entry.alias);
@@ -24,17 +15,6 @@ static void tell_changed(struct cluster_link *link, const struct origins *origin
         write_word(&link->out, entry.id);
     }
     link_message_end(&link->out, begun);
-}
-
-void aliases_tell(struct cluster_link *link)
-{
-    const struct origins *origins = &link->thread->shared->crdt.origins;
-    const uint32_t version = atomic_load(&origins->version);
-    if (version == link->told_version) return;
-    if (link_understands(link, LINK_ORIGINS))
-        tell_changed(link, origins);
-    else
-        tell_further(link, origins);
     link->told_version = version;
 }
 
@@ -75,11 +55,6 @@ static void take_alias(struct cluster_link *link, struct reader *reader, uint32_
     if (alias > link->last_alias) link->last_alias = alias;
 }
 
-static void take_further(struct cluster_link *link, struct reader *reader)
-{
-    while (reader_has_more(reader)) take_alias(link, reader, link->last_alias + 1, true);
-}
-
 static void take_changed(struct cluster_link *link, struct reader *reader)
 {
     while (reader_has_more(reader)) {
@@ -105,6 +80,4 @@ static void free_names(struct cluster_link *link)
 }
 
 const struct cluster_protocol aliases_protocol = {
-    .messages = {{LINK_ALIASES, .read = take_further}, {LINK_ORIGINS, .read = take_changed}},
-    .link_closed = free_names,
-    .fill = aliases_tell};
+    .messages = {{LINK_ORIGINS, .read = take_changed}}, .link_closed = free_names, .fill = aliases_tell};

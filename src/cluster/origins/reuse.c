@@ -101,8 +101,7 @@ static bool is_wanted(const struct cluster_thread *t)
     return has_claimed(t) ||
            (atomic_load(&cluster->crdt.origins.kept) >= cluster->origins_kept && t->reuse->pool >= POOL_MIN &&
             t->reuse->pool >= cluster->origins_kept / POOL_SHARE &&
-            adoption_phase(cluster) == ADOPTION_MEMBER &&
-            member_table_protocol(&t->status->table) >= PROTOCOL_0_3);
+            adoption_phase(cluster) == ADOPTION_MEMBER);
 }
 
 static bool is_pending(const struct cluster_thread *t)

@@ -102,13 +102,12 @@ static void choose_holders(struct cluster_thread *t, unsigned p, uint64_t neighb
     if (place->nearest == self) bitmap_add(&spread->draft.local, p);
 }
 
-/* Release 0.2.0 goes by the ranking, and all nodes must show the same slots. */
 static void gather_ranges(struct cluster_thread *t, const struct contenders *contenders, uint64_t neighbours)
 {
     struct placement_partition *places = t->spread.draft.partitions;
     uint64_t assigned[PARTITION_COUNT];
     uint8_t primaries[PARTITION_COUNT];
-    if (!t->spread.shows_slots || member_table_protocol(&t->status->table) < PROTOCOL_0_3) return;
+    if (!t->spread.shows_slots) return;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) assigned[p] = places[p].assigned;
     primaries_choose(assigned, contenders->all, primaries);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {

@@ -56,7 +56,7 @@ static void send_report(struct cluster_link *link, struct link_follow *follow)
     const struct vector_report *report = follow->log->report;
     if (!report || report->round <= follow->round || report->round < follow->least_round) return;
     size_t begun = peer_message_begin(link, LINK_REPORT);
-    vectors_write(report, follow->round, link->protocol >= PROTOCOL_0_3, &link->out);
+    vectors_write(report, follow->round, &link->out);
     link_message_end(&link->out, begun);
     follow->round = report->round;
 }
@@ -98,9 +98,8 @@ static void trace_frames(struct cluster_link *link, int count, size_t bytes)
 static bool send_frame(struct cluster_link *link, struct frame *frame)
 {
     const bool may_copy = !link->sending_count && buffer_len(&link->out) < COPIED_BYTES;
-    const bool hides_notices = frame->has_notices && link->protocol < PROTOCOL_0_3;
-    if (frame->is_part || hides_notices || !bitmap_is_empty(&link->log->spread.ignored)) {
-        if (may_copy) frame_write_part(frame, link->log->spread.ignored, hides_notices, &link->out);
+    if (frame->is_part || !bitmap_is_empty(&link->log->spread.ignored)) {
+        if (may_copy) frame_write_part(frame, link->log->spread.ignored, &link->out);
         return may_copy;
     }
     if (!frame->is_sealed) link_message_seal(frame->message, frame->len, LINK_FRAME);
@@ -164,10 +163,9 @@ static struct link_follow *add_follow(struct cluster_link *link, struct replog *
     if (!all) return NULL;
     link->follows = all;
     /* A peer that starts serves once it has what a report names, so that must not be an old one. */
-    all[link->follow_count] =
-        (struct link_follow){.log = log, .least_round = log == t->own ? t->round + 1 : 0};
+    all[link->follow_count] = (struct link_follow){
+        .log = log, .least_round = log == t->own ? t->round + 1 : 0, .owes_backlog = true};
     t->wants_round |= log == t->own;
-    all[link->follow_count].owes_backlog = link_understands(link, LINK_BACKLOG);
     return &all[link->follow_count++];
 }
 

@@ -99,7 +99,7 @@ static void order_batch(struct frame_item *items, struct frame_item *spare, size
 
 /* `ends`: where each partition's items end in sorter->sorted. `bytes` grows by the most that they take. */
 static bool sort(struct frame_sorter *sorter, const struct log_chunks *operations,
-                 size_t ends[PARTITION_COUNT], size_t *bytes, bool *has_messages, bool *has_notices)
+                 size_t ends[PARTITION_COUNT], size_t *bytes, bool *has_messages)
 {
     size_t count = 0;
     memset(ends, 0, PARTITION_COUNT * sizeof *ends);
@@ -111,7 +111,6 @@ static bool sort(struct frame_sorter *sorter, const struct log_chunks *operation
             sorter->items[count] = (struct frame_item){entry, entry->sequence, entry->partition};
             ends[entry->partition]++;
             *has_messages |= entry->kind >> 1 >= FRAME_MESSAGE;
-            *has_notices |= entry->kind >> 1 == FRAME_BARRIER && entry->len;
             offset += sizeof *entry + entry->seen_len + entry->len;
         }
         *bytes += chunk->len; /* an entry's head is shorter in a frame than in a lane */
@@ -154,8 +153,8 @@ struct frame *frame_create(uint16_t alias, uint64_t after, uint64_t position, st
 {
     size_t ends[PARTITION_COUNT];
     size_t most = sizeof(struct message_head) + sizeof alias + 3 * (size_t)VARINT_MAX + causes.len;
-    bool has_messages = false, has_notices = false;
-    if (!sort(sorter, operations, ends, &most, &has_messages, &has_notices) || most > UINT32_MAX) return NULL;
+    bool has_messages = false;
+    if (!sort(sorter, operations, ends, &most, &has_messages) || most > UINT32_MAX) return NULL;
     struct frame *frame = malloc(sizeof *frame);
     uint8_t *message = frame ? malloc(most) : NULL;
     if (!message) {
@@ -184,7 +183,6 @@ struct frame *frame_create(uint16_t alias, uint64_t after, uint64_t position, st
                             .len = len,
                             .entry_count = (uint32_t)count,
                             .has_messages = has_messages,
-                            .has_notices = has_notices,
                             .references = 1};
     return frame;
 }
@@ -244,7 +242,6 @@ static bool check_batch(struct frame *frame, struct slice entries, const struct 
             reader_require(&reader, !has_seen && is_message(entry.bytes));
         if (entry.kind <= FRAME_BARRIER) has_vector = entry.kind == FRAME_CHANGE;
         frame->has_messages |= entry.kind >= FRAME_MESSAGE;
-        frame->has_notices |= entry.kind == FRAME_BARRIER && entry.bytes.len;
     }
     return !reader.failed;
 }
@@ -324,9 +321,8 @@ struct bitmap256 frame_left_out(const struct frame *frame)
     return left_out;
 }
 
-/* Appends a batch with only its messages, or else with plain barriers in place of its notices. True: it has
- * left out an entry. */
-static bool write_filtered(const struct frame_batch *batch, bool only_messages, struct buffer *out)
+/* Appends a batch with only its messages. True: it has left out an entry. */
+static bool write_messages(const struct frame_batch *batch, struct buffer *out)
 {
     const size_t begun = buffer_len(out);
     bool has_others = false;
@@ -334,23 +330,17 @@ static bool write_filtered(const struct frame_batch *batch, bool only_messages, 
         const uint8_t *start = reader.at;
         struct frame_entry entry;
         read_entry(&reader, &entry);
-        has_others |= only_messages && entry.kind < FRAME_MESSAGE;
-        if (only_messages && entry.kind < FRAME_MESSAGE) continue;
+        has_others |= entry.kind < FRAME_MESSAGE;
+        if (entry.kind < FRAME_MESSAGE) continue;
         if (buffer_len(out) == begun) buffer_append(out, batch->entries.ptr - BATCH_HEAD, BATCH_HEAD);
-        if (entry.kind == FRAME_BARRIER) {
-            write_varint(out, FRAME_BARRIER << 1 | 1);
-            write_string(out, entry.seen);
-        } else {
-            buffer_append(out, start, (size_t)(reader.at - start));
-        }
+        buffer_append(out, start, (size_t)(reader.at - start));
     }
     const uint32_t len = (uint32_t)(buffer_len(out) - begun - BATCH_HEAD);
     if (!out->failed && buffer_len(out) > begun) memcpy(out->begin + begun + 1, &len, sizeof len);
     return has_others;
 }
 
-void frame_write_part(const struct frame *frame, struct bitmap256 ignored, bool hides_notices,
-                      struct buffer *out)
+void frame_write_part(const struct frame *frame, struct bitmap256 ignored, struct buffer *out)
 {
     struct bitmap256 left_out = frame_left_out(frame);
     const char *head =
@@ -364,11 +354,9 @@ void frame_write_part(const struct frame *frame, struct bitmap256 ignored, bool 
         reader_of((struct slice){batches, (size_t)((const char *)frame->message + frame->len - batches)});
     while (reader_has_more(&reader)) {
         const struct frame_batch batch = read_batch(&reader);
-        if (!bitmap_has(&ignored, batch.partition) && hides_notices)
-            write_filtered(&batch, false, out);
-        else if (!bitmap_has(&ignored, batch.partition))
+        if (!bitmap_has(&ignored, batch.partition))
             buffer_append(out, batch.entries.ptr - BATCH_HEAD, BATCH_HEAD + batch.entries.len);
-        else if (!frame->has_messages || write_filtered(&batch, true, out))
+        else if (!frame->has_messages || write_messages(&batch, out))
             bitmap_add(&left_out, batch.partition);
     }
     if (!out->failed) memcpy(out->begin + left_out_at, &left_out, sizeof left_out);

@@ -21,7 +21,7 @@
 enum frame_kind {
     FRAME_CHANGE,
     /* Nothing after it is applied before its vector is covered: the origin has got so much by loading or by a
-     * repair. From PROTOCOL_0_3 on, its bytes may be an eviction notice (crdt/partition/notices.h). */
+     * repair. Its bytes may be an eviction notice (crdt/partition/notices.h). */
     FRAME_BARRIER,
     FRAME_MESSAGE, /* PUBLISH: the channel with its length, then the message */
     FRAME_SHARD_MESSAGE,
@@ -59,7 +59,7 @@ struct frame {
     size_t len;
     uint32_t entry_count, batch_count;
     bool is_part; /* it came as a LINK_PART_FRAME */
-    bool has_messages, has_notices;
+    bool has_messages;
     bool is_history;             /* its messages are only relayed, not delivered */
     struct frame_batch *batches; /* NULL once it has been applied, and in this node's own */
     _Atomic uint32_t pending;    /* batches that shards still have */
@@ -98,8 +98,7 @@ struct frame *frame_parse(uint8_t *message, size_t len, const struct frame_sende
 /* The partitions whose changes were left out on its way here. */
 struct bitmap256 frame_left_out(const struct frame *frame);
 /* Appends a message of the frame without its changes to the `ignored` partitions. Pub/sub messages stay. */
-void frame_write_part(const struct frame *frame, struct bitmap256 ignored, bool hides_notices,
-                      struct buffer *out);
+void frame_write_part(const struct frame *frame, struct bitmap256 ignored, struct buffer *out);
 void frame_release(struct frame *frame);
 size_t frame_bytes(const struct frame *frame); /* of memory */
 

@@ -94,7 +94,7 @@ void vectors_release(struct vector_report *report)
     if (report && --report->references == 0) free(report);
 }
 
-void vectors_write(const struct vector_report *report, uint64_t base, bool may_patch, struct buffer *out)
+void vectors_write(const struct vector_report *report, uint64_t base, struct buffer *out)
 {
     write_alias(out, report->alias);
     write_varint(out, report->round);
@@ -108,7 +108,7 @@ void vectors_write(const struct vector_report *report, uint64_t base, bool may_p
         if (part->round <= base) continue;
         write_byte(out, p);
         write_varint(out, report->round - part->round);
-        const bool is_patch = may_patch && part->news_base && part->news_base <= base;
+        const bool is_patch = part->news_base && part->news_base <= base;
         write_byte(out, (is_patch ? IS_PATCH : 0) + 2U * part->holding + part->has_missing);
         write_string(out, is_patch ? part->news : part->seen);
     }

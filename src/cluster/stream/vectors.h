@@ -6,7 +6,7 @@
  *     part      partition u8 | rounds since it changed | 8 * is a patch + 2 * holding + has missing keys u8 |
  *               vector, with its length
  *
- * A message has only the parts that have changed after round `base`. From PROTOCOL_0_3 on a part may be a
+ * A message has only the parts that have changed after round `base`. A part may be a
  * *patch*, with only the dots that have changed. The vectors are read after the clock and
  * the positions, so a node that has seen all of them has these positions complete, and every change that the
  * origin has made before that time. The positions name each running origin that it knows, even at 0, and
@@ -49,7 +49,7 @@ struct vector_report *vectors_create(const struct vector_report *draft, const st
 struct vector_report *vectors_retain(struct vector_report *report);
 void vectors_release(struct vector_report *report); /* may be NULL */
 
-void vectors_write(const struct vector_report *report, uint64_t base, bool may_patch, struct buffer *out);
+void vectors_write(const struct vector_report *report, uint64_t base, struct buffer *out);
 /* Validates and localizes a message. The parts that it lacks have round 0. False: it is malformed. */
 bool vectors_read(struct reader *reader, struct stream_names *names, struct vector_report *draft,
                   uint64_t *base);

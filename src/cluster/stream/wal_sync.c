@@ -13,7 +13,7 @@ struct wal_sync {
 static void ask(struct cluster_link *link)
 {
     if (link->thread->origins[link->log->node] != link->log->origin) return;
-    if (link->sync.has_asked || !link_understands(link, LINK_ASK_SYNC)) return;
+    if (link->sync.has_asked) return;
     link_message_end(&link->out, link_message_begin(&link->out, LINK_ASK_SYNC));
     link->sync.has_asked = true;
 }
@@ -80,7 +80,6 @@ static bool have_shards_committed(const struct cluster_thread *t)
 static void answer(struct cluster_link *link)
 {
     const struct wal_sync_point *point = &link->sync.point;
-    CHECK(link_understands(link, LINK_SYNCED));
     const size_t begun = link_message_begin(&link->out, LINK_SYNCED);
     write_varint(&link->out, point->position);
     write_word(&link->out, point->home_term);

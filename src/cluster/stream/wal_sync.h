@@ -6,7 +6,7 @@
  *                              ◀─        SYNCING ── the WAL is durable: LINK_SYNCED ──▶ IDLE
  *
  * A link has at most one open question, which is repeated after each answer while clients wait. A peer
- * without a WAL never answers, and one of 0.2.0 is never asked. One sync serves all links that have asked.
+ * without a WAL never answers. One sync serves all links that have asked.
  *
  * A shard reports a change as applied before it commits it to the WAL, but in the same iteration. That is the
  * reason for COMMITTING.

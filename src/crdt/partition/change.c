@@ -6,8 +6,7 @@
  * Key, name, last and cell have their lengths in front. A change to a database ends behind its dot.
  * The usual changes have a shorter encoding: shortcut.h.
  *
- * `takes_sums` is a first further cell: a tombstone of the string, one tick after the change. To a node of
- * 0.2.0 that is a cause which has not arrived, so it gets such a removal by a repair. */
+ * `takes_sums` is a first further cell: a tombstone of the string, one tick after the change. */
 #include "crdt/partition/observe.h"
 
 #include "base/mutant.h"

@@ -114,8 +114,7 @@ bool removals_are_exported(const struct crdt *crdt)
     const struct removals *removals = &crdt->removals;
     const bool evicts =
         has_memory_limit(crdt) && crdt->partition->env->config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
-    return evicts && atomic_load(&crdt->node->sends_parts) && !removals->newer.has_all &&
-           !removals->older.has_all && !removals->taken.has_all;
+    return evicts && !removals->newer.has_all && !removals->older.has_all && !removals->taken.has_all;
 }
 
 void removals_export(const struct crdt *crdt, struct buffer *out)

@@ -1,55 +1,74 @@
-"""Checks a node that forwards commands to the last member of 0.1.0, whether that is real or imitated."""
-import os
+"""The cluster port of a serving member of release 0.1.0 or 0.2.0, as far as a node of this release gets to see it:
+its answers to surveys (src/cluster/adopt/survey.h) and greetings, and its own greeting."""
+import contextlib
+import hmac
+import socket
+import struct
+import threading
 
-from harness import equal, true, wait_until
-from queries import run
-import resp
+from cluster import SECRET
+from relay import message
+
+HELLO, CHALLENGE, REFUSAL, STANDINGS = 1, 2, 5, 31  # kinds of message
+SURVEY_VERSION = 8
+MEMBER = 8  # the last phase of an adoption
+VERSIONS = {'0.1.0': 8, '0.2.0': 9}
+REASONS = {'0.1.0': b"it runs a version too far from this one's. Upgrade by one release at a time",
+           '0.2.0': b'it runs a version with another replication protocol'}  # a page of its manual follows
 
 
-def is_upgraded(info):
-    return info['cluster_state'] == 'serving' and info['cluster_forwarding'] == '0'
+def read_message(stream):
+    length, kind = struct.unpack('<IB8x', stream.read(13))
+    return kind, stream.read(length)
 
 
-def check_forwarding(old, new, stop_old):
-    """`old` is the last member of 0.1.0."""
-    info = new.info()
-    wanted = {'cluster_state': 'serving', 'cluster_forwarding': '1', 'role': 'master', 'loading': '0',
-              'cluster_health': 'ok'}
-    equal({name: info[name] for name in wanted}, wanted)
-    with new.conn() as c, new.conn() as other:
-        c('SELECT', 2)
-        c('HSET', 'hash', 'a', 1)
-        equal(run(old, 'SELECT 2', 'HGET hash a')[1], b'1')
-        c('HELLO', 3)
-        equal(c.call('HGETALL', 'hash')[0], '%')
-        c('HELLO', 2)
-        equal(c('EVALSHA', c('SCRIPT', 'LOAD', 'return redis.call("INCR", KEYS[1])'), 1, 'n'), 1)
-        big = os.urandom(3 << 20)
-        equal(c.pipeline([('SET', 'big', big), ('GET', 'big')])[1][1], big)
-        equal([c('MULTI'), c('SELECT', 0), c('SET', 'k', 1), c('EXEC'), c('GET', 'k')][3:], [[b'OK', b'OK'], b'1'])
-        for leaves, result in ((['PING'], None), (['UNWATCH'], [b'OK'])):
-            c('WATCH', 'k')
-            other('SET', 'k', 2)
-            c(*leaves)
-            equal([c('MULTI'), c('SET', 'k', 3), c('EXEC')][2], result)
-        c.send([('BLPOP', 'jobs', 0)])
-        wait_until(lambda: old.info('clients')['blocked_clients'] == '1', 30, 'it blocks there')
-        other('RPUSH', 'jobs', 'job')
-        equal(resp.plain(c.read()), [b'jobs', b'job'])
-        with new.conn() as leaving:
-            leaving.send([('BLPOP', 'jobs', 0)])
-            wait_until(lambda: old.info('clients')['blocked_clients'] == '1', 30, 'it blocks there')
-        wait_until(lambda: old.info('clients')['blocked_clients'] == '0', 30, 'a client that leaves pops nothing')
-        other('ACL', 'SETUSER', 'app', 'on', 'nopass', '~app:*', '+@all')
-        other('AUTH', 'app', 'any')
-        for command in ('SET', 'k', 4), ('EVAL', 'return redis.call("DEL", "k")', 0):
-            true(other.call(*command)[1].startswith(b'NOPERM'), 'permissions hold')
-        with new.conn() as listener:
-            listener('SUBSCRIBE', 'news')
-            c('PUBLISH', 'news', 'hello')
-            equal(resp.plain(listener.read()), [b'message', b'news', b'hello'])
-        c('WATCH', 'k')
-        stop_old()
-        true(c.at_end(), 'a client whose keys are no longer watched is closed')
-    wait_until(lambda: is_upgraded(new.info('cluster')), 60, 'it goes on alone')
-    equal(run(new, 'GET k', 'SELECT 2', 'GET n', 'STRLEN big'), [b'3', b'OK', b'1', len(big)])
+def greeting(release, node):
+    version = VERSIONS[release]
+    common = struct.pack('<HHQ16sHH', version, node, 7 << 6 | node, b'nonce', version, 16)
+    return common if release == '0.1.0' else common + struct.pack('<QH64x', 1, 0)
+
+
+def greet(release, node, port):
+    """Dials a cluster port as that member. Returns the kind and the body of the answer."""
+    with socket.create_connection(('127.0.0.1', port)) as peer, peer.makefile('rb') as stream:
+        peer.sendall(message(HELLO, greeting(release, node)))
+        return read_message(stream)
+
+
+class OldMember:
+    """Listens on `port` within a `with` block."""
+
+    def __init__(self, release, node, port):
+        self.release, self.node = release, node
+        self.listener = socket.create_server(('127.0.0.1', port))
+        self.thread = threading.Thread(target=self._accept, daemon=True)
+
+    def __enter__(self):
+        self.thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.thread.join()
+        self.listener.close()
+
+    def _accept(self):
+        while True:
+            try:
+                peer, _ = self.listener.accept()
+            except OSError:
+                return
+            with peer, peer.makefile('rb') as stream, contextlib.suppress(OSError, struct.error):
+                peer.sendall(self._answer(read_message(stream)[1]))
+
+    def _answer(self, hello):
+        version, origin, nonce = struct.unpack_from('<H2xQ16s', hello)
+        if version != SURVEY_VERSION:
+            return message(REFUSAL, REASONS[self.release])
+        own = greeting(self.release, self.node)
+        own_origin, own_nonce = struct.unpack_from('<4xQ16s', own)
+        if self.release == '0.1.0':
+            signed = nonce + own_nonce + struct.pack('<QQB', origin, own_origin, 0)
+            return message(CHALLENGE, own + hmac.digest(SECRET.encode(), signed, 'sha256'))
+        standings = nonce + struct.pack('<BQqIBBB', 1, own_origin, 0, 0, MEMBER, 0, 1)
+        return message(STANDINGS, standings + hmac.digest(SECRET.encode(), standings, 'sha256'))

@@ -204,14 +204,13 @@ static void test_entries_arrive_in_order_with_their_vectors(void **state)
     }
 }
 
-static struct frame *receive_part(const struct frame *sent, struct bitmap256 ignored, bool hides_notices,
-                                  const uint16_t *sent_as)
+static struct frame *receive_part(const struct frame *sent, struct bitmap256 ignored, const uint16_t *sent_as)
 {
     struct buffer out = {0};
     bool is_malformed;
     struct stream_name room[4];
     struct stream_names sent_names = names_of(sent_as, 3, room);
-    frame_write_part(sent, ignored, hides_notices, &out);
+    frame_write_part(sent, ignored, &out);
     uint8_t *message = memcpy(malloc(buffer_len(&out)), out.begin, buffer_len(&out));
     struct frame *frame =
         frame_parse(message, buffer_len(&out),
@@ -233,8 +232,8 @@ static void test_a_part_keeps_all_messages_and_names_what_it_lacks(void **state)
     bitmap_add(&second, 180);
     bitmap_add(&second, 7); /* it has no changes */
     struct frame *sent = tell_story(&story, 1, ENTRIES);
-    struct frame *relayed = receive_part(sent, first, false, by_origin);
-    struct frame *frame = receive_part(relayed, second, false, by_relay);
+    struct frame *relayed = receive_part(sent, first, by_origin);
+    struct frame *frame = receive_part(relayed, second, by_relay);
     const struct bitmap256 left_out = frame_left_out(frame);
     assert_true(bitmap_count(&left_out) == 2 && bitmap_has(&left_out, 60) && bitmap_has(&left_out, 180));
     assert_true(frame->after == 7 && frame->position == 9 && frame->batch_count == PARTITIONS);
@@ -242,23 +241,6 @@ static void test_a_part_keeps_all_messages_and_names_what_it_lacks(void **state)
         check_batch(&story, &frame->batches[i], bitmap_has(&left_out, frame->batches[i].partition));
     frame_release(frame);
     frame_release(relayed);
-    frame_release(sent);
-    end_story(&story);
-}
-
-static void test_an_older_peer_gets_plain_barriers_for_notices(void **state)
-{
-    static struct story story;
-    static const uint16_t by_origin[] = {0, 3, 1, 2};
-    struct frame *sent = tell_story(&story, 1, ENTRIES);
-    struct frame *frame = receive_part(sent, (struct bitmap256){0}, true, by_origin);
-    const struct bitmap256 left_out = frame_left_out(frame);
-    assert_true(sent->has_notices && !frame->has_notices && bitmap_is_empty(&left_out));
-    assert_int_equal(frame->entry_count, ENTRIES);
-    for (unsigned i = 0; i < ENTRIES; i++)
-        if (story.entries[i].kind == FRAME_BARRIER) buffer_clear(&story.entries[i].bytes);
-    for (uint32_t i = 0; i < frame->batch_count; i++) check_batch(&story, &frame->batches[i], false);
-    frame_release(frame);
     frame_release(sent);
     end_story(&story);
 }
@@ -331,7 +313,7 @@ static void test_a_report_is_sent_as_a_difference(void **state)
         theirs.clock_ms = (int64_t)theirs.round * 200;
         if (prng_below(&prng, 3) == 0) continue; /* the link is busy */
         buffer_clear(&message);
-        vectors_write(&theirs, base, true, &message);
+        vectors_write(&theirs, base, &message);
         assert_true(buffer_len(&message) <= 28 + 12 * (theirs.round - base));
         assert_true(read_report(&message, buffer_len(&message), &draft, &base));
         if (mine) vectors_complete(&draft, mine);
@@ -361,7 +343,7 @@ static size_t pass_report(const struct vector_report *from, struct vector_report
     struct buffer message = {0};
     uint64_t base = *held ? (*held)->round : 0;
     for (uint16_t alias = 0; alias <= ORIGINS; alias++) same[alias] = alias;
-    vectors_write(from, base, true, &message);
+    vectors_write(from, base, &message);
     struct reader reader = reader_of(buffer_contents(&message));
     reader.aliases = same;
     reader.last_alias = ORIGINS;
@@ -424,7 +406,7 @@ static void test_a_malformed_report_is_refused(void **state)
         theirs.parts[9] = (struct vector_part){
             .round = 2, .seen = {(const char *)&dot, fault == 3 ? 7 : 8}, .holding = fault == 5 ? 4 : 0};
         buffer_clear(&message);
-        vectors_write(&theirs, 0, true, &message);
+        vectors_write(&theirs, 0, &message);
         assert_int_equal(read_report(&message, buffer_len(&message) - (fault == 4), &draft, &base),
                          fault == 0);
     }
@@ -436,7 +418,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_entries_arrive_in_order_with_their_vectors),
         cmocka_unit_test(test_a_part_keeps_all_messages_and_names_what_it_lacks),
-        cmocka_unit_test(test_an_older_peer_gets_plain_barriers_for_notices),
         cmocka_unit_test(test_damaged_frames_are_refused_or_readable),
         cmocka_unit_test(test_a_report_is_sent_as_a_difference),
         cmocka_unit_test(test_a_patch_has_only_the_dots_that_changed),

@@ -21,7 +21,6 @@ struct chaos {
     bool is_traced;
     bool is_careful;         /* no fault takes the state of a majority */
     uint64_t members;        /* all nodes that have started and are not forgotten */
-    bool has_released;       /* some nodes run release 0.2.0 */
     unsigned always_percent; /* of the starts, which sync before they acknowledge */
     struct chaos_counts *sum;
     struct disk saved[NODES + 1];
@@ -160,8 +159,7 @@ static inline void chaos_restart(struct chaos *chaos, unsigned id)
 {
     struct node *node = &chaos->net->nodes[id];
     if (node->lease) net_kill(chaos->net, id);
-    node->is_released = chaos->has_released && !chaos_below(chaos, 3);
-    if (node->is_released || !chaos_below(chaos, 4)) net_lose_record(node);
+    if (!chaos_below(chaos, 4)) net_lose_record(node);
     const unsigned logs[] = {node->log, 0, chaos->saved[id].log, chaos_prefix(chaos, node->log)};
     const bool keeps_floor = net_includes(chaos->net, node->disk.log, node->disk.floor);
     if (node->disk.is_whole && (keeps_floor || chaos_may_lose(chaos, id)))
@@ -196,9 +194,7 @@ static inline bool chaos_is_recognized(const struct chaos *chaos, unsigned id)
     const struct home_mark *log = net_mark(net, disk->log);
     const struct home_mark *floor = net_mark(net, disk->floor);
     const bool is_whole = disk->is_whole && log->group == floor->group && !home_mark_is_before(log, floor);
-    if (chaos->has_released || net->forgotten || log->group != disk->record.group ||
-        !(log->voters & ~BIT(id)))
-        return false;
+    if (net->forgotten || log->group != disk->record.group || !(log->voters & ~BIT(id))) return false;
     FOR_EACH_NODE(other, chaos->members & ~BIT(id)) {
         const struct node *peer = &net->nodes[other];
         if (!peer->lease || peer->status->record.group != log->group || peer->status->group != log->group)
@@ -229,7 +225,6 @@ static inline void chaos_copy_disk(struct chaos *chaos, unsigned id)
 static inline void chaos_ail(struct chaos *chaos, unsigned id)
 {
     struct node *node = &chaos->net->nodes[id];
-    if (node->is_released) return;
     node->facts.health = chaos_below(chaos, 2) ? LEASE_STALLED : LEASE_CANNOT_WRITE;
     chaos->ails_until_us[id] = chaos->net->now_us + chaos_duration_us(chaos);
 }
@@ -455,7 +450,6 @@ static inline void chaos_run(uint64_t seed, bool is_traced, struct chaos_counts 
     struct chaos chaos = {.net = net_create(0, seed), .is_traced = is_traced, .sum = sum};
     struct net *net = chaos.net;
     chaos.is_careful = chaos_below(&chaos, 2);
-    chaos.has_released = !chaos_below(&chaos, 4);
     chaos.always_percent = 50 * chaos_below(&chaos, 3);
     net->sync_delay_us = chaos_below(&chaos, 100 * MS);
     chaos.members = FIRST(1 + chaos_below(&chaos, NODES)) | (chaos_below(&chaos, 2) ? FIRST(3) : 0);

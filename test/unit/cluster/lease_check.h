@@ -19,7 +19,7 @@ struct entry {
     unsigned before;
 };
 
-enum packet_kind { PACKET_LEASE, PACKET_FOLLOW, PACKET_ENTRIES, PACKET_COPY_BEGIN, PACKET_COPY_END };
+enum packet_kind { PACKET_LEASE, PACKET_FOLLOW, PACKET_ENTRIES, PACKET_COPY_END };
 
 struct packet {
     enum packet_kind kind;
@@ -63,7 +63,6 @@ struct node {
     uint64_t record_version;   /* on the disk */
     int64_t store_us, sync_us; /* when the record and the log reach the disk */
     bool syncs_always;
-    bool is_released;       /* like release 0.2.0: no record, short messages, and copies that erase its log */
     bool has_old_disk;      /* and has not yet stored that it knows */
     bool had_old_disk;      /* at its start */
     int64_t rate, clock_us; /* its clock makes `rate` microseconds in a millisecond, from `clock_us` */
@@ -242,7 +241,7 @@ static inline void net_check(struct net *net, unsigned id)
         assert_true(net->reports || net_has_had_loss(net));
     net_check_election(net, id);
     if (!role_leads(status->role)) {
-        if (!node->is_released || !node->facts.writer_term) node->lease_ends_us = 0;
+        node->lease_ends_us = 0;
         return;
     }
     struct group *group = net_group(net, status->group);

@@ -4,31 +4,21 @@
 
 /* ---- the disk ---- */
 
-/* Release 0.2.0 takes each entry that a peer has for acknowledged. */
-static inline bool net_waits_for_sync(const struct net *net, unsigned id)
-{
-    EACH_NODE(other) {
-        if (net->wires[id][other].is_open && net->nodes[other].is_released) return false;
-    }
-    return net->nodes[id].syncs_always && !net->nodes[id].is_released;
-}
-
 static inline bool net_would_be_whole(const struct net *net, unsigned id)
 {
-    return net->nodes[id].status->may_vote && net_waits_for_sync(net, id);
+    return net->nodes[id].status->may_vote && net->nodes[id].syncs_always;
 }
 
 /* Until then it sends no message of the lease and adds no entry. */
 static inline bool net_has_stored(const struct net *net, unsigned id)
 {
     const struct node *node = &net->nodes[id];
-    return node->is_released || (node->record_version == node->status->record_version &&
-                                 node->disk.is_whole == net_would_be_whole(net, id));
+    return node->record_version == node->status->record_version &&
+           node->disk.is_whole == net_would_be_whole(net, id);
 }
 
 static inline void net_store(struct node *node, bool is_whole)
 {
-    if (node->is_released) return;
     if (!node->disk.is_whole) node->disk.floor = node->log;
     node->disk.is_whole = is_whole;
     node->disk.record = node->status->record;
@@ -60,7 +50,7 @@ static inline void net_lose_record(struct node *node)
 static inline void net_update_held(struct net *net, unsigned id)
 {
     struct node *node = &net->nodes[id];
-    const unsigned next = net_waits_for_sync(net, id) || node->disk.is_whole ? node->disk.log : node->log;
+    const unsigned next = net->nodes[id].syncs_always || node->disk.is_whole ? node->disk.log : node->log;
     if (!net_includes(net, node->log, node->held)) node->held = 0;
     if (net_includes(net, node->log, next) && net_includes(net, next, node->held)) node->held = next;
     const struct home_mark *held = net_mark(net, node->held);
@@ -271,7 +261,6 @@ static inline void net_stream(struct net *net, unsigned from, unsigned to)
         net_mark(net, node->log)->term != wire->stream_term)
         return;
     if (wire->is_asked && (!wire->streamed || !net_includes(net, node->log, wire->streamed))) {
-        net_push(net, wire, (struct packet){.kind = PACKET_COPY_BEGIN, .request = wire->request});
         wire->copy_ends_us = net->now_us + net->copy_us + 1;
         net->copies++;
     }
@@ -290,9 +279,8 @@ static inline void net_send(struct net *net, unsigned from, unsigned to)
     if (wire->count + 4 > QUEUE_MAX) net_close(net, from, to);
     if (!wire->is_open) return;
     if (node->status->send_to & BIT(to) && net_has_stored(net, from)) {
-        const bool is_short = node->is_released || net->nodes[to].is_released;
         struct packet *packet = net_push(net, wire, (struct packet){.kind = PACKET_LEASE});
-        packet->len = lease_write(node->lease, to, is_short, packet->bytes);
+        packet->len = lease_write(node->lease, to, packet->bytes);
         net->messages++;
         if (wire->loss_percent && prng_below(&net->prng, 100) < wire->loss_percent) wire->count--;
     }
@@ -332,10 +320,7 @@ static inline void net_deliver(struct net *net, unsigned from, unsigned to)
         return;
     }
     if (!net_followed_term(node) || !node->asked_term || packet->request != node->request) return;
-    if (packet->kind == PACKET_COPY_BEGIN) {
-        if (!node->is_released) return;
-        net_lose_state(net, node);
-    } else if (packet->kind == PACKET_ENTRIES) {
+    if (packet->kind == PACKET_ENTRIES) {
         assert_true(net_includes(net, packet->log, node->log));
     } else if (net_mark(net, packet->log)->group != net_mark(net, node->log)->group) {
         net_lose_state(net, node);

@@ -351,39 +351,6 @@ static void the_loss_of_a_minority_is_not_reported(void **state)
     net_destroy(net);
 }
 
-static void a_cluster_of_the_last_release_upgrades_node_by_node(void **state)
-{
-    struct net *net = net_create(3, 1);
-    EACH_NODE(id) net->nodes[id].is_released = net->nodes[id].syncs_always = true;
-    net_settle(net, FIRST(3), 2300);
-    FOR_EACH_NODE(id, FIRST(3)) {
-        commit_within(net, 100);
-        EACH_NODE(other) assert_false(net->nodes[other].disk.is_whole);
-        net_stop(net, id);
-        net->nodes[id].is_released = false;
-        net_start(net, id, net->nodes[id].log);
-        net_settle(net, FIRST(3), 5000);
-    }
-    FOR_EACH_NODE(id, FIRST(3)) assert_true(net->nodes[id].disk.is_whole);
-    assert_int_equal(net->reports, 0);
-    net_destroy(net);
-}
-
-/* It may answer for as long as its writer is open. */
-static void a_home_of_the_last_release_binds_its_followers_until_it_is_free(void **state)
-{
-    struct net *net = net_create(3, 1);
-    net->nodes[1].is_released = true;
-    assert_int_equal(net_settle(net, FIRST(3), 2300), 1);
-    net->nodes[1].writer_us = INT64_MAX;
-    net->nodes[1].facts.is_stopping = true;
-    net_run(net, 2500);
-    assert_true(net->nodes[1].status->role == LEASE_FOLLOWER && net->nodes[1].facts.writer_term);
-    assert_int_equal(net_home(net), 0);
-    assert_int_equal(commit_within(net, 1000), 2);
-    net_destroy(net);
-}
-
 static uint64_t running_seed; /* 0: none has failed */
 
 static void random_faults_break_no_invariant(void **state)
@@ -437,8 +404,6 @@ int main(void)
         cmocka_unit_test(a_founder_reports_the_group_that_its_voters_remember),
         cmocka_unit_test(a_loss_by_an_added_voter_is_reported),
         cmocka_unit_test(the_loss_of_a_minority_is_not_reported),
-        cmocka_unit_test(a_cluster_of_the_last_release_upgrades_node_by_node),
-        cmocka_unit_test(a_home_of_the_last_release_binds_its_followers_until_it_is_free),
         cmocka_unit_test_teardown(random_faults_break_no_invariant, name_failed_seed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

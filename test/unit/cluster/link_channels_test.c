@@ -11,7 +11,6 @@
 #include "base/prng.h"
 #include "cluster/link/channels.h"
 #include "cluster/link/pace.h"
-#include "cluster/membership/protocol.h"
 #include "cluster/stream/frame.h"
 
 #define HEAD_BYTES   sizeof(struct message_head)
@@ -127,7 +126,7 @@ static void note_arrival(struct pair *pair, const uint8_t *message)
 }
 
 /* In parts of random lengths. Frees `wire`, and returns LINK_READ_ALL or the problem. */
-static enum link_read receive(struct pair *pair, unsigned protocol, struct buffer *wire)
+static enum link_read receive(struct pair *pair, bool is_open, struct buffer *wire)
 {
     enum link_read result = LINK_READ_ALL;
     for (size_t at = 0; at < buffer_len(wire) && result <= LINK_READ_ALL;) {
@@ -135,7 +134,7 @@ static enum link_read receive(struct pair *pair, unsigned protocol, struct buffe
         struct slice data = {wire->begin + at, most < buffer_len(wire) - at ? most : buffer_len(wire) - at};
         at += data.len;
         for (uint8_t *message;
-             (result = link_reader_next(&pair->reader, protocol, &data, &message)) == LINK_READ_MESSAGE;) {
+             (result = link_reader_next(&pair->reader, is_open, &data, &message)) == LINK_READ_MESSAGE;) {
             note_arrival(pair, message);
             free(message);
         }
@@ -148,7 +147,7 @@ static void send_once(struct pair *pair, bool with_stream)
 {
     struct buffer wire = {0};
     cut(pair, with_stream, &wire);
-    assert_int_equal(receive(pair, PROTOCOL_NEWEST, &wire), LINK_READ_ALL);
+    assert_int_equal(receive(pair, true, &wire), LINK_READ_ALL);
 }
 
 static void write_some(struct pair *pair, struct buffer *wire)
@@ -179,7 +178,7 @@ static void messages_arrive_whole_and_in_order(void **state)
             }
             cut(pair, prng_below(&pair->prng, 4), &wire);
             if (prng_below(&pair->prng, 2)) compress(pair, &wire);
-            assert_int_equal(receive(pair, PROTOCOL_NEWEST, &wire), LINK_READ_ALL);
+            assert_int_equal(receive(pair, true, &wire), LINK_READ_ALL);
         }
         assert_int_equal(pair->arrived, MESSAGES_MAX);
         assert_int_equal(pair->queues.memory_bytes + link_reader_memory_bytes(&pair->reader), 0);
@@ -261,7 +260,7 @@ static void each_damaged_bit_is_noticed(void **state)
         cut(pair, true, &wire);
         bits = 8 * buffer_len(&wire);
         ((uint8_t *)wire.begin)[bit / 8] ^= (uint8_t)(1 << bit % 8);
-        assert_int_equal(receive(pair, PROTOCOL_NEWEST, &wire), LINK_READ_DAMAGED);
+        assert_int_equal(receive(pair, true, &wire), LINK_READ_DAMAGED);
         pair_free(pair);
     }
 }
@@ -275,7 +274,6 @@ static void write_piece(struct buffer *wire, enum link_channel channel, struct s
 
 enum flaw {
     FLAW_NONE,
-    FLAW_OLD_PROTOCOL,
     FLAW_NOT_OPEN,
     FLAW_EMPTY,
     FLAW_CHECKSUM,
@@ -324,9 +322,8 @@ static void malformed_pieces_are_refused(void **state)
     for (int flaw = FLAW_NONE; flaw < FLAW_COUNT; flaw++) {
         struct pair *pair = pair_create(1);
         struct buffer wire = {0};
-        const unsigned protocol = flaw == FLAW_OLD_PROTOCOL ? PROTOCOL_0_2 : PROTOCOL_NEWEST;
         write_flawed(pair, flaw, &wire);
-        assert_int_equal(receive(pair, flaw == FLAW_NOT_OPEN ? 0 : protocol, &wire),
+        assert_int_equal(receive(pair, flaw != FLAW_NOT_OPEN, &wire),
                          flaw == FLAW_NONE ? LINK_READ_ALL : LINK_READ_MALFORMED);
         assert_int_equal(pair->arrived, flaw == FLAW_NONE);
         pair_free(pair);
@@ -338,7 +335,7 @@ static void a_link_that_is_not_open_gets_no_memory_beyond_a_greeting(void **stat
     struct pair *pair = pair_create(1);
     write_message(pair, CHANNEL_CONTROL, LINK_GREETING_MAX);
     write_message(pair, CHANNEL_CONTROL, LINK_GREETING_MAX + 1);
-    assert_int_equal(receive(pair, 0, &pair->out), LINK_READ_TOO_LONG);
+    assert_int_equal(receive(pair, false, &pair->out), LINK_READ_TOO_LONG);
     assert_int_equal(pair->arrived, 1);
     assert_int_equal(link_reader_memory_bytes(&pair->reader), 0);
     pair_free(pair);

@@ -102,7 +102,7 @@ static inline unsigned net_origin_index(const struct net *net, uint64_t origin)
 static inline void net_encode(const struct net *net, unsigned machine, struct net_table *out)
 {
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
-    out->len = member_table_encode(&net_status(net, machine)->table, PROTOCOL_NEWEST, bytes);
+    out->len = member_table_encode(&net_status(net, machine)->table, bytes);
     assert_true(out->len <= sizeof out->bytes);
     memcpy(out->bytes, bytes, out->len);
 }

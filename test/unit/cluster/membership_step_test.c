@@ -47,7 +47,7 @@ static uint64_t greet(uint64_t origin, uint64_t their_link)
 static void gossip(uint64_t link, enum membership_state state)
 {
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
-    size_t len = member_table_encode(&membership_status(m)->table, PROTOCOL_NEWEST, bytes);
+    size_t len = member_table_encode(&membership_status(m)->table, bytes);
     STEP(.kind = ON_GOSSIP, .link = link, .state = state, .table = {(const char *)bytes, len});
 }
 
@@ -195,7 +195,7 @@ static void gossip_entry(uint64_t link, struct member_entry entry)
     struct member_table table = {0};
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
     table.entries[origin_node(entry.origin)] = entry;
-    size_t len = member_table_encode(&table, PROTOCOL_NEWEST, bytes);
+    size_t len = member_table_encode(&table, bytes);
     STEP(.kind = ON_GOSSIP, .link = link, .state = MEMBERSHIP_SERVING, .table = {(const char *)bytes, len});
 }
 
@@ -260,7 +260,7 @@ static unsigned factor_after_start(int earlier, uint8_t configured)
     if (earlier >= 0)
         table.entries[1] = (struct member_entry){
             .version = MEMBER_VERSION_NOTES + 9, .origin = SELF + ORIGIN_NODES, .factor = (uint8_t)earlier};
-    const struct slice encoded = {(const char *)bytes, member_table_encode(&table, PROTOCOL_NEWEST, bytes)};
+    const struct slice encoded = {(const char *)bytes, member_table_encode(&table, bytes)};
     membership_destroy(m);
     m = membership_create(
         &(struct membership_options){.origin = SELF, .cluster_id = 1, .databases = 16, .factor = configured});
@@ -280,8 +280,7 @@ static unsigned factor_after_restart(uint64_t version, enum config_author author
     membership_destroy(m);
     m = membership_create(&(struct membership_options){
         .origin = SELF, .cluster_id = 1, .databases = 16, .factor = 1, .factor_author = author});
-    STEP(.kind = ON_LOADED,
-         .table = {(const char *)bytes, member_table_encode(&table, PROTOCOL_NEWEST, bytes)});
+    STEP(.kind = ON_LOADED, .table = {(const char *)bytes, member_table_encode(&table, bytes)});
     return membership_status(m)->table.factor;
 }
 
@@ -332,7 +331,7 @@ static void a_new_rule_starts_when_all_members_have_it_and_stays(void **state)
     STEP(.kind = ON_TICK);
     assert_int_equal(member_table_rules(&membership_status(m)->table), PROTOCOL_OLDEST); /* alone */
     const uint64_t link = greet(0x202, 1);
-    assert_int_equal(rules_after(link, 3, 0), PROTOCOL_OLDEST); /* of 0.2.0, and not linked */
+    assert_int_equal(rules_after(link, 3, 0), PROTOCOL_OLDEST); /* of an unknown version, and not linked */
     assert_int_equal(rules_after(link, 4, 11), PROTOCOL_OLDEST);
     assert_int_equal(rules_after(link, 2, 13), PROTOCOL_OLDEST);
     assert_int_equal(rules_after(link, 3, 13), 11);
@@ -348,6 +347,73 @@ static void a_new_rule_waits_for_a_seed_that_may_be_older(void **state)
     start_later_version(1);
     assert_int_equal(rules_after(greet(0x202, 1), 2, 13), PROTOCOL_OLDEST);
     assert_int_equal(member_table_protocol(&membership_status(m)->table), 13);
+}
+
+/* Starts with a saved table that names node 2, which refuses the first dial as a node of 0.2.0 does. */
+static void start_beside_old_member(bool waits_for_data)
+{
+    struct member_table table = {0};
+    uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
+    table.entries[2] = (struct member_entry){.version = 1, .origin = 0x202, .address = {7, 8, "old"}};
+    membership_destroy(m);
+    m = membership_create(&(struct membership_options){
+        .origin = SELF, .cluster_id = 1, .databases = 16, .start_wait_ms = 3000});
+    STEP(.kind = ON_LOADED, .table = {(const char *)bytes, member_table_encode(&table, bytes)},
+         .waits_for_data = waits_for_data);
+    STEP(.kind = ON_CLOSED, .link = only(DO_DIAL)->link, .cause = CAUSE_OLD_RELEASE);
+    assert_int_equal(only(DO_REPORT)->cause, CAUSE_OLD_RELEASE);
+    assert_int_equal(only(DO_REPORT)->node, 2);
+}
+
+/* Lets time pass, in which each dial ends with `cause`. True: the node serves. */
+static bool serves_after(int64_t duration_ms, enum membership_cause cause)
+{
+    for (const int64_t end_ms = now_ms + duration_ms; now_ms < end_ms;) {
+        now_ms += MEMBERSHIP_TICK_MS;
+        STEP(.kind = ON_TICK);
+        if (count(DO_DIAL)) STEP(.kind = ON_CLOSED, .link = only(DO_DIAL)->link, .cause = cause);
+    }
+    return membership_status(m)->state == MEMBERSHIP_SERVING;
+}
+
+static void the_start_wait_begins_when_the_last_old_member_stops(void **state)
+{
+    start_beside_old_member(false);
+    assert_false(serves_after(60000, CAUSE_OLD_RELEASE));
+    assert_false(serves_after(2900, CAUSE_NETWORK));
+    assert_true(serves_after(2200, CAUSE_NETWORK));
+}
+
+static void a_forgotten_old_member_is_not_awaited(void **state)
+{
+    start_beside_old_member(false);
+    STEP(.kind = ON_FORGET, .node = 2);
+    assert_true(serves_after(MEMBERSHIP_TICK_MS, CAUSE_OLD_RELEASE));
+}
+
+static void repair_from_serving(uint64_t origin)
+{
+    const uint64_t link = greet(origin, 1);
+    gossip_entry(link, (struct member_entry){.version = 2, .origin = origin, .address = {7, 8, "new"}});
+    assert_int_equal(only(DO_REPAIR)->link, link);
+    STEP(.kind = ON_REPAIR_DONE, .link = link);
+}
+
+/* Node 3 runs 0.3.0, and links with both. */
+static void a_relay_does_not_let_a_node_serve_beside_an_old_member(void **state)
+{
+    for (int waits_for_data = 0; waits_for_data <= 1; waits_for_data++) {
+        start_beside_old_member(waits_for_data);
+        repair_from_serving(0x203);
+        assert_int_equal(membership_status(m)->state, MEMBERSHIP_JOINING);
+    }
+}
+
+static void an_upgraded_member_that_dials_first_ends_the_wait(void **state)
+{
+    start_beside_old_member(false);
+    repair_from_serving(0x302);
+    assert_int_equal(membership_status(m)->state, MEMBERSHIP_SERVING);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -392,6 +458,10 @@ int main(void)
         TEST(a_node_that_leaves_does_not_claim_its_entry_again),
         TEST(a_new_rule_starts_when_all_members_have_it_and_stays),
         TEST(a_new_rule_waits_for_a_seed_that_may_be_older),
+        TEST(the_start_wait_begins_when_the_last_old_member_stops),
+        TEST(a_forgotten_old_member_is_not_awaited),
+        TEST(a_relay_does_not_let_a_node_serve_beside_an_old_member),
+        TEST(an_upgraded_member_that_dials_first_ends_the_wait),
         TEST(only_a_repair_that_nothing_calls_for_is_anti_entropy),
         TEST(only_an_edited_factor_overrides_the_clusters),
         TEST(a_rewritten_factor_is_no_edit),

@@ -65,7 +65,7 @@ static bool are_equal(const struct member_table *a, const struct member_table *b
 static struct member_table join(const struct member_table *a, const struct member_table *b)
 {
     struct member_table both = *a;
-    enum member_join result = join_bytes(&both, member_table_encode(b, PROTOCOL_NEWEST, bytes));
+    enum member_join result = join_bytes(&both, member_table_encode(b, bytes));
     assert_int_equal(result, are_equal(a, &both) ? MEMBER_TABLE_UNCHANGED : MEMBER_TABLE_CHANGED);
     return both;
 }
@@ -106,18 +106,17 @@ static size_t seal(size_t len)
     return len + sizeof checksum;
 }
 
-static void the_encoding_is_fixed(void **state)
+static void the_first_format_is_read(void **state)
 {
     struct member_table expected = {.cluster_id = 9}, table = {0};
     expected.entries[2] = (struct member_entry){
         5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}, 0, 0, false, 0};
-    assert_int_equal(member_table_encode(&expected, PROTOCOL_0_2, bytes), SAMPLE_LEN + 4);
-    assert_memory_equal(bytes, sample, SAMPLE_LEN);
+    memcpy(bytes, sample, SAMPLE_LEN);
     assert_int_equal(join_bytes(&table, seal(SAMPLE_LEN)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
 }
 
-static void the_encoding_of_a_factor_and_a_zone_is_fixed(void **state)
+static void the_format_with_a_factor_and_a_zone_is_read(void **state)
 {
     static const char placed[] = "\x02\x09\0\0\0\0\0\0\0"
                                  "\x04\x03" /* the factor's version, the factor */
@@ -128,8 +127,7 @@ static void the_encoding_of_a_factor_and_a_zone_is_fixed(void **state)
     struct member_table table = {0};
     expected.entries[2] =
         (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}, 0, 0, false, 0};
-    assert_int_equal(member_table_encode(&expected, PROTOCOL_0_2, bytes), sizeof placed - 1 + 4);
-    assert_memory_equal(bytes, placed, sizeof placed - 1);
+    memcpy(bytes, placed, sizeof placed - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
     bytes[sizeof placed - 2] = ',';
@@ -148,24 +146,25 @@ static void the_encoding_of_versions_is_fixed(void **state)
     struct member_table table = {0};
     expected.entries[2] =
         (struct member_entry){5, 0x42, 0, 0, {1, 2, ""}, 0, "", {0}, 11, release_number(0, 3, 1), true, 0x82};
-    assert_int_equal(member_table_encode(&expected, PROTOCOL_0_3, bytes), sizeof versioned - 1 + 4);
+    assert_int_equal(member_table_encode(&expected, bytes), sizeof versioned - 1 + 4);
     assert_memory_equal(bytes, versioned, sizeof versioned - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof versioned - 1)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
 }
 
-static void an_older_peer_that_relays_an_entry_does_not_erase_its_version(void **state)
+static void an_entry_from_an_older_file_does_not_erase_its_version(void **state)
 {
-    struct member_table known = {0};
-    struct member_table relayed = {0};
-    known.entries[2] =
-        (struct member_entry){.version = 5, .origin = 0x42, .protocol = PROTOCOL_0_3, .release = 7};
-    const size_t len = member_table_encode(&known, PROTOCOL_0_2, bytes);
+    struct member_table stored = {0};
+    memcpy(bytes, sample, SAMPLE_LEN);
+    const size_t len = seal(SAMPLE_LEN);
+    assert_int_equal(join_bytes(&stored, len), MEMBER_TABLE_CHANGED);
+    struct member_table known = stored;
+    known.entries[2].protocol = PROTOCOL_NEWEST + 1;
+    known.entries[2].release = 7;
     assert_int_equal(join_bytes(&known, len), MEMBER_TABLE_UNCHANGED);
-    assert_int_equal(join_bytes(&relayed, len), MEMBER_TABLE_CHANGED);
-    assert_int_equal(member_table_protocol(&relayed), PROTOCOL_0_2);
-    relayed = join(&relayed, &known);
-    assert_int_equal(member_table_protocol(&relayed), PROTOCOL_0_3);
+    assert_int_equal(member_table_protocol(&stored), PROTOCOL_OLDEST);
+    stored = join(&stored, &known);
+    assert_int_equal(member_table_protocol(&stored), PROTOCOL_NEWEST + 1);
 }
 
 static void assert_refused(size_t len)
@@ -218,7 +217,7 @@ static void the_largest_table_fits(void **state)
         table.entries[node].reused = node;
         memset(table.entries[node].endpoint.hostname, 'n', MEMBER_ADDRESS_HOST_MAX - 1);
     }
-    assert_true(member_table_encode(&table, PROTOCOL_NEWEST, bytes) <= MEMBER_TABLE_BYTES_MAX);
+    assert_true(member_table_encode(&table, bytes) <= MEMBER_TABLE_BYTES_MAX);
     struct member_table copy = join(&empty, &table);
     assert_true(are_equal(&copy, &table));
 }
@@ -240,10 +239,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(join_obeys_the_lattice_laws),
-        cmocka_unit_test(the_encoding_is_fixed),
+        cmocka_unit_test(the_first_format_is_read),
         cmocka_unit_test(the_encoding_of_versions_is_fixed),
-        cmocka_unit_test(an_older_peer_that_relays_an_entry_does_not_erase_its_version),
-        cmocka_unit_test(the_encoding_of_a_factor_and_a_zone_is_fixed),
+        cmocka_unit_test(an_entry_from_an_older_file_does_not_erase_its_version),
+        cmocka_unit_test(the_format_with_a_factor_and_a_zone_is_read),
         cmocka_unit_test(invalid_tables_change_nothing),
         cmocka_unit_test(the_largest_table_fits),
         cmocka_unit_test(unused_ids_are_chosen_before_forgotten_ones),

@@ -75,7 +75,7 @@ static void test_it_ends_while_the_key_keeps_being_replaced(void **state)
 static void test_an_older_receiver_gets_whole_keys(void **state)
 {
     const size_t whole = begin(&kinds[0]);
-    atomic_store(&RECEIVER->shared->sends_parts, false);
+    RECEIVER->shared->sends_parts = false;
     run(SOURCE, "HDEL k f7");
     assert_int_equal(link_repair(RECEIVER, SOURCE).keys_received, 1);
     expect_equal_digests(RECEIVER, SOURCE);

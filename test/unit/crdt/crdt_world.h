@@ -394,7 +394,7 @@ static void node_start(struct node *node)
     *node->shared = (struct crdt_node){.emit = keep_change, .context = node};
     crdt_node_init(node->shared, origin_id(prng_next(&world.prng), node->id));
     atomic_store(&node->shared->shares_evictions, world.shares_evictions && node->is_cache);
-    atomic_store(&node->shared->sends_parts, true);
+    node->shared->sends_parts = true;
     if (world.large_cells) node->shared->large_cells = world.large_cells;
     for (uint64_t unused = draw(3); unused > 0; unused--) /* shifts the aliases of all others */
         origins_intern(&node->shared->origins, origin_id(prng_next(&world.prng), 63));
@@ -457,11 +457,10 @@ static inline void world_share_evictions(void)
         atomic_store(&node->shared->shares_evictions, node->is_cache);
 }
 
-/* The node knows that all members are caches of this release, and that it cannot reach `away`. */
+/* The node knows that all members are caches, and that it cannot reach `away`. */
 static inline void node_lose_contact(struct node *node, const struct node *away)
 {
     atomic_store(&node->shared->all_members_evict, true);
-    atomic_store(&node->shared->sends_parts, true);
     crdt_set_away(node->crdt, UINT64_C(1) << away->id);
 }
 

@@ -58,7 +58,7 @@ static bool covers_past_of(const struct lease *lease, const struct peer *peer)
 {
     const uint64_t term = lease->facts.log.term;
     const uint64_t followed = peer->said.more.followed;
-    return !peer->is_short && says(peer, NODE_IS_TRUSTED) &&
+    return says(peer, NODE_IS_TRUSTED) &&
            (term > followed || (term == followed && bit_of(term) == bit_of(lease->origin)));
 }
 

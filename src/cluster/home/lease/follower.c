@@ -70,10 +70,9 @@ static uint64_t heard_serving_term(const struct lease *lease)
     return 0;
 }
 
-/* A home of release 0.2.0 may go on answering until it is free. */
 static bool has_released(const struct peer *home)
 {
-    return says(home, NODE_IS_FREE) || (!home->is_short && !role_leads(home->said.state.role));
+    return says(home, NODE_IS_FREE) || !role_leads(home->said.state.role);
 }
 
 void lease_follow(struct lease *lease)

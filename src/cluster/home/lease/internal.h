@@ -45,7 +45,7 @@ struct node_state {
     uint64_t successor; /* the node that it has just handed over to */
 };
 
-/* The end of a message, which release 0.2.0 neither sends nor accepts. */
+/* The end of a message: the state of the sender's disk. */
 struct lease_extension {
     uint64_t held, stored, followed;
     uint64_t health;
@@ -67,7 +67,6 @@ struct lease_message {
 struct peer {
     uint64_t origin;
     struct lease_message said; /* without the flags of its standing, if it is doubted */
-    bool is_short;             /* that message had no extension */
     bool is_doubted;
     bool is_noted; /* the record has been stored since this process became current */
     int64_t heard_us;
@@ -182,9 +181,8 @@ static inline bool is_everybody(const struct lease *lease, uint64_t nodes, uint6
 }
 
 /* message.c */
-size_t lease_message_encode(const struct lease_message *message, bool is_short,
-                            uint8_t out[LEASE_MESSAGE_MAX]);
-bool lease_message_decode(struct lease_message *message, bool *is_short, uint64_t origin, struct slice bytes);
+size_t lease_message_encode(const struct lease_message *message, uint8_t out[LEASE_MESSAGE_MAX]);
+bool lease_message_decode(struct lease_message *message, uint64_t origin, struct slice bytes);
 
 /* group.c */
 void lease_choose_group(struct lease *lease);

@@ -175,8 +175,7 @@ void lease_step(struct lease *lease, const struct lease_facts *facts)
         advance(lease, facts);
 }
 
-static void note_message(struct lease *lease, uint64_t origin, const struct lease_message *message,
-                         bool is_short)
+static void note_message(struct lease *lease, uint64_t origin, const struct lease_message *message)
 {
     struct peer *peer = &lease->peers[origin % ORIGIN_NODES];
     bool is_new = peer->origin != origin;
@@ -185,7 +184,6 @@ static void note_message(struct lease *lease, uint64_t origin, const struct leas
     lease->known |= bit_of(origin);
     if (is_new) *peer = (struct peer){.origin = origin};
     peer->said = *message;
-    peer->is_short = is_short;
     peer->heard_us = lease->now_us;
     peer->echoed_us = message->to == lease->origin ? lease->born_us + (int64_t)message->echo : LONG_AGO_US;
     note_term(lease, message->state.term);
@@ -198,17 +196,16 @@ bool lease_receive(struct lease *lease, const struct lease_facts *facts, uint64_
                    struct slice message)
 {
     struct lease_message decoded;
-    bool is_short;
-    if (!lease_message_decode(&decoded, &is_short, origin, message)) return false;
+    if (!lease_message_decode(&decoded, origin, message)) return false;
     if (decoded.to == lease->origin && (int64_t)decoded.echo > lease->now_us - lease->born_us) return false;
     if (facts->now_us > lease->now_us) lease->now_us = facts->now_us;
     /* Membership reports a rival with this node's ID. */
-    if (bit_of(origin) != bit_of(lease->origin)) note_message(lease, origin, &decoded, is_short);
+    if (bit_of(origin) != bit_of(lease->origin)) note_message(lease, origin, &decoded);
     advance(lease, facts);
     return true;
 }
 
-size_t lease_write(struct lease *lease, unsigned node, bool is_short, uint8_t out[LEASE_MESSAGE_MAX])
+size_t lease_write(struct lease *lease, unsigned node, uint8_t out[LEASE_MESSAGE_MAX])
 {
     CHECK(node < ORIGIN_NODES);
     struct lease_message message = {
@@ -229,5 +226,5 @@ size_t lease_write(struct lease *lease, unsigned node, bool is_short, uint8_t ou
     };
     lease->status.send_to &= ~bit_of(node);
     lease->asks &= ~bit_of(node);
-    return lease_message_encode(&message, is_short, out);
+    return lease_message_encode(&message, out);
 }

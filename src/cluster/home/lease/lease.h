@@ -150,8 +150,7 @@ void lease_step(struct lease *lease, const struct lease_facts *facts);
 bool lease_receive(struct lease *lease, const struct lease_facts *facts, uint64_t origin,
                    struct slice message);
 /* Writes the message for a node in `send_to`, as of the last step, and returns its length. A message that is
- * not written or is lost does no harm. `is_short`: the form of release 0.2.0, whose nodes take `log` for an
- * acknowledgement. */
-size_t lease_write(struct lease *lease, unsigned node, bool is_short, uint8_t out[LEASE_MESSAGE_MAX]);
+ * not written or is lost does no harm. */
+size_t lease_write(struct lease *lease, unsigned node, uint8_t out[LEASE_MESSAGE_MAX]);
 
 #endif

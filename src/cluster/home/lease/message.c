@@ -1,19 +1,17 @@
 /* A message of the lease on the wire: the fields of `struct lease_message` in their order, each a varint. */
 #include "cluster/home/lease/internal.h"
 
-#define FIELDS       (sizeof(struct lease_message) / sizeof(uint64_t))
-#define SHORT_FIELDS (offsetof(struct lease_message, more) / sizeof(uint64_t))
-#define NUMBER_END   (UINT64_C(1) << 62) /* of terms and stamps, so that no sum overflows */
+#define FIELDS     (sizeof(struct lease_message) / sizeof(uint64_t))
+#define NUMBER_END (UINT64_C(1) << 62) /* of terms and stamps, so that no sum overflows */
 
 _Static_assert(VARINT_MAX *FIELDS <= LEASE_MESSAGE_MAX, "a message fits");
 
-size_t lease_message_encode(const struct lease_message *message, bool is_short,
-                            uint8_t out[LEASE_MESSAGE_MAX])
+size_t lease_message_encode(const struct lease_message *message, uint8_t out[LEASE_MESSAGE_MAX])
 {
     uint64_t fields[FIELDS];
     memcpy(fields, message, sizeof fields);
     uint8_t *at = out;
-    for (size_t i = 0; i < (is_short ? SHORT_FIELDS : FIELDS); i++) at = varint_put(at, fields[i]);
+    for (size_t i = 0; i < FIELDS; i++) at = varint_put(at, fields[i]);
     return (size_t)(at - out);
 }
 
@@ -35,14 +33,11 @@ static bool is_valid(const struct lease_message *message, uint64_t origin)
     return (log->term || !log->group) && log->voters_index <= log->index;
 }
 
-bool lease_message_decode(struct lease_message *message, bool *is_short, uint64_t origin, struct slice bytes)
+bool lease_message_decode(struct lease_message *message, uint64_t origin, struct slice bytes)
 {
-    uint64_t fields[FIELDS] = {0};
+    uint64_t fields[FIELDS];
     struct reader reader = reader_of(bytes);
-    for (size_t i = 0; i < SHORT_FIELDS; i++) fields[i] = read_varint(&reader);
-    *is_short = !reader_has_more(&reader);
-    for (size_t i = SHORT_FIELDS; i < FIELDS && !*is_short; i++) fields[i] = read_varint(&reader);
+    for (size_t i = 0; i < FIELDS; i++) fields[i] = read_varint(&reader);
     memcpy(message, fields, sizeof fields);
-    if (*is_short) message->more.held = message->more.stored = message->log.index;
     return !reader.failed && !reader_has_more(&reader) && is_valid(message, origin);
 }

@@ -79,7 +79,7 @@ void lease_check_disks(struct lease *lease, struct peer *peer)
 {
     const struct lease_extension *more = &peer->said.more;
     struct lease_progress *known = &lease->status.record.peers[peer->origin % ORIGIN_NODES];
-    const bool is_known = !peer->is_short && peer->said.state.group == lease->status.record.group;
+    const bool is_known = peer->said.state.group == lease->status.record.group;
     peer->is_doubted = is_known && more->relies_on_disk && (peer->is_doubted || has_gone_back(peer, known));
     if (peer->is_doubted)
         peer->said.state.flags &= ~(uint64_t)(NODE_IS_TRUSTED | NODE_MAY_VOTE);

@@ -8,7 +8,7 @@
 
 bool crdt_sends_parts(const struct crdt *crdt)
 {
-    return atomic_load_explicit(&crdt->node->sends_parts, memory_order_relaxed);
+    return crdt->node->sends_parts;
 }
 
 struct key_size crdt_key_size(struct crdt *crdt, uint8_t db, struct slice key)
