@@ -89,7 +89,12 @@ static size_t random_size(void)
 static void check_fill(const struct slab *slab, const struct live *live)
 {
     const uint8_t *bytes = slab_ptr(slab, live->handle);
-    for (uint32_t i = 0; i < live->size; i++) assert_int_equal(bytes[i], (uint8_t)(live->fill + i));
+    uint8_t period[256];
+    for (uint32_t i = 0; i < live->size && i < sizeof period; i++) period[i] = (uint8_t)(live->fill + i);
+    for (uint32_t at = 0; at < live->size; at += sizeof period) {
+        const size_t left = live->size - at;
+        assert_int_equal(memcmp(bytes + at, period, left < sizeof period ? left : sizeof period), 0);
+    }
 }
 
 static void own(uint8_t *owned, slab_handle handle, size_t bytes)

@@ -49,7 +49,10 @@ static void check_entry(const struct model *m, const struct stream_entry *entry,
     assert_true(slice_equal(stream_fields_take(&fields), SLICE("field")));
     struct slice value = stream_fields_take(&fields);
     assert_int_equal(value.len, known->len);
-    for (size_t i = 0; i < value.len; i++) assert_int_equal(value.ptr[i], filler(known->id));
+    if (value.len) { /* the first byte is the filler, and each equals the next */
+        assert_int_equal(value.ptr[0], filler(known->id));
+        assert_int_equal(memcmp(value.ptr, value.ptr + 1, value.len - 1), 0);
+    }
     assert_int_equal(fields.len, 0);
     struct slice meta = {(const char *)&known->meta, META_FRESH};
     if (m->slab.has_meta) assert_true(slice_equal(meta_after(entry->fields), meta));
