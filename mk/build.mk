@@ -29,7 +29,7 @@ endef
 $(OUT)/%.o: %.c | deps $(TABLES)
 	$(call SHOW,CC)
 	@mkdir -p $(@D)
-	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
+	$(Q)$(COMPILE) $(CPPFLAGS) $(CFLAGS) -c -o $@ $<
 
 # The headers that each object included. Only this mode's: build/ also holds copies of other source trees. Entries for
 # files that have since moved do no harm, because nothing asks for their objects and -MP covers missing headers.
@@ -76,7 +76,7 @@ $(OUT)/weft-sim: LDLIBS += -Wl,--wrap=durable_log_eviction,--wrap=durable_log_fa
 $(OUT)/weft-sim: $(OUT)/sim/main.o $(SIMOBJ) $(LIB)
 	$(call LINK)
 $(OUT)/sim/trace/html.o: build/gen/trace_page.html
-# In release mode, only tests use the simulator's objects.
+# In release mode, only history-check and model-check use the simulator's objects.
 ifeq ($(MODE),release)
 $(SIMOBJ): CFLAGS += $(QUICK)
 endif

@@ -2,6 +2,11 @@
 
 CC ?= gcc
 
+# ccache is used where it is installed, unless CCACHE= is given or the mode reads or writes profiles. Without this
+# directory's path in the debug information, all clones share their objects.
+CCACHE ?= $(if $(filter training optimized coverage,$(MODE)),,$(wildcard $(addsuffix /ccache,$(subst :, ,$(PATH)))))
+COMPILE = $(if $(CCACHE),$(firstword $(CCACHE)) $(CC) '-fdebug-prefix-map=$(CURDIR)=.',$(CC))
+
 # Warnings are errors for developers and CI. They are not for the goals that users build, because every new compiler
 # brings new warnings. WERROR= or WERROR=-Werror overrides that, and a nested make inherits it.
 USER_GOALS := all run cluster clean install optimized deb image
@@ -44,6 +49,7 @@ CFLAGS.tsan      := -O1 -g -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsan
 CFLAGS.race      := -O0 -g1 -Wno-format-truncation -Wno-tsan -DWEFT_DEBUG=1 -fsanitize=thread
 CFLAGS.fuzz      := -O1 -g -Wno-missing-field-initializers -DWEFT_DEBUG=1 -fsanitize=fuzzer-no-link,address,undefined \
     -fno-sanitize-recover=all
+# For the simulator, the unit tests and the server of the quick tests, which all share one libweft.a with DCHECKs.
 # -g1 records only line numbers, which saves a quarter of the build time. Use sim-O0 with a debugger.
 CFLAGS.sim       := -O2 -g1 -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
 CFLAGS.sim-O0    := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1

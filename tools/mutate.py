@@ -192,8 +192,8 @@ class Tree:
         self.link_words = self.words_of('build/%s/weft-sim' % mode, 'src/base/check.c', ' -o build/%s/weft-sim ' % mode)
 
     def make(self, *words):
-        result = subprocess.run(['make', '--no-print-directory', 'MODE=' + self.mode, *words], cwd=self.directory,
-                                capture_output=True, text=True, check=False)
+        result = subprocess.run(['make', '--no-print-directory', 'MODE=' + self.mode, 'CCACHE=', *words],
+                                cwd=self.directory, capture_output=True, text=True, check=False)
         if result.returncode:
             sys.exit('make %s:\n%s' % (' '.join(words), (result.stdout + result.stderr)[-4000:]))
         return result.stdout
