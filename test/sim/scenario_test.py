@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """The simulator's text scenarios (sim/scenarios/), and the tools around them: shrinking, traces and reports."""
+import argparse
 import json
 import pathlib
 import re
@@ -9,6 +10,9 @@ import tempfile
 import traceback
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / 'test' / 'support'))
+from harness import part_of  # noqa: E402
+
 SCENARIOS = ROOT / 'sim' / 'scenarios'
 SEEDS = 200     # at most: a scenario fixes the faults, and a seed only decides the timing and the commands
 
@@ -139,7 +143,9 @@ def checks():
 
 
 def main():
-    planned, failed = list(checks()), 0
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument('--part', type=part_of, default=slice(None), metavar='K/N')
+    planned, failed = list(checks())[parser.parse_args().part], 0
     for check, *arguments in planned:
         name = ' '.join([check.__name__, *(getattr(argument, 'stem', argument) for argument in arguments)])
         try:

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The simulator as a test: seeds that failed once, some of each kind, cluster scenarios, determinism and reports.
 
-    test/sim/sim_test.py [--sim build/weft-sim] [--full] [--count N] [--first-seed 1] [--jobs 2]
+    test/sim/sim_test.py [--sim build/weft-sim] [--full] [--count N] [--first-seed 1] [--jobs 2] [--part K/N]
 
 Each seed is a whole run: nodes, clients and faults on virtual time (docs/internals/simulator.md). The seeds are always
 the same.
@@ -15,6 +15,8 @@ import subprocess
 import sys
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
+from harness import part_of  # noqa: E402
 
 # Arguments, and how many seeds: by default, and with --full. --twice fails unless two runs have the same hash.
 KINDS = [
@@ -118,8 +120,9 @@ def main():
     parser.add_argument('--count', type=int, help='of seeds without further arguments')
     parser.add_argument('--first-seed', type=int, default=1)
     parser.add_argument('--jobs', type=int, default=2)
+    parser.add_argument('--part', type=part_of, default=slice(None), metavar='K/N')
     options = parser.parse_args()
-    planned, failed = list(checks(options)), 0
+    planned, failed = list(checks(options))[options.part], 0
     with concurrent.futures.ThreadPoolExecutor(options.jobs) as pool:
         results = pool.map(lambda check: check[0](options, *check[1:]), planned)
         for (check, *words), (holds, text) in zip(planned, results):
