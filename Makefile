@@ -10,7 +10,7 @@ PY   := /usr/bin/python3
 # Parameters that several targets share.
 SEED    ?= 1
 MINUTES ?= 10
-JOBS    ?= 2
+JOBS    ?= $(shell nproc 2>/dev/null || echo 1)
 
 .DEFAULT_GOAL := all
 .DELETE_ON_ERROR:
@@ -28,4 +28,5 @@ clean: ; rm -rf build
 help:
 	@echo 'A build prints one line for each file. V=1 prints the full commands, and -s prints nothing.'
 	@echo 'NAME=value below is a parameter with its default. SEED=1 is the first random seed.'
+	@echo 'JOBS is the number of CPUs that tests and hunts use, by default all.'
 	@sed -n 's/^#= \(.*\)/\n\1:/p; s/^#: /    make /p' $(PARTS) Makefile

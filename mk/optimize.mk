@@ -10,8 +10,8 @@ optimized: build/weft-bench
 	$(Q)$(MAKE) MODE=training build/training/profile
 	$(Q)$(MAKE) MODE=optimized server
 
-#: optimized-test      run the regular suites with that server; takes ARGS, the names of some suites
-optimized-test: optimized ; $(Q)$(MAKE) test TEST_ARGS='--server build/optimized/weft-server $(ARGS)'
+#: optimized-test      run `make test-all` with that server; takes ARGS, the names of some suites
+optimized-test: optimized ; $(Q)$(MAKE) test-all TEST_ARGS='--server build/optimized/weft-server $(ARGS)'
 
 ifeq ($(MODE),training)
 build/training/profile: build/training/weft-server bench/train.py

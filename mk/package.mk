@@ -31,7 +31,7 @@ deb:
 	@tools/deb.sh
 #: deb-test            check the package and its server, then install and purge it on a fresh Debian; needs root
 deb-test: deb
-	@tools/deps.sh test && tools/deps.sh deb-test && tools/deps.sh podman
+	@tools/deps.sh test-all && tools/deps.sh deb-test && tools/deps.sh podman
 	$(PY) test/deb_test.py
 
 #: image               build the container image IMAGE=weft with Podman or Docker; takes IMAGE_ARCH='amd64 arm64'

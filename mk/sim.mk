@@ -5,7 +5,7 @@
 #: sim                 run the regression seeds, and more seeds of each kind than `make test`, from SEED
 sim: build/weft-sim ; $(PY) test/sim/sim_test.py --full --first-seed $(SEED)
 
-#: hunt                look for failing seeds for MINUTES=10 with JOBS=2 processes, from SEED
+#: hunt                look for failing seeds for MINUTES=10, from SEED
 hunt: build/weft-sim ; build/weft-sim --seed $(SEED) --hunt $(MINUTES) --jobs $(JOBS)
 
 #: sim-mixed           test all features together on COUNT=10000 short seeds and a twentieth as many full ones
@@ -45,7 +45,7 @@ doctor: build/weft-sim
 	build/weft-sim --doctor healthy --seed $(SEED) --count 1000
 
 #: trace-page          run all tests of the trace viewer in Chromium
-trace-page: deps-test build/weft-sim ; $(PY) test/sim/trace_page_test.py
+trace-page: deps-test-all build/weft-sim ; $(PY) test/sim/trace_page_test.py
 
 # For ARGS, see `tools/mutants.py --help` and `tools/mutate.py --help`.
 #: mutants             report which deliberate bugs in src/base/mutants.def the simulator catches

@@ -4,8 +4,6 @@
 UNIT_SRC := $(wildcard test/unit/*/*_test.c)
 UNIT_OBJ := $(UNIT_SRC:%.c=$(OUT)/%.o)
 UNIT     := $(patsubst %.c,$(OUT)/test/unit/%,$(notdir $(UNIT_SRC)))
-# The unit tests that also run with random size limits (src/types/limits.h), which only the sim mode supports.
-LIMITED := $(patsubst %.c,build/sim/test/unit/%,$(notdir $(shell grep -sl drawn_limits.h test/unit/*/*_test.c)))
 
 .PHONY: unit
 unit: $(UNIT)
@@ -60,27 +58,27 @@ build/kubernetes-test/pod_network.so: test/kubernetes/pod_network.c | deps
 	$(call SHOW,CC)
 	@mkdir -p $(@D)
 	$(Q)$(CC) -D_GNU_SOURCE -std=gnu17 $(WARN) -O2 -shared -fPIC -o $@ $< -ldl
-# `make test` builds these first, because suites that run at the same time share them.
-TEST_HELPERS := build/disk/fuse build/disk/preload.so build/bench/syncs.so build/kubernetes-test/pod_network.so
+# The server of the last release, which is built once and kept outside this tree.
+.PHONY: last-release
+last-release: deps-test ; $(Q)$(PY) test/support/releases.py
+
+# The runner builds what its tests need, and starts each as soon as that is there. TEST_ARGS goes to it.
+RUN_TESTS = $(PY) test/run.py --cpus $(JOBS) $(TEST_ARGS)
 
 #= Test
-.PHONY: test test-long tcl client-suites network upgrade migration archive s3 console kubernetes tls-scan spin fuzz
-.PHONY: tcl-valkey queues sanitize
-#: test                build with JOBS=2 jobs and run all regular suites; the last line has the totals
-test: deps-test
-	$(Q)$(MAKE) -j$(JOBS) all build/history-check build/model-check unit $(TEST_HELPERS)
-	$(Q)$(MAKE) -j$(JOBS) MODE=sim $(LIMITED)
-	$(PY) test/run.py $(TEST_ARGS)
+.PHONY: check test test-all sanitize test-long tcl tcl-valkey client-suites queues network upgrade migration archive s3
+.PHONY: console kubernetes tls-scan spin fuzz
+#: check               run the tests of the files that have changed since BASE, or of FILES='a.c b.py'
+check: deps-test ; $(RUN_TESTS) --changed $(if $(BASE),--base $(BASE)) $(FILES)
+#: test                run the unit tests, the simulator's scenarios and quick suites of every area
+test: deps-test ; $(RUN_TESTS)
+#: test-all            run those and the slow suites, which need Ceph, Chromium, Prometheus and client libraries
+test-all: deps-test-all ; $(RUN_TESTS) --tier quick --tier slow
+#: sanitize            run the unit tests and some suites under ASan and UBSan, and the race suite under TSan
+sanitize: deps-test-all ; $(RUN_TESTS) --tier sanitize
 
-# The simulator's own unit tests are left out: they would need all of sim/ built once more.
-SANITIZED := $(filter-out build/asan/test/unit/sim_%,$(UNIT:$(OUT)/%=build/asan/%))
-#: sanitize            run the unit tests and a cut of the suites under ASan and UBSan; builds with JOBS=2 jobs
-sanitize: deps-test
-	$(Q)$(MAKE) -j$(JOBS) MODE=asan server $(SANITIZED)
-	$(PY) test/run.py --cut --server build/asan/weft-server --unit-dir build/asan/test/unit $(TEST_ARGS)
-
-#: test-long           run the suites that `make test` shortens at full size, with random input from SEED
-test-long: deps-test build/weft-server build/weft-maelstrom build/history-check
+#: test-long           run the suites that `make test-all` shortens at full size, with random input from SEED
+test-long: deps-test-all build/weft-server build/weft-maelstrom build/history-check
 	WEFT_CONCURRENCY_S=3 WEFT_BLOCKING_S=4 WEFT_PUBSUB_S=2 WEFT_RACE_S=4 WEFT_EXPIRY_KEYS=1000000 \
 	WEFT_RESHARD_KEYS=1000000 WEFT_LAZYFREE_COUNT=2000000 WEFT_MEMORY_KEYS=120000 WEFT_BENCHMARK_REQUESTS=20000 \
 	WEFT_EVAL_COMMANDS=20000 WEFT_EVAL_SEED=$(SEED) WEFT_ACL_DECISIONS=100000 WEFT_ACL_SEED=$(SEED) \
@@ -93,7 +91,7 @@ test-long: deps-test build/weft-server build/weft-maelstrom build/history-check
 	$(PY) test/apps/run.py
 	$(PY) test/maelstrom/cluster.py --seed $(SEED)
 
-#: tcl                 run Redis's own test suite in both of its modes, with the tests that `make test` skips
+#: tcl                 run Redis's own test suite in both of its modes, with the tests that `make test-all` skips
 tcl: deps-test build/weft-server
 	$(PY) test/tcl/run.py --seed $(SEED)
 	$(PY) test/tcl/run.py --seed $(SEED) --external
@@ -102,10 +100,10 @@ tcl: deps-test build/weft-server
 tcl-valkey: deps-test build/weft-server ; $(PY) test/tcl/valkey.py
 
 #: client-suites       run the test suites of redis-py and go-redis on weft and on Redis; needs micromamba or conda
-client-suites: deps-test build/weft-server ; $(PY) test/client_suites/run.py
+client-suites: deps-test-all build/weft-server ; $(PY) test/client_suites/run.py
 
 #: queues              run 2,000 jobs of BullMQ, Sidekiq, Celery and RQ on three nodes, also while the home is killed
-queues: deps-test build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster_test.py --shards 2
+queues: deps-test-all build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster_test.py --shards 2
 
 #: network             kill nodes of a cluster and break its network at random for MINUTES=10, from SEED
 network: deps-test build/weft-server
@@ -121,10 +119,8 @@ soak: deps-test build/weft-server ; $(PY) test/soak/run.py --minutes $(MINUTES) 
 restarts: STARTS = 5000
 restarts: deps-test build/weft-server ; $(PY) test/soak/restarts.py --starts $(STARTS)
 
-#: upgrade             test upgrades of clusters of the releases 0.2.0 and 0.1.0, which it builds once
-upgrade: deps-test build/weft-server
-	$(PY) test/blackbox/upgrade/rolling_upgrade_test.py --shards 2
-	$(PY) test/blackbox/upgrade/upgrade_test.py --shards 2
+#: upgrade             roll clusters of the last release, which it builds once, and open the files of all releases
+upgrade: deps-test ; $(RUN_TESTS) upgrade released
 
 #: migration           migrate live from and to Redis 7.0, 8.0 and Valkey 9, with COMMANDS=500000 each, from SEED
 migration: COMMANDS ?= 500000
@@ -141,22 +137,23 @@ archive: deps-test build/weft-server
 
 #: s3                  test the archive against Ceph's S3 gateway, killing and pausing its daemons ROUNDS=5 times
 ROUNDS ?= 5
-s3: deps-test build/weft-server build/weft-bench
+s3: deps-test-all build/weft-server build/weft-bench
 	WEFT_S3_ROUNDS=$(ROUNDS) $(PY) test/blackbox/archive/s3_test.py --shards 1
 
 #: console             test the web console in Chromium, with three nodes, 10 million keys and 10,000 clients
-console: deps-test build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.py
+console: deps-test-all build/weft-server ; WEFT_CONSOLE=full $(PY) test/console/run.py
 
 #: kubernetes          test the chart and the overlays in a cluster of one machine; needs root, and micromamba or conda
-kubernetes: deps-test build/weft-server
+kubernetes: deps-test-all build/weft-server
 	$(PY) test/kubernetes/real_test.py
-	for part in chart manifests api life; do WEFT_KUBERNETES=full $(PY) test/kubernetes/$${part}_test.py || exit 1; done
+	WEFT_KUBERNETES=full $(PY) test/kubernetes/api_test.py
+	for part in chart manifests life; do WEFT_KUBERNETES=full $(PY) test/kubernetes/$${part}_test.py || exit 1; done
 
 #: tls-scan            scan the server's TLS port with testssl.sh, which takes a few minutes
 tls-scan: deps-scan build/weft-server ; $(PY) test/tls_scan.py
 
 #: spin                verify the Spin models of threads and of the lease, and check that they find known bugs
-spin: deps-test ; $(PY) test/spin/run.py --long
+spin: deps-test-all ; $(PY) test/spin/run.py --long
 
 # Each test/fuzz/<name>_fuzz.c is a libFuzzer program. Its first inputs are in test/fuzz/seeds/<name>/, and the inputs
 # that a run discovers are kept in build/fuzz/corpus/<name>/.

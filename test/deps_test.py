@@ -56,11 +56,11 @@ class Deps(unittest.TestCase):
         self.assertEqual(got.returncode, status, got.stdout)
         return got.stdout
 
-    def on_debian(self, status=0):
+    def on_debian(self, status=0, purpose='build'):
         """What deps.sh says, and its calls of apt-get."""
         for name, text in DEBIAN.items():
             self.program(name, text)
-        said = self.tool('deps.sh', 'build', status)
+        said = self.tool('deps.sh', purpose, status)
         with open(self.path('apt')) as f:
             return said, [line.split() for line in f]
 
@@ -97,6 +97,13 @@ class Deps(unittest.TestCase):
 
     def test_http_parser_is_installed_elsewhere(self):
         self.assertEqual([word for word in self.on_debian()[1][-1] if 'http' in word], ['libhttp-parser-dev'])
+
+    def test_only_the_slow_tests_install_large_packages(self):
+        large = {'radosgw', 'ceph-osd', 'chromium', 'prometheus', 'npm', 'clang-tidy'}
+        quick, slow = (set(self.on_debian(purpose=purpose)[1][-1]) for purpose in ('test', 'test-all'))
+        self.assertIn('libcmocka-dev', quick)
+        self.assertEqual(quick & large, set())
+        self.assertEqual((quick | large) - slow, set())
 
     def test_waits_for_the_locks_of_another_apt(self):
         self.write('update', 'E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt)\n' * 2)

@@ -47,8 +47,8 @@ class Install(unittest.TestCase):
     def make(self, *words, status=0):
         env = {k: v for k, v in os.environ.items() if not k.startswith('MAKE') and k != 'MFLAGS'}
         env['PATH'] = self.dir + ':' + env['PATH']
-        got = subprocess.run(['make', '-C', self.tree, 'CC=compiler'] + list(words), env=env, stdout=subprocess.PIPE,
-                             stderr=subprocess.STDOUT, timeout=200)
+        got = subprocess.run(['make', '-C', self.tree, 'CC=compiler', 'CCACHE='] + list(words), env=env,
+                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=200)
         out = got.stdout.decode()
         self.assertEqual(got.returncode, status, out[-2000:])
         return out
@@ -157,7 +157,8 @@ class Install(unittest.TestCase):
         phony = set(' '.join(re.findall(r'^\.PHONY:(.*)$', text, re.M)).split())
         told = {word for line in self.make('-s', 'help').split('\n') if line.startswith('    make ')
                 for word in line[9:29].split()}
-        inner = {'FORCE', 'server', 'unit', 'deps', 'deps-run', 'deps-test', 'deps-dev', 'deps-scan'}
+        inner = {'FORCE', 'server', 'unit', 'deps', 'deps-run', 'deps-test', 'deps-test-all', 'deps-lint', 'deps-dev',
+                 'deps-scan', 'last-release'}
         self.assertEqual(phony - inner, told)
 
 

@@ -75,7 +75,7 @@ class Make(unittest.TestCase):
         shutil.copytree(os.path.join(ROOT, 'mk'), self.path('mk'))
         for name, text in FILES.items():
             self.write(name, text)
-        self.env = {'PATH': self.path('bin') + ':' + os.environ['PATH']}
+        self.env = {'PATH': self.path('bin') + ':' + os.environ['PATH'], 'CCACHE': ''}
 
     def path(self, name):
         return os.path.join(self.tree, name)
@@ -110,6 +110,19 @@ class Make(unittest.TestCase):
         self.assertRegex(out, r'(?m)^cc .* -O2 .* -c -o build/release/src/base/answer.o src/base/answer.c$')
         self.assertRegex(out, r'(?m)^cc .* -o build/release/weft-server ')
         self.assertNotRegex(out, r'(?m)^  [A-Z]+ ')
+
+    def test_ccache_is_used_where_it_is_installed(self):
+        del self.env['CCACHE']
+        self.write('bin/ccache', '#!/bin/sh\necho "$*" >>cached\nexec "$@"\n')
+        self.make('build/release/src/base/check.o', 'CCACHE=')
+        self.make('MODE=coverage', 'build/coverage/src/base/check.o')
+        self.assertFalse(os.path.exists(self.path('cached')))
+        self.assertIn('answer 42', self.make('run'))
+        self.assertRegex(self.read('cached'), r'(?m)^cc .* -c -o build/release/src/base/answer.o')
+
+    def test_tests_use_all_cpus(self):
+        self.assertIn('test/run.py --cpus 3', self.make('-n', 'test'))
+        self.assertIn('test/run.py --cpus 5', self.make('-n', 'test', 'JOBS=5'))
 
     def test_silent_prints_nothing(self):
         self.assertEqual(self.make('-s', '-j2', 'build/weft-server', 'build/weft-sim'), '')

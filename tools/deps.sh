@@ -24,20 +24,20 @@ libraries="libc6-dev liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansso
 with_http() { echo "$1" | sed "s/HTTP/$(http_package)/"; }
 build="gcc make python3 pkgconf ca-certificates $libraries"
 run="$build redis-tools"
-test="$run chromium libcmocka-dev spin redis-server python3-redis python3-pytest"
-test="$test libfuse3-dev iproute2 nodejs npm tcl tcl-tls procps ruby-sidekiq python3-celery python3-rq"
-test="$test php-cli php-redis php-illuminate-queue php-illuminate-redis php-illuminate-cache php-illuminate-events"
+test="$run libcmocka-dev libfuse3-dev libfaketime redis-server python3-redis python3-yaml tcl tcl-tls"
+test="$test iproute2 procps openssl curl git"
 s3="radosgw ceph-mon ceph-osd openssl"
-test="$test libfaketime $s3"
-test="$test prometheus python3-prometheus-client python3-yaml curl"
-lint="git clang-tidy flake8 mypy shellcheck eslint"
-test="$test $lint clang-format"
-dev="$test clang"
+lint="git clang-tidy clang-format flake8 mypy shellcheck eslint"
+all="$test $s3 $lint chromium nodejs npm spin prometheus python3-prometheus-client python3-pytest"
+all="$all ruby-sidekiq python3-celery python3-rq"
+all="$all php-cli php-redis php-illuminate-queue php-illuminate-redis php-illuminate-cache php-illuminate-events"
+dev="$test clang-format clang"
 scan="$build openssl testssl.sh"
 case "${1:-build}" in
 build) want=$build ;;
 run) want=$run ;;
 test) want=$test ;;
+test-all) want=$all ;;
 s3) want=$s3 ;;
 dev) want=$dev ;;
 lint) want="$build libcmocka-dev libfuse3-dev $lint" ;;
@@ -52,7 +52,8 @@ cross-arm64) want="gcc-aarch64-linux-gnu libc6-dev-arm64-cross" ;;
 list-libraries) with_http "$libraries"; exit ;;
 tuning) want="$build python3-optuna" ;;
 *)
-    echo "usage: deps.sh build|run|test|s3|dev|lint|deb|deb-test|newcomer|portable|scan|tuning|podman|cross-ARCH" >&2
+    echo "usage: deps.sh build|run|test|test-all|s3|dev|lint|deb|deb-test|newcomer|portable|scan|tuning|podman" >&2
+    echo "       deps.sh cross-amd64|cross-arm64" >&2
     exit 2
     ;;
 esac

@@ -300,7 +300,7 @@ def main():
                                   stderr=subprocess.STDOUT, timeout=900)
             text = done.stdout.decode('utf-8', 'replace')
         except (OSError, subprocess.SubprocessError) as e:
-            text = 'FAILED: no page test (tools/deps.sh test installs nodejs, npm, chromium): %s' % e
+            text = 'FAILED: no page test (tools/deps.sh test-all installs nodejs, npm, chromium): %s' % e
         print(text.strip(), flush=True)
         count = re.search(r'^(\d+) passed, (\d+) failed\s*\Z', text, re.M)
         passed += int(count.group(1)) if count else 0

@@ -101,7 +101,7 @@ BENCH = os.path.join(servers.ROOT, 'build', 'weft-bench')
 class Gateway:
     def __init__(self, durable=False, memory_bytes=2 << 30):
         if not shutil.which('radosgw'):
-            raise Skip('no radosgw: tools/deps.sh test')
+            raise Skip('no radosgw: tools/deps.sh s3')
         self.dir = tempfile.mkdtemp(prefix='weft-test-')
         servers._folders.add(self.dir)
         self.port = port = servers.free_port(PORTS)

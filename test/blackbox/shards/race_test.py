@@ -5,11 +5,12 @@ clients that come, go and are killed, and a stop in the middle of it. Further te
 forwarding, hot replicas and home keys, and go on until each has been used. Checked is that the server ends well,
 without a report.
 
-What is meant to race says so in the source (RACES in src/store/partition.c). Without --server it builds that
-server; where ThreadSanitizer does not run it says so. WEFT_RACE_S: least seconds of each test.
+What is meant to race says so in the source (RACES in src/store/partition.c). `test/run.py race` builds that
+server; where ThreadSanitizer does not run, the suite says so. WEFT_RACE_S: least seconds of each test.
 """
 import collections
 import contextlib
+import ctypes
 import os
 import random
 import subprocess
@@ -30,6 +31,7 @@ from resp import ConnectionClosed  # noqa: E402
 
 SECONDS = float(os.environ.get('WEFT_RACE_S', '2'))
 ROUNDS = 12
+ADDR_NO_RANDOMIZE = 0x40000
 KEYS = [b'k%d' % i for i in range(12)]
 EVERYTHING = [
     'SET {k} {v}', 'SET {k} {v} PX 3', 'GET {k}', 'INCR n', 'DEL {k}', 'UNLINK {k}', 'PEXPIRE {k} 2',
@@ -448,12 +450,13 @@ def unable():
 
 
 def main():
+    # Older versions of ThreadSanitizer cannot start with the 32 random address bits that some kernels use.
+    ctypes.CDLL(None).personality(ADDR_NO_RANDOMIZE)
+    reason = unable()
+    if reason:
+        print('skipped: ThreadSanitizer does not run here: %s\n0 passed, 0 failed' % reason)
+        return
     if '--server' not in sys.argv:
-        reason = unable()
-        if reason:
-            print('skipped: ThreadSanitizer does not run here: %s\n0 passed, 0 failed' % reason)
-            return
-        subprocess.run(['make', '-s', '-C', servers.ROOT, '-j2', 'MODE=race', 'server'], check=True)
         sys.argv += ['--server', os.path.join(servers.ROOT, 'build', 'race', 'weft-server')]
     suite.main()
 

@@ -1,0 +1,1 @@
+"""The parts of test/run.py. Tests: test/runner_test.py."""
