@@ -1,7 +1,9 @@
 /* The CLUSTER subcommands that describe nodes and their slots. See topology.h.
  *
  * MYID, NODES and INFO also answer on a member without `cluster-enabled`. Each node then takes commands for
- * every slot, and is shown with all of them. */
+ * every slot, and is shown with all of them.
+ *
+ * Tests: test/blackbox/cluster/slots_test.py. */
 #include "cluster/slots/topology.h"
 
 #include <stdio.h>
@@ -211,12 +213,29 @@ static void append_primary(const struct command_context *ctx, const struct topol
     append(text, "\n");
 }
 
+static bool contains(struct slice text, struct slice part)
+{
+    return text.len && memmem(text.ptr, text.len, part.ptr, part.len);
+}
+
+/* StackExchange.Redis asks every server for its nodes, and sends commands to all that it learns of in turn.
+ * Outside cluster mode it does not route by key, so two commands on one key would race on two nodes. Even an
+ * empty list makes it treat the server as a cluster, so it needs the error of a standalone Redis.
+ *
+ * It names its library first. Older versions only put that in their default client name. */
+static bool spreads_over_nodes(const struct session *session)
+{
+    return contains(session->library_name, SLICE("SE.Redis")) ||
+           contains(session->name, SLICE("(SE.Redis-v"));
+}
+
 void cmd_cluster_nodes(struct command_context *ctx)
 {
     const struct cluster *cluster = shard_node(ctx->shard)->cluster;
     struct topology topology;
     struct reply text;
     if (!is_in_cluster(ctx)) return;
+    if (spreads_over_nodes(ctx->session) && !topology_is_shown(ctx)) return;
     take_for_client(ctx, &topology);
     reply_init(&text, 2);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {

@@ -7,7 +7,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import member_args  # noqa: E402
+from cluster import Cluster, member_args  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
@@ -118,6 +118,26 @@ def one_node_announces_what_is_configured(t):
 
 
 # ---- several nodes ----
+
+@suite.test
+def stackexchange_redis_learns_of_other_nodes_only_in_cluster_mode(t):
+    """Its handshake with the defaults, with a client name, with a suffix, and in versions without CLIENT SETINFO."""
+    name, library = ('CLIENT', 'SETNAME', 'web(SE.Redis-v2.8.58)'), ('CLIENT', 'SETINFO', 'lib-name', 'SE.Redis')
+    handshakes = ([name, library], [('CLIENT', 'SETNAME', 'web'), library], [name],
+                  [('CLIENT', 'SETINFO', 'lib-name', 'SE.Redis-aspnet')], [('HELLO', 3, 'SETNAME', name[2])])
+
+    def nodes(server, handshake):
+        with server.conn() as c:
+            return c.pipeline([*handshake, ('CLUSTER', 'NODES')])[-1]
+    with Cluster(t, 2) as cluster:
+        for handshake in handshakes:
+            equal(nodes(cluster.nodes[1], handshake), nodes(reference(), []), repr(handshake))
+        for handshake in [], [('CLIENT', 'SETNAME', 'web'), ('CLIENT', 'SETINFO', 'lib-name', 'redis-py')]:
+            equal(len(resp.plain(nodes(cluster.nodes[1], handshake)).splitlines()), 2, repr(handshake))
+    with slotted(t, 2, 1) as cluster:
+        for handshake in handshakes:
+            equal(len(resp.plain(nodes(cluster.nodes[1], handshake)).splitlines()), 2, repr(handshake))
+
 
 @suite.test
 def other_nodes_redirect(t):
