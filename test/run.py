@@ -140,8 +140,7 @@ def main():
     first_port = int(os.environ.get('WEFT_TEST_PORT', FIRST_PORT))
 
     def run_build(build):
-        print('%s: make MODE=%s, into %s/%s.log' % (build.name, build.mode, os.path.relpath(LOGS), build.name),
-              flush=True)
+        print('%s has started; its log is %s/%s.log' % (build.name, os.path.relpath(LOGS), build.name), flush=True)
         return builds.run(build, LOGS, options.cpus)
 
     def run_job(job, slot):

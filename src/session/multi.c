@@ -1,6 +1,6 @@
 /* Transactions: the queue of MULTI, watched keys, and the handlers that need no other shard. EXEC itself is
  * run by the shard (shard/exec.c), because it borrows partitions. Tests: test/unit/resp/session_test.c,
- * test/blackbox. */
+ * test/blackbox/shards/concurrency_test.py. */
 #include "session/session.h"
 
 #include "base/mutant.h"

@@ -22,7 +22,13 @@ def _stage_of(target):
         return 0, 'packages'
     if target.endswith('/weft-server'):
         return 1, 'server'
-    return (3, 'units') if '/test/unit/' in target else (2, 'programs')
+    if target == 'build/weft-sim':      # its rule chooses the mode
+        return 2, 'simulator'
+    return (4, 'units') if '/test/unit/' in target else (3, 'programs')
+
+
+def _name_of(stage, mode):
+    return 'build-' + stage if stage in ('packages', 'simulator') else 'build-%s-%s' % (mode, stage)
 
 
 def plan(jobs):
@@ -30,7 +36,7 @@ def plan(jobs):
     groups = collections.defaultdict(list)
     for target in sorted({target for job in jobs for target in job.needs}):
         groups[_stage_of(target), _mode_of(target)].append(target)
-    builds = [Build('build-%s-%s' % (mode, stage[1]) if stage[0] else 'build-packages', mode, groups[stage, mode])
+    builds = [Build(_name_of(stage[1], mode), mode, groups[stage, mode])
               for stage, mode in sorted(groups, key=lambda key: (key[0], MODES.index(key[1])))]
     first = next((build for build in builds if build.name.endswith('-server')), None)
     if first:
