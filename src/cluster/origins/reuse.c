@@ -93,7 +93,8 @@ static bool has_claimed(const struct cluster_thread *t)
     return atomic_load(&t->shared->reused_alias) != 0;
 }
 
-/* Once a start has dots of its own, reuse saves nothing. */
+/* Once a start has dots of its own, reuse saves nothing. It makes peers of 0.3.0 drop older members for good,
+ * so it waits until there can be none. */
 static bool is_wanted(const struct cluster_thread *t)
 {
     const struct cluster *cluster = t->shared;
@@ -101,7 +102,8 @@ static bool is_wanted(const struct cluster_thread *t)
     return has_claimed(t) ||
            (atomic_load(&cluster->crdt.origins.kept) >= cluster->origins_kept && t->reuse->pool >= POOL_MIN &&
             t->reuse->pool >= cluster->origins_kept / POOL_SHARE &&
-            adoption_phase(cluster) == ADOPTION_MEMBER);
+            adoption_phase(cluster) == ADOPTION_MEMBER &&
+            !member_table_has_unknown_version(&t->status->table));
 }
 
 static bool is_pending(const struct cluster_thread *t)

@@ -36,10 +36,10 @@ def greet(release, node, port):
 
 
 class OldMember:
-    """Listens on `port` within a `with` block."""
+    """Listens on `port` within a `with` block. `reason` replaces that of its refusals."""
 
-    def __init__(self, release, node, port):
-        self.release, self.node = release, node
+    def __init__(self, release, node, port, reason=None):
+        self.release, self.node, self.reason = release, node, reason or REASONS[release]
         self.listener = socket.create_server(('127.0.0.1', port))
         self.thread = threading.Thread(target=self._accept, daemon=True)
 
@@ -64,7 +64,7 @@ class OldMember:
     def _answer(self, hello):
         version, origin, nonce = struct.unpack_from('<H2xQ16s', hello)
         if version != SURVEY_VERSION:
-            return message(REFUSAL, REASONS[self.release])
+            return message(REFUSAL, self.reason)
         own = greeting(self.release, self.node)
         own_origin, own_nonce = struct.unpack_from('<4xQ16s', own)
         if self.release == '0.1.0':

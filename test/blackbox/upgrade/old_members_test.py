@@ -156,6 +156,14 @@ def an_old_member_is_told_what_to_do(t):
 
 
 @suite.test
+def a_refusal_by_a_later_release_is_shown_but_does_not_keep_a_node_from_serving(t):
+    node, later = members(t, 2)
+    with OldMember('0.2.0', 2, later.cluster_port, b'it runs weft 9.0.0, which has another replication protocol'):
+        wait_for_trouble(node.start(), 'It has another replication protocol')
+        wait_until(lambda: serves(node), PATIENCE_S, 'it serves')
+
+
+@suite.test
 def a_cluster_serves_while_a_member_of_0_2_0_is_away_or_comes_back_unchanged(t):
     new, late = members(t, 2)
     stored.unpack('0.2.0/member-1', new.dir)

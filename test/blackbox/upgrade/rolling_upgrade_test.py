@@ -20,6 +20,7 @@ from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, wait_voters  # noqa: E402
 from placement import wait_placed  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
+from slots import wait_agreed  # noqa: E402
 
 suite = Suite('rolling upgrade')
 LAST_PROTOCOL = '10'
@@ -335,6 +336,16 @@ def a_cluster_that_has_reused_origins_rolls_forward_and_back(t):
             count += 1
             equal(cluster.wait_equal()[b'{starts}:count'][1], b'%d' % count)
             equal([cluster.info(n)['cluster_protocol_required'] for n in cluster.nodes], [LAST_PROTOCOL] * 2)
+
+
+@suite.test
+def both_versions_show_the_same_slots_while_a_member_of_0_2_0_is_away(t):
+    args = QUICK + ['--cluster-enabled', 'yes']
+    with stored.restarted(t, 3, '0.2.0/stopped', args, first=2, binary=released_server(LAST)) as cluster:
+        before = wait_agreed(cluster)
+        replace(cluster.nodes[2], t.options.server)
+        cluster.wait_linked()
+        true(wait_agreed(cluster) == before, 'the slots stay where they were')
 
 
 @suite.test
