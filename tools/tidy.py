@@ -284,6 +284,16 @@ def check_calls(report, source, definers):
             report.fault('call', source, 0, '%s may not use %s of %s' % (own, symbol, used), symbol)
 
 
+def symbols_of(objects: list[str], *options: str) -> dict[str, list[str]]:
+    """nm's lines for each object. One run takes far less time than one for each."""
+    lines: dict[str, list[str]] = {o: [] for o in objects}
+    for line in run('nm', '--print-file-name', '--quiet', *options, *objects).stdout.splitlines():
+        name, _, rest = line.partition(':')
+        if name in lines:
+            lines[name].append(rest)
+    return lines
+
+
 def check_objects(report):
     objects = files(OBJECTS + '/src/**/*.o', OBJECTS + '/build/gen/*.o')
     sources = files('src/**/*.c')
@@ -297,12 +307,13 @@ def check_objects(report):
     report.had_objects = True
     objects = [o for o in objects if '/build/gen/' in o or o[len(OBJECTS) + 1:-1] + 'c' in sources]
     ours = {}  # symbol -> the source file that defines it
-    for o in objects:
-        for line in run('nm', '--defined-only', '-g', o).stdout.splitlines():
+    for o, lines in symbols_of(objects, '--defined-only', '-g').items():
+        for line in lines:
             ours[line.split()[-1]] = o[len(OBJECTS) + 1:-1] + 'c'
+    undefined, defined = symbols_of(objects, '-u'), symbols_of(objects, '-f', 'sysv', '--defined-only')
     for o in objects:
         source = o[len(OBJECTS) + 1:-1] + 'c'
-        needed = run('nm', '-u', o).stdout.split()
+        needed = ' '.join(undefined[o]).split()
         check_calls(report, source, {symbol: ours[symbol] for symbol in needed if symbol in ours})
         if not source.startswith('src/io/'):
             for symbol in needed:
@@ -311,7 +322,7 @@ def check_objects(report):
                         symbol.startswith(PURE_PREFIXES):
                     continue
                 report.fault('symbol', source, 0, 'needs %s' % symbol, symbol)
-        for line in run('nm', '-f', 'sysv', '--defined-only', o).stdout.split('\n'):
+        for line in defined[o]:
             fields = [f.strip() for f in line.split('|')]
             if len(fields) == 7 and re.match(r'(\.data|\.bss|\.tdata|\.tbss|\*COM\*)', fields[6]) and \
                     not fields[6].startswith('.data.rel.ro'):
