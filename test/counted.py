@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Runs a unittest program and ends with the line "N passed, N failed" that test/run.py counts.
 
-    test/counted.py test/some_test.py
+    test/counted.py test/some_test.py [VARIABLE=value ...]
 """
 import importlib.util
 import os
@@ -9,6 +9,7 @@ import sys
 import unittest
 
 path = os.path.abspath(sys.argv[1])
+os.environ.update(word.split('=', 1) for word in sys.argv[2:])
 sys.path.insert(0, os.path.dirname(path))
 spec = importlib.util.spec_from_file_location('counted', path)
 module = importlib.util.module_from_spec(spec)

@@ -169,7 +169,7 @@ SLOW = [
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
     waiting('tls-links', 50, 'test/blackbox/cluster/tls_links_test.py --server {server} --shards 2', parts=2),
     # commands
-    busy('command-table', 30, 'test/counted.py test/blackbox/commands/command_table_test.py',
+    busy('command-table', 30, 'test/counted.py test/blackbox/commands/command_table_test.py WEFT_SERVER={server}',
          covers=('src/command/table/', 'tools/gen_commands.py')),
     busy('dump', 10, 'test/blackbox/commands/dump_test.py --server {server} --shards 2'),
     busy('parity', 8, 'test/blackbox/commands/parity_test.py --server {server}'),
