@@ -127,7 +127,7 @@ static void speaks_ipv6(void **state)
     int error = io_listen_tcp(s->ios[0], "::1", 0, 16, &d, &d.listener);
     if (error == -EADDRNOTAVAIL || error == -EAFNOSUPPORT) {
         suite_destroy(s);
-        printf("no IPv6 here: not tested\n");
+        printf("skipped: this machine has no IPv6\n");
         skip();
     }
     assert_int_equal(error, 0);

@@ -352,7 +352,10 @@ static void silent_ones_are_few(void **state)
 {
     enum { MORE = 10, ALL = TLS_HANDSHAKES_MAX + MORE };
     if (backend != SUITE_EPOLL) skip();
-    if (io_files_max(2 * ALL + 100) < 2 * ALL + 100) skip();
+    if (io_files_max(2 * ALL + 100) < 2 * ALL + 100) {
+        printf("skipped: the limit on open files is too low\n");
+        skip();
+    }
     struct suite *s = suite_create(backend, 1);
     static struct peer *peers[ALL];
     int others[ALL], ended = 0;
