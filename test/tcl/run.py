@@ -2,7 +2,7 @@
 """Redis's own Tcl test suite.
 
     run.py [--server build/weft-server] [--shards N] [--units a,b] [--jobs 2]     run, compare with baseline.json
-    run.py --short                         as in `make test`: without NOT_SHORT, long_only.txt, expected failures
+    run.py --short                         in `make test-all`: without NOT_SHORT, long_only.txt, expected failures
     run.py --external                      in the suite's external mode: it gets one running server for each unit, and
                                            skips the tests that start or inspect processes; baseline_external.json
     run.py --home                          external, through a node that is not the home of a cluster with three nodes

@@ -1,6 +1,6 @@
 /* For model tests of the types: rounds with limits of nodes, chunks and segments that are drawn, so that a
  * few hundred elements make every kind of level (types/limits.h). The first round has them as shipped, the
- * second at their least; without -DWEFT_SIM there is only the first. `make test` runs these tests both ways.
+ * second at their least; without -DWEFT_SIM there is only the first. `make sanitize` builds them that way.
  */
 #ifndef WEFT_TEST_DRAWN_LIMITS_H
 #define WEFT_TEST_DRAWN_LIMITS_H
