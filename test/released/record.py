@@ -4,7 +4,25 @@ docs/internals/releasing.md.
 
     test/released/record.py VERSION COMMIT [--server PATH]
 
-Without --server it builds the commit's server first."""
+Without --server it builds the commit's server first.
+
+    snapshot, wal, node, node-archive       one node
+    member-N, cluster-archive               two members, which were cut off from each other
+Since 0.2.0:
+    factor-N, factor-archive, factor.conf   three members with a factor and home keys, and an outdated CONFIG REWRITE
+    stopped-N                               three members with a factor, home keys and default persistence, stopped in
+                                            turn
+Since 0.3.0:
+    settings-N                              two members with shared users and settings
+    large-N                                 two members with large keys in parts, a repair of them and a short removal
+    cache-N, mixed-cache-N                  a member that evicted and has marks of removals, beside another cache or a
+                                            member without a limit
+    reused-N                                two members that have reused origins
+
+record_upgrade.py has added loaded-*, causal-N, full-cache-N and unequal-*: clusters of 0.1.0 that stopped under load,
+when full, or with unequal disks. version-3/ and version-4/ are from the builds that introduced those record versions,
+between 0.1.0 and 0.2.0.
+"""
 import argparse
 import json
 import os
