@@ -456,8 +456,10 @@ def being_alone_never_fills_a_node(t):
         equal(c('WAIT', 1, 100), 0)
         c('EVAL', DELETE_MANY, 0, 'k', 100000)
         c('INCR', 'n')
+        # Until it has noticed the tombstones, the gauge is still small from before.
+        wait_until(lambda: c('INCRBY', 'n', 0) and b'compaction goes on without it' in cluster.nodes[3].log(), 30,
+                   'it logs that it compacts alone', 0.3)
         wait_until(lambda: c('INCRBY', 'n', 0) and remembered() < 1 << 20, 30, 'the tombstones are compacted')
-        true(b'compaction goes on without it' in cluster.nodes[3].log(), 'and that is logged')
         cluster.network.heal()
         wait_until(lambda: cluster.nodes[1].conn()('GET', 'n') == b'200001', 30, 'the counter returns')
         cluster.wait_equal()
