@@ -146,7 +146,7 @@ class Schedule(unittest.TestCase):
         self.assertEqual([(each.name, each.failed) for each in got], [('server', 1)])
 
     def test_many_waiting_suites_share_a_cpu_and_few_busy_ones(self):
-        for waits, cpus, at_once in (False, 1, 2), (False, 3, 6), (True, 1, 12), (True, 64, schedule.MAX_JOBS):
+        for waits, cpus, at_once in (False, 1, 2), (False, 3, 6), (True, 1, 6), (True, 64, schedule.MAX_JOBS):
             meeting, slots = threading.Barrier(at_once, timeout=TIMEOUT_S), set()
 
             def run_job(job, slot):

@@ -45,7 +45,8 @@ def of_suite(suite, mode, server=None, suffix='', swaps_io=False):
         paths['server'] = os.path.abspath(server)
     paths = {name: os.path.join(ROOT, path) for name, path in paths.items()}
     words = (PY, *(word.format(**paths) for word in suite.command.split()))
-    job = Job(suite.name + suffix, suite.name, words, suite.seconds / suite.parts, needs, suite.waits,
+    waits = suite.waits and mode != 'asan'      # sanitizers make every server busy
+    job = Job(suite.name + suffix, suite.name, words, suite.seconds / suite.parts, needs, waits,
               on_epoll=(suite.name in suites.ON_EPOLL) != swaps_io)
     if suite.parts == 1:
         return [job]

@@ -5,8 +5,8 @@ soon as their programs are built, so that none is left running alone at the end.
 """
 import concurrent.futures
 
-BUSY, WAITING = 6, 1    # the load of a job
-LOAD_PER_CPU = 12       # twice BUSY, because even busy suites wait for their servers to start and stop
+BUSY, WAITING = 3, 1    # the load of a job
+LOAD_PER_CPU = 6        # twice BUSY, because even busy suites wait for their servers to start and stop
 MAX_JOBS = 20           # each has a slot, which gives it a range of ports
 
 
