@@ -33,6 +33,8 @@ def limit_files(cluster, node, size):
 
 
 def fill_disk(cluster, node):
+    # Until the first snapshot is complete, replies wait for the disk, and its failure disconnects their clients.
+    wait_until(lambda: cluster.nodes[node].info('persistence')['aof_rewrites'] != '0', 30, 'its first snapshot')
     limit_files(cluster, node, 1)
     with cluster.nodes[node].conn() as c:
         c.pipeline([('SET', key, 0) for key in KEYS])
