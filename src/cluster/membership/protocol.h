@@ -14,10 +14,11 @@
 #include <stdint.h>
 
 enum {
-    PROTOCOL_0_3 = 10, /* releases 0.3.0 and 0.4.0 */
+    PROTOCOL_0_3 = 10,
+    PROTOCOL_0_4 = 11,
 
     PROTOCOL_OLDEST = PROTOCOL_0_3,
-    PROTOCOL_NEWEST = PROTOCOL_0_3,
+    PROTOCOL_NEWEST = PROTOCOL_0_4,
     PROTOCOL_NEWEST_RULE = PROTOCOL_0_3,
 };
 

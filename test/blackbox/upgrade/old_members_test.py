@@ -170,7 +170,7 @@ def a_cluster_serves_while_a_member_of_0_2_0_is_away_or_comes_back_unchanged(t):
     stored.unpack('0.2.0/member-2', late.dir)
     new.start()
     wait_until(lambda: serves(new), PATIENCE_S, 'it serves')
-    equal([new.info('cluster')[name] for name in ('cluster_peers', 'cluster_protocol')], ['1', '10'])
+    equal([new.info('cluster')[name] for name in ('cluster_peers', 'cluster_protocol')], ['1', '11'])
     with OldMember('0.2.0', 2, late.cluster_port):
         wait_for_trouble(new, NOT_LINKED)
         stored.assert_holds(new, '0.2.0/member-1')

@@ -227,7 +227,7 @@ def go_back_alone(cluster, node, feature):
 
 
 def wait_new_formats(cluster):
-    wait_until(lambda: all(cluster.info(node)['cluster_protocol'] == '10' for node in cluster.nodes), 10, 'protocol 10')
+    wait_until(lambda: all(cluster.info(node)['cluster_protocol'] == '11' for node in cluster.nodes), 10, 'protocol 11')
 
 
 @suite.test
@@ -319,7 +319,7 @@ def members_of_both_versions_show_and_acknowledge_each_other(t):
         replace(cluster.nodes[1], t.options.server)
         shows(1, {2: version, 3: LAST}, LAST_PROTOCOL)
         begin(cluster.nodes[3], t.options.server)
-        shows(1, {2: version, 3: version}, '10')
+        shows(1, {2: version, 3: version}, '11')
         equal(cluster.nodes[1].conn()('WAITAOF', 1, 2, 0), [1, 2])
 
 
