@@ -14,7 +14,8 @@
  *  - A report that frames do not satisfy starts a repair of the partitions that fall short
  *    (repair/catch_up.c).
  *  - Whom to link with, follow and wait for is decided by membership/membership.h.
- *  - Which partitions a node holds is decided by placement/spread.h.
+ *  - Which partitions a node holds is decided by placement/spread.h, and whether it has their data by
+ *    wholeness/wholeness.h.
  *
  * A position is *complete* on a node that has all the origin's frames up to it, and their causes. That is
  * learnt from frames, or from a counted report. WAIT and session tokens go by complete positions. They are
@@ -43,6 +44,7 @@
 #include "cluster/placement/spread.h"
 #include "cluster/transit.h"
 #include "cluster/stream/vectors.h"
+#include "cluster/wholeness/wholeness.h"
 #include "config/config.h"
 #include "crdt/partition/crdt.h"
 #include "cluster/link/secrets.h"
@@ -228,6 +230,7 @@ struct cluster {
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;
     struct spread_shared spread;
+    struct wholeness_shared wholeness;
     struct transit transit;
     struct claims claims;
     struct eviction_shared eviction;

@@ -70,6 +70,7 @@ void cluster_load_table(struct cluster_thread *t)
     if (is_stored && !table && error != -ENOENT)
         cluster_say(t, CONFIG_LOG_WARNING, "Cannot read %.300s: %s. Members will be learned from peers",
                     t->table_path, strerror(-error));
+    wholeness_load(t, table != NULL);
     cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
                                               .table = {table, table ? len : 0},
                                               .waited_ms = adoption_waited_ms(t),
@@ -102,8 +103,8 @@ void cluster_save_table(struct cluster_thread *t)
         return;
     if (!atomic_load(&t->shared->is_logged)) make_table_directory(t);
     size_t len = member_table_encode(&t->status->table, table);
-    t->has_unsaved_table =
-        !cluster_save_timeline(t) || io_file_store_atomic(t->io, t->table_path, table, len) != 0;
+    t->has_unsaved_table = !cluster_save_timeline(t) || !wholeness_save(t) ||
+                           io_file_store_atomic(t->io, t->table_path, table, len) != 0;
     t->saves_after_us = t->now_us + (t->has_unsaved_table ? SAVE_RETRY_US : 0);
 }
 
@@ -261,6 +262,8 @@ static void act(struct cluster_thread *t, const struct membership_effect *effect
 void cluster_tell(struct cluster_thread *t, struct membership_event event)
 {
     event.now_ms = t->now_us / 1000;
+    /* A node of a partial cluster forwards what it lacks. */
+    event.lacks_data = t->wholeness.awaited && !t->spread.is_partial;
     const struct membership_effects effects = membership_step(t->membership, &event);
     for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);
 }

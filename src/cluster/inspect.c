@@ -9,6 +9,7 @@ struct cluster_view cluster_inspect(const struct cluster *cluster)
     return (struct cluster_view){.status = t->status,
                                  .origins = t->origins,
                                  .spread = &t->spread,
+                                 .wholeness = &t->wholeness,
                                  .causal = t->causal,
                                  .lease = t->home->status,
                                  .home_log = &t->home->ring.newest,

@@ -9,6 +9,7 @@ struct cluster_view {
     const struct membership_status *status;
     const uint64_t *origins; /* of the members, by node ID */
     const struct spread *spread;
+    const struct wholeness_state *wholeness;
     const struct causal_order *causal;
     const struct lease_status *lease;   /* NULL until the home keys are loaded */
     const struct home_mark *home_log;   /* its newest entry */

@@ -10,6 +10,7 @@
 #include "cluster/link/tunnel.h"
 #include "cluster/protocols.h"
 #include "cluster/stream/wal_sync.h"
+#include "cluster/wholeness/internal.h"
 
 #define LINK_NONCE_BYTES 16
 #define SLOW_POLL_US     10000
@@ -54,6 +55,7 @@ struct replog {
     struct subscriber_copy subscribers;
     struct causal_origin causal;
     struct spread_peer spread;
+    struct wholeness_peer wholeness;
 };
 
 /* ---- links ---- */
@@ -139,6 +141,7 @@ struct cluster_link {
     uint32_t told_patterns; /* the version of home/view.h */
     struct wal_sync_link sync;
     struct condition_notice told_condition, peer_condition;
+    struct wholeness_notice told_wholeness;
     struct eviction_settings told_eviction;
     uint64_t told_sentinel_ports;
     bool told_sentinel_clients;
@@ -242,6 +245,7 @@ struct cluster_thread {
     struct repair_pass repair;
     uint64_t exchanges;
     struct spread spread;
+    struct wholeness_state wholeness;
     struct conditions conditions;
     /* The protocols' private state (protocols.h). */
     struct adoption_turn *adoption;
@@ -384,8 +388,7 @@ bool eviction_is_shared(const struct cluster_link *link);
 /* ---- placement/spread.c, placement/spread_map.c, placement/handover.c ---- */
 struct spread_counts {
     unsigned assigned, held, moving; /* partitions */
-    unsigned awaited, missing;       /* assigned and not served yet; served without their data */
-    uint64_t left_with;              /* of all served partitions */
+    unsigned awaited;                /* assigned and not served yet */
     uint64_t shards_version;         /* spread_map_oldest() */
 };
 bool spread_create(struct cluster_thread *t, const struct config *config); /* false: no memory */

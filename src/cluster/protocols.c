@@ -9,6 +9,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &publish_protocol,
     &catch_up_protocol,
     &condition_protocol,
+    &wholeness_protocol,
     &spread_protocol, /* acts on the reports that have just been made and checked */
     &reuse_protocol,
     &members_protocol,

@@ -115,7 +115,7 @@ void doctor_missing_keys(const struct doctor_case *c, struct doctor_finding *f)
 {
     const int64_t count = find_partitions(c, FIGURE_MISSING, 1, f);
     if (!count) return;
-    doctor_say(f, "Keys %s missing: this node %s %s partition%s of 256 without the data of absent holders.",
+    doctor_say(f, "Keys %s missing: the cluster %s %s partition%s of 256 without the data of absent holders.",
                f->until_us ? "were" : "are", f->until_us ? "served" : "serves", COUNT(count),
                doctor_plural(count));
     f->advice =

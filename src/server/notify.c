@@ -39,12 +39,14 @@ void notify_close(struct notify *notify)
     notify->socket = NULL;
 }
 
-static enum phase phase_of(const struct node *node, bool has_loaded)
+static enum phase phase_of(const struct notify *notify, const struct node *node, bool has_loaded)
 {
     if (atomic_load(&node->stop)) return STOPS;
     if (atomic_load(&node->last_image)) return SAVES;
     if (!has_loaded) return LOADS;
-    if (!node->cluster || cluster_takes_clients(node->cluster)) return SERVES;
+    if (!node->cluster || (notify->is_ready && cluster_takes_clients(node->cluster))) return SERVES;
+    if (!wholeness_why_unready(node->cluster)) return SERVES;
+    if (wholeness_expects_data(node->cluster)) return COPIES;
     if (atomic_load(&node->cluster->state) == MEMBERSHIP_JOINING) return COPIES;
     /* An empty member that waits for its archive's writer repairs without leaving MEMBERSHIP_WAITING. */
     return atomic_load(&node->cluster->partitions_lacking) ? COPIES : SEEKS;
@@ -75,6 +77,8 @@ static uint64_t describe(const struct node *node, enum phase phase, int64_t now_
     if (phase == COPIES) {
         copied = PARTITION_COUNT - atomic_load(&node->cluster->partitions_lacking);
         snprintf(status, size, "Copying from the cluster: %u of %d partitions", copied, PARTITION_COUNT);
+        copied +=
+            (unsigned)(atomic_load(&node->cluster->received_bytes) >> 20); /* the home keys are one piece */
     } else {
         snprintf(status, size, "%s", texts[phase]);
     }
@@ -89,7 +93,7 @@ static bool ends_start(enum phase phase, int64_t still_us)
 
 void notify_step(struct notify *notify, const struct node *node, bool has_loaded)
 {
-    enum phase phase = phase_of(node, has_loaded);
+    enum phase phase = phase_of(notify, node, has_loaded);
     bool is_new = (int)phase != notify->phase;
     if (!is_new && notify->due_us == INT64_MAX) return;
     int64_t now_us = io_monotonic_us(notify->io);
@@ -111,6 +115,9 @@ void notify_step(struct notify *notify, const struct node *node, bool has_loaded
     if (error && !notify->has_warned)
         server_log(CONFIG_LOG_WARNING, "Cannot notify systemd, and will try again: %s", strerror(-error));
     notify->has_warned = error != 0;
+    if (gets_ready && !error && phase != SERVES)
+        server_log(CONFIG_LOG_WARNING,
+                   "Telling systemd that the start is over, though the node is not ready: %s", status);
     notify->is_ready |= gets_ready && !error;
     notify->due_us = error ? now_us + RETRY_US : phase == SERVES ? INT64_MAX : now_us + EVERY_US;
 }

@@ -74,6 +74,8 @@ static void take_disk(struct snapshot *s)
     if (!s->node->archive) return;
     archive_report(s->node->archive, &s->archive);
     if (s->monotonic_us > s->archive.covered_us) s->archive_lag_us = s->monotonic_us - s->archive.covered_us;
+    s->archive_lag_us += s->archive.home_lag_us;
+    if (s->archive.covered_ms) s->archive.covered_ms -= s->archive.home_lag_us / 1000;
     s->ships = s->archive.state != ARCHIVE_STANDS_BY && s->archive.state != ARCHIVE_READ_ONLY;
 }
 

@@ -102,14 +102,8 @@ static const char *why_unready(const struct telemetry *t)
     uint32_t role = atomic_load(&node->role);
     if (atomic_load(&node->stop) || atomic_load(&node->last_image)) return "The node is shutting down.";
     if (load_is_under_way(node) || role & REPLICA_LOADS) return "The node is loading its data.";
-    if (node->cluster && !cluster_takes_clients(node->cluster)) return "The node is joining its cluster.";
-    /* Otherwise a rolling restart would go on to the only node that has them. */
-    if (node->cluster && atomic_load(&node->cluster->spread.awaits_share))
-        return "The node is copying its partitions.";
-    /* Otherwise it would stop a second voter while this one does not count yet. */
-    if (node->cluster && atomic_load(&node->cluster->home.is_used) &&
-        !atomic_load(&node->cluster->home.has_waited_for_vote))
-        return "The node cannot vote for a home yet.";
+    const char *lack = node->cluster ? wholeness_why_unready(node->cluster) : NULL;
+    if (lack) return lack;
     if (atomic_load(&node->script) & NODE_SCRIPT_BUSY)
         return "A script has been running for longer than busy-reply-threshold.";
     if (silence_us(t) > UNREADY_US) return "A shard has not responded for 5 seconds.";

@@ -166,6 +166,7 @@ SLOW = [
     waiting('secret-rotation', 15, 'test/blackbox/cluster/secret_rotation_test.py --server {server} --shards 2'),
     waiting('sentinel-port', 25, 'test/blackbox/cluster/sentinel_port_test.py --server {server} --shards 2'),
     waiting('shared-config', 65, 'test/blackbox/cluster/shared_config_test.py --server {server} --shards 2', parts=2),
+    waiting('wholeness', 70, 'test/blackbox/cluster/wholeness_test.py --server {server} --shards 2', parts=2),
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
     waiting('tls-links', 50, 'test/blackbox/cluster/tls_links_test.py --server {server} --shards 2', parts=2),
     # commands

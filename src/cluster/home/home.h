@@ -167,8 +167,7 @@ struct home_shared {
     _Atomic uint64_t patches_taken;
     _Atomic uint64_t losses; /* elections that this node has won after a majority had lost its state */
     _Atomic int64_t loss_us; /* monotonic: the last of them; 0: none */
-    _Atomic bool has_waited_for_vote; /* it has caught up since its start, or has long been without a home */
-    struct home_view view;            /* home_patterns() reads it */
+    struct home_view view;   /* home_patterns() reads it */
     _Atomic uint32_t shard_keys_versions[LOG_LANES_MAX]; /* that each shard uses */
 
     struct home_store *store; /* for the holder of its lock */

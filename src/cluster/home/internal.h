@@ -145,8 +145,6 @@ struct home_thread {
     bool wakes_shard;
     uint64_t last_home_term; /* the newest that has served */
     uint64_t hand_over_term; /* whose home is owed a MESSAGE_HAND_OVER; 0: none */
-    int64_t homeless_us;     /* since when this node has served without following a home; 0: it does not */
-    bool has_been_current;
     struct home_stream streams[ORIGIN_NODES];
     uint64_t streaming; /* node IDs */
     uint64_t copies;

@@ -1,8 +1,7 @@
 /* What the shards, INFO and the health routes see of the lease. See home.h. */
 #include "cluster/home/internal.h"
 
-#define QUIET_TICKS  (LEASE_US / 2000 / MEMBERSHIP_TICK_MS) /* half a lease */
-#define VOTE_WAIT_US (INT64_C(2) * LEASE_US)                /* the wait after a start, and an election */
+#define QUIET_TICKS (LEASE_US / 2000 / MEMBERSHIP_TICK_MS) /* half a lease */
 
 /* E3. After each step of the lease, since a later one may end the term. */
 void home_publish_commit(struct cluster_thread *t)
@@ -114,21 +113,6 @@ static bool may_vote(const struct home_thread *own)
            !(own->disk.claim.is_whole && home_mark_is_before(&own->disk.held, &own->disk.claim.floor));
 }
 
-/* For /health/ready. It waits for as long as a home brings it up to date. Without a home the wait is bounded,
- * since the node still serves all other keys. */
-static void publish_readiness(struct cluster_thread *t)
-{
-    struct home_shared *home = &t->shared->home;
-    struct home_thread *own = t->home;
-    if (!own->status->may_vote) own->has_been_current = false;
-    if (own->has_been_current || !atomic_load(&t->shared->serves)) return;
-    own->has_been_current =
-        own->status->is_current && may_vote(own) && own->ring.newest.voters & node_id_bit(t->shared->node);
-    if (!own->homeless_us || own->status->term) own->homeless_us = t->now_us;
-    const bool is_late = t->now_us > own->homeless_us + VOTE_WAIT_US + t->spread.patience_us;
-    atomic_store(&home->has_waited_for_vote, own->has_been_current || is_late);
-}
-
 void home_publish_status(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
@@ -143,5 +127,5 @@ void home_publish_status(struct cluster_thread *t)
     atomic_store_explicit(&home->is_unheard, own->status->is_unheard && own->status->role == LEASE_FOLLOWER,
                           memory_order_relaxed);
     publish_route(t);
-    publish_readiness(t);
+    wholeness_step_home_keys(t);
 }

@@ -63,6 +63,8 @@ enum link_message {
     LINK_SENTINEL, /* sentinel_ports.h */
     LINK_SETTINGS, /* settings/settings.h */
     LINK_BACKUP,   /* backup/backup.h */
+    /* From protocol 11 on: */
+    LINK_WHOLENESS, /* wholeness/partitions.c */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -97,7 +97,7 @@ struct membership {
     uint64_t link_serial;
     uint64_t reused;      /* of ON_REUSE */
     unsigned lost_claims; /* how often in a row another origin has overwritten its entry */
-    bool has_repaired, has_left, is_over_backlog;
+    bool has_repaired, has_left, is_over_backlog, lacks_data;
     bool has_compared_factor; /* with that of its last start */
     struct repair repair;
     unsigned repair_turn, anti_entropy_turn, keys_turn; /* the index of the link that was chosen last */

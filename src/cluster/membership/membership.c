@@ -67,7 +67,8 @@ static void advance_start(struct membership *m)
     if (has_old_member) m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
     bool is_late = m->now_ms >= m->start_ends_ms;
     m->restorers &= ~m->status.linked;
-    bool is_ready = !has_old_member && !m->repair.link && !m->restorers && (is_late || links_reach_all(m));
+    bool is_ready = !has_old_member && !m->lacks_data && !m->repair.link && !m->restorers &&
+                    (is_late || links_reach_all(m));
     for (const struct link *link = m->links; link < m->links + m->link_end; link++)
         if (link->phase == LINK_OPEN)
             is_ready &= link->sync == SYNC_DONE || (link->sync == SYNC_FAILED && is_late);
@@ -300,7 +301,7 @@ static void handle_open_link(struct membership *m, struct link *link, const stru
         break;
     case ON_REPAIR_DONE:
         if (is_repairing && m->repair.is_from_serving && m->status.state != MEMBERSHIP_SERVING)
-            enter(m, links_have_old_member(m) ? MEMBERSHIP_JOINING : MEMBERSHIP_SERVING);
+            enter(m, links_have_old_member(m) || m->lacks_data ? MEMBERSHIP_JOINING : MEMBERSHIP_SERVING);
         if (is_repairing) routes_finish_repair(m);
         break;
     case ON_REPAIR_FAILED:
@@ -401,6 +402,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     if (elapsed_ms > 0) m->now_ms += elapsed_ms < STEP_MAX_MS ? elapsed_ms : STEP_MAX_MS;
     m->caller_ms = event->now_ms;
     m->effect_count = 0;
+    m->lacks_data = event->lacks_data;
     handle(m, event);
     if (m->status.state != MEMBERSHIP_LOADING) {
         links_expire(m);

@@ -18,6 +18,7 @@
  *     SEEKING   has no open link, JOINING has one. With no other seed or member there is nobody to wait for.
  *     SERVING   is final. It does not begin while a member or seed runs a release that is too old to be
  *               linked: the cluster would split, and a rolling upgrade would stop the nodes with the data.
+ *               Nor does it begin while the caller says that the node lacks data.
  *
  * A link carries both directions, whichever side dialled it. Link IDs are never reused.
  *
@@ -163,6 +164,7 @@ struct membership_event {
     int64_t lag_ms, waited_ms;
     unsigned node, factor;
     bool waits_for_data, drains;
+    bool lacks_data; /* of every event: the node must not begin to serve (wholeness/wholeness.h) */
     enum membership_state state;
     enum membership_cause cause;
     struct membership_hello hello;

@@ -16,6 +16,7 @@ struct reuse_state {
     bool owes_serve, has_served;
     uint64_t earlier_time;
     bool has_offered;
+    bool has_new_origin;
     uint64_t offered_gains; /* spread.gains, as of then */
     uint32_t pool_version;  /* of the origins, when the next two were set */
     unsigned pool;          /* this node's origins that dots may contain */
@@ -168,6 +169,37 @@ uint64_t reuse_earlier_time(const struct cluster_thread *t)
 bool reuse_is_near(const struct cluster_thread *t)
 {
     return is_pending(t) && !(t->status->members & ~publish_heard_nodes(t) & ~node_id_bit(t->shared->node));
+}
+
+bool reuse_new_origin(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    uint64_t chance;
+    if (shared_count(&cluster->reuses)) return false; /* a shard may be reading the last alias */
+    if (atomic_load(&cluster->crdt.origins.kept) >= KEPT_MAX ||
+        member_table_has_unknown_version(&t->status->table)) {
+        cluster_complain(t, "This node cannot take partitions back that it had handed to nodes which are "
+                            "unreachable. Start these, or restart this node");
+        return false;
+    }
+    io_entropy(t->io, &chance, sizeof chance);
+    const uint64_t origin = origin_id(chance, cluster->node);
+    const uint16_t alias = origins_intern(&cluster->crdt.origins, origin);
+    if (!alias) return false;
+    MARK("origins.renewed");
+    count_pool(t);
+    t->reuse->earlier_time = 0;
+    t->reuse->has_new_origin = true;
+    atomic_store(&cluster->reused_alias, alias);
+    shared_merge(&cluster->reuses, bitmap_all());
+    cluster_visit(t, bitmap_all());
+    cluster_tell(t, (struct membership_event){.kind = ON_REUSE, .origin = origin});
+    return true;
+}
+
+bool reuse_is_switching(const struct cluster_thread *t)
+{
+    return t->reuse->has_new_origin && shared_count(&t->shared->reuses);
 }
 
 static void step(struct cluster_thread *t)

@@ -14,6 +14,9 @@
  * that it has not caught up with, has the start's own origin, which later starts can reuse in turn. Close to
  * ORIGINS_MAX it waits for as long as it takes.
  *
+ * The same claim lets a running node go on with an origin that is new. That needs no settled roster, since
+ * nobody has any dot of it. Placement uses it for a partition whose earlier writes are out of reach.
+ *
  * Any old state still merges, but for changes that no member had when their origin was reused: those count as
  * seen and removed. Tests: the simulator's setting `origins`, and `make restarts`. */
 #ifndef WEFT_CLUSTER_ORIGINS_REUSE_H
@@ -29,5 +32,8 @@ bool reuse_holds_serving(const struct cluster_thread *t);
 uint64_t reuse_earlier_time(const struct cluster_thread *t); /* of the newest dot from before this start */
 /* Will a partition that this node gains be able to reuse an origin in a moment? */
 bool reuse_is_near(const struct cluster_thread *t);
+/* Has every partition make its dots with a new origin, once it has left `reuses`. False: not now. */
+bool reuse_new_origin(struct cluster_thread *t);
+bool reuse_is_switching(const struct cluster_thread *t); /* some may still use the origin before that */
 
 #endif

@@ -6,14 +6,6 @@
 
 #define STEP_GAP_US 10000
 
-/* The members, as this step sees them. Only the first line of sets can include this node. */
-struct view {
-    uint64_t members, draining, witnesses, eligible;
-    uint64_t linked, heard, started;
-    struct bitmap256 also_held;              /* by this node, whatever the ranking says */
-    const struct replog *logs[ORIGIN_NODES]; /* of their present origins; NULL: it has not reported */
-};
-
 /* ---- the members ---- */
 
 static uint64_t nodes_with(const struct member_table *table, enum member_flag flag)
@@ -24,7 +16,7 @@ static uint64_t nodes_with(const struct member_table *table, enum member_flag fl
     return nodes;
 }
 
-static void find_absent(struct cluster_thread *t, const struct view *view)
+static void find_absent(struct cluster_thread *t, const struct spread_view *view)
 {
     const int64_t grace_us = atomic_load(&t->shared->spread.grace_ms) * 1000;
     uint64_t absent = 0;
@@ -43,11 +35,11 @@ static void find_absent(struct cluster_thread *t, const struct view *view)
     t->spread.absent = absent;
 }
 
-static void look_at_members(struct cluster_thread *t, struct view *view)
+static void look_at_members(struct cluster_thread *t, struct spread_view *view)
 {
     const struct member_table *table = &t->status->table;
     const uint64_t self = node_id_bit(t->shared->node);
-    *view = (struct view){.members = member_table_nodes(table)};
+    *view = (struct spread_view){.members = member_table_nodes(table)};
     view->draining = nodes_with(table, MEMBER_IS_DRAINING) & view->members;
     view->witnesses = nodes_with(table, MEMBER_IS_WITNESS) & view->members;
     view->started = nodes_with(table, MEMBER_IS_SERVING) & view->members & ~self;
@@ -63,7 +55,7 @@ static void look_at_members(struct cluster_thread *t, struct view *view)
     if (view->eligible & ~view->draining) view->eligible &= ~view->draining;
 }
 
-static bool is_partial(const struct cluster_thread *t, const struct view *view)
+static bool is_partial(const struct cluster_thread *t, const struct spread_view *view)
 {
     for (uint64_t nodes = view->heard; nodes; nodes &= nodes - 1) {
         const struct replog *log = view->logs[__builtin_ctzll(nodes)];
@@ -93,7 +85,7 @@ static uint64_t reused_time(const struct cluster_thread *t, unsigned p)
 
 /* What the others have of it. Returns those that are known to have nothing. An old report does not tell
  * that: its sender may have copied the partition since, and compaction has to wait for it then. */
-static uint64_t read_reports(const struct cluster_thread *t, const struct view *view, unsigned p,
+static uint64_t read_reports(const struct cluster_thread *t, const struct spread_view *view, unsigned p,
                              struct holding_facts *facts, struct placement_partition *place)
 {
     uint64_t outsiders = 0;
@@ -113,35 +105,36 @@ static uint64_t read_reports(const struct cluster_thread *t, const struct view *
     return outsiders;
 }
 
-/* A member that has not acknowledged the frames with the dropped writes may still get these from a stream. */
-static bool may_receive_dropped(const struct cluster_thread *t, const struct view *view,
-                                const struct spread_partition *own)
+/* H2, by this node's last report. */
+static bool lacks_own_writes(const struct cluster_thread *t, unsigned p)
 {
-    for (uint64_t nodes = view->members & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1)
-        if (t->own->acked[__builtin_ctzll(nodes)] < own->dropped_position) return true;
-    return false;
+    const struct spread_partition *own = &t->spread.partitions[p];
+    if (own->state != HOLDING_GAINS) return false;
+    if (own->has_new_origin) return shared_has(&t->shared->reuses, p);
+    return time_of(t, p, t->own->alias) < own->dropped_time || reused_time(t, p) < own->dropped_reused_time;
 }
 
-/* Writes that no member has are lost, and cannot be waited for. After the last acknowledgement, the members
- * get one more start wait to report them. */
-static bool lacks_own_writes(struct cluster_thread *t, const struct view *view, unsigned p,
-                             const struct holding_facts *facts)
+/* The partition has all that it can get. If a report made since then still lacks the node's own writes, they
+ * are lost or out of reach. */
+static void await_own_writes(struct cluster_thread *t, struct spread_partition *own)
 {
-    struct spread_partition *own = &t->spread.partitions[p];
-    const uint64_t unlinked = view->members & ~view->linked & ~node_id_bit(t->shared->node);
-    if (own->state != HOLDING_GAINS) return false;
-    if (time_of(t, p, t->own->alias) >= own->dropped_time && reused_time(t, p) >= own->dropped_reused_time)
-        return false;
-    if (may_receive_dropped(t, view, own)) own->unacked_us = t->now_us;
-    const bool is_patient = facts->is_patient || t->now_us <= own->unacked_us + t->spread.patience_us;
-    if (!unlinked && !(facts->having & ~facts->verified) && !is_patient)
-        own->dropped_time = own->dropped_reused_time = 0;
-    if (unlinked && !facts->is_patient && !facts->serving)
-        cluster_complain(t,
-                         "This node cannot take partitions back that it had handed to nodes which are "
-                         "unreachable, such as node %u. Start these, or restart this node",
-                         (unsigned)__builtin_ctzll(unlinked));
-    return own->dropped_time || own->dropped_reused_time;
+    if (!own->caught_up_round) {
+        own->caught_up_round = t->round + 1;
+        t->wants_round = true;
+    }
+    t->spread.wants_origin |= !own->has_new_origin && t->own->report->round >= own->caught_up_round;
+}
+
+static void take_new_origin(struct cluster_thread *t)
+{
+    t->spread.wants_origin = false;
+    if (MUTANT(dead_holder_stays)) return;
+    if (!reuse_new_origin(t)) return;
+    for (struct spread_partition *own = t->spread.partitions; own < t->spread.partitions + PARTITION_COUNT;
+         own++) {
+        own->dropped_reused_time = 0;
+        own->has_new_origin = own->state != HOLDING_DROPS; /* a drop returns to the start's own */
+    }
 }
 
 static bool is_final(struct cluster_thread *t, struct spread_partition *own, uint64_t shards_version)
@@ -172,7 +165,7 @@ static void begin_drop(struct cluster_thread *t, unsigned p)
     const uint64_t time = time_of(t, p, t->own->alias);
     if (time > own->dropped_time) own->dropped_time = time;
     if (reused_time(t, p) > own->dropped_reused_time) own->dropped_reused_time = reused_time(t, p);
-    own->dropped_position = t->own->received;
+    own->has_new_origin = false;
     t->shared->partitions[p].handed_over_time = time;
     shared_add(&t->shared->spread.drops, p);
     bitmap_add(&partition, p);
@@ -184,6 +177,7 @@ static void enter(struct cluster_thread *t, unsigned p, enum holding state)
     struct spread *spread = &t->spread;
     struct spread_partition *own = &spread->partitions[p];
     own->state = state;
+    wholeness_note_holding(t, p, state);
     if (state != HOLDING_SERVES) own->since_us = t->now_us;
     t->wants_round = true;
     (state == HOLDING_SERVES ? bitmap_add : bitmap_drop)(&spread->serves, p);
@@ -206,41 +200,8 @@ static void enter(struct cluster_thread *t, unsigned p, enum holding state)
     }
 }
 
-/* Those of `nodes` that have last reported any data of it. */
-static uint64_t with_data(const struct view *view, uint64_t nodes, unsigned p)
-{
-    uint64_t holders = 0;
-    for (; nodes; nodes &= nodes - 1) {
-        const struct replog *log = view->logs[__builtin_ctzll(nodes)];
-        if (log && log->report->parts[p].seen.len) holders |= nodes & -nodes;
-    }
-    return holders;
-}
-
-/* Of nodes that have been away since this one started, it knows only what they were assigned. */
-static uint64_t find_absent_holders(const struct cluster_thread *t, const struct view *view, unsigned p,
-                                    const struct holding_facts *facts)
-{
-    const uint64_t absent = t->spread.absent;
-    uint64_t holders = with_data(view, absent, p);
-    if (!absent || facts->serving) return holders;
-    const uint64_t assigned =
-        ranking_holders(&t->spread.ranking, p, view->members & ~view->witnesses, t->status->table.factor);
-    for (uint64_t nodes = assigned & ~absent ? 0 : assigned; nodes; nodes &= nodes - 1)
-        if (!view->logs[__builtin_ctzll(nodes)]) holders |= nodes & -nodes;
-    return holders;
-}
-
-/* Unlike `left_with`, this still holds after a restart, and on a second holder that has copied it. */
-static bool are_all_holders_absent(const struct cluster_thread *t, const struct view *view, unsigned p)
-{
-    const uint64_t absent = t->spread.absent;
-    const uint64_t nodes = view->members & ~view->witnesses;
-    return absent && !(ranking_holders(&t->spread.ranking, p, nodes, t->status->table.factor) & ~absent);
-}
-
 /* True: compaction has to wait for other nodes than before. */
-static bool step_partition(struct cluster_thread *t, const struct view *view, unsigned p,
+static bool step_partition(struct cluster_thread *t, const struct spread_view *view, unsigned p,
                            struct spread_counts *counts)
 {
     struct spread *spread = &t->spread;
@@ -260,21 +221,17 @@ static bool step_partition(struct cluster_thread *t, const struct view *view, un
     const uint64_t outsiders = read_reports(t, view, p, &facts, place);
     own->confirmed &= facts.serving; /* whoever has stopped serving may have lost it since */
     facts.confirmed = own->confirmed;
-    facts.lacks_own_writes = lacks_own_writes(t, view, p, &facts);
+    facts.lacks_data = wholeness_judge(t, view, p);
     enum holding next = holding_next(own->state, &facts);
-    if (own->state == HOLDING_GAINS && next == HOLDING_SERVES && facts.is_patient && reuse_is_near(t))
-        next = HOLDING_GAINS;
-    /* This node's own report may not show a copy yet that has just been made. */
-    if (own->state == HOLDING_GAINS && !facts.has_data && !with_data(view, facts.verified, p))
-        own->left_with = find_absent_holders(t, view, p, &facts);
-    else if (own->state != HOLDING_SERVES)
-        own->left_with = 0;
+    const bool has_caught_up = own->state == HOLDING_GAINS && next == HOLDING_SERVES;
+    bool must_not_write = has_caught_up && lacks_own_writes(t, p);
+    if (MUTANT(serves_without_own_writes)) must_not_write = false;
+    if (must_not_write)
+        await_own_writes(t, own);
+    else
+        own->caught_up_round = 0;
+    if (must_not_write || (has_caught_up && facts.is_patient && reuse_is_near(t))) next = HOLDING_GAINS;
     if (next != own->state) enter(t, p, next);
-    own->left_with &= spread->absent | facts.having;
-    if (with_data(view, own->left_with & ~spread->absent & facts.verified, p)) own->left_with = 0;
-    if (own->state == HOLDING_SERVES) counts->left_with |= own->left_with & spread->absent;
-    counts->missing += own->state == HOLDING_SERVES && own->left_with & spread->absent;
-    if (own->left_with || are_all_holders_absent(t, view, p)) bitmap_add(&spread->draft.orphaned, p);
     counts->awaited += own->state != HOLDING_SERVES && facts.is_assigned;
 
     const uint64_t having = (facts.having & view->heard) | (own->state != HOLDING_NONE ? self : 0);
@@ -295,29 +252,25 @@ static void begin_partial(struct cluster_thread *t)
         if (t->spread.partitions[p].state == HOLDING_SERVES) enter(t, p, HOLDING_GAINS);
 }
 
-static bool step_partial(struct cluster_thread *t, const struct view *view, struct spread_counts *counts)
+static bool step_partial(struct cluster_thread *t, const struct spread_view *view,
+                         struct spread_counts *counts)
 {
     bool has_new_outsiders = false;
     counts->shards_version = spread_map_oldest(t);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) has_new_outsiders |= step_partition(t, view, p, counts);
-    if (counts->left_with)
-        cluster_complain(
-            t,
-            "KEYS ARE MISSING: all holders of some partitions are away, such as node %u, and this node "
-            "serves these without their data. Start one of the holders with its data directory",
-            (unsigned)__builtin_ctzll(counts->left_with));
     if (t->shared->is_causal)
         cluster_complain(t, "Causal order needs every node to hold all partitions, and is not kept now. Set "
                             "cluster-replication-factor to all, and drain no node");
     return has_new_outsiders;
 }
 
-static bool step_whole(struct cluster_thread *t, const struct view *view, struct spread_counts *counts)
+static bool step_whole(struct cluster_thread *t, const struct spread_view *view, struct spread_counts *counts)
 {
     bool has_new_outsiders = false;
     const uint64_t serving = (view->linked & view->started) | node_id_bit(t->shared->node);
     counts->assigned = counts->held = PARTITION_COUNT;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        wholeness_judge(t, view, p); /* the membership waits for all partitions together */
         t->spread.draft.partitions[p] =
             (struct placement_partition){.assigned = view->eligible, .serving = serving};
         has_new_outsiders |= atomic_exchange(&t->shared->partitions[p].outsiders, 0) != 0;
@@ -342,7 +295,7 @@ void spread_decide(struct cluster_thread *t)
 {
     struct spread *spread = &t->spread;
     struct spread_counts counts = {0};
-    struct view view;
+    struct spread_view view;
     spread->is_due = false;
     spread->stepped_us = t->now_us;
     look_at_members(t, &view);
@@ -353,10 +306,12 @@ void spread_decide(struct cluster_thread *t)
     spread->has_started = t->status->state == MEMBERSHIP_SERVING;
     ranking_follow(&spread->ranking, &t->status->table);
     memset(&spread->draft, 0, sizeof spread->draft);
+    wholeness_begin_step(t, &view);
     if (spread->is_partial ? step_partial(t, &view, &counts) : step_whole(t, &view, &counts)) {
         atomic_fetch_add(&t->shared->members_round, 1);
         cluster_visit(t, bitmap_all());
     }
+    spread->draft.orphaned = wholeness_end_step(t, &view, !counts.awaited);
     spread->draft.members = view.members;
     spread->draft.linked = view.linked | node_id_bit(t->shared->node);
     spread->draft.draining = view.draining;
@@ -371,6 +326,7 @@ static void spread_step(struct cluster_thread *t)
     take_wishes(t);
     if (spread->is_partial) handover_step(t);
     if (spread->is_due && t->now_us >= spread->stepped_us + STEP_GAP_US) spread_decide(t);
+    if (spread->wants_origin) take_new_origin(t);
     if (spread->owes_serve && bitmap_covers(spread->serves, adoption_needs(t->shared)))
         cluster_serve(t, true);
 }
@@ -384,7 +340,8 @@ static void spread_tick(struct cluster_thread *t)
                       spread->map->linked != (t->status->linked | node_id_bit(t->shared->node));
 }
 
-/* A peer that begins to serve a partition may have got much more of it than was checked. */
+/* A peer that begins to serve a partition, or has got its missing data, may have much more than was
+ * checked. */
 void spread_take_report(struct cluster_thread *t, struct replog *log)
 {
     struct spread_peer *peer = &log->spread;
@@ -396,7 +353,8 @@ void spread_take_report(struct cluster_thread *t, struct replog *log)
         if (state != HOLDING_SERVES) bitmap_add(&peer->unserved, p);
         if (!holding_takes_changes(state)) bitmap_add(&peer->ignored, p);
     }
-    const struct bitmap256 begun = bitmap_without(was_unserved, peer->unserved);
+    const struct bitmap256 begun =
+        bitmap_or(bitmap_without(was_unserved, peer->unserved), wholeness_take_report(log));
     peer->verified = bitmap_without(peer->verified, begun);
     check->covered = bitmap_without(check->covered, begun);
     t->spread.is_due |= t->spread.is_partial || !bitmap_is_empty(&peer->unserved);

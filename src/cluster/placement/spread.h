@@ -34,10 +34,9 @@ struct spread_shared {
     /* For the archive: partitions without data, or whose data other nodes have confirmed. */
     struct shared_bitmap released;
     /* For INFO; the counts are of partitions. */
-    _Atomic unsigned factor, assigned, served, held, moving, unserved, missing;
+    _Atomic unsigned factor, assigned, served, held, moving, unserved;
     _Atomic unsigned impaired; /* partitions whose commands go to an unfit node, for want of a better one */
     _Atomic uint64_t dropped;
-    _Atomic bool awaits_share; /* it takes clients, but has never served all that it is assigned */
 };
 
 /* ---- the cluster thread's own ---- */
@@ -48,11 +47,10 @@ struct spread_partition {
     uint64_t sealed_in;           /* the version of the first map that does not serve it */
     uint64_t final_round;         /* the first report that has its last vector; 0: unknown yet */
     uint64_t confirmed;           /* node IDs */
-    uint64_t left_with;           /* it was taken empty, and none of these has brought its data yet */
     uint64_t dropped_time;        /* of this origin's newest write that was dropped with it */
     uint64_t dropped_reused_time; /* the same with a reused origin (origins/reuse.h) */
-    uint64_t dropped_position;    /* of this origin's stream at that time */
-    int64_t unacked_us;           /* then a member had not acknowledged that position */
+    uint64_t caught_up_round;     /* the first report since it has lacked nothing but those writes; or 0 */
+    bool has_new_origin;          /* since the drop, so it can do without them */
 };
 
 enum handover_stage {
@@ -76,11 +74,12 @@ struct spread_peer {
 };
 
 struct spread {
-    bool is_partial, has_started, has_had_share;
-    bool is_due;      /* something has happened that may move a partition */
-    bool owes_serve;  /* the node waits for the partitions to which it adds data of its own */
-    bool may_divert;  /* cluster-forward-when-unfit */
-    bool shows_slots; /* cluster-enabled */
+    bool is_partial, has_started;
+    bool wants_origin; /* a partition cannot get back the writes that this node has dropped with it */
+    bool is_due;       /* something has happened that may move a partition */
+    bool owes_serve;   /* the node waits for the partitions to which it adds data of its own */
+    bool may_divert;   /* cluster-forward-when-unfit */
+    bool shows_slots;  /* cluster-enabled */
     int64_t stepped_us, patience_us, unserved_since_us;
     uint64_t gains;            /* how often a partition has begun to gain */
     uint64_t absent;           /* node IDs */

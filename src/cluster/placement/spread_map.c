@@ -183,7 +183,8 @@ void spread_map_publish(struct cluster_thread *t, const struct spread_counts *co
     if (has_changed && !replace_map(t)) spread->is_due = true;
     say_changes(t, counts, unserved);
     if (spread->has_started || spread->is_partial)
-        t->host.set_extent(t->host.context, !bitmap_covers(spread->serves, bitmap_all()) || counts->missing);
+        t->host.set_extent(t->host.context,
+                           !bitmap_covers(spread->serves, bitmap_all()) || t->wholeness.notice.creditors);
     atomic_store(&shared->factor, t->status->table.factor);
     atomic_store(&shared->assigned, counts->assigned);
     atomic_store(&shared->served, bitmap_count(&spread->serves));
@@ -191,7 +192,4 @@ void spread_map_publish(struct cluster_thread *t, const struct spread_counts *co
     atomic_store(&shared->moving, counts->moving);
     atomic_store(&shared->unserved, unserved);
     atomic_store(&shared->impaired, count_impaired(&spread->draft));
-    atomic_store(&shared->missing, counts->missing);
-    spread->has_had_share |= spread->has_started && !counts->awaited;
-    atomic_store(&shared->awaits_share, spread->has_started && !spread->has_had_share);
 }

@@ -182,7 +182,7 @@ static void note_verified(struct cluster_thread *t, unsigned node)
     const struct bitmap256 done = bitmap_without(check->covered, shared_load(&t->shared->checks[node].todo));
     if (bitmap_covers(*verified, done) || atomic_load(&t->shared->checks[node].is_abandoned)) return;
     *verified = bitmap_or(*verified, done);
-    t->spread.is_due |= t->spread.is_partial;
+    t->spread.is_due |= t->spread.is_partial || !bitmap_covers(t->wholeness.notice.whole, done);
 }
 
 /* An origin that has ended sends no report to a node that starts later. Its position is complete here once

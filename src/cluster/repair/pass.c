@@ -298,6 +298,7 @@ static void finish(struct cluster_thread *t)
                        "Repaired %u partitions from node %u in %" PRId64 " ms", pass.exchanges,
                        pass.link->log->node, (t->now_us - pass.began_us) / 1000);
     }
+    if (!t->spread.has_started) spread_decide(t); /* the membership asks whether the node still lacks data */
     cluster_tell(t, (struct membership_event){.kind = has_failed ? ON_REPAIR_FAILED : ON_REPAIR_DONE,
                                               .link = pass.link->id});
 }

@@ -145,7 +145,9 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
     correct_wheel(shard_node(own->shard)->partitions[p]);
     follow_members(cluster, part);
     if (UNLIKELY(shared_has(&cluster->reuses, p))) {
-        crdt_reuse_origin(part->crdt, atomic_load(&cluster->reused_alias));
+        const uint16_t alias = atomic_load(&cluster->reused_alias);
+        if (!crdt_reserve(part->crdt)) return PEERS_LATER;
+        crdt_reuse_origin(part->crdt, alias);
         own->lane->wakes |= shared_drop_last(&cluster->reuses, p);
     }
     take_letters(own, part);

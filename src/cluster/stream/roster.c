@@ -6,6 +6,7 @@
 #include "cluster/internal.h"
 
 #include "base/hash.h"
+#include "cluster/origins/reuse.h"
 
 /* Two processes with one ID dispute the roster for as long as both run, and compaction must not wait for
  * that. Rounds are counted, not seconds, so that a process that was paused still waits afterwards. */
@@ -28,7 +29,7 @@ static bool may_get_late_changes(const struct cluster_thread *t)
 
 static uint64_t find_roster(const struct cluster_thread *t)
 {
-    if (has_ended(t, t->own) || may_get_late_changes(t)) return CRDT_NO_ROSTER;
+    if (has_ended(t, t->own) || may_get_late_changes(t) || reuse_is_switching(t)) return CRDT_NO_ROSTER;
     uint64_t digest = hash_bytes(t->origins, sizeof t->origins, 0);
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
         if (t->reused[node]) digest = hash_bytes(&t->reused[node], sizeof t->reused[node], digest);

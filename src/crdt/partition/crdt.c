@@ -191,7 +191,9 @@ static void set_self(struct crdt *crdt, uint16_t alias)
 void crdt_reuse_origin(struct crdt *crdt, uint16_t alias)
 {
     CHECK(dot_node(crdt->origins, alias) == dot_node(crdt->origins, crdt->node->self));
-    if (vector_covers(&crdt->seen, crdt->dropped_dot) && crdt_reserve(crdt)) set_self(crdt, alias);
+    const bool lacks_dropped =
+        dot_alias(crdt->dropped_dot) == alias && !vector_covers(&crdt->seen, crdt->dropped_dot);
+    if (!lacks_dropped) set_self(crdt, alias);
 }
 
 void crdt_end_reuse(struct crdt *crdt)

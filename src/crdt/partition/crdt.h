@@ -71,7 +71,8 @@ struct partition *crdt_partition(const struct crdt *crdt);
 bool crdt_has_missing(const struct crdt *crdt);  /* may keys be absent because of eviction? */
 uint64_t crdt_own_time(const struct crdt *crdt); /* of its newest dot with this start's origin; 0: none */
 /* Makes its dots as this ended origin of its node, until it is dropped. It must have all that origin's
- * changes, apart from those that it has made itself and dropped: without these the call does nothing. */
+ * changes, apart from those that it has made itself and dropped: without these the call does nothing. Call
+ * crdt_reserve() first. */
 void crdt_reuse_origin(struct crdt *crdt, uint16_t alias);
 /* Forgets all keys and the vector, which is no removal for other nodes. No repair may be under way. False: a
  * snapshot is reading the partition, so try again later. */

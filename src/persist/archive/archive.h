@@ -46,9 +46,12 @@ struct archive_standing {
     uint64_t members, linked; /* both include this node */
     uint64_t removed;         /* nodes that were members: forgotten, or drained and stopped */
     uint64_t absent;          /* members that have been out of reach for longer than their grace */
-    bool is_cut_off;          /* it reaches fewer than half of the members, so another should be the writer */
-    uint32_t lineage;         /* a hash of the cluster's ID, which changes when clusters merge; not 0 */
-    uint64_t timeline;        /* timeline.h */
+    /* It reaches fewer than half of the members, or has given up on some data. Another should be the
+     * writer. */
+    bool is_cut_off;
+    int64_t complete_us; /* monotonic: it has the writes to home keys that were acknowledged before then */
+    uint32_t lineage;    /* a hash of the cluster's ID, which changes when clusters merge; not 0 */
+    uint64_t timeline;   /* timeline.h */
     /* Call it with the host's context until it is not NULL. The vectors are newer than the first of these
      * calls, and valid until the next. */
     const struct member_vectors *(*poll_vectors)(void *context, bool have_shards_ended);
@@ -132,6 +135,7 @@ struct archive_report {
     int64_t covered_ms;
     uint64_t covered_epoch;
     int64_t covered_us;             /* the same moment, or the start: monotonic */
+    int64_t home_lag_us;            /* a member's home keys were so much older than that */
     uint64_t lag_bytes, held_bytes; /* of the disk, not shipped; of these, kept only for that */
     /* What the newest manifest says. */
     uint64_t manifest, images, objects, bytes;

@@ -192,6 +192,7 @@ static bool try_lease(struct archive *a, struct standby *standby, const struct a
     share_follow(a, standing, epoch);
     if (a->stored.number != number) {
         if (!a->stored.generation.id) a->report.covered_us = a->now_us;
+        a->report.home_lag_us = 0;
         if (standing->is_cut_off || !(a->stored.head.flags & MANIFEST_CUT_OFF))
             standby->renewed_us = a->now_us;
     }

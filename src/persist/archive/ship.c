@@ -456,6 +456,15 @@ static bool view_as_member(struct archive *a, const struct archive_standing *sta
     return true;
 }
 
+/* A member that does not reach the home ships on, but without the writes to home keys. */
+static int64_t find_home_lag_us(const struct archive *a, const struct archive_standing *standing,
+                                int64_t now_us)
+{
+    const int64_t complete_us = standing->complete_us ? standing->complete_us : a->root->began_us;
+    if (MUTANT(archive_hides_home_lag)) return 0;
+    return complete_us < now_us ? now_us - complete_us : 0;
+}
+
 static bool ship_round(struct archive *a, bool *is_first)
 {
     struct archive_report *report = &a->report;
@@ -489,6 +498,7 @@ static bool ship_round(struct archive *a, bool *is_first)
         report->covered_us = began_us;
         report->covered_ms = began_ms;
         report->covered_epoch = epoch;
+        if (a->host.standing) report->home_lag_us = find_home_lag_us(a, &standing, began_us);
     }
     return true;
 }

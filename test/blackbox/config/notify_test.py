@@ -199,5 +199,29 @@ def a_node_of_a_cluster(t):
     equal(third.ping(), b'PONG')
 
 
+@suite.test
+def a_member_that_takes_clients_is_not_ready_without_its_partitions(t):
+    ports = [servers.free_port() for _ in range(3)]
+    first, second, third = (
+        Manager(t, *member_args(i + 1, port, ports[:2], bind=None), '--cluster-replication-factor', 1,
+                '--cluster-start-wait-ms', 100, '--cluster-grace-ms', 600000) for i, port in enumerate(ports))
+    for m in first, second:
+        m.server.launch()
+    for m in first, second:
+        m.until('READY')
+    wait_until(lambda: first.server.info('cluster')['cluster_peers'] == '1', 60, 'they have met')
+    second.server.kill()
+    third.server.launch()
+    wait_until(lambda: b'This node lacks data of node 2' in third.server.log(), 60, 'it waits')
+    equal(third.ping(), b'PONG')
+    heard = []
+    while said := third.hear(0.1):
+        heard.append(said)
+    true(heard[-1]['STATUS'].startswith('Copying') and not any('READY' in said for said in heard), heard)
+    with third.server.conn() as c:
+        c('CLUSTER', 'FORGET', 2)
+    equal(third.until('READY')[-1]['STATUS'], SERVES)
+
+
 if __name__ == '__main__':
     suite.main()

@@ -108,9 +108,9 @@ static void a_node_serves_once_it_has_copied_a_holder(void **state)
     facts.verified = NODE(2);
     assert_int_equal(holding_next(HOLDING_GAINS, &facts), HOLDING_GAINS);
     facts.verified = facts.linked;
-    facts.lacks_own_writes = true;
+    facts.lacks_data = true;
     assert_int_equal(holding_next(HOLDING_GAINS, &facts), HOLDING_GAINS);
-    facts.lacks_own_writes = facts.has_started = false;
+    facts.lacks_data = facts.has_started = false;
     assert_int_equal(holding_next(HOLDING_GAINS, &facts), HOLDING_GAINS);
 }
 

@@ -7,7 +7,7 @@ void lease_become_follower(struct lease *lease)
     if (role_leads(status->role)) memset(status->peers, 0, sizeof status->peers);
     status->role = LEASE_FOLLOWER;
     status->term = status->serving_term = status->voters = status->committed = 0;
-    status->serves_until_us = 0;
+    status->serves_until_us = status->home_log_us = 0;
     status->is_unheard = false;
     status->wants_writer = status->may_lack_entries = false;
     lease->campaign = 0;
@@ -95,5 +95,9 @@ void lease_follow(struct lease *lease)
     lease->bound_until_us = home->heard_us + LEASE_US;
     status->is_unheard = lease->now_us >= home->echoed_us + LEASE_US;
     status->serving_term = says(home, NODE_IS_SERVING) ? status->term : 0;
+    if (says(home, NODE_HAS_LEASE) && home->said.log.term == status->term && home->echoed_us > 0) {
+        status->home_log = home->said.log;
+        status->home_log_us = home->echoed_us;
+    }
     if (!status->is_current) lease_recover(lease, home);
 }

@@ -114,10 +114,14 @@ struct lease_status {
     bool is_unheard;       /* a follower: its home has not heard it for a lease */
     bool may_vote;         /* its log has all that it has ever acknowledged */
     bool is_current;       /* ... and it has caught up with a home since its start */
-    bool has_old_disk;     /* a peer has shown that it started from an old copy of its disk */
-    bool wants_detach;  /* the voters of its log are gone: the caller detaches it, and restarts the lease */
-    bool awaits_voters; /* it has no log, and founds no group before it meets the one that it remembers */
-    uint64_t stalled;   /* the peers that say so */
+    /* A follower: an entry of `term` that its home had some time after `home_log_us`, while it had the
+     * lease. */
+    struct home_mark home_log;
+    int64_t home_log_us; /* 0: there is none */
+    bool has_old_disk;   /* a peer has shown that it started from an old copy of its disk */
+    bool wants_detach;   /* the voters of its log are gone: the caller detaches it, and restarts the lease */
+    bool awaits_voters;  /* it has no log, and founds no group before it meets the one that it remembers */
+    uint64_t stalled;    /* the peers that say so */
     /* When the version changes, the caller stores the record or deletes the stored one. Until then it sends
      * no message and adds no entry. */
     struct lease_record record;

@@ -14,15 +14,13 @@ static bool is_replaced(const struct holding_facts *facts)
     return !facts->is_assigned && includes_all_assigned(facts->serving, facts);
 }
 
-/* After the start wait a node serves what it has, as it does at its start. It does not serve an empty
- * partition whose data is on a living node. */
+/* Even a node that lacks nothing that it knows of gives the other holders the start wait to show more. It
+ * does not serve an empty partition whose data is on a living node. */
 static bool has_caught_up(const struct holding_facts *facts)
 {
     const bool has_copied_a_holder = facts->verified & facts->serving;
     const uint64_t unlinked = facts->having & ~facts->linked;
-    if (!facts->has_started) return false;
-    if (MUTANT(serves_without_own_writes) && facts->lacks_own_writes) return !facts->is_patient;
-    if (facts->lacks_own_writes) return false;
+    if (!facts->has_started || facts->lacks_data) return false;
     if (facts->having & facts->linked & ~facts->verified) return has_copied_a_holder && !facts->is_patient;
     if (has_copied_a_holder || !unlinked) return true;
     return !facts->is_patient && (facts->has_data || !(unlinked & facts->heard));

@@ -15,8 +15,9 @@
  *  H1 A node drops a partition only when another has confirmed its final vector. That node served the
  *     partition after this one had sealed it, and has stored the data. Along a chain of handovers the
  *     seals get later, so the chain ends at a node that has the data.
- *  H2 A node that has dropped its own writes does not write again before it has them back. Its vector would
- *     cover them, so they would look deleted.
+ *  H2 A node that has dropped its own writes does not write with their origin again before it has them back.
+ *     Its vector would cover them, so they would look deleted. The caller sees to that: if they are out of
+ *     reach, it takes a new origin.
  *
  * Sets of nodes are words with a bit for each node ID, and never include this node.
  *
@@ -40,11 +41,11 @@ enum holding {
 struct holding_facts {
     /* This node: */
     bool is_assigned;
-    bool has_started;      /* its membership serves */
-    bool has_data;         /* the vector in its last report is not empty */
-    bool lacks_own_writes; /* H2 */
-    bool is_patient;       /* it has been gaining for less than the start wait */
-    bool is_final;         /* no shard can write any more, and a report has been made since */
+    bool has_started; /* its membership serves */
+    bool has_data;    /* the vector in its last report is not empty */
+    bool lacks_data;  /* it waits for a member that has some (wholeness/rule.h) */
+    bool is_patient;  /* it has been gaining for less than the start wait */
+    bool is_final;    /* no shard can write any more, and a report has been made since */
     /* The others: */
     uint64_t assigned;
     uint64_t linked;

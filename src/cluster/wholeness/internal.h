@@ -1,0 +1,76 @@
+/* The cluster thread's part of wholeness.h. */
+#ifndef WEFT_CLUSTER_WHOLENESS_INTERNAL_H
+#define WEFT_CLUSTER_WHOLENESS_INTERNAL_H
+
+#include "cluster/placement/rules/holding.h"
+#include "cluster/placement/view.h"
+#include "cluster/wholeness/rule.h"
+#include "crdt/lattice/dot.h"
+#include "store/home_mark.h"
+#include "store/partition.h"
+
+struct cluster_thread;
+
+/* What a node says of the partitions that it has. */
+struct wholeness_notice {
+    struct bitmap256 whole, given_up;
+    uint64_t creditors; /* of those that are given up */
+};
+
+/* What this node knows of one origin. */
+struct wholeness_peer {
+    struct wholeness_notice notice; /* its newest */
+    uint64_t round;                 /* the first report whose vectors are as new as that */
+    struct bitmap256 whole;         /* as of the newest report that this node has */
+};
+
+/* What the data cannot tell after a restart (stored.c). */
+struct wholeness_record {
+    struct bitmap256 empty; /* this node has a copy of these, though nothing was ever written to them */
+    struct bitmap256 given_up;
+    uint64_t creditors;
+};
+
+struct wholeness_state {
+    /* partitions.c */
+    struct wholeness_members members;
+    struct bitmap256 copies; /* rule.h */
+    uint64_t creditors[PARTITION_COUNT];
+    struct wholeness_notice notice;
+    uint64_t notice_round;
+    bool has_foreign_data; /* imported or restored, so it is all that the node should have */
+    uint64_t awaited;      /* the creditors for which some partition waits */
+    /* stored.c */
+    struct wholeness_record loaded, record;
+    int64_t recorded_us;
+    bool is_unsaved;
+    uint32_t saved_moves; /* of `dir` */
+    /* home_keys.c */
+    struct home_mark target; /* the home's newest entry, some time after `target_us` */
+    int64_t target_us;       /* 0: there is none */
+    int64_t complete_us;     /* the last `target_us` whose entry has been applied */
+    int64_t contact_us;      /* with a home that has a lease; or when this node began to serve */
+    bool has_been_current, has_been_unmoved;
+    bool has_patterns;
+    uint32_t keys_version; /* as of which that holds */
+};
+
+/* ---- partitions.c: a step of placement calls the first three in this order ---- */
+void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *view);
+/* For each partition. True: this node must not begin to serve it. */
+bool wholeness_judge(struct cluster_thread *t, const struct spread_view *view, unsigned p);
+/* Returns the partitions that are given up, here or by all their holders in reach. */
+struct bitmap256 wholeness_end_step(struct cluster_thread *t, const struct spread_view *view, bool has_share);
+void wholeness_note_holding(struct cluster_thread *t, unsigned p, enum holding state); /* a new one */
+/* For a new report. Returns the partitions that have become whole there, so that it has more of them. */
+struct bitmap256 wholeness_take_report(struct replog *log);
+
+/* ---- stored.c ---- */
+void wholeness_load(struct cluster_thread *t, bool has_member_table); /* before the first step */
+void wholeness_update_record(struct cluster_thread *t);
+bool wholeness_save(struct cluster_thread *t); /* false: the file cannot be written */
+
+/* ---- home_keys.c ---- */
+void wholeness_step_home_keys(struct cluster_thread *t); /* after each step of the lease */
+
+#endif

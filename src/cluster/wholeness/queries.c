@@ -1,0 +1,50 @@
+/* See wholeness.h. */
+#include "cluster/cluster.h"
+
+const char *wholeness_why_unready(const struct cluster *cluster)
+{
+    if (!cluster_takes_clients(cluster)) return "The node is joining its cluster.";
+    /* Otherwise a rolling restart would go on to the only node that has them. */
+    if (!atomic_load(&cluster->wholeness.has_had_share)) return "The node is copying its partitions.";
+    if (atomic_load(&cluster->wholeness.has_had_home_keys)) return NULL;
+    /* Otherwise it would stop a second voter while this one does not count yet. */
+    return atomic_load(&cluster->home.may_vote) ? "The node is waiting for its home keys."
+                                                : "The node cannot vote for a home yet.";
+}
+
+bool wholeness_expects_data(const struct cluster *cluster)
+{
+    const struct wholeness_shared *shared = &cluster->wholeness;
+    if (!cluster_takes_clients(cluster)) return atomic_load(&shared->awaits_creditor);
+    return !atomic_load(&shared->has_had_share) ||
+           (!atomic_load(&shared->has_had_home_keys) && atomic_load(&cluster->home.serving_term));
+}
+
+static const char *why_given_up(const struct wholeness_shared *shared)
+{
+    if (atomic_load(&shared->has_met_nobody))
+        return "this node has started empty and has reached none of its seeds, so the backup may lack keys. "
+               "Start another member, or correct cluster-seeds";
+    if (atomic_load(&shared->partitions) == WHOLENESS_GIVEN_UP)
+        return "all holders of some partitions are away, so the backup would lack keys. Start one of them, "
+               "or run CLUSTER FORGET for those that are lost";
+    if (atomic_load(&shared->home_keys) == WHOLENESS_GIVEN_UP)
+        return "this node reaches no home, so the backup may lack writes to home keys. Back up another "
+               "member, or bring a majority of the voters back";
+    return NULL;
+}
+
+enum wholeness wholeness_since(const struct cluster *cluster, int64_t since_us, const char **why)
+{
+    const struct wholeness_shared *shared = &cluster->wholeness;
+    *why = why_given_up(shared);
+    if (*why) return WHOLENESS_GIVEN_UP;
+    const bool has_all =
+        atomic_load(&shared->partitions) == WHOLENESS_WHOLE && atomic_load(&shared->home_keys_us) >= since_us;
+    return has_all ? WHOLENESS_WHOLE : WHOLENESS_LACKING;
+}
+
+bool wholeness_is_given_up(const struct cluster *cluster)
+{
+    return why_given_up(&cluster->wholeness) != NULL;
+}

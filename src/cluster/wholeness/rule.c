@@ -1,0 +1,27 @@
+/* See rule.h. */
+#include "cluster/wholeness/rule.h"
+
+#include "base/check.h"
+
+uint64_t wholeness_creditors(uint64_t creditors, const struct wholeness_members *members,
+                             const struct wholeness_facts *facts)
+{
+    CHECK(!(facts->with_data & ~facts->holding) && !(facts->whole & ~facts->holding));
+    if (facts->verified & facts->whole) return 0;
+    /* A member that has restarted still counts until its new process says what it has. */
+    const uint64_t unreported = ~members->reported & (facts->has_copy ? creditors : UINT64_MAX);
+    const uint64_t reported = facts->has_copy ? facts->with_data : facts->holding;
+    return (unreported | reported) & ~facts->verified & members->members;
+}
+
+uint64_t wholeness_awaited(uint64_t creditors, const struct wholeness_members *members,
+                           const struct wholeness_facts *facts)
+{
+    CHECK(!(members->linked & ~members->heard) && !(members->heard & members->absent));
+    creditors &= ~facts->given_up | members->heard;
+    /* The repair from a linked member holds the start back by itself. If that keeps failing, nodes that all
+     * have copies must not wait for each other for ever. */
+    if (facts->has_copy) return creditors & ~members->linked & ~members->long_unlinked;
+    if (!members->is_partial) creditors &= members->reported | ~members->long_unheard;
+    return creditors & ~members->absent;
+}

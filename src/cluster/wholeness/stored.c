@@ -1,0 +1,106 @@
+/* What a restart has to know of wholeness.h, in the file "partitions" beside the member table.
+ *
+ * A partition with data is a copy (rule.h), unless it was given up and has only the writes since. One without
+ * data may be a copy too. Any other was never copied, or was lost with a crash or a disk.
+ *
+ *     format u8 | empty copies, 32 bytes | given up partitions, 32 bytes | their creditors u64 | CRC32C u32
+ *
+ * The file is written before the member table. So a table without it is from an earlier release. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "base/crc.h"
+#include "cluster/adopt/adoption.h"
+#include "cluster/internal.h"
+#include "persist/wal/folder.h"
+
+#define FILE_NAME  "partitions"
+#define FORMAT     1
+#define SUM_AT     (1 + sizeof(struct wholeness_record))
+#define FILE_BYTES (SUM_AT + sizeof(uint32_t))
+#define FILLED_US  10000000 /* between writes that only note that empty partitions have got data */
+
+_Static_assert(sizeof(struct wholeness_record) == 72, "it is stored as it is");
+
+/* False: this node keeps no data. */
+static bool find_path(const struct cluster_thread *t, char path[LOG_PATH_MAX])
+{
+    if (!t->table_path || !atomic_load(&t->shared->is_stored)) return false;
+    snprintf(path, LOG_PATH_MAX, "%.*s/" FILE_NAME, (int)(strrchr(t->table_path, '/') - t->table_path),
+             t->table_path);
+    return true;
+}
+
+static struct bitmap256 find_filled(const struct cluster_thread *t)
+{
+    struct bitmap256 filled = {0};
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (t->own->report->parts[p].seen.len) bitmap_add(&filled, p);
+    return filled;
+}
+
+/* 0 or -errno. */
+static int read_record(struct cluster_thread *t, const char *path, struct wholeness_record *record)
+{
+    size_t len = 0;
+    int error = 0;
+    uint32_t sum = 0;
+    char *bytes = io_file_load(t->io, path, FILE_BYTES, &len, &error);
+    if (!bytes) return error;
+    if (len == FILE_BYTES) memcpy(&sum, bytes + SUM_AT, sizeof sum);
+    const bool is_sound = len == FILE_BYTES && bytes[0] == FORMAT && sum == crc32c(0, bytes, SUM_AT);
+    if (is_sound) memcpy(record, bytes + 1, sizeof *record);
+    free(bytes);
+    return is_sound ? 0 : -EBADMSG;
+}
+
+void wholeness_load(struct cluster_thread *t, bool has_member_table)
+{
+    struct wholeness_state *own = &t->wholeness;
+    const struct bitmap256 filled = find_filled(t);
+    char path[LOG_PATH_MAX];
+    const int error = find_path(t, path) ? read_record(t, path, &own->loaded) : -ENOENT;
+    if (error && error != -ENOENT)
+        cluster_say(t, CONFIG_LOG_WARNING,
+                    "Cannot read %.300s: %s. Empty partitions count as lost until a peer has confirmed them",
+                    path, strerror(-error));
+    if (error == -ENOENT && has_member_table) own->loaded.empty = bitmap_all();
+    own->copies = bitmap_or(filled, own->loaded.empty);
+    own->has_foreign_data = !has_member_table && (!bitmap_is_empty(&filled) ||
+                                                  atomic_load(&t->shared->adoption->data) != ADOPTION_EMPTY);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        own->creditors[p] = bitmap_has(&own->loaded.given_up, p) ? own->loaded.creditors : 0;
+    own->is_unsaved = true;
+}
+
+void wholeness_update_record(struct cluster_thread *t)
+{
+    struct wholeness_state *own = &t->wholeness;
+    /* Until a partition is served again, what the last start has given up still holds. */
+    const bool has_earlier = !bitmap_is_empty(&own->loaded.given_up);
+    const struct wholeness_record next = {.empty = bitmap_without(own->copies, find_filled(t)),
+                                          .given_up = bitmap_or(own->notice.given_up, own->loaded.given_up),
+                                          .creditors = own->notice.creditors |
+                                                       (has_earlier ? own->loaded.creditors : 0)};
+    struct wholeness_record unfilled = own->record;
+    unfilled.empty = bitmap_without(unfilled.empty, bitmap_without(own->copies, next.empty));
+    if (!memcmp(&next, &own->record, sizeof next)) return;
+    if (!memcmp(&next, &unfilled, sizeof next) && t->now_us < own->recorded_us + FILLED_US) return;
+    own->record = next;
+    own->recorded_us = t->now_us;
+    own->is_unsaved = t->has_unsaved_table = true;
+}
+
+bool wholeness_save(struct cluster_thread *t)
+{
+    struct wholeness_state *own = &t->wholeness;
+    char path[LOG_PATH_MAX];
+    uint8_t bytes[FILE_BYTES] = {FORMAT};
+    if ((!own->is_unsaved && own->saved_moves == t->table_moves) || !find_path(t, path)) return true;
+    memcpy(bytes + 1, &own->record, sizeof own->record);
+    const uint32_t sum = crc32c(0, bytes, SUM_AT);
+    memcpy(bytes + SUM_AT, &sum, sizeof sum);
+    own->is_unsaved = io_file_store_atomic(t->io, path, bytes, sizeof bytes) != 0;
+    own->saved_moves = t->table_moves;
+    return !own->is_unsaved;
+}

@@ -1,0 +1,270 @@
+#!/usr/bin/python3
+"""A node serves, reports ready, gives a backup and archives only with its data, or says that it has given up on it
+(src/cluster/wholeness/wholeness.h)."""
+import os
+import random
+import shutil
+import sys
+import time
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from archives import Bucket, field, writer_of  # noqa: E402
+from cluster import QUICK, Cluster, end, heal, number, start_member  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
+from placement import DURABLE, key_on, local_keys, placed, set_factor, wait_placed  # noqa: E402
+from queries import fails  # noqa: E402
+import server as servers  # noqa: E402
+import web  # noqa: E402
+
+suite = Suite('wholeness')
+
+KEYS = 1500
+WAITS = b'This node lacks data of node'     # it is logged once the start wait is over
+MISSING = b'KEYS ARE MISSING'
+
+
+def fill(cluster, node):
+    noise = random.Random(1)
+    with cluster.nodes[node].conn() as c:
+        replies = c.pipeline([('SET', 'filled:%d' % i, noise.randbytes(1000)) for i in range(KEYS)])
+    equal(set(replies), {('+', b'OK')})
+
+
+def is_ready(server):
+    return web.ask(server, '/health/ready').status == 200
+
+
+def slow_down(cluster, node):
+    """A copy takes about a minute."""
+    cluster.network.rates = {(other, node): 2e4 for other in cluster.nodes if other != node}
+
+
+def start_empty(server):
+    """After a crash and on a new disk. It may still answer LOADING."""
+    server.kill()
+    shutil.rmtree(os.path.join(server.dir, 'weft-data'), ignore_errors=True)
+    os.truncate(server.log_path, 0)
+    server.awaits_data = False
+    server.start()
+
+
+def set_grace(cluster, ms, nodes):
+    for node in nodes:
+        cluster.call(node, 'CONFIG', 'SET', 'cluster-grace-ms', ms)
+
+
+def ask_for_backup(server):
+    c = server.conn()
+    c('REPLCONF', 'rdb-only', 1)
+    c.send([('SYNC',)])
+    return c
+
+
+def receive_backup(c):
+    """The file, or the text of the error."""
+    with c, c.sock.makefile('rb') as stream:
+        line = b'\n'
+        while line == b'\n':
+            line = stream.readline()
+        return stream.read(int(line[1:])) if line.startswith(b'$') else line.decode()
+
+
+def back_up(server):
+    return receive_backup(ask_for_backup(server))
+
+
+@suite.test
+def a_node_that_loses_its_links_while_it_copies_is_not_ready(t):
+    for size, factor in (2, 'all'), (3, 2):
+        args = [*QUICK, '--save', '', '--cluster-replication-factor', factor]
+        with Cluster(t, size, args, http=True) as cluster:
+            wait_placed(cluster, 2)
+            fill(cluster, 1)
+            cluster.wait_stable()
+            share, s = local_keys(cluster, 1), cluster.nodes[1]
+            slow_down(cluster, 1)
+            start_empty(s)
+            wait_until(lambda: number(cluster, 1, 'repaired_keys'), 60, 'the copy has begun')
+            cluster.network.isolate(1)
+            cluster.network.close_cut_links()
+            wait_said(s, WAITS)
+            true(not is_ready(s), 'it is not ready')
+            cluster.network.rates = {}
+            cluster.network.heal()
+            wait_until(lambda: is_ready(s), 60, 'it is ready')
+            equal(local_keys(cluster, 1), share)
+            true(MISSING not in s.log(), 'it has not given up')
+        t.stop_all()
+
+
+@suite.test
+def a_new_disk_waits_for_the_other_holder_and_all_nodes_report_giving_up(t):
+    with placed(t, 3, 2, *DURABLE, '--cluster-grace-ms', 600000) as cluster:
+        key = key_on(cluster, 2, 3)
+        cluster.call(2, 'SET', key, 'stored')
+        cluster.wait_stable()
+        end(cluster.nodes[3], in_order=True)
+        start_empty(cluster.nodes[2])
+        wait_said(cluster.nodes[2], WAITS)
+        fails(cluster.nodes[1].conn().call('GET', key), 'CLUSTERDOWN')
+        equal([number(cluster, node, 'partitions_missing') for node in (1, 2)], [0, 0])
+
+        set_grace(cluster, 100, [2])    # node 1 still assigns the partition to the other two
+        for node in 1, 2:
+            wait_until(lambda: number(cluster, node, 'partitions_missing'), 60, 'node %d counts it' % node)
+            wait_said(cluster.nodes[node], MISSING)
+        equal(cluster.call(1, 'GET', key), None)
+
+        cluster.nodes[3].start()
+        for node in 1, 2:
+            wait_until(lambda: not number(cluster, node, 'partitions_missing'), 60, 'node %d has all' % node)
+        equal(cluster.wait_equal()[key.encode()][1], b'stored')
+
+
+@suite.test
+def a_partition_that_was_about_to_move_waits_for_its_holder(t):
+    with placed(t, 2, 1, *DURABLE, '--cluster-grace-ms', 600000) as cluster:
+        keys = [key_on(cluster, 2, prefix=prefix) for prefix in 'xyz']
+        fill(cluster, 2)
+        for key in keys:
+            cluster.call(2, 'SET', key, random.Random(1).randbytes(2000000))
+        cluster.call(2, 'WAITAOF', 1, 0, 0)
+        slow_down(cluster, 1)
+        cluster.call(2, 'CLUSTER', 'DRAIN')
+        wait_until(lambda: number(cluster, 1, 'partitions_assigned') == 256, 60, 'the move has begun')
+        end(cluster.nodes[2], in_order=False)
+        cluster.network.rates = {}
+        for restarts in False, True:
+            if restarts:
+                os.truncate(cluster.nodes[1].log_path, 0)
+                cluster.nodes[1].restart()
+            wait_said(cluster.nodes[1], WAITS)
+            fails(cluster.nodes[1].conn().call('EXISTS', keys[0]), 'CLUSTERDOWN')
+        heal(cluster)
+        cluster.nodes[2].start()
+        equal([insist(cluster.nodes[1], 'STRLEN', key) for key in keys], [2000000] * 3)
+
+
+@suite.test
+def an_intact_disk_with_empty_partitions_waits_for_nobody(t):
+    for factor in 'all', 1:
+        args = [*DURABLE, '--cluster-replication-factor', factor, '--cluster-grace-ms', 600000]
+        with Cluster(t, 2, args, http=True) as cluster:
+            wait_placed(cluster, 1 if factor == 1 else 2)
+            key, s = key_on(cluster, 1) if factor == 1 else 'k', cluster.nodes[1]
+            cluster.lose(2)
+            s.restart()
+            wait_until(lambda: is_ready(s), 60, 'it is ready')
+            equal((cluster.call(1, 'GET', key), number(cluster, 1, 'partitions_missing')), (None, 0))
+            true(MISSING not in s.log() and WAITS not in s.log(), s.log_tail())
+
+            end(s, in_order=True)
+            with open(os.path.join(s.dir, 'weft-data', 'partitions'), 'r+b') as record:
+                record.write(b'\1\2\3')
+            s.start()
+            wait_said(s, b'Empty partitions count as lost')
+            wait_said(s, WAITS if factor == 1 else MISSING)
+        t.stop_all()
+
+
+@suite.test
+def a_dead_holder_is_replaced_by_a_node_that_has_handed_it_writes(t):
+    def write(value):
+        equal(insist(cluster.nodes[1], 'HSET', key + 'hash', value, 1), 1)
+        insist(cluster.nodes[1], 'INCRBY', key + 'counter', value)
+
+    with placed(t, 2, 1, *DURABLE) as cluster:
+        key = key_on(cluster, 2)
+        for value in 1, 100:    # the second time, it hands over writes of the origin that it took the first time
+            set_factor(cluster, 1, 'all')
+            wait_placed(cluster, 2)
+            write(value)
+            set_factor(cluster, 1, 1)
+            wait_placed(cluster, 1)
+            end(cluster.nodes[2], in_order=False)
+            set_grace(cluster, 100, [1])
+            wait_placed(cluster, 1, nodes=[1])
+            write(10 * value)
+            set_grace(cluster, 600000, [1])
+            cluster.nodes[2].start()
+            cluster.wait_linked()
+            if value == 100:
+                wait_placed(cluster, 1)
+        equal(sorted(cluster.call(2, 'HKEYS', key + 'hash')), [b'1', b'10', b'100', b'1000'])
+        equal(cluster.call(2, 'GET', key + 'counter'), b'1111')
+
+
+@suite.test
+def after_a_restore_with_home_keys_ready_means_that_commands_work(t):
+    source = t.start()
+    source.conn().pipeline([('RPUSH', 'list:%d' % i, 'a', 'b', 'c') for i in range(20000)])
+    path = os.path.join(source.dir, 'backup.rdb')
+    with open(path, 'wb') as backup:
+        backup.write(back_up(source))
+    with Cluster(t, 3, ['--cluster-home-keys', '*'], each=lambda node: ('--import', path) * (node == 1), http=True,
+                 awaits_links=False) as cluster:
+        for node, s in cluster.nodes.items():
+            wait_until(lambda: is_ready(s), 120, 'node %d is ready' % node, 0.002)
+            equal((number(cluster, node, 'home_keys_moving'), cluster.call(node, 'LLEN', 'list:1')), (0, 3))
+
+
+@suite.test
+def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
+    with homed(t, 3, '--appendonly', 'yes', keys='*') as cluster:
+        home = wait_home(cluster)
+        node = others(cluster, home)[0]
+        fill(cluster, home)
+        slow_down(cluster, node)
+        start_empty(cluster.nodes[node])
+        cluster.wait_joined()
+        waiting = ask_for_backup(cluster.nodes[node])
+        wait_until(lambda: cluster.nodes[node].info('replication')['connected_slaves'] == '1', 60, 'it is asked')
+        cluster.network.rates = {}
+        equal(receive_backup(waiting).count(b'filled:'), KEYS)
+
+        cluster.network.delay_s = 0.1     # the other follower's acknowledgement commits it
+        insist(cluster.nodes[home], 'SET', 'newest', 1)
+        true(b'newest' in back_up(cluster.nodes[node]), 'it has the last write')
+        cluster.network.delay_s = 0
+
+        cluster.network.isolate(node)
+        true('reaches no home' in back_up(cluster.nodes[node]), 'without a home it fails by name')
+        wait_said(cluster.nodes[node], b'has reached no home')
+
+
+@suite.test
+def an_empty_node_that_has_reached_no_seed_gives_no_backup(t):
+    port = servers.free_port()
+    first = start_member(t, 1, *QUICK, seeds=[port])
+    true('reached none of its seeds' in back_up(first), 'it fails by name')
+    first.conn()('SET', 'written', 1)
+    start_member(t, 2, *QUICK, port=port, seeds=[first.cluster_port])
+    wait_until(lambda: isinstance(back_up(first), bytes), 60, 'it succeeds', 0.1)
+    true(b'written' in back_up(first), 'it has the key')
+
+
+@suite.test
+def the_archive_shows_a_lag_and_changes_hands_while_its_writer_does_not_reach_the_home(t):
+    bucket = Bucket(t, '--archive-lease', '3s', '--durable')
+    with homed(t, 3, *bucket.args) as cluster:
+        writer = writer_of(cluster)
+        if wait_home(cluster) == writer:
+            cluster.call(writer, 'SENTINEL', 'FAILOVER', 'mymaster')
+        home = wait_home(cluster, but=writer)
+        cluster.network.cut(writer, home)
+        written_ms = time.time() * 1000
+        insist(cluster.nodes[home], 'SET', 'h:late', 1)
+        answered_ms = time.time() * 1000 + 1
+
+        def is_archived():
+            newest_ms = int(cluster.nodes[writer].info('archive').get('archive_newest_time_ms', 0))
+            true(newest_ms <= answered_ms, 'the writer claims %d ms after the cut' % (newest_ms - written_ms))
+            return any(int(s.info('archive').get('archive_newest_time_ms', 0)) > answered_ms
+                       for s in cluster.nodes.values() if field(s, 'state') == 'shipping')
+        wait_until(is_archived, 120, 'another member has archived the write', 0.05)
+        equal(bucket.node('--archive-read-only', 'yes').conn()('GET', 'h:late'), b'1')
+
+
+if __name__ == '__main__':
+    suite.main()
