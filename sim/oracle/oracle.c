@@ -5,12 +5,12 @@
 #include <stdio.h>
 
 const char *const oracle_names[ORACLES] = {
-    "model",    "linear",     "transactions", "order",        "memory", "wire",     "ttl",
-    "liveness", "audit",      "limits",       "config",       "litmus", "listen",   "eval",
-    "bank",     "durability", "peers",        "archive",      "answer", "contents", "once",
-    "served",   "own-writes", "hot",          "drop",         "loss",   "restart",  "settles",
-    "equal",    "lease",      "serves",       "survival",     "job",    "lock",     "cache",
-    "majority", "health",     "monotonic",    "invalidation", "cost",   "login",    "scenario"};
+    "model",    "linear",  "transactions", "order",    "memory",   "wire",   "ttl",        "liveness",
+    "audit",    "limits",  "config",       "litmus",   "listen",   "eval",   "bank",       "durability",
+    "peers",    "archive", "answer",       "contents", "once",     "served", "own-writes", "hot",
+    "drop",     "loss",    "whole",        "restart",  "settles",  "equal",  "lease",      "serves",
+    "survival", "job",     "lock",         "cache",    "majority", "health", "monotonic",  "invalidation",
+    "cost",     "login",   "scenario"};
 
 static const struct {
     enum oracle oracle;

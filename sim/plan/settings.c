@@ -221,7 +221,8 @@ static void drop_refused(struct settings *settings, const struct plan_options *o
 static void drop_idle(struct settings *s)
 {
     if (!s->home) s->patterns = s->locks = s->ballast_kb = 0;
-    if (!s->cluster || s->home == HOME_ALL) s->ledger = 0;
+    if (!s->cluster || s->home == HOME_ALL) s->ledger = s->settled = 0;
+    if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;

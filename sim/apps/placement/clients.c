@@ -270,7 +270,7 @@ static void on_tick(struct run *run)
 static bool is_lost_elsewhere(const struct run *run, int tag, const struct ledger_write *write)
 {
     const struct process *writer = placement_of(run)->starts[write->start].process;
-    return placed(writer)->start == write->start && write->time <= placed(writer)->copies[tag].dropped_time &&
+    return placed(writer)->start <= write->start && write->time <= placed(writer)->copies[tag].dropped_time &&
            write->time > tag_at(run, tag)->owed.times[write->start];
 }
 
@@ -347,7 +347,8 @@ static void hear(struct app *app, const struct answer *answer)
 void clients_note_read(const struct process *holder, int tag, uint32_t key)
 {
     FOR_PROCESSES(m, holder->run) {
-        if (KEY_REGISTERS + client_of(m)->number == key) client_of(m)->read_at[tag] = placed(holder)->start;
+        if (KEY_REGISTERS + client_of(m)->number == key)
+            client_of(m)->read_at[tag] = copies_writer(holder, tag);
     }
 }
 

@@ -80,11 +80,22 @@ static void note_reused_dot(struct process *m, int tag, const struct crdt *crdt,
     start->reused = dot_origin(crdt->origins, dot);
 }
 
+static int writer_of(const struct process *m, const struct crdt *crdt)
+{
+    const int start = start_of(m->run, crdt->origins->ids[crdt->self]);
+    return start > placed(m)->start ? start : placed(m)->start;
+}
+
+int copies_writer(const struct process *m, int tag)
+{
+    return writer_of(m, process_crdt(m, tag_at(m->run, tag)->partition));
+}
+
 static void emit(void *context, struct crdt *crdt, struct slice change, struct slice seen, bool has_seen_more)
 {
     struct process *m = context;
-    for (int tag = 0; change.ptr && crdt->self != crdt->node->self && tag < placement_of(m->run)->tag_count;
-         tag++)
+    const bool reuses = crdt->self != crdt->node->self && writer_of(m, crdt) == placed(m)->start;
+    for (int tag = 0; change.ptr && reuses && tag < placement_of(m->run)->tag_count; tag++)
         if (tag_at(m->run, tag)->partition == crdt->partition->id)
             note_reused_dot(m, tag, crdt, crdt_change_dot(change));
     peers_emit(context, crdt, change, seen, has_seen_more);
@@ -94,7 +105,7 @@ uint64_t copies_own_time(const struct process *m, int tag)
 {
     struct seen seen;
     copies_read(m, tag, &seen);
-    return seen.times[placed(m)->start];
+    return seen.times[copies_writer(m, tag)];
 }
 
 void copies_read(const struct process *m, int tag, struct seen *seen)
@@ -363,6 +374,19 @@ static void note_start(struct process *m)
     m->node->cluster->origins_kept = FEW_ORIGINS;
 }
 
+static void note_new_origin(struct process *m)
+{
+    struct placement *placement = placement_of(m->run);
+    const uint16_t alias = atomic_load(&m->node->cluster->reused_alias);
+    const uint64_t origin = m->node->cluster->crdt.origins.ids[alias];
+    if (!alias || start_of(m->run, origin) >= 0) return;
+    CHECK(placement->start_count < NEMESIS_STARTS_MAX);
+    run_note(m->run, "  node %d takes a new origin", m->id);
+    nemesis_of(m->run)->starts++;
+    placement->starts[placement->start_count].process = m;
+    placement->starts[placement->start_count++].origin = origin;
+}
+
 static void on_process(struct process *m, enum process_event event)
 {
     if (event == PROCESS_STARTED) note_start(m);
@@ -374,6 +398,7 @@ static void on_step(struct process *m, int actor)
 {
     if (actor < RUN_SHARDS_MAX) copies_look_at_shards(m);
     if (actor == RUN_LOG) copies_look_at_log(m);
+    if (actor == RUN_CLUSTER) note_new_origin(m);
     if (actor == RUN_CLUSTER) copies_look_at_placement(m);
     if (actor == RUN_CLUSTER && m->run->plan.settings.eviction) ledger_note_early_compaction(m);
 }

@@ -403,8 +403,9 @@ static void make_void(struct view *view, uint64_t after, uint64_t before)
     const struct ledger_entry *entries = entries_of(run, view->tag, &count);
     for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
         struct ledger_write *write = ledger_write(run, entry->write);
-        if (write->start != placed(m)->start || write->time <= after || write->time >= before) continue;
-        if (write->time <= tag_at(run, view->tag)->owed.times[placed(m)->start] &&
+        if (write->start != copies_writer(m, view->tag) || write->time <= after || write->time >= before)
+            continue;
+        if (write->time <= tag_at(run, view->tag)->owed.times[write->start] &&
             !is_only_on_forgotten(run, view->tag, write))
             run_fail(run, ORACLE_LOSS, NULL,
                      "node %d writes to {%s} without its write %u, which another node has", m->id,
@@ -434,9 +435,9 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
     struct ledger_write *write = ledger_write(run, id);
     const struct crdt *crdt = process_crdt(m, tag_at(run, view->tag)->partition);
     uint64_t time = copies_own_time(m, view->tag);
-    const uint64_t before = copy->own_time > copy->live.times[placed(m)->start]
-                                ? copy->own_time
-                                : copy->live.times[placed(m)->start];
+    const int start = copies_writer(m, view->tag);
+    const uint64_t before =
+        copy->own_time > copy->live.times[start] ? copy->own_time : copy->live.times[start];
     /* A key that lacks evicted changes is rewritten whole, and gets its dot only when the operation ends. So the
      * next write of a transaction can get the dot that was assumed for it. */
     const bool has_dot = time > before || (is_addition && time == before && copy->is_own_time_assumed);
@@ -447,7 +448,7 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
     make_void(view, before, time);
     *write = (struct ledger_write){
-        .start = placed(m)->start, .time = copy->own_time = time, .origin = crdt->origins->ids[crdt->self]};
+        .start = start, .time = copy->own_time = time, .origin = crdt->origins->ids[crdt->self]};
     write->is_late = view->key == KEY_COUNTER && placement_of(run)->forgotten_living;
     run->result.counts.checked[ORACLE_ONCE]++;
     NOTE_TAG(run, view->tag, "  node %d makes write %u to key %u", m->id, id, view->key);

@@ -18,7 +18,7 @@ struct seen {
     uint64_t times[NEMESIS_STARTS_MAX];
 };
 
-/* One start of a node, which is an origin. */
+/* An origin: one start of a node, or a new one that the process has taken later (cluster/origins/reuse.h). */
 struct node_start {
     struct process *process;
     uint64_t origin;
@@ -117,6 +117,7 @@ static inline const struct placement_map *process_map(const struct process *proc
 
 /* ---- copies.c ---- */
 bool seen_covers(const struct seen *seen, const struct seen *other);
+int copies_writer(const struct process *m, int tag);        /* the start to which its next write belongs */
 uint64_t copies_own_time(const struct process *m, int tag); /* of its newest write that it has; 0: none */
 void copies_read(const struct process *m, int tag, struct seen *seen);
 /* Time stops at such a step; `process` NULL and `tag` -1 match any. False: it has not happened. */
