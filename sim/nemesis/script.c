@@ -205,6 +205,14 @@ static void add_write_in_flight(struct drawing *d)
         add_lines(d, "large-value @ (50|200);wait (2|5|20|50)");
 }
 
+/* A node that needs a copy while another is away cannot tell at once what it lacks. */
+static void add_empty_node(struct drawing *d)
+{
+    const struct settings *s = &d->plan->settings;
+    if (!s->settled || s->theme != ONLY_FAULTS || !d->lasts_ms || !plan_allows(d->options, "wipe", "wipe")) return;
+    if (draw_one_in(&d->prng, 3)) add_lines(d, "wait <500>;(wipe % <500>|wipe % <500>|join)");
+}
+
 static void add_fault(struct drawing *d, const struct weights *weights, void (*take_aim)(struct drawing *d))
 {
     size_t index = 0;
@@ -213,6 +221,7 @@ static void add_fault(struct drawing *d, const struct weights *weights, void (*t
     add_write_in_flight(d);
     d->lasts_ms = 0;
     add_lines(d, kinds[index].lines);
+    add_empty_node(d);
 }
 
 static bool is_possible(const struct drawing *d, const struct kind *kind)
