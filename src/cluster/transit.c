@@ -277,7 +277,9 @@ static void transit_receive_mail(struct cluster_link *link, uint8_t *message, si
     const bool is_backup = message[offsetof(struct message_head, kind)] == LINK_BACKUP;
     struct transit_mail *mail = is_backup ? &transit->backups : &transit->settings;
     const bool has_lane = len > sizeof(struct message_head);
-    const bool is_taken = has_lane && !t->stop_us && atomic_load(&mail->bytes) < TRANSIT_UNMERGED_BYTES;
+    const bool has_way_back = !is_backup || transit_uses(link); /* as in transit_receive() */
+    const bool is_taken =
+        has_lane && has_way_back && !t->stop_us && atomic_load(&mail->bytes) < TRANSIT_UNMERGED_BYTES;
     struct transit_batch *batch = is_taken ? malloc(sizeof *batch) : NULL;
     if (!batch) {
         if (!t->stop_us) link_fail(link, has_lane ? CAUSE_NETWORK : CAUSE_MALFORMED);

@@ -36,7 +36,7 @@
 
 struct server {
     struct io_world *world;
-    struct io_thread *threads[SHARDS_MAX], *log, *cluster, *archive, *telemetry, *other;
+    struct io_thread *threads[SHARDS_MAX], *log, *cluster, *archive, *telemetry, *helpers[NODE_HELPERS];
     struct server_process process;
     unsigned node_id; /* as configured, also for --export */
 };
@@ -89,7 +89,8 @@ static void host_log_join(void *context, struct log *log)
     struct server *server = context;
     (void)log;
     if (server->log) io_thread_join(server->log);
-    if (server->other) io_thread_join(server->other);
+    for (int i = 0; i < NODE_HELPERS; i++)
+        if (server->helpers[i]) io_thread_join(server->helpers[i]);
 }
 
 static bool host_cluster_start(void *context, struct cluster *cluster)
@@ -139,13 +140,16 @@ static void host_telemetry_join(void *context, struct telemetry *telemetry)
     io_thread_join(((struct server *)context)->telemetry);
 }
 
-static bool host_thread_start(void *context, const char *name, void (*run)(void *), void *argument)
+static int host_thread_start(void *context, enum node_helper helper, struct io *io, void (*run)(void *),
+                             void *argument)
 {
-    struct server *server = context;
+    static const char *const names[] = {
+        [NODE_HELPER_SAVE_RDB] = "backup", [NODE_HELPER_SNAPSHOT] = "snapshot"};
+    struct io_thread **thread = &((struct server *)context)->helpers[helper];
     int error;
-    if (server->other) io_thread_join(server->other);
-    server->other = io_thread_start(name, run, argument, &error);
-    return server->other != NULL;
+    if (*thread) io_thread_join(*thread);
+    *thread = io_thread_start(names[helper], run, argument, &error);
+    return *thread ? 0 : error;
 }
 
 /* A copy of a data directory has the pid file of the original. A server works in its `dir`, which tells. */

@@ -63,6 +63,9 @@ enum node_point {
     NODE_MARKS,  /* has marked a partition, and looks next whether a script has them all */
 };
 
+/* Threads beside the actors, which block on an io of their own. */
+enum node_helper { NODE_HELPER_SAVE_RDB, NODE_HELPER_SNAPSHOT, NODE_HELPERS };
+
 /* How actors come to life and end: threads in production, scheduler entries in the simulator. */
 struct node_host {
     void *context;
@@ -85,9 +88,10 @@ struct node_host {
     void (*telemetry_join)(void *context, struct telemetry *telemetry);
     bool measures_load; /* its shards are threads with CPU time of their own, as `gather-clients` needs */
     char *const *environment; /* of the process, for a bucket's credentials; may be NULL */
-    /* A thread beside the actors, one at a time; it has ended when log_join returns. NULL: there are none.
-     * */
-    bool (*thread_start)(void *context, const char *name, void (*run)(void *), void *argument);
+    /* The previous thread of this kind must have done its work. All have ended when log_join returns. Returns
+     * 0 or -errno. NULL: there are no such threads. */
+    int (*thread_start)(void *context, enum node_helper helper, struct io *io, void (*run)(void *),
+                        void *argument);
     int64_t (*process_of)(void *context,
                           const char *pid_file); /* the one that it names, if it runs; or NULL */
     /* These three may be NULL. */

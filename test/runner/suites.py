@@ -236,7 +236,7 @@ SLOW = [
     waiting('holder-choice', 35, 'test/blackbox/placement/holder_choice_test.py --server {server} --shards 2'),
     waiting('placement', 65, 'test/blackbox/placement/placement_test.py --server {server} --shards 2', parts=2),
     waiting('placement-observe', 20, 'test/blackbox/placement/placement_observe_test.py --server {server} --shards 2'),
-    waiting('whole-backup', 80, 'test/blackbox/placement/whole_backup_test.py --server {server} --shards 2', parts=3),
+    waiting('whole-backup', 110, 'test/blackbox/placement/whole_backup_test.py --server {server} --shards 2', parts=3),
     # released
     busy('released-names', 4, 'test/released/names_test.py --server {server}', needs=TOOLS),
     busy('released-stored', 60, 'test/released/stored_test.py --server {server}', parts=2,

@@ -1,20 +1,20 @@
 /* See backup.h. */
 #include "cluster/backup/backup.h"
 
+#include "base/mutant.h"
 #include "cluster/shard/peers.h"
-#include "persist/shard/export.h"
-#include "replication/primary/followers.h"
+#include "persist/shard/rdb_output.h"
 #include "shard/take.h"
 #include "types/limits.h"
 
-#define ANSWER_BYTES (1U << 20)
-#define LATE_BYTES   (256U << 20) /* of changes that have not been fetched */
-#define SLICE_US     250
-#define LOOK_US      1000
-#define RETRY_US     100000
-#define SILENCE_US   10000000 /* of a holder, after which another is asked */
-#define PATIENCE_US  15000000 /* without any answer that helps */
-#define UNUSED_US    30000000 /* of an image, after which it is given up */
+#define ANSWER_BYTES      (1U << 20)
+#define LATE_BYTES        (256U << 20) /* of changes that have not been fetched */
+#define SLICE_US          250
+#define LOOK_US           1000
+#define RETRY_US          100000
+#define PATIENCE_US       15000000 /* for a partition without a holder that can be asked */
+#define ATTEMPTS_MAX      10       /* at one partition, which were broken off */
+#define MUTANT_SILENCE_US 10000000
 
 enum message_lane { LANE_ASK, LANE_ANSWER };
 enum answer_kind { ANSWER_MORE, ANSWER_LAST, ANSWER_REFUSED };
@@ -32,7 +32,6 @@ struct loan {
     bool is_open, is_asked;
     uint8_t partition;
     struct question question;
-    int64_t asked_us;
 };
 
 /* This node's own backup. */
@@ -41,8 +40,10 @@ struct fetch {
     struct question question;
     unsigned partition, holder; /* holder 0: none is chosen */
     uint64_t refusers;          /* of this partition */
+    unsigned attempts;          /* at this partition, which were broken off */
     bool is_asked, has_field_ttls;
-    int64_t asked_us, progress_us;
+    int64_t asked_us;
+    int64_t unserved_since_us; /* no holder could be asked then, and none has helped since; 0: not so */
 };
 
 struct backup_state {
@@ -63,18 +64,56 @@ static struct cluster *cluster_of(const struct shard *shard)
     return shard_node(shard)->cluster;
 }
 
-/* A message that is lost shows as a silence. */
+static uint64_t link_to(const struct shard *shard, unsigned node)
+{
+    return atomic_load(&cluster_of(shard)->transit.links[node]);
+}
+
+/* The other end would wait for ever for a message that is lost. */
+static void close_link(struct shard *shard, unsigned node)
+{
+    atomic_fetch_or(&cluster_of(shard)->transit.broken, node_id_bit(node));
+    peers_state(shard)->lane->wakes = true;
+}
+
 static void send_message(struct shard *shard, unsigned node, uint64_t link, struct buffer *message)
 {
     link_message_end(message, 0);
-    transit_send(&cluster_of(shard)->transit, node, link, message);
+    if (!transit_send(&cluster_of(shard)->transit, node, link, message)) close_link(shard, node);
     peers_state(shard)->lane->wakes = true;
 }
 
 /* ---- fetching ---- */
 
-static void give_up_holder(struct fetch *fetch)
+static void take_question(struct shard *shard, unsigned node, const struct question *question);
+
+static void send_question(struct shard *shard, unsigned holder, struct question *question)
 {
+    question->number = ++own_state(shard)->last_number;
+    if (holder == cluster_of(shard)->node) {
+        take_question(shard, holder, question);
+        return;
+    }
+    struct buffer message = {0};
+    link_message_begin(&message, LINK_BACKUP);
+    write_byte(&message, LANE_ASK);
+    write_varint(&message, question->number);
+    write_byte(&message, question->partition);
+    write_byte(&message, question->begins);
+    send_message(shard, holder, question->link, &message);
+}
+
+/* Lets the holder close its image. */
+static void release_holder(struct shard *shard, const struct fetch *fetch)
+{
+    struct question other = {.link = fetch->question.link, .partition = (uint8_t)(fetch->partition + 1)};
+    if (fetch->holder) send_question(shard, fetch->holder, &other);
+}
+
+/* `has_begun`: it has worked on the partition, as far as this node knows. */
+static void give_up_holder(struct fetch *fetch, bool has_begun)
+{
+    fetch->attempts += has_begun;
     fetch->refusers |= node_id_bit(fetch->holder);
     fetch->holder = 0;
     fetch->is_asked = false;
@@ -85,96 +124,92 @@ static void take_answer(struct shard *shard, unsigned node, uint64_t number, enu
 {
     struct fetch *fetch = &own_state(shard)->fetch;
     if (!fetch->is_asked || node != fetch->holder || number != fetch->question.number) return;
-    if (kind == ANSWER_REFUSED || followers_gathering(shard) != fetch->snapshot) {
-        give_up_holder(fetch);
+    if (followers_gathering(shard) != fetch->snapshot) return; /* the next step ends it */
+    if (kind == ANSWER_REFUSED) {
+        give_up_holder(fetch, !fetch->question.begins);
         return;
     }
     if (fetch->question.begins) followers_forget_partition(shard, fetch->partition);
     followers_add_records(shard, fetch->partition, records);
     fetch->has_field_ttls |= has_field_ttls;
     fetch->is_asked = fetch->question.begins = false;
-    fetch->progress_us = shard_monotonic_us(shard);
+    fetch->unserved_since_us = 0;
     own_state(shard)->has_more = true;
     if (kind != ANSWER_LAST) return;
     fetch->partition++;
-    fetch->holder = 0;
+    fetch->holder = fetch->attempts = 0;
     fetch->refusers = 0;
 }
 
-static void take_question(struct shard *shard, unsigned node, const struct question *question);
+static bool can_answer(const struct shard *shard, unsigned node)
+{
+    const struct cluster *cluster = cluster_of(shard);
+    return node == cluster->node ||
+           (link_to(shard, node) && !(atomic_load(&cluster->hung) & node_id_bit(node)));
+}
 
 /* 0: none can be asked now. */
 static unsigned choose_holder(const struct shard *shard, const struct fetch *fetch)
 {
     const struct placement_partition *place = &peers_state(shard)->map->partitions[fetch->partition];
-    const uint64_t holders = place->serving & ~fetch->refusers;
-    if (holders >> place->nearest & 1) return place->nearest;
+    uint64_t holders = place->serving & ~fetch->refusers;
+    if (holders >> place->nearest & 1 && can_answer(shard, place->nearest)) return place->nearest;
+    while (holders && !can_answer(shard, (unsigned)__builtin_ctzll(holders))) holders &= holders - 1;
     return holders ? (unsigned)__builtin_ctzll(holders) : 0;
 }
 
-static void ask(struct shard *shard, struct fetch *fetch)
+/* Returns why the backup fails, or NULL. */
+static const char *ask(struct shard *shard, struct fetch *fetch)
 {
-    const struct cluster *cluster = cluster_of(shard);
+    const int64_t now_us = shard_monotonic_us(shard);
+    if (fetch->attempts >= ATTEMPTS_MAX)
+        return "the transfer of a partition has broken off ten times, because links were lost "
+               "or it changes faster than the link can carry";
     if (!fetch->holder) {
         fetch->holder = choose_holder(shard, fetch);
-        fetch->question = (struct question){.link = atomic_load(&cluster->transit.links[fetch->holder]),
-                                            .partition = (uint8_t)fetch->partition,
-                                            .begins = true};
+        fetch->question = (struct question){
+            .link = link_to(shard, fetch->holder), .partition = (uint8_t)fetch->partition, .begins = true};
     }
-    if (!fetch->holder && shard_monotonic_us(shard) > fetch->asked_us + RETRY_US) fetch->refusers = 0;
-    if (!fetch->holder) return;
-    fetch->question.number = ++own_state(shard)->last_number;
-    fetch->is_asked = true;
-    fetch->asked_us = shard_monotonic_us(shard);
-    if (fetch->holder == cluster->node) {
-        take_question(shard, cluster->node, &fetch->question);
-        return;
+    if (fetch->holder) {
+        fetch->is_asked = true;
+        fetch->asked_us = now_us;
+        send_question(shard, fetch->holder, &fetch->question);
+        return NULL;
     }
-    struct buffer message = {0};
-    link_message_begin(&message, LINK_BACKUP);
-    write_byte(&message, LANE_ASK);
-    write_varint(&message, fetch->question.number);
-    write_byte(&message, fetch->question.partition);
-    write_byte(&message, fetch->question.begins);
-    send_message(shard, fetch->holder, fetch->question.link, &message);
+    if (now_us > fetch->asked_us + RETRY_US) fetch->refusers = 0;
+    if (!fetch->unserved_since_us) fetch->unserved_since_us = now_us;
+    if (now_us < fetch->unserved_since_us + PATIENCE_US) return NULL;
+    return "for 15 seconds, a partition has had no holder that answers, so the backup would lack keys. See "
+           "CLUSTER PLACEMENT";
 }
 
-/* NULL: the backup can go on. */
-static const char *find_obstacle(const struct shard *shard, const struct fetch *fetch)
+static void check_holder(struct shard *shard, struct fetch *fetch)
 {
-    struct cluster *cluster = cluster_of(shard);
-    struct home_text patterns;
-    if (home_patterns(&cluster->home, &patterns, NULL))
-        return "keys are moving because cluster-home-keys has changed. Try again when that is complete";
-    if (bitmap_next(&peers_state(shard)->map->orphaned, fetch->partition) >= 0)
-        return "all holders of some partitions are away, so the backup would lack keys. Start one of them, "
-               "or "
-               "run CLUSTER FORGET for those that are lost";
-    if (shard_monotonic_us(shard) > fetch->progress_us + PATIENCE_US)
-        return "some partitions have no holder that answers, so the backup would lack keys. See CLUSTER "
-               "PLACEMENT";
-    return NULL;
+    if (!fetch->holder) return;
+    bool is_lost = fetch->question.link != link_to(shard, fetch->holder) || !can_answer(shard, fetch->holder);
+    if (MUTANT(backup_fails_on_slow_link))
+        is_lost |= fetch->is_asked && shard_monotonic_us(shard) > fetch->asked_us + MUTANT_SILENCE_US;
+    if (!is_lost) return;
+    release_holder(shard, fetch);
+    give_up_holder(fetch, true);
 }
 
 static void step_fetch(struct shard *shard, struct fetch *fetch)
 {
-    const int64_t now_us = shard_monotonic_us(shard);
     const uint64_t snapshot = followers_gathering(shard);
     if (LIKELY(!snapshot && !fetch->snapshot)) return;
-    if (snapshot != fetch->snapshot) *fetch = (struct fetch){.snapshot = snapshot, .progress_us = now_us};
+    if (snapshot != fetch->snapshot) {
+        release_holder(shard, fetch);
+        *fetch = (struct fetch){.snapshot = snapshot};
+    }
     if (!snapshot) return;
-    const bool has_room = followers_can_gather(shard);
-    if (!has_room) fetch->progress_us = now_us;
-    const char *obstacle = find_obstacle(shard, fetch);
-    if (obstacle || fetch->partition == PARTITION_COUNT) {
-        followers_end_gathering(shard, fetch->has_field_ttls, obstacle);
+    if (fetch->partition == PARTITION_COUNT) {
+        followers_end_gathering(shard, fetch->has_field_ttls, NULL);
         return;
     }
-    if (fetch->is_asked &&
-        (now_us > fetch->asked_us + SILENCE_US ||
-         fetch->question.link != atomic_load(&cluster_of(shard)->transit.links[fetch->holder])))
-        give_up_holder(fetch);
-    if (!fetch->is_asked && has_room) ask(shard, fetch);
+    check_holder(shard, fetch);
+    const char *failure = fetch->is_asked || !followers_can_gather(shard) ? NULL : ask(shard, fetch);
+    if (failure) followers_end_gathering(shard, fetch->has_field_ttls, failure);
 }
 
 /* ---- lending ---- */
@@ -183,10 +218,15 @@ static void take_question(struct shard *shard, unsigned node, const struct quest
 {
     struct backup_state *own = own_state(shard);
     if (!own->loans) own->loans = calloc(ORIGIN_NODES, sizeof *own->loans);
-    if (!own->loans) return;
+    if (!own->loans) {
+        if (node != cluster_of(shard)->node)
+            close_link(shard, node);
+        else if (own->fetch.is_asked)
+            give_up_holder(&own->fetch, true);
+        return;
+    }
     own->loans[node].question = *question;
     own->loans[node].is_asked = own->has_more = true;
-    own->loans[node].asked_us = shard_monotonic_us(shard);
     own->borrowers |= node_id_bit(node);
 }
 
@@ -224,7 +264,7 @@ static void close_loan(struct cluster *cluster, struct loan *loan)
 
 static void answer(struct shard *shard, unsigned node, struct loan *loan, enum answer_kind kind)
 {
-    const bool has_field_ttls = export_version(shard_node(shard)) != RDB_FILE_VERSION;
+    const bool has_field_ttls = rdb_output_has_field_ttls(shard_node(shard));
     const struct slice records = kind == ANSWER_REFUSED ? SLICE("") : buffer_contents(&loan->records);
     struct buffer message = {0};
     loan->is_asked = false;
@@ -238,7 +278,7 @@ static void answer(struct shard *shard, unsigned node, struct loan *loan, enum a
     write_byte(&message, kind);
     write_byte(&message, has_field_ttls);
     buffer_append(&message, records.ptr, records.len);
-    send_message(shard, node, atomic_load(&cluster_of(shard)->transit.links[node]), &message);
+    send_message(shard, node, loan->question.link, &message);
 }
 
 /* The partition is held. */
@@ -267,10 +307,11 @@ static void go_on_with_image(struct shard *shard, unsigned node, struct loan *lo
 
 static void step_loan(struct shard *shard, unsigned node, struct loan *loan)
 {
-    const bool is_over =
-        loan->is_open &&
-        (loan->is_asked ? loan->question.begins || loan->question.partition != loan->partition
-                        : shard_monotonic_us(shard) > loan->asked_us + UNUSED_US);
+    const bool has_lost_link = loan->question.link != link_to(shard, node);
+    if (has_lost_link) loan->is_asked = false;
+    const bool is_over = loan->is_open && (loan->is_asked ? loan->question.begins ||
+                                                                loan->question.partition != loan->partition
+                                                          : has_lost_link);
     if (!loan->is_open && loan->is_asked && !loan->question.begins) answer(shard, node, loan, ANSWER_REFUSED);
     if (!is_over && !loan->is_asked) return;
     struct partition *partition =
@@ -326,7 +367,9 @@ static int64_t due_us(const struct shard *shard)
 
 static void start(struct shard *shard)
 {
-    service_set_active(shard, &backup_service, cluster_of(shard) && shard_index(shard) == 0);
+    const bool is_active = cluster_of(shard) && shard_index(shard) == 0;
+    service_set_active(shard, &backup_service, is_active);
+    if (is_active) followers_set_gate(shard, backup_gate);
 }
 
 /* No other shard runs any more. */

@@ -1,4 +1,5 @@
-/* A whole backup from a node that holds only some partitions (SYNC, `redis-cli --rdb`).
+/* A member's backups (SYNC, `redis-cli --rdb`). A node that holds everything takes its own snapshot (gate.c).
+ * Any other gathers one:
  *
  *     snapshot for a follower ◀── records ── this service ── ASK ──▶ a holder's service, or its own
  *     (replication/primary/)                               ◀─ ANSWER ─
@@ -7,16 +8,26 @@
  * which follows the changes until it is through. So each partition is as it was at one moment, but not all at
  * the same one. If the holder fails or gives the partition up, that begins again at another.
  *
+ * An answer may take any time. It is awaited for as long as its link is up and its holder does not hang, and an
+ * image stays open for as long as its link is up. For that, whatever loses a message closes the link. A backup
+ * fails if a partition has had no holder for PATIENCE_US, or has been begun ATTEMPTS_MAX times.
+ *
  *     LINK_BACKUP   ASK u8    | number | partition u8 | begins it u8
  *                   ANSWER u8 | number | enum answer_kind u8 | has TTLs of fields u8 | records
+ *
+ * A question that does not begin a partition, and is not for the one that is open, closes that and is refused.
  *
  * Bounds: one question is under way. Its answer has about ANSWER_BYTES, and the changes since the one before.
  * All of it runs on shard 0. Tests: test/blackbox/placement/whole_backup_test.py. */
 #ifndef WEFT_CLUSTER_BACKUP_BACKUP_H
 #define WEFT_CLUSTER_BACKUP_BACKUP_H
 
+#include "replication/primary/followers.h"
 #include "shard/service.h"
 
 extern const struct service backup_service;
+
+/* The one place that decides whether a member's snapshot may begin and go on, and from which source. */
+snapshot_gate backup_gate;
 
 #endif

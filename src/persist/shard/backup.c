@@ -5,14 +5,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "io/blocking.h"
 #include "io/world.h"
 #include "persist/wal/recover.h"
 #include "persist/shard/export.h"
-#include "shard/script/libraries.h"
-#include "store/rdb/rdb_entry.h"
+#include "persist/shard/rdb_output.h"
+#include "persist/shard/scratch_store.h"
 
 #define PASS_BYTES  (64u << 20)  /* of the image, whose partitions are in memory at once */
-#define SLICE_BYTES (256u << 10) /* that are read or written at once, or somewhat more */
+#define SLICE_BYTES (256u << 10) /* that are read at once, or somewhat more */
 #define SYNC_BYTES  (8u << 20)   /* a longer sync would hold up the log's, on the same disk */
 
 struct backup {
@@ -32,15 +33,11 @@ struct backup {
     size_t piece_len, piece_room;
 
     /* The partitions of this pass, in memory of their own. */
-    struct config config;
-    struct prng prng;
-    struct store_env env;
+    struct scratch_store store;
     struct partition *partitions[PARTITION_COUNT];
 
-    struct io_file *to;
-    struct rdb_file_writer writer;
-    uint64_t written, synced;
-    bool has_timed_hashes;
+    struct rdb_output output;
+    bool is_extended, has_field_ttls;
     bool is_share;            /* as of the snapshot's end */
     char why[LOG_REASON_MAX]; /* what has failed; "": nothing */
 };
@@ -49,32 +46,6 @@ static bool fail(struct backup *b, const char *what, int64_t error)
 {
     if (!b->why[0]) snprintf(b->why, sizeof b->why, "%.900s: %s", what, strerror((int)-error));
     return false;
-}
-
-/* The result of the operation that has been submitted. */
-static int64_t await(struct backup *b)
-{
-    struct io_completion done;
-    while (io_wait(b->io, INT64_MAX, &done, 1) == 0) {
-    }
-    return done.result;
-}
-
-static struct io_file *open_file(struct backup *b, const char *path, int flags)
-{
-    struct io_file *file = io_file_open(b->io, path, flags, b);
-    int64_t error = await(b);
-    if (error == 0) return file;
-    fail(b, path, error);
-    return NULL;
-}
-
-static int64_t close_file(struct backup *b, struct io_file **file)
-{
-    if (!*file) return 0;
-    io_file_close(*file, b);
-    *file = NULL;
-    return await(b);
 }
 
 /* ---- reading ---- */
@@ -91,8 +62,7 @@ static const uint8_t *look(struct backup *b, uint64_t at, size_t len)
         }
         if (wanted > b->piece_room) b->piece_room = wanted;
         b->piece = larger;
-        io_file_read(b->from, b->piece, wanted, at, b);
-        int64_t n = await(b);
+        int64_t n = blocking_read(b->io, b->from, b->piece, wanted, at);
         if (n < 0) fail(b, "cannot read the snapshot or WAL", n);
         b->piece_at = at;
         b->piece_len = n < 0 ? 0 : (size_t)n;
@@ -102,10 +72,10 @@ static const uint8_t *look(struct backup *b, uint64_t at, size_t len)
 
 static bool begin_file(struct backup *b, const char *path)
 {
-    close_file(b, &b->from);
+    blocking_close(b->io, &b->from);
     b->piece_len = 0;
-    b->from = open_file(b, path, IO_FILE_READ);
-    return b->from != NULL;
+    const int error = blocking_open(b->io, path, IO_FILE_READ, &b->from);
+    return !error || fail(b, path, error);
 }
 
 /* The header of the block at `at`. Returns the block's bytes; 0: there is none. */
@@ -166,52 +136,20 @@ static bool load(struct backup *b, struct log_replay *replay)
     return true;
 }
 
-/* ---- writing ---- */
-
-static bool write_out(struct backup *b)
-{
-    if (b->writer.out.failed) return fail(b, "cannot write the temporary file", -ENOMEM);
-    struct slice bytes = rdb_file_hand_out(&b->writer);
-    io_file_write(b->to, &(struct io_slice){bytes.ptr, bytes.len}, 1, b->written, b);
-    int64_t result = await(b);
-    rdb_writer_clear(&b->writer.out);
-    b->written += bytes.len;
-    if (result >= 0 && b->written - b->synced >= SYNC_BYTES) {
-        b->synced = b->written;
-        io_file_sync(b->to, b);
-        result = await(b);
-    }
-    return result < 0 ? fail(b, "cannot write the temporary file", result) : true;
-}
-
-static void write_key(void *context, struct entry *entry)
-{
-    struct backup *b = context;
-    if (b->why[0]) return;
-    rdb_object_save(&b->writer, entry);
-    if (rdb_writer_len(&b->writer.out) >= SLICE_BYTES) write_out(b);
-}
-
-static void write_partition(struct backup *b, struct partition *partition)
-{
-    for (unsigned db = 0; db < partition->databases; db++) {
-        b->has_timed_hashes |= partition_timed_hashes(partition, (uint8_t)db) > 0;
-        uint64_t cursor = 0;
-        do cursor = partition_scan(partition, (uint8_t)db, cursor, write_key, b);
-        while (cursor && !b->why[0]);
-    }
-}
-
 /* ---- passes ---- */
 
 static bool create_partition(struct backup *b, struct partition *partition, unsigned p)
 {
-    const struct partition *own = b->node->partitions[p];
-    if (!partition_init(partition, (uint16_t)p, own->databases, b->node->memory, own->limit_bytes))
-        return fail(b, "cannot allocate a partition", -ENOMEM);
-    partition_hold(partition, &b->env);
+    if (!scratch_store_add(&b->store, partition, p)) return fail(b, "cannot allocate a partition", -ENOMEM);
     b->partitions[p] = partition;
     return true;
+}
+
+static void write_partition(struct backup *b, struct partition *partition)
+{
+    for (unsigned db = 0; db < partition->databases; db++)
+        b->has_field_ttls |= partition_timed_hashes(partition, (uint8_t)db) > 0;
+    rdb_output_add_partition(&b->output, partition);
 }
 
 static bool pass(struct backup *b, struct partition *memory, unsigned first, unsigned end)
@@ -228,7 +166,7 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
         if (first == LOG_LIBRARY_PARTITION) replay->libraries = &libraries;
         good = load(b, replay) && log_replay_finish(replay, b->why);
     }
-    libraries_write_items(&libraries, &b->writer.out);
+    rdb_output_add_functions(&b->output, &libraries);
     script_sources_free(&libraries);
     if (replay) log_replay_free(replay);
     free(replay);
@@ -237,10 +175,10 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
         partition_destroy(b->partitions[p]);
         b->partitions[p] = NULL;
     }
-    return good && !b->why[0];
+    return good && !rdb_output_error(&b->output);
 }
 
-static bool write_all(struct backup *b)
+static void write_all(struct backup *b)
 {
     uint64_t bytes = 0;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
@@ -248,51 +186,43 @@ static bool write_all(struct backup *b)
     unsigned step = (unsigned)(PARTITION_COUNT / (1 + bytes / PASS_BYTES));
     if (step == 0) step = 1;
     struct partition *memory = aligned_alloc(64, step * sizeof *memory);
-    if (!memory) return fail(b, "cannot load the snapshot", -ENOMEM);
-    b->written = b->synced = 0;
-    uint16_t version = b->has_timed_hashes ? RDB_FILE_VERSION_DEADLINES : export_version(b->node);
-    if (b->config.stream_export_extended) version = RDB_FILE_VERSION_STREAMS;
-    export_write_head(&b->writer, b->node, node_time_us(b->node, b->io), version);
-    if (b->is_share) export_write_share(&b->writer);
-    bool good = true;
+    bool good = memory || fail(b, "cannot load the snapshot", -ENOMEM);
     for (unsigned p = 0; p < PARTITION_COUNT && good; p += step)
         good = pass(b, memory, p, p + step < PARTITION_COUNT ? p + step : PARTITION_COUNT);
     free(memory);
-    if (good) rdb_file_write_end(&b->writer);
-    return good && write_out(b);
 }
 
 /* ---- the file ---- */
 
-static bool write_file(struct backup *b, const char *path)
+static uint16_t version_needed(const struct backup *b)
 {
-    b->to = open_file(b, path, IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_TRUNCATE);
-    if (!b->to) return false;
-    bool good = write_all(b);
-    if (good && b->has_timed_hashes && b->writer.out.version < RDB_FILE_VERSION_DEADLINES) {
-        rdb_file_writer_free(&b->writer); /* nobody has told: once more, in the form that has them */
-        io_file_close(b->to, b);
-        await(b);
-        return write_file(b, path);
-    }
-    if (good) io_file_sync(b->to, b);
-    int64_t error = good ? await(b) : 0, closed = close_file(b, &b->to);
-    if (error || closed) fail(b, "cannot write the temporary file", error ? error : closed);
-    return !b->why[0];
+    return rdb_output_version(b->is_extended, b->has_field_ttls, RDB_FILE_VERSION_DEADLINES);
+}
+
+/* False: it has to be written again, since the snapshot has TTLs of fields that the node no longer has. */
+static bool write_file(struct backup *b)
+{
+    const uint16_t version = version_needed(b);
+    char path[LOG_PATH_MAX], temporary[LOG_PATH_MAX];
+    snprintf(path, sizeof path, "%s/" BACKUP_FILE, b->folder);
+    snprintf(temporary, sizeof temporary, "%s/" BACKUP_FILE ".new", b->folder);
+    b->output = (struct rdb_output){.io = b->io, .sync_bytes = SYNC_BYTES};
+    rdb_output_create(&b->output, path, temporary);
+    rdb_output_begin(&b->output, b->node, node_time_us(b->node, b->io), version, b->is_share);
+    if (!rdb_output_error(&b->output)) write_all(b);
+    const bool repeats = !b->why[0] && !rdb_output_error(&b->output) && version != version_needed(b);
+    if (b->why[0] || repeats) rdb_output_check(&b->output, -ECANCELED);
+    const int error = rdb_output_finish(&b->output);
+    rdb_output_free(&b->output);
+    if (error && !repeats) fail(b, temporary, error);
+    return !repeats;
 }
 
 static void make(struct backup *b)
 {
-    char path[LOG_PATH_MAX], temporary[LOG_PATH_MAX];
-    snprintf(path, sizeof path, "%s/" BACKUP_FILE, b->folder);
-    snprintf(temporary, sizeof temporary, "%s/" BACKUP_FILE ".new", b->folder);
-    bool found = log_find_place(b->io, b->folder, &b->place, &b->files, b->why);
-    if (found && map_image(b) && write_file(b, temporary)) {
-        io_file_rename(b->io, temporary, path, b);
-        int64_t error = await(b);
-        if (error) fail(b, path, error);
-    }
-    if (b->why[0]) io_file_remove(b->io, temporary);
+    if (!log_find_place(b->io, b->folder, &b->place, &b->files, b->why) || !map_image(b)) return;
+    b->has_field_ttls = rdb_output_has_field_ttls(b->node);
+    while (!write_file(b)) continue;
 }
 
 /* ---- life ---- */
@@ -304,7 +234,8 @@ static void tell(struct backup *b)
     if (b->why[0])
         snprintf(line, sizeof line, "Cannot write %s/" BACKUP_FILE ": %s", b->folder, b->why);
     else
-        snprintf(line, sizeof line, "Saved %s/" BACKUP_FILE ": %.1f MB", b->folder, (double)b->written / 1e6);
+        snprintf(line, sizeof line, "Saved %s/" BACKUP_FILE ": %.1f MB", b->folder,
+                 (double)b->output.bytes / 1e6);
     atomic_store(&node->log->report.backup_failed, b->why[0] != 0);
     if (node->host.log)
         node->host.log(node->host.context, b->why[0] ? CONFIG_LOG_WARNING : CONFIG_LOG_NOTICE, line);
@@ -317,12 +248,11 @@ static void end(struct backup *b)
     struct node *node = b->node;
     tell(b);
     if (b->io) {
-        close_file(b, &b->from);
+        blocking_close(b->io, &b->from);
         node->host.io_destroy(node->host.context, b->io);
     }
-    rdb_file_writer_free(&b->writer);
     log_found_free(&b->files);
-    config_free(&b->config);
+    scratch_store_free(&b->store);
     free(b->piece);
     free(b);
     atomic_store(&node->log->backup_runs, false);
@@ -333,7 +263,7 @@ static void run(void *argument)
     struct backup *b = argument;
     struct log *log = b->node->log;
     io_thread_give_way();
-    b->env.now_ms = node_time_us(b->node, b->io) / 1000;
+    b->store.env.now_ms = node_time_us(b->node, b->io) / 1000;
     make(b);
     end(b);
     log_wake(log);
@@ -346,22 +276,17 @@ bool backup_begin(struct node *node)
     int error = -ENOMEM;
     if (!b) return false;
     b->node = node;
-    config_init(&b->config);
-    b->config.stream_export_extended = atomic_load(&log->backs_up_extended);
-    b->config.stream_idmp_duration_s = atomic_load(&log->idmp_duration_s);
-    b->config.stream_idmp_maxsize = atomic_load(&log->idmp_maxsize);
-    prng_seed(&b->prng, node->random_seed);
-    b->env = (struct store_env){
-        .config = &b->config, .prng = &b->prng, .hash_seed = node->hash_seed, .next_expiry_ms = INT64_MAX};
+    b->is_extended = atomic_load(&log->backs_up_extended);
+    scratch_store_init(&b->store, node, atomic_load(&log->idmp_duration_s), atomic_load(&log->idmp_maxsize));
     snprintf(b->folder, sizeof b->folder, "%s", log->folder);
     b->place = log->place;
     b->is_share = log->noted_extent == LOG_EXTENT_SHARE;
     atomic_store(&log->backup_ends, false);
     atomic_store(&log->backup_runs, true);
     b->io = node->host.io_create(node->host.context, &error);
-    if (!b->io) fail(b, "cannot create an event loop", error);
-    if (b->io && node->host.thread_start(node->host.context, "backup", run, b)) return true;
-    fail(b, "cannot start a thread", -EAGAIN);
+    if (b->io) error = node->host.thread_start(node->host.context, NODE_HELPER_SAVE_RDB, b->io, run, b);
+    if (!error) return true;
+    fail(b, b->io ? "cannot start a thread" : "cannot create an event loop", error);
     end(b);
     return false;
 }

@@ -15,6 +15,9 @@
  *  F1 Before a partition's image begins every shard tells what it changes (`round`, `heard`).
  *  F2 A snapshot has exactly the units before its offset.
  *  F3 Who does not know deadlines of fields is never sent one: it is refused, or closed before that unit.
+ *  F4 The gate has given the same verdict in each iteration of shard 0 from a snapshot's first image to its
+ *     cut. A partition is dropped only after an iteration in which shard 0 did not serve it, so a snapshot of
+ *     the node's own partitions lacks none.
  *
  * Nothing here exists before the first follower. Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
@@ -38,6 +41,28 @@ bool followers_is_replica(const struct session *session); /* it wants changes, a
 uint64_t followers_offset(const struct node *node);
 /* How many say how far they are, and were heard within min-replicas-max-lag. */
 int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us);
+
+/* ---- shard 0: whether and how a snapshot is made ---- */
+#define FOLLOWER_ONLY_A_PART "This node holds only a part of the cluster's data, so it cannot have a replica"
+
+struct snapshot_request {
+    bool is_backup;   /* no changes follow it */
+    int64_t asked_us; /* monotonic */
+};
+enum snapshot_source {
+    SNAPSHOT_OWN,      /* the node's partitions, at one moment */
+    SNAPSHOT_GATHERED, /* each from one of its holders; only for a backup */
+    SNAPSHOT_DELAYED,  /* the client waits, and is kept alive */
+    SNAPSHOT_REFUSED,
+};
+struct snapshot_verdict {
+    enum snapshot_source source;
+    const char *reason; /* of a refusal, for the client */
+};
+/* It is asked for each request in each iteration, at least once a millisecond, until the cut. A snapshot that
+ * no longer fits any request is abandoned. Without a gate, all are SNAPSHOT_OWN. */
+typedef struct snapshot_verdict snapshot_gate(struct shard *shard, const struct snapshot_request *request);
+void followers_set_gate(struct shard *shard, snapshot_gate *gate);
 
 /* ---- shard 0: a snapshot of partitions that other nodes may hold (cluster/backup/backup.h) ---- */
 /* A number of the snapshot that waits for the records of all partitions; 0: none does. The other functions

@@ -8,11 +8,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "io/world.h"
 #include "persist/wal/log.h"
-#include "persist/shard/export.h"
 #include "replication/primary/followers_internal.h"
-#include "shard/script/libraries.h"
 #include "shard/take.h"
 #include "types/limits.h"
 
@@ -20,11 +17,48 @@
 #define LOOK_US     1000 /* at what others do meanwhile */
 #define SPARE_BYTES (UINT64_C(64) << 20)
 
-static unsigned count_followers(const struct followers *all, enum follower_state state)
+/* ---- the gate ---- */
+
+void followers_set_gate(struct shard *shard, snapshot_gate *gate)
 {
-    unsigned count = 0;
-    for (int i = 0; i < FOLLOWERS_MAX; i++) count += follower_is(&all->of[i], state);
-    return count;
+    followers_state(shard)->gate = gate;
+}
+
+/* Refuses some of those who wait. Returns the one of the others that has waited longest and is not delayed, or
+ * NULL. */
+static const struct follower *ask_gate(struct shard *shard, struct followers *all)
+{
+    snapshot_gate *gate = followers_state(shard)->gate;
+    const struct follower *first = NULL;
+    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
+        if (!follower_is(f, FOLLOWER_WAITS)) continue;
+        const struct snapshot_request request = {f->session->wish->only_snapshot, f->asked_us};
+        const struct snapshot_verdict verdict =
+            gate ? gate(shard, &request) : (struct snapshot_verdict){SNAPSHOT_OWN, NULL};
+        CHECK(request.is_backup || verdict.source != SNAPSHOT_GATHERED);
+        f->source = verdict.source;
+        if (verdict.source == SNAPSHOT_REFUSED)
+            followers_refuse(shard, f->session, verdict.reason);
+        else if (verdict.source == SNAPSHOT_DELAYED)
+            followers_state(shard)->leads_at_us = shard_monotonic_us(shard) + LOOK_US;
+        else if (!first || f->asked_us < first->asked_us)
+            first = f;
+    }
+    return first;
+}
+
+/* Gathered partitions do not follow later changes, so they are too old for a request that came meanwhile. */
+static bool waits_for(const struct follower *f, const struct follower_copy *copy)
+{
+    return follower_is(f, FOLLOWER_WAITS) && f->source == copy->source &&
+           (copy->source == SNAPSHOT_OWN || f->asked_us <= copy->began_us);
+}
+
+static bool is_awaited(const struct followers *all, const struct follower_copy *copy)
+{
+    for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
+        if (waits_for(f, copy)) return true;
+    return false;
 }
 
 /* ---- beginning and end ---- */
@@ -61,13 +95,13 @@ static void end(struct shard *shard, struct followers *all, enum follower_state 
 {
     struct follower_copy *copy = all->copy;
     struct snapshot *snapshot = &copy->snapshot;
-    int error = atomic_load(&snapshot->error);
-    if (copy->thread) io_thread_join(copy->thread);
-    if (snapshot->io) shard_node(shard)->host.io_destroy(shard_node(shard)->host.context, snapshot->io);
+    const struct node_host *host = &shard_node(shard)->host;
+    int error = snapshot_error(snapshot);
+    if (snapshot->output.io) host->io_destroy(host->context, snapshot->output.io);
     snapshot_free(snapshot);
     if (!error)
         followers_say(shard, CONFIG_LOG_NOTICE, "Created a snapshot for replicas: %.1f MB in %.2f s",
-                      (double)snapshot->bytes / 1e6,
+                      (double)snapshot->output.bytes / 1e6,
                       (double)(shard_monotonic_us(shard) - copy->began_us) / 1e6);
     else if (error != -ECANCELED)
         fail(shard, all, error, who);
@@ -82,10 +116,12 @@ static void opened(struct shard *shard, struct file_wait *wait, int64_t result)
     const struct node_host *host = &shard_node(shard)->host;
     int error = (int)result;
     if (error) copy->file = NULL;
-    if (copy->file) copy->snapshot.io = host->io_create(host->context, &error);
-    if (copy->snapshot.io) copy->thread = io_thread_start("snapshot", snapshot_run, &copy->snapshot, &error);
+    struct io *io = copy->file ? host->io_create(host->context, &error) : NULL;
+    copy->snapshot.output.io = io;
     copy->state = COPY_ASKS;
-    if (copy->thread) return;
+    if (io)
+        error = host->thread_start(host->context, NODE_HELPER_SNAPSHOT, io, snapshot_run, &copy->snapshot);
+    if (!error) return;
     if (copy->file) io_file_remove(shard_io(shard), copy->snapshot.path);
     snapshot_fail(&copy->snapshot, error);
     end(shard, followers_of(shard_node(shard)), FOLLOWER_WAITS);
@@ -101,16 +137,7 @@ static uint64_t spare_bytes(const struct shard *shard)
     return 4 * SPARE_BYTES + (image_bytes ? image_bytes : (uint64_t)node_memory(shard_node(shard)));
 }
 
-/* A node that holds everything for now may hand partitions over while its snapshot is made. */
-static bool has_to_gather(struct shard *shard, const struct followers *all)
-{
-    bool has_replica = false;
-    for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
-        has_replica |= follower_is(f, FOLLOWER_WAITS) && !f->session->wish->only_snapshot;
-    return followers_lack_partitions(shard) || (shard_context(shard)->served && !has_replica);
-}
-
-static void begin(struct shard *shard, struct followers *all)
+static void begin(struct shard *shard, struct followers *all, enum snapshot_source source)
 {
     const struct node *node = shard_node(shard);
     struct follower_copy *copy = aligned_alloc(_Alignof(struct follower_copy), sizeof *copy);
@@ -118,21 +145,17 @@ static void begin(struct shard *shard, struct followers *all)
         fail(shard, all, -ENOMEM, FOLLOWER_WAITS);
         return;
     }
-    *copy = (struct follower_copy){.wait = {opened},
-                                   .snapshot = {.memory = node->memory,
-                                                .limit_bytes = node->partitions[0]->limit_bytes,
-                                                .spare_bytes = spare_bytes(shard),
-                                                .hash_seed = node->hash_seed,
-                                                .databases = node->partitions[0]->databases},
-                                   .users = 1,
-                                   .began_us = shard_monotonic_us(shard)};
-    if (has_to_gather(shard, all)) {
-        copy->parts = PARTS_ARE_AWAITED;
+    *copy = (struct follower_copy){
+        .wait = {opened}, .source = source, .users = 1, .began_us = shard_monotonic_us(shard)};
+    if (source == SNAPSHOT_GATHERED) {
+        copy->awaits_parts = true;
         copy->partition = PARTITION_COUNT; /* the home keys are on every member */
     }
     struct snapshot *snapshot = &copy->snapshot;
-    snapshot->stream_idmp_duration_s = shard_config(shard)->stream_idmp_duration_s;
-    snapshot->stream_idmp_maxsize = shard_config(shard)->stream_idmp_maxsize;
+    snapshot->output.directory = snapshot->folder;
+    snapshot->output.spare_bytes = spare_bytes(shard);
+    scratch_store_init(&snapshot->store, node, shard_config(shard)->stream_idmp_duration_s,
+                       shard_config(shard)->stream_idmp_maxsize);
     snprintf(snapshot->folder, sizeof snapshot->folder, "%s", followers_folder(shard_config(shard)));
     snprintf(snapshot->path, sizeof snapshot->path, "%s/temp-%.16s.rdb", snapshot->folder, node->run_id);
     copy->file = io_file_open(shard_io(shard), snapshot->path,
@@ -175,7 +198,7 @@ static bool image_a_while(struct shard *shard, struct followers *all, struct fol
         followers_state(shard)->leads_at_us = shard_monotonic_us(shard);
         break;
     }
-    return copy->partition == parts && copy->parts != PARTS_ARE_AWAITED;
+    return copy->partition == parts && !copy->awaits_parts;
 }
 
 /* ---- partitions of other nodes ---- */
@@ -184,8 +207,8 @@ uint64_t followers_gathering(const struct shard *shard)
 {
     const struct followers *all = followers_of(shard_node(shard));
     const struct follower_copy *copy = all ? all->copy : NULL;
-    const bool gathers = copy && copy->state == COPY_IMAGES && copy->parts == PARTS_ARE_AWAITED &&
-                         !atomic_load(&copy->snapshot.error);
+    const bool gathers =
+        copy && copy->state == COPY_IMAGES && copy->awaits_parts && !snapshot_error(&copy->snapshot);
     return gathers ? (uint64_t)copy->began_us + 1 : 0;
 }
 
@@ -204,20 +227,15 @@ void followers_forget_partition(struct shard *shard, unsigned partition)
     snapshot_add(&followers_of(shard_node(shard))->copy->snapshot, partition, SLICE(""));
 }
 
-static void refuse_waiting(struct shard *shard, struct followers *all, const char *why)
-{
-    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
-        if (follower_is(f, FOLLOWER_WAITS)) followers_refuse(shard, f->session, why);
-}
-
 void followers_end_gathering(struct shard *shard, bool has_field_ttls, const char *failure)
 {
     struct followers *all = followers_of(shard_node(shard));
-    all->copy->parts = PARTS_ARE_GATHERED;
+    all->copy->awaits_parts = false;
     all->copy->has_field_ttls = has_field_ttls;
     if (!failure) return;
     snapshot_fail(&all->copy->snapshot, -ECANCELED);
-    refuse_waiting(shard, all, failure);
+    for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
+        if (waits_for(f, all->copy)) followers_refuse(shard, f->session, failure);
 }
 
 /* ---- the cut ---- */
@@ -225,18 +243,13 @@ void followers_end_gathering(struct shard *shard, bool has_field_ttls, const cha
 /* Gives it to all who wait and can read the same version. Returns that; 0: nobody wants it. */
 static uint16_t give(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
-    bool is_timed = copy->has_field_ttls || export_version(shard_node(shard)) != RDB_FILE_VERSION;
+    const bool has_field_ttls = copy->has_field_ttls || rdb_output_has_field_ttls(shard_node(shard));
     uint16_t version = 0;
     for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
-        if (!follower_is(f, FOLLOWER_WAITS)) continue;
+        if (!waits_for(f, copy)) continue;
         const struct follower_wish *wish = f->session->wish;
-        if (copy->parts != PARTS_ARE_OWN && !wish->only_snapshot) { /* it is of no one moment */
-            if (followers_lack_partitions(shard)) followers_refuse(shard, f->session, FOLLOWER_ONLY_A_PART);
-            continue;
-        }
-        if (copy->parts != PARTS_ARE_OWN && f->asked_us > copy->began_us) continue; /* parts are older */
-        uint16_t wanted = is_timed ? followers_timed_version(shard, wish) : RDB_FILE_VERSION;
-        if (shard_config(shard)->stream_export_extended) wanted = RDB_FILE_VERSION_STREAMS;
+        const uint16_t wanted = rdb_output_version(shard_config(shard)->stream_export_extended,
+                                                   has_field_ttls, followers_timed_version(shard, wish));
         if (!wanted) followers_refuse(shard, f->session, FOLLOWER_NO_DEADLINES);
         if (!wanted || (version && wanted != version)) continue;
         version = wanted;
@@ -258,20 +271,16 @@ static bool cut(struct shard *shard, struct followers *all, struct follower_copy
         if (all->images[p]) snapshot_image_end(all->images[p]);
         all->images[p] = NULL;
     }
-    int error = atomic_load(&snapshot->error);
+    int error = snapshot_error(snapshot);
     uint16_t version = error ? 0 : give(shard, all, copy);
     if (version) {
-        export_write_head(&snapshot->writer, shard_node(shard), shard_now_us(shard), version);
-        libraries_write_items(&shard_node(shard)->functions.sources, &snapshot->writer.out);
+        rdb_output_begin(&snapshot->output, shard_node(shard), shard_now_us(shard), version, false);
+        rdb_output_add_functions(&snapshot->output, &shard_node(shard)->functions.sources);
     }
     take_leave_everything(shard, &(struct bitmap256){0});
     if (error && error != -ECANCELED) fail(shard, all, error, FOLLOWER_WAITS);
-    for (unsigned db = 0; db < snapshot->databases; db++) {
-        struct partition_tally sum = export_count(shard_node(shard), (uint8_t)db);
-        snapshot->sizes[db] = (struct snapshot_size){sum.keys, sum.expires};
-    }
     if (!version) snapshot_fail(snapshot, -ECANCELED);
-    snapshot->now_ms = shard_env(shard)->now_ms;
+    snapshot->store.env.now_ms = shard_env(shard)->now_ms;
     atomic_store(&snapshot->is_cut, true);
     return true;
 }
@@ -279,14 +288,13 @@ static bool cut(struct shard *shard, struct followers *all, struct follower_copy
 void followers_copy_step(struct shard *shard, struct followers *all)
 {
     struct follower_copy *copy = all->copy;
-    bool is_awaited = count_followers(all, FOLLOWER_WAITS) > 0;
-    if (!copy && is_awaited) begin(shard, all);
+    const struct follower *first = ask_gate(shard, all);
+    if (!copy && first) begin(shard, all, first->source);
     if (!copy || copy->state == COPY_OPENS) return;
     followers_state(shard)->leads_at_us = shard_monotonic_us(shard) + LOOK_US;
-    const bool has_lost_parts = copy->parts == PARTS_ARE_OWN && followers_lack_partitions(shard);
-    if (copy->state == COPY_WRITES ? copy->users == 1 : !is_awaited || has_lost_parts)
+    if (copy->state == COPY_WRITES ? copy->users == 1 : !is_awaited(all, copy)) /* F4 */
         snapshot_fail(&copy->snapshot, -ECANCELED);
-    bool has_failed = atomic_load(&copy->snapshot.error) != 0;
+    bool has_failed = snapshot_error(&copy->snapshot) != 0;
     if (copy->state == COPY_ASKS && (has_failed || all_tell(shard, all))) copy->state = COPY_IMAGES;
     if (copy->state == COPY_IMAGES && (has_failed || image_a_while(shard, all, copy)) &&
         cut(shard, all, copy))

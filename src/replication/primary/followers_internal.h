@@ -35,16 +35,17 @@ enum follower_state {
 };
 
 struct follower {
-    struct file_wait read;      /* first member */
-    struct session *session;    /* NULL: none, or away */
-    struct follower_copy *copy; /* that it gets, or has a read under way of; one of its users */
-    uint64_t copied;            /* bytes of that */
-    uint64_t sent;              /* offset */
-    uint64_t traffic;           /* of its session, when it was heard last */
-    int64_t asked_us;           /* monotonic */
-    bool has_waited;            /* for its snapshot, when it was last looked after */
-    char *buffer;               /* BACKLOG_BLOCK_BYTES, while it reads */
-    size_t reading;             /* bytes; 0: no read is under way. Until then its place is not free */
+    struct file_wait read;       /* first member */
+    struct session *session;     /* NULL: none, or away */
+    struct follower_copy *copy;  /* that it gets, or has a read under way of; one of its users */
+    uint64_t copied;             /* bytes of that */
+    uint64_t sent;               /* offset */
+    uint64_t traffic;            /* of its session, when it was heard last */
+    int64_t asked_us;            /* monotonic */
+    enum snapshot_source source; /* while it waits: the gate's last verdict */
+    bool has_waited;             /* for its snapshot, when it was last looked after */
+    char *buffer;                /* BACKLOG_BLOCK_BYTES, while it reads */
+    size_t reading;              /* bytes; 0: no read is under way. Until then its place is not free */
     /* Written by shard 0, read by all. */
     _Atomic int state;         /* enum follower_state */
     _Atomic uint64_t acked;    /* offset */
@@ -62,9 +63,9 @@ struct follower_copy {
     struct snapshot snapshot;
     enum { COPY_OPENS, COPY_ASKS, COPY_IMAGES, COPY_WRITES, COPY_IS_OVER } state;
     struct io_file *file;
-    struct io_thread *thread;
     unsigned partition; /* whose image is under way */
-    enum { PARTS_ARE_OWN, PARTS_ARE_AWAITED, PARTS_ARE_GATHERED } parts;
+    enum snapshot_source source;
+    bool awaits_parts;   /* that are gathered */
     bool has_field_ttls; /* among those that were gathered */
     unsigned users;
     int64_t began_us; /* monotonic */
@@ -126,7 +127,6 @@ static inline const char *followers_folder(const struct config *config)
 #define FOLLOWER_NO_DEADLINES                                                                                \
     "some hash fields have TTLs, which need Redis 7.4 or Valkey 9 on the replica (for 7.4, set "             \
     "repl-field-deadlines yes)"
-#define FOLLOWER_ONLY_A_PART "This node holds only a part of the cluster's data, so it cannot have a replica"
 void followers_say(struct shard *shard, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* It has not been answered yet: it is told why not, and closed. */
@@ -147,6 +147,7 @@ struct followers_shard {
     bool feeds;                                   /* its sink is open */
     bool changes_all;                             /* by a command that they get as it is */
     bool awaits_followers, awaits_followers_anew; /* WAIT */
+    snapshot_gate *gate;                          /* shard 0; may be NULL */
     bool lacks_followers;                         /* min-replicas-to-write refuses writes */
 };
 

@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "persist/shard/export.h"
 #include "replication/primary/followers_internal.h"
 #include "replication/replica/replica.h"
 
@@ -270,8 +269,7 @@ static const char *reason_to_refuse(const struct shard *shard, const struct foll
         all->timed_us && now_us - all->timed_us < shard_config(shard)->repl_timeout_s * SECOND_US;
     if (now_us < all->refuses_until_us) return all->refusal;
     if (lacks_extended_streams(shard, wish)) return NO_EXTENDED_STREAMS;
-    if (!followers_timed_version(shard, wish) &&
-        (was_timed || export_version(shard_node(shard)) != RDB_FILE_VERSION))
+    if (!followers_timed_version(shard, wish) && (was_timed || rdb_output_has_field_ttls(shard_node(shard))))
         return FOLLOWER_NO_DEADLINES;
     return NULL;
 }
@@ -391,13 +389,14 @@ static void announce_copy(struct shard *shard, struct follower *f)
     if (f->session->wish->counts)
         put(shard, f, line,
             (size_t)snprintf(line, sizeof line, "+FULLRESYNC %s %" PRIu64 "\r\n", id, f->sent));
-    put(shard, f, line, (size_t)snprintf(line, sizeof line, "$%" PRIu64 "\r\n", f->copy->snapshot.bytes));
+    put(shard, f, line,
+        (size_t)snprintf(line, sizeof line, "$%" PRIu64 "\r\n", f->copy->snapshot.output.bytes));
     atomic_store(&f->state, FOLLOWER_COPIES);
 }
 
 static void send_copy(struct shard *shard, struct follower *f)
 {
-    uint64_t left = f->copy->snapshot.bytes - f->copied;
+    uint64_t left = f->copy->snapshot.output.bytes - f->copied;
     if (left == 0) {
         say_of(shard, CONFIG_LOG_NOTICE, f->session, "was sent the whole snapshot", "");
         leave_copy(shard, f);

@@ -2,7 +2,7 @@
  * serves.
  *
  *   partitions ── images, and what changes ──▶ a scratch file ── one partition at a time ──▶ the snapshot
- *                 behind their cursors                           is loaded again, and written
+ *                 behind their cursors                           is loaded again (rdb_output.h)
  *
  * An RDB has each value in one piece, with its length in front; a large collection changes while it is read.
  * So the partitions are written as images first (store/replay/image.h), which go on telling what changes
@@ -16,44 +16,37 @@
 #ifndef WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 #define WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 
+#include "persist/shard/rdb_output.h"
+#include "persist/shard/scratch_store.h"
 #include "persist/wal/folder.h"
 #include "record/lane.h"
 #include "store/keyspace.h"
 #include "store/replay/image.h"
-#include "store/rdb/rdb_file.h"
 
 #define SNAPSHOT_QUEUE_BYTES (32 << 20)
 #define SNAPSHOT_LATE_BYTES  (256 << 20)
 
 struct snapshot {
-    /* Set before its thread begins. */
-    struct io *io;
+    /* Its io, directory and spare bytes are set before the thread begins, and it is begun before `is_cut`. Its
+     * error is the snapshot's; -ECANCELED: nobody wants it any more. */
+    struct rdb_output output;
+    struct scratch_store store; /* its time is set before `is_cut` */
     char folder[LOG_PATH_MAX / 2];
     char path[LOG_PATH_MAX]; /* of an empty file that its reader has opened; the thread removes the name */
-    const struct slab_memory *memory;
-    size_t limit_bytes;   /* of a partition */
-    uint64_t spare_bytes; /* of the disk, that it leaves to others */
-    uint64_t hash_seed;
-    uint16_t databases;
-    int64_t stream_idmp_duration_s, stream_idmp_maxsize; /* the directives */
-    /* Set before `is_cut`. */
-    struct rdb_file_writer writer; /* has the file's beginning */
-    struct snapshot_size {
-        uint64_t keys, expires;
-    } sizes[PARTITION_DATABASES_MAX];
-    int64_t now_ms;
     /* Shared. */
     struct log_epochs chunks;
     struct inbox inbox;
     _Atomic int64_t longest; /* record, about */
-    _Atomic int error;       /* -errno of what has failed first; -ECANCELED: nobody wants it any more */
     _Atomic bool is_cut, is_over;
-    uint64_t bytes; /* of the file, when it is over */
 };
 
 void snapshot_fail(struct snapshot *snapshot, int error);
+static inline int snapshot_error(const struct snapshot *snapshot)
+{
+    return rdb_output_error(&snapshot->output);
+}
 void snapshot_run(void *snapshot);
-void snapshot_free(struct snapshot *snapshot); /* what it owns, but the io; the thread has ended */
+void snapshot_free(struct snapshot *snapshot); /* what it owns, but the io; the thread is over */
 /* Has the thread got so much to write that images should wait? */
 static inline bool snapshot_is_behind(const struct snapshot *snapshot)
 {

@@ -2,6 +2,7 @@
 """One RDB file of a cluster with a replication factor, and its import (src/cluster/backup/backup.h)."""
 import glob
 import os
+import random
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -76,6 +77,47 @@ def a_backup_under_writes_and_moves_lacks_no_key(t):
                 restored = load(t, backup.result()).conn()
                 equal((restored('DBSIZE'), restored('HLEN', 'pairs')), (KEYS + 1, 40000))
                 equal(len(set(restored('HMGET', 'pairs', *range(0, 40000, 400)))), 1, 'a key is of one moment')
+
+
+@suite.test
+def a_node_that_holds_everything_gives_one_moment_beside_a_witness(t):
+    names = ['turn:%d' % i for i in range(200)]
+    with Cluster(t, 3, QUICK, each=lambda node: ['--cluster-witness', 'yes'] * (node == 3)) as cluster:
+        wait_placed(cluster, 2)
+        c = cluster.nodes[1].conn()
+        c.pipeline([('SET', 'kept:%d' % i, 'x' * 200) for i in range(10 * KEYS)] + [('SET', key, 0) for key in names])
+        with ThreadPoolExecutor(1) as pool:
+            backup = pool.submit(back_up, cluster.nodes[1])
+            while not backup.done():
+                c('EVAL', "for _, key in ipairs(KEYS) do redis.call('INCR', key) end", len(names), *names)
+    restored = load(t, backup.result()).conn()
+    equal(restored('DBSIZE'), 10 * KEYS + len(names))
+    equal(len(set(restored('MGET', *names))), 1, 'values that were written together')
+
+
+@suite.test
+def a_node_that_is_drained_during_its_backup_lacks_no_key(t):
+    with Cluster(t, 2, QUICK) as cluster:
+        server = cluster.nodes[1]
+        c = server.conn()
+        c.pipeline([('SET', 'kept:%d' % i, 'x' * 1000) for i in range(20 * KEYS)])
+        cluster.wait_stable()
+        with ThreadPoolExecutor(1) as pool:
+            backup = pool.submit(back_up, server)
+            wait_until(lambda: server.info('stats')['sync_full'] == '1', 30, 'it has begun', 0.001)
+            c('CLUSTER', 'DRAIN')
+        equal(load(t, backup.result()).conn()('DBSIZE'), 20 * KEYS)
+
+
+@suite.test
+def a_backup_waits_for_a_large_value_on_a_slow_link(t):
+    rate = 200000
+    value = random.Random(1).randbytes(17 * rate)   # takes longer than the wait for an absent holder
+    with placed(t, 2, 1) as cluster:
+        key = key_on(cluster, 2)
+        cluster.call(2, 'SET', key, value)
+        cluster.network.rates[2, 1] = rate
+        true(load(t, back_up(cluster.nodes[1])).conn()('GET', key) == value, 'the value is in the backup')
 
 
 @suite.test
