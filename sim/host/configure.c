@@ -92,6 +92,7 @@ static void add_for_apps(struct options *options, const struct process *process)
         s->grace_ms);
     if (process->run->plan.logs[process->index] == PLAN_KEEPS_NOTHING) add(options, "--save -");
     if (s->factor) add(options, "--cluster-replication-factor %d", s->factor);
+    if (s->backups == BACKUPS_SAVE_RDB) add(options, "--save-rdb yes");
     if (s->users) add(options, "--cluster-shared-settings yes --user configured on >p0");
     if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
     if (s->home && (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))

@@ -33,7 +33,7 @@ static struct io *host_io_create(void *context, int *error)
 }
 static void host_io_destroy(void *context, struct io *io)
 {
-    (void)context;
+    helpers_forget_io(context, io);
     io_destroy(io);
 }
 static bool host_start(void *context, struct shard *shard)
@@ -74,6 +74,12 @@ static bool host_archive_start(void *context, struct archive *archive)
 static bool host_telemetry_start(void *context, struct telemetry *telemetry)
 {
     return start_thread(context, RUN_TELEMETRY);
+}
+
+static int host_thread_start(void *context, enum node_helper helper, struct io *io, void (*run)(void *),
+                             void *argument)
+{
+    return helper_start(context, (int)helper, io, run, argument);
 }
 
 /* process_has_stopped() sees whether these have ended. */
@@ -223,6 +229,7 @@ bool process_start(struct process *process, int shards)
         host.archive_join = host_archive_join;
         host.environment = depot_environment(run);
     }
+    if (run->plan.has_apps) host.thread_start = host_thread_start;
     if (run->plan.has_telemetry) {
         host.telemetry_start = host_telemetry_start;
         host.telemetry_join = host_telemetry_join;
@@ -286,6 +293,7 @@ void process_crash_as(struct process *process, enum io_sim_crash how, bool vanis
     io_sim_node_crash(process->world, how, vanish);
     for (int i = 0; i < SHARDS_MAX; i++)
         if (process->node->shards[i]) io_destroy(shard_io(process->node->shards[i]));
+    helpers_drop(process);
     if (process->node->log) io_destroy(process->node->log->io);
     if (process->node->cluster) io_destroy(process->node->cluster->io);
     if (process->node->archive) { /* it has stacks */
@@ -326,7 +334,7 @@ bool process_has_stopped(const struct process *process)
     bool persists = process->running[RUN_LOG] || process->running[RUN_ARCHIVE];
     if (persists && !atomic_load(&process->node->log->stop)) persist_stop(process->node);
     if (!persists) telemetry_stop(process->node);
-    return !persists && !process->running[RUN_TELEMETRY];
+    return !persists && !process->running[RUN_TELEMETRY] && !helpers_run(process);
 }
 
 void process_end(struct process *process)

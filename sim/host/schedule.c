@@ -22,6 +22,7 @@ struct candidate {
 
 static struct io *io_of(const struct process *process, int actor)
 {
+    if (actor >= RUN_HELPER) return process->helpers[actor - RUN_HELPER].io;
     if (actor == RUN_LOG) return process->node->log->io;
     if (actor == RUN_CLUSTER) return process->node->cluster->io;
     if (actor == RUN_ARCHIVE) return archive_io(process->node->archive);
@@ -154,7 +155,9 @@ bool schedule_step(struct run *run, int64_t not_after_us)
     int count = collect(run, candidates, &next_us);
     if (count > 0) {
         const struct candidate *who = &candidates[choose(run, candidates, count)];
-        if (who->shard >= RUN_SHARDS_MAX)
+        if (who->shard >= RUN_HELPER)
+            helper_go_on(who->process, who->shard);
+        else if (who->shard >= RUN_SHARDS_MAX)
             turn_whole(who->process, who->shard, io_of(who->process, who->shard));
         else
             turn_go_on(who->process, who->shard);

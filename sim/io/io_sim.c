@@ -323,7 +323,14 @@ static int sim_turn(struct io *io, int64_t deadline_us, struct io_completion *ou
     if (deadline_us <= sim_of_io(s)->now_us)
         s->deadline_fired = true; /* the caller is busy and comes again */
     s->maybe_ready = is_ready(s);
+    if (n == 0 && s->block) s->block(s->block_context);
     return n;
+}
+
+void io_sim_block_with(struct io *io, void (*block)(void *context), void *context)
+{
+    sim_of(io)->block = block;
+    sim_of(io)->block_context = context;
 }
 
 void io_sim_sleep(struct io *io, int64_t deadline_us)

@@ -129,8 +129,10 @@ struct sim_chunk; /* received bytes of this turn */
 struct sim_io {
     struct io base;
     struct sim_node *node;
-    struct list link; /* in sim.ios */
-    int number;       /* within the node */
+    struct list link;             /* in sim.ios */
+    int number;                   /* within the node */
+    void (*block)(void *context); /* io_sim_block_with(), or NULL */
+    void *block_context;
     /* False: it is not ready, nobody need look closer. Whatever may make it ready sets this. */
     bool maybe_ready;
     bool woken, deadline_fired;

@@ -27,6 +27,8 @@ int64_t io_sim_now_us(const struct io_world *world);
 /* The first half of an io_wait(), for callers that do the other one in a later step: what was submitted is
  * under way, and the io is ready from the deadline on. */
 void io_sim_sleep(struct io *io, int64_t deadline_us);
+/* For a thread that blocks: where its io_wait() would sleep, it calls `block`, and then returns 0. */
+void io_sim_block_with(struct io *io, void (*block)(void *context), void *context);
 /* Lets time go on within a turn: each io_monotonic_us() comes `us` after the one before. After the turn its
  * caller asks what that has cost, and may give the io its next turn only so much later. */
 void io_sim_look_cost(struct io *io, int64_t us);

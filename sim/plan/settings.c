@@ -224,6 +224,7 @@ static void drop_idle(struct settings *s)
     if (!s->cluster || s->home == HOME_ALL) s->ledger = s->settled = 0;
     if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;
+    if (s->large) s->backups = 0; /* `cost` counts elements, and a backup's slices are measured in time */
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;
     s->noise = s->cold = s->reckless = 0;

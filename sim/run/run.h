@@ -34,7 +34,9 @@
 #define RUN_CLUSTER    (RUN_SHARDS_MAX + 1)
 #define RUN_ARCHIVE    (RUN_SHARDS_MAX + 2)
 #define RUN_TELEMETRY  (RUN_SHARDS_MAX + 3)
-#define RUN_ACTORS_MAX (RUN_SHARDS_MAX + 4)
+#define RUN_HELPER     (RUN_SHARDS_MAX + 4) /* plus an enum node_helper */
+#define RUN_HELPERS    2
+#define RUN_ACTORS_MAX (RUN_HELPER + RUN_HELPERS)
 #define RUN_HTTP_PORT  8379
 #define PROCESS_GONE   INT64_MAX /* as `restart_at_us`: it has no disk, and is not expected back */
 struct run;
@@ -108,6 +110,10 @@ struct process {
     } gathering[64];            /* sessions that need several partitions and wait for one, as last seen */
     bool lying[RUN_ACTORS_MAX]; /* it has announced that it sleeps, and waits */
     struct turn turn[RUN_SHARDS_MAX];
+    struct helper {
+        struct fiber *fiber; /* NULL: it does not run */
+        struct io *io;       /* until the node destroys it */
+    } helpers[RUN_HELPERS];
     int64_t paused_until_us, restart_at_us;
     int64_t stop_asked_us;  /* an orderly stop is under way since; 0: none */
     uint64_t stop_held;     /* shards that have said that they are done, and then perhaps stood still */
@@ -204,6 +210,14 @@ void turns_drop(struct process *process);                    /* none of them goe
  * the end of another. */
 void turn_point(struct process *process, int shard, int point);
 void turn_await_end(struct process *process, int shard);
+
+/* ---- helpers.c: threads that block ---- */
+
+int helper_start(struct process *process, int kind, struct io *io, void (*run)(void *), void *argument);
+void helper_go_on(struct process *process, int actor); /* until it waits for its io, or ends */
+void helpers_forget_io(struct process *process, const struct io *io);
+bool helpers_run(const struct process *process);
+void helpers_drop(struct process *process); /* the process is dead */
 
 /* ---- scheduler ---- */
 
