@@ -79,7 +79,7 @@ bool backup_keys_are_owed(const struct process *process, bool is_local);
 void backup_pairs_begin(struct backup *backup);
 void backup_pairs_tick(struct backup *backup);
 void backup_pairs_note_sources(struct backup *backup); /* whenever the node's map may have changed */
-void backup_pairs_note_command(struct process *process, const struct executed *executed);
+void backup_pairs_note_command(struct process *process, const struct executed *x);
 
 /* ---- judge.c ---- */
 void backup_judge(struct backup *backup, struct slice file);

@@ -8,14 +8,14 @@
  * which follows the changes until it is through. So each partition is as it was at one moment, but not all at
  * the same one. If the holder fails or gives the partition up, that begins again at another.
  *
- * An answer may take any time. It is awaited for as long as its link is up and its holder does not hang, and an
- * image stays open for as long as its link is up. For that, whatever loses a message closes the link. A backup
- * fails if a partition has had no holder for PATIENCE_US, or has been begun ATTEMPTS_MAX times.
+ * An answer may take any time. It is awaited for as long as its link is up and its holder does not hang, and
+ * an image stays open for as long as its link is up. For that, whatever loses a message closes the link. A
+ * backup fails if a partition has had no holder for PATIENCE_US, or has been begun ATTEMPTS_MAX times.
  *
  *     LINK_BACKUP   ASK u8    | number | partition u8 | begins it u8
  *                   ANSWER u8 | number | enum answer_kind u8 | has TTLs of fields u8 | records
  *
- * A question that does not begin a partition, and is not for the one that is open, closes that and is refused.
+ * A question that neither begins a partition nor is for the open one closes that, and is refused.
  *
  * Bounds: one question is under way. Its answer has about ANSWER_BYTES, and the changes since the one before.
  * All of it runs on shard 0. Tests: test/blackbox/placement/whole_backup_test.py. */

@@ -2,8 +2,8 @@
  * (with deadlines of hash fields: Redis 7.4). `weft-server --export FILE`: what `dir` holds is loaded and
  * written, and the node ends, with exit status 1 if the file could not be written.
  *
- * A file that is there already is left alone. Threading: shard 0's, between its turns; it blocks for one write
- * of rdb_output.h in each step. Tests: test/blackbox/persistence/load_test.py. */
+ * A file that is there already is left alone. Threading: shard 0's, between its turns; it blocks for one
+ * write of rdb_output.h in each step. Tests: test/blackbox/persistence/load_test.py. */
 #ifndef WEFT_PERSIST_SHARD_EXPORT_H
 #define WEFT_PERSIST_SHARD_EXPORT_H
 

@@ -24,8 +24,7 @@ void followers_set_gate(struct shard *shard, snapshot_gate *gate)
     followers_state(shard)->gate = gate;
 }
 
-/* Refuses some of those who wait. Returns the one of the others that has waited longest and is not delayed, or
- * NULL. */
+/* Refuses some of those who wait. Returns the oldest request that may be served now, or NULL. */
 static const struct follower *ask_gate(struct shard *shard, struct followers *all)
 {
     snapshot_gate *gate = followers_state(shard)->gate;

@@ -27,8 +27,8 @@
 #define SNAPSHOT_LATE_BYTES  (256 << 20)
 
 struct snapshot {
-    /* Its io, directory and spare bytes are set before the thread begins, and it is begun before `is_cut`. Its
-     * error is the snapshot's; -ECANCELED: nobody wants it any more. */
+    /* Its io, directory and spare bytes are set before the thread begins, and it is begun before `is_cut`.
+     * Its error is the snapshot's; -ECANCELED: nobody wants it any more. */
     struct rdb_output output;
     struct scratch_store store; /* its time is set before `is_cut` */
     char folder[LOG_PATH_MAX / 2];
