@@ -47,6 +47,7 @@ struct service {
                             const struct command_wait *wants);
     bool (*is_durable)(const struct shard *shard, uint64_t epoch); /* for WAITAOF: is this node's WAL? */
     int64_t (*buffered_bytes)(const struct node *node); /* memory that causes no eviction; any thread */
+    bool (*lacks_data)(const struct node *node);        /* so that its files are no backup; any thread */
     int64_t (*adjust_clock_us)(const struct node *node, struct io *io, int64_t wall_us); /* any thread */
     void (*free_node)(struct node *node); /* after all shards are destroyed */
     /* A session with SESSION_FOLLOWER belongs to a service, which decides what it may run. */

@@ -287,7 +287,7 @@ static void go_on_with_image(struct shard *shard, unsigned node, struct loan *lo
     const int64_t until_us = io_monotonic_us(shard_io(shard)) + SLICE_US;
     const struct peers_shard *peers = peers_state(shard);
     const bool serves = peers->serves && bitmap_has(&peers->map->served, loan->partition) &&
-                        !bitmap_has(&peers->map->orphaned, loan->partition);
+                        shared_has(&peers->cluster->wholeness.whole, loan->partition);
     bool has_more = serves;
     while (has_more && (has_more = image_some(&loan->followed.image, LIMIT(image_bytes))) &&
            buffer_len(&loan->records) < ANSWER_BYTES) {

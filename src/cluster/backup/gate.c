@@ -9,16 +9,31 @@ static struct snapshot_verdict refuse(const char *reason)
     return (struct snapshot_verdict){SNAPSHOT_REFUSED, reason};
 }
 
-/* Why the holders' partitions together may lack keys; NULL: they do not. */
-static const char *find_gap(const struct shard *shard)
+static bool reaches_all(const struct placement_map *map, const struct cluster *cluster)
 {
+    for (uint64_t nodes = map->members & ~map->linked; nodes; nodes &= nodes - 1)
+        if (!atomic_load(&cluster->nodes[__builtin_ctzll(nodes)].is_relayed)) return false;
+    return true;
+}
+
+/* Whether a backup from `source` would be whole, now or after a wait. */
+static struct snapshot_verdict judge_backup(struct shard *shard, int64_t asked_us,
+                                            enum snapshot_source source)
+{
+    struct cluster *cluster = shard_node(shard)->cluster;
     struct home_text patterns;
-    if (home_patterns(&shard_node(shard)->cluster->home, &patterns, NULL))
-        return "keys are moving because cluster-home-keys has changed. Try again when that is complete";
-    if (!bitmap_is_empty(&peers_state(shard)->map->orphaned))
-        return "all holders of some partitions are away, so the backup would lack keys. Start one of them, "
-               "or run CLUSTER FORGET for those that are lost";
-    return NULL;
+    const char *why = NULL;
+    enum wholeness state = wholeness_since(cluster, asked_us, &why);
+    if (MUTANT(backup_skips_home_keys) && atomic_load(&cluster->wholeness.partitions) == WHOLENESS_WHOLE)
+        state = WHOLENESS_WHOLE;
+    if (state == WHOLENESS_GIVEN_UP) return refuse(why);
+    /* A key that is moving may be in neither place, on a node that is not the home. */
+    const bool keys_move = home_patterns(&cluster->home, &patterns, NULL);
+    if (keys_move && !reaches_all(peers_state(shard)->map, cluster))
+        return refuse("keys are moving because cluster-home-keys has changed, which needs every member. Try "
+                      "again when that is complete");
+    return (struct snapshot_verdict){keys_move || state == WHOLENESS_LACKING ? SNAPSHOT_DELAYED : source,
+                                     NULL};
 }
 
 struct snapshot_verdict backup_gate(struct shard *shard, const struct snapshot_request *request)
@@ -27,7 +42,7 @@ struct snapshot_verdict backup_gate(struct shard *shard, const struct snapshot_r
     bool holds_everything = bitmap_covers(map->served, bitmap_all());
     if (MUTANT(backup_is_torn) && map->is_partial && request->is_backup) holds_everything = false;
     if (!request->is_backup && !holds_everything) return refuse(FOLLOWER_ONLY_A_PART);
-    const char *gap = request->is_backup && map->is_partial ? find_gap(shard) : NULL;
-    if (gap) return refuse(gap);
-    return (struct snapshot_verdict){holds_everything ? SNAPSHOT_OWN : SNAPSHOT_GATHERED, NULL};
+    /* A replica gets what the node lacks later, as changes. */
+    if (!request->is_backup && request->is_resumable) return (struct snapshot_verdict){SNAPSHOT_OWN, NULL};
+    return judge_backup(shard, request->asked_us, holds_everything ? SNAPSHOT_OWN : SNAPSHOT_GATHERED);
 }

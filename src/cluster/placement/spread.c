@@ -311,7 +311,7 @@ void spread_decide(struct cluster_thread *t)
         atomic_fetch_add(&t->shared->members_round, 1);
         cluster_visit(t, bitmap_all());
     }
-    spread->draft.orphaned = wholeness_end_step(t, &view, !counts.awaited);
+    wholeness_end_step(t, &view, !counts.awaited);
     spread->draft.members = view.members;
     spread->draft.linked = view.linked | node_id_bit(t->shared->node);
     spread->draft.draining = view.draining;

@@ -403,6 +403,11 @@ static int64_t buffered_bytes(const struct node *node)
     return node->cluster ? (int64_t)cluster_memory_bytes(node->cluster) : 0;
 }
 
+static bool lacks_data(const struct node *node)
+{
+    return node->cluster && wholeness_is_first_copy(node->cluster);
+}
+
 static const struct change_sink sink = {
     .annotate = take_record, .commit = commit, .suspend = suspend, .resume = resume};
 
@@ -417,6 +422,7 @@ const struct service peers_service = {
     .count_copies = peers_count_copies,
     .sources_changed = peers_sources_changed,
     .buffered_bytes = buffered_bytes,
+    .lacks_data = lacks_data,
     .adjust_clock_us = adjust_clock_us,
     .due_us = due_us,
     .begin = begin,

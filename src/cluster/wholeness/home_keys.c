@@ -23,12 +23,14 @@ static int64_t follow_home(struct cluster_thread *t)
         return t->now_us;
     }
     if (status->home_log_us > own->contact_us) own->contact_us = status->home_log_us;
-    if (!own->target_us || own->target.term != status->term) {
+    const bool is_replaced = !status->is_current || t->home->source.state > SOURCE_FOLLOWS;
+    if (is_replaced) own->is_complete = false;
+    if (is_replaced || !own->target_us || own->target.term != status->term) {
         own->target = status->home_log;
         own->target_us = status->home_log_us;
     }
     const struct home_mark applied = home_applied_mark(t);
-    if (!status->is_current || !has_reached(&t->home->ring.newest, &own->target) ||
+    if (is_replaced || !has_reached(&t->home->ring.newest, &own->target) ||
         !has_reached(&applied, &own->target))
         return 0;
     const int64_t complete_us = own->target_us;
@@ -89,11 +91,12 @@ void wholeness_step_home_keys(struct cluster_thread *t)
     own->has_been_unmoved |= !is_used && atomic_load(&t->shared->serves);
     const int64_t complete_us = follow_home(t);
     if (complete_us > own->complete_us) own->complete_us = complete_us;
+    own->is_complete |= complete_us != 0;
     const bool is_homeless = is_silent_since(t, own->contact_us);
     const bool is_needed = is_used && has_patterns(t);
     const enum wholeness state = !is_needed         ? WHOLENESS_WHOLE
                                  : is_homeless      ? WHOLENESS_GIVEN_UP
-                                 : own->complete_us ? WHOLENESS_WHOLE
+                                 : own->is_complete ? WHOLENESS_WHOLE
                                                     : WHOLENESS_LACKING;
     if (state == WHOLENESS_GIVEN_UP && atomic_load(&shared->home_keys) != state && !t->stop_us)
         cluster_notify(
@@ -103,6 +106,10 @@ void wholeness_step_home_keys(struct cluster_thread *t)
             (double)(ELECTION_US + t->spread.patience_us) / 1e6);
     /* This runs in every iteration, and other threads seldom look. */
     atomic_store_explicit(&shared->home_keys_us, is_needed ? own->complete_us : INT64_MAX,
+                          memory_order_release);
+    atomic_store_explicit(&shared->has_no_home_keys,
+                          is_needed && !own->is_complete && t->home->status->group &&
+                              !home_applied_mark(t).term,
                           memory_order_release);
     atomic_store_explicit(&shared->home_keys, state, memory_order_release);
     atomic_store_explicit(&shared->has_had_home_keys, !is_used || has_all_for_clients(t) || is_homeless,

@@ -50,6 +50,7 @@ struct wholeness_state {
     int64_t target_us;       /* 0: there is none */
     int64_t complete_us;     /* the last `target_us` whose entry has been applied */
     int64_t contact_us;      /* with a home that has a lease; or when this node began to serve */
+    bool is_complete;        /* since then its keys have not been replaced by a copy */
     bool has_been_current, has_been_unmoved;
     bool has_patterns;
     uint32_t keys_version; /* as of which that holds */
@@ -59,8 +60,7 @@ struct wholeness_state {
 void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *view);
 /* For each partition. True: this node must not begin to serve it. */
 bool wholeness_judge(struct cluster_thread *t, const struct spread_view *view, unsigned p);
-/* Returns the partitions that are given up, here or by all their holders in reach. */
-struct bitmap256 wholeness_end_step(struct cluster_thread *t, const struct spread_view *view, bool has_share);
+void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view, bool has_share);
 void wholeness_note_holding(struct cluster_thread *t, unsigned p, enum holding state); /* a new one */
 /* For a new report. Returns the partitions that have become whole there, so that it has more of them. */
 struct bitmap256 wholeness_take_report(struct replog *log);

@@ -136,7 +136,7 @@ static struct wholeness_notice find_given_up(const struct cluster_thread *t, con
     return all;
 }
 
-struct bitmap256 wholeness_end_step(struct cluster_thread *t, const struct spread_view *view, bool has_share)
+void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view, bool has_share)
 {
     struct wholeness_shared *shared = &t->shared->wholeness;
     const bool is_lacking = update_notice(t) || !t->spread.has_started;
@@ -163,7 +163,6 @@ struct bitmap256 wholeness_end_step(struct cluster_thread *t, const struct sprea
                                                     : WHOLENESS_WHOLE);
     if (has_share && t->spread.has_started) atomic_store(&shared->has_had_share, true);
     wholeness_update_record(t);
-    return all.given_up;
 }
 
 /* ---- peers ---- */

@@ -20,7 +20,7 @@ bool wholeness_expects_data(const struct cluster *cluster)
            (!atomic_load(&shared->has_had_home_keys) && atomic_load(&cluster->home.serving_term));
 }
 
-static const char *why_given_up(const struct wholeness_shared *shared)
+static const char *why_given_up(const struct wholeness_shared *shared, bool needs_home)
 {
     if (atomic_load(&shared->has_met_nobody))
         return "this node has started empty and has reached none of its seeds, so the backup may lack keys. "
@@ -28,7 +28,7 @@ static const char *why_given_up(const struct wholeness_shared *shared)
     if (atomic_load(&shared->partitions) == WHOLENESS_GIVEN_UP)
         return "all holders of some partitions are away, so the backup would lack keys. Start one of them, "
                "or run CLUSTER FORGET for those that are lost";
-    if (atomic_load(&shared->home_keys) == WHOLENESS_GIVEN_UP)
+    if (needs_home && atomic_load(&shared->home_keys) == WHOLENESS_GIVEN_UP)
         return "this node reaches no home, so the backup may lack writes to home keys. Back up another "
                "member, or bring a majority of the voters back";
     return NULL;
@@ -37,14 +37,23 @@ static const char *why_given_up(const struct wholeness_shared *shared)
 enum wholeness wholeness_since(const struct cluster *cluster, int64_t since_us, const char **why)
 {
     const struct wholeness_shared *shared = &cluster->wholeness;
-    *why = why_given_up(shared);
+    /* A backup that has its home keys goes on if the home is lost later. */
+    const bool has_home_keys = atomic_load(&shared->home_keys_us) >= since_us &&
+                               atomic_load(&shared->home_keys) != WHOLENESS_LACKING &&
+                               !atomic_load(&shared->has_no_home_keys);
+    *why = why_given_up(shared, !has_home_keys);
     if (*why) return WHOLENESS_GIVEN_UP;
-    const bool has_all =
-        atomic_load(&shared->partitions) == WHOLENESS_WHOLE && atomic_load(&shared->home_keys_us) >= since_us;
+    const bool has_all = has_home_keys && atomic_load(&shared->partitions) == WHOLENESS_WHOLE;
     return has_all ? WHOLENESS_WHOLE : WHOLENESS_LACKING;
+}
+
+bool wholeness_is_first_copy(const struct cluster *cluster)
+{
+    return atomic_load(&cluster->wholeness.has_no_home_keys) ||
+           (!cluster_takes_clients(cluster) && atomic_load(&cluster->wholeness.awaits_creditor));
 }
 
 bool wholeness_is_given_up(const struct cluster *cluster)
 {
-    return why_given_up(&cluster->wholeness) != NULL;
+    return why_given_up(&cluster->wholeness, true) != NULL;
 }

@@ -37,9 +37,10 @@ struct wholeness_shared {
     /* Monotonic: it has every write to home keys that was acknowledged before then. INT64_MAX: the cluster
      * has no home keys. */
     _Atomic int64_t home_keys_us;
-    _Atomic bool awaits_creditor; /* that has reported data (rule.h) */
-    _Atomic unsigned missing;     /* partitions that are given up, here or by all their holders in reach */
-    _Atomic bool has_met_nobody;  /* it has started empty, and has reached none of its seeds */
+    _Atomic bool has_no_home_keys; /* not even old ones, though it knows of a home log */
+    _Atomic bool awaits_creditor;  /* that has reported data (rule.h) */
+    _Atomic unsigned missing;      /* partitions that are given up, here or by all their holders in reach */
+    _Atomic bool has_met_nobody;   /* it has started empty, and has reached none of its seeds */
     _Atomic bool has_had_share, has_had_home_keys; /* since its start, they have ceased to be LACKING */
 };
 
@@ -52,6 +53,7 @@ bool wholeness_expects_data(const struct cluster *cluster);
 /* For a backup that was asked for at `since_us`, by the monotonic clock. With WHOLENESS_GIVEN_UP, `why` gets
  * the cause and the remedy. */
 enum wholeness wholeness_since(const struct cluster *cluster, int64_t since_us, const char **why);
-bool wholeness_is_given_up(const struct cluster *cluster); /* anything */
+bool wholeness_is_first_copy(const struct cluster *cluster); /* it is still getting data that it never had */
+bool wholeness_is_given_up(const struct cluster *cluster);   /* anything */
 
 #endif

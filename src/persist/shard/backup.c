@@ -11,6 +11,7 @@
 #include "persist/shard/export.h"
 #include "persist/shard/rdb_output.h"
 #include "persist/shard/scratch_store.h"
+#include "shard/service.h"
 
 #define PASS_BYTES  (64u << 20)  /* of the image, whose partitions are in memory at once */
 #define SLICE_BYTES (256u << 10) /* that are read at once, or somewhat more */
@@ -269,6 +270,13 @@ static void run(void *argument)
     log_wake(log);
 }
 
+static bool lacks_data(const struct node *node)
+{
+    for (const struct service *const *at = node->services; *at; at++)
+        if ((*at)->lacks_data && (*at)->lacks_data(node)) return true;
+    return false;
+}
+
 bool backup_begin(struct node *node)
 {
     struct log *log = node->log;
@@ -283,6 +291,11 @@ bool backup_begin(struct node *node)
     b->is_share = log->noted_extent == LOG_EXTENT_SHARE;
     atomic_store(&log->backup_ends, false);
     atomic_store(&log->backup_runs, true);
+    if (lacks_data(node)) {
+        snprintf(b->why, sizeof b->why, "this node is still copying its data from the cluster");
+        end(b);
+        return false;
+    }
     b->io = node->host.io_create(node->host.context, &error);
     if (b->io) error = node->host.thread_start(node->host.context, NODE_HELPER_SAVE_RDB, b->io, run, b);
     if (!error) return true;

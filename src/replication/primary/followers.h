@@ -46,8 +46,9 @@ int64_t followers_count_good(const struct node *node, const struct config *confi
 #define FOLLOWER_ONLY_A_PART "This node holds only a part of the cluster's data, so it cannot have a replica"
 
 struct snapshot_request {
-    bool is_backup;   /* no changes follow it */
-    int64_t asked_us; /* monotonic */
+    bool is_backup;    /* no changes follow it */
+    bool is_resumable; /* by PSYNC. redis-cli before 6.2 asks for its backups as an old replica does */
+    int64_t asked_us;  /* monotonic */
 };
 enum snapshot_source {
     SNAPSHOT_OWN,      /* the node's partitions, at one moment */

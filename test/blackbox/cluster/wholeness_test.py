@@ -211,13 +211,16 @@ def after_a_restore_with_home_keys_ready_means_that_commands_work(t):
 
 @suite.test
 def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
-    with homed(t, 3, '--appendonly', 'yes', keys='*') as cluster:
+    with homed(t, 3, '--appendonly', 'yes', '--save-rdb', 'yes', keys='*') as cluster:
         home = wait_home(cluster)
         node = others(cluster, home)[0]
         fill(cluster, home)
         slow_down(cluster, node)
         start_empty(cluster.nodes[node])
         cluster.wait_joined()
+        wait_home(cluster)
+        cluster.call(node, 'SAVE')
+        equal(cluster.nodes[node].info('persistence')['save_rdb_last_status'], 'err')
         waiting = ask_for_backup(cluster.nodes[node])
         wait_until(lambda: cluster.nodes[node].info('replication')['connected_slaves'] == '1', 60, 'it is asked')
         cluster.network.rates = {}

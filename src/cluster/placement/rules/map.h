@@ -43,7 +43,6 @@ struct placement_map {
     uint64_t unfit;                     /* members that cannot write or have stalled */
     struct bitmap256 served;            /* by this node */
     struct bitmap256 local;             /* those of `served` for which it is `nearest` */
-    struct bitmap256 orphaned;          /* served without their data (wholeness/wholeness.h) */
     char zones[ORIGIN_NODES][MEMBER_ZONE_MAX];
     struct placement_partition partitions[PARTITION_COUNT];
 };
