@@ -19,6 +19,7 @@
 #include "cluster/settings/settings.h"
 #include "cluster/shard/peers.h"
 #include "persist/shard/persist.h"
+#include "persist/shard/redis_files.h"
 #include "shard/shard.h"
 #include "telemetry/telemetry.h"
 
@@ -237,8 +238,8 @@ static void warn_of_foreign_files(struct node *node, const struct config *config
         if (!import_exists(shard_io(node->shards[0]), paths[i])) continue;
         snprintf(line, sizeof line,
                  "%.300s is not loaded, because weft's own data in " LOG_FOLDER
-                 " takes precedence. To load it in place of that data, start once with `--import %.300s`",
-                 paths[i], paths[i]);
+                 " takes precedence. To load it in place of that data, start once with `--import`",
+                 paths[i]);
         node->host.log(node->host.context, CONFIG_LOG_WARNING, line);
     }
 }
@@ -282,8 +283,27 @@ static bool import_share(struct node *node, const struct config *config, char *e
                       error_len);
 }
 
+/* Files keep their names while the command line has them, or warn_of_unread_aof() tells the user to put them
+ * there. The snapshot goes first, since it must never be found without the newer append-only files. */
+static void note_outdated_files(struct node *node, const struct config *config)
+{
+    const char *const paths[REDIS_FILES_MAX] = {config->dbfilename.ptr, config->appenddirname.ptr,
+                                                config->appendfilename.ptr};
+    const bool has_other_data = (node->found && node->found->count) || config->import_file.len;
+    const char *outdated[REDIS_FILES_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < REDIS_FILES_MAX; i++) {
+        const bool is_named = config->import_file.len && strstr(config->import_file.ptr, paths[i]);
+        const bool is_unread_aof = i > 0 && !config->appendonly && !has_other_data;
+        if (!is_named && !is_unread_aof && import_exists(shard_io(node->shards[0]), paths[i]))
+            outdated[count++] = paths[i];
+    }
+    redis_files_note(node, config, outdated, count);
+}
+
 static bool load(struct node *node, const struct config *config, char *error, size_t error_len)
 {
+    note_outdated_files(node, config);
     if (node->found && node->found->count) {
         warn_of_foreign_files(node, config);
         return import_recall_functions(node, error, error_len) && load_own(node, error, error_len);

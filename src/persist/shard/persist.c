@@ -15,6 +15,7 @@
 #include "session/waiter.h"
 #include "persist/shard/backup.h"
 #include "persist/shard/load.h"
+#include "persist/shard/redis_files.h"
 #include "shard/execute.h"
 #include "shard/sink.h"
 #include "shard/take.h"
@@ -606,6 +607,11 @@ static int64_t owner(void *context, const char *path, int64_t *self)
     return node->host.process_of(node->host.context, path);
 }
 
+static void saved(void *context)
+{
+    redis_files_follow_snapshot(context);
+}
+
 static bool back_up(void *context)
 {
     return backup_begin(context);
@@ -747,6 +753,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
     const struct log_host host = {.context = node,
                                   .spans = node->spans,
                                   .changed = changed,
+                                  .saved = saved,
                                   .say = say,
                                   .owner = node->host.process_of ? owner : NULL,
                                   .back_up = node->host.thread_start ? back_up : NULL};
@@ -790,6 +797,7 @@ void persist_close(struct node *node)
 {
     if (node->found) log_found_free(node->found);
     if (node->found && !node->log) free(node->found->place.tail); /* otherwise the log owns it */
+    if (node->found) free(atomic_load(&node->found->redis_files));
     free(node->found);
     if (node->archive) {
         node->host.io_destroy(node->host.context, archive_io(node->archive));

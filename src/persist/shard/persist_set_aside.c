@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 
+#include "persist/shard/redis_files.h"
 #include "persist/wal/mode.h"
 #include "persist/wal/orphans.h"
 
@@ -138,6 +139,9 @@ void persist_loaded(struct shard *shard)
     struct node *node = shard_node(shard);
     if (!node->log || !node->found->count || !node->host.process_of) return;
     if (atomic_fetch_add(&node->found->shards_loaded, 1) + 1 < node->loading.shards) return;
-    if (persist_is_on(shard_config(shard)) || belongs_to_another_server(node)) return;
-    if (is_wal(shard_io(shard), node)) set_aside(shard_io(shard), node);
+    if (belongs_to_another_server(node)) return;
+    if (persist_is_on(shard_config(shard)))
+        redis_files_rename(node, shard_io(shard));
+    else if (is_wal(shard_io(shard), node))
+        set_aside(shard_io(shard), node);
 }

@@ -113,6 +113,7 @@ static void closed(struct log *log, int64_t result)
     char mention[SPAN_MENTION_LEN + 1];
     log_say(log, CONFIG_LOG_NOTICE, "Saved: %.1f MB in %.1f s%s", (double)log->image.bytes / 1e6,
             (double)(log->now_us - log->image_began_us) / 1e6, span_mention(log->image_span, mention));
+    if (log->host.saved) log->host.saved(log->host.context);
     if (atomic_load(&log->backs_up) && log->host.back_up && log->host.back_up(log->host.context))
         set_state(log, LOG_IMAGE_BACKED_UP);
     else

@@ -39,6 +39,8 @@ struct log_host {
     void (*say)(void *context, enum config_log level, const char *sentence);
     /* The running process that this file names, 0: none; and who we are. NULL: there is only one. */
     int64_t (*owner)(void *context, const char *path, int64_t *self);
+    /* A snapshot has become durable, which no client has been told yet. May be NULL. */
+    void (*saved)(void *context);
     /* Begins to write the image at log->place once more, as a snapshot for Redis; log->backup_runs until that
      * is done. False: it could not begin. NULL: there are none. */
     bool (*back_up)(void *context);

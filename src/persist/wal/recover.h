@@ -44,7 +44,9 @@ struct log_found {
     bool has_tickets;   /* the folder has LOG_TICKETS */
     uint64_t cut_bytes; /* of a torn tail, or behind a damage that is repaired, */
     size_t dropped;     /* and so many segments behind that */
+    struct redis_files *_Atomic redis_files; /* persist/shard/redis_files.h; malloc'ed, or NULL */
     /* Set while the files are loaded. */
+    uint64_t checksum; /* of all files; only on a cluster member, by shard 0 */
     _Atomic uint16_t shards_loaded;
     bool looks_like_wal; /* log_replay_looks_like_wal() */
 };

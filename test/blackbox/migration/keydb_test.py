@@ -123,7 +123,7 @@ def its_configuration_and_snapshot_are_taken_over(t):
     true(b'Dropped' not in s.log(), s.log_tail())
     s.conn()('SAVE')
     end(s)
-    os.remove(os.path.join(s.dir, 'keydb.rdb'))
+    os.remove(os.path.join(s.dir, 'keydb.rdb.before-weft'))
     equal(data_of(s.start()), WANTED, 'from its own snapshot')
 
 

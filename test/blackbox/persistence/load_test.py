@@ -66,7 +66,8 @@ def loads(t, peer, encodings):
     found.conn()('SET', 'another', 'one')
     found.process.terminate()
     found.process.wait()
-    equal(sum_of(os.path.join(found.dir, 'dump.rdb')), before)
+    [kept] = [name for name in os.listdir(found.dir) if name.startswith('dump.rdb')]    # renamed if it has saved
+    equal(sum_of(os.path.join(found.dir, kept)), before)
     found.process = None
 
 
