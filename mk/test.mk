@@ -29,7 +29,7 @@ $(UNIT):
 COMMA   := ,
 STARVED := malloc calloc realloc aligned_alloc free io_wait io_attach io_send io_send_lazy io_close io_wake
 STARVED_TESTS := script load log_cases log_recover client_pause replica service tunable crdt_repair_faults \
-    crdt_starved migrate
+    crdt_derived crdt_starved migrate
 $(STARVED_TESTS:%=$(OUT)/test/unit/%_test): \
     LDLIBS += $(STARVED:%=-Wl,--wrap=%)
 $(OUT)/test/unit/script_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_listen_tcp io_file_load \

@@ -167,6 +167,7 @@ SLOW = [
     waiting('sentinel-port', 25, 'test/blackbox/cluster/sentinel_port_test.py --server {server} --shards 2'),
     waiting('shared-config', 65, 'test/blackbox/cluster/shared_config_test.py --server {server} --shards 2', parts=2),
     waiting('wholeness', 70, 'test/blackbox/cluster/wholeness_test.py --server {server} --shards 2', parts=2),
+    waiting('repeats', 90, 'test/blackbox/cluster/repeats_test.py --server {server} --shards 2', parts=2),
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
     waiting('tls-links', 50, 'test/blackbox/cluster/tls_links_test.py --server {server} --shards 2', parts=2),
     # commands
@@ -230,6 +231,7 @@ SLOW = [
     busy('round-trip', 6, 'test/blackbox/migration/round_trip_test.py --server {server} --shards 2'),
     # persistence
     busy('load', 20, 'test/blackbox/persistence/load_test.py --server {server} --shards 3'),
+    busy('redis-files', 5, 'test/blackbox/persistence/redis_files_test.py --server {server} --shards 2'),
     busy('stop-start', 20, 'test/blackbox/persistence/stop_start_test.py --server {server} --shards 2'),
     waiting('waitaof', 40, 'test/blackbox/persistence/waitaof_test.py --server {server} --shards 2'),
     # placement

@@ -1,6 +1,7 @@
 /* Adoption: how data without dots gets into a cluster. It comes from a former standalone server, an RDB or
- * AOF file, or a member of release 0.1.0. If two nodes gave dots to the same data, a join would double every
- * list. So such nodes take turns, the newest data first, and each copies the cluster before it writes,
+ * AOF file, or a member of release 0.1.0. Nodes with the same files give the data the same dots
+ * (crdt/partition/derived.h). Different files may have the same keys too, and a join would double these
+ * lists. So such nodes take turns, the newest data first, and each copies the cluster before it writes,
  * with a replication factor only the partitions that it has keys of.
  *
  *     LOADING ─▶ SURVEYS ─▶ STASHES ─▶ JOINS ─▶ WRITES ─▶ SAVES ─▶ SPREADS ─▶ MEMBER
@@ -9,9 +10,9 @@
  *
  *     SURVEYS  asks its seeds what they are and have (survey.h), until it is its turn. It has no links.
  *              It stays here while a member of 0.1.0 runs, since that member's data still changes.
- *     STASHES  turns its data into commands, and empties the partitions.
+ *     STASHES  sets its data aside, and empties the partitions.
  *     JOINS    catches up as an empty node.
- *     WRITES   runs the commands: the keys that the cluster lacks, or, if the cluster began with another
+ *     WRITES   adds the keys that the cluster lacks, or, if the cluster began with another
  *              copy of the same 0.1.0 data, the changes that only this node had (basis.h).
  *     SAVES    writes the first snapshot with dots.
  *     SPREADS  waits until its peers have what it wrote, so that the next node finds it.

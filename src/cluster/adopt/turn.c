@@ -179,7 +179,9 @@ static void take_turn(struct cluster_thread *t, const struct findings *found)
 static bool has_spread(const struct cluster_thread *t)
 {
     const uint64_t position = atomic_load(&t->shared->shards[0].position);
-    if (!find(t).has_waiter || t->now_us > t->adoption->since_us + SPREAD_US) return true;
+    /* Imported keys travel by repairs, which begin later than a client may look for them on a peer. */
+    const bool is_awaited = find(t).has_waiter || atomic_load(&t->shared->adoption->data) == ADOPTION_PLAIN;
+    if (!is_awaited || t->now_us > t->adoption->since_us + SPREAD_US) return true;
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN && t->own->acked[link->log->node] < position) return false;
     return true;

@@ -2,6 +2,9 @@
  *
  *     settings   format u8 | group u64 | term u64 | index | patterns | next | agreed      texts have a length
  *
+ * While keys move, `written.index` stays that of the entry that began the move, through all terms, and so
+ * names it. It becomes HOME_MOVE_COPIED once all keys have been copied. A home of 0.3.0 does neither.
+ *
  * Pure. Tests: test/unit/cluster/home_settings_test.c. */
 #ifndef WEFT_CLUSTER_HOME_SETTINGS_H
 #define WEFT_CLUSTER_HOME_SETTINGS_H
@@ -9,6 +12,8 @@
 #include "command/home_keys.h"
 #include "crdt/lattice/codec.h"
 #include "store/home_mark.h"
+
+#define HOME_MOVE_COPIED 0
 
 /* A value of `cluster-home-keys`. */
 struct home_text {
@@ -37,6 +42,11 @@ static inline bool home_text_is(const struct home_text *text, struct slice other
 static inline bool home_settings_are_moving(const struct home_settings *settings)
 {
     return !home_text_is(&settings->patterns, home_text_slice(&settings->next));
+}
+
+static inline bool home_settings_are_copied(const struct home_settings *settings)
+{
+    return home_settings_are_moving(settings) && settings->written.index == HOME_MOVE_COPIED;
 }
 
 void home_text_set(struct home_text *text, struct slice value); /* of at most HOME_KEYS_TEXT_MAX bytes */

@@ -5,6 +5,7 @@
 #include "cluster/adopt/adoption.h"
 #include "cluster/internal.h"
 #include "crdt/lattice/vector.h"
+#include "crdt/partition/derived.h"
 
 #define POOL_SHARE 16 /* of cluster->origins_kept: a node with fewer origins would reuse each too soon */
 #define POOL_MIN   2
@@ -32,7 +33,8 @@ struct candidate {
 static bool next_in_pool(const struct cluster_thread *t, struct origin_entry *entry)
 {
     while (origins_next_changed(&t->shared->crdt.origins, 0, entry))
-        if (entry->is_kept && origin_node(entry->id) == t->shared->node && entry->alias != t->own->alias)
+        if (entry->is_kept && origin_node(entry->id) == t->shared->node && entry->alias != t->own->alias &&
+            !derived_is_origin(entry->id))
             return true;
     return false;
 }

@@ -1,4 +1,5 @@
 /* DEBUG WHY: a key's recent conflicts, and its changes that some member may still lack, in words. */
+#include "crdt/partition/derived.h"
 #include "crdt/partition/internal.h"
 #include "crdt/partition/stream/producers.h"
 
@@ -36,10 +37,20 @@ static bool is_unsettled(const struct explanation *e, uint64_t dot)
     return !vector_covers(&e->crdt->stability.everywhere, dot);
 }
 
+static void put_author(const struct explanation *e, uint64_t dot)
+{
+    if (derived_is_origin(dot_origin(e->crdt->origins, dot)))
+        put(e, " by an import, or a change of the home patterns");
+    else
+        put(e, " by node %u, %" PRId64 " ms ago", dot_node(e->crdt->origins, dot), age_ms(e, dot));
+}
+
 static void put_change(const struct explanation *e, const char *what, uint64_t dot)
 {
     if (!is_unsettled(e, dot)) return;
-    put(e, "%s by node %u, %" PRId64 " ms ago\n", what, dot_node(e->crdt->origins, dot), age_ms(e, dot));
+    put(e, "%s", what);
+    put_author(e, dot);
+    put(e, "\n");
 }
 
 /* The oldest first. */
@@ -56,11 +67,11 @@ static void put_conflicts(const struct explanation *e, const struct key *key)
     for (uint64_t i = end > CONFLICT_HISTORY ? end - CONFLICT_HISTORY : 0; i < end; i++) {
         const struct conflict *each = &history->of[i % CONFLICT_HISTORY];
         if (each->key_hash != key->hash || each->db != key->db) continue;
-        put(e,
-            "conflict: a change by node %u, %" PRId64 " ms ago, and an older one by node %u, %" PRId64
-            " ms ago: %s\n",
-            dot_node(e->crdt->origins, each->newer), age_ms(e, each->newer),
-            dot_node(e->crdt->origins, each->older), age_ms(e, each->older), rules[each->kind]);
+        put(e, "conflict: a change");
+        put_author(e, each->newer);
+        put(e, ", and an older one");
+        put_author(e, each->older);
+        put(e, ": %s\n", rules[each->kind]);
     }
 }
 

@@ -95,6 +95,10 @@ void change_prepare(struct crdt *crdt, const struct change *change)
 void change_emit(struct crdt *crdt, uint64_t dot)
 {
     struct crdt_node *node = crdt->node;
+    if (UNLIKELY(crdt->derivation != NULL)) {
+        derived_see(crdt, dot);
+        return;
+    }
     durable_log(crdt, DOTTED_OWN_CHANGE, SLICE(""),
                 crdt->change.failed ? (struct slice){0} : buffer_contents(&crdt->change));
     if (!crdt->change.failed && crdt_need_context(crdt)) {

@@ -284,6 +284,7 @@ void crdt_leave(struct crdt *crdt, struct applying before)
 
 uint64_t crdt_next_dot(struct crdt *crdt)
 {
+    if (UNLIKELY(crdt->derivation != NULL)) return derived_next_dot(crdt);
     uint64_t wall = dot_time_of_ms(crdt->partition->env->now_ms);
     crdt->clock = wall > crdt->clock ? wall : crdt->clock + 1;
     if (UNLIKELY(!crdt->is_self_kept))

@@ -115,8 +115,9 @@ struct crdt {
     bool is_paused;
     bool is_in_run, owes_replay; /* edits.c */
     uint16_t cell_followers;
-    uint32_t cells_counted; /* since the last offer to pause */
-    uint32_t edits_read;    /* for late appends, in this run */
+    struct derivation *derivation; /* derived.c: it makes the dots, and no change is emitted; or NULL */
+    uint32_t cells_counted;        /* since the last offer to pause */
+    uint32_t edits_read;           /* for late appends, in this run */
     void (*pause)(void *context);
     void *pause_context;
     crdt_watcher *watch;
@@ -560,7 +561,13 @@ void capture_list(struct open_key *k, const struct record *record);
 void capture_list_element(struct open_key *k, uint32_t index,
                           const struct position *position); /* a new one */
 
+/* ---- derived.c; while crdt->derivation ---- */
+uint64_t derived_next_dot(const struct crdt *crdt);
+void derived_see(struct crdt *crdt, uint64_t dot); /* in place of change_emit() */
+void derived_share_dot(struct crdt *crdt);         /* the key's remaining changes all have the next dot */
+
 /* ---- rewrite.c ---- */
+void rewrite_key(struct open_key *k);        /* the store leads, and the key's metadata is void */
 void capture_defer(struct open_key *k);      /* crdt_commit() writes all of the key anew */
 void rewrite_drop_failed(struct crdt *crdt); /* evicts the keys for whose metadata there was no memory */
 

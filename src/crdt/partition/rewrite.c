@@ -72,7 +72,7 @@ static void rewrite_list(struct open_key *k)
     }
 }
 
-static void rewrite(struct open_key *k)
+void rewrite_key(struct open_key *k)
 {
     struct entry *entry = k->entry;
     struct cell left;
@@ -100,6 +100,10 @@ static void rewrite(struct open_key *k)
     if (!key_shows(k, ITEM_STREAM)) return;
     capture_stream_head(k);
     capture_all_groups(k);
+    if (k->crdt->derivation) { /* receipts expire, so no dot may depend on which are left */
+        derived_share_dot(k->crdt);
+        capture_stream_head(k);
+    }
     capture_all_producers(k);
 }
 
@@ -118,7 +122,7 @@ static void finish_deferred(struct crdt *crdt)
         struct entry entry = k.found; /* key_detach() overwrites that */
         k.entry = &entry;
         k.store_leads = true;
-        if (!k.failed) rewrite(&k);
+        if (!k.failed) rewrite_key(&k);
         k.store_leads = !k.failed;
         key_close(&k);
     }

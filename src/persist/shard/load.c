@@ -8,6 +8,7 @@
 #include "persist/shard/load.h"
 
 #include "persist/archive/archive.h"
+#include "base/hash.h"
 #include "base/mark.h"
 #include "persist/shard/persist.h"
 #include "shard/take.h"
@@ -64,6 +65,7 @@ struct loader {
     bool begun, waits, at_end, finished, failed;
     bool opens_unnamed; /* the snapshot of a restore, under its temporary name */
     struct piece pieces[2];
+    XXH64_state_t checksum;  /* of the bytes taken */
     char path[LOG_PATH_MAX]; /* of the current file */
 };
 
@@ -113,6 +115,7 @@ static struct loader *loader_create(struct shard *shard)
     }
     l->shard = shard;
     l->window = WINDOW;
+    XXH64_reset(&l->checksum, 0);
     snprintf(l->path, sizeof l->path, "the data");
     for (int i = 0; i < 2; i++) {
         l->pieces[i].loader = l;
@@ -424,6 +427,16 @@ static bool go_on_in_next(struct loader *l)
     return true;
 }
 
+/* It names the source of data without dots. Not a CRC, which the files' own CRCs would cancel. */
+static void add_to_checksum(struct loader *l, const uint8_t *bytes, size_t len)
+{
+    struct node *node = shard_node(l->shard);
+    if (shard_index(l->shard) != 0 || !node->crdt || !node->found || atomic_load(&node->loading.has_dots))
+        return;
+    XXH64_update(&l->checksum, bytes, len);
+    node->found->checksum = XXH64_digest(&l->checksum);
+}
+
 /* Gives the format some bytes. False: it is the file's end, or more has to be read first. */
 static bool take_some(struct loader *l)
 {
@@ -440,6 +453,7 @@ static bool take_some(struct loader *l)
     bool is_right = l->format->take(l->reader, &input, &taken, why);
     bool is_enough = taken == LOAD_ENOUGH;
     if (is_enough) taken = left;
+    add_to_checksum(l, input.bytes, taken);
     piece->at += taken;
     l->taken += taken;
     l->told += taken;

@@ -17,7 +17,7 @@ from archives import Bucket, archived  # noqa: E402
 from backups import go_back  # noqa: E402
 from cluster import QUICK, Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, wait_voters  # noqa: E402
+from homes import change, homed, insist, wait_voters  # noqa: E402
 from placement import wait_placed  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
 from slots import wait_agreed  # noqa: E402
@@ -173,6 +173,25 @@ def a_cluster_with_default_persistence_rolls_forward_and_back(t):
 @suite.test
 def exports_take_a_cluster_with_a_factor_back(t):
     go_back(t, released_server(LAST))
+
+
+@suite.test
+def the_last_release_takes_and_loads_keys_that_a_new_home_has_moved(t):
+    old = released_server(LAST)
+    with homed(t, 3, *DURABLE, keys='h:* m:*') as cluster:
+        home = wait_voters(cluster)
+        replace(cluster.nodes[home % 3 + 1], old)
+        home = wait_voters(cluster)
+        for words in ('RPUSH', 'm:list', 'a', 'b'), ('HSET', 'm:hash', 'a', 1, 'b', 2), ('XADD', 'm:log', '*', 'a', 1):
+            cluster.call(home, *words)
+        before = cluster.wait_equal()
+        change(cluster, home, 'h:*')
+        equal(cluster.wait_equal(), before)
+        for s in cluster.nodes.values():
+            s.kill()
+        at_once(lambda s: begin(s, old), cluster.nodes.values())
+        wait_voters(cluster)
+        equal(cluster.wait_equal(), before)
 
 
 @suite.test

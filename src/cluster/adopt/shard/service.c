@@ -6,6 +6,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/mutant.h"
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
 #include "shard/execute.h"
@@ -26,7 +27,10 @@ struct adopt_shard {
     enum { PLAN_NONE, PLAN_NOTHING, PLAN_KEYS, PLAN_CHANGES } plan;
     unsigned partition; /* how far this phase has come */
     int64_t written_ms;
-    struct stash_counts counts;
+    struct stash_counts counts; /* PLAN_CHANGES */
+    struct derived_job job;     /* PLAN_KEYS */
+    struct source_search search;
+    bool has_origin;
     struct buffer attempts;
     bool has_dropped, has_noted_attempt;
     uint32_t snapshot;
@@ -218,7 +222,7 @@ static int stash_partition(struct shard *shard, struct adopt_shard *own, struct 
     struct stash *stash = &adoption->work->stashes[partition->id];
     const struct history *history = &adoption->work->histories[partition->id];
     struct basis basis;
-    if (own->plan == PLAN_KEYS && stash_some_keys(shard, partition, stash)) return 0;
+    if (own->plan == PLAN_KEYS && stash_some_keys(partition, stash)) return 0;
     if (own->plan == PLAN_CHANGES && basis_decode(buffer_contents(&adoption->basis), &basis)) {
         stash_changes(shard, partition, history, &basis, stash, &own->counts);
         own->has_dropped |= history->dropped && !basis_covers(&basis, partition->id, history->dropped);
@@ -280,8 +284,10 @@ static int write_partition(struct shard *shard, struct adopt_shard *own, const s
     if (own->plan == PLAN_CHANGES && has_attempt(cluster, own, crdt, &newest_ms))
         stash->done = buffer_len(&stash->commands);
     if (stash->done < buffer_len(&stash->commands)) {
-        const size_t bytes = own->plan == PLAN_CHANGES ? SIZE_MAX : WRITE_BYTES;
-        return stash_write(shard, crdt, stash, bytes, own->written_ms, &own->counts) ? 0 : -ENOMEM;
+        const bool works = own->plan == PLAN_CHANGES
+                               ? stash_write(shard, crdt, stash, SIZE_MAX, own->written_ms, &own->counts)
+                               : stash_write_keys(shard, crdt, stash, WRITE_BYTES, &own->job);
+        return works ? 0 : -ENOMEM;
     }
     if (own->plan == PLAN_KEYS) has_attempt(cluster, own, crdt, &own->written_ms);
     buffer_free(&stash->commands);
@@ -316,7 +322,14 @@ static int end_writing(struct shard *shard, struct adopt_shard *own)
         adopt_say(shard, CONFIG_LOG_NOTICE,
                   "Added %" PRIu64 " of this node's keys to the cluster, which had %" PRIu64
                   " of them already",
-                  own->counts.written, own->counts.skipped);
+                  own->job.written, own->job.existing + own->job.repeated);
+    if (own->job.repeated)
+        adopt_say(shard, CONFIG_LOG_WARNING,
+                  "The cluster has had %" PRIu64
+                  " keys of the same files before, so they are not added again, even if they were deleted "
+                  "since. To import them anew, run FLUSHALL, and start with `--import` while the cluster has "
+                  "no keys and any home is reachable",
+                  own->job.repeated);
     if (own->plan == PLAN_CHANGES) {
         atomic_store(&cluster->returned_changes, own->counts.written);
         atomic_store(&cluster->outdated_changes, own->counts.skipped);
@@ -340,6 +353,18 @@ static int note_attempt(const struct shard *shard, struct adopt_shard *own)
     own->has_noted_attempt = true;
     write_word(&own->attempts, cluster_origin(cluster_of(shard)));
     return write_file(shard, ATTEMPT_FILE, &own->attempts);
+}
+
+/* False: not yet. Data of 0.1.0 has none: its members' files differ, and the basis tells what is new. */
+static bool choose_origin(struct shard *shard, struct adopt_shard *own)
+{
+    if (own->has_origin || own->plan != PLAN_KEYS ||
+        atomic_load(&cluster_of(shard)->adoption->data) != ADOPTION_PLAIN)
+        return true;
+    own->job.origin = source_find_origin(shard, &own->search);
+    own->has_origin = own->job.origin != 0;
+    if (MUTANT(import_writes_own_dots)) own->job.origin = 0;
+    return own->has_origin;
 }
 
 /* ---- shard 0's steps ---- */
@@ -369,6 +394,7 @@ static int work_some(struct shard *shard, struct adopt_shard *own, bool writes)
 {
     const int64_t until_us = io_monotonic_us(shard_io(shard)) + SLICE_US;
     if (own->plan == PLAN_NONE) make_plan(shard, own);
+    if (writes && !choose_origin(shard, own)) return 0;
     int error = writes ? note_attempt(shard, own) : 0;
     while (!error && own->partition < PARTITION_COUNT) {
         struct partition *partition = shard_node(shard)->partitions[own->partition];

@@ -1,7 +1,7 @@
 /* The shards' part of an adoption (cluster/adopt/adoption.h).
  *
- *     files of 0.1.0 ─▶ history ─┐
- *     the partition's keys ──────┴─▶ stash: commands ─▶ (the node catches up) ─▶ handlers
+ *     files of 0.1.0 ─▶ history ─▶ stash: commands ────┬─▶ (the node catches up) ─┬─▶ handlers
+ *     the partition's keys ──────▶ stash: dumped keys ─┘                          └─▶ derived_write()
  *
  * Each function takes a partition that its caller holds. */
 #ifndef WEFT_CLUSTER_ADOPT_SHARD_SERVICE_H
@@ -9,6 +9,7 @@
 
 #include "cluster/adopt/adoption.h"
 #include "cluster/adopt/basis.h"
+#include "crdt/partition/derived.h"
 #include "shard/service.h"
 
 #define HISTORY_WRITES 256 /* of a partition that a basis remembers */
@@ -33,9 +34,9 @@ struct history {
 };
 
 struct stash {
-    struct buffer commands;
-    size_t done; /* bytes */
-    uint16_t db; /* how far the keys have been read */
+    struct buffer commands; /* or dumped keys */
+    size_t done;            /* bytes */
+    uint16_t db;            /* how far the keys have been read */
     uint64_t cursor;
 };
 
@@ -56,11 +57,26 @@ uint64_t history_name(uint8_t db, struct slice key, const struct slice *element)
 bool history_has_element(const struct record *record); /* as its first argument */
 void history_free(struct history *history);
 
+/* ---- keys.c ---- */
+bool stash_some_keys(struct partition *partition, struct stash *stash); /* true: more */
+/* Writes about `bytes` of them. False: no memory. */
+bool stash_write_keys(struct shard *shard, struct crdt *crdt, struct stash *stash, size_t bytes,
+                      struct derived_job *job);
+
+/* ---- source.c; no partition ---- */
+/* The search for the origin under which the node writes the data that it has loaded. All zeros at first. */
+struct source_search {
+    uint32_t generation; /* how often the same data was imported before, each time into an emptied cluster */
+    unsigned partition;  /* the next to look at */
+    bool is_seen;        /* the cluster has had that generation */
+    int64_t home_since_us;
+};
+uint64_t source_find_origin(struct shard *shard, struct source_search *search); /* 0: ask again soon */
+
 /* ---- stash.c ---- */
 struct stash_counts {
     uint64_t written, skipped;
 };
-bool stash_some_keys(struct shard *shard, struct partition *partition, struct stash *stash); /* true: more */
 /* The changes of `history` that the basis lacks. */
 void stash_changes(struct shard *shard, struct partition *partition, const struct history *history,
                    const struct basis *basis, struct stash *stash, struct stash_counts *counts);

@@ -1,9 +1,9 @@
-/* A stash: the commands that bring a partition's data, or its unreplicated changes, into the cluster.
+/* A stash: the commands that bring the unreplicated changes of a member of 0.1.0 into the cluster.
  *
  *     command   rule u8 | database u8 | word count | { length | word }*
  *
- * Keys are RESTOREd without REPLACE, so the cluster's value stays. Of changes, amounts, edits and pushes are
- * repeated; a key or an element that was written gets the value that it has here. See service.h. */
+ * Amounts, edits and pushes are repeated; a key or an element that was written gets the value that it has
+ * here. See service.h. */
 #include "cluster/adopt/shard/service.h"
 
 #include <inttypes.h>
@@ -112,40 +112,16 @@ static void put(const struct reading *r, enum rule rule, const struct slice *arg
     for (size_t i = 0; i < argc; i++) write_string(r->out, argv[i]);
 }
 
-static void put_key(struct reading *r, bool replaces)
+static void put_key(struct reading *r)
 {
     char text[NUMBER_I64_MAX];
     const int64_t at_ms = look_at_number(r, WORDS(SLICE("pexpiretime"), r->key));
     const struct slice ttl = text_of(text, at_ms < 0 ? 0 : at_ms);
     const struct slice payload = look(r, WORDS(SLICE("dump"), r->key));
-    const struct slice words[] = {SLICE("restore"), r->key, ttl, payload, SLICE("absttl"), SLICE("replace")};
     if (payload.ptr)
-        put(r, replaces ? RULE_KEY : RULE_ALWAYS, words, ARRAY_LEN(words) - !replaces);
-    else if (replaces)
+        put(r, RULE_KEY, WORDS(SLICE("restore"), r->key, ttl, payload, SLICE("absttl"), SLICE("replace")));
+    else
         put(r, RULE_KEY, WORDS(SLICE("del"), r->key));
-}
-
-static void note_name(void *context, struct entry *entry)
-{
-    write_string(context, item_key(entry->item));
-}
-
-bool stash_some_keys(struct shard *shard, struct partition *partition, struct stash *stash)
-{
-    struct reading r = {.shard = shard, .out = &stash->commands, .db = (uint8_t)stash->db};
-    struct buffer names = {0};
-    reply_init(&r.reply, 2);
-    do stash->cursor = partition_scan(partition, r.db, stash->cursor, note_name, &names);
-    while (stash->cursor && buffer_len(&names) < 1024);
-    for (struct reader reader = reader_of(buffer_contents(&names)); reader_has_more(&reader);) {
-        r.key = read_string(&reader);
-        put_key(&r, false);
-    }
-    stash->commands.failed |= names.failed;
-    stash->db += stash->cursor == 0;
-    buffer_free(&names);
-    reply_free(&r.reply);
-    return stash->db < partition->databases;
 }
 
 /* ---- changes ---- */
@@ -367,7 +343,7 @@ static void put_changes_of_key(struct reading *r, const struct judge *judge, con
             whole = change;
     }
     if (whole) {
-        if (!is_outdated(judge, whole, NULL)) put_key(r, true);
+        if (!is_outdated(judge, whole, NULL)) put_key(r);
         return;
     }
     const bool exists = look_at_number(r, WORDS(SLICE("exists"), r->key)) == 1;

@@ -2,7 +2,6 @@
 #include "cluster/home/shard/move.h"
 
 #include "shard/take.h"
-#include "store/rdb/rdb_entry.h"
 
 struct partition *move_lock(struct home_shard *own, unsigned partition)
 {
@@ -45,14 +44,7 @@ static void collect_key(void *context, struct entry *entry)
     if (filter->partitions &&
         !bitmap_has(filter->partitions, PARTITION_OF_SLOT(key_slot(name.ptr, name.len))))
         return;
-    size_t len = 0;
-    char *payload = filter->omits_values ? NULL : rdb_object_dump_as(entry, false, &len);
-    write_byte(batch, entry->key.db);
-    write_string(batch, name);
-    write_word(batch, (uint64_t)item_deadline(entry->item));
-    write_string(batch, payload ? (struct slice){payload, len} : SLICE(""));
-    batch->failed |= !payload && !filter->omits_values;
-    free(payload);
+    dumped_key_write(entry, filter->omits_values ? DUMPED_NAME : DUMPED_VALUE, batch);
 }
 
 bool move_collect(struct home_shard *own, struct partition *partition, struct move_scan *scan,
@@ -71,10 +63,8 @@ bool move_collect(struct home_shard *own, struct partition *partition, struct mo
 size_t move_key_read(struct home_shard *own, const struct buffer *batch, size_t offset, struct move_key *key)
 {
     struct reader reader = reader_of((struct slice){batch->begin + offset, buffer_len(batch) - offset});
-    key->key.db = read_byte(&reader);
-    key->key.name = read_string(&reader);
-    key->expiry_ms = (int64_t)read_word(&reader);
-    key->payload = read_string(&reader);
+    const struct dumped_key dumped = dumped_key_read(&reader);
+    *key = (struct move_key){{.name = dumped.name, .db = dumped.db}, dumped.expiry_ms, dumped.payload};
     if (reader.failed || key->key.db >= own->store->partition.databases) return 0;
     key->key.hash = key_hash(shard_env(own->shard), key->key.name);
     return buffer_len(batch) - read_rest(&reader).len;

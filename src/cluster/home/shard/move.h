@@ -10,19 +10,23 @@
  *  COPY   One holder of each partition offers the home its ordinary keys with home names, a batch at a time.
  *         The home stores those that it lacks, and once that is committed the holder deletes the batch. The
  *         holder also writes the keys that leave into its partitions, from its own replica of the home keys.
- *  PURGE  The home deletes the keys that have left.
+ *         Their dots are derived from the move, so every holder and every round writes the same entries.
+ *  PURGE  The home logs that all keys are copied, and deletes those that have left. No COPY follows that,
+ *         since the keys that it would lack would count as removed.
  *
  * Each step begins when all before it is committed, and is safe to repeat. So a round just starts again when
  * the home, a link or a holder changes. A round without a change of patterns adopts *strays*: ordinary keys
  * with home names, from a node that has joined with data or has missed a change.
  *
- * Bounds: a member has one batch under way, of MOVE_BATCH_BYTES and one more bucket of keys.
+ * Bounds: a member has one batch under way, of MOVE_BATCH_BYTES and one more bucket or slot of keys, and the
+ * names of the keys that leave.
  *
- * Tests: test/blackbox/home/home_moves_test.py. */
+ * Tests: test/blackbox/home/home_moves_test.py, test/blackbox/cluster/repeats_test.py, sim/apps/repeats.c. */
 #ifndef WEFT_CLUSTER_HOME_SHARD_MOVE_H
 #define WEFT_CLUSTER_HOME_SHARD_MOVE_H
 
 #include "cluster/home/shard/service.h"
+#include "crdt/partition/derived.h"
 
 #define MOVE_BATCH_BYTES (256U << 10)
 #define MOVE_SLICE_US    1000
@@ -44,7 +48,7 @@ struct move_order {
     uint64_t term, number;
 };
 
-/* ---- batches: a run of  database u8 | name | expiry time u64 | DUMP payload ---- */
+/* ---- batches: runs of dumped keys (crdt/partition/derived.h) ---- */
 
 struct move_key {
     struct key key;
@@ -76,7 +80,8 @@ enum move_task_state {
     TASK_SENDS,
     TASK_AWAITS_HOME,
     TASK_DELETES,
-    TASK_READS, /* keys that leave the home */
+    TASK_LISTS, /* keys that leave the home */
+    TASK_READS,
     TASK_WRITES,
     TASK_AWAITS_PEERS,
 };
@@ -88,7 +93,12 @@ struct move_task {
     uint64_t link, index;
     struct bitmap256 partitions, unscanned;
     struct move_scan scan;
-    bool has_read_all;
+    uint64_t origin; /* of the keys that leave; 0: none do */
+    struct move_leaving {
+        struct buffer names[PARTITION_COUNT]; /* dumped keys without values */
+        unsigned partition;                   /* whose turn it is */
+        size_t done_bytes;                    /* of its names, which are sorted unless this is 0 */
+    } leaving;
     struct buffer batch;
     size_t done_bytes; /* of the batch, in this state */
     uint32_t keys_version;
@@ -190,6 +200,7 @@ void move_task_take(struct home_shard *own, enum move_message kind, struct move_
                     struct reader *reader);
 bool move_task_step(struct home_shard *own);
 void move_task_end(struct home_shard *own);
+void move_task_free(struct move_task *task);
 void move_round_take(struct home_shard *own, enum move_message kind, struct move_order order,
                      const struct transit_batch *from, struct reader *reader);
 bool move_round_step(struct home_shard *own);
@@ -200,6 +211,7 @@ void move_orphans_step(struct home_shard *own);
 
 /* ---- settings.c ---- */
 void home_settings_put(struct home_shard *own, struct home_settings *settings); /* at the home, locked */
+void home_settings_put_copied(struct home_shard *own);                          /* the same */
 struct slice home_settings_proposal(const struct home_shard *own); /* the configured value of MOVE_STATUS */
 /* At the home: the settings that the members' requests and configured values call for. False: no others. */
 bool home_settings_choose(struct home_shard *own, struct home_settings *settings);

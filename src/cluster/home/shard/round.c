@@ -136,12 +136,16 @@ static bool begin_round(struct home_shard *own, struct move_round *round)
     round->is_wanted &= settings->next.len != 0;
     if ((!is_moving && !round->is_wanted) || shard_monotonic_us(own->shard) < round->rests_until_us)
         return false;
+    if (home_settings_are_copied(settings)) return enter(own, round, ROUND_PURGES);
+    /* Keys that enter can follow later, as strays, unless a holder may have yet to delete some that the home
+     * has stored: these would return after a DEL. Keys that leave would have nowhere to go. */
+    const bool needs_holders =
+        is_moving && (settings->patterns.len || partition_count_hint(&own->store->partition, false));
     round->link_changes = atomic_load(&move_cluster(own)->transit.link_changes);
     round->nodes = move_nodes_in_reach(own);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         round->holders[p] = choose_holder(own, round->nodes, p);
-        /* Keys that enter can follow later, as strays. Those that leave would have nowhere to go. */
-        if (!round->holders[p] && is_moving && settings->patterns.len) return fail(own, round);
+        if (!round->holders[p] && needs_holders) return fail(own, round);
     }
     return enter(own, round, ROUND_SYNCS);
 }
@@ -243,9 +247,11 @@ static bool step(struct home_shard *own, struct move_round *round)
     if (round->state == ROUND_ENDS) return finish(own, round);
     if (!round->is_ordered) send_orders(own, round);
     if (round->awaited) return serve_batches(own, round);
-    if (round->state == ROUND_COPIES)
-        return enter(own, round,
-                     home_settings_are_moving(&moves_of(own)->settings) ? ROUND_PURGES : ROUND_ENDS);
+    if (round->state == ROUND_COPIES) {
+        if (!home_settings_are_moving(&moves_of(own)->settings)) return enter(own, round, ROUND_ENDS);
+        home_settings_put_copied(own);
+        return enter(own, round, ROUND_PURGES);
+    }
     round->is_wanted = false;
     return enter(own, round, ROUND_COPIES);
 }

@@ -23,7 +23,7 @@ void home_settings_close(struct home_work *work)
         buffer_free(&moves->round.members[node].request);
         buffer_free(&moves->round.members[node].configured);
     }
-    buffer_free(&moves->task.batch);
+    move_task_free(&moves->task);
     buffer_free(&moves->orphans.keys);
     home_keys_release(moves->keys);
     free(moves);
@@ -31,21 +31,37 @@ void home_settings_close(struct home_work *work)
 
 /* ---- the log ---- */
 
-void home_settings_put(struct home_shard *own, struct home_settings *settings)
+static void put_with_index(struct home_shard *own, struct home_settings *settings, uint64_t index)
 {
     const struct home_mark *mark = &own->store->mark;
-    settings->written =
-        (struct home_mark){.group = mark->group, .term = mark->term, .index = mark->index + 1};
+    settings->written = (struct home_mark){.group = mark->group, .term = mark->term, .index = index};
     buffer_clear(&own->store->settings);
     home_settings_write(&own->store->settings, settings);
     own->shared->work->has_new_settings = true;
     home_begin_entry(own);
 }
 
+void home_settings_put(struct home_shard *own, struct home_settings *settings)
+{
+    put_with_index(own, settings, own->store->mark.index + 1);
+}
+
+void home_settings_put_copied(struct home_shard *own)
+{
+    struct home_settings settings = moves_of(own)->settings;
+    CHECK(home_settings_are_moving(&settings));
+    put_with_index(own, &settings, HOME_MOVE_COPIED);
+}
+
 void home_settings_begin_term(struct home_shard *own)
 {
     struct home_settings settings = moves_of(own)->settings;
     struct home_view *view = &own->shared->view;
+    if (home_settings_are_copied(&settings) ||
+        (home_settings_are_moving(&settings) && settings.written.group == own->store->mark.group)) {
+        put_with_index(own, &settings, settings.written.index);
+        return;
+    }
     if (!settings.written.term &&
         !view->configured.len) { /* all logs are lost, but the patterns may not be */
         io_mutex_lock(&view->lock);

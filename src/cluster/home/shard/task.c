@@ -1,19 +1,27 @@
 /* A member carries out the home's orders. See move.h.
  *
  *     AWAITS_LOG ─▶ AWAITS_SHARDS ── SYNC ─────────────────────────────────▶ AWAITS_PEERS
- *                        └── COPY ─▶ COLLECTS ───────────────────▶ READS ───────┘
+ *                        └── COPY ─▶ COLLECTS ──────────▶ LISTS ─▶ READS ──────┘
  *                                      │  ▲──────────────────┐      ▼ ▲
  *                                    SENDS ─▶ AWAITS_HOME ─▶ DELETES  WRITES */
 #include "cluster/home/shard/move.h"
 
+#include "base/mutant.h"
 #include "store/mutate/mutate.h"
-#include "store/rdb/rdb_entry.h"
+
+#define WRITE_BYTES (16U << 10) /* of keys that leave, in one atomic operation */
+
+void move_task_free(struct move_task *task)
+{
+    buffer_free(&task->batch);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) buffer_free(&task->leaving.names[p]);
+}
 
 void move_task_end(struct home_shard *own)
 {
     struct move_task *task = &moves_of(own)->task;
     if (task->state && task->copies) atomic_store(&own->shared->view.has_strays, true);
-    move_empty(&task->batch);
+    move_task_free(task);
     *task = (struct move_task){0};
 }
 
@@ -21,7 +29,7 @@ static bool enter(struct move_task *task, enum move_task_state state)
 {
     task->state = state;
     task->done_bytes = 0;
-    if (state == TASK_COLLECTS || state == TASK_READS) move_empty(&task->batch);
+    if (state == TASK_COLLECTS || state == TASK_LISTS || state == TASK_READS) move_empty(&task->batch);
     return true;
 }
 
@@ -81,6 +89,14 @@ static bool begin_to_await_peers(struct home_shard *own, struct move_task *task)
     return enter(task, TASK_AWAITS_PEERS);
 }
 
+/* 0: no move is copying keys. */
+static uint64_t origin_of_move(const struct home_settings *settings)
+{
+    const uint64_t source[] = {settings->written.group, settings->written.index};
+    if (!home_settings_are_moving(settings) || home_settings_are_copied(settings)) return 0;
+    return derived_origin(source, sizeof source);
+}
+
 static bool await_shards(struct home_shard *own, struct move_task *task)
 {
     for (unsigned i = 0; i < atomic_load(&shard_node(own->shard)->shard_count); i++)
@@ -89,7 +105,7 @@ static bool await_shards(struct home_shard *own, struct move_task *task)
     if (!task->copies) return begin_to_await_peers(own, task);
     atomic_store(&own->shared->view.has_strays, false);
     if (moves_of(own)->settings.next.len) task->unscanned = task->partitions;
-    task->has_read_all = !home_settings_are_moving(&moves_of(own)->settings);
+    task->origin = origin_of_move(&moves_of(own)->settings);
     return enter(task, TASK_COLLECTS);
 }
 
@@ -112,7 +128,7 @@ static bool collect(struct home_shard *own, struct move_task *task, const struct
     const int p = bitmap_next(&task->unscanned, 0);
     if (task->batch.failed) return fail_for_memory(own);
     if (p < 0 || buffer_len(&task->batch) >= MOVE_BATCH_BYTES)
-        return enter(task, buffer_len(&task->batch) ? TASK_SENDS : TASK_READS);
+        return enter(task, buffer_len(&task->batch) ? TASK_SENDS : TASK_LISTS);
     struct partition *partition = move_lock(own, (unsigned)p);
     if (!partition) return false;
     if (!move_collect(own, partition, &task->scan, &(struct move_filter){.keys = keys}, &task->batch))
@@ -136,48 +152,116 @@ static bool send_part(struct home_shard *own, struct move_task *task)
     return len < left || enter(task, TASK_AWAITS_HOME);
 }
 
-/* ---- ordinary writes ---- */
-
-/* False: no memory. A key that leaves replaces what an earlier round has written. */
-static bool change_key(struct partition *partition, const struct move_key *key, bool deletes)
+/* NULL: it cannot be written now. */
+static struct partition *lock_for_writing(struct home_shard *own, unsigned p)
 {
-    struct entry entry;
-    const bool exists = entry_find(&entry, partition, &key->key);
-    if (deletes) return !exists || mutate_key_delete(&entry, RECORD_DELETED) == VALUE_OK;
-    return rdb_object_restore_exact(&entry, key->payload, key->expiry_ms) == RDB_OK;
+    const struct cluster_partition *part = &move_cluster(own)->partitions[p];
+    struct partition *partition = shard_has_mode(own->shard, SHARD_STALLS_WRITES) ? NULL : move_lock(own, p);
+    if (!partition || part->is_active) return partition;
+    move_unlock(own, p);
+    return NULL;
 }
 
-static bool change_next_key(struct home_shard *own, struct move_task *task)
+static bool delete_next_key(struct home_shard *own, struct move_task *task)
 {
-    const bool deletes = task->state == TASK_DELETES;
-    if (task->done_bytes == buffer_len(&task->batch))
-        return enter(task, deletes ? TASK_COLLECTS : TASK_READS);
+    if (task->done_bytes == buffer_len(&task->batch)) return enter(task, TASK_COLLECTS);
     struct move_key key;
+    struct entry entry;
     const size_t next = move_key_read(own, &task->batch, task->done_bytes, &key);
     CHECK(next);
     const unsigned p = PARTITION_OF_SLOT(key_slot(key.key.name.ptr, key.key.name.len));
-    struct partition *partition = shard_has_mode(own->shard, SHARD_STALLS_WRITES) ? NULL : move_lock(own, p);
+    struct partition *partition = lock_for_writing(own, p);
     if (!partition) return false;
-    const struct cluster_partition *part = &move_cluster(own)->partitions[p];
-    const bool is_active = part->is_active;
-    const bool is_changed = is_active && crdt_reserve(part->crdt) && change_key(partition, &key, deletes);
+    const bool works =
+        crdt_reserve(move_cluster(own)->partitions[p].crdt) &&
+        (!entry_find(&entry, partition, &key.key) || mutate_key_delete(&entry, RECORD_DELETED) == VALUE_OK);
     move_unlock(own, p);
-    if (is_active && !is_changed) return fail_for_memory(own);
-    if (is_changed) task->done_bytes = next;
-    return is_changed;
+    if (!works) return fail_for_memory(own);
+    task->done_bytes = next;
+    return true;
 }
 
-static bool read_leaving(struct home_shard *own, struct move_task *task, const struct home_keys *keys)
+/* ---- keys that leave the home ---- */
+
+/* With the lock of the home keys: does this replica still have all that leave? Not while a copy replaces it,
+ * nor once the home has gone on without this node. */
+static bool has_all_leaving(const struct home_shard *own, const struct move_task *task)
 {
-    if (task->has_read_all) return begin_to_await_peers(own, task);
+    return own->store->mark.term == task->order.term &&
+           origin_of_move(&moves_of(own)->settings) == task->origin;
+}
+
+static bool list_leaving(struct home_shard *own, struct move_task *task, const struct home_keys *keys)
+{
+    if (!task->origin) return begin_to_await_peers(own, task);
     struct partition *home = move_lock_home(own);
     if (!home) return false;
-    const struct move_filter filter = {.keys = keys, .leaves = true, .partitions = &task->partitions};
-    const bool is_whole = own->store->mark.term == task->order.term; /* no copy is replacing it */
-    if (is_whole) task->has_read_all = !move_collect(own, home, &task->scan, &filter, &task->batch);
+    const struct move_filter filter = {
+        .keys = keys, .leaves = true, .partitions = &task->partitions, .omits_values = true};
+    const bool is_whole = has_all_leaving(own, task);
+    const bool has_more = is_whole && move_collect(own, home, &task->scan, &filter, &task->batch);
     move_unlock(own, HOME_PARTITION);
     if (!is_whole) return answer(own, MOVE_FAILED);
-    return task->batch.failed ? fail_for_memory(own) : enter(task, TASK_WRITES);
+    if (task->batch.failed) return fail_for_memory(own);
+    for (struct reader reader = reader_of(buffer_contents(&task->batch)); reader_has_more(&reader);) {
+        const uint8_t *start = reader.at;
+        const struct slice name = dumped_key_read(&reader).name;
+        buffer_append(&task->leaving.names[PARTITION_OF_SLOT(key_slot(name.ptr, name.len))], start,
+                      (size_t)(reader.at - start));
+    }
+    return enter(task, has_more ? TASK_LISTS : TASK_READS);
+}
+
+static void read_next_slot(struct home_shard *own, struct move_task *task, struct partition *home)
+{
+    struct move_leaving *leaving = &task->leaving;
+    const struct buffer *names = &leaving->names[leaving->partition];
+    const struct slice rest = {names->begin + leaving->done_bytes, buffer_len(names) - leaving->done_bytes};
+    for (const size_t end = leaving->done_bytes + derived_take(rest, 0).len; leaving->done_bytes < end;) {
+        struct move_key key;
+        struct entry entry;
+        leaving->done_bytes = move_key_read(own, names, leaving->done_bytes, &key);
+        CHECK(leaving->done_bytes);
+        if (entry_find(&entry, home, &key.key)) dumped_key_write(&entry, DUMPED_VALUE, &task->batch);
+    }
+}
+
+static bool read_leaving(struct home_shard *own, struct move_task *task)
+{
+    struct move_leaving *leaving = &task->leaving;
+    struct buffer *names = &leaving->names[leaving->partition];
+    while (!names->failed && leaving->done_bytes == buffer_len(names)) {
+        buffer_free(names++);
+        leaving->done_bytes = 0;
+        if (++leaving->partition == PARTITION_COUNT) return begin_to_await_peers(own, task);
+    }
+    struct partition *home = move_lock_home(own);
+    if (!home) return false;
+    if (!leaving->done_bytes) derived_sort(names);
+    const bool is_whole = has_all_leaving(own, task);
+    while (is_whole && !names->failed && leaving->done_bytes < buffer_len(names) &&
+           buffer_len(&task->batch) < WRITE_BYTES)
+        read_next_slot(own, task, home);
+    move_unlock(own, HOME_PARTITION);
+    if (!is_whole) return answer(own, MOVE_FAILED);
+    return names->failed || task->batch.failed ? fail_for_memory(own) : enter(task, TASK_WRITES);
+}
+
+/* A key replaces a stray of its name. */
+static bool write_leaving(struct home_shard *own, struct move_task *task)
+{
+    const unsigned p = task->leaving.partition;
+    const struct cluster_partition *part = &move_cluster(own)->partitions[p];
+    struct derived_job job = {.origin = task->origin, .replaces = true};
+    if (MUTANT(move_writes_own_dots)) job.origin = 0;
+    if (!lock_for_writing(own, p)) return false;
+    const bool is_free = !part->receiver;
+    const bool works = is_free && derived_write(part->crdt, &job, buffer_contents(&task->batch));
+    /* Also if an earlier round has written them, as this one must wait until the peers have them. */
+    if (works) peers_add_barrier(peers_state(own->shard), p);
+    move_unlock(own, p);
+    if (!is_free) return false;
+    return works ? enter(task, TASK_READS) : fail_for_memory(own);
 }
 
 /* ---- steps ---- */
@@ -197,9 +281,10 @@ bool move_task_step(struct home_shard *own)
     case TASK_AWAITS_SHARDS: return await_shards(own, task);
     case TASK_COLLECTS: return collect(own, task, moves_of(own)->keys);
     case TASK_SENDS: return send_part(own, task);
-    case TASK_DELETES:
-    case TASK_WRITES: return change_next_key(own, task);
-    case TASK_READS: return read_leaving(own, task, moves_of(own)->keys);
+    case TASK_DELETES: return delete_next_key(own, task);
+    case TASK_LISTS: return list_leaving(own, task, moves_of(own)->keys);
+    case TASK_READS: return read_leaving(own, task);
+    case TASK_WRITES: return write_leaving(own, task);
     case TASK_AWAITS_PEERS: return await_peers(own, task);
     default: return false;
     }
