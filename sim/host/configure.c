@@ -6,6 +6,7 @@
 
 #include "server/start.h"
 #include "sim/apps/home/home.h"
+#include "sim/apps/repeats.h"
 #include "sim/format.h"
 #include "sim/plan/tuning.h"
 #include "sim/run/depot.h"
@@ -98,6 +99,7 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (s->home && (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))
         add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
     if (s->witness && process->id == s->nodes) add(options, "--cluster-witness yes");
+    if (s->repeats) add(options, "%s", repeats_options(process));
     if (s->archive)
         add(options, "--archive-url s3://bucket/weft?endpoint=http://store:9000 --archive-interval 1s "
                      "--archive-lease 3s");

@@ -225,6 +225,8 @@ static void drop_idle(struct settings *s)
     if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;
     if (s->large) s->backups = 0; /* `cost` counts elements, and a backup's slices are measured in time */
+    if (s->repeats == REPEATS_MOVE && s->home != HOME_SOME) s->repeats = REPEATS_NONE;
+    if (s->repeats == REPEATS_IMPORT && (!s->cluster || s->archive)) s->repeats = REPEATS_NONE;
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;
     s->noise = s->cold = s->reckless = 0;

@@ -7,6 +7,7 @@
 
 #include "sim/apps/home/home.h"
 #include "sim/apps/placement/placement.h"
+#include "sim/apps/repeats.h"
 #include "sim/apps/restore.h"
 #include "sim/format.h"
 #include "sim/nemesis/nemesis.h"
@@ -114,5 +115,6 @@ void rounds_play(struct run *run)
     else
         rounds_play_script(run);
     rounds_end(run);
+    if (run->plan.settings.repeats) repeats_play(run);
     if (run->plan.settings.archive) restore_check(run);
 }

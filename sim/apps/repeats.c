@@ -1,0 +1,346 @@
+/* See repeats.h. */
+#include "sim/apps/repeats.h"
+
+#include "base/buffer.h"
+#include "record/record.h"
+#include "sim/apps/home/home.h"
+#include "sim/apps/placement/placement.h"
+#include "sim/nemesis/nemesis.h"
+#include "sim/nemesis/sites.h"
+
+#define KEYS       20
+#define ELEMENTS   4 /* of a collection; and the value of a counter */
+#define FILE_NAME  "backup.rdb"
+#define SETTLES_MS 60000
+#define SPREADS_MS 3000 /* in which a wrong state would arrive */
+#define OUTAGE_MS  15000
+#define LOOK_MS    100
+
+/* Key number N has the type N % 5. A command is a word, the key, and the rest; # is an element's number. */
+static const struct type {
+    char rdb_type;
+    const char *add, *added, *remove, *removed, *count;
+} types[] = {
+    {1, "RPUSH", "e#", "LREM", "0 e#", "LLEN"}, {0, "INCRBY", "1", "SET", "#", "GET"},
+    {2, "SADD", "e#", "SREM", "e#", "SCARD"},   {3, "ZADD", "1 e#", "ZREM", "e#", "ZCARD"},
+    {4, "HSET", "e# 1", "HDEL", "e#", "HLEN"},
+};
+
+struct repeats {
+    struct prng prng;
+    int counts[KEYS]; /* of elements, by what clients were told */
+    char options[RUN_NODES_MAX][64];
+    bool aims;              /* at the next node that writes or deletes one of the keys as an ordinary key */
+    struct process *victim; /* that node */
+};
+
+static struct repeats *repeats_of(const struct run *run)
+{
+    return run->states[CHECKER_REPEATS];
+}
+
+const char *repeats_options(const struct process *process)
+{
+    return repeats_of(process->run) ? repeats_of(process->run)->options[process->index] : "";
+}
+
+/* ---- the keys ---- */
+
+static const struct type *type_of(int key)
+{
+    return &types[key % (int)ARRAY_LEN(types)];
+}
+
+static void change(struct process *process, const char *command, int key, const char *rest, int element)
+{
+    char text[16];
+    snprintf(text, sizeof text, "%s", rest);
+    if (strchr(text, '#')) *strchr(text, '#') = (char)('0' + element);
+    app_demand(process, "%s r:%d %s", command, key, text);
+}
+
+static void fill_counts(struct run *run)
+{
+    for (int key = 0; key < KEYS; key++) repeats_of(run)->counts[key] = ELEMENTS;
+}
+
+/* The commands can be sent again after an error. */
+static void remove_some(struct process *process)
+{
+    struct repeats *own = repeats_of(process->run);
+    for (int key = 0; key < KEYS; key++) {
+        const int action = own->counts[key] > 1 ? draw_between(&own->prng, 0, 3) : -1;
+        if (action == 0) {
+            app_demand(process, "DEL r:%d", key);
+            own->counts[key] = 0;
+        } else if (action == 1) {
+            change(process, type_of(key)->remove, key, type_of(key)->removed, --own->counts[key]);
+        }
+    }
+}
+
+static void await_counts(struct run *run, const char *when)
+{
+    int waited_ms = 0;
+    FOR_RUNNING(process, run) {
+        for (int key = 0; key < KEYS; key++) {
+            const int wanted = repeats_of(run)->counts[key];
+            int count;
+            run->result.counts.checked[ORACLE_ONCE]++;
+            while ((count = (int)app_demand(process, "%s r:%d", type_of(key)->count, key)->numbers[0]) !=
+                   wanted) {
+                if ((waited_ms += LOOK_MS) > SETTLES_MS / 3)
+                    run_abort(run, ORACLE_ONCE, "%s, node %d answers %s r:%d with %d, not %d", when,
+                              process->id, type_of(key)->count, key, count, wanted);
+                run_wait(run, LOOK_MS);
+            }
+        }
+    }
+}
+
+static void check(struct run *run, const char *when)
+{
+    rounds_await_nodes(run);
+    await_counts(run, when);
+    run_wait(run, SPREADS_MS);
+    await_counts(run, when);
+}
+
+/* ---- nodes ---- */
+
+static bool is_witness(const struct process *process)
+{
+    return process->run->plan.settings.witness && process->id == process->run->plan.settings.nodes;
+}
+
+static int count_nodes(struct run *run)
+{
+    int count = 0;
+    FOR_PROCESSES(process, run) count += !process_is_gone(process);
+    return count;
+}
+
+/* Can the others do without any one node? */
+static bool is_redundant(struct run *run)
+{
+    FOR_RUNNING(process, run) {
+        if (process_map(process)->factor == 1 || process_map(process)->draining) return false;
+    }
+    return count_nodes(run) >= 3;
+}
+
+static void isolate(struct process *process)
+{
+    FOR_PROCESSES(other, process->run) {
+        if (other == process) continue;
+        nemesis_cut(process, other, SETTLES_MS);
+        nemesis_cut(other, process, SETTLES_MS);
+    }
+}
+
+/* ---- imports ---- */
+
+static void write_name(struct buffer *out, const char *prefix, int number)
+{
+    char text[16];
+    const char len = (char)snprintf(text, sizeof text, "%s%d", prefix, number);
+    buffer_append(out, &len, 1);
+    buffer_append(out, text, (size_t)len);
+}
+
+static void write_file(struct process *process)
+{
+    struct buffer file = {0};
+    BUFFER_APPEND_LITERAL(&file, "REDIS0009\xfe\0");
+    for (int key = 0; key < KEYS; key++) {
+        const char rdb_type = type_of(key)->rdb_type;
+        buffer_append(&file, &rdb_type, 1);
+        write_name(&file, "r:", key);
+        if (rdb_type)
+            buffer_append(&file, &(char){ELEMENTS}, 1);
+        else
+            write_name(&file, "", ELEMENTS);
+        for (int element = 0; rdb_type && element < ELEMENTS; element++) {
+            write_name(&file, "e", element);
+            if (rdb_type >= 3) write_name(&file, "", 1); /* a score or a value */
+        }
+    }
+    BUFFER_APPEND_LITERAL(&file, "\xff\0\0\0\0\0\0\0\0");
+    struct io *io = io_create(process->world, &(int){0});
+    CHECK(io && !file.failed && io_file_store_atomic(io, FILE_NAME, file.begin, buffer_len(&file)) == 0);
+    io_destroy(io);
+    buffer_free(&file);
+}
+
+/* `share` may be "". */
+static void replace_disk(struct process *process, bool imports, const char *share)
+{
+    char *options = repeats_of(process->run)->options[process->index];
+    nemesis_crash(process, IO_SIM_POWER_LOSS, false, 0);
+    sites_wipe(process);
+    if (imports) write_file(process);
+    snprintf(options, sizeof repeats_of(process->run)->options[0],
+             imports ? "--import " FILE_NAME " %s" : "%s", share);
+}
+
+static bool is_serving(const void *process)
+{
+    return process_serves(process);
+}
+
+/* All nodes begin anew, and import the whole file or their shares of it, mostly without contact. */
+static void import_together(struct run *run)
+{
+    struct repeats *own = repeats_of(run);
+    const struct settings *s = &run->plan.settings;
+    const bool has_shares = draw_one_in(&own->prng, 4);
+    const bool is_apart = !draw_one_in(&own->prng, 4);
+    struct process *last = NULL;
+    int holders = 0, share = 0;
+    FOR_RUNNING(process, run) holders += !is_witness(process);
+    FOR_RUNNING(process, run) {
+        char text[32] = "";
+        if (!is_witness(process)) last = process;
+        if (last == process && has_shares)
+            snprintf(text, sizeof text, "--import-share %d/%d", ++share, holders);
+        replace_disk(process, last == process, text);
+        if (is_apart) isolate(process);
+    }
+    fill_counts(run);
+    if (is_apart && last) {
+        /* Alone, it has no home, nor the others' shares. */
+        if (run_await(run, OUTAGE_MS, is_serving, last) && s->home != HOME_ALL && !has_shares)
+            remove_some(last);
+        run_wait(run, draw_length(&own->prng, 3000));
+        faults_play(run, "reconnect");
+    }
+    check(run, "after several nodes have imported one file");
+}
+
+static void play_imports(struct run *run)
+{
+    struct process *last = NULL;
+    import_together(run);
+    if (!is_redundant(run)) return;
+    FOR_RUNNING(process, run) last = is_witness(process) ? last : process;
+    CHECK(last);
+    const struct settings *s = &run->plan.settings;
+    if (s->patterns) /* they were lost with the disks */
+        app_demand(last, "CONFIG SET cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");
+    if (s->home) home_await(run);
+    remove_some(last);
+    int left = 0;
+    for (int key = 0; key < KEYS; key++) left += repeats_of(run)->counts[key];
+    check(run, "after removals");
+    replace_disk(last, true, "");
+    if (!left) fill_counts(run);
+    check(run, "after one node has imported the file again");
+    if (s->home) home_await(run);
+    for (int key = 0; key < KEYS; key++) app_demand(last, "DEL r:%d", key);
+    memset(repeats_of(run)->counts, 0, sizeof repeats_of(run)->counts);
+    check(run, "after all keys were deleted");
+    replace_disk(last, true, "");
+    fill_counts(run);
+    check(run, "after an import into the emptied cluster");
+}
+
+/* ---- moves ---- */
+
+/* The node is cut off before its change can leave it. */
+static void on_record(struct process *process, const struct record *record)
+{
+    struct repeats *own = repeats_of(process->run);
+    if (!own->aims || record->partition_index == HOME_INDEX || !slice_begins(record->key, "r:") ||
+        !draw_one_in(&own->prng, 4))
+        return;
+    own->aims = false;
+    own->victim = process;
+    run_note(process->run, "  node %d is cut off in the move", process->id);
+    isolate(process);
+}
+
+struct patterns {
+    struct run *run;
+    const char *text;
+};
+
+/* On all nodes but the victim. */
+static bool are_in_force(const void *context)
+{
+    const struct patterns *wanted = context;
+    FOR_RUNNING(process, wanted->run) {
+        struct home_text in_force;
+        if (process == repeats_of(wanted->run)->victim) continue;
+        if (home_patterns(&process->node->cluster->home, &in_force, NULL) ||
+            !home_text_is(&in_force, (struct slice){wanted->text, strlen(wanted->text)}))
+            return false;
+    }
+    return true;
+}
+
+static bool has_victim(const void *run)
+{
+    return repeats_of(run)->victim != NULL;
+}
+
+static void play_move(struct run *run, bool enters)
+{
+    struct repeats *own = repeats_of(run);
+    const struct patterns patterns = {run, enters ? "h:* r:*" : "h:*"};
+    const bool has_spare = is_redundant(run);
+    home_await(run);
+    own->aims = true;
+    app_demand(apps_draw_node(run), "CONFIG SET cluster-home-keys %s", enters ? "h:*_r:*" : "h:*");
+    if (run_await(run, SPREADS_MS, has_victim, run)) {
+        struct process *other = NULL;
+        FOR_RUNNING(process, run) other = process == own->victim ? other : process;
+        run_wait(run, draw_length(&own->prng, 2000));
+        CHECK(other || !has_spare);
+        if (has_spare && draw_one_in(&own->prng, 2)) nemesis_crash(own->victim, IO_SIM_KILL, false, 0);
+        if (has_spare && run_await(run, OUTAGE_MS, are_in_force, &patterns)) remove_some(other);
+        faults_play(run, "reconnect");
+    }
+    own->aims = false;
+    own->victim = NULL;
+    if (!run_await(run, SETTLES_MS, are_in_force, &patterns))
+        run_abort(run, ORACLE_SETTLES, "the home patterns have not become \"%s\"", patterns.text);
+    check(run, enters ? "after a move to the home" : "after a move from the home");
+}
+
+static void play_moves(struct run *run)
+{
+    for (int key = 0; key < KEYS; key++) {
+        struct process *process = apps_draw_node(run);
+        for (int element = 0; element < ELEMENTS; element++)
+            change(process, type_of(key)->add, key, type_of(key)->added, element);
+    }
+    fill_counts(run);
+    check(run, "before a move");
+    play_move(run, true);
+    play_move(run, false);
+}
+
+/* ---- the checker ---- */
+
+void repeats_play(struct run *run)
+{
+    const bool imports = run->plan.settings.repeats == REPEATS_IMPORT;
+    run_note(run, imports ? "imports" : "changes of the home patterns");
+    plan_stream(&repeats_of(run)->prng, &run->plan, "repeated operations");
+    memcpy(run->checkers, (const struct checker *[]){&apps_checker, &repeats_checker, &nemesis_checker, NULL},
+           4 * sizeof *run->checkers);
+    run->healing = false;
+    if (imports)
+        play_imports(run);
+    else
+        play_moves(run);
+    run->healing = true;
+}
+
+static bool applies(const struct plan *plan)
+{
+    return plan->settings.repeats;
+}
+
+const struct checker repeats_checker = {
+    .applies = applies, .state_bytes = sizeof(struct repeats), .on_record = on_record};
