@@ -176,7 +176,7 @@ def crash_in_move(t, old, new):
         cluster.nodes[home].kill()
         wait_patterns(cluster, new)
         insist(survivor, 'DEL', *BALLAST)
-        true(contents(survivor) == before, 'the others have finished the move')
+        wait_until(lambda: contents(survivor) == before, 60, 'the others have finished the move')
         edit(survivor)
         heal(cluster)
         cluster.nodes[home].start()
