@@ -20,8 +20,8 @@ Since 0.3.0:
     reused-N                                two members that have reused origins
 
 record_upgrade.py has added loaded-*, causal-N, full-cache-N and unequal-*: clusters of 0.1.0 that stopped under load,
-when full, or with unequal disks. version-3/ and version-4/ are from the builds that introduced those record versions,
-between 0.1.0 and 0.2.0.
+when full, or with unequal disks, and doubt-N: members of 0.3.0 that had reached maxmemory under noeviction. version-3/
+and version-4/ are from the builds that introduced those record versions, between 0.1.0 and 0.2.0.
 """
 import argparse
 import json

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""Adds the files of whole stopped clusters to 0.1.0/ and 0.2.0/, for test/blackbox/upgrade/full_stop_test.py. They are
-written by those releases, which it builds first. It replaces no fixture.
+"""Adds the files of whole stopped clusters to 0.1.0/ and 0.2.0/, for test/blackbox/upgrade/full_stop_test.py, and to
+0.3.0/, for stored_test.py. They are written by those releases, which it builds first. It replaces no fixture.
 
     test/released/record_upgrade.py [name ...]
 """
@@ -19,7 +19,7 @@ from releases import end, released_server
 sys.path.insert(0, os.path.join(os.path.dirname(stored.HERE), 'blackbox', 'upgrade'))
 from workloads import CAUSAL, DURABLE, SMALL_CACHE, Load, archive_args, overfill  # noqa: E402
 
-suite = Suite('record stopped clusters of 0.1.0 and 0.2.0')
+suite = Suite('record stopped clusters of earlier releases')
 SNAPSHOTS = ['--save', '3600 1']
 
 
@@ -116,6 +116,33 @@ def stopped_cluster_of_0_2(t):
     require_new('0.2.0/stopped')
     record.suite.run_one(record.stopped_cluster,
                          argparse.Namespace(release='0.2.0', server=released_server('0.2.0'), shards=None))
+
+
+@suite.test
+def doubt_under_noeviction(t):
+    """0.3.0 took expired keys that it freed at maxmemory for evicted. Member 1 has that in a snapshot, 2 in its WAL."""
+    require_new('0.3.0/doubt')
+    pages = ['{doubt}page:%d' % n for n in range(5)]
+    with Cluster(t, 2, record.UNUSED_ADDRESS + ['--shards', 2], each=lambda node: SNAPSHOTS if node == 1 else DURABLE,
+                 binary=released_server('0.3.0')) as cluster:
+        run(cluster.nodes[1], 'SET {doubt}user 1', 'SET {doubt}session 1 PXAT 4102444800000')
+        run(cluster.nodes[1], *('SET %s 1' % page for page in pages))
+        cluster.wait_equal()
+        cluster.wait_stable()
+        cluster.network.cut(1, 2)
+        for s in cluster.nodes.values():
+            run(s, *('PEXPIRE %s 1' % page for page in pages))
+            wait_until(lambda s=s: run(s, 'DBSIZE') == [2], 30, 'the pages have expired')
+            run(s, 'CONFIG SET maxmemory 1')
+            wait_until(lambda s=s: int(s.info()['evicted_keys']) == len(pages), 30, 'they are freed')
+            run(s, 'CONFIG SET maxmemory 0')
+        cluster.network.heal()
+        cluster.wait_linked()
+        cluster.wait_stable()
+        record.write_expected('0.3.0/doubt.jsonl', stored.contents(cluster.nodes[1]))
+        for node, s in cluster.nodes.items():
+            end(s)
+            record.pack(f'0.3.0/doubt-{node}', s.dir, 'weft-data')
 
 
 if __name__ == '__main__':

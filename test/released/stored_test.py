@@ -33,6 +33,7 @@ FEATURES = {
     '0.3.0/large-2': {'parts', 'repair in parts'},
     '0.3.0/cache-1': {'marks of removals', 'eviction'},
     '0.3.0/mixed-cache-1': {'marks of removals', 'eviction', 'miss'},
+    '0.3.0/doubt-2': {'eviction'},
 }
 
 
@@ -334,6 +335,36 @@ def the_evictions_of_a_cache_cost_a_full_member_nothing(t):
                   {*history.SESSIONS})
             equal([key for key in history.WITHOUT_CART if cluster.call(1, 'HEXISTS', key, 'cart')], [])
         t.stop_all()
+
+
+@suite.test
+def members_lose_the_doubt_that_they_stored_under_noeviction(t):
+    """With it, a deleted key with a TTL returns from an older snapshot."""
+    def is_in_doubt(node):
+        return b'may lack evicted keys' in cluster.call(node, 'DEBUG', 'WHY', '{doubt}absent')
+
+    with stored.restarted(t, 2, '0.3.0/doubt', ['--shards', 2, '--cluster-start-wait-ms', 0],
+                          each=lambda node: DURABLE if node == 2 else (), network=split_network,
+                          awaits_links=False) as cluster:
+        for node, s in cluster.nodes.items():
+            stored.assert_holds(s, '0.3.0/doubt')
+            equal(is_in_doubt(node), True)
+        cluster.network.heal()
+        wait_until(lambda: not any(map(is_in_doubt, cluster.nodes)), 60, 'the doubt ends')
+        cluster.network.cut(1, 2)
+        cluster.nodes[2].restart()
+        cluster.wait_joined()
+        equal(is_in_doubt(2), False, 'after a replay of the WAL')
+        cluster.network.heal()
+        cluster.wait_linked()
+        equal(sorted(cluster.wait_equal()), [b'{doubt}session', b'{doubt}user'])
+        cluster.call(1, 'SAVE')
+        equal(cluster.call(2, 'DEL', '{doubt}session', '{doubt}user'), 2)
+        cluster.wait_stable()
+        cluster.nodes[1].kill()
+        cluster.nodes[1].start()
+        cluster.wait_linked()
+        equal(cluster.wait_equal(), {})
 
 
 @suite.test

@@ -218,6 +218,7 @@ SLOW = [
     busy('maelstrom-cluster-selftest', 2, 'test/maelstrom/cluster_selftest.py --bin {maelstrom} --checker {history}'),
     busy('maelstrom-selftest', 10, 'test/maelstrom/run.py --selftest --bin {maelstrom} --checker {history}'),
     # memory
+    waiting('doubt', 50, 'test/blackbox/memory/doubt_test.py --server {server} --shards 2'),
     busy('lazyfree', 15, 'test/blackbox/memory/lazyfree_test.py --server {server}'),
     busy('memory', 105, 'test/blackbox/memory/memory_test.py --server {server}', parts=2),
     waiting('shared-eviction', 95, 'test/blackbox/memory/shared_eviction_test.py --server {server} --shards 2',

@@ -7,12 +7,13 @@
 
 #define USED_ENTRY_BYTES (1 + sizeof(uint32_t))
 #define COMPARE_GAP_US   250000
+#define REVIEW_GAP_US    1000000
 
 struct eviction_state {
     struct eviction_settings of[ORIGIN_NODES]; /* kept while a member is away */
     uint64_t hash_seeds[ORIGIN_NODES];         /* the same; 0: unknown */
     uint64_t apart;                            /* node IDs that have evicted independently of this node */
-    int64_t compared_us;
+    int64_t compared_us, reviewed_us;
 };
 
 /* ---- queues ---- */
@@ -196,15 +197,28 @@ static void step(struct cluster_thread *t)
     used_queue_drain(&t->shared->eviction.outgoing, send_used, t);
 }
 
-/* ---- keys that a partner has kept ---- */
+/* ---- repairs that shards ask for ---- */
+
+/* Nothing else visits a quiet partition, whose doubt can end once this node has stopped evicting. */
+static void review_doubt(struct cluster_thread *t)
+{
+    const struct vector_report *report = t->own->report;
+    struct bitmap256 in_doubt = {0};
+    if (!report || atomic_load(&t->shared->evicts) || t->now_us < t->eviction->reviewed_us + REVIEW_GAP_US)
+        return;
+    t->eviction->reviewed_us = t->now_us;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (report->parts[p].has_missing) bitmap_add(&in_doubt, p);
+    if (!bitmap_is_empty(&in_doubt)) cluster_visit(t, in_doubt);
+}
 
 static void tick(struct cluster_thread *t)
 {
     find_partners(t);
+    review_doubt(t);
     if (t->now_us < t->eviction->compared_us + COMPARE_GAP_US || t->stop_us) return;
     for (const struct cluster_link *link = t->links; link; link = link->next) {
-        if (!eviction_is_shared(link) || !shared_count(&t->shared->eviction.wanted[link->log->node]))
-            continue;
+        if (link->state != LINK_OPEN || !shared_count(&t->shared->eviction.wanted[link->log->node])) continue;
         t->eviction->compared_us = t->now_us;
         cluster_tell(t, (struct membership_event){.kind = ON_WANTS_KEYS, .link = link->id});
     }

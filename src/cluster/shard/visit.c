@@ -2,6 +2,7 @@
 #include "cluster/shard/peers.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/doubt.h"
 #include "crdt/repair/repair.h"
 #include "cluster/stream/shard/prefetch.h"
 #include "shard/take.h"
@@ -89,6 +90,16 @@ static bool check_reports(struct peers_shard *own, unsigned p)
     return has_counted;
 }
 
+static void review_doubt(struct cluster *cluster, unsigned p)
+{
+    struct cluster_partition *part = &cluster->partitions[p];
+    if (part->receiver) return;
+    const bool had_missing = crdt_has_missing(part->crdt);
+    for (uint64_t nodes = doubt_review(part->crdt); nodes; nodes &= nodes - 1)
+        shared_add(&cluster->eviction.wanted[__builtin_ctzll(nodes)], p);
+    if (had_missing && !crdt_has_missing(part->crdt)) shared_add(&cluster->changed, p);
+}
+
 static void collect(struct peers_shard *own, unsigned p)
 {
     struct cluster *cluster = own->cluster;
@@ -164,6 +175,7 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
         shared_drop(&cluster->barriers, p);
     }
     const bool has_counted = check_reports(own, p);
+    review_doubt(cluster, p);
     collect(own, p);
     peers_serve_archive(cluster, p);
     if (!peers_repair_holds_writes(part)) progress = most(progress, compact(own, p, has_counted, until_us));

@@ -1,6 +1,6 @@
 /* DEBUG WHY: a key's recent conflicts, and its changes that some member may still lack, in words. */
 #include "crdt/partition/derived.h"
-#include "crdt/partition/internal.h"
+#include "crdt/partition/freed.h"
 #include "crdt/partition/stream/producers.h"
 
 #include <inttypes.h>
@@ -130,7 +130,12 @@ void crdt_why(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *ou
     if (k.expiry.at_ms != EXPIRY_NONE) put_change(&e, "TTL set", k.expiry.dot);
     if (k.was_hidden) put(&e, "expired: kept until no node can have extended its TTL\n");
     if (k.note.is_missing) put(&e, "evicted here: absent until a change replaces all of it\n");
-    if (k.note.is_behind) put(&e, "may lack changes that were dropped after an eviction\n");
+    if (!k.note.is_missing && key_is_absent(&k) && evicted_any(&crdt->missing, db))
+        put(&e, "absent from a partition that may lack evicted keys\n");
+    if (key_is_freed(&k))
+        put(&e, "expired and freed here: it returns if a node has extended its TTL\n");
+    else if (k.note.is_behind)
+        put(&e, "may lack changes that were dropped after an eviction\n");
     cells_each(&k, CELLS_ALL, put_cell, &e);
     if (e.cells > CELLS_MAX) put(&e, "and %u more elements\n", e.cells - CELLS_MAX);
     const bool is_settled = !e.cells && !is_unsettled(&e, k.expiry.dot) && !k.note.is_emptied;

@@ -10,6 +10,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "crdt/partition/freed.h"
 #include "crdt/partition/large/removed.h"
 #include "crdt/partition/removals.h"
 #include "types/list.h"
@@ -295,10 +296,21 @@ void capture_removal(struct open_key *k, bool leaves_tombstone)
     capture_change(k, &change, NULL);
 }
 
+/* Any policy frees expired keys early. Only one that could have evicted the key may put others in doubt. */
+static void capture_eviction(struct open_key *k)
+{
+    bool is_eviction = !item_is_hidden(k->entry->item) || evicted_is_allowed(k);
+    if (MUTANT(expired_key_is_evicted)) is_eviction = true;
+    if (is_eviction)
+        evicted_drop_key(k);
+    else
+        freed_leave_placeholder(k);
+}
+
 static void capture_delete(struct open_key *k, enum record_delete_reason reason)
 {
     if (reason == RECORD_EVICTED) {
-        evicted_drop_key(k);
+        capture_eviction(k);
         return;
     }
     if (reason != RECORD_EMPTIED && k->entry->item) {

@@ -6,6 +6,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "crdt/partition/freed.h"
 #include "crdt/partition/removals.h"
 #include "store/hidden.h"
 
@@ -265,6 +266,10 @@ static void compact_key(struct open_key *k)
     k->is_unchanged = true;
     k->note.is_due = false;
     ripen_note(k);
+    if (key_is_freed(k)) {
+        freed_compact(k);
+        return;
+    }
     if (k->note.is_behind) {
         compact_behind(k);
         cells_edit(k, cells_with_head(k) & CELLS_REMAINS, is_spent, &(struct compaction_pass){.k = k});

@@ -296,6 +296,7 @@ static bool restore_state(struct crdt *crdt, struct reader *reader)
     vector_copy(&crdt->missing.settled, &crdt->their_missing.settled);
     crdt->missing.dbs = crdt->their_missing.dbs;
     crdt->missing.is_any_key = crdt->their_missing.is_any_key;
+    crdt->missing.has_persisted = crdt->their_missing.has_persisted;
     crdt->forgotten = crdt->their_forgotten;
     return true;
 }

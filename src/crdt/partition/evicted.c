@@ -8,11 +8,15 @@
  * - A key that may lack dropped changes is "behind": it keeps the vector up to which it is whole, and is not
  *   compacted. A node whose policy may evict it drops it if it may be outdated. A write rewrites it
  *   whole.
- * - While only keys with a TTL are missing, under a volatile-* policy, a key without one is never in doubt
- *   just because its writer had not seen them. The price: an evicted key of the same name is replaced. And if
- *   the side that lacks it has seen all of it, it has been deleted or has got a TTL since, so it may go. */
+ * - Under a volatile-* policy only keys with a TTL go missing, so an absent key without one has been deleted.
+ *   The price: a new key replaces an evicted one of the same name. Two races need care. A TTL that other
+ *   nodes have not seen yet outlives the evicted key until it is stable. And a key that has lost its TTL by
+ *   PERSIST is in doubt if the side that lacks it has not seen that, or has dropped such a change.
+ *
+ * freed.h has the expired keys that go early under `noeviction`, and doubt.h says how doubt ends. */
 #include "crdt/partition/internal.h"
 
+#include "base/mutant.h"
 #include "store/mutate/mutate.h"
 
 #define LOOKED_AT_MAX 128 /* elements: of a larger key all that was seen counts as missing */
@@ -30,6 +34,20 @@ bool evicted_is_allowed(const struct open_key *k)
     return evicts_any_key(config) || k->expiry.at_ms != EXPIRY_NONE;
 }
 
+/* A write that begins a key has a lower rank (capture_cleared_expiry). Writes of a whole value have this one
+ * too. */
+static bool may_be_from_persist(struct expiry expiry)
+{
+    return expiry.at_ms == EXPIRY_NONE && expiry.dot && expiry.rank == dot_time(expiry.dot);
+}
+
+bool evicted_is_possible(const struct missing *missing, const struct vector *seen, struct expiry expiry)
+{
+    if (MUTANT(persistent_key_in_doubt)) return true;
+    if (evicted_may_be_unseen(missing, expiry)) return true;
+    return may_be_from_persist(expiry) && (missing->has_persisted || !vector_covers(seen, expiry.dot));
+}
+
 static void note_dot(struct open_key *k, uint64_t dot)
 {
     struct crdt *crdt = k->crdt;
@@ -40,6 +58,7 @@ static void note_dot(struct open_key *k, uint64_t dot)
     vector_add(&crdt->key_missing, dot);
     vector_add(&crdt->missing.all, dot);
     bitmap_add(&crdt->missing.dbs, k->key.db);
+    doubt_grows(crdt, false);
 }
 
 void evicted_note_expiry(struct open_key *k, struct expiry expiry)
@@ -48,11 +67,27 @@ void evicted_note_expiry(struct open_key *k, struct expiry expiry)
     if (expiry.rank > k->crdt->forgotten) k->crdt->forgotten = expiry.rank;
 }
 
-void evicted_note_key(struct open_key *k, struct expiry expiry)
+static void note_any_key(struct crdt *crdt)
 {
+    crdt->missing.is_any_key = true;
+    doubt_grows(crdt, true);
+}
+
+/* A key that is behind and stays has its own note, so it puts no other kind of key in doubt. */
+void evicted_note_miss(struct open_key *k, struct expiry expiry)
+{
+    struct crdt *crdt = k->crdt;
     evicted_note_expiry(k, expiry);
-    k->crdt->missing.is_any_key |=
-        expiry.at_ms == EXPIRY_NONE || evicts_any_key(k->crdt->partition->env->config);
+    if (evicts_any_key(crdt->partition->env->config)) note_any_key(crdt);
+    crdt->missing.has_persisted |= may_be_from_persist(expiry);
+    if (expiry.at_ms == EXPIRY_NONE) doubt_grows(crdt, true);
+}
+
+static void note_dropped_key(struct open_key *k)
+{
+    evicted_note_miss(k, k->expiry);
+    if (k->expiry.at_ms == EXPIRY_NONE && (k->entry->item || !may_be_from_persist(k->expiry)))
+        note_any_key(k->crdt);
 }
 
 void evicted_note_cell(struct open_key *k, const struct cell *cell)
@@ -80,11 +115,13 @@ void evicted_drop(struct open_key *k, bool may_estimate)
     const bool skips_side = may_estimate && key_has_side_cells(k) && key_is_large(k);
     if (!skips_side) cells_each(k, is_large ? CELLS_ALL & ~CELLS_INLINE : CELLS_ALL, note_cell, k);
     evicted_note_expiry(k, k->expiry);
-    if (key_has_entries(k)) evicted_note_key(k, k->expiry);
+    if (key_has_entries(k) || k->note.is_behind) note_dropped_key(k);
     if (is_large || skips_side) evicted_note_vector(k, &crdt->seen);
     if (skips_side || (is_large && key_shows(k, ITEM_HASH))) crdt->forgotten = crdt->clock;
+    const struct expiry expiry = k->expiry;
     k->reason = RECORD_EVICTED;
     key_drop(k);
+    if (!crdt->missing.is_any_key) k->expiry = expiry; /* key_close() forgets it if it is stable */
 }
 
 /* A key that a join is changing may hold entries that `seen` does not cover yet. */
@@ -98,7 +135,8 @@ void evicted_drop_key(struct open_key *k)
 
 void evicted_note_all(struct crdt *crdt, uint8_t db)
 {
-    crdt->has_lost_key = crdt->missing.is_any_key = true;
+    crdt->has_lost_key = true;
+    note_any_key(crdt);
     bitmap_add(&crdt->missing.dbs, db);
     vector_merge(&crdt->missing.all, &crdt->seen);
     vector_merge(&crdt->missing.all, &crdt->their_seen);
@@ -122,7 +160,7 @@ void evicted_forget(struct crdt *crdt)
     vector_clear(&crdt->missing.all);
     vector_clear(&crdt->missing.settled);
     crdt->missing.dbs = (struct bitmap256){0};
-    crdt->missing.is_any_key = false;
+    crdt->missing.is_any_key = crdt->missing.has_persisted = false;
     crdt->missing_epoch++;
 }
 
@@ -140,25 +178,26 @@ void evicted_settle(struct open_key *k, const struct vector *known, const struct
     if (is_suspect && evicted_is_allowed(k)) evicted_drop_key(k);
 }
 
-/* ---- does a vector cover any entry? ---- */
+/* ---- searching a key's entries ---- */
 
 struct search {
-    const struct vector *vector;
+    const struct vector *vector; /* for one that it covers; NULL: for one with `dot` */
+    uint64_t dot;
     bool is_found;
-    bool seeks_unseen;
 };
 
 static bool search_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     struct search *search = context;
-    for (uint32_t i = 0; i < cell->count; i++)
-        search->is_found |= vector_covers(search->vector, cell->entries[i].dot) != search->seeks_unseen;
+    for (uint32_t i = 0; i < cell->count; i++) {
+        const uint64_t dot = cell->entries[i].dot;
+        search->is_found |= search->vector ? vector_covers(search->vector, dot) : dot == search->dot;
+    }
     return false;
 }
 
-bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct slice named_cells)
+static bool search_named(struct crdt *crdt, struct slice named_cells, struct search search)
 {
-    struct search search = {.vector = vector};
     struct named_cell named;
     struct cell cell;
     cell_init(&cell, crdt->origins);
@@ -181,22 +220,22 @@ static bool search_held(struct open_key *k, struct search search)
     return search.is_found;
 }
 
+bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct slice named_cells)
+{
+    return search_named(crdt, named_cells, (struct search){.vector = vector});
+}
+
 bool evicted_covers_any_held(struct open_key *k, const struct vector *vector)
 {
     return search_held(k, (struct search){.vector = vector});
 }
 
-void evicted_drop_if_outdated(struct open_key *k, const struct missing *missing, const struct vector *seen)
+bool evicted_is_plain_write(struct crdt *crdt, struct expiry expiry, struct slice named_cells)
 {
-    struct crdt *crdt = k->crdt;
-    const struct config *config = crdt->partition->env->config;
-    if (!k->note.is_behind || missing->is_any_key || k->expiry.at_ms != EXPIRY_NONE || crdt->is_replaying)
-        return;
-    if (!config->maxmemory_bytes || config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return;
-    if (!vector_covers(seen, k->expiry.dot) ||
-        search_held(k, (struct search){.vector = seen, .seeks_unseen = true}))
-        return;
-    const bool was_any_key = crdt->missing.is_any_key;
-    evicted_drop_key(k);
-    crdt->missing.is_any_key = was_any_key;
+    return may_be_from_persist(expiry) && search_named(crdt, named_cells, (struct search){.dot = expiry.dot});
+}
+
+bool evicted_is_plain_write_held(struct open_key *k, struct expiry expiry)
+{
+    return may_be_from_persist(expiry) && search_held(k, (struct search){.dot = expiry.dot});
 }

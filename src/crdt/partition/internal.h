@@ -37,7 +37,17 @@ struct missing {
     struct vector all;     /* covers every entry that is missing */
     struct vector settled; /* the same without those that keys' notes still account for */
     struct bitmap256 dbs;  /* in which anything is missing */
-    bool is_any_key;       /* else only keys with a TTL, under a volatile-* policy */
+    bool is_any_key;       /* else only keys with a TTL, under a volatile-* policy, */
+    bool has_persisted;    /* ... and with this, keys whose TTL was removed after their eviction */
+};
+
+/* See doubt.h. */
+struct doubt {
+    uint64_t agreeing;                 /* node IDs, */
+    int policy;                        /* ... under this maxmemory-policy */
+    bool has_grown, has_met_freed_key; /* in the last repair */
+    bool wants_keys;                   /* a freed key has been renewed (freed.h) */
+    int64_t asked_ms, gap_ms;          /* for repairs, by the uptime */
 };
 
 /* By hash, the keys that have lost anything which some member may not have seen. See removals.h. */
@@ -169,6 +179,7 @@ struct crdt {
     uint64_t stored_key_hash; /* of the key whose last event was "restore" */
     /* eviction */
     struct missing missing;
+    struct doubt doubt;
     struct removals removals;
     struct bitmap256 lost_dbs; /* have keys with void metadata that `deferred` had no memory for */
     uint32_t missing_epoch;    /* what a note of an earlier one says is missing is not */
@@ -580,17 +591,28 @@ static inline bool evicted_any(const struct missing *missing, uint8_t db)
 {
     return bitmap_has(&missing->dbs, db);
 }
-/* Could a key that is absent on one side have been evicted there with entries that the other has not seen? */
-static inline bool evicted_may_be_unseen(const struct missing *missing, struct expiry others)
+static inline bool evicted_lacks_persistent_keys(const struct missing *missing)
 {
-    return missing->is_any_key || !others.dot || others.at_ms != EXPIRY_NONE;
+    return missing->is_any_key || missing->has_persisted;
 }
-/* After a join with a side that lacked the key, and has these vectors. */
-void evicted_drop_if_outdated(struct open_key *k, const struct missing *missing, const struct vector *seen);
+/* The next two take what the side lacks on which a key is absent, and the later of both sides' expiry times.
+ * Could the key have been evicted there with entries that the other side has not seen? */
+static inline bool evicted_may_be_unseen(const struct missing *missing, struct expiry expiry)
+{
+    return missing->is_any_key || expiry.at_ms != EXPIRY_NONE;
+}
+/* Could it have been evicted there at all? `seen` is of that side. */
+bool evicted_is_possible(const struct missing *missing, const struct vector *seen, struct expiry expiry);
+static inline struct expiry key_later_expiry(const struct open_key *k, struct expiry theirs)
+{
+    struct expiry later = k->expiry;
+    expiry_join(k->crdt->origins, &later, theirs);
+    return later;
+}
 bool evicted_is_allowed(const struct open_key *k); /* by this node's policy */
 void evicted_note_cell(struct open_key *k, const struct cell *cell);
 void evicted_note_expiry(struct open_key *k, struct expiry expiry);
-void evicted_note_key(struct open_key *k, struct expiry expiry);         /* of which anything goes missing */
+void evicted_note_miss(struct open_key *k, struct expiry expiry);        /* of a change that is dropped */
 void evicted_note_vector(struct open_key *k, const struct vector *seen); /* anything that it covers */
 void evicted_drop_key(struct open_key *k);                /* evicts it: it falls back to "nothing seen" */
 void evicted_drop(struct open_key *k, bool may_estimate); /* the same, without a record in the WAL */
@@ -605,16 +627,23 @@ void evicted_settle(struct open_key *k, const struct vector *known, const struct
                     bool is_suspect);
 bool evicted_covers_any(struct crdt *crdt, const struct vector *vector, struct slice named_cells);
 bool evicted_covers_any_held(struct open_key *k, const struct vector *vector);
+/* Was a key with this expiry time last written whole and without a TTL, as by SET? Then PERSIST was not. */
+bool evicted_is_plain_write(struct crdt *crdt, struct expiry expiry, struct slice named_cells);
+bool evicted_is_plain_write_held(struct open_key *k, struct expiry expiry);
+
+/* ---- doubt.c ---- */
+void doubt_grows(struct crdt *crdt, bool concerns_persistent_key); /* more is missing than before */
 
 /* ---- repair.c: its messages, for check.c ---- */
 struct summary {
     struct slice seen, all_missing, settled_missing; /* vectors */
     struct bitmap256 dbs;
-    bool is_any_key_missing;
+    bool is_any_key_missing, has_persisted_missing;
     uint64_t forgotten;
     bool has_marks; /* and with them these two (removals.h) */
     struct slice unmarked, marks;
 };
+void summary_write(const struct crdt *crdt, const struct missing *missing, struct buffer *out);
 void summary_read(struct reader *reader, struct summary *summary);
 
 enum { KEY_HAS_ENTRIES = 1, KEY_EMPTIED = 2, KEY_BEHIND = 4, KEY_MISSING = 8 };

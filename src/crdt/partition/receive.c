@@ -2,6 +2,7 @@
 #include "crdt/partition/shortcut.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/freed.h"
 #include "crdt/partition/removals.h"
 #include "crdt/partition/observe.h"
 #include "crdt/partition/large/removed.h"
@@ -23,7 +24,7 @@ static void find_known(struct open_key *k, const struct change *change, const st
     if (key_is_absent(k)) {
         vector_copy(&crdt->known, &crdt->missing.settled);
         if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
-        bool has_unseen = evicted_may_be_unseen(&crdt->missing, change->expiry) &&
+        bool has_unseen = evicted_may_be_unseen(&crdt->missing, key_later_expiry(k, change->expiry)) &&
                           !vector_dominates(their_seen, &crdt->known);
         if (has_unseen || covers_any_of(crdt, &crdt->known, change)) {
             vector_clear(&crdt->known);
@@ -40,7 +41,7 @@ static void miss(struct open_key *k, const struct change *change)
     struct cell cell;
     cell_init(&cell, k->crdt->origins);
     if (change->cell) evicted_note_cell(k, change->cell);
-    evicted_note_key(k, change->expiry);
+    evicted_note_miss(k, change->expiry);
     for (struct reader reader = reader_of(change->more); named_cell_next(&reader, &named); cell_free(&cell)) {
         cell_decode(&cell, named.bytes, NULL);
         evicted_note_cell(k, &cell);
@@ -72,12 +73,22 @@ static bool has_all_causes(const struct open_key *k, const struct vector *their_
     return k->note.is_behind && vector_dominates(&k->crdt->key_behind, their_seen);
 }
 
+static bool may_have_evicted(const struct open_key *k, const struct change *change)
+{
+    const struct crdt *crdt = k->crdt;
+    if (!evicted_any(&crdt->missing, k->key.db) || !key_is_absent(k)) return false;
+    const struct expiry expiry = key_later_expiry(k, change->expiry);
+    if (change->scope == CHANGE_KEY) return evicted_may_be_unseen(&crdt->missing, expiry);
+    return evicted_is_possible(&crdt->missing, &crdt->seen, expiry);
+}
+
 void receive_key(struct open_key *k, const struct change *change, const struct vector *their_seen)
 {
     struct crdt *crdt = k->crdt;
     key_note_merge(k);
     if (MUTANT(evicted_key_takes_part)) evicted_forget(crdt);
-    if (LIKELY(!k->note.is_behind && !(evicted_any(&crdt->missing, k->key.db) && key_is_absent(k)))) {
+    if (UNLIKELY(key_is_freed(k)) && freed_absorb_change(k, change)) return;
+    if (LIKELY(!k->note.is_behind && !may_have_evicted(k, change))) {
         if (!edits_apply_in_place(k, change)) join(k, &crdt->seen, change, their_seen);
     } else if (change->scope != CHANGE_KEY && !has_all_causes(k, their_seen)) {
         miss(k, change);

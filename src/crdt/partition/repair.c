@@ -1,13 +1,17 @@
 /* Whole states: their export, and the repair that joins them. See crdt.h.
  *
- *     summary   | seen | missing: all, settled, in which databases, of any key | forgotten | [ marks ] |
+ *     summary   | seen | missing: all, settled, in which databases, which keys | forgotten | [ marks ] |
  *     key       | db | key | flags | expiry time | [ behind ] | [ missing ] | named cells |
  */
 #include "crdt/partition/observe.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/freed.h"
 #include "crdt/partition/removals.h"
 #include "store/evict.h"
+
+/* Which keys are missing. 0.3.0 knows the first two, and takes the third for any key. */
+enum { MISSING_VOLATILE, MISSING_ANY, MISSING_PERSISTED };
 
 /* ---- going through the keys ---- */
 
@@ -43,15 +47,20 @@ void crdt_export_seen(const struct crdt *crdt, struct buffer *out)
     vector_write(&crdt->seen, out);
 }
 
+void summary_write(const struct crdt *crdt, const struct missing *missing, struct buffer *out)
+{
+    const unsigned narrow_kind = missing->has_persisted ? MISSING_PERSISTED : MISSING_VOLATILE;
+    vector_write_string(&crdt->seen, out);
+    vector_write_string(&missing->all, out);
+    vector_write_string(&missing->settled, out);
+    for (size_t i = 0; i < ARRAY_LEN(missing->dbs.words); i++) write_varint(out, missing->dbs.words[i]);
+    write_byte(out, missing->is_any_key ? MISSING_ANY : narrow_kind);
+    write_varint(out, crdt->forgotten);
+}
+
 void crdt_export_summary(const struct crdt *crdt, struct buffer *out)
 {
-    vector_write_string(&crdt->seen, out);
-    vector_write_string(&crdt->missing.all, out);
-    vector_write_string(&crdt->missing.settled, out);
-    for (size_t i = 0; i < ARRAY_LEN(crdt->missing.dbs.words); i++)
-        write_varint(out, crdt->missing.dbs.words[i]);
-    write_byte(out, crdt->missing.is_any_key);
-    write_varint(out, crdt->forgotten);
+    summary_write(crdt, &crdt->missing, out);
 }
 
 void crdt_export_summary_with_marks(const struct crdt *crdt, struct buffer *out)
@@ -66,7 +75,9 @@ void summary_read(struct reader *reader, struct summary *summary)
     summary->all_missing = read_string(reader);
     summary->settled_missing = read_string(reader);
     for (size_t i = 0; i < ARRAY_LEN(summary->dbs.words); i++) summary->dbs.words[i] = read_varint(reader);
-    summary->is_any_key_missing = read_byte(reader) != 0;
+    const unsigned kind = read_byte(reader);
+    summary->has_persisted_missing = kind == MISSING_PERSISTED;
+    summary->is_any_key_missing = kind != MISSING_VOLATILE && kind != MISSING_PERSISTED;
     summary->forgotten = read_varint(reader);
     summary->has_marks = reader_has_more(reader);
     summary->unmarked = summary->has_marks ? read_string(reader) : SLICE("");
@@ -204,7 +215,10 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     vector_read(&crdt->their_missing.settled, summary.settled_missing);
     crdt->their_missing.dbs = summary.dbs;
     crdt->their_missing.is_any_key = summary.is_any_key_missing;
+    crdt->their_missing.has_persisted = summary.has_persisted_missing;
     crdt->their_forgotten = summary.forgotten;
+    crdt->doubt.has_grown = crdt->has_lost_key;
+    crdt->doubt.has_met_freed_key = false;
     crdt->keeps_evicted = crdt->shares_with_source = false;
     removals_take(crdt, &summary);
     uint64_t newest = vector_newest_time(&crdt->their_seen);
@@ -218,6 +232,24 @@ static bool is_absent(const struct key_message *theirs)
     return !(theirs->flags & (KEY_HAS_ENTRIES | KEY_EMPTIED | KEY_BEHIND));
 }
 
+static bool may_have_evicted(const struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    const struct expiry expiry = key_later_expiry(k, theirs->expiry);
+    return key_is_absent(k) && evicted_any(&crdt->missing, k->key.db) &&
+           evicted_is_possible(&crdt->missing, &crdt->seen, expiry) &&
+           (crdt->missing.is_any_key || !evicted_is_plain_write(crdt, expiry, theirs->cells));
+}
+
+static bool source_may_have_evicted(struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    const struct expiry expiry = key_later_expiry(k, theirs->expiry);
+    return is_absent(theirs) && evicted_any(&crdt->their_missing, k->key.db) &&
+           evicted_is_possible(&crdt->their_missing, &crdt->their_seen, expiry) &&
+           (crdt->their_missing.is_any_key || !evicted_is_plain_write_held(k, expiry));
+}
+
 /* Sets the vectors with which the two sides join. An absent key says nothing where eviction may be the
  * reason. */
 static void find_known(struct open_key *k, const struct key_message *theirs)
@@ -225,20 +257,21 @@ static void find_known(struct open_key *k, const struct key_message *theirs)
     struct crdt *crdt = k->crdt;
     const struct vector *mine = evicted_key_vector(k);
     const struct vector *other = theirs->flags & KEY_BEHIND ? &crdt->their_behind : &crdt->their_seen;
+    const struct expiry expiry = key_later_expiry(k, theirs->expiry);
     bool is_doubtful = false;
-    if (key_is_absent(k) && evicted_any(&crdt->missing, k->key.db)) {
+    if (may_have_evicted(k, theirs)) {
         vector_copy(&crdt->known, &crdt->missing.settled);
         if (k->note.is_missing) vector_merge(&crdt->known, &crdt->key_missing);
-        is_doubtful = (evicted_may_be_unseen(&crdt->missing, theirs->expiry) &&
-                       !vector_dominates(other, &crdt->known)) ||
-                      evicted_covers_any(crdt, &crdt->known, theirs->cells);
+        is_doubtful =
+            (evicted_may_be_unseen(&crdt->missing, expiry) && !vector_dominates(other, &crdt->known)) ||
+            evicted_covers_any(crdt, &crdt->known, theirs->cells);
     }
     vector_copy(&crdt->known, is_doubtful ? &(struct vector){0} : mine);
     is_doubtful = false;
-    if (is_absent(theirs) && evicted_any(&crdt->their_missing, k->key.db)) {
+    if (source_may_have_evicted(k, theirs)) {
         vector_read(&crdt->their_known, theirs->missing);
         vector_merge(&crdt->their_known, &crdt->their_missing.settled);
-        is_doubtful = (evicted_may_be_unseen(&crdt->their_missing, k->expiry) &&
+        is_doubtful = (evicted_may_be_unseen(&crdt->their_missing, expiry) &&
                        !vector_dominates(mine, &crdt->their_known)) ||
                       evicted_covers_any_held(k, &crdt->their_known);
     }
@@ -277,8 +310,6 @@ static void join_where_missing(struct open_key *k, const struct key_message *the
     vector_copy(&crdt->their_known, &crdt->seen);
     vector_merge(&crdt->their_known, &crdt->their_seen);
     evicted_settle(k, &crdt->known, &crdt->their_known, is_suspect);
-    if (was_absent) evicted_drop_if_outdated(k, &crdt->missing, &crdt->seen);
-    if (is_absent(theirs)) evicted_drop_if_outdated(k, &crdt->their_missing, &crdt->their_seen);
     crdt->has_lost_key |= key_is_absent(k) && k->note.is_missing;
 }
 
@@ -286,12 +317,12 @@ static void join_where_missing(struct open_key *k, const struct key_message *the
 static void join_part(struct open_key *k, const struct key_message *theirs)
 {
     struct crdt *crdt = k->crdt;
-    if (!k->note.is_behind && !(key_is_absent(k) && evicted_any(&crdt->missing, k->key.db))) {
+    if (!k->note.is_behind && !may_have_evicted(k, theirs)) {
         join_key(k, theirs, &crdt->seen, &crdt->their_seen);
         return;
     }
     evicted_note_vector(k, &crdt->their_seen);
-    evicted_note_key(k, theirs->expiry);
+    evicted_note_miss(k, theirs->expiry);
     removals_mark(crdt, &k->key);
     crdt->forgotten = crdt->clock;
     crdt->has_lost_key = true;
@@ -321,6 +352,22 @@ bool crdt_repair_source_has_missing(const struct crdt *crdt)
     return !bitmap_is_empty(&crdt->their_missing.dbs);
 }
 
+static void join_message(struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    const enum freed_repair freed = freed_meet(k, theirs);
+    if (freed == FREED_DONE) return;
+    if (freed == FREED_RESTORE)
+        join_key(k, theirs, &(struct vector){0}, &crdt->their_seen);
+    else if (theirs->flags & KEY_PART)
+        join_part(k, theirs);
+    else if (k->note.is_behind || theirs->flags & KEY_BEHIND || evicted_any(&crdt->missing, theirs->db) ||
+             evicted_any(&crdt->their_missing, theirs->db))
+        join_where_missing(k, theirs);
+    else
+        join_key(k, theirs, &crdt->seen, &crdt->their_seen);
+}
+
 static void repair_key(struct crdt *crdt, struct slice bytes)
 {
     const struct key_message theirs = key_message_of(bytes);
@@ -337,13 +384,8 @@ static void repair_key(struct crdt *crdt, struct slice bytes)
     const struct expiry old = k.expiry;
     if (!has_room)
         k.failed = true; /* it counts as evicted: the vector is about to say that its entries were seen */
-    else if (theirs.flags & KEY_PART)
-        join_part(&k, &theirs);
-    else if (k.note.is_behind || theirs.flags & KEY_BEHIND || evicted_any(&crdt->missing, theirs.db) ||
-             evicted_any(&crdt->their_missing, theirs.db))
-        join_where_missing(&k, &theirs);
     else
-        join_key(&k, &theirs, &crdt->seen, &crdt->their_seen);
+        join_message(&k, &theirs);
     conflicts_of_repair(&k, old, theirs.expiry);
     key_close(&k);
     if (!k.entry->item && !key_is_absent(&k)) removals_mark(crdt, &k.key);
@@ -398,7 +440,8 @@ void crdt_repair_late_key(struct crdt *crdt, uint8_t db, struct slice key)
         return;
     const struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, db, key);
-    const bool is_safe = key_is_absent(&k) || evicted_covers_any_held(&k, &crdt->their_seen);
+    const bool is_safe = key_is_absent(&k) || !evicted_may_be_unseen(&crdt->their_missing, k.expiry) ||
+                         evicted_covers_any_held(&k, &crdt->their_seen);
     crdt_leave(crdt, before);
     const struct key_message unknown = {.db = db, .key = key, .expiry = EXPIRY_UNSET, .cells = SLICE("")};
     if (is_safe || repair_key_known_as(crdt, &unknown, &(struct vector){0})) return;
@@ -426,15 +469,24 @@ static void inherit_missing(struct crdt *crdt)
         vector_add(&crdt->missing.settled, dot);
         crdt->missing.dbs = bitmap_or(crdt->missing.dbs, crdt->their_missing.dbs);
         crdt->missing.is_any_key |= crdt->their_missing.is_any_key;
+        crdt->missing.has_persisted |= crdt->their_missing.has_persisted;
+        doubt_grows(crdt, evicted_lacks_persistent_keys(&crdt->their_missing));
     }
+}
+
+/* The source has seen all that this node has, and no key was lost. So this node lacks no more than it does. */
+static void shed_missing(struct crdt *crdt)
+{
+    if (bitmap_is_empty(&crdt->their_missing.dbs))
+        evicted_forget(crdt);
+    else if (!evicted_lacks_persistent_keys(&crdt->their_missing))
+        crdt->missing.is_any_key = crdt->missing.has_persisted = false;
 }
 
 void crdt_repair_end(struct crdt *crdt)
 {
     durable_log(crdt, DOTTED_REPAIR_END, SLICE(""), crdt->has_lost_key ? SLICE("\1") : SLICE("\0"));
-    if (bitmap_is_empty(&crdt->their_missing.dbs) && vector_dominates(&crdt->their_seen, &crdt->seen) &&
-        !crdt->has_lost_key)
-        evicted_forget(crdt); /* it has got back all that it lacked */
+    if (vector_dominates(&crdt->their_seen, &crdt->seen) && !crdt->has_lost_key) shed_missing(crdt);
     crdt->has_lost_key = crdt->shares_with_source = false;
     inherit_missing(crdt);
     vector_merge(&crdt->seen, &crdt->their_seen);

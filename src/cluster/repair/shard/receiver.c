@@ -5,6 +5,7 @@
  * end. */
 #include "cluster/repair/shard/exchange.h"
 
+#include "crdt/partition/doubt.h"
 #include "crdt/partition/notices.h"
 
 #define COMPARED_MAX_BYTES (64U << 20)
@@ -232,7 +233,10 @@ static void join(struct peers_shard *own, unsigned p)
     exchange->joined_keys += own->joined_keys;
     if (exchange->status == REPAIR_DONE) exchange_flush(own, exchange); /* the end of an open source */
     CHECK(exchange->status != REPAIR_TORN);                             /* the spool is in memory */
-    if (exchange->status == REPAIR_DONE) count_join(own, exchange);
+    if (exchange->status != REPAIR_DONE) return;
+    doubt_note_repair(part->crdt, exchange->first->route->node);
+    exchange->has_missing |= doubt_repair_met_freed_key(part->crdt);
+    count_join(own, exchange);
 }
 
 bool peers_repair_join(struct peers_shard *own, unsigned partition)
