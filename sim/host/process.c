@@ -148,10 +148,12 @@ static void announce_removal(struct process *process, const struct record *recor
     if ((!is_field && record->op != RECORD_KEY_DELETE) || record->args[is_field].len != sizeof reason) return;
     memcpy(&reason, record->args[is_field].ptr, sizeof reason);
     if (reason != RECORD_EXPIRED && reason != RECORD_EVICTED) return;
+    const struct entry *entry = process->node->partitions[record->partition]->env->changed;
     const struct removal removal = {.db = process_db_of(process, record),
                                     .key = record->key,
                                     .field = is_field ? &record->args[0] : NULL,
                                     .is_eviction = reason == RECORD_EVICTED,
+                                    .was_hidden = reason == RECORD_EVICTED && item_is_hidden(entry->item),
                                     .now_ms = process->node->partitions[record->partition]->env->now_ms};
     CHECKERS_CALL(process->run, on_removal, process, &removal);
 }

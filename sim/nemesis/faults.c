@@ -357,7 +357,7 @@ static const struct verb {
     {"clock", "NODES +-MS", step_clock, true, "step the wall clock"},
     {"outage", "NODES MS", cut_from_store, true, "cut off the object store"},
     {"large-value", "NODES KB", write_large_value, true, "write a value that does not compress"},
-    {"fill", "NODES KB/S MS", fill, true, "keep writing new keys; with eviction, 1 MB fits"},
+    {"fill", "NODES KB/S MS", fill, true, "keep writing new keys; with eviction or `full`, 1 MB fits"},
     {"join", "", join, true, "start a spare node"},
     {"retire", "NODES", retire, true, "drain a node, and stop it for good"},
     {"drain", "NODES", drain, true, "begin or cancel CLUSTER DRAIN"},

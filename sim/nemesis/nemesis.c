@@ -79,8 +79,8 @@ static void go_on_filling(struct run *run)
         return;
     fill->next_us = now_us + fill->every_us;
     for (int i = 0; i < SHARED_TAGS; i++)
-        app_say(&fill->app, "SET fill:{%s}%d !8000 EX 3600", apps_shared_tag(run, i),
-                fill->count++ % FILL_KEYS);
+        app_say(&fill->app, "SET fill:{%s}%d !8000 EX %d", apps_shared_tag(run, i),
+                fill->count++ % FILL_KEYS, run->plan.settings.full ? 2 : 3600);
 }
 
 /* Faults that damage synced data are left out: a node refuses to start from such files. */

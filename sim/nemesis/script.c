@@ -253,7 +253,8 @@ static void add_conditions(struct drawing *d)
     if (!s->round_ms) return;
     if (s->origins && s->theme != ONLY_MOVES && plan_allows(d->options, "crash-loop", "crash-loop"))
         add_lines(d, "crash-loop % (3|5|8) <2000>");
-    if (s->eviction && plan_allows(d->options, "fill", "fill")) add_lines(d, "fill % (150|300) 60000");
+    if ((s->eviction || s->full) && plan_allows(d->options, "fill", "fill"))
+        add_lines(d, s->full ? "fill % (600|1000) 60000" : "fill % (150|300) 60000");
     if (s->ballast_kb && !draw_one_in(&d->prng, 4) && plan_allows(d->options, "slow", "slow"))
         add_lines(d, "slow all all (200|400|1000) 60000");
 }

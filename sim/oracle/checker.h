@@ -50,6 +50,7 @@ struct removal {
     struct slice key;
     const struct slice *field; /* or NULL */
     bool is_eviction;
+    bool was_hidden; /* it had expired, and has only been freed early */
     int64_t now_ms;
 };
 

@@ -236,6 +236,47 @@ static void drop_idle(struct settings *s)
         s->log = PLAN_SAVES;
 }
 
+/* Only the ledger expects -OOM, so a full cluster has plain values for all settings but these. */
+static bool suits_full_cluster(const struct setting *setting)
+{
+    static const char suited[] =
+        "cluster nodes spares shards factor zones seeds witness causal eviction full log "
+        "grace_ms start_wait_ms backlog_kb origins ledger hot rounds round_ms faults "
+        "aftershocks in_flight gap_ms longest_ms variety noise preempt internals";
+    for (const char *word = suited; *word; word = next_word(word))
+        if (is_same_item(word, setting->name)) return true;
+    return false;
+}
+
+static bool is_named(const struct plan_options *options, const char *name)
+{
+    return choices_in(options->settings, find_setting(name), NULL);
+}
+
+/* A drawn `full` gives way to the settings that the command line names, and the drawn ones give way to it. */
+static void fit_full_cluster(struct settings *settings, const struct plan_options *options)
+{
+    const bool evicts_any_key = settings->eviction && !has_feature(settings, "eviction=volatile-lru");
+    if (!settings->cluster || !settings->ledger || (evicts_any_key && is_named(options, "eviction")))
+        settings->full = 0;
+    for (const struct setting *s = table; s < table + ARRAY_LEN(table) && !is_named(options, "full"); s++)
+        if (!suits_full_cluster(s) && is_named(options, s->name)) settings->full = 0;
+    if (!settings->full) return;
+    if (evicts_any_key) settings->eviction = first_value(find_setting("eviction"), "volatile-lru");
+    for (const struct setting *s = table; s < table + ARRAY_LEN(table); s++)
+        if (!suits_full_cluster(s) && !is_named(options, s->name))
+            *value_in(settings, s) = first_value(s, s->choices);
+}
+
+/* Most full clusters soon compact without a member that is away. */
+static void draw_full_backlog(struct plan *plan, const struct plan_options *options)
+{
+    struct prng prng;
+    if (!plan->settings.full || is_named(options, "backlog_kb")) return;
+    plan_stream(&prng, plan, "backlog when full");
+    if (!draw_one_in(&prng, 4)) plan->settings.backlog_kb = draw_between(&prng, 4, 16);
+}
+
 void settings_draw(struct plan *plan, const struct plan_options *options)
 {
     struct settings *s = &plan->settings;
@@ -243,6 +284,8 @@ void settings_draw(struct plan *plan, const struct plan_options *options)
     for (size_t i = 0; i < ARRAY_LEN(table); i++)
         *value_in(s, &table[i]) = draw_setting(plan, options, &table[i]);
     drop_refused(s, options);
+    fit_full_cluster(s, options);
+    draw_full_backlog(plan, options);
     drop_idle(s);
     plan->has_apps = plan->has_telemetry = plan->log_fails = true;
     plan->is_cluster = s->cluster;
@@ -250,7 +293,7 @@ void settings_draw(struct plan *plan, const struct plan_options *options)
     plan->nodes = s->cluster ? s->nodes + s->spares : 1;
     plan->start_wait_ms = s->start_wait_ms;
     plan->backlog = (int64_t)s->backlog_kb << 10;
-    plan->maxmemory = s->eviction ? PLAN_AMPLE_BYTES : 0;
+    plan->maxmemory = s->eviction || s->full ? PLAN_AMPLE_BYTES : 0;
     plan->policy_name =
         (const char *[]){"noeviction", "allkeys-lru", "volatile-lru", "allkeys-lfu"}[s->eviction];
     plan->checks_internals = s->internals && !s->large; /* they would count as work */

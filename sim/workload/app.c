@@ -327,7 +327,7 @@ static void on_eviction(struct process *process, unsigned partition, int db, str
 /* For home keys, and for a node outside a cluster. */
 static void on_removal(struct process *process, const struct removal *removal)
 {
-    if (removal->is_eviction) on_eviction(process, 0, removal->db, removal->key);
+    if (removal->is_eviction && !removal->was_hidden) on_eviction(process, 0, removal->db, removal->key);
 }
 
 static void on_process(struct process *process, enum process_event event)

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 
 #define BATCH_MAX 6
+#define REST_US   INT64_C(4000000)
 #define DELAY_US  200000 /* of a message, and of suspended shards, while the network has no faults */
 
 /* A command that waits for its reply. */
@@ -151,12 +152,26 @@ static int draw_other_tag(struct run *run, int tag)
     return other != tag && draw_one_in(&run->workload, 3) ? other : -1;
 }
 
+/* In a full cluster, collections take turns: one is used, while the others are deleted and then only read.
+ * So deletions get compacted while a node that is cut off or down still has the keys. */
+static bool rests_key(struct process *m, int tag, enum ledger_key key)
+{
+    const int64_t now_us = run_now_us(m->run) + tag * REST_US / 4;
+    if (!m->run->plan.settings.full || key == KEY_COUNTER || (now_us / REST_US + key) % 3 == 0) return false;
+    if (now_us % REST_US < REST_US / 2 && m->index == (now_us / REST_US + tag) % m->run->plan.settings.nodes)
+        delete_key(m, tag, key);
+    else
+        read_key(m, tag, key);
+    return true;
+}
+
 static void draw_command(struct process *m, int tag)
 {
     struct run *run = m->run;
     const char *name = tag_at(run, tag)->name;
     const enum ledger_key key = (enum ledger_key)draw_between(&run->workload, KEY_COUNTER, KEY_LIST);
     const int kind = draw_between(&run->workload, 1, 100);
+    if (kind <= 55 && rests_key(m, tag, key)) return;
     if (kind <= 40) {
         add(m, tag, key, EXPECTS_WRITE);
     } else if (kind <= 55) {

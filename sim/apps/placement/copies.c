@@ -400,7 +400,6 @@ static void on_step(struct process *m, int actor)
     if (actor == RUN_LOG) copies_look_at_log(m);
     if (actor == RUN_CLUSTER) note_new_origin(m);
     if (actor == RUN_CLUSTER) copies_look_at_placement(m);
-    if (actor == RUN_CLUSTER && m->run->plan.settings.eviction) ledger_note_early_compaction(m);
 }
 
 static void on_tick(struct run *run)

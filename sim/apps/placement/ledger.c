@@ -8,6 +8,8 @@
  * evicted key takes away what its node had seen, as a removal does. Neither knows the running sums of a
  * counter any more, so an increment that is concurrent with them brings the rest of its sum back.
  *
+ * That holds only for keys that the policy may evict. Any other key behaves as it does without maxmemory.
+ *
  * A write that a fault has hit may or may not show. All other writes to its key are still checked.
  *
  * The oracles:
@@ -54,7 +56,6 @@ struct view {
     /* Since the key was last reset: */
     uint64_t removed; /* the sum of the IDs that were taken away */
     bool has_void, has_late;
-    bool has_compacted;
     bool was_evicted_apart; /* while nodes were not in contact */
 };
 
@@ -125,23 +126,6 @@ void ledger_note_forgetting(const struct process *forgotten)
     }
 }
 
-/* docs/operate/merge-limits.md: a key that is absent without a tombstone may have been evicted, and can come
- * back. */
-void ledger_note_early_compaction(const struct process *m)
-{
-    struct run *run = m->run;
-    for (int tag = 0; tag < run->plan.settings.ledger && atomic_load(&m->node->cluster->silent); tag++) {
-        size_t count;
-        const struct ledger_entry *entries = entries_of(run, tag, &count);
-        if (!crdt_has_missing(process_crdt(m, tag_at(run, tag)->partition))) continue;
-        for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
-            struct ledger_write *write = ledger_write(run, entry->write);
-            if (entry->effect == REMOVES && write->time <= placed(m)->copies[tag].live.times[write->start])
-                write->is_compacted = write->is_compacted || is_lacked(run, tag, write);
-        }
-    }
-}
-
 /* A key's name is "{tag}number". False: it is none of ours. */
 static bool open_view(struct view *view, struct process *m, struct slice name)
 {
@@ -155,11 +139,18 @@ static bool open_view(struct view *view, struct process *m, struct slice name)
     return false;
 }
 
+/* Whatever a node does to any other key excuses nothing. */
+static bool is_evictable(const struct run *run, uint32_t key)
+{
+    const char *policy = run->plan.policy_name;
+    return !strncmp(policy, "allkeys", 7) || (!strncmp(policy, "volatile", 8) && key == KEY_EXPIRING);
+}
+
 void ledger_evicted(struct process *m, unsigned partition, int db, struct slice key)
 {
     struct view view;
     size_t count;
-    if (!open_view(&view, m, key)) return;
+    if (!open_view(&view, m, key) || !is_evictable(m->run, view.key)) return;
     const struct ledger_entry *entries = entries_of(m->run, view.tag, &count);
     for (size_t i = 0; i < count; i++) {
         struct ledger_write *write = ledger_write(m->run, entries[i].write);
@@ -198,9 +189,8 @@ static void apply_entry(struct view *view, const struct ledger_entry *entry)
         *presence = write->is_void || (write->evictors && view->was_evicted_apart) ? EITHER : PRESENT;
     } else if (*presence == ABSENT || (entry->effect == STARTS_AFRESH && view->was_evicted_apart)) {
         return;
-    } else if (write->is_void || write->is_compacted) {
+    } else if (write->is_void) {
         *presence = EITHER;
-        view->has_compacted |= write->is_compacted;
     } else {
         const enum presence evicted =
             *presence == EITHER || *presence == EITHER_EVICTED ? EITHER_EVICTED : EVICTED;
@@ -230,7 +220,7 @@ static void fill_view(struct view *view)
     const struct run *run = view->process->run;
     size_t count;
     const struct ledger_entry *entries = entries_of(run, view->tag, &count);
-    const bool may_evict = run->plan.settings.eviction;
+    const bool may_evict = is_evictable(run, view->key);
     copies_read(view->process, view->tag, &view->seen);
     view->presence = calloc(id_count(run), 1);
     CHECK(view->presence);
@@ -289,7 +279,6 @@ static void count_look(const struct view *view, bool is_exempt)
 {
     struct run *run = view->process->run;
     const enum exemption reason = view->was_evicted_apart ? EXEMPT_LEDGER_EVICTED
-                                  : view->has_compacted   ? EXEMPT_LEDGER_COMPACTED
                                   : view->has_late        ? EXEMPT_LEDGER_FORGOTTEN
                                                           : EXEMPT_LEDGER_VOID;
     if (!run_exempts(run, reason, is_exempt)) run->result.counts.checked[ORACLE_CONTENTS]++;
@@ -499,7 +488,7 @@ static void note_addition(struct view *view, uint32_t id, struct slice name)
         fail_view(view, "has no new dot after the write", id);
         return;
     }
-    if (view->process->run->plan.settings.eviction && view->key <= KEY_LIST) note_start(view, id, name);
+    if (is_evictable(view->process->run, view->key) && view->key <= KEY_LIST) note_start(view, id, name);
     add_entry(view, id, id, ADDS);
 }
 

@@ -157,13 +157,11 @@ struct ledger_write {
     uint64_t evictors;     /* the nodes that have evicted its key since, */
     int64_t evicted_us;    /* ... and when the first has */
     uint32_t run;          /* of an increment: the first one in the same running sum */
-    bool is_compacted;     /* a removal that a cache has compacted without a member that lacked it */
     bool is_reset;         /* a removal at rest, after which no earlier write may show */
 };
 uint32_t ledger_new_id(struct run *run);
 struct ledger_write *ledger_write(const struct run *run, uint32_t id);
 bool ledger_is_newer(const struct run *run, uint32_t id, uint32_t other); /* by last-write-wins */
-void ledger_note_early_compaction(const struct process *m);
 bool ledger_is_exempt(struct process *holder, int tag, enum ledger_key key);
 void ledger_evicted(struct process *m, unsigned partition, int db, struct slice key);
 void ledger_executed(struct process *m, const struct executed *executed);
