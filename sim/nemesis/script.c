@@ -255,6 +255,9 @@ static void add_conditions(struct drawing *d)
         add_lines(d, "crash-loop % (3|5|8) <2000>");
     if ((s->eviction || s->full) && plan_allows(d->options, "fill", "fill"))
         add_lines(d, s->full ? "fill % (600|1000) 60000" : "fill % (150|300) 60000");
+    if (s->full && s->nodes > 1 && s->faults && plan_allows(d->options, "isolate", "isolate") &&
+        !draw_one_in(&d->prng, 4)) /* for long enough that the others compact without it */
+        add_lines(d, "wait 2500;(cut|silence) % all 10000;wait 3000");
     if (s->ballast_kb && !draw_one_in(&d->prng, 4) && plan_allows(d->options, "slow", "slow"))
         add_lines(d, "slow all all (200|400|1000) 60000");
 }
