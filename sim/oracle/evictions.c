@@ -1,7 +1,7 @@
 /* Tells the checkers of each key that a member evicts. A key that is dropped as it arrives has no change record,
  * so the linker wraps the functions that write evictions to the WAL. They run even on a node without one. */
 #include "crdt/partition/internal.h"
-#include "sim/run/run.h"
+#include "sim/apps/placement/placement.h"
 
 static void announce(const struct open_key *k)
 {
@@ -9,6 +9,7 @@ static void announce(const struct open_key *k)
     if (!process) return;
     struct heap *heap = heap_use(NULL);
     CHECKERS_CALL(process->run, on_eviction, process, k->crdt->partition->id, k->key.db, k->key.name);
+    if (k->note.is_behind && k->entry->item) ledger_note_incomplete_key(process, k->key.name);
     heap_use(heap);
 }
 
