@@ -310,6 +310,86 @@ static void test_a_dropped_change_voids_the_agreement(void **state)
     world_end();
 }
 
+/* ---- random histories ---- */
+
+static void make_room(struct node *node, bool evicts)
+{
+    if (partition_evict_hidden(node->partition)) {
+        note("%c frees an expired key", node->name);
+        node_commit_nothing(node, "freeing");
+        node_verify(node);
+    } else if (evicts) {
+        run(node, "PTTL brief");
+        if (word_number(answer.words[0]) > 0) evict(node, 0, "brief");
+    }
+}
+
+/* "brief" gains and loses TTLs, and is freed or evicted. "kept" has none, and is often empty: it must end with
+ * exactly the members that nobody has removed. */
+static void play(uint64_t seed)
+{
+    static const char *const commands[] = {"HSET brief f%d v", "HDEL brief f%d", "PEXPIRE brief %d00",
+                                           "PEXPIRE brief %d", "PERSIST brief",  "SET brief 1 PX %d00",
+                                           "DEL brief",        "INCRBY brief %d"};
+    const bool evicts = seed % 2;
+    bool is_member[100] = {false};
+    int members = 0;
+    char text[64];
+    world_begin("doubt", seed, 3, 0);
+    FOR_EACH_MEMBER(node) set_policy(node, evicts ? CONFIG_POLICY_VOLATILE_LRU : CONFIG_POLICY_NOEVICTION);
+    for (int step = 0; step < (int)ARRAY_LEN(is_member); step++) {
+        struct node *node = &world.nodes[draw(3)];
+        struct node *other = &world.nodes[(node - world.nodes + 1 + draw(2)) % 3];
+        align_clocks(30);
+        (void)snprintf(text, sizeof text, commands[draw(ARRAY_LEN(commands))], 1 + (int)draw(3));
+        switch (draw(12)) {
+        case 0:
+            run(node, "SADD kept %d", members);
+            is_member[members++] = true;
+            break;
+        case 1:
+            for (int member = 0; member < members; member++) {
+                run(node, "SREM kept %d", member);
+                is_member[member] &= word_is(answer.words[0], "0");
+            }
+            break;
+        case 2:
+        case 3:
+        case 4: run(node, "%s", text); break;
+        case 5:
+        case 6:
+            compact(node, draw(2) ? member_bits() : 0);
+            make_room(node, evicts);
+            break;
+        case 7: report(node, other); break;
+        case 8:
+            compare(node, other);
+            review(node);
+            break;
+        default: deliver(node, other, 1 + (unsigned)draw(5));
+        }
+        expect(evicts || !crdt_has_missing(node->crdt), "%c is in doubt", node->name);
+    }
+    for (int round = 0; round < 3; round++) {
+        repair_all();
+        rest(5);
+    }
+    FOR_EACH_MEMBER(node) {
+        if (!evicts) expect_equal_digests(A, node);
+        for (int member = 0; member < members; member++) {
+            run(node, "SISMEMBER kept %d", member);
+            expect(word_is(answer.words[0], "1") == is_member[member], "%c is wrong about %d", node->name,
+                   member);
+        }
+    }
+    world_end();
+}
+
+static void test_no_history_affects_a_key_without_a_ttl(void **state)
+{
+    play_seeds(play, 1000);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -323,6 +403,7 @@ int main(void)
         world_test(test_a_new_key_replaces_a_freed_one),
         world_test(test_doubt_ends_only_when_all_holders_agree),
         world_test(test_a_holder_that_lags_does_not_agree),
-        world_test(test_a_dropped_change_voids_the_agreement)};
+        world_test(test_a_dropped_change_voids_the_agreement),
+        world_test(test_no_history_affects_a_key_without_a_ttl)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
