@@ -2,7 +2,7 @@
 #include "cluster/shard/peers.h"
 
 #include "base/mutant.h"
-#include "crdt/partition/doubt.h"
+#include "crdt/partition/doubt/doubt.h"
 #include "crdt/repair/repair.h"
 #include "cluster/stream/shard/prefetch.h"
 #include "shard/take.h"

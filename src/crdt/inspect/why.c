@@ -1,6 +1,6 @@
 /* DEBUG WHY: a key's recent conflicts, and its changes that some member may still lack, in words. */
 #include "crdt/partition/derived.h"
-#include "crdt/partition/freed.h"
+#include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/stream/producers.h"
 
 #include <inttypes.h>

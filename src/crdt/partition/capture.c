@@ -10,7 +10,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
-#include "crdt/partition/freed.h"
+#include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/large/removed.h"
 #include "crdt/partition/removals.h"
 #include "types/list.h"

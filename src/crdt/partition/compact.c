@@ -6,7 +6,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
-#include "crdt/partition/freed.h"
+#include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
 #include "store/hidden.h"
 

@@ -13,7 +13,7 @@
  *   nodes have not seen yet outlives the evicted key until it is stable. And a key that has lost its TTL by
  *   PERSIST is in doubt if the side that lacks it has not seen that, or has dropped such a change.
  *
- * freed.h has the expired keys that go early under `noeviction`, and doubt.h says how doubt ends. */
+ * doubt/freed.h has the expired keys that go early under `noeviction`. doubt/doubt.h says how doubt ends. */
 #include "crdt/partition/internal.h"
 
 #include "base/mutant.h"

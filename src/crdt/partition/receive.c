@@ -2,7 +2,7 @@
 #include "crdt/partition/shortcut.h"
 
 #include "base/mutant.h"
-#include "crdt/partition/freed.h"
+#include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
 #include "crdt/partition/observe.h"
 #include "crdt/partition/large/removed.h"

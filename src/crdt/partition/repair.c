@@ -6,7 +6,7 @@
 #include "crdt/partition/observe.h"
 
 #include "base/mutant.h"
-#include "crdt/partition/freed.h"
+#include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
 #include "store/evict.h"
 
@@ -474,7 +474,7 @@ static void inherit_missing(struct crdt *crdt)
     }
 }
 
-/* The source has seen all that this node has, and no key was lost. So this node lacks no more than it does. */
+/* The source has seen all that this node has, and no key was lost. So this node lacks no more than it. */
 static void shed_missing(struct crdt *crdt)
 {
     if (bitmap_is_empty(&crdt->their_missing.dbs))

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """After a cluster has reached maxmemory, keys that its policy cannot evict merge as they do without a limit
-(src/crdt/partition/doubt.h, freed.h). All keys with the tag {t} share a partition."""
+(src/crdt/partition/doubt/). All keys with the tag {t} share a partition."""
+import itertools
 import os
 import sys
 
@@ -12,7 +13,8 @@ from queries import run  # noqa: E402
 suite = Suite('doubt')
 
 POLICIES = 'noeviction', 'volatile-lru'
-DELETE_MANY = "for i = 1, 10000 do redis.call('SET', 'junk:' .. i, i) redis.call('DEL', 'junk:' .. i) end"
+DELETE_MANY = "for i = 1, 10000 do redis.call('SET', ARGV[1] .. i, i) redis.call('DEL', ARGV[1] .. i) end"
+ROUNDS = itertools.count()
 
 
 def members(t, policy, *args):
@@ -83,10 +85,11 @@ def a_long_split_loses_no_push_to_a_queue_without_a_ttl(t):
             equal(run(one, 'LPOP {t}queue') + run(two, 'RPUSH {t}queue second'), [b'old', 2])
 
             def has_compacted():
-                if b'compaction goes on without it' not in one.log():
-                    cluster.call(1, 'EVAL', DELETE_MANY, 0)
-                    return False
-                return number(cluster, 1, 'unsettled_keys') == 0
+                if run(one, 'DEBUG WHY {t}queue')[0].endswith(b'settled'):
+                    return True
+                if number(cluster, 1, 'unsettled_bytes') < 2 << 20:
+                    cluster.call(1, 'EVAL', DELETE_MANY, 0, 'junk:%d:' % next(ROUNDS))
+                return False
             wait_until(has_compacted, 60, 'node 1 compacts without node 2', 1)
             cluster.network.heal()
             wait_until(lambda: run(one, 'LRANGE {t}queue 0 -1') == [[b'second']], 60, 'the push arrives')

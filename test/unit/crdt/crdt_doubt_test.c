@@ -2,7 +2,7 @@
  * when the holders agree (doubt.h). */
 #include "crdt_show.h"
 
-#include "crdt/partition/doubt.h"
+#include "crdt/partition/doubt/doubt.h"
 #include "store/hidden.h"
 
 #define A            (&world.nodes[0])
@@ -324,8 +324,8 @@ static void make_room(struct node *node, bool evicts)
     }
 }
 
-/* "brief" gains and loses TTLs, and is freed or evicted. "kept" has none, and is often empty: it must end with
- * exactly the members that nobody has removed. */
+/* "brief" gains and loses TTLs, and is freed or evicted. "kept" has none, and is often empty: it must end
+ * with exactly the members that nobody has removed. */
 static void play(uint64_t seed)
 {
     static const char *const commands[] = {"HSET brief f%d v", "HDEL brief f%d", "PEXPIRE brief %d00",

@@ -5,7 +5,7 @@
  * end. */
 #include "cluster/repair/shard/exchange.h"
 
-#include "crdt/partition/doubt.h"
+#include "crdt/partition/doubt/doubt.h"
 #include "crdt/partition/notices.h"
 
 #define COMPARED_MAX_BYTES (64U << 20)

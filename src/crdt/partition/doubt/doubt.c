@@ -1,5 +1,5 @@
 /* See doubt.h. */
-#include "crdt/partition/doubt.h"
+#include "crdt/partition/doubt/doubt.h"
 
 #include "crdt/partition/internal.h"
 

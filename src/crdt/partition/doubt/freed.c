@@ -1,5 +1,5 @@
 /* See freed.h. */
-#include "crdt/partition/freed.h"
+#include "crdt/partition/doubt/freed.h"
 
 void freed_leave_placeholder(struct open_key *k)
 {

@@ -11,8 +11,8 @@
  * The WAL does not record it, as it does not record the freeing of other expired keys.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_doubt_test.c. */
-#ifndef WEFT_CRDT_PARTITION_FREED_H
-#define WEFT_CRDT_PARTITION_FREED_H
+#ifndef WEFT_CRDT_PARTITION_DOUBT_FREED_H
+#define WEFT_CRDT_PARTITION_DOUBT_FREED_H
 
 #include "crdt/partition/internal.h"
 

@@ -1,10 +1,10 @@
 /* The end of doubt. A partition is in doubt about an absent key if eviction may be why it is absent
- * (evicted.c). A node can have more doubt than its own policy causes: from a peer's policy, an earlier policy,
- * a PERSIST of an evicted key, a failed allocation, or the files of 0.3.0.
+ * (evicted.c). A node can have more doubt than its own policy causes: from a peer's policy, an earlier
+ * policy, a PERSIST of an evicted key, a failed allocation, or the files of 0.3.0.
  *
  * It then repairs the partition from each other holder. A holder *agrees* if it had seen all that is missing
- * here, and the repair has brought every key of its that this node's policy cannot evict. Once all agree, what
- * is still absent is absent everywhere, and counts as deleted:
+ * here, and the repair has brought all its keys that this node's policy cannot evict. Once all agree, what is
+ * still absent is absent everywhere, and counts as deleted:
  *
  *     noeviction   no doubt is left
  *     volatile-*   only keys with a TTL stay in doubt
@@ -16,8 +16,8 @@
  * The WAL records the end as a repair without keys from a source without that doubt, which 0.3.0 can read.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_doubt_test.c. */
-#ifndef WEFT_CRDT_PARTITION_DOUBT_H
-#define WEFT_CRDT_PARTITION_DOUBT_H
+#ifndef WEFT_CRDT_PARTITION_DOUBT_DOUBT_H
+#define WEFT_CRDT_PARTITION_DOUBT_DOUBT_H
 
 #include "crdt/partition/crdt.h"
 
