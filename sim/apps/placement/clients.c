@@ -295,7 +295,7 @@ static void check_own_write(const struct process *m, int tag, uint64_t shown)
     const uint32_t written = client_of(m)->written[tag];
     const struct ledger_write *write = ledger_write(run, written);
     if (!written ||
-        run_exempts(run, EXEMPT_OWN_WRITE_LOST, write->is_void || is_lost_elsewhere(run, tag, write)) ||
+        run_exempts(run, EXEMPT_OWN_WRITE_LOST, is_lost_elsewhere(run, tag, write)) ||
         run_exempts(run, EXEMPT_OWN_WRITE_EVICTED,
                     write->evictors && apps_evicted_apart(run, write->evicted_us)))
         return;

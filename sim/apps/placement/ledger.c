@@ -16,7 +16,7 @@
  *  - `contents`: each read shows just that. So nothing is counted twice, and nothing deleted returns.
  *  - `once`: no write is executed twice.
  *  - `served`: no command runs on a partition that its shard's map does not serve.
- *  - `loss`: a node does not write without its own earlier writes while a copy of these exists. */
+ *  - `loss`: a node does not write without its earlier writes of the same origin. */
 #include "sim/apps/placement/placement.h"
 
 #include <inttypes.h>
@@ -55,7 +55,7 @@ struct view {
     uint8_t *presence; /* by ID */
     /* Since the key was last reset: */
     uint64_t removed; /* the sum of the IDs that were taken away */
-    bool has_void, has_late;
+    bool has_late;
     bool was_evicted_apart; /* while nodes were not in contact */
 };
 
@@ -195,7 +195,7 @@ static bool was_evicted_apart(const struct view *view, const struct ledger_entry
     for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
         const struct ledger_write *write = ledger_write(run, entry->write);
         if (!is_in_view(view, entry)) continue;
-        if (write->is_reset && !write->is_void) first_us = INT64_MAX;
+        if (write->is_reset) first_us = INT64_MAX;
         if (write->evictors && write->evicted_us < first_us) first_us = write->evicted_us;
     }
     return first_us != INT64_MAX && apps_evicted_apart(run, first_us);
@@ -206,11 +206,11 @@ static void apply_entry(struct view *view, const struct ledger_entry *entry)
     const struct ledger_write *write = ledger_write(view->process->run, entry->write);
     uint8_t *presence = &view->presence[entry->added];
     if (entry->effect == ADDS) {
-        *presence = write->is_void || (write->evictors && view->was_evicted_apart) ? EITHER : PRESENT;
+        *presence = write->evictors && view->was_evicted_apart ? EITHER : PRESENT;
     } else if (*presence == ABSENT || (entry->effect == STARTS_AFRESH && view->was_evicted_apart)) {
         return;
-    } else if (write->is_void || (view->was_evicted_apart && !write->is_reset &&
-                                  ledger_write(view->process->run, entry->added)->may_be_rewritten)) {
+    } else if (view->was_evicted_apart && !write->is_reset &&
+               ledger_write(view->process->run, entry->added)->may_be_rewritten) {
         *presence = EITHER;
     } else {
         const enum presence evicted =
@@ -250,8 +250,7 @@ static void fill_view(struct view *view)
         const struct ledger_write *write = ledger_write(run, entry->write);
         if (!is_in_view(view, entry)) continue;
         apply_entry(view, entry);
-        if (write->is_reset && !write->is_void) view->removed = view->has_void = view->has_late = 0;
-        view->has_void |= write->is_void;
+        if (write->is_reset) view->removed = view->has_late = 0;
         view->has_late |= write->is_late;
     }
     if (may_evict && view->key == KEY_COUNTER) bring_sums_back(view, entries, count);
@@ -282,8 +281,7 @@ static uint64_t sum_ids(const struct view *view, enum presence presence)
  * Its running sum then brings deleted increments back. But no increment is lost, or counts twice. */
 static uint64_t sum_doubtful(const struct view *view)
 {
-    const bool may_revive =
-        view->key == KEY_COUNTER && (view->has_void || view->has_late || view->was_evicted_apart);
+    const bool may_revive = view->key == KEY_COUNTER && (view->has_late || view->was_evicted_apart);
     return sum_ids(view, EITHER) + (may_revive ? view->removed : 0);
 }
 
@@ -291,7 +289,7 @@ bool ledger_is_exempt(struct process *holder, int tag, enum ledger_key key)
 {
     struct view view = {.process = holder, .tag = tag, .key = key};
     fill_view(&view);
-    const bool is_exempt = view.has_void || view.has_late || sum_doubtful(&view);
+    const bool is_exempt = view.has_late || sum_doubtful(&view);
     free(view.presence);
     return is_exempt;
 }
@@ -299,9 +297,7 @@ bool ledger_is_exempt(struct process *holder, int tag, enum ledger_key key)
 static void count_look(const struct view *view, bool is_exempt)
 {
     struct run *run = view->process->run;
-    const enum exemption reason = view->was_evicted_apart ? EXEMPT_LEDGER_EVICTED
-                                  : view->has_late        ? EXEMPT_LEDGER_FORGOTTEN
-                                                          : EXEMPT_LEDGER_VOID;
+    const enum exemption reason = view->was_evicted_apart ? EXEMPT_LEDGER_EVICTED : EXEMPT_LEDGER_FORGOTTEN;
     if (!run_exempts(run, reason, is_exempt)) run->result.counts.checked[ORACLE_CONTENTS]++;
 }
 
@@ -388,39 +384,19 @@ static void check_read(struct view *view, const struct answer *answer)
 
 /* ---- writes ---- */
 
-/* docs/operate/placement.md: a node does not wait for writes that it has handed to a forgotten member. One
- * that stops without persistence forgets itself, up to a second before its process ends. */
-static bool is_only_on_forgotten(struct run *run, int tag, const struct ledger_write *write)
-{
-    uint64_t keepers = 0;
-    uint64_t forgotten = placement_of(run)->forgotten_living;
-    FOR_PROCESSES(m, run) {
-        const struct copy *copy = &placed(m)->copies[tag];
-        const struct seen *seen = m->up && placed(m)->has_loaded ? &copy->live : &copy->durable;
-        if (copy->state != HOLDING_DROPS && seen->times[write->start] >= write->time)
-            keepers |= process_bit(m);
-        if (m->up && atomic_load(&m->node->stop) && !process_stores(m)) forgotten |= process_bit(m);
-    }
-    return keepers && !(keepers & ~forgotten);
-}
-
-/* The node had dropped these writes, and has made a new one without them. */
-static void make_void(struct view *view, uint64_t after, uint64_t before)
+/* A write would make its origin's earlier ones look deleted, if the node had dropped these and not got them back. */
+static void check_own_writes(const struct view *view, uint64_t after, uint64_t before)
 {
     const struct process *m = view->process;
     struct run *run = m->run;
+    const int start = copies_writer(m, view->tag);
     size_t count;
     const struct ledger_entry *entries = entries_of(run, view->tag, &count);
     for (const struct ledger_entry *entry = entries; entry < entries + count; entry++) {
-        struct ledger_write *write = ledger_write(run, entry->write);
-        if (write->start != copies_writer(m, view->tag) || write->time <= after || write->time >= before)
-            continue;
-        if (write->time <= tag_at(run, view->tag)->owed.times[write->start] &&
-            !is_only_on_forgotten(run, view->tag, write))
-            run_fail(run, ORACLE_LOSS, NULL,
-                     "node %d writes to {%s} without its write %u, which another node has", m->id,
+        const struct ledger_write *write = ledger_write(run, entry->write);
+        if (write->start == start && write->time > after && write->time < before)
+            run_fail(run, ORACLE_LOSS, NULL, "node %d writes to {%s} without its write %u of the same origin", m->id,
                      tag_at(run, view->tag)->name, entry->write);
-        write->is_void = true;
     }
 }
 
@@ -456,7 +432,7 @@ static bool note_write(struct view *view, uint32_t id, bool is_addition)
     copy->is_own_time_assumed = !has_dot || (copy->is_own_time_assumed && is_addition && was_evicted(view));
     if (!has_dot) time = before + 1;
     if (write->start >= 0) run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u again", m->id, id);
-    make_void(view, before, time);
+    check_own_writes(view, before, time);
     *write = (struct ledger_write){
         .start = start, .time = copy->own_time = time, .origin = crdt->origins->ids[crdt->self]};
     write->is_late = view->key == KEY_COUNTER && placement_of(run)->forgotten_living;

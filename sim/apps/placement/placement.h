@@ -151,7 +151,6 @@ enum ledger_key { KEY_COUNTER, KEY_SET, KEY_HASH, KEY_LIST, KEY_EXPIRING, KEY_HO
 struct ledger_write {
     int start;             /* on which it has run; -1: it has not */
     uint64_t time, origin; /* of its dot */
-    bool is_void;          /* it was lost, and its origin's later writes make it look deleted */
     int64_t shown_us;      /* of the hot key: when a holder last had it as the value */
     bool is_late;          /* it was on its way to or from a node while that was forgotten */
     bool may_be_rewritten; /* an addition that a cache has held in a key that lacked evicted changes */
