@@ -359,7 +359,10 @@ static void free_mail(struct cluster *cluster)
         for (struct letter *letter = inbox_take(&cluster->partitions[p].inbox), *next; letter;
              letter = next) {
             next = letter->next;
-            if (letter->kind == CLUSTER_PARCEL) parcel_free(OWNER_OF(letter, struct parcel, letter));
+            if (letter->kind == CLUSTER_PARCEL)
+                parcel_free(OWNER_OF(letter, struct parcel, letter));
+            else if (letter->kind == CLUSTER_RANKS)
+                free(OWNER_OF(letter, struct ranks_letter, letter));
         }
         buffer_free(&cluster->partitions[p].collected);
     }

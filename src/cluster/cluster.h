@@ -32,6 +32,7 @@
 
 #include "cluster/causal/causal.h"
 #include "cluster/condition.h"
+#include "cluster/eviction/ranks.h"
 #include "cluster/eviction/sharing.h"
 #include "cluster/home/claims.h"
 #include "cluster/stream/frame.h"
@@ -61,7 +62,8 @@ struct repair_tree;
 struct settings;
 struct subscriber_counts;
 
-enum cluster_letter { CLUSTER_BATCH, CLUSTER_PARCEL }; /* struct frame_batch, struct parcel */
+/* struct frame_batch, struct parcel, struct ranks_letter */
+enum cluster_letter { CLUSTER_BATCH, CLUSTER_PARCEL, CLUSTER_RANKS };
 
 /* An image for a backup (backup/backup.h), which needs the partition's changes. */
 struct followed_image {
@@ -78,6 +80,7 @@ struct cluster_partition {
     struct crdt *crdt;
     struct hot_table *hot_table; /* its keys of which other nodes have copies; or NULL */
     struct followed_image *images;
+    uint64_t last_dot;          /* of this node's last change; 0: none, or it could not be sent */
     uint32_t sequence;          /* of its last entry in a lane */
     bool is_active;             /* loading has ended */
     bool is_compacting;         /* a pass is under way */
@@ -187,7 +190,8 @@ struct cluster {
     struct log_lane lanes[LOG_LANES_MAX];
     struct cluster_shard shards[LOG_LANES_MAX];
     _Atomic uint64_t lanes_used;
-    struct shared_bitmap changed; /* partitions, since they were last collected */
+    _Atomic uint64_t early_messages; /* that were published before this node served */
+    struct shared_bitmap changed;    /* partitions, since they were last collected */
     struct inbox parcels, meetings;
     _Atomic uint64_t forgets;                       /* node IDs */
     _Atomic uint64_t ack_waiters, position_waiters; /* shards with clients in WAIT; in SESSION WAIT */
@@ -234,6 +238,7 @@ struct cluster {
     struct transit transit;
     struct claims claims;
     struct eviction_shared eviction;
+    struct ranks_shared ranks;
     struct home_shared home;
     struct hot_copies hot_copies;
     struct hot_subscribers hot_subscribers;
@@ -256,6 +261,7 @@ struct cluster {
     _Atomic unsigned horizon_holder;
     _Atomic unsigned partitions_lacking; /* in the repair under way */
     _Atomic uint64_t merged_changes, refused_changes, dropped_batches;
+    _Atomic uint64_t message_losses; /* for which subscribers were closed */
     _Atomic uint64_t repairs_given, repairs_taken, repaired_keys;
     _Atomic uint64_t returned_changes, outdated_changes; /* of data from 0.1.0 */
     _Atomic uint64_t compared_partitions, differing_keys;
@@ -281,6 +287,7 @@ struct cluster_host {
     const int64_t *expiry_ms;          /* node->expiry_ms */
     void (*wake_keepers)(void *context, const struct bitmap256 *partitions);
     void (*wake_shards)(void *context, uint64_t shards);
+    bool (*close_subscribers)(void *context); /* false: there are none */
     void (*say)(void *context, enum config_log level, const char *sentence);
     void (*set_extent)(void *context, bool is_share); /* does this node lack some of the cluster's keys? */
     /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */

@@ -9,6 +9,7 @@
 #include "cluster/link/pace.h"
 #include "cluster/link/tunnel.h"
 #include "cluster/protocols.h"
+#include "cluster/stream/missed.h"
 #include "cluster/stream/wal_sync.h"
 #include "cluster/wholeness/internal.h"
 
@@ -52,6 +53,8 @@ struct replog {
     int64_t named_us; /* no later frame is its own, or has it among its causes */
     bool has_ended;   /* as of the last tick; see origins/retire.c */
     bool is_unlisted; /* this node's reports leave it out */
+    bool was_linked;  /* with this process */
+    struct origin_messages messages;
     struct subscriber_copy subscribers;
     struct causal_origin causal;
     struct spread_peer spread;
@@ -78,7 +81,8 @@ struct link_greeting {
 /* The peer has asked for an origin's frames and reports. */
 struct link_follow {
     struct replog *log;
-    uint64_t position;                 /* sent so far */
+    uint64_t position;                 /* sent so far, or named in a LINK_GAP */
+    uint64_t complete;                 /* up to here the peer lacks only pub/sub messages */
     uint64_t round, least_round;       /* of reports: sent last; the first that is recent enough */
     struct counts_cursor *subscribers; /* or NULL */
     bool owes_backlog;                 /* LINK_BACKLOG has not been sent yet */
@@ -134,6 +138,7 @@ struct cluster_link {
     uint32_t told_version; /* of this node's origins */
     struct link_follow *follows;
     unsigned follow_count, follow_turn;
+    uint64_t told_published;              /* a version of stream/missed.c */
     uint64_t asked, ack_wanted, ack_sent; /* positions */
     int64_t acked_us, opened_us;
     uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
@@ -257,7 +262,9 @@ struct cluster_thread {
     struct home_thread *home;
     struct hot_state *hot;
     struct lag_state *lag;
+    struct missed_state *missed;
     struct publish_state *publish;
+    struct ranks_state *ranks;
     struct retire_state *retire;
     struct reuse_state *reuse;
     struct tls_watch *tls_watch;

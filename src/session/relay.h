@@ -5,6 +5,7 @@
 #ifndef WEFT_SESSION_RELAY_H
 #define WEFT_SESSION_RELAY_H
 
+#include "base/buffer.h"
 #include "session/session.h"
 
 struct relay_calls {
@@ -19,10 +20,17 @@ struct relay_calls {
     void (*end)(struct session *session);                      /* the session is destroyed next */
 };
 
+/* The last change of an atomic operation in one partition. */
+struct relay_dot {
+    uint64_t dot;
+    uint8_t partition;
+};
+
 struct session_relay {
     const struct relay_calls *calls;
     uint64_t request_bytes, reply_bytes; /* held for the session */
     size_t held_at;                      /* SESSION_OWED: so many bytes of `out` may be sent */
+    struct buffer dots;                  /* SESSION_PROXY: of struct relay_dot, for its request */
     /* Monotonic, or 0: the command has blocked before it was restarted, and its timeout ends then. */
     int64_t timeout_us;
     bool is_restarted; /* by wait_restart() */

@@ -120,6 +120,8 @@ enum shard_mode {
     SHARD_SHARES_TIME = 1 << 6,   /* background work takes half of an iteration */
     SHARD_IS_WOKEN = 1 << 7,      /* a thread that is no shard calls node_knock() */
     SHARD_IS_HOME = 1 << 8,       /* commands on home keys are routed to this node */
+    /* Keys may be ranked wrongly for now: they are evicted only from a quarter above maxmemory. */
+    SHARD_DEFERS_EVICTION = 1 << 9,
 };
 
 void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on);

@@ -62,6 +62,8 @@ uint64_t evict_usual_rank(const struct store_env *env)
  * way. */
 bool evict_is_in_use(const struct item *item, const struct store_env *env, uint64_t victim_rank)
 {
+    /* A key that has only been loaded or copied looks as fresh as any. */
+    if (usage_ranks(env->config) && !(item->header & USAGE_REUSED)) return false;
     if (usage_counts_accesses(env->config)) return evict_rank(item, env) + 4 <= victim_rank;
     return ranks_by_time(env->config) && 2 * evict_rank(item, env) + (2U << USAGE_TICK_SHIFT) < victim_rank;
 }

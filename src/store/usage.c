@@ -173,14 +173,20 @@ static bool has_short_hash(void *context, slab_handle handle, const void *wanted
     return usage_short_hash(key_hash(partition->env, name)) == *(const uint32_t *)wanted;
 }
 
-void usage_take_access(struct partition *partition, uint8_t db, uint32_t short_hash)
+/* NULL: there is no such key. */
+static struct item *find_item(struct partition *partition, uint8_t db, uint32_t short_hash)
 {
-    struct store_env *env = partition->env;
     const uint64_t hash = (uint64_t)(short_hash >> 8) << 40 | UINT64_C(1) << 39 | (uint8_t)short_hash;
     const slab_handle *slot = table_find(&partition_keyspace(partition, db)->table, &partition->slab, hash,
                                          has_short_hash, partition, &short_hash);
-    if (!slot) return;
-    struct item *item = slab_ptr(&partition->slab, *slot);
+    return slot ? slab_ptr(&partition->slab, *slot) : NULL;
+}
+
+void usage_take_access(struct partition *partition, uint8_t db, uint32_t short_hash)
+{
+    struct store_env *env = partition->env;
+    struct item *item = find_item(partition, db, short_hash);
+    if (!item) return;
     if (!usage_counts_accesses(env->config)) {
         usage_touch(item, env);
         return;
@@ -191,6 +197,31 @@ void usage_take_access(struct partition *partition, uint8_t db, uint32_t short_h
     put_counter(item, env, counter < COUNTER_MAX ? counter : COUNTER_MAX);
     env->first_reuses += !(item->header & USAGE_REUSED);
     item->header |= USAGE_REUSED;
+}
+
+uint64_t usage_level(const struct item *item, const struct store_env *env)
+{
+    const uint64_t value = usage_counts_accesses(env->config)
+                               ? counter_of(item, env)
+                               : (uint64_t)usage_idle_ms(item, env) >> USAGE_TICK_SHIFT;
+    return value << 1 | ((item->header & USAGE_REUSED) != 0);
+}
+
+void usage_take_level(struct partition *partition, uint8_t db, uint32_t short_hash, uint64_t level)
+{
+    const struct store_env *env = partition->env;
+    struct item *item = find_item(partition, db, short_hash);
+    if (!item) return;
+    const bool is_known = item->header & USAGE_REUSED;
+    const uint64_t value = level >> 1;
+    if (usage_counts_accesses(env->config)) {
+        const unsigned counter = value < COUNTER_MAX ? (unsigned)value : COUNTER_MAX;
+        if (!is_known || counter > counter_of(item, env)) put_counter(item, env, counter);
+    } else {
+        const int64_t idle_ms = (int64_t)(value < UINT32_MAX ? value : UINT32_MAX) << USAGE_TICK_SHIFT;
+        if (!is_known || idle_ms < usage_idle_ms(item, env)) usage_set_idle_ms(item, env, idle_ms);
+    }
+    if (level & 1) item->header |= USAGE_REUSED;
 }
 
 /* Until the first eviction it is the time since this was first asked. */

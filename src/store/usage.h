@@ -113,6 +113,11 @@ static inline uint32_t usage_short_hash(uint64_t hash)
 }
 
 void usage_take_access(struct partition *partition, uint8_t db, uint32_t short_hash); /* of a peer's client */
+/* All that ranks the key, for a node with the same kind of policy: twice its counter or its idle time in
+ * ticks, plus 1 if it has been accessed. */
+uint64_t usage_level(const struct item *item, const struct store_env *env);
+/* A key that has been accessed here keeps its own level if that is better. */
+void usage_take_level(struct partition *partition, uint8_t db, uint32_t short_hash, uint64_t level);
 int64_t usage_lifetime_ms(const struct store_env *env); /* for how long an unused key stays in the cache */
 void usage_set_period(struct store_env *env);
 

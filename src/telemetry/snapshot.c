@@ -119,6 +119,7 @@ static void take_peers(struct snapshot *s, const struct cluster *cluster)
         raise_to(&peers->skew_ms, (uint64_t)llabs(atomic_load(&cluster->nodes[node].skew_ms)));
     }
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        peers->unranked += shared_has(&cluster->ranks.wanted, p) || shared_has(&cluster->ranks.awaited, p);
         peers->unsettled_keys += crdt_side_records(cluster->partitions[p].crdt);
         for (enum crdt_conflict kind = 0; kind < CRDT_CONFLICT_KINDS; kind++)
             peers->conflicts[kind] += crdt_conflicts(cluster->partitions[p].crdt, kind);

@@ -46,6 +46,7 @@ struct snapshot {
     struct snapshot_peers { /* if there is node->cluster */
         uint64_t count, unlinked, relayed, silent;
         uint64_t subscriber_bytes;
+        uint64_t unranked; /* partitions */
         const char *health;
         uint64_t lag_ms, skew_ms; /* the worst */
         uint64_t unsettled_keys, conflicts[CRDT_CONFLICT_KINDS], all_conflicts;

@@ -169,6 +169,7 @@ SLOW = [
     waiting('wholeness', 70, 'test/blackbox/cluster/wholeness_test.py --server {server} --shards 2', parts=2),
     waiting('repeats', 90, 'test/blackbox/cluster/repeats_test.py --server {server} --shards 2', parts=2),
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
+    waiting('subscribers', 20, 'test/blackbox/cluster/subscribers_test.py --server {server} --shards 2'),
     waiting('tls-links', 50, 'test/blackbox/cluster/tls_links_test.py --server {server} --shards 2', parts=2),
     # commands
     busy('command-table', 30, 'test/counted.py test/blackbox/commands/command_table_test.py WEFT_SERVER={server}',
@@ -221,6 +222,7 @@ SLOW = [
     waiting('doubt', 50, 'test/blackbox/memory/doubt_test.py --server {server} --shards 2'),
     busy('lazyfree', 15, 'test/blackbox/memory/lazyfree_test.py --server {server}'),
     busy('memory', 105, 'test/blackbox/memory/memory_test.py --server {server}', parts=2),
+    waiting('restarted-cache', 60, 'test/blackbox/memory/restarted_cache_test.py --server {server} --shards 2'),
     waiting('shared-eviction', 95, 'test/blackbox/memory/shared_eviction_test.py --server {server} --shards 2',
             parts=3),
     # migration
@@ -238,6 +240,7 @@ SLOW = [
     # placement
     waiting('holder-choice', 35, 'test/blackbox/placement/holder_choice_test.py --server {server} --shards 2'),
     waiting('placement', 65, 'test/blackbox/placement/placement_test.py --server {server} --shards 2', parts=2),
+    waiting('restarted-holder', 8, 'test/blackbox/placement/restarted_holder_test.py --server {server} --shards 2'),
     waiting('placement-observe', 20, 'test/blackbox/placement/placement_observe_test.py --server {server} --shards 2'),
     waiting('whole-backup', 110, 'test/blackbox/placement/whole_backup_test.py --server {server} --shards 2', parts=3),
     # released

@@ -94,6 +94,7 @@ void causal_drop_blocked(struct cluster_thread *t)
         if (!t->crowded_us && t->now_us < first->made_us + STALE_US) continue;
         for (size_t i = log->causal.next; i < log->count; i++) {
             struct frame *frame = replog_at(log, i);
+            if (frame->has_messages) missed_messages(t, log, frame->position);
             atomic_store(&frame->is_damaged, true);
             atomic_fetch_add(&t->shared->dropped_batches, atomic_exchange(&frame->pending, 0));
             log->causal.released = frame->position;

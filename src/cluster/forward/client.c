@@ -59,7 +59,10 @@ void forward_detach(struct session *session)
     acl_user_release(client->user);
     buffer_free(&client->rules);
     buffer_free(&client->grants);
+    buffer_free(&client->found_dots);
+    buffer_free(&client->relay.dots);
     free(client->writes);
+    free(client->dots.all);
     free(client->tracked_links);
     free(client);
     session->relay = NULL;

@@ -22,10 +22,14 @@
  *     request_flag u8 | database u8 | hops u8 | timeout in us | address | user's rules |
  *     [partitions, 32 bytes] | [writes | awaited nodes u64] | [tracking client ID] | keys to subscribe to |
  *     commands in RESP
+ *   For REQUEST_SEARCH: dots (survivors.c), and then the same
  *   For REQUEST_INVALIDATE, which a holder sends: the key. Its client ID is one of CLIENT ID, or 0 for all
  * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE on:
  *     database u8 | timeout in us | grants (hot_reads.c) | count u8 | writes ...
- * writes: origin u64 | position | partitions, 32 bytes | index in the home log */
+ * writes: origin u64 | position | partitions, 32 bytes | index in the home log
+ *   From protocol 11 on, the count has REPLY_HAS_DOTS, and after each of its writes: dots | that is all u8 */
+
+#define REPLY_HAS_DOTS 0x80U
 
 enum request_kind {
     REQUEST_RUN,
@@ -35,6 +39,7 @@ enum request_kind {
     REQUEST_UNBLOCK_ERROR,
     REQUEST_INVALIDATE,
     REQUEST_INVALIDATE_ALL,
+    REQUEST_SEARCH, /* PROTOCOL_0_4 */
 };
 
 enum request_flag {
@@ -62,6 +67,22 @@ struct forward_writes {
     uint64_t origin, position; /* position 0: it has written only home keys, or nothing */
     struct bitmap256 partitions;
     uint64_t home_index; /* on the way only: the session's home_written */
+    bool has_dots;       /* the client's dots cover all these writes */
+    bool is_abandoned;   /* its origin has ended, and those dots are orphans or have another keeper */
+};
+
+/* A client's last write in a partition, through one node. See survivors.c. */
+struct __attribute__((packed)) forward_dot {
+    uint64_t origin, time;
+    uint8_t partition;
+    uint8_t keeper, asked; /* node IDs, or 0; the second in the last round of a search */
+};
+
+struct forward_dots {
+    struct forward_dot *all;
+    unsigned count;
+    unsigned round;     /* the next of the search */
+    bool repeats_round; /* a holder could not look */
 };
 
 /* ---- the entry node ---- */
@@ -106,6 +127,7 @@ struct forward_window {
     bool is_sealed, is_parked, is_interrupted;
     bool has_expired;
     bool is_closed; /* it takes no more commands */
+    bool searches;  /* its requests are REQUEST_SEARCH */
     bool selects;   /* its transaction may change the database */
     bool tracks;    /* its reads are tracked for client-side caching */
     uint8_t flags;  /* REQUEST_SPANS, REQUEST_COUNTS */
@@ -134,6 +156,7 @@ struct forward_proxy {
     struct forward_source source;
     bool is_listed, is_running; /* it can be found; it owes a last reply */
     bool is_interrupted, is_handed_back, is_stalled, has_said_blocked;
+    bool searches; /* its request is a REQUEST_SEARCH */
     uint8_t flags, hops;
     int64_t began_us;
     uint64_t earlier_position; /* covers what its client has written here before; 0: it has not needed that */
@@ -166,6 +189,7 @@ struct forward_client {
     /* writes.c */
     struct forward_writes *writes; /* on other nodes */
     unsigned write_count;
+    struct forward_dots dots;               /* of those writes */
     uint64_t lacking_nodes;                 /* writes_find_lacking(), for the command being routed */
     bool has_orphans, has_reported_orphans; /* writes on a start of a node that has ended */
     int64_t wrote_us;
@@ -173,7 +197,7 @@ struct forward_client {
     uint8_t writers[PARTITION_COUNT]; /* the node of its last write, until that is known to be replicated */
     uint64_t *tracked_links; /* by node: those that its cached replies came over; malloc'ed, or NULL */
     struct forward_proxy proxy;
-    struct buffer grants; /* for the last reply to the proxy's request */
+    struct buffer grants, found_dots; /* for the last reply to the proxy's request */
 };
 
 struct forward_outbox {
@@ -248,6 +272,11 @@ static inline size_t forward_bucket(uint64_t id)
 static inline uint64_t forward_link(const struct forward_shard *own, unsigned node) /* 0: there is none */
 {
     return node == own->self ? own->own_link : atomic_load(&own->transit->links[node]);
+}
+
+static inline bool forward_sends_dots(const struct forward_shard *own, unsigned node)
+{
+    return node == own->self || atomic_load(&own->transit->protocols[node]) >= PROTOCOL_0_4;
 }
 
 static inline bool forward_serves_all(const struct forward_shard *own)
@@ -413,7 +442,24 @@ void writes_encode_all(const struct forward_shard *own, const struct forward_cli
 struct forward_writes writes_decode(struct reader *reader);
 /* From a reply of node `from`. False: no memory. */
 bool writes_add(const struct forward_shard *own, struct forward_client *client, unsigned from,
-                const struct forward_writes *writes);
+                const struct forward_writes *writes, struct slice dots);
+
+/* ---- survivors.c. The slices have encoded dots, and `out` gets them as a string ---- */
+struct slice survivors_read_dots(struct reader *reader);                              /* validates them */
+bool survivors_add(struct forward_dots *dots, unsigned keeper, struct slice encoded); /* false: no room */
+void survivors_orphan(struct forward_dots *dots, unsigned keeper);
+bool survivors_has_orphans(const struct forward_dots *dots);
+void survivors_forget_orphans(struct forward_dots *dots);
+void survivors_write_kept(const struct forward_dots *dots, unsigned keeper, struct buffer *out);
+/* The client has no window. True: it has one for the next round now, or is closed. */
+bool survivors_search(struct forward_shard *own, struct forward_client *client);
+void survivors_write_asked(const struct forward_dots *dots, unsigned node, struct buffer *out);
+void survivors_take_found(struct forward_dots *dots, unsigned keeper, struct slice encoded);
+/* On the holder, before the request runs. */
+void survivors_look_for(const struct forward_shard *own, struct forward_client *proxy, struct slice dots);
+/* What the proxy has written or found on this node. False: that is not all. */
+bool survivors_write_own(const struct forward_shard *own, const struct forward_client *proxy,
+                         struct buffer *out);
 
 /* ---- session_tokens.c ---- */
 enum service_forward session_tokens_route(struct forward_shard *own, struct forward_client *client,

@@ -216,14 +216,17 @@ static void begin_request(const struct forward_shard *own, struct forward_client
     client->relay.timeout_us = request->timeout_us;
     client->relay.is_restarted = true;
     if (client->write_count || client->session->told) memset(client->writers, 0, sizeof client->writers);
-    client->write_count = 0; /* the entry node keeps them */
+    client->write_count = client->dots.count = 0; /* the entry node keeps them */
+    buffer_clear(&client->relay.dots);
+    buffer_clear(&client->found_dots);
 }
 
 /* `client`: the proxy that an earlier request has left, or NULL. */
 static void run(struct forward_shard *own, const struct forward_source *source, struct forward_client *client,
-                struct reader *reader)
+                bool searches, struct reader *reader)
 {
     struct proxy_request request;
+    const struct slice dots = searches ? survivors_read_dots(reader) : SLICE("");
     read_request(own, reader, &request);
     reader_require(reader, !client || !client->proxy.is_running);
     if (reader->failed) return;
@@ -244,6 +247,9 @@ static void run(struct forward_shard *own, const struct forward_source *source, 
     }
     begin_request(own, client, source, &request);
     become_client(own, client->session, &request, user);
+    if (searches) survivors_look_for(own, client, dots);
+    /* The entry node has yet to learn of this node's restart. Its WAIT would never end here. */
+    client->proxy.is_interrupted = client->session->told == UINT64_MAX && !request.awaited_nodes;
     tracked_reads_adopt(own, client->session, source->node, request.tracking_id, request.flags);
     buffer_clear(&client->grants);
     hot_reads_grant(own, source->node, request.db, request.hot_keys, &client->grants);
@@ -270,10 +276,11 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     }
     if (!own->proxies) own->proxies = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
     struct forward_client *client = own->proxies ? *find(own, source) : NULL;
-    reader_require(reader, kind <= REQUEST_UNBLOCK_ERROR);
-    if (reader->failed || (!client && kind != REQUEST_RUN)) return;
+    reader_require(reader, kind <= REQUEST_SEARCH);
+    if (reader->failed || (!client && kind != REQUEST_RUN && kind != REQUEST_SEARCH)) return;
     switch (kind) {
-    case REQUEST_RUN: run(own, source, client, reader); break;
+    case REQUEST_RUN:
+    case REQUEST_SEARCH: run(own, source, client, kind == REQUEST_SEARCH, reader); break;
     case REQUEST_CANCEL: dismiss(own, client); break;
     case REQUEST_INTERRUPT: interrupt(own, client); break;
     case REQUEST_UNBLOCK:

@@ -248,8 +248,11 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
     const bool fits = !stream->bytes.failed && !stream->hot.failed && rules.ptr &&
                       reply_len(&stream->bytes) < FORWARD_RECORD_MAX;
     const bool is_linked = stream->link && stream->link == forward_link(own, node);
-    struct buffer *out = fits && is_linked ? batch_add(own, LINK_REQUESTS, &to, REQUEST_RUN) : NULL;
+    const bool searches = client->window->searches;
+    if (!fits || !is_linked || (searches && !forward_sends_dots(own, node))) return REPLY_REFUSED;
+    struct buffer *out = batch_add(own, LINK_REQUESTS, &to, searches ? REQUEST_SEARCH : REQUEST_RUN);
     if (!out) return REPLY_REFUSED;
+    if (searches) survivors_write_asked(&client->dots, node, out);
     write_byte(out, flags);
     write_byte(out, session->db);
     write_byte(out, client->proxy.hops + (node != own->self));
@@ -366,9 +369,12 @@ static void take_summary(const struct forward_shard *own, struct forward_client 
     const int64_t timeout_us = batch_read_timeout(own, reader);
     const struct slice grants = read_string(reader);
     reader_require(reader, db < shard_config(own->shard)->databases);
-    for (unsigned count = read_byte(reader); count; count--) {
-        const struct forward_writes writes = writes_decode(reader);
-        if (client && !reader->failed && !writes_add(own, client, node, &writes))
+    const unsigned head = read_byte(reader);
+    for (unsigned count = head & ~REPLY_HAS_DOTS; count; count--) {
+        struct forward_writes writes = writes_decode(reader);
+        const struct slice dots = head & REPLY_HAS_DOTS ? survivors_read_dots(reader) : SLICE("");
+        writes.has_dots = head & REPLY_HAS_DOTS && read_byte(reader);
+        if (client && !reader->failed && !writes_add(own, client, node, &writes, dots))
             clients_close(own->shard, client->session);
     }
     if (!client || reader->failed) return;

@@ -1,7 +1,8 @@
 /* Where a client has written, for WAIT and so that it reads its own writes (F3 of forward.h).
  *
  * A proxy's last reply has the position of its last write in its node's stream. The entry node keeps that,
- * and gives it to a later proxy on the same node, which can then run WAIT as if it had written itself. */
+ * and gives it to a later proxy on the same node, which can then run WAIT as if it had written itself. If
+ * the node has restarted, the writes are first searched for by their dots (survivors.c). */
 #include "cluster/forward/internal.h"
 
 #include "base/mutant.h"
@@ -24,18 +25,30 @@ static struct forward_writes writes_on(const struct forward_shard *own, const st
     const struct session *session = client->session;
     const uint64_t earlier = client->proxy.earlier_position;
     if (node == own->self)
-        return (struct forward_writes){cluster_origin(own->cluster),
-                                       session->told > earlier ? session->told : earlier, session->written,
-                                       0};
+        return (struct forward_writes){.origin = cluster_origin(own->cluster),
+                                       .position = session->told > earlier ? session->told : earlier,
+                                       .partitions = session->written};
     const struct forward_writes *writes = find(client, node);
     return writes ? *writes : (struct forward_writes){.origin = node};
+}
+
+static bool has_ended(const struct forward_shard *own, const struct forward_writes *writes)
+{
+    return atomic_load(&own->cluster->nodes[origin_node(writes->origin)].origin) != writes->origin;
+}
+
+/* The position stands for those writes no more. */
+static void abandon(struct forward_client *client, struct forward_writes *writes)
+{
+    writes->is_abandoned = true;
+    client->has_orphans |= !writes->has_dots;
+    survivors_orphan(&client->dots, origin_node(writes->origin));
 }
 
 static bool can_ask(const struct forward_shard *own, const struct forward_writes *writes)
 {
     const unsigned node = origin_node(writes->origin);
-    return node == own->self ||
-           (forward_link(own, node) && atomic_load(&own->cluster->nodes[node].origin) == writes->origin);
+    return node == own->self || (forward_link(own, node) && !has_ended(own, writes));
 }
 
 static void encode(struct forward_writes writes, uint64_t home_index, struct buffer *out)
@@ -61,15 +74,23 @@ void writes_encode_all(const struct forward_shard *own, const struct forward_cli
                        struct buffer *out)
 {
     const struct session *session = client->session;
-    const bool has_own = (session->told || session->home_written) && !(client->proxy.flags & REQUEST_COUNTS);
-    write_byte(out, client->write_count + has_own);
+    const bool has_own = client->proxy.searches || ((session->told || session->home_written) &&
+                                                    !(client->proxy.flags & REQUEST_COUNTS));
+    const bool with_dots = forward_sends_dots(own, client->proxy.source.node);
+    write_byte(out, (client->write_count + has_own) | (with_dots ? REPLY_HAS_DOTS : 0));
     if (has_own) encode(writes_on(own, client, own->self), session->home_written, out);
-    for (unsigned i = 0; i < client->write_count; i++) encode(client->writes[i], 0, out);
+    if (has_own && with_dots) write_byte(out, survivors_write_own(own, client, out));
+    for (const struct forward_writes *w = client->writes; w < client->writes + client->write_count; w++) {
+        encode(*w, 0, out);
+        if (!with_dots) continue;
+        survivors_write_kept(&client->dots, origin_node(w->origin), out);
+        write_byte(out, w->has_dots && !survivors_has_orphans(&client->dots));
+    }
 }
 
 struct forward_writes writes_decode(struct reader *reader)
 {
-    struct forward_writes writes;
+    struct forward_writes writes = {0};
     writes.origin = read_word(reader);
     writes.position = read_varint(reader);
     writes.partitions = batch_read_partitions(reader);
@@ -78,49 +99,70 @@ struct forward_writes writes_decode(struct reader *reader)
     return writes;
 }
 
+/* The entry for that start of another node, which replaces that of an earlier one. NULL: no memory. */
+static struct forward_writes *find_or_add(struct forward_client *client, uint64_t origin)
+{
+    struct forward_writes *known = find(client, origin_node(origin));
+    if (known && known->origin == origin) {
+        known->is_abandoned = false; /* the member table was behind */
+        return known;
+    }
+    if (known) {
+        abandon(client, known);
+    } else {
+        struct forward_writes *all = realloc(client->writes, (client->write_count + 1) * sizeof *all);
+        if (!all) return NULL;
+        client->writes = all;
+        known = &all[client->write_count++];
+    }
+    *known = (struct forward_writes){.origin = origin, .has_dots = true};
+    return known;
+}
+
 bool writes_add(const struct forward_shard *own, struct forward_client *client, unsigned from,
-                const struct forward_writes *writes)
+                const struct forward_writes *writes, struct slice dots)
 {
     struct session *session = client->session;
     const unsigned node = origin_node(writes->origin);
     const struct bitmap256 *partitions = &writes->partitions;
+    const bool are_found = client->window->searches;
     if (writes->home_index) {
         session->home_written = writes->home_index;
         client->wrote_us = shard_monotonic_us(own->shard);
     }
+    struct forward_writes *known = NULL;
+    if (writes->position && node != own->self && !(known = find_or_add(client, writes->origin))) return false;
+    if (are_found) survivors_take_found(&client->dots, node, dots);
     if (!writes->position) return true;
     for (int p = node != from ? bitmap_next(partitions, 0) : -1; p >= 0;
          p = bitmap_next(partitions, (unsigned)p + 1))
         client->writers[p] = (uint8_t)node; /* the holder has passed them on */
-    if (node == own->self) {
+    if (!known) {
         if (writes->position > session->told) session->told = writes->position;
         session->written = bitmap_or(session->written, *partitions);
+        if (are_found) session->logged = UINT64_MAX;
         return true;
     }
     client->wrote_us = shard_monotonic_us(own->shard);
-    struct forward_writes *known = find(client, node);
-    if (!known) {
-        struct forward_writes *all = realloc(client->writes, (client->write_count + 1) * sizeof *all);
-        if (!all) return false;
-        client->writes = all;
-        all[client->write_count++] = *writes;
-        return true;
-    }
-    client->has_orphans |= known->origin != writes->origin;
-    if (known->origin != writes->origin) *known = *writes;
+    if (!are_found) known->has_dots &= survivors_add(&client->dots, node, dots) && writes->has_dots;
     if (writes->position > known->position) known->position = writes->position;
     known->partitions = bitmap_or(known->partitions, *partitions);
     return true;
 }
 
-/* Writes on a node that has gone can never be confirmed. They spoil WAIT until it has said so and the client
- * writes again, not for the life of the connection. */
+/* Writes that were lost, or whose node is out of reach, cannot be confirmed. They spoil WAIT until it has
+ * said so and the client writes again, not for the life of the connection. */
 static void forget_orphans(const struct forward_shard *own, struct forward_client *client)
 {
     unsigned kept = 0;
-    for (unsigned i = 0; i < client->write_count; i++)
-        if (can_ask(own, &client->writes[i])) client->writes[kept++] = client->writes[i];
+    for (unsigned i = 0; i < client->write_count; i++) {
+        if (can_ask(own, &client->writes[i]))
+            client->writes[kept++] = client->writes[i];
+        else
+            abandon(client, &client->writes[i]);
+    }
     client->write_count = kept;
+    survivors_forget_orphans(&client->dots);
     client->has_orphans = client->has_reported_orphans = false;
 }
 
@@ -208,12 +250,43 @@ bool writes_settle(struct forward_shard *own, struct forward_client *client,
 
 /* ---- WAIT and WAITAOF ---- */
 
+/* Looks for the writes of processes that have ended. SERVICE_RUNS_HERE: that is over. */
+static enum service_forward find_survivors(struct forward_shard *own, struct forward_client *client)
+{
+    struct session *session = client->session;
+    struct forward_dots *dots = &client->dots;
+    for (unsigned i = 0; i < client->write_count; i++)
+        if (has_ended(own, &client->writes[i])) abandon(client, &client->writes[i]);
+    if (dots->repeats_round) {
+        dots->repeats_round = false;
+        dots->round--;
+        return forward_retry(own, session, FORWARD_SOON_US);
+    }
+    if (!client->has_orphans && survivors_search(own, client)) {
+        if (session->flags & SESSION_CLOSING) return SERVICE_FORWARD_DONE;
+        session->block = SESSION_WAITS_FORWARD;
+        return SERVICE_FORWARD_WAITS;
+    }
+    dots->round = 0;
+    if (client->has_orphans || survivors_has_orphans(dots)) return SERVICE_RUNS_HERE;
+    /* An origin that has ended only now has not been searched for, and stays. */
+    unsigned kept = 0;
+    for (unsigned i = 0; i < client->write_count; i++)
+        if (!client->writes[i].is_abandoned) client->writes[kept++] = client->writes[i];
+    client->write_count = kept;
+    return SERVICE_RUNS_HERE;
+}
+
 enum service_forward writes_wait(struct forward_shard *own, struct forward_client *client,
                                  const struct forward_call *call)
 {
     struct session *session = client->session;
+    if (session->flags & SESSION_MOVING && !(session->flags & SESSION_MUTE))
+        return forward_retry(own, session, FORWARD_LATER_US);
+    const enum service_forward search = find_survivors(own, client);
+    if (search != SERVICE_RUNS_HERE) return search;
     uint64_t nodes = session->told ? forward_bit(own->self) : 0;
-    bool has_orphans = client->has_orphans;
+    bool has_orphans = client->has_orphans || survivors_has_orphans(&client->dots);
     for (unsigned i = 0; i < client->write_count; i++) {
         has_orphans |= !can_ask(own, &client->writes[i]);
         nodes |= forward_bit(origin_node(client->writes[i].origin));
@@ -228,8 +301,7 @@ enum service_forward writes_wait(struct forward_shard *own, struct forward_clien
         reply_integer(&session->out, 0);
         return SERVICE_FORWARD_DONE;
     }
-    if (session->flags & SESSION_MOVING && !(session->flags & SESSION_MUTE))
-        return forward_retry(own, session, FORWARD_LATER_US);
+    if (!nodes) return SERVICE_RUNS_HERE; /* it has only published through a node that has ended */
     if (!window_open(own, client, nodes)) return SERVICE_FORWARD_DONE;
     client->window->flags = REQUEST_COUNTS;
     if (session->home_written) client->window->home_node = (uint8_t)home;

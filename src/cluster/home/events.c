@@ -25,20 +25,35 @@ static uint64_t committed_index(const struct cluster_thread *t)
     return has_majority || own->source.committed > newest->index ? newest->index : own->source.committed;
 }
 
-/* Without memory they are lost, as other messages may be. */
+/* Without memory for the letter, all subscribers are closed instead of only those of keyspace events. */
+static void post(struct cluster_thread *t, struct slice events)
+{
+    struct home_letter *letter = home_letter_create(HOME_EVENTS, events, SLICE(""));
+    if (letter)
+        home_post(t, letter);
+    else if (t->host.close_subscribers(t->host.context))
+        atomic_fetch_add(&t->shared->message_losses, 1);
+}
+
+void events_lose(struct cluster_thread *t)
+{
+    if (atomic_load(&t->shared->home.wants_events)) post(t, HOME_EVENTS_LOST);
+}
+
 static void post_some(struct cluster_thread *t, uint64_t last_index)
 {
     struct home_thread *own = t->home;
     struct buffer events = {0};
     for (size_t bytes = 0; own->ring.announced < last_index && bytes < LETTER_BYTES;) {
         const struct slice more = home_letter_events(home_ring_at(&own->ring, ++own->ring.announced));
+        if (own->ring.announced <= own->ring.loaded) continue; /* it is older than any subscriber here */
         buffer_append(&events, more.ptr, more.len);
         bytes += more.len;
     }
-    struct home_letter *letter = buffer_len(&events) && !events.failed
-                                     ? home_letter_create(HOME_EVENTS, buffer_contents(&events), SLICE(""))
-                                     : NULL;
-    if (letter) home_post(t, letter);
+    if (events.failed)
+        events_lose(t);
+    else if (buffer_len(&events))
+        post(t, buffer_contents(&events));
     buffer_free(&events);
 }
 
@@ -47,7 +62,10 @@ void events_step(struct cluster_thread *t)
     const struct home_shared *home = &t->shared->home;
     struct home_ring *ring = &t->home->ring;
     const uint64_t committed = committed_index(t);
-    if (ring->announced < ring->base.index) ring->announced = ring->base.index;
+    if (ring->announced < ring->base.index) { /* the ring's bound has taken them */
+        if (ring->base.index > ring->loaded) events_lose(t);
+        ring->announced = ring->base.index;
+    }
     if (ring->announced < committed && !atomic_load(&home->wants_events)) ring->announced = committed;
     while (ring->announced < committed && outbox_has_room(t)) post_some(t, committed);
 }

@@ -90,6 +90,11 @@ static inline struct slice home_letter_bytes(const struct home_letter *letter)
     return (struct slice){letter->bytes, letter->len};
 }
 
+/* Stands for events that are not known. It has the form of an event (shard/events.c), of a class that no
+ * node publishes. */
+#define HOME_LOST_CLASS_BIT 31
+#define HOME_EVENTS_LOST    SLICE("\x1f\0\1\0\0")
+
 static inline struct slice home_letter_events(const struct home_letter *letter)
 {
     return (struct slice){letter->bytes + letter->len, letter->events_len};

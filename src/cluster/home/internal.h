@@ -13,7 +13,7 @@ enum home_message {
     MESSAGE_ENTRIES, /* the index that all members have | the committed one | { entry | its events }* */
     MESSAGE_COPY_BEGIN,
     MESSAGE_COPY_PART, /* change records */
-    MESSAGE_COPY_END,  /* an entry */
+    MESSAGE_COPY_END,  /* from protocol 11 on, the ring's `last_event` | an entry */
     MESSAGE_HAND_OVER, /* a term in place of the request: its home should choose a successor */
     MESSAGE_DIVERGED,  /* mark: the home lacks the request's entry. This is its last one that may be shared */
     MESSAGE_PATCH_BEGIN, /* the parts and the end of a copy follow */
@@ -26,7 +26,9 @@ struct home_ring {
     struct home_mark base; /* the one before the first */
     struct home_mark newest;
     uint64_t bytes_ever;
-    uint64_t announced; /* the index up to which events.c is done with them */
+    uint64_t announced;  /* the index up to which events.c is done with them */
+    uint64_t loaded;     /* ... up to which they come from this node's disk, without their events */
+    uint64_t last_event; /* no entry after this index has events */
 };
 
 struct home_letters {
@@ -242,6 +244,7 @@ void home_publish_status(struct cluster_thread *t);
 /* ---- events.c ---- */
 /* Is an entry committed as soon as these two have received it? */
 bool events_pair_commits(const struct cluster_thread *t, unsigned home, unsigned follower);
+void events_lose(struct cluster_thread *t); /* entries are skipped: closes the subscribers of their events */
 void events_step(struct cluster_thread *t); /* before the ring is trimmed */
 
 /* ---- streams.c: the home's side ---- */

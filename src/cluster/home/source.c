@@ -149,11 +149,13 @@ static bool take_part(struct cluster_thread *t, struct reader *reader)
     return letter != NULL;
 }
 
-static bool end_copy(struct cluster_thread *t, struct reader *reader)
+static bool end_copy(struct cluster_link *link, struct reader *reader)
 {
+    struct cluster_thread *t = link->thread;
     struct home_shared *home = &t->shared->home;
     struct home_thread *own = t->home;
     struct home_source *source = &own->source;
+    const uint64_t last_event = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : UINT64_MAX;
     const struct slice bytes = read_rest(reader);
     struct home_entry entry = {0};
     reader_require(reader, source->state >= SOURCE_FILLS && home_entry_read(bytes, &entry) &&
@@ -166,7 +168,10 @@ static bool end_copy(struct cluster_thread *t, struct reader *reader)
     else if (!stage_post(t, create_begin(own), end))
         return false;
     atomic_fetch_add(source->state == SOURCE_STAGES_PATCH ? &home->patches_taken : &home->copies_taken, 1);
+    /* A copy or patch has no events. */
+    if (last_event > (own->ring.newest.group == entry.mark.group ? own->ring.announced : 0)) events_lose(t);
     home_ring_reset(&own->ring, entry.mark);
+    if (last_event < own->ring.last_event) own->ring.last_event = last_event;
     own->everywhere = 0;
     undo_free(&source->undo);
     source->has_diverged = false;
@@ -195,7 +200,7 @@ void source_take_message(struct cluster_link *link, enum home_message kind, uint
     else if (kind == MESSAGE_COPY_PART)
         works = take_part(t, reader);
     else if (kind == MESSAGE_COPY_END)
-        works = end_copy(t, reader);
+        works = end_copy(link, reader);
     else
         works = begin_copy(t, kind == MESSAGE_PATCH_BEGIN, reader);
     if (works && !reader->failed) return;

@@ -204,6 +204,7 @@ static void send_part(struct cluster_link *link, struct home_stream *stream)
     const bool is_last = part->letter.kind == HOME_COPY_END;
     const size_t begun =
         home_message_begin(link, is_last ? MESSAGE_COPY_END : MESSAGE_COPY_PART, stream->request);
+    if (is_last && link->protocol >= PROTOCOL_0_4) write_varint(&link->out, t->home->ring.last_event);
     buffer_append(&link->out, part->bytes, part->len);
     end_message(link, stream, begun);
     if (is_last) {

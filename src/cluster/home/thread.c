@@ -37,7 +37,10 @@ static void take_letters(struct cluster_thread *t)
         }
         DCHECK(letter->mark.term == t->home->writer_term); /* the shards write only in an open term */
         /* Without memory the followers find a gap, and get a copy. */
-        if (!home_ring_append(&t->home->ring, letter)) home_ring_reset(&t->home->ring, letter->mark);
+        if (!home_ring_append(&t->home->ring, letter)) {
+            home_ring_reset(&t->home->ring, letter->mark);
+            events_lose(t);
+        }
         home_letter_release(letter);
     }
 }
@@ -68,6 +71,7 @@ static void load_ring(struct cluster_thread *t)
     home_ring_read(ring, &recent[0], loaded);
     home_ring_read(ring, &recent[1], loaded);
     if (memcmp(&ring->newest, loaded, sizeof *loaded) != 0) home_ring_reset(ring, *loaded);
+    ring->loaded = loaded->index;
     buffer_free(&t->home->disk.entries);
     buffer_free(&recent[0]);
     buffer_free(&recent[1]);
@@ -90,6 +94,8 @@ static bool begin_lease(struct cluster_thread *t)
 /* A node whose keys are void is like one that has started without a disk. */
 static void restart_lease(struct cluster_thread *t, struct home_mark mark)
 {
+    const struct home_ring *ring = &t->home->ring;
+    if (ring->last_event > ring->announced && ring->last_event > ring->loaded) events_lose(t);
     lease_restart(t->home->lease, t->now_us);
     t->home->everywhere = 0;
     home_ring_reset(&t->home->ring, mark);

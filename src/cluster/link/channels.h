@@ -65,6 +65,7 @@ static inline enum link_channel link_channel_of(uint8_t kind)
         [LINK_SOURCES] = CHANNEL_COMMANDS,
         [LINK_MOVE] = CHANNEL_COMMANDS,
         [LINK_USED] = CHANNEL_COMMANDS,
+        [LINK_RANKS] = CHANNEL_COMMANDS,
         [LINK_SETTINGS] = CHANNEL_COMMANDS,
 
         [LINK_LARGE_REQUESTS] = CHANNEL_LARGE,

@@ -43,7 +43,9 @@ static bool is_blank(const struct cluster_thread *t)
 {
     if (atomic_load(&t->shared->timeline) || !t->own->report || t->exchanges) return false;
     for (const struct replog *log = t->all_logs; log; log = log->next)
-        if (log->received) return false;
+        if (log->received && log != t->own) return false;
+    const uint64_t messages = atomic_load(&t->shared->early_messages); /* they are no data */
+    if (t->own->received && (!messages || t->own->entries > messages)) return false;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (t->own->report->parts[p].seen.len) return false;
     return true;

@@ -8,6 +8,7 @@
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
 #include "persist/wal/log.h"
+#include "shard/pubsub/loss.h"
 
 #define RUNS_ALONE                                                                                           \
     " is set but cluster-node-id is not, so this server runs alone. To join the cluster, give it an ID "     \
@@ -35,6 +36,13 @@ static void wake_keepers(void *context, const struct bitmap256 *partitions)
         p = bitmap_next(partitions, ((keeper + 1) * PARTITION_COUNT + shards - 1) / shards);
     }
     node_knock(node, keepers);
+}
+
+static bool close_subscribers(void *context)
+{
+    const bool has_any = pubsub_lose_everywhere(context);
+    wake_shards(context, UINT64_MAX);
+    return has_any;
 }
 
 static void say(void *context, enum config_log level, const char *sentence)
@@ -165,6 +173,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .expiry_ms = node->expiry_ms,
                                 .wake_keepers = wake_keepers,
                                 .wake_shards = wake_shards,
+                                .close_subscribers = close_subscribers,
                                 .say = say,
                                 .set_extent = set_extent,
                                 .sync_wal = sync_wal,

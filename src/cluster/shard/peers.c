@@ -5,6 +5,7 @@
 #include "base/mutant.h"
 #include "cluster/home/shard/service.h"
 #include "command/string/msetex.h"
+#include "session/relay.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
 
@@ -39,6 +40,7 @@ void peers_emit(void *context, struct crdt *crdt, struct slice change, struct sl
     const struct partition *partition = crdt_partition(crdt);
     struct peers_shard *own = peers_state(shard_of_env(partition->env));
     bitmap_add(&own->changed, partition->id);
+    own->cluster->partitions[partition->id].last_dot = change.ptr ? crdt_change_dot(change) : 0;
     if (LIKELY(change.ptr != NULL))
         add_entry(own, partition->id, &(struct frame_entry){FRAME_CHANGE, seen, change}, has_seen_more);
     else
@@ -71,12 +73,15 @@ static void published(struct command_context *ctx, enum topic_kind kind)
     const struct slice channel = ctx->argv[1];
     struct buffer bytes = {0};
     const unsigned partition = PARTITION_OF_SLOT(key_slot(channel.ptr, channel.len));
-    if (!own->has_served) return;
+    if (!own->has_served) atomic_fetch_add(&own->cluster->early_messages, 1);
     write_string(&bytes, channel);
     buffer_append(&bytes, ctx->argv[2].ptr, ctx->argv[2].len);
     const struct frame_entry entry = {kind == TOPIC_SHARD_CHANNEL ? FRAME_SHARD_MESSAGE : FRAME_MESSAGE,
                                       SLICE(""), buffer_contents(&bytes)};
-    if (!bytes.failed) add_entry(own, partition, &entry, false);
+    if (bytes.failed)
+        lose_entry(own);
+    else
+        add_entry(own, partition, &entry, false);
     buffer_free(&bytes);
 }
 
@@ -147,6 +152,14 @@ static void end_lane(struct peers_shard *own)
     if (session) session->told = position;
 }
 
+/* For the client of a proxy (cluster/forward/survivors.c). */
+static void note_dot(const struct peers_shard *own, struct session_relay *relay, unsigned partition)
+{
+    const struct relay_dot made = {own->cluster->partitions[partition].last_dot, (uint8_t)partition};
+    if (made.dot) buffer_append(&relay->dots, &made, sizeof made);
+    relay->dots.failed |= own->lane->lost;
+}
+
 static void commit(struct shard *shard, void *state)
 {
     struct peers_shard *own = state;
@@ -157,6 +170,7 @@ static void commit(struct shard *shard, void *state)
             const unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
             crdt_commit(own->cluster->partitions[p].crdt);
             shared_add(&own->cluster->changed, p);
+            if (session && session->flags & SESSION_PROXY && session->relay) note_dot(own, session->relay, p);
         }
         own->changed.words[word] = 0;
     }
@@ -350,10 +364,12 @@ static void begin(struct shard *shard)
         if (cluster->is_causal) serves = peers_causal_follow_gate(own, serves);
         own->serves = serves;
         if (serves && !own->has_served) shared_merge(&cluster->work, bitmap_all()); /* for their wheels */
+        if (serves && !own->has_served && shard_index(shard) == 0) peers_want_counters(own);
         own->has_served |= serves;
         service_set_gate(shard, &peers_service, !serves);
         shard_set_mode(shard, SHARD_INCOMPLETE, !serves);
     }
+    peers_defer_eviction(own);
     /* Until then its clock may be far off, and nothing must expire by that: see expire_now_ms(). */
     if (UNLIKELY(!own->has_served)) {
         shard_env(shard)->floor_ms = INT64_MIN;

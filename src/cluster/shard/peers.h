@@ -164,6 +164,12 @@ bool peers_shares_evictions(const struct cluster *cluster, unsigned node);
 void peers_take_notice(struct peers_shard *own, const struct frame_batch *batch,
                        const struct frame_entry *entry);
 
+/* ---- eviction/shard/ranks.c ---- */
+void peers_want_ranks(struct peers_shard *own, unsigned partition); /* it has got keys of unknown use */
+void peers_want_counters(struct peers_shard *own);                  /* the node has caught up */
+void peers_defer_eviction(struct peers_shard *own);                 /* in each iteration */
+void peers_take_ranks(struct peers_shard *own, struct ranks_letter *letter); /* its partition is held */
+
 /* ---- causal/shard/jobs.c ---- */
 void peers_causal_run(struct peers_shard *own); /* on shard 0, after its visits */
 /* `serves` of the cluster has changed. Returns whether this shard serves. */

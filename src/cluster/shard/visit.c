@@ -27,6 +27,8 @@ static void take_letters(struct peers_shard *own, struct cluster_partition *part
         next = letter->next;
         if (letter->kind == CLUSTER_BATCH)
             peers_enqueue(part, OWNER_OF(letter, struct frame_batch, letter));
+        else if (letter->kind == CLUSTER_RANKS)
+            peers_take_ranks(own, OWNER_OF(letter, struct ranks_letter, letter));
         else
             peers_take_parcel(own, OWNER_OF(letter, struct parcel, letter));
     }
@@ -150,6 +152,7 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
             &cluster->crdt.hooks; /* adopt/shard/service.c may not have looked yet */
         crdt_set_passive(part->crdt, false);
         peers_add_barrier(own, p);
+        peers_want_ranks(own, p);
         if (cluster->is_causal) peers_remove_overflow(own, p);
     }
     const uint32_t drop_round = atomic_load(&cluster->drop_round);

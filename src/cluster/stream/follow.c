@@ -20,14 +20,30 @@ static void send_position(struct cluster_link *link, enum link_message kind, con
     link_message_end(&link->out, begun);
 }
 
+/* For the messages whose last field came with protocol 11. */
+static void send_positions(struct cluster_link *link, enum link_message kind, const struct replog *log,
+                           uint64_t position, uint64_t other)
+{
+    const size_t begun = peer_message_begin(link, kind);
+    write_alias(&link->out, log->alias);
+    write_varint(&link->out, position);
+    if (link->protocol >= PROTOCOL_0_4) write_varint(&link->out, other);
+    link_message_end(&link->out, begun);
+}
+
+/* A report can make a position complete before its frame arrives. The peer then skips the frames between,
+ * unless they have pub/sub messages. With protocol 10 it cannot be told that, and has to send all. */
 void peer_follow(struct cluster_link *link, uint64_t origin, bool follows)
 {
     const struct replog *log = replog_of_origin(link->thread, origin);
-    if (!log)
+    if (!log) {
         link_fail(link, CAUSE_NETWORK);
-    else
-        send_position(link, follows ? LINK_FOLLOW : LINK_UNFOLLOW, log,
-                      log->received > log->complete ? log->received : log->complete);
+        return;
+    }
+    const bool skips = link->protocol >= PROTOCOL_0_4 && log->complete > log->received;
+    /* A detour that becomes the route starts over, as this node may have ignored some of what it has sent. */
+    if (!follows || log->causal.detour == link->id) send_position(link, LINK_UNFOLLOW, log, log->received);
+    if (follows) send_positions(link, LINK_FOLLOW, log, skips ? log->complete : log->received, log->received);
 }
 
 static void acknowledge(struct cluster_link *link)
@@ -66,23 +82,35 @@ static void tell_backlog(struct cluster_link *link, struct link_follow *follow)
 {
     const struct replog *log = follow->log;
     if (!follow->owes_backlog || !(log->messages_from || log->received || log == link->thread->own)) return;
+    missed_send_newest(link, log);
     send_position(link, LINK_BACKLOG, log,
                   log->messages_from > log->received ? log->messages_from - 1 : log->received);
     follow->owes_backlog = false;
 }
 
-/* A peer that has fallen out of a log needs a repair, and the frames that are left would only delay it. One
+/* The position after which the peer gets frames.
+ *
+ * A peer that has fallen out of a log needs a repair, and the frames that are left would only delay it. One
  * that merely does not know its position, after a start, may lack nothing but those. */
-static void skip_gap(struct cluster_link *link, struct link_follow *follow)
+static uint64_t find_resumption(const struct link_follow *follow)
 {
     const struct replog *log = follow->log;
-    if (follow->position >= log->received) return;
-    const size_t index = replog_find(log, follow->position);
-    bool has_fallen_out =
-        index == 0 && log->count && log->has_overflowed && replog_at(log, 0)->after > follow->position;
-    if (index < log->count && !has_fallen_out) return;
-    follow->position = log->received;
-    send_position(link, LINK_GAP, log, follow->position);
+    const uint64_t has = follow->position > follow->complete ? follow->position : follow->complete;
+    if (log->count && log->has_overflowed && replog_at(log, 0)->after > has) return log->received;
+    for (size_t i = replog_find(log, follow->position); i < log->count; i++) {
+        const struct frame *frame = replog_at(log, i);
+        if (frame->position > follow->complete || frame->has_messages) return frame->after;
+    }
+    return log->received;
+}
+
+static void skip_gap(struct cluster_link *link, struct link_follow *follow)
+{
+    if (follow->position >= follow->log->received) return;
+    const uint64_t position = find_resumption(follow);
+    if (position <= follow->position) return;
+    follow->position = position;
+    send_positions(link, LINK_GAP, follow->log, position, missed_last_message(follow->log, position));
 }
 
 static void trace_frames(struct cluster_link *link, int count, size_t bytes)
@@ -122,6 +150,7 @@ static void send_frames(struct cluster_link *link, struct link_follow *follow)
     for (size_t i = replog_find(log, follow->position);
          i < log->count && link->sending_count < IO_SEND_SLICES_MAX - 1; i++, count++) {
         struct frame *frame = replog_at(log, i);
+        if (frame->after > follow->position) break; /* its LINK_GAP would overtake the frames before it */
         if (!send_frame(link, frame)) break;
         follow->position = frame->position;
         bytes += frame->len;
@@ -173,6 +202,8 @@ static void take_follow(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
     const uint64_t position = read_varint(reader);
+    const uint64_t received = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : position;
+    reader_require(reader, received <= position);
     if (!log || reader->failed) return;
     struct link_follow *follow = find_follow(link, log);
     if (!follow) follow = add_follow(link, log);
@@ -180,7 +211,8 @@ static void take_follow(struct cluster_link *link, struct reader *reader)
         link_fail(link, CAUSE_NETWORK);
         return;
     }
-    if (position > follow->position) follow->position = position;
+    if (received > follow->position) follow->position = received;
+    follow->complete = position;
     follow->round = 0;
 }
 
@@ -204,8 +236,29 @@ static void take_gap(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
     const uint64_t position = read_varint(reader);
-    reader_require(reader, log != link->thread->own);
-    if (log && !reader->failed && position > log->received && !is_detour(link, log)) log->received = position;
+    const uint64_t last_message = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : position;
+    reader_require(reader, log != link->thread->own && last_message <= position);
+    if (!log || reader->failed || position <= log->received) return;
+    const bool lacks_nothing = position <= log->complete && last_message <= log->received;
+    if (!lacks_nothing && is_detour(link, log)) return;
+    missed_frames(link->thread, log, last_message);
+    log->received = position;
+}
+
+static void note_link(struct cluster_link *link)
+{
+    link->log->was_linked = true;
+}
+
+/* Has the origin replaced one with which this process was linked? Then it is younger than this process. */
+static bool is_successor(const struct cluster_link *link, const struct replog *log)
+{
+    const struct cluster_thread *t = link->thread;
+    for (const struct replog *other = t->all_logs; other; other = other->next) {
+        if (other == log || other->node != log->node || !other->was_linked) continue;
+        if (log == link->log || (cluster_is_current(t, log) && !cluster_is_current(t, other))) return true;
+    }
+    return false;
 }
 
 /* An earlier process of this node may have delivered the pub/sub messages of these frames. Only the first
@@ -215,10 +268,17 @@ static void take_backlog(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
     const uint64_t position = read_varint(reader);
-    if (!log || reader->failed) return;
+    if (!log || reader->failed || log == link->thread->own) return;
     if (log->doubts_messages ? log != link->log : log->messages_from || log->received) return;
+    bool is_all_new = !log->doubts_messages && is_successor(link, log);
+    if (MUTANT(backlog_is_published)) is_all_new = true;
+    if (is_all_new) {
+        log->messages_from = 1;
+        return;
+    }
     log->messages_from = position + 1;
     log->doubts_messages = log != link->log;
+    missed_history(link->thread, log, position);
 }
 
 /* A report that names this process was made after it had started, and so were the frames behind that report.
@@ -318,5 +378,6 @@ const struct cluster_protocol follow_protocol = {.messages = {{LINK_FRAME, .take
                                                               {LINK_REPORT, .read = take_report},
                                                               {LINK_ASK, .read = take_ask},
                                                               {LINK_ACK, .read = take_ack}},
+                                                 .link_opened = note_link,
                                                  .link_closed = end_follows,
                                                  .fill = fill};

@@ -68,6 +68,7 @@ static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hol
     if (!frame || !replog_append(t, t->own, frame)) {
         cluster_complain(t, "There was no memory to send changes. The other nodes get them by a repair");
         t->own->received = position; /* they see the gap */
+        missed_note_absent(t, t->own, position);
     }
     replog_raise_complete(t, t->own, position); /* first: a token has either this or the causes */
     for (struct replog *log = t->all_logs; log; log = log->next) {

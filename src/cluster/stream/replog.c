@@ -98,12 +98,15 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
         frame_release(frame);
         return false;
     }
+    if (frame->after > log->received) missed_frames(t, log, frame->after); /* no LINK_GAP has explained it */
     log->frames[(log->first + log->count++) & (log->capacity - 1)] = frame;
     log->received = frame->position;
     frame->made_us = t->now_us;
     note_names(t, log, frame);
     frame->is_history = frame->position < log->messages_from || log->doubts_messages;
-    if (MUTANT(backlog_is_published)) frame->is_history = false;
+    if (frame->has_messages) missed_note_message(t, log, frame->position);
+    if (frame->has_messages && frame->is_history) missed_messages(t, log, frame->position);
+    log->messages.active_us = t->now_us;
     frame->entries_before = log->entries;
     log->entries += frame->entry_count;
     t->log_bytes += frame_bytes(frame);
@@ -186,6 +189,7 @@ static void remove_first(struct cluster_thread *t, struct replog *log, bool is_n
 {
     struct frame *frame = replog_at(log, 0);
     CHECK(log->applied > 0);
+    if (frame->has_messages) missed_note_absent(t, log, frame->position);
     t->log_bytes -= frame_bytes(frame);
     frame_release(frame);
     log->first++;
@@ -215,6 +219,8 @@ static bool is_orphan(const struct cluster_thread *t, const struct replog *log, 
 /* A message that was published is in no report, so a position can be complete before its frame was sent. */
 static void trim(struct cluster_thread *t, struct replog *log)
 {
+    /* Clients can publish while the node starts, when it may not know its members yet. */
+    if (log == t->own && log->messages.newest && !atomic_load(&t->shared->serves)) return;
     uint64_t until = replog_everywhere(t, log);
     for (const struct cluster_link *link = t->links; link; link = link->next)
         for (unsigned i = 0; i < link->follow_count; i++)

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include "base/glob.h"
 #include "base/mark.h"
+#include "shard/pubsub/loss.h"
 #include "shard/pubsub/topic.h"
 #include "types/limits.h"
 
@@ -65,6 +66,15 @@ static struct publication *create(uint32_t deliveries, struct slice channel, str
     return publication;
 }
 
+static void send_later(struct shard *shard, struct publication *publication)
+{
+    topic_count_memory(shard, (int64_t)publication->size);
+    if (!shard->unsent) shard->unsent_last = &shard->unsent;
+    *shard->unsent_last = publication;
+    shard->unsent_last = &publication->next;
+    shard->env.has_effects = true;
+}
+
 int64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct slice channel, struct slice message)
 {
     struct mailing mailing = {0};
@@ -74,13 +84,11 @@ int64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct slice c
     if (!publication) return -1;
     mailing = (struct mailing){.publication = publication};
     address_all(shard, kind, channel, &mailing);
-    topic_count_memory(shard, (int64_t)publication->size);
-    if (!shard->unsent) shard->unsent_last = &shard->unsent;
-    *shard->unsent_last = publication;
-    shard->unsent_last = &publication->next;
-    shard->env.has_effects = true;
+    send_later(shard, publication);
     return mailing.receivers;
 }
+
+/* ---- losses ---- */
 
 void pubsub_lose(struct shard *shard)
 {
@@ -88,6 +96,50 @@ void pubsub_lose(struct shard *shard)
         atomic_fetch_add(&shard->node->doors[i].losses, 1);
         shard->posted |= UINT64_C(1) << i;
     }
+}
+
+bool pubsub_lose_everywhere(struct node *node)
+{
+    for (unsigned i = 0; i < SHARDS_MAX; i++) atomic_fetch_add(&node->doors[i].losses, 1);
+    return atomic_load(&node->listening_bytes) > 0;
+}
+
+/* Only the pattern's start is looked at, up to its first special character. */
+static bool may_match_events(struct slice pattern)
+{
+    static const char prefix[] = "__key";
+    for (size_t i = 0; i < sizeof prefix - 1; i++) {
+        if (i == pattern.len) return false;
+        if (pattern.ptr[i] != prefix[i]) return pattern.ptr[i] && strchr("*?[\\", pattern.ptr[i]);
+    }
+    return true;
+}
+
+static void address_events(const struct node *node, struct mailing *mailing)
+{
+    const struct chain *chains[] = {&node->topics[TOPIC_EVERYWHERE], &node->patterns};
+    for (size_t i = 0; i < ARRAY_LEN(chains); i++) {
+        for (struct chain_node *at = chain_walk(chains[i], NULL); at; at = chain_walk(chains[i], at)) {
+            const struct topic *topic = OWNER_OF(at, struct topic, node);
+            if (may_match_events(topic->name)) address(mailing, topic);
+        }
+    }
+}
+
+bool pubsub_lose_events(struct shard *shard)
+{
+    struct mailing mailing = {0};
+    address_events(shard->node, &mailing);
+    if (!mailing.deliveries) return false;
+    mailing = (struct mailing){.publication = create(mailing.deliveries, SLICE(""), SLICE(""))};
+    if (!mailing.publication) {
+        pubsub_lose(shard);
+        return true;
+    }
+    mailing.publication->is_loss = true;
+    address_events(shard->node, &mailing);
+    send_later(shard, mailing.publication);
+    return true;
 }
 
 /* ---- posting ---- */
@@ -181,8 +233,12 @@ void pubsub_show(struct shard *shard, struct letter *letter)
 {
     const struct delivery *delivery = OWNER_OF(letter, struct delivery, letter);
     struct publication *publication = delivery->publication;
-    for (struct subscription *s = delivery->audience->first; s; s = s->next)
-        push(shard, s->session, delivery->audience->topic, publication);
+    for (struct subscription *s = delivery->audience->first; s; s = s->next) {
+        if (UNLIKELY(publication->is_loss))
+            clients_close(shard, s->session);
+        else
+            push(shard, s->session, delivery->audience->topic, publication);
+    }
     atomic_fetch_sub(&shard->node->doors[shard->index].published_bytes, delivery->reserved);
     put_away(shard, publication);
 }

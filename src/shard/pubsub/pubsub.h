@@ -38,6 +38,7 @@ struct publication {
     size_t text_len;
     _Atomic uint32_t unread; /* letters, and one for the sender: who puts the last away frees it */
     _Atomic bool is_sent;    /* M1 */
+    bool is_loss;            /* it has no message: its audiences are closed (loss.h) */
     uint32_t delivery_count;
     struct delivery deliveries[];
 };

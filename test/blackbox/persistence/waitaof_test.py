@@ -169,13 +169,13 @@ def with_a_factor_only_holders_count(t):
 
 
 @suite.test
-def writes_from_before_a_restart_of_their_holder_are_not_confirmed(t):
+def writes_that_a_restart_of_their_holder_has_lost_are_not_confirmed(t):
     with placed(t, 2, 1, *NEVER) as cluster:
         keys = [key_on(cluster, node) for node in (1, 2)]
         clients = [cluster.nodes[1].conn() for _ in keys]
         for c in clients:
             c('SET', keys[1], 'not synced')
-        cluster.nodes[2].restart()
+        cluster.nodes[2].restart(without_data=True)
         cluster.wait_linked()
         wait_until(lambda: clients[0].call('GET', keys[1])[0] != '-', 30, 'node 2 serves again')
         for c, key in zip(clients, keys):

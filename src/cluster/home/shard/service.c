@@ -101,7 +101,7 @@ static struct home_letter *make_entry(const struct home_shard *own, const struct
         return NULL;
     const bool has_events = !work->events.failed && buffer_len(&work->events) < EVENTS_BYTES_MAX;
     return home_letter_create_entry(buffer_contents(&work->head), buffer_contents(&work->records),
-                                    has_events ? buffer_contents(&work->events) : SLICE(""));
+                                    has_events ? buffer_contents(&work->events) : HOME_EVENTS_LOST);
 }
 
 static void end_entry(struct shard *shard, void *state)

@@ -197,6 +197,8 @@ static void count_join(struct peers_shard *own, const struct cluster_exchange *e
     shared_add(&cluster->changed, exchange->first->partition);
     if (exchange->has_news) peers_add_barrier(own, exchange->first->partition);
     atomic_fetch_add(&cluster->repaired_keys, exchange->joined_keys);
+    const bool is_copy = !own->has_served || !bitmap_has(&own->map->served, exchange->first->partition);
+    if (is_copy && exchange->joined_keys) peers_want_ranks(own, exchange->first->partition);
     if (exchange->first->kind != PARCEL_COMPARE) return;
     atomic_fetch_add(&cluster->compared_partitions, 1);
     if (exchange->has_news || exchange->has_missing || !own->joined_keys) return;

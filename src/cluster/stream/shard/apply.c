@@ -125,11 +125,23 @@ enum peers_progress peers_apply(struct peers_shard *own, unsigned partition, int
     return progress;
 }
 
+/* A repair brings the batch's changes, but not its messages. */
+static void publish_rest(struct peers_shard *own, const struct frame_batch *batch)
+{
+    struct frame_reader reader = frame_reader_of(batch, &own->scratch);
+    struct frame_entry entry;
+    if (!batch->frame->has_messages || batch->frame->is_history) return;
+    for (uint32_t index = 0; frame_next(&reader, &entry); index++)
+        if (index >= batch->done && entry.kind >= FRAME_MESSAGE) publish(own->shard, &entry);
+    if (reader.bytes.failed) pubsub_lose(own->shard);
+}
+
 void peers_drop_waiting(struct peers_shard *own, unsigned partition)
 {
     struct cluster_partition *part = &own->cluster->partitions[partition];
     for (struct frame_batch *batch; (batch = part->queues);) {
         dequeue(&part->queues);
+        publish_rest(own, batch);
         if (!MUTANT(dropped_batch_counts)) atomic_store(&batch->frame->is_damaged, true);
         atomic_fetch_add_explicit(&own->cluster->dropped_batches, 1, memory_order_relaxed);
         peers_end_batch(own, batch);
