@@ -199,7 +199,7 @@ static void import_together(struct run *run)
     int holders = 0, share = 0;
     FOR_RUNNING(process, run) holders += !is_witness(process);
     FOR_RUNNING(process, run) {
-        char text[32] = "";
+        char text[48] = "";
         if (!is_witness(process)) last = process;
         if (last == process && has_shares)
             snprintf(text, sizeof text, "--import-share %d/%d", ++share, holders);
