@@ -68,11 +68,12 @@ static void note_acks(struct cluster_thread *t, const struct replog *sender)
     }
     /* A full list may leave out an origin for good, and nobody learns of one that this node leaves out. What
      * the sender lacks of these, a repair brings. */
-    for (struct replog *log = t->all_logs; log; log = log->next)
-        if (log->has_ended && (log->is_unlisted || listed > retire_listed_max(t)) &&
-            t->now_us > log->named_us + UNLISTED_US && log->acked[sender->node] < log->complete &&
-            !vectors_list(sender->report, log->alias))
+    for (struct replog *log = t->all_logs; log; log = log->next) {
+        if (!log->has_ended || t->now_us <= log->named_us + UNLISTED_US) continue;
+        if (log->acked[sender->node] >= log->complete) continue;
+        if (log->is_unlisted || (listed > retire_listed_max(t) && !vectors_list(sender->report, log->alias)))
             log->acked[sender->node] = log->complete;
+    }
 }
 
 static void abandon_check(struct cluster_thread *t, unsigned node)
