@@ -17,6 +17,7 @@ struct archive_lag {
         struct home_mark mark;
     } commits[COMMITS];
     unsigned count;
+    struct archive_report reports[RUN_NODES_MAX]; /* at the last look */
     int64_t next_us;
 };
 
@@ -40,11 +41,15 @@ static void check_writer(struct process *process)
     struct archive_report report;
     if (!process->node->archive || !process_has_served(process)) return;
     archive_report(process->node->archive, &report);
-    if (report.state != ARCHIVE_SHIPS || !report.covered_epoch) return;
+    /* Until all shares are there, a member's lag is that of the last writer. So look only at what it has shipped. */
+    struct archive_report *last = &lag_of(run)->reports[process->index];
+    const bool has_shipped = last->state == ARCHIVE_SHIPS && report.covered_us != last->covered_us;
+    *last = report;
+    if (report.state != ARCHIVE_SHIPS || !report.covered_epoch || !has_shipped) return;
     const int64_t lag_us = io_monotonic_us(process->app_io) - report.covered_us + report.home_lag_us;
     /* The node's clock may be slow. */
     const struct commit *commit = find_commit_before(lag_of(run), run_now_us(run) - lag_us - lag_us / 10);
-    if (!commit) return;
+    if (!commit || commit->at_us < process->started_us) return; /* a lag begins at the start */
     run->result.counts.checked[ORACLE_ARCHIVE]++;
     if (home_mark_is_before(cluster_inspect(process->node->cluster).home_log, &commit->mark))
         run_fail(run, ORACLE_ARCHIVE, NULL,

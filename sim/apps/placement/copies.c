@@ -11,6 +11,7 @@
 #include <inttypes.h>
 
 #include "cluster/shard/peers.h"
+#include "crdt/partition/derived.h"
 #include "crdt/partition/internal.h"
 #include "persist/wal/log.h"
 #include "shard/take.h"
@@ -55,6 +56,7 @@ static int start_of(const struct run *run, uint64_t origin)
 /* Credits a vector's entry to the starts that have made the dots up to it. */
 static void add_entry(const struct run *run, int tag, uint64_t origin, uint64_t time, struct seen *seen)
 {
+    if (derived_is_origin(origin)) return; /* keys that have left the home are not in the ledger */
     const int own = start_of(run, origin);
     CHECK(own >= 0);
     for (int index = placement_of(run)->start_count - 1; index > own; index--) {

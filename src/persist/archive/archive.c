@@ -152,6 +152,7 @@ static void publish(struct archive *a)
     if (!manifest_is_generation_complete(&a->stored)) { /* a restore would not read the share yet */
         report.covered_ms = a->report.covered_ms;
         report.covered_us = a->report.covered_us;
+        report.home_lag_us = a->report.home_lag_us;
         report.oldest_ms = a->report.oldest_ms;
     }
     notice_write(a->notice, &report, sizeof report);

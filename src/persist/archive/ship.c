@@ -457,12 +457,13 @@ static bool view_as_member(struct archive *a, const struct archive_standing *sta
 }
 
 /* A member that does not reach the home ships on, but without the writes to home keys. */
-static int64_t find_home_lag_us(const struct archive *a, const struct archive_standing *standing,
-                                int64_t now_us)
+static int64_t find_home_lag_us(const struct archive *a)
 {
-    const int64_t complete_us = standing->complete_us ? standing->complete_us : a->root->began_us;
+    if (!a->root->host.standing) return 0;
     if (MUTANT(archive_hides_home_lag)) return 0;
-    return complete_us < now_us ? now_us - complete_us : 0;
+    const int64_t complete_us = member_standing(a).complete_us;
+    const int64_t since_us = complete_us ? complete_us : a->root->began_us;
+    return since_us < a->now_us ? a->now_us - since_us : 0;
 }
 
 static bool ship_round(struct archive *a, bool *is_first)
@@ -472,6 +473,7 @@ static bool ship_round(struct archive *a, bool *is_first)
     int64_t began_us = a->now_us, began_ms = archive_time_ms(a);
     struct archive_standing standing = {0};
     if (a->host.standing) standing = a->host.standing(a->host.context); /* before the sync */
+    const int64_t home_lag_us = find_home_lag_us(a);
     a->is_shipped = false;
     uint64_t epoch = await_sync(a);
     int error = atomic_load(&a->log->error);
@@ -498,7 +500,7 @@ static bool ship_round(struct archive *a, bool *is_first)
         report->covered_us = began_us;
         report->covered_ms = began_ms;
         report->covered_epoch = epoch;
-        if (a->host.standing) report->home_lag_us = find_home_lag_us(a, &standing, began_us);
+        report->home_lag_us = home_lag_us;
     }
     return true;
 }
