@@ -292,6 +292,7 @@ static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *bus
 static bool may_evict(const struct shard *shard)
 {
     if (UNLIKELY(shard->modes & SHARD_MIRRORS)) return !shard->config.replica_ignore_maxmemory;
+    if (UNLIKELY(shard->env.expiry_paused)) return false; /* an import into a cluster must stay complete */
     if (UNLIKELY(shard->modes & SHARD_DEFERS_EVICTION) &&
         memory_excess(shard) <= (int64_t)(shard->config.maxmemory_bytes / 4))
         return false;

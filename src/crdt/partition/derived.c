@@ -145,13 +145,13 @@ static bool find_key(const struct crdt *crdt, struct dumped_key key, struct entr
     return entry_find(entry, crdt->partition, &name) && !has_expired(crdt, item_deadline(entry->item));
 }
 
-/* Counts the key unless it is to be written. */
-static bool is_wanted(const struct crdt *crdt, struct derived_job *job, struct dumped_key key)
+/* Counts the key if it does. */
+static bool stays(const struct crdt *crdt, struct derived_job *job, struct dumped_key key)
 {
     struct entry entry;
-    const bool stays = !job->replaces && find_key(crdt, key, &entry);
-    job->existing += stays;
-    return !stays && !has_expired(crdt, key.expiry_ms);
+    const bool exists = !job->replaces && find_key(crdt, key, &entry);
+    job->existing += exists;
+    return exists;
 }
 
 static bool find_field_rank(void *context, enum item_type type, struct slice name, struct cell *cell)
@@ -183,8 +183,8 @@ static bool give_dots(struct crdt *crdt, struct derivation *derivation, struct d
 {
     struct open_key k;
     key_open(&k, crdt, key.db, key.name);
-    if (!k.entry->item) return true; /* a hash whose fields have all expired */
-    struct entry entry = k.found;    /* key_detach() overwrites that */
+    CHECK(k.entry->item);
+    struct entry entry = k.found; /* key_detach() overwrites that */
     k.entry = &entry;
     k.store_leads = k.note.is_stale = true;
     derivation->shares_dot = !key_shows(&k, ITEM_LIST) && !key_shows(&k, ITEM_STREAM);
@@ -226,8 +226,14 @@ static void gather_field(void *context, struct slice name, const struct shown *s
     write_word(&fields->names, (uint64_t)shown->cell.expires_at_ms);
 }
 
+static struct expiry restated(const struct crdt *crdt, uint64_t dot, int64_t at_ms)
+{
+    return (struct expiry){crdt->forgotten < dot_time(dot) ? crdt->forgotten : dot_time(dot), dot, at_ms};
+}
+
 /* No removal touches an expiry time, so a peer may still have that of an earlier key of this name, which
- * outranks a derived one. An ordinary change therefore states it again. That may be done twice. */
+ * outranks a derived one. An ordinary change therefore states it again. That may be done twice, so it ranks
+ * only with what is forgotten, and does not undo a later EXPIRE or PERSIST. */
 static void restate_expiry(struct crdt *crdt, struct dumped_key key, bool had_fields)
 {
     struct fields fields = {.wants_all = had_fields};
@@ -236,7 +242,7 @@ static void restate_expiry(struct crdt *crdt, struct dumped_key key, bool had_fi
     if (!k.entry->item) return;
     struct change change = {
         .dot = crdt_next_dot(crdt), .scope = CHANGE_ADDS, .type = item_type(k.entry->item)};
-    change.expiry = (struct expiry){dot_time(change.dot), change.dot, k.expiry.at_ms};
+    change.expiry = restated(crdt, change.dot, k.expiry.at_ms);
     capture_change(&k, &change, NULL);
     if (key_shows(&k, ITEM_HASH)) shown_each(&k, gather_field, &fields);
     k.failed |= fields.names.failed;
@@ -247,7 +253,7 @@ static void restate_expiry(struct crdt *crdt, struct dumped_key key, bool had_fi
         change = (struct change){
             .dot = crdt_next_dot(crdt), .scope = CHANGE_ADDS, .type = ITEM_HASH, .cell = &cell};
         change.name = read_string(&reader);
-        cell.expiry = (struct expiry){dot_time(change.dot), change.dot, (int64_t)read_word(&reader)};
+        cell.expiry = restated(crdt, change.dot, (int64_t)read_word(&reader));
         capture_change(&k, &change, NULL);
     }
     key_close(&k);
@@ -325,9 +331,9 @@ static bool write_derived(struct crdt *crdt, struct derived_job *job, uint16_t a
         end_time = (slot_of(key) + 1) * SLOT_TICKS;
         if (end_time <= derivation.seen_time) {
             job->repeated++;
-        } else if (is_wanted(crdt, job, key)) {
-            works = write_key(crdt, &derivation, key);
-            job->written++;
+        } else if (!stays(crdt, job, key)) {
+            works = write_key(crdt, &derivation, key); /* even if it has expired (D2) */
+            job->written += !has_expired(crdt, key.expiry_ms);
         }
     }
     if (!works)
@@ -345,7 +351,7 @@ static bool write_ordinary(struct crdt *crdt, struct derived_job *job, struct sl
     for (struct reader reader = reader_of(keys); reader_has_more(&reader);) {
         const struct dumped_key key = dumped_key_read(&reader);
         struct entry entry;
-        if (!is_wanted(crdt, job, key)) continue;
+        if (stays(crdt, job, key) || has_expired(crdt, key.expiry_ms)) continue;
         find_key(crdt, key, &entry);
         if (!crdt_reserve(crdt) || rdb_object_restore_exact(&entry, key.payload, key.expiry_ms) != RDB_OK)
             return false;

@@ -9,7 +9,9 @@
  * Invariants
  *  D1 A key's dots depend only on the origin, its name and its value, so all attempts make the same entries.
  *  D2 A partition gets whole slots, in ascending order. So its vector says which keys it has had, and these
- *     are never written again. A key that an attempt leaves out counts as removed.
+ *     are never written again. A key that an attempt leaves out counts as removed. So the source must
+ *     include the keys and fields that have expired: after an earlier attempt, a client may have renewed
+ *     them.
  *
  * Keys share dots, so no stream of changes can carry them. The WAL gets them as a repair, and so do the
  * peers. Both therefore need no new format.

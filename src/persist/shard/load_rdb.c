@@ -256,7 +256,8 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     }
     struct store_env *env = shard_env(r->shard);
     bool was_paused = env->expiry_paused;
-    env->expiry_paused |= r->is_aof_base;
+    /* A member keeps what has expired, since its peers may have renewed it (crdt/partition/derived.h). */
+    env->expiry_paused |= r->is_aof_base || shard_node(r->shard)->cluster;
     bool is_right = load_snapshot_take(r, input->bytes, input->len, input->is_last, taken, why);
     env->expiry_paused = was_paused;
     if (!is_right) return false;

@@ -3,6 +3,7 @@
 import os
 import shutil
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, at_once, end, heal  # noqa: E402
@@ -102,6 +103,48 @@ def nodes_that_import_one_file_while_cut_off_hold_it_once(t):
 @suite.test
 def so_do_nodes_with_a_factor(t):
     import_apart(t, '--cluster-replication-factor', 2)
+
+
+@suite.test
+def a_late_import_keeps_what_expired_in_the_file_but_was_renewed(t):
+    model = t.start(['--save-rdb', 'yes'])
+    with Cluster(t, 2, FAST + ALWAYS) as cluster:
+        for node, server in cluster.nodes.items():
+            remove_data(server)
+            cluster.network.isolate(node)
+        c = model.conn()
+        soon = int(time.time() * 1000) + 15000
+        c.pipeline([('SET', 'text', 'v', 'PXAT', soon), ('SET', 'gone', 'v', 'PXAT', soon),
+                    ('HSET', 'hash', 'a', 1, 'b', 2), ('HPEXPIREAT', 'hash', soon, 'FIELDS', 1, 'a'), ('SAVE',)])
+        path = os.path.join(model.dir, 'weft-data', 'weft.rdb')
+        start_with(cluster.nodes[1], '--import', path)
+        equal([cluster.call(1, 'PERSIST', 'text'), cluster.call(1, 'HPERSIST', 'hash', 'FIELDS', 1, 'a')], [1, [1]])
+        wait_until(lambda: not cluster.call(1, 'EXISTS', 'gone'), 60, 'the TTLs of the file pass')
+        wanted = contents(cluster.nodes[1])
+        start_with(cluster.nodes[2], '--import', path)
+        equal([cluster.call(2, 'GET', 'text'), cluster.call(2, 'HKEYS', 'hash')], [None, [b'b']])
+        heal(cluster)
+        wait_contents(cluster, wanted)
+
+
+@suite.test
+def an_import_beyond_maxmemory_deletes_no_key_of_a_peer(t):
+    model = t.start(['--save-rdb', 'yes'])
+    model.conn().pipeline([*(('SET', i, os.urandom(10000)) for i in range(3000)), ('SAVE',)])
+    path = os.path.join(model.dir, 'weft-data', 'weft.rdb')
+    with Cluster(t, 2, FAST + ('--cluster-eviction', 'independent')) as cluster:
+        for node, server in cluster.nodes.items():
+            end(server, False)
+            shutil.rmtree(os.path.join(server.dir, 'weft-data'), ignore_errors=True)
+            cluster.network.isolate(node)
+        start_with(cluster.nodes[1], '--import', path)
+        start_with(cluster.nodes[2], '--import', path, '--maxmemory', '16mb', '--maxmemory-policy', 'allkeys-lru')
+        wait_until(lambda: cluster.call(2, 'DBSIZE') < 2000, 60, 'it evicts')
+        cluster.call(2, 'SET', 'last', 1)
+        heal(cluster)
+        cluster.wait_linked()
+        cluster.wait_stable()
+        equal(cluster.call(1, 'EXISTS', *range(3000)), 3000)
 
 
 def import_again(t, *args):

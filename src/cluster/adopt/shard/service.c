@@ -324,12 +324,14 @@ static int end_writing(struct shard *shard, struct adopt_shard *own)
                   " of them already",
                   own->job.written, own->job.existing + own->job.repeated);
     if (own->job.repeated)
-        adopt_say(shard, CONFIG_LOG_WARNING,
-                  "The cluster has had %" PRIu64
-                  " keys of the same files before, so they are not added again, even if they were deleted "
-                  "since. To import them anew, run FLUSHALL, and start with `--import` while the cluster has "
-                  "no keys and any home is reachable",
-                  own->job.repeated);
+        adopt_say(
+            shard, CONFIG_LOG_WARNING,
+            "The cluster has had %" PRIu64
+            " keys of the same files before, so they are not added again, even if they were deleted "
+            "since. To import one file anew, run FLUSHALL, and start with `--import` while the cluster has "
+            "no keys and any home is reachable. For several files or shares, empty all members' "
+            "data directories instead",
+            own->job.repeated);
     if (own->plan == PLAN_CHANGES) {
         atomic_store(&cluster->returned_changes, own->counts.written);
         atomic_store(&cluster->outdated_changes, own->counts.skipped);
@@ -433,7 +435,8 @@ static void background(struct shard *shard)
 
 /* ---- every shard ---- */
 
-/* Data without dots expires and is evicted as on a standalone server. */
+/* Data of 0.1.0 expires and is evicted as on a standalone server. Data that is to get derived dots stays
+ * whole. */
 static void before_commands(struct shard *shard)
 {
     struct node *node = shard_node(shard);
@@ -443,6 +446,7 @@ static void before_commands(struct shard *shard)
     const bool is_plain =
         phase == ADOPTION_LOADING ? !atomic_load(&node->loading.has_dots) : phase < ADOPTION_JOINS;
     shard_env(shard)->peers = is_plain ? NULL : &cluster->crdt.hooks;
+    shard_env(shard)->expiry_paused = is_plain && atomic_load(&cluster->adoption->data) != ADOPTION_OLD;
     sink_set_open(shard, &adopt_service, false);
     if (phase == ADOPTION_MEMBER) service_set_active(shard, &adopt_service, false);
 }
