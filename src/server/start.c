@@ -292,6 +292,7 @@ static void note_outdated_files(struct node *node, const struct config *config)
     const bool has_other_data = (node->found && node->found->count) || config->import_file.len;
     const char *outdated[REDIS_FILES_MAX];
     size_t count = 0;
+    if (config->master_host[0]) return; /* they may be those of the master, which still runs */
     for (size_t i = 0; i < REDIS_FILES_MAX; i++) {
         const bool is_named = config->import_file.len && strstr(config->import_file.ptr, paths[i]);
         const bool is_unread_aof = i > 0 && !config->appendonly && !has_other_data;

@@ -67,6 +67,13 @@ def a_dump_beside_own_data_is_renamed_at_the_start_and_overwrites_nothing(t):
 
 
 @suite.test
+def a_replica_leaves_them_to_its_master(t):
+    node = Node(t).play('rules; +a; SHUTDOWN; put dump.rdb; rules --replicaof 127.0.0.1 1; SAVE')
+    equal(names(node), ['dump.rdb'])
+    equal(names(node.play('SHUTDOWN; rules')), [RENAMED])
+
+
+@suite.test
 def a_dump_that_cannot_be_renamed_gets_a_warning(t):
     name = 'd' * 250    # root may write to a read-only directory, but not use a longer name
     node = Node(t)
