@@ -52,7 +52,8 @@ static void ask_partners(struct cluster_thread *t)
         for (int p = bitmap_next(&asked, 0); p >= 0; p = bitmap_next(&asked, (unsigned)p + 1))
             ask(link, (unsigned)p, 0, 0);
         own->unasked = bitmap_without(own->unasked, asked);
-        shared_merge(&t->shared->ranks.awaited, asked);
+        /* A node that serves has begun to evict, and does not stop for a peer that links late. */
+        if (t->status->state != MEMBERSHIP_SERVING) shared_merge(&t->shared->ranks.awaited, asked);
     }
 }
 

@@ -90,6 +90,9 @@ int64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct slice c
 
 /* ---- losses ---- */
 
+#define PEER_LOSS                                                                                            \
+    (UINT64_C(1) << 32) /* the unit in which a door counts the losses of other nodes' messages */
+
 void pubsub_lose(struct shard *shard)
 {
     for (uint16_t i = 0; i < shard->actors; i++) {
@@ -100,7 +103,7 @@ void pubsub_lose(struct shard *shard)
 
 bool pubsub_lose_everywhere(struct node *node)
 {
-    for (unsigned i = 0; i < SHARDS_MAX; i++) atomic_fetch_add(&node->doors[i].losses, 1);
+    for (unsigned i = 0; i < SHARDS_MAX; i++) atomic_fetch_add(&node->doors[i].losses, PEER_LOSS);
     return atomic_load(&node->listening_bytes) > 0;
 }
 
@@ -244,9 +247,10 @@ void pubsub_show(struct shard *shard, struct letter *letter)
 }
 
 /* Messages are lost to it: no client may go on as if they were not. */
-static void close_listener(struct shard *shard, struct session *session)
+static void close_listener(struct shard *shard, struct session *session, uint64_t losses)
 {
     if (!(session->flags & SESSION_LISTENS) || session->flags & SESSION_CLOSING) return;
+    if (session->role == SESSION_OF_SENTINEL && losses % PEER_LOSS == 0) return; /* its events are local */
     shard->stats.output_limit_closed++;
     clients_close(shard, session);
 }
@@ -259,8 +263,9 @@ void pubsub_take_in(struct shard *shard)
     uint64_t losses = atomic_load_explicit(&door->losses, memory_order_relaxed);
     if (LIKELY(losses == shard->losses_seen)) return;
     MARK("pubsub.inbox_overflows");
+    const uint64_t fresh = losses - shard->losses_seen;
     shard->losses_seen = losses;
-    for (struct session *s = shard->sessions; s; s = s->all_next) close_listener(shard, s);
+    for (struct session *s = shard->sessions; s; s = s->all_next) close_listener(shard, s, fresh);
 }
 
 void pubsub_catch_up(struct shard *shard, struct session *session)
@@ -305,11 +310,10 @@ void pubsub_follow(struct shard *shard, struct session *session, uint16_t to)
 
 void pubsub_meet(struct shard *shard, struct session *session)
 {
-    if (session->subscribed.losses == atomic_load(&shard->node->doors[shard->index].losses) ||
-        MUTANT(mover_misses_loss))
-        return;
+    const uint64_t fresh = atomic_load(&shard->node->doors[shard->index].losses) - session->subscribed.losses;
+    if (!fresh || MUTANT(mover_misses_loss)) return;
     if (session->flags & SESSION_LISTENS) MARK("pubsub.lost_in_move");
-    close_listener(shard, session);
+    close_listener(shard, session, fresh);
 }
 
 void pubsub_arrive(struct letter *letter)

@@ -58,6 +58,7 @@ def a_burst_beyond_the_backlog_disconnects_instead_of_skipping(t):
         heard = hear_until(subscriber, b'last')
         true(heard == [*texts[:len(heard) - 1], CLOSED], 'it gets %d messages, and stays' % len(heard))
         check_reported(cluster, 2)
+        cluster.wait_stable()   # the burst may have left several gaps
         again = subscribe(cluster, 2, name='other')
         cluster.call(1, 'PUBLISH', 'other', 'later')
         equal([hear_until(c, b'later') for c in (local, again)], [[b'later']] * 2)
