@@ -264,6 +264,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.now_ms = t->now_us / 1000;
     /* A node of a partial cluster forwards what it lacks. */
     event.lacks_data = t->wholeness.awaited && !t->spread.is_partial;
+    event.needed_links = t->spread.is_partial ? 0 : t->wholeness.awaited_if_unlinked;
     const struct membership_effects effects = membership_step(t->membership, &event);
     for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);
 }

@@ -77,8 +77,9 @@ static uint64_t describe(const struct node *node, enum phase phase, int64_t now_
     if (phase == COPIES) {
         copied = PARTITION_COUNT - atomic_load(&node->cluster->partitions_lacking);
         snprintf(status, size, "Copying from the cluster: %u of %d partitions", copied, PARTITION_COUNT);
-        copied +=
-            (unsigned)(atomic_load(&node->cluster->received_bytes) >> 20); /* the home keys are one piece */
+        /* The home keys come in one piece. */
+        if (atomic_load(&node->cluster->wholeness.has_no_home_keys))
+            copied += (unsigned)partition_count_hint(&node->cluster->home.store->partition, false);
     } else {
         snprintf(status, size, "%s", texts[phase]);
     }

@@ -3,10 +3,8 @@
  *   the node                  STATUS=   EXTEND_TIMEOUT_USEC=   READY=1
  *   loads or restores         yes       while it gets on       no
  *   looks for its cluster     yes       yes                    after 10 s
- *   copies from its cluster   yes       yes                    after a minute without a partition or megabyte
- *   has its data, and serves  yes       no                     yes
- *   saves before it stops     yes       yes
- *   stops                     yes       yes                    STOPPING=1
+ *   copies from its cluster yes yes after a minute without a partition or a home key has its data, and serves
+ *   yes no yes saves before it stops yes yes stops yes yes STOPPING=1
  *
  * 1. A start that waits for other nodes ends: they may be started only when this one has been. By default the
  *    node serves before that, after cluster-start-wait-ms.

@@ -60,7 +60,7 @@ def exemptions_end_with_the_round_that_has_evicted_keys():
         return {oracle: (int(checked), int(exempt)) for oracle, checked, exempt in rows}
     text = 'options --plain --seed 1\nset ledger=2 eviction=allkeys-lru\nfill 1 1000 4000\nwait 4000\n'
     assert counts(text)['equal'][1] == 0, 'holders that stay in contact must have the same keys'
-    text = text.replace('wait', 'cut 1 all 500\nwait')
+    text = text.replace('wait', 'cut 1 all 1500\nwait')
     first, both = counts(text), counts(text + 'rest\nwait 2000\n')
     assert len(first) == 3, first
     for oracle, (checked, exempt) in first.items():

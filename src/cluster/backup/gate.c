@@ -9,13 +9,6 @@ static struct snapshot_verdict refuse(const char *reason)
     return (struct snapshot_verdict){SNAPSHOT_REFUSED, reason};
 }
 
-static bool reaches_all(const struct placement_map *map, const struct cluster *cluster)
-{
-    for (uint64_t nodes = map->members & ~map->linked; nodes; nodes &= nodes - 1)
-        if (!atomic_load(&cluster->nodes[__builtin_ctzll(nodes)].is_relayed)) return false;
-    return true;
-}
-
 /* Whether a backup from `source` would be whole, now or after a wait. */
 static struct snapshot_verdict judge_backup(struct shard *shard, int64_t asked_us,
                                             enum snapshot_source source)
@@ -29,9 +22,9 @@ static struct snapshot_verdict judge_backup(struct shard *shard, int64_t asked_u
     if (state == WHOLENESS_GIVEN_UP) return refuse(why);
     /* A key that is moving may be in neither place, on a node that is not the home. */
     const bool keys_move = home_patterns(&cluster->home, &patterns, NULL);
-    if (keys_move && !reaches_all(peers_state(shard)->map, cluster))
-        return refuse("keys are moving because cluster-home-keys has changed, which needs every member. Try "
-                      "again when that is complete");
+    if (keys_move && (atomic_load(&cluster->spread.unserved) || wholeness_is_given_up(cluster)))
+        return refuse("keys are moving because cluster-home-keys has changed, and that waits for a home or a "
+                      "holder. Try again when it is complete");
     return (struct snapshot_verdict){keys_move || state == WHOLENESS_LACKING ? SNAPSHOT_DELAYED : source,
                                      NULL};
 }

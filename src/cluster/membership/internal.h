@@ -95,8 +95,9 @@ struct membership {
     char observed_host[MEMBER_ADDRESS_HOST_MAX];
     uint64_t generation, saved; /* grows with each change of the table or the state */
     uint64_t link_serial;
-    uint64_t reused;      /* of ON_REUSE */
-    unsigned lost_claims; /* how often in a row another origin has overwritten its entry */
+    uint64_t reused;       /* of ON_REUSE */
+    unsigned lost_claims;  /* how often in a row another origin has overwritten its entry */
+    uint64_t needed_links; /* this and `lacks_data` are those of the present event */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
     bool has_compared_factor; /* with that of its last start */
     struct repair repair;

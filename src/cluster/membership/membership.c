@@ -59,6 +59,11 @@ static void load(struct membership *m, const struct membership_event *event)
     enter(m, event->waits_for_data ? MEMBERSHIP_WAITING : MEMBERSHIP_SEEKING);
 }
 
+static bool lacks_data(const struct membership *m)
+{
+    return m->lacks_data || m->needed_links & ~m->status.linked;
+}
+
 static void advance_start(struct membership *m)
 {
     if (m->status.state != MEMBERSHIP_SEEKING && m->status.state != MEMBERSHIP_JOINING) return;
@@ -67,7 +72,7 @@ static void advance_start(struct membership *m)
     if (has_old_member) m->start_ends_ms = m->now_ms + m->options.start_wait_ms;
     bool is_late = m->now_ms >= m->start_ends_ms;
     m->restorers &= ~m->status.linked;
-    bool is_ready = !has_old_member && !m->lacks_data && !m->repair.link && !m->restorers &&
+    bool is_ready = !has_old_member && !lacks_data(m) && !m->repair.link && !m->restorers &&
                     (is_late || links_reach_all(m));
     for (const struct link *link = m->links; link < m->links + m->link_end; link++)
         if (link->phase == LINK_OPEN)
@@ -301,7 +306,7 @@ static void handle_open_link(struct membership *m, struct link *link, const stru
         break;
     case ON_REPAIR_DONE:
         if (is_repairing && m->repair.is_from_serving && m->status.state != MEMBERSHIP_SERVING)
-            enter(m, links_have_old_member(m) || m->lacks_data ? MEMBERSHIP_JOINING : MEMBERSHIP_SERVING);
+            enter(m, links_have_old_member(m) || lacks_data(m) ? MEMBERSHIP_JOINING : MEMBERSHIP_SERVING);
         if (is_repairing) routes_finish_repair(m);
         break;
     case ON_REPAIR_FAILED:
@@ -403,6 +408,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     m->caller_ms = event->now_ms;
     m->effect_count = 0;
     m->lacks_data = event->lacks_data;
+    m->needed_links = event->needed_links;
     handle(m, event);
     if (m->status.state != MEMBERSHIP_LOADING) {
         links_expire(m);

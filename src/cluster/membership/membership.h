@@ -164,7 +164,10 @@ struct membership_event {
     int64_t lag_ms, waited_ms;
     unsigned node, factor;
     bool waits_for_data, drains;
-    bool lacks_data; /* of every event: the node must not begin to serve (wholeness/wholeness.h) */
+    /* Of every event (wholeness/wholeness.h): the node must not begin to serve; nor without a link to
+     * these. */
+    bool lacks_data;
+    uint64_t needed_links;
     enum membership_state state;
     enum membership_cause cause;
     struct membership_hello hello;

@@ -43,14 +43,10 @@ static bool is_silent_since(const struct cluster_thread *t, int64_t since_us)
     return t->now_us > since_us + ELECTION_US + t->spread.patience_us;
 }
 
-/* A move needs every member. */
+/* A move waits while a partition has no holder. */
 static bool can_keys_move(const struct cluster_thread *t)
 {
-    for (uint64_t nodes = t->status->nodes; nodes; nodes &= nodes - 1) {
-        const int64_t heard_us = t->heard_us[__builtin_ctzll(nodes)];
-        if (heard_us && is_silent_since(t, heard_us)) return false;
-    }
-    return true;
+    return !t->spread.unserved_since_us || !is_silent_since(t, t->spread.unserved_since_us);
 }
 
 /* Commands on keys that are moving wait, and after an import or a restore those are all home keys. */

@@ -26,9 +26,9 @@ struct wholeness_peer {
 
 /* What the data cannot tell after a restart (stored.c). */
 struct wholeness_record {
-    struct bitmap256 empty; /* this node has a copy of these, though nothing was ever written to them */
-    struct bitmap256 given_up;
-    uint64_t creditors;
+    struct bitmap256 empty;    /* this node has a copy of these, though nothing was ever written to them */
+    struct bitmap256 given_up; /* they are served, and have creditors */
+    uint64_t creditors;        /* with bit 0 if it has met nobody since it started empty */
 };
 
 struct wholeness_state {
@@ -38,8 +38,9 @@ struct wholeness_state {
     uint64_t creditors[PARTITION_COUNT];
     struct wholeness_notice notice;
     uint64_t notice_round;
-    bool has_foreign_data; /* imported or restored, so it is all that the node should have */
-    uint64_t awaited;      /* the creditors for which some partition waits */
+    bool has_foreign_data;        /* imported or restored, so it is all that the node should have */
+    uint64_t awaited;             /* the creditors for which some partition waits */
+    uint64_t awaited_if_unlinked; /* ... would wait from the moment at which their links close */
     /* stored.c */
     struct wholeness_record loaded, record;
     int64_t recorded_us;

@@ -5,9 +5,10 @@
  * Members of 0.3.0 send none, and count as whole wherever they serve. */
 #include "cluster/internal.h"
 
-static uint64_t unheard(const struct wholeness_state *own, unsigned p)
+/* Those that have been silent for a whole wait. */
+static uint64_t silent_creditors(const struct wholeness_state *own, unsigned p)
 {
-    return own->creditors[p] & ~own->members.heard;
+    return own->creditors[p] & (own->members.long_unheard | own->members.absent);
 }
 
 static bool is_served(const struct cluster_thread *t, unsigned p)
@@ -39,10 +40,11 @@ void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *vi
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
         const uint64_t bit = node_id_bit(node);
         if (view->logs[node]) members->reported |= bit;
-        if (t->linked_us[node] < since_us || !t->linked_us[node]) members->long_unlinked |= bit;
+        if (t->linked_us[node] < since_us || !t->linked_us[node])
+            members->long_unlinked |= bit & ~view->linked;
         if (t->heard_us[node] && t->heard_us[node] < since_us) members->long_unheard |= bit & ~view->heard;
     }
-    t->wholeness.awaited = 0;
+    t->wholeness.awaited = t->wholeness.awaited_if_unlinked = 0;
 }
 
 static struct wholeness_facts find_facts(const struct cluster_thread *t, const struct spread_view *view,
@@ -77,6 +79,7 @@ bool wholeness_judge(struct cluster_thread *t, const struct spread_view *view, u
     if (MUTANT(serves_before_copy)) return false;
     const uint64_t awaited = wholeness_awaited(own->creditors[p], &own->members, &facts);
     own->awaited |= awaited;
+    own->awaited_if_unlinked |= own->creditors[p] & own->members.linked;
     return awaited != 0;
 }
 
@@ -101,8 +104,8 @@ static bool update_notice(struct cluster_thread *t)
         DCHECK(!bitmap_has(&next.whole, p) || (is_served(t, p) && !own->creditors[p]));
         if (!is_served(t, p) || bitmap_has(&next.whole, p)) continue;
         if (!own->creditors[p] && !is_alone) bitmap_add(&next.whole, p);
-        if (unheard(own, p)) bitmap_add(&next.given_up, p);
-        next.creditors |= unheard(own, p);
+        if (silent_creditors(own, p)) bitmap_add(&next.given_up, p);
+        next.creditors |= silent_creditors(own, p);
         is_lacking |= own->creditors[p] != 0;
     }
     if (!bitmap_covers(own->notice.whole, next.whole)) {

@@ -18,7 +18,8 @@
 #define FORMAT     1
 #define SUM_AT     (1 + sizeof(struct wholeness_record))
 #define FILE_BYTES (SUM_AT + sizeof(uint32_t))
-#define FILLED_US  10000000 /* between writes that only note that empty partitions have got data */
+#define MET_NOBODY UINT64_C(1) /* among the creditors */
+#define FILLED_US  10000000    /* between writes that only note that empty partitions have got data */
 
 _Static_assert(sizeof(struct wholeness_record) == 72, "it is stored as it is");
 
@@ -65,7 +66,7 @@ void wholeness_load(struct cluster_thread *t, bool has_member_table)
                     "Cannot read %.300s: %s. Empty partitions count as lost until a peer has confirmed them",
                     path, strerror(-error));
     if (error == -ENOENT && has_member_table) own->loaded.empty = bitmap_all();
-    own->copies = bitmap_or(filled, own->loaded.empty);
+    if (!(own->loaded.creditors & MET_NOBODY)) own->copies = bitmap_or(filled, own->loaded.empty);
     own->has_foreign_data = !has_member_table && (!bitmap_is_empty(&filled) ||
                                                   atomic_load(&t->shared->adoption->data) != ADOPTION_EMPTY);
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
@@ -76,12 +77,17 @@ void wholeness_load(struct cluster_thread *t, bool has_member_table)
 void wholeness_update_record(struct cluster_thread *t)
 {
     struct wholeness_state *own = &t->wholeness;
-    /* Until a partition is served again, what the last start has given up still holds. */
-    const bool has_earlier = !bitmap_is_empty(&own->loaded.given_up);
-    const struct wholeness_record next = {.empty = bitmap_without(own->copies, find_filled(t)),
-                                          .given_up = bitmap_or(own->notice.given_up, own->loaded.given_up),
-                                          .creditors = own->notice.creditors |
-                                                       (has_earlier ? own->loaded.creditors : 0)};
+    struct wholeness_record next = {.empty = bitmap_without(own->copies, find_filled(t))};
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        /* Until a partition is served again, what the last start has given up still holds. */
+        const bool was_served = (t->spread.has_started && bitmap_has(&t->spread.serves, p)) ||
+                                bitmap_has(&own->loaded.given_up, p);
+        if (!was_served || !own->creditors[p]) continue;
+        bitmap_add(&next.given_up, p);
+        next.creditors |= own->creditors[p];
+    }
+    const bool was_alone = own->loaded.creditors & MET_NOBODY && !t->spread.has_started;
+    if (was_alone || atomic_load(&t->shared->wholeness.has_met_nobody)) next.creditors |= MET_NOBODY;
     struct wholeness_record unfilled = own->record;
     unfilled.empty = bitmap_without(unfilled.empty, bitmap_without(own->copies, next.empty));
     if (!memcmp(&next, &own->record, sizeof next)) return;

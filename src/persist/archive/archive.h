@@ -57,6 +57,11 @@ struct archive_standing {
     const struct member_vectors *(*poll_vectors)(void *context, bool have_shards_ended);
 };
 
+static inline bool archive_is_in_minority(const struct archive_standing *standing)
+{
+    return 2 * __builtin_popcountll(standing->linked) < __builtin_popcountll(standing->members);
+}
+
 struct archive_host {
     void *context;
     struct spans *spans;      /* NULL: nobody takes them (base/span.h) */

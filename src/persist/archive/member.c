@@ -170,7 +170,7 @@ static bool may_replace(struct archive *a, struct standby *standby, const struct
     if (!standby->blocked_us) standby->blocked_us = a->now_us;
     if (a->settings.takes_over) return true;
     if (a->now_us < standby->blocked_us + a->settings.lease_us / 2) return false;
-    if (relation == RELATION_LACKS && a->was_up_to_date && !standing->is_cut_off) return true;
+    if (relation == RELATION_LACKS && a->was_up_to_date && !archive_is_in_minority(standing)) return true;
     if (a->report.state != ARCHIVE_FENCED || a->now_us >= standby->warned_us + WARN_AGAIN_US) {
         explain_refusal(a, relation, standby->lacking);
         archive_warn(a);

@@ -46,6 +46,7 @@ def start_empty(server):
     shutil.rmtree(os.path.join(server.dir, 'weft-data'), ignore_errors=True)
     os.truncate(server.log_path, 0)
     server.awaits_data = False
+    server.args += ['--cluster-start-wait-ms', '5000']      # the default, within which it reaches its seeds
     server.start()
 
 
@@ -96,6 +97,28 @@ def a_node_that_loses_its_links_while_it_copies_is_not_ready(t):
             equal(local_keys(cluster, 1), share)
             true(MISSING not in s.log(), 'it has not given up')
         t.stop_all()
+
+
+@suite.test
+def an_outdated_copy_waits_from_its_last_contact(t):
+    with Cluster(t, 2, ['--durable', '--cluster-start-wait-ms', 3000, '--cluster-backlog-size', '1mb']) as cluster:
+        s = cluster.nodes[1]
+        cluster.call(1, 'MSET', *(word for i in range(5000) for word in (i, 1)))
+        cluster.wait_stable()
+        end(s, in_order=True)
+        fill(cluster, 2)
+        cluster.overflow_backlog(2)
+        slow_down(cluster, 1)
+        s.awaits_data = False
+        s.start()
+        wait_until(lambda: int(s.info('server')['uptime_in_seconds']) > 4 and number(cluster, 1, 'peers'), 60,
+                   'it has been copying for longer than the start wait')
+        cut_at = time.monotonic()
+        cluster.network.isolate(1)
+        cluster.network.close_cut_links()
+        cluster.wait_joined()
+        true(time.monotonic() - cut_at > 2.5, 'it has waited again')
+        wait_said(s, MISSING)
 
 
 @suite.test
@@ -241,7 +264,9 @@ def an_empty_node_that_has_reached_no_seed_gives_no_backup(t):
     port = servers.free_port()
     first = start_member(t, 1, *QUICK, seeds=[port])
     true('reached none of its seeds' in back_up(first), 'it fails by name')
-    first.conn()('SET', 'written', 1)
+    first.conn()('MSET', 'written', 1, *(word for i in range(5000) for word in (i, 1)))
+    first.restart()     # every partition has data now
+    true('reached none of its seeds' in back_up(first), 'it remembers that')
     start_member(t, 2, *QUICK, port=port, seeds=[first.cluster_port])
     wait_until(lambda: isinstance(back_up(first), bytes), 60, 'it succeeds', 0.1)
     true(b'written' in back_up(first), 'it has the key')

@@ -205,7 +205,7 @@ def a_member_that_takes_clients_is_not_ready_without_its_partitions(t):
     ports = [servers.free_port() for _ in range(3)]
     first, second, third = (
         Manager(t, *member_args(i + 1, port, ports[:2], bind=None), '--cluster-replication-factor', 1,
-                '--cluster-start-wait-ms', 100, '--cluster-grace-ms', 600000) for i, port in enumerate(ports))
+                '--cluster-grace-ms', 600000) for i, port in enumerate(ports))
     for m in first, second:
         m.server.launch()
     for m in first, second:

@@ -104,8 +104,9 @@ def data_of_0_1_0_stays_unchanged_beside_an_old_member(t):
             assert_refuses(new.start(), old)
             end(new)
         after = files(new)
-        if release == '0.2.0':  # it has begun to join that cluster, and 0.1.0 does not read this file
+        if release == '0.2.0':  # it has begun to join that cluster, and 0.1.0 does not read these files
             after.pop('members', None)
+            after.pop('partitions', None)
         true(after == before, 'changed: %s' % sorted(n for n in {*before, *after} if before.get(n) != after.get(n)))
 
 
@@ -170,7 +171,7 @@ def a_cluster_serves_while_a_member_of_0_2_0_is_away_or_comes_back_unchanged(t):
     stored.unpack('0.2.0/member-2', late.dir)
     new.start()
     wait_until(lambda: serves(new), PATIENCE_S, 'it serves')
-    equal([new.info('cluster')[name] for name in ('cluster_peers', 'cluster_protocol')], ['1', '11'])
+    equal([new.info('cluster')[name] for name in ('cluster_peers', 'cluster_protocol')], ['1', '10'])
     with OldMember('0.2.0', 2, late.cluster_port):
         wait_for_trouble(new, NOT_LINKED)
         stored.assert_holds(new, '0.2.0/member-1')
