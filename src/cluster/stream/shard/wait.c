@@ -44,6 +44,16 @@ static bool has_received(const struct cluster_member *member, const struct sessi
     return session->told ? atomic_load(&member->acked) >= session->told : atomic_load(&member->is_linked);
 }
 
+static uint64_t find_departed(const struct cluster *cluster, uint64_t nodes)
+{
+    uint64_t departed = 0;
+    for (; nodes; nodes &= nodes - 1) {
+        const struct cluster_member *member = &cluster->nodes[__builtin_ctzll(nodes)];
+        if (atomic_load(&member->version) && !atomic_load(&member->origin)) departed |= nodes & -nodes;
+    }
+    return departed;
+}
+
 int64_t peers_count_copies(const struct node *node, const struct session *session,
                            const struct command_wait *wants)
 {
@@ -59,6 +69,8 @@ int64_t peers_count_copies(const struct node *node, const struct session *sessio
             nodes |= UINT64_C(1) << id;
     }
     const struct placement_map *map = peers_state(session->shard)->map;
+    /* A holder that has left never answers, and any member may have taken its place. */
+    if (session->awaited_nodes && nodes == members) nodes |= find_departed(cluster, session->awaited_nodes);
     if (session->awaited_nodes) return __builtin_popcountll(nodes & session->awaited_nodes);
     if (session->home_written && !wants->counts_wals)
         nodes = home_nodes_with(session->shard, session->home_written) & (session->told ? nodes : members);
