@@ -238,7 +238,7 @@ def replication_set_it_up(t, reader, start):
     wait_until(lambda: reader.ask(ports[2], 'GET', 'greeting') == b'hello', 10, 'the key replicates')
 
 
-@follows('docs/start/production.md', 'printf', 'cluster-node-id', 'export', 'curl')
+@follows('docs/start/production.md', 'printf', 'cluster-node-id', 'export', 'redis-cli --tls')
 def production(t, reader, secrets, configuration, check, backup):
     # Each machine is a loopback address here, with a directory of its own.
     nodes = 1, 2, 3
