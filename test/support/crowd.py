@@ -54,13 +54,15 @@ class Crowd:
         self.clients.append((threading.Thread(target=run, daemon=True), stop))
 
     def run(self, seconds=SECONDS):
-        def is_done():
-            return self.problems or all(stop.rounds_left < 0 or not thread.is_alive() for thread, stop in self.clients)
+        def unfinished():
+            return {(thread, stop.rounds_left) for thread, stop in self.clients
+                    if stop.rounds_left >= 0 and thread.is_alive()}
         for thread, _ in self.clients:
             thread.start()
         self.stop.wait(seconds)
         try:
-            wait_until(is_done, 60, 'every client has done its rounds')
+            while not self.problems and (before := unfinished()):
+                wait_until(lambda: self.problems or not before & unfinished(), 60, 'every client does another round')
         finally:
             self.stop.set()
         for thread, _ in self.clients:
