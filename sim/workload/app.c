@@ -15,6 +15,7 @@
 #define CATCH_UP_US  10000000 /* after a fault */
 #define ANSWER_US    20000000
 #define DEMAND_TRIES 12
+#define RESAVE_US    6000000 /* a failed save is repeated after five seconds, as in Redis */
 #define LINE_BYTES   16384
 #define OP_BITS      20 /* an operation's number is its client's, and then a serial number */
 
@@ -217,13 +218,20 @@ static void keep_reply(struct app *app, const struct answer *answer)
     apps->reply = answer_parse((struct slice){apps->reply_bytes.begin, text.len});
 }
 
+static bool awaits_save(const struct run *run, const struct answer *reply)
+{
+    const struct slice code = SLICE("-MISCONF");
+    return reply->text.len >= code.len && slice_equal((struct slice){reply->text.ptr, code.len}, code) &&
+           nemesis_has_ailed(run, AILS_DISK, run_now_us(run) - RESAVE_US);
+}
+
 const struct answer *app_demand(struct process *process, const char *format, ...)
 {
     struct apps *apps = apps_of(process->run);
     char line[LINE_BYTES];
     CHECK(FORMAT_ARGS(line, sizeof line, format) < sizeof line);
     apps->auditor.redirect = NULL;
-    for (int tries = 0; tries < DEMAND_TRIES; tries++) {
+    for (int tries = 0; tries < DEMAND_TRIES || awaits_save(process->run, &apps->reply); tries++) {
         if (app_open(&apps->auditor, process, keep_reply)) {
             app_say(&apps->auditor, "%s", line);
             app_await(&apps->auditor);
