@@ -59,6 +59,17 @@ static bool is_holder_in_reach(const struct probe *probe)
            placed(probe->holder)->copies[tag].state == HOLDING_SERVES;
 }
 
+/* The holder has handed the partition over since the write, and then a node's data was destroyed. */
+static bool is_lost_elsewhere(const struct probe *probe)
+{
+    const struct run *run = probe->holder->run;
+    const int tag = run->plan.settings.ledger + kind_of(run, probe);
+    const int64_t sealed_us = placed(probe->holder)->copies[tag].sealed_us;
+    for (int i = 0; i < placement_of(run)->start_count && sealed_us >= probe->written_us; i++)
+        if (placement_of(run)->starts[i].destroyed_us >= sealed_us) return true;
+    return false;
+}
+
 static void check_read(struct probe *probe, uint64_t shown)
 {
     struct run *run = probe->app.process->run;
@@ -71,6 +82,7 @@ static void check_read(struct probe *probe, uint64_t shown)
     if (!shown && probe->read_at && probe->evicted_us[probe->read_at->index] >= probe->written_us) return;
     /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
     if (shown && probe->read_at == probe->holder) return;
+    if (run_exempts(run, EXEMPT_OWN_WRITE_LOST, is_lost_elsewhere(probe))) return;
     run_fail(run, ORACLE_MONOTONIC, NULL,
              "a client of node %d has written %" PRIu64 " to %s on node %d, and then reads %" PRIu64
              " from node %d",
