@@ -176,6 +176,10 @@ static void take_note(void *context, struct slice name, struct slice value)
     r->says_aof |= says_aof && slice_equal(value, SLICE("1"));
     if (says_aof && slice_equal(value, SLICE("1")) && shard_node(r->shard)->loading.then)
         r->is_aof_base = shard_env(r->shard)->expiry_paused = true; /* until take() returns */
+    if (slice_equal(name, SLICE("ctime")) && shard_node(r->shard)->cluster &&
+        number_parse_i64(value.ptr, value.len, &number) && number > 0 && number < INT64_MAX / 1000)
+        r->subkeys.written_ms = number * 1000;
+    if (r->is_aof_base) r->subkeys.written_ms = 0;
     if (slice_equal(name, SLICE(EXPORT_SHARE_FIELD)) && shard_index(r->shard) == 0)
         warn_of_share(shard_node(r->shard));
     bool is_version = slice_equal(name, SLICE("redis-ver")) || slice_equal(name, SLICE("valkey-ver"));

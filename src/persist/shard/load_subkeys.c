@@ -71,10 +71,13 @@ static int expire_member(struct subkeys *subkeys, int64_t expiry_ms)
     const struct slice member = text_of(&subkeys->member);
     struct entry entry;
     if (!entry_find(&entry, subkeys->partition, &subkeys->key)) return RDB_OK;
-    /* While expiry is paused, commands follow that may still have seen the member. */
-    if (expiry_ms <= (env->expiry_paused ? 1 : env->now_ms)) {
+    /* While expiry is paused, commands or peers may still have seen a field, which expires later. A member of
+     * a set cannot expire later. */
+    const bool is_hash = item_type(entry.item) == ITEM_HASH;
+    const int64_t paused_ms = !is_hash && subkeys->written_ms > 0 ? subkeys->written_ms : 1;
+    if (expiry_ms <= (env->expiry_paused ? paused_ms : env->now_ms)) {
         remove_member(&entry, member);
-    } else if (item_type(entry.item) == ITEM_HASH) {
+    } else if (is_hash) {
         return expire_field(&entry, member, expiry_ms);
     } else if (!subkeys->is_counted && has_member(&entry, member)) {
         losses_add(&subkeys->losses, &subkeys->key);

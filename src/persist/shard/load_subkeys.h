@@ -20,6 +20,9 @@ struct subkeys {
     struct key key;              /* its name is in `name` */
     struct buffer name, member;
     bool has_member, is_counted;
+    /* When the file was written; 0 if commands follow it. A cluster member judges sets by this time, so that
+     * all imports of one file give the same keys (crdt/partition/derived.h). */
+    int64_t written_ms;
     struct losses losses; /* keys with members that keep no TTL */
 };
 
