@@ -61,6 +61,13 @@ enum config_join { CONFIG_JOIN_MERGE, CONFIG_JOIN_DISCARD };
 enum config_endpoint { CONFIG_ENDPOINT_IP, CONFIG_ENDPOINT_HOSTNAME, CONFIG_ENDPOINT_UNKNOWN_ENDPOINT };
 enum config_compression { CONFIG_COMPRESSION_NO, CONFIG_COMPRESSION_YES, CONFIG_COMPRESSION_AUTO };
 enum config_eviction { CONFIG_EVICTION_AUTO, CONFIG_EVICTION_SHARED, CONFIG_EVICTION_INDEPENDENT };
+enum config_topology {
+    CONFIG_TOPOLOGY_CUSTOM,
+    CONFIG_TOPOLOGY_SINGLE,
+    CONFIG_TOPOLOGY_CONSISTENT,
+    CONFIG_TOPOLOGY_ACTIVE_ACTIVE,
+    CONFIG_TOPOLOGY_PARTITIONED
+};
 enum config_consistency { CONFIG_CONSISTENCY_EVENTUAL, CONFIG_CONSISTENCY_CAUSAL };
 enum config_fsync { CONFIG_FSYNC_EVERYSEC, CONFIG_FSYNC_ALWAYS, CONFIG_FSYNC_NO };
 enum config_log {
@@ -211,6 +218,7 @@ struct config {
     enum config_join cluster_join;
     enum config_compression cluster_compression;
     enum config_eviction cluster_eviction;
+    enum config_topology topology;
     enum config_consistency consistency;
     bool tls_cluster, tls_sentinel, cluster_shared_settings;
     int64_t sentinel_port, sentinel_replica_port;
