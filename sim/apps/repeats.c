@@ -250,7 +250,7 @@ static void play_imports(struct run *run)
 static void on_record(struct process *process, const struct record *record)
 {
     struct repeats *own = repeats_of(process->run);
-    if (!own->aims || record->partition_index == HOME_INDEX || !slice_begins(record->key, "r:") ||
+    if (!own->aims || record->partition_index != record->partition || !slice_begins(record->key, "r:") ||
         !draw_one_in(&own->prng, 4))
         return;
     own->aims = false;

@@ -2,17 +2,23 @@
  *
  * On ordinary keys, the holders must end equal (placement/rest.c). On home keys, the oracle `model` checks each
  * reply against the model of Redis. A new home may lack the last entries of the old one, so the model is kept
- * for each entry of the home log, and each term goes on from the entry before its first. */
+ * for each operation, with its entry of the home log, and each term goes on from the entry before its first.
+ *
+ * The model's keys are in one partition, so that their operations end in the order in which they run. Further
+ * home keys are spread over all partitions. Those only have to end equal on all nodes (home/home.c). */
 #include "sim/apps/home/home.h"
 
 #include <stdlib.h>
 
 #include "base/buffer.h"
 #include "command/table.h"
+#include "shard/node.h"
 #include "sim/model/model.h"
+#include "store/keyspace.h"
 
 #define DRAWN_TAG "{tag0}" /* with which workload_draw() begins each key */
-#define KEY_BYTES 48
+#define KEY_BYTES 64
+#define UNDER_WAY (UINT64_MAX - 1) /* the index of an operation that has not ended */
 #define FAMILIES                                                                                             \
     (FAMILY_STRING | FAMILY_BIT | FAMILY_KEY | FAMILY_HASH | FAMILY_LIST | FAMILY_SET | FAMILY_ZSET |        \
      FAMILY_STREAM | FAMILY_EXPIRE)
@@ -82,7 +88,7 @@ static void send_command(struct app *app, const struct unit_command *command, co
     for (struct slice *word = command->argv; word < command->argv + command->argc; word++) {
         if (!slice_begins(*word, DRAWN_TAG)) continue;
         char *key = value_alloc(arena, KEY_BYTES);
-        word->len = (size_t)snprintf(key, KEY_BYTES, "%stypes:%.*s", prefix,
+        word->len = (size_t)snprintf(key, KEY_BYTES, "%s%.*s", prefix,
                                      (int)(word->len - strlen(DRAWN_TAG)), word->ptr + strlen(DRAWN_TAG));
         word->ptr = key;
         script[3 + keys++] = *word;
@@ -106,24 +112,29 @@ static void on_tick(struct run *run)
     const bool is_home = home == HOME_ALL || (home && !draw_one_in(&run->workload, 3));
     struct process *process = apps_draw_node(run);
     struct app *app = &types->clients[process->index][is_home];
-    char ordinary[16];
+    char prefix[48];
     if (!app_open(app, process, NULL)) return;
-    snprintf(ordinary, sizeof ordinary, "{%s}", apps_shared_tag(run, 1));
+    if (!is_home)
+        snprintf(prefix, sizeof prefix, "{%s}types:", apps_shared_tag(run, 1));
+    else if (draw_one_in(&run->workload, 3))
+        snprintf(prefix, sizeof prefix, "%sspread:", home_prefix(run));
+    else
+        snprintf(prefix, sizeof prefix, "%stypes:{%s}", home_prefix(run), apps_shared_tag(run, 0));
     for (int count = draw_between(&run->workload, 1, 8); count; count--) {
         workload_draw(&types->workload, 0, types->units++, io_sim_realtime_us(process->world) / 1000,
                       &types->unit);
         for (int i = 0; i < types->unit.count; i++)
             if (is_confined(&types->unit.commands[i]))
-                send_command(app, &types->unit.commands[i], is_home ? home_prefix(run) : ordinary);
+                send_command(app, &types->unit.commands[i], prefix);
     }
 }
 
 /* ---- the model ---- */
 
 /* The newest of a term up to an index, or NULL. */
-static const struct model_version *find_version(const struct types *types, uint64_t term, uint64_t index)
+static struct model_version *find_version(const struct types *types, uint64_t term, uint64_t index)
 {
-    const struct model_version *all = (const void *)types->versions.begin;
+    struct model_version *all = (void *)types->versions.begin;
     for (size_t i = buffer_len(&types->versions) / sizeof *all; i-- > 0;)
         if (all[i].term == term && all[i].index <= index) return &all[i];
     return NULL;
@@ -162,8 +173,25 @@ static struct model *model_for(const struct process *process, struct slice key)
         !memmem(key.ptr, key.len, "types:", 6) || !follow_term(process, &place))
         return NULL;
     const struct model_version *newest = find_version(types_of(run), place.term, UINT64_MAX);
-    return newest->index == place.index ? newest->model
-                                        : add_version(types_of(run), place.term, place.index, newest);
+    return newest->index == UNDER_WAY ? newest->model
+                                      : add_version(types_of(run), place.term, UNDER_WAY, newest);
+}
+
+static void on_ordered(void *context, const struct bitmap256 *partitions, uint64_t index)
+{
+    const struct process *process = context;
+    const char *tag = apps_shared_tag(process->run, 0);
+    struct home_place place;
+    if (!bitmap_has(partitions, partition_of_key((struct slice){tag, strlen(tag)})) ||
+        !home_place_of(process, &place))
+        return;
+    struct model_version *newest = find_version(types_of(process->run), place.term, UINT64_MAX);
+    if (newest && newest->index == UNDER_WAY && index < UNDER_WAY) newest->index = index;
+}
+
+static void on_launch(struct process *process, struct node_host *host)
+{
+    host->ordered = on_ordered;
 }
 
 static void judge(const struct process *process, const char *complaint)
@@ -226,6 +254,7 @@ static bool applies(const struct plan *plan)
 
 const struct checker types_checker = {.applies = applies,
                                       .state_bytes = sizeof(struct types),
+                                      .on_launch = on_launch,
                                       .on_command = on_command,
                                       .on_removal = on_removal,
                                       .on_step = on_step,

@@ -78,10 +78,19 @@ void cmd_swapdb(struct command_context *ctx)
         reply_error(ctx->reply, config_database_error(ctx->config, a > b ? a : b));
         return;
     }
+    if (!command_needs_no_merge(ctx, ctx->command)) { /* that may have changed since it was queued */
+        reply_error(ctx->reply, command_unmerged);
+        return;
+    }
+    if (ctx->env->peers && !command_changes(ctx, ctx->partitions[0]->sibling)) { /* another node does it */
+        reply_ok(ctx->reply);
+        return;
+    }
     followers_begin_all(ctx->shard);
     tracking_begin_flush(ctx->shard);
-    for (int p = 0; p < PARTITION_COUNT; p++)
-        mutate_swap_databases(ctx->partitions[p], (uint8_t)a, (uint8_t)b);
+    KEYSPACE_EACH(partition, ctx->partitions)
+        if (partition->has_one_writer ? command_changes(ctx, partition) : !ctx->env->peers)
+            mutate_swap_databases(keyspace_open(ctx->partitions, partition), (uint8_t)a, (uint8_t)b);
     tracking_end_flush(ctx->shard);
     followers_repeat(ctx, (const struct slice[]){SLICE("SWAPDB"), ctx->argv[1], ctx->argv[2]}, 3);
     ctx->env->stats.dirty++;

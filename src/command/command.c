@@ -31,6 +31,14 @@ bool command_changes(const struct command_context *ctx, const struct partition *
     return partition->has_one_writer ? ctx->uses_home : command_sees(ctx, partition->id);
 }
 
+bool command_needs_no_merge(const struct command_context *ctx, const struct command *command)
+{
+    const struct home_keys *keys = ctx->home_keys;
+    if (!ctx->env->peers) return true;
+    return strcmp(command->full_name, "swapdb") == 0 && keys && keys->has_all && !keys->has_moving &&
+           atomic_load(&home_store_in(ctx->partitions)->may_swap);
+}
+
 /* ---- keys ---- */
 
 struct key command_key(const struct command_context *ctx, struct slice name)

@@ -121,7 +121,8 @@ static inline bool command_goes_by_slot(const struct command_context *ctx, struc
 static inline struct partition *command_find_partition(const struct command_context *ctx, struct slice name)
 {
     const bool is_at_home = home_keys_classify(ctx->home_keys, name) == KEY_AT_HOME;
-    return is_at_home ? keyspace_at(ctx->partitions, HOME_INDEX) : ctx->partitions[partition_of_key(name)];
+    struct partition *partition = ctx->partitions[partition_of_key(name)];
+    return is_at_home ? partition->sibling : partition;
 }
 /* Prepares argv[index] (or any name) as a key of the context's database. */
 struct key command_key(const struct command_context *ctx, struct slice name);
@@ -227,6 +228,8 @@ bool command_reads_all_keys(const struct command_context *ctx);
 /* ---- a cluster ---- */
 /* The error for what does not merge yet between nodes that all take writes (COMMAND_UNMERGED). */
 extern const char command_unmerged[];
+/* For a command with that flag. SWAPDB may run where all keys have one writer. */
+bool command_needs_no_merge(const struct command_context *ctx, const struct command *command);
 /* After a write that has changed nothing: it would have changed or removed its keys if they were not
  * evicted. */
 void command_miss_keys(const struct command_context *ctx);

@@ -262,11 +262,12 @@ static size_t partition_limit(void)
 
 /* What a limit on address space must leave: all that is reserved, and as much as the machine has for the
  * rest, so that memory runs out before it. Says what to do if it does not. */
-static bool has_address_space(size_t limit)
+static bool has_address_space(size_t limit, bool is_member)
 {
     size_t partition =
         limit + limit / 64 + (1u << 30); /* with its page headers and what is kept in reserve */
-    int64_t got = io_address_space(), wanted = (int64_t)(PARTITION_COUNT * partition) + io_memory_total();
+    size_t partitions = is_member ? KEYSPACE_PARTITIONS_MAX : PARTITION_COUNT;
+    int64_t got = io_address_space(), wanted = (int64_t)(partitions * partition) + io_memory_total();
     if (got >= wanted) return true;
     server_log(CONFIG_LOG_WARNING,
                "The address space of this process is limited to %lld kB, and weft needs %lld kB: it reserves "
@@ -486,7 +487,9 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     size_t limit = partition_limit();
     if (config.verify_archive) host.log_start = NULL, host.cluster_start = NULL;
     if (is_job) host.telemetry_start = NULL;
-    struct node *node = has_address_space(limit) ? start_node(&host, &config, first, limit) : NULL;
+    struct node *node = has_address_space(limit, config.cluster_node_id != 0)
+                            ? start_node(&host, &config, first, limit)
+                            : NULL;
     if (node) {
         describe_process(&server, node);
         if (node->telemetry) server_log_forward(push_spans(node->telemetry->push, PUSH_LINES));

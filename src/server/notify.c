@@ -78,8 +78,9 @@ static uint64_t describe(const struct node *node, enum phase phase, int64_t now_
         copied = PARTITION_COUNT - atomic_load(&node->cluster->partitions_lacking);
         snprintf(status, size, "Copying from the cluster: %u of %d partitions", copied, PARTITION_COUNT);
         /* The home keys come in one piece. */
-        if (atomic_load(&node->cluster->wholeness.has_no_home_keys))
-            copied += (unsigned)partition_count_hint(&node->cluster->home.store->partition, false);
+        for (unsigned p = 0; p < PARTITION_COUNT && atomic_load(&node->cluster->wholeness.has_no_home_keys);
+             p++)
+            copied += (unsigned)partition_count_hint(node->partitions[p]->sibling, false);
     } else {
         snprintf(status, size, "%s", texts[phase]);
     }

@@ -38,7 +38,8 @@ static void scan_partitions(const struct shard *shard, uint8_t db, const struct 
         if (slice_is_word(argv[i], "COUNT")) number_parse_i64(argv[i + 1].ptr, argv[i + 1].len, &count);
     for (unsigned p = cursor & (PARTITION_COUNT - 1); p < PARTITION_COUNT; p++) {
         bitmap_add(out, p);
-        count -= (int64_t)partition_seems_to_have(shard->node->partitions[p], db);
+        KEYSPACE_EACH_IN(partition, shard->node->partitions, p, p + 1)
+            count -= (int64_t)partition_seems_to_have(partition, db);
         if (count <= 0) break;
     }
 }
@@ -452,7 +453,9 @@ static inline const char *reason_by_command(const struct shard *shard, const str
     if (session->in_multi && command->flags & COMMAND_NO_MULTI)
         return "ERR Command not allowed inside a transaction";
     const char *reason = UNLIKELY(shard->gates) ? hooks_refuse(shard, session, command) : NULL;
-    if (UNLIKELY(command->flags & COMMAND_UNMERGED) && shard->env.peers && !reason) return command_unmerged;
+    if (UNLIKELY(command->flags & COMMAND_UNMERGED) && !reason &&
+        !command_needs_no_merge(&shard->ctx, command))
+        return command_unmerged;
     return reason;
 }
 
@@ -597,13 +600,13 @@ static enum verdict carry(struct shard *shard, struct session *session)
     return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
 }
 
-/* With `held` locked. Routing knows the home as of the iteration's start, and it may have resigned since. */
+/* With its partitions locked. Routing knows the home as of the iteration's start, and it may have resigned
+ * since. */
 static inline bool has_missed_home(const struct shard *shard, const struct session *session,
-                                   const struct request *request, const struct slice *argv,
-                                   const struct bitmap256 *held)
+                                   const struct request *request, const struct slice *argv)
 {
-    if (LIKELY(!(shard->modes & SHARD_IS_HOME)) || !bitmap_has(held, HOME_PARTITION)) return false;
-    if (!keyspace_at(shard->node->partitions, HOME_INDEX)->is_replica || session->carry ||
+    if (LIKELY(!(shard->modes & SHARD_IS_HOME))) return false;
+    if (atomic_load(&home_store_in(shard->node->partitions)->is_open) || session->carry ||
         session->multi.running || eval_is_under_way(shard, session))
         return false;
     const struct home_keys *keys = shard->ctx.home_keys;
@@ -633,7 +636,9 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
     if (request->command->flags & COMMAND_ENDS_WATCH) session_watch_partitions(session, &wanted);
     int only = bitmap_only(&wanted);
     bool copies = request->command->flags & COMMAND_COPIES;
-    const bool may_be_home = only == HOME_PARTITION && shard->ctx.home_keys;
+    const bool may_be_home =
+        shard->ctx.home_keys &&
+        home_use_of_call(shard->ctx.home_keys, request->command, argv, (int)request->argc) & HOME_NEEDED;
     if (only >= 0 && has_names && !session->gathers_since_us && !copies && !may_be_home) {
         shard->ctx.window = has_window ? &window : NULL;
         const enum verdict verdict = run_on_partition(shard, session, request, argv, (uint16_t)only, false);
@@ -644,7 +649,7 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
     if (!session->carry && /* which has them all */
         !(changes ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
         return WAIT;
-    if (has_missed_home(shard, session, request, argv, &wanted)) return route_again(shard, session);
+    if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (carry(shard, session) == WAIT) return WAIT;
     shard->env.carry = session->carry;
@@ -697,7 +702,7 @@ static enum verdict run_on_session(struct shard *shard, struct session *session,
         }
     /* An EXEC that goes on has them all; what its commands would need by now may be more (SELECT, SCAN). */
     if (ends_watch && !session->multi.running && !wait_take(shard, session, &wanted)) return WAIT;
-    if (has_missed_home(shard, session, request, argv, &wanted)) return route_again(shard, session);
+    if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (runs_queue && session->in_multi) {
         if (!exec_run(shard, session, argv)) return WAIT;
@@ -794,7 +799,7 @@ static enum verdict run_script(struct shard *shard, struct session *session, con
     bool is_free = shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts)
                                 : bitmap_is_empty(&session->held) && take_all(shard);
     if (!is_free && !take_several(shard, session, &all)) return WAIT;
-    if (has_missed_home(shard, session, request, argv, &all)) return route_again(shard, session);
+    if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     clients_provide_buffer(shard, session);
     size_t before = reply_len(&session->out);
     if (!eval_run(shard, session, request->command, argv, (int)request->argc, request)) return WAIT;

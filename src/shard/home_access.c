@@ -1,6 +1,8 @@
 /* See home_access.h. */
 #include "shard/home_access.h"
 
+#include "shard/execute.h"
+
 static unsigned use_of_key(const struct home_keys *keys, struct slice name)
 {
     const enum key_class class = home_keys_classify(keys, name);
@@ -75,6 +77,19 @@ static const char *refusal(const struct command_context *ctx, unsigned use)
     return "TRYAGAIN This node has just ceased to be the home. The command was not run";
 }
 
+/* An operation that was admitted before the term began to close goes on, as its siblings stay writable. */
+static bool has_writable_siblings(const struct command_context *ctx, const struct session *session)
+{
+    const struct home_store *store = home_store_in(ctx->partitions);
+    struct bitmap256 used = {0};
+    if (LIKELY(atomic_load(&store->is_open))) return true;
+    if (!atomic_load(&store->writer_term)) return false;
+    dispatch_partitions(ctx->shard, session, ctx->command, ctx->argv, ctx->argc, &used);
+    for (int p = bitmap_next(&used, 0); p >= 0; p = bitmap_next(&used, (unsigned)p + 1))
+        if (store->partitions[p].is_replica) return false;
+    return true;
+}
+
 const char *home_access_begin(struct command_context *ctx, const struct session *session,
                               struct home_access *access)
 {
@@ -85,9 +100,7 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
     *access =
         (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};
     if (!access->is_open) return NULL;
-    const bool has_lock = !ctx->held || bitmap_has(ctx->held, HOME_PARTITION);
-    if (use & HOME_MOVING || !has_lock || keyspace_at(ctx->partitions, HOME_INDEX)->is_replica)
-        return refusal(ctx, use);
+    if (use & HOME_MOVING || !has_writable_siblings(ctx, session)) return refusal(ctx, use);
     ctx->uses_home = true;
     ctx->env->home_only_event_classes = ~ctx->env->event_classes; /* other nodes may want them */
     ctx->env->event_classes = UINT32_MAX;
@@ -101,15 +114,24 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
 void home_access_end(struct command_context *ctx, const struct home_access *access, struct home_shown *shown)
 {
     if (!access->is_open) return;
-    const struct home_store *store = home_store_of(keyspace_at(ctx->partitions, HOME_INDEX));
+    const struct home_store *store = home_store_in(ctx->partitions);
     ctx->env->peers = access->peers;
     if (ctx->in_script || ctx->in_multi) ctx->env->now_ms = ctx->now_ms = access->now_ms;
     ctx->env->event_classes = ~ctx->env->home_only_event_classes;
     ctx->env->home_only_event_classes = 0;
     ctx->uses_home = false;
     if (!ctx->waits)
-        home_shown_raise(shown,
-                         (struct home_shown){store->writer_term, store->mark.index + store->is_changed});
+        home_shown_raise(
+            shown, (struct home_shown){atomic_load(&store->newest_term), atomic_load(&store->newest_index)});
+}
+
+struct home_shown home_shown_by_now(struct partition *const *partitions, struct home_shown shown)
+{
+    if (!shown.term) return shown;
+    const struct home_store *store = home_store_in(partitions);
+    shown.index = atomic_load(&store->newest_index);
+    if (atomic_load(&store->newest_term) != shown.term) shown.index = UINT64_MAX;
+    return shown;
 }
 
 void home_shown_raise(struct home_shown *shown, struct home_shown more)

@@ -38,6 +38,8 @@ struct home_access {
 const char *home_access_begin(struct command_context *ctx, const struct session *session,
                               struct home_access *access);
 void home_access_end(struct command_context *ctx, const struct home_access *access, struct home_shown *shown);
+/* An operation gets its entry when it ends. This covers the one that has served a blocked client. */
+struct home_shown home_shown_by_now(struct partition *const *partitions, struct home_shown shown);
 void home_shown_raise(struct home_shown *shown, struct home_shown more);
 
 #endif

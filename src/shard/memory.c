@@ -261,8 +261,8 @@ static bool home_makes_room(const struct shard *shard)
     const int policy = shard->config.maxmemory_policy;
     if (LIKELY(!keys) || !keys->has_all || keys->has_moving || policy == CONFIG_POLICY_NOEVICTION)
         return false;
-    const struct partition *home = keyspace_at(shard->node->partitions, HOME_INDEX);
-    return !home->may_evict && partition_count_hint(home, !config_policy_evicts_any_key(policy));
+    const struct home_store *home = home_store_in(shard->node->partitions);
+    return !home->partitions[0].may_evict && home_store_has_keys(home, !config_policy_evicts_any_key(policy));
 }
 
 /* Until no more than `spared` is above the limit, for a slice at most. */

@@ -112,6 +112,8 @@ struct node_host {
     void (*record_unit_end)(void *context); /* store_env.record_unit_end */
     /* All that has been changed in the partition up to now has ended with this epoch of the log. */
     void (*logged)(void *context, uint16_t partition, uint64_t epoch);
+    /* An operation that has changed these siblings has got its place in their log. */
+    void (*ordered)(void *context, const struct bitmap256 *partitions, uint64_t index);
     bool (*mail_late)(void *context, uint16_t from, uint16_t to);
     void (*point)(void *context, const struct shard *shard, enum node_point point);
     void (*ended)(void *context, const struct session *session); /* it is destroyed next */

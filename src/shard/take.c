@@ -387,6 +387,7 @@ void take_leave_range(struct shard *shard, unsigned first, unsigned end)
     uint64_t waiters = 0;
     for (unsigned p = first; p < end; p++) {
         struct partition *partition = shard->node->partitions[p];
+        if (partition->sibling) take_account(shard, partition->sibling);
         if (shard->alone)
             take_account(shard, partition);
         else

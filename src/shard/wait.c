@@ -80,8 +80,8 @@ static void leave_places(struct shard *shard, struct waiter *w)
 static bool enter_places(struct command_context *ctx, struct waiter *w)
 {
     w->uses_home = home_use_of_call(ctx->home_keys, w->command, w->argv, w->argc) & HOME_NEEDED;
-    const struct partition *target = w->uses_home ? keyspace_at(ctx->partitions, HOME_INDEX) : NULL;
-    if (w->wants.target) target = command_find_partition(ctx, w->argv[w->wants.target]);
+    const struct partition *target =
+        w->wants.target ? command_find_partition(ctx, w->argv[w->wants.target]) : NULL;
     for (int i = 0; i < w->wants.count; i++) {
         struct key key = command_key(ctx, w->argv[w->wants.first + i]);
         struct partition *partition = command_partition(ctx, &key);
@@ -397,7 +397,8 @@ static bool leave(struct shard *shard, struct session *session)
     struct waiter *w = session->waiter;
     /* Nobody else touches it, and it is in no table. But while answers wait for the log, the unit that has
      * served it has to end first: who gets its partitions knows that. */
-    if (is_over(w) && !w->entered && !(shard->modes & SHARD_HOLDS_REPLIES)) return true;
+    if (is_over(w) && !w->entered && !(shard->modes & SHARD_HOLDS_REPLIES) && !w->home_shown.term)
+        return true;
     if (!take_several(shard, session, &w->partitions)) return false;
     if (is_over(w) || session->flags & SESSION_CLOSING) leave_places(shard, w);
     return true;
@@ -421,10 +422,10 @@ static void answer(struct shard *shard, struct session *session, const struct wa
         if (UNLIKELY(w->refused != ACL_ALLOWED)) users_note_refusal(shard, session, w);
         reply_raw(reply, w->reply.begin, reply_len(&w->reply));
         reply->failed |= w->reply.failed;
-        home_shown_raise(&session->home_shown, w->home_shown);
+        const struct home_shown shown = home_shown_by_now(shard->node->partitions, w->home_shown);
+        home_shown_raise(&session->home_shown, shown);
         if (w->command->flags & COMMAND_WRITE) session->logged = UINT64_MAX;
-        if (w->home_shown.term && w->command->flags & COMMAND_WRITE)
-            session->home_written = w->home_shown.index;
+        if (shown.term && w->command->flags & COMMAND_WRITE) session->home_written = shown.index;
     } else {
         count_call(shard, w->command, 1);
         command_stats_add(&shard->command_stats[w->command->id], 0, 1, shard->config.latency_tracking);

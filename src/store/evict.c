@@ -118,9 +118,9 @@ uint16_t evict_pool_pick(const struct evict_pool *pool, struct prng *prng)
 {
     uint64_t key = prng_below(prng, pool_keys(pool));
     unsigned p = 0;
-    for (unsigned step = PARTITION_COUNT / 2; step; step /= 2)
+    for (unsigned step = KEYSPACE_PARTITIONS_MAX / 2; step; step /= 2)
         p += pool->keys_up_to[p + step - 1] <= key ? step : 0;
-    return (uint16_t)(p + (pool->keys_up_to[p] <= key)); /* the steps cover one index too few */
+    return (uint16_t)p;
 }
 
 static void pool_drop(struct evict_pool *pool, unsigned index)

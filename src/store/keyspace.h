@@ -1,11 +1,12 @@
 /* The keyspace: all partitions of a node, and the one way to go through them.
  *
- *     index   0     1    ...   255 ─ sibling ─▶ 256
- *     ID      0     1    ...   255              255
+ *     ID                0     1    ...   255
+ *     index             0     1    ...   255
+ *     its sibling's    256   257   ...   511
  *
  * An *ID* names a lock, and a partition in files and messages. The array `partitions` that the functions take
- * is indexed by ID. A cluster member has one more partition, whose keys are of any slot (store/home.h). It is
- * the *sibling* of the last one and shares its ID, so only the *index* tells all partitions apart.
+ * is indexed by ID. On a cluster member each has a *sibling* for the home keys of its slots (store/home.h).
+ * The two share an ID, so only the *index* tells all partitions apart.
  *
  * Code that is about keys or their memory uses the iterator, and asks each partition for its properties:
  * `has_one_writer`, `is_replica`, `may_evict`. A loop up to PARTITION_COUNT is only for locks and slots.
@@ -19,7 +20,7 @@
 #include "base/crc.h"
 #include "store/partition.h"
 
-#define KEYSPACE_PARTITIONS_MAX (PARTITION_COUNT + 1)
+#define KEYSPACE_PARTITIONS_MAX (2 * PARTITION_COUNT)
 
 /* The ID of the partition that covers the slot of a key or channel. */
 static inline uint16_t partition_of_key(struct slice name)
@@ -27,32 +28,26 @@ static inline uint16_t partition_of_key(struct slice name)
     return PARTITION_OF_SLOT(key_slot(name.ptr, name.len));
 }
 
-/* The index that follows all partitions with an ID below `end`. */
-static inline unsigned keyspace_end(struct partition *const *partitions, unsigned end)
-{
-    return end + (end == PARTITION_COUNT && partitions[end - 1]->sibling);
-}
-
 static inline unsigned keyspace_count(struct partition *const *partitions)
 {
-    return keyspace_end(partitions, PARTITION_COUNT);
+    return partitions[0]->sibling ? KEYSPACE_PARTITIONS_MAX : PARTITION_COUNT;
 }
 
-/* NULL: the index is keyspace_count(), and below KEYSPACE_PARTITIONS_MAX. */
+/* The index is below KEYSPACE_PARTITIONS_MAX. NULL: it is not below keyspace_count(). */
 static inline struct partition *keyspace_at(struct partition *const *partitions, unsigned index)
 {
-    return LIKELY(index < PARTITION_COUNT) ? partitions[index] : partitions[PARTITION_COUNT - 1]->sibling;
+    return LIKELY(index < PARTITION_COUNT) ? partitions[index] : partitions[index - PARTITION_COUNT]->sibling;
 }
 
 /* NULL: no further partition has an ID below `end`. */
 static inline struct partition *keyspace_next(struct partition *const *partitions,
                                               const struct partition *partition, unsigned end)
 {
-    const unsigned index = partition->index + 1U;
-    return index < keyspace_end(partitions, end) ? keyspace_at(partitions, index) : NULL;
+    if (partition->sibling) return partition->sibling;
+    return partition->id + 1U < end ? partitions[partition->id + 1] : NULL;
 }
 
-/* A loop over the partitions whose IDs are in [first, end), in the order of their indexes. */
+/* A loop over the partitions whose IDs are in [first, end), in the order of those. */
 #define KEYSPACE_EACH_IN(each, partitions, first, end)                                                       \
     for (struct partition * (each) = (first) < (end) ? (partitions)[first] : NULL; (each);                   \
          (each) = keyspace_next(partitions, each, end))

@@ -217,7 +217,7 @@ struct partition {
     struct cut cut;
     struct partition_timers timers;
     struct partition *sibling; /* shares this one's ID and lock (keyspace.h); or NULL */
-    bool is_replica;           /* only another node's records change it, so expired keys are merely hidden */
+    _Atomic bool is_replica;   /* only another node's records change it, so expired keys are merely hidden */
     _Atomic bool may_evict;    /* read without the lock, it is a hint */
 } __attribute__((aligned(64)));
 

@@ -247,7 +247,7 @@ static void exempt_evicted_apart(struct run *run)
 static void keep_evicted(struct process *m, struct slice name, enum home_kind read)
 {
     struct home_history *history = &locks_of(m->run)->history;
-    struct partition *partition = &m->node->cluster->home.store->partition;
+    struct partition *partition = m->node->partitions[partition_of_key(name)]->sibling;
     struct entry entry;
     char digits[NUMBER_I64_MAX + 1];
     CHECK(entry_find(&entry, partition, &(struct key){.name = name, .hash = key_hash(partition->env, name)}));

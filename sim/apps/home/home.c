@@ -104,8 +104,7 @@ bool home_place_of(const struct process *process, struct home_place *place)
     if (!store || !store->writer_term) return false;
     if (own->term != store->writer_term)
         *own =
-            (struct home_place){store->writer_term, 0, newest_of(process)->term, newest_of(process)->index};
-    own->index = store->mark.index + 1;
+            (struct home_place){store->writer_term, newest_of(process)->term, newest_of(process)->index};
     *place = *own;
     return true;
 }
@@ -276,7 +275,11 @@ void home_begin_generation(struct run *run)
     struct home_watch *watch = watch_of(run);
     if (!watch) return;
     FOR_RUNNING(m, run) watch->founders |= watch->generation ? 0 : process_bit(m);
-    snprintf(watch->prefix, sizeof watch->prefix, "h:{%s}%d:", apps_shared_tag(run, 0), ++watch->generation);
+    watch->generation++;
+    if (run->plan.settings.slots) /* the keys of a request need one slot */
+        snprintf(watch->prefix, sizeof watch->prefix, "h:{%s}%d:", apps_shared_tag(run, 0), watch->generation);
+    else
+        snprintf(watch->prefix, sizeof watch->prefix, "h:%d:", watch->generation);
     watch->is_lost = watch->needs_all_voters = false;
     watch->failed_disks = 0;
 }
@@ -369,14 +372,17 @@ static void add_key(void *digests, struct entry *entry)
 static void digest_keys(const struct process *m, struct buffer *digests)
 {
     struct store_env env = *shard_env(m->node->shards[0]);
-    struct store_env *old = store_of(m)->partition.env;
     char complaint[300];
     env.now_ms = 1;
-    struct partition *keys = home_store_open((struct home_store *)store_of(m), &env);
-    if (!partition_verify(keys, complaint, sizeof complaint))
-        run_fail(m->run, ORACLE_EQUAL, NULL, "node %d: %s", m->id, complaint);
-    for (uint64_t cursor = 0; (cursor = partition_scan(keys, 0, cursor, add_key, digests));) continue;
-    partition_hold(keys, old);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        struct partition *keys = m->node->partitions[p]->sibling;
+        struct store_env *old = keys->env;
+        partition_hold(keys, &env);
+        if (!partition_verify(keys, complaint, sizeof complaint))
+            run_fail(m->run, ORACLE_EQUAL, NULL, "node %d: %s", m->id, complaint);
+        for (uint64_t cursor = 0; (cursor = partition_scan(keys, 0, cursor, add_key, digests));) continue;
+        partition_hold(keys, old);
+    }
 }
 
 static void check_contained(const struct process *m, const struct buffer *some, const struct buffer *all)

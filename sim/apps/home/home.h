@@ -13,9 +13,9 @@
 #include "sim/apps/home/history.h"
 #include "sim/workload/app.h"
 
-/* The entry of the home log that the home is making, and the last one before its term. */
+/* The term in which the home writes, and the last entry before it. */
 struct home_place {
-    uint64_t term, index, base_term, base_index;
+    uint64_t term, base_term, base_index;
 };
 
 /* ---- for the nemesis; these also work without home keys ---- */

@@ -17,7 +17,6 @@
 #include "shard/shard.h"
 #include "sim/format.h"
 #include "sim/apps/reset.h"
-#include "store/home.h"
 
 #define PLACED_MS    20000
 #define COMPACTED_MS 90000 /* keys that were written by a wrong clock may expire late */
@@ -296,8 +295,8 @@ static void add_keys(struct key_count *sum, struct run *run, uint64_t holders, i
     struct key_count keys = {UINT64_MAX, 0};
     FOR_RUNNING(m, run) {
         if (!(holders & process_bit(m))) continue;
-        const uint64_t count = partition_keys(
-            partition < 0 ? &m->node->cluster->home.store->partition : m->node->partitions[partition], 0);
+        const struct partition *ordinary = m->node->partitions[partition];
+        const uint64_t count = partition_keys(ordinary, 0) + partition_keys(ordinary->sibling, 0);
         if (count < keys.least) keys.least = count;
         if (count > keys.most) keys.most = count;
     }
@@ -310,8 +309,6 @@ static struct key_count count_keys(struct run *run, uint64_t nodes)
 {
     const struct placement_map *map = process_map(first_of(run, nodes));
     struct key_count sum = {0};
-    const uint64_t listers = map->partitions[HOME_PARTITION].assigned; /* they count the home keys */
-    add_keys(&sum, run, nodes & listers ? nodes : listers, -1);
     for (int p = 0; p < (int)PARTITION_COUNT; p++) add_keys(&sum, run, map->partitions[p].assigned, p);
     return sum;
 }

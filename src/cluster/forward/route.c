@@ -115,6 +115,8 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
     if (uses_token(own, client->session, call->command)) return session_tokens_route(own, client, call);
     if (asks_home && client->session->flags & SESSION_PROXY) return hand_back(client);
     if (asks_home || (handler == cmd_wait && client->write_count)) return writes_wait(own, client, call);
+    if (handler == cmd_waitaof && !home_is_logged(own->shard))
+        return forward_retry(own, client->session, FORWARD_SOON_US);
     if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
         return lack_holder(own, client, call, LACKS_WRITES);
     if (handler == cmd_waitaof && client->write_count) return writes_wait(own, client, call);
@@ -357,6 +359,7 @@ static bool runs_at_once(const struct forward_shard *own, struct forward_client 
 static bool needs_far_write(const struct forward_shard *own, const struct session *session,
                             const struct forward_call *call)
 {
+    if (call->command->handler == cmd_waitaof && session->home_written) return true;
     if (LIKELY(!home_routes_has_far_write(own, session))) return false;
     return call->command->handler == cmd_wait || home_routes_lacks_write(own, session);
 }

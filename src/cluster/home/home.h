@@ -5,10 +5,11 @@
  *       ▲                   │ ring, lease ◀─ acknowledgements ─ ring, lease
  *       └──── committed ────┘
  *
- * Each atomic operation on the home keys (store/home.h) is one *entry* of the home log. A follower asks the
- * home for what comes after its own newest entry. It gets a stream if the home's ring has that entry. If its
- * last entries were never committed, it first gets a *patch* with the keys that they have changed. Failing
- * that, it gets a copy of all keys. lease/lease.h decides who the home is and what is committed.
+ * Atomic operations on the home keys (store/home.h) form the *entries* of the home log (shard/log.h). A
+ * follower asks the home for what comes after its own newest entry. It gets a stream if the home's ring has
+ * that entry. If its last entries were never committed, it first gets a *patch* with the keys that they have
+ * changed. Failing that, it gets a copy of all keys. lease/lease.h decides who the home is and what is
+ * committed.
  *
  * Invariants
  *  E1 Two nodes with the same mark have the same home keys, once they have applied what they received.
@@ -125,6 +126,7 @@ struct home_shared {
     _Atomic uint64_t reply_waiters; /* shards that hold replies back */
     _Atomic uint32_t closings;      /* of HOME_CLOSE; after the last entry has been sent */
     _Atomic uint32_t breaks;        /* the keys no longer match any mark, for lack of memory or a bad entry */
+    _Atomic uint64_t unflushed_bytes; /* of entries that wait for the lock of HOME_PARTITION */
     _Atomic uint64_t letters_done;
     _Atomic bool is_loaded; /* `loaded` is valid */
     struct home_mark loaded;
@@ -175,7 +177,7 @@ struct home_shared {
     struct home_view view;   /* home_patterns() reads it */
     _Atomic uint32_t shard_keys_versions[LOG_LANES_MAX]; /* that each shard uses */
 
-    struct home_store *store; /* for the holder of its lock */
+    struct home_store *store; /* see its locks */
     struct home_work *work;   /* cluster/home/shard/service.h */
 };
 

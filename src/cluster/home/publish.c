@@ -72,7 +72,9 @@ static void publish_route(struct cluster_thread *t)
     const uint64_t term = status->serving_term;
     const bool has_not_left = home_of_term(term ? term : own->last_home_term) == t->shared->node;
     const bool is_congested =
-        home_is_leading(status) && home_ring_bytes_after(&own->ring, status->committed) > HOME_WINDOW_BYTES;
+        home_is_leading(status) &&
+        home_ring_bytes_after(&own->ring, status->committed) + atomic_load(&home->unflushed_bytes) >
+            HOME_WINDOW_BYTES;
     const bool delays_stop = (home_is_leading(status) || has_not_left) &&
                              t->status->linked & (own->ring.newest.voters | own->streaming);
     if (is_congested != atomic_load(&home->is_congested)) atomic_store(&home->is_congested, is_congested);
@@ -126,6 +128,8 @@ void home_publish_status(struct cluster_thread *t)
     atomic_store_explicit(&home->is_used, is_used, memory_order_relaxed);
     atomic_store_explicit(&home->is_unheard, own->status->is_unheard && own->status->role == LEASE_FOLLOWER,
                           memory_order_relaxed);
+    const bool may_swap = atomic_load(&t->shared->protocol) >= PROTOCOL_0_4; /* 0.3.0 cannot undo one */
+    if (may_swap != atomic_load(&home->store->may_swap)) atomic_store(&home->store->may_swap, may_swap);
     publish_route(t);
     wholeness_step_home_keys(t);
 }

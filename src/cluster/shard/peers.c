@@ -115,7 +115,7 @@ static bool take_record(struct shard *shard, void *state, struct record *record)
 {
     struct peers_shard *own = state;
     const struct cluster_partition *part = &own->cluster->partitions[record->partition];
-    if (UNLIKELY(record->partition_index == HOME_INDEX)) {
+    if (UNLIKELY(record->partition_index != record->partition)) {
         home_take_record(shard, record);
         return false;
     }

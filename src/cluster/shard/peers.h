@@ -165,6 +165,8 @@ void peers_take_notice(struct peers_shard *own, const struct frame_batch *batch,
                        const struct frame_entry *entry);
 
 /* ---- eviction/shard/ranks.c ---- */
+/* Of a locked partition: the keys that may be evicted, now or by a later home. */
+struct partition *peers_ranked_keys(struct shard *shard, unsigned partition);
 void peers_want_ranks(struct peers_shard *own, unsigned partition); /* it has got keys of unknown use */
 void peers_want_counters(struct peers_shard *own);                  /* the node has caught up */
 void peers_defer_eviction(struct peers_shard *own);                 /* in each iteration */

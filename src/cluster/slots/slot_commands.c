@@ -37,9 +37,8 @@ static void walk_slot(const struct command_context *ctx, struct slot_walk *walk)
 {
     const unsigned partition = PARTITION_OF_SLOT(walk->slot);
     if (ctx->primary && !bitmap_has(ctx->primary, partition)) return;
-    KEYSPACE_EACH(each, ctx->partitions) {
+    KEYSPACE_EACH_IN(each, ctx->partitions, partition, partition + 1) {
         uint64_t cursor = 0;
-        if (each->id != partition && !partition_is_sibling(each)) continue;
         do cursor = partition_scan(keyspace_open(ctx->partitions, each), ctx->db, cursor, visit_key, walk);
         while (cursor && walk->found < walk->wanted);
     }

@@ -161,7 +161,8 @@ bool merge_begin(struct merge *merge, struct bitmap256 wanted)
         if (bitmap_has(&wanted, p) && !add_partition(merge, state, p)) return false;
     if (!bitmap_has(&wanted, HOME_PARTITION)) return true;
     const struct merge_options *options = &merge->options;
-    merge->last_home = home_store_create(options->databases, options->memory, options->limit_bytes);
+    merge->last_home =
+        home_store_create(options->databases, options->memory, options->limit_bytes, 0, PARTITION_COUNT);
     merge->replay->home.store = merge->last_home;
     return merge->last_home || lacks_memory(merge);
 }
@@ -307,8 +308,8 @@ uint64_t merge_count_keys(const struct merge *merge, unsigned partition)
     uint64_t keys = 0;
     for (unsigned db = 0; state && db < merge->options.databases; db++)
         keys += partition_keys(state->partitions[partition], (uint8_t)db);
-    for (unsigned db = 0; partition == HOME_PARTITION && merge->home && db < merge->options.databases; db++)
-        keys += partition_keys(&merge->home->partition, (uint8_t)db);
+    for (unsigned id = 0; partition == HOME_PARTITION && merge->home && id < PARTITION_COUNT; id++)
+        keys += partition_count_hint(&merge->home->partitions[id], false);
     return keys;
 }
 
@@ -356,15 +357,26 @@ static bool begin_partition(struct merge *merge, unsigned p)
     return true;
 }
 
+/* True: there may be more. */
+static bool export_home_keys(struct merge *merge)
+{
+    struct home_image *image = &merge->home_snapshot.image;
+    const uint64_t enough = image->bytes + EXPORT_BYTES;
+    while (image->bytes < enough && home_image_next(image) >= 0)
+        home_image_step(image, &merge->result[HOME_PARTITION]->env, EXPORT_BYTES);
+    home_snapshot_write(&merge->home_snapshot);
+    return home_image_next(image) >= 0;
+}
+
 bool merge_export(struct merge *merge, uint32_t run, struct buffer *out, bool *is_complete)
 {
     const unsigned p = merge->exported;
     end_replay(merge);
     if (!merge->blocks) append_to_snapshot(merge, run, LOG_BLOCK_BEGIN, SLICE(""), out);
     if (!merge->is_exporting && !begin_partition(merge, p)) return false;
-    struct home_snapshot *home = merge->home_snapshot.store ? &merge->home_snapshot : NULL;
-    const bool has_more = (home && home_snapshot_step(home, &merge->result[p]->env, EXPORT_BYTES)) ||
-                          journal_snapshot_step(&merge->snapshot, EXPORT_BYTES);
+    struct home_snapshot *home = merge->home_snapshot.stream ? &merge->home_snapshot : NULL;
+    const bool has_more =
+        (home && export_home_keys(merge)) || journal_snapshot_step(&merge->snapshot, EXPORT_BYTES);
     if (merge->snapshot.failed || (home && !has_more && !home_snapshot_finish(home)))
         return lacks_memory(merge);
     if (!has_more && p == LOG_LIBRARY_PARTITION &&

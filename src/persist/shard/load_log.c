@@ -27,6 +27,9 @@ static void *begin(struct shard *shard)
     r->replay.crdt = shard_node(shard)->crdt;
     r->replay.memory = shard_node(shard)->memory;
     r->replay.may_queue = true;
+    /* During a restore, shard 0 may be filling in `found`. */
+    if (!atomic_load(&shard_node(shard)->loading.is_held))
+        r->replay.home.end = shard_node(shard)->found->home_end;
     if (shard_index(shard) == 0) {
         r->replay.libraries = &shard_node(shard)->functions.sources;
         r->has_older_libraries = r->replay.libraries->live.count > 0;

@@ -111,10 +111,10 @@ void persist_write_dotted(struct shard *shard, uint16_t partition, enum dotted_o
     if (node->log) take_dotted(node, node->partitions[partition], op, SLICE(""), payload);
 }
 
-void persist_follow(struct shard *shard, const struct record *record)
+void persist_follow_images(struct shard *shard)
 {
     struct node *node = shard_node(shard);
-    if (node->log) own_state(shard)->wakes_log |= log_save_follow(node->log, node->saves, record);
+    if (node->log) own_state(shard)->wakes_log |= log_save_home_changes(node->log, node->saves);
 }
 
 static void take_sources(struct shard *shard, enum source_kind kind, uint64_t id)
@@ -509,6 +509,18 @@ static void wake_log(struct shard *shard)
 
 /* ---- images ---- */
 
+/* With HOME_PARTITION locked. False: somebody holds the other one. */
+static bool save_sibling(struct shard *shard, unsigned id)
+{
+    const struct node *node = shard_node(shard);
+    struct partition *partition = node->partitions[id];
+    if (id != HOME_PARTITION && !take_try(shard, partition) && !take_insist(shard, partition)) return false;
+    home_store_of(partition->sibling)->flush(shard_env(shard));
+    log_save_sibling(node->log, node->saves, shard_env(shard));
+    if (id != HOME_PARTITION) take_leave(shard, partition);
+    return true;
+}
+
 /* A partition of its share. False: somebody holds it, or the log has enough to write. */
 static bool save(struct shard *shard, struct partition *partition, uint32_t round, int64_t until_us,
                  int *slices)
@@ -516,9 +528,18 @@ static bool save(struct shard *shard, struct partition *partition, uint32_t roun
     struct log *log = shard_node(shard)->log;
     struct log_saves *saves = shard_node(shard)->saves;
     if (atomic_load(&log->epochs.bytes) > QUEUE_BYTES || !take_try(shard, partition)) return false;
+    bool is_free = true;
     /* While the number of shards changes, another one may have done it by now. */
     while (atomic_load(&saves->done[partition->id]) != round && *slices > 0 &&
            log_save_can_go_on(saves, partition)) {
+        const int sibling = partition->id == HOME_PARTITION ? log_save_next_sibling(saves) : -1;
+        if (sibling >= 0) {
+            is_free = save_sibling(shard, (unsigned)sibling);
+            *slices = io_monotonic_us(shard_io(shard)) < until_us ? *slices - 1 : 0;
+            /* What the flush has given to the WAL must be committed before the snapshot can end. */
+            if (!is_free || sibling == HOME_PARTITION) break;
+            continue;
+        }
         bool done = log_save_some(log, saves, partition, round);
         const int cost = saves->crdt && !done ? DOTTED_SLICE : 1;
         *slices = io_monotonic_us(shard_io(shard)) < until_us ? *slices - cost : 0;
@@ -526,7 +547,7 @@ static bool save(struct shard *shard, struct partition *partition, uint32_t roun
     }
     take_leave(shard, partition);
     own_state(shard)->wakes_log = true;
-    return true;
+    return is_free;
 }
 
 static void save_some(struct shard *shard, struct persist_shard *own)
@@ -735,6 +756,7 @@ static bool find_data(struct node *node, const struct config *config, struct io 
     }
     /* A power failure during a restore can leave any of its segments, and the archive has the snapshot. */
     if (!is_sound) return found->trouble == LOG_NO_SNAPSHOT && config->archive_url.len;
+    if (config->cluster_node_id) log_find_home_end(io, found);
     if (found->cut_bytes || found->dropped) {
         char line[200];
         snprintf(line, sizeof line, "Discarded the last %llu bytes of the WAL%s: %s",

@@ -98,7 +98,7 @@ struct bitmap256 persist_uncommitted(const struct shard *shard);
 
 /* For a service that encodes changes itself. It holds the partition, and has not committed the operation. */
 void persist_write_dotted(struct shard *shard, uint16_t partition, enum dotted_op op, struct slice payload);
-void persist_follow(struct shard *shard, const struct record *record); /* for a snapshot under way */
+void persist_follow_images(struct shard *shard); /* a snapshot under way may have got more of the home keys */
 
 #define PERSIST_NO_STOP "ERR Errors trying to SHUTDOWN. Check logs."
 #define PERSIST_NO_LOG  "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."

@@ -3,6 +3,8 @@
 
 #include "store/mutate/mutate.h"
 
+#define BATCH_RECORDS 16 /* whose keys are prefetched together */
+
 void home_mark_write(struct buffer *out, const struct home_mark *mark)
 {
     write_word(out, mark->group);
@@ -50,47 +52,115 @@ struct home_entry home_entry_of_state(const struct home_store *store)
     return (struct home_entry){.mark = store->mark, .settings = settings};
 }
 
-static bool is_wanted(const struct record *record, const struct bitmap256 *wanted)
+bool home_entry_apply_head(struct home_store *store, const struct home_entry *entry)
 {
-    return !wanted || record->op == RECORD_FLUSH || bitmap_has(wanted, partition_of_key(record->key));
-}
-
-enum apply_result home_records_apply(struct home_store *store, struct slice records,
-                                     const struct bitmap256 *wanted)
-{
-    struct applier applier; /* marks order the entries, so the records' own numbers are ignored */
-    while (records.len) {
-        struct record record;
-        const int64_t used = record_decode((const uint8_t *)records.ptr, records.len, &record);
-        if (used <= 0 || record.partition != HOME_PARTITION || !record.sequence) return APPLY_CORRUPT;
-        records = (struct slice){records.ptr + used, records.len - (size_t)used};
-        if (!is_wanted(&record, wanted)) continue;
-        applier_start(&applier, HOME_PARTITION, record.sequence - 1);
-        const enum apply_result result = record_apply(&applier, &store->partition, &record);
-        if (result != APPLY_DONE) return result;
-    }
-    return APPLY_DONE;
-}
-
-enum apply_result home_entry_apply(struct home_store *store, const struct home_entry *entry,
-                                   const struct bitmap256 *wanted)
-{
-    const enum apply_result result = home_records_apply(store, entry->records, wanted);
-    if (result != APPLY_DONE) return result;
     if (entry->settings.ptr) {
         buffer_clear(&store->settings);
         buffer_append(&store->settings, entry->settings.ptr, entry->settings.len);
-        if (store->settings.failed) return APPLY_NO_MEMORY;
+        if (store->settings.failed) return false;
     }
     store->mark = entry->mark;
-    return APPLY_DONE;
+    return true;
+}
+
+/* ---- records ---- */
+
+/* Siblings are flushed in ascending order, and an empty one emits nothing. */
+bool home_record_is_repeated(struct home_store *store, const struct record *record, uint8_t db)
+{
+    if (record->op == RECORD_SWAP) return record->partition != 0;
+    for (unsigned id = record->partition + 1U; record->op == RECORD_FLUSH && id < store->end; id++)
+        if (partition_keys(&store->partitions[id], db)) return true;
+    return false;
+}
+
+void home_record_write(struct buffer *out, const struct record *record)
+{
+    struct record named = *record;
+    named.partition = HOME_PARTITION;
+    if (!out->failed && buffer_room(out, record_size_max(&named)))
+        out->at += record_encode(&named, (uint8_t *)out->at);
+}
+
+/* Gives the record its sibling's ID. False: it is malformed. */
+static bool take_record(struct slice *records, struct record *record)
+{
+    const int64_t used = record_decode((const uint8_t *)records->ptr, records->len, record);
+    if (used <= 0 || record->partition != HOME_PARTITION || !record->sequence) return false;
+    *records = (struct slice){records->ptr + used, records->len - (size_t)used};
+    record->partition = partition_of_key(record->key);
+    return true;
+}
+
+struct bitmap256 home_records_partitions(struct slice records)
+{
+    struct bitmap256 partitions = {0};
+    for (struct record record; records.len && take_record(&records, &record);) {
+        if (home_record_is_of_all(&record)) return bitmap_all();
+        bitmap_add(&partitions, record.partition);
+    }
+    return partitions;
+}
+
+static enum apply_result apply_to(const struct home_share *share, unsigned id, struct record *record)
+{
+    struct applier applier; /* marks order the entries, so the records' own numbers are ignored */
+    record->partition = (uint16_t)id;
+    applier_start(&applier, record->partition, record->sequence - 1);
+    return record_apply(&applier, home_store_open(share->store, id, share->env), record);
+}
+
+static enum apply_result apply(const struct home_share *share, struct record *record)
+{
+    if (!home_record_is_of_all(record)) return apply_to(share, record->partition, record);
+    enum apply_result result = APPLY_DONE;
+    for (unsigned id = share->first; id < share->end && result == APPLY_DONE; id++)
+        result = apply_to(share, id, record);
+    return result;
+}
+
+enum apply_result home_records_apply(const struct home_share *share, struct slice records)
+{
+    enum apply_result result = APPLY_DONE;
+    while (records.len && result == APPLY_DONE) {
+        struct record batch[BATCH_RECORDS];
+        struct key_lookup lookups[BATCH_RECORDS];
+        size_t count = 0;
+        size_t keys = 0;
+        while (records.len && count < BATCH_RECORDS) {
+            struct record *record = &batch[count];
+            if (!take_record(&records, record)) return APPLY_CORRUPT;
+            const unsigned id = record->partition;
+            const bool is_of_key = !home_record_is_of_all(record);
+            if (is_of_key && (id < share->first || id >= share->end)) continue;
+            if (is_of_key)
+                keys +=
+                    record_find_lookup(home_store_open(share->store, id, share->env), record, &lookups[keys]);
+            count++;
+        }
+        partition_prefetch_keys(lookups, keys);
+        for (size_t i = 0; i < count && result == APPLY_DONE; i++) result = apply(share, &batch[i]);
+    }
+    return result;
+}
+
+static void restore_order(const struct home_share *share)
+{
+    const struct partition *model = &share->store->partitions[share->first];
+    for (unsigned db = 0; db < model->databases; db++) {
+        unsigned other = db;
+        while (model->keyspace_of_db[other] != db) other++;
+        for (unsigned id = share->first; other != db && id < share->end; id++)
+            mutate_swap_databases(home_store_open(share->store, id, share->env), (uint8_t)db, (uint8_t)other);
+    }
 }
 
 /* A flush makes Redis replicas of this node sync again, so an empty database is left alone. */
-void home_store_clear(struct home_store *store)
+void home_share_clear(const struct home_share *share)
 {
-    struct partition *partition = &store->partition;
-    store->mark = (struct home_mark){0};
-    for (unsigned db = 0; db < partition->databases; db++)
-        if (partition_keys(partition, (uint8_t)db)) mutate_flush(partition, (uint8_t)db);
+    for (unsigned id = share->first; id < share->end; id++)
+        for (unsigned db = 0; db < share->store->partitions[id].databases; db++)
+            if (partition_keys(&share->store->partitions[id], (uint8_t)db))
+                mutate_flush(home_store_open(share->store, id, share->env), (uint8_t)db);
+    restore_order(share);
 }

@@ -3,7 +3,10 @@
  *     entry   mark | has settings u8 | [ settings, with their length ] | change records
  *     mark    group u64 | term u64 | index | voters | voters' index        without a width: varints
  *
- * No I/O. Whoever applies one holds the store's partition. Tests: test/blackbox/home/home_storage_test.py. */
+ * An entry has one or more whole operations. Its records all name HOME_PARTITION: a key's name says which
+ * sibling has it, and a flush or swap is of all siblings.
+ *
+ * No I/O. Whoever applies records holds their partitions. Tests: test/blackbox/home/home_storage_test.py. */
 #ifndef WEFT_PERSIST_WAL_HOME_ENTRY_H
 #define WEFT_PERSIST_WAL_HOME_ENTRY_H
 
@@ -25,13 +28,31 @@ bool home_entry_read(struct slice bytes, struct home_entry *entry); /* false: it
 /* The entry that ends a copy or a snapshot: the store's mark and settings, and no records. */
 struct home_entry home_entry_of_state(const struct home_store *store);
 
-/* `wanted` has the ordinary partitions whose key names count; NULL: all. After a failure the store has a part
- * of the records, and its old mark. */
-enum apply_result home_records_apply(struct home_store *store, struct slice records,
-                                     const struct bitmap256 *wanted);
-enum apply_result home_entry_apply(struct home_store *store, const struct home_entry *entry,
-                                   const struct bitmap256 *wanted);
-/* Deletes the keys and the mark, before a copy. */
-void home_store_clear(struct home_store *store);
+/* Makes the entry's mark and settings the store's. False: no memory. */
+bool home_entry_apply_head(struct home_store *store, const struct home_entry *entry);
+
+/* ---- records ---- */
+
+static inline bool home_record_is_of_all(const struct record *record)
+{
+    return record->op == RECORD_FLUSH || record->op == RECORD_SWAP;
+}
+
+/* Each sibling emits a flush or swap. True if this one's is not the one that stands for them all. */
+bool home_record_is_repeated(struct home_store *store, const struct record *record, uint8_t db);
+void home_record_write(struct buffer *out, const struct record *record);
+struct bitmap256 home_records_partitions(struct slice records); /* that they change */
+
+/* The siblings that a reader applies records to. It passes over the others' records. */
+struct home_share {
+    struct home_store *store;
+    struct store_env *env;
+    unsigned first, end;
+};
+
+/* After a failure the store has a part of the records. */
+enum apply_result home_records_apply(const struct home_share *share, struct slice records);
+/* Deletes the keys and puts the databases back in their order, before a copy. */
+void home_share_clear(const struct home_share *share);
 
 #endif

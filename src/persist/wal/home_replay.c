@@ -4,10 +4,59 @@
 #include <stdlib.h>
 
 #include "persist/wal/home_entry.h"
+#include "record/block.h"
+#include "script/source_record.h"
 #include "store/rdb/rdb_entry.h"
 
 #define RECENT_BYTES (8U << 20)  /* in each of the store's two buffers, and one more entry */
 #define ENTRY_BYTES  (64U << 20) /* a larger one leaves a gap */
+
+/* ---- looking ahead ---- */
+
+struct segment_scan {
+    struct home_end *end;
+    bool has_home_records, has_others;
+};
+
+static void scan_records(struct segment_scan *scan, const uint8_t *at, const uint8_t *end)
+{
+    struct dotted_record record;
+    struct script_source library;
+    while (at < end) {
+        struct home_entry entry;
+        const size_t len = dotted_decode(at, (size_t)(end - at), &record);
+        const size_t library_len = len ? 0 : source_record_decode(at, (size_t)(end - at), &library);
+        const bool is_of_home = len && dotted_op_is_of_home(record.op);
+        scan->has_home_records |= is_of_home;
+        scan->has_others |= !is_of_home;
+        if (!len && !library_len) return; /* they are not a member's */
+        at += len + library_len;
+        if (!is_of_home || record.op != DOTTED_HOME_ENTRY || !home_entry_read(record.body, &entry)) continue;
+        if (entry.mark.term && record.sequence > scan->end->sequence)
+            *scan->end = (struct home_end){true, record.sequence};
+    }
+}
+
+/* It gives up at a segment that has only other records, so that no start reads a whole WAL twice. */
+bool home_replay_find_end(struct home_end *end, struct slice blocks)
+{
+    struct segment_scan scan = {.end = end};
+    const uint8_t *at = (const uint8_t *)blocks.ptr;
+    for (size_t left = blocks.len; left >= sizeof(struct log_block);) {
+        struct log_block block;
+        memcpy(&block, at, sizeof block);
+        left -= sizeof block;
+        at += sizeof block;
+        /* The replay will refuse it. */
+        if (block.magic != LOG_BLOCK_MAGIC || block.bytes > left) return false;
+        if (block.kind == LOG_BLOCK_UNITS) scan_records(&scan, at, at + block.bytes);
+        left -= block.bytes;
+        at += block.bytes;
+    }
+    return !end->is_known && (scan.has_home_records || !scan.has_others);
+}
+
+/* ---- records ---- */
 
 /* From these a member that has become the home serves the others, which may be a few entries behind. */
 static void keep_recent(struct home_store *store, struct slice entry)
@@ -21,54 +70,81 @@ static void keep_recent(struct home_store *store, struct slice entry)
     write_string(&store->recent[1], entry);
 }
 
-/* A store without a mark has nothing to lose, and takes the records at once. */
-static void begin_switch(struct home_replay *replay, bool clears)
+/* One reader keeps what the store has besides its keys. */
+static bool has_state(const struct home_replay *replay, const struct home_share *share)
 {
-    struct home_store *store = replay->store;
-    buffer_clear(&replay->switched);
-    store->has_torn_switch = store->mark.term != 0;
-    if (store->mark.term)
-        replay->switching = clears ? HOME_SWITCHES_ALL : HOME_SWITCHES_SOME;
-    else if (clears)
-        home_store_clear(store);
+    return !replay->is_private && share->end == PARTITION_COUNT;
 }
 
-static enum apply_result end_switch(struct home_replay *replay, const struct bitmap256 *wanted)
+/* The old keys are freed first, so that the memory never has both states. */
+static void clear(const struct home_share *share)
 {
-    struct home_store *store = replay->store;
-    if (replay->switching == HOME_SWITCHES_ALL) home_store_clear(store);
-    const enum apply_result result = home_records_apply(store, buffer_contents(&replay->switched), wanted);
-    buffer_free(&replay->switched);
+    home_share_clear(share);
+    for (unsigned id = share->first; id < share->end; id++)
+        while (partition_free_some(home_store_open(share->store, id, share->env), UINT32_MAX)) continue;
+}
+
+static void give_up_state(struct home_replay *replay, const struct home_share *share, bool clears)
+{
+    struct home_store *store = share->store;
+    if (clears) clear(share);
+    replay->has_mark = false;
+    replay->switching = HOME_NO_SWITCH;
+    if (!has_state(replay, share)) return;
+    store->mark = (struct home_mark){0};
+    store->has_torn_switch = false;
     buffer_clear(&store->recent[0]);
     buffer_clear(&store->recent[1]);
-    replay->switching = HOME_NO_SWITCH;
-    store->has_torn_switch = false;
+}
+
+/* A store without a mark has nothing to lose. A torn switch that a later entry follows does no harm either:
+ * the node has then logged all its keys again. */
+static void begin_switch(struct home_replay *replay, const struct home_share *share, uint64_t sequence,
+                         bool clears)
+{
+    buffer_clear(&replay->switched);
+    if (!replay->has_mark || (replay->end.is_known && sequence < replay->end.sequence)) {
+        give_up_state(replay, share, clears);
+        return;
+    }
+    replay->switching = clears ? HOME_SWITCH_KEEPS_ALL : HOME_SWITCH_KEEPS_SOME;
+    if (replay->end.is_known) replay->switching = HOME_SWITCH_IS_SKIPPED;
+    if (has_state(replay, share)) share->store->has_torn_switch = true;
+}
+
+static enum apply_result end_switch(struct home_replay *replay, const struct home_share *share)
+{
+    if (replay->switching == HOME_SWITCH_IS_SKIPPED) return APPLY_CORRUPT; /* the files have changed */
+    give_up_state(replay, share, replay->switching == HOME_SWITCH_KEEPS_ALL);
+    const enum apply_result result = home_records_apply(share, buffer_contents(&replay->switched));
+    buffer_free(&replay->switched);
     return result;
 }
 
-static enum apply_result apply_entry(struct home_replay *replay, struct slice bytes,
-                                     const struct bitmap256 *wanted)
+static enum apply_result apply_entry(struct home_replay *replay, const struct home_share *share,
+                                     const struct dotted_record *record)
 {
     struct home_entry entry;
-    if (!home_entry_read(bytes, &entry)) return APPLY_CORRUPT;
-    if (!entry.mark.term && replay->store->mark.term) {
-        begin_switch(replay, false);
+    if (!home_entry_read(record->body, &entry)) return APPLY_CORRUPT;
+    if (!entry.mark.term && replay->has_mark) {
+        begin_switch(replay, share, record->sequence, false);
         return APPLY_DONE;
     }
-    const enum apply_result result = replay->switching ? end_switch(replay, wanted) : APPLY_DONE;
-    if (!replay->is_private && bytes.len <= ENTRY_BYTES) keep_recent(replay->store, bytes);
-    return result == APPLY_DONE ? home_entry_apply(replay->store, &entry, wanted) : result;
+    enum apply_result result = replay->switching ? end_switch(replay, share) : APPLY_DONE;
+    if (result == APPLY_DONE) result = home_records_apply(share, entry.records);
+    replay->has_mark = entry.mark.term != 0;
+    if (result != APPLY_DONE || !has_state(replay, share)) return result;
+    if (record->body.len <= ENTRY_BYTES) keep_recent(share->store, record->body);
+    return home_entry_apply_head(share->store, &entry) ? APPLY_DONE : APPLY_NO_MEMORY;
 }
 
-static enum apply_result apply(struct home_replay *replay, const struct dotted_record *record,
-                               const struct bitmap256 *wanted)
+static enum apply_result apply(struct home_replay *replay, const struct home_share *share,
+                               const struct dotted_record *record)
 {
-    if (record->op == DOTTED_HOME_ENTRY) return apply_entry(replay, record->body, wanted);
-    if (record->op == DOTTED_HOME_CLEAR) {
-        begin_switch(replay, true);
-        return APPLY_DONE;
-    }
-    if (!replay->switching) return home_records_apply(replay->store, record->body, wanted);
+    if (record->op == DOTTED_HOME_ENTRY) return apply_entry(replay, share, record);
+    if (record->op == DOTTED_HOME_CLEAR) begin_switch(replay, share, record->sequence, true);
+    if (record->op == DOTTED_HOME_CLEAR || replay->switching == HOME_SWITCH_IS_SKIPPED) return APPLY_DONE;
+    if (!replay->switching) return home_records_apply(share, record->body);
     buffer_append(&replay->switched, record->body.ptr, record->body.len);
     return replay->switched.failed ? APPLY_NO_MEMORY : APPLY_DONE;
 }
@@ -77,18 +153,20 @@ enum apply_result home_replay_apply(struct home_replay *replay, const struct hom
                                     const struct dotted_record *record)
 {
     if (record->partition != HOME_PARTITION) return APPLY_CORRUPT;
-    const struct partition *model = place->partitions[place->folds ? place->first : HOME_PARTITION];
+    if (place->first == place->end) return APPLY_DONE;
+    const struct partition *model = place->partitions[place->folds ? place->first : place->end - 1];
     if (model->sibling) replay->store = home_store_of(model->sibling);
     if (!replay->store) {
         if (!place->folds) return APPLY_DONE;
-        replay->store = home_store_create(model->databases, place->memory, model->limit_bytes);
+        replay->store =
+            home_store_create(model->databases, place->memory, model->limit_bytes, place->first, place->end);
         replay->is_private = replay->store != NULL;
-        for (unsigned p = place->first; p < place->end; p++) bitmap_add(&replay->wanted, p);
     }
     if (!replay->store) return APPLY_NO_MEMORY;
-    home_store_open(replay->store, model->env);
-    return apply(replay, record, replay->is_private ? &replay->wanted : NULL);
+    return apply(replay, &(struct home_share){replay->store, model->env, place->first, place->end}, record);
 }
+
+/* ---- folding ---- */
 
 struct fold {
     struct partition *const *partitions;
@@ -112,15 +190,28 @@ static void fold_key(void *context, struct entry *entry)
 
 bool home_replay_fold(struct home_replay *replay, const struct home_replay_place *place)
 {
-    struct partition *home = home_store_open(replay->store, place->partitions[place->first]->env);
+    struct home_store *store = replay->store;
     struct fold fold = {.partitions = place->partitions};
-    for (unsigned db = 0; db < home->databases; db++) {
-        uint64_t cursor = 0;
-        do cursor = partition_scan(home, (uint8_t)db, cursor, fold_key, &fold);
-        while (cursor && !fold.failed);
+    for (; store->first < store->end && !fold.failed; home_store_drop_first(store)) {
+        struct partition *sibling =
+            home_store_open(store, store->first, place->partitions[place->first]->env);
+        for (unsigned db = 0; db < sibling->databases; db++) {
+            uint64_t cursor = 0;
+            do cursor = partition_scan(sibling, (uint8_t)db, cursor, fold_key, &fold);
+            while (cursor && !fold.failed);
+        }
     }
     home_replay_free(replay);
     return !fold.failed;
+}
+
+uint64_t home_replay_count_keys(const struct home_replay *replay)
+{
+    uint64_t keys = 0;
+    if (!replay->is_private) return 0;
+    for (unsigned id = replay->store->first; id < replay->store->end; id++)
+        keys += partition_count_hint(&replay->store->partitions[id], false);
+    return keys;
 }
 
 void home_replay_free(struct home_replay *replay)

@@ -1,28 +1,41 @@
 /* Reading the home keys from a member's snapshot and WAL, where they are dotted records of HOME_PARTITION.
  *
- * A member reads them into its own store. Any other reader has no home, and *folds* them: it collects those
- * whose names belong to its partitions in a private store, and in the end makes them ordinary keys.
+ * Each reader goes through all these records, and applies those of its own partitions. A member has siblings
+ * for them. Any other reader has no home, and *folds* them: it collects them in a private store, and in the
+ * end makes them ordinary keys.
  *
  * A copy replaces a whole state in one step, although it takes many records. Such a *switch* begins with
- * HOME_CLEAR, or with an entry without a mark if the other keys stay, and ends with the next entry. Its
- * records are kept until then, so a WAL that ends in between yields the earlier state.
+ * HOME_CLEAR, or with an entry without a mark if the other keys stay, and ends with the next entry. A WAL
+ * that ends in between has to yield the earlier state. A reader that knows where the files' last entry is
+ * applies or skips a switch at once. One that gets them as a stream keeps its records until its end.
  *
- * One thread, which holds the partitions. Tests: test/blackbox/home/home_storage_test.py. */
+ * One thread, which holds the partitions. Tests: test/unit/persist/home_replay_test.c,
+ * test/blackbox/home/home_storage_test.py. */
 #ifndef WEFT_PERSIST_WAL_HOME_REPLAY_H
 #define WEFT_PERSIST_WAL_HOME_REPLAY_H
 
-#include "base/bitmap.h"
 #include "record/dotted.h"
 #include "store/home.h"
 #include "store/replay/apply.h"
+
+enum home_switch {
+    HOME_NO_SWITCH,
+    HOME_SWITCH_IS_SKIPPED,
+    HOME_SWITCH_KEEPS_SOME, /* these two keep its records: of a patch, or of a copy */
+    HOME_SWITCH_KEEPS_ALL,
+};
 
 /* All zeros: a member reads them into its keyspace, and any other reader folds them. */
 struct home_replay {
     struct home_store *store; /* the caller's, or the private one once there is a record */
     bool is_private, is_skipped;
-    struct bitmap256 wanted; /* the private store's partitions */
-    enum { HOME_NO_SWITCH, HOME_SWITCHES_SOME, HOME_SWITCHES_ALL } switching;
-    struct buffer switched; /* the records of that switch */
+    struct home_end {
+        bool is_known;
+        uint64_t sequence; /* of the last entry with a mark in the WAL's segments; 0: they have none */
+    } end;
+    bool has_mark; /* the keys are a whole state */
+    enum home_switch switching;
+    struct buffer switched;
 };
 
 /* The reader's ordinary partitions. */
@@ -38,10 +51,15 @@ static inline bool dotted_op_is_of_home(enum dotted_op op)
     return op >= DOTTED_HOME_ENTRY && op <= DOTTED_HOME_CLEAR;
 }
 
+/* Looks for the files' last entry in a part of their records. Call it for the WAL's segments from the last
+ * one back, with the blocks of each, for as long as it returns true. */
+bool home_replay_find_end(struct home_end *end, struct slice blocks);
+
 enum apply_result home_replay_apply(struct home_replay *replay, const struct home_replay_place *place,
                                     const struct dotted_record *record);
 /* Of a private store. A home key replaces an ordinary one of its name. False: no memory. */
 bool home_replay_fold(struct home_replay *replay, const struct home_replay_place *place);
+uint64_t home_replay_count_keys(const struct home_replay *replay); /* of a private store */
 void home_replay_free(struct home_replay *replay);
 
 #endif

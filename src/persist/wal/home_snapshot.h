@@ -6,22 +6,19 @@
 #define WEFT_PERSIST_WAL_HOME_SNAPSHOT_H
 
 #include "crdt/journal/snapshot.h"
-#include "store/home.h"
-#include "store/replay/image.h"
+#include "persist/wal/home_image.h"
 
 /* Must not be moved. All zeros: there is none. */
+/* All zeros: there is none. */
 struct home_snapshot {
-    struct home_store *store;
+    struct home_image image; /* its steps are the user's */
     struct journal_snapshot *stream;
-    struct image image; /* must follow each change of the home keys, up to the finish */
-    struct buffer records;
 };
 
 void home_snapshot_begin(struct home_snapshot *snapshot, struct home_store *store,
                          struct journal_snapshot *stream);
-/* Between atomic operations: writes about `bytes`. True: there is more. */
-bool home_snapshot_step(struct home_snapshot *snapshot, struct store_env *env, uint64_t bytes);
-/* After the stream's last step. False: there was no memory, now or earlier. */
+void home_snapshot_write(struct home_snapshot *snapshot); /* the records that the image has by now */
+/* The image is complete. False: no memory, now or earlier. */
 bool home_snapshot_finish(struct home_snapshot *snapshot);
 void home_snapshot_end(struct home_snapshot *snapshot);
 

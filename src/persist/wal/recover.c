@@ -306,6 +306,21 @@ bool log_find_place(struct io *io, const char *folder, const struct log_place *p
     return good;
 }
 
+/* If a segment cannot be read, the load says so. */
+void log_find_home_end(struct io *io, struct log_found *found)
+{
+    bool looks_on = found->count > 0;
+    for (size_t i = found->count - 1; i > 0 && looks_on; i--) {
+        int error;
+        size_t len = 0;
+        char *data = io_file_load(io, found->files[i].path, SIZE_MAX / 2, &len, &error);
+        if (found->files[i].bytes && found->files[i].bytes < len) len = found->files[i].bytes;
+        looks_on = data && home_replay_find_end(&found->home_end, (struct slice){data, len});
+        free(data);
+    }
+    found->home_end.is_known |= looks_on;
+}
+
 void log_found_free(struct log_found *found)
 {
     for (size_t i = 0; i < found->count; i++) free(found->files[i].path);
@@ -333,10 +348,13 @@ static bool folds_home(const struct log_replay *replay)
     return !replay->crdt && !replay->home.is_skipped;
 }
 
-/* Any partition may get some of the home keys that are folded. */
+/* Each partition gets some of the home keys, which are all in the records of one. */
 bool log_replay_reads(const struct log_replay *replay, unsigned partition)
 {
-    return is_wanted(replay, partition) || (partition == HOME_PARTITION && folds_home(replay));
+    if (is_wanted(replay, partition)) return true;
+    if (partition != HOME_PARTITION) return false;
+    return folds_home(replay) ||
+           (is_wanted(replay, replay->first) && replay->partitions[replay->first]->sibling);
 }
 
 static struct home_replay_place home_place(const struct log_replay *replay)
@@ -632,7 +650,7 @@ bool log_replay_finish(struct log_replay *replay, char reason[LOG_REASON_MAX])
 
 uint64_t log_replay_count_keys(const struct log_replay *replay)
 {
-    uint64_t keys = replay->home.is_private ? partition_count_hint(&replay->home.store->partition, false) : 0;
+    uint64_t keys = home_replay_count_keys(&replay->home);
     KEYSPACE_EACH_IN(partition, replay->partitions, replay->first, replay->end)
         for (unsigned db = 0; db < partition->databases; db++) keys += partition_keys(partition, (uint8_t)db);
     return keys;

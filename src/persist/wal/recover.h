@@ -38,6 +38,7 @@ struct log_found {
     } * files;          /* the image, then the segments; malloc'ed */
     size_t count;
     struct log_place place;
+    struct home_end home_end; /* for the replay of a cluster member */
     enum log_trouble trouble;
     bool has_orphans;   /* no snapshot, but segments with changes (orphans.h) */
     bool is_share;      /* what was loaded, perhaps an RDB file, is only a share of a cluster's keys */
@@ -57,6 +58,8 @@ struct log_found {
  * left out. */
 bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *found,
               char reason[LOG_REASON_MAX]);
+/* Sets `home_end`. It reads segments whole, so call it before the keys are loaded. */
+void log_find_home_end(struct io *io, struct log_found *found);
 void log_found_free(struct log_found *found);
 /* What to do about a file that cannot be read, to follow strerror(-error); perhaps "". */
 const char *log_read_advice(int error);

@@ -54,7 +54,7 @@ static struct log_save *begin(struct log *log, struct log_saves *saves, struct p
         journal_snapshot_begin(&save->dotted, saves->crdt, partition->id, &log->epochs, &save->chunks);
     else
         image_begin(&save->image, partition, take, save);
-    if (partition->sibling)
+    if (partition->id == HOME_PARTITION && partition->sibling)
         home_snapshot_begin(&save->home, home_store_of(partition->sibling), &save->dotted);
     saves->under_way[partition->id] = save;
     return save;
@@ -82,7 +82,7 @@ static bool send(struct log_save *save, bool is_last)
 static bool finish(const struct log_saves *saves, struct log_save *save)
 {
     if (!saves->crdt) save->failed |= !image_tell_heard(&save->image);
-    if (save->home.store) save->failed |= !home_snapshot_finish(&save->home);
+    if (save->home.stream) save->failed |= !home_snapshot_finish(&save->home);
     if (save->partition == LOG_LIBRARY_PARTITION && saves->libraries)
         save->failed |= !source_records_write(saves->libraries, 0, &save->log->epochs, &save->chunks);
     if (save->failed) return false;
@@ -101,10 +101,10 @@ static bool finish(const struct log_saves *saves, struct log_save *save)
     return true;
 }
 
-static bool write_some(const struct log_saves *saves, struct log_save *save, struct store_env *env)
+static bool write_some(const struct log_saves *saves, struct log_save *save)
 {
     if (!saves->crdt) return image_some(&save->image, LIMIT(image_bytes));
-    if (save->home.store && home_snapshot_step(&save->home, env, LIMIT(image_bytes))) return true;
+    if (save->home.stream && home_image_next(&save->home.image) >= 0) return true;
     bool more = journal_snapshot_step(&save->dotted, LIMIT(image_bytes));
     save->failed |= save->dotted.failed;
     return more;
@@ -113,7 +113,7 @@ static bool write_some(const struct log_saves *saves, struct log_save *save, str
 bool log_save_some(struct log *log, struct log_saves *saves, struct partition *partition, uint32_t round)
 {
     struct log_save *save = begin(log, saves, partition, round);
-    bool more = save && write_some(saves, save, partition->env);
+    bool more = save && write_some(saves, save);
     if (!save || save->failed || (!more && !finish(saves, save))) {
         atomic_store(&log->image_broken, true);
     } else if (more) {
@@ -138,8 +138,29 @@ bool log_save_tell(struct log *log, struct log_saves *saves, const struct record
         end(log, saves, record->partition);
         return false;
     }
-    if (!MUTANT(image_misses_changes))
-        image_follow(record->partition_index == HOME_INDEX ? &save->home.image : &save->image, record);
+    if (!MUTANT(image_misses_changes)) image_follow(&save->image, record);
+    return send(save, false);
+}
+
+int log_save_next_sibling(const struct log_saves *saves)
+{
+    const struct log_save *save = saves->under_way[HOME_PARTITION];
+    return save && save->home.stream ? home_image_next(&save->home.image) : -1;
+}
+
+void log_save_sibling(struct log *log, struct log_saves *saves, struct store_env *env)
+{
+    struct log_save *save = saves->under_way[HOME_PARTITION];
+    if (save) home_image_step(&save->home.image, env, LIMIT(image_bytes)); /* the flush may have dropped it */
+    log_save_home_changes(log, saves);
+}
+
+bool log_save_home_changes(struct log *log, struct log_saves *saves)
+{
+    log_save_drop_if_over(log, saves, HOME_PARTITION);
+    struct log_save *save = saves->under_way[HOME_PARTITION];
+    if (!save) return false;
+    home_snapshot_write(&save->home);
     return send(save, false);
 }
 

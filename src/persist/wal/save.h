@@ -31,10 +31,18 @@ static inline bool log_save_follow(struct log *log, struct log_saves *saves, con
 {
     return UNLIKELY(saves->under_way[record->partition] != NULL) && log_save_tell(log, saves, record);
 }
+/* The home keys come first in the part of HOME_PARTITION, which the caller of these three holds. Returns the
+ * partition whose sibling is next; -1: none is. */
+int log_save_next_sibling(const struct log_saves *saves);
+/* That partition is locked too, and the store has been flushed since. */
+void log_save_sibling(struct log *log, struct log_saves *saves, struct store_env *env);
+bool log_save_home_changes(struct log *log, struct log_saves *saves); /* returns like log_save_tell() */
 /* Between atomic operations: may log_save_some() be called? */
 static inline bool log_save_can_go_on(const struct log_saves *saves, const struct partition *partition)
 {
-    if (partition->sibling && home_store_of(partition->sibling)->is_switching) return false;
+    if (partition->id == HOME_PARTITION && partition->sibling &&
+        home_store_of(partition->sibling)->is_switching)
+        return false;
     return !partition_is_cut(partition) && !saves->journals[partition->id].is_repairing;
 }
 /* Frees the partition's part of a snapshot that has been given up, if there is one. */

@@ -26,7 +26,7 @@ static struct feed_unit *open_unit(struct shard *shard, struct followers *all)
 static bool is_in_wrong_place(struct shard *shard, const struct record *record)
 {
     const struct home_keys *keys = shard_context(shard)->home_keys;
-    const bool is_home = record->partition_index == HOME_INDEX;
+    const bool is_home = record->partition_index != record->partition;
     if (LIKELY(!keys && !is_home) || record->op == RECORD_FLUSH || record->op == RECORD_SWAP) return false;
     const enum key_class class = home_keys_classify(keys, record->key);
     if (is_home == ((class & KEY_ENTERS_HOME) != 0)) return false;
@@ -41,7 +41,7 @@ static void clear_new_place(struct shard *shard, struct feed_unit *unit, const s
     if (LIKELY((record->flags & (RECORD_CREATES | RECORD_PART)) != RECORD_CREATES) || env->like ||
         !env->changed)
         return;
-    if (record->partition_index == HOME_INDEX
+    if (record->partition_index != record->partition
             ? record->op == RECORD_KEY_STORE
             : home_keys_classify(shard_context(shard)->home_keys, record->key) == KEY_LEAVES_HOME)
         feed_unit_say(unit, env->changed->key.db, (struct slice[]){SLICE("DEL"), record->key}, 2);

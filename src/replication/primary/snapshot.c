@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "io/blocking.h"
-#include "store/home.h"
 #include "store/replay/apply.h"
 
 #define LOOK_US 1000 /* for chunks */
@@ -195,7 +194,7 @@ static bool write_part(struct maker *m, struct partition *partition, uint16_t pa
 {
     struct snapshot *snapshot = m->snapshot;
     if (has_failed(snapshot) || !has_records(m, part)) return false;
-    if (!scratch_store_add(&snapshot->store, partition, part == HOME_INDEX ? HOME_PARTITION : part)) {
+    if (!scratch_store_add(&snapshot->store, partition, part % PARTITION_COUNT)) {
         snapshot_fail(snapshot, -ENOMEM);
         return false;
     }
@@ -207,17 +206,17 @@ static bool write_part(struct maker *m, struct partition *partition, uint16_t pa
 static void write_parts(struct maker *m)
 {
     struct rdb_output *output = &m->snapshot->output;
-    struct partition home, partition;
     /* No key expires: what follows the cut may refer to one whose time has passed by now. */
     m->snapshot->store.env.expiry_paused = true;
-    const bool has_home = write_part(m, &home, HOME_INDEX);
-    /* A key that is moving may be in both places, and Redis refuses a file that has it twice. */
-    for (unsigned db = 0; has_home && db < home.databases; db++)
-        if (partition_keys(&home, (uint8_t)db)) output->shadow = &home;
-    for (uint16_t p = 0; p < PARTITION_COUNT; p++)
+    for (uint16_t p = 0; p < PARTITION_COUNT; p++) {
+        struct partition sibling, partition;
+        const bool has_sibling = write_part(m, &sibling, PARTITION_COUNT + p);
+        /* A key that is moving may be in both places, and Redis refuses a file that has it twice. */
+        output->shadow = has_sibling ? &sibling : NULL;
         if (write_part(m, &partition, p)) partition_destroy(&partition);
-    output->shadow = NULL;
-    if (has_home) partition_destroy(&home);
+        output->shadow = NULL;
+        if (has_sibling) partition_destroy(&sibling);
+    }
 }
 
 void snapshot_run(void *argument)

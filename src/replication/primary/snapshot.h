@@ -10,7 +10,7 @@
  *
  * Both files have no name, and nothing is synced. Memory: SNAPSHOT_QUEUE_BYTES, more while the disk is slow,
  * and it fails at SNAPSHOT_LATE_BYTES above the longest string; then one partition, with its largest value
- * once more, and the sibling (store/keyspace.h).
+ * once more, and its sibling (store/keyspace.h).
  * Threading: an image belongs to its partition's holder. snapshot_run() is a thread's, with an io of its own.
  * Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_SNAPSHOT_H

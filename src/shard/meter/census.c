@@ -31,6 +31,7 @@ struct census {
     /* the pass */
     bool walks;
     unsigned first, end, partition, db; /* the share, and where it goes on */
+    bool is_in_sibling;
     uint64_t cursor;
     int64_t began_us;
     uint64_t changes;   /* of the node, then; 0: another pass is needed anyway */
@@ -211,9 +212,8 @@ static void scale(uint64_t sums[TALLY_MEASURES], double by)
 static uint64_t keys_of_share(const struct shard *shard)
 {
     uint64_t keys = 0;
-    for (unsigned p = shard->key_census->first; p < shard->key_census->end; p++)
-        for (unsigned db = 0; db < shard->config.databases; db++)
-            keys += partition_seems_to_have(keyspace_at(shard->node->partitions, p), (uint8_t)db);
+    KEYSPACE_EACH_IN(partition, shard->node->partitions, shard->key_census->first, shard->key_census->end)
+        keys += partition_count_hint(partition, false);
     return keys;
 }
 
@@ -250,14 +250,16 @@ static void end_pass(struct census *census)
 static bool walk(struct shard *shard)
 {
     struct census *census = shard->key_census;
-    struct partition *partition = keyspace_at(shard->node->partitions, census->partition);
+    struct partition *partition = shard->node->partitions[census->partition];
+    if (census->is_in_sibling) partition = partition->sibling;
     unsigned databases = (unsigned)shard->config.databases;
     while (!census->cursor && census->db < databases &&
            !partition_seems_to_have(partition, (uint8_t)census->db))
         census->db++;
     if (census->db == databases) {
         census->db = 0;
-        census->partition++;
+        census->is_in_sibling = partition->sibling != NULL;
+        census->partition += !census->is_in_sibling;
         return true;
     }
     if (!take_try(shard, partition)) return false;
@@ -324,6 +326,7 @@ static void begin_pass(struct shard *shard, uint64_t changes)
     struct census *census = shard->key_census;
     census->walks = true;
     census->partition = census->first;
+    census->is_in_sibling = false;
     census->db = 0;
     census->cursor = 0;
     census->began_us = shard->now_monotonic_us;
@@ -353,7 +356,6 @@ void census_cron(struct shard *shard)
     int64_t now_us = shard->now_monotonic_us;
     unsigned first, end;
     shard_share(shard, &first, &end);
-    end = keyspace_end(shard->node->partitions, end);
     if (shard->modes & SHARD_LOADING || first != census->first || end != census->end)
         begin_anew(census, first, end);
     if (shard->modes & SHARD_LOADING || first == end) return;

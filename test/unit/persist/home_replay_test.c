@@ -9,6 +9,7 @@
 
 #include "io/world.h"
 #include "persist/wal/home_entry.h"
+#include "record/block.h"
 #include "persist/wal/home_replay.h"
 
 #define LIMIT_BYTES (64U << 20)
@@ -39,47 +40,90 @@ static void write_body(const struct step *step, struct buffer *body)
         body->at += record_encode(&record, (uint8_t *)body->at);
 }
 
-static void describe(struct home_store *store, char *text, size_t size)
+static void describe(struct home_store *store, struct store_env *env, char *text, size_t size)
 {
     char keys[8] = "";
     size_t count = 0;
     for (const char *name = "abcdef"; *name; name++) {
         const struct slice letter = {name, 1};
         struct entry entry;
-        if (entry_find(&entry, &store->partition,
-                       &(struct key){.name = letter, .hash = key_hash(store->partition.env, letter)}))
+        if (entry_find(&entry, home_store_open(store, partition_of_key(letter), env),
+                       &(struct key){.name = letter, .hash = key_hash(env, letter)}))
             keys[count++] = *name;
     }
     snprintf(text, size, "%s at %d%s", keys, (int)store->mark.index, store->has_torn_switch ? ", torn" : "");
 }
 
-/* wanted[i] is the state after the step with that index. */
-static void check(const struct step *steps, const char *const *wanted, size_t count)
+static struct home_end find_end(const struct step *steps, size_t count)
+{
+    struct buffer blocks = {0};
+    struct home_end end = {0};
+    for (size_t i = 0; i < count; i++) {
+        struct buffer body = {0};
+        uint8_t bytes[200];
+        write_body(&steps[i], &body);
+        const struct dotted_record record = {.sequence = i + 1,
+                                             .body = buffer_contents(&body),
+                                             .partition = HOME_PARTITION,
+                                             .op = (uint8_t)steps[i].op};
+        const struct log_block block = {
+            .magic = LOG_BLOCK_MAGIC, .kind = LOG_BLOCK_UNITS, .bytes = dotted_encode(&record, bytes)};
+        buffer_append(&blocks, &block, sizeof block);
+        buffer_append(&blocks, bytes, block.bytes);
+        buffer_free(&body);
+    }
+    end.is_known |= home_replay_find_end(&end, buffer_contents(&blocks));
+    buffer_free(&blocks);
+    assert_true(end.is_known);
+    return end;
+}
+
+/* Two readers share the partitions. With `looks_ahead` they must keep no record. */
+static void replay_steps(const struct step *steps, size_t count, bool looks_ahead, const char *wanted)
 {
     struct config config;
     struct prng prng;
     config_init(&config);
     prng_seed(&prng, 1);
     struct store_env env = {.config = &config, .prng = &prng, .next_expiry_ms = INT64_MAX};
-    struct home_store *store = home_store_create(1, &memory, LIMIT_BYTES);
-    struct partition last = {.env = &env, .sibling = &store->partition};
-    struct partition *partitions[PARTITION_COUNT] = {[HOME_PARTITION] = &last};
-    const struct home_replay_place place = {.partitions = partitions, .end = PARTITION_COUNT};
-    struct home_replay replay = {0};
-    for (size_t i = 0; i < count; i++) {
-        struct buffer body = {0};
-        char text[40];
-        write_body(&steps[i], &body);
-        const struct dotted_record record = {
-            .body = buffer_contents(&body), .partition = HOME_PARTITION, .op = (uint8_t)steps[i].op};
-        assert_int_equal(home_replay_apply(&replay, &place, &record), APPLY_DONE);
-        describe(store, text, sizeof text);
-        assert_string_equal(text, wanted[i]);
-        buffer_free(&body);
+    struct home_store *store = home_store_create(1, &memory, LIMIT_BYTES, 0, PARTITION_COUNT);
+    static struct partition ordinary[PARTITION_COUNT];
+    struct partition *partitions[PARTITION_COUNT];
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        ordinary[p].env = &env;
+        ordinary[p].sibling = &store->partitions[p];
+        partitions[p] = &ordinary[p];
     }
-    home_replay_free(&replay);
+    for (unsigned first = 0; first < PARTITION_COUNT; first += PARTITION_COUNT / 2) {
+        const struct home_replay_place place = {partitions, first, first + PARTITION_COUNT / 2};
+        struct home_replay replay = {.end = looks_ahead ? find_end(steps, count) : (struct home_end){0}};
+        for (size_t i = 0; i < count; i++) {
+            struct buffer body = {0};
+            write_body(&steps[i], &body);
+            const struct dotted_record record = {.sequence = i + 1,
+                                                 .body = buffer_contents(&body),
+                                                 .partition = HOME_PARTITION,
+                                                 .op = (uint8_t)steps[i].op};
+            assert_int_equal(home_replay_apply(&replay, &place, &record), APPLY_DONE);
+            assert_true(!looks_ahead || !buffer_len(&replay.switched));
+            buffer_free(&body);
+        }
+        home_replay_free(&replay);
+    }
+    char text[40];
+    describe(store, &env, text, sizeof text);
+    assert_string_equal(text, wanted);
     home_store_destroy(store);
     config_free(&config);
+}
+
+/* wanted[i] is the state of a WAL that ends with the step of that index. */
+static void check(const struct step *steps, const char *const *wanted, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        replay_steps(steps, i + 1, false, wanted[i]);
+        replay_steps(steps, i + 1, true, wanted[i]);
+    }
 }
 
 static void a_copy_counts_with_its_last_record(void **state)

@@ -36,7 +36,7 @@ static bool has_keys(const struct node *node)
 {
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (partition_count_hint(node->partitions[p], false)) return true;
-    return node->cluster->home.store && partition_count_hint(&node->cluster->home.store->partition, false);
+    return node->cluster->home.store && home_store_has_keys(node->cluster->home.store, false);
 }
 
 static bool knows_home_keys(const struct home_shared *home)

@@ -28,7 +28,7 @@ void peers_note_use(struct shard *shard, unsigned partition, uint8_t db, struct 
 static void share_use(const struct entry *entry)
 {
     const struct partition *partition = entry->partition;
-    if (!partition->has_one_writer)
+    if (!partition->has_one_writer || partition->may_evict)
         peers_note_use(shard_of_env(partition->env), partition->id, entry->key.db, entry->key.name);
 }
 
@@ -51,7 +51,7 @@ static void mark_used(void *context, struct slice body)
         uint32_t hash;
         memcpy(&hash, read_bytes(&reader, sizeof hash).ptr, sizeof hash);
         if (!take_try(shard, partition) && !take_insist(shard, partition)) continue;
-        usage_take_access(partition, db, hash);
+        usage_take_access(peers_ranked_keys(shard, partition->id), db, hash);
         take_leave(shard, partition);
     }
 }

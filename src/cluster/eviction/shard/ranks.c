@@ -13,12 +13,25 @@ static bool learns_ranks(const struct config *config)
            config->cluster_eviction != CONFIG_EVICTION_INDEPENDENT;
 }
 
+/* Home keys are evicted only if all keys are. */
+static struct partition *find_ranked_keys(struct shard *shard, unsigned id)
+{
+    const struct home_keys *keys = shard_context(shard)->home_keys;
+    struct partition *partition = shard_node(shard)->partitions[id];
+    return keys && keys->has_all ? partition->sibling : partition;
+}
+
+struct partition *peers_ranked_keys(struct shard *shard, unsigned partition)
+{
+    return keyspace_open(shard_node(shard)->partitions, find_ranked_keys(shard, partition));
+}
+
 /* ---- the node that asks ---- */
 
 void peers_want_ranks(struct peers_shard *own, unsigned partition)
 {
     const struct config *config = shard_config(own->shard);
-    if (!learns_ranks(config) || !partition_count_hint(shard_node(own->shard)->partitions[partition], false))
+    if (!learns_ranks(config) || !partition_count_hint(find_ranked_keys(own->shard, partition), false))
         return;
     atomic_store(&own->cluster->ranks.counts_accesses, usage_counts_accesses(config));
     shared_add(&own->cluster->ranks.wanted, partition);
@@ -122,7 +135,7 @@ static struct ranks_letter *answer(struct peers_shard *own, struct partition *pa
 
 void peers_take_ranks(struct peers_shard *own, struct ranks_letter *letter)
 {
-    struct partition *partition = shard_node(own->shard)->partitions[letter->partition];
+    struct partition *partition = peers_ranked_keys(own->shard, letter->partition);
     CHECK(letter->kind == RANKS_ASK || letter->kind == RANKS_SLICE);
     if (letter->kind == RANKS_ASK)
         letter = answer(own, partition, letter);

@@ -4,48 +4,98 @@
 #include "base/mutant.h"
 #include "persist/shard/persist.h"
 #include "shard/slice.h"
-#include "shard/take.h"
 #include "shard/tracking/tracking.h"
 #include "store/internal.h"
-#include "store/replay/apply.h"
 
 #define BATCH     16  /* letters between two looks at the clock */
-#define RETRY_US  100 /* the lock is busy */
+#define RETRY_US  100 /* a lock is busy */
 #define LATER_US  10000
-#define WAL_BYTES (64 << 20) /* that wait for the disk: a copy waits above it */
+#define WAL_BYTES (16 << 20) /* that wait for the disk: a copy waits above it */
 
-/* ---- a replica ---- */
+/* ---- a replica. The functions that return false have found a lock busy, and have done nothing ---- */
 
-static bool apply_records(struct home_shard *own, struct slice records)
+static struct home_share all_siblings(const struct home_shard *own)
 {
-    DCHECK(!own->store->writer_term); /* E2 */
-    if (home_records_apply(own->store, records, NULL) != APPLY_DONE) return false;
-    if (MUTANT(home_copy_skips_wal)) return true;
-    home_log_change(own, DOTTED_HOME_RECORDS, records);
+    DCHECK(!atomic_load(&own->store->writer_term)); /* E2 */
+    return (struct home_share){own->store, shard_env(own->shard), 0, PARTITION_COUNT};
+}
+
+static bool apply_part(struct home_shard *own, struct slice records)
+{
+    const struct bitmap256 changed = home_records_partitions(records);
+    const struct home_share share = all_siblings(own);
+    if (!home_lock_siblings(own, changed)) return false;
+    if (home_records_apply(&share, records) != APPLY_DONE)
+        home_break(own);
+    else if (!MUTANT(home_copy_skips_wal))
+        home_log_change(own, DOTTED_HOME_RECORDS, records);
+    home_unlock_siblings(own, changed);
     return true;
+}
+
+static void log_entry(struct home_shard *own, const struct home_entry *entry, struct slice bytes)
+{
+    own->store->is_switching = false;
+    if (MUTANT(home_follower_skips_wal)) bytes.len -= entry->records.len;
+    home_log_change(own, DOTTED_HOME_ENTRY, bytes);
+    if (entry->settings.ptr) home_settings_changed(own);
 }
 
 static bool apply_entry(struct home_shard *own, struct slice bytes)
 {
     struct home_entry entry;
-    DCHECK(!own->store->writer_term); /* E2 */
-    if (!home_entry_read(bytes, &entry) || home_entry_apply(own->store, &entry, NULL) != APPLY_DONE)
-        return false;
-    own->store->is_switching = false;
-    if (MUTANT(home_follower_skips_wal)) bytes.len -= entry.records.len;
-    home_log_change(own, DOTTED_HOME_ENTRY, bytes);
-    if (entry.settings.ptr) home_settings_changed(own);
+    const bool is_sound = home_entry_read(bytes, &entry);
+    const struct bitmap256 changed = home_records_partitions(is_sound ? entry.records : SLICE(""));
+    const struct home_share share = all_siblings(own);
+    if (!home_lock_siblings(own, changed)) return false;
+    if (is_sound && home_records_apply(&share, entry.records) == APPLY_DONE &&
+        home_entry_apply_head(own->store, &entry))
+        log_entry(own, &entry, bytes);
+    else
+        home_break(own);
+    home_unlock_siblings(own, changed);
     return true;
 }
 
-static void begin_copy(struct home_shard *own)
+static bool begin_copy(struct home_shard *own, uint64_t next_group)
 {
+    const bool is_blank = home_store_is_blank(own->store);
+    const struct bitmap256 changed = is_blank ? (struct bitmap256){0} : bitmap_all();
+    const struct home_share share = all_siblings(own);
+    if (!home_lock_siblings(own, changed)) return false;
+    if (!is_blank) home_orphans_keep(own, next_group);
     home_copy_cancel(own->shared->work, UINT64_MAX);
     own->shared->work->is_broken = false;
-    if (MUTANT(home_copy_keeps_old_keys)) return;
-    own->store->is_switching = own->store->mark.term != 0;
-    home_store_clear(own->store);
-    home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
+    if (!MUTANT(home_copy_keeps_old_keys)) {
+        own->store->is_switching = own->store->mark.term != 0;
+        own->store->mark = (struct home_mark){0};
+        home_share_clear(&share);
+        home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
+    }
+    home_unlock_siblings(own, changed);
+    return true;
+}
+
+static void invalidate_caches(const struct home_shard *own, unsigned id)
+{
+    if (partition_is_tracked(&own->store->partitions[id])) tracking_invalidate_partition(own->shard, id);
+}
+
+/* Neither files nor copies say how keys are used. */
+static void want_ranks(const struct home_shard *own)
+{
+    const struct home_keys *keys = own->keys;
+    for (unsigned id = 0; id < PARTITION_COUNT && keys && keys->has_all; id++)
+        peers_want_ranks(peers_state(own->shard), id);
+}
+
+static bool end_copy(struct home_shard *own, struct slice entry)
+{
+    /* Clients have read at the home, and a copy skips the values in between. */
+    for (unsigned id = 0; id < PARTITION_COUNT && !MUTANT(home_copy_keeps_caches); id++)
+        invalidate_caches(own, id);
+    want_ranks(own);
+    return own->shared->work->is_broken || apply_entry(own, entry);
 }
 
 static void change_mark(struct home_shard *own, struct home_mark mark)
@@ -73,66 +123,83 @@ static void detach(struct home_shard *own)
 
 /* ---- the home ---- */
 
-static void open_term(struct home_shard *own, struct home_mark mark)
+/* Each sibling changes its role under its own lock, so no operation sees that happen, and none has to stand
+ * still. False: some were busy, and are left. */
+static bool sweep(struct home_shard *own, bool opens)
 {
-    struct home_store *store = own->store;
+    const struct bitmap256 left = own->unswept;
+    for (int id = bitmap_next(&left, 0); id >= 0; id = bitmap_next(&left, (unsigned)id + 1)) {
+        struct partition *sibling = home_lock_sibling(own, (unsigned)id);
+        if (!sibling) continue;
+        sibling->is_replica = !opens;
+        if (opens) partition_look_at(sibling, partition_next_expiry_ms(sibling));
+        if (!opens) invalidate_caches(own, (unsigned)id); /* it may not hear of the next changes */
+        home_unlock_sibling(own, (unsigned)id);
+        bitmap_drop(&own->unswept, (unsigned)id);
+    }
+    return bitmap_is_empty(&own->unswept);
+}
+
+static bool open_term(struct home_shard *own, struct home_mark mark)
+{
     struct home_work *work = own->shared->work;
-    DCHECK(!store->writer_term && mark.term && mark.voters);
-    work->is_broken &= mark.index > 1; /* a founder begins with whatever it has */
-    if (work->is_broken) return;
-    CHECK(mark.index == store->mark.index + 1 || mark.index == 1);
-    mark.index--;
-    store->mark = mark;
-    home_store_set_writer(store, mark.term);
-    work->has_new_settings = true;
-    home_settings_begin_term(own);
-    home_begin_entry(own);
-    partition_look_at(&store->partition, partition_next_expiry_ms(&store->partition));
+    DCHECK(mark.term && mark.voters);
+    if (bitmap_is_empty(&own->unswept)) {
+        work->is_broken &= mark.index > 1; /* a founder begins with whatever it has */
+        if (work->is_broken) return true;
+        CHECK(mark.index == own->store->mark.index + 1 || mark.index == 1);
+        mark.index--;
+        home_log_begin_term(own, mark);
+        home_settings_begin_term(own);
+        own->unswept = bitmap_all();
+    }
+    if (!sweep(own, true)) return false;
+    atomic_store(&own->store->is_open, !work->is_broken);
+    home_settings_allow_eviction(own);
+    return true;
 }
 
 static void change_voters(struct home_shard *own, const struct home_mark *wanted)
 {
-    struct home_mark *mark = &own->store->mark;
-    if (own->store->writer_term != wanted->term) return;
+    if (atomic_load(&own->store->writer_term) != wanted->term) return;
+    struct home_mark *mark = home_log_lock(own);
     mark->voters = wanted->voters;
     mark->voters_index = mark->index + 1;
-    home_begin_entry(own);
+    home_log_add_entry(own, false);
 }
 
-static void close_term(struct home_shard *own)
+static bool close_term(struct home_shard *own)
 {
-    home_store_set_writer(own->store, 0);
-    tracking_invalidate_partition(own->shard, HOME_PARTITION); /* it may not hear of the next changes */
-    DCHECK(!own->store->is_changed);                           /* the last entry has been sent */
+    if (bitmap_is_empty(&own->unswept)) {
+        atomic_store(&own->store->is_open, false); /* first: no operation begins behind the sweep */
+        home_settings_allow_eviction(own);
+        own->unswept = bitmap_all();
+    }
+    if (!sweep(own, false)) return false;
+    home_log_flush(own);
+    DCHECK(!atomic_load(&own->shared->work->log.is_pending)); /* E2: the last entry has been sent */
+    atomic_store(&own->store->writer_term, 0);
     atomic_fetch_add(&own->shared->closings, 1);
     own->wakes_cluster = true;
+    return true;
 }
 
 /* ---- letters ---- */
 
-static void carry_out(struct home_shard *own, const struct home_letter *letter)
+/* False: it has to be called again. */
+static bool carry_out(struct home_shard *own, const struct home_letter *letter)
 {
     struct home_work *work = own->shared->work;
     switch ((enum home_letter_kind)letter->letter.kind) {
-    case HOME_COPY_END:
-        /* Clients have read at the home, and a copy skips the values in between. */
-        if (!MUTANT(home_copy_keeps_caches)) tracking_invalidate_partition(own->shard, HOME_PARTITION);
-        __attribute__((fallthrough));
-    case HOME_ENTRY:
-        if (!work->is_broken && !apply_entry(own, home_letter_bytes(letter))) home_break(own);
-        break;
-    case HOME_COPY_PART:
-        if (!work->is_broken && !apply_records(own, home_letter_bytes(letter))) home_break(own);
-        break;
-    case HOME_COPY_BEGIN:
-        home_orphans_keep(own, letter->mark.group);
-        begin_copy(own);
-        break;
+    case HOME_ENTRY: return work->is_broken || apply_entry(own, home_letter_bytes(letter));
+    case HOME_COPY_BEGIN: return begin_copy(own, letter->mark.group);
+    case HOME_COPY_PART: return work->is_broken || apply_part(own, home_letter_bytes(letter));
+    case HOME_COPY_END: return end_copy(own, home_letter_bytes(letter));
+    case HOME_OPEN: return open_term(own, letter->mark);
+    case HOME_CLOSE: return close_term(own);
     case HOME_PATCH_BEGIN: begin_patch(own); break;
-    case HOME_OPEN: open_term(own, letter->mark); break;
     case HOME_VOTERS: change_voters(own, &letter->mark); break;
     case HOME_DETACH: detach(own); break;
-    case HOME_CLOSE: close_term(own); break;
     case HOME_MAKE_COPY:
     case HOME_MAKE_PATCH: home_copy_begin(own, letter); break;
     case HOME_CANCEL_COPY: home_copy_cancel(work, UINT64_C(1) << letter->node); break;
@@ -140,6 +207,7 @@ static void carry_out(struct home_shard *own, const struct home_letter *letter)
     case HOME_COPY_FILE: home_break(own); break;
     case HOME_COPY_FAILED: CHECK(!"a letter for the cluster thread");
     }
+    return true;
 }
 
 static void take_letters(struct home_shard *own)
@@ -151,63 +219,58 @@ static void take_letters(struct home_shard *own)
     own->last = letter;
 }
 
-/* Prefetches the first key of each of the next entries, so that their cache misses overlap. */
-static void prefetch_batch(struct home_shard *own)
-{
-    struct key_lookup lookups[BATCH];
-    size_t count = 0;
-    struct letter *next = own->first;
-    for (unsigned i = 0; i < BATCH && next && next->kind == HOME_ENTRY; i++, next = next->next) {
-        struct home_entry entry;
-        struct record record;
-        if (home_entry_read(home_letter_bytes(home_letter_of(next)), &entry) &&
-            record_decode((const uint8_t *)entry.records.ptr, entry.records.len, &record) > 0)
-            count += record_find_lookup(&own->store->partition, &record, &lookups[count]);
-    }
-    partition_prefetch_keys(lookups, count);
-}
-
-/* An entry of its own ends the operation. */
-static void carry_out_some(struct home_shard *own)
+/* False: a lock is busy. */
+static bool carry_out_some(struct home_shard *own)
 {
     struct io *io = shard_io(own->shard);
     const int64_t until_us =
         io_monotonic_us(io) + shard_replication_slice_us(own->shard, own->blocked_since_us);
-    own->blocked_since_us = 0;
     int64_t bytes = 0;
     uint64_t count = 0;
-    while (own->first && !own->store->is_changed) {
+    bool is_free = true;
+    while (own->first) {
         struct home_letter *letter = home_letter_of(own->first);
-        if (count % BATCH == 0) prefetch_batch(own);
+        is_free = carry_out(own, letter);
+        if (!is_free) break;
         const bool looks = ++count % BATCH == 0 || letter->len > 4096;
         own->first = letter->letter.next;
-        carry_out(own, letter);
         bytes += (int64_t)(sizeof *letter + letter->len);
         home_letter_release(letter);
         if (looks && io_monotonic_us(io) >= until_us) break;
     }
+    persist_follow_images(own->shard);
     DCHECK(atomic_load(&own->shared->unapplied_bytes) >= bytes);
     atomic_fetch_sub(&own->shared->unapplied_bytes, bytes);
     atomic_fetch_add(&own->shared->letters_done, count);
+    return is_free;
 }
 
-static void announce_loaded(struct home_shard *own)
+/* False: it has to be called again. */
+static bool announce_loaded(struct home_shard *own)
 {
     /* Later entries must not be taken for the end of that switch. */
-    if (own->store->has_torn_switch && persist_follows(own->shard)) home_copy_to_wal(own);
+    const bool logs_keys = own->store->has_torn_switch && persist_follows(own->shard);
+    if ((logs_keys || own->store->is_switching) && !home_copy_to_wal(own)) return false;
     own->logged =
         (struct home_logged){own->store->mark, shard_node(own->shard)->partitions[HOME_PARTITION]->epoch,
                              ++own->shared->work->states};
     own->shared->loaded = own->store->mark;
     home_settings_changed(own);
+    want_ranks(own);
     atomic_store(&own->shared->is_loaded, true);
     own->wakes_cluster = true;
+    return true;
+}
+
+static void retry_soon(struct home_shard *own)
+{
+    if (!own->blocked_since_us) own->blocked_since_us = shard_monotonic_us(own->shard);
+    own->due_us = shard_monotonic_us(own->shard) + RETRY_US;
 }
 
 void home_apply_some(struct home_shard *own)
 {
     struct shard *shard = own->shard;
-    struct partition *locked = &own->store->partition;
     const bool is_loaded = atomic_load_explicit(&own->shared->is_loaded, memory_order_relaxed);
     take_letters(own);
     own->due_us = INT64_MAX;
@@ -219,25 +282,22 @@ void home_apply_some(struct home_shard *own)
     if (own->store->is_switching && persist_buffered_bytes(shard_node(shard)) > WAL_BYTES &&
         !atomic_load(&shard_node(shard)->cluster->vitals.cannot_write))
         return;
-    if (!take_try(shard, locked) && !take_insist(shard, locked)) {
-        if (!own->blocked_since_us) own->blocked_since_us = shard_monotonic_us(shard);
-        own->due_us = shard_monotonic_us(shard) + RETRY_US;
+    if (!home_lock(own)) {
+        retry_soon(own);
         return;
     }
-    if (!is_loaded) announce_loaded(own);
-    carry_out_some(own);
-    const bool has_more = !own->store->is_changed && home_copy_some(own);
+    const bool is_free = (is_loaded || announce_loaded(own)) && carry_out_some(own);
+    const bool has_more = home_copy_some(own);
     own->has_copies = own->shared->work->copies != NULL;
-    struct bitmap256 held = {0};
-    bitmap_add(&held, HOME_PARTITION);
-    if (shard_env(shard)->has_effects) wait_unit_ends(shard, &held);
-    memory_note_arrival(shard);
     const struct home_mark applied = own->store->mark;
-    take_leave(shard, locked);
+    home_unlock(own);
     atomic_store(&own->shared->applied, applied.index);
     atomic_store(&own->shared->applied_term, applied.term);
-    if (own->first || has_more)
+    if (is_free) own->blocked_since_us = 0;
+    if (has_more || (own->first && is_free))
         own->due_us = SERVICE_AT_ONCE;
+    else if (!is_free)
+        retry_soon(own);
     else if (!own->has_copies)
         own->due_us = INT64_MAX;
 }

@@ -9,11 +9,6 @@ struct partition *move_lock(struct home_shard *own, unsigned partition)
     return take_try(own->shard, locked) || take_insist(own->shard, locked) ? locked : NULL;
 }
 
-struct partition *move_lock_home(struct home_shard *own)
-{
-    return move_lock(own, HOME_PARTITION) ? home_store_open(own->store, shard_env(own->shard)) : NULL;
-}
-
 void move_unlock(struct home_shard *own, unsigned partition)
 {
     struct shard *shard = own->shard;
@@ -41,9 +36,6 @@ static void collect_key(void *context, struct entry *entry)
     const struct slice name = entry->key.name;
     const bool leaves = !(home_keys_classify(filter->keys, name) & KEY_ENTERS_HOME);
     if (leaves != filter->leaves || batch->failed) return;
-    if (filter->partitions &&
-        !bitmap_has(filter->partitions, PARTITION_OF_SLOT(key_slot(name.ptr, name.len))))
-        return;
     dumped_key_write(entry, filter->omits_values ? DUMPED_NAME : DUMPED_VALUE, batch);
 }
 
@@ -60,12 +52,21 @@ bool move_collect(struct home_shard *own, struct partition *partition, struct mo
     return false;
 }
 
+bool move_collect_sibling(struct home_shard *own, struct partition *sibling, struct move_scan *scan,
+                          const struct move_filter *filter, struct buffer *batch)
+{
+    DCHECK(sibling->id == scan->sibling);
+    if (move_collect(own, sibling, scan, filter, batch)) return true;
+    scan->sibling = (sibling->id + 1U) % PARTITION_COUNT;
+    return scan->sibling != 0;
+}
+
 size_t move_key_read(struct home_shard *own, const struct buffer *batch, size_t offset, struct move_key *key)
 {
     struct reader reader = reader_of((struct slice){batch->begin + offset, buffer_len(batch) - offset});
     const struct dumped_key dumped = dumped_key_read(&reader);
     *key = (struct move_key){{.name = dumped.name, .db = dumped.db}, dumped.expiry_ms, dumped.payload};
-    if (reader.failed || key->key.db >= own->store->partition.databases) return 0;
+    if (reader.failed || key->key.db >= own->store->partitions[0].databases) return 0;
     key->key.hash = key_hash(shard_env(own->shard), key->key.name);
     return buffer_len(batch) - read_rest(&reader).len;
 }

@@ -9,13 +9,12 @@
 void home_events_record(const struct entry *entry, uint32_t event_class, const char *event)
 {
     struct home_shard *own = home_state(shard_of_env(entry->partition->env));
-    struct buffer *out = &own->shared->work->events;
-    if (!own->store->writer_term) return;
+    if (entry->partition->is_replica) return;
+    struct buffer *out = &home_operation(own)->events;
     write_byte(out, (unsigned)__builtin_ctz(event_class));
     write_byte(out, entry->key.db);
     write_string(out, (struct slice){event, strlen(event) + 1});
     write_string(out, entry->key.name);
-    home_begin_entry(own);
 }
 
 static void close_subscribers(struct shard *shard)

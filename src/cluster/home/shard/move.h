@@ -58,6 +58,7 @@ struct move_key {
 
 /* A pass over all databases of a partition. All zeros: its start. */
 struct move_scan {
+    unsigned sibling; /* in a scan of the home keys */
     unsigned db;
     uint64_t cursor;
 };
@@ -65,8 +66,7 @@ struct move_scan {
 /* Which keys a scan collects. */
 struct move_filter {
     const struct home_keys *keys;
-    bool leaves;                        /* those that the next patterns do not match; otherwise the others */
-    const struct bitmap256 *partitions; /* of their names; NULL: any */
+    bool leaves; /* those that the next patterns do not match; otherwise the others */
     bool omits_values;
 };
 
@@ -186,12 +186,14 @@ void move_signal(struct home_shard *own, unsigned node, enum move_message kind, 
 /* ---- batch.c ---- */
 /* NULL: it is busy. */
 struct partition *move_lock(struct home_shard *own, unsigned partition);
-struct partition *move_lock_home(struct home_shard *own);
 void move_unlock(struct home_shard *own, unsigned partition);
 bool move_has_time(const struct home_shard *own);
 /* Adds keys until the batch is full or the time is up. False: the scan is over. */
 bool move_collect(struct home_shard *own, struct partition *partition, struct move_scan *scan,
                   const struct move_filter *filter, struct buffer *batch);
+/* The same for the home keys, of which `sibling` has the scan's next. */
+bool move_collect_sibling(struct home_shard *own, struct partition *sibling, struct move_scan *scan,
+                          const struct move_filter *filter, struct buffer *batch);
 /* Reads the key at `offset`, and returns the offset of the next. 0: it is malformed. */
 size_t move_key_read(struct home_shard *own, const struct buffer *batch, size_t offset, struct move_key *key);
 

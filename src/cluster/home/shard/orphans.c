@@ -17,8 +17,8 @@ void home_orphans_keep(struct home_shard *own, uint64_t next_group)
     struct buffer batch = {0};
     for (bool has_more = true; has_more && !orphans->keys.failed; buffer_clear(&batch)) {
         /* Without patterns, all keys leave. */
-        has_more =
-            move_collect(own, &own->store->partition, &scan, &(struct move_filter){.leaves = true}, &batch);
+        has_more = move_collect_sibling(own, &own->store->partitions[scan.sibling], &scan,
+                                        &(struct move_filter){.leaves = true}, &batch);
         if (buffer_len(&batch)) buffer_append(&orphans->keys, batch.begin, buffer_len(&batch));
         orphans->keys.failed |= batch.failed;
     }

@@ -30,11 +30,6 @@ static bool fail(struct home_shard *own, struct move_round *round)
     return false;
 }
 
-static uint64_t newest_index(const struct home_shard *own)
-{
-    return own->store->mark.index + own->store->is_changed;
-}
-
 static bool is_committed(const struct home_shard *own, uint64_t index)
 {
     return atomic_load(&own->shared->commit_term) == own->term &&
@@ -46,7 +41,7 @@ static bool enter(struct home_shard *own, struct move_round *round, enum move_ro
 {
     round->state = state;
     round->order = (struct move_order){own->term, round->order.number + 1};
-    round->index = newest_index(own);
+    round->index = home_operation_end(own);
     round->is_ordered = false;
     round->scan = (struct move_scan){0};
     return true;
@@ -140,7 +135,7 @@ static bool begin_round(struct home_shard *own, struct move_round *round)
     /* Keys that enter can follow later, as strays, unless a holder may have yet to delete some that the home
      * has stored: these would return after a DEL. Keys that leave would have nowhere to go. */
     const bool needs_holders =
-        is_moving && (settings->patterns.len || partition_count_hint(&own->store->partition, false));
+        is_moving && (settings->patterns.len || home_store_has_keys(own->store, false));
     round->link_changes = atomic_load(&move_cluster(own)->transit.link_changes);
     round->nodes = move_nodes_in_reach(own);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
@@ -158,8 +153,13 @@ static bool store_some(struct home_shard *own, struct move_round *round, struct 
         struct move_key key;
         struct entry entry;
         const size_t next = move_key_read(own, &member->batch, member->stored_bytes, &key);
-        const bool exists = next && entry_find(&entry, &own->store->partition, &key.key);
-        if (!next || (!exists && rdb_object_restore_exact(&entry, key.payload, key.expiry_ms) != RDB_OK)) {
+        struct partition *sibling = next ? home_lock_sibling(own, partition_of_key(key.key.name)) : NULL;
+        if (next && !sibling) return false;
+        const bool exists = next && entry_find(&entry, sibling, &key.key);
+        const bool works =
+            next && (exists || rdb_object_restore_exact(&entry, key.payload, key.expiry_ms) == RDB_OK);
+        if (sibling) home_unlock_sibling(own, sibling->id);
+        if (!works) {
             move_say(
                 own, CONFIG_LOG_WARNING,
                 "The home cannot store a key: it has no memory, or the value is malformed. Trying again");
@@ -168,7 +168,7 @@ static bool store_some(struct home_shard *own, struct move_round *round, struct 
         ++*(exists ? &round->dropped : &round->entered);
         member->stored_bytes = next;
     } while (member->stored_bytes < buffer_len(&member->batch) && move_has_time(own));
-    if (member->stored_bytes == buffer_len(&member->batch)) member->stored_index = newest_index(own);
+    if (member->stored_bytes == buffer_len(&member->batch)) member->stored_index = home_operation_end(own);
     return true;
 }
 
@@ -186,13 +186,13 @@ static bool serve_batches(struct home_shard *own, struct move_round *round)
     return false;
 }
 
-static bool purge_some(struct home_shard *own, struct move_round *round)
+static bool purge_in_sibling(struct home_shard *own, struct move_round *round)
 {
-    if (atomic_load(&own->shared->is_congested)) return false;
-    struct partition *home = &own->store->partition;
+    struct partition *home = home_lock_sibling(own, round->scan.sibling);
+    if (!home) return false;
     const struct move_filter filter = {.keys = moves_of(own)->keys, .leaves = true, .omits_values = true};
     struct buffer names = {0};
-    const bool has_more = move_collect(own, home, &round->scan, &filter, &names);
+    const bool has_more = move_collect_sibling(own, home, &round->scan, &filter, &names);
     bool works = !names.failed;
     for (size_t at = 0; works && at < buffer_len(&names); round->left++) {
         struct move_key key;
@@ -202,8 +202,17 @@ static bool purge_some(struct home_shard *own, struct move_round *round)
         works = !entry_find(&entry, home, &key.key) || mutate_key_delete(&entry, RECORD_DELETED) == VALUE_OK;
     }
     move_empty(&names);
+    home_unlock_sibling(own, home->id);
     if (!works) return fail(own, round);
     return has_more || enter(own, round, ROUND_ENDS);
+}
+
+static bool purge_some(struct home_shard *own, struct move_round *round)
+{
+    bool goes_on = !atomic_load(&own->shared->is_congested) && purge_in_sibling(own, round);
+    while (goes_on && round->state == ROUND_PURGES && move_has_time(own))
+        goes_on = purge_in_sibling(own, round);
+    return goes_on;
 }
 
 static bool finish(struct home_shard *own, struct move_round *round)
@@ -264,8 +273,10 @@ bool move_round_step(struct home_shard *own)
         round->is_wanted &= !own->term; /* the members tell the next home */
         return false;
     }
-    if (!peers_state(own->shard)->serves || !move_lock_home(own)) return false;
-    const bool goes_on = own->store->writer_term == own->term && step(own, round);
-    move_unlock(own, HOME_PARTITION);
+    if (!peers_state(own->shard)->serves || !home_lock(own)) return false;
+    const bool is_writer =
+        atomic_load(&own->store->is_open) && atomic_load(&own->store->writer_term) == own->term;
+    const bool goes_on = is_writer && step(own, round);
+    home_unlock(own);
     return goes_on;
 }

@@ -1,28 +1,34 @@
-/* The service: operations become entries, and replies wait until those are committed. See service.h. */
+/* The service: replies wait until the entries that they show are committed. See service.h. */
 #include "cluster/home/shard/service.h"
 
 #include "base/mutant.h"
 #include "persist/shard/persist.h"
 #include "shard/take.h"
 
-#define ENTRY_BYTES_MAX  (1U << 31)
-#define EVENTS_BYTES_MAX (1U << 30)
-#define RECORDS_KEPT     (256U << 10) /* bytes of the buffer */
-#define HANDOVER_US      500000       /* a node that stops waits so long for the next home */
-#define LINGER_US        200000       /* ... and then for commands of nodes that have not heard of it yet */
-#define POLL_US          1000
+#define HANDOVER_US    500000 /* a node that stops waits so long for the next home */
+#define LINGER_US      200000 /* ... and then for commands of nodes that have not heard of it yet */
+#define POLL_US        1000
+#define FLUSH_RETRY_US 100
 
 /* ---- life ---- */
+
+static void flush_for(struct store_env *env)
+{
+    home_log_flush(home_state(shard_of_env(env)));
+}
 
 bool home_open(struct node *node, const struct config *config)
 {
     struct home_shared *shared = &node->cluster->home;
-    struct partition *locked = node->partitions[HOME_PARTITION];
-    shared->store = home_store_create(locked->databases, node->memory, locked->limit_bytes);
+    const struct partition *model = node->partitions[0];
+    shared->store = home_store_create(model->databases, node->memory, model->limit_bytes, 0, PARTITION_COUNT);
     shared->work = calloc(1, sizeof *shared->work);
     home_report_start(node, config);
-    if (shared->store) locked->sibling = &shared->store->partition;
-    return shared->store && shared->work && home_settings_open(shared, config);
+    if (!shared->store) return false;
+    shared->store->flush = flush_for;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        node->partitions[p]->sibling = &shared->store->partitions[p];
+    return shared->work && home_settings_open(shared, config);
 }
 
 void home_close(struct node *node)
@@ -30,8 +36,8 @@ void home_close(struct node *node)
     struct home_work *work = node->cluster->home.work;
     if (!work) return;
     home_copy_cancel(work, UINT64_MAX);
-    buffer_free(&work->records);
-    buffer_free(&work->events);
+    home_image_end(&work->relogged);
+    home_log_free(&work->log);
     buffer_free(&work->head);
     home_settings_close(work);
     free(work);
@@ -39,11 +45,11 @@ void home_close(struct node *node)
 
 static void free_node(struct node *node)
 {
-    const struct partition *locked = node->partitions[HOME_PARTITION];
-    if (locked && locked->sibling) home_store_destroy(home_store_of(locked->sibling));
+    if (node->partitions[0] && node->partitions[0]->sibling)
+        home_store_destroy(home_store_in(node->partitions));
 }
 
-/* ---- entries ---- */
+/* ---- the WAL ---- */
 
 void home_log_change(struct home_shard *own, enum dotted_op op, struct slice payload)
 {
@@ -53,7 +59,6 @@ void home_log_change(struct home_shard *own, enum dotted_op op, struct slice pay
         own->logged.mark = own->store->mark;
         own->logged.serial = ++own->shared->work->states;
     }
-    memory_account(own->shard, &own->store->partition);
 }
 
 void home_break(struct home_shard *own)
@@ -61,7 +66,8 @@ void home_break(struct home_shard *own)
     struct home_work *work = own->shared->work;
     if (work->is_broken) return;
     work->is_broken = true;
-    home_store_set_writer(own->store, 0);
+    atomic_store(&own->store->is_open, false);
+    home_log_break(own);
     home_copy_cancel(work, UINT64_MAX);
     own->store->mark = (struct home_mark){0};
     if (own->store->is_switching) own->store->is_switching = false; /* shard 0 reads it without the lock */
@@ -70,86 +76,19 @@ void home_break(struct home_shard *own)
     own->wakes_cluster = true;
 }
 
-void home_begin_entry(struct home_shard *own)
-{
-    if (!own->store->is_changed) sink_set_dirty(own->shard, &home_service);
-    own->store->is_changed = true;
-}
-
-void home_take_record(struct shard *shard, const struct record *record)
+/* Another shard's flush ends with the lock, so having got that says that it is over. */
+bool home_is_logged(struct shard *shard)
 {
     struct home_shard *own = home_state(shard);
-    struct home_work *work = own->shared->work;
-    if (UNLIKELY(work->copies != NULL)) home_copy_follow(work, record);
-    if (!MUTANT(home_snapshot_misses_changes)) persist_follow(shard, record);
-    if (!own->store->writer_term) return;
-    if (buffer_room(&work->records, record_size_max(record)))
-        work->records.at += record_encode(record, (uint8_t *)work->records.at);
-    home_begin_entry(own);
+    return !atomic_load(&own->store->writer_term) || home_log_try_flush(own);
 }
 
-/* NULL: no memory. */
-static struct home_letter *make_entry(const struct home_shard *own, const struct home_mark *mark)
+static void flush_own_operations(struct shard *shard)
 {
-    struct home_work *work = own->shared->work;
-    struct home_entry entry = {.mark = *mark};
-    if (work->has_new_settings) entry.settings = home_entry_of_state(own->store).settings;
-    buffer_clear(&work->head);
-    home_entry_write_head(&work->head, &entry);
-    if (work->head.failed || work->records.failed || own->store->settings.failed ||
-        buffer_len(&work->records) >= ENTRY_BYTES_MAX)
-        return NULL;
-    const bool has_events = !work->events.failed && buffer_len(&work->events) < EVENTS_BYTES_MAX;
-    return home_letter_create_entry(buffer_contents(&work->head), buffer_contents(&work->records),
-                                    has_events ? buffer_contents(&work->events) : HOME_EVENTS_LOST);
-}
-
-static void end_entry(struct shard *shard, void *state)
-{
-    struct home_shard *own = state;
-    struct home_work *work = own->shared->work;
-    struct home_mark mark = own->store->mark;
-    mark.index++;
-    const bool is_void = atomic_load_explicit(&shard_node(shard)->units_are_void, memory_order_relaxed);
-    struct home_letter *letter = own->store->writer_term && !is_void ? make_entry(own, &mark) : NULL;
-    const bool has_settings = work->has_new_settings;
-    if (buffer_len(&work->records) > RECORDS_KEPT) buffer_free(&work->records);
-    buffer_clear(&work->records);
-    if (buffer_len(&work->events) > RECORDS_KEPT) buffer_free(&work->events);
-    buffer_clear(&work->events);
-    own->store->is_changed = work->has_new_settings = false;
-    if (!letter) {
-        home_break(own);
-        return;
-    }
-    DCHECK(mark.term == own->store->writer_term && !work->is_broken);
-    letter->mark = own->store->mark = mark;
-    home_log_change(own, DOTTED_HOME_ENTRY, home_letter_bytes(letter));
-    inbox_push(&own->shared->to_thread, &letter->letter);
-    own->wakes_cluster = true;
-    struct session *session = dispatch_current_session(shard);
-    if (session) session->home_written = mark.index;
-    if (has_settings) home_settings_changed(own);
-}
-
-/* The operation keeps the lock, and with it the entry. */
-static void suspend(struct shard *shard, void *state, struct session_unit *unit)
-{
-    ((struct home_shard *)state)->suspended = unit;
-}
-
-static bool resume(struct shard *shard, void *state, struct session_unit *unit)
-{
-    struct home_shard *own = state;
-    if (own->suspended != unit) return false;
-    own->suspended = NULL;
-    return true;
-}
-
-static bool annotate(struct shard *shard, void *state, struct record *record)
-{
-    CHECK(!"the sink is never open");
-    return false;
+    struct home_shard *own = home_state(shard);
+    if (LIKELY(!own->owes_flush)) return;
+    own->owes_flush = atomic_load(&own->shared->work->log.is_pending) && !home_log_try_flush(own);
+    own->flush_us = own->owes_flush ? shard_monotonic_us(shard) + FLUSH_RETRY_US : 0;
 }
 
 /* ---- replies ---- */
@@ -243,7 +182,7 @@ bool home_delays_stop(const struct shard *shard)
 static bool delays_stop(const struct shard *shard)
 {
     const struct home_shard *own = home_state(shard);
-    if (home_delays_stop(shard)) return true;
+    if (home_delays_stop(shard) || own->owes_flush) return true;
     if (!own->stop_us || shard_index(shard) != 0 || !atomic_load(&own->shared->may_vote)) return false;
     const uint64_t letters = atomic_load(&own->shared->stop_letters);
     return (!letters || atomic_load(&own->shared->letters_done) + 1 < letters) && has_time_to_stop(own) &&
@@ -297,6 +236,12 @@ static void stop(struct shard *shard)
     shard_context(shard)->home_keys = NULL;
     home_keys_release(own->keys);
     home_letters_release(own->first);
+    home_operation_free(&own->operation);
+    for (struct home_suspended *next; own->suspended; own->suspended = next) {
+        next = own->suspended->next;
+        home_operation_free(&own->suspended->operation);
+        free(own->suspended);
+    }
 }
 
 static void begin(struct shard *shard)
@@ -322,9 +267,11 @@ static void begin(struct shard *shard)
 
 static void background(struct shard *shard)
 {
-    if (shard_index(shard) != 0) return;
-    home_apply_some(home_state(shard));
-    home_move_some(home_state(shard));
+    if (shard_index(shard) == 0) {
+        home_apply_some(home_state(shard));
+        home_move_some(home_state(shard));
+    }
+    flush_own_operations(shard);
 }
 
 static void end(struct shard *shard)
@@ -344,16 +291,14 @@ static int64_t due_us(const struct shard *shard)
     const bool polls = own->stop_us || own->keys_version != atomic_load(&own->shared->keys_version) ||
                        (own->holds_replies && shard_index(shard) >= shard_count_serving(shard));
     const int64_t poll_us = polls ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;
+    if (own->owes_flush && own->flush_us < own->due_us)
+        return own->flush_us ? own->flush_us : SERVICE_AT_ONCE;
     return poll_us < own->due_us ? poll_us : own->due_us;
 }
 
-/* With `annotate` it is committed before the WAL's sink, which then has the mark in the same operation. */
-static const struct change_sink sink = {
-    .annotate = annotate, .commit = end_entry, .suspend = suspend, .resume = resume};
-
 const struct service home_service = {
     .state_bytes = sizeof(struct home_shard),
-    .sink = &sink,
+    .sink = &home_sink,
     .start = start,
     .stop = stop,
     .free_node = free_node,
@@ -362,6 +307,7 @@ const struct service home_service = {
     .session_outlives_stop = session_outlives_stop,
     .due_us = due_us,
     .begin = begin,
+    .after_commands = flush_own_operations,
     .background = background,
     .tick = tick,
     .end = end,

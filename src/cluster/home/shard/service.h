@@ -1,11 +1,12 @@
 /* The shards' part of home keys (cluster/home/home.h).
  *
- * At the home, any shard turns its operations into entries and holds replies back (service.c). Shard 0
+ * At the home, any shard adds its operations to the log (log.h) and holds replies back (service.c). Shard 0
  * carries out the cluster thread's letters: it applies entries and opens and closes terms (apply.c), and
  * makes copies (copy.c). */
 #ifndef WEFT_CLUSTER_HOME_SHARD_SERVICE_H
 #define WEFT_CLUSTER_HOME_SHARD_SERVICE_H
 
+#include "cluster/home/shard/log.h"
 #include "cluster/shard/peers.h"
 
 extern const struct service home_service;
@@ -15,13 +16,19 @@ struct home_moves;
 
 /* Of whoever holds HOME_PARTITION. */
 struct home_work {
-    struct buffer records; /* of the entry that is being made */
-    struct buffer events, head;
-    bool has_new_settings; /* for that entry */
-    bool is_broken;        /* until a copy begins */
-    uint64_t states;       /* counts the entries that were given to the WAL */
+    struct home_log log; /* under the store's `lock` instead */
+    struct buffer head;
+    bool is_broken;  /* until a copy begins */
+    uint64_t states; /* counts the entries that were given to the WAL */
     struct home_copy *copies;
-    struct home_moves *moves; /* shard 0's, even without the lock */
+    struct home_image relogged; /* home_copy_to_wal() */
+    struct home_moves *moves;   /* shard 0's, even without the lock */
+};
+
+struct home_suspended {
+    struct home_suspended *next;
+    const struct session_unit *unit;
+    struct home_operation operation;
 };
 
 /* The service's state on one shard. */
@@ -33,10 +40,13 @@ struct home_shard {
     struct home_keys *keys; /* a reference, or NULL */
     uint32_t keys_version;
     uint64_t term; /* serving_term */
+    struct home_operation operation;
+    struct home_suspended *suspended;
+    bool owes_flush;
+    int64_t flush_us; /* when it tries again, if the lock was busy */
     /* replies */
     bool holds_replies;
     uint32_t commit_round;
-    const struct session_unit *suspended; /* the operation that has begun an entry */
     bool wakes_cluster, wakes_shards;
     struct home_logged logged; /* in this iteration, without its epoch */
     int64_t stop_us, handover_ends_us;
@@ -44,6 +54,7 @@ struct home_shard {
     struct letter *first, *last; /* that it has taken from the inbox */
     int64_t due_us;
     int64_t blocked_since_us; /* the lock has been busy since then; or 0 */
+    struct bitmap256 unswept; /* the siblings that the first letter has yet to open or close */
     bool has_copies;
     bool has_logged_stop;   /* that it waits for a copy */
     int64_t moves_until_us; /* the end of the slice */
@@ -63,11 +74,20 @@ void home_take_record(struct shard *shard, const struct record *record);
 bool home_delays_stop(const struct shard *shard);
 /* For WAIT: the other nodes that have the home log up to this index. None, unless this node is the home. */
 uint64_t home_nodes_with(const struct shard *shard, uint64_t index);
-/* The rest needs the lock. */
-void home_begin_entry(struct home_shard *own); /* at the home: there is one, even without records */
+/* Does the WAL have all operations that have ended? The shard holds no partition. False: ask again. */
+bool home_is_logged(struct shard *shard);
+/* The rest needs the lock of HOME_PARTITION, as does what follows in this file. */
 /* The store has changed as this dotted record says, which goes to the WAL. */
 void home_log_change(struct home_shard *own, enum dotted_op op, struct slice payload);
 void home_break(struct home_shard *own); /* the keys no longer match the mark */
+
+/* ---- locks.c ---- */
+bool home_lock(struct home_shard *own); /* HOME_PARTITION. False: it is busy */
+void home_unlock(struct home_shard *own);
+struct partition *home_lock_sibling(struct home_shard *own, unsigned id); /* NULL: it is busy */
+void home_unlock_sibling(struct home_shard *own, unsigned id);
+bool home_lock_siblings(struct home_shard *own, struct bitmap256 wanted); /* all or none */
+void home_unlock_siblings(struct home_shard *own, struct bitmap256 held);
 
 /* ---- apply.c ---- */
 void home_apply_some(struct home_shard *own); /* on shard 0 */
@@ -75,9 +95,8 @@ void home_apply_some(struct home_shard *own); /* on shard 0 */
 /* ---- copy.c; these need the lock ---- */
 void home_copy_begin(struct home_shard *own, const struct home_letter *order); /* also of a patch */
 void home_copy_cancel(struct home_work *work, uint64_t nodes);
-void home_copy_follow(struct home_work *work, const struct record *record);
 bool home_copy_some(struct home_shard *own);   /* true: it could go on at once */
-void home_copy_to_wal(struct home_shard *own); /* all keys, as one switch */
+bool home_copy_to_wal(struct home_shard *own); /* all keys, as one switch. False: call it again */
 
 /* ---- report.c: what the cluster thread needs to know of the shards and the WAL ---- */
 void home_report_start(struct node *node, const struct config *config); /* at start-up */
@@ -86,7 +105,7 @@ void home_report_stop(struct home_shard *own);                          /* on sh
 void home_report_memory(struct home_shard *own);                        /* on shard 0, now and then */
 void home_report_logged(struct home_shard *own); /* at the end of an iteration that has logged entries */
 
-/* ---- events.c; these need the lock ---- */
+/* ---- events.c ---- */
 void home_events_record(const struct entry *entry, uint32_t event_class, const char *event);
 void home_events_publish(struct home_shard *own, struct slice events);
 
@@ -102,7 +121,7 @@ static inline void home_note_stray(struct shard *shard, struct cluster *cluster,
 }
 
 /* ---- orphans.c ---- */
-void home_orphans_keep(struct home_shard *own, uint64_t next_group); /* before a copy; needs the lock */
+void home_orphans_keep(struct home_shard *own, uint64_t next_group); /* before a copy; all are locked */
 
 /* ---- settings.c ---- */
 void home_settings_close(struct home_work *work);
@@ -110,7 +129,8 @@ void home_settings_close(struct home_work *work);
 bool home_settings_allow(const struct node *node, struct slice text, char *error, size_t error_len);
 void home_settings_request(struct shard *shard, struct slice text);
 bool home_settings_open(struct home_shared *shared, const struct config *config); /* false: no memory */
-void home_settings_begin_term(struct home_shard *own); /* these two need the lock */
+void home_settings_begin_term(struct home_shard *own); /* makes the term's first entry */
 void home_settings_changed(struct home_shard *own);
+void home_settings_allow_eviction(struct home_shard *own); /* as the patterns and the store's state say */
 
 #endif

@@ -31,26 +31,28 @@ void home_settings_close(struct home_work *work)
 
 /* ---- the log ---- */
 
-static void put_with_index(struct home_shard *own, struct home_settings *settings, uint64_t index)
+/* `index`: NULL for that of the new entry. */
+static void put_with_index(struct home_shard *own, struct home_settings *settings, const uint64_t *index)
 {
-    const struct home_mark *mark = &own->store->mark;
-    settings->written = (struct home_mark){.group = mark->group, .term = mark->term, .index = index};
+    const struct home_mark *mark = home_log_lock(own);
+    settings->written = (struct home_mark){
+        .group = mark->group, .term = mark->term, .index = index ? *index : mark->index + 1};
     buffer_clear(&own->store->settings);
     home_settings_write(&own->store->settings, settings);
-    own->shared->work->has_new_settings = true;
-    home_begin_entry(own);
+    home_log_add_entry(own, true);
+    home_settings_changed(own);
 }
 
 void home_settings_put(struct home_shard *own, struct home_settings *settings)
 {
-    put_with_index(own, settings, own->store->mark.index + 1);
+    put_with_index(own, settings, NULL);
 }
 
 void home_settings_put_copied(struct home_shard *own)
 {
     struct home_settings settings = moves_of(own)->settings;
     CHECK(home_settings_are_moving(&settings));
-    put_with_index(own, &settings, HOME_MOVE_COPIED);
+    put_with_index(own, &settings, &(uint64_t){HOME_MOVE_COPIED});
 }
 
 void home_settings_begin_term(struct home_shard *own)
@@ -59,7 +61,7 @@ void home_settings_begin_term(struct home_shard *own)
     struct home_view *view = &own->shared->view;
     if (home_settings_are_copied(&settings) ||
         (home_settings_are_moving(&settings) && settings.written.group == own->store->mark.group)) {
-        put_with_index(own, &settings, settings.written.index);
+        put_with_index(own, &settings, &(uint64_t){settings.written.index});
         return;
     }
     if (!settings.written.term &&
@@ -68,7 +70,21 @@ void home_settings_begin_term(struct home_shard *own)
         settings = view->settings;
         io_mutex_unlock(&view->lock);
     }
-    if (settings.written.term) home_settings_put(own, &settings);
+    if (settings.written.term) {
+        home_settings_put(own, &settings);
+        return;
+    }
+    home_log_lock(own);
+    home_log_add_entry(own, true);
+    home_settings_changed(own);
+}
+
+/* Home keys are evicted only if all keys are, and only by the home. */
+void home_settings_allow_eviction(struct home_shard *own)
+{
+    const struct home_keys *keys = moves_of(own)->keys;
+    const bool may_evict = atomic_load(&own->store->is_open) && keys && keys->has_all && !keys->has_moving;
+    for (unsigned id = 0; id < PARTITION_COUNT; id++) own->store->partitions[id].may_evict = may_evict;
 }
 
 static void compare_with_own(struct home_shard *own)
@@ -99,7 +115,7 @@ void home_settings_changed(struct home_shard *own)
     }
     home_keys_release(moves->keys);
     moves->keys = keys;
-    own->store->partition.may_evict = own->store->writer_term && keys->has_all && !keys->has_moving;
+    home_settings_allow_eviction(own);
     home_view_take_logged(own->shared, settings);
     compare_with_own(own);
     moves->has_news = own->wakes_shards = own->wakes_cluster = true;

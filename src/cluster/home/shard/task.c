@@ -71,9 +71,9 @@ void move_task_take(struct home_shard *own, enum move_message kind, struct move_
 
 static bool await_log(struct home_shard *own, struct move_task *task)
 {
-    if (!move_lock_home(own)) return false;
+    if (!home_lock(own)) return false;
     const bool has_log = own->store->mark.term == task->order.term && own->store->mark.index >= task->index;
-    move_unlock(own, HOME_PARTITION);
+    home_unlock(own);
     if (!has_log || !home_view_is_published(own->shared)) return false;
     task->keys_version = atomic_load(&own->shared->keys_version);
     own->wakes_shards = true;
@@ -191,24 +191,31 @@ static bool has_all_leaving(const struct home_shard *own, const struct move_task
            origin_of_move(&moves_of(own)->settings) == task->origin;
 }
 
+/* With HOME_PARTITION too. NULL: one is busy, and none is locked. */
+static struct partition *lock_sibling(struct home_shard *own, unsigned id)
+{
+    if (!home_lock(own)) return NULL;
+    struct partition *sibling = home_lock_sibling(own, id);
+    if (!sibling) home_unlock(own);
+    return sibling;
+}
+
 static bool list_leaving(struct home_shard *own, struct move_task *task, const struct home_keys *keys)
 {
     if (!task->origin) return begin_to_await_peers(own, task);
-    struct partition *home = move_lock_home(own);
+    const int id = bitmap_next(&task->partitions, task->scan.sibling);
+    if (id < 0) return enter(task, TASK_READS);
+    task->scan.sibling = (unsigned)id;
+    struct partition *home = lock_sibling(own, task->scan.sibling);
     if (!home) return false;
-    const struct move_filter filter = {
-        .keys = keys, .leaves = true, .partitions = &task->partitions, .omits_values = true};
+    const struct move_filter filter = {.keys = keys, .leaves = true, .omits_values = true};
     const bool is_whole = has_all_leaving(own, task);
-    const bool has_more = is_whole && move_collect(own, home, &task->scan, &filter, &task->batch);
-    move_unlock(own, HOME_PARTITION);
+    const bool has_more = is_whole && move_collect_sibling(own, home, &task->scan, &filter, &task->batch);
+    home_unlock_sibling(own, home->id);
+    home_unlock(own);
     if (!is_whole) return answer(own, MOVE_FAILED);
     if (task->batch.failed) return fail_for_memory(own);
-    for (struct reader reader = reader_of(buffer_contents(&task->batch)); reader_has_more(&reader);) {
-        const uint8_t *start = reader.at;
-        const struct slice name = dumped_key_read(&reader).name;
-        buffer_append(&task->leaving.names[PARTITION_OF_SLOT(key_slot(name.ptr, name.len))], start,
-                      (size_t)(reader.at - start));
-    }
+    buffer_append(&task->leaving.names[id], task->batch.begin, buffer_len(&task->batch));
     return enter(task, has_more ? TASK_LISTS : TASK_READS);
 }
 
@@ -235,14 +242,15 @@ static bool read_leaving(struct home_shard *own, struct move_task *task)
         leaving->done_bytes = 0;
         if (++leaving->partition == PARTITION_COUNT) return begin_to_await_peers(own, task);
     }
-    struct partition *home = move_lock_home(own);
+    struct partition *home = lock_sibling(own, leaving->partition);
     if (!home) return false;
     if (!leaving->done_bytes) derived_sort(names);
     const bool is_whole = has_all_leaving(own, task);
     while (is_whole && !names->failed && leaving->done_bytes < buffer_len(names) &&
            buffer_len(&task->batch) < WRITE_BYTES)
         read_next_slot(own, task, home);
-    move_unlock(own, HOME_PARTITION);
+    home_unlock_sibling(own, home->id);
+    home_unlock(own);
     if (!is_whole) return answer(own, MOVE_FAILED);
     return names->failed || task->batch.failed ? fail_for_memory(own) : enter(task, TASK_WRITES);
 }
