@@ -25,6 +25,7 @@ static int lead_of(const struct lease *lease, const struct peer *peer)
 
 static void vote(struct lease *lease)
 {
+    CHECK(is_free(lease)); /* invariant 3 */
     FOR_EACH_NODE(node, lease->heard) {
         const struct peer *peer = &lease->peers[node];
         const struct node_state *state = &peer->said.state;
@@ -33,6 +34,7 @@ static void vote(struct lease *lease)
             continue;
         /* A campaign that began during the wait may be older than a vote that this node has forgotten. */
         if (lease->standing == STANDING_LOST && peer->echoed_us < lease->ready_us) continue;
+        DCHECK(bit_of(state->term) == bit_of(node)); /* invariant 1: a term has one candidate */
         lease_become_follower(lease);
         lease->voted = lease->promised = state->term;
         lease->promised_us = lease->now_us;
@@ -160,10 +162,25 @@ static bool can_win(const struct lease *lease)
 /* A candidate promises nothing before it wins, so after a failure it can follow the old home at once. */
 static void become_candidate(struct lease *lease)
 {
+    CHECK(lease->could_win && is_free(lease)); /* invariants 6 and 3 */
     uint64_t round = (lease->highest_term >> TERM_ORIGIN_BITS) + 1;
     lease->campaign = lease->highest_term = round << TERM_ORIGIN_BITS | (lease->origin & TERM_ORIGIN_MASK);
+    DCHECK(lease->campaign > lease->promised && lease->campaign > lease->facts.log.term);
     lease->status.role = LEASE_CANDIDATE;
     lease->role_ends_us = lease->now_us + CAMPAIGN_US;
+}
+
+/* Invariant 2, counted from the other side: the voters that could have an entry which this node lacks are too
+ * few to have committed it. */
+static bool has_all_committed(const struct lease *lease, uint64_t votes)
+{
+    uint64_t unsure = lease->status.may_vote ? ~bit_of(lease->origin) : UINT64_MAX;
+    FOR_EACH_NODE(node, votes) {
+        const struct peer *peer = &lease->peers[node];
+        if (lead_of(lease, peer) <= 0 && (says(peer, NODE_MAY_VOTE) || covers_past_of(lease, peer)))
+            unsure &= ~bit_of(node);
+    }
+    return !is_majority(unsure, lease->facts.log.voters);
 }
 
 static void count_votes(struct lease *lease)
@@ -174,6 +191,7 @@ static void count_votes(struct lease *lease)
         if (peer->said.state.vote == lease->campaign && would_vote(lease, peer)) votes |= bit_of(node);
     }
     const enum outcome outcome = outcome_with(lease, votes);
+    DCHECK(outcome != WINS || is_founding(lease) || has_all_committed(lease, votes));
     if (outcome != LOSES) lease_become_home(lease, outcome == WINS_AFTER_LOSS);
 }
 

@@ -16,6 +16,7 @@ void lease_become_follower(struct lease *lease)
 
 void lease_take_term(struct lease *lease, uint64_t term)
 {
+    CHECK(!lease->status.term && !lease->facts.writer_term); /* invariant 1: one term at a time */
     lease->status.term = lease->promised = term;
     lease->promised_us = lease->now_us;
     lease->has_had_term = true;
@@ -38,6 +39,8 @@ static bool disproves_promise(const struct lease *lease, const struct peer *home
 static void begin_to_follow(struct lease *lease, const struct peer *home)
 {
     uint64_t term = home->said.state.term;
+    /* Invariant 3: it goes back on a promise only after the campaign that had it. */
+    DCHECK(term >= lease->promised || lease->now_us >= lease->promised_us + VOTE_LAPSE_US);
     lease_become_follower(lease);
     if (lease->facts.writer_term) return;
     /* Only the loss of a majority leaves a log of a later term behind. It must not win an election. */

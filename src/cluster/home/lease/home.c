@@ -8,6 +8,8 @@ void lease_become_home(struct lease *lease, bool may_lack_entries)
     struct lease_status *status = &lease->status;
     const struct lease_facts *facts = &lease->facts;
     CHECK(status->role == LEASE_CANDIDATE && is_free(lease) && lease->campaign > lease->promised);
+    CHECK(lease->now_us < lease->role_ends_us);                  /* invariant 4 */
+    DCHECK(!status->group || facts->log.group == status->group); /* invariant 2 */
     status->voters = status->group ? facts->log.voters : facts->members & ~facts->forgotten;
     if (!status->group) status->group = facts->new_group;
     status->role = LEASE_HOME;
@@ -69,6 +71,7 @@ static int64_t granted_until_us(const struct lease *lease, uint64_t voters)
     FOR_EACH_NODE(node, lease->known) {
         const struct peer *peer = &lease->peers[node];
         if (!takes_term(lease, peer) || !says(peer, NODE_IS_TRUSTED)) continue;
+        DCHECK(peer->echoed_us <= lease->now_us); /* invariant 1: a grant counts from before it was given */
         until_us[node] = peer->echoed_us + SERVE_US;
         nodes |= bit_of(node);
     }
@@ -89,8 +92,10 @@ static void commit(struct lease *lease)
         indexes[node] = (int64_t)(peer->held < held ? peer->held : held); /* invariant 7 */
         nodes |= bit_of(node);
     }
-    lease->status.committed =
-        (uint64_t)majority_value(indexes, nodes, log->voters, (int64_t)lease->status.committed);
+    const uint64_t before = lease->status.committed;
+    lease->status.committed = (uint64_t)majority_value(indexes, nodes, log->voters, (int64_t)before);
+    CHECK(lease->status.committed >= before);                                     /* invariant 2 */
+    DCHECK(lease->status.committed == before || lease->status.committed <= held); /* invariant 7 */
 }
 
 /* No change is made that would leave the nodes which work without a majority. */
@@ -103,6 +108,9 @@ static void change_voters(struct lease *lease, uint64_t current)
     uint64_t to_remove = facts->forgotten & voters & ~self;
     FOR_EACH_NODE(node, to_add | to_remove) {
         if (!is_majority(current | self, voters ^ bit_of(node))) continue;
+        /* Invariant 5. */
+        CHECK(lease->status.committed && is_in_term(lease, &facts->log));
+        DCHECK(granted_until_us(lease, voters) == lease->status.serves_until_us);
         lease->status.voters = voters ^ bit_of(node);
         return;
     }
@@ -156,6 +164,7 @@ static void hand_over(struct lease *lease, uint64_t current)
     bool is_drained = !facts->writer_term && lease->status.committed == facts->log.index;
     FOR_EACH_NODE(node, is_drained ? possible_successors(lease, current, true) : 0) {
         if (lease->status.peers[node].log.index != facts->log.index) continue;
+        CHECK(!lease->status.serving_term); /* invariant 1: the successor waits for no lease */
         lease->successor = (unsigned)node;
         lease->successor_ends_us = lease->now_us + CAMPAIGN_US;
         /* The caller sees `committed` in this step, and the lease is released in the next. */

@@ -17,6 +17,8 @@ enum lease_timeout_us {
     HANDOVER_RETRY_US = 10000000, /* ... and does not try again of its own accord for this long */
 };
 
+_Static_assert(SERVE_US / 95 * 105 < LEASE_US, "invariant 1");
+_Static_assert(CAMPAIGN_US / 95 * 105 < VOTE_LAPSE_US, "invariant 3");
 _Static_assert(2 * CAMPAIGN_US / 100 * 105 < LEASE_US, "invariant 4");
 
 #define TERM_ORIGIN_BITS 24
@@ -183,6 +185,9 @@ static inline bool is_everybody(const struct lease *lease, uint64_t nodes, uint6
 /* message.c */
 size_t lease_message_encode(const struct lease_message *message, uint8_t out[LEASE_MESSAGE_MAX]);
 bool lease_message_decode(struct lease_message *message, uint64_t origin, struct slice bytes);
+
+/* invariants.c */
+void lease_check_invariants(const struct lease *lease); /* at the end of each step */
 
 /* group.c */
 void lease_choose_group(struct lease *lease);

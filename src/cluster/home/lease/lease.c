@@ -107,17 +107,6 @@ static void set_due(struct lease *lease)
     if (status->role == LEASE_RESIGNING && lease->successor) status->due_us = lease->now_us;
 }
 
-static void check_invariants(const struct lease *lease)
-{
-    const struct lease_status *status = &lease->status;
-    CHECK((status->role == LEASE_CANDIDATE) == (lease->campaign != 0));
-    CHECK(!lease->campaign || is_free(lease));
-    CHECK(!status->term || status->term == lease->promised);
-    CHECK(status->term <= lease->followed && lease->facts.held <= lease->facts.log.index);
-    CHECK(status->wants_writer == (status->role == LEASE_HOME));
-    CHECK(!status->serves_until_us || (role_leads(status->role) && status->serves_until_us > lease->now_us));
-}
-
 static void note_term(struct lease *lease, uint64_t term)
 {
     if (term > lease->highest_term) lease->highest_term = term;
@@ -156,7 +145,7 @@ static void advance(struct lease *lease, const struct lease_facts *facts)
     lease_update_record(lease);
     owe_messages(lease, new_links, has_new_log);
     set_due(lease);
-    check_invariants(lease);
+    lease_check_invariants(lease);
 }
 
 static bool are_same(const struct lease_facts *a, const struct lease_facts *b)

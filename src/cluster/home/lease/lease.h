@@ -43,6 +43,9 @@
  * that nodes which go on as a majority elsewhere are not forgotten. They also assume that an old copy of a
  * disk is recognized by each node that counts its vote or grant, and by a voter if it is the candidate.
  *
+ * Each is asserted where it is established and used, and invariants.c checks the state after each step. What
+ * depends on a peer's message, the caller's log or a disk is a DCHECK.
+ *
  * One thread at a time. Tests: test/unit/cluster/lease_test.c, test/spin/{lease,founding}.pml. */
 #ifndef WEFT_CLUSTER_HOME_LEASE_LEASE_H
 #define WEFT_CLUSTER_HOME_LEASE_LEASE_H

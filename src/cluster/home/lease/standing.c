@@ -4,6 +4,9 @@
 
 void lease_set_standing(struct lease *lease, enum standing standing)
 {
+    /* Invariant 2: only a record vouches for a log that no home has confirmed, and only a group's log counts. */
+    DCHECK(standing != STANDING_WHOLE || (lease->started_whole && lease->status.record.is_trusted));
+    DCHECK(standing < STANDING_WHOLE || lease->status.group);
     lease->standing = standing;
     lease->status.may_vote = standing >= STANDING_WHOLE;
     lease->status.is_current = standing == STANDING_CURRENT;
@@ -19,6 +22,7 @@ void lease_lose_log(struct lease *lease)
 /* As after a start without a disk, it waits out the votes that it may have given. */
 void lease_lose_all(struct lease *lease)
 {
+    CHECK(!lease->status.term && !lease->campaign); /* invariant 3: it leads, follows and campaigns no more */
     lease_lose_log(lease);
     lease_set_standing(lease, STANDING_LOST);
     lease->disk_use = DISK_DONE;
@@ -32,6 +36,7 @@ void lease_use_record(struct lease *lease)
     if (lease->disk_use != DISK_UNUSED) return;
     lease->disk_use = DISK_DONE;
     if (record->group != lease->status.group || !record->is_trusted) return;
+    DCHECK(lease->standing == STANDING_LOST); /* what it has promised since its start is not overwritten */
     const bool is_whole = lease->started_whole && lease->facts.log.group == record->group;
     lease_set_standing(lease, is_whole ? STANDING_WHOLE : STANDING_TRUSTED);
     lease->disk_use = DISK_RELIED_ON;
@@ -44,8 +49,10 @@ void lease_use_record(struct lease *lease)
 void lease_recover(struct lease *lease, const struct peer *home)
 {
     const struct home_mark *log = &lease->facts.log;
+    CHECK(lease->status.role == LEASE_FOLLOWER && home->said.state.term == lease->status.term);
     if (!lease->has_target && says(home, NODE_HAS_LEASE) && home->echoed_us >= lease->lost_us &&
         (lease->standing != STANDING_LOST || home->echoed_us >= lease->ready_us)) {
+        DCHECK(lease->standing != STANDING_LOST || lease->now_us >= lease->ready_us); /* invariant 4 */
         if (lease->standing == STANDING_LOST) lease_set_standing(lease, STANDING_TRUSTED);
         lease->has_target = true;
         lease->target = home->said.log.index;
@@ -67,6 +74,8 @@ static bool has_gone_back(const struct peer *peer, const struct lease_progress *
 static void note_progress(struct lease *lease, struct peer *peer, struct lease_progress *known)
 {
     const struct lease_message *said = &peer->said;
+    /* Invariant 2: an old disk must not lower the mark by which it is recognized. */
+    DCHECK(!said->more.relies_on_disk || !has_gone_back(peer, known));
     if (!says(peer, NODE_MAY_VOTE) || said->log.group != said->state.group) return;
     known->followed = said->more.followed;
     if (said->more.held) *known = (struct lease_progress){said->log.term, said->more.held, known->followed};
@@ -99,7 +108,10 @@ void lease_update_record(struct lease *lease)
     struct lease_status *status = &lease->status;
     struct lease_record *record = &status->record;
     if (status->is_current && lease->now_us >= lease->ready_us) lease->disk_use = DISK_DONE;
-    if (lease->disk_use == DISK_UNUSED) return;
+    if (lease->disk_use == DISK_UNUSED) {
+        DCHECK(lease->standing == STANDING_LOST); /* invariant 3: what others count on is in the record */
+        return;
+    }
     const bool is_trusted = status->group && lease->standing != STANDING_LOST;
     const uint64_t group = status->group ? status->group : record->group;
     const uint64_t voters = lease->facts.log.group == group ? lease->facts.log.voters : record->voters;
