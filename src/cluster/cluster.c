@@ -258,9 +258,13 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
     options.is_witness = config->cluster_witness;
     atomic_store(&t->shared->home.is_witness, config->cluster_witness);
     bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
-    if (seeds && are_valid) t->membership = membership_create(&options);
+    const bool is_alone = seeds && t->needs_other_seed && seeds_are_own(config, seeds, options.seed_count);
+    if (seeds && are_valid && !is_alone) t->membership = membership_create(&options);
     free(seeds);
     if (!are_valid) return "cluster-seeds are addresses like host:port, with commas between";
+    if (is_alone)
+        return "topology consistent needs another node in cluster-seeds, or this one could become a second "
+               "home after losing its disk. List all nodes, or use topology single";
     if (!t->membership) return "no memory for the cluster";
     t->status = membership_status(t->membership);
     return NULL;
@@ -330,6 +334,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     t->started_us = t->now_us = io_monotonic_us(io);
     t->databases = (uint16_t)config->databases;
     t->compression = config->cluster_compression;
+    t->needs_other_seed = config->topology == CONFIG_TOPOLOGY_CONSISTENT;
     cluster->subscribers = counts_create(cluster_origin(cluster));
     t->draft = malloc(sizeof *t->draft);
     t->own = replog_of(t, cluster->crdt.self);

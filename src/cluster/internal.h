@@ -213,6 +213,7 @@ struct cluster_thread {
     /* settings */
     uint16_t databases;
     enum config_compression compression;
+    bool needs_other_seed; /* to elect a first home: `topology consistent` */
     struct secrets *secrets;
     /* membership */
     struct membership *membership;

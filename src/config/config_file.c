@@ -515,7 +515,7 @@ bool config_load(struct config *config, const struct config_arguments *arguments
         config->from_environment[config_row_find(SLICE("http-bind")) - config_rows] = true;
     }
     bool loaded = load_sources(&load, arguments, stdin_text) && config_redis_rust_finish(&load) &&
-                  config_users_resolve(&load);
+                  config_topology_apply(&load) && config_users_resolve(&load);
     config_users_free(&load);
     if (!loaded) return false;
     limit_databases(&load);

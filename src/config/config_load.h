@@ -56,6 +56,10 @@ bool config_redis_rust_read(struct load *load);
 /* After the command line: what depends on the final values. */
 bool config_redis_rust_finish(struct load *load);
 
+/* ---- config_topology.c ---- */
+/* Sets the topology's defaults once every directive is known. False: load->fatal says why not. */
+bool config_topology_apply(struct load *load);
+
 /* ---- config_audit.c ---- */
 /* Warns of every password or TLS setting that will not do what it seems to. Last of all. */
 void config_audit(const struct load *load);

@@ -431,7 +431,7 @@ void config_special_copy(struct config *to, const struct config *from, const str
 void config_special_lines(const struct config *config, const struct config_row *row, config_put_fn put,
                           void *context)
 {
-    bool is_default = config_row_is_default(config, row);
+    bool is_default = config_row_is_implied(config, row);
     struct config_text line;
     switch ((enum config_special)row->special) {
     case CONFIG_SPECIAL_CLIENT_OUTPUT_BUFFER_LIMIT: output_limit_lines(config, put, context); return;

@@ -102,7 +102,8 @@ void config_row_copy(struct config *to, const struct config *from, const struct 
 /* Would CONFIG GET show this value? Needs no memory. */
 bool config_row_has_value(const struct config *config, const struct config_row *row, struct slice value);
 const char *config_row_word(const struct config *config, const struct config_row *row); /* an enum's */
-bool config_row_is_default(const struct config *config, const struct config_row *row);
+bool config_row_is_default(const struct config *config, const struct config_row *row);  /* the table's */
+bool config_row_is_implied(const struct config *config, const struct config_row *row); /* config_topology.h */
 /* The lines that REWRITE puts for this directive: calls put() for each, with `force` for those that must be
  * written even if the file has none. A line that has `failed` is incomplete. */
 typedef void (*config_put_fn)(void *context, struct config_text *line, bool force);

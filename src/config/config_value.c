@@ -403,7 +403,7 @@ void config_row_lines(const struct config *config, const struct config_row *row,
             config_format_memory((uint64_t)number_load(config, row), &line);
         else
             config_text_append(&line, config_text_slice(&value));
-        put(context, &line, !config_row_is_default(config, row));
+        put(context, &line, !config_row_is_implied(config, row));
     }
     config_text_free(&line);
     config_text_free(&value);

@@ -28,12 +28,15 @@ static void check_setup(struct cluster_thread *t)
     struct home_thread *own = t->home;
     const bool has_others = own->ring.newest.voters & ~node_id_bit(t->shared->node);
     const bool lacks_seed = has_others && t->status->has_all_seeds && !t->status->has_other_seed;
-    if (lacks_seed && !own->health.has_logged_seeds)
+    if (lacks_seed && !t->needs_other_seed && !own->health.has_logged_seeds)
         cluster_notify(
             t, 0, CONFIG_LOG_WARNING,
             "cluster-seeds names no other member. If this node starts with an empty `dir` while it is "
             "cut off, it becomes a second home. Add another member to cluster-seeds");
     own->health.has_logged_seeds |= lacks_seed;
+    if (t->needs_other_seed && t->status->has_all_seeds && !t->status->has_other_seed)
+        cluster_complain(t, "Every address in cluster-seeds is this node's own, so with topology consistent "
+                            "it elects no first home. List all nodes, or use topology single");
     if (own->disk.state == DISK_OUTDATED)
         cluster_complain(
             t, "This node cannot store its vote in `dir`, so it does not take part in home keys: %s",

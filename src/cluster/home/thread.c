@@ -132,6 +132,8 @@ static struct lease_facts facts_of(struct cluster_thread *t)
                                 .is_witness =
                                     atomic_load(&home->is_witness) || !atomic_load(&t->shared->serves),
                                 .is_stopping = t->stop_us || atomic_load(&home->is_stopping)};
+    /* Seeds that all lead back to this node cannot show that there is no home yet. */
+    if (t->needs_other_seed && !status->has_other_seed) facts.has_all_seeds = false;
     acks_add_facts(t, &facts);
     return facts;
 }

@@ -26,3 +26,28 @@ bool seeds_parse(const char *text, struct member_address seeds[MEMBERSHIP_SEEDS_
     }
     return true;
 }
+
+static bool is_loopback(const char *host)
+{
+    return strcmp(host, "127.0.0.1") == 0 || strcmp(host, "localhost") == 0;
+}
+
+static bool is_own(const struct config *config, const struct member_address *seed)
+{
+    const int64_t announced_port =
+        config->cluster_announce_bus_port ? config->cluster_announce_bus_port : config->cluster_port;
+    if (seed->port == announced_port && strcmp(seed->host, config->cluster_announce_ip.ptr) == 0) return true;
+    if (seed->port != config->cluster_port) return false;
+    /* Links are accepted only at the first address. */
+    const char *bound = config->bind_count ? config->bind[0].ptr : "*";
+    if (*bound == '-') bound++;
+    if (strcmp(seed->host, bound) == 0) return true;
+    return is_loopback(seed->host) && (is_loopback(bound) || strcmp(bound, "*") == 0);
+}
+
+bool seeds_are_own(const struct config *config, const struct member_address *seeds, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        if (!is_own(config, &seeds[i])) return false;
+    return true;
+}

@@ -12,6 +12,7 @@
 
 #include "base/crc.h"
 #include "base/sha256.h"
+#include "config/config_topology.h"
 
 #define CREDENTIAL_LEN (1 + SHA256_HEX_LEN)
 #define FORMAT         1
@@ -49,7 +50,7 @@ static uint64_t digest_of(const struct configured *configured, char kind, struct
 static bool is_from_file(const struct config *config, const char *directive)
 {
     return config_author_of(config, directive) != CONFIG_BY_OPERATOR ||
-           config_has_default(config, config_slice(directive));
+           config_is_implied(config, config_slice(directive));
 }
 
 static bool is_edited(const struct settings *settings, const struct stored_entry *entry, bool is_in_file)

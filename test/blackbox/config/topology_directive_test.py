@@ -1,0 +1,139 @@
+#!/usr/bin/python3
+"""`topology` sets defaults, which every explicit directive overrides, and refuses what contradicts it."""
+import os
+import pathlib
+import sys
+import tempfile
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import Cluster, config_file, member_args  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from homes import change, insist, wait_said, wait_voters  # noqa: E402
+import server as servers  # noqa: E402
+
+suite = Suite('the topology directive')
+STOCK = {'appendonly': 'no', 'appendfsync': 'everysec', 'cluster-shared-settings': 'no', 'cluster-home-keys': '',
+         'cluster-replication-factor': 'all', 'cluster-grace-ms': '60000'}
+CLUSTER = {**STOCK, 'appendonly': 'yes', 'cluster-shared-settings': 'yes'}
+CONSISTENT = {**CLUSTER, 'appendfsync': 'always', 'cluster-home-keys': '*'}
+PARTITIONED = {**CLUSTER, 'cluster-replication-factor': '2', 'cluster-grace-ms': '300000'}
+
+
+def settings(server):
+    with server.conn() as c:
+        return {name: c('CONFIG', 'GET', name)[1].decode() for name in STOCK}
+
+
+def lone_member(t, *args, **how):
+    """Its only seed is a node that is down."""
+    return t.start([*member_args(1, seeds=[servers.free_port()]), '--cluster-start-wait-ms', 0, *args],
+                   awaits_data=False, **how)
+
+
+def refuses(t, reason, *args):
+    try:
+        t.start(args)
+    except servers.ServerFailed as error:
+        true('status 1 ' in str(error) and reason in str(error), str(error))
+    else:
+        true(False, 'it starts with %r' % (args,))
+
+
+@suite.test
+def each_topology_has_its_defaults(t):
+    equal(settings(t.start()), STOCK)
+    equal(settings(t.start(['--topology', 'single'])), {**STOCK, 'appendonly': 'yes'})
+    for name, wanted in ('consistent', CONSISTENT), ('active-active', CLUSTER), ('partitioned', PARTITIONED):
+        s = lone_member(t, '--topology', name)
+        equal(settings(s), wanted, name)
+        equal(s.conn()('CONFIG', 'GET', 'topology'), [b'topology', name.encode()])
+        true(b'immutable' in s.conn().call('CONFIG', 'SET', 'topology', 'custom')[1], 'it is fixed')
+        s.kill()
+
+
+@suite.test
+def a_directive_wins_in_any_order_and_from_any_source(t):
+    wanted = {**CONSISTENT, 'appendonly': 'no', 'appendfsync': 'everysec', 'cluster-home-keys': 'lock:*'}
+    lines = 'appendonly no\nappendfsync everysec\ncluster-home-keys lock:*\n'
+    flags = ('--appendonly', 'no', '--appendfsync', 'everysec', '--cluster-home-keys', 'lock:*')
+    variables = {'WEFT_APPENDONLY': 'no', 'WEFT_APPENDFSYNC': 'everysec', 'WEFT_CLUSTER_HOME_KEYS': 'lock:*'}
+    for text, env, args in ((lines + 'topology consistent', {}, ()),
+                            (lines, {'WEFT_TOPOLOGY': 'consistent'}, ()),
+                            ('topology partitioned', variables, ('--topology', 'consistent')),
+                            ('topology consistent', {}, flags)):
+        with tempfile.NamedTemporaryFile('w') as file:
+            print(text, file=file, flush=True)
+            s = lone_member(t, *args, config=file.name, env=env)
+        equal(settings(s), wanted, repr((text, env, args)))
+        true(b'cluster-home-keys overrides topology consistent' in s.log(), 'it warns')
+        s.kill()
+
+
+@suite.test
+def contradictions_stop_the_start(t):
+    refuses(t, 'topology single is one server', '--topology', 'single', *member_args(1))
+    for name in 'consistent', 'active-active', 'partitioned':
+        refuses(t, 'topology %s is a cluster, and needs a cluster-node-id' % name, '--topology', name)
+
+
+@suite.test
+def a_consistent_node_needs_another_seed(t):
+    port = servers.free_port()
+    for seeds, more in (((), ()), ((port,), ()), ((port, 'localhost:%d' % port), ()),
+                        (('127.0.0.2:%d' % port,), ('--cluster-announce-ip', '127.0.0.2'))):
+        refuses(t, 'needs another node in cluster-seeds', '--topology', 'consistent', *member_args(1, port, seeds),
+                *more)
+
+
+@suite.test
+def a_node_that_finds_only_itself_elects_no_home(t):
+    """Only the link shows that this address is its own. A node without the topology shows when it would have a home."""
+    def start(*args):
+        port = servers.free_port()
+        return t.start([*member_args(1, port, ['127.1:%d' % port]), *args], awaits_data=False)
+    refused, control = start('--topology', 'consistent'), start('--cluster-home-keys', '*')
+    wait_said(refused, b'it elects no first home')
+    equal(insist(control, 'INCR', 'n'), 1)
+    equal(refused.info('cluster')['cluster_home'], '0')
+
+
+@suite.test
+def rewrite_writes_what_differs_from_the_topology(t):
+    def written(s):
+        s.conn()('CONFIG', 'REWRITE')
+        return [line for line in pathlib.Path(s.config).read_text().splitlines() if line.split(' ')[0] in STOCK]
+
+    with Cluster(t, 3, prepare=config_file('topology consistent\n')) as cluster:
+        wait_voters(cluster)
+        s = cluster.nodes[1]
+        equal(written(s), [])
+        cluster.call(1, 'CONFIG', 'SET', 'appendfsync', 'everysec')
+        change(cluster, 1, '')
+        equal(sorted(written(s)), ['appendfsync everysec', 'cluster-home-keys ""'])
+        # Node 2 has not rewritten its file. The defaults that it starts with again are no edit.
+        changed = {**CONSISTENT, 'appendfsync': 'everysec', 'cluster-home-keys': ''}
+        wait_until(lambda: settings(cluster.nodes[2]) == changed, 10, 'node 2 has the changes')
+        cluster.restart(1, 2)
+        wait_until(lambda: all(settings(s) == changed for s in cluster.nodes.values()), 10, 'the changes stay')
+
+
+@suite.test
+def a_topology_can_replace_its_directives_node_by_node(t):
+    """That is no edit, so a change at run time is not taken back."""
+    directives = {'WEFT_' + name.upper().replace('-', '_'): value for name, value in CONSISTENT.items()}
+    with Cluster(t, 3, env=directives) as cluster:
+        wait_voters(cluster)
+        insist(cluster.nodes[1], 'SET', 'k', 'v')
+        cluster.call(1, 'CONFIG', 'SET', 'appendfsync', 'no')
+        changed = {**CONSISTENT, 'appendfsync': 'no'}
+        for node, s in cluster.nodes.items():
+            wait_until(lambda: settings(s) == changed, 10, 'it has the change')
+            s.env = {'WEFT_TOPOLOGY': 'consistent'}
+            cluster.restart(node)
+            wait_voters(cluster)
+            equal(insist(s, 'GET', 'k'), b'v')
+            equal([settings(other) for other in cluster.nodes.values()], [changed] * 3)
+
+
+if __name__ == '__main__':
+    suite.main()
