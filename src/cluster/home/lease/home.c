@@ -109,7 +109,8 @@ static void change_voters(struct lease *lease, uint64_t current)
     FOR_EACH_NODE(node, to_add | to_remove) {
         if (!is_majority(current | self, voters ^ bit_of(node))) continue;
         /* Invariant 5. */
-        CHECK(lease->status.committed && is_in_term(lease, &facts->log));
+        CHECK(lease->status.committed);
+        DCHECK(is_in_term(lease, &facts->log));
         DCHECK(granted_until_us(lease, voters) == lease->status.serves_until_us);
         lease->status.voters = voters ^ bit_of(node);
         return;

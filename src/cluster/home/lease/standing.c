@@ -4,7 +4,8 @@
 
 void lease_set_standing(struct lease *lease, enum standing standing)
 {
-    /* Invariant 2: only a record vouches for a log that no home has confirmed, and only a group's log counts. */
+    /* Invariant 2: only a record vouches for a log that no home has confirmed, and only a group's log
+     * counts. */
     DCHECK(standing != STANDING_WHOLE || (lease->started_whole && lease->status.record.is_trusted));
     DCHECK(standing < STANDING_WHOLE || lease->status.group);
     lease->standing = standing;
