@@ -79,8 +79,8 @@ def manifests() -> dict[str, str]:
     """Contents by path. There is no Secret among them, so that no password is a default."""
     files = {}
     for directory, mode in MODES.items():
-        # Users build clusters of their own on the base, so its Service selects all pods.
-        dropped = DROPPED | {'apps.kubernetes.io/pod-index'} if directory == 'base' else DROPPED
+        # Users build clusters of their own on the base, so it has no topology, and its Service selects all pods.
+        dropped = DROPPED | {'WEFT_TOPOLOGY', 'apps.kubernetes.io/pod-index'} if directory == 'base' else DROPPED
         objects = pruned(render({'mode': mode, 'existingSecret': 'weft'}), dropped)
         config_map, = (x for x in objects if x['kind'] == 'ConfigMap')
         files[directory + '/kustomization.yaml'] = as_file([kustomization(config_map)])

@@ -17,8 +17,11 @@ import yaml
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path[:0] = [os.path.join(TESTS, 'support'), os.path.join(os.path.dirname(TESTS), 'tools')]
 import gen_kubernetes  # noqa: E402
+from cluster import member_args  # noqa: E402
 from harness import Skip, Suite, equal, true  # noqa: E402
 from manifests import CHART, ROOT, container_of, find, objections, pod_of, port_of, selects  # noqa: E402
+import server as servers  # noqa: E402
+import topologies  # noqa: E402
 
 IS_FULL = os.environ.get('WEFT_KUBERNETES') == 'full'
 suite = Suite('the Helm chart')
@@ -51,6 +54,7 @@ BAD = [
     ({'config': {'requirepass': 'a'}}, 'use the value existingSecret'),
     ({'config': {'port': 7000}}, 'probes and volumes depend on it'),
     ({'replicas': 2}, 'needs at least 3'),
+    ({'config': {'topology': 'single'}}, 'use the value mode'),
     ({'mode': 'active-active', 'replicas': 1}, 'needs at least 2'),
     ({'mode': 'partitioned', 'replicationFactor': 4}, 'needs at least 4'),
     ({'mode': 'single', 'replicas': 3}, 'has one pod'),
@@ -126,6 +130,25 @@ def the_default_is_three_durable_nodes_with_a_home(t):
     equal(container_of(objects)['lifecycle']['preStop']['exec']['command'][1:], ['--pre-stop', 'weft', '1', '5'])
     equal(find(objects, 'Role')['rules'][0]['resourceNames'], ['weft'])
     equal(sorted(find(objects, 'Secret')['data']), ['cluster-secret', 'password'])
+
+
+@suite.test
+def the_mode_is_the_topology_and_release_0_3_0_gets_the_same_settings(t):
+    """That release ignores WEFT_TOPOLOGY, and may be started with the new ConfigMap."""
+    def settings(mode, env):
+        s = t.start(member_args(1, seeds=[servers.free_port()]) if mode != 'single' else [], env=env, awaits_data=False)
+        words = s.conn()('CONFIG', 'GET', 'append*', 'cluster-*-keys', 'cluster-*-factor', 'cluster-*-settings',
+                         'cluster-grace-ms')
+        s.kill()
+        return dict(zip(words[::2], words[1::2]))
+
+    for mode in topologies.NAMES:
+        env = find(render({'mode': mode}), 'ConfigMap')['data']
+        has(env, WEFT_TOPOLOGY=mode)
+        spelt_out = {name: value for name, value in env.items() if re.match('WEFT_(APPEND|CLUSTER_(H|R|SH|G))', name)}
+        equal(settings(mode, spelt_out), settings(mode, {'WEFT_TOPOLOGY': mode}), mode)
+    has(variables(render({'config': {'cluster-home-keys': ''}})), WEFT_TOPOLOGY='custom', WEFT_CLUSTER_HOME_KEYS='',
+        WEFT_APPENDFSYNC='always')
 
 
 @suite.test

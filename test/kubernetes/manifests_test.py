@@ -111,6 +111,7 @@ def what_an_installation_cannot_change_is_as_it_was_released(t):
         equal({field: spec[field] for field in spec.keys() - {'replicas', 'template'}}, released)
         equal(find(objects, 'Service', 'weft-pods')['spec']['clusterIP'], 'None')
     equal(find(base, 'Service')['spec']['selector'], labels)
+    true('WEFT_TOPOLOGY' not in find(base, 'ConfigMap')['data'], 'an overlay can make a cluster of the base')
 
 
 @suite.test

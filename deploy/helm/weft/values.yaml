@@ -1,5 +1,6 @@
 # The chart's values, with their defaults. docs/operate/kubernetes.md says how to install and operate it.
 
+# The server's `topology`. docs/start/topology.md has the defaults that each one sets.
 # consistent     All keys are home keys, and the WAL is synced before each reply. It needs a majority of the pods.
 #                docs/operate/home-keys.md lists its differences from one Redis. Removed pods drain first.
 # active-active  Every pod holds all the data and takes writes by itself. Concurrent writes merge. Locks, rate limits
@@ -26,18 +27,13 @@ image:
 
 # Any directive of docs/reference/configuration.md, such as `maxmemory-policy: allkeys-lru` for a cache. A change
 # restarts the pods one by one. `user` and `rename-command` take lists. These end up in a ConfigMap: use `env` for
-# secrets. The chart's own choices, which you can override, are:
+# secrets. You can override the topology's defaults, and these choices of the chart:
 #
 #   maxmemory               three quarters of the memory limit; in a cluster half of it, because a pod whose peers are
 #                           away needs room for their backlog (cluster-backlog-size, a quarter of maxmemory)
 #   maxmemory-policy        noeviction: a full node rejects writes
-#   appendonly              yes
-#   appendfsync             always in the mode `consistent`; otherwise the server's default, everysec
-#   cluster-home-keys       * in the mode `consistent`
-#   cluster-shared-settings yes: ACL SETUSER, and most of CONFIG SET, hold on all pods and survive restarts
 #   cluster-start-wait-ms   60000, because DNS can take 30 seconds to learn a pod's address. Raise it if your DNS
 #                           caches longer, or if a missing key is worse than an unready pod
-#   cluster-grace-ms        300000 in the mode `partitioned`, for a pod to move to another machine and load its data
 #   cluster-zone            in the mode `partitioned`, the label topology.kubernetes.io/zone of the pod's machine
 config: {}
 

@@ -85,6 +85,7 @@
 {{- $known := .Files.Lines "generated/directives.txt" -}}
 {{- $owners := dict
     "existingSecret" (list "requirepass" "cluster-secret" "cluster-secret-previous")
+    "mode" (list "topology")
     "replicationFactor" (list "cluster-replication-factor")
     "sentinel.enabled" (list "sentinel-port" "sentinel-replica-port")
     "sites" (list "cluster-node-id" "cluster-seeds" "cluster-announce-ip" "cluster-announce-bus-port")

@@ -37,9 +37,33 @@
 {{- concat $seeds .Values.sites.extraSeeds | join "," -}}
 {{- end -}}
 
+{{/*
+What `topology` implies, for release 0.3.0, which does not know it. A container of that release reads the new ConfigMap
+if it restarts during the upgrade, or if image.tag keeps it. Remove this once 0.3.0 can no longer be upgraded.
+*/}}
+{{- define "weft.implied" -}}
+appendonly: "yes"
+{{- if include "weft.isCluster" . }}
+cluster-shared-settings: "yes"
+{{- end }}
+{{- if eq .Values.mode "consistent" }}
+cluster-home-keys: "*"
+appendfsync: always
+{{- else if eq .Values.mode "partitioned" }}
+cluster-grace-ms: 300000
+{{- end }}
+{{- end -}}
+
 {{/* The ConfigMap's data. */}}
 {{- define "weft.variables" -}}
-{{- $set := dict "maxmemory-policy" "noeviction" "appendonly" "yes" "http-port" 8379 -}}
+{{- $set := dict "topology" .Values.mode "maxmemory-policy" "noeviction" "http-port" 8379 -}}
+{{- range $directive, $value := include "weft.implied" . | fromYaml -}}
+  {{- $_ := set $set $directive $value -}}
+  {{- /* The server ignores an empty variable, so the topology's default would take the place of an empty value. */ -}}
+  {{- if and (hasKey $.Values.config $directive) (eq (get $.Values.config $directive | toString) "") -}}
+    {{- $_ = set $set "topology" "custom" -}}
+  {{- end -}}
+{{- end -}}
 {{- if kindIs "invalid" .Values.config.maxmemory -}}
   {{- $_ := set $set "maxmemory" (include "weft.maxmemory" .) -}}
 {{- end -}}
@@ -47,14 +71,9 @@
   {{- $_ := set $set "cluster-port" 16379 -}}
   {{- $_ = set $set "cluster-seeds" (include "weft.seeds" .) -}}
   {{- $_ = set $set "cluster-start-wait-ms" 60000 -}}
-  {{- $_ = set $set "cluster-shared-settings" "yes" -}}
 {{- end -}}
-{{- if eq .Values.mode "consistent" -}}
-  {{- $_ := set $set "cluster-home-keys" "*" -}}
-  {{- $_ = set $set "appendfsync" "always" -}}
-{{- else if eq .Values.mode "partitioned" -}}
+{{- if eq .Values.mode "partitioned" -}}
   {{- $_ := set $set "cluster-replication-factor" .Values.replicationFactor -}}
-  {{- $_ = set $set "cluster-grace-ms" 300000 -}}
 {{- end -}}
 {{- if include "weft.drains" . -}}
   {{- $_ := set $set "unixsocket" "/dev/shm/weft.sock" -}}{{/* for the preStop hook */}}

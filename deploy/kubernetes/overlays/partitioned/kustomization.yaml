@@ -19,4 +19,5 @@ configMapGenerator:
   - WEFT_HTTP_PORT=8379
   - WEFT_MAXMEMORY=512mb
   - WEFT_MAXMEMORY_POLICY=noeviction
+  - WEFT_TOPOLOGY=partitioned
   - WEFT_UNIXSOCKET=/dev/shm/weft.sock

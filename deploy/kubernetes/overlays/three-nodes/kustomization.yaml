@@ -17,3 +17,4 @@ configMapGenerator:
   - WEFT_HTTP_PORT=8379
   - WEFT_MAXMEMORY=512mb
   - WEFT_MAXMEMORY_POLICY=noeviction
+  - WEFT_TOPOLOGY=active-active
