@@ -87,6 +87,7 @@ test-long: deps-test-all build/weft-server build/weft-maelstrom build/history-ch
 	$(PY) test/blackbox/commands/script_test.py --timed
 	for shards in 1 4; do for words in '--commands 55000' '--events --commands 12000'; do \
 	    $(PY) test/differential/run.py --shards $$shards --seed $(SEED) --lenient-encodings $$words || exit 1; done; done
+	$(PY) test/differential/three_nodes.py --seed $(SEED) --sequences 2000
 	$(PY) test/blackbox/cluster/cluster_test.py --shards 1
 	$(PY) test/apps/run.py
 	$(PY) test/maelstrom/cluster.py --seed $(SEED)
@@ -103,7 +104,15 @@ tcl-valkey: deps-test build/weft-server ; $(PY) test/tcl/valkey.py
 client-suites: deps-test-all build/weft-server ; $(PY) test/client_suites/run.py
 
 #: queues              run 2,000 jobs of BullMQ, Sidekiq, Celery and RQ on three nodes, also while the home is killed
-queues: deps-test-all build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster_test.py --shards 2
+queues: deps-test-all build/weft-server ; WEFT_APP_JOBS=2000 $(PY) test/apps/cluster_test.py --shards 2 \
+    $(TOPOLOGY:%=--topology %)
+
+.PHONY: topologies
+#: topologies          run the suites of clients and applications on each of the four topologies, or on TOPOLOGY
+topologies: deps-test-all build/weft-server
+	status=0; for topology in $(or $(TOPOLOGY),single consistent active-active partitioned); do \
+	    for suite in clients/redis_cli_test clients/redis_py_test clients/node_test apps/run apps/cluster_test; do \
+	        $(PY) test/$$suite.py --shards 2 --topology $$topology || status=1; done; done; exit $$status
 
 #: network             kill nodes of a cluster and break its network at random for MINUTES=10, from SEED
 network: deps-test build/weft-server

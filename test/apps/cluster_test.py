@@ -18,10 +18,12 @@ import time
 
 from run import install  # first: it adds test/support to the path
 
-from harness import Skip, Suite, equal, true, wait_until
+from harness import Skip, equal, true, wait_until
 from homes import homed, insist, others, wait_home
+from placement import wait_placed
+import topologies
 
-suite = Suite('apps-cluster')
+suite = topologies.Suite('apps-cluster')
 IS_FULL = 'WEFT_APP_JOBS' in os.environ
 JOBS = int(os.environ.get('WEFT_APP_JOBS', 150))
 PATIENCE_S = 180
@@ -77,8 +79,20 @@ class Members:
 
 
 @contextlib.contextmanager
+def three_nodes(t, presets):
+    topology = t.options.topology
+    if topology == 'single':
+        raise Skip('it needs a cluster; run.py runs these libraries on one server')
+    with homed(t, 3, *(['--topology', topology] if topology else []),
+               keys='*' if topology == 'consistent' else 'h:* ' + presets) as cluster:
+        if topology == 'partitioned':
+            wait_placed(cluster, 2)
+        yield cluster
+
+
+@contextlib.contextmanager
 def running(t, library, **env):
-    with homed(t, 3, keys='h:* @' + library) as cluster, tempfile.TemporaryDirectory() as folder:
+    with three_nodes(t, '@' + library) as cluster, tempfile.TemporaryDirectory() as folder:
         members = Members(library, cluster, folder, env)
         try:
             members.begin()
@@ -178,7 +192,7 @@ def celery_loses_only_fetches_in_flight(t):
 @suite.test
 def a_lock_has_one_holder_and_a_limit_is_exact(t):
     folder = install('limits_and_locks', 'apps-cluster')
-    with homed(t, 3, keys='h:* @redlock rlflx:*') as cluster:
+    with three_nodes(t, '@redlock rlflx:*') as cluster:
         subprocess.run(['node', 'members.js', str(JOBS // 100 + 1), *(str(s.port) for s in cluster.nodes.values())],
                        cwd=folder, check=True, timeout=PATIENCE_S)
 

@@ -2,7 +2,7 @@
 """Short real programs that are written for Redis, with the packages that people use: each has to do its work and end
 with status 0, on 1 and 4 shards, or on those that --shards names.
 
-    test/apps/run.py [--server PATH] [--shards N] [name ...]
+    test/apps/run.py [--server PATH] [--shards N] [--topology NAME] [name ...]
 
 A program is a folder; its app.* is started with the server's port as its argument:
 
@@ -10,6 +10,8 @@ A program is a folder; its app.* is started with the server's port as its argume
     app.py   with packages of Debian (tools/deps.sh)
     app.rb   likewise
     app.c    compiled with the hiredis that comes with Redis's source (test/tcl/suite.py)
+
+In a cluster it uses one node that is not the home. Where keys merge, its locks and queues are home keys.
 
 Everything is copied to and built in build/apps, never in the source tree; an installation that is there is used as
 it is.
@@ -31,9 +33,11 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', 'support'), os.path.join(HERE, '..', 'tcl')]
 import server as servers  # noqa: E402
 import suite  # noqa: E402
+import topologies  # noqa: E402
 
 SHARDS = (1, 4)
 APP_S = 300
+HOME_KEYS = '@bullmq @celery *.reply.celery.pidbox* @redlock @rq @sidekiq limit:*'
 STARTS = {'js': ['node', 'app.js'], 'py': [sys.executable, 'app.py'], 'rb': ['ruby', 'app.rb'], 'c': ['./app']}
 
 
@@ -64,11 +68,12 @@ def install(name, under='apps'):
     return into
 
 
-def run(server, shards, folder):
+def run(options, shards, folder):
     """Seconds, and what went wrong or nothing."""
     began = time.monotonic()
     kind = glob.glob(os.path.join(folder, 'app.*'))[0].rpartition('.')[2]
-    with servers.Server(server, shards=shards) as s, tempfile.TemporaryFile() as log:
+    args = ['--cluster-home-keys', HOME_KEYS] if options.topology in topologies.MERGING else []
+    with topologies.start(options.server, options.topology, shards, args) as s, tempfile.TemporaryFile() as log:
         app = subprocess.Popen(STARTS[kind] + [str(s.port)], cwd=folder, stdout=log, stderr=log, start_new_session=True)
         try:
             problem = '' if app.wait(APP_S) == 0 else 'status %d' % app.returncode
@@ -86,6 +91,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument('--server', default=servers.WEFT)
     parser.add_argument('--shards', type=int, action='append')
+    topologies.add_option(parser)
     parser.add_argument('names', nargs='*')
     options = parser.parse_args()
     names = options.names or sorted(app.split(os.sep)[-2] for app in glob.glob(os.path.join(HERE, '*', 'app.*')))
@@ -93,7 +99,7 @@ def main():
     plans = [(name, shards) for name in names for shards in options.shards or SHARDS]
     folders = {name: install(name) for name in names}
     with concurrent.futures.ThreadPoolExecutor(2) as pool:  # they wait more than they work
-        results = pool.map(lambda plan: run(options.server, plan[1], folders[plan[0]]), plans)
+        results = pool.map(lambda plan: run(options, plan[1], folders[plan[0]]), plans)
         for (name, shards), (took, problem) in zip(plans, results):
             passed, failed = passed + (not problem), failed + bool(problem)
             verdict = 'FAILED' if problem else 'ok'

@@ -13,6 +13,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, '..', 'support'))
 import server as servers  # noqa: E402
 from npm import install  # noqa: E402
+import topologies  # noqa: E402
 
 RUNS = [('ioredis_test.js',), ('node_redis_test.js', '2'), ('node_redis_test.js', '3')]
 
@@ -21,6 +22,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument('--server', default=servers.WEFT)
     parser.add_argument('--shards', type=int)
+    topologies.add_option(parser)
     options = parser.parse_args()
     into = os.path.join(servers.ROOT, 'build', 'client-node')
     try:
@@ -29,11 +31,12 @@ def main():
         print('FAILED: npm could not install the clients (apt-get install nodejs npm): %s\n0 passed, 1 failed' % e)
         return 1
     passed = failed = 0
-    with servers.Server(options.server, shards=options.shards) as s:
+    env = dict(os.environ, WEFT_TEST_MERGES='yes' * (options.topology in topologies.MERGING))
+    with topologies.start(options.server, options.topology, options.shards) as s:
         for words in RUNS:
             try:
                 got = subprocess.run(['node', words[0], str(s.port)] + list(words[1:]), cwd=into, timeout=300,
-                                     stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+                                     stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=env)
                 text = got.stdout.decode('utf-8', 'replace')
             except subprocess.TimeoutExpired as e:
                 text = (e.stdout or b'').decode('utf-8', 'replace') + '\nFAILED: no end after 300 s'

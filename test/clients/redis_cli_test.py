@@ -6,9 +6,10 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'support'))
-from harness import Skip, Suite, equal, true  # noqa: E402
+from harness import Skip, equal, true  # noqa: E402
+import topologies  # noqa: E402
 
-suite = Suite('redis-cli')
+suite = topologies.Suite('redis-cli')
 CLI = os.environ.get('WEFT_REDIS_CLI') or shutil.which('redis-cli')
 
 
@@ -135,10 +136,11 @@ def unix_socket(t):
 @suite.test
 def monitor(t):
     """MONITOR shows what other clients do, quoted."""
-    p = subprocess.Popen([CLI, '-p', str(t.server.port), 'MONITOR'], stdout=subprocess.PIPE)
+    s = t.start()   # in a cluster, it shows the commands that run on its node
+    p = subprocess.Popen([CLI, '-p', str(s.port), 'MONITOR'], stdout=subprocess.PIPE)
     try:
         equal(p.stdout.readline(), b'OK\n')
-        t.server.conn()('SET', b'watched "key"', b'\x00\xff')
+        s.conn()('SET', b'watched "key"', b'\x00\xff')
         line = p.stdout.readline()
         true(line.endswith(b'"SET" "watched \\"key\\"" "\\x00\\xff"\n') and b' [0 127.0.0.1:' in line, line)
     finally:

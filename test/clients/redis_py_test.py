@@ -1,5 +1,7 @@
 #!/usr/bin/python3
-"""redis-py (Debian's python3-redis): pipelines are MULTI, WATCH, big and binary values, iterators, reconnects."""
+"""redis-py (Debian's python3-redis): pipelines are MULTI, WATCH, big and binary values, iterators, reconnects.
+
+Keys that one command or transaction uses together share a tag, as `--topology partitioned` needs it."""
 import os
 import random
 import sys
@@ -7,10 +9,11 @@ import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'support'))
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import equal, true, wait_until  # noqa: E402
 import redis  # noqa: E402
+import topologies  # noqa: E402
 
-suite = Suite('redis-py ' + redis.__version__)
+suite = topologies.Suite('redis-py ' + redis.__version__)
 
 
 def client(t, **kw):
@@ -37,11 +40,12 @@ def strings_and_expiry(t):
 def pipeline_is_a_transaction(t):
     r = client(t)
     p = r.pipeline()
-    p.set('a', 1).incr('a').lpush('l', 'x', 'y').lrange('l', 0, -1).hset('h', mapping={'f': 'v'}).hgetall('h')
+    p.set('{t}a', 1).incr('{t}a').lpush('{t}l', 'x', 'y').lrange('{t}l', 0, -1)
+    p.hset('{t}h', mapping={'f': 'v'}).hgetall('{t}h')
     equal(p.execute(), [True, 2, 2, [b'y', b'x'], 1, {b'f': b'v'}])
     # An error inside does not stop the others; redis-py raises it only if told to.
     p = r.pipeline()
-    p.set('s', 'x').lpush('s', 'no').set('after', '1')
+    p.set('{t}s', 'x').lpush('{t}s', 'no').set('{t}after', '1')
     out = p.execute(raise_on_error=False)
     true(isinstance(out[1], redis.ResponseError) and str(out[1]).startswith('WRONGTYPE'), out)
     equal(out[2], True)
@@ -137,13 +141,13 @@ def collections(t):
     r = client(t)
     r.rpush('l', *range(10))
     equal(r.lpos('l', '7'), 7)
-    equal(r.lmove('l', 'm', 'RIGHT', 'LEFT'), b'9')
-    equal(r.lrange('m', 0, -1), [b'9'])
-    r.sadd('a', 1, 2, 3)
-    r.sadd('b', 2, 3, 4)
-    equal(r.sinter('a', 'b'), {b'2', b'3'})
-    equal(r.sunionstore('u', 'a', 'b'), 4)
-    equal(r.smove('a', 'b', 1), True)
+    equal(r.lmove('l', '{l}m', 'RIGHT', 'LEFT'), b'9')
+    equal(r.lrange('{l}m', 0, -1), [b'9'])
+    r.sadd('{u}a', 1, 2, 3)
+    r.sadd('{u}b', 2, 3, 4)
+    equal(r.sinter('{u}a', '{u}b'), {b'2', b'3'})
+    equal(r.sunionstore('u', '{u}a', '{u}b'), 4)
+    equal(r.smove('{u}a', '{u}b', 1), True)
     r.zadd('z', {'x': 1, 'y': 2.5, 'w': float('inf')})
     equal(r.zrange('z', 0, -1, withscores=True), [(b'x', 1.0), (b'y', 2.5), (b'w', float('inf'))])
     equal(r.zrange('z', '(1', '+inf', byscore=True), [b'y', b'w'])
@@ -214,7 +218,9 @@ def clients_and_configuration(t):
         if field != 'db0':
             true(field in info, field)
     r.set('x', 1)
-    equal(r.info('keyspace')['db0']['keys'], 1)
+    nodes = [redis.Redis(port=s.port) for s in getattr(t.server, 'nodes', [t.server])]
+    wait_until(lambda: max(node.info('keyspace').get('db0', {}).get('keys', 0) for node in nodes) == 1, 10,
+               'the nodes that hold the key count it')
     true(int(time.time()) - 1 <= r.time()[0] <= time.time(), 'TIME')
 
 
@@ -225,7 +231,11 @@ def databases(t):
     equal(b.exists('k'), 0)
     equal(a.move('k', 4), True)
     equal(b.get('k'), b'three')
-    equal(b.swapdb(3, 4), True)
+    if t.options.topology in topologies.MERGING:
+        true(b'not supported' in t.server.conn().call('SWAPDB', 3, 4)[1], 'SWAPDB is refused')
+        equal(b.move('k', 3), True)
+    else:
+        equal(b.swapdb(3, 4), True)
     equal(a.get('k'), b'three')
     equal(a.dbsize(), 1)
     a.flushdb()

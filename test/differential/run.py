@@ -4,7 +4,7 @@
     run.py --server build/weft-server --reference REDIS --shards 4 --commands 50000 [--seed S]
     run.py --replay FILE...          runs sequence files only
     run.py --events                  keyspace events, too (events.py)
-    run.py --home                    through a node that is not the home, in a cluster whose keys are all home keys
+    run.py --home                    through a node that is not the home, with `topology consistent`
     run.py --peer redis88            against Redis 8.8 (or valkey9), with the commands of newer_*.py as well
     run.py --families set,zset       only these families (see commands.py); --without CMD,CMD leaves commands out
 
@@ -28,9 +28,9 @@ sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
 import commands  # noqa: E402
 import compare  # noqa: E402
 import events  # noqa: E402
-import homes  # noqa: E402
 import runner  # noqa: E402
 import server as servers  # noqa: E402
+import topologies  # noqa: E402
 
 LENGTH_MAX = 120
 SHRINK_S = 20
@@ -207,7 +207,7 @@ def main():
 
     both = options.both.split() + (['--notify-keyspace-events', events.CLASSES] if options.events else [])
     dut, ref = runner.start_pair(options.server, options.reference, options.shards, options.arg, both,
-                                 homes.Follower if options.home else servers.Server)
+                                 topologies.Node if options.home else servers.Server)
     try:
         return hunt(options, dut, ref, events.EventPair if options.events else runner.Pair)
     finally:

@@ -6,7 +6,7 @@
 import contextlib
 import os
 
-from cluster import Cluster, at_once, direct_members
+from cluster import Cluster, at_once
 from harness import equal, wait_until
 from queries import OK
 import resp
@@ -71,39 +71,6 @@ def homed(t, size, *args, keys='h:*', **how):
         wait_voters(cluster)
         insist(cluster.nodes[1], 'EXISTS', 'h:')
         yield cluster
-
-
-class Follower(servers.Server):
-    """For suites that take one server: a node that is not the home, of three whose keys are all home keys."""
-
-    def __init__(self, binary, shards=None, args=()):
-        words = {node: [*member, '--cluster-home-keys', '*', *args] for node, member in direct_members(3).items()}
-        super().__init__(binary, shards, words[3], start=False)
-        self.peers = [servers.Server(binary, shards, words[node], start=False) for node in (1, 2)]
-        at_once(servers.Server.start, [self, *self.peers])
-        wait_until(self._follows, 60, 'another node is the home, and all vote', 0.05)
-
-    def _follows(self):
-        infos = [s.info('cluster') for s in (self, *self.peers)]
-        if any((info['cluster_home_voter'], info['cluster_home_voters']) != ('1', '1,2,3') for info in infos):
-            return False
-        if infos[0]['cluster_home'] == '3':
-            with self.conn() as c:
-                c.call('SENTINEL', 'FAILOVER', 'mymaster')
-        return infos[0]['cluster_home'] in ('1', '2')
-
-    def alive(self):
-        return super().alive() and all(s.alive() for s in self.peers)
-
-    def stop(self, *args, **how):
-        super().stop(*args, **how)
-        for s in self.peers:
-            s.stop(*args, **how)
-
-    def kill(self):
-        super().kill()
-        for s in self.peers:
-            s.kill()
 
 
 def wait_patterns(cluster, text):

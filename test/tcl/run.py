@@ -5,8 +5,9 @@
     run.py --short                         in `make test-all`: without NOT_SHORT, long_only.txt, expected failures
     run.py --external                      in the suite's external mode: it gets one running server for each unit, and
                                            skips the tests that start or inspect processes; baseline_external.json
-    run.py --home                          external, through a node that is not the home of a cluster with three nodes
-                                           and `cluster-home-keys *`; home_failures.txt has what fails only there
+    run.py --home                          external, on three nodes with `topology consistent`. The main connection is
+                                           not at the home, and the others go to each node in turn;
+                                           home_failures.txt has what fails only there
     run.py --baseline --server REDIS       run, write the mode's baseline: the tests which a real Redis 8.0 passes
 
 It plays the suite's own "test server" towards the suite's test clients (the little protocol between the two is
@@ -39,9 +40,9 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, HERE)
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
-import homes  # noqa: E402
 import server as servers  # noqa: E402
 import suite  # noqa: E402
+import topologies  # noqa: E402
 
 UNITS = ['unit/type/' + u
          for u in 'string incr list list-2 list-3 set zset hash hash-field-expire stream stream-cgroups'.split()] + \
@@ -348,8 +349,10 @@ def run_all(options, server, extra_args):
             leave_out = left_out({*expected, *read_long_only(baseline)} if options.short else not_run, baseline)
 
         def start_external():
-            kind = homes.Follower if options.home else servers.Server
-            return kind(server, args=['--enable-protected-configs', 'yes', *extra_args])
+            # The suite expects Redis's defaults.
+            stock = ['--appendonly', 'no', '--appendfsync', 'everysec'] if options.home else []
+            return topologies.start(server, 'consistent' if options.home else None,
+                                    args=['--enable-protected-configs', 'yes', *stock, *extra_args])
 
         runner = Runner(folder, log_dir, os.path.join(HERE, 'shim.tcl'), leave_out, options.seed, expected,
                         start_external if options.external else None)
@@ -448,7 +451,7 @@ def main():
     parser.add_argument('--keep', action='store_true', help='keep the private folder')
     parser.add_argument('--external', action='store_true', help="in the suite's external mode")
     parser.add_argument('--baseline', action='store_true')
-    parser.add_argument('--home', action='store_true', help='external, through a node that is not the home')
+    parser.add_argument('--home', action='store_true', help='external, with connections to three consistent nodes')
     options = parser.parse_args()
     options.external |= options.home
 

@@ -90,7 +90,7 @@ def a_node_that_finds_only_itself_elects_no_home(t):
     """Only the link shows that this address is its own. A node without the topology shows when it would have a home."""
     def start(*args):
         port = servers.free_port()
-        return t.start([*member_args(1, port, ['127.1:%d' % port]), *args], awaits_data=False)
+        return t.start([*member_args(1, port, ['127.1:%d' % port]), *args])
     refused, control = start('--topology', 'consistent'), start('--cluster-home-keys', '*')
     wait_said(refused, b'it elects no first home')
     equal(insist(control, 'INCR', 'n'), 1)

@@ -42,8 +42,8 @@ test('20000 commands at once, replies in order', async ({ r }) => {
 });
 
 test('multi', async ({ r }) => {
-    const out = await r.multi().set('a', '1').incr('a').rPush('l', ['x', 'y']).lRange('l', 0, -1).hSet('h', { f: 'v' })
-        .hGetAll('h').exec();
+    const out = await r.multi().set('{t}a', '1').incr('{t}a').rPush('{t}l', ['x', 'y']).lRange('{t}l', 0, -1)
+        .hSet('{t}h', { f: 'v' }).hGetAll('{t}h').exec();
     assert.deepEqual(JSON.parse(JSON.stringify(out)), ['OK', 2, 2, ['x', 'y'], 1, { f: 'v' }]);
 });
 
@@ -110,7 +110,12 @@ test('databases', async ({ r }) => {
     const five = await make({ database: 5 });
     await five.set('k', 'five');
     assert.equal(await r.exists('k'), 0);
-    assert.equal(await r.swapDb(0, 5), 'OK');
+    if (process.env.WEFT_TEST_MERGES) {
+        await rejects(r.swapDb(0, 5), /not supported/);
+        await five.move('k', 0);
+    } else {
+        assert.equal(await r.swapDb(0, 5), 'OK');
+    }
     assert.equal(await r.get('k'), 'five');
     await five.close();
 });
