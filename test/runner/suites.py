@@ -41,7 +41,7 @@ QUICK = [
     busy('blocking-4', 4, 'test/blackbox/clients/blocking_test.py --server {server} --shards 4'),
     busy('client-counts', 1, 'test/blackbox/clients/client_counts_test.py --server {server} --shards 2'),
     busy('client-info', 1, 'test/blackbox/clients/client_info_test.py --server {server} --shards 2'),
-    busy('client-redis-cli', 1, 'test/clients/redis_cli_test.py --server {server} --shards 2'),
+    busy('client-redis-cli', 1, 'test/clients/redis_cli_test.py --server {server} --shards 2 --topology single'),
     busy('client-redis-py', 4, 'test/clients/redis_py_test.py --server {server} --shards 2'),
     busy('limits', 5, 'test/blackbox/clients/limits_test.py --server {server} --shards 2'),
     busy('pubsub-4', 9, 'test/blackbox/clients/pubsub_test.py --server {server} --shards 4'),
@@ -75,8 +75,10 @@ QUICK = [
     busy('config-warnings', 1, 'test/blackbox/config/config_warnings_test.py --server {server}'),
     busy('environment', 2, 'test/blackbox/config/environment_test.py --server {server}'),
     busy('start', 4, 'test/blackbox/config/start_test.py --server {server}'),
+    waiting('topology-directive', 14, 'test/blackbox/config/topology_directive_test.py --server {server} --shards 1'),
     busy('tunable', 4, 'test/blackbox/config/tunable_test.py --server {server} --shards 2'),
     # differential
+    busy('differential-three-nodes', 8, 'test/differential/three_nodes.py --server {server} --shards 2 --sequences 25'),
     busy('differential-valkey9', 4, 'test/differential/run.py --peer valkey9 --events --server {server} --shards 2 '
          '--commands 5000 --seed 91 --lenient-encodings'),
     busy('events-4', 7, 'test/differential/run.py --events --server {server} --shards 4 --commands 8000 --seed 78 '
@@ -139,6 +141,8 @@ SLOW = [
     # apps
     busy('apps', 50, 'test/apps/run.py --server {server} --shards 4', needs=PACKAGES, covers=('test/apps/',)),
     busy('apps-cluster', 65, 'test/apps/cluster_test.py --server {server} --shards 2', needs=PACKAGES),
+    busy('apps-consistent', 12, 'test/apps/run.py --server {server} --shards 2 --topology consistent bullmq socketio',
+         needs=PACKAGES),
     busy('apps-sentinel', 20, 'test/apps/sentinel_test.py --server {server} --shards 2', needs=PACKAGES),
     # archive
     waiting('archive-shares', 140, 'test/blackbox/archive/archive_shares_test.py --server {server} --shards 2',
@@ -152,6 +156,16 @@ SLOW = [
     busy('client-cluster', 20, 'test/clients/cluster_test.py --server {server} --shards 2', needs=PACKAGES),
     busy('client-node', 10, 'test/clients/node_test.py --server {server} --shards 2', needs=PACKAGES,
          covers=('test/clients/node/',)),
+    busy('client-node-consistent', 12, 'test/clients/node_test.py --server {server} --shards 2 --topology consistent',
+         needs=PACKAGES),
+    busy('client-redis-py-active-active', 6, 'test/clients/redis_py_test.py --server {server} --shards 2 --topology '
+         'active-active'),
+    busy('client-redis-py-consistent', 9, 'test/clients/redis_py_test.py --server {server} --shards 2 --topology '
+         'consistent'),
+    # Only tests with one connection: on a busy machine, two may use different holders of a key.
+    busy('client-redis-py-partitioned', 6, 'test/clients/redis_py_test.py --server {server} --shards 2 --topology '
+         'partitioned strings_and_expiry pipeline_is_a_transaction deep_pipeline_without_transaction binary_and_big '
+         'iterators collections error_replies'),
     busy('large-values', 30, 'test/blackbox/clients/large_values_test.py --server {server} --shards 2'),
     busy('pubsub-1', 9, 'test/blackbox/clients/pubsub_test.py --server {server} --shards 1'),
     busy('tls', 40, 'test/blackbox/clients/tls_test.py --server {server} --shards 2', needs=PACKAGES),
@@ -192,6 +206,8 @@ SLOW = [
          '1487308887 --lenient-encodings'),
     busy('differential-4', 25, 'test/differential/run.py --server {server} --shards 4 --commands 25000 --seed '
          '699035699 --lenient-encodings', covers=('test/differential/',)),
+    busy('differential-three-nodes-long', 25, 'test/differential/three_nodes.py --server {server} --shards 4 --seed 2 '
+         '--sequences 120'),
     busy('differential-redis88', 7, 'test/differential/run.py --peer redis88 --events --server {server} --shards 2 '
          '--commands 8000 --seed 88 --lenient-encodings'),
     busy('differential-selftest', 20, 'test/differential/selftest.py'),

@@ -48,6 +48,7 @@ proc r {args} {
 proc weft_is_setting {method argv} {
     set word [string tolower [lindex $argv 0]]
     switch -- [string tolower $method] {
+        acl {return [expr {$word in {setuser deluser}}]}
         config {return [expr {$word eq "set" && [lindex $argv 1] ni {dir port requirepass}}]}
         debug {return [expr {$word in {set-active-expire quicklist-packed-threshold set-disable-deny-scripts}}]}
     }
@@ -61,7 +62,43 @@ if {$::env(WEFT_TCL_PEERS) ne ""} {
             catch {::redis::weft_suite_dispatch $::redis::id $method $argv}
             $peer close
         }
-        ::redis::weft_suite_dispatch $id $method $argv
+        set reply [::redis::weft_suite_dispatch $id $method $argv]
+        if {[info commands ::redis::__method__$method] eq "" && $::redis::deferred($id)} {weft_let_run $id}
+        return $reply
+    }
+
+    # One Redis runs commands in the order in which they were sent, and tests rely on that even if they do not read the
+    # reply. Three nodes have no such order. So wait for a reply, and give up on a command that has none yet.
+    proc weft_let_run {id} {
+        set timer [after 30 {set ::weft_has_run 0}]
+        fileevent $::redis::fd($id) readable {set ::weft_has_run 1}
+        vwait ::weft_has_run
+        fileevent $::redis::fd($id) readable {}
+        after cancel $timer
+    }
+
+    # A test's further connections go to each node in turn.
+    set ::weft_connections 0
+    rename redis weft_suite_redis
+    proc redis {args} {
+        if {[info level] > 1 && [lindex [info level -1] 0] in {redis_client redis_deferring_client}} {
+            lset args 1 [lindex [list $::port {*}$::env(WEFT_TCL_PEERS)] [expr {[incr ::weft_connections] % 3}]]
+        }
+        weft_suite_redis {*}$args
+    }
+
+    # INFO describes a node, so counts of clients are added up.
+    rename status weft_suite_status
+    proc status {client field} {
+        set value [uplevel 1 [list weft_suite_status $client $field]]
+        if {$field ni {blocked_clients watching_clients pubsub_clients tracking_clients total_blocking_keys
+                       total_blocking_keys_on_nokey}} {return $value}
+        foreach port $::env(WEFT_TCL_PEERS) {
+            set peer [redis 127.0.0.1 $port]
+            incr value [weft_suite_status $peer $field]
+            $peer close
+        }
+        return $value
     }
 }
 
