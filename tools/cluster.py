@@ -1,13 +1,14 @@
 #!/usr/bin/python3
-"""Runs a local active-active cluster whose network you can partition and delay: `make cluster`.
+"""Runs a local cluster whose network you can partition and delay: `make cluster`.
 
-    tools/cluster.py [--nodes 3] [--port 7001] [weft-server ARGUMENT ...]
+    tools/cluster.py [--topology active-active] [--nodes 3] [--port 7001] [weft-server ARGUMENT ...]
 
 Node N serves clients at 127.0.0.1:PORT+N-1. Commands are read from standard input; type `help` to list them. At the
 end of input the nodes stop, and their temporary data and logs are deleted. See README.md for a walkthrough.
 """
 import argparse
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -19,6 +20,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path.insert(0, os.path.join(ROOT, 'test', 'support'))
 from relay import Network  # noqa: E402
 from resp import Conn, ReplyError  # noqa: E402
+import topologies  # noqa: E402
 
 HELP = """  cut 3          isolate node 3 from all other nodes
   cut 1 2        cut the link between nodes 1 and 2
@@ -31,7 +33,8 @@ HELP = """  cut 3          isolate node 3 from all other nodes
 
 
 class Nodes:
-    def __init__(self, count, port, args):
+    def __init__(self, topology, count, port, args):
+        self.topology = topology
         self.dir, self.port, self.args = tempfile.mkdtemp(prefix='weft-cluster-'), port, args
         self.processes, self.links = {}, {}
         for node in range(1, count + 1):
@@ -48,9 +51,10 @@ class Nodes:
             return
         seeds = ','.join(map(self.network.address, self.links))
         folder = os.path.join(self.dir, str(node))
-        words = ['--port', self.port + node - 1, '--dir', folder, '--cluster-node-id', node, '--cluster-port',
-                 self.links[node], '--cluster-announce-bus-port', self.network.port(node), '--cluster-seeds', seeds,
-                 '--cluster-secret', 'known to all three', '--enable-debug-command', 'local', *self.args]
+        member = ['--cluster-node-id', node, '--cluster-port', self.links[node], '--cluster-seeds', seeds,
+                  '--cluster-announce-bus-port', self.network.port(node), '--cluster-secret', 'known to all three']
+        words = ['--topology', self.topology, '--port', self.port + node - 1, '--dir', folder,
+                 *(member if self.topology != 'single' else []), '--enable-debug-command', 'local', *self.args]
         with open(os.path.join(folder, 'log'), 'ab') as log:
             self.processes[node] = subprocess.Popen([os.path.join(ROOT, 'build', 'weft-server'), *map(str, words)],
                                                     stdout=log, stderr=log, start_new_session=True)
@@ -59,17 +63,23 @@ class Nodes:
         self.processes[node].kill()
 
     def state(self, node):
-        """A line about it."""
+        """A line about it. It counts the node's own keys, since DBSIZE may need nodes that are cut off."""
+        if self.processes[node].poll() is not None:
+            return 'not running'
         try:
             with Conn(self.port + node - 1, timeout=2) as c:
-                text = c('INFO', 'cluster').decode()
-                keys = c.call('DBSIZE')
+                text = c('INFO', 'cluster', 'keyspace').decode()
         except (OSError, ReplyError):
             return 'not responding'
         fields = dict(x.split(':', 1) for x in text.splitlines() if ':' in x)
+        keys = sum(map(int, re.findall(r'^db\d+:keys=(\d+)', text, re.M)))
+        state = fields.get('cluster_state', 'serving')
+        if fields.get('cluster_home_keys'):
+            home = fields['cluster_home']
+            state = 'no home' if home == '0' else '%s, node %s is the home' % (state, home)
         peers = [(name[4:], dict(x.split('=', 1) for x in value.split(','))) for name, value in fields.items()
                  if name.startswith('peer')]
-        return '%s, %s keys; %s' % (fields['cluster_state'], keys[1] if keys[0] == ':' else '?', ', '.join(
+        return '%s, %s keys; %s' % (state, keys, ', '.join(
             'node %s %s' % (n, '%s ms behind' % p['lag_ms'] if p['link'] == 'up' else 'unreachable')
             for n, p in peers) or 'no peers')
 
@@ -107,10 +117,16 @@ def obey(nodes, words):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument('--nodes', type=int, default=3, choices=range(1, 10))
+    parser.add_argument('--topology', default='active-active', choices=topologies.NAMES)
+    parser.add_argument('--nodes', type=int, choices=range(1, 10), help='default: 3, or 1 with the topology single')
     parser.add_argument('--port', type=int, default=7001)
     options, args = parser.parse_known_args()
-    nodes = Nodes(options.nodes, options.port, args)
+    count = options.nodes or (1 if options.topology == 'single' else 3)
+    if options.topology == 'single' and count > 1:
+        parser.error('the topology single has one node')
+    if options.topology == 'consistent' and count == 1:
+        parser.error('the topology consistent needs more than one node')
+    nodes = Nodes(options.topology, count, options.port, args)
     try:
         for _ in range(100):
             time.sleep(0.1)

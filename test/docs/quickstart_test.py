@@ -220,6 +220,18 @@ def readme_three_nodes(t, reader, story):
             type_at_prompt(then[1])
 
 
+@follows('docs/start/topology.md', 'make cluster')
+def topology(t, reader, start):
+    first = servers.free_port(3)
+    reader.clone()
+    reader.env['ARGS'] = '--port %d' % first
+    ports = range(first, first + 3)
+    cluster = reader.start(*start.commands, lambda: is_linked(reader, ports))
+    wait_until(lambda: '> ' in cluster.output() and all(reader.info(x)['cluster_home'] != '0' for x in ports), 30,
+               'a home is elected')
+    equal([reader.ask(x, 'SET', 'leader', x, 'NX') for x in ports], [b'OK', None, None])
+
+
 @follows('docs/operate/replication.md', 'weft-server')
 def replication_set_it_up(t, reader, start):
     command, = start.commands
