@@ -37,7 +37,7 @@ static bool begin(struct command_context *ctx, struct claim *claim, uint64_t cou
         command_out_of_memory(ctx);
         return false;
     }
-    CHECK(mutate_delivery_begin(&claim->taken, &claim->entry, claim->group, ctx->argv[3], &created));
+    CHECK(mutate_poll_begin(&claim->taken, &claim->entry, claim->group, ctx->argv[3], &created));
     if (created) entry_notify(&claim->entry, CONFIG_EVENT_STREAM, "xgroup-createconsumer");
     mutate_settling_begin(&claim->lost, &claim->entry, claim->group);
     claim->changes = changes + created;

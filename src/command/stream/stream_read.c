@@ -355,7 +355,7 @@ static void read_group(struct command_context *ctx, const struct read *read, int
     struct mutate_batch batch;
     bool created, only_new = arg_is(ctx, read->first + read->streams + i, '>');
     uint64_t changes = ctx->env->stats.dirty;
-    CHECK(mutate_delivery_begin(&batch, &opened->entry, group, ctx->argv[read->group + 1], &created));
+    CHECK(mutate_poll_begin(&batch, &opened->entry, group, ctx->argv[read->group + 1], &created));
     if (created) entry_notify(&opened->entry, CONFIG_EVENT_STREAM, "xgroup-createconsumer");
     const size_t idle = UNLIKELY(read->claims) && only_new ? find_idle(ctx, read, opened) : 0;
     if (only_new) {

@@ -14,6 +14,7 @@
 #define ENTRY_MAX (4 * VARINT_MAX)
 /* A delivery that is dated back by more, or a release, may be claimable before blocked readers look again. */
 #define BACKDATED_MS 1000
+#define REFRESH_MS   1000 /* mutate_poll_begin() */
 
 #define BYTES_OF(thing) ((struct slice){(const char *)&(thing), sizeof(thing)})
 
@@ -91,7 +92,19 @@ static void batch_init(struct mutate_batch *batch, struct entry *entry, struct s
     batch->before = state_of(group);
     batch->previous = (struct stream_id){0};
     batch->len = 0;
-    batch->pending = false;
+    batch->pending = batch->refreshes = false;
+}
+
+static void emit_delivery(const struct mutate_batch *batch, bool is_only_for_peers)
+{
+    struct delivery_state state = {.group = state_of(batch->group),
+                                   .seen_ms = batch->consumer->seen_ms,
+                                   .active_ms = batch->consumer->active_ms};
+    const struct slice args[4] = {stream_group_name(batch->group),
+                                  stream_consumer_name(batch->consumer),
+                                  BYTES_OF(state),
+                                  {(const char *)batch->packed, batch->len}};
+    (is_only_for_peers ? entry_emit_for_peers : entry_emit)(batch->entry, RECORD_GROUP_DELIVER, args, 4);
 }
 
 static void flush(struct mutate_batch *batch)
@@ -99,18 +112,14 @@ static void flush(struct mutate_batch *batch)
     struct slice packed = {(const char *)batch->packed, batch->len}, name = stream_group_name(batch->group);
     forget_count(batch->entry, batch->group);
     if (batch->consumer) {
-        struct delivery_state state = {.group = state_of(batch->group),
-                                       .seen_ms = batch->consumer->seen_ms,
-                                       .active_ms = batch->consumer->active_ms};
-        struct slice args[4] = {name, stream_consumer_name(batch->consumer), BYTES_OF(state), packed};
-        entry_emit(batch->entry, RECORD_GROUP_DELIVER, args, 4);
+        emit_delivery(batch, false);
     } else {
         struct slice args[2] = {name, packed};
         entry_emit(batch->entry, RECORD_GROUP_SETTLE, args, 2);
     }
     batch->previous = (struct stream_id){0};
     batch->len = 0;
-    batch->pending = false;
+    batch->pending = batch->refreshes = false;
 }
 
 static void pack(struct mutate_batch *batch, const struct delivered *entry)
@@ -135,6 +144,20 @@ bool mutate_delivery_begin(struct mutate_batch *batch, struct entry *entry, stru
     if (!batch->consumer) return false;
     batch->consumer->seen_ms = entry->partition->env->now_ms;
     batch->pending = *created;
+    return true;
+}
+
+bool mutate_poll_begin(struct mutate_batch *batch, struct entry *entry, struct stream_group *group,
+                       struct slice consumer, bool *created)
+{
+    const struct partition *partition = entry->partition;
+    const bool is_replicated = partition->env->peers || partition->has_one_writer;
+    const struct stream_consumer *known =
+        is_replicated ? stream_consumer_find(&entry->value, group, consumer) : NULL;
+    /* Going by the clock's seconds needs no memory of the last record. */
+    const bool refreshes = known && known->seen_ms / REFRESH_MS < partition->env->now_ms / REFRESH_MS;
+    if (!mutate_delivery_begin(batch, entry, group, consumer, created)) return false;
+    batch->refreshes = refreshes;
     return true;
 }
 
@@ -166,6 +189,8 @@ void mutate_batch_end(struct mutate_batch *batch)
     struct group_state now = state_of(batch->group);
     bool moved = batch->consumer && memcmp(&now, &batch->before, sizeof now) != 0;
     if (batch->pending || moved) flush(batch);
+    if (batch->refreshes) emit_delivery(batch, true);
+    batch->refreshes = false;
 }
 
 /* ---- references ---- */

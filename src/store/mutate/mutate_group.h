@@ -61,7 +61,8 @@ struct mutate_batch {
     struct group_state before;        /* the group's */
     struct stream_id previous;
     size_t len;
-    bool pending; /* there is something to tell */
+    bool pending;   /* there is something to tell */
+    bool refreshes; /* other nodes are to hear when the consumer was seen */
     uint8_t packed[MUTATE_BATCH_BYTES];
 };
 
@@ -69,6 +70,10 @@ struct mutate_batch {
  * record. False: no memory, nothing has changed, and the batch is not begun. */
 bool mutate_delivery_begin(struct mutate_batch *batch, struct entry *entry, struct stream_group *group,
                            struct slice consumer, bool *created);
+/* The same for a client's own command. On a cluster member, the first in each second has a record even if it
+ * gets nothing, so other nodes' idle times are off by less than a second. Clients see no change by it. */
+bool mutate_poll_begin(struct mutate_batch *batch, struct entry *entry, struct stream_group *group,
+                       struct slice consumer, bool *created);
 /* An entry is pending for the consumer since `delivered_ms`, for the `deliveries`th time. Memory is reserved.
  * Whether the consumer is active by that is the caller's to say (batch->consumer->active_ms). */
 void mutate_delivery_add(struct mutate_batch *batch, struct stream_id id, int64_t delivered_ms,

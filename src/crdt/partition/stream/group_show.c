@@ -43,7 +43,7 @@ static bool find_times(struct showing *s, struct slice consumer, struct group_en
     return shows;
 }
 
-/* A consumer that asks in vain is seen by its own node only, so that time only moves forward here. */
+/* Its own node knows of later polls than the cell does, so that time only moves forward here. */
 static bool begin_delivery(struct showing *s, struct slice name, struct mutate_batch *batch)
 {
     struct open_key *k = s->g.k;
