@@ -1,9 +1,11 @@
 /* CLIENT subcommands that look at sessions of every shard: LIST, INFO, KILL, PAUSE, UNPAUSE. Each shard
  * answers for the sessions it serves; a session that is on its way between two shards is answered for by
- * neither. Tests: test/blackbox/commands/server_commands_test.py. */
+ * neither. Other nodes may have answered already (relay_answers()). Tests:
+ * test/blackbox/commands/server_commands_test.py. */
 #include "admin/client_filter.h"
 #include "shard/control.h"
 #include "replication/replica/replica.h"
+#include "session/relay.h"
 #include "shard/rows.h"
 
 #include <stdlib.h>
@@ -86,6 +88,9 @@ static void reply_lines(struct command_context *ctx, const struct scatter_part *
     struct reply text;
     reply_init(&text, 2);
     for (size_t i = 0; i < rows; i++) reply_raw(&text, sorted[i].body.ptr, sorted[i].body.len);
+    const struct buffer *others = &relay_answers(ctx->session)->lines;
+    if (buffer_len(others)) reply_raw(&text, others->begin, buffer_len(others));
+    text.failed |= others->failed;
     command_reply_text(ctx, &text);
     free(sorted);
 }
@@ -129,7 +134,7 @@ void cmd_client_kill(struct command_context *ctx)
         ask_about_clients(ctx, kill_here);
         return;
     }
-    int64_t killed = 0;
+    int64_t killed = relay_answers(ctx->session)->count;
     for (uint16_t i = 0; i < count; i++) {
         killed += parts[i].numbers[KILL_PART_COUNT];
         if (parts[i].numbers[KILL_PART_SELF]) session_end(ctx->session);
@@ -177,7 +182,7 @@ static void unblock_ask(struct command_context *ctx)
 void cmd_client_unblock(struct command_context *ctx)
 {
     uint16_t count;
-    int64_t unblocked = 0;
+    int64_t unblocked = relay_answers(ctx->session)->count;
     const struct scatter_part *parts = scatter_parts(ctx, &count);
     for (uint16_t i = 0; parts && i < count; i++) unblocked += parts[i].numbers[0];
     if (parts)

@@ -197,6 +197,7 @@ struct cluster {
     _Atomic uint64_t ack_waiters, position_waiters; /* shards with clients in WAIT; in SESSION WAIT */
     _Atomic uint64_t sync_waiters;                  /* ... in WAITAOF */
     _Atomic int64_t backlog_limit;                  /* bytes */
+    _Atomic int64_t replica_max_lag_s;              /* min-replicas-max-lag */
     _Atomic bool evicts;                            /* this node's policy may evict keys */
     _Atomic bool is_logged;                         /* it has a WAL */
     _Atomic bool is_stored;                         /* its data outlives the process */
@@ -215,11 +216,12 @@ struct cluster {
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
     _Atomic bool serves;
-    _Atomic unsigned rules;       /* member_table_rules() */
-    _Atomic bool is_eager;        /* wake the thread when a frame has been applied */
-    _Atomic uint64_t hung;        /* node IDs: they are linked, but have run no commands for five seconds */
-    struct shared_bitmap work;    /* partitions that need a visit */
-    struct shared_bitmap collect; /* ... for this node's report */
+    _Atomic unsigned rules;         /* member_table_rules() */
+    _Atomic unsigned good_replicas; /* the members that count for min-replicas-to-write */
+    _Atomic bool is_eager;          /* wake the thread when a frame has been applied */
+    _Atomic uint64_t hung;          /* node IDs: they are linked, but have run no commands for five seconds */
+    struct shared_bitmap work;      /* partitions that need a visit */
+    struct shared_bitmap collect;   /* ... for this node's report */
     struct shared_bitmap compact;
     struct shared_bitmap barriers;   /* ... to add a FRAME_BARRIER */
     struct shared_bitmap exchanging; /* ... now and then, for a repair */

@@ -35,6 +35,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &tunnel_protocol,
     &link_protocol, /* sends what the steps above have queued */
     &lag_protocol,
+    &good_replicas_protocol,
     &trouble_protocol, /* counts the complaints of all ticks */
     NULL,
 };

@@ -62,6 +62,7 @@ struct transit {
     _Alignas(64) _Atomic uint32_t link_changes;
     _Atomic uint32_t takers;                  /* the first so many shards take requests */
     _Atomic uint32_t clients;                 /* that have forwarding state, without proxies */
+    _Atomic bool has_redirect_targets;        /* a peer has ever redirected invalidations to a client here */
     _Atomic uint64_t links[ORIGIN_NODES];     /* 0: there is none */
     _Atomic uint16_t protocols[ORIGIN_NODES]; /* of those links; stored before them */
     _Atomic int64_t ticked_us;                /* the cluster thread's last tick; monotonic */

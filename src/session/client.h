@@ -4,6 +4,16 @@
 
 #include "session/session.h"
 
+/* A cluster member's client IDs are its count of connections times this, plus its node ID. So they are unique
+ * in the cluster, rise on each node, and fit into 31 bits for the first 33 million connections. */
+#define CLIENT_ID_NODES 64U
+
+/* The node that has a member's client. */
+static inline unsigned client_id_node(uint64_t id)
+{
+    return id % CLIENT_ID_NODES;
+}
+
 /* Appends the session's line of CLIENT INFO and ACL LOG, with its line end. It has only Redis's fields:
  * go-redis fails on any other. `running` is the command it runs now and `argv_bytes` the bytes of its
  * arguments (NULL and 0: it runs none). `now_us`: wall clock. `shard`: where it lives. */

@@ -17,7 +17,8 @@ struct relay_calls {
     /* SESSION_PARKED: the command is parsed again. True: it has its reply. False: the session is blocked. */
     bool (*resume)(struct session *session);
     void (*unblock)(struct session *session, bool with_error); /* CLIENT UNBLOCK, while `is_blocked` */
-    void (*end)(struct session *session);                      /* the session is destroyed next */
+    void (*interrupt)(struct session *session); /* SESSION_PARKED, and it has just been dismissed */
+    void (*end)(struct session *session);       /* the session is destroyed next */
 };
 
 /* The last change of an atomic operation in one partition. */
@@ -26,16 +27,38 @@ struct relay_dot {
     uint8_t partition;
 };
 
+/* What the other nodes have answered to the CLIENT command at the head of a session's input, which then runs
+ * here and adds this to its reply. All zero for any other command. */
+struct relay_answers {
+    bool were_asked;
+    int64_t count;       /* of clients that they have killed, unblocked, or accepted as a REDIRECT target */
+    uint64_t link;       /* to that target's node */
+    struct buffer lines; /* of CLIENT LIST */
+};
+
 struct session_relay {
     const struct relay_calls *calls;
     uint64_t request_bytes, reply_bytes; /* held for the session */
     size_t held_at;                      /* SESSION_OWED: so many bytes of `out` may be sent */
     struct buffer dots;                  /* SESSION_PROXY: of struct relay_dot, for its request */
+    struct relay_answers answers;
     /* Monotonic, or 0: the command has blocked before it was restarted, and its timeout ends then. */
     int64_t timeout_us;
     bool is_restarted; /* by wait_restart() */
     bool is_blocked;   /* its parked command blocks on the other node */
     bool ends_watch;   /* an EXEC was refused, so keys that it watches on another node count no more */
 };
+
+static inline const struct relay_answers *relay_answers(const struct session *session)
+{
+    static const struct relay_answers none;
+    return session->relay ? &session->relay->answers : &none;
+}
+
+static inline void relay_forget_answers(struct session_relay *relay)
+{
+    buffer_free(&relay->answers.lines);
+    relay->answers = (struct relay_answers){0};
+}
 
 #endif

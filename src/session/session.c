@@ -33,6 +33,7 @@ void session_destroy(struct session *s)
     free(s->watches);
     free(s->wish);
     buffer_free(&s->tracking.prefixes);
+    free(atomic_load(&s->tracking.tracker_links));
     buffer_free(&s->sentinel_topics);
     resp_parser_reset(&s->parser);
     reply_free(&s->out);

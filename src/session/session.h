@@ -70,6 +70,7 @@ enum session_flag {
     SESSION_FOLLOWER = 1 << 24,     /* has asked for PSYNC or SYNC (replication/primary/followers.h) */
     SESSION_CONSOLE = 1 << 25,      /* came by the HTTP port (shard/clients/console.h) */
     SESSION_TRACED = 1 << 26,       /* `trace_parent` is for its next command */
+    SESSION_DISMISSED = 1 << 27,    /* it begins no more commands (shard/clients/dismissal.c) */
     SESSION_PROXY = 1 << 28,  /* has no socket: it runs commands for a client of another node (relay.h) */
     SESSION_OWED = 1 << 29,   /* its output is held until other nodes' replies have been inserted */
     SESSION_PARKED = 1 << 30, /* the command at the head of its input runs on another node */
@@ -195,7 +196,8 @@ struct session {
     uint32_t sending_ref_at;                          /* so many of them have gone */
     int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */
     int64_t over_soft_limit_since_us;
-    uint64_t shown; /* the newest epoch of the log that its output shows, while answers wait for that */
+    int64_t dismissed_us; /* monotonic; with SESSION_DISMISSED */
+    uint64_t shown;       /* the newest epoch of the log that its output shows, while answers wait for that */
     struct home_shown home_shown;
     uint64_t home_written;     /* the index of the entry with its last change of home keys; 0: none */
     bool spares_home;          /* its FLUSHALL is a part of one that reaches the home by another way */

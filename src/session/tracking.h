@@ -32,7 +32,11 @@ struct session_tracking {
     struct buffer prefixes; /* pointers to struct tracking_prefix, sorted */
     uint64_t prefix_bytes;
     /* Any shard uses the rest, and tracking_mode, under the directory's lock for this session. */
-    uint64_t redirect; /* a client ID, or 0 */
+    uint64_t redirect;      /* a client ID, or 0 */
+    uint64_t redirect_link; /* to the node of that client; 0: it is on this one */
+    /* By node: the link over which its clients redirect to this session, or 0. malloc'ed, or NULL, which
+     * may be tested without the lock. */
+    _Atomic(uint64_t *) tracker_links;
     struct session *directory_next;
     struct session *pending_next, *pending_previous; /* in its shard's list of sessions with a queue */
     struct tracking_queue queue;

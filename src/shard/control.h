@@ -30,6 +30,10 @@ struct session *clients_find(struct shard *shard, uint64_t id); /* NULL: it is n
 /* A session with SESSION_PROXY, whose relay the caller attaches. It retains `user`. NULL: no memory. */
 struct session *clients_open_proxy(struct shard *shard, struct acl_user *user);
 void clients_close(struct shard *shard, struct session *session);
+/* Closes a client although nothing has failed. It begins no more commands, and is first answered for those
+ * that have run or are running, here or on another node. A command that blocks ends without a reply, unless
+ * it has been served. This may be called again, but not by the session's own command. */
+void clients_dismiss(struct shard *shard, struct session *session);
 void clients_move(struct shard *shard, struct session *session, uint16_t target);
 /* CLIENT UNBLOCK. False: the client is not blocked, or is being served. */
 bool wait_unblock(struct shard *shard, struct session *session, bool with_error);

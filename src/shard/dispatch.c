@@ -847,6 +847,7 @@ static inline bool is_routed(const struct shard *shard, const struct session *se
 {
     const struct home_keys *keys = shard->ctx.home_keys;
     if (UNLIKELY(shard->gates || session->relay)) return true;
+    if (UNLIKELY(request->command->container != NULL) && shard->env.peers) return true; /* CLIENT KILL */
     if (LIKELY(!keys) || (request->staged && request->command->route == COMMAND_ROUTE_KEY)) return false;
     if (session->home_written) return true; /* WAIT and INFO depend on where that write is */
     return home_use_of_request(keys, session, request->command, argv, (int)request->argc) & ~HOME_ORDINARY;
@@ -1040,8 +1041,10 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
 {
     struct session *session = request->session;
     const uint32_t closes = SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY;
-    if (DETOUR(is_blocked) || (DETOUR(has_flags) && session->flags & (closes | SESSION_TRACED))) {
+    if (DETOUR(is_blocked) ||
+        (DETOUR(has_flags) && session->flags & (closes | SESSION_DISMISSED | SESSION_TRACED))) {
         if ((session->block && !MUTANT(overtakes_waiting)) || session->flags & closes) return;
+        if (session->flags & SESSION_DISMISSED && !dismissal_awaits_command(shard, session)) return;
         if (request->sampled || trace_has_parent(session)) trace_before(shard, request);
     }
     const struct slice *argv = shard->args.items + request->args_at;
@@ -1069,6 +1072,8 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
         if (DETOUR(is_tracking) && verdict == DONE)
             tracking_after_command(shard, session, request->command, argv, (int)request->argc,
                                    flags_before & (SESSION_WAITED | SESSION_PARKED));
+        if (!is_fast && verdict == DONE && UNLIKELY(relay_answers(session)->were_asked))
+            relay_forget_answers(session->relay);
         if (DETOUR(goes_on) && verdict == DONE)
             session->gathers_since_us = 0; /* the next one has not been let in */
         if (UNLIKELY(session->out.failed)) clients_cut(shard, session);

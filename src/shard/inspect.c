@@ -13,7 +13,7 @@ struct shard_view shard_inspect(const struct shard *shard)
                                .pool_bytes = shard->pool_bytes,
                                .argument_bytes = shard->args.capacity * sizeof *shard->args.items,
                                .most_commands = shard->turn_most_commands,
-                               .last_client_id = shard->next_client_id,
+                               .last_client_id = shard->last_client_id,
                                .batch_commands = shard->request_count,
                                .unread_max = shard->unread_max,
                                .crons = shard->crons,

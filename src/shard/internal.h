@@ -111,7 +111,7 @@ struct shard {
     /* shard 0 only */
     struct shard_door entrances[DOOR_KINDS];
     int64_t tls_warn_at_us; /* when to look whether a certificate ends soon; 0: never */
-    uint64_t next_client_id;
+    uint64_t last_client_id;
     struct reshard *reshard;
     /* execution */
     struct resp_args args;
@@ -123,6 +123,7 @@ struct shard {
     struct session *executing;
     struct eval *eval;                   /* script/run.h; NULL: no script has run here */
     int64_t script_told_us;              /* what TIME says in the script; 0: nothing yet */
+    int64_t dismissal_warned_us;         /* when an unanswered client was logged last */
     int64_t attack_us, accept_warned_us; /* when somebody's HTTP, a lack of descriptors was logged last */
     char *reply_pool[REPLY_POOL_MAX];
     uint32_t reply_pool_count, reply_buffer_bytes; /* the size of each */
@@ -364,7 +365,11 @@ bool clients_limit_input(struct shard *shard, struct session *session);
 void clients_flush_output(struct shard *shard);
 void clients_release_if_done(struct shard *shard, struct session *session);
 void clients_cron(struct shard *shard);
-void clients_weigh(struct shard *shard, struct session *session); /* brings client_bytes up to date for it */
+void clients_stop_waiting(struct shard *shard, struct session *session); /* it is about to close or move */
+/* dismissal.c. Has the command at the head of the session's input begun to run, here or on another node? */
+bool dismissal_awaits_command(const struct shard *shard, const struct session *session);
+void dismissal_step(struct shard *shard, struct session *session); /* SESSION_DISMISSED: closes it when due */
+void clients_weigh(struct shard *shard, struct session *session);  /* brings client_bytes up to date for it */
 void clients_take_session(struct shard *shard, struct session *session, io_socket socket);
 void clients_detach_if_quiet(struct shard *shard, struct session *session);
 void clients_detached(struct shard *shard, struct session *session, io_socket socket);

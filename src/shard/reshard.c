@@ -399,12 +399,13 @@ bool stop_step(struct shard *shard)
     if (shard->index == 0) wake_others(shard); /* it alone knows at any time who is there */
     for (struct session *s = shard->sessions, *next; s; s = next) {
         next = s->all_next;
-        if (!hooks_keep_own_session(s)) clients_close(shard, s);
+        if (!hooks_keep_own_session(s)) clients_dismiss(shard, s);
     }
     atomic_fetch_or(&node->closed_shards, UINT64_C(1) << shard->index);
     if (reshards) return false;
     shard->stopping = true;
-    if (!shard->stopped && !shard->sessions && !hooks_delay_stop(shard) &&
+    /* The services begin their part of the stop while the last clients are being answered. */
+    if (!shard->stopped && !hooks_delay_stop(shard) && !shard->sessions &&
         (mail_has_arrived(shard) || MUTANT(stop_leaves_sessions_behind))) {
         shard->stopped = true;
         if (node->samples) sample_post(shard, COMMAND_COUNT_MAX); /* for what exporters send last */

@@ -23,6 +23,7 @@
 
 struct change_sink;
 struct request;
+struct tracking_message;
 
 enum service_forward { SERVICE_RUNS_HERE, SERVICE_FORWARD_WAITS, SERVICE_FORWARD_DONE };
 
@@ -45,6 +46,7 @@ struct service {
     /* For WAIT and WAITAOF: the other servers that have the session's changes, as `wants` defines that. */
     int64_t (*count_copies)(const struct node *node, const struct session *session,
                             const struct command_wait *wants);
+    int64_t (*count_good_replicas)(const struct node *node);       /* for min-replicas-to-write; any thread */
     bool (*is_durable)(const struct shard *shard, uint64_t epoch); /* for WAITAOF: is this node's WAL? */
     int64_t (*buffered_bytes)(const struct node *node); /* memory that causes no eviction; any thread */
     bool (*lacks_data)(const struct node *node);        /* so that its files are no backup; any thread */
@@ -60,6 +62,8 @@ struct service {
     /* tracking_invalidate() for a client of another node. It must only buffer: locks are held. */
     void (*invalidate_remote)(struct shard *shard, unsigned node, uint64_t client_id,
                               const struct slice *key);
+    /* Likewise, for REDIRECT to another node. False: its link has closed. */
+    bool (*redirect_remote)(struct shard *shard, const struct tracking_message *message);
 
     /* ---- the event loop, while the service is active ---- */
     int64_t (*due_us)(const struct shard *shard); /* monotonic; INT64_MAX: nothing is due */

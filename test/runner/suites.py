@@ -158,6 +158,10 @@ SLOW = [
     busy('wire-differential', 8, 'test/blackbox/clients/wire_differential_test.py --server {server} --shards 2'),
     # cluster
     waiting('cluster-2', 100, 'test/blackbox/cluster/cluster_test.py --server {server} --shards 2', parts=3),
+    waiting('cluster-clients', 35, 'test/blackbox/cluster/cluster_clients_test.py --server {server} --shards 2'),
+    waiting('handover', 30, 'test/blackbox/cluster/handover_test.py --server {server} --shards 2'),
+    waiting('idle-consumers', 15, 'test/blackbox/cluster/idle_consumers_test.py --server {server} --shards 2'),
+    waiting('min-replicas', 35, 'test/blackbox/cluster/min_replicas_test.py --server {server} --shards 2'),
     waiting('links', 65, 'test/blackbox/cluster/links_test.py --server {server} --shards 2', parts=2),
     waiting('member-files', 35, 'test/blackbox/cluster/member_files_test.py --server {server} --shards 2'),
     waiting('network', 15, 'test/blackbox/cluster/network_test.py --server {server} --shards 2'),

@@ -69,9 +69,11 @@ def _key_counts(info):
             for name, value in info.items() if re.fullmatch(r'db\d+', name)}
 
 
-def _active_clients(server, seconds):
+def _active_clients(server, seconds, info):
     """Without replicas, masters, monitors, and this connection."""
     clients = [dict(re.findall(r'(\S+?)=(\S*)', line)) for line in server.call('CLIENT', 'LIST').splitlines()]
+    if 'cluster_node_id' in info and len(clients) > int(info['connected_clients']):     # the list covers the cluster
+        clients = [c for c in clients if int(c['id']) % 64 == int(info['cluster_node_id'])]
     return sum(int(c['idle']) <= seconds + 1 and not set(c['flags']) & set('SMO') for c in clients) - 1
 
 
@@ -281,7 +283,7 @@ def run(options):
         fields = _from_counters(before, info, time.monotonic() - began, notes)
         clients, keys, commands = int(info['connected_clients']) - 1, [], []
         with if_allowed('CLIENT LIST'):
-            clients = _active_clients(server, options.seconds)
+            clients = _active_clients(server, options.seconds, info)
         sizes = _key_counts(info)
         with if_allowed('RANDOMKEY'):
             keys = _random_keys(server, max(sizes, key=sizes.get)) if sizes else []

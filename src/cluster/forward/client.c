@@ -17,10 +17,16 @@ static void unblock(struct session *session, bool with_error)
                 with_error ? REQUEST_UNBLOCK_ERROR : REQUEST_UNBLOCK);
 }
 
+static void interrupt(struct session *session)
+{
+    forward_state(session->shard)->sweeps = true;
+}
+
 static const struct relay_calls calls = {.runs_here = route_runs_here,
                                          .deliver = proxy_deliver,
                                          .resume = window_resume,
                                          .unblock = unblock,
+                                         .interrupt = interrupt,
                                          .end = forward_detach};
 
 struct forward_client *forward_attach(struct forward_shard *own, struct session *session)
@@ -61,6 +67,7 @@ void forward_detach(struct session *session)
     buffer_free(&client->grants);
     buffer_free(&client->found_dots);
     buffer_free(&client->relay.dots);
+    relay_forget_answers(&client->relay);
     free(client->writes);
     free(client->dots.all);
     free(client->tracked_links);

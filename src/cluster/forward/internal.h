@@ -24,6 +24,10 @@
  *     commands in RESP
  *   For REQUEST_SEARCH: dots (survivors.c), and then the same
  *   For REQUEST_INVALIDATE, which a holder sends: the key. Its client ID is one of CLIENT ID, or 0 for all
+ *   For REQUEST_REDIRECT: the ID of the target. The reply is 1 if that client exists, and otherwise 0
+ *   For REQUEST_REDIRECTED, whose client ID is the target's: the tracking client's ID | invalidation_kind u8
+ *   |
+ *     bytes. REQUEST_RETURNED has the same fields, and says that the target has gone
  * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE on:
  *     database u8 | timeout in us | grants (hot_reads.c) | count u8 | writes ...
  * writes: origin u64 | position | partitions, 32 bytes | index in the home log
@@ -40,6 +44,9 @@ enum request_kind {
     REQUEST_INVALIDATE,
     REQUEST_INVALIDATE_ALL,
     REQUEST_SEARCH, /* PROTOCOL_0_4 */
+    REQUEST_REDIRECT,
+    REQUEST_REDIRECTED,
+    REQUEST_RETURNED,
 };
 
 enum request_flag {
@@ -97,6 +104,7 @@ enum hole_kind {
     HOLE_LEAST,
     HOLE_LEAST_PAIR, /* WAITAOF */
     HOLE_TOKEN,
+    HOLE_CLIENTS, /* they go to relay.answers */
     HOLE_CONCATENATION,
     HOLE_RANDOM,
 };
@@ -135,6 +143,7 @@ struct forward_window {
     uint8_t home_node;   /* to which its commands on home keys go; 0: it has none */
     uint8_t home_lister; /* whose copy of the home keys its KEYS, SCAN or DBSIZE reads; or 0 */
     uint64_t nodes, awaited;
+    uint64_t redirect;  /* the client ID in its one request, a REQUEST_REDIRECT; or 0 */
     int64_t expires_us; /* monotonic: from then on, nodes that have not answered count as 0. 0: never */
     struct bitmap256 partitions; /* of its commands */
     struct buffer holes;         /* of struct forward_hole */
@@ -468,6 +477,26 @@ enum service_forward session_tokens_route(struct forward_shard *own, struct forw
 void session_tokens_merge(const struct forward_shard *own, const struct forward_client *client,
                           const struct slice *texts, unsigned count, struct reply *out);
 
+/* ---- other_clients.c ---- */
+/* The other nodes that have to answer a subcommand before it runs here. */
+uint64_t other_clients_nodes(const struct forward_shard *own, const struct session *session,
+                             const struct forward_call *call);
+/* The client has no window. */
+enum service_forward other_clients_ask(struct forward_shard *own, struct forward_client *client,
+                                       const struct forward_call *call, uint64_t nodes);
+/* `replies`: by node. Those of nodes that did not answer are empty. */
+void other_clients_take(struct forward_shard *own, struct forward_client *client,
+                        const struct slice *replies);
+
+/* ---- redirected_tracking.c ---- */
+uint64_t redirected_tracking_target(const struct forward_call *call); /* of CLIENT TRACKING; 0: none */
+enum reply_state redirected_tracking_ask(struct forward_shard *own, const struct forward_source *to,
+                                         uint64_t target);
+void redirected_tracking_take(struct forward_shard *own, const struct forward_source *source,
+                              enum request_kind kind, struct reader *reader);
+bool redirected_tracking_send(struct shard *shard, const struct tracking_message *message);
+void redirected_tracking_check(const struct forward_shard *own, struct session *session); /* in a sweep */
+
 /* ---- hot_reads.c ---- */
 /* A read for one other node. True: a copy has answered it. Else the plan's hole may have become a fetch. */
 bool hot_reads_answer(struct forward_shard *own, struct forward_client *client,
@@ -498,6 +527,9 @@ void tracked_reads_end_broadcast(const struct forward_shard *own, struct session
 /* ---- proxy.c ---- */
 void proxy_take_request(struct forward_shard *own, const struct forward_source *source,
                         struct reader *reader);
+/* The last reply to a request that needs no proxy. */
+void proxy_reply_at_once(struct forward_shard *own, const struct forward_source *source,
+                         enum reply_state state, struct slice replies, uint8_t db);
 void proxy_deliver(struct session *session);
 void proxy_check(struct forward_shard *own, struct forward_client *client); /* its link, and its shard */
 void proxy_end(struct forward_shard *own, struct forward_client *client);

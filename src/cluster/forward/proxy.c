@@ -58,15 +58,21 @@ static struct forward_client *create(struct forward_shard *own, const struct for
 
 /* ---- replies ---- */
 
-static void refuse(struct forward_shard *own, const struct forward_source *source, uint8_t db)
+void proxy_reply_at_once(struct forward_shard *own, const struct forward_source *source,
+                         enum reply_state state, struct slice replies, uint8_t db)
 {
-    struct buffer *out = batch_add(own, LINK_REPLIES, source, REPLY_REFUSED);
+    struct buffer *out = batch_add(own, LINK_REPLIES, source, state);
     if (!out) return;
-    write_string(out, SLICE(""));
+    write_string(out, replies);
     write_byte(out, db);
     batch_write_timeout(own, out, 0);
     write_string(out, SLICE(""));
     write_byte(out, 0);
+}
+
+static void refuse(struct forward_shard *own, const struct forward_source *source, uint8_t db)
+{
+    proxy_reply_at_once(own, source, REPLY_REFUSED, SLICE(""), db);
 }
 
 /* As write_string() would. */
@@ -274,6 +280,10 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
         tracked_reads_take(own, source->id, kind, reader);
         return;
     }
+    if (kind == REQUEST_REDIRECT || kind == REQUEST_REDIRECTED || kind == REQUEST_RETURNED) {
+        redirected_tracking_take(own, source, kind, reader);
+        return;
+    }
     if (!own->proxies) own->proxies = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
     struct forward_client *client = own->proxies ? *find(own, source) : NULL;
     reader_require(reader, kind <= REQUEST_SEARCH);
@@ -287,6 +297,9 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     case REQUEST_UNBLOCK_ERROR:
         wait_unblock(own->shard, client->session, kind == REQUEST_UNBLOCK_ERROR);
         break;
+    case REQUEST_REDIRECT:
+    case REQUEST_REDIRECTED:
+    case REQUEST_RETURNED:
     case REQUEST_INVALIDATE:
     case REQUEST_INVALIDATE_ALL: break;
     }

@@ -5,6 +5,7 @@
 #include "command/string/msetex.h"
 #include <stdio.h>
 
+#include "replication/primary/followers.h"
 #include "shard/tracking/tracking.h"
 
 #define HOPS_MAX 8
@@ -299,6 +300,9 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     if (session->flags & SESSION_PROXY && call->command->flags & COMMAND_BLOCKING &&
         (!is_here || client->proxy.is_interrupted))
         return hand_back(client);
+    /* Where Redis would be a primary that is cut off, waiting for a home would only end in another error. */
+    if (UNLIKELY(plan.problem == PLAN_NO_HOME) && plan.hole.writes && followers_write_error(own->shard))
+        return reject(own, session, call, followers_write_error(own->shard));
     if (plan.problem) return refuse_plan(own, client, call, plan.problem);
     if (UNLIKELY(plan.home_use != 0) && home_routes_waits(own, client, plan.home_use))
         return window ? await_window(session) : forward_retry(own, session, FORWARD_SOON_US);
@@ -367,7 +371,9 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     struct forward_shard *own = forward_state(shard);
     const struct forward_call call = {command, argv, argc};
     const bool uses_keys = plan_uses_keys(session, command);
-    if (!session->relay && (!own->is_partial || !uses_keys || peers_redirects(session)) &&
+    const uint64_t asked_nodes =
+        UNLIKELY(command->container != NULL) ? other_clients_nodes(own, session, &call) : 0;
+    if (!session->relay && !asked_nodes && (!own->is_partial || !uses_keys || peers_redirects(session)) &&
         !uses_token(own, session, command) && !needs_far_write(own, session, &call) &&
         (!own->home_keys || home_routes_is_local(own, home_routes_use(own, session, &call))))
         return SERVICE_RUNS_HERE;
@@ -378,6 +384,7 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     if (client->window && !joins_window(client, command)) return await_window(session);
     if (!client->relay.is_restarted) client->relay.timeout_us = 0;
     check_watches(own, client, command);
+    if (UNLIKELY(asked_nodes != 0)) return other_clients_ask(own, client, &call, asked_nodes);
     if (!uses_keys && home_routes_kills_there(own, home_routes_use(own, session, &call)))
         return route_kill(own, client, &call);
     const enum service_forward result =

@@ -26,13 +26,14 @@ static void follow_map(const struct forward_shard *own, struct session *session,
     tracked_reads_end_broadcast(own, session);
 }
 
-/* A parked command is routed again when its client has to move to another shard, or has new permissions. */
+/* A parked command is routed again when its client has to move to another shard, or has new permissions.
+ * It is also called back when its client is dismissed. */
 static void check_window(struct forward_shard *own, struct forward_client *client)
 {
     struct forward_window *window = client->window;
     const struct session *session = client->session;
     if (window->is_parked && !window->is_interrupted &&
-        (session->flags & SESSION_MOVING || session->user != client->user)) {
+        (session->flags & (SESSION_MOVING | SESSION_DISMISSED) || session->user != client->user)) {
         window->is_interrupted = true;
         window_tell(own, client, REQUEST_INTERRUPT);
     }
@@ -40,7 +41,7 @@ static void check_window(struct forward_shard *own, struct forward_client *clien
         window_expire(own, client);
     else if (window->expires_us && window->awaited && window->expires_us < own->expiry_us)
         own->expiry_us = window->expires_us;
-    window_check_links(own, client);
+    if (client->window) window_check_links(own, client); /* its expiry may have ended it */
 }
 
 static bool is_needed(const struct forward_shard *own, const struct forward_client *client)
@@ -48,7 +49,7 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
     const int64_t since_write_us = shard_monotonic_us(own->shard) - client->wrote_us;
     return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
            client->session->block == SESSION_WAITS_FORWARD || client->session->waiter ||
-           client->relay.is_restarted ||
+           client->relay.is_restarted || client->relay.answers.were_asked ||
            (client->stuck_last_us && shard_monotonic_us(own->shard) < client->stuck_last_us + SWEEP_US) ||
            (client->tracked_links && client->session->tracking_mode) ||
            (client->write_count && since_write_us < KEEP_WRITES_US) ||
@@ -66,6 +67,7 @@ static void sweep(struct forward_shard *own, bool has_new_map)
         if (own->is_partial && is_blocked) forward_attach(own, session); /* to keep its timeout */
         if (own->is_partial) follow_map(own, session, has_new_map);
         if (own->has_new_home) home_routes_follow(own, session);
+        redirected_tracking_check(own, session);
         struct forward_client *client = forward_client_of(session);
         if (!client) continue;
         if (client->window) check_window(own, client);
@@ -137,7 +139,8 @@ static void begin(struct shard *shard)
     const struct peers_shard *peers = peers_state(shard);
     const bool is_partial = (peers->map->is_partial || peers->map->diverts) && peers->has_served;
     const bool has_new_map = is_partial != own->is_partial || peers->map->version != own->map_version;
-    const bool is_engaged = is_partial || own->proxy_count || atomic_load(&own->transit->clients);
+    const bool is_engaged = is_partial || own->proxy_count || atomic_load(&own->transit->clients) ||
+                            atomic_load(&own->transit->has_redirect_targets);
     if (own->lane == 0) publish_takers(own);
     own->map = peers->map;
     own->map_version = peers->map->version;
@@ -249,6 +252,7 @@ const struct service forwarding_service = {
     .free_node = shared_values_free,
     .session_outlives_stop = session_outlives_stop,
     .invalidate_remote = tracked_reads_invalidate,
+    .redirect_remote = redirected_tracking_send,
     .due_us = due_us,
     .begin = begin,
     .before_commands = before_commands,

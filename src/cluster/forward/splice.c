@@ -64,6 +64,7 @@ struct splice {
     struct session *session;
     struct forward_window *window;
     struct reply *out;
+    bool ends_client;                 /* after the replies so far, since the next one is lost */
     size_t key_at;                    /* in the window's key_nodes */
     struct slice parts[ORIGIN_NODES]; /* of the hole at hand, by node */
 };
@@ -157,11 +158,11 @@ static void put_scan(const struct splice *splice, const struct forward_hole *hol
 
 /* Clients retry TRYAGAIN by themselves, so a write that may have run must not get that. The loss of the home
  * looks like that of a Redis server: libraries then reconnect, but an unknown error ends a Celery worker. */
-static void put_loss(const struct splice *splice, const struct forward_hole *hole, unsigned node)
+static void put_loss(struct splice *splice, const struct forward_hole *hole, unsigned node)
 {
     const enum reply_state state = splice->window->streams[node]->state;
     if (hole->needs_home)
-        clients_close(splice->own->shard, splice->session);
+        splice->ends_client = true;
     else if (state == REPLY_AGAIN || state == REPLY_REFUSED)
         reply_errorf(splice->out,
                      "TRYAGAIN Node %u, which holds the keys, could not take the command, and did not run it",
@@ -198,6 +199,7 @@ static void put_parts(struct splice *splice, const struct forward_hole *hole)
     case HOLE_LEAST: put_number(splice, hole); break;
     case HOLE_LEAST_PAIR: put_least_pair(splice, hole); break;
     case HOLE_TOKEN: put_token(splice, hole); break;
+    case HOLE_CLIENTS: break; /* it is silent */
     case HOLE_MGET:
     case HOLE_CONCATENATION: put_array(splice, hole); break;
     case HOLE_RANDOM: put_random(splice, hole); break;
@@ -226,6 +228,8 @@ static void fill(struct splice *splice, const struct forward_hole *hole)
         error = SLICE("+OK\r\n");
         lost = 0;
     }
+    if (hole->kind == HOLE_CLIENTS)
+        other_clients_take(splice->own, forward_client_of(splice->session), splice->parts);
     if (hole->is_silent) return;
     if (lost) {
         put_loss(splice, hole, lost);
@@ -251,6 +255,7 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
     splice.session = session;
     splice.window = client->window;
     splice.out = &session->out;
+    splice.ends_client = false;
     splice.key_at = 0;
     const size_t start = client->relay.held_at;
     const size_t len = reply_len(&session->out) - start;
@@ -263,6 +268,10 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
         const size_t next = hole + 1 < end ? hole[1].offset : len;
         DCHECK(hole->offset <= next && next <= len);
         fill(&splice, hole);
+        if (splice.ends_client) {
+            session_end(session);
+            break;
+        }
         if (hole->kind == HOLE_MGET) splice.key_at += hole->number;
         if (next > hole->offset) reply_append(&session->out, local, hole->offset, next);
     }

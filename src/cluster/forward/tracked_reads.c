@@ -111,5 +111,5 @@ void tracked_reads_end_broadcast(const struct forward_shard *own, struct session
     if (!(session->tracking_mode & TRACKING_BCAST) || forward_serves_all(own) || peers_redirects(session))
         return;
     tracking_invalidate(own->shard, session->id, NULL); /* for a REDIRECT target, which stays */
-    clients_close(own->shard, session);
+    clients_dismiss(own->shard, session);
 }

@@ -250,6 +250,7 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
     const bool is_linked = stream->link && stream->link == forward_link(own, node);
     const bool searches = client->window->searches;
     if (!fits || !is_linked || (searches && !forward_sends_dots(own, node))) return REPLY_REFUSED;
+    if (client->window->redirect) return redirected_tracking_ask(own, &to, client->window->redirect);
     struct buffer *out = batch_add(own, LINK_REQUESTS, &to, searches ? REQUEST_SEARCH : REQUEST_RUN);
     if (!out) return REPLY_REFUSED;
     if (searches) survivors_write_asked(&client->dots, node, out);

@@ -180,7 +180,7 @@ static void dismiss_clients(struct shard *shard)
         SESSION_FOLLOWER | SESSION_PROXY | SESSION_MONITOR | SESSION_CONSOLE | SESSION_UNIX;
     for (struct session *session = shard_sessions(shard), *next; session; session = next) {
         next = session->all_next;
-        if (session->role == SESSION_OF_SERVER && !(session->flags & spared)) clients_close(shard, session);
+        if (session->role == SESSION_OF_SERVER && !(session->flags & spared)) clients_dismiss(shard, session);
     }
 }
 

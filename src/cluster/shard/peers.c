@@ -419,6 +419,11 @@ static int64_t buffered_bytes(const struct node *node)
     return node->cluster ? (int64_t)cluster_memory_bytes(node->cluster) : 0;
 }
 
+static int64_t count_good_replicas(const struct node *node)
+{
+    return node->cluster ? atomic_load(&node->cluster->good_replicas) : 0;
+}
+
 static bool lacks_data(const struct node *node)
 {
     return node->cluster && wholeness_is_first_copy(node->cluster);
@@ -436,6 +441,7 @@ const struct service peers_service = {
     .delays_stop = delays_stop,
     .client_waits = peers_client_waits,
     .count_copies = peers_count_copies,
+    .count_good_replicas = count_good_replicas,
     .sources_changed = peers_sources_changed,
     .buffered_bytes = buffered_bytes,
     .lacks_data = lacks_data,

@@ -168,6 +168,8 @@ int64_t followers_count_good(const struct node *node, const struct config *confi
         count += follower_is(&all->of[i], FOLLOWER_ONLINE) && atomic_load(&all->of[i].counts) &&
                  lag_s <= config->min_replicas_max_lag_s;
     }
+    for (const struct service *const *at = node->services; *at; at++)
+        if ((*at)->count_good_replicas) count += (*at)->count_good_replicas(node);
     return count;
 }
 
@@ -208,7 +210,7 @@ static void answer_waiters(struct shard *shard, struct followers *all)
 
 /* ---- the turn ---- */
 
-static const char *write_error(const struct shard *shard)
+const char *followers_write_error(const struct shard *shard)
 {
     return followers_state(shard)->lacks_followers ? "NOREPLICAS Not enough good replicas to write." : NULL;
 }
@@ -370,5 +372,5 @@ const struct service followers_service = {
     .before_replies = before_replies,
     .end = followers_rest,
     .published = published,
-    .write_error = write_error,
+    .write_error = followers_write_error,
 };

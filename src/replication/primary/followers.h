@@ -39,8 +39,10 @@ void followers_repeat(const struct command_context *ctx, const struct slice *arg
 bool followers_is_replica(const struct session *session); /* it wants changes, and not only a snapshot */
 /* Of the stream: all that has been changed is before it. */
 uint64_t followers_offset(const struct node *node);
-/* How many say how far they are, and were heard within min-replicas-max-lag. */
+/* How many say how far they are, and were heard within min-replicas-max-lag, and those that other services
+ * count. */
 int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us);
+const char *followers_write_error(const struct shard *shard); /* NOREPLICAS while they are too few; or NULL */
 
 /* ---- shard 0: whether and how a snapshot is made ---- */
 #define FOLLOWER_ONLY_A_PART "This node holds only a part of the cluster's data, so it cannot have a replica"

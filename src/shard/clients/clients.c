@@ -12,6 +12,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "session/client.h"
 #include "session/relay.h"
 #include "session/sending.h"
 #include "types/limits.h"
@@ -105,7 +106,7 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
         return;
     }
     uint16_t target = door == DOOR_SENTINEL ? 0 : emptiest(shard);
-    uint64_t id = ++shard->next_client_id;
+    uint64_t id = clients_next_id(shard);
     atomic_fetch_add(&node->client_count, 1);
     struct message *message = target != shard->index ? mail_reserve(shard, target) : NULL;
     count(shard, message ? target : shard->index, 1);
@@ -132,7 +133,11 @@ static struct session **link_of_id(struct shard *shard, uint64_t id)
 
 uint64_t clients_next_id(struct shard *shard)
 {
-    return ++shard->next_client_id;
+    const uint64_t node = (uint64_t)shard->config.cluster_node_id;
+    DCHECK(shard->index == 0 && node < CLIENT_ID_NODES);
+    if (!shard->last_client_id) shard->last_client_id = node;
+    shard->last_client_id += node ? CLIENT_ID_NODES : 1;
+    return shard->last_client_id;
 }
 
 struct session *clients_find(struct shard *shard, uint64_t id)
@@ -219,7 +224,7 @@ struct session *clients_adopt_console(struct shard *shard, io_socket socket)
 {
     atomic_fetch_add(&shard->node->client_count, 1);
     count(shard, shard->index, 1);
-    struct session *s = adopt(shard, socket, ++shard->next_client_id, false);
+    struct session *s = adopt(shard, socket, clients_next_id(shard), false);
     if (s) s->flags |= SESSION_CONSOLE;
     return s;
 }
@@ -257,7 +262,7 @@ struct session *clients_open_proxy(struct shard *shard, struct acl_user *user)
 }
 
 /* A closing session waits for nothing any more. */
-static void stop_waiting(struct shard *shard, struct session *s)
+void clients_stop_waiting(struct shard *shard, struct session *s)
 {
     wait_interrupt(shard, s);
     if (s->block == SESSION_WAITS_PARTITION || take_gathers(shard, s)) /* it may need lower ones now (T1) */
@@ -272,7 +277,7 @@ void clients_close(struct shard *shard, struct session *s)
     if (s->flags & SESSION_CLOSING) return;
     s->flags |= SESSION_CLOSING;
     forget_weight(shard, s); /* as good as free: writes need not wait for cron */
-    if (s->block != SESSION_WAITS_SCATTER && s->block != SESSION_WAITS_SCRIPT) stop_waiting(shard, s);
+    if (s->block != SESSION_WAITS_SCATTER && s->block != SESSION_WAITS_SCRIPT) clients_stop_waiting(shard, s);
     if (s->conn && !s->detaching && !(s->flags & SESSION_MUTE))
         io_close(s->conn); /* a detached one is discarded when its socket is in hand */
     if (s->flags & SESSION_PROXY) {
@@ -344,6 +349,7 @@ static bool finish_unit(struct shard *shard, struct session *s)
 
 void clients_release_if_done(struct shard *shard, struct session *s)
 {
+    if (UNLIKELY(s->flags & SESSION_DISMISSED)) dismissal_step(shard, s);
     /* A tail that is left then is half a command: the rest will not come. */
     bool idle = !s->block && !s->input && !(s->flags & SESSION_READY) && !s->detaching;
     if (UNLIKELY(s->flags & SESSION_OWED) && !(s->flags & SESSION_CLOSING)) return;
@@ -522,6 +528,8 @@ static bool judge_output(struct shard *shard, struct session *s)
         return false; /* a monitor's lines may come then */
     if (s->out.failed)
         clients_cut(shard, s);
+    else if (UNLIKELY(s->flags & SESSION_DISMISSED) && atomic_load(&shard->node->units_are_void))
+        clients_close(shard, s); /* what it has written may not have been logged */
     else
         enforce_output_limit(shard, s);
     return !(s->flags & SESSION_CLOSING); /* what is too much is not sent */
@@ -693,7 +701,7 @@ void clients_detach_if_quiet(struct shard *shard, struct session *s)
          s->block != SESSION_WAITS_FORWARD))
         return;
     if (!io_tls_is_quiet(s->conn)) return; /* cron tries again */
-    stop_waiting(shard, s);                /* goes on waiting where it arrives */
+    clients_stop_waiting(shard, s);        /* goes on waiting where it arrives */
     s->detaching = true;
     io_detach(s->conn);
 }

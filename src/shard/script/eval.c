@@ -246,7 +246,7 @@ static uint64_t all_shards(const struct shard *shard)
 }
 
 /* Dropping a script as the node stops ends all logging. Beside a confined script, other shards may still
- * acknowledge writes until they have closed their clients. */
+ * acknowledge writes until they have dismissed their clients. */
 static bool must_drop(const struct shard *shard)
 {
     const struct node *node = shard->node;

@@ -6,7 +6,7 @@
 
 #include "shard/hooks.h"
 
-#define DIRECTORY_CHAINS 1024
+#define DIRECTORY_CHAINS 1021 /* a prime, since a member has every 64th ID */
 #define DIRECTORY_LOCKS  32
 
 /* The tracked keys of one partition. */
@@ -96,17 +96,12 @@ void broadcast_invalidate(struct shard *shard, const struct session *session, st
 void broadcast_send(struct shard *shard); /* what this shard has noted */
 
 /* ---- queue.c ---- */
-enum invalidation_kind {
-    INVALIDATE_KEY,   /* its name */
-    INVALIDATE_BATCH, /* a RESP array of names, for a BCAST client */
-    INVALIDATE_ALL,
-};
-
 /* For a client of this node, or its REDIRECT target. Nothing happens if it does not track such keys now. */
 void queue_post(struct shard *shard, uint64_t client_id, enum invalidation_kind kind, struct slice bytes);
 void queue_post_to_everyone(struct shard *shard); /* INVALIDATE_ALL */
 void queue_deliver_pending(struct shard *shard);
 bool queue_client_exists(struct shard *shard, uint64_t client_id);
-void queue_set_mode(struct shard *shard, struct session *session, uint8_t mode, uint64_t redirect);
+void queue_set_mode(struct shard *shard, struct session *session, uint8_t mode, uint64_t redirect,
+                    uint64_t redirect_link);
 
 #endif

@@ -7,6 +7,9 @@
  * client has more than UNREAD_MAX to read, so one that does not read takes a bounded amount of memory. */
 #include "shard/tracking/internal.h"
 
+#include <stdlib.h>
+
+#include "session/client.h"
 #include "session/waiter.h"
 
 #define QUEUE_MAX  (4U << 20)
@@ -23,7 +26,7 @@ struct item_head {
 
 static struct io_mutex *lock_of(const struct shard *shard, uint64_t id)
 {
-    return &shard->node->tracking->directory_locks[id % DIRECTORY_LOCKS];
+    return &shard->node->tracking->directory_locks[id % DIRECTORY_CHAINS % DIRECTORY_LOCKS];
 }
 
 /* The link that points to the session, or the end of its chain. Its lock is held. */
@@ -42,7 +45,8 @@ bool queue_client_exists(struct shard *shard, uint64_t client_id)
     return exists;
 }
 
-void queue_set_mode(struct shard *shard, struct session *session, uint8_t mode, uint64_t redirect)
+void queue_set_mode(struct shard *shard, struct session *session, uint8_t mode, uint64_t redirect,
+                    uint64_t redirect_link)
 {
     _Atomic uint64_t *clients = &shard->node->tracking_counts.clients;
     if (mode && !session->tracking_mode) atomic_fetch_add(clients, 1);
@@ -50,6 +54,7 @@ void queue_set_mode(struct shard *shard, struct session *session, uint8_t mode, 
     io_mutex_lock(lock_of(shard, session->id));
     session->tracking_mode = mode;
     session->tracking.redirect = redirect;
+    session->tracking.redirect_link = redirect_link;
     session->tracking.queue.has_lost_target = false;
     io_mutex_unlock(lock_of(shard, session->id));
 }
@@ -128,8 +133,24 @@ static void append(struct shard *shard, struct session *session, const struct it
     set_queued(shard, session);
 }
 
+static bool send_to_node(struct shard *shard, const struct tracking_message *message)
+{
+    for (const struct service *const *at = shard->node->services; *at; at++)
+        if ((*at)->redirect_remote) return (*at)->redirect_remote(shard, message);
+    return false;
+}
+
 static void report_lost_target(struct shard *shard, uint64_t client_id, uint64_t target)
 {
+    const unsigned self = (unsigned)shard->config.cluster_node_id;
+    if (self && client_id_node(client_id) != self) {
+        send_to_node(shard, &(struct tracking_message){.node = client_id_node(client_id),
+                                                       .tracker = client_id,
+                                                       .target = target,
+                                                       .is_returned = true,
+                                                       .bytes = SLICE("")});
+        return;
+    }
     io_mutex_lock(lock_of(shard, client_id));
     struct session *session = *link_of(shard, client_id);
     if (session && session->tracking.redirect == target) {
@@ -149,14 +170,22 @@ void queue_post(struct shard *shard, uint64_t client_id, enum invalidation_kind 
 {
     const struct item_head head = {client_id, (uint32_t)bytes.len, kind};
     uint64_t target = 0;
+    uint64_t link = 0;
     io_mutex_lock(lock_of(shard, client_id));
     struct session *session = *link_of(shard, client_id);
     if (session && takes(session, kind)) {
         target = session->tracking.redirect;
+        link = session->tracking.redirect_link;
         if (!target) append(shard, session, &head, bytes);
     }
     io_mutex_unlock(lock_of(shard, client_id));
     if (!target) return;
+    if (link) {
+        const struct tracking_message message = {
+            client_id_node(target), link, client_id, target, false, kind, bytes};
+        if (!send_to_node(shard, &message)) report_lost_target(shard, client_id, target);
+        return;
+    }
     io_mutex_lock(lock_of(shard, target));
     session = *link_of(shard, target);
     if (session) append(shard, session, &head, bytes);
@@ -181,6 +210,53 @@ void queue_post_to_everyone(struct shard *shard)
     for (unsigned chain = 0; chain < DIRECTORY_CHAINS; chain++)
         for (uint64_t id = 0; (id = next_tracking_client(shard, chain, id)) != 0;)
             queue_post(shard, id, INVALIDATE_ALL, SLICE(""));
+}
+
+/* ---- targets of other nodes' clients ---- */
+
+bool tracking_accept_redirect(struct shard *shard, uint64_t target, unsigned node, uint64_t link)
+{
+    DCHECK(link && node < CLIENT_ID_NODES);
+    io_mutex_lock(lock_of(shard, target));
+    struct session *session = *link_of(shard, target);
+    uint64_t *links = session ? atomic_load(&session->tracking.tracker_links) : NULL;
+    if (session && !links) {
+        links = calloc(CLIENT_ID_NODES, sizeof *links);
+        atomic_store(&session->tracking.tracker_links, links);
+    }
+    /* An earlier link stays, so that the target is closed for it. */
+    if (links && !links[node]) links[node] = link;
+    const bool is_accepted = links && links[node] == link;
+    io_mutex_unlock(lock_of(shard, target));
+    return is_accepted;
+}
+
+void tracking_take_message(struct shard *shard, const struct tracking_message *message)
+{
+    const struct item_head head = {message->tracker, (uint32_t)message->bytes.len, message->kind};
+    bool is_delivered = false;
+    if (!message->is_returned) {
+        io_mutex_lock(lock_of(shard, message->target));
+        struct session *session = *link_of(shard, message->target);
+        const uint64_t *links = session ? atomic_load(&session->tracking.tracker_links) : NULL;
+        is_delivered = links && links[message->node] == message->link;
+        if (is_delivered) append(shard, session, &head, message->bytes);
+        io_mutex_unlock(lock_of(shard, message->target));
+    }
+    if (!is_delivered) report_lost_target(shard, message->tracker, message->target);
+}
+
+bool tracking_has_lost_tracker(const struct shard *shard, const struct session *session,
+                               const _Atomic uint64_t *links)
+{
+    const uint64_t *used = atomic_load(&session->tracking.tracker_links);
+    bool has_lost = false;
+    if (LIKELY(!used)) return false;
+    io_mutex_lock(lock_of(shard, session->id));
+    for (unsigned node = 0; node < CLIENT_ID_NODES; node++)
+        has_lost |= used[node] && used[node] != atomic_load(&links[node]);
+    io_mutex_unlock(lock_of(shard, session->id));
+    return has_lost;
 }
 
 /* ---- delivery ---- */

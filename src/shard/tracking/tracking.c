@@ -151,7 +151,7 @@ void tracking_turn_off(struct shard *shard, struct session *session)
 {
     if (!session->tracking_mode) return;
     if (session->tracking_mode & TRACKING_BCAST) broadcast_unsubscribe(shard, session);
-    queue_set_mode(shard, session, 0, 0);
+    queue_set_mode(shard, session, 0, 0, 0);
     session->tracking.has_caching = session->tracking.is_broken = false;
 }
 

@@ -55,6 +55,30 @@ void tracking_end_flush(struct shard *shard);
 
 void tracking_turn_off(struct shard *shard, struct session *session);
 
+/* ---- REDIRECT between nodes. A link is a number that changes when messages may have been lost ---- */
+
+enum invalidation_kind {
+    INVALIDATE_KEY,   /* its name */
+    INVALIDATE_BATCH, /* a RESP array of names, for a BCAST client */
+    INVALIDATE_ALL,
+};
+
+struct tracking_message {
+    unsigned node;            /* the other one */
+    uint64_t link;            /* to it; 0: any */
+    uint64_t tracker, target; /* client IDs */
+    bool is_returned;         /* it only tells the tracking client that the target has gone */
+    enum invalidation_kind kind;
+    struct slice bytes;
+};
+
+/* Lets the clients of `node` redirect to a client of this node. False: there is none, or no memory. */
+bool tracking_accept_redirect(struct shard *shard, uint64_t target, unsigned node, uint64_t link);
+void tracking_take_message(struct shard *shard, const struct tracking_message *message);
+/* Has a link closed over which clients redirect to this one? `links`: the current ones, by node. */
+bool tracking_has_lost_tracker(const struct shard *shard, const struct session *session,
+                               const _Atomic uint64_t *links);
+
 /* ---- for the shard's core ---- */
 
 struct tracked_key;

@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "session/relay.h"
+
 /* Of one client. */
 #define PREFIXES_MAX     4096
 #define PREFIX_BYTES_MAX (1U << 20)
@@ -10,7 +12,7 @@
 
 struct tracking_options {
     uint8_t mode;
-    uint64_t redirect;
+    uint64_t redirect, redirect_link;
     struct buffer prefixes; /* of struct slice */
 };
 
@@ -36,7 +38,9 @@ static bool parse_redirect(struct command_context *ctx, int at, struct tracking_
     if (options->redirect) return fail(ctx, "ERR A client can only redirect to a single other client");
     if (!command_arg_int(ctx, at, &id)) return false;
     options->redirect = (uint64_t)id;
-    return queue_client_exists(ctx->shard, options->redirect) ||
+    const struct relay_answers *elsewhere = relay_answers(ctx->session);
+    if (elsewhere->count) options->redirect_link = elsewhere->link;
+    return options->redirect_link || queue_client_exists(ctx->shard, options->redirect) ||
            fail(ctx, "ERR The client ID you want redirect to does not exist");
 }
 
@@ -146,7 +150,7 @@ static void turn_on(struct command_context *ctx, const struct tracking_options *
     if (options->mode & TRACKING_BCAST && !subscribe(ctx, &options->prefixes)) return;
     session->tracking.reader = session->id;
     session->tracking.is_broken = false;
-    queue_set_mode(ctx->shard, session, options->mode, options->redirect);
+    queue_set_mode(ctx->shard, session, options->mode, options->redirect, options->redirect_link);
     reply_ok(ctx->reply);
 }
 

@@ -252,6 +252,7 @@ static bool delays_stop(const struct shard *shard)
 
 static bool session_outlives_stop(const struct session *session)
 {
+    if (!(session->flags & SESSION_PROXY)) return false; /* clients_dismiss() answers a client */
     return session->home_shown.term && reply_len(&session->out) && home_delays_stop(session->shard);
 }
 
