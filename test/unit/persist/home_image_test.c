@@ -1,4 +1,4 @@
-/* An image of the home keys gives them as of the last flush, whatever operations are under way and whatever they
+/* An image of the home keys gives them as of the last flush, whatever the operations that are under way
  * do (persist/wal/home_image.h). */
 #include <stdarg.h>
 #include <stddef.h>
@@ -63,8 +63,8 @@ static struct key key_of(const struct world *world, unsigned number, uint8_t db,
 static void change_key(struct world *world)
 {
     char name[16];
-    const struct key key =
-        key_of(world, (unsigned)prng_below(&world->prng, KEYS), (uint8_t)prng_below(&world->prng, DATABASES), name);
+    const struct key key = key_of(world, (unsigned)prng_below(&world->prng, KEYS),
+                                  (uint8_t)prng_below(&world->prng, DATABASES), name);
     const unsigned id = partition_of_key(key.name);
     const char letter = (char)('a' + prng_below(&world->prng, 26));
     struct entry entry;
