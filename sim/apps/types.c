@@ -12,9 +12,7 @@
 
 #include "base/buffer.h"
 #include "command/table.h"
-#include "shard/node.h"
 #include "sim/model/model.h"
-#include "store/keyspace.h"
 
 #define DRAWN_TAG "{tag0}" /* with which workload_draw() begins each key */
 #define KEY_BYTES 64
@@ -177,21 +175,12 @@ static struct model *model_for(const struct process *process, struct slice key)
                                       : add_version(types_of(run), place.term, UNDER_WAY, newest);
 }
 
-static void on_ordered(void *context, const struct bitmap256 *partitions, uint64_t index)
+void types_end_operation(const struct process *process, uint64_t index)
 {
-    const struct process *process = context;
-    const char *tag = apps_shared_tag(process->run, 0);
     struct home_place place;
-    if (!bitmap_has(partitions, partition_of_key((struct slice){tag, strlen(tag)})) ||
-        !home_place_of(process, &place))
-        return;
+    if (!process->run->plan.settings.types || !home_place_of(process, &place)) return;
     struct model_version *newest = find_version(types_of(process->run), place.term, UINT64_MAX);
     if (newest && newest->index == UNDER_WAY && index < UNDER_WAY) newest->index = index;
-}
-
-static void on_launch(struct process *process, struct node_host *host)
-{
-    host->ordered = on_ordered;
 }
 
 static void judge(const struct process *process, const char *complaint)
@@ -254,7 +243,6 @@ static bool applies(const struct plan *plan)
 
 const struct checker types_checker = {.applies = applies,
                                       .state_bytes = sizeof(struct types),
-                                      .on_launch = on_launch,
                                       .on_command = on_command,
                                       .on_removal = on_removal,
                                       .on_step = on_step,

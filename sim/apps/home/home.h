@@ -45,4 +45,7 @@ bool home_is_lost(const struct run *run); /* this generation */
 enum home_outcome locks_ask(struct process *m, enum home_kind kind);
 void home_measure(struct run *run); /* prints a table */
 
+/* For the model of sim/apps/types.c: an operation on its partition has become part of this entry. */
+void types_end_operation(const struct process *process, uint64_t index);
+
 #endif
