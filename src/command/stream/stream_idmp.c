@@ -1,5 +1,8 @@
 /* Idempotent producers: XADD's IDMP and IDMPAUTO, XCFGSET and XIDMPRECORD. Compared with Redis 8.8 by
  * test/differential/newer_streams.py. */
+#define XXH_NO_INLINE_HINTS                                                                                  \
+    1 /* at -Og, GCC cannot inline the functions that xxhash's streaming forces it to */
+
 #include "command/stream/stream.h"
 
 #include "base/hash.h"
