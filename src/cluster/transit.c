@@ -113,6 +113,7 @@ static void change_link(struct cluster_thread *t, unsigned node, uint64_t next)
 {
     struct transit *transit = &t->shared->transit;
     drop_queues(t, node);
+    atomic_store(&transit->is_silent[node], false);
     atomic_store(&transit->links[node], next);
     atomic_fetch_add(&transit->link_changes, 1);
     if (next) note_new_link(t);

@@ -38,7 +38,7 @@ struct transit_sources {
     _Atomic int64_t unmerged_bytes; /* requests wait while there are any */
     _Atomic bool is_behind;         /* some are still to be sent */
     _Atomic uint32_t new_links;
-    uint32_t served_links; /* shard 0's: `new_links` when it last sent */
+    _Atomic uint32_t served_links; /* `new_links` when shard 0 last sent */
     /* Of whoever holds all partitions. */
     struct transit_source_peer {
         uint64_t link, sent_ids[SOURCE_KINDS];
@@ -64,6 +64,7 @@ struct transit {
     _Atomic uint32_t clients;                 /* that have forwarding state, without proxies */
     _Atomic uint64_t links[ORIGIN_NODES];     /* 0: there is none */
     _Atomic uint16_t protocols[ORIGIN_NODES]; /* of those links; stored before them */
+    _Atomic bool is_silent[ORIGIN_NODES];     /* an offer to it has lapsed, and it has accepted none since */
     _Atomic int64_t ticked_us;                /* the cluster thread's last tick; monotonic */
     struct {
         _Alignas(64) struct inbox inbox;

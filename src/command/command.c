@@ -14,7 +14,7 @@ struct partition *command_next_partition(const struct command_context *ctx, unsi
 {
     for (; index < keyspace_count(ctx->partitions); index++) {
         struct partition *partition = keyspace_at(ctx->partitions, index);
-        if (command_sees(ctx, partition->id)) return keyspace_open(ctx->partitions, partition);
+        if (command_covers(ctx, partition)) return keyspace_open(ctx->partitions, partition);
     }
     return NULL;
 }

@@ -44,6 +44,7 @@ struct shard;   /* shard/shard.h; handlers of routes "session" and "scatter" onl
 struct command_wait {
     int first, count;     /* the keys, side by side; any of them ends it */
     int target;           /* a key that changes, too, when the client is served (BLMOVE); 0: none */
+    int group;            /* XREADGROUP: clients compete for entries only within this group; else 0 */
     enum item_type type;  /* what a key has to hold, */
     bool serves_absence;  /* or it may just be gone (XREADGROUP) */
     int64_t timeout_ms;   /* 0: none */
@@ -57,6 +58,11 @@ struct command_wait {
     uint64_t epoch;       /* ... which it is when it is durable up to this */
     uint64_t position;    /* ... as a member's is with this node's frames up to this (cluster/cluster.h) */
     uint32_t seen; /* `state` has so many entries of a token (cluster/causal/token.h): all has to be here */
+};
+
+/* How many blocked clients of one consumer group could be served. Counting may stop at `most`. */
+struct command_stock {
+    uint64_t most, count;
 };
 
 struct command_context {
@@ -84,7 +90,8 @@ struct command_context {
     /* The command runs again, for a client that waits: what it had said, and the partitions held now. */
     const struct command_wait *resumes;
     const struct bitmap256 *held;
-    uint16_t scan_partitions; /* route "scan": how many, from the cursor's on, may be walked */
+    struct command_stock *stock; /* not NULL: the XREADGROUP that runs again only counts, and waits on */
+    uint16_t scan_partitions;    /* route "scan": how many, from the cursor's on, may be walked */
     /* The partitions that this node serves; NULL: all. No command may use another (command_serves()). */
     const struct bitmap256 *served;
     const struct bitmap256 *local; /* those of `served` that have no better holder; NULL with it */
@@ -95,11 +102,27 @@ struct command_context {
     const struct bitmap256 *visible;
     const struct home_keys *home_keys; /* NULL: there are none */
     bool uses_home;                    /* the command may use home keys (shard/home_access.h) */
+    bool hides_home;                   /* they are not listed, as some may never have been committed */
 };
 
 static inline bool command_sees(const struct command_context *ctx, unsigned partition)
 {
     return !ctx->visible || bitmap_has(ctx->visible, partition);
+}
+
+/* KEYS, SCAN, DBSIZE and RANDOMKEY. */
+static inline bool command_lists_keys(const struct command *command)
+{
+    return (command->route == COMMAND_ROUTE_ALL || command->route == COMMAND_ROUTE_SCAN) &&
+           command->categories & COMMAND_CATEGORY_KEYSPACE && !(command->flags & COMMAND_WRITE);
+}
+
+/* Does a command on all keys cover this partition? */
+static inline bool command_covers(const struct command_context *ctx, const struct partition *partition)
+{
+    if (UNLIKELY(ctx->hides_home) && partition->has_one_writer && command_lists_keys(ctx->command))
+        return false;
+    return command_sees(ctx, partition->id);
 }
 
 /* Opens the first partition from this index on that a command on all keys covers. NULL: there is none. */

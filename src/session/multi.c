@@ -36,10 +36,23 @@ bool session_queue(struct session *s, const struct command *command, uint32_t fl
     uint64_t bytes;
     struct slice *copy = session_copy_arguments(argv, argc, &bytes);
     if (!copy) return false;
-    multi->items[multi->count++] = (struct session_queued){command, copy, argc};
+    multi->items[multi->count++] = (struct session_queued){command, copy, argc, false};
     multi->bytes += bytes + sizeof *multi->items;
     multi->any_flags |= flags;
     multi->lacked_flags |= ~flags;
+    return true;
+}
+
+bool session_answer_queued(struct session *s, uint32_t index, struct slice reply)
+{
+    struct session_queued *queued = &s->multi.items[index];
+    uint64_t bytes;
+    DCHECK(index < s->multi.count && !s->multi.running && !queued->is_answered);
+    struct slice *copy = session_copy_arguments(&reply, 1, &bytes);
+    if (!copy) return false;
+    free(queued->argv);
+    *queued = (struct session_queued){command_lookup("ping", 4), copy, 1, true}; /* it needs no partition */
+    s->multi.bytes += bytes;
     return true;
 }
 
@@ -65,7 +78,7 @@ void session_multi_reset(struct session *s)
     s->multi.bytes = 0;
     s->multi.any_flags = s->multi.lacked_flags = 0;
     s->multi.dirty = s->multi.running = s->multi.cut = s->multi.closes = s->multi.selects = false;
-    s->in_multi = false;
+    s->in_multi = s->multi.is_decided = false;
 }
 
 /* ---- watches ---- */

@@ -5,6 +5,8 @@
 #ifndef WEFT_SESSION_RELAY_H
 #define WEFT_SESSION_RELAY_H
 
+#include <stdatomic.h>
+
 #include "base/buffer.h"
 #include "session/session.h"
 
@@ -14,10 +16,13 @@ struct relay_calls {
     bool (*runs_here)(struct session_relay *relay, const struct command *command, unsigned partition);
     /* SESSION_PROXY: `out` may be sent, and may be empty. */
     void (*deliver)(struct session *session);
-    /* SESSION_PARKED: the command is parsed again. True: it has its reply. False: the session is blocked. */
+    /* SESSION_PARKED: the command is parsed again. True: it has its reply. False: the session is blocked, or
+     * its EXEC now `is_decided`. */
     bool (*resume)(struct session *session);
     void (*unblock)(struct session *session, bool with_error); /* CLIENT UNBLOCK, while `is_blocked` */
-    void (*end)(struct session *session);                      /* the session is destroyed next */
+    /* Its blocked pop could be served (shard/offers.h). It must only take note: locks may be held. */
+    void (*offer)(struct session *session);
+    void (*end)(struct session *session); /* the session is destroyed next */
 };
 
 /* The last change of an atomic operation in one partition. */
@@ -33,9 +38,13 @@ struct session_relay {
     struct buffer dots;                  /* SESSION_PROXY: of struct relay_dot, for its request */
     /* Monotonic, or 0: the command has blocked before it was restarted, and its timeout ends then. */
     int64_t timeout_us;
-    bool is_restarted; /* by wait_restart() */
-    bool is_blocked;   /* its parked command blocks on the other node */
-    bool ends_watch;   /* an EXEC was refused, so keys that it watches on another node count no more */
+    /* SESSION_PROXY, or NULL: a blocked pop needs offers. The flag says that its node does not answer
+     * them. */
+    const _Atomic bool *is_silent;
+    bool holds_replies; /* its output has to pass service.check_reply */
+    bool is_restarted;  /* by wait_restart() */
+    bool is_blocked;    /* its parked command blocks on the other node */
+    bool ends_watch;    /* an EXEC was refused, so keys that it watches on another node count no more */
 };
 
 #endif

@@ -88,6 +88,7 @@ struct session_queued {
     const struct command *command;
     struct slice *argv;
     int argc;
+    bool is_answered; /* it has run on another node, and argv[0] is its reply */
 };
 
 struct log_chunk;
@@ -112,6 +113,7 @@ struct session_multi {
     unsigned any_flags;        /* union of the commands' flags */
     unsigned lacked_flags;     /* ... and of those that they do not have */
     bool dirty;                /* a command was refused while queueing: EXECABORT */
+    bool is_decided;           /* another node has run a part, so nothing may refuse the rest */
     bool running;              /* EXEC has begun; it may wait for other shards */
     bool cut;                  /* ... and its replies did not fit */
     bool closes;               /* ... and its client is closed when it has been answered */
@@ -293,6 +295,8 @@ struct slice *session_copy_arguments(const struct slice *argv, int argc, uint64_
 /* `flags`: the command's, or for a script those that follow from its own. */
 bool session_queue(struct session *session, const struct command *command, uint32_t flags,
                    const struct slice *argv, int argc);
+/* A queued command has run on another node: EXEC only repeats its reply. False: no memory. */
+bool session_answer_queued(struct session *session, uint32_t index, struct slice reply);
 void session_note_queued_select(struct session *session, struct slice db, int64_t databases);
 void session_multi_reset(struct session *session); /* back to no transaction; watches stay */
 /* Adds the partitions of watched keys. */

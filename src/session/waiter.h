@@ -8,6 +8,7 @@
  *  W2 Who wants to serve it claims it first (WAITER_WAITS to WAITER_CLAIMED): two of its keys may change at
  *     once. A client that has gone, or whose time is over, is given up the same way, and served by nobody.
  *  W3 `reply` is the claimer's until it says WAITER_SERVED, then the session's.
+ *  W4 `offer.state` changes only under a claim, or with the partitions of all places held.
  */
 #ifndef WEFT_SESSION_WAITER_H
 #define WEFT_SESSION_WAITER_H
@@ -29,11 +30,23 @@ enum waiter_state {
     WAITER_GIVEN_UP
 };
 
+/* See shard/offers.h. */
+enum offer_state { OFFER_NONE, OFFER_MADE, OFFER_LAPSED, OFFER_ACCEPTED };
+
+struct waiter_offer {
+    const _Atomic bool *is_silent; /* of its session's relay; NULL: it is served without an offer */
+    struct letter letter;          /* that one was made, to `shard`; it has a reference */
+    uint16_t shard;                /* of its session, which never moves */
+    uint8_t state;                 /* enum offer_state */
+    uint8_t next;                  /* the session's: the state that it sets once it has the partitions, */
+    bool has_next;                 /* ... if any */
+};
+
 #define WAITER_NOWHERE UINT16_MAX
 
 struct waiter {
-    struct heap_node deadline; /* first member; monotonic us; INT64_MAX: none, and in no heap */
-    struct session *session;
+    struct heap_node deadline;   /* first member; monotonic us; INT64_MAX: none, and in no heap */
+    struct session *session;     /* NULL once the command has ended */
     struct letter letter;        /* that it was served, to another shard */
     _Atomic uint32_t references; /* its session's, and its letter's */
     _Atomic uint16_t shard;      /* where its session waits, else WAITER_NOWHERE */
@@ -50,6 +63,7 @@ struct waiter {
     int argc;
     uint8_t db;
     struct command_wait wants;
+    struct waiter_offer offer;
     struct reply reply;
     struct home_shown home_shown; /* by the reply */
     int64_t took_us;              /* to serve it */

@@ -142,7 +142,7 @@ void dispatch_context(struct shard *shard, struct session *session, const struct
     fill_context(shard, session, command, argv, argc);
     ctx->partition = NULL;
     if (LIKELY(command->route != COMMAND_ROUTE_ALL && command->route != COMMAND_ROUTE_SCAN)) return;
-    ctx->visible = session->visible ? session->visible : ctx->served;
+    ctx->visible = session->visible ? session->visible : home_visible(ctx);
     if (command->route == COMMAND_ROUTE_SCAN) ctx->scan_partitions = dispatch_scannable(&session->held, argv);
 }
 
@@ -607,7 +607,8 @@ static inline bool has_missed_home(const struct shard *shard, const struct sessi
         session->multi.running || eval_is_under_way(shard, session))
         return false;
     const struct home_keys *keys = shard->ctx.home_keys;
-    return home_use_of_request(keys, session, request->command, argv, (int)request->argc) & HOME_NEEDED;
+    return home_use_of_request(keys, session, request->command, argv, (int)request->argc) &
+           (HOME_NEEDED | HOME_LISTED);
 }
 
 static enum verdict route_again(struct shard *shard, struct session *session)
@@ -882,11 +883,19 @@ static bool writes_elsewhere(struct shard *shard, struct session *session, const
            forward(shard, session, request, argv, verdict);
 }
 
-static enum verdict resume_parked(struct session *session, const struct command *command)
+/* An EXEC stays parked while this node runs its part, so that it is neither admitted nor routed again. */
+static enum verdict resume_parked(struct shard *shard, struct session *session, const struct request *request,
+                                  const struct slice *argv)
 {
     const size_t before = reply_len(&session->out);
-    if (!session->relay->calls->resume(session)) return WAIT;
-    end_command(session, command, before, false);
+    if (!session->multi.is_decided && session->relay->calls->resume(session)) {
+        end_command(session, request->command, before, false);
+        return DONE;
+    }
+    if (!session->multi.is_decided) return WAIT;
+    session->flags |= SESSION_PARKED;
+    if (run_on_session(shard, session, request, argv) == WAIT) return WAIT;
+    session->flags &= ~(uint32_t)SESSION_PARKED;
     return DONE;
 }
 
@@ -920,7 +929,7 @@ __attribute__((always_inline)) static inline enum verdict run(struct shard *shar
     enum verdict verdict;
     const bool is_plain = is_fast || request->is_plain;
     if (DETOUR(has_flags) && session->flags & (SESSION_RESHARDS | SESSION_WAITED | SESSION_PARKED)) {
-        if (session->flags & SESSION_PARKED) return resume_parked(session, command);
+        if (session->flags & SESSION_PARKED) return resume_parked(shard, session, request, argv);
         if (session->flags & SESSION_RESHARDS) return await_reshard(shard, session);
         return wait_answer(shard, session) ? DONE : WAIT;
     }
@@ -1000,7 +1009,7 @@ static bool refuse_busy(struct shard *shard, struct session *session, const stru
     const char *busy = session->block == SESSION_WAITS_PARTITION ? eval_busy_error(shard) : NULL;
     if (!busy) return false;
     bool cannot_fail = command->flags & COMMAND_ALLOW_BUSY && command->flags & COMMAND_ENDS_WATCH;
-    if (cannot_fail || session->flags & SESSION_WAITED) return false;
+    if (cannot_fail || session->flags & (SESSION_WAITED | SESSION_PARKED)) return false;
     shard_wait_end(session);
     session->block = SESSION_RUNNING;
     session->also = (struct bitmap256){0};

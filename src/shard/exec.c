@@ -131,6 +131,10 @@ static bool is_forbidden(struct shard *shard, struct session *session, const str
 /* Runs the next command. False: the session waits. */
 static bool run_queued(struct shard *shard, struct session *session, const struct session_queued *queued)
 {
+    if (UNLIKELY(queued->is_answered)) {
+        reply_raw(&session->out, queued->argv[0].ptr, queued->argv[0].len);
+        return true;
+    }
     if (is_forbidden(shard, session, queued)) return true;
     if (queued->command->route == COMMAND_ROUTE_SCRIPT)
         return eval_run(shard, session, queued->command, queued->argv, queued->argc, NULL);

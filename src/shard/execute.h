@@ -4,6 +4,7 @@
 #define WEFT_SHARD_EXECUTE_H
 
 #include "session/session.h"
+#include "session/waiter.h"
 #include "shard/shard.h"
 
 /* A parsed command of the current batch. */
@@ -71,6 +72,9 @@ bool wait_unit_ends(struct shard *shard, const struct bitmap256 *held);
 void wait_answer_now(struct shard *shard, struct waiter *waiter, const char *text);
 /* A blocked command stops waiting and is dispatched anew, unless it is served first. */
 void wait_restart(struct shard *shard, struct session *session);
+/* After relay_calls.offer: the offer has lapsed, is accepted, or with OFFER_NONE is accepted no more. It
+ * takes effect before the session is blocked again. */
+void wait_set_offer(struct shard *shard, struct session *session, enum offer_state state);
 
 /* ---- WAIT and WAITAOF (copies.c) ---- */
 

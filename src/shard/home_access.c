@@ -1,6 +1,8 @@
 /* See home_access.h. */
 #include "shard/home_access.h"
 
+#include "shard/service.h"
+
 static unsigned use_of_key(const struct home_keys *keys, struct slice name)
 {
     const enum key_class class = home_keys_classify(keys, name);
@@ -32,6 +34,7 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
         return use_of_keys(keys, command, argv, argc) | (keys->has_all ? HOME_NAMED : 0);
     case COMMAND_ROUTE_SCAN: return HOME_LISTED | HOME_ORDINARY;
     case COMMAND_ROUTE_ALL:
+        if (home_is_about_code(command)) return home_has_everything(keys) ? HOME_CODE : 0;
         if (!(command->categories & COMMAND_CATEGORY_KEYSPACE)) return 0;
         if (!(command->flags & COMMAND_WRITE)) return HOME_LISTED | HOME_ORDINARY;
         return HOME_FLUSHED | HOME_ORDINARY | (keys->has_moving ? HOME_MOVING : 0);
@@ -53,6 +56,22 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
     for (uint32_t i = session->watch_void; i < session->watch_count; i++)
         if (session->watches[i].partition->has_one_writer) use |= HOME_NAMED;
     return use;
+}
+
+/* Placement does not apply to home keys. And with a set, SCAN's cursors name their node, so that a walk
+ * misses no key when the home changes. */
+const struct bitmap256 *home_visible(const struct command_context *ctx)
+{
+    static const struct bitmap256 all = {{UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX}};
+    return home_has_everything(ctx->home_keys) && command_lists_keys(ctx->command) ? &all : ctx->served;
+}
+
+/* The home's own keys include uncommitted ones, so a listing there is a read like any other. A script on
+ * ordinary keys is not routed again if the home changes, and must not fail then. */
+static bool lists_at_home(const struct command_context *ctx, unsigned use)
+{
+    return use & HOME_LISTED && shard_has_mode(ctx->shard, SHARD_IS_HOME) &&
+           (!ctx->in_script || ctx->home_keys->has_all);
 }
 
 bool home_spares_prefix(const struct home_keys *keys, struct slice prefix)
@@ -82,6 +101,7 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
     if (session && session->in_multi && ctx->command->flags & COMMAND_UNQUEUED)
         use = 0; /* WATCH will refuse */
     if (session && session->spares_home && use & HOME_FLUSHED) use = 0;
+    if (lists_at_home(ctx, use)) use |= HOME_NAMED;
     *access =
         (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};
     if (!access->is_open) return NULL;

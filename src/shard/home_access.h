@@ -13,11 +13,24 @@ enum home_use {
     HOME_NAMED = 1 << 0,    /* it names a home key */
     HOME_MOVING = 1 << 1,   /* ... a key whose pattern is being added or removed */
     HOME_FLUSHED = 1 << 2,  /* it removes all keys of a database */
-    HOME_LISTED = 1 << 3,   /* it lists or counts keys, for which a replica will do */
+    HOME_LISTED = 1 << 3,   /* it lists or counts keys, for which a current replica will do */
     HOME_ORDINARY = 1 << 4, /* it may use other keys */
     HOME_KILLS = 1 << 5,    /* it ends a script, which may be running at the home */
+    HOME_CODE = 1 << 6,     /* it reads or changes the scripts or functions, and all keys are home keys */
 };
 #define HOME_NEEDED (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)
+
+/* SCRIPT and FUNCTION, without the subcommands that concern a running script. */
+static inline bool home_is_about_code(const struct command *command)
+{
+    return command->route == COMMAND_ROUTE_ALL && command->categories & COMMAND_CATEGORY_SCRIPTING;
+}
+
+/* No key is ordinary, or about to be. `keys` may be NULL. */
+static inline bool home_has_everything(const struct home_keys *keys)
+{
+    return keys && keys->has_all && !keys->has_moving;
+}
 
 /* These return a set of enum home_use. `keys` may be NULL. */
 unsigned home_use_of_call(const struct home_keys *keys, const struct command *command,
@@ -25,6 +38,8 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
 /* The same for what the session would run now: for EXEC, its transaction and its watches. */
 unsigned home_use_of_request(const struct home_keys *keys, const struct session *session,
                              const struct command *command, const struct slice *argv, int argc);
+/* command_context.visible for a command on all keys, unless its session narrows that. */
+const struct bitmap256 *home_visible(const struct command_context *ctx);
 /* Is every key that begins with `prefix` an ordinary key? It may say no although all are. */
 bool home_spares_prefix(const struct home_keys *keys, struct slice prefix);
 

@@ -29,6 +29,7 @@ enum letter_kind {
     LETTER_MESSAGE,  /* somebody published: pubsub.h */
     LETTER_LISTENER, /* a session that listens comes to this shard: pubsub.h */
     LETTER_SERVED,   /* a client has what it waited for: wait.c */
+    LETTER_OFFERED,  /* ... or could have it: offers.h */
 };
 
 /* Where clients come in. */
@@ -232,6 +233,7 @@ bool wait_one_ends(struct shard *shard, const struct partition *partition);
 bool wait_answer(struct shard *shard, struct session *session);
 void wait_step(struct shard *shard);                          /* whose time is over */
 void wait_served(struct shard *shard, struct letter *letter); /* another shard has done it */
+void wait_offered(struct letter *letter);
 /* The session leaves this shard, or is closed: it is not blocked any more. */
 void wait_interrupt(struct shard *shard, struct session *session);
 /* It is closed. False: it waits for a partition first. */

@@ -119,6 +119,7 @@ void mail_read(struct shard *shard)
         case LETTER_MESSAGE: pubsub_show(shard, letter); break;
         case LETTER_LISTENER: pubsub_arrive(letter); break;
         case LETTER_SERVED: wait_served(shard, letter); break;
+        case LETTER_OFFERED: wait_offered(letter); break;
         }
     }
 }

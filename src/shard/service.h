@@ -79,7 +79,8 @@ struct service {
                     const struct command_context *ctx);
     bool (*may_evict)(const struct shard *shard, const struct partition *partition);
     void (*published)(struct command_context *ctx, enum topic_kind kind); /* ctx is PUBLISH or SPUBLISH */
-    /* In SHARD_HOLDS_REPLIES, or if the session awaits a snapshot. See service_retry_replies(). */
+    /* In SHARD_HOLDS_REPLIES, or if the session awaits a snapshot or other nodes. See
+     * service_retry_replies(). */
     enum service_reply (*check_reply)(struct shard *shard, struct session *session);
     uint64_t (*newest_epoch)(const struct shard *shard); /* in SHARD_HOLDS_REPLIES: no change is newer */
 

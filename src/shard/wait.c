@@ -14,9 +14,12 @@
  *
  * BLMOVE changes a second key. Who might wake such a client has to hold that key's partition as well, and
  * knows it before his first change (take_with_targets).
+ *
+ * A client of another node has to accept an offer before anything is popped for it (offers.h).
  */
 #include "shard/home_access.h"
 #include "shard/hooks.h"
+#include "shard/offers.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/take.h"
 
@@ -116,6 +119,9 @@ static struct waiter *waiter_create(struct command_context *ctx)
     w->user = acl_user_retain(ctx->session->user);
     w->is_guest = ctx->session->flags & SESSION_GUEST;
     w->wants = ctx->wait;
+    if (ctx->session->relay && w->wants.count && w->command->flags & COMMAND_WRITE)
+        w->offer.is_silent = ctx->session->relay->is_silent;
+    w->offer.shard = ctx->shard->index;
     w->deadline.key = INT64_MAX;
     reply_init(&w->reply, ctx->reply->resp);
     atomic_init(&w->references, 1);
@@ -244,9 +250,11 @@ static bool is_allowed(struct shard *shard, struct waiter *w)
     return refuse(shard, w, text);
 }
 
-/* Runs the client's command. False: there is nothing for it yet. */
-static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 *held)
+/* Runs the client's command. False: there is nothing for it yet. With `stock` it can only fail. */
+static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 *held,
+                  struct command_stock *stock)
 {
+    DCHECK(stock || !w->offer.is_silent || w->offer.state == OFFER_ACCEPTED); /* O1 */
     if (!is_allowed(shard, w)) return true;
     struct command_context ctx = shard->ctx;
     ctx.argv = w->argv;
@@ -259,6 +267,7 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
     ctx.in_multi = ctx.waits = false;
     ctx.resumes = &w->wants;
     ctx.held = held;
+    ctx.stock = stock;
     if (!dispatch_is_served(shard, w->command, w->argv, w->argc)) return false; /* its shard restarts it */
     if (w->command->flags & COMMAND_WRITE && !hooks_reserve(shard, NULL, &ctx)) {
         command_out_of_memory(&ctx);
@@ -277,9 +286,32 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
     return true;
 }
 
+/* Serves it, unless an offer stands in the way. `entry` is the key's. */
+static bool serve_in_turn(struct shard *shard, struct offer_walk *walk, struct waiter *w,
+                          const struct entry *entry, const struct bitmap256 *held)
+{
+    const struct offer_queue *queue = offers_find_queue(walk, w);
+    if (!(w->command->flags & COMMAND_WRITE) || offers_allow_pop(queue, w))
+        return serve(shard, w, held, NULL);
+    if (queue->ahead >= OFFERS_AHEAD_MAX) return false;
+    struct command_stock stock = {.most = queue->ahead + queue->late + 1};
+    if (w->wants.group && serve(shard, w, held, &stock)) return true;
+    offers_pass(shard, walk, w, w->wants.group ? stock.count : entry_count(entry));
+    return false;
+}
+
+/* Of a list or sorted set: are all its elements kept for waiters that the walk has passed? */
+static bool is_spoken_for(const struct offer_walk *walk, const struct waiter *w, const struct entry *entry)
+{
+    if (LIKELY(!walk->count) || w->wants.type == ITEM_STREAM) return false;
+    return walk->queues[0].ahead >= OFFERS_AHEAD_MAX || walk->queues[0].ahead >= entry_count(entry);
+}
+
 static void serve_key(struct shard *shard, struct followed *followed, const struct bitmap256 *held)
 {
+    struct offer_walk walk;
     struct key key;
+    walk.count = 0;
     key.name = follow_name(followed, &key.hash, &key.db);
     struct partition *const *partitions = shard->node->partitions;
     struct partition *partition =
@@ -293,8 +325,9 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
         bool is_there = entry_find(&entry, partition, &key);
         if (!is_there && !follow_awaits_absence(followed)) break;
         if (!w->wants.serves_absence && (!is_there || item_type(entry.item) != w->wants.type)) continue;
+        if (is_spoken_for(&walk, w, &entry)) break;
         if (!claim(shard, w)) continue;
-        if (serve(shard, w, held)) {
+        if (serve_in_turn(shard, &walk, w, &entry, held)) {
             MARK("wait.served");
             follow_leave(&partition->follows, place);
             w->entered--;
@@ -391,6 +424,22 @@ void wait_served(struct shard *shard, struct letter *letter)
     drop_reference(w);
 }
 
+void wait_offered(struct letter *letter)
+{
+    struct waiter *w = OWNER_OF(letter, struct waiter, offer.letter);
+    if (w->session) w->session->relay->calls->offer(w->session);
+    drop_reference(w);
+}
+
+void wait_set_offer(struct shard *shard, struct session *session, enum offer_state state)
+{
+    struct waiter *w = session->waiter;
+    DCHECK(w && w->offer.is_silent && state != OFFER_MADE);
+    w->offer.next = (uint8_t)state;
+    w->offer.has_next = true;
+    if (session->block == SESSION_WAITS_KEYS) wake(shard, session);
+}
+
 /* Gives up its places. False: the session waits for a partition. The partitions stay held. */
 static bool leave(struct shard *shard, struct session *session)
 {
@@ -398,7 +447,10 @@ static bool leave(struct shard *shard, struct session *session)
     /* Nobody else touches it, and it is in no table. But while answers wait for the log, the unit that has
      * served it has to end first: who gets its partitions knows that. */
     if (is_over(w) && !w->entered && !(shard->modes & SHARD_HOLDS_REPLIES)) return true;
-    if (!take_several(shard, session, &w->partitions)) return false;
+    struct bitmap256 wanted = w->partitions;
+    if (!(w->offer.is_silent ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
+        return false;
+    if (offers_review(shard, w)) wait_unit_ends(shard, &session->held);
     if (is_over(w) || session->flags & SESSION_CLOSING) leave_places(shard, w);
     return true;
 }
@@ -406,6 +458,7 @@ static bool leave(struct shard *shard, struct session *session)
 static void end(struct session *session)
 {
     free(session->waiter->wants.state);
+    session->waiter->session = NULL;
     drop_reference(session->waiter);
     session->waiter = NULL;
     session->flags &= ~(uint32_t)SESSION_WAITED;
@@ -459,6 +512,12 @@ static void restart(struct shard *shard, struct session *session)
 
 bool wait_answer(struct shard *shard, struct session *session)
 {
+    /* What follows from an offer is a write. */
+    if (session->waiter->offer.has_next && !is_over(session->waiter) &&
+        dispatch_delay_write(shard, session)) {
+        take_give_up(shard, session);
+        return false;
+    }
     if (!leave(shard, session)) return false;
     bool over = is_over(session->waiter);
     if (over && session->waiter->restarts && atomic_load(&session->waiter->state) == WAITER_GIVEN_UP) {
@@ -499,11 +558,12 @@ bool wait_unblock(struct shard *shard, struct session *session, bool with_error)
         session->relay->calls->unblock(session, with_error);
         return true;
     }
-    if (session->block != SESSION_WAITS_KEYS) return false;
+    const bool is_asleep = session->block == SESSION_WAITS_KEYS;
+    if (!is_asleep && !(session->waiter && session->waiter->offer.has_next)) return false;
     session->waiter->with_error = with_error; /* if it is not served */
     session->waiter->restarts = false;
     enum outcome outcome = give_up(session->waiter);
-    if (outcome == GIVEN_UP) wake(shard, session);
+    if (outcome == GIVEN_UP && is_asleep) wake(shard, session);
     return outcome != SERVED;
 }
 

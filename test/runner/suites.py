@@ -200,12 +200,17 @@ SLOW = [
     # docs
     busy('quickstart', 10, 'test/docs/quickstart_test.py --server {server}', needs=PACKAGES, covers=('README.md',)),
     # home
+    waiting('home-causal', 12, 'test/blackbox/home/home_causal_test.py --server {server} --shards 2'),
     waiting('home-copy', 60, 'test/blackbox/home/home_copy_test.py --server {server} --shards 2', parts=2),
+    waiting('home-listing', 20, 'test/blackbox/home/home_listing_test.py --server {server} --shards 2'),
     waiting('home-moves', 90, 'test/blackbox/home/home_moves_test.py --server {server} --shards 2', parts=3),
     waiting('home-observe', 20, 'test/blackbox/home/home_observe_test.py --server {server} --shards 2'),
+    waiting('home-offers', 15, 'test/blackbox/home/home_offers_test.py --server {server} --shards 2'),
     waiting('home-recovery', 60, 'test/blackbox/home/home_recovery_test.py --server {server} --shards 2', parts=2),
     waiting('home-routes', 35, 'test/blackbox/home/home_routes_test.py --server {server} --shards 2'),
+    waiting('home-scripts', 15, 'test/blackbox/home/home_scripts_test.py --server {server} --shards 2'),
     waiting('home-storage', 130, 'test/blackbox/home/home_storage_test.py --server {server} --shards 2', parts=4),
+    waiting('home-transactions', 5, 'test/blackbox/home/home_transactions_test.py --server {server} --shards 2'),
     waiting('presets', 15, 'test/blackbox/home/presets_test.py --server {server} --shards 2'),
     # kubernetes
     busy('kubernetes-chart', 5, 'test/kubernetes/chart_test.py --server {server}', needs=PACKAGES,

@@ -142,8 +142,11 @@ class Cluster:
             self.call(node, 'CONFIG', 'REWRITE')
 
     def wait_joined(self, seconds=60):
+        def serves(server):
+            kind, text = server.conn().call('DBSIZE')
+            return kind == ':' or text.startswith(b'CLUSTERDOWN') and b'home' in text
         for node, s in sorted(self.nodes.items()):
-            wait_until(lambda s=s: s.conn().call('DBSIZE')[0] == ':', seconds, 'node %d serves' % node)
+            wait_until(lambda s=s: serves(s), seconds, 'node %d serves' % node)
 
     def wait_linked(self):
         """All nodes serve, and each knows that of the others: the next fault meets a whole cluster."""

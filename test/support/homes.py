@@ -54,6 +54,11 @@ def insist(server, *words):
     return resp.plain(replies[-1])
 
 
+def local_size(server):
+    """The keys that this node has in database 0. DBSIZE would ask the home."""
+    return int(server.info('keyspace').get('db0', 'keys=0').split(',')[0].removeprefix('keys='))
+
+
 def start_again(*ended):
     """Starts these servers together, each with an empty server log."""
     for server in ended:

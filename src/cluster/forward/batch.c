@@ -17,10 +17,31 @@ static void break_link(struct forward_shard *own, unsigned node)
     }
 }
 
+static void begin_message(struct buffer *out, const struct forward_outbox *outbox)
+{
+    buffer_init(out);
+    link_message_begin(out, outbox->kind);
+    write_byte(out, outbox->to.lane);
+}
+
+/* They are taken after the batch's records, so they cover all that those show. False: no memory. */
+static bool send_causes(const struct forward_shard *own, const struct forward_outbox *outbox)
+{
+    struct buffer message;
+    begin_message(&message, outbox);
+    if (!causes_write(own, outbox->to.node, &message)) {
+        buffer_free(&message);
+        return true;
+    }
+    link_message_end(&message, 0);
+    return transit_send(own->transit, outbox->to.node, outbox->to.link, &message);
+}
+
 static void send_outbox(struct forward_shard *own, struct forward_outbox *outbox)
 {
     const struct forward_source *to = &outbox->to;
     link_message_end(&outbox->bytes, 0);
+    if (causes_apply(own) && !send_causes(own, outbox)) outbox->bytes.failed = true;
     if (to->node != own->self) {
         if (!(to->is_large ? transit_send_large : transit_send)(own->transit, to->node, to->link,
                                                                 &outbox->bytes))
@@ -33,13 +54,6 @@ static void send_outbox(struct forward_shard *own, struct forward_outbox *outbox
         inbox_push(&own->transit->shards[own->lane].inbox, &batch->letter);
     else
         break_link(own, to->node);
-}
-
-static void begin_message(struct forward_outbox *outbox)
-{
-    buffer_init(&outbox->bytes);
-    link_message_begin(&outbox->bytes, outbox->kind);
-    write_byte(&outbox->bytes, outbox->to.lane);
 }
 
 struct buffer *batch_add(struct forward_shard *own, enum link_message kind, const struct forward_source *to,
@@ -58,11 +72,11 @@ struct buffer *batch_add(struct forward_shard *own, enum link_message kind, cons
         }
         *outbox = (struct forward_outbox){.next = own->outboxes, .kind = kind, .to = *to};
         own->outboxes = outbox;
-        begin_message(outbox);
+        begin_message(&outbox->bytes, outbox);
     } else if (buffer_len(&outbox->bytes) >= BATCH_BYTES || outbox->to.is_large != to->is_large) {
         send_outbox(own, outbox);
         outbox->to.is_large = to->is_large;
-        begin_message(outbox);
+        begin_message(&outbox->bytes, outbox);
     }
     write_varint(&outbox->bytes, to->id);
     write_byte(&outbox->bytes, first_byte);
@@ -110,31 +124,85 @@ static bool is_abandoned(struct forward_shard *own, const struct transit_batch *
     return batch->link != forward_link(own, batch->node);
 }
 
+static struct reader records_of(const struct transit_batch *batch)
+{
+    return (struct reader){.at = batch->message + sizeof(struct message_head) + 1,
+                           .end = batch->message + batch->len};
+}
+
+static void take_record(struct forward_shard *own, const struct forward_source *source, bool is_request,
+                        struct reader *reader)
+{
+    const unsigned kind = read_byte(reader);
+    if (kind == RECORD_CAUSES)
+        read_string(reader);
+    else if (is_request && kind == REQUEST_SYNC)
+        syncs_answer(own, source);
+    else if (is_request)
+        proxy_take_request(own, source, kind, reader);
+    else if (kind == REPLY_SYNC)
+        syncs_take_answer(own, source, reader);
+    else
+        window_take_reply(own, source, kind, reader);
+}
+
 static void take_batch(struct forward_shard *own, const struct transit_batch *batch)
 {
     struct forward_source source = {
         .node = batch->node, .lane = transit_batch_lane(batch), .link = batch->link};
-    struct reader reader = {.at = batch->message + sizeof(struct message_head) + 1,
-                            .end = batch->message + batch->len};
+    struct reader reader = records_of(batch);
     const bool has_requests = transit_batch_kind(batch) == LINK_REQUESTS;
     DCHECK((has_requests || transit_batch_kind(batch) == LINK_REPLIES) && source.lane < TRANSIT_LANES);
     if (has_requests && is_abandoned(own, batch)) return;
     if (batch->node == own->self && source.lane != own->lane) return; /* of a shard that has ended */
+    if (batch->link == own->void_links[batch->node]) return;
     while (reader_has_more(&reader)) {
         source.id = read_varint(&reader);
-        (has_requests ? proxy_take_request : window_take_reply)(own, &source, &reader);
+        take_record(own, &source, has_requests, &reader);
     }
     if (reader.failed) break_link(own, batch->node);
 }
 
+/* If their link closes, the batches that wait are lost with it, as if they had still been on their way. */
+static bool has_to_wait(struct forward_shard *own, const struct transit_batch *batch)
+{
+    if (LIKELY(!causes_are_missing(own, records_of(batch)))) return false;
+    if (batch->link == forward_link(own, batch->node)) return true;
+    own->void_links[batch->node] = batch->link;
+    return false;
+}
+
 void batch_receive_all(struct forward_shard *own, struct inbox *inbox)
 {
-    if (inbox_is_empty(inbox)) return;
-    for (struct letter *letter = inbox_take(inbox), *next; letter; letter = next) {
-        struct transit_batch *batch = OWNER_OF(letter, struct transit_batch, letter);
-        next = letter->next;
+    uint64_t held_nodes = 0;
+    int64_t held_bytes = 0;
+    if (inbox_is_empty(inbox) && LIKELY(!own->held)) return;
+    struct letter **at = &own->held;
+    while (*at) at = &(*at)->next;
+    *at = inbox_take(inbox);
+    for (at = &own->held; *at;) {
+        struct transit_batch *batch = OWNER_OF(*at, struct transit_batch, letter);
+        if (held_nodes & forward_bit(batch->node) || has_to_wait(own, batch)) {
+            held_nodes |= forward_bit(batch->node);
+            held_bytes += (int64_t)batch->len;
+            if (held_bytes > TRANSIT_UNMERGED_BYTES) break_link(own, batch->node);
+            at = &batch->letter.next;
+            continue;
+        }
+        *at = batch->letter.next;
         if (pass_on(own, batch)) continue;
         take_batch(own, batch);
+        transit_batch_free(batch);
+    }
+    own->is_engaged |= own->held != NULL;
+}
+
+void batch_drop_held(struct forward_shard *own)
+{
+    while (own->held) {
+        struct transit_batch *batch = OWNER_OF(own->held, struct transit_batch, letter);
+        own->held = batch->letter.next;
+        if (shard_node(own->shard)->cluster) break_link(own, batch->node);
         transit_batch_free(batch);
     }
 }

@@ -21,6 +21,7 @@ static const struct relay_calls calls = {.runs_here = route_runs_here,
                                          .deliver = proxy_deliver,
                                          .resume = window_resume,
                                          .unblock = unblock,
+                                         .offer = offers_take_note,
                                          .end = forward_detach};
 
 struct forward_client *forward_attach(struct forward_shard *own, struct session *session)
@@ -83,8 +84,7 @@ void forward_end_watch(struct forward_shard *own, struct forward_client *client)
 
 enum service_forward forward_retry(struct forward_shard *own, struct session *session, int64_t after_us)
 {
-    const int64_t at_us = shard_monotonic_us(own->shard) + after_us;
-    if (at_us < own->retry_us) own->retry_us = at_us;
+    forward_retry_in(own, after_us);
     shard_wait_in(&own->retrying, session, SESSION_WAITS_FORWARD);
     return SERVICE_FORWARD_WAITS;
 }

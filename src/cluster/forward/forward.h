@@ -10,14 +10,17 @@
  * filled and the next window begins. A *proxy* lives for one request, or for as long as it watches keys. It
  * is routed like any client, so it passes on what its node no longer serves.
  *
- * Commands on home keys go to the home in the same way, whatever the map says (home_routes.c).
+ * Commands on home keys go to the home in the same way, whatever the map says (home_routes.c). Some commands
+ * also wait for a round trip without a proxy (syncs.c): a listing of keys, and a change of scripts.
  *
  * A command that may block is *parked*: it has a window of its own and stays at the head of the client's
- * input. Its holder can then hand it back unexecuted, and it is routed again.
+ * input. Its holder can then hand it back unexecuted, and it is routed again. A blocked pop runs only when
+ * the entry node has accepted an offer (offers.c). An EXEC is parked if a part of it runs here
+ * (transaction.c).
  *
  * Invariants
- *  F1 Nothing is sent twice, unless its holder has said that it did not run, or it is a parked command on
- *     home keys that changes nothing.
+ *  F1 Nothing is sent twice, unless its holder has said that it did not run, or it is a parked command that
+ *     has changed nothing: a pop with no accepted offer, or a command for the home that may be repeated.
  *  F2 Within a window, all commands on one partition go to one node, in order.
  *  F3 Before a client uses a partition on another node than the one it last wrote it on, it waits, for a
  *     limited time, until that write has been replicated (writes.c).

@@ -4,35 +4,44 @@
 #include "session/waiter.h"
 #include "shard/take.h"
 
+/* What the home decides for all clients if it has all keys. A Redis Cluster client sends these commands to
+ * each node, and a proxy's share of a listing is for its own node. SCRIPT and FUNCTION also work without a
+ * home. */
+static bool belongs_to_home(const struct forward_shard *own, const struct session *session, unsigned use)
+{
+    if (!home_has_everything(own->home_keys) || session->spares_home || peers_redirects(session))
+        return false;
+    return use & HOME_LISTED ||
+           (use & HOME_CODE && !(session->flags & SESSION_PROXY) && forward_can_ask(own, own->home));
+}
+
 unsigned home_routes_use(const struct forward_shard *own, const struct session *session,
                          const struct forward_call *call)
 {
     if (LIKELY(!own->home_keys)) return 0;
-    const unsigned use = home_use_of_request(own->home_keys, session, call->command, call->argv, call->argc);
+    unsigned use = home_use_of_request(own->home_keys, session, call->command, call->argv, call->argc);
+    if (UNLIKELY(use & (HOME_LISTED | HOME_CODE)) && belongs_to_home(own, session, use)) use |= HOME_NAMED;
     return session->spares_home ? use & HOME_LISTED : use & ~(unsigned)HOME_ORDINARY;
 }
 
-static bool is_congested(const struct forward_shard *own)
+bool home_routes_is_congested(const struct forward_shard *own)
 {
     return own->home == own->self && atomic_load(&own->cluster->home.is_congested);
 }
 
-static bool is_behind(const struct forward_shard *own, uint64_t letters)
+bool home_routes_sends_keyless(const struct forward_shard *own, unsigned use)
 {
-    return atomic_load(&own->cluster->home.letters_done) < letters;
-}
-
-bool home_routes_kills_there(const struct forward_shard *own, unsigned use)
-{
+    if (use & HOME_CODE) return use & HOME_NAMED;
     return use & HOME_KILLS && own->home && own->home != own->self &&
            !atomic_load(&shard_node(own->shard)->script);
 }
 
 bool home_routes_is_local(const struct forward_shard *own, unsigned use)
 {
-    if (home_routes_kills_there(own, use)) return false;
-    if (use & HOME_LISTED && is_behind(own, atomic_load(&own->cluster->home.letters_sent))) return false;
-    return !(use & HOME_NEEDED) || (own->home == own->self && !(use & HOME_MOVING) && !is_congested(own));
+    if (!(use & (HOME_NEEDED | HOME_LISTED))) return !home_routes_sends_keyless(own, use);
+    if (own->home != own->self) return false;
+    return !(use & HOME_NEEDED) ||
+           (!(use & HOME_MOVING) && !home_routes_is_congested(own) && !own->inheritance.number);
 }
 
 bool home_routes_has_far_write(const struct forward_shard *own, const struct session *session)
@@ -46,31 +55,29 @@ bool home_routes_lacks_write(const struct forward_shard *own, const struct sessi
            atomic_load(&own->cluster->home.applied) < session->home_written;
 }
 
-/* A client's KEYS sees its own writes, and the entries that have reached this node. */
-bool home_routes_waits(const struct forward_shard *own, struct forward_client *client, unsigned use)
-{
-    if (use & HOME_NEEDED) return is_congested(own);
-    if (!client->awaited_letters) client->awaited_letters = atomic_load(&own->cluster->home.letters_sent);
-    if (client->window || is_behind(own, client->awaited_letters)) return true;
-    if (home_routes_lacks_write(own, client->session) && !forward_is_stuck(own, client, false)) return true;
-    client->awaited_letters = 0;
-    return false;
-}
-
 bool home_routes_has_lost_watch(const struct forward_shard *own, const struct forward_client *client)
 {
     return client->watches_home && client->watch.node != own->home;
 }
 
-void home_routes_begin(struct forward_shard *own)
+static void follow_home(struct forward_shard *own, const struct home_shard *home)
 {
-    const struct home_shard *home = home_state(own->shard);
-    if (LIKELY(home_of_term(home->term) == own->home && home->keys_version == own->home_keys_version)) return;
     own->has_new_home = own->is_engaged = true;
     own->has_new_home_keys |= home->keys_version != own->home_keys_version;
     own->home = home_of_term(home->term);
+    own->home_term = home->term;
+    own->home_since_us = shard_monotonic_us(own->shard);
     own->home_keys = home->keys;
     own->home_keys_version = home->keys_version;
+    causes_follow_home(own);
+}
+
+void home_routes_begin(struct forward_shard *own)
+{
+    const struct home_shard *home = home_state(own->shard);
+    if (UNLIKELY(home->term != own->home_term || home->keys_version != own->home_keys_version))
+        follow_home(own, home);
+    shard_context(own->shard)->hides_home = listing_hides_home(own);
 }
 
 static bool has_moved(const struct forward_shard *own, const struct session *session)

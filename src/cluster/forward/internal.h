@@ -15,6 +15,7 @@
 #define FORWARD_LARGE_MIN  (384 << 10) /* bytes of a large request or reply */
 #define FORWARD_SOON_US    1000        /* until the next look at a congested link or a locked cache */
 #define FORWARD_LATER_US   20000       /* ... at a partition without a holder */
+#define FORWARD_ANSWER_US  500000      /* plus four round trips: others do not wait for a node any longer */
 
 /* ---- records of a batch (cluster/transit.h). Numbers without a width are varints ----
  *
@@ -23,13 +24,19 @@
  *     [partitions, 32 bytes] | [writes | awaited nodes u64] | [tracking client ID] | keys to subscribe to |
  *     commands in RESP
  *   For REQUEST_SEARCH: dots (survivors.c), and then the same
+ *   For REQUEST_SYNC: nothing. Its client ID is a round (syncs.c)
  *   For REQUEST_INVALIDATE, which a holder sends: the key. Its client ID is one of CLIENT ID, or 0 for all
- * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE on:
+ * LINK_REPLIES: client ID | reply_state u8 | replies in RESP, and from REPLY_DONE to REPLY_LOST:
  *     database u8 | timeout in us | grants (hot_reads.c) | count u8 | writes ...
+ *   For REPLY_WAITS and REPLY_OFFER, after the replies: timeout in us
+ *   For REPLY_SYNC, without replies: the term u64 and the index of the sender's newest commit, if it is the
+ *   home
+ * Either kind: 0 | RECORD_CAUSES | a session token, as the only record of its batch (causes.c)
  * writes: origin u64 | position | partitions, 32 bytes | index in the home log
  *   From protocol 11 on, the count has REPLY_HAS_DOTS, and after each of its writes: dots | that is all u8 */
 
 #define REPLY_HAS_DOTS 0x80U
+#define RECORD_CAUSES  0xFFU /* PROTOCOL_0_4 */
 
 enum request_kind {
     REQUEST_RUN,
@@ -39,7 +46,10 @@ enum request_kind {
     REQUEST_UNBLOCK_ERROR,
     REQUEST_INVALIDATE,
     REQUEST_INVALIDATE_ALL,
-    REQUEST_SEARCH, /* PROTOCOL_0_4 */
+    /* From PROTOCOL_0_4 on: */
+    REQUEST_SEARCH,
+    REQUEST_ACCEPT, /* the answer to REPLY_OFFER */
+    REQUEST_SYNC,
 };
 
 enum request_flag {
@@ -60,7 +70,16 @@ enum reply_state {
     REPLY_AGAIN,   /* the parked command has not run, and has to be routed again */
     REPLY_REFUSED, /* nothing has run */
     REPLY_LOST,    /* commands without a reply may have run */
+    /* From PROTOCOL_0_4 on: */
+    REPLY_WAITS, /* as REPLY_BLOCKED, and it pops nothing before the next REQUEST_ACCEPT */
+    REPLY_OFFER, /* as REPLY_WAITS, and there is something to pop */
+    REPLY_SYNC,
 };
+
+static inline bool reply_is_last(enum reply_state state)
+{
+    return state >= REPLY_DONE && state <= REPLY_LOST;
+}
 
 /* A client's writes on one start of one node. */
 struct forward_writes {
@@ -126,14 +145,16 @@ struct forward_window {
     struct forward_client *next_unsealed;
     bool is_sealed, is_parked, is_interrupted;
     bool has_expired;
+    bool is_idle;   /* its parked pop is known to have taken nothing, and cannot until an offer is accepted */
+    bool is_split;  /* its parked EXEC has commands that run here afterwards */
+    bool lists;     /* its KEYS, SCAN or DBSIZE has to wait for the client's writes to home keys */
     bool is_closed; /* it takes no more commands */
     bool searches;  /* its requests are REQUEST_SEARCH */
     bool selects;   /* its transaction may change the database */
     bool tracks;    /* its reads are tracked for client-side caching */
     uint8_t flags;  /* REQUEST_SPANS, REQUEST_COUNTS */
     uint8_t watch_node;
-    uint8_t home_node;   /* to which its commands on home keys go; 0: it has none */
-    uint8_t home_lister; /* whose copy of the home keys its KEYS, SCAN or DBSIZE reads; or 0 */
+    uint8_t home_node; /* to which its commands on home keys go; 0: it has none */
     uint64_t nodes, awaited;
     int64_t expires_us; /* monotonic: from then on, nodes that have not answered count as 0. 0: never */
     struct bitmap256 partitions; /* of its commands */
@@ -151,6 +172,9 @@ struct forward_source {
 
 /* ---- the holder ---- */
 
+/* What the entry node knows of an offer. */
+enum proxy_offer { PROXY_NO_OFFER, PROXY_OFFER_IS_DUE, PROXY_HAS_OFFERED, PROXY_OFFER_IS_ACCEPTED };
+
 struct forward_proxy {
     struct forward_client *next; /* in its bucket */
     struct forward_source source;
@@ -158,9 +182,25 @@ struct forward_proxy {
     bool is_interrupted, is_handed_back, is_stalled, has_said_blocked;
     bool searches; /* its request is a REQUEST_SEARCH */
     uint8_t flags, hops;
+    uint8_t offer;         /* enum proxy_offer */
+    int64_t offer_ends_us; /* monotonic: it lapses then, or its acceptance does. 0: never */
     int64_t began_us;
     uint64_t earlier_position; /* covers what its client has written here before; 0: it has not needed that */
     struct bitmap256 partitions; /* REQUEST_SPANS */
+};
+
+/* ---- round trips (syncs.c) ---- */
+
+/* A wait for the answers to a round. */
+struct forward_round {
+    uint64_t number; /* 0: there is none */
+    int64_t began_us;
+};
+
+struct forward_sync {
+    uint64_t link, asked;     /* the last round that was sent to a node, and on which link */
+    uint64_t answered;        /* ... that it has answered, */
+    struct home_shown commit; /* ... and with what */
 };
 
 /* ---- a session, which may be a proxy too ---- */
@@ -180,8 +220,12 @@ struct forward_client {
     struct forward_source watch; /* node 0: there are none */
     struct bitmap256 watched;
     bool watches_home;
-    uint64_t awaited_letters; /* home_shared.letters_done, before it lists keys; 0: it does not wait */
-    bool has_lost_watch;      /* here or there: its EXEC must fail */
+    bool has_lost_watch; /* here or there: its EXEC must fail */
+    /* listing.c, for the command being routed */
+    struct forward_round listing;
+    struct home_shown listed_commit; /* the home's answer; term 0: none yet */
+    /* code.c */
+    struct forward_round code; /* while relay.holds_replies */
     /* session_tokens.c */
     uint64_t used_nodes;       /* that have answered its commands, also by a hot replica */
     bool has_waited_for_token; /* since its last read */
@@ -218,7 +262,10 @@ struct forward_shard {
     const struct home_keys *home_keys; /* these three as of this iteration */
     uint32_t home_keys_version;
     unsigned home; /* 0: there is none */
+    uint64_t home_term;
+    int64_t home_since_us; /* monotonic: when that or the patterns last changed */
     bool has_new_home, has_new_home_keys;
+    bool holds_replies; /* of clients that have changed scripts or functions */
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
     uint64_t map_version;
     uint64_t acl_stamp;        /* to notice that the users have changed */
@@ -233,6 +280,11 @@ struct forward_shard {
     struct forward_client *unsealed;
     size_t unsealed_bytes; /* of their requests; void while there are none */
     struct forward_outbox *outboxes;
+    struct forward_sync syncs[ORIGIN_NODES];
+    uint64_t sync_nodes;               /* that are to get a new round */
+    struct letter *held;               /* batches that wait for their causes, the oldest first */
+    uint64_t void_links[ORIGIN_NODES]; /* that have closed before the causes of a batch came */
+    struct forward_round inheritance;  /* a new home waits for the causes of its keys */
     struct forward_user {
         struct buffer rules;
         struct acl_user *user;
@@ -274,9 +326,27 @@ static inline uint64_t forward_link(const struct forward_shard *own, unsigned no
     return node == own->self ? own->own_link : atomic_load(&own->transit->links[node]);
 }
 
-static inline bool forward_sends_dots(const struct forward_shard *own, unsigned node)
+static inline bool forward_speaks_0_4(const struct forward_shard *own, unsigned node)
 {
     return node == own->self || atomic_load(&own->transit->protocols[node]) >= PROTOCOL_0_4;
+}
+
+/* There is a link to this other node, and it knows the records of PROTOCOL_0_4. */
+static inline bool forward_can_ask(const struct forward_shard *own, unsigned node)
+{
+    return node && node != own->self && forward_link(own, node) && forward_speaks_0_4(own, node);
+}
+
+static inline int64_t forward_answer_us(const struct forward_shard *own, unsigned node)
+{
+    return FORWARD_ANSWER_US + 4 * atomic_load(&own->cluster->nodes[node].trip_us);
+}
+
+/* The shard looks at what waits, this much later at the latest. */
+static inline void forward_retry_in(struct forward_shard *own, int64_t after_us)
+{
+    const int64_t at_us = shard_monotonic_us(own->shard) + after_us;
+    if (at_us < own->retry_us) own->retry_us = at_us;
 }
 
 static inline bool forward_serves_all(const struct forward_shard *own)
@@ -308,7 +378,8 @@ struct buffer *batch_add(struct forward_shard *own, enum link_message kind, cons
                          unsigned first_byte);
 bool batch_is_congested(const struct forward_shard *own, unsigned node, bool for_large);
 void batch_send_all(struct forward_shard *own);
-void batch_receive_all(struct forward_shard *own, struct inbox *inbox);
+void batch_receive_all(struct forward_shard *own, struct inbox *inbox); /* and those that were held */
+void batch_drop_held(struct forward_shard *own);                        /* the shard ends */
 void batch_write_partitions(struct buffer *out, const struct bitmap256 *partitions);
 struct bitmap256 batch_read_partitions(struct reader *reader);
 void batch_write_timeout(const struct forward_shard *own, struct buffer *out, int64_t timeout_us);
@@ -327,7 +398,6 @@ enum plan_problem {
     PLAN_FINE,
     PLAN_NO_HOLDER,
     PLAN_NO_COMMON_HOLDER,
-    PLAN_ONLY_HERE,
     PLAN_NEEDS_ALL, /* a transaction with a command on the whole keyspace */
     PLAN_NO_HOME,
     PLAN_MOVING,
@@ -353,8 +423,11 @@ struct forward_plan {
     bool is_alone;    /* it needs a window of its own */
     bool needs_proxy; /* even on this node */
     bool selects;
+    bool is_split; /* a transaction with commands that have to run here */
+    bool parks;
 };
 
+bool plan_has_keys(const struct command *command); /* named ones, or all */
 bool plan_uses_keys(const struct session *session, const struct command *command);
 unsigned plan_holder(const struct forward_shard *own, const struct forward_client *client,
                      unsigned partition);
@@ -380,12 +453,11 @@ enum service_forward route_command(struct shard *shard, struct session *session,
 /* ---- home_routes.c ---- */
 unsigned home_routes_use(const struct forward_shard *own, const struct session *session,
                          const struct forward_call *call); /* a set of enum home_use */
-/* SCRIPT KILL and FUNCTION KILL go to the home, unless a script runs here. */
-bool home_routes_kills_there(const struct forward_shard *own, unsigned use);
+/* A command without keys. SCRIPT KILL and FUNCTION KILL go to the home, unless a script runs here. */
+bool home_routes_sends_keyless(const struct forward_shard *own, unsigned use);
 /* For a session without forwarding state: may its command run here without a plan? */
 bool home_routes_is_local(const struct forward_shard *own, unsigned use);
-/* True: the command has to wait a moment, because the home is congested or this node's replica is behind. */
-bool home_routes_waits(const struct forward_shard *own, struct forward_client *client, unsigned use);
+bool home_routes_is_congested(const struct forward_shard *own); /* commands on home keys have to wait */
 /* This node's replica lacks a change that the session has made through the home. */
 bool home_routes_lacks_write(const struct forward_shard *own, const struct session *session);
 /* Has the session changed home keys, while only another node can tell who has that? */
@@ -394,11 +466,56 @@ bool home_routes_has_lost_watch(const struct forward_shard *own, const struct fo
 void home_routes_begin(struct forward_shard *own);                           /* in each iteration */
 void home_routes_follow(struct forward_shard *own, struct session *session); /* in a sweep */
 
+/* ---- syncs.c ---- */
+struct forward_round syncs_begin(const struct forward_shard *own);
+/* If not, the node is asked, and the shard looks again soon. */
+bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward_round round);
+/* All nodes that can be asked have answered. A slow one is not waited for beyond forward_answer_us(), unless
+ * it is among `needed`, or it takes that one for a majority of the voters. */
+bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed);
+void syncs_send(struct forward_shard *own); /* at the end of an iteration */
+void syncs_answer(struct forward_shard *own, const struct forward_source *source);
+void syncs_take_answer(struct forward_shard *own, const struct forward_source *source, struct reader *reader);
+
+/* ---- listing.c ---- */
+enum listing_state { LISTING_MAY_RUN, LISTING_WAITS, LISTING_IS_BEHIND };
+/* For KEYS, SCAN, DBSIZE or RANDOMKEY, when it is about to read this node's home keys. */
+enum listing_state listing_prepare(struct forward_shard *own, struct forward_client *client);
+bool listing_hides_home(const struct forward_shard *own); /* for command_context.hides_home */
+
+/* ---- code.c ---- */
+void code_changed(struct shard *shard, enum source_kind kind, uint64_t id);
+enum service_reply code_check_reply(struct shard *shard, struct session *session);
+/* May the session's EVALSHA go to this node without the text of its script? */
+bool code_is_known_to(const struct forward_shard *own, const struct session *session, unsigned node);
+
+/* ---- causes.c ---- */
+bool causes_apply(const struct forward_shard *own);
+/* Appends the record that has to precede a batch to this node. False: it needs none. */
+bool causes_write(const struct forward_shard *own, unsigned node, struct buffer *out);
+bool causes_are_missing(const struct forward_shard *own, struct reader records); /* those of a batch */
+void causes_follow_home(struct forward_shard *own);                              /* the term has changed */
+void causes_inherit(struct forward_shard *own);                                  /* in each iteration */
+
+/* ---- offers.c ---- */
+void offers_take_note(struct session *session); /* relay_calls.offer */
+/* What a blocked proxy has to tell its entry node next, or REPLY_MORE. It counts as sent. */
+enum reply_state offers_report(struct forward_shard *own, struct forward_client *client);
+void offers_take_acceptance(const struct forward_shard *own, unsigned node,
+                            struct forward_client *client); /* the proxy, or NULL */
+void offers_check_time(struct forward_shard *own, struct forward_client *client);
+
+/* ---- transaction.c ---- */
+bool transaction_needs_entry_node(const struct session *session, const struct session_queued *queued);
+bool transaction_is_sent(const struct session *session, const struct session_queued *queued);
+/* All replies to a split EXEC have come. True: it has run there, and now has to run here. */
+bool transaction_take_replies(const struct forward_shard *own, struct forward_client *client);
+
 /* ---- request.c: RESP for the holders ---- */
 void request_write(struct reply *out, const struct forward_call *call);
 /* A script or a transaction, to own->scratch. False: the script cache is locked. */
 bool request_prepare(struct forward_shard *own, const struct session *session,
-                     const struct forward_call *call);
+                     const struct forward_call *call, unsigned node);
 void request_split(const struct forward_shard *own, struct forward_client *client,
                    const struct forward_call *call);
 
@@ -409,7 +526,8 @@ bool window_open(struct forward_shard *own, struct forward_client *client, uint6
 enum service_forward window_add(struct forward_client *client, struct forward_hole hole, bool parks);
 bool window_is_full(const struct forward_client *client);
 void window_seal_all(struct forward_shard *own);
-void window_take_reply(struct forward_shard *own, const struct forward_source *source, struct reader *reader);
+void window_take_reply(struct forward_shard *own, const struct forward_source *source, enum reply_state state,
+                       struct reader *reader);
 void window_check_links(struct forward_shard *own, struct forward_client *client);
 void window_expire(struct forward_shard *own, struct forward_client *client); /* at `expires_us` */
 void window_tell(struct forward_shard *own, const struct forward_client *client, enum request_kind kind);
@@ -417,6 +535,10 @@ bool window_resume(struct session *session);
 void window_cancel(struct forward_shard *own, struct forward_client *client);
 
 /* ---- splice.c ---- */
+/* Removes the first line from *bytes. *number is what follows its type. False: there is none. */
+bool splice_take_line(struct slice *bytes, int64_t *number);
+/* Removes the first value from *bytes, and returns it. Empty: there is no whole one, and nothing is left. */
+struct slice splice_take_value(struct slice *bytes);
 void splice_replies(struct forward_shard *own, struct forward_client *client); /* all streams have ended */
 
 /* ---- writes.c ---- */
@@ -497,7 +619,7 @@ void tracked_reads_end_broadcast(const struct forward_shard *own, struct session
 
 /* ---- proxy.c ---- */
 void proxy_take_request(struct forward_shard *own, const struct forward_source *source,
-                        struct reader *reader);
+                        enum request_kind kind, struct reader *reader);
 void proxy_deliver(struct session *session);
 void proxy_check(struct forward_shard *own, struct forward_client *client); /* its link, and its shard */
 void proxy_end(struct forward_shard *own, struct forward_client *client);

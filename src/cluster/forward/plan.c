@@ -21,10 +21,15 @@ static bool may_write(const struct command *command)
            (command->route == COMMAND_ROUTE_SCRIPT && !(command->flags & COMMAND_READONLY));
 }
 
+bool plan_has_keys(const struct command *command)
+{
+    return names_keys(command) || spans_keyspace(command);
+}
+
 bool plan_uses_keys(const struct session *session, const struct command *command)
 {
     if (session->in_multi) return command->flags & COMMAND_RUNS_QUEUE && !session->multi.dirty;
-    return names_keys(command) || spans_keyspace(command);
+    return plan_has_keys(command);
 }
 
 /* Watched keys are read where they are watched: a lagging replica would hide a change from both. */
@@ -95,12 +100,12 @@ static uint64_t watching_nodes(const struct forward_shard *own, const struct for
     return client->session->watch_count > client->session->watch_void ? forward_bit(own->self) : UINT64_MAX;
 }
 
-static bool runs_anywhere(const struct command *command)
+/* With all keys at home, a listing needs no partition. */
+static bool needs_all_partitions(const struct forward_plan *plan, const struct forward_shard *own,
+                                 const struct command *command)
 {
-    command_handler *const handlers[] = {cmd_ping, cmd_echo, cmd_select, cmd_unwatch, cmd_wait};
-    for (size_t i = 0; i < ARRAY_LEN(handlers); i++)
-        if (command->handler == handlers[i]) return true;
-    return command->route == COMMAND_ROUTE_CHANNEL || strcmp(command->full_name, "time") == 0;
+    const bool lists_at_home = home_has_everything(own->home_keys) && plan->home_use & HOME_NEEDED;
+    return spans_keyspace(command) && !(lists_at_home && command_lists_keys(command));
 }
 
 static void plan_transaction(const struct forward_shard *own, const struct forward_client *client,
@@ -110,14 +115,13 @@ static void plan_transaction(const struct forward_shard *own, const struct forwa
     const uint64_t allowed = watching_nodes(own, client);
     bool stays = false;
     bool spans = false;
-    plan->hole = (struct forward_hole){.kind = HOLE_EXEC, .number = multi->count + 1};
+    plan->hole = (struct forward_hole){.kind = HOLE_EXEC, .number = 1};
     for (const struct session_queued *q = multi->items; q < multi->items + multi->count; q++) {
         if (names_keys(q->command))
             add_keys(own, &(struct forward_call){q->command, q->argv, q->argc}, &plan->partitions);
-        else if (spans_keyspace(q->command))
-            spans = true;
-        else
-            stays |= !runs_anywhere(q->command);
+        spans |= needs_all_partitions(plan, own, q->command);
+        stays |= transaction_needs_entry_node(client->session, q);
+        plan->hole.number += transaction_is_sent(client->session, q);
         plan->hole.writes |= may_write(q->command) || q->command->route == COMMAND_ROUTE_CHANNEL;
         plan->selects |= q->command->handler == cmd_select;
     }
@@ -128,8 +132,13 @@ static void plan_transaction(const struct forward_shard *own, const struct forwa
     plan_whole(own, client, allowed, plan);
     if (spans && plan->problem == PLAN_NO_COMMON_HOLDER) plan->problem = PLAN_NEEDS_ALL;
     if (plan->problem || !stays || plan->node == own->self) return;
-    plan_whole(own, client, allowed & forward_bit(own->self), plan);
-    if (plan->problem) plan->problem = PLAN_ONLY_HERE;
+    /* It stays in one piece if this node can run it, even if another holder would be better. */
+    struct forward_plan here = *plan;
+    plan_whole(own, client, allowed & forward_bit(own->self), &here);
+    if (here.problem)
+        plan->is_split = plan->parks = true;
+    else
+        *plan = here;
 }
 
 /* ---- commands on the whole keyspace ---- */
@@ -170,6 +179,7 @@ static void plan_span(const struct forward_shard *own, const struct forward_clie
     if (handler == cmd_scan) plan_scan(own, client, call, plan);
     plan->nodes =
         find_holders(own, client, plan) | (plan->home_use & HOME_NEEDED ? forward_bit(own->home) : 0);
+    if (!plan->nodes) plan->kind = PLAN_ANY; /* a Redis Cluster client, on a node that serves nothing */
 }
 
 /* ---- commands with keys ---- */
@@ -226,11 +236,13 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
 {
     const struct command *command = call->command;
     *plan = (struct forward_plan){.hole.writes = may_write(command),
-                                  .is_alone = command->flags & COMMAND_BLOCKING};
+                                  .is_alone = command->flags & COMMAND_BLOCKING,
+                                  .parks = command->flags & COMMAND_BLOCKING};
     plan->home_use = home_routes_use(own, client->session, call);
     if (UNLIKELY(plan->home_use & HOME_NEEDED) && (!own->home || plan->home_use & HOME_MOVING)) {
         plan->problem = own->home ? PLAN_MOVING : PLAN_NO_HOME;
-    } else if (command->route == COMMAND_ROUTE_KEY && plan->home_use & HOME_NAMED) {
+    } else if (plan->home_use & HOME_NAMED &&
+               (command->route == COMMAND_ROUTE_KEY || command_lists_keys(command))) {
         plan->kind = PLAN_WHOLE;
         plan->node = own->home;
         plan->nodes = forward_bit(own->home);

@@ -87,7 +87,11 @@ static void send_reply(struct forward_shard *own, struct forward_client *client,
     struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, state);
     if (out) write_replies(out, &session->out);
     reply_clear(&session->out);
-    if (state < REPLY_DONE) return;
+    if (out && (state == REPLY_WAITS || state == REPLY_OFFER)) {
+        const int64_t timeout_us = session->waiter->deadline.key;
+        batch_write_timeout(own, out, timeout_us == INT64_MAX ? 0 : timeout_us);
+    }
+    if (!reply_is_last(state)) return;
     client->proxy.is_running = false;
     if (client->proxy.source.node != own->self && state != REPLY_AGAIN && !session->awaited_nodes)
         own->served += session->commands;
@@ -105,10 +109,10 @@ static bool watches(const struct forward_client *client)
            client->has_lost_watch;
 }
 
-static enum reply_state state_of(const struct forward_client *client)
+static enum reply_state next_state(struct forward_shard *own, struct forward_client *client)
 {
     const struct session *session = client->session;
-    if (session->block == SESSION_WAITS_KEYS && !client->proxy.has_said_blocked) return REPLY_BLOCKED;
+    if (session->block == SESSION_WAITS_KEYS) return offers_report(own, client);
     if (session->block || session->tail_len || session->flags & SESSION_READY) return REPLY_MORE;
     return client->proxy.is_handed_back ? REPLY_AGAIN : REPLY_DONE;
 }
@@ -122,8 +126,7 @@ void proxy_deliver(struct session *session)
     proxy->source.is_large |= reply_size(&session->out) >= FORWARD_LARGE_MIN;
     proxy->is_stalled = batch_is_congested(own, proxy->source.node, proxy->source.is_large);
     if (proxy->is_stalled) {
-        const int64_t at_us = shard_monotonic_us(own->shard) + FORWARD_SOON_US;
-        if (at_us < own->retry_us) own->retry_us = at_us;
+        forward_retry_in(own, FORWARD_SOON_US);
         own->has_stalled = true;
         return;
     }
@@ -131,8 +134,7 @@ void proxy_deliver(struct session *session)
         clients_close(own->shard, session);
         return;
     }
-    const enum reply_state state = state_of(client);
-    proxy->has_said_blocked |= state == REPLY_BLOCKED;
+    const enum reply_state state = next_state(own, client);
     if (state != REPLY_MORE || reply_len(&session->out)) send_reply(own, client, state);
     if (session->block == SESSION_WAITS_OUTPUT) shard_wake(own->shard, session);
     if (session->flags & SESSION_CLOSE_AFTER_REPLY) clients_close(own->shard, session); /* a protocol error */
@@ -215,6 +217,8 @@ static void begin_request(const struct forward_shard *own, struct forward_client
                                            .partitions = request->partitions};
     client->relay.timeout_us = request->timeout_us;
     client->relay.is_restarted = true;
+    client->relay.is_silent =
+        forward_can_ask(own, source->node) ? &own->transit->is_silent[source->node] : NULL;
     if (client->write_count || client->session->told) memset(client->writers, 0, sizeof client->writers);
     client->write_count = client->dots.count = 0; /* the entry node keeps them */
     buffer_clear(&client->relay.dots);
@@ -267,16 +271,17 @@ static void interrupt(const struct forward_shard *own, struct forward_client *cl
     wait_restart(own->shard, client->session);
 }
 
-void proxy_take_request(struct forward_shard *own, const struct forward_source *source, struct reader *reader)
+void proxy_take_request(struct forward_shard *own, const struct forward_source *source,
+                        enum request_kind kind, struct reader *reader)
 {
-    const enum request_kind kind = read_byte(reader);
     if (kind == REQUEST_INVALIDATE || kind == REQUEST_INVALIDATE_ALL) {
         tracked_reads_take(own, source->id, kind, reader);
         return;
     }
     if (!own->proxies) own->proxies = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
     struct forward_client *client = own->proxies ? *find(own, source) : NULL;
-    reader_require(reader, kind <= REQUEST_SEARCH);
+    reader_require(reader, kind <= REQUEST_ACCEPT);
+    if (kind == REQUEST_ACCEPT) offers_take_acceptance(own, source->node, client);
     if (reader->failed || (!client && kind != REQUEST_RUN && kind != REQUEST_SEARCH)) return;
     switch (kind) {
     case REQUEST_RUN:
@@ -287,6 +292,8 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     case REQUEST_UNBLOCK_ERROR:
         wait_unblock(own->shard, client->session, kind == REQUEST_UNBLOCK_ERROR);
         break;
+    case REQUEST_ACCEPT:
+    case REQUEST_SYNC:
     case REQUEST_INVALIDATE:
     case REQUEST_INVALIDATE_ALL: break;
     }
@@ -302,4 +309,6 @@ void proxy_check(struct forward_shard *own, struct forward_client *client)
         dismiss(own, client);
     else if (has_to_go)
         interrupt(own, client);
+    else
+        offers_check_time(own, client);
 }

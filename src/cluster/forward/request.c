@@ -23,7 +23,7 @@ void request_write(struct reply *out, const struct forward_call *call)
 
 /* ---- scripts and transactions ---- */
 
-/* This node's cache decides. An unknown script gets an empty name, which the holder answers with NOSCRIPT. */
+/* A script that this node does not know keeps its name, since the holder may know it. */
 static bool write_cached_script(struct shard *shard, struct reply *out, const struct forward_call *call)
 {
     struct buffer text = {0};
@@ -31,38 +31,39 @@ static bool write_cached_script(struct shard *shard, struct reply *out, const st
     const struct slice with_text = call->command->flags & COMMAND_READONLY ? SLICE("eval_ro") : SLICE("eval");
     reply_array(out, (uint64_t)call->argc);
     reply_bulk_slice(out, found == EVAL_KNOWN ? with_text : name_of(call->command));
-    reply_bulk_slice(out, buffer_contents(&text));
+    reply_bulk_slice(out, found == EVAL_KNOWN ? buffer_contents(&text) : call->argv[1]);
     write_arguments(out, call, 2);
     out->failed |= text.failed;
     buffer_free(&text);
     return found != EVAL_LOCKED;
 }
 
-static bool write_any(struct forward_shard *own, const struct session *session,
-                      const struct forward_call *call)
+static bool write_any(struct forward_shard *own, const struct forward_call *call, bool adds_texts)
 {
-    const bool has_script = call->command->route == COMMAND_ROUTE_SCRIPT && !(session->flags & SESSION_PROXY);
-    if (has_script && call->command->handler == cmd_evalsha)
+    if (adds_texts && call->command->handler == cmd_evalsha)
         return write_cached_script(own->shard, &own->scratch, call);
-    if (has_script && call->command->handler == cmd_eval &&
-        eval_remember(own->shard, call->argv[1]) == EVAL_LOCKED)
+    if (call->command->handler == cmd_eval && eval_remember(own->shard, call->argv[1]) == EVAL_LOCKED)
         return false;
     request_write(&own->scratch, call);
     return true;
 }
 
 bool request_prepare(struct forward_shard *own, const struct session *session,
-                     const struct forward_call *call)
+                     const struct forward_call *call, unsigned node)
 {
     const struct session_multi *multi = &session->multi;
+    bool adds_texts = !code_is_known_to(own, session, node);
     reply_clear(&own->scratch);
     if (session->in_multi) REPLY_RAW_LITERAL(&own->scratch, "*1\r\n$5\r\nmulti\r\n");
     for (uint32_t i = 0; session->in_multi && i < multi->count; i++) {
         const struct session_queued *queued = &multi->items[i];
-        if (!write_any(own, session, &(struct forward_call){queued->command, queued->argv, queued->argc}))
-            return false;
+        struct forward_call each = {queued->command, queued->argv, queued->argc};
+        if (!transaction_is_sent(session, queued)) continue;
+        if (each.command->handler == cmd_hello) each.argc = 2; /* its options concern this node */
+        if (!write_any(own, &each, adds_texts)) return false;
+        adds_texts &= each.command->handler != cmd_script_flush;
     }
-    return write_any(own, session, call);
+    return write_any(own, call, adds_texts);
 }
 
 /* ---- commands that are split by key ---- */

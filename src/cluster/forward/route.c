@@ -28,6 +28,12 @@ static bool joins_window(const struct forward_client *client, const struct comma
            command->handler == cmd_client_caching;
 }
 
+static enum service_forward hand_back(struct forward_client *client)
+{
+    client->proxy.is_handed_back = true;
+    return SERVICE_FORWARD_DONE;
+}
+
 static enum service_forward reject(struct forward_shard *own, struct session *session,
                                    const struct forward_call *call, const char *error)
 {
@@ -88,48 +94,6 @@ static void note_watch(const struct forward_shard *own, struct forward_client *c
     client->watches_home |= (plan->home_use & HOME_NEEDED) != 0;
 }
 
-/* ---- commands without keys ---- */
-
-static enum service_forward hand_back(struct forward_client *client)
-{
-    client->proxy.is_handed_back = true;
-    return SERVICE_FORWARD_DONE;
-}
-
-static bool uses_token(const struct forward_shard *own, const struct session *session,
-                       const struct command *command)
-{
-    return own->is_partial &&
-           (command->handler == cmd_session_token || command->handler == cmd_session_wait) &&
-           !(session->flags & SESSION_PROXY) && !peers_redirects(session);
-}
-
-static enum service_forward route_keyless(struct forward_shard *own, struct forward_client *client,
-                                          const struct forward_call *call)
-{
-    command_handler *const handler = call->command->handler;
-    const bool needs_multi = handler == cmd_exec || handler == cmd_discard;
-    const bool asks_home = handler == cmd_wait && home_routes_has_far_write(own, client->session);
-    const bool blocks = handler == cmd_wait || handler == cmd_waitaof || handler == cmd_session_wait;
-    if (blocks && client->proxy.is_interrupted) return hand_back(client);
-    if (uses_token(own, client->session, call->command)) return session_tokens_route(own, client, call);
-    if (asks_home && client->session->flags & SESSION_PROXY) return hand_back(client);
-    if (asks_home || (handler == cmd_wait && client->write_count)) return writes_wait(own, client, call);
-    if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
-        return lack_holder(own, client, call, LACKS_WRITES);
-    if (handler == cmd_waitaof && client->write_count) return writes_wait(own, client, call);
-    /* INFO, SAVE and DEBUG see the connection's own writes. */
-    const bool sees_keys =
-        call->command->route == COMMAND_ROUTE_ALL || call->command->route == COMMAND_ROUTE_SCATTER;
-    if (sees_keys && home_routes_lacks_write(own, client->session) && !forward_is_stuck(own, client, false))
-        return forward_retry(own, client->session, FORWARD_SOON_US);
-    if (call->command->flags & COMMAND_ENDS_WATCH && (client->session->in_multi || !needs_multi)) {
-        forward_end_watch(own, client);
-        client->has_lost_watch = false;
-    }
-    return SERVICE_RUNS_HERE;
-}
-
 /* ---- commands with keys ---- */
 
 static enum service_forward refuse_plan(struct forward_shard *own, struct forward_client *client,
@@ -156,10 +120,6 @@ static enum service_forward refuse_plan(struct forward_shard *own, struct forwar
             own, client->session, call,
             "CROSSSLOT The transaction has a command on all keys, such as DBSIZE, SCAN or FLUSHDB, but "
             "they are on several nodes. Send it outside MULTI");
-    if (problem == PLAN_ONLY_HERE)
-        return reject(own, client->session, call,
-                      "CROSSSLOT The transaction has keys on another node, and commands that concern this "
-                      "connection or this node. Send those outside MULTI");
     return reject(
         own, client->session, call,
         "CROSSSLOT No node serves all keys of the request, watched ones included. Give them the same {tag}");
@@ -217,7 +177,8 @@ static void write_prepared(struct forward_shard *own, struct forward_client *cli
     reply_raw(out, own->scratch.begin, reply_len(&own->scratch));
     out->failed |= own->scratch.failed;
     if (!client->session->in_multi) return;
-    session_multi_reset(client->session);
+    if (!plan->is_split) session_multi_reset(client->session);
+    client->window->is_split = plan->is_split;
     client->window->selects = plan->selects;
     client->watch.node = 0; /* the holder's EXEC ends it */
     client->watches_home = false;
@@ -231,15 +192,13 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     const bool is_prepared = session->in_multi || call->command->route == COMMAND_ROUTE_SCRIPT;
     const enum service_forward obstacle = check_way(own, client, call, plan->nodes);
     if (obstacle != SERVICE_RUNS_HERE) return obstacle;
-    if (is_prepared && !request_prepare(own, session, call))
+    if (is_prepared && !request_prepare(own, session, call, plan->node))
         return forward_retry(own, session, FORWARD_SOON_US);
     if (!window_open(own, client, plan->nodes)) return SERVICE_FORWARD_DONE;
     if (plan->hole.writes) writes_note(own, client, plan);
     if (plan->home_use & HOME_NEEDED) client->window->home_node = (uint8_t)own->home;
-    if (plan->home_use & HOME_LISTED && session->home_written && !plan->hole.writes &&
-        bitmap_has(&plan->partitions, HOME_PARTITION))
-        client->window->home_lister =
-            (uint8_t)(plan->kind == PLAN_WHOLE ? plan->node : plan_holder(own, client, HOME_PARTITION));
+    if (plan->home_use & HOME_LISTED && !(plan->home_use & HOME_NEEDED))
+        client->window->lists = session->home_written && !plan->hole.writes;
     if (is_prepared)
         write_prepared(own, client, plan);
     else if (plan->kind == PLAN_WHOLE)
@@ -258,7 +217,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     plan->hole.needs_home = plan->home_use & HOME_NEEDED;
     if (MUTANT(forward_repeats_write) && !is_prepared && !buffer_len(&client->window->holes))
         return window_add(client, plan->hole, true);
-    return window_add(client, plan->hole, call->command->flags & COMMAND_BLOCKING);
+    return window_add(client, plan->hole, plan->parks);
 }
 
 static enum service_forward run_here(const struct forward_shard *own, struct forward_client *client,
@@ -281,6 +240,41 @@ static enum service_forward fail_transaction(struct forward_shard *own, struct f
     return SERVICE_FORWARD_DONE;
 }
 
+/* Its entry node may take the command for idle, so it must not begin again here and pop at once. */
+static bool has_blocked(const struct forward_proxy *proxy)
+{
+    return proxy->has_said_blocked || proxy->offer != PROXY_NO_OFFER;
+}
+
+static enum service_forward check_listing(struct forward_shard *own, struct forward_client *client,
+                                          const struct forward_call *call)
+{
+    char error[200];
+    const enum listing_state state = listing_prepare(own, client);
+    if (state == LISTING_WAITS) return forward_retry(own, client->session, FORWARD_SOON_US);
+    if (state == LISTING_MAY_RUN)
+        return home_routes_lacks_write(own, client->session) ? lack_holder(own, client, call, LACKS_WRITES)
+                                                             : SERVICE_RUNS_HERE;
+    snprintf(error, sizeof error,
+             "CLUSTERDOWN Node %u has not received the latest writes from the home. The command was not run",
+             own->self);
+    own->failed++;
+    return reject(own, client->session, call, error);
+}
+
+/* For a command that has to do with home keys. SERVICE_RUNS_HERE: nothing stands in the way. */
+static enum service_forward check_home(struct forward_shard *own, struct forward_client *client,
+                                       const struct forward_call *call, unsigned use, bool is_here)
+{
+    if (!(use & HOME_NEEDED))
+        return use & HOME_LISTED && is_here ? check_listing(own, client, call) : SERVICE_RUNS_HERE;
+    if (!home_routes_is_congested(own) && !own->inheritance.number) return SERVICE_RUNS_HERE;
+    if (client->window) return await_window(client->session);
+    if (own->inheritance.number)
+        return lack_holder(own, client, call, "is the new home, but may lack the causes of its keys");
+    return forward_retry(own, client->session, FORWARD_SOON_US);
+}
+
 static enum service_forward route_keyed(struct forward_shard *own, struct forward_client *client,
                                         const struct forward_call *call)
 {
@@ -297,14 +291,13 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     const bool is_here = !plan.problem && plan.nodes == forward_bit(own->self) && !plan.needs_proxy &&
                          !(window && window->nodes & plan.nodes);
     if (session->flags & SESSION_PROXY && call->command->flags & COMMAND_BLOCKING &&
-        (!is_here || client->proxy.is_interrupted))
+        (!is_here || client->proxy.is_interrupted || has_blocked(&client->proxy)))
         return hand_back(client);
     if (plan.problem) return refuse_plan(own, client, call, plan.problem);
-    if (UNLIKELY(plan.home_use != 0) && home_routes_waits(own, client, plan.home_use))
-        return window ? await_window(session) : forward_retry(own, session, FORWARD_SOON_US);
-    if (UNLIKELY(plan.home_use & HOME_LISTED) && !(plan.home_use & HOME_NEEDED) &&
-        home_routes_lacks_write(own, session))
-        return lack_holder(own, client, call, LACKS_WRITES);
+    const enum service_forward obstacle = UNLIKELY(plan.home_use != 0)
+                                              ? check_home(own, client, call, plan.home_use, is_here)
+                                              : SERVICE_RUNS_HERE;
+    if (obstacle != SERVICE_RUNS_HERE) return obstacle;
     if (session->flags & SESSION_PROXY && !is_here) writes_assume_earlier(own, client);
     const struct bitmap256 unsettled = writes_unsettled(own, client, &plan);
     if (!bitmap_is_empty(&unsettled) && (window || writes_settle(own, client, &unsettled)))
@@ -317,13 +310,59 @@ static enum service_forward route_keyed(struct forward_shard *own, struct forwar
     return send_away(own, client, call, &plan);
 }
 
-static enum service_forward route_kill(struct forward_shard *own, struct forward_client *client,
-                                       const struct forward_call *call)
+/* ---- commands without keys ---- */
+
+/* SCRIPT and FUNCTION are parked, so that those which may be repeated survive the loss of the home. */
+static enum service_forward send_home(struct forward_shard *own, struct forward_client *client,
+                                      const struct forward_call *call, unsigned use)
 {
-    struct forward_plan plan = {
-        .kind = PLAN_WHOLE, .node = own->home, .nodes = forward_bit(own->home), .is_alone = true};
+    struct forward_plan plan = {.kind = PLAN_WHOLE,
+                                .home_use = use,
+                                .node = own->home,
+                                .nodes = forward_bit(own->home),
+                                .hole.writes = call->command->flags & COMMAND_WRITE,
+                                .is_alone = true,
+                                .parks = use & HOME_CODE};
     return client->session->flags & SESSION_PROXY ? SERVICE_RUNS_HERE : send_away(own, client, call, &plan);
 }
+
+static bool uses_token(const struct forward_shard *own, const struct session *session,
+                       const struct command *command)
+{
+    return own->is_partial &&
+           (command->handler == cmd_session_token || command->handler == cmd_session_wait) &&
+           !(session->flags & SESSION_PROXY) && !peers_redirects(session);
+}
+
+static enum service_forward route_keyless(struct forward_shard *own, struct forward_client *client,
+                                          const struct forward_call *call)
+{
+    command_handler *const handler = call->command->handler;
+    const bool needs_multi = handler == cmd_exec || handler == cmd_discard;
+    const bool asks_home = handler == cmd_wait && home_routes_has_far_write(own, client->session);
+    const bool blocks = handler == cmd_wait || handler == cmd_waitaof || handler == cmd_session_wait;
+    const unsigned use = home_routes_use(own, client->session, call);
+    if (home_routes_sends_keyless(own, use)) return send_home(own, client, call, use);
+    if (blocks && client->proxy.is_interrupted) return hand_back(client);
+    if (uses_token(own, client->session, call->command)) return session_tokens_route(own, client, call);
+    if (asks_home && client->session->flags & SESSION_PROXY) return hand_back(client);
+    if (asks_home || (handler == cmd_wait && client->write_count)) return writes_wait(own, client, call);
+    if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
+        return lack_holder(own, client, call, LACKS_WRITES);
+    if (handler == cmd_waitaof && client->write_count) return writes_wait(own, client, call);
+    /* INFO, SAVE and DEBUG see the connection's own writes. */
+    const bool sees_keys =
+        call->command->route == COMMAND_ROUTE_ALL || call->command->route == COMMAND_ROUTE_SCATTER;
+    if (sees_keys && home_routes_lacks_write(own, client->session) && !forward_is_stuck(own, client, false))
+        return forward_retry(own, client->session, FORWARD_SOON_US);
+    if (call->command->flags & COMMAND_ENDS_WATCH && (client->session->in_multi || !needs_multi)) {
+        forward_end_watch(own, client);
+        client->has_lost_watch = false;
+    }
+    return SERVICE_RUNS_HERE;
+}
+
+/* ---- any command ---- */
 
 bool route_runs_here(struct session_relay *relay, const struct command *command, unsigned partition)
 {
@@ -378,10 +417,10 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     if (client->window && !joins_window(client, command)) return await_window(session);
     if (!client->relay.is_restarted) client->relay.timeout_us = 0;
     check_watches(own, client, command);
-    if (!uses_keys && home_routes_kills_there(own, home_routes_use(own, session, &call)))
-        return route_kill(own, client, &call);
     const enum service_forward result =
         uses_keys ? route_keyed(own, client, &call) : route_keyless(own, client, &call);
-    if (result != SERVICE_FORWARD_WAITS) client->relay.is_restarted = false;
+    if (result == SERVICE_FORWARD_WAITS) return result;
+    client->relay.is_restarted = false;
+    client->listing.number = client->listed_commit.term = 0;
     return result;
 }

@@ -48,7 +48,7 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
     const int64_t since_write_us = shard_monotonic_us(own->shard) - client->wrote_us;
     return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
            client->session->block == SESSION_WAITS_FORWARD || client->session->waiter ||
-           client->relay.is_restarted ||
+           client->relay.is_restarted || client->relay.holds_replies ||
            (client->stuck_last_us && shard_monotonic_us(own->shard) < client->stuck_last_us + SWEEP_US) ||
            (client->tracked_links && client->session->tracking_mode) ||
            (client->write_count && since_write_us < KEEP_WRITES_US) ||
@@ -83,7 +83,8 @@ static void retry(struct forward_shard *own)
     shard_wake_list(own->shard, &own->retrying);
     for (struct session *s = own->has_stalled ? shard_sessions(own->shard) : NULL; s; s = s->all_next)
         if (s->relay && forward_client_of(s)->proxy.is_stalled) shard_want_output(own->shard, s);
-    own->has_stalled = false;
+    if (own->holds_replies) service_retry_replies(own->shard, false);
+    own->has_stalled = own->holds_replies = false;
 }
 
 /* ---- the event loop ---- */
@@ -117,6 +118,7 @@ static void stop(struct shard *shard)
         buffer_free(&known->rules);
         acl_user_release(known->user);
     }
+    batch_drop_held(own);
     reply_free(&own->scratch);
     free(own->sketch);
     free((void *)own->windows);
@@ -137,7 +139,8 @@ static void begin(struct shard *shard)
     const struct peers_shard *peers = peers_state(shard);
     const bool is_partial = (peers->map->is_partial || peers->map->diverts) && peers->has_served;
     const bool has_new_map = is_partial != own->is_partial || peers->map->version != own->map_version;
-    const bool is_engaged = is_partial || own->proxy_count || atomic_load(&own->transit->clients);
+    const bool is_engaged = is_partial || own->proxy_count || atomic_load(&own->transit->clients) ||
+                            own->inheritance.number || own->holds_replies;
     if (own->lane == 0) publish_takers(own);
     own->map = peers->map;
     own->map_version = peers->map->version;
@@ -168,6 +171,8 @@ static void before_commands(struct shard *shard)
     if (own->sweeps) sweep(own, own->has_new_map);
     if (own->has_new_map || own->has_new_home || shard_monotonic_us(shard) >= own->retry_us) retry(own);
     own->has_new_map = own->has_new_home = own->has_new_home_keys = false;
+    causes_inherit(own);
+    if (own->held) forward_retry_in(own, FORWARD_SOON_US);
 }
 
 static void after_commands(struct shard *shard)
@@ -202,6 +207,7 @@ static void add_count(_Atomic uint64_t *total, uint64_t *count)
 static void end(struct shard *shard)
 {
     struct forward_shard *own = forward_state(shard);
+    if (UNLIKELY(own->sync_nodes != 0)) syncs_send(own);
     if (own->outboxes || own->wakes_cluster) batch_send_all(own);
     if (LIKELY(!own->is_engaged)) return;
     own->sweeps |= own->acl_stamp != shard_acl(shard)->stamp;
@@ -248,6 +254,7 @@ const struct service forwarding_service = {
     .buffered_bytes = buffered_bytes,
     .free_node = shared_values_free,
     .session_outlives_stop = session_outlives_stop,
+    .sources_changed = code_changed,
     .invalidate_remote = tracked_reads_invalidate,
     .due_us = due_us,
     .begin = begin,
@@ -255,6 +262,7 @@ const struct service forwarding_service = {
     .after_commands = after_commands,
     .tick = tick,
     .end = end,
+    .check_reply = code_check_reply,
     .admits_local_keys = true,
     .forward = route_command,
 };

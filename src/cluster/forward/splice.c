@@ -8,8 +8,7 @@
 
 /* ---- RESP ---- */
 
-/* Removes the first line from *bytes. *number is what follows its type. False: there is none. */
-static bool take_line(struct slice *bytes, int64_t *number)
+bool splice_take_line(struct slice *bytes, int64_t *number)
 {
     const char *end = bytes->len ? memchr(bytes->ptr, '\n', bytes->len) : NULL;
     const size_t len = end ? (size_t)(end - bytes->ptr) + 1 : 0;
@@ -19,8 +18,7 @@ static bool take_line(struct slice *bytes, int64_t *number)
     return true;
 }
 
-/* Removes the first value from *bytes, and returns it. Empty: there is no whole one, and nothing is left. */
-static struct slice take_value(struct slice *bytes)
+struct slice splice_take_value(struct slice *bytes)
 {
     const struct slice all = *bytes;
     for (uint64_t left = 1; left; left--) {
@@ -28,7 +26,7 @@ static struct slice take_value(struct slice *bytes)
         const bool is_string = type == '$' || type == '=' || type == '!';
         const bool is_aggregate = type == '*' || type == '~' || type == '%' || type == '>';
         int64_t count = 0;
-        const bool has_line = take_line(bytes, &count);
+        const bool has_line = splice_take_line(bytes, &count);
         if (!has_line || ((is_string || is_aggregate) && count >= 0 &&
                           (uint64_t)count + (is_string ? 2 : 0) > bytes->len)) {
             *bytes = SLICE("");
@@ -47,7 +45,7 @@ static struct slice next_reply(struct forward_stream *stream)
     DCHECK(stream->state >= REPLY_DONE && stream->read_at <= len);
     if (stream->read_at == len) return SLICE("");
     struct slice rest = {stream->bytes.begin + stream->read_at, len - stream->read_at};
-    const struct slice value = take_value(&rest);
+    const struct slice value = splice_take_value(&rest);
     stream->read_at = len - rest.len;
     return value;
 }
@@ -78,7 +76,7 @@ static void put_number(struct splice *splice, const struct forward_hole *hole)
     int64_t result = hole->kind == HOLE_SUM ? 0 : INT64_MAX;
     for (uint64_t left = hole->nodes; left; left &= left - 1) {
         int64_t number = 0;
-        take_line(&splice->parts[forward_first(left)], &number);
+        splice_take_line(&splice->parts[forward_first(left)], &number);
         if (MUTANT(forward_sum_of_last) && hole->kind == HOLE_SUM) result = 0;
         if (hole->kind == HOLE_SUM) result += number;
         if (hole->kind == HOLE_LEAST && number < result) result = number;
@@ -90,7 +88,7 @@ static void put_least_pair(struct splice *splice, const struct forward_hole *hol
 {
     int64_t count;
     for (uint64_t left = hole->nodes; left; left &= left - 1)
-        take_line(&splice->parts[forward_first(left)], &count);
+        splice_take_line(&splice->parts[forward_first(left)], &count);
     reply_array(splice->out, 2);
     for (int i = 0; i < 2; i++)
         put_number(splice, &(struct forward_hole){.kind = HOLE_LEAST, .nodes = hole->nodes});
@@ -103,7 +101,7 @@ static void put_token(struct splice *splice, const struct forward_hole *hole)
     for (uint64_t left = hole->nodes; left; left &= left - 1) {
         struct slice *part = &splice->parts[forward_first(left)];
         int64_t len;
-        take_line(part, &len);
+        splice_take_line(part, &len);
         texts[count++] = (struct slice){part->ptr, part->len < 2 ? 0 : part->len - 2};
     }
     session_tokens_merge(splice->own, forward_client_of(splice->session), texts, count, splice->out);
@@ -114,7 +112,7 @@ static void put_array(struct splice *splice, const struct forward_hole *hole)
     uint64_t total = 0;
     for (uint64_t left = hole->nodes; left; left &= left - 1) {
         int64_t count = 0;
-        take_line(&splice->parts[forward_first(left)], &count);
+        splice_take_line(&splice->parts[forward_first(left)], &count);
         total += (uint64_t)count;
     }
     reply_array(splice->out, total);
@@ -128,7 +126,7 @@ static void put_array(struct splice *splice, const struct forward_hole *hole)
     }
     const uint8_t *nodes = (const uint8_t *)splice->window->key_nodes.begin + splice->key_at;
     DCHECK(splice->key_at + hole->number <= buffer_len(&splice->window->key_nodes));
-    for (uint32_t i = 0; i < hole->number; i++) put(splice, take_value(&splice->parts[nodes[i]]));
+    for (uint32_t i = 0; i < hole->number; i++) put(splice, splice_take_value(&splice->parts[nodes[i]]));
 }
 
 static void put_random(const struct splice *splice, const struct forward_hole *hole)

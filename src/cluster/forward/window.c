@@ -183,13 +183,15 @@ static void finish(struct forward_shard *own, struct forward_client *client)
     shard_wake(own->shard, session);
 }
 
-/* F1. A parked command whose reply was lost with the home may have run, so it is sent again only if it
- * changes nothing. A pop could take a second element: its client is disconnected instead (splice.c). */
+/* F1. A parked command whose reply was lost may have run, so it is sent again only if it has changed nothing.
+ * A pop that was not idle could take a second element: its client gets the loss instead (splice.c). */
 static bool repeats_lost_wait(const struct forward_window *window)
 {
-    const struct forward_stream *stream = window->home_node ? window->streams[window->home_node] : NULL;
+    const unsigned node = window->is_idle ? forward_first(window->nodes) : window->home_node;
+    const struct forward_stream *stream = node ? window->streams[node] : NULL;
     const struct forward_hole *hole = (const struct forward_hole *)(void *)window->holes.begin;
-    return stream && stream->state == REPLY_LOST && !reply_len(&stream->bytes) && !hole->writes;
+    return stream && stream->state == REPLY_LOST && !reply_len(&stream->bytes) &&
+           (!hole->writes || window->is_idle);
 }
 
 static bool is_handed_back(const struct forward_window *window)
@@ -200,6 +202,15 @@ static bool is_handed_back(const struct forward_window *window)
         if (state == REPLY_AGAIN || state == REPLY_REFUSED) return true;
     }
     return repeats_lost_wait(window);
+}
+
+static void route_again(struct forward_shard *own, struct forward_client *client)
+{
+    const struct forward_window *window = client->window;
+    if (window->home_node && repeats_lost_wait(window))
+        atomic_fetch_add(&own->cluster->home.repeated_waits, 1);
+    client->has_lost_watch |= window->is_split && window->watch_node; /* its EXEC has given them up */
+    forward_retry(own, client->session, FORWARD_LATER_US);
 }
 
 bool window_resume(struct session *session)
@@ -215,14 +226,14 @@ bool window_resume(struct session *session)
     client->relay.is_restarted =
         is_handed_back(window) && !forward_is_stuck(own, client, window->home_node != 0);
     if (client->relay.is_restarted) {
-        if (repeats_lost_wait(window)) atomic_fetch_add(&own->cluster->home.repeated_waits, 1);
-        forward_retry(own, session, FORWARD_LATER_US);
-    } else {
+        route_again(own, client);
+    } else if (!window->is_split || !transaction_take_replies(own, client)) {
         client->relay.held_at = reply_len(&session->out);
         splice_replies(own, client);
+        if (window->is_split) session_multi_reset(session);
     }
     destroy(own, client);
-    return !client->relay.is_restarted;
+    return !client->relay.is_restarted && !session->multi.is_decided;
 }
 
 /* ---- requests ---- */
@@ -233,7 +244,7 @@ static unsigned flags_of(const struct forward_client *client, unsigned node)
     return client->window->flags | tracked_reads_flags(client) | (session->resp == 3 ? REQUEST_RESP3 : 0) |
            (session->flags & SESSION_NO_TOUCH ? REQUEST_NO_TOUCH : 0) |
            (node == client->window->home_node ? REQUEST_FLUSHES_HOME : 0) |
-           (node == client->window->home_lister ? REQUEST_COUNTS : 0) |
+           (client->window->lists ? REQUEST_COUNTS : 0) |
            (node == client->window->watch_node ? REQUEST_WATCHES : 0);
 }
 
@@ -249,7 +260,7 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
                       reply_len(&stream->bytes) < FORWARD_RECORD_MAX;
     const bool is_linked = stream->link && stream->link == forward_link(own, node);
     const bool searches = client->window->searches;
-    if (!fits || !is_linked || (searches && !forward_sends_dots(own, node))) return REPLY_REFUSED;
+    if (!fits || !is_linked || (searches && !forward_speaks_0_4(own, node))) return REPLY_REFUSED;
     struct buffer *out = batch_add(own, LINK_REQUESTS, &to, searches ? REQUEST_SEARCH : REQUEST_RUN);
     if (!out) return REPLY_REFUSED;
     if (searches) survivors_write_asked(&client->dots, node, out);
@@ -311,7 +322,7 @@ static void end_stream(struct forward_shard *own, struct forward_client *client,
                        enum reply_state state)
 {
     DCHECK(client->window->awaited & forward_bit(node));
-    DCHECK(client->window->streams[node]->state == REPLY_MORE && state >= REPLY_DONE);
+    DCHECK(client->window->streams[node]->state == REPLY_MORE && reply_is_last(state));
     client->window->streams[node]->state = state;
     client->window->awaited &= ~forward_bit(node);
     if (!client->window->awaited) finish(own, client);
@@ -383,19 +394,32 @@ static void take_summary(const struct forward_shard *own, struct forward_client 
     if (timeout_us) client->relay.timeout_us = timeout_us;
 }
 
-void window_take_reply(struct forward_shard *own, const struct forward_source *source, struct reader *reader)
+/* A client that has stopped sending is taken to be gone once its command blocks, as in Redis. */
+static void note_blocked(struct forward_shard *own, struct forward_client *client, enum reply_state state)
+{
+    struct session *session = client->session;
+    client->relay.is_blocked = true;
+    session_recount(session);
+    if (session->flags & SESSION_PEER_END) clients_close(own->shard, session);
+    client->window->is_idle = state == REPLY_WAITS;
+    if (state != REPLY_OFFER || session->flags & SESSION_CLOSING) return;
+    if (MUTANT(accepted_pop_repeats)) client->window->is_idle = true;
+    window_tell(own, client, REQUEST_ACCEPT);
+}
+
+void window_take_reply(struct forward_shard *own, const struct forward_source *source, enum reply_state state,
+                       struct reader *reader)
 {
     struct forward_client *client = find(own, source);
-    const enum reply_state state = read_byte(reader);
+    const bool needs_offer = state == REPLY_WAITS || state == REPLY_OFFER;
     const struct slice bytes = read_string(reader);
-    reader_require(reader, state <= REPLY_LOST);
-    if (state >= REPLY_DONE) take_summary(own, client, source->node, reader);
+    const int64_t timeout_us = needs_offer ? batch_read_timeout(own, reader) : 0;
+    reader_require(reader, state <= REPLY_OFFER);
+    if (reply_is_last(state)) take_summary(own, client, source->node, reader);
     if (!client || reader->failed) return;
     add_bytes(own, client, source->node, bytes);
-    if (state == REPLY_BLOCKED && client->window->is_parked) {
-        client->relay.is_blocked = true;
-        session_recount(client->session);
-        if (client->session->flags & SESSION_PEER_END) clients_close(own->shard, client->session);
-    }
-    if (state >= REPLY_DONE) end_stream(own, client, source->node, state);
+    if (timeout_us) client->relay.timeout_us = timeout_us;
+    if ((state == REPLY_BLOCKED || needs_offer) && client->window->is_parked)
+        note_blocked(own, client, state);
+    if (reply_is_last(state)) end_stream(own, client, source->node, state);
 }

@@ -62,7 +62,7 @@ static void encode(struct forward_writes writes, uint64_t home_index, struct buf
 void writes_encode(const struct forward_shard *own, const struct forward_client *client, unsigned node,
                    struct buffer *out)
 {
-    if (node == client->window->home_lister) {
+    if (client->window->lists) {
         encode((struct forward_writes){.origin = node}, client->session->home_written, out);
         return;
     }
@@ -76,7 +76,7 @@ void writes_encode_all(const struct forward_shard *own, const struct forward_cli
     const struct session *session = client->session;
     const bool has_own = client->proxy.searches || ((session->told || session->home_written) &&
                                                     !(client->proxy.flags & REQUEST_COUNTS));
-    const bool with_dots = forward_sends_dots(own, client->proxy.source.node);
+    const bool with_dots = forward_speaks_0_4(own, client->proxy.source.node);
     write_byte(out, (client->write_count + has_own) | (with_dots ? REPLY_HAS_DOTS : 0));
     if (has_own) encode(writes_on(own, client, own->self), session->home_written, out);
     if (has_own && with_dots) write_byte(out, survivors_write_own(own, client, out));

@@ -22,11 +22,12 @@
  *            home's lease before its entries. Acknowledgements (LINK_ACK, LINK_SYNCED, LINK_LEASE) and their
  *            requests name positions, so they may overtake anything. All of these messages must be short.
  *  HOME      Entries, copies, and the requests for them. A reply may overtake the entry that it shows, so a
- *            client that reads its node's replica waits for the index in that reply (forward/home_routes.c).
+ *            client that reads its node's replica waits for the index in that reply (forward/listing.c).
  *  COMMANDS  All of transit.h. Libraries come before the commands that call them, a request before its
  *            cancellation, and a change of a hot key before the reply to that write and before the next
  *            HOT_NEWS_ALIVE. Invalidations keep their place among the replies. A move names the index of the
  *            home log that it needs, and a client's writes are awaited by their position.
+ *            A request or reply may overtake the frames of its causes, so it names them (forward/causes.c).
  *  LARGE     Large requests and replies, and what follows them for the same window (forward/forward.h).
  *  TUNNEL    The bytes of other links (tunnel.h).
  *  STREAM    Frames, with the LINK_BACKLOG before them and the gaps between them. Reports, and what refers

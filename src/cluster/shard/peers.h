@@ -191,6 +191,8 @@ struct sources_route {
 bool peers_send_sources(struct shard *shard, const struct sources_route *route,
                         const struct script_sources *sources, uint64_t *sent_id);
 void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t id);
+/* Has each link been given all of them? A request that is sent next is then run after they are merged. */
+bool peers_sources_are_sent(const struct shard *shard);
 void peers_sources_run(struct shard *shard); /* on shard 0, after its visits */
 
 /* ---- stream/shard/wait.c ---- */
@@ -199,6 +201,9 @@ int64_t peers_count_copies(const struct node *node, const struct session *sessio
 void peers_client_waits(struct shard *shard, const struct command_wait *wants);
 void peers_answer_waiters(struct peers_shard *own);
 uint64_t peers_own_position(const struct cluster *cluster); /* of all operations that have ended here */
+/* What clients may have seen here, as far as a peer can get it from this node or its peers. */
+void peers_list_causes(const struct cluster *cluster, struct token *token);
+bool peers_awaits_token(const struct cluster *cluster, const struct token *token); /* some is still to come */
 struct token_entry peers_token_entry(const struct cluster *cluster, uint64_t origin, uint64_t position);
 
 #endif

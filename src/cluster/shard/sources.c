@@ -77,7 +77,11 @@ static void send_all(struct shard *shard)
 
 void peers_sources_changed(struct shard *shard, enum source_kind kind, uint64_t id)
 {
-    if (shard_node(shard)->cluster && !load_is_under_way(shard_node(shard))) send_all(shard);
+    struct cluster *cluster = shard_node(shard)->cluster;
+    if (!cluster || load_is_under_way(shard_node(shard))) return;
+    const uint32_t new_links = atomic_load(&cluster->transit.sources.new_links);
+    send_all(shard);
+    atomic_store(&cluster->transit.sources.served_links, new_links);
 }
 
 /* ---- receiving: shard 0 ---- */
@@ -117,14 +121,14 @@ static void merge_all(struct shard *shard)
     }
 }
 
-static bool has_work(struct shard *shard, uint32_t new_links)
+bool peers_sources_are_sent(const struct shard *shard)
 {
     struct node *node = shard_node(shard);
     const struct transit_sources *state = &node->cluster->transit.sources;
-    if (!inbox_is_empty(&state->inbox) || atomic_load(&state->is_behind)) return true;
-    return new_links != state->served_links &&
-           (atomic_load(&libraries_sources(node, SOURCE_LIBRARY)->version) ||
-            atomic_load(&libraries_sources(node, SOURCE_SCRIPT)->version));
+    const bool has_new_link = atomic_load(&state->new_links) != atomic_load(&state->served_links);
+    if (atomic_load(&state->is_behind)) return false; /* second: it is set before `served_links` */
+    return !has_new_link || (!atomic_load(&libraries_sources(node, SOURCE_LIBRARY)->version) &&
+                             !atomic_load(&libraries_sources(node, SOURCE_SCRIPT)->version));
 }
 
 void peers_sources_run(struct shard *shard)
@@ -132,14 +136,14 @@ void peers_sources_run(struct shard *shard)
     struct peers_shard *own = peers_state(shard);
     struct transit *transit = &own->cluster->transit;
     const uint32_t new_links = atomic_load(&transit->sources.new_links);
-    if (LIKELY(!has_work(shard, new_links))) return;
+    if (LIKELY(inbox_is_empty(&transit->sources.inbox) && peers_sources_are_sent(shard))) return;
     const struct bitmap256 first = {{1}}; /* the sinks commit when a partition is unlocked */
     const bool has_all = !load_is_under_way(shard_node(shard)) && take_everything(shard);
     if (has_all) {
         take_use(shard, &first);
-        transit->sources.served_links = new_links;
         merge_all(shard);
         send_all(shard);
+        atomic_store(&transit->sources.served_links, new_links);
         take_leave_everything(shard, &first);
     }
     const int64_t retry_us = shard_monotonic_us(shard) + RETRY_US;

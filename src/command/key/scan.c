@@ -138,7 +138,7 @@ static uint64_t walk_from(struct command_context *ctx, uint64_t cursor, unsigned
         at <<= 1;
     }
     while (partition < end && (!advanced || (walk->seen < wanted && --turns_left > 0))) {
-        const bool is_visible = command_sees(ctx, partition);
+        const bool is_visible = command_covers(ctx, table);
         if (is_visible) bury_dead(ctx, table);
         at = is_visible ? partition_scan(table, ctx->db, at, show_key, walk) : 0;
         if (at == 0 && table->sibling && is_visible && partition_keys(table->sibling, ctx->db))
@@ -220,7 +220,7 @@ static void reply_live_key(struct command_context *ctx, unsigned first)
     for (unsigned i = 0; i < count && !drawing.seen; i++) {
         struct partition *partition = keyspace_at(ctx->partitions, (first + i) % count);
         uint64_t at = 0;
-        if (!command_sees(ctx, partition->id) || !partition_keys(partition, ctx->db)) continue;
+        if (!command_covers(ctx, partition) || !partition_keys(partition, ctx->db)) continue;
         keyspace_open(ctx->partitions, partition);
         do at = partition_scan(partition, ctx->db, at, draw_key, &drawing);
         while (at);

@@ -379,6 +379,19 @@ static void read_group(struct command_context *ctx, const struct read *read, int
         changes + created + only_new; /* as Redis counts: what is read again is no change */
 }
 
+/* Like read_group() for a blocked client, but it only adds to ctx->stock. */
+static void count_stock(const struct command_context *ctx, const struct read *read,
+                        const struct opened *opened)
+{
+    struct stream_iter iter;
+    struct stream_entry each;
+    uint64_t n = count_late(&opened->entry, opened->group);
+    if (UNLIKELY(read->claims)) n += find_idle(ctx, read, opened);
+    stream_iter_seek(&opened->entry.value, opened->group->last_id, true, &iter);
+    while (n < ctx->stock->most && stream_iter_next(&iter, &each)) n++;
+    ctx->stock->count += read->count == UINT64_MAX ? n > 0 : n; /* without COUNT, one client takes all */
+}
+
 /* ---- both ---- */
 
 /* No stream has anything that was asked for. What "$" is now has to be known when the client is served. */
@@ -386,6 +399,7 @@ static void nothing_yet(struct command_context *ctx, const struct read *read)
 {
     struct command_wait wait = {.first = read->first,
                                 .count = read->streams,
+                                .group = read->by_group ? read->group : 0,
                                 .type = ITEM_STREAM,
                                 .serves_absence = read->by_group,
                                 .timeout_ms = read->timeout_ms};
@@ -473,7 +487,10 @@ static void read_streams(struct command_context *ctx, bool by_group)
     for (int i = 0; i < read.streams; i++) {
         if (!command_holds(ctx, read.first + i)) continue;
         if (read.streams > 1) CHECK(open_stream(ctx, &read, i, &opened));
-        (by_group ? read_group : read_plainly)(ctx, &read, i, &opened, &answer);
+        if (UNLIKELY(ctx->stock != NULL))
+            count_stock(ctx, &read, &opened);
+        else
+            (by_group ? read_group : read_plainly)(ctx, &read, i, &opened, &answer);
     }
     mutate_release(ctx->env);
     if (UNLIKELY(read.claims)) free(read.idle);

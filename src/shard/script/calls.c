@@ -1,4 +1,5 @@
 /* redis.call: checks and runs one command of a script, on the script's stack. */
+#include "shard/home_access.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/script/run.h"
 #include "shard/take_inline.h"
@@ -13,6 +14,7 @@ static bool is_served(const struct shard *shard, const struct command *command, 
 {
     const bool spans = (command->route == COMMAND_ROUTE_ALL || command->route == COMMAND_ROUTE_SCAN) &&
                        command->categories & COMMAND_CATEGORY_KEYSPACE;
+    if (home_has_everything(shard->ctx.home_keys) && command_lists_keys(command)) return true;
     if (spans) return shard->config.cluster_enabled || bitmap_covers(*shard->ctx.served, bitmap_all());
     return dispatch_is_served(shard, command, argv, argc);
 }
@@ -128,7 +130,7 @@ static void find_keys(struct shard *shard, struct command_context *ctx)
         keyspace_open(ctx->partitions, ctx->partition);
         return;
     }
-    ctx->visible = ctx->served;
+    ctx->visible = home_visible(ctx);
     if (command->route == COMMAND_ROUTE_SCAN) {
         eval->touched = bitmap_all(); /* it may walk further than dispatch_partitions estimates */
         ctx->scan_partitions = dispatch_scannable(&eval->touched, ctx->argv);

@@ -9,7 +9,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import end, number, random_write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import ALWAYS, homed, insist, others, start_again, wait_home, wait_said, wait_voters  # noqa: E402
+from homes import ALWAYS, homed, insist, local_size, others, start_again, wait_home, wait_said, wait_voters  # noqa: E402
 from queries import fails  # noqa: E402
 import web  # noqa: E402
 
@@ -62,7 +62,7 @@ def a_deposed_home_fetches_only_the_keys_that_it_has_changed(t):
             old, new = diverge(cluster, tail, rng)
             if restarts:
                 cluster.call(old, 'WAITAOF', 1, 0, 0)
-                cluster.call(old, 'DBSIZE')     # its reply waits for the disk
+                cluster.call(old, 'DEBUG', 'DIGEST')    # its reply waits for the disk
                 cluster.nodes[old].kill()
                 start_again(cluster.nodes[old])
             before, bytes_before = taken(cluster, old), cluster.network.bytes_to(old)
@@ -116,7 +116,7 @@ def a_follower_keeps_its_keys_and_its_vote_until_its_copy_is_whole(t):
         wait_until(lambda: staged_files(s), 60, 'its copy is under way', 0.005)
         cluster.network.isolate(node)
         for _ in 'before a crash', 'and after it':
-            equal((s.conn()('DBSIZE'), s.info()['cluster_home_voter']), (10, '1'))
+            equal((local_size(s), s.info()['cluster_home_voter']), (10, '1'))
             s.kill()
             cluster.network.close_cut_links()
             start_again(s)
@@ -140,7 +140,7 @@ def a_follower_that_lacks_a_write_says_so_to_its_writer(t):
         c = cluster.nodes[node].conn()
         c('SET', 'h:mine', 1)
         for words in ('KEYS', 'h:m*'), ('SCAN', 0), ('DBSIZE',):
-            fails(c.call(*words), 'CLUSTERDOWN', "has not received this connection's writes")
+            fails(c.call(*words), 'CLUSTERDOWN', 'has not received')
         cluster.network.rates.clear()
         wait_same(cluster)
         equal(c('KEYS', 'h:m*'), [b'h:mine'])
@@ -162,7 +162,7 @@ def a_follower_without_room_for_a_copy_says_so(t):
         fill(cluster.nodes[home], 100, 'b')
         cluster.network.heal()
         wait_said(s, b'cannot take a copy of the home keys: maxmemory has no room')
-        equal(s.conn()('DBSIZE'), 10)
+        equal(local_size(s), 10)
         s.conn()('CONFIG', 'SET', 'maxmemory', 0)
         wait_same(cluster)
 

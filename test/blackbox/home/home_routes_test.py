@@ -8,8 +8,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
-from placement import holders, wait_awaited, wait_placed  # noqa: E402
+from homes import homed, insist, local_size, others, wait_home, wait_voters  # noqa: E402
+from placement import holders, wait_awaited, wait_blocked, wait_placed  # noqa: E402
 from queries import OK, fails  # noqa: E402
 import resp  # noqa: E402
 import web  # noqa: E402
@@ -51,6 +51,8 @@ SORTED_POPS = [('BZPOPMIN', 'h:z1', 0), ('BZPOPMAX', 'h:z2', 0), ('BZMPOP', 0, 1
 POPS = [*LIST_POPS, *SORTED_POPS, ('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 1, 'BLOCK', 0, 'STREAMS', 'h:s', '>')]
 LISTS = ['h:l%d' % (i + 1) for i in range(len(LIST_POPS))]
 SORTED_SETS = ['h:z%d' % (i + 1) for i in range(len(SORTED_POPS))]
+TWO_EACH = [*[('RPUSH', key, 'a', 'b') for key in LISTS], *[('ZADD', key, 1, 'a', 2, 'b') for key in SORTED_SETS],
+            ('XADD', 'h:s', 1, 'f', 'a'), ('XADD', 'h:s', 2, 'f', 'b')]
 
 
 def block_all(cluster, node):
@@ -59,14 +61,8 @@ def block_all(cluster, node):
     conns = [cluster.nodes[node].conn() for _ in POPS]
     for c, words in zip(conns, POPS):
         c.send([words])
-    wait_awaited(cluster, wait_home(cluster), len(POPS))
+    wait_blocked(cluster, node, len(POPS))
     return conns
-
-
-def offer_two_each(cluster, node):
-    cluster.nodes[node].conn().pipeline([
-        *[('RPUSH', key, 'a', 'b') for key in LISTS], *[('ZADD', key, 1, 'a', 2, 'b') for key in SORTED_SETS],
-        ('XADD', 'h:s', 1, 'f', 'a'), ('XADD', 'h:s', 2, 'f', 'b')])
 
 
 def check_each_took_one(cluster, node):
@@ -86,15 +82,21 @@ def is_disconnected(c):
 
 @suite.test
 def a_pop_whose_reply_is_lost_is_not_repeated(t):
-    with homed(t, 3) as cluster:
+    """The offers are accepted, and the pops run only when the link is cut."""
+    with homed(t, 3, '--shards', 1) as cluster:
         home = wait_home(cluster)
         entry = others(cluster, home)[0]
         poppers, reader = block_all(cluster, entry), cluster.nodes[entry].conn()
         reader.send([('XREAD', 'BLOCK', 0, 'STREAMS', 'h:read', 0)])
         wait_awaited(cluster, home, len(POPS) + 1)
-        cluster.network.cut(home, entry)
-        offer_two_each(cluster, home)
+        cluster.network.cut(entry, home, both=False)
+        cluster.nodes[home].conn().pipeline(TWO_EACH)
+        cluster.call(home, 'SET', 'h:last', 1)
+        wait_until(lambda: local_size(cluster.nodes[entry]) == len(POPS) + 1, 60, 'it has the entries after the offers')
+        cluster.network.cuts = {(home, entry)}
+        wait_awaited(cluster, home, 1)
         cluster.call(home, 'XADD', 'h:read', 1, 'f', 'a')
+        cluster.network.cut(home, entry)
         cluster.network.close_cut_links()
         cluster.network.heal()
         equal([words for c, words in zip(poppers, POPS) if not is_disconnected(c)], [])
@@ -119,7 +121,7 @@ def pops_follow_a_home_that_hands_over_or_stops(t):
         wait_voters(cluster)
         cluster.nodes.pop(second).stop()
         third = wait_home(cluster, but=second)
-        offer_two_each(cluster, third)
+        cluster.nodes[third].conn().pipeline(TWO_EACH)
         for c, words in zip(poppers, POPS):
             true(resp.plain(c.read()) and c('PING') == b'PONG', '%s has its element' % words[0])
         check_each_took_one(cluster, third)
@@ -137,7 +139,7 @@ def overfill(cluster, nodes):
     """Stores 8 MB of home keys, and gives these nodes 6 MB."""
     cluster.nodes[1].conn().pipeline([('SET', 'h:%d' % i, 'x' * 4000) for i in range(2000)])
     for node in nodes:
-        wait_until(lambda node=node: cluster.call(node, 'DBSIZE') == 2000, 60, 'it has all keys')
+        wait_until(lambda node=node: local_size(cluster.nodes[node]) == 2000, 60, 'it has all keys')
     for node in nodes:
         cluster.call(node, 'CONFIG', 'SET', 'maxmemory', '6mb')
 

@@ -10,7 +10,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import random_write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
-from placement import key_on, wait_awaited, wait_blocked, wait_placed  # noqa: E402
+from placement import key_on, wait_blocked, wait_placed  # noqa: E402
 from queries import OK, fails, scan  # noqa: E402
 import resp  # noqa: E402
 
@@ -148,14 +148,14 @@ def a_killed_home_loses_nothing(t):
         blocked.send([('XREAD', 'BLOCK', 0, 'STREAMS', 'h:news', 0)])
         popper = cluster.nodes[second].conn()
         popper.send([('BLPOP', 'h:jobs', 0)])
-        wait_awaited(cluster, home, 2)
+        wait_blocked(cluster, second, 2)
         watcher('WATCH', 'h:n')
         equal(c.pipeline([('INCR', 'h:n')] * 500)[-1], (':', 500))
         cluster.nodes[home].kill()
         equal(insist(cluster.nodes[first], 'GET', 'h:n'), b'500')
         c.pipeline([('RPUSH', 'h:jobs', 'job'), ('XADD', 'h:news', 1, 'f', 'v')])
         equal(resp.plain(blocked.read()), [[b'h:news', [[b'1-0', [b'f', b'v']]]]])
-        equal((popper.sock.recv(1), c('LLEN', 'h:jobs')), (b'', 1), 'a pop that may have run is not repeated')
+        equal((resp.plain(popper.read()), c('LLEN', 'h:jobs')), ([b'h:jobs', b'job'], 0), 'a waiting pop follows')
         equal(resp.plain(watcher.pipeline([('MULTI',), ('INCR', 'h:n'), ('EXEC',)])[-1]), None)
         cluster.nodes[home].start()
         cluster.nodes[wait_voters(cluster)].kill()

@@ -149,7 +149,8 @@ def transactions_scripts_and_users(t):
             equal(plain(c.pipeline([('MULTI',), ('INCR', a), ('EXEC',)])[2]), wanted)
         fails(c.pipeline([('WATCH', a), ('MULTI',), ('INCR', b), ('EXEC',)])[3], 'CROSSSLOT', 'watched')
         equal(plain(c.pipeline([('MULTI',), ('INCR', b), ('EXEC',)])[2]), [1])
-        fails(c.pipeline([('MULTI',), ('INCR', a), ('CLIENT', 'SETNAME', 'x'), ('EXEC',)])[3], 'CROSSSLOT', 'outside')
+        equal(plain(c.pipeline([('MULTI',), ('CLIENT', 'SETNAME', 'x'), ('GET', a), ('CLIENT', 'GETNAME'),
+                                ('EXEC',)])[4]), [b'OK', b'6', b'x'])
         fails(c.call('SUNION', a, b), 'CROSSSLOT')
         fails(c.call('EVAL', 'return 1', 2, a, here), 'CROSSSLOT')
         equal(c('GET', a), b'6')
@@ -265,7 +266,7 @@ def a_holder_dies(t):
         fails(c.read(), 'UNCERTAIN', 'node 2')
         equal(c.read(), (':', 1))
         fails(c.read(), 'TRYAGAIN', 'node 2')
-        fails(blocked.read(), 'UNCERTAIN')
+        fails(blocked.read(), 'CLUSTERDOWN', 'was not run')
         equal(watcher.pipeline([('MULTI',), ('INCR', alive), ('EXEC',)])[2], ('*', None))
         replies = c.pipeline([('SET', dead, 1), ('MGET', alive, dead), ('DBSIZE',), ('GET', alive)])
         for reply in replies[:3]:

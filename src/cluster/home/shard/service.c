@@ -186,6 +186,18 @@ static enum service_reply check_reply(struct shard *shard, struct session *sessi
     return verdict;
 }
 
+struct home_shown home_newest_commit(const struct shard *shard)
+{
+    const struct home_shard *own = home_state(shard);
+    const uint64_t term = atomic_load(&own->shared->leading_term);
+    const struct home_shown commit = {term, atomic_load(&own->shared->committed)};
+    /* A home that has handed over may still answer what it has run, but knows nothing of later writes. */
+    const bool holds_lease = term && judge(own, commit) == SERVICE_REPLY_GOES &&
+                             atomic_load(&own->shared->serves_until_us) != INT64_MAX &&
+                             atomic_load(&own->shared->serving_term) == term;
+    return holds_lease ? commit : (struct home_shown){0};
+}
+
 uint64_t home_nodes_with(const struct shard *shard, uint64_t index)
 {
     const struct home_shared *shared = home_state(shard)->shared;

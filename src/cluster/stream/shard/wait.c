@@ -116,11 +116,38 @@ static void make_token(const struct cluster *cluster, bool is_partial, struct to
     if (own) token->entries[token->count++] = peers_token_entry(cluster, cluster_origin(cluster), own);
 }
 
-static bool is_complete(const struct cluster *cluster, const struct token_entry *entry)
+static uint32_t find_alias(const struct cluster *cluster, uint64_t origin) /* 0: it has none */
 {
     const struct origins *origins = &cluster->crdt.origins;
     uint32_t alias = origins_last_alias(origins);
-    while (alias > 0 && origins_id(origins, alias) != entry->origin) alias--;
+    while (alias > 0 && origins_id(origins, alias) != origin) alias--;
+    return alias;
+}
+
+/* What this node has shown of an absent origin without its causes might not become complete anywhere. */
+void peers_list_causes(const struct cluster *cluster, struct token *token)
+{
+    uint32_t kept = 0;
+    token->count = 0;
+    make_token(cluster, false, token);
+    for (uint32_t i = 0; i < token->count; i++) {
+        struct token_entry entry = token->entries[i];
+        const struct cluster_member *member = &cluster->nodes[origin_node(entry.origin)];
+        const bool is_present =
+            entry.origin == cluster_origin(cluster) ||
+            (atomic_load(&member->is_linked) && atomic_load(&member->origin) == entry.origin);
+        const uint64_t most =
+            is_present ? UINT64_MAX
+                       : atomic_load(&cluster->positions[find_alias(cluster, entry.origin)].complete);
+        if (entry.position > most) entry.position = most;
+        if (entry.position) token->entries[kept++] = entry;
+    }
+    token->count = kept;
+}
+
+static bool is_complete(const struct cluster *cluster, const struct token_entry *entry)
+{
+    const uint32_t alias = find_alias(cluster, entry->origin);
     return alias == cluster->crdt.self || atomic_load(&cluster->positions[alias].complete) >= entry->position;
 }
 
@@ -138,6 +165,11 @@ static enum token_state judge(const struct cluster *cluster, const struct token_
         state = TOKEN_GONE;
     }
     return state;
+}
+
+bool peers_awaits_token(const struct cluster *cluster, const struct token *token)
+{
+    return judge(cluster, token->entries, token->count) == TOKEN_AWAITED;
 }
 
 /* ---- commands ---- */

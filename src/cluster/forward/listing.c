@@ -1,0 +1,48 @@
+/* KEYS, SCAN, DBSIZE and RANDOMKEY on a node that is not the home, if there may be ordinary keys too.
+ *
+ * They read this node's replica of the home keys. First it asks the home what that has committed, and waits
+ * until it has applied so much. Without a home it lists what it has, so that ordinary keys stay listable. But
+ * a former home leaves its home keys out while it cannot tell that they are all committed.
+ *
+ * Tests: test/blackbox/home/home_listing_test.py. */
+#include "cluster/forward/internal.h"
+
+#define BEHIND_US 3000000 /* so long a listing waits for entries */
+
+bool listing_hides_home(const struct forward_shard *own)
+{
+    const struct home_shared *home = &own->cluster->home;
+    if (LIKELY(!own->home_keys) || own->home == own->self || forward_can_ask(own, own->home)) return false;
+    const uint64_t term = atomic_load(&home->applied_term);
+    if (home_of_term(term) != own->self || atomic_load(&home->voters) == forward_bit(own->self)) return false;
+    /* After a restart, it does not know what it had committed. */
+    return atomic_load(&home->commit_term) != term ||
+           atomic_load(&home->committed) < atomic_load(&home->index);
+}
+
+/* An entry of an earlier term may have the same index, and never have been committed. */
+static bool has_applied(const struct home_shared *home, struct home_shown commit)
+{
+    return atomic_load(&home->applied_term) >= commit.term && atomic_load(&home->applied) >= commit.index;
+}
+
+/* False: the home has not said yet what it has committed. */
+static bool ask_home(struct forward_shard *own, struct forward_client *client)
+{
+    if (!client->listing.number) client->listing = syncs_begin(own);
+    if (!syncs_has_answered(own, own->home, client->listing)) return false;
+    client->listed_commit = own->syncs[own->home].commit;
+    client->listing = (struct forward_round){.began_us = shard_monotonic_us(own->shard)};
+    return client->listed_commit.term != 0; /* otherwise this node is about to learn of another home */
+}
+
+enum listing_state listing_prepare(struct forward_shard *own, struct forward_client *client)
+{
+    /* The next home usually comes soon, and a SCAN should not miss keys meanwhile. */
+    if (shard_context(own->shard)->hides_home && !forward_is_stuck(own, client, true)) return LISTING_WAITS;
+    if (!forward_can_ask(own, own->home)) return LISTING_MAY_RUN;
+    if (!client->listed_commit.term && !ask_home(own, client)) return LISTING_WAITS;
+    if (has_applied(&own->cluster->home, client->listed_commit)) return LISTING_MAY_RUN;
+    const bool gives_up = shard_monotonic_us(own->shard) > client->listing.began_us + BEHIND_US;
+    return gives_up ? LISTING_IS_BEHIND : LISTING_WAITS;
+}

@@ -1,0 +1,83 @@
+/* Round trips that need no proxy. An answer to REQUEST_SYNC shows three things:
+ *
+ *  - The node has merged the scripts and functions that this one had before (shard/sources.c; for code.c).
+ *  - If it is the home, how much it had committed when the request came (for listing.c).
+ *  - Under causal order, this node has all that the other had shown by then (for causes.c).
+ *
+ * Rounds are numbered for the whole node, and an answer also counts for all lower numbers. So a shard sends
+ * at most one request to a node in an iteration, however many clients wait, and a client may change its
+ * shard. */
+#include "cluster/forward/internal.h"
+
+struct forward_round syncs_begin(const struct forward_shard *own)
+{
+    return (struct forward_round){atomic_fetch_add(&own->transit->last_client_id, 1) + 1,
+                                  shard_monotonic_us(own->shard)};
+}
+
+bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward_round round)
+{
+    const struct forward_sync *sync = &own->syncs[node];
+    DCHECK(round.number && node != own->self);
+    if (sync->answered >= round.number) return true;
+    if (sync->asked < round.number || sync->link != forward_link(own, node))
+        own->sync_nodes |= forward_bit(node);
+    forward_retry_in(own, FORWARD_SOON_US);
+    return false;
+}
+
+bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed)
+{
+    const uint64_t voters = own->home ? atomic_load(&own->cluster->home.voters) : 0;
+    const int64_t waited_us = shard_monotonic_us(own->shard) - round.began_us;
+    uint64_t answered = forward_bit(own->self);
+    uint64_t awaited = 0;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        if (!forward_can_ask(own, node)) continue;
+        if (syncs_has_answered(own, node, round)) {
+            answered |= forward_bit(node);
+            continue;
+        }
+        awaited |= forward_bit(node);
+        if (waited_us < forward_answer_us(own, node)) needed |= forward_bit(node);
+    }
+    if (2 * __builtin_popcountll(answered & voters) <= __builtin_popcountll(voters)) needed |= voters;
+    return !(awaited & needed);
+}
+
+void syncs_send(struct forward_shard *own)
+{
+    const uint64_t nodes = own->sync_nodes;
+    own->sync_nodes = 0; /* what waits asks again */
+    if (!peers_sources_are_sent(own->shard)) return;
+    const uint64_t number = syncs_begin(own).number;
+    for (uint64_t left = nodes; left; left &= left - 1) {
+        const unsigned node = forward_first(left);
+        const struct forward_source to = {node, own->lane, forward_link(own, node), number, false};
+        if (!forward_can_ask(own, node) || !batch_add(own, LINK_REQUESTS, &to, REQUEST_SYNC)) continue;
+        own->syncs[node].link = to.link;
+        own->syncs[node].asked = number;
+    }
+}
+
+void syncs_answer(struct forward_shard *own, const struct forward_source *source)
+{
+    const struct home_shown commit = home_newest_commit(own->shard);
+    struct buffer *out = batch_add(own, LINK_REPLIES, source, REPLY_SYNC);
+    if (!out) return;
+    write_word(out, commit.term);
+    write_varint(out, commit.index);
+}
+
+void syncs_take_answer(struct forward_shard *own, const struct forward_source *source, struct reader *reader)
+{
+    struct forward_sync *sync = &own->syncs[source->node];
+    struct home_shown commit;
+    commit.term = read_word(reader);
+    commit.index = read_varint(reader);
+    reader_require(reader, !commit.term || home_of_term(commit.term) == source->node);
+    if (reader->failed || source->id <= sync->answered) return;
+    sync->answered = source->id;
+    sync->commit = commit;
+    forward_retry_in(own, 0);
+}
