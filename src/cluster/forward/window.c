@@ -402,9 +402,7 @@ static void note_blocked(struct forward_shard *own, struct forward_client *clien
     session_recount(session);
     if (session->flags & SESSION_PEER_END) clients_close(own->shard, session);
     client->window->is_idle = state == REPLY_WAITS;
-    if (state != REPLY_OFFER || session->flags & SESSION_CLOSING) return;
-    if (MUTANT(accepted_pop_repeats)) client->window->is_idle = true;
-    window_tell(own, client, REQUEST_ACCEPT);
+    if (state == REPLY_OFFER && !(session->flags & SESSION_CLOSING)) window_tell(own, client, REQUEST_ACCEPT);
 }
 
 void window_take_reply(struct forward_shard *own, const struct forward_source *source, enum reply_state state,

@@ -37,9 +37,9 @@ def a_replica_is_read_once_it_is_current(t):
         c.pipeline([('SET', 'h:kept', 1), ('SET', 'plain', 1)])
         reader.send([('KEYS', 'h:*')])
         select.select([reader.sock], [], [], 0.2)   # a stale reply would come now
+        has_lost_home = cluster.info(behind)['cluster_home'] == '0'     # on a slow machine
         cluster.network.heal()
-        reply = plain(reader.read())
-        true(reply == [b'h:kept'] or cluster.info(behind)['cluster_home'] == '0', 'it waits while it knows a home')
+        true(plain(reader.read()) == [b'h:kept'] or has_lost_home, 'it waits while it knows a home')
 
         home = wait_home(cluster)
         c, index = cluster.nodes[home].conn(), number(cluster, home, 'home_index')
@@ -49,7 +49,8 @@ def a_replica_is_read_once_it_is_current(t):
         wait_until(lambda: number(cluster, home, 'home_index') > index, 60, 'the write has run')
         wait_until(lambda: cluster.info(home)['cluster_home'] == '0', 60, 'the lease has ended')
         c = cluster.nodes[home].conn()
-        equal((c('KEYS', '*'), c('DBSIZE'), c('RANDOMKEY'), scan(c, 'COUNT', 1000)), ([b'plain'], 1, b'plain', [b'plain']))
+        equal((c('KEYS', '*'), c('DBSIZE'), c('RANDOMKEY')), ([b'plain'], 1, b'plain'))
+        equal(scan(c, 'COUNT', 1000), [b'plain'])
         wait_home(cluster, others(cluster, home), but=home)
         cluster.network.heal()
         wait_home(cluster)
