@@ -428,7 +428,21 @@ static bool applies(const struct plan *plan)
     return plan->settings.home;
 }
 
+static void on_ordered(void *context, const struct bitmap256 *partitions, uint64_t index)
+{
+    const struct process *process = context;
+    const char *tag = apps_shared_tag(process->run, 0);
+    if (bitmap_has(partitions, partition_of_key((struct slice){tag, strlen(tag)})))
+        types_end_operation(process, index);
+}
+
+static void on_launch(struct process *process, struct node_host *host)
+{
+    host->ordered = on_ordered;
+}
+
 const struct checker home_checker = {.applies = applies,
+                                     .on_launch = on_launch,
                                      .state_bytes = sizeof(struct home_watch),
                                      .on_process = on_process,
                                      .on_command = on_command,
