@@ -95,7 +95,8 @@ static void replay_steps(const struct step *steps, size_t count, bool looks_ahea
         partitions[p] = &ordinary[p];
     }
     for (unsigned first = 0; first < PARTITION_COUNT; first += PARTITION_COUNT / 2) {
-        const struct home_replay_place place = {partitions, first, first + PARTITION_COUNT / 2};
+        const struct home_replay_place place = {
+            .partitions = partitions, .first = first, .end = first + PARTITION_COUNT / 2};
         struct home_replay replay = {.end = looks_ahead ? find_end(steps, count) : (struct home_end){0}};
         for (size_t i = 0; i < count; i++) {
             struct buffer body = {0};
