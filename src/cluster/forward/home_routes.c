@@ -11,7 +11,8 @@ static bool belongs_to_home(const struct forward_shard *own, const struct sessio
 {
     if (!home_has_everything(own->home_keys) || session->spares_home || peers_redirects(session))
         return false;
-    return use & HOME_LISTED ||
+    /* Without that topology, keys stay listable while there is no home, as in earlier releases. */
+    return (use & HOME_LISTED && shard_config(own->shard)->topology == CONFIG_TOPOLOGY_CONSISTENT) ||
            (use & HOME_CODE && !(session->flags & SESSION_PROXY) && forward_can_ask(own, own->home));
 }
 

@@ -58,9 +58,15 @@ def a_replica_is_read_once_it_is_current(t):
 
 
 @suite.test
-def with_all_keys_at_home_a_scan_outlasts_the_home(t):
+def holders_list_the_home_keys_of_their_partitions(t):
     with homed(t, 3, '--cluster-replication-factor', 1, keys='*') as cluster:
         wait_placed(cluster, 1)
+        check_listings(cluster)
+
+
+@suite.test
+def with_all_keys_at_home_a_scan_outlasts_the_home(t):
+    with homed(t, 3, '--topology', 'consistent', keys='*') as cluster:
         check_listings(cluster)
         keys = {b'k%d' % i for i in range(3000)}
         c = cluster.nodes[1].conn()

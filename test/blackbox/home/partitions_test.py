@@ -158,6 +158,8 @@ def a_backup_and_a_start_after_a_copy_need_the_memory_once(t):
         fill(cluster.nodes[home], 'b')
         start_again(follower)
         wait_until(lambda: number(cluster, node, 'home_copies_taken'), 60, 'it has taken a copy')
+        # A start holds the end of the WAL in memory, as far as no later block says that it was synced.
+        follower.conn().pipeline([('SET', 'last', 1), ('WAITAOF', 1, 0, 0), ('SET', 'last', 2)])
         wanted = wait_same(cluster)
         end(follower)
         start_again(follower)
