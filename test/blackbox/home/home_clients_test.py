@@ -104,6 +104,9 @@ def a_change_that_is_undone_has_no_event(t):
         cluster.network.close_cut_links()
         cluster.network.heal()
         wait_voters(cluster)
+        # A write that reached a node only with its patch would have no event there, and close the subscriber.
+        wait_until(lambda: len({cluster.call(node, 'DEBUG', 'DIGEST') for node in cluster.nodes}) == 1, 60,
+                   'the write is undone')
         insist(cluster.nodes[near], 'SET', 'h:last', 1)
         equal([heard_until(listener, b'h:last') for listener in listeners], [[[b'__keyevent@0__:set', b'h:last']]] * 5)
 
