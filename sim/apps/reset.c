@@ -6,6 +6,7 @@
 #include "sim/apps/reset.h"
 
 #include "base/crc.h"
+#include "sim/apps/backups/backups.h"
 #include "sim/apps/placement/placement.h"
 
 #define TRIES    12
@@ -117,6 +118,7 @@ static void check_again(struct run *run)
 /* A reset that meets the expiry of another key may be dropped, like any concurrent write. So it may take several. */
 static void at_rest(struct run *run)
 {
+    backups_await(run); /* they are judged by what this round has evicted */
     reset_of(run)->is_under_way = true;
     for (int tries = 0; run->plan.is_cluster; tries++) {
         const int evicted = reset_evicted(run, "");

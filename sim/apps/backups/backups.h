@@ -81,6 +81,9 @@ void backup_pairs_tick(struct backup *backup);
 void backup_pairs_note_sources(struct backup *backup); /* whenever the node's map may have changed */
 void backup_pairs_note_command(struct process *process, const struct executed *x);
 
+/* ---- operator.c ---- */
+void backups_await(struct run *run); /* the end of those that are under way; also in a run without any */
+
 /* ---- judge.c ---- */
 void backup_judge(struct backup *backup, struct slice file);
 

@@ -217,9 +217,15 @@ static void demand_backup(struct process *process)
     while (!apps_are_idle(run)) run_wait(run, 10);
 }
 
+void backups_await(struct run *run)
+{
+    if (!run->plan.settings.backups) return;
+    FOR_RUNNING(process, run) await_end(process);
+}
+
 static void at_rest(struct run *run)
 {
-    FOR_RUNNING(process, run) await_end(process);
+    backups_await(run);
     backup_keys_settle(run);
     struct process *process = apps_draw_node(run);
     /* Another node need not be waited for. */
