@@ -58,6 +58,10 @@ void acks_add_facts(struct cluster_thread *t, struct lease_facts *facts)
     if (is_stopping != (atomic_load(&home->stop_letters) != 0))
         atomic_store(&home->stop_letters, is_stopping ? atomic_load(&home->letters_sent) + 1 : 0);
 
+    /* It acknowledges only what it has, and the WAL has synced only what the shards have given to it. */
+    DCHECK(!disk->held.term ||
+           (disk->held.group == newest->group && !home_mark_is_before(newest, &disk->held)));
+    DCHECK(disk->synced.serial <= pair.newest.serial);
     facts->held = index_in(newest, &disk->held);
     facts->stored = syncs ? index_in(newest, &disk->synced.mark) : newest->index;
 }

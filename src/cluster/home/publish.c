@@ -14,6 +14,7 @@ void home_publish_commit(struct cluster_thread *t)
     const bool leads = home_is_leading(status) && status->term == term;
     const uint64_t committed = leads ? status->committed : 0;
     DCHECK(committed <= own->ring.newest.index && atomic_load(&home->commit_term) == term);
+    DCHECK(!committed || own->ring.newest.term == term);    /* only by an entry of its own term */
     int64_t until_us = leads ? status->serves_until_us : 0; /* stepping down releases the followers */
     if (own->writer == WRITER_CLOSED_IN_TIME) until_us = INT64_MAX;
     if (leads && committed <= atomic_load(&home->committed) &&

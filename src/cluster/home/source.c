@@ -144,6 +144,7 @@ static bool take_part(struct cluster_thread *t, struct reader *reader)
     reader_require(reader, t->home->source.state >= SOURCE_FILLS);
     if (reader->failed) return true;
     if (t->home->source.state != SOURCE_FILLS) return stage_add(t, records);
+    DCHECK(!t->home->ring.newest.term); /* E4: it has nothing to lose */
     struct home_letter *letter = home_letter_create(HOME_COPY_PART, records, SLICE(""));
     if (letter) home_post(t, letter);
     return letter != NULL;

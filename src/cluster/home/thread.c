@@ -161,6 +161,8 @@ static void open_writer(struct cluster_thread *t)
                                    status->voters == newest->voters ? newest->voters_index
                                                                     : newest->index + 1};
     DCHECK(!own->writer_term && home_of_term(status->term) == t->shared->node);
+    DCHECK(disk_lets_speak(t));                      /* E5 */
+    DCHECK(!atomic_load(&home->store->writer_term)); /* E2 */
     if (atomic_load(&home->commit_term) != status->term) {
         atomic_store(&home->commit_term, 0);
         atomic_store(&home->committed, 0);

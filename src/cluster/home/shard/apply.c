@@ -48,6 +48,8 @@ static bool apply_entry(struct home_shard *own, struct slice bytes)
     const struct bitmap256 changed = home_records_partitions(is_sound ? entry.records : SLICE(""));
     const struct home_share share = all_siblings(own);
     if (!home_lock_siblings(own, changed)) return false;
+    /* E1: an entry follows the one before it. Only the end of a copy or patch finds no mark. */
+    DCHECK(!is_sound || !own->store->mark.term || entry.mark.index == own->store->mark.index + 1);
     if (is_sound && home_records_apply(&share, entry.records) == APPLY_DONE &&
         home_entry_apply_head(own->store, &entry))
         log_entry(own, &entry, bytes);
@@ -66,12 +68,10 @@ static bool begin_copy(struct home_shard *own, uint64_t next_group)
     if (!is_blank) home_orphans_keep(own, next_group);
     home_copy_cancel(own->shared->work, UINT64_MAX);
     own->shared->work->is_broken = false;
-    if (!MUTANT(home_copy_keeps_old_keys)) {
-        own->store->is_switching = own->store->mark.term != 0;
-        own->store->mark = (struct home_mark){0};
-        home_share_clear(&share);
-        home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
-    }
+    own->store->is_switching = own->store->mark.term != 0;
+    own->store->mark = (struct home_mark){0};
+    if (!MUTANT(home_copy_keeps_old_keys)) home_share_clear(&share);
+    home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
     home_unlock_siblings(own, changed);
     return true;
 }

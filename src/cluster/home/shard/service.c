@@ -107,6 +107,7 @@ static enum service_reply judge(const struct home_shard *own, struct home_shown 
                          atomic_load(&shared->committed) >= shown.index &&
                          io_monotonic_us(shard_io(own->shard)) < atomic_load(&shared->serves_until_us) &&
                          atomic_load(&shared->commit_term) == shown.term;
+    DCHECK(home_of_term(shown.term) == shard_node(own->shard)->cluster->node); /* it has run here */
     if (is_safe) return SERVICE_REPLY_GOES;
     return may_come ? SERVICE_REPLY_WAITS : SERVICE_REPLY_IS_LOST;
 }
