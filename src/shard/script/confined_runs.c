@@ -5,8 +5,8 @@
  * names and texts that it has found to be confined while it held all partitions. A hint only decides which
  * locks are tried first.
  *
- * Home keys are not in the partitions of their slots, so only runs that cannot use one are confined. A shard
- * keeps its patterns for as long as a paused script holds locks.
+ * A run that may use both home keys and others is not confined: only its keys say where it has to run. A
+ * shard keeps its patterns for as long as a paused script holds locks.
  *
  * Tests: test/blackbox/scripting/confined_scripts_test.py, and the simulator's bank. */
 #include "base/hash.h"
@@ -22,8 +22,9 @@ static bool may_confine(const struct shard *shard)
     return !shard->alone && !shard->config.rename_count;
 }
 
-static bool has_ordinary_keys(const struct shard *shard, const struct slice *argv, int64_t key_count)
+static bool has_one_kind_of_keys(const struct shard *shard, const struct slice *argv, int64_t key_count)
 {
+    if (home_has_everything(shard->ctx.home_keys)) return key_count > 0;
     for (int64_t i = 0; shard->ctx.home_keys && i < key_count; i++)
         if (!command_goes_by_slot(&shard->ctx, argv[EVAL_FIRST_KEY + i])) return false;
     return key_count > 0;
@@ -42,8 +43,10 @@ static bool is_confined(const struct shard *shard, enum script_reach reach, cons
                         int64_t key_count)
 {
     if (reach != SCRIPT_IS_CONFINED_BY_TAGS) return reach == SCRIPT_IS_CONFINED;
+    const struct home_keys *patterns =
+        home_has_everything(shard->ctx.home_keys) ? NULL : shard->ctx.home_keys;
     for (const struct slice *key = argv + EVAL_FIRST_KEY; key < argv + EVAL_FIRST_KEY + key_count; key++)
-        if (!has_hash_tag(*key) || !home_spares_prefix(shard->ctx.home_keys, *key)) return false;
+        if (!has_hash_tag(*key) || !home_spares_prefix(patterns, *key)) return false;
     return true;
 }
 
@@ -74,7 +77,7 @@ static void add_hint(struct eval *eval, struct slice script)
 
 void eval_note_script(const struct command_context *ctx, struct script *script, int key_count)
 {
-    if (!may_confine(ctx->shard) || !has_ordinary_keys(ctx->shard, ctx->argv, key_count)) return;
+    if (!may_confine(ctx->shard) || !has_one_kind_of_keys(ctx->shard, ctx->argv, key_count)) return;
     const struct slice code = {script->text + script->code_at, script->len - script->code_at};
     if (script->reach == SCRIPT_HAS_RUN) script->reach = (uint8_t)script_find_reach(code);
     if (script->reach == SCRIPT_IS_NEW) script->reach = SCRIPT_HAS_RUN;
@@ -84,7 +87,7 @@ void eval_note_script(const struct command_context *ctx, struct script *script, 
 
 void eval_note_function(const struct command_context *ctx, struct script_function *function, int key_count)
 {
-    if (!may_confine(ctx->shard) || !has_ordinary_keys(ctx->shard, ctx->argv, key_count)) return;
+    if (!may_confine(ctx->shard) || !has_one_kind_of_keys(ctx->shard, ctx->argv, key_count)) return;
     if (!functions_may_run_copies(ctx->shard->node)) return;
     if (function->reach == SCRIPT_IS_NEW) functions_find_reach(ctx->shard, function);
     if (is_confined(ctx->shard, function->reach, ctx->argv, key_count))
@@ -131,20 +134,24 @@ enum eval_locks eval_lock_keys(struct shard *shard, struct session *session, con
     int64_t key_count;
     if (!eval) return EVAL_NEEDS_ALL;
     if (eval->session == session) return eval_is_confined(eval) ? EVAL_HAS_KEYS : EVAL_NEEDS_ALL;
-    if (session->gathers_all || !request->staged || !may_confine(shard)) return EVAL_NEEDS_ALL;
+    const bool is_at_home = home_has_everything(shard->ctx.home_keys); /* such keys are not staged */
+    if (session->gathers_all || !(request->staged || is_at_home) || !may_confine(shard))
+        return EVAL_NEEDS_ALL;
     uint64_t *hint = find_hint(eval, hint_of(argv[1]));
     if (!hint || !number_parse_i64(argv[2].ptr, argv[2].len, &key_count) ||
-        key_count > request->argc - EVAL_FIRST_KEY || !has_ordinary_keys(shard, argv, key_count))
+        key_count > request->argc - EVAL_FIRST_KEY || !has_one_kind_of_keys(shard, argv, key_count))
         return EVAL_NEEDS_ALL;
     if (eval->session) {
         wait_for_paused_script(shard, session);
         return EVAL_WAITS;
     }
     struct bitmap256 partitions = {0};
-    bitmap_add(&partitions, request->partition);
-    for (int64_t i = 1; i < key_count; i++)
+    if (request->staged) bitmap_add(&partitions, request->partition);
+    for (int64_t i = request->staged; i < key_count; i++)
         bitmap_add(&partitions, partition_of_key(argv[EVAL_FIRST_KEY + i]));
     if (!wait_take(shard, session, &partitions)) return EVAL_WAITS;
+    if (is_at_home && !atomic_load(&home_store_in(shard->node->partitions)->is_open))
+        return EVAL_NEEDS_ALL; /* it is then routed again */
     if (request->command->handler == cmd_fcall
             ? confine_function(shard, argv, key_count)
             : confine_script(shard, request->command->handler == cmd_eval, argv, key_count))

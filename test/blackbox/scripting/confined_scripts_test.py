@@ -174,6 +174,21 @@ def those_on_ordinary_keys_stay_confined_beside_home_patterns(t):
 
 
 @suite.test
+def they_are_confined_if_all_keys_are_home_keys(t):
+    s, (spinner, c) = spread(t, 2, args=[*member_args(1), '--cluster-home-keys', '*'])
+    insist(s, 'EXISTS', 'h:')
+    calls = [('FCALL', 'limit', 2, 'a', 'b'), ('EVAL', "return redis.call('INCR', KEYS[1] .. ':n')", 1, '{a}')]
+    c.pipeline(calls * 3)
+    spinner('FCALL', 'spin', 1, 'held')
+    spinner.send([('FCALL', 'spin', 1, 'held', 'read')])
+    await_pause(c, 'SCRIPT')
+    c.pipeline(calls)
+    equal(c('MGET', 'a', 'b', '{a}:n'), [b'4'] * 3)
+    c('FUNCTION', 'KILL')
+    true(is_error(spinner.read(), b'ERR Script killed by user'), 'it was killed')
+
+
+@suite.test
 def endless_scripts_are_killed_one_by_one(t):
     _, (first, second, c) = spread(t, 3)
     names = [warmed(own, SPIN, 1, 'a') for own in (first, second)]
