@@ -117,12 +117,12 @@ static inline bool command_lists_keys(const struct command *command)
            command->categories & COMMAND_CATEGORY_KEYSPACE && !(command->flags & COMMAND_WRITE);
 }
 
-/* Does a command on all keys cover this partition? */
+/* Does a command on all keys cover this partition? Where several nodes share such a command, the one with
+ * HOME_PARTITION covers all home keys. */
 static inline bool command_covers(const struct command_context *ctx, const struct partition *partition)
 {
-    if (UNLIKELY(ctx->hides_home) && partition->has_one_writer && command_lists_keys(ctx->command))
-        return false;
-    return command_sees(ctx, partition->id);
+    if (!partition->has_one_writer) return command_sees(ctx, partition->id);
+    return command_sees(ctx, HOME_PARTITION) && !(ctx->hides_home && command_lists_keys(ctx->command));
 }
 
 /* Opens the first partition from this index on that a command on all keys covers. NULL: there is none. */

@@ -38,10 +38,12 @@ static void scan_partitions(const struct shard *shard, uint8_t db, const struct 
         if (slice_is_word(argv[i], "COUNT")) number_parse_i64(argv[i + 1].ptr, argv[i + 1].len, &count);
     for (unsigned p = cursor & (PARTITION_COUNT - 1); p < PARTITION_COUNT; p++) {
         bitmap_add(out, p);
-        KEYSPACE_EACH_IN(partition, shard->node->partitions, p, p + 1)
-            count -= (int64_t)partition_seems_to_have(partition, db);
-        if (count <= 0) break;
+        count -= (int64_t)partition_seems_to_have(shard->node->partitions[p], db);
+        if (count <= 0 && p != HOME_PARTITION) return;
     }
+    /* The home keys follow, and are under all locks. */
+    struct partition *const *partitions = shard->node->partitions;
+    if (partitions[0]->sibling && home_store_has_keys(home_store_in(partitions), false)) *out = bitmap_all();
 }
 
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv)
@@ -50,7 +52,7 @@ uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *ar
     command_parse_cursor(argv[1], &cursor);
     unsigned first = cursor & (PARTITION_COUNT - 1), end = first;
     while (end < PARTITION_COUNT && bitmap_has(held, end)) end++;
-    return (uint16_t)(end - first);
+    return (uint16_t)((bitmap_covers(*held, bitmap_all()) ? KEYSPACE_PARTITIONS_MAX : end) - first);
 }
 
 /* Of the channels that a command names: a subcommand's name comes first. Without any: of all that its session

@@ -242,7 +242,7 @@ bool wait_forget(struct shard *shard, struct session *session);
 /* It waits, and not in SAVE: for a client that is a slow command, and what was sent behind it runs. */
 bool wait_ends_with_client(const struct session *session);
 
-/* How many of these partitions a SCAN may walk from its cursor on. */
+/* How many partitions, siblings included, a SCAN with these locks may walk from its cursor on. */
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv);
 
 /* ---- script/ ---- */

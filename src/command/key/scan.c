@@ -11,7 +11,8 @@
  *     46    43                  29 28                     8 7         0
  *     | 1 | | node and hash seed | top 21 bits of position | partition |
  *
- * Where two partitions share an ID (store/keyspace.h), the first bit of a position says which one it is in.
+ * On a cluster member the home keys come last, as part of the last partition. There a position begins with a
+ * bit that says whether it is in a sibling (store/keyspace.h), and then with that sibling's ID.
  *
  * The dispatcher reads the low byte and runs the command where that partition is. Compared with a real Redis
  * by test/differential; test/unit/command/command_scan_test.c.
@@ -112,11 +113,33 @@ static uint64_t position_of(const struct command_context *ctx, uint64_t cursor)
     return scan_cursor_position(cursor / PARTITION_COUNT, POSITION_BITS);
 }
 
-/* A position as the cursor has it. */
-static uint64_t folded(const struct partition *partition, uint64_t at)
+struct scan_place {
+    unsigned index; /* in the keyspace */
+    uint64_t at;
+};
+
+/* The position that a cursor has for a place. */
+static uint64_t folded(const struct command_context *ctx, struct scan_place place)
 {
-    if (!partition->sibling && !partition_is_sibling(partition)) return at;
-    return (uint64_t)partition_is_sibling(partition) << 63 | at >> 1;
+    if (place.index < HOME_PARTITION || keyspace_count(ctx->partitions) == PARTITION_COUNT) return place.at;
+    return place.index == HOME_PARTITION ? place.at >> 1 : (uint64_t)place.index << 55 | place.at >> 9;
+}
+
+static struct scan_place unfolded(const struct command_context *ctx, unsigned id, uint64_t position)
+{
+    if (id < HOME_PARTITION || keyspace_count(ctx->partitions) == PARTITION_COUNT)
+        return (struct scan_place){id, position};
+    if (position >> 63) return (struct scan_place){(unsigned)(position >> 55), position << 9};
+    return (struct scan_place){id, position << 1};
+}
+
+/* The first index from this one on that may have keys to show; keyspace_count() if there is none. */
+static unsigned next_index(const struct command_context *ctx, unsigned index)
+{
+    const unsigned count = keyspace_count(ctx->partitions);
+    while (index < count && !command_covers(ctx, keyspace_at(ctx->partitions, index))) index++;
+    const bool is_at_siblings = index >= PARTITION_COUNT && index < count;
+    return is_at_siblings && !home_store_has_keys(home_store_in(ctx->partitions), false) ? count : index;
 }
 
 /* Shows keys from `cursor` on until enough were seen; returns the next cursor. At most `limit` partitions are
@@ -124,34 +147,28 @@ static uint64_t folded(const struct partition *partition, uint64_t at)
 static uint64_t walk_from(struct command_context *ctx, uint64_t cursor, unsigned limit,
                           struct scan_walk *walk)
 {
-    unsigned partition = cursor & (PARTITION_COUNT - 1), end = partition + limit;
+    const unsigned first = cursor & (PARTITION_COUNT - 1), count = keyspace_count(ctx->partitions);
+    const unsigned end = first + limit < count ? first + limit : count;
     const unsigned bits = ctx->visible ? SIGNED_POSITION_BITS : POSITION_BITS;
-    uint64_t from = position_of(ctx, cursor), at = from;
+    const uint64_t from = position_of(ctx, cursor), wanted = (uint64_t)walk->options->count;
+    struct scan_place place = unfolded(ctx, first, from);
     bool advanced = false;
-    uint64_t wanted = (uint64_t)walk->options->count;
-    uint64_t turns_left =
-        wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + PARTITION_COUNT; /* of empty buckets */
-    struct partition *table = ctx->partitions[partition];
-    if (end > PARTITION_COUNT) end = PARTITION_COUNT;
-    if (table->sibling && partition < end) {
-        if (at >> 63) table = keyspace_open(ctx->partitions, table->sibling);
-        at <<= 1;
-    }
-    while (partition < end && (!advanced || (walk->seen < wanted && --turns_left > 0))) {
+    uint64_t turns_left = wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + count; /* of empty buckets */
+    while (place.index < end && (!advanced || (walk->seen < wanted && --turns_left > 0))) {
+        struct partition *table = keyspace_at(ctx->partitions, place.index);
         const bool is_visible = command_covers(ctx, table);
+        if (is_visible && place.index >= PARTITION_COUNT) keyspace_open(ctx->partitions, table);
         if (is_visible) bury_dead(ctx, table);
-        at = is_visible ? partition_scan(table, ctx->db, at, show_key, walk) : 0;
-        if (at == 0 && table->sibling && is_visible && partition_keys(table->sibling, ctx->db))
-            table = keyspace_open(ctx->partitions, table->sibling);
-        else if (at == 0)
-            table = ctx->partitions[++partition % PARTITION_COUNT];
-        advanced |= at == 0 || scan_cursor_advances(from, folded(table, at), bits);
+        place.at = is_visible ? partition_scan(table, ctx->db, place.at, show_key, walk) : 0;
+        place.index += place.at == 0;
+        advanced |= place.at == 0 || scan_cursor_advances(from, folded(ctx, place), bits);
     }
-    at = folded(table, at);
-    while (partition < PARTITION_COUNT && !command_sees(ctx, partition)) partition++;
-    if (partition == (MUTANT(scan_ends_with_shard) ? end : PARTITION_COUNT)) return 0;
-    cursor = scan_cursor_of(at, bits) * PARTITION_COUNT + partition;
-    return ctx->visible && at ? cursor | signature(ctx->env) : cursor;
+    place.index = next_index(ctx, place.index);
+    if (place.index == (MUTANT(scan_ends_with_shard) ? end : count)) return 0;
+    const uint64_t position = folded(ctx, place);
+    cursor = scan_cursor_of(position, bits) * PARTITION_COUNT +
+             (place.index < HOME_PARTITION ? place.index : HOME_PARTITION);
+    return ctx->visible && position ? cursor | signature(ctx->env) : cursor;
 }
 
 /* The cursor and the count of keys come first in the reply but are known last: moves the keys, written from

@@ -58,7 +58,7 @@ def a_replica_is_read_once_it_is_current(t):
 
 
 @suite.test
-def holders_list_the_home_keys_of_their_partitions(t):
+def one_holder_lists_the_home_keys(t):
     with homed(t, 3, '--cluster-replication-factor', 1, keys='*') as cluster:
         wait_placed(cluster, 1)
         check_listings(cluster)

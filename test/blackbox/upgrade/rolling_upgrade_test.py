@@ -19,6 +19,7 @@ from cluster import QUICK, Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import change, homed, insist, wait_voters  # noqa: E402
 from placement import wait_placed  # noqa: E402
+from queries import scan  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
 from slots import wait_agreed  # noqa: E402
 
@@ -151,6 +152,23 @@ def a_roll_with_a_factor_home_keys_and_an_archive_loses_no_write(t):
             s.kill()
             shutil.rmtree(os.path.join(s.dir, 'weft-data'))
     load.judge([bucket.node('--archive-read-only', 'yes')])
+
+
+@suite.test
+def members_of_both_releases_list_each_key_once(t):
+    keys = sorted(b'%s%d' % (prefix, i) for prefix in (b'h:', b'k') for i in range(1000))
+    with homed(t, 3, *FACTOR, binary=released_server(LAST)) as cluster:
+        wait_placed(cluster, 2)
+        cluster.nodes[1].conn().pipeline([('SET', key, 1) for key in keys])
+        for node in 1, 2:
+            replace(cluster.nodes[node], t.options.server)
+            cluster.wait_linked()
+            wait_placed(cluster, 2)
+            wait_voters(cluster)
+            for c in (s.conn() for s in cluster.nodes.values()):
+                wait_until(lambda c=c: c('DBSIZE') == len(keys), 10, 'DBSIZE counts each key once')
+                equal(sorted(c('KEYS', '*')), keys)
+                equal(sorted(set(scan(c, 'COUNT', 7))), keys)
 
 
 @suite.test
