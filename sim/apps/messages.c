@@ -1,41 +1,57 @@
 /* Pub/sub: each node has a publisher of numbered messages, and a subscriber.
  *
- * The oracle `listen`: a subscriber gets a message at most once, in its publisher's order. While it stays
- * connected it skips none that was sent after its subscription was confirmed, and was itself confirmed. Only
- * the last messages of a process that has ended may never come. */
-#include "sim/nemesis/nemesis.h"
+ * The oracle `listen`: a subscriber gets a message at most once, in the order of its publisher's connection. While
+ * it stays connected it misses none that was sent after its subscription was confirmed, and was itself confirmed.
+ * Only the last messages of a process that has ended may never come, unless they went through the home.
+ *
+ * With home keys, a message may be part of a transaction or script that adds its number to a set. If any
+ * subscriber has got it, the set has that number in the end (oracle `survival`). If all keys are home keys, a
+ * connection mixes such messages with plain ones. */
+#include "sim/apps/home/home.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/buffer.h"
+#include "session/session.h"
+#include "sim/nemesis/nemesis.h"
 
 #define NODE_BITS   6 /* a message is a serial number and its publisher's index */
 #define DELIVER_MS  1000
 #define CLOSES_MOST 3 /* at rest, for messages from before */
 
+enum form { FORM_PLAIN, FORM_TRANSACTION, FORM_SCRIPT };
+
 struct sent_message {
-    uint32_t life; /* of the publisher's process */
+    uint64_t connection; /* a number that no other one has */
+    uint64_t heard_by;   /* the indexes of nodes */
+    uint32_t life;       /* of the publisher's process */
+    int generation;      /* of the home keys */
     uint8_t from;
-    bool is_confirmed;
+    uint8_t form;
+    uint8_t replies; /* that are still to come */
+    bool has_failed, is_confirmed;
+    bool is_logged; /* the home has run it */
 };
 
 struct subscriber {
     struct app app;
-    uint64_t last[RUN_NODES_MAX]; /* from each publisher */
+    uint64_t last[RUN_NODES_MAX]; /* the highest serial number from each publisher */
     uint64_t owed_after;          /* a serial number; UINT64_MAX: its subscription is not confirmed yet */
 };
 
 struct publisher {
     struct app app;
-    uint64_t first;      /* message of its connection; those of an earlier one may arrive later */
-    uint64_t unanswered; /* the serial number of the next reply */
+    uint64_t connection;
+    uint64_t unanswered; /* the serial number that the next reply is for */
+    bool uses_keys;      /* on this connection, unless that mixes the forms */
 };
 
 struct messages {
     struct subscriber subscribers[RUN_NODES_MAX];
     struct publisher publishers[RUN_NODES_MAX];
     struct buffer sent; /* of struct sent_message; the first has the serial number 1 */
-    uint64_t count;
+    uint64_t count, connections;
 };
 
 static struct messages *messages_of(const struct run *run)
@@ -49,20 +65,61 @@ static struct sent_message *sent_at(const struct run *run, uint64_t serial)
     return (struct sent_message *)(void *)messages_of(run)->sent.begin + (serial - 1);
 }
 
+static uint64_t text_of(const struct run *run, uint64_t serial)
+{
+    return serial << NODE_BITS | sent_at(run, serial)->from;
+}
+
+/* Redis Cluster clients publish plain messages on their own node. */
+static bool mixes_forms(const struct run *run)
+{
+    return run->plan.settings.home == HOME_ALL && !run->plan.settings.slots;
+}
+
+/* The home log keeps nothing once a majority of the voters is destroyed. */
+static bool is_lost_with_log(struct run *run, const struct sent_message *sent)
+{
+    return run_exempts(run, EXEMPT_BALLAST_LOST, sent->generation != home_generation(run) || home_is_lost(run));
+}
+
 /* ---- subscribers ---- */
 
-static void check_none_skipped(const struct subscriber *subscriber, uint64_t message)
+static bool has_heard(const struct subscriber *subscriber, const struct sent_message *sent)
+{
+    return sent->heard_by >> subscriber->app.process->index & 1;
+}
+
+/* A process's frames keep the order of all its connections. */
+static bool keep_order(const struct run *run, const struct sent_message *a, const struct sent_message *b)
+{
+    if (a->connection == b->connection) return true;
+    return !mixes_forms(run) && a->form == FORM_PLAIN && b->form == FORM_PLAIN && a->from == b->from &&
+           a->life == b->life;
+}
+
+static void check_none_skipped(const struct subscriber *subscriber, uint64_t heard)
 {
     struct run *run = subscriber->app.process->run;
-    const struct sent_message *heard = sent_at(run, message >> NODE_BITS);
-    const uint64_t last = subscriber->last[heard->from] >> NODE_BITS;
-    for (uint64_t serial = (message >> NODE_BITS) - 1; serial > last && serial > subscriber->owed_after;
-         serial--) {
+    for (uint64_t serial = heard - 1; serial > subscriber->owed_after; serial--) {
         const struct sent_message *sent = sent_at(run, serial);
-        if (sent->from != heard->from || sent->life != heard->life || !sent->is_confirmed) continue;
+        if (!keep_order(run, sent, sent_at(run, heard))) continue;
+        if (has_heard(subscriber, sent)) return;
+        if (!sent->is_confirmed || (sent->is_logged && is_lost_with_log(run, sent))) continue;
         run_fail(run, ORACLE_LISTEN, NULL,
                  "a subscriber on node %d stays connected, and gets message %" PRIu64 " without %" PRIu64,
-                 subscriber->app.process->id, message, serial << NODE_BITS | heard->from);
+                 subscriber->app.process->id, text_of(run, heard), text_of(run, serial));
+        return;
+    }
+}
+
+static void check_none_later(const struct subscriber *subscriber, uint64_t heard)
+{
+    struct run *run = subscriber->app.process->run;
+    for (uint64_t serial = heard; serial <= subscriber->last[sent_at(run, heard)->from]; serial++) {
+        const struct sent_message *sent = sent_at(run, serial);
+        if (sent->connection != sent_at(run, heard)->connection || !has_heard(subscriber, sent)) continue;
+        run_fail(run, ORACLE_LISTEN, NULL, "a subscriber on node %d gets message %" PRIu64 " after %" PRIu64,
+                 subscriber->app.process->id, text_of(run, heard), text_of(run, serial));
         return;
     }
 }
@@ -77,14 +134,13 @@ static void hear(struct app *app, const struct answer *answer)
         subscriber->owed_after = messages_of(run)->count;
         return;
     }
-    const uint64_t message = answer->numbers[2], from = message % (1 << NODE_BITS);
-    uint64_t *last = &subscriber->last[from];
+    const uint64_t serial = answer->numbers[2] >> NODE_BITS;
+    struct sent_message *sent = sent_at(run, serial);
     run->result.counts.checked[ORACLE_LISTEN]++;
-    if (message == *last || (message < *last && message >= messages_of(run)->publishers[from].first))
-        run_fail(run, ORACLE_LISTEN, NULL, "a subscriber on node %d gets message %" PRIu64 " after %" PRIu64,
-                 app->process->id, message, *last);
-    check_none_skipped(subscriber, message);
-    if (message > *last) *last = message;
+    check_none_later(subscriber, serial);
+    check_none_skipped(subscriber, serial);
+    sent->heard_by |= UINT64_C(1) << app->process->index;
+    if (serial > subscriber->last[sent->from]) subscriber->last[sent->from] = serial;
 }
 
 static void subscribe(struct process *process)
@@ -97,20 +153,56 @@ static void subscribe(struct process *process)
 
 /* ---- publishers ---- */
 
-static uint64_t next_message(const struct process *process)
+/* Returns its serial number. */
+static uint64_t add_message(const struct process *process, uint64_t connection, enum form form)
 {
-    struct messages *messages = messages_of(process->run);
-    const struct sent_message sent = {.life = process->life, .from = (uint8_t)process->index};
+    struct run *run = process->run;
+    struct messages *messages = messages_of(run);
+    const struct sent_message sent = {.connection = connection,
+                                      .life = process->life,
+                                      .generation = run->plan.settings.home ? home_generation(run) : 0,
+                                      .from = (uint8_t)process->index,
+                                      .form = (uint8_t)form,
+                                      .replies = form == FORM_TRANSACTION ? 4 : 1};
     buffer_append(&messages->sent, &sent, sizeof sent);
     CHECK(!messages->sent.failed);
-    return ++messages->count << NODE_BITS | (uint64_t)process->index;
+    return ++messages->count;
 }
 
 static void confirm(struct app *app, const struct answer *answer)
 {
+    struct publisher *publisher = OWNER_OF(app, struct publisher, app);
     if (!answer) return;
-    sent_at(app->process->run, OWNER_OF(app, struct publisher, app)->unanswered++)->is_confirmed =
-        !answer->is_error;
+    struct sent_message *sent = sent_at(app->process->run, publisher->unanswered);
+    sent->has_failed |= answer->is_error;
+    if (--sent->replies) return;
+    sent->is_confirmed = !sent->has_failed;
+    publisher->unanswered++;
+}
+
+static enum form draw_form(struct run *run, const struct publisher *publisher)
+{
+    if (mixes_forms(run) ? draw_one_in(&run->workload, 2) : !publisher->uses_keys) return FORM_PLAIN;
+    return draw_one_in(&run->workload, 2) ? FORM_TRANSACTION : FORM_SCRIPT;
+}
+
+static void publish(struct run *run, struct publisher *publisher)
+{
+    struct app *app = &publisher->app;
+    const enum form form = draw_form(run, publisher);
+    const uint64_t text = text_of(run, add_message(app->process, publisher->connection, form));
+    if (form == FORM_SCRIPT) {
+        app_say(app,
+                "EVAL redis.call('SADD',KEYS[1],ARGV[1])_return_redis.call('PUBLISH','news',ARGV[1]) 1 "
+                "%sannounced %" PRIu64,
+                home_prefix(run), text);
+        return;
+    }
+    if (form == FORM_TRANSACTION) app_say(app, "MULTI");
+    app_say(app, "PUBLISH news %" PRIu64, text);
+    if (form == FORM_PLAIN) return;
+    app_say(app, "SADD %sannounced %" PRIu64, home_prefix(run), text);
+    app_say(app, "EXEC");
 }
 
 static void on_tick(struct run *run)
@@ -119,30 +211,46 @@ static void on_tick(struct run *run)
     struct process *process = apps_draw_node(run);
     struct publisher *publisher = &messages_of(run)->publishers[process->index];
     subscribe(process);
-    if (!publisher->app.caller) publisher->first = next_message(process);
+    if (!publisher->app.caller) {
+        publisher->connection = ++messages_of(run)->connections;
+        publisher->uses_keys = run->plan.settings.home && draw_one_in(&run->workload, 2);
+    }
     if (!app_open(&publisher->app, process, confirm)) return;
     publisher->unanswered = messages_of(run)->count + 1;
-    for (int count = draw_between(&run->workload, 1, 3); count; count--)
-        app_say(&publisher->app, "PUBLISH news %" PRIu64, next_message(process));
+    for (int count = draw_between(&run->workload, 1, 3); count; count--) publish(run, publisher);
+}
+
+static void on_command(struct process *process, const struct executed *x)
+{
+    if (x->argc != 3 || !slice_is_word(x->argv[0], "PUBLISH") || !slice_equal(x->argv[1], SLICE("news"))) return;
+    sent_at(process->run, answer_number(x->argv[2]) >> NODE_BITS)->is_logged = x->session->messages.need_log;
 }
 
 /* ---- at rest ---- */
+
+/* False: the subscriber was closed instead. */
+static bool await_message(const struct subscriber *subscriber, uint64_t serial)
+{
+    struct run *run = subscriber->app.process->run;
+    for (int ms = 0; !has_heard(subscriber, sent_at(run, serial)); ms += 5) {
+        if (!subscriber->app.caller) return false;
+        if (ms > DELIVER_MS)
+            run_abort(run, ORACLE_LISTEN, "message %" PRIu64 " from node %d does not reach node %d",
+                      text_of(run, serial), run->processes[sent_at(run, serial)->from].id,
+                      subscriber->app.process->id);
+        run_wait(run, 5);
+    }
+    return true;
+}
 
 /* False: a subscriber was closed instead. */
 static bool reaches_all(struct process *from)
 {
     struct run *run = from->run;
-    const uint64_t message = next_message(from);
-    app_demand(from, "PUBLISH news %" PRIu64, message);
+    const uint64_t serial = add_message(from, ++messages_of(run)->connections, FORM_PLAIN);
+    app_demand(from, "PUBLISH news %" PRIu64, text_of(run, serial));
     FOR_RUNNING(to, run) {
-        const struct subscriber *subscriber = &messages_of(run)->subscribers[to->index];
-        for (int ms = 0; subscriber->last[from->index] != message; ms += 5) {
-            if (!subscriber->app.caller) return false;
-            if (ms > DELIVER_MS)
-                run_abort(run, ORACLE_LISTEN, "a message from node %d does not reach node %d", from->id,
-                          to->id);
-            run_wait(run, 5);
-        }
+        if (!await_message(&messages_of(run)->subscribers[to->index], serial)) return false;
     }
     return true;
 }
@@ -151,6 +259,38 @@ static void subscribe_all(struct run *run)
 {
     FOR_RUNNING(process, run) subscribe(process);
     run_wait(run, 100);
+}
+
+static bool is_owed(struct run *run, const struct sent_message *sent)
+{
+    const struct process *from = &run->processes[sent->from];
+    if (!sent->is_confirmed) return false;
+    return sent->is_logged ? !is_lost_with_log(run, sent) : from->up && from->life == sent->life;
+}
+
+static void check_none_missing(const struct subscriber *subscriber)
+{
+    struct run *run = subscriber->app.process->run;
+    for (uint64_t serial = messages_of(run)->count; serial > subscriber->owed_after; serial--)
+        if (is_owed(run, sent_at(run, serial)) && !await_message(subscriber, serial)) return;
+}
+
+static void check_writes_survive(struct run *run)
+{
+    char key[64];
+    const int len = snprintf(key, sizeof key, "%sannounced", home_prefix(run));
+    for (uint64_t serial = 1; serial <= messages_of(run)->count; serial++) {
+        const struct sent_message *sent = sent_at(run, serial);
+        /* A transaction goes on after a command that has failed. */
+        if (sent->form == FORM_PLAIN || !sent->heard_by || sent->has_failed || is_lost_with_log(run, sent))
+            continue;
+        const uint64_t text = text_of(run, serial);
+        const bool has_survived = app_demand(home_latest(run), "SISMEMBER %s %" PRIu64, key, text)->numbers[0];
+        if (apps_evictors(run, (struct slice){key, (size_t)len})) return;
+        run->result.counts.checked[ORACLE_SURVIVAL]++;
+        if (!has_survived)
+            run_abort(run, ORACLE_SURVIVAL, "message %" PRIu64 " was delivered, but its write is undone", text);
+    }
 }
 
 /* A last message from each node shows whether the subscribers have had all before it. */
@@ -165,6 +305,8 @@ static void at_rest(struct run *run)
             subscribe_all(run);
         }
     }
+    FOR_RUNNING(process, run) check_none_missing(&messages_of(run)->subscribers[process->index]);
+    if (run->plan.settings.home) check_writes_survive(run);
 }
 
 static bool applies(const struct plan *plan)
@@ -172,5 +314,8 @@ static bool applies(const struct plan *plan)
     return plan->settings.pubsub;
 }
 
-const struct checker messages_checker = {
-    .applies = applies, .state_bytes = sizeof(struct messages), .on_tick = on_tick, .at_rest = at_rest};
+const struct checker messages_checker = {.applies = applies,
+                                         .state_bytes = sizeof(struct messages),
+                                         .on_command = on_command,
+                                         .on_tick = on_tick,
+                                         .at_rest = at_rest};

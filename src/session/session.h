@@ -154,6 +154,14 @@ struct session_subscribed {
     uint64_t bytes;
 };
 
+/* In a cluster its messages can take two ways, and have to keep their order (cluster/forward/messages.c). */
+struct session_messages {
+    uint64_t entry;    /* the index of the log entry with its last one, which may be under way; 0: none */
+    bool has_logged;   /* it has ever had such an entry */
+    bool has_streamed; /* one may be under way in this node's frames */
+    bool need_log;     /* routing has chosen the log for those of the request at hand */
+};
+
 struct scatter;
 struct session_relay;
 struct waiter;
@@ -215,6 +223,7 @@ struct session {
     uint64_t watch_bytes; /* of names */
     uint32_t watch_void; /* the first so many count no more: given up, when their partitions are held again */
     struct session_subscribed subscribed;
+    struct session_messages messages;
     struct session_tracking tracking;
     struct follower_wish *wish; /* what it has said by REPLCONF and PSYNC; malloc'ed, or NULL */
     /* identity and statistics */

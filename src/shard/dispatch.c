@@ -609,6 +609,7 @@ static inline bool has_missed_home(const struct shard *shard, const struct sessi
     if (atomic_load(&home_store_in(shard->node->partitions)->is_open) || session->carry ||
         session->multi.running || eval_is_under_way(shard, session))
         return false;
+    if (session->messages.need_log) return true;
     const struct home_keys *keys = shard->ctx.home_keys;
     return home_use_of_request(keys, session, request->command, argv, (int)request->argc) &
            (HOME_NEEDED | HOME_LISTED);
@@ -991,6 +992,7 @@ __attribute__((always_inline)) static inline enum verdict run(struct shard *shar
         if (!is_fast && UNLIKELY(!request->staged)) return run_on_several(shard, session, request, argv);
         return run_on_partition(shard, session, request, argv, request->partition, is_fast);
     case COMMAND_ROUTE_CHANNEL:
+        if (UNLIKELY(session->messages.need_log)) return run_on_several(shard, session, request, argv);
         return run_on_partition(shard, session, request, argv, partition_of_key(argv[1]), false);
     case COMMAND_ROUTE_KEYS:
         if (UNLIKELY(command->handler == cmd_migrate)) return run_migrate(shard, session, request, argv);
@@ -1019,6 +1021,7 @@ static bool refuse_busy(struct shard *shard, struct session *session, const stru
     shard_wait_end(session);
     session->block = SESSION_RUNNING;
     session->also = (struct bitmap256){0};
+    session->messages.need_log = false;
     take_give_up(shard, session);
     reject(shard, session, command, busy);
     return true;
@@ -1088,6 +1091,7 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
                                    flags_before & (SESSION_WAITED | SESSION_PARKED));
         if (!is_fast && verdict == DONE && UNLIKELY(relay_answers(session)->were_asked))
             relay_forget_answers(session->relay);
+        if (!is_fast && verdict == DONE) session->messages.need_log = false;
         if (DETOUR(goes_on) && verdict == DONE)
             session->gathers_since_us = 0; /* the next one has not been let in */
         if (UNLIKELY(session->out.failed)) clients_cut(shard, session);

@@ -28,11 +28,14 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
                           const struct slice *argv, int argc)
 {
     if (!keys) return 0;
+    if (UNLIKELY(command->flags & COMMAND_PUBSUB) && command->flags & COMMAND_SUBSCRIBER)
+        return home_has_everything(keys) ? HOME_SUBSCRIBES : 0;
     switch ((enum command_route)command->route) {
     case COMMAND_ROUTE_KEY: return command->key_first < argc ? use_of_key(keys, argv[command->key_first]) : 0;
     case COMMAND_ROUTE_KEYS: return use_of_keys(keys, command, argv, argc);
     case COMMAND_ROUTE_SCRIPT:
         return use_of_keys(keys, command, argv, argc) | (keys->has_all ? HOME_NAMED : 0);
+    case COMMAND_ROUTE_CHANNEL: return HOME_PUBLISHES;
     case COMMAND_ROUTE_SCAN: return HOME_LISTED | HOME_ORDINARY;
     case COMMAND_ROUTE_ALL:
         if (home_is_about_code(command)) return home_has_everything(keys) ? HOME_CODE : 0;

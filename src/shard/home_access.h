@@ -17,6 +17,8 @@ enum home_use {
     HOME_ORDINARY = 1 << 4, /* it may use other keys */
     HOME_KILLS = 1 << 5,    /* it ends a script, which may be running at the home */
     HOME_CODE = 1 << 6,     /* it reads or changes the scripts or functions, and all keys are home keys */
+    HOME_PUBLISHES = 1 << 7, /* PUBLISH or SPUBLISH */
+    HOME_SUBSCRIBES = 1 << 8, /* it changes subscriptions, and all keys are home keys */
 };
 #define HOME_NEEDED (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)
 

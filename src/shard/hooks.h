@@ -67,6 +67,13 @@ static inline bool hooks_reserve(const struct shard *shard, const struct session
     return true;
 }
 
+static inline bool hooks_defer_message(struct command_context *ctx, enum topic_kind kind)
+{
+    for (unsigned left = ctx->shard->hooked.defer_message; left; left &= left - 1)
+        if (hooks_first(ctx->shard, left)->defer_message(ctx, kind)) return true;
+    return false;
+}
+
 static inline int64_t hooks_wall_clock_us(const struct shard *shard)
 {
     int64_t now_us = io_realtime_us(shard->io);

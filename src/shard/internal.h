@@ -61,7 +61,7 @@ struct scatter {
 #define SHARD_ACTIVE_HOOKS(X)                                                                                \
     X(due_us) X(begin) X(complete) X(before_commands) X(after_commands) X(before_replies) X(background)      \
     X(tick) X(end) X(adjust_clock_us) X(prefetch) X(reserve) X(may_evict) X(published) X(check_reply)        \
-    X(newest_epoch)
+    X(newest_epoch) X(defer_message)
 /* clang-format on */
 
 /* For each of them, the set of active services that have it (hooks.h). */

@@ -59,6 +59,8 @@ struct service {
     bool (*session_outlives_stop)(const struct session *session); /* do not close it with the clients */
     /* The entries above `id` are new (script/libraries.h). All partitions are held. */
     void (*sources_changed)(struct shard *shard, enum source_kind kind, uint64_t id);
+    /* A command has changed the session's subscriptions. Locks are held. */
+    void (*subscriptions_changed)(struct session *session);
     /* tracking_invalidate() for a client of another node. It must only buffer: locks are held. */
     void (*invalidate_remote)(struct shard *shard, unsigned node, uint64_t client_id,
                               const struct slice *key);
@@ -82,7 +84,9 @@ struct service {
     bool (*reserve)(const struct shard *shard, const struct session *session,
                     const struct command_context *ctx);
     bool (*may_evict)(const struct shard *shard, const struct partition *partition);
-    void (*published)(struct command_context *ctx, enum topic_kind kind); /* ctx is PUBLISH or SPUBLISH */
+    /* ctx is PUBLISH or SPUBLISH. True: the service has replied, and delivers the message later. */
+    bool (*defer_message)(struct command_context *ctx, enum topic_kind kind);
+    void (*published)(struct command_context *ctx, enum topic_kind kind); /* ... if none has done that */
     /* In SHARD_HOLDS_REPLIES, or if the session awaits a snapshot or other nodes. See
      * service_retry_replies(). */
     enum service_reply (*check_reply)(struct shard *shard, struct session *session);

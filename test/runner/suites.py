@@ -223,6 +223,7 @@ SLOW = [
     waiting('home-causal', 12, 'test/blackbox/home/home_causal_test.py --server {server} --shards 2'),
     waiting('home-copy', 60, 'test/blackbox/home/home_copy_test.py --server {server} --shards 2', parts=2),
     waiting('home-listing', 20, 'test/blackbox/home/home_listing_test.py --server {server} --shards 2'),
+    waiting('home-messages', 25, 'test/blackbox/home/home_messages_test.py --server {server} --shards 2'),
     waiting('home-moves', 90, 'test/blackbox/home/home_moves_test.py --server {server} --shards 2', parts=3),
     waiting('home-observe', 20, 'test/blackbox/home/home_observe_test.py --server {server} --shards 2'),
     waiting('home-offers', 15, 'test/blackbox/home/home_offers_test.py --server {server} --shards 2'),

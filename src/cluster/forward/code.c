@@ -23,17 +23,11 @@ void code_changed(struct shard *shard, enum source_kind kind, uint64_t id)
     client->relay.holds_replies = true;
 }
 
-enum service_reply code_check_reply(struct shard *shard, struct session *session)
+bool code_is_shared(struct forward_shard *own, struct forward_client *client)
 {
-    struct forward_shard *own = forward_state(shard);
-    struct forward_client *client = forward_client_of(session);
-    if (LIKELY(!client || !client->relay.holds_replies)) return SERVICE_REPLY_GOES;
-    if (!syncs_is_over(own, client->code, forward_bit(own->home) | forward_bit(client->proxy.source.node))) {
-        own->holds_replies = true;
-        return SERVICE_REPLY_WAITS;
-    }
-    client->relay.holds_replies = false;
-    return SERVICE_REPLY_GOES;
+    const uint64_t needed = forward_bit(own->home) | forward_bit(client->proxy.source.node);
+    if (client->code.number && syncs_is_over(own, client->code, needed)) client->code.number = 0;
+    return !client->code.number;
 }
 
 /* If all scripts run at the home, its cache alone decides, as one Redis's would. But a connection that has

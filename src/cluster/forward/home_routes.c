@@ -21,6 +21,7 @@ unsigned home_routes_use(const struct forward_shard *own, const struct session *
     if (LIKELY(!own->home_keys)) return 0;
     unsigned use = home_use_of_request(own->home_keys, session, call->command, call->argv, call->argc);
     if (UNLIKELY(use & (HOME_LISTED | HOME_CODE)) && belongs_to_home(own, session, use)) use |= HOME_NAMED;
+    if (UNLIKELY(use & HOME_PUBLISHES) && messages_need_home(own, session)) use |= HOME_NAMED;
     return session->spares_home ? use & HOME_LISTED : use & ~(unsigned)HOME_ORDINARY;
 }
 
@@ -78,6 +79,7 @@ void home_routes_begin(struct forward_shard *own)
     if (UNLIKELY(home->term != own->home_term || home->keys_version != own->home_keys_version))
         follow_home(own, home);
     shard_context(own->shard)->hides_home = listing_hides_home(own);
+    messages_follow_home(own);
 }
 
 static bool has_moved(const struct forward_shard *own, const struct session *session)

@@ -33,7 +33,8 @@
  *     database u8 | timeout in us | grants (hot_reads.c) | count u8 | writes ...
  *   For REPLY_WAITS and REPLY_OFFER, after the replies: timeout in us
  *   For REPLY_SYNC, without replies: the term u64 and the index of the sender's newest commit, if it is the
- *   home
+ *   home | the index up to which it has delivered messages | its version of the asker's subscriber counts
+ *   For REPLY_PUBLISHED, without replies: the index of the entry with the request's last message
  * Either kind: 0 | RECORD_CAUSES | a session token, as the only record of its batch (causes.c)
  * writes: origin u64 | position | partitions, 32 bytes | index in the home log
  *   From protocol 11 on, the count has REPLY_HAS_DOTS, and after each of its writes: dots | that is all u8 */
@@ -80,6 +81,7 @@ enum reply_state {
     REPLY_WAITS, /* as REPLY_BLOCKED, and it pops nothing before the next REQUEST_ACCEPT */
     REPLY_OFFER, /* as REPLY_WAITS, and there is something to pop */
     REPLY_SYNC,
+    REPLY_PUBLISHED,
 };
 
 static inline bool reply_is_last(enum reply_state state)
@@ -209,6 +211,24 @@ struct forward_sync {
     uint64_t link, asked;     /* the last round that was sent to a node, and on which link */
     uint64_t answered;        /* ... that it has answered, */
     struct home_shown commit; /* ... and with what */
+    uint64_t subscribers_version;
+};
+
+/* ---- pub/sub (messages.c) ---- */
+
+struct forward_subscriptions {
+    uint64_t version;   /* of this node's subscriber counts, that its replies wait for; 0: none */
+    int64_t changed_us; /* monotonic */
+    /* Of session.bytes_in. This node has delivered what was answered before it had received so many. */
+    uint64_t covered_bytes;
+    uint64_t asked_bytes; /* the same, once the present wait is over */
+};
+
+/* Lane 0 asks the members how far they have delivered. */
+struct forward_poll {
+    uint64_t last_message; /* the index */
+    bool is_due;
+    int64_t next_us; /* monotonic: not before then */
 };
 
 /* ---- a session, which may be a proxy too ---- */
@@ -229,11 +249,14 @@ struct forward_client {
     struct bitmap256 watched;
     bool watches_home;
     bool has_lost_watch; /* here or there: its EXEC must fail */
-    /* listing.c, for the command being routed */
+    /* listing.c and messages.c, for the command being routed */
     struct forward_round listing;
     struct home_shown listed_commit; /* the home's answer; term 0: none yet */
     /* code.c */
-    struct forward_round code; /* while relay.holds_replies */
+    struct forward_round code; /* that its replies wait for */
+    /* messages.c */
+    struct forward_subscriptions subscriptions;
+    int64_t messages_wait_us; /* monotonic: since when the command being routed has waited there; or 0 */
     /* session_tokens.c */
     uint64_t used_nodes;       /* that have answered its commands, also by a hot replica */
     bool has_waited_for_token; /* since its last read */
@@ -273,7 +296,9 @@ struct forward_shard {
     uint64_t home_term;
     int64_t home_since_us; /* monotonic: when that or the patterns last changed */
     bool has_new_home, has_new_home_keys;
-    bool holds_replies; /* of clients that have changed scripts or functions */
+    int64_t homeless_since_us; /* monotonic: since when no home has been in reach; 0: one is */
+    struct forward_poll poll;
+    bool holds_replies; /* of clients that have changed scripts, functions or subscriptions */
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
     uint64_t map_version;
     uint64_t acl_stamp;        /* to notice that the users have changed */
@@ -481,6 +506,7 @@ bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward
 /* All nodes that can be asked have answered. A slow one is not waited for beyond forward_answer_us(), unless
  * it is among `needed`, or it takes that one for a majority of the voters. */
 bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed);
+void syncs_ask_again(struct forward_shard *own, unsigned node); /* unless an answer is on its way */
 void syncs_send(struct forward_shard *own); /* at the end of an iteration */
 void syncs_answer(struct forward_shard *own, const struct forward_source *source);
 void syncs_take_answer(struct forward_shard *own, const struct forward_source *source, struct reader *reader);
@@ -489,13 +515,27 @@ void syncs_take_answer(struct forward_shard *own, const struct forward_source *s
 enum listing_state { LISTING_MAY_RUN, LISTING_WAITS, LISTING_IS_BEHIND };
 /* For KEYS, SCAN, DBSIZE or RANDOMKEY, when it is about to read this node's home keys. */
 enum listing_state listing_prepare(struct forward_shard *own, struct forward_client *client);
+/* Finds `listed_commit`. False: the home, which is in reach, has not said that yet. */
+bool listing_find_commit(struct forward_shard *own, struct forward_client *client);
+bool listing_has_applied(const struct home_shared *home, struct home_shown commit); /* on a follower */
 bool listing_hides_home(const struct forward_shard *own); /* for command_context.hides_home */
 
 /* ---- code.c ---- */
 void code_changed(struct shard *shard, enum source_kind kind, uint64_t id);
-enum service_reply code_check_reply(struct shard *shard, struct session *session);
+bool code_is_shared(struct forward_shard *own, struct forward_client *client); /* its last change */
 /* May the session's EVALSHA go to this node without the text of its script? */
 bool code_is_known_to(const struct forward_shard *own, const struct session *session, unsigned node);
+
+/* ---- messages.c ---- */
+/* Has a PUBLISH of this session to run at the home, whatever keys are beside it? */
+bool messages_need_home(const struct forward_shard *own, const struct session *session);
+/* Before any command is routed. Sets session.messages.need_log. SERVICE_RUNS_HERE: routing may go on. */
+enum service_forward messages_prepare(struct forward_shard *own, struct session *session,
+                                      const struct forward_call *call);
+void messages_subscriptions_changed(struct session *session);
+bool messages_subscriptions_are_known(struct forward_shard *own, struct forward_client *client);
+void messages_follow_home(struct forward_shard *own); /* in each iteration */
+void messages_poll(struct forward_shard *own);        /* on lane 0, at the end of each iteration */
 
 /* ---- causes.c ---- */
 bool causes_apply(const struct forward_shard *own);

@@ -21,14 +21,18 @@ bool listing_hides_home(const struct forward_shard *own)
 }
 
 /* An entry of an earlier term may have the same index, and never have been committed. */
-static bool has_applied(const struct home_shared *home, struct home_shown commit)
+bool listing_has_applied(const struct home_shared *home, struct home_shown commit)
 {
     return atomic_load(&home->applied_term) >= commit.term && atomic_load(&home->applied) >= commit.index;
 }
 
-/* False: the home has not said yet what it has committed. */
-static bool ask_home(struct forward_shard *own, struct forward_client *client)
+bool listing_find_commit(struct forward_shard *own, struct forward_client *client)
 {
+    if (client->listed_commit.term) return true;
+    if (own->home == own->self) {
+        client->listed_commit = home_newest_commit(own->shard);
+        return client->listed_commit.term != 0;
+    }
     if (!client->listing.number) client->listing = syncs_begin(own);
     if (!syncs_has_answered(own, own->home, client->listing)) return false;
     client->listed_commit = own->syncs[own->home].commit;
@@ -41,8 +45,8 @@ enum listing_state listing_prepare(struct forward_shard *own, struct forward_cli
     /* The next home usually comes soon, and a SCAN should not miss keys meanwhile. */
     if (shard_context(own->shard)->hides_home && !forward_is_stuck(own, client, true)) return LISTING_WAITS;
     if (!forward_can_ask(own, own->home)) return LISTING_MAY_RUN;
-    if (!client->listed_commit.term && !ask_home(own, client)) return LISTING_WAITS;
-    if (has_applied(&own->cluster->home, client->listed_commit)) return LISTING_MAY_RUN;
+    if (!listing_find_commit(own, client)) return LISTING_WAITS;
+    if (listing_has_applied(&own->cluster->home, client->listed_commit)) return LISTING_MAY_RUN;
     const bool gives_up = shard_monotonic_us(own->shard) > client->listing.began_us + BEHIND_US;
     return gives_up ? LISTING_IS_BEHIND : LISTING_WAITS;
 }

@@ -29,7 +29,7 @@ bool plan_has_keys(const struct command *command)
 bool plan_uses_keys(const struct session *session, const struct command *command)
 {
     if (session->in_multi) return command->flags & COMMAND_RUNS_QUEUE && !session->multi.dirty;
-    return plan_has_keys(command);
+    return plan_has_keys(command) || (command->route == COMMAND_ROUTE_CHANNEL && session->messages.need_log);
 }
 
 /* Watched keys are read where they are watched: a lagging replica would hide a change from both. */
@@ -242,7 +242,7 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
     if (UNLIKELY(plan->home_use & HOME_NEEDED) && (!own->home || plan->home_use & HOME_MOVING)) {
         plan->problem = own->home ? PLAN_MOVING : PLAN_NO_HOME;
     } else if (plan->home_use & HOME_NAMED &&
-               (command->route == COMMAND_ROUTE_KEY || command_lists_keys(command))) {
+               (command->route == COMMAND_ROUTE_KEY || command->route == COMMAND_ROUTE_CHANNEL || command_lists_keys(command))) {
         plan->kind = PLAN_WHOLE;
         plan->node = own->home;
         plan->nodes = forward_bit(own->home);

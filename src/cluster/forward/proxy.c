@@ -85,9 +85,20 @@ static void write_replies(struct buffer *out, const struct reply *replies)
     out->at += size;
 }
 
+/* The entry node needs it to keep its client's messages in order. */
+static void report_messages(struct forward_shard *own, struct forward_client *client)
+{
+    struct session_messages *messages = &client->session->messages;
+    if (LIKELY(!messages->entry) || !forward_speaks_0_4(own, client->proxy.source.node)) return;
+    struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, REPLY_PUBLISHED);
+    if (out) write_varint(out, messages->entry);
+    messages->entry = 0;
+}
+
 static void send_reply(struct forward_shard *own, struct forward_client *client, enum reply_state state)
 {
     struct session *session = client->session;
+    if (reply_is_last(state)) report_messages(own, client);
     DCHECK(client->proxy.is_running); /* nothing follows the last reply to a request */
     DCHECK(state != REPLY_REFUSED);   /* F1: its commands may have run */
     struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, state);

@@ -412,6 +412,8 @@ enum service_forward route_command(struct shard *shard, struct session *session,
 {
     struct forward_shard *own = forward_state(shard);
     const struct forward_call call = {command, argv, argc};
+    const enum service_forward obstacle = messages_prepare(own, session, &call);
+    if (UNLIKELY(obstacle != SERVICE_RUNS_HERE)) return obstacle;
     const bool uses_keys = plan_uses_keys(session, command);
     const uint64_t asked_nodes =
         UNLIKELY(command->container != NULL) ? other_clients_nodes(own, session, &call) : 0;

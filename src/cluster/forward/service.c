@@ -193,6 +193,7 @@ static void tick(struct shard *shard)
         shard_monotonic_us(shard) >= own->sweep_us || atomic_load(&shard_node(shard)->resharding);
     own->sweeps |= own->is_engaged && is_due;
     hot_reads_tick(own);
+    own->poll.is_due |= own->poll.last_message != 0; /* a member may have come back */
     shared_values_sweep(shard, own->lane);
     for (unsigned lane = shard_count_running(shard); own->lane == 0 && lane < TRANSIT_LANES; lane++) {
         if (shard_node(shard)->shards[lane]) continue;
@@ -210,6 +211,7 @@ static void add_count(_Atomic uint64_t *total, uint64_t *count)
 static void end(struct shard *shard)
 {
     struct forward_shard *own = forward_state(shard);
+    if (own->lane == 0) messages_poll(own);
     if (UNLIKELY(own->sync_nodes != 0)) syncs_send(own);
     if (own->outboxes || own->wakes_cluster) batch_send_all(own);
     if (LIKELY(!own->is_engaged)) return;
@@ -225,11 +227,13 @@ static void end(struct shard *shard)
 static int64_t due_us(const struct shard *shard)
 {
     const struct forward_shard *own = forward_state(shard);
-    if (LIKELY(!own->is_engaged)) return INT64_MAX;
+    const int64_t poll_us = own->poll.is_due ? own->poll.next_us : INT64_MAX;
+    if (LIKELY(!own->is_engaged)) return poll_us;
     if (own->sweeps || !inbox_is_empty(&own->transit->shards[own->lane].inbox)) return SERVICE_AT_ONCE;
     const bool polls = own->stop_us || (own->window_count && own->lane >= shard_count_serving(shard));
     if (polls) return shard_monotonic_us(shard) + FORWARD_SOON_US;
-    return own->retry_us < own->expiry_us ? own->retry_us : own->expiry_us;
+    const int64_t next_us = own->retry_us < own->expiry_us ? own->retry_us : own->expiry_us;
+    return next_us < poll_us ? next_us : poll_us;
 }
 
 /* ---- sessions and commands ---- */
@@ -241,6 +245,16 @@ static bool session_outlives_stop(const struct session *session)
     const int64_t now_us = shard_monotonic_us(session->shard);
     if (!own->stop_us) own->stop_us = now_us;
     return forward_client_of(session)->proxy.is_running && now_us < own->stop_us + STOP_US;
+}
+
+static enum service_reply check_reply(struct shard *shard, struct session *session)
+{
+    struct forward_shard *own = forward_state(shard);
+    struct forward_client *client = forward_client_of(session);
+    if (LIKELY(!client || !client->relay.holds_replies)) return SERVICE_REPLY_GOES;
+    client->relay.holds_replies = !code_is_shared(own, client) || !messages_subscriptions_are_known(own, client);
+    own->holds_replies |= client->relay.holds_replies;
+    return client->relay.holds_replies ? SERVICE_REPLY_WAITS : SERVICE_REPLY_GOES;
 }
 
 static int64_t buffered_bytes(const struct node *node)
@@ -258,6 +272,7 @@ const struct service forwarding_service = {
     .free_node = shared_values_free,
     .session_outlives_stop = session_outlives_stop,
     .sources_changed = code_changed,
+    .subscriptions_changed = messages_subscriptions_changed,
     .invalidate_remote = tracked_reads_invalidate,
     .redirect_remote = redirected_tracking_send,
     .due_us = due_us,
@@ -266,7 +281,7 @@ const struct service forwarding_service = {
     .after_commands = after_commands,
     .tick = tick,
     .end = end,
-    .check_reply = code_check_reply,
+    .check_reply = check_reply,
     .admits_local_keys = true,
     .forward = route_command,
 };

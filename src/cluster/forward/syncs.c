@@ -1,8 +1,9 @@
-/* Round trips that need no proxy. An answer to REQUEST_SYNC shows three things:
+/* Round trips that need no proxy. An answer to REQUEST_SYNC shows four things:
  *
  *  - The node has merged the scripts and functions that this one had before (shard/sources.c; for code.c).
  *  - If it is the home, how much it had committed when the request came (for listing.c).
  *  - Under causal order, this node has all that the other had shown by then (for causes.c).
+ *  - Which messages it has delivered, and which of this node's subscriptions it knows (for messages.c).
  *
  * Rounds are numbered for the whole node, and an answer also counts for all lower numbers. So a shard sends
  * at most one request to a node in an iteration, however many clients wait, and a client may change its
@@ -45,6 +46,14 @@ bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64
     return !(awaited & needed);
 }
 
+void syncs_ask_again(struct forward_shard *own, unsigned node)
+{
+    const struct forward_sync *sync = &own->syncs[node];
+    DCHECK(node != own->self);
+    if (sync->answered >= sync->asked || sync->link != forward_link(own, node))
+        own->sync_nodes |= forward_bit(node);
+}
+
 void syncs_send(struct forward_shard *own)
 {
     const uint64_t nodes = own->sync_nodes;
@@ -67,6 +76,8 @@ void syncs_answer(struct forward_shard *own, const struct forward_source *source
     if (!out) return;
     write_word(out, commit.term);
     write_varint(out, commit.index);
+    write_varint(out, home_delivered_index(&own->cluster->home));
+    write_varint(out, atomic_load(&own->cluster->nodes[source->node].subscribers_version));
 }
 
 void syncs_take_answer(struct forward_shard *own, const struct forward_source *source, struct reader *reader)
@@ -75,9 +86,15 @@ void syncs_take_answer(struct forward_shard *own, const struct forward_source *s
     struct home_shown commit;
     commit.term = read_word(reader);
     commit.index = read_varint(reader);
+    const uint64_t delivered = read_varint(reader);
+    const uint64_t subscribers_version = read_varint(reader);
     reader_require(reader, !commit.term || home_of_term(commit.term) == source->node);
     if (reader->failed || source->id <= sync->answered) return;
     sync->answered = source->id;
     sync->commit = commit;
+    sync->subscribers_version = subscribers_version;
+    /* If two shards race, the lower index may stay. That only costs another round. */
+    _Atomic uint64_t *known = &own->cluster->nodes[source->node].delivered;
+    if (delivered > atomic_load(known)) atomic_store(known, delivered);
     forward_retry_in(own, 0);
 }

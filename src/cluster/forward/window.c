@@ -406,10 +406,23 @@ static void note_blocked(struct forward_shard *own, struct forward_client *clien
     if (state == REPLY_OFFER && !(session->flags & SESSION_CLOSING)) window_tell(own, client, REQUEST_ACCEPT);
 }
 
+/* `client` may be NULL. */
+static void take_published(struct forward_client *client, struct reader *reader)
+{
+    const uint64_t index = read_varint(reader);
+    if (!client || reader->failed) return;
+    client->session->messages.entry = index;
+    client->session->messages.has_logged = true;
+}
+
 void window_take_reply(struct forward_shard *own, const struct forward_source *source, enum reply_state state,
                        struct reader *reader)
 {
     struct forward_client *client = find(own, source);
+    if (state == REPLY_PUBLISHED) {
+        take_published(client, reader);
+        return;
+    }
     const bool needs_offer = state == REPLY_WAITS || state == REPLY_OFFER;
     const struct slice bytes = read_string(reader);
     const int64_t timeout_us = needs_offer ? batch_read_timeout(own, reader) : 0;

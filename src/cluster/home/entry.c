@@ -1,4 +1,4 @@
-/* Letters, and the patterns in force. See home.h. */
+/* Letters, events, and the patterns in force. See home.h. */
 #include "cluster/home/home.h"
 
 struct home_letter *home_letter_create_entry(struct slice head, struct slice body, struct slice events)
@@ -31,6 +31,26 @@ void home_letters_release(struct letter *first)
         next = first->next;
         home_letter_release(home_letter_of(first));
     }
+}
+
+void home_event_write(struct buffer *out, const struct home_event *event)
+{
+    write_byte(out, event->kind);
+    write_byte(out, event->db);
+    write_varint(out, event->name.len + 1);
+    buffer_append(out, event->name.ptr, event->name.len);
+    write_byte(out, 0);
+    write_string(out, event->text);
+}
+
+bool home_event_read(struct reader *reader, struct home_event *event)
+{
+    event->kind = read_byte(reader);
+    event->db = read_byte(reader);
+    event->name = read_string(reader);
+    event->text = read_string(reader);
+    if (reader->failed || event->kind > HOME_LOST_EVENTS || !event->name.len) return false;
+    return event->name.ptr[--event->name.len] == 0;
 }
 
 void home_publish_keys(struct home_shared *home, struct home_keys *keys)

@@ -1,5 +1,5 @@
-/* Passes the keyspace events of committed entries to shard 0, on the home and on its followers alike. So no
- * subscriber hears of a change that a failover undoes. See home.h. */
+/* Passes the keyspace events and messages of committed entries to shard 0, on the home and on its followers
+ * alike. So no subscriber hears of an operation that a failover undoes (E6). See home.h. */
 #include "cluster/home/internal.h"
 
 #define LETTER_BYTES (64U << 10) /* the last entry's events may go beyond */
@@ -25,47 +25,83 @@ static uint64_t committed_index(const struct cluster_thread *t)
     return has_majority || own->source.committed > newest->index ? newest->index : own->source.committed;
 }
 
-/* Without memory for the letter, all subscribers are closed instead of only those of keyspace events. */
+/* Without memory for the letter, all subscribers are closed instead. */
 static void post(struct cluster_thread *t, struct slice events)
 {
     struct home_letter *letter = home_letter_create(HOME_EVENTS, events, SLICE(""));
-    if (letter)
-        home_post(t, letter);
-    else if (t->host.close_subscribers(t->host.context))
-        atomic_fetch_add(&t->shared->message_losses, 1);
+    if (!letter) {
+        if (t->host.close_subscribers(t->host.context)) atomic_fetch_add(&t->shared->message_losses, 1);
+        return;
+    }
+    letter->mark.index = t->home->ring.announced;
+    atomic_fetch_add(&t->shared->home.event_letters, 1);
+    home_post(t, letter);
 }
 
-void events_lose(struct cluster_thread *t)
+void events_lose(struct cluster_thread *t, bool has_messages)
 {
-    if (atomic_load(&t->shared->home.wants_events)) post(t, HOME_EVENTS_LOST);
+    if (has_messages)
+        post(t, HOME_MESSAGES_LOST);
+    else if (atomic_load(&t->shared->home.wants_events))
+        post(t, HOME_EVENTS_LOST);
 }
 
-static void post_some(struct cluster_thread *t, uint64_t last_index)
+/* Under causal order, a message must not overtake the writes to ordinary keys that came before it. */
+static bool awaits_causes(const struct cluster_thread *t, const struct home_letter *entry)
 {
-    struct home_thread *own = t->home;
+    struct reader reader = reader_of(home_letter_events(entry));
+    struct home_event first;
+    if (LIKELY(!t->shared->is_causal) || !home_letter_has_messages(entry)) return false;
+    return home_event_read(&reader, &first) && first.text.len &&
+           t->host.awaits_token(t->host.context, first.text);
+}
+
+/* Those that concern this node's subscribers. */
+static struct slice events_of(const struct cluster_thread *t, const struct home_letter *entry)
+{
+    const struct home_ring *ring = &t->home->ring;
+    if (entry->mark.index <= ring->loaded) return SLICE(""); /* it is older than any subscriber here */
+    if (home_letter_has_messages(entry))
+        return entry->mark.index <= ring->history ? HOME_MESSAGES_LOST : home_letter_events(entry);
+    return atomic_load(&t->shared->home.wants_events) ? home_letter_events(entry) : SLICE("");
+}
+
+/* False: the next entry has to wait. */
+static bool post_some(struct cluster_thread *t, uint64_t last_index)
+{
+    struct home_ring *ring = &t->home->ring;
     struct buffer events = {0};
-    for (size_t bytes = 0; own->ring.announced < last_index && bytes < LETTER_BYTES;) {
-        const struct slice more = home_letter_events(home_ring_at(&own->ring, ++own->ring.announced));
-        if (own->ring.announced <= own->ring.loaded) continue; /* it is older than any subscriber here */
+    bool waits = false;
+    bool has_messages = false;
+    for (size_t bytes = 0; ring->announced < last_index && bytes < LETTER_BYTES; ring->announced++) {
+        const struct home_letter *entry = home_ring_at(ring, ring->announced + 1);
+        const struct slice more = events_of(t, entry);
+        waits = awaits_causes(t, entry);
+        if (waits) break;
+        has_messages |= more.len && home_letter_has_messages(entry);
         buffer_append(&events, more.ptr, more.len);
         bytes += more.len;
     }
     if (events.failed)
-        events_lose(t);
+        events_lose(t, has_messages);
     else if (buffer_len(&events))
         post(t, buffer_contents(&events));
     buffer_free(&events);
+    return !waits;
 }
 
 void events_step(struct cluster_thread *t)
 {
-    const struct home_shared *home = &t->shared->home;
     struct home_ring *ring = &t->home->ring;
     const uint64_t committed = committed_index(t);
+    const bool has_messages = ring->last_message > ring->announced && ring->last_message > ring->loaded;
+    DCHECK(committed <= ring->newest.index); /* E6 */
     if (ring->announced < ring->base.index) { /* the ring's bound has taken them */
-        if (ring->base.index > ring->loaded) events_lose(t);
+        if (ring->base.index > ring->loaded) events_lose(t, has_messages);
         ring->announced = ring->base.index;
     }
-    if (ring->announced < committed && !atomic_load(&home->wants_events)) ring->announced = committed;
-    while (ring->announced < committed && outbox_has_room(t)) post_some(t, committed);
+    if (ring->announced < committed && !has_messages && !atomic_load(&t->shared->home.wants_events))
+        ring->announced = committed;
+    for (bool goes_on = true; goes_on && ring->announced < committed && outbox_has_room(t);)
+        goes_on = post_some(t, committed);
 }

@@ -17,6 +17,8 @@
  *  E3 A reply is sent only if the entry that it shows is committed, and it ran while the lease held.
  *  E4 A follower keeps its keys and its mark until a patch or copy is complete, also on disk.
  *  E5 What the node's disk claims (disk.c) is true before any peer hears of it.
+ *  E6 A node publishes the events of committed entries only, in their order. If it skips any, it first closes
+ *     the subscribers that may be owed them.
  *
  * Bounds: the ring has a quarter of `cluster-backlog-size`, or all of it and two windows for entries that are
  * uncommitted or on their way. Commands wait while HOME_WINDOW_BYTES are not committed, and so much may be
@@ -58,7 +60,7 @@ enum home_letter_kind {
     HOME_MAKE_COPY,   /* node, copy */
     HOME_MAKE_PATCH,  /* node, copy, bytes: { keyspace u8 | name }*. Its first part is empty */
     HOME_CANCEL_COPY, /* node */
-    HOME_EVENTS,      /* bytes: the keyspace events of committed entries */
+    HOME_EVENTS,      /* bytes: the events of committed entries, up to the index in `mark` */
     /* From shard 0. */
     HOME_COPY_FAILED, /* node, copy */
 };
@@ -71,7 +73,7 @@ struct home_letter {
     struct home_mark mark;
     uint64_t bytes_before; /* the ring's: in all earlier entries */
     size_t len;
-    size_t events_len; /* an entry's keyspace events follow its `len` bytes. They are not stored */
+    size_t events_len; /* an entry's events follow its `len` bytes. They are not stored */
     char bytes[];
 };
 
@@ -91,14 +93,38 @@ static inline struct slice home_letter_bytes(const struct home_letter *letter)
     return (struct slice){letter->bytes, letter->len};
 }
 
-/* Stands for events that are not known. It has the form of an event (shard/events.c), of a class that no
- * node publishes. */
-#define HOME_LOST_CLASS_BIT 31
-#define HOME_EVENTS_LOST    SLICE("\x1f\0\1\0\0")
-
 static inline struct slice home_letter_events(const struct home_letter *letter)
 {
     return (struct slice){letter->bytes + letter->len, letter->events_len};
+}
+
+/* ---- events: an entry's keyspace events and pub/sub messages, in their order ----
+ *
+ *     event   kind u8 | database u8 | name, with a zero byte and with its length | text, with its length */
+
+/* A lower kind is a keyspace event, and the number of its class's bit. Its text is the key. */
+enum home_event_kind {
+    HOME_LOST_MESSAGES = 27, /* stands for all events of an entry that has had messages, or may have */
+    HOME_SHARD_MESSAGE,      /* the name is the channel */
+    HOME_MESSAGE,
+    HOME_HAS_MESSAGES, /* the first event of an entry with messages. Its text is a token of their causes */
+    HOME_LOST_EVENTS,  /* stands for keyspace events that are not known */
+};
+#define HOME_MESSAGES_LOST SLICE("\x1b\0\1\0\0")
+#define HOME_EVENTS_LOST   SLICE("\x1f\0\1\0\0")
+
+struct home_event {
+    uint8_t kind, db;
+    struct slice name, text; /* a name that was read is followed by a zero byte */
+};
+
+void home_event_write(struct buffer *out, const struct home_event *event);
+bool home_event_read(struct reader *reader, struct home_event *event); /* false: it is malformed */
+
+static inline bool home_letter_has_messages(const struct home_letter *entry)
+{
+    const struct slice events = home_letter_events(entry);
+    return events.len && (*events.ptr == HOME_HAS_MESSAGES || *events.ptr == HOME_LOST_MESSAGES);
 }
 
 /* ---- shared state ---- */
@@ -148,6 +174,10 @@ struct home_shared {
     _Atomic uint64_t stop_letters; /* 1 + the letters to carry out before a stop; 0: not known yet */
     _Atomic int64_t unapplied_bytes;
     _Atomic int64_t part_bytes[ORIGIN_NODES]; /* of copies that wait for their link */
+    _Atomic uint64_t announced, last_message; /* as in struct home_ring */
+    _Atomic uint64_t event_letters;           /* HOME_EVENTS that shard 0 has not finished */
+    _Atomic uint64_t delivered;               /* from shard 0: the index in the last one that it has */
+    _Atomic bool may_lack_entries;            /* of the term that opens; see struct lease_status */
 
     /* For replies. The last two belong to `commit_term`, which is 0 while they are reset. */
     _Alignas(64) _Atomic uint64_t leading_term; /* in which more may be committed; 0: none */
@@ -158,6 +188,7 @@ struct home_shared {
     /* Read in every iteration, and seldom written. */
     _Alignas(64) _Atomic uint64_t serving_term; /* of the home that takes commands; 0: none is known */
     _Atomic bool is_unheard;                    /* lease_status.is_unheard */
+    _Atomic bool hears_majority;                /* of the voters, so they may elect a home */
     _Atomic bool is_congested;                  /* too much is not committed */
     _Atomic bool delays_stop;                   /* another voter can take over from this node, and has not */
     _Atomic bool is_last_copy; /* it is the home, and no follower has caught up with it yet */
@@ -180,6 +211,13 @@ struct home_shared {
     struct home_store *store; /* see its locks */
     struct home_work *work;   /* cluster/home/shard/service.h */
 };
+
+/* Up to this index, messages are in the inboxes of this node's subscribers, or those are being closed. */
+static inline uint64_t home_delivered_index(const struct home_shared *home)
+{
+    const uint64_t announced = atomic_load(&home->announced); /* first: its letters are counted by then */
+    return atomic_load(&home->event_letters) ? atomic_load(&home->delivered) : announced;
+}
 
 /* Any thread. The shards use these patterns from their next iteration on. Takes the reference. */
 void home_publish_keys(struct home_shared *home, struct home_keys *keys);

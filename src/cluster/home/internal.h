@@ -10,10 +10,11 @@ enum home_message {
     MESSAGE_FOLLOW,  /* term u64 | mark | [ { keyspace u8 | key }*, with their length ]: send what comes after
                         the mark. Keys ask for a patch */
     MESSAGE_CREDIT,  /* bytes: the follower has made room for so much of the request's answers */
-    MESSAGE_ENTRIES, /* the index that all members have | the committed one | { entry | its events }* */
+    MESSAGE_ENTRIES, /* the index that all members have | the committed one | from protocol 11 on, the
+                        newest one when the request came | { entry | its events }* */
     MESSAGE_COPY_BEGIN,
     MESSAGE_COPY_PART, /* change records */
-    MESSAGE_COPY_END,  /* from protocol 11 on, the ring's `last_event` | an entry */
+    MESSAGE_COPY_END,  /* from protocol 11 on, the ring's `last_event` | its `last_message` | an entry */
     MESSAGE_HAND_OVER, /* a term in place of the request: its home should choose a successor */
     MESSAGE_DIVERGED,  /* mark: the home lacks the request's entry. This is its last one that may be shared */
     MESSAGE_PATCH_BEGIN, /* the parts and the end of a copy follow */
@@ -29,6 +30,8 @@ struct home_ring {
     uint64_t announced;  /* the index up to which events.c is done with them */
     uint64_t loaded;     /* ... up to which they come from this node's disk, without their events */
     uint64_t last_event; /* no entry after this index has events */
+    uint64_t last_message; /* ... has messages */
+    uint64_t history; /* an earlier process of this node may have delivered the messages up to here */
 };
 
 struct home_letters {
@@ -53,6 +56,7 @@ struct home_stream {
     struct home_mark from;    /* STREAM_ASKED, STREAM_DIVERGED */
     struct home_letter *keys; /* STREAM_ASKED: a HOME_MAKE_PATCH, if it asks for a patch */
     uint64_t sent_index;      /* of a patch that has not reached its parts, and STREAM_FLOWS */
+    uint64_t first_newest; /* the ring's newest index when the request was answered */
     uint64_t sent_committed, sent_everywhere;
     int64_t sent_us;
     uint64_t sent_bytes, credit_bytes;
@@ -145,6 +149,7 @@ struct home_thread {
     uint32_t closings, breaks, told_round;
     struct home_letters outbox; /* for shard 0, behind a HOME_COPY_FILE */
     bool wakes_shard;
+    bool has_joined; /* this process has made or taken entries */
     uint64_t last_home_term; /* the newest that has served */
     uint64_t hand_over_term; /* whose home is owed a MESSAGE_HAND_OVER; 0: none */
     struct home_stream streams[ORIGIN_NODES];
@@ -244,7 +249,8 @@ void home_publish_status(struct cluster_thread *t);
 /* ---- events.c ---- */
 /* Is an entry committed as soon as these two have received it? */
 bool events_pair_commits(const struct cluster_thread *t, unsigned home, unsigned follower);
-void events_lose(struct cluster_thread *t); /* entries are skipped: closes the subscribers of their events */
+/* Entries are skipped: closes the subscribers of keyspace events, or all. */
+void events_lose(struct cluster_thread *t, bool has_messages);
 void events_step(struct cluster_thread *t); /* before the ring is trimmed */
 
 /* ---- streams.c: the home's side ---- */

@@ -77,6 +77,12 @@ static void publish_route(struct cluster_thread *t)
             HOME_WINDOW_BYTES;
     const bool delays_stop = (home_is_leading(status) || has_not_left) &&
                              t->status->linked & (own->ring.newest.voters | own->streaming);
+    const uint64_t voters = own->ring.newest.voters;
+    /* Followers do not hear from each other for as long as they have a home. */
+    const uint64_t heard = (status->term ? t->status->linked : status->heard) | node_id_bit(t->shared->node);
+    const bool hears_majority = 2 * __builtin_popcountll(heard & voters) > __builtin_popcountll(voters);
+    if (hears_majority != atomic_load(&home->hears_majority))
+        atomic_store(&home->hears_majority, hears_majority);
     if (is_congested != atomic_load(&home->is_congested)) atomic_store(&home->is_congested, is_congested);
     if (delays_stop != atomic_load(&home->delays_stop)) atomic_store(&home->delays_stop, delays_stop);
     const bool is_last = atomic_load(&home->is_stopping) && is_last_copy(own);
@@ -128,8 +134,12 @@ void home_publish_status(struct cluster_thread *t)
     atomic_store_explicit(&home->is_used, is_used, memory_order_relaxed);
     atomic_store_explicit(&home->is_unheard, own->status->is_unheard && own->status->role == LEASE_FOLLOWER,
                           memory_order_relaxed);
-    const bool may_swap = atomic_load(&t->shared->protocol) >= PROTOCOL_0_4; /* 0.3.0 cannot undo one */
-    if (may_swap != atomic_load(&home->store->may_swap)) atomic_store(&home->store->may_swap, may_swap);
+    atomic_store(&home->announced, own->ring.announced);
+    atomic_store_explicit(&home->last_message, own->ring.last_message, memory_order_relaxed);
+    /* 0.3.0 cannot undo a SWAPDB, and ignores the messages in entries. */
+    const bool all_run_0_4 = atomic_load(&t->shared->protocol) >= PROTOCOL_0_4;
+    if (all_run_0_4 != atomic_load(&home->store->all_run_0_4))
+        atomic_store(&home->store->all_run_0_4, all_run_0_4);
     publish_route(t);
     wholeness_step_home_keys(t);
 }

@@ -32,6 +32,7 @@ bool home_ring_append(struct home_ring *ring, struct home_letter *entry)
     ring->bytes_ever += sizeof *entry + entry->len + entry->events_len;
     ring->newest = entry->mark;
     if (entry->events_len) ring->last_event = entry->mark.index;
+    if (home_letter_has_messages(entry)) ring->last_message = entry->mark.index;
     *slot_at(ring, ring->count++) = entry;
     return true;
 }
@@ -50,7 +51,7 @@ void home_ring_reset(struct home_ring *ring, struct home_mark mark)
     while (ring->count) drop_first(ring);
     free((void *)ring->entries);
     *ring =
-        (struct home_ring){.base = mark, .newest = mark, .announced = mark.index, .last_event = mark.index};
+        (struct home_ring){.base = mark, .newest = mark, .announced = mark.index, .last_event = mark.index, .last_message = mark.index};
 }
 
 const struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t index)
@@ -118,8 +119,8 @@ void home_ring_read(struct home_ring *ring, const struct buffer *entries, const 
         const bool follows = entry.mark.voters && ring->newest.voters &&
                              entry.mark.group == ring->newest.group &&
                              entry.mark.index == ring->newest.index + 1;
-        const struct slice events =
-            entry.records.len ? HOME_EVENTS_LOST : SLICE(""); /* they are not stored */
+        /* Events are not stored. Only an entry with settings is known to have had no messages. */
+        const struct slice events = entry.settings.ptr && !entry.records.len ? SLICE("") : HOME_MESSAGES_LOST;
         struct home_letter *letter = follows ? home_letter_create_entry(bytes, SLICE(""), events) : NULL;
         if (letter) letter->mark = entry.mark;
         if (!letter || !home_ring_append(ring, letter)) home_ring_reset(ring, entry.mark);

@@ -85,14 +85,18 @@ static void take_divergence(struct cluster_thread *t, struct reader *reader)
 
 /* These return false without room. */
 
-static bool take_entries(struct cluster_thread *t, struct reader *reader)
+static bool take_entries(struct cluster_link *link, struct reader *reader)
 {
+    struct cluster_thread *t = link->thread;
     struct home_thread *own = t->home;
     const struct home_mark *newest = &own->ring.newest;
     reader_require(reader, own->source.state == SOURCE_FOLLOWS && !own->source.has_diverged);
     if (reader->failed) return true;
     own->everywhere = read_varint(reader);
     own->source.committed = read_varint(reader);
+    const uint64_t first_newest = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : 0;
+    if (!own->has_joined) own->ring.history = first_newest;
+    own->has_joined = true;
     while (reader_has_more(reader)) {
         const struct slice bytes = read_string(reader);
         const struct slice events = read_string(reader);
@@ -156,6 +160,7 @@ static bool end_copy(struct cluster_link *link, struct reader *reader)
     struct home_thread *own = t->home;
     struct home_source *source = &own->source;
     const uint64_t last_event = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : UINT64_MAX;
+    const uint64_t last_message = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : 0;
     const struct slice bytes = read_rest(reader);
     struct home_entry entry = {0};
     reader_require(reader, source->state >= SOURCE_FILLS && home_entry_read(bytes, &entry) &&
@@ -169,9 +174,11 @@ static bool end_copy(struct cluster_link *link, struct reader *reader)
         return false;
     atomic_fetch_add(source->state == SOURCE_STAGES_PATCH ? &home->patches_taken : &home->copies_taken, 1);
     /* A copy or patch has no events. */
-    if (last_event > (own->ring.newest.group == entry.mark.group ? own->ring.announced : 0)) events_lose(t);
+    const uint64_t announced = own->ring.newest.group == entry.mark.group ? own->ring.announced : 0;
+    if (last_event > announced) events_lose(t, last_message > announced);
     home_ring_reset(&own->ring, entry.mark);
     if (last_event < own->ring.last_event) own->ring.last_event = last_event;
+    if (last_message < own->ring.last_message) own->ring.last_message = last_message;
     own->everywhere = 0;
     undo_free(&source->undo);
     source->has_diverged = false;
@@ -194,7 +201,7 @@ void source_take_message(struct cluster_link *link, enum home_message kind, uint
         sizeof(struct message_head) + 1 + varint_size(request) + (size_t)(reader->end - reader->at);
     bool works = true;
     if (kind == MESSAGE_ENTRIES)
-        works = take_entries(t, reader);
+        works = take_entries(link, reader);
     else if (kind == MESSAGE_DIVERGED)
         take_divergence(t, reader);
     else if (kind == MESSAGE_COPY_PART)

@@ -39,7 +39,7 @@ static void take_letters(struct cluster_thread *t)
         /* Without memory the followers find a gap, and get a copy. */
         if (!home_ring_append(&t->home->ring, letter)) {
             home_ring_reset(&t->home->ring, letter->mark);
-            events_lose(t);
+            events_lose(t, true);
         }
         home_letter_release(letter);
     }
@@ -95,7 +95,8 @@ static bool begin_lease(struct cluster_thread *t)
 static void restart_lease(struct cluster_thread *t, struct home_mark mark)
 {
     const struct home_ring *ring = &t->home->ring;
-    if (ring->last_event > ring->announced && ring->last_event > ring->loaded) events_lose(t);
+    if (ring->last_event > ring->announced && ring->last_event > ring->loaded)
+        events_lose(t, ring->last_message > ring->announced && ring->last_message > ring->loaded);
     lease_restart(t->home->lease, t->now_us);
     t->home->everywhere = 0;
     home_ring_reset(&t->home->ring, mark);
@@ -169,7 +170,9 @@ static void open_writer(struct cluster_thread *t)
     atomic_store(&home->serves_until_us, status->serves_until_us);
     atomic_store(&home->commit_term, status->term);
     atomic_store(&home->leading_term, status->term);
+    atomic_store(&home->may_lack_entries, status->may_lack_entries);
     if (!home_order(t, HOME_OPEN, (struct home_letter){.mark = mark})) return;
+    own->has_joined = true;
     own->writer = WRITER_OPEN;
     own->writer_term = status->term;
     own->asked_voters = status->voters;

@@ -45,6 +45,13 @@ static bool close_subscribers(void *context)
     return has_any;
 }
 
+static bool awaits_token(void *context, struct slice text)
+{
+    const struct cluster *cluster = ((struct node *)context)->cluster;
+    struct token token;
+    return token_read(&token, atomic_load(&cluster->id), text) && peers_awaits_token(cluster, &token);
+}
+
 static void say(void *context, enum config_log level, const char *sentence)
 {
     const struct node *node = context;
@@ -175,6 +182,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .wake_keepers = wake_keepers,
                                 .wake_shards = wake_shards,
                                 .close_subscribers = close_subscribers,
+                                .awaits_token = awaits_token,
                                 .say = say,
                                 .set_extent = set_extent,
                                 .sync_wal = sync_wal,

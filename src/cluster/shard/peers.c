@@ -74,6 +74,7 @@ static void published(struct command_context *ctx, enum topic_kind kind)
     struct buffer bytes = {0};
     const unsigned partition = PARTITION_OF_SLOT(key_slot(channel.ptr, channel.len));
     if (!own->has_served) atomic_fetch_add(&own->cluster->early_messages, 1);
+    if (ctx->session) ctx->session->messages.has_streamed = true;
     write_string(&bytes, channel);
     buffer_append(&bytes, ctx->argv[2].ptr, ctx->argv[2].len);
     const struct frame_entry entry = {kind == TOPIC_SHARD_CHANNEL ? FRAME_SHARD_MESSAGE : FRAME_MESSAGE,

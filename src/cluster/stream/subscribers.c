@@ -4,12 +4,16 @@
  *
  *     LINK_SUBSCRIBERS   alias | entry ...        entry:  kind u8 | count | name;  or RESTART
  *
+ * From protocol 11 on, an origin ends a message with VERSION | version if the peer then has all its counts. The
+ * peer names that in its answers to syncs, by which a subscription is confirmed (forward/messages.c).
+ *
  * A copy is dropped when its route ends, and hidden while a relay brings no news of its origin. */
 #include "cluster/internal.h"
 
 #include "shard/pubsub/counts.h"
 
 #define RESTART       0xff
+#define VERSION       0xfe
 #define MESSAGE_BYTES (64U << 10)
 
 static uint64_t limit_bytes(const struct cluster_thread *t)
@@ -45,7 +49,12 @@ void subscribers_send(struct cluster_link *link, struct link_follow *follow)
     if (!follow->subscribers || !counts_are_due(follow->subscribers)) return;
     struct writer writer = {&link->out, link_message_begin(&link->out, LINK_SUBSCRIBERS)};
     write_alias(&link->out, follow->log->alias);
-    counts_read(follow->subscribers, &(struct counts_reader){&writer, write_restart, write_entry});
+    const uint64_t version =
+        counts_read(follow->subscribers, &(struct counts_reader){&writer, write_restart, write_entry});
+    if (version && link->protocol >= PROTOCOL_0_4) {
+        write_byte(&link->out, VERSION);
+        write_varint(&link->out, version);
+    }
     link_message_end(&link->out, writer.begun);
 }
 
@@ -74,6 +83,10 @@ static void subscribers_take(struct cluster_link *link, struct reader *reader)
         const unsigned kind = read_byte(reader);
         if (kind == RESTART) {
             drop_copy(t, log);
+            continue;
+        }
+        if (kind == VERSION) {
+            atomic_store(&t->shared->nodes[log->node].subscribers_version, read_varint(reader));
             continue;
         }
         const uint64_t count = read_varint(reader);
@@ -121,5 +134,13 @@ static void subscribers_tick(struct cluster_thread *t)
     }
 }
 
+/* The peer may have restarted, and then counts its versions anew. */
+static void subscribers_forget_version(struct cluster_link *link)
+{
+    atomic_store(&link->thread->shared->nodes[link->log->node].subscribers_version, 0);
+}
+
 const struct cluster_protocol subscribers_protocol = {
-    .messages = {{LINK_SUBSCRIBERS, .read = subscribers_take}}, .tick = subscribers_tick};
+    .messages = {{LINK_SUBSCRIBERS, .read = subscribers_take}},
+    .tick = subscribers_tick,
+    .link_opened = subscribers_forget_version};

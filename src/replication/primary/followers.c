@@ -69,23 +69,34 @@ void followers_begin_all(struct shard *shard)
     if (shard) followers_state(shard)->changes_all = true;
 }
 
+static void say(struct shard *shard, uint8_t db, const struct slice *argv, int argc)
+{
+    struct feed_unit *unit =
+        followers_state(shard)->feeds ? open_unit(shard, followers_of(shard_node(shard))) : NULL;
+    if (!unit) return;
+    feed_unit_say(unit, db, argv, argc);
+    sink_set_dirty(shard, &followers_service);
+}
+
 /* FLUSH and SWAPDB: behind the keys that were found dead on the way, which had not been moved yet. */
 void followers_repeat(const struct command_context *ctx, const struct slice *argv, int argc)
 {
     struct shard *shard = ctx->shard;
     if (!shard) return;
     followers_state(shard)->changes_all = false;
-    struct feed_unit *unit =
-        followers_state(shard)->feeds ? open_unit(shard, followers_of(shard_node(shard))) : NULL;
-    if (!unit) return;
-    feed_unit_say(unit, ctx->db, argv, argc);
-    sink_set_dirty(shard, &followers_service);
+    say(shard, ctx->db, argv, argc);
+}
+
+void followers_repeat_message(struct shard *shard, uint8_t db, enum topic_kind kind, struct slice channel,
+                              struct slice message)
+{
+    const struct slice name = kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH");
+    say(shard, db, (const struct slice[]){name, channel, message}, 3);
 }
 
 static void published(struct command_context *ctx, enum topic_kind kind)
 {
-    struct slice name = kind == TOPIC_CHANNEL ? SLICE("PUBLISH") : SLICE("SPUBLISH");
-    followers_repeat(ctx, (const struct slice[]){name, ctx->argv[1], ctx->argv[2]}, 3);
+    followers_repeat_message(ctx->shard, ctx->db, kind, ctx->argv[1], ctx->argv[2]);
 }
 
 /* Several libraries are replaced in one step, since a function's name may move from one to another. */

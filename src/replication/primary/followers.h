@@ -36,6 +36,9 @@ extern const struct service followers_service;
 void followers_begin_all(struct shard *shard);
 /* Followers get the command that has run, in these words. */
 void followers_repeat(const struct command_context *ctx, const struct slice *argv, int argc);
+/* They get PUBLISH or SPUBLISH. A partition is locked. */
+void followers_repeat_message(struct shard *shard, uint8_t db, enum topic_kind kind, struct slice channel,
+                              struct slice message);
 bool followers_is_replica(const struct session *session); /* it wants changes, and not only a snapshot */
 /* Of the stream: all that has been changed is before it. */
 uint64_t followers_offset(const struct node *node);

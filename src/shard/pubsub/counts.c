@@ -5,6 +5,7 @@
 
 #include "base/chain.h"
 #include "base/check.h"
+#include "base/glob.h"
 #include "base/hash.h"
 #include "io/mutex.h"
 
@@ -49,6 +50,7 @@ struct subscriber_counts {
     struct count_table own; /* the copies follow it */
     struct count_entry *garbage;
     _Atomic uint64_t bytes, copied_bytes;
+    _Atomic uint64_t version;
     _Atomic bool has_news;
 };
 
@@ -274,6 +276,7 @@ bool counts_add(struct subscriber_counts *counts, enum topic_kind kind, struct s
     CHECK(change == 1 || (change == -1 && entry && entry->count));
     const bool is_counted = entry || insert(counts, &counts->own, kind, name, 1);
     if (entry) update(counts, &counts->own, entry, entry->count + (uint32_t)change);
+    if (is_counted) atomic_fetch_add(&counts->version, 1);
     io_mutex_unlock(&counts->mutex);
     atomic_store(&counts->has_news, true);
     return is_counted;
@@ -283,6 +286,11 @@ bool counts_take_news(struct subscriber_counts *counts)
 {
     return atomic_load_explicit(&counts->has_news, memory_order_relaxed) &&
            atomic_exchange(&counts->has_news, false);
+}
+
+uint64_t counts_version(const struct subscriber_counts *counts)
+{
+    return atomic_load(&counts->version);
 }
 
 /* In the tables before `end`, which may be NULL. */
@@ -302,6 +310,28 @@ uint64_t counts_subscribers(struct subscriber_counts *counts, enum topic_kind ki
     const uint64_t hash = hash_name(counts, name);
     io_mutex_lock(&counts->mutex);
     const uint64_t total = sum(counts, NULL, kind, hash, name);
+    io_mutex_unlock(&counts->mutex);
+    return total;
+}
+
+static uint64_t sum_matching(const struct chain *patterns, struct slice channel)
+{
+    uint64_t total = 0;
+    for (struct chain_node *node = chain_walk(patterns, NULL); node; node = chain_walk(patterns, node)) {
+        const struct count_entry *entry = OWNER_OF(node, struct count_entry, node);
+        if (entry->count && glob_match(name_of(entry), channel, false)) total += entry->count;
+    }
+    return total;
+}
+
+uint64_t counts_receivers(struct subscriber_counts *counts, enum topic_kind kind, struct slice channel)
+{
+    const uint64_t hash = hash_name(counts, channel);
+    DCHECK(kind != TOPIC_PATTERN);
+    io_mutex_lock(&counts->mutex);
+    uint64_t total = sum(counts, NULL, kind, hash, channel);
+    for (const struct count_table *table = &counts->own; table && kind == TOPIC_CHANNEL; table = table->next)
+        if (!table->is_hidden) total += sum_matching(&table->entries[TOPIC_PATTERN], channel);
     io_mutex_unlock(&counts->mutex);
     return total;
 }
@@ -414,7 +444,7 @@ bool counts_are_due(const struct counts_cursor *cursor)
 }
 
 /* Removals go first: they make room at the receiver. */
-void counts_read(struct counts_cursor *cursor, const struct counts_reader *reader)
+uint64_t counts_read(struct counts_cursor *cursor, const struct counts_reader *reader)
 {
     io_mutex_lock(&cursor->counts->mutex);
     if (cursor->restarts) reader->restart(reader->context);
@@ -429,5 +459,8 @@ void counts_read(struct counts_cursor *cursor, const struct counts_reader *reade
     }
     atomic_store(&cursor->is_due, cursor->unread[LIST_LIVE] || cursor->unread[LIST_REMOVED]);
     trim(cursor->counts, cursor->table);
+    const bool has_all = cursor->table == &cursor->counts->own && !counts_are_due(cursor);
+    const uint64_t version = has_all ? counts_version(cursor->counts) : 0;
     io_mutex_unlock(&cursor->counts->mutex);
+    return version;
 }

@@ -1,5 +1,4 @@
-/* Subscriber counts of a whole cluster, for PUBSUB NUMSUB, NUMPAT and CHANNELS. A node that is alone has
- * none.
+/* Subscriber counts of a whole cluster, for PUBSUB and the reply of PUBLISH. A node that is alone has none.
  *
  * There is a table for each origin: this node's own, which the shards update, and copies of the others',
  * which the cluster thread keeps current (cluster/stream/subscribers.c). A table lists its entries in the
@@ -35,7 +34,10 @@ uint64_t counts_bytes(const struct subscriber_counts *counts);
 /* A local client subscribes (+1) or unsubscribes (-1). False: no memory; only +1 can fail. */
 bool counts_add(struct subscriber_counts *counts, enum topic_kind kind, struct slice name, int change);
 bool counts_take_news(struct subscriber_counts *counts); /* has counts_add() run since the last call? */
+uint64_t counts_version(const struct subscriber_counts *counts); /* rises with each counts_add() */
 uint64_t counts_subscribers(struct subscriber_counts *counts, enum topic_kind kind, struct slice name);
+/* Those who get a message on this channel, also by a pattern. */
+uint64_t counts_receivers(struct subscriber_counts *counts, enum topic_kind kind, struct slice channel);
 /* Returns the number of distinct names with subscribers, and passes each to `visit`, which may be NULL. */
 uint64_t counts_each_name(struct subscriber_counts *counts, enum topic_kind kind,
                           void (*visit)(void *context, struct slice name), void *context);
@@ -61,7 +63,8 @@ struct counts_reader {
     void (*restart)(void *context); /* forget all that has come before; only as the first call */
     bool (*entry)(void *context, enum topic_kind kind, struct slice name, uint64_t count); /* false: enough */
 };
-/* Passes on what has changed since the last call. */
-void counts_read(struct counts_cursor *cursor, const struct counts_reader *reader);
+/* Passes on what has changed since the last call. If that was all of the own table, it returns the
+ * counts_version() that the reader now has, and otherwise 0. */
+uint64_t counts_read(struct counts_cursor *cursor, const struct counts_reader *reader);
 
 #endif

@@ -12,6 +12,7 @@
 
 static void publish(struct command_context *ctx, enum topic_kind kind)
 {
+    if (hooks_defer_message(ctx, kind)) return;
     int64_t receivers = pubsub_publish(ctx->shard, kind, ctx->argv[1], ctx->argv[2]);
     if (receivers >= 0) HOOKS_CALL(ctx->shard, published, ctx, kind);
     if (receivers < 0)
@@ -37,6 +38,12 @@ static int64_t count(const struct session *session, enum topic_kind kind)
     const uint32_t *counts = session->subscribed.counts;
     return kind == TOPIC_SHARD_CHANNEL ? counts[kind]
                                        : (int64_t)counts[TOPIC_CHANNEL] + counts[TOPIC_PATTERN];
+}
+
+static void note_change(struct command_context *ctx, uint64_t count_before)
+{
+    if (ctx->session->subscribed.all.count != count_before)
+        HOOKS_CALL_ALL(ctx->shard->node, subscriptions_changed, ctx->session);
 }
 
 static void confirm(struct command_context *ctx, const char *what, const struct slice *name, int64_t topics)
@@ -71,6 +78,7 @@ static bool join_all(struct command_context *ctx, enum topic_kind kind)
 
 static void subscribe(struct command_context *ctx, enum topic_kind kind, const char *what)
 {
+    const uint64_t count_before = ctx->session->subscribed.all.count;
     int64_t topics = count(ctx->session, kind);
     char text[USERS_REASON_MAX];
     const char *why = NULL;
@@ -94,6 +102,7 @@ static void subscribe(struct command_context *ctx, enum topic_kind kind, const c
         confirm(ctx, what, &ctx->argv[i], topics);
     }
     ctx->session->multi.more += (uint32_t)ctx->argc - 2;
+    note_change(ctx, count_before);
 }
 
 void cmd_subscribe(struct command_context *ctx)
@@ -132,6 +141,7 @@ static uint32_t leave_all(struct command_context *ctx, enum topic_kind kind, con
 
 static void unsubscribe(struct command_context *ctx, enum topic_kind kind, const char *what)
 {
+    const uint64_t count_before = ctx->session->subscribed.all.count;
     uint32_t confirmed = (uint32_t)ctx->argc - 1;
     pubsub_take_in(ctx->shard);
     for (int i = 1; i < ctx->argc; i++) {
@@ -145,6 +155,7 @@ static void unsubscribe(struct command_context *ctx, enum topic_kind kind, const
         confirmed = 1;
     }
     ctx->session->multi.more += confirmed - 1;
+    note_change(ctx, count_before);
 }
 
 void cmd_unsubscribe(struct command_context *ctx)
@@ -162,7 +173,9 @@ void cmd_sunsubscribe(struct command_context *ctx)
 
 void cmd_reset(struct command_context *ctx)
 {
+    const uint64_t count_before = ctx->session->subscribed.all.count;
     pubsub_leave_all(ctx->shard, ctx->session);
+    note_change(ctx, count_before);
     tracking_turn_off(ctx->shard, ctx->session);
     session_reset(ctx);
     reply_status(ctx->reply, "RESET");

@@ -137,10 +137,33 @@ static void a_million_channels_stay_within_the_bounds(void **state)
     counts_destroy(own);
 }
 
+static void a_reader_learns_the_version_with_the_last_change(void **state)
+{
+    struct subscriber_counts *own = counts_create(ORIGIN);
+    struct wire wire = {counts_follow(own, ORIGIN), counts_create(2), .limit_bytes = UINT64_MAX, .room = 2};
+    const struct counts_reader reader = {&wire, restart, entry};
+    assert_true(counts_add(own, TOPIC_CHANNEL, SLICE("news"), 1));
+    assert_true(counts_add(own, TOPIC_SHARD_CHANNEL, SLICE("news"), 1));
+    assert_true(counts_add(own, TOPIC_PATTERN, SLICE("n*"), 1));
+    assert_true(counts_add(wire.to, TOPIC_PATTERN, SLICE("*s"), 1));
+    assert_int_equal(counts_read(wire.cursor, &reader), 0);
+    wire.room = 2;
+    assert_int_equal(counts_read(wire.cursor, &reader), counts_version(own));
+    assert_int_equal(counts_receivers(wire.to, TOPIC_CHANNEL, SLICE("news")), 3);
+    assert_int_equal(counts_receivers(wire.to, TOPIC_CHANNEL, SLICE("note")), 1);
+    assert_int_equal(counts_receivers(wire.to, TOPIC_SHARD_CHANNEL, SLICE("news")), 1);
+    counts_hide(wire.to, ORIGIN, true);
+    assert_int_equal(counts_receivers(wire.to, TOPIC_CHANNEL, SLICE("news")), 1);
+    counts_unfollow(wire.cursor);
+    counts_destroy(wire.to);
+    counts_destroy(own);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(copies_follow_through_a_relay),
                                        cmocka_unit_test(nodes_add_up_and_a_name_counts_once),
+                                       cmocka_unit_test(a_reader_learns_the_version_with_the_last_change),
                                        cmocka_unit_test(a_million_channels_stay_within_the_bounds)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

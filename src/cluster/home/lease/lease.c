@@ -120,6 +120,7 @@ static void update_heard(struct lease *lease)
         if (lease->now_us < lease->peers[node].heard_us + SILENCE_US) lease->heard |= bit_of(node);
         if (lease->peers[node].said.more.health == LEASE_STALLED) lease->status.stalled |= bit_of(node);
     }
+    lease->status.heard = lease->heard;
 }
 
 static void advance(struct lease *lease, const struct lease_facts *facts)

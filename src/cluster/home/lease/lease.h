@@ -124,6 +124,7 @@ struct lease_status {
     bool has_old_disk;   /* a peer has shown that it started from an old copy of its disk */
     bool wants_detach;   /* the voters of its log are gone: the caller detaches it, and restarts the lease */
     bool awaits_voters;  /* it has no log, and founds no group before it meets the one that it remembers */
+    uint64_t heard;      /* the linked peers whose messages are recent */
     uint64_t stalled;    /* the peers that say so */
     /* When the version changes, the caller stores the record or deletes the stored one. Until then it sends
      * no message and adds no entry. */

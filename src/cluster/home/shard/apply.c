@@ -203,7 +203,7 @@ static bool carry_out(struct home_shard *own, const struct home_letter *letter)
     case HOME_MAKE_COPY:
     case HOME_MAKE_PATCH: home_copy_begin(own, letter); break;
     case HOME_CANCEL_COPY: home_copy_cancel(work, UINT64_C(1) << letter->node); break;
-    case HOME_EVENTS: home_events_publish(own, home_letter_bytes(letter)); break;
+    case HOME_EVENTS: return home_events_publish(own, letter);
     case HOME_COPY_FILE: home_break(own); break;
     case HOME_COPY_FAILED: CHECK(!"a letter for the cluster thread");
     }

@@ -34,9 +34,11 @@ static struct home_letter *make_entry(const struct home_shard *own, struct home_
     if (log->head.failed || log->records.failed || (has_settings && own->store->settings.failed) ||
         buffer_len(&log->records) >= ENTRY_BYTES_MAX)
         return NULL;
+    if (log->has_messages) home_events_mark_messages(own, &log->events);
     const bool has_events = !log->events.failed && buffer_len(&log->events) < EVENTS_BYTES_MAX;
+    const struct slice loss = log->has_messages ? HOME_MESSAGES_LOST : HOME_EVENTS_LOST;
     return home_letter_create_entry(buffer_contents(&log->head), buffer_contents(&log->records),
-                                    has_events ? buffer_contents(&log->events) : HOME_EVENTS_LOST);
+                                    has_events ? buffer_contents(&log->events) : loss);
 }
 
 static void open_entry(const struct home_shard *own, struct home_log *log)
@@ -55,6 +57,7 @@ static void seal(const struct home_shard *own, struct home_log *log, bool has_se
     struct home_letter *letter = log->is_broken ? NULL : make_entry(own, log, has_settings);
     empty(&log->records);
     empty(&log->events);
+    log->has_messages = false;
     if (!letter) {
         mark_broken(own, log);
         return;
@@ -119,6 +122,7 @@ static uint64_t add_operation(struct home_shard *own, struct home_operation *ope
     home_images_end_operation(own->store, &operation->images, &operation->records, &log->images);
     move_bytes(&log->records, &operation->records);
     move_bytes(&log->events, &operation->events);
+    log->has_messages |= operation->has_messages;
     const bool is_full = buffer_len(&log->records) + buffer_len(&log->events) > ENTRY_BYTES;
     if (is_full) seal(own, log, false);
     const uint64_t index = atomic_load(&own->store->newest_index);
@@ -134,9 +138,10 @@ uint64_t home_operation_end(struct home_shard *own)
     const struct node_host *host = &shard_node(own->shard)->host;
     if (!operation->is_open) return atomic_load(&own->store->newest_index);
     const struct bitmap256 changed = operation->partitions;
+    const bool has_messages = operation->has_messages;
     const struct home_shown shown = {atomic_load(&own->store->writer_term), add_operation(own, operation)};
     DCHECK(shown.term); /* E2: no sibling that it holds has become a replica */
-    operation->is_open = false;
+    operation->is_open = operation->has_messages = false;
     operation->partitions = (struct bitmap256){0};
     own->owes_flush = true;
     for (int p = bitmap_next(&changed, 0); p >= 0; p = bitmap_next(&changed, (unsigned)p + 1))
@@ -146,6 +151,8 @@ uint64_t home_operation_end(struct home_shard *own)
     if (!session) return shown.index;
     home_shown_raise(&session->home_shown, shown);
     session->home_written = shown.index;
+    if (has_messages) session->messages.entry = shown.index;
+    session->messages.has_logged |= has_messages;
     return shown.index;
 }
 
@@ -262,6 +269,9 @@ void home_log_begin_term(struct home_shard *own, struct home_mark before_first)
     CHECK(!log->first && !log->has_open_entry && !atomic_load(&store->writer_term));
     log->mark = store->mark = before_first;
     log->is_broken = false;
+    /* The first entry then tells all nodes that answered messages may be gone (E6). */
+    log->has_messages = log->events.failed =
+        atomic_load(&own->shared->may_lack_entries) && home_has_everything(own->keys);
     atomic_store(&store->newest_term, before_first.term);
     atomic_store(&store->newest_index, before_first.index);
     atomic_store(&store->writer_term, before_first.term);

@@ -25,6 +25,7 @@
 /* What an atomic operation has done to the home keys so far. */
 struct home_operation {
     bool is_open;
+    bool has_messages; /* among its events */
     struct bitmap256 partitions;
     struct buffer records, events;
     struct home_image_changes images;
@@ -34,6 +35,7 @@ struct home_operation {
 struct home_log {
     struct home_mark mark; /* of the last entry that was sealed */
     bool has_open_entry;
+    bool has_messages; /* that entry */
     bool is_broken; /* an operation is missing, so no further entry may follow in this term */
     struct buffer records, events, head;
     struct buffer images; /* home_images_end_operation() */

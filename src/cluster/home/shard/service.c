@@ -324,5 +324,6 @@ const struct service home_service = {
     .background = background,
     .tick = tick,
     .end = end,
+    .defer_message = home_events_defer_message,
     .check_reply = check_reply,
 };

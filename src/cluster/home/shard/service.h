@@ -55,6 +55,7 @@ struct home_shard {
     int64_t due_us;
     int64_t blocked_since_us; /* the lock has been busy since then; or 0 */
     struct bitmap256 unswept; /* the siblings that the first letter has yet to open or close */
+    size_t published_bytes; /* of the first letter's events */
     bool has_copies;
     bool has_logged_stop;   /* that it waits for a copy */
     int64_t moves_until_us; /* the end of the slice */
@@ -109,7 +110,11 @@ void home_report_logged(struct home_shard *own); /* at the end of an iteration t
 
 /* ---- events.c ---- */
 void home_events_record(const struct entry *entry, uint32_t event_class, const char *event);
-void home_events_publish(struct home_shard *own, struct slice events);
+bool home_logs_messages(const struct home_shared *home); /* all members deliver them; needs no lock */
+bool home_events_defer_message(struct command_context *ctx, enum topic_kind kind); /* service.defer_message */
+void home_events_mark_messages(const struct home_shard *own, struct buffer *events); /* HOME_HAS_MESSAGES */
+/* HOME_EVENTS. False: a lock is busy, and the next call goes on from there. */
+bool home_events_publish(struct home_shard *own, const struct home_letter *letter);
 
 /* ---- move.c ---- */
 void home_move_some(struct home_shard *own); /* on shard 0, after home_apply_some() */
