@@ -98,7 +98,7 @@ void broadcast_send(struct shard *shard); /* what this shard has noted */
 /* ---- queue.c ---- */
 /* For a client of this node, or its REDIRECT target. Nothing happens if it does not track such keys now. */
 void queue_post(struct shard *shard, uint64_t client_id, enum invalidation_kind kind, struct slice bytes);
-void queue_post_to_everyone(struct shard *shard); /* INVALIDATE_ALL */
+void queue_post_to_everyone(struct shard *shard, unsigned spared_modes); /* INVALIDATE_ALL */
 void queue_deliver_pending(struct shard *shard);
 bool queue_client_exists(struct shard *shard, uint64_t client_id);
 void queue_set_mode(struct shard *shard, struct session *session, uint8_t mode, uint64_t redirect,

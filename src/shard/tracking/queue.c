@@ -194,21 +194,21 @@ void queue_post(struct shard *shard, uint64_t client_id, enum invalidation_kind 
 }
 
 /* The lowest ID above `after` of the tracking clients in a chain; 0: there is none. */
-static uint64_t next_tracking_client(const struct shard *shard, unsigned chain, uint64_t after)
+static uint64_t next_tracking_client(const struct shard *shard, unsigned chain, uint64_t after, unsigned spared_modes)
 {
     uint64_t next = 0;
     io_mutex_lock(lock_of(shard, chain));
     for (const struct session *s = shard->node->tracking->directory[chain]; s; s = s->tracking.directory_next)
-        if (s->tracking_mode && s->id > after && (!next || s->id < next)) next = s->id;
+        if (s->tracking_mode && !(s->tracking_mode & spared_modes) && s->id > after && (!next || s->id < next)) next = s->id;
     io_mutex_unlock(lock_of(shard, chain));
     return next;
 }
 
-void queue_post_to_everyone(struct shard *shard)
+void queue_post_to_everyone(struct shard *shard, unsigned spared_modes)
 {
     if (!atomic_load(&shard->node->tracking_counts.clients)) return;
     for (unsigned chain = 0; chain < DIRECTORY_CHAINS; chain++)
-        for (uint64_t id = 0; (id = next_tracking_client(shard, chain, id)) != 0;)
+        for (uint64_t id = 0; (id = next_tracking_client(shard, chain, id, spared_modes)) != 0;)
             queue_post(shard, id, INVALIDATE_ALL, SLICE(""));
 }
 

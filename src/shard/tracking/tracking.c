@@ -3,9 +3,18 @@
 
 #include <stdlib.h>
 
+#include "shard/home_access.h"
+
 #define TRIM_WORK 512 /* keys in one step */
 
 /* ---- invalidations ---- */
+
+/* Another node has flushed. If that is the home of all keys, BCAST clients hear of it when this node follows. */
+static void take_remote_flush(struct shard *shard)
+{
+    const bool follows = home_has_everything(shard->ctx.home_keys) && !(shard->modes & SHARD_IS_HOME);
+    queue_post_to_everyone(shard, follows ? TRACKING_BCAST : 0);
+}
 
 void tracking_invalidate(struct shard *shard, uint64_t reader, const struct slice *key)
 {
@@ -13,7 +22,7 @@ void tracking_invalidate(struct shard *shard, uint64_t reader, const struct slic
     if (node)
         HOOKS_CALL_ALL(shard->node, invalidate_remote, shard, node, reader & TRACKING_ID_MAX, key);
     else if (reader == TRACKING_EVERYONE)
-        queue_post_to_everyone(shard);
+        take_remote_flush(shard);
     else
         queue_post(shard, reader, key ? INVALIDATE_KEY : INVALIDATE_ALL, key ? *key : SLICE(""));
 }
@@ -38,10 +47,15 @@ void tracking_end_flush(struct shard *shard)
 {
     if (!shard) return;
     shard->tracking.is_flushing = false;
+    /* With all keys at home, a client gets one invalidation as from one Redis, whichever nodes take part. */
+    const bool is_one = home_has_everything(shard->ctx.home_keys);
+    if (is_one && shard->executing && shard->executing->spares_home) return;
     tracking_table_discard(shard);
-    tracking_invalidate(shard, TRACKING_EVERYONE, NULL);
+    queue_post_to_everyone(shard, 0);
     if (MUTANT(tracking_flush_stays_local)) return;
-    for (uint64_t left = atomic_load(&shard->node->tracking->remote_nodes); left; left &= left - 1)
+    const uint64_t others = ~(UINT64_C(1) | UINT64_C(1) << shard->config.cluster_node_id);
+    const uint64_t nodes = is_one ? others : atomic_load(&shard->node->tracking->remote_nodes);
+    for (uint64_t left = nodes; left; left &= left - 1)
         tracking_invalidate(shard, tracking_reader((unsigned)__builtin_ctzll(left), TRACKING_EVERYONE), NULL);
 }
 
