@@ -137,10 +137,10 @@ struct cluster_member {
     _Atomic uint64_t final_version; /* all that peers have of origins that had ended by then is here */
     _Atomic uint64_t acked;         /* this origin's position that is complete there */
     _Atomic uint64_t synced;        /* its WAL has this origin's positions below this (stream/wal_sync.h) */
-    _Atomic uint64_t synced_home_term, synced_home_index;      /* ... and the home keys up to this entry */
+    _Atomic uint64_t synced_home_term, synced_home_index; /* ... and the home keys up to this entry */
     _Atomic uint64_t delivered;           /* it has said that it has delivered messages up to this entry */
     _Atomic uint64_t subscribers_version; /* of its subscriber counts, that this node has; 0: unknown */
-    _Atomic uint32_t release;                                  /* release_number(); 0: unknown */
+    _Atomic uint32_t release;             /* release_number(); 0: unknown */
     _Atomic uint64_t behind_frames, behind_changes, behind_us; /* what it has not acknowledged */
     _Atomic int64_t trip_us, skew_ms;
 };
@@ -286,9 +286,9 @@ enum cluster_storing { CLUSTER_STORES, CLUSTER_HAS_STORED, CLUSTER_CANNOT_STORE 
 
 struct cluster_host {
     void *context;
-    struct spans *spans;               /* NULL: nobody takes them */
-    struct tls_slot *tls_in, *tls_out; /* the node's; NULL: links are plain */
-    const int64_t *expiry_ms;          /* node->expiry_ms */
+    struct spans *spans;                                    /* NULL: nobody takes them */
+    struct tls_slot *tls_in, *tls_out;                      /* the node's; NULL: links are plain */
+    const int64_t *expiry_ms;                               /* node->expiry_ms */
     bool (*awaits_token)(void *context, struct slice text); /* some of a session token is still to come */
     void (*wake_keepers)(void *context, const struct bitmap256 *partitions);
     void (*wake_shards)(void *context, uint64_t shards);

@@ -1053,6 +1053,12 @@ static void refuse_stream(struct shard *shard, struct session *session)
     if (is_quiet_reply(session)) reply_truncate(reply, before);
 }
 
+/* May an invalidation have overtaken its reply? Those for a parked EXEC are held back instead. */
+static bool is_late(const struct request *request, uint32_t flags_before)
+{
+    return flags_before & SESSION_WAITED || (flags_before & SESSION_PARKED && !is_exec(request->command));
+}
+
 __attribute__((always_inline)) static inline void execute(struct shard *shard, struct request *request,
                                                           bool is_fast)
 {
@@ -1088,7 +1094,7 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
             note_shown(shard, session, request->command, flags_before & SESSION_WAITED);
         if (DETOUR(is_tracking) && verdict == DONE)
             tracking_after_command(shard, session, request->command, argv, (int)request->argc,
-                                   flags_before & (SESSION_WAITED | SESSION_PARKED));
+                                   is_late(request, flags_before));
         if (!is_fast && verdict == DONE && UNLIKELY(relay_answers(session)->were_asked))
             relay_forget_answers(session->relay);
         if (!is_fast && verdict == DONE) session->messages.need_log = false;

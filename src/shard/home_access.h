@@ -10,14 +10,14 @@
 #include "shard/shard.h"
 
 enum home_use {
-    HOME_NAMED = 1 << 0,    /* it names a home key */
-    HOME_MOVING = 1 << 1,   /* ... a key whose pattern is being added or removed */
-    HOME_FLUSHED = 1 << 2,  /* it removes all keys of a database */
-    HOME_LISTED = 1 << 3,   /* it lists or counts keys, for which a current replica will do */
-    HOME_ORDINARY = 1 << 4, /* it may use other keys */
-    HOME_KILLS = 1 << 5,    /* it ends a script, which may be running at the home */
-    HOME_CODE = 1 << 6,     /* it reads or changes the scripts or functions, and all keys are home keys */
-    HOME_PUBLISHES = 1 << 7, /* PUBLISH or SPUBLISH */
+    HOME_NAMED = 1 << 0,      /* it names a home key */
+    HOME_MOVING = 1 << 1,     /* ... a key whose pattern is being added or removed */
+    HOME_FLUSHED = 1 << 2,    /* it removes all keys of a database */
+    HOME_LISTED = 1 << 3,     /* it lists or counts keys, for which a current replica will do */
+    HOME_ORDINARY = 1 << 4,   /* it may use other keys */
+    HOME_KILLS = 1 << 5,      /* it ends a script, which may be running at the home */
+    HOME_CODE = 1 << 6,       /* it reads or changes the scripts or functions, and all keys are home keys */
+    HOME_PUBLISHES = 1 << 7,  /* PUBLISH or SPUBLISH */
     HOME_SUBSCRIBES = 1 << 8, /* it changes subscriptions, and all keys are home keys */
 };
 #define HOME_NEEDED (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)

@@ -11,7 +11,8 @@
  * is routed like any client, so it passes on what its node no longer serves.
  *
  * Commands on home keys go to the home in the same way, whatever the map says (home_routes.c). Some commands
- * also wait for a round trip without a proxy (syncs.c): a listing of keys, and a change of scripts or of subscriptions.
+ * also wait for a round trip without a proxy (syncs.c): a listing of keys, and a change of scripts or of
+ * subscriptions.
  *
  * A command that may block is *parked*: it has a window of its own and stays at the head of the client's
  * input. Its holder can then hand it back unexecuted, and it is routed again. A blocked pop runs only when

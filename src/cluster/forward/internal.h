@@ -507,7 +507,7 @@ bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward
  * it is among `needed`, or it takes that one for a majority of the voters. */
 bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed);
 void syncs_ask_again(struct forward_shard *own, unsigned node); /* unless an answer is on its way */
-void syncs_send(struct forward_shard *own); /* at the end of an iteration */
+void syncs_send(struct forward_shard *own);                     /* at the end of an iteration */
 void syncs_answer(struct forward_shard *own, const struct forward_source *source);
 void syncs_take_answer(struct forward_shard *own, const struct forward_source *source, struct reader *reader);
 

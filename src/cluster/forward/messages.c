@@ -1,14 +1,17 @@
 /* Pub/sub beside home keys: which way a message takes, and when a subscription changes.
  *
- * A message is either *logged*, as an event of the home log (home/shard/events.c), or *streamed* in its node's
- * frames. It is logged if its transaction or script uses a home key. If all keys are home keys, any message is,
- * unless no home can be had. Then the following holds, and otherwise P1 as far as the members answer in time:
+ * A message is either *logged*, as an event of the home log (home/shard/events.c), or *streamed* in its
+ * node's frames. It is logged if its transaction or script uses a home key. If all keys are home keys, any
+ * message is, unless no home can be had. Then the following holds, and otherwise P1 as far as the members
+ * answer in time:
  *
  *  P1 The two ways do not keep order with each other. So a connection changes its way only when all members
- *     have delivered its earlier messages. If that cannot be shown, it is closed, and its command does not run.
+ *     have delivered its earlier messages. If that cannot be shown, it is closed, and its command does not
+ *     run.
  *  P2 A subscription changes only when this node has delivered all that the home had committed by then. So
  *     does CLIENT TRACKING, since the node's own copy of the keys causes invalidations too.
- *  P3 The change is confirmed when the other members count it, so any of them can answer PUBSUB, or be the next
+ *  P3 The change is confirmed when the other members count it, so any of them can answer PUBSUB, or be the
+ *  next
  *     home. Until then the connection publishes nothing.
  *
  *     SUBSCRIBE ─▶ sync with the home ─▶ deliver up to its commit ─▶ run ─▶ sync with all ─▶ reply
@@ -39,7 +42,8 @@ void messages_follow_home(struct forward_shard *own)
         own->homeless_since_us = shard_monotonic_us(own->shard);
 }
 
-/* A Redis Cluster client expects each node to count its own subscribers, and a Sentinel's messages are local. */
+/* A Redis Cluster client expects each node to count its own subscribers, and a Sentinel's messages are
+ * local. */
 static bool shares_everything(const struct forward_shard *own, const struct session *session)
 {
     return home_has_everything(own->home_keys) && home_logs_messages(&own->cluster->home) &&
@@ -68,7 +72,8 @@ static uint64_t find_undelivered(struct forward_shard *own, uint64_t index)
 {
     uint64_t nodes = home_delivered_index(&own->cluster->home) < index ? forward_bit(own->self) : 0;
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        if (!is_other_member(own, node) || atomic_load(&own->cluster->nodes[node].delivered) >= index) continue;
+        if (!is_other_member(own, node) || atomic_load(&own->cluster->nodes[node].delivered) >= index)
+            continue;
         nodes |= forward_bit(node);
         if (forward_can_ask(own, node)) syncs_ask_again(own, node);
     }
@@ -92,7 +97,8 @@ static uint64_t find_unacknowledged(struct forward_shard *own, uint64_t position
 void messages_poll(struct forward_shard *own)
 {
     struct forward_poll *poll = &own->poll;
-    const uint64_t last_message = atomic_load_explicit(&own->cluster->home.last_message, memory_order_relaxed);
+    const uint64_t last_message =
+        atomic_load_explicit(&own->cluster->home.last_message, memory_order_relaxed);
     if (LIKELY(last_message == poll->last_message && !poll->is_due)) return;
     for (unsigned node = 1; last_message < poll->last_message && node < ORIGIN_NODES; node++)
         atomic_store(&own->cluster->nodes[node].delivered, 0); /* its indexes may be used again */
@@ -116,7 +122,8 @@ static int64_t waited_us(const struct forward_shard *own, struct forward_client 
 static bool may_answer_yet(const struct forward_shard *own, uint64_t nodes, int64_t after_us)
 {
     for (; nodes; nodes &= nodes - 1)
-        if (forward_link(own, forward_first(nodes)) && after_us < forward_answer_us(own, forward_first(nodes)))
+        if (forward_link(own, forward_first(nodes)) &&
+            after_us < forward_answer_us(own, forward_first(nodes)))
             return true;
     return false;
 }
@@ -138,7 +145,8 @@ static enum service_forward change_way(struct forward_shard *own, struct forward
         messages->need_log ? find_unacknowledged(own, session->told) : find_undelivered(own, messages->entry);
     const int64_t after_us = waited_us(own, client);
     /* A node that has just found the home again may be about to link to the others. */
-    const bool waits = is_strict && messages->need_log ? after_us < BEHIND_US : may_answer_yet(own, nodes, after_us);
+    const bool waits =
+        is_strict && messages->need_log ? after_us < BEHIND_US : may_answer_yet(own, nodes, after_us);
     if (nodes && waits) return forward_retry(own, session, FORWARD_SOON_US);
     if (nodes && is_strict) return close_client(own, session);
     if (messages->need_log)

@@ -242,7 +242,8 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
     if (UNLIKELY(plan->home_use & HOME_NEEDED) && (!own->home || plan->home_use & HOME_MOVING)) {
         plan->problem = own->home ? PLAN_MOVING : PLAN_NO_HOME;
     } else if (plan->home_use & HOME_NAMED &&
-               (command->route == COMMAND_ROUTE_KEY || command->route == COMMAND_ROUTE_CHANNEL || command_lists_keys(command))) {
+               (command->route == COMMAND_ROUTE_KEY || command->route == COMMAND_ROUTE_CHANNEL ||
+                command_lists_keys(command))) {
         plan->kind = PLAN_WHOLE;
         plan->node = own->home;
         plan->nodes = forward_bit(own->home);

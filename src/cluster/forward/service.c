@@ -252,7 +252,8 @@ static enum service_reply check_reply(struct shard *shard, struct session *sessi
     struct forward_shard *own = forward_state(shard);
     struct forward_client *client = forward_client_of(session);
     if (LIKELY(!client || !client->relay.holds_replies)) return SERVICE_REPLY_GOES;
-    client->relay.holds_replies = !code_is_shared(own, client) || !messages_subscriptions_are_known(own, client);
+    client->relay.holds_replies =
+        !code_is_shared(own, client) || !messages_subscriptions_are_known(own, client);
     own->holds_replies |= client->relay.holds_replies;
     return client->relay.holds_replies ? SERVICE_REPLY_WAITS : SERVICE_REPLY_GOES;
 }

@@ -95,7 +95,7 @@ void events_step(struct cluster_thread *t)
     struct home_ring *ring = &t->home->ring;
     const uint64_t committed = committed_index(t);
     const bool has_messages = ring->last_message > ring->announced && ring->last_message > ring->loaded;
-    DCHECK(committed <= ring->newest.index); /* E6 */
+    DCHECK(committed <= ring->newest.index);  /* E6 */
     if (ring->announced < ring->base.index) { /* the ring's bound has taken them */
         if (ring->base.index > ring->loaded) events_lose(t, has_messages);
         ring->announced = ring->base.index;

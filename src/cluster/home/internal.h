@@ -27,11 +27,11 @@ struct home_ring {
     struct home_mark base; /* the one before the first */
     struct home_mark newest;
     uint64_t bytes_ever;
-    uint64_t announced;  /* the index up to which events.c is done with them */
-    uint64_t loaded;     /* ... up to which they come from this node's disk, without their events */
-    uint64_t last_event; /* no entry after this index has events */
+    uint64_t announced;    /* the index up to which events.c is done with them */
+    uint64_t loaded;       /* ... up to which they come from this node's disk, without their events */
+    uint64_t last_event;   /* no entry after this index has events */
     uint64_t last_message; /* ... has messages */
-    uint64_t history; /* an earlier process of this node may have delivered the messages up to here */
+    uint64_t history;      /* an earlier process of this node may have delivered the messages up to here */
 };
 
 struct home_letters {
@@ -56,7 +56,7 @@ struct home_stream {
     struct home_mark from;    /* STREAM_ASKED, STREAM_DIVERGED */
     struct home_letter *keys; /* STREAM_ASKED: a HOME_MAKE_PATCH, if it asks for a patch */
     uint64_t sent_index;      /* of a patch that has not reached its parts, and STREAM_FLOWS */
-    uint64_t first_newest; /* the ring's newest index when the request was answered */
+    uint64_t first_newest;    /* the ring's newest index when the request was answered */
     uint64_t sent_committed, sent_everywhere;
     int64_t sent_us;
     uint64_t sent_bytes, credit_bytes;
@@ -149,7 +149,7 @@ struct home_thread {
     uint32_t closings, breaks, told_round;
     struct home_letters outbox; /* for shard 0, behind a HOME_COPY_FILE */
     bool wakes_shard;
-    bool has_joined; /* this process has made or taken entries */
+    bool has_joined;         /* this process has made or taken entries */
     uint64_t last_home_term; /* the newest that has served */
     uint64_t hand_over_term; /* whose home is owed a MESSAGE_HAND_OVER; 0: none */
     struct home_stream streams[ORIGIN_NODES];

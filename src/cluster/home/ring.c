@@ -50,8 +50,11 @@ void home_ring_reset(struct home_ring *ring, struct home_mark mark)
 {
     while (ring->count) drop_first(ring);
     free((void *)ring->entries);
-    *ring =
-        (struct home_ring){.base = mark, .newest = mark, .announced = mark.index, .last_event = mark.index, .last_message = mark.index};
+    *ring = (struct home_ring){.base = mark,
+                               .newest = mark,
+                               .announced = mark.index,
+                               .last_event = mark.index,
+                               .last_message = mark.index};
 }
 
 const struct home_letter *home_ring_at(const struct home_ring *ring, uint64_t index)

@@ -4,8 +4,8 @@
  *
  *     LINK_SUBSCRIBERS   alias | entry ...        entry:  kind u8 | count | name;  or RESTART
  *
- * From protocol 11 on, an origin ends a message with VERSION | version if the peer then has all its counts. The
- * peer names that in its answers to syncs, by which a subscription is confirmed (forward/messages.c).
+ * From protocol 11 on, an origin ends a message with VERSION | version if the peer then has all its counts.
+ * The peer names that in its answers to syncs, by which a subscription is confirmed (forward/messages.c).
  *
  * A copy is dropped when its route ends, and hidden while a relay brings no news of its origin. */
 #include "cluster/internal.h"

@@ -194,12 +194,15 @@ void queue_post(struct shard *shard, uint64_t client_id, enum invalidation_kind 
 }
 
 /* The lowest ID above `after` of the tracking clients in a chain; 0: there is none. */
-static uint64_t next_tracking_client(const struct shard *shard, unsigned chain, uint64_t after, unsigned spared_modes)
+static uint64_t next_tracking_client(const struct shard *shard, unsigned chain, uint64_t after,
+                                     unsigned spared_modes)
 {
     uint64_t next = 0;
     io_mutex_lock(lock_of(shard, chain));
     for (const struct session *s = shard->node->tracking->directory[chain]; s; s = s->tracking.directory_next)
-        if (s->tracking_mode && !(s->tracking_mode & spared_modes) && s->id > after && (!next || s->id < next)) next = s->id;
+        if (s->tracking_mode && !(s->tracking_mode & spared_modes) && s->id > after &&
+            (!next || s->id < next))
+            next = s->id;
     io_mutex_unlock(lock_of(shard, chain));
     return next;
 }
@@ -336,6 +339,7 @@ static void empty_queue(struct shard *shard, struct session *session)
 static bool has_to_wait(struct shard *shard, const struct session *session)
 {
     if (is_ending(session)) return false;
+    if (session->flags & SESSION_PARKED && session->in_multi) return true; /* C2; an EXEC never blocks */
     if (MUTANT(tracking_overtakes_exec)) return session->detaching;
     if (session->multi.running || eval_is_under_way(shard, session)) return true;
     return session->detaching || session_output_bytes(session) > UNREAD_MAX;

@@ -9,7 +9,8 @@
 
 /* ---- invalidations ---- */
 
-/* Another node has flushed. If that is the home of all keys, BCAST clients hear of it when this node follows. */
+/* Another node has flushed. If that is the home of all keys, BCAST clients hear of it when this node
+ * follows. */
 static void take_remote_flush(struct shard *shard)
 {
     const bool follows = home_has_everything(shard->ctx.home_keys) && !(shard->modes & SHARD_IS_HOME);

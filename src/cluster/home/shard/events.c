@@ -1,8 +1,8 @@
 /* Keyspace events of home keys, and messages in the home log (cluster/home/home.h has their form).
  *
- * The home records all classes of events with each entry, whatever its own settings. Once the entry is committed
- * (cluster/home/events.c), each node publishes the classes that it is configured for, and all messages.
- * cluster/forward/messages.c decides which messages take this way. */
+ * The home records all classes of events with each entry, whatever its own settings. Once the entry is
+ * committed (cluster/home/events.c), each node publishes the classes that it is configured for, and all
+ * messages. cluster/forward/messages.c decides which messages take this way. */
 #include "cluster/home/shard/service.h"
 
 #include "base/mutant.h"

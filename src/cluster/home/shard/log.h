@@ -36,7 +36,7 @@ struct home_log {
     struct home_mark mark; /* of the last entry that was sealed */
     bool has_open_entry;
     bool has_messages; /* that entry */
-    bool is_broken; /* an operation is missing, so no further entry may follow in this term */
+    bool is_broken;    /* an operation is missing, so no further entry may follow in this term */
     struct buffer records, events, head;
     struct buffer images; /* home_images_end_operation() */
     struct letter *first, *last;

@@ -55,7 +55,7 @@ struct home_shard {
     int64_t due_us;
     int64_t blocked_since_us; /* the lock has been busy since then; or 0 */
     struct bitmap256 unswept; /* the siblings that the first letter has yet to open or close */
-    size_t published_bytes; /* of the first letter's events */
+    size_t published_bytes;   /* of the first letter's events */
     bool has_copies;
     bool has_logged_stop;   /* that it waits for a copy */
     int64_t moves_until_us; /* the end of the slice */
