@@ -611,6 +611,7 @@ static inline bool has_missed_home(const struct shard *shard, const struct sessi
     if (atomic_load(&home_store_in(shard->node->partitions)->is_open) || session->carry ||
         session->multi.running || eval_is_under_way(shard, session))
         return false;
+    if (session->messages.need_log) return true;
     const struct home_keys *keys = shard->ctx.home_keys;
     return home_use_of_request(keys, session, request->command, argv, (int)request->argc) &
            (HOME_NEEDED | HOME_LISTED);
@@ -993,6 +994,7 @@ __attribute__((always_inline)) static inline enum verdict run(struct shard *shar
         if (!is_fast && UNLIKELY(!request->staged)) return run_on_several(shard, session, request, argv);
         return run_on_partition(shard, session, request, argv, request->partition, is_fast);
     case COMMAND_ROUTE_CHANNEL:
+        if (UNLIKELY(session->messages.need_log)) return run_on_several(shard, session, request, argv);
         return run_on_partition(shard, session, request, argv, partition_of_key(argv[1]), false);
     case COMMAND_ROUTE_KEYS:
         if (UNLIKELY(command->handler == cmd_migrate)) return run_migrate(shard, session, request, argv);
@@ -1021,6 +1023,7 @@ static bool refuse_busy(struct shard *shard, struct session *session, const stru
     shard_wait_end(session);
     session->block = SESSION_RUNNING;
     session->also = (struct bitmap256){0};
+    session->messages.need_log = false;
     take_give_up(shard, session);
     reject(shard, session, command, busy);
     return true;
@@ -1050,6 +1053,12 @@ static void refuse_stream(struct shard *shard, struct session *session)
     session->flags |= SESSION_CLOSE_AFTER_REPLY;
     meter_error(shard, reply);
     if (is_quiet_reply(session)) reply_truncate(reply, before);
+}
+
+/* May an invalidation have overtaken its reply? Those for a parked EXEC are held back instead. */
+static bool is_late(const struct request *request, uint32_t flags_before)
+{
+    return flags_before & SESSION_WAITED || (flags_before & SESSION_PARKED && !is_exec(request->command));
 }
 
 __attribute__((always_inline)) static inline void execute(struct shard *shard, struct request *request,
@@ -1087,9 +1096,10 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
             note_shown(shard, session, request->command, flags_before & SESSION_WAITED);
         if (DETOUR(is_tracking) && verdict == DONE)
             tracking_after_command(shard, session, request->command, argv, (int)request->argc,
-                                   flags_before & (SESSION_WAITED | SESSION_PARKED));
+                                   is_late(request, flags_before));
         if (!is_fast && verdict == DONE && UNLIKELY(relay_answers(session)->were_asked))
             relay_forget_answers(session->relay);
+        if (!is_fast && verdict == DONE) session->messages.need_log = false;
         if (DETOUR(goes_on) && verdict == DONE)
             session->gathers_since_us = 0; /* the next one has not been let in */
         if (UNLIKELY(session->out.failed)) clients_cut(shard, session);
