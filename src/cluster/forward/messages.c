@@ -11,8 +11,7 @@
  *  P2 A subscription changes only when this node has delivered all that the home had committed by then. So
  *     does CLIENT TRACKING, since the node's own copy of the keys causes invalidations too.
  *  P3 The change is confirmed when the other members count it, so any of them can answer PUBSUB, or be the
- *  next
- *     home. Until then the connection publishes nothing.
+ *     next home. Until then the connection publishes nothing.
  *
  *     SUBSCRIBE ─▶ sync with the home ─▶ deliver up to its commit ─▶ run ─▶ sync with all ─▶ reply
  *
