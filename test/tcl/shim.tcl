@@ -180,6 +180,12 @@ rename test weft_suite_test
 proc test {args} {
     # What a test draws depends on its name and the seed, not on the clock or on the tests before it.
     expr {srand([zlib crc32 [encoding convertto utf-8 "$::env(WEFT_TCL_SEED) [lindex $args 0]"]])}
+    # This test relies on the server having seen the previous one close its client, which may be on another shard.
+    if {[lindex $args 0] eq "client no-evict off"} {
+        weft_suite_wait_for_condition 3000 10 {![string match "*name=tst_*" [r client list]]} else {
+            error "the last test's client stays"
+        }
+    }
     set failed $::num_failed
     set resp $::weft_resp
     set code [catch {uplevel 1 [list weft_suite_test {*}$args]} result options]
