@@ -35,7 +35,8 @@ bool command_needs_no_merge(const struct command_context *ctx, const struct comm
 {
     const struct home_keys *keys = ctx->home_keys;
     if (!ctx->env->peers) return true;
-    return strcmp(command->full_name, "swapdb") == 0 && keys && keys->has_all && !keys->has_moving &&
+    if (!keys || !keys->has_all || keys->has_moving) return false;
+    return strcmp(command->full_name, "swapdb") != 0 ||
            atomic_load(&home_store_in(ctx->partitions)->all_run_0_4);
 }
 

@@ -251,7 +251,7 @@ bool command_reads_all_keys(const struct command_context *ctx);
 /* ---- a cluster ---- */
 /* The error for what does not merge yet between nodes that all take writes (COMMAND_UNMERGED). */
 extern const char command_unmerged[];
-/* For a command with that flag. SWAPDB may run where all keys have one writer. */
+/* For a command with that flag. It may run where all keys have one writer. */
 bool command_needs_no_merge(const struct command_context *ctx, const struct command *command);
 /* After a write that has changed nothing: it would have changed or removed its keys if they were not
  * evicted. */
