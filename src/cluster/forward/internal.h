@@ -249,6 +249,7 @@ struct forward_client {
     struct bitmap256 watched;
     bool watches_home;
     bool has_lost_watch; /* here or there: its EXEC must fail */
+    struct forward_round probe; /* its idle pop has lost a link, and is sent again after this round */
     /* listing.c and messages.c, for the command being routed */
     struct forward_round listing;
     struct home_shown listed_commit; /* the home's answer; term 0: none yet */

@@ -186,6 +186,16 @@ static void write_prepared(struct forward_shard *own, struct forward_client *cli
     client->watched = (struct bitmap256){0};
 }
 
+/* After a loss both nodes may dial at once, and one of those links is closed again. A pop that is sent on it
+ * would count as lost, so a round trip goes first. */
+static bool awaits_probe(struct forward_shard *own, struct forward_client *client, unsigned node)
+{
+    if (LIKELY(!client->probe.number)) return false;
+    if (forward_can_ask(own, node) && !syncs_has_answered(own, node, client->probe)) return true;
+    client->probe.number = 0;
+    return false;
+}
+
 static enum service_forward send_away(struct forward_shard *own, struct forward_client *client,
                                       const struct forward_call *call, struct forward_plan *plan)
 {
@@ -193,6 +203,8 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     const bool is_prepared = session->in_multi || call->command->route == COMMAND_ROUTE_SCRIPT;
     const enum service_forward obstacle = check_way(own, client, call, plan->nodes);
     if (obstacle != SERVICE_RUNS_HERE) return obstacle;
+    if (plan->parks && awaits_probe(own, client, plan->node))
+        return forward_retry(own, session, FORWARD_SOON_US);
     if (is_prepared && !request_prepare(own, session, call, plan->node))
         return forward_retry(own, session, FORWARD_SOON_US);
     if (!window_open(own, client, plan->nodes)) return SERVICE_FORWARD_DONE;
@@ -433,6 +445,6 @@ enum service_forward route_command(struct shard *shard, struct session *session,
         uses_keys ? route_keyed(own, client, &call) : route_keyless(own, client, &call);
     if (result == SERVICE_FORWARD_WAITS) return result;
     client->relay.is_restarted = false;
-    client->listing.number = client->listed_commit.term = 0;
+    client->probe.number = client->listing.number = client->listed_commit.term = 0;
     return result;
 }

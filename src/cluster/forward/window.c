@@ -209,6 +209,7 @@ static void route_again(struct forward_shard *own, struct forward_client *client
     const struct forward_window *window = client->window;
     if (window->home_node && repeats_lost_wait(window))
         atomic_fetch_add(&own->cluster->home.repeated_waits, 1);
+    if (window->is_idle && repeats_lost_wait(window)) client->probe = syncs_begin(own);
     client->has_lost_watch |= window->is_split && window->watch_node; /* its EXEC has given them up */
     forward_retry(own, client->session, FORWARD_LATER_US);
 }
