@@ -248,7 +248,7 @@ struct forward_client {
     struct forward_source watch; /* node 0: there are none */
     struct bitmap256 watched;
     bool watches_home;
-    bool has_lost_watch; /* here or there: its EXEC must fail */
+    bool has_lost_watch;        /* here or there: its EXEC must fail */
     struct forward_round probe; /* its idle pop has lost a link, and is sent again after this round */
     /* listing.c and messages.c, for the command being routed */
     struct forward_round listing;

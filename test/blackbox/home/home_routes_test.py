@@ -128,6 +128,20 @@ def pops_follow_a_home_that_hands_over_or_stops(t):
         equal(number(cluster, first, 'home_repeated_waits'), 0)
 
 
+@suite.test
+def clients_outlast_the_return_of_their_node_as_the_home(t):
+    with homed(t, 2) as cluster:
+        first = wait_home(cluster)
+        poppers, silent = block_all(cluster, first), cluster.nodes[first].conn()
+        silent.send([('CLIENT', 'REPLY', 'OFF'), ('SET', 'h:silent', 1)])
+        wait_until(lambda: cluster.call(first, 'EXISTS', 'h:silent'), 60, 'the silent client has written')
+        wait_awaited(cluster, hand_over(cluster), len(POPS))
+        equal(hand_over(cluster), first)
+        cluster.nodes[first].conn().pipeline(TWO_EACH)
+        equal([words for c, words in zip(poppers, POPS) if not resp.plain(c.read())], [])
+        equal((silent('CLIENT', 'REPLY', 'ON'), silent('GET', 'h:silent')), (b'OK', b'1'))
+
+
 # ---- eviction ----
 
 LRU = ('--maxmemory-policy', 'allkeys-lru', '--save', '')
