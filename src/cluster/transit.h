@@ -67,6 +67,7 @@ struct transit {
     _Atomic uint16_t protocols[ORIGIN_NODES]; /* of those links; stored before them */
     _Atomic bool is_silent[ORIGIN_NODES];     /* an offer to it has lapsed, and it has accepted none since */
     _Atomic int64_t ticked_us;                /* the cluster thread's last tick; monotonic */
+    _Atomic int64_t lacks_causes_until_us;    /* monotonic: causal order holds up commands on home keys */
     struct {
         _Alignas(64) struct inbox inbox;
     } shards[TRANSIT_LANES];

@@ -149,6 +149,10 @@ static const char *why_keys_fail(const struct telemetry *t, char text[REASON_MAX
         snprintf(
             text, REASON_MAX,
             "The node cannot serve home keys: the home has stalled or cannot write, and has no successor.");
+    else if (io_monotonic_us(t->io) < atomic_load(&cluster->transit.lacks_causes_until_us))
+        snprintf(
+            text, REASON_MAX,
+            "The node cannot serve home keys: it or the home lacks changes that causal order needs first.");
     else if (unserved && outlasts_failover(t, atomic_load(&cluster->holderless_since_us)))
         snprintf(text, REASON_MAX,
                  "The node cannot serve all keys: it reaches no holder of %u of %d partitions.", unserved,

@@ -166,6 +166,7 @@ struct forward_window {
     uint8_t home_node; /* to which its commands on home keys go; 0: it has none */
     uint64_t nodes, awaited;
     uint64_t redirect;  /* the client ID in its one request, a REQUEST_REDIRECT; or 0 */
+    int64_t sealed_us;  /* monotonic */
     int64_t expires_us; /* monotonic: from then on, nodes that have not answered count as 0. 0: never */
     struct bitmap256 partitions; /* of its commands */
     struct buffer holes;         /* of struct forward_hole */

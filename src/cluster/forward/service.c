@@ -7,6 +7,7 @@
 
 #define SWEEP_US       1000000  /* also catches sessions that were between two shards */
 #define STOP_US        1000000  /* a node that stops lets proxies finish for so long */
+#define OVERDUE_US     3000000  /* for the home's reply; as long as /health/cluster allows a failover */
 #define KEEP_WRITES_US 60000000 /* for WAIT, after the map has ceased to be partial */
 
 /* ---- sweeps: a look at every session, after a change ---- */
@@ -37,6 +38,10 @@ static void check_window(struct forward_shard *own, struct forward_client *clien
         window->is_interrupted = true;
         window_tell(own, client, REQUEST_INTERRUPT);
     }
+    /* Either node may be holding a batch, and only this one sees the delay of both. */
+    if (causes_apply(own) && window->home_node && window->awaited && !window->is_parked &&
+        shard_monotonic_us(own->shard) > window->sealed_us + OVERDUE_US)
+        atomic_store(&own->transit->lacks_causes_until_us, shard_monotonic_us(own->shard) + 2L * SWEEP_US);
     if (window->expires_us && window->awaited && shard_monotonic_us(own->shard) >= window->expires_us)
         window_expire(own, client);
     else if (window->expires_us && window->awaited && window->expires_us < own->expiry_us)

@@ -289,6 +289,7 @@ static void seal(struct forward_shard *own, struct forward_client *client)
     struct forward_window *window = client->window;
     DCHECK(!window->is_sealed && !window->awaited); /* F1: its requests are sent once */
     window->is_sealed = true;
+    window->sealed_us = shard_monotonic_us(own->shard);
     for (uint64_t left = window->nodes; left; left &= left - 1) {
         const unsigned node = forward_first(left);
         struct forward_stream *stream = window->streams[node];
