@@ -8,7 +8,7 @@ import tempfile
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, config_file, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import change, insist, wait_said, wait_voters  # noqa: E402
+from homes import change, insist, wait_patterns, wait_said, wait_voters  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('the topology directive')
@@ -105,6 +105,7 @@ def rewrite_writes_what_differs_from_the_topology(t):
 
     with Cluster(t, 3, prepare=config_file('topology consistent\n')) as cluster:
         wait_voters(cluster)
+        wait_patterns(cluster, '*')
         s = cluster.nodes[1]
         equal(written(s), [])
         cluster.call(1, 'CONFIG', 'SET', 'appendfsync', 'everysec')
