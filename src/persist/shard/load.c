@@ -437,6 +437,11 @@ static void add_to_checksum(struct loader *l, const uint8_t *bytes, size_t len)
     node->found->checksum = XXH64_digest(&l->checksum);
 }
 
+static bool awaits_all_files(const struct loader *l)
+{
+    return !l->plan && l->format->needs_all_files && l->format->needs_all_files(l->reader);
+}
+
 /* Gives the format some bytes. False: it is the file's end, or more has to be read first. */
 static bool take_some(struct loader *l)
 {
@@ -495,7 +500,7 @@ static void take_slice(struct loader *l)
     int64_t until_us = io_monotonic_us(shard_io(shard)) + LOAD_SLICE_US;
     shard_env(shard)->event_classes = 0;
     shard_env(shard)->expired_stay = false;
-    while (take_some(l) && io_monotonic_us(shard_io(shard)) < until_us) {
+    while (take_some(l) && !awaits_all_files(l) && io_monotonic_us(shard_io(shard)) < until_us) {
     }
     shard_env(shard)->event_classes = events;
     if (is_alone) l->changes += shard_env(shard)->stats.dirty - stats.dirty;
@@ -556,7 +561,8 @@ void load_progress(const struct node *node, int64_t now_monotonic_us, struct loa
 
 static bool can_take(const struct loader *l)
 {
-    return l->pieces[l->now].state == PIECE_FULL && (!l->waits || l->pieces[!l->now].state == PIECE_FULL);
+    return l->pieces[l->now].state == PIECE_FULL && (!l->waits || l->pieces[!l->now].state == PIECE_FULL) &&
+           !awaits_all_files(l);
 }
 
 /* Shard 0, when it is the last. */

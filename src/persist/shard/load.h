@@ -55,6 +55,8 @@ struct load_format {
     void (*end)(void *reader);
     /* What to do when the file with this index is refused, to follow `why`. May be NULL. */
     const char *(*advise)(size_t file);
+    /* During a restore: does the reader have to wait until the files are complete? May be NULL. */
+    bool (*needs_all_files)(const void *reader);
 };
 
 /* Before the actors run. False, with a sentence: a file is not there, or no memory. */

@@ -156,4 +156,4 @@ static void end(void *reader)
     free(r);
 }
 
-const struct load_format load_commands = {"AOF", begin, take, end, NULL};
+const struct load_format load_commands = {"AOF", begin, take, end, NULL, NULL};

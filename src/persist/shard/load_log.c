@@ -27,9 +27,6 @@ static void *begin(struct shard *shard)
     r->replay.crdt = shard_node(shard)->crdt;
     r->replay.memory = shard_node(shard)->memory;
     r->replay.may_queue = true;
-    /* During a restore, shard 0 may be filling in `found`. */
-    if (!atomic_load(&shard_node(shard)->loading.is_held))
-        r->replay.home.end = shard_node(shard)->found->home_end;
     if (shard_index(shard) == 0) {
         r->replay.libraries = &shard_node(shard)->functions.sources;
         r->has_older_libraries = r->replay.libraries->live.count > 0;
@@ -79,6 +76,9 @@ static bool look_ahead(struct reader *r, const uint8_t *bytes, size_t len, char 
 static bool take(void *reader, const struct load_input *input, size_t *taken, char why[LOAD_WHY_MAX])
 {
     struct reader *r = reader;
+    /* During a restore, shard 0 may be filling in `found`. */
+    if (!atomic_load(&shard_node(r->shard)->loading.is_held))
+        r->replay.home.end = shard_node(r->shard)->found->home_end;
     if (input->file != r->file && input->file < 2)
         r->replay.number = 0; /* an image's blocks have numbers of their own */
     r->file = input->file;
@@ -130,4 +130,10 @@ static const char *advise(size_t file)
                        "it from there on";
 }
 
-const struct load_format load_log = {"snapshot and WAL", begin, take, end, advise};
+/* Only the end of the WAL tells whether a copy of the home keys is whole. Until then it stays on the disk. */
+static bool needs_all_files(const void *reader)
+{
+    return home_replay_keeps_records(&((const struct reader *)reader)->replay.home);
+}
+
+const struct load_format load_log = {"snapshot and WAL", begin, take, end, advise, needs_all_files};

@@ -317,7 +317,7 @@ static void end(void *reader)
     load_snapshot_end(r);
 }
 
-const struct load_format load_rdb = {"RDB", begin, take, end, NULL};
+const struct load_format load_rdb = {"RDB", begin, take, end, NULL, NULL};
 
 /* ---- a master's ---- */
 

@@ -736,6 +736,7 @@ static bool has_found_all_restored(const struct node *node)
 bool persist_find_restored(struct node *node, const struct config *config, char reason[LOG_REASON_MAX])
 {
     if (!log_find(shard_io(node->shards[0]), config->dir.ptr, false, node->found, reason)) return false;
+    log_find_home_end(shard_io(node->shards[0]), node->found);
     log_go_on_from(node->log, &node->found->place);
     snprintf(reason, LOG_REASON_MAX, "The files restored from the archive are missing from %.900s",
              node->log->folder);

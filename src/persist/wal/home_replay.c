@@ -121,6 +121,16 @@ static enum apply_result end_switch(struct home_replay *replay, const struct hom
     return result;
 }
 
+/* The reader has learned the end in the middle of a switch, to which the record `sequence` belongs. */
+static enum apply_result decide_switch(struct home_replay *replay, const struct home_share *share,
+                                       uint64_t sequence)
+{
+    if (sequence <= replay->end.sequence) return end_switch(replay, share);
+    replay->switching = HOME_SWITCH_IS_SKIPPED;
+    buffer_free(&replay->switched);
+    return APPLY_DONE;
+}
+
 static enum apply_result apply_entry(struct home_replay *replay, const struct home_share *share,
                                      const struct dotted_record *record)
 {
@@ -141,6 +151,10 @@ static enum apply_result apply_entry(struct home_replay *replay, const struct ho
 static enum apply_result apply(struct home_replay *replay, const struct home_share *share,
                                const struct dotted_record *record)
 {
+    if (replay->end.is_known && home_replay_keeps_records(replay)) {
+        const enum apply_result result = decide_switch(replay, share, record->sequence);
+        if (result != APPLY_DONE) return result;
+    }
     if (record->op == DOTTED_HOME_ENTRY) return apply_entry(replay, share, record);
     if (record->op == DOTTED_HOME_CLEAR) begin_switch(replay, share, record->sequence, true);
     if (record->op == DOTTED_HOME_CLEAR || replay->switching == HOME_SWITCH_IS_SKIPPED) return APPLY_DONE;

@@ -7,7 +7,8 @@
  * A copy replaces a whole state in one step, although it takes many records. Such a *switch* begins with
  * HOME_CLEAR, or with an entry without a mark if the other keys stay, and ends with the next entry. A WAL
  * that ends in between has to yield the earlier state. A reader that knows where the files' last entry is
- * applies or skips a switch at once. One that gets them as a stream keeps its records until its end.
+ * applies or skips a switch at once. Any other keeps its records until the switch ends or `end` is set, so it
+ * should pause if it can learn `end` later.
  *
  * One thread, which holds the partitions. Tests: test/unit/persist/home_replay_test.c,
  * test/blackbox/home/home_storage_test.py. */
@@ -49,6 +50,11 @@ struct home_replay_place {
 static inline bool dotted_op_is_of_home(enum dotted_op op)
 {
     return op >= DOTTED_HOME_ENTRY && op <= DOTTED_HOME_CLEAR;
+}
+
+static inline bool home_replay_keeps_records(const struct home_replay *replay)
+{
+    return replay->switching == HOME_SWITCH_KEEPS_SOME || replay->switching == HOME_SWITCH_KEEPS_ALL;
 }
 
 /* Looks for the files' last entry in a part of their records. Call it for the WAL's segments from the last

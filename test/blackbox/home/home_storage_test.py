@@ -230,6 +230,29 @@ def shares_are_restored_onto_other_members(t):
 
 
 @suite.test
+def a_share_with_a_copy_in_its_wal_is_restored(t):
+    bucket = new_bucket(t)
+    factor = ('--cluster-replication-factor', 1)
+    with homed(t, 3, *bucket.args, *factor, '--cluster-backlog-size', '1mb', keys=SOME) as cluster:
+        wait_placed(cluster, 1)
+        home = cluster.nodes[wait_home(cluster)]
+        late = cluster.nodes[others(cluster, wait_home(cluster))[0]]
+        insist(home, 'SET', 'h:deleted', 1)
+        archived(cluster)
+        late.kill()
+        insist(home, 'DEL', 'h:deleted')
+        for n in range(200):
+            insist(home, 'SET', 'h:%d' % n, 'x' * 10000)
+        start_again(late)
+        wait_until(lambda: late.info()['cluster_home_copies_taken'] == '1', 60, 'it has taken a copy')
+        wanted = contents(home)
+        wait_contents(late, wanted)
+        archived(cluster)
+        lose_all(cluster)
+    restore_into(t, bucket, (1, 2, 3), wanted, *factor)
+
+
+@suite.test
 def an_earlier_time_is_restored(t):
     bucket = new_bucket(t)
     s = member(t, 1, *bucket.args, '--cluster-home-keys', '*')

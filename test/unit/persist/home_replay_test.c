@@ -78,8 +78,9 @@ static struct home_end find_end(const struct step *steps, size_t count)
     return end;
 }
 
-/* Two readers share the partitions. With `looks_ahead` they must keep no record. */
-static void replay_steps(const struct step *steps, size_t count, bool looks_ahead, const char *wanted)
+/* Two readers share the partitions. They know the end from the step `learns_at` on, and must then keep no
+ * record. */
+static void replay_steps(const struct step *steps, size_t count, size_t learns_at, const char *wanted)
 {
     struct config config;
     struct prng prng;
@@ -97,8 +98,9 @@ static void replay_steps(const struct step *steps, size_t count, bool looks_ahea
     for (unsigned first = 0; first < PARTITION_COUNT; first += PARTITION_COUNT / 2) {
         const struct home_replay_place place = {
             .partitions = partitions, .first = first, .end = first + PARTITION_COUNT / 2};
-        struct home_replay replay = {.end = looks_ahead ? find_end(steps, count) : (struct home_end){0}};
+        struct home_replay replay = {0};
         for (size_t i = 0; i < count; i++) {
+            if (i == learns_at) replay.end = find_end(steps, count);
             struct buffer body = {0};
             write_body(&steps[i], &body);
             const struct dotted_record record = {.sequence = i + 1,
@@ -106,7 +108,7 @@ static void replay_steps(const struct step *steps, size_t count, bool looks_ahea
                                                  .partition = HOME_PARTITION,
                                                  .op = (uint8_t)steps[i].op};
             assert_int_equal(home_replay_apply(&replay, &place, &record), APPLY_DONE);
-            assert_true(!looks_ahead || !buffer_len(&replay.switched));
+            assert_true(i < learns_at || !buffer_len(&replay.switched));
             buffer_free(&body);
         }
         home_replay_free(&replay);
@@ -121,10 +123,9 @@ static void replay_steps(const struct step *steps, size_t count, bool looks_ahea
 /* wanted[i] is the state of a WAL that ends with the step of that index. */
 static void check(const struct step *steps, const char *const *wanted, size_t count)
 {
-    for (size_t i = 0; i < count; i++) {
-        replay_steps(steps, i + 1, false, wanted[i]);
-        replay_steps(steps, i + 1, true, wanted[i]);
-    }
+    for (size_t i = 0; i < count; i++)
+        for (size_t learns_at = 0; learns_at <= i + 1; learns_at++)
+            replay_steps(steps, i + 1, learns_at, wanted[i]);
 }
 
 static void a_copy_counts_with_its_last_record(void **state)
