@@ -139,6 +139,15 @@ static bool digests_equal(struct slice digest, const char *given)
     return difference == 0;
 }
 
+bool acl_user_has_password(const struct acl_user *user, struct slice password)
+{
+    char digest[SHA256_HEX_LEN + 1];
+    sha256_hex(password.ptr, password.len, digest);
+    for (uint32_t i = 0; i < user->passwords.count; i++)
+        if (digests_equal(user->passwords.items[i], digest)) return true;
+    return false;
+}
+
 struct acl_user *acl_authenticate(const struct acl *acl, struct slice name, struct slice password)
 {
     char given[SHA256_HEX_LEN + 1];

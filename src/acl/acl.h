@@ -44,9 +44,10 @@ struct user_tree;
 
 struct acl {
     _Atomic uint32_t references;
-    uint64_t stamp;   /* grows with each change */
-    uint64_t altered; /* the stamp of the last change that did more than add a user */
-    uint64_t bytes;   /* of memory that its users take */
+    uint64_t stamp;    /* grows with each change */
+    uint64_t altered;  /* the stamp of the last change that did more than add a user */
+    uint64_t bytes;    /* of memory that its users take */
+    uint64_t text_sum; /* users_sum_text(), if it has been read from a text; or 0 */
     uint32_t count;
     struct user_tree *users; /* acl/user_tree.h */
 };
@@ -79,6 +80,7 @@ static inline struct acl_user *acl_default(const struct acl *acl)
 struct acl_user *acl_authenticate(const struct acl *acl, struct slice name, struct slice password);
 
 /* ---- one user ---- */
+bool acl_user_has_password(const struct acl_user *user, struct slice password); /* not for logins */
 /* As ACL SETUSER makes one: off, and may nothing; all channels if acl-pubsub-default says so. */
 struct acl_user *acl_user_create(struct slice name, bool all_channels);
 struct acl_user *acl_user_copy(const struct acl_user *user);

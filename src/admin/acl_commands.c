@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "acl/file.h"
+#include "admin/config.h"
 #include "cluster/settings/settings.h"
 #include "config/config_text.h"
 #include "shard/control.h"
@@ -200,8 +201,6 @@ static void share(struct shard *shard, const struct order *order, const struct a
 {
     const int end = slice_is_word(order->argv[1], "SETUSER") ? 3 : order->argc;
     for (int i = 2; i < end; i++) settings_note_user(shard, before, order->argv[i]);
-    if (slice_is_word(order->argv[1], "LOAD")) settings_note_acl_load(shard, before);
-    if (slice_is_word(order->argv[1], "SAVE")) settings_note_written(shard, false, true);
     settings_commit(shard);
 }
 
@@ -348,9 +347,12 @@ static bool load(struct shard *shard, const struct order *order, struct scatter_
 {
     struct buffer why;
     buffer_init(&why);
-    bool is_loaded = users_load(shard, settings_has_user(shard, SLICE("default")), &why);
+    struct acl *as_at_start = NULL;
+    struct acl *loaded =
+        users_read_file(shard, settings_has_user(shard, SLICE("default")), &as_at_start, &why);
+    if (loaded) settings_load_users(shard, loaded, as_at_start);
     tell(part, &why);
-    return is_loaded;
+    return loaded != NULL;
 }
 
 void cmd_acl_load(struct command_context *ctx)
@@ -358,15 +360,23 @@ void cmd_acl_load(struct command_context *ctx)
     use_file(ctx, load);
 }
 
-static bool save(struct shard *shard, const struct order *order, struct scatter_part *part)
+int shard_save_users(struct shard *shard)
 {
     struct buffer text;
     buffer_init(&text);
-    users_write(shard_node(shard)->acl, &text);
+    users_write(shard_acl(shard), &text);
     int error = text.failed ? -ENOMEM
                             : io_file_store_atomic(shard_io(shard), shard_config(shard)->aclfile.ptr,
                                                    text.begin, buffer_len(&text));
+    if (!error)
+        settings_note_saved_users(shard, users_sum_text((struct slice){text.begin, buffer_len(&text)}));
     buffer_free(&text);
+    return error;
+}
+
+static bool save(struct shard *shard, const struct order *order, struct scatter_part *part)
+{
+    const int error = shard_save_users(shard);
     if (error == 0) return true;
     char line[256];
     snprintf(line, sizeof line, "Cannot save the users to the ACL file: %s", strerror(-error));

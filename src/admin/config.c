@@ -1,4 +1,4 @@
-/* CONFIG GET, SET and REWRITE.
+/* CONFIG GET, SET, RESET and REWRITE.
  *
  * Every shard has its own copy of the configuration. CONFIG SET is judged on the session's shard, on a copy;
  * then what can fail in the outside world is done or tried (directory, open files, ports, a reshard that
@@ -29,6 +29,7 @@ struct change {
     bool reshards; /* it has set node->resharding */
     bool sets_tls, sets_replicaof;
     bool is_from_client; /* and not from another member */
+    bool resets;         /* it is a CONFIG RESET */
     bool is_dropped;     /* shard 0 had no memory for it, so no shard applies it */
 };
 
@@ -102,11 +103,11 @@ static void follow(struct shard *shard, void *argument, struct scatter_part *par
             part->numbers[PART_RESHARD_FAILED] = !reshard_begin(shard, (uint16_t)config->shards);
         else if (change->reshards && !MUTANT(reshard_overruled))
             reshard_overruled(shard);
+        if (change->is_from_client) settings_note_config(shard, &change->update, &old, change->resets);
         if (config_update_sets(&change->update, &old, SLICE("cluster-replication-factor")))
             peers_set_factor(shard, config->cluster_replication_factor);
         if (config_update_sets(&change->update, &old, SLICE("cluster-home-keys")))
             home_settings_request(shard, config_text_slice(&config->cluster_home_keys));
-        if (change->is_from_client) settings_note_config(shard, &change->update, &old);
         settings_commit(shard);
         if (shard_node(shard)->host.configured)
             shard_node(shard)->host.configured(shard_node(shard)->host.context, config);
@@ -143,6 +144,7 @@ static bool change_send(struct command_context *ctx, struct change *change, cons
                      config_text_slice(&ctx->config->cluster_secret)))
         config_update_add(&change->update, SLICE("cluster-secret-previous"));
     change->is_from_client = ctx->session->id != 0;
+    change->resets = ctx->command->handler == cmd_config_reset;
     change->reshards = next->shards != ctx->config->shards;
     change->sets_tls = secure_find_change(words, count) < count;
     change->sets_replicaof = count && slice_equal(words[0], SLICE("replicaof"));
@@ -242,15 +244,9 @@ static bool rotate_secret(const struct command_context *ctx, struct config *next
     return true;
 }
 
-static void ask(struct command_context *ctx)
+static void ask(struct command_context *ctx, const struct slice *words, size_t count)
 {
     struct shard *shard = ctx->shard;
-    const struct slice *words = ctx->argv + 2;
-    size_t count = (size_t)ctx->argc - 2;
-    if (count % 2) {
-        command_error_syntax(ctx);
-        return;
-    }
     struct config_loader notes = {.context = shard_node(shard), .note = note};
     enum config_allow allow = ctx->config->enable_protected_configs;
     bool may = allow == CONFIG_ALLOW_YES || (allow == CONFIG_ALLOW_LOCAL && session_is_local(ctx->session));
@@ -301,7 +297,10 @@ void cmd_config_set(struct command_context *ctx)
     const struct scatter_part *parts = scatter_parts(ctx, &count);
     char error[CONFIG_ERROR_MAX];
     if (!parts) {
-        ask(ctx);
+        if (ctx->argc % 2)
+            command_error_syntax(ctx);
+        else
+            ask(ctx, ctx->argv + 2, (size_t)ctx->argc - 2);
         return;
     }
     if (parts[0].numbers[PART_NO_MEMORY]) {
@@ -329,15 +328,90 @@ void cmd_config_set(struct command_context *ctx)
     reply_error(ctx->reply, error);
 }
 
+/* ---- CONFIG RESET: a CONFIG SET of the values in the node's files ---- */
+
+static bool may_reset(struct command_context *ctx)
+{
+    if (!settings_are_shared(ctx->shard)) {
+        reply_error(ctx->reply, "ERR CONFIG RESET needs a cluster member with cluster-shared-settings yes");
+        return false;
+    }
+    for (int i = 2; i < ctx->argc; i++) {
+        const struct slice name = ctx->argv[i];
+        if (config_is_shareable(name)) continue;
+        reply_errorf(ctx->reply,
+                     "ERR CONFIG RESET failed: '%.*s' is not one of the directives that "
+                     "cluster-shared-settings shares. Use CONFIG SET",
+                     (int)(name.len < 128 ? name.len : 128), name.ptr);
+        return false;
+    }
+    return true;
+}
+
+void cmd_config_reset(struct command_context *ctx)
+{
+    uint16_t parts;
+    const size_t count = (size_t)ctx->argc - 2;
+    if (scatter_parts(ctx, &parts)) {
+        cmd_config_set(ctx);
+        return;
+    }
+    if (!may_reset(ctx)) return;
+    struct config_text *values = calloc(count, sizeof *values);
+    struct slice *words = calloc(2 * count, sizeof *words);
+    if (values && words) {
+        struct config files;
+        settings_copy_configured(ctx->shard, &files);
+        for (size_t i = 0; i < count; i++) {
+            words[2 * i] = ctx->argv[2 + i];
+            config_get_one(&files, words[2 * i], &values[i]);
+            words[2 * i + 1] = config_text_slice(&values[i]);
+        }
+        ask(ctx, words, 2 * count);
+        for (size_t i = 0; i < count; i++) config_text_free(&values[i]);
+        config_free(&files);
+    } else {
+        command_out_of_memory(ctx);
+    }
+    free(values);
+    free(words);
+}
+
 /* ---- CONFIG REWRITE ---- */
 
 #define CONFIG_FILE_MAX (64u << 20)
 
+/* With shared users, another member may have replaced the password of this node's `requirepass`. */
+static bool has_replaced_password(const struct shard *shard)
+{
+    const struct config *config = shard_config(shard);
+    return settings_are_shared(shard) && config->requirepass.len &&
+           !config_is_from_variable(config, SLICE("requirepass")) &&
+           !acl_user_has_password(acl_default(shard_acl(shard)), config_text_slice(&config->requirepass));
+}
+
+/* Only the hash of the new password is known. If the ACL file has left `default` to `requirepass`, the files
+ * would otherwise ask for no password at all. */
+static bool needs_acl_save(const struct shard *shard)
+{
+    const struct acl_user *configured = acl_default(settings_configured_users(shard));
+    struct config files;
+    settings_copy_configured(shard, &files);
+    const bool is_declared = files.requirepass.len
+                                 ? !acl_user_has_password(configured, config_text_slice(&files.requirepass))
+                                 : !acl_user_is_open(configured);
+    config_free(&files);
+    return shard_config(shard)->aclfile.len && !is_declared;
+}
+
 int shard_rewrite_config(struct shard *shard, bool force)
 {
     const struct config *config = shard_config(shard);
+    const bool drops_password = has_replaced_password(shard);
+    const struct slice password = drops_password ? SLICE("") : config_text_slice(&config->requirepass);
     size_t len = 0;
-    int error = 0;
+    int error = drops_password && needs_acl_save(shard) ? shard_save_users(shard) : 0;
+    if (error) return error;
     char *old = io_file_load(shard_io(shard), config->file.ptr, CONFIG_FILE_MAX, &len, &error);
     if (!old && error != -ENOENT) return error;
     size_t fresh_len = 0;
@@ -350,7 +424,7 @@ int shard_rewrite_config(struct shard *shard, bool force)
                strlen("user default ")))
         users_write(shard_acl(shard), &users);
     else if (!config->aclfile.len)
-        users_write_config(shard_acl(shard), config_text_slice(&config->requirepass), &users);
+        users_write_config(shard_acl(shard), password, &users);
     if (users.failed) {
         buffer_free(&users);
         free(old);
@@ -358,13 +432,14 @@ int shard_rewrite_config(struct shard *shard, bool force)
     }
     struct config in_force;
     char *fresh = NULL;
-    if (shared_config_copy(&in_force, config, shard_node(shard)->cluster))
+    if (shared_config_copy(&in_force, config, shard_node(shard)->cluster) &&
+        (!drops_password || config_force(&in_force, SLICE("requirepass"), password)))
         fresh = config_rewrite(&in_force, (struct slice){users.begin, buffer_len(&users)},
                                (struct slice){old ? old : "", len}, force, &fresh_len);
-    config_free(&in_force);
     buffer_free(&users);
     error = fresh ? io_file_store_atomic(shard_io(shard), config->file.ptr, fresh, fresh_len) : -ENOMEM;
-    if (!error) settings_note_written(shard, true, !config->aclfile.len);
+    if (!error) settings_note_rewrite(shard, &in_force);
+    config_free(&in_force);
     free(fresh);
     free(old);
     return error;

@@ -8,5 +8,6 @@
 void config_tell(struct command_context *ctx, const char *name, const char *value);
 /* CONFIG REWRITE; 0 or -errno. The configuration has a file. `force`: write default values too. */
 int shard_rewrite_config(struct shard *shard, bool force);
+int shard_save_users(struct shard *shard); /* ACL SAVE, likewise */
 
 #endif

@@ -40,7 +40,7 @@ static void follow_table(struct cluster_thread *t)
         atomic_store(&t->shared->nodes[node].release, 0);
     }
     atomic_store(&t->shared->spread.table_factor, t->status->table.factor);
-    atomic_store(&t->shared->home.view.is_upgraded, t->status->is_upgraded);
+    atomic_store(&t->shared->spread.is_factor_edited, t->status->is_factor_edited);
     t->has_unsaved_table = true;
     t->spread.is_due = true;
     /* A starting node takes all partitions until it knows the members, and changes follow their table. */
@@ -132,7 +132,7 @@ static void report(struct cluster_thread *t, const struct membership_effect *eff
 static void warn_of_unused_factor(struct cluster_thread *t)
 {
     const unsigned own = t->status->table.entries[t->shared->node].factor;
-    if (own && own != t->status->table.factor)
+    if (own && own != t->status->table.factor && !t->status->is_factor_edited)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "This node was started with cluster-replication-factor %u, but takes the cluster's "
                     "factor, which differs. To change that, use CONFIG SET",

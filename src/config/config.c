@@ -50,6 +50,7 @@ static void each_text(struct config *config, void (*visit)(struct config_text *)
     visit(&config->users);
     visit(&config->included_users);
     visit(&config->environment_users);
+    visit(&config->overriding_users);
     for (size_t i = 0; i < config_row_count; i++) {
         struct config_text *text = (struct config_text *)((char *)config + config_rows[i].offset);
         bool idle = text >= config->idle_text && text < config->idle_text + CONFIG_IDLE_TEXTS;

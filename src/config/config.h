@@ -160,10 +160,11 @@ struct config_asked {
 };
 #define CONFIG_ASKED_MAX 6
 
-/* Who has written a value that the server starts with. It matters for *shared* directives, whose value
- * belongs to the cluster: a start may change that only if an operator has edited the configuration. */
+/* Who has written a value that the server starts with. A start may change the cluster's value only if an
+ * operator has edited the configuration (cluster/settings/rule.h). */
 enum config_author {
-    CONFIG_BY_OPERATOR, /* an option, a variable, an included file, or the default */
+    CONFIG_BY_DEFAULT,
+    CONFIG_BY_OPERATOR, /* an option, a variable or an included file */
     CONFIG_BY_FILE,     /* an operator too, or else the CONFIG REWRITE of release 0.2.0, which left no note */
     CONFIG_BY_REWRITE,  /* a copy of the cluster's value, which may have changed since */
 };
@@ -324,7 +325,8 @@ struct config {
     /* What variables have set, and CONFIG REWRITE leaves to them: directives; users' names, one a line. */
     bool from_environment[CONFIG_ROWS_MAX];
     struct config_text environment_users;
-    uint8_t authors[CONFIG_ROWS_MAX]; /* enum config_author, of the values at the start */
+    struct config_text overriding_users; /* likewise: all that a line of the file cannot change */
+    uint8_t authors[CONFIG_ROWS_MAX];    /* enum config_author, of the values at the start */
 };
 
 void config_init(struct config *config); /* the defaults */
@@ -342,6 +344,9 @@ enum config_author config_author_of(const struct config *config, const char *nam
  * to an absolute one. CONFIG GET shows that; CONFIG REWRITE writes what was asked for, until CONFIG SET asks
  * for something else. For CONFIG_ASKED_MAX directives at most; the value must be a valid one. */
 void config_derive(struct config *config, const char *name, struct slice value);
+/* Like config_copy(), but with the values that were asked for. False: no memory; the copy must still be
+ * freed. */
+bool config_copy_asked(struct config *to, const struct config *from);
 
 /* Called once for what deserves a line in the log: one full sentence, without line end. May be NULL. */
 typedef void (*config_note_fn)(void *context, const char *sentence);

@@ -87,10 +87,6 @@ const struct config_row *config_row_find(struct slice name);
 /* The name of the directive that is spelt most like `name`; NULL if none is close. */
 const char *config_closest_name(struct slice name);
 
-/* A copy with the values that the operator asked for, not what they came to (config_derive). False:
- * no memory; the copy must still be freed. */
-bool config_copy_asked(struct config *to, const struct config *from);
-
 /* ---- one directive (config_value.c, config_special.c) ----
  * Sets a value from words. False: `reason` says why in Redis's words, the value is as it was. */
 bool config_row_set(struct config *config, const struct config_row *row, const struct slice *words,
@@ -103,7 +99,8 @@ void config_row_copy(struct config *to, const struct config *from, const struct 
 bool config_row_has_value(const struct config *config, const struct config_row *row, struct slice value);
 const char *config_row_word(const struct config *config, const struct config_row *row); /* an enum's */
 bool config_row_is_default(const struct config *config, const struct config_row *row);  /* the table's */
-bool config_row_is_implied(const struct config *config, const struct config_row *row); /* config_topology.h */
+/* Would it have its present value if it were not given? That depends on `topology`. */
+bool config_row_is_implied(const struct config *config, const struct config_row *row);
 /* The lines that REWRITE puts for this directive: calls put() for each, with `force` for those that must be
  * written even if the file has none. A line that has `failed` is incomplete. */
 typedef void (*config_put_fn)(void *context, struct config_text *line, bool force);

@@ -1,6 +1,9 @@
-/* See config_topology.h. */
-#include "config/config_topology.h"
-
+/* `topology` names a way to run weft, and sets the defaults of the directives that it needs.
+ *
+ * A directive that is given anywhere wins, before or after `topology`. The topology's value is an ordinary
+ * value from then on: it is the one that a node compares with its peers' and with that of its last start. So
+ * replacing directives by the topology that implies them is no edit. Pure.
+ * Tests: test/blackbox/config/topology_directive_test.py. */
 #include <stdio.h>
 
 #include "base/check.h"
@@ -38,11 +41,6 @@ bool config_row_is_implied(const struct config *config, const struct config_row 
     return config_row_has_value(config, row, config_slice(default_of(config, row)));
 }
 
-bool config_is_implied(const struct config *config, struct slice name)
-{
-    return config_row_is_implied(config, config_row_find(name));
-}
-
 static const char *find_contradiction(const struct config *config)
 {
     if (config->topology == CONFIG_TOPOLOGY_SINGLE)
@@ -59,7 +57,7 @@ static void warn_of_overrides(const struct load *load)
 {
     const struct config *config = load->config;
     if (config->topology == CONFIG_TOPOLOGY_CONSISTENT &&
-        !config_is_implied(config, SLICE("cluster-home-keys")))
+        !config_row_is_implied(config, config_row_find(SLICE("cluster-home-keys"))))
         config_load_warn(load, "cluster-home-keys overrides topology consistent: concurrent writes to keys "
                                "that it does not match are merged, as in active-active");
     if (config->topology == CONFIG_TOPOLOGY_PARTITIONED && !config->cluster_replication_factor)

@@ -87,6 +87,8 @@ static bool resolve(struct load *load, const struct config_declaration *declarat
     }
     if (declaration->source == CONFIG_SOURCE_VARIABLE)
         config_text_format(&config->environment_users, "%.*s\n", (int)name.len, name.ptr);
+    if (declaration->source > CONFIG_SOURCE_FILE)
+        config_text_format(&config->overriding_users, "%.*s\n", (int)name.len, name.ptr);
     return compile(load, words->items, words->count, &config->users);
 }
 

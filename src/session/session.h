@@ -40,6 +40,7 @@ enum session_block {
     SESSION_WAITS_LOG,       /* which has too much to write already */
     SESSION_WAITS_MIGRATE,   /* for the target of its MIGRATE (shard/migrate/) */
     SESSION_WAITS_FORWARD,   /* another node runs its command (cluster/forward/) */
+    SESSION_WAITS_GATE,      /* a service delays it until its gate opens */
 };
 
 enum session_flag {

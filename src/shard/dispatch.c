@@ -952,6 +952,8 @@ __attribute__((always_inline)) static inline enum verdict run(struct shard *shar
     uint32_t flags = command->flags;
     if (!goes_on && !reason) {
         bool is_full = false;
+        if (DETOUR(is_gated) && hooks_delay(shard, session, command))
+            return wait_for(session, &shard->gate_waiters, SESSION_WAITS_GATE);
         if (UNLIKELY(command->route == COMMAND_ROUTE_SCRIPT) && (DETOUR(in_multi) || DETOUR(is_paused))) {
             if (!eval_command_flags(shard, session, command, argv, &flags)) return WAIT;
             reason = hooks_refuse_flags(shard, flags);

@@ -46,6 +46,7 @@ enum service_forward hooks_forward(struct shard *shard, struct session *session,
                                    const struct command *command, const struct slice *argv, int argc);
 const char *hooks_refuse(const struct shard *shard, const struct session *session,
                          const struct command *command);
+bool hooks_delay(const struct shard *shard, const struct session *session, const struct command *command);
 const char *hooks_refuse_flags(const struct shard *shard, uint32_t flags);
 const char *hooks_refuse_own_session(struct session *session, const struct command *command);
 bool hooks_keep_own_session(const struct session *session);

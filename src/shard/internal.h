@@ -180,6 +180,7 @@ struct shard {
     struct shard_hooked hooked;
     uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */
     const char *misconf;                  /* the first write_error; NULL: writes are accepted */
+    struct session *gate_waiters;         /* service.delays */
     struct session *stalled_writers;      /* SHARD_STALLS_WRITES */
     uint64_t shown;            /* SHARD_HOLDS_REPLIES: the newest epoch of the partitions unlocked so far */
     struct session *held_back; /* sessions whose replies wait for check_reply, linked by output_next */

@@ -87,6 +87,7 @@ void service_set_gate(struct shard *shard, const struct service *service, bool i
     shard->gates = with_bits(shard->gates, hooks_bit(shard->node, service), is_closed);
     if (!service->admits_local_keys)
         shard->key_gates = with_bits(shard->key_gates, hooks_bit(shard->node, service), is_closed);
+    if (!is_closed && service->delays) shard_wake_list(shard, &shard->gate_waiters);
 }
 
 void service_review_writes(struct shard *shard)
@@ -135,6 +136,15 @@ const char *hooks_refuse(const struct shard *shard, const struct session *sessio
         if (hooks_first(shard, left)->refuse)
             error = hooks_first(shard, left)->refuse(shard, session, command);
     return error;
+}
+
+bool hooks_delay(const struct shard *shard, const struct session *session, const struct command *command)
+{
+    for (unsigned left = shard->gates; left; left &= left - 1) {
+        const struct service *service = hooks_first(shard, left);
+        if (service->delays && service->delays(shard, session, command)) return true;
+    }
+    return false;
 }
 
 enum service_forward hooks_forward(struct shard *shard, struct session *session,

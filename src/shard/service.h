@@ -99,6 +99,8 @@ struct service {
     bool admits_local_keys; /* a plain request for a partition in ctx->served need not ask (dispatch.c) */
     const char *(*refuse)(const struct shard *shard, const struct session *session,
                           const struct command *command);
+    /* True: a command that is not refused waits until the gate opens. */
+    bool (*delays)(const struct shard *shard, const struct session *session, const struct command *command);
     /* For scripts and for blocked clients that are about to be served; `flags` are a command's. */
     const char *(*refuse_flags)(const struct shard *shard, uint32_t flags);
     /* May pass a command that is allowed to run to another node. WAITS: the session is blocked.

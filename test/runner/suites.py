@@ -183,6 +183,7 @@ SLOW = [
     waiting('restart', 75, 'test/blackbox/cluster/restart_test.py --server {server} --shards 2', parts=3),
     waiting('secret-rotation', 15, 'test/blackbox/cluster/secret_rotation_test.py --server {server} --shards 2'),
     waiting('sentinel-port', 25, 'test/blackbox/cluster/sentinel_port_test.py --server {server} --shards 2'),
+    waiting('edited-files', 70, 'test/blackbox/cluster/edited_files_test.py --server {server} --shards 2', parts=2),
     waiting('shared-config', 65, 'test/blackbox/cluster/shared_config_test.py --server {server} --shards 2', parts=2),
     waiting('wholeness', 70, 'test/blackbox/cluster/wholeness_test.py --server {server} --shards 2', parts=2),
     waiting('repeats', 90, 'test/blackbox/cluster/repeats_test.py --server {server} --shards 2', parts=2),

@@ -111,6 +111,7 @@ static bool read_file(struct cluster_thread *t, struct slice file, struct home_c
     const bool has_settings = home_settings_read(read_string(&reader), &settings);
     const struct slice entries = read_string(&reader);
     if (reader.failed || !has_settings) return false;
+    atomic_store(&t->shared->home.view.is_edited, is_edited);
     if (!is_edited) home_view_take_stored(&t->shared->home, &settings);
     buffer_append(&t->home->disk.entries, entries.ptr, entries.len);
     return true;

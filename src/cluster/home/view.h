@@ -11,15 +11,13 @@
 #define WEFT_CLUSTER_HOME_VIEW_H
 
 #include "cluster/home/settings.h"
-#include "config/config.h"
 #include "io/mutex.h"
 
 struct home_view {
     struct io_mutex lock;
     struct home_settings settings;
     struct home_text configured; /* at the start; constant */
-    enum config_author author;   /* of `configured` */
-    _Atomic bool is_upgraded;    /* as in struct membership_status */
+    _Atomic bool is_edited;      /* the file `home` has another `configured` */
     struct home_text request;    /* of CONFIG SET */
     bool has_request;
     struct home_text old_text, new_text; /* of the published keys */

@@ -114,18 +114,18 @@ static void change_factor(struct membership *m, uint8_t factor)
     m->generation++;
 }
 
-/* A configured factor counts if the cluster has none, or if an operator has edited it since this node's last
- * start. So a restart does not undo a CONFIG SET, and a new node takes the cluster's factor. */
+/* A configured factor counts here only if the cluster has none. So a restart does not undo a CONFIG SET, and
+ * a new node takes the cluster's factor. An edit comes as ON_FACTOR (cluster/settings/rule.h). */
 static void propose_factor(struct membership *m)
 {
     struct member_table *table = &m->status.table;
     const struct member_entry *known = &table->entries[own_node(m)];
     if (known->version && known->origin != m->status.origin && !m->has_compared_factor) {
         m->has_compared_factor = true;
-        m->status.is_upgraded = known->version < MEMBER_VERSION_NOTES;
-        if (known->factor != m->options.factor &&
-            !config_may_be_rewritten(m->options.factor_author, m->status.is_upgraded))
-            change_factor(m, m->options.factor);
+        m->status.is_factor_edited =
+            known->factor != m->options.factor &&
+            !config_may_be_rewritten(m->options.factor_author, known->version < MEMBER_VERSION_NOTES);
+        m->generation += m->status.is_factor_edited;
     }
     if (!m->options.factor || table->factor_version) return;
     table->factor_version = 1;

@@ -219,7 +219,7 @@ struct membership_status {
     bool has_all_seeds;               /* each has sent its table, has left, or is this node */
     bool has_other_seed;              /* than this node; valid with `has_all_seeds` */
     bool drains;
-    bool is_upgraded; /* this node's last start was of release 0.2.0 */
+    bool is_factor_edited; /* since this node's last start */
     struct member_table table;
 };
 

@@ -28,8 +28,9 @@ struct spread_shared {
     _Atomic bool drains;
     _Atomic int64_t grace_ms;
     /* To the shards. */
-    _Atomic int table_factor;     /* for CONFIG GET; the map follows it a little later */
-    struct shared_bitmap ignored; /* partitions that take no changes, repairs or reports */
+    _Atomic int table_factor;      /* for CONFIG GET; the map follows it a little later */
+    _Atomic bool is_factor_edited; /* as in struct membership_status */
+    struct shared_bitmap ignored;  /* partitions that take no changes, repairs or reports */
     struct shared_bitmap drops;
     /* For the archive: partitions without data, or whose data other nodes have confirmed. */
     struct shared_bitmap released;

@@ -9,13 +9,6 @@
 
 #define COUNT_MAX (UINT64_C(1) << 62) /* so that it cannot overflow */
 
-/* Reads a list of credentials. `count` is 0 after the last. */
-struct credential_cursor {
-    struct reader reader;
-    struct slice name;
-    uint64_t count;
-};
-
 static void advance(struct credential_cursor *at)
 {
     at->count = 0;
@@ -30,6 +23,26 @@ static struct credential_cursor first_of(struct slice credentials)
     struct credential_cursor at = {.reader = reader_of(credentials.len ? credentials : SLICE(""))};
     advance(&at);
     return at;
+}
+
+struct credential_walk setting_walk(const struct setting *a, const struct setting *b)
+{
+    return (struct credential_walk){
+        .ahead = {first_of(a->credentials), first_of(b ? b->credentials : SLICE(""))}};
+}
+
+bool setting_walk_on(struct credential_walk *walk)
+{
+    struct credential_cursor *a = &walk->ahead[0];
+    struct credential_cursor *b = &walk->ahead[1];
+    if (!a->count && !b->count) return false;
+    const int order = a->count && b->count ? slice_compare(a->name, b->name) : a->count ? -1 : 1;
+    walk->name = order <= 0 ? a->name : b->name;
+    walk->counts[0] = order <= 0 ? a->count : 0;
+    walk->counts[1] = order >= 0 ? b->count : 0;
+    if (order <= 0) advance(a);
+    if (order >= 0) advance(b);
+    return true;
 }
 
 static bool is_password(struct slice credential)
@@ -68,29 +81,27 @@ uint64_t setting_count(const struct setting *setting, struct slice credential)
 
 /* ---- writing ---- */
 
-static void write_head(struct buffer *out, uint64_t life, uint64_t changed_ms, struct slice value)
+void setting_write_head(struct buffer *out, uint64_t life, uint64_t changed_ms, struct slice value)
 {
     write_varint(out, life);
     write_varint(out, changed_ms);
     write_string(out, value);
 }
 
+void setting_write_credential(struct buffer *out, struct slice name, uint64_t count)
+{
+    write_string(out, name);
+    write_varint(out, count);
+}
+
 typedef uint64_t combine_counts(uint64_t a, uint64_t b, int64_t now_ms);
 
-/* Writes the credentials of both lists, each with combine() of its two counts. A list that lacks one has
- * 0. */
-static void merge(struct slice first, struct slice second, combine_counts *combine, int64_t now_ms,
+/* Writes the credentials of both entries, each with combine() of its two counts. */
+static void merge(const struct setting *a, const struct setting *b, combine_counts *combine, int64_t now_ms,
                   struct buffer *out)
 {
-    struct credential_cursor a = first_of(first);
-    struct credential_cursor b = first_of(second);
-    while (a.count || b.count) {
-        const int order = a.count && b.count ? slice_compare(a.name, b.name) : a.count ? -1 : 1;
-        write_string(out, order <= 0 ? a.name : b.name);
-        write_varint(out, combine(order <= 0 ? a.count : 0, order >= 0 ? b.count : 0, now_ms));
-        if (order <= 0) advance(&a);
-        if (order >= 0) advance(&b);
-    }
+    for (struct credential_walk walk = setting_walk(a, b); setting_walk_on(&walk);)
+        setting_write_credential(out, walk.name, combine(walk.counts[0], walk.counts[1], now_ms));
 }
 
 static uint64_t higher(uint64_t a, uint64_t b)
@@ -119,20 +130,15 @@ void setting_join(const struct setting *a, const struct setting *b, struct buffe
     if (a->life != b->life) a = b = a->life > b->life ? a : b;
     const bool keeps_a = a->changed_ms != b->changed_ms ? a->changed_ms > b->changed_ms
                                                         : slice_compare(a->value, b->value) > 0;
-    write_head(out, a->life, keeps_a ? a->changed_ms : b->changed_ms, keeps_a ? a->value : b->value);
+    setting_write_head(out, a->life, keeps_a ? a->changed_ms : b->changed_ms, keeps_a ? a->value : b->value);
     combine_counts *combine = highest;
     if (MUTANT(edit_undoes_revocation)) combine = lowest;
-    merge(a->credentials, b->credentials, combine, 0, out);
+    merge(a, b, combine, 0, out);
 }
 
 static uint64_t next_time(const struct setting *old, int64_t now_ms)
 {
     return higher(old->changed_ms + 1, now_ms > 0 ? (uint64_t)now_ms : 0);
-}
-
-void setting_set_value(const struct setting *old, struct slice value, int64_t now_ms, struct buffer *out)
-{
-    write_head(out, 1, next_time(old, now_ms), value);
 }
 
 /* ---- users ---- */
@@ -159,9 +165,7 @@ static bool take_apart(const struct acl_user *user, struct buffer *rules, struct
     const struct slice flags[] = {user->needs_no_password ? SLICE("nopass") : SLICE(""),
                                   user->is_on ? SLICE("on") : SLICE("")};
     for (size_t i = 0; i < ARRAY_LEN(flags); i++) {
-        if (!flags[i].len) continue;
-        write_string(credentials, flags[i]);
-        write_varint(credentials, 1);
+        if (flags[i].len) setting_write_credential(credentials, flags[i], 1);
     }
     const bool is_bare = acl_user_set_text(copy, SLICE("off resetpass"));
     if (is_bare) acl_file_store_rules(copy, rules);
@@ -173,7 +177,7 @@ void setting_set_user(const struct setting *old, const struct acl_user *before, 
                       int64_t now_ms, struct buffer *out)
 {
     if (!after) {
-        write_head(out, follow(old->life ? old->life : 1, false, now_ms), 0, SLICE(""));
+        setting_write_head(out, follow(old->life ? old->life : 1, false, now_ms), 0, SLICE(""));
         return;
     }
     struct buffer rules[2] = {0};
@@ -187,9 +191,10 @@ void setting_set_user(const struct setting *old, const struct acl_user *before, 
             (struct setting){old->life + 1, 0, buffer_contents(&rules[0]), buffer_contents(&credentials[0])};
     const struct slice value = buffer_contents(&rules[1]);
     if (!out->failed) {
-        write_head(out, base.life,
-                   slice_equal(base.value, value) ? base.changed_ms : next_time(&base, now_ms), value);
-        merge(base.credentials, buffer_contents(&credentials[1]), follow, now_ms, out);
+        setting_write_head(out, base.life,
+                           slice_equal(base.value, value) ? base.changed_ms : next_time(&base, now_ms),
+                           value);
+        merge(&base, &(struct setting){.credentials = buffer_contents(&credentials[1])}, follow, now_ms, out);
     }
     for (int i = 0; i < 2; i++) {
         buffer_free(&rules[i]);
@@ -208,7 +213,8 @@ struct acl_user *setting_make_user(const struct setting *setting, struct slice n
         result != ACL_RULE_NO_MEMORY && (*is_understood || acl_user_set_text(user, SLICE("reset")));
     for (struct credential_cursor at = first_of(setting->credentials); at.count && is_whole; advance(&at)) {
         const bool yields = slice_equal(at.name, SLICE("nopass")) && user->passwords.count; /* concurrent */
-        if (at.count % 2 && !yields) is_whole = acl_user_set(user, at.name, false) != ACL_RULE_NO_MEMORY;
+        if (setting_count_is_live(at.count) && !yields)
+            is_whole = acl_user_set(user, at.name, false) != ACL_RULE_NO_MEMORY;
     }
     if (is_whole) return user;
     acl_user_release(user);

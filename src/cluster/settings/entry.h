@@ -5,9 +5,9 @@
  * Numbers are varints, and texts have a length. A *credential* is what lets a client in: "on", "nopass", or
  * "#" and a password's hash. The value has the user's other rules, or the directive's value.
  *
- * `life` and the counts are odd while the thing exists. A creation raises them by one, and a removal to at
- * least twice its time in ms. A join keeps the entry with the higher life whole. Of equal lives it keeps the
- * later value, and the higher count of each credential. So:
+ * `life` and the counts are odd while the thing exists. A creation raises them by one, and a command that
+ * removes it to at least twice its time in ms. A join keeps the entry with the higher life whole. Of equal
+ * lives it keeps the later value, and the higher count of each credential. So:
  *
  *  - a deletion beats any concurrent edit;
  *  - a revoked credential comes back only through a node that has seen that revocation, or a later one.
@@ -26,17 +26,42 @@ struct setting {
 
 /* The slices point into `bytes`. False: they are malformed. */
 bool setting_read(struct slice bytes, struct setting *setting);
+static inline bool setting_count_is_live(uint64_t count)
+{
+    return count % 2;
+}
 static inline bool setting_exists(const struct setting *setting)
 {
-    return setting->life % 2;
+    return setting_count_is_live(setting->life);
+}
+/* For a life or a count: when a command last removed the thing. Nearly 0 if none has. */
+static inline uint64_t setting_removed_ms(uint64_t count)
+{
+    return count / 2;
 }
 /* 0: the credential has never been there. */
 uint64_t setting_count(const struct setting *setting, struct slice credential);
 
+/* Goes through the credentials of two entries in their order. */
+struct credential_walk {
+    struct slice name;
+    uint64_t counts[2]; /* 0: that entry lacks it */
+    struct credential_cursor {
+        struct reader reader;
+        struct slice name;
+        uint64_t count; /* 0 after the last */
+    } ahead[2];
+};
+
+struct credential_walk setting_walk(const struct setting *a, const struct setting *b); /* `b` may be NULL */
+bool setting_walk_on(struct credential_walk *walk); /* to the first or next; false: there is none */
+
 /* These append an entry to `out`, which has `failed` without memory. */
 
+/* Any credentials follow, in their order. */
+void setting_write_head(struct buffer *out, uint64_t life, uint64_t changed_ms, struct slice value);
+void setting_write_credential(struct buffer *out, struct slice name, uint64_t count);
 void setting_join(const struct setting *a, const struct setting *b, struct buffer *out);
-void setting_set_value(const struct setting *old, struct slice value, int64_t now_ms, struct buffer *out);
 /* The user has been `before` on this node, or has not existed: NULL. It is deleted if `after` is NULL. */
 void setting_set_user(const struct setting *old, const struct acl_user *before, const struct acl_user *after,
                       int64_t now_ms, struct buffer *out);

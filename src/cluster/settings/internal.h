@@ -2,47 +2,91 @@
 #ifndef WEFT_CLUSTER_SETTINGS_INTERNAL_H
 #define WEFT_CLUSTER_SETTINGS_INTERNAL_H
 
-#include "cluster/settings/entry.h"
+#include "cluster/settings/rule.h"
 #include "cluster/settings/settings.h"
 #include "cluster/shard/peers.h"
 #include "config/config_text.h"
 #include "persist/wal/folder.h"
 #include "shard/control.h"
 
-#define SETTINGS_USER      'u'
-#define SETTINGS_DIRECTIVE 'c'
+#define SETTINGS_FACTOR   "cluster-replication-factor"
+#define SETTINGS_PATTERNS "cluster-home-keys"
 
-enum settings_lane { LANE_ENTRIES, LANE_SUMMARY };
-
-/* What a configuration says of the users and directives. Either may be NULL. */
-struct configured {
-    struct config *config; /* malloc'ed */
-    struct acl *acl;       /* a reference */
+/* The first byte of an entry's name. 0.3.0 knows the first two, and stores and relays the others. */
+enum settings_kind {
+    SETTINGS_USER = 'u',
+    SETTINGS_DIRECTIVE = 'c',
+    SETTINGS_RESET = 'r',    /* the time of a directive's last CONFIG RESET */
+    SETTINGS_ACL_FILE = 'f', /* no name. The sum of the text of the newest ACL file */
+    SETTINGS_ACL_LOAD = 'l', /* no name. The time of the last ACL LOAD */
+    SETTINGS_READINGS = 'b', /* named by a node's ID, as one byte: what its files said (readings.c) */
+    SETTINGS_OF_USER = 'U',  /* these three are histories (history.h) */
+    SETTINGS_OF_DIRECTIVE = 'C',
+    SETTINGS_OF_ACL_FILE = 'F',
 };
+
+/* A user, a directive or the ACL file. */
+struct settings_item {
+    enum settings_kind kind;
+    struct slice name;
+};
+
+enum settings_lane { LANE_ENTRIES, LANE_SUMMARY, LANE_STARTING };
 
 struct settings_peer {
     uint64_t link, sent_id, sent_summary;
+    bool knows_of_start; /* LANE_STARTING has been sent */
+    /* The links on which its first entries have come, and all of them. */
+    uint64_t begun_link, heard_link;
+    uint64_t failed_link;  /* on which one could not be joined */
     struct buffer summary; /* its latest */
     int64_t differs_us;    /* since when that differs from this node's; 0: it does not */
 };
 
+/* What CONFIG REWRITE and ACL SAVE tell shard 0. */
+struct settings_files {
+    struct io_mutex lock;
+    struct config config; /* what a start would read now */
+    uint64_t rewrites;
+    struct acl *users; /* a reference to those that were written last, until shard 0 takes it; or NULL */
+    uint64_t text_sum; /* of `users`, if they went into the ACL file; or 0 */
+    _Atomic bool has_news;
+};
+
+struct directive_changes;
+
 struct settings {
-    bool is_shared;
+    struct node_host host;
+    unsigned node;
+    bool is_shared, is_witness;
     struct script_sources entries;
     struct settings_peer peers[ORIGIN_NODES];
     uint32_t served_links; /* transit_sources.new_links */
     bool has_unsent;
-    /* Applying. The entries up to these ids are in force. */
-    uint64_t users_id, directives_id;
-    struct buffer reborn;   /* strings: users that were deleted and created anew since users_id */
-    struct session *errand; /* runs a CONFIG SET; or NULL */
-    struct script_source *errand_entry;
+    /* start.c */
+    _Atomic bool has_heard; /* from its peers, or it has given up */
+    bool has_heard_running_peer, has_decided_users;
+    int64_t started_ms; /* wall clock */
+    int64_t loaded_us;  /* monotonic; 0: not yet */
+    /* readings.c */
+    struct script_sources readings;
+    struct settings_files files;
+    struct acl *started_users, *written_users; /* references */
+    bool knows_last_start, has_new_readings;
+    uint64_t taken_rewrites;
+    uint64_t last_users_ms; /* when the users were read before this start, or else this start */
+    /* edits.c */
+    bool has_edits, has_waiting_edits;
+    bool has_new_peer; /* has sent all its entries in this iteration */
+    uint64_t decided_id;
+    /* apply.c. The entries up to these ids are in force. */
+    uint64_t users_id, directives_id, load_id;
+    bool has_new_directives;
+    struct buffer reborn;              /* strings: users that were deleted and created anew since users_id */
+    struct directive_changes *changes; /* on their way to the shards; or NULL */
     /* file.c */
-    char path[LOG_PATH_MAX]; /* empty: the node has no directory */
-    struct configured started, written;
-    _Atomic(struct config *) new_config; /* for `written`, from any shard */
-    _Atomic(struct acl *) new_acl;
-    struct buffer stored; /* the file, until the start is over */
+    char path[LOG_PATH_MAX]; /* empty: nothing is stored */
+    struct buffer stored;    /* the file, until the start is over */
     uint64_t stored_id;
     bool is_unstored, has_failed;
     int64_t stores_after_us;
@@ -59,28 +103,142 @@ static inline struct settings *settings_of(const struct shard *shard)
     return cluster ? cluster->settings : NULL;
 }
 
-/* Of a user or directive, without the letter of its kind. */
-static inline struct slice settings_name(const struct script_source *entry)
+static inline struct settings_item settings_item_of(const struct script_source *entry)
 {
-    return (struct slice){entry->name.ptr + 1, entry->name.len - 1};
+    return (struct settings_item){(unsigned char)entry->name.ptr[0],
+                                  {entry->name.ptr + 1, entry->name.len - 1}};
 }
 
-/* ---- settings.c ---- */
+static inline struct settings_item settings_directive(const char *name)
+{
+    return (struct settings_item){SETTINGS_DIRECTIVE, config_slice(name)};
+}
 
-void settings_say(const struct node_host *host, enum config_log level, const char *format, ...)
+static inline struct settings_item settings_user(struct slice name)
+{
+    return (struct settings_item){SETTINGS_USER, name};
+}
+
+static inline struct settings_item settings_nameless(enum settings_kind kind)
+{
+    return (struct settings_item){kind, SLICE("")};
+}
+
+static inline struct setting settings_value(struct slice value)
+{
+    return (struct setting){.life = 1, .value = value, .credentials = SLICE("")};
+}
+
+/* Is it the factor or the patterns? */
+static inline bool settings_is_always_shared(struct slice name)
+{
+    return slice_equal(name, SLICE(SETTINGS_FACTOR)) || slice_equal(name, SLICE(SETTINGS_PATTERNS));
+}
+
+/* ---- table.c. False: no memory. What is found is valid until that entry changes ---- */
+
+void settings_say(const struct settings *settings, enum config_log level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Appends at most `most` bytes of a name, in printable ASCII, to a C string with room for `size`. */
 void settings_append_name(char *text, size_t size, struct slice name, size_t most);
-/* Valid until the entries change. */
-struct setting settings_find(const struct settings *settings, char kind, struct slice name);
-/* Frees `bytes`, and makes them the entry unless it has them already. False: no memory. */
-bool settings_put(struct settings *settings, char kind, struct slice name, struct buffer *bytes);
+
+const struct script_source *settings_table_find(const struct script_sources *table,
+                                                struct settings_item item);
+/* Frees `bytes`, and makes them the item's unless it has them already. */
+bool settings_table_put(struct script_sources *table, struct settings_item item, struct buffer *bytes);
+
+struct setting settings_find(const struct settings *settings, struct settings_item item);
+struct setting settings_find_history(const struct settings *settings, struct settings_item item);
+/* It does not exist while the directive is left to the files, but has the time of the last change. */
+struct setting settings_find_directive(const struct settings *settings, struct slice name);
+/* The directives that this node has in common with others. `*at` is 0 at first. NULL after the last. */
+const char *settings_next_directive(const struct settings *settings, size_t *at);
+/* `now_ms`, or a time after all known changes of the item. */
+uint64_t settings_next_ms(const struct settings *settings, struct settings_item item, int64_t now_ms);
+
+/* Frees them. */
+bool settings_put(struct settings *settings, struct settings_item item, struct buffer *bytes);
+bool settings_put_value(struct settings *settings, struct settings_item item, struct slice value,
+                        uint64_t at_ms);
+/* A change by a command. `before` matters only for a user without an entry. NULL: there is no such user. */
+bool settings_put_user(struct settings *settings, struct slice name, const struct acl_user *before,
+                       const struct acl_user *after, int64_t now_ms);
+bool settings_put_acl_file(struct settings *settings, uint64_t text_sum, int64_t now_ms); /* likewise */
+/* history_note_change(), for the item's history. */
+bool settings_note_change(struct settings *settings, struct settings_item item, const struct setting *before,
+                          const struct setting *after, unsigned begun, uint64_t at_ms);
+bool settings_join(struct settings *settings, const struct script_source *theirs); /* also false: malformed */
+
+/* ---- readings.c. False: no memory ---- */
+
+enum reading_flag {
+    READING_IS_DEFAULT = 1 << 0,
+    READING_IS_REQUIREPASS = 1 << 1,
+    READING_HAS_ALL_CHANNELS = 1 << 2, /* acl-pubsub-default */
+    READING_IS_EDIT = 1 << 3,          /* that is not final yet */
+    READING_IGNORES_CHANNELS = 1 << 4,
+    READING_IS_REPORTED = 1 << 5,
+};
+
+/* What this node's files say of an item. For a user the values are entries, and empty if it is absent. */
+struct reading {
+    unsigned flags;
+    uint64_t read_ms;
+    struct slice now;
+    /* With READING_IS_EDIT: the readings between which it changed. */
+    uint64_t since_ms, edited_ms;
+    struct slice was;
+};
+
+bool reading_find(const struct settings *settings, struct settings_item item, struct reading *reading);
+bool reading_put(struct settings *settings, struct settings_item item, const struct reading *reading);
+/* Takes the readings of this node's last start from the entries, if they have any. */
+bool readings_recall(struct settings *settings);
+bool readings_share(struct settings *settings); /* makes them an entry, if they have changed */
+
+enum reading_source {
+    READ_AT_START,
+    READ_BY_LOAD, /* `default` is left to the caller */
+    READ_WITHOUT_EDITS,
+};
+
+bool readings_note_directives(struct settings *settings, int64_t now_ms);
+bool readings_note_users(struct settings *settings, const struct acl *users, const struct config *config,
+                         enum reading_source source, int64_t now_ms);
+void readings_take_written(struct settings *settings, int64_t now_ms);
+void readings_copy_config(struct settings *settings, struct config *to); /* any thread */
+
+/* ---- edits.c. False: no memory ---- */
+
+bool edits_decide_directives(struct settings *settings); /* before the node exists */
+bool edits_decide(struct shard *shard, struct settings *settings);
+void edits_step(struct shard *shard, struct settings *settings, bool is_tick); /* decides if there is news */
+/* Has the cluster replaced the ACL file with this text? Call it before the reading is noted. */
+bool edits_is_replaced_file(const struct settings *settings, uint64_t text_sum, int64_t now_ms);
+/* The value in force of the factor or the patterns, as CONFIG GET shows it. */
+void edits_get_in_force(struct shard *shard, struct slice name, struct config_text *value);
+
+/* ---- apply.c ---- */
+
 /* Publishes the users whose entries have changed. False: no memory, and nothing has changed. */
 bool settings_apply_users(struct shard *shard, struct settings *settings);
+bool settings_apply_at_start(struct settings *settings, struct config *config); /* false: no memory */
+void settings_apply_directives(struct shard *shard, struct settings *settings); /* a step of that */
+
+/* ---- start.c ---- */
+
+/* Node IDs: the linked peers that have sent all their entries; and those that are in the middle of that. */
+uint64_t settings_heard_peers(const struct shard *shard, const struct settings *settings, uint64_t *midway);
+void settings_advance_start(struct shard *shard, struct settings *settings);
+bool settings_delays(const struct shard *shard, const struct session *session, const struct command *command);
 
 /* ---- file.c ---- */
 
 void settings_set_path(struct settings *settings, const struct config *config);
+const char *settings_load(struct settings *settings, struct io *io); /* NULL, or what is wrong */
+/* For the first start after 0.3.0, which kept digests in place of readings. False: no memory. */
+bool settings_recall_old_directives(struct settings *settings, const struct config *config);
+bool settings_recall_old_users(struct settings *settings, const struct config *config);
 void settings_store(struct shard *shard, struct settings *settings, bool at_once); /* if there is a need */
 
 /* ---- drift.c ---- */

@@ -1,21 +1,24 @@
-/* Shared users and settings (`cluster-shared-settings`).
+/* What the members of a cluster agree on: the factor and the home patterns, and with
+ * `cluster-shared-settings` also users and directives.
  *
- *     ACL, CONFIG SET ──▶ entries (entry.h) ──▶ users_publish(), CONFIG SET without a client
- *                           ▲ │        │
- *            LINK_SETTINGS ─┘ ▼        ▼
- *                           peers    weft-data/settings
+ *     ACL, CONFIG SET ── commands.c ──┐                 ┌── apply.c ──▶ users, CONFIG SET without a client
+ *                                     ├──▶ entries ─────┼── settings.c ◀──▶ peers
+ *     files ─ readings.c ─ edits.c ───┘    (table.c)    └── file.c ◀──▶ weft-data/settings
+ *                          (rule.h)
+ *
+ * A user or directive without an entry is as this node's files say. The factor and the patterns are in force
+ * in the member table and the home log, so they only have a history here. A starting node delays most
+ * commands until it has heard from its peers (start.c).
  *
  * The entries are kept and sent like function libraries (script/sources.h, shard/sources.c): a new link gets
- * all of them, and then each one that changes here. A name is "u" and a user's, or "c" and a directive's. A
- * user or directive without an entry is as this node's configuration says. One with an entry is as that says,
- * until a start finds that an operator has edited a directive's configured value, which then becomes a change
- * like any other. Edits of configured users only cause a warning.
+ * all of them, and then each one that changes here. internal.h lists their kinds.
  *
  *     LINK_SETTINGS   0 u8 | source record ...
- *                     1 u8 | a summary (drift.c), also without cluster-shared-settings
+ *                     1 u8 | a summary (drift.c); all entries came before it
+ *                     2 u8                        the same, from a node that has not heard from its peers yet
  *
- * All of it is shard 0's, and needs no partition. The settings_note functions do nothing unless the node
- * shares its settings. Tests: test/blackbox/cluster/shared_settings_test.py, the simulator. */
+ * It is shard 0's unless noted, and needs no partition. Tests: test/blackbox/cluster/shared_settings_test.py,
+ * shared_config_test.py, edited_files_test.py, the simulator. */
 #ifndef WEFT_CLUSTER_SETTINGS_SETTINGS_H
 #define WEFT_CLUSTER_SETTINGS_SETTINGS_H
 
@@ -35,17 +38,29 @@ struct settings *settings_open(const struct node_host *host, struct io *io, stru
 bool settings_start_users(struct shard *shard);
 void settings_close(struct settings *settings); /* may be NULL */
 
-/* Has the user been changed at run time on some member? Then this node's configuration may be outdated. */
+/* ---- questions ---- */
+
+bool settings_are_shared(const struct shard *shard); /* any shard */
+/* Has the user been changed on some member? Then this node's files may be outdated. */
 bool settings_has_user(const struct shard *shard, struct slice name);
+/* These two are for any shard of a node that shares its settings. The first is like config_copy(), for what
+ * the node's files say. */
+void settings_copy_configured(const struct shard *shard, struct config *to);
+const struct acl *settings_configured_users(const struct shard *shard); /* as of the start */
 
-/* ---- changes by clients, after they have been made ---- */
+/* ---- clients' commands. These do nothing on a node that has nothing to share ---- */
 
-void settings_note_user(struct shard *shard, const struct acl *before, struct slice name);
-void settings_note_acl_load(struct shard *shard, const struct acl *before);
-void settings_note_config(struct shard *shard, const struct config_update *update, const struct config *old);
+void settings_note_user(struct shard *shard, const struct acl *before, struct slice name); /* afterwards */
+/* After the shard has followed the update, and before the factor and the patterns do. `resets`: it is a
+ * CONFIG RESET. */
+void settings_note_config(struct shard *shard, const struct config_update *update, const struct config *old,
+                          bool resets);
+/* ACL LOAD, on any node, with the results of users_read_file(). It takes both references. */
+void settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as_at_start);
 void settings_commit(struct shard *shard); /* before the reply: stores them, unless that was done just now */
-/* Any shard: the configuration file or the ACL file now has this shard's values. */
-void settings_note_written(struct shard *shard, bool has_config, bool has_users);
+/* Any shard: CONFIG REWRITE has written these values; ACL SAVE a text with this users_sum_text(). */
+void settings_note_rewrite(struct shard *shard, const struct config *written);
+void settings_note_saved_users(struct shard *shard, uint64_t text_sum);
 
 /* ---- for DOCTOR ---- */
 

@@ -4,7 +4,7 @@
  * force is in the cluster's state, where any member may change it:
  *
  *     CONFIG SET on any member ──────────▶ the cluster's value ──▶ CONFIG GET
- *     a start with an edited value ──────▶                     ──▶ CONFIG REWRITE, with a note
+ *     an edit (settings/rule.h) ─────────▶                     ──▶ CONFIG REWRITE, with a note
  *
  * The note tells the next start that nobody has edited that line (enum config_author). Its value then counts
  * only for a cluster that has none, such as one that has restarted without persistence.
@@ -20,5 +20,6 @@ struct cluster;
 /* Like config_copy(), but with the values in force. `cluster` is NULL on a standalone server. False: no
  * memory; the copy must still be freed. */
 bool shared_config_copy(struct config *to, const struct config *own, struct cluster *cluster);
+int64_t shared_config_factor(const struct cluster *cluster); /* in force; 0: all */
 
 #endif

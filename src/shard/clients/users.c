@@ -16,6 +16,7 @@
 #include <stdlib.h>
 
 #include "acl/file.h"
+#include "base/crc.h"
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "config/config_environment.h"
@@ -410,8 +411,13 @@ static struct acl_user *make_default(const struct shard *shard, bool keeps_defau
     return user;
 }
 
-static bool read_text(struct shard *shard, struct slice text, const char *name, bool keeps_default,
-                      struct buffer *why)
+uint64_t users_sum_text(struct slice text)
+{
+    return crc32c(1, text.ptr, text.len) | ((uint64_t)text.len + 1) << 32;
+}
+
+static struct acl *read_text(struct shard *shard, struct slice text, const char *name, bool keeps_default,
+                             bool audits, struct buffer *why)
 {
     struct acl_user *otherwise = make_default(shard, keeps_default);
     struct acl *acl = otherwise ? acl_file_read(text, name, all_channels(shard), otherwise, why) : NULL;
@@ -422,14 +428,20 @@ static bool read_text(struct shard *shard, struct slice text, const char *name, 
         acl = NULL;
     }
     acl_user_release(otherwise);
-    if (!acl) return false;
-    if (is_declared || !keeps_default) audit_default(shard, acl, is_declared);
-    acl_succeed(acl, shard->node->acl);
-    users_publish(shard, acl);
-    return true;
+    if (!acl) return NULL;
+    if (audits && (is_declared || !keeps_default)) audit_default(shard, acl, is_declared);
+    acl->text_sum = users_sum_text(text);
+    return acl;
 }
 
-bool users_load(struct shard *shard, bool keeps_default, struct buffer *why)
+void users_replace(struct shard *shard, struct acl *read)
+{
+    acl_succeed(read, shard->node->acl);
+    users_publish(shard, read);
+}
+
+struct acl *users_read_file(struct shard *shard, bool keeps_default, struct acl **as_at_start,
+                            struct buffer *why)
 {
     const char *name = shard->config.aclfile.ptr;
     size_t len;
@@ -441,11 +453,17 @@ bool users_load(struct shard *shard, bool keeps_default, struct buffer *why)
         buffer_append(why, name, strlen(name));
         BUFFER_APPEND_LITERAL(why, "': ");
         buffer_append(why, reason, strlen(reason));
-        return false;
+        return NULL;
     }
-    bool is_read = read_text(shard, (struct slice){text, len}, name, keeps_default, why);
+    struct acl *acl = read_text(shard, (struct slice){text, len}, name, keeps_default, true, why);
+    if (acl && as_at_start) {
+        *as_at_start = keeps_default ? read_text(shard, (struct slice){text, len}, name, false, false, why)
+                                     : acl_retain(acl);
+        if (!*as_at_start) acl_release(acl);
+        if (!*as_at_start) acl = NULL;
+    }
     free(text);
-    return is_read;
+    return acl;
 }
 
 int shard_read_users(struct shard *shard, char *error, size_t error_len)
@@ -453,7 +471,6 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
     const struct config *config = &shard->config;
     struct slice lines = {config->users.ptr, config->users.len};
     struct buffer why;
-    bool is_read = true;
     if (config->aclfile.len && lines.len) {
         snprintf(error, error_len,
                  "Users cannot be configured both with 'user' directives and with an ACL file (aclfile). Use "
@@ -461,10 +478,11 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
         return -1;
     }
     buffer_init(&why);
-    if (config->aclfile.len)
-        is_read = users_load(shard, false, &why);
-    else if (lines.len)
-        is_read = read_text(shard, lines, "the configuration", false, &why);
+    if (!config->aclfile.len && !lines.len) return 0;
+    struct acl *acl = config->aclfile.len ? users_read_file(shard, false, NULL, &why)
+                                          : read_text(shard, lines, "the configuration", false, true, &why);
+    const bool is_read = acl != NULL;
+    if (is_read) users_replace(shard, acl);
     if (!is_read)
         snprintf(error, error_len, "Aborting startup because of ACL errors: %.*s", (int)buffer_len(&why),
                  buffer_len(&why) ? why.begin : "");

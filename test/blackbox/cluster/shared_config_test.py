@@ -49,10 +49,9 @@ def change_factor(cluster, node, factor):
 
 
 def expect_factor_after_restart(cluster, factor, *nodes):
-    """A node decides on its factor before it serves, and its peers learn both from one table."""
     for node in nodes or cluster.nodes:
         cluster.restart(node)
-        equal(settings(cluster, FACTOR), [str(factor)] * len(cluster.nodes), 'after the restart of node %d' % node)
+        wait_factor(cluster, 0 if factor == 'all' else factor)
 
 
 def roll(cluster):
@@ -105,6 +104,25 @@ def options_and_variables_count_only_when_they_change(t):
             expect_factor_after_restart(cluster, 2)
             cluster.nodes[1].args += ['--' + FACTOR, '3']  # which the note in its file has too
             expect_factor_after_restart(cluster, 3, 1)
+        t.stop_all()
+
+
+@suite.test
+def an_edit_that_repeats_an_earlier_command_undoes_no_later_one(t):
+    for args in WAL, VOLATILE:
+        with configured(t, 3, args, f'{FACTOR} 3\n{PATTERNS} both:* a:*\n') as cluster:
+            wait_patterns(cluster, 'both:* a:*')
+            wait_voters(cluster)
+            for factor, patterns in (1, 'both:* b:*'), (2, 'both:* c:*'):
+                change_factor(cluster, 1, factor)
+                change(cluster, 2, patterns)
+            for node in cluster.nodes:
+                edit(cluster, node, FACTOR, 1)
+                edit(cluster, node, PATTERNS, 'both:* b:*')
+            roll(cluster)
+            for server in cluster.nodes.values():
+                wait_until(lambda: server.log().count(b'is outdated, and its edit is ignored') == 2, 30, 'it says so')
+            equal(settings(cluster, FACTOR) + settings(cluster, PATTERNS), ['2'] * 3 + ['both:* c:*'] * 3)
         t.stop_all()
 
 

@@ -11,28 +11,9 @@ from harness import Suite, equal, true, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import OK, pairs  # noqa: E402
 from server import ServerFailed  # noqa: E402
-
-SHARED = [*QUICK, '--cluster-shared-settings', 'yes', '--save', '']
-ALL = ('~*', '&*', '+@all')
+from shared_settings import ALL, SHARED, admitting, edit, split, wait_login, wait_value  # noqa: E402
 
 suite = Suite('shared settings')
-
-
-def admitting(cluster, user, password):
-    def admits(node):
-        with cluster.nodes[node].conn() as c:
-            return c.call('AUTH', user, password) == OK
-    return set(filter(admits, cluster.nodes))
-
-
-def wait_login(cluster, user, password, nodes=None):
-    wanted = set(cluster.nodes if nodes is None else nodes)
-    wait_until(lambda: admitting(cluster, user, password) == wanted, 30, '%s admit %s' % (wanted, password))
-
-
-def wait_value(cluster, name, value):
-    wait_until(lambda: all(cluster.call(node, 'CONFIG', 'GET', name)[1] == value for node in cluster.nodes), 30,
-               'all have %s %r' % (name, value))
 
 
 def crash_all(cluster):
@@ -40,17 +21,6 @@ def crash_all(cluster):
         server.kill()
     at_once(lambda server: server.start(), cluster.nodes.values())
     cluster.wait_linked()
-
-
-def edit(server, old, new):
-    path = pathlib.Path(server.config)
-    true(old in path.read_text(), 'the file has ' + old)
-    path.write_text(path.read_text().replace(old, new))
-
-
-def split(cluster, node):
-    cluster.network.isolate(node)
-    cluster.network.close_cut_links()
 
 
 def drift(cluster, node):
@@ -128,8 +98,8 @@ def a_password_changes_with_two_commands(t):
         wait_login(cluster, 'default', 'old', ())
         edit(cluster.nodes[2], 'new', 'old')
         cluster.nodes[2].restart()
+        wait_until(lambda: b"user 'default' is outdated" in cluster.nodes[2].log(), 30, 'the log says why')
         equal((admitting(cluster, 'default', 'old'), admitting(cluster, 'default', 'new')), (set(), {1, 2}))
-        true(b'has a password that was revoked' in cluster.nodes[2].log(), 'the log says why')
         edit(cluster.nodes[2], 'old', 'newest')
         cluster.nodes[2].restart()
         wait_login(cluster, 'default', 'newest')
@@ -150,11 +120,11 @@ def an_edited_file_counts_and_a_rewritten_one_does_not(t):
         wait_value(cluster, 'timeout', b'300')
         wait_login(cluster, 'app', 'first', ())
         edit(cluster.nodes[2], 'timeout 200', 'timeout 100')
-        edit(cluster.nodes[1], '>first', '>second')
+        edit(cluster.nodes[1], '>first', '>first +set')
         cluster.restart(2, 1)
         wait_value(cluster, 'timeout', b'100')
-        equal(admitting(cluster, 'app', 'second'), set(), 'a file does not bring a deleted user back')
-        true(b"configuration of the user 'app' is ignored" in cluster.nodes[1].log(), 'the log says so')
+        equal(admitting(cluster, 'app', 'first'), set(), 'a file does not bring a revoked password back')
+        true(b"user 'app' is outdated" in cluster.nodes[1].log(), 'the log says so')
 
 
 @suite.test

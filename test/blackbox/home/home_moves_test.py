@@ -261,7 +261,7 @@ def founding_takes_the_keys_that_exist(t):
 
 
 @suite.test
-def only_a_value_that_all_members_have_edited_takes_effect(t):
+def an_edited_value_takes_effect_when_all_members_are_there(t):
     def restart(node, *args):
         cluster.nodes[node].args += args
         cluster.nodes[node].restart()
@@ -275,9 +275,13 @@ def only_a_value_that_all_members_have_edited_takes_effect(t):
             restart(node)
         wait_patterns(cluster, 'm:*')
         wait_logged(cluster, "differs from the cluster's")
-        for node in (1, 2, 3):
-            equal(cluster.info(node)['cluster_home_keys'], 'm:*')
-            restart(node, '--cluster-home-keys', 'e:*')
+        cluster.nodes[3].kill()
+        cluster.nodes[1].args += ['--cluster-home-keys', 'e:*']
+        cluster.nodes[1].restart()
+        insist(cluster.nodes[1], 'SET', 'm:probe', 1)
+        insist(cluster.nodes[1], 'DEL', 'm:probe')
+        equal([cluster.call(node, 'CONFIG', 'GET', 'cluster-home-keys')[1] for node in (1, 2)], [b'm:*'] * 2)
+        cluster.nodes[3].start()
         wait_patterns(cluster, 'e:*')
         wait_size(cluster, 20)
         check_lists(cluster.nodes[1], 20)

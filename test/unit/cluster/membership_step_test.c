@@ -253,7 +253,7 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
 }
 
 /* The cluster's factor was set to 3. `earlier` was configured at this node's last start; -1: it is new. */
-static unsigned factor_after_start(int earlier, uint8_t configured)
+static bool is_edit_after_start(int earlier, uint8_t configured)
 {
     struct member_table table = {.factor_version = 5, .factor = 3};
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
@@ -268,11 +268,12 @@ static unsigned factor_after_start(int earlier, uint8_t configured)
     assert_int_equal(membership_status(m)->table.factor, configured);
     const uint64_t link = greet(0x202, 1);
     STEP(.kind = ON_GOSSIP, .link = link, .state = MEMBERSHIP_SERVING, .table = encoded);
-    return membership_status(m)->table.factor;
+    assert_int_equal(membership_status(m)->table.factor, 3);
+    return membership_status(m)->is_factor_edited;
 }
 
 /* The stored table has the factor 3, and says that the node was last started with 2. Now it has 1. */
-static unsigned factor_after_restart(uint64_t version, enum config_author author)
+static bool is_edit_after_restart(uint64_t version, enum config_author author)
 {
     struct member_table table = {.factor_version = 5, .factor = 3};
     uint8_t bytes[MEMBER_TABLE_BYTES_MAX];
@@ -281,24 +282,25 @@ static unsigned factor_after_restart(uint64_t version, enum config_author author
     m = membership_create(&(struct membership_options){
         .origin = SELF, .cluster_id = 1, .databases = 16, .factor = 1, .factor_author = author});
     STEP(.kind = ON_LOADED, .table = {(const char *)bytes, member_table_encode(&table, bytes)});
-    return membership_status(m)->table.factor;
+    assert_int_equal(membership_status(m)->table.factor, 3);
+    return membership_status(m)->is_factor_edited;
 }
 
 static void a_rewritten_factor_is_no_edit(void **state)
 {
-    assert_int_equal(factor_after_restart(MEMBER_VERSION_NOTES, CONFIG_BY_REWRITE), 3);
-    assert_int_equal(factor_after_restart(MEMBER_VERSION_NOTES, CONFIG_BY_FILE), 1);
-    assert_int_equal(factor_after_restart(9, CONFIG_BY_OPERATOR), 1);
-    assert_int_equal(factor_after_restart(9, CONFIG_BY_FILE), 3); /* after release 0.2.0 */
+    assert_false(is_edit_after_restart(MEMBER_VERSION_NOTES, CONFIG_BY_REWRITE));
+    assert_true(is_edit_after_restart(MEMBER_VERSION_NOTES, CONFIG_BY_FILE));
+    assert_true(is_edit_after_restart(9, CONFIG_BY_OPERATOR));
+    assert_false(is_edit_after_restart(9, CONFIG_BY_FILE)); /* after release 0.2.0 */
 }
 
-static void only_an_edited_factor_overrides_the_clusters(void **state)
+static void an_edited_factor_is_reported_and_not_applied(void **state)
 {
-    assert_int_equal(factor_after_start(-1, 0), 3);
-    assert_int_equal(factor_after_start(-1, 2), 3);
-    assert_int_equal(factor_after_start(2, 2), 3);
-    assert_int_equal(factor_after_start(2, 1), 1);
-    assert_int_equal(factor_after_start(2, 0), 0);
+    assert_false(is_edit_after_start(-1, 0));
+    assert_false(is_edit_after_start(-1, 2));
+    assert_false(is_edit_after_start(2, 2));
+    assert_true(is_edit_after_start(2, 1));
+    assert_true(is_edit_after_start(2, 0));
 }
 
 /* A later version, which speaks protocol 13 and has a rule of protocol 12. */
@@ -463,7 +465,7 @@ int main(void)
         TEST(a_relay_does_not_let_a_node_serve_beside_an_old_member),
         TEST(an_upgraded_member_that_dials_first_ends_the_wait),
         TEST(only_a_repair_that_nothing_calls_for_is_anti_entropy),
-        TEST(only_an_edited_factor_overrides_the_clusters),
+        TEST(an_edited_factor_is_reported_and_not_applied),
         TEST(a_rewritten_factor_is_no_edit),
         TEST(of_two_automatic_ids_only_the_lower_origin_yields),
     };

@@ -10,7 +10,6 @@
 bool home_settings_open(struct home_shared *shared, const struct config *config)
 {
     shared->work->moves = calloc(1, sizeof *shared->work->moves);
-    shared->view.author = config_author_of(config, "cluster-home-keys");
     return home_view_open(shared, config_text_slice(&config->cluster_home_keys)) && shared->work->moves;
 }
 
@@ -95,7 +94,7 @@ static void compare_with_own(struct home_shard *own)
     if (differs && !moves->has_warned)
         move_say(own, CONFIG_LOG_WARNING,
                  "The cluster-home-keys that this node was started with differs from the cluster's, which is "
-                 "\"%.*s\". To change that, use CONFIG SET, or start all members with the same new value",
+                 "\"%.*s\". To change that, use CONFIG SET",
                  SHOWN(moves->settings.next));
     moves->has_warned = differs;
 }
@@ -124,16 +123,12 @@ void home_settings_changed(struct home_shard *own)
 
 /* ---- the home's choice ---- */
 
-/* An outdated copy from CONFIG REWRITE asks for nothing, and so repeats the last agreement. One that is in
- * force is harmless, and lets a later edit back to the agreed value count. */
+/* The configured value counts only for a cluster that has none: an edit comes as a request. A home of 0.3.0
+ * would apply a value on which all members newly agree, so they repeat the last agreement. */
 struct slice home_settings_proposal(const struct home_shard *own)
 {
-    const struct home_view *view = &own->shared->view;
     const struct home_settings *settings = &moves_of(own)->settings;
-    const struct slice configured = home_text_slice(&view->configured);
-    const bool is_outdated = view->author == CONFIG_BY_REWRITE && settings->written.term &&
-                             !home_text_is(&settings->next, configured);
-    return is_outdated ? home_text_slice(&settings->agreed) : configured;
+    return home_text_slice(settings->written.term ? &settings->agreed : &own->shared->view.configured);
 }
 
 /* NULL: it has not reported to this home, or has lost its link since. */
@@ -141,18 +136,6 @@ static struct move_member *reporter(const struct home_shard *own, unsigned node)
 {
     struct move_member *member = &moves_of(own)->round.members[node];
     return member->term == own->term && member->link == move_link_to(own, node) ? member : NULL;
-}
-
-static bool find_agreement(const struct home_shard *own, struct slice *value)
-{
-    *value = home_settings_proposal(own);
-    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        const struct move_member *member = reporter(own, node);
-        if (cluster_has_member(move_cluster(own), node) &&
-            (!member || !slice_equal(buffer_contents(&member->configured), *value)))
-            return false;
-    }
-    return true;
 }
 
 static bool find_request(const struct home_shard *own, struct slice *value)
@@ -185,13 +168,7 @@ bool home_settings_choose(struct home_shard *own, struct home_settings *settings
         const bool is_configured = find_configured(own, &agreed);
         next = agreed;
         if (!find_request(own, &next) && !is_configured) return false;
-    } else if (!find_request(own, &next)) {
-        if (!find_agreement(own, &agreed) || home_text_is(&old->agreed, agreed)) return false;
-        /* A value that may come from the CONFIG REWRITE of 0.2.0 is recorded as agreed, but not applied. */
-        const struct home_view *view = &own->shared->view;
-        const bool is_edit = !config_may_be_rewritten(view->author, atomic_load(&view->is_upgraded));
-        next = is_edit ? agreed : home_text_slice(&old->patterns);
-    } else if (home_text_is(&old->patterns, next)) {
+    } else if (!find_request(own, &next) || home_text_is(&old->patterns, next)) {
         return false;
     }
     *settings = *old;

@@ -1,0 +1,270 @@
+/* Deciding the edits that readings.c has found, by the rule of rule.h, until they are final. */
+#include "cluster/settings/internal.h"
+
+#include "cluster/home/shard/service.h"
+#include "cluster/shard/shared_config.h"
+
+enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_WAITS, EDIT_LACKS_MEMORY };
+
+static struct edit make_edit(const struct settings *settings, struct settings_item item,
+                             const struct reading *reading, bool is_final)
+{
+    struct edit edit = {.was = settings_value(reading->was),
+                        .now = settings_value(reading->now),
+                        .since_ms = reading->since_ms,
+                        .read_ms = reading->edited_ms,
+                        .node = settings->node,
+                        .is_final = is_final,
+                        .is_requirepass = reading->flags & READING_IS_REQUIREPASS,
+                        .ignores_channels = reading->flags & READING_IGNORES_CHANNELS};
+    const bool is_read = item.kind != SETTINGS_USER ||
+                         (setting_read(reading->was, &edit.was) && setting_read(reading->now, &edit.now));
+    CHECK(is_read);
+    return edit;
+}
+
+static void report(const struct settings *settings, struct settings_item item, enum outcome outcome)
+{
+    char name[80] = "";
+    const char *quote = item.kind == SETTINGS_USER ? "'" : "";
+    const char *kind = item.kind == SETTINGS_USER ? "user " : "";
+    if (item.kind == SETTINGS_ACL_FILE) return; /* its users are named */
+    settings_append_name(name, sizeof name, item.name, sizeof name);
+    if (outcome == EDIT_HOLDS)
+        settings_say(settings, CONFIG_LOG_NOTICE,
+                     "The configured %s%s%s%s has been edited, and becomes the cluster's", kind, quote, name,
+                     quote);
+    else
+        settings_say(
+            settings, CONFIG_LOG_WARNING,
+            "The configured %s%s%s%s is outdated, and its edit is ignored: since this node last read it, "
+            "the cluster has had that and changed it again. If you do want it, run %s",
+            kind, quote, name, quote, *kind ? "ACL SETUSER or ACL DELUSER" : "CONFIG SET");
+}
+
+static bool propose(struct settings *settings, struct settings_item item, const struct edit *edit,
+                    const struct setting *before, const struct setting *after)
+{
+    return settings_note_change(settings, item, before, after, FACT_PROPOSED + edit->node, edit->read_ms);
+}
+
+/* ---- directives and the ACL file ---- */
+
+/* A directive that no command has shared stays each node's own, so an edit of it changes no other node. But
+ * a limit without its policy could evict keys that the edit was meant to keep. */
+static bool travels(const struct settings *settings, struct settings_item item)
+{
+    return item.kind == SETTINGS_ACL_FILE || settings_find_directive(settings, item.name).life ||
+           (slice_equal(item.name, SLICE("maxmemory-policy")) &&
+            settings_find_directive(settings, SLICE("maxmemory")).life);
+}
+
+static enum outcome decide_value(struct settings *settings, struct settings_item item,
+                                 const struct edit *edit)
+{
+    const struct setting entry = item.kind == SETTINGS_DIRECTIVE
+                                     ? settings_find_directive(settings, item.name)
+                                     : settings_find(settings, item);
+    const struct setting history = settings_find_history(settings, item);
+    const bool is_in_force = entry.life && slice_equal(entry.value, edit->now.value);
+    if (!edit_is_news(edit, &history, edit->now.value, is_in_force))
+        return entry.life && !is_in_force ? EDIT_IS_IGNORED : EDIT_HOLDS;
+    const uint64_t at_ms = travels(settings, item) ? edit_choose_time_ms(edit, &entry, &history) : 0;
+    /* The history also gets a value that stays here, for the node that reads the same edit much later. */
+    const struct setting none = {.value = SLICE(""), .credentials = SLICE("")};
+    const struct setting *before = !at_ms ? &none : entry.life ? &entry : &edit->was;
+    if (!propose(settings, item, edit, before, &edit->now)) return EDIT_LACKS_MEMORY;
+    if (at_ms && !settings_put_value(settings, item, edit->now.value, at_ms)) return EDIT_LACKS_MEMORY;
+    if (at_ms && !is_in_force) report(settings, item, EDIT_HOLDS);
+    return EDIT_HOLDS;
+}
+
+bool edits_is_replaced_file(const struct settings *settings, uint64_t text_sum, int64_t now_ms)
+{
+    const struct settings_item item = settings_nameless(SETTINGS_ACL_FILE);
+    const struct slice sum = {(const char *)&text_sum, sizeof text_sum};
+    const struct setting history = settings_find_history(settings, item);
+    const bool is_in_force = slice_equal(settings_find(settings, item).value, sum);
+    uint64_t times_ms[FACT_KINDS];
+    struct reading last;
+    if (reading_find(settings, item, &last) && !slice_equal(last.now, sum)) {
+        struct edit edit = {.since_ms = last.read_ms, .read_ms = settings_next_ms(settings, item, now_ms)};
+        if (edit.read_ms <= edit.since_ms) edit.read_ms = edit.since_ms + 1;
+        return !edit_is_news(&edit, &history, sum, is_in_force);
+    }
+    history_find(&history, sum, times_ms);
+    return !is_in_force && times_ms[FACT_ENDED];
+}
+
+/* ---- the factor and the patterns ---- */
+
+void edits_get_in_force(struct shard *shard, struct slice name, struct config_text *value)
+{
+    struct cluster *cluster = shard_node(shard)->cluster;
+    struct home_text old_patterns;
+    struct home_text patterns;
+    config_text_init(value);
+    if (slice_equal(name, SLICE(SETTINGS_PATTERNS))) {
+        home_patterns(&cluster->home, &old_patterns, &patterns);
+        config_text_append(value, home_text_slice(&patterns));
+        return;
+    }
+    const int64_t factor = shared_config_factor(cluster);
+    if (factor)
+        config_text_format(value, "%d", (int)factor);
+    else
+        config_text_append(value, SLICE("all"));
+}
+
+/* Does what CONFIG SET does. False: that would be refused now. */
+static bool request(struct shard *shard, struct slice name, struct slice value)
+{
+    char reason[CONFIG_ERROR_MAX];
+    int64_t factor = 0; /* all */
+    if (slice_equal(name, SLICE(SETTINGS_FACTOR))) {
+        if (!number_parse_i64(value.ptr, value.len, &factor) || factor < 0 || factor >= ORIGIN_NODES)
+            factor = 0;
+        peers_set_factor(shard, factor);
+        return true;
+    }
+    if (!peers_state(shard)->has_served ||
+        !home_settings_allow(shard_node(shard), value, reason, sizeof reason))
+        return false;
+    home_settings_request(shard, value);
+    return true;
+}
+
+static enum outcome request_if_due(struct shard *shard, struct settings *settings, struct settings_item item,
+                                   const struct edit *edit, struct slice in_force)
+{
+    const struct setting history = settings_find_history(settings, item);
+    const struct setting before = settings_value(in_force);
+    struct home_text patterns[2];
+    if (slice_equal(in_force, edit->now.value)) {
+        /* A request lives only in this process until the home has taken it up. */
+        const bool is_moving = slice_equal(item.name, SLICE(SETTINGS_PATTERNS)) &&
+                               home_patterns(&shard_node(shard)->cluster->home, &patterns[0], &patterns[1]);
+        return is_moving ? EDIT_WAITS : EDIT_HOLDS;
+    }
+    if (!edit_is_news(edit, &history, edit->now.value, false)) return EDIT_IS_IGNORED;
+    if (history_newest_ms(&history, FACT_ENDED) > edit->read_ms) return EDIT_HOLDS; /* a later change wins */
+    if (!request(shard, item.name, edit->now.value)) return EDIT_WAITS;
+    report(settings, item, EDIT_HOLDS);
+    return propose(settings, item, edit, &before, &edit->now) ? EDIT_WAITS : EDIT_LACKS_MEMORY;
+}
+
+static enum outcome decide_cluster_value(struct shard *shard, struct settings *settings,
+                                         struct settings_item item, const struct edit *edit)
+{
+    struct config_text in_force;
+    edits_get_in_force(shard, item.name, &in_force);
+    const enum outcome outcome = request_if_due(shard, settings, item, edit, config_text_slice(&in_force));
+    config_text_free(&in_force);
+    return outcome;
+}
+
+/* ---- users ---- */
+
+static bool are_equal(const struct setting *a, const struct setting *b)
+{
+    return a->life == b->life && a->changed_ms == b->changed_ms && slice_equal(a->value, b->value) &&
+           slice_equal(a->credentials, b->credentials);
+}
+
+static enum outcome decide_user(struct settings *settings, struct settings_item item, const struct edit *edit)
+{
+    const struct setting found = settings_find(settings, item);
+    const struct setting entry = found.life ? found : edit->was;
+    const struct setting history = settings_find_history(settings, item);
+    struct buffer bytes = {0};
+    struct setting next = entry;
+    const bool is_whole = edit_apply_to_user(edit, &entry, &history, &bytes);
+    if (!bytes.failed && buffer_len(&bytes)) bytes.failed = !setting_read(buffer_contents(&bytes), &next);
+    if (!bytes.failed && are_equal(&entry, &next)) {
+        buffer_free(&bytes);
+        return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
+    }
+    next.changed_ms = entry.changed_ms;
+    const bool is_only_time = !bytes.failed && are_equal(&entry, &next);
+    bytes.failed = bytes.failed || !propose(settings, item, edit, &entry, &next);
+    if (!settings_put(settings, item, &bytes)) return EDIT_LACKS_MEMORY;
+    if (!is_only_time) report(settings, item, EDIT_HOLDS);
+    return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
+}
+
+/* ---- all edits ---- */
+
+/* `shard` is NULL before the node exists. */
+static enum outcome decide(struct shard *shard, struct settings *settings, struct settings_item item,
+                           const struct edit *edit)
+{
+    const bool is_always_shared = item.kind == SETTINGS_DIRECTIVE && settings_is_always_shared(item.name);
+    /* A directive is needed at once, as on Redis. The others can wait until the node has heard its peers, and
+     * a password that it revoked too early would stay revoked. */
+    if (item.kind == SETTINGS_DIRECTIVE && !is_always_shared) return decide_value(settings, item, edit);
+    if (!shard) return EDIT_WAITS;
+    if (is_always_shared) return decide_cluster_value(shard, settings, item, edit);
+    return item.kind == SETTINGS_USER ? decide_user(settings, item, edit)
+                                      : decide_value(settings, item, edit);
+}
+
+static bool decide_all(struct shard *shard, struct settings *settings, bool is_final)
+{
+    bool has_edits = false;
+    bool has_memory = true;
+    settings->has_waiting_edits = false;
+    /* A put replaces a record in its place. */
+    for (size_t i = 0; settings->has_edits && i < settings->readings.live.count; i++) {
+        const struct settings_item item = settings_item_of(settings->readings.live.entries[i]);
+        struct reading reading;
+        reading_find(settings, item, &reading);
+        if (!(reading.flags & READING_IS_EDIT)) continue;
+        const struct edit edit = make_edit(settings, item, &reading, is_final);
+        const enum outcome outcome = decide(shard, settings, item, &edit);
+        const unsigned flags = reading.flags;
+        if (outcome == EDIT_IS_IGNORED && !(flags & READING_IS_REPORTED)) report(settings, item, outcome);
+        if (outcome == EDIT_IS_IGNORED) reading.flags |= READING_IS_REPORTED;
+        if (is_final && outcome < EDIT_WAITS) reading.flags &= ~(unsigned)READING_IS_EDIT;
+        const bool is_noted = reading.flags == flags || reading_put(settings, item, &reading);
+        has_memory &= is_noted && outcome != EDIT_LACKS_MEMORY;
+        has_edits |= reading.flags & READING_IS_EDIT || !is_noted;
+        settings->has_waiting_edits |= outcome >= EDIT_WAITS || !is_noted;
+    }
+    settings->has_edits = has_edits;
+    has_memory &= readings_share(settings);
+    settings->decided_id = settings->entries.last_id;
+    return has_memory;
+}
+
+bool edits_decide_directives(struct settings *settings)
+{
+    return decide_all(NULL, settings, false);
+}
+
+static bool has_heard_all(const struct shard *shard, const struct settings *settings)
+{
+    uint64_t midway = 0;
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    const uint64_t heard = settings_heard_peers(shard, settings, &midway);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (node != settings->node && cluster_has_member(cluster, node) && !(heard & node_id_bit(node)))
+            return false;
+    /* Until then it may not know all members: without persistence it has not stored them. */
+    return heard && peers_state(shard)->has_served;
+}
+
+bool edits_decide(struct shard *shard, struct settings *settings)
+{
+    return decide_all(shard, settings, has_heard_all(shard, settings));
+}
+
+void edits_step(struct shard *shard, struct settings *settings, bool is_tick)
+{
+    uint64_t midway = 0;
+    if (LIKELY(!settings->has_edits || (!is_tick && !settings->has_new_peer))) return;
+    settings_heard_peers(shard, settings, &midway);
+    if (midway || !atomic_load(&settings->has_heard)) return;
+    if (settings->has_waiting_edits || settings->decided_id != settings->entries.last_id ||
+        has_heard_all(shard, settings))
+        edits_decide(shard, settings);
+}

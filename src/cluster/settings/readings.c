@@ -1,0 +1,345 @@
+/* What this node's files said when it last read or wrote them, and which of that is an edit. See settings.h.
+ *
+ *     readings   { name, with the letter of its kind | reading }*
+ *     reading    flags | read ms | now | [ since ms | edited ms | was ]
+ *
+ * The user without a name stands for all that the files do not have. The readings are the value of an entry,
+ * so a node that has lost its disk gets them back from a peer. */
+#include "cluster/settings/internal.h"
+
+static const struct settings_item other_users = {SETTINGS_USER, {"", 0}};
+
+/* ---- the table ---- */
+
+static bool decode(struct slice bytes, struct reading *reading)
+{
+    struct reader reader = reader_of(bytes);
+    *reading = (struct reading){.flags = (unsigned)read_varint(&reader), .was = SLICE("")};
+    reading->read_ms = read_varint(&reader);
+    reading->now = read_string(&reader);
+    if (!(reading->flags & READING_IS_EDIT)) return !reader.failed;
+    reading->since_ms = read_varint(&reader);
+    reading->edited_ms = read_varint(&reader);
+    reading->was = read_string(&reader);
+    return !reader.failed && reading->since_ms < reading->edited_ms;
+}
+
+bool reading_find(const struct settings *settings, struct settings_item item, struct reading *reading)
+{
+    const struct script_source *found = settings_table_find(&settings->readings, item);
+    if (!found && item.kind == SETTINGS_USER) found = settings_table_find(&settings->readings, other_users);
+    const bool is_read = !found || decode(found->code, reading);
+    CHECK(is_read);
+    return found != NULL;
+}
+
+bool reading_put(struct settings *settings, struct settings_item item, const struct reading *reading)
+{
+    struct buffer bytes = {0};
+    write_varint(&bytes, reading->flags);
+    write_varint(&bytes, reading->read_ms);
+    write_string(&bytes, reading->now);
+    if (reading->flags & READING_IS_EDIT) {
+        write_varint(&bytes, reading->since_ms);
+        write_varint(&bytes, reading->edited_ms);
+        write_string(&bytes, reading->was);
+        settings->has_edits = true;
+    }
+    settings->has_new_readings = true;
+    return settings_table_put(&settings->readings, item, &bytes);
+}
+
+/* ---- as an entry ---- */
+
+static bool is_sound(struct settings_item item, const struct reading *reading)
+{
+    struct setting user;
+    return item.kind != SETTINGS_USER ||
+           (setting_read(reading->now, &user) && setting_read(reading->was, &user));
+}
+
+/* Sharing may have been turned off since, or the node may have become a witness. */
+static bool is_wanted(const struct settings *settings, struct settings_item item)
+{
+    if (item.kind == SETTINGS_USER || item.kind == SETTINGS_ACL_FILE) return settings->is_shared;
+    const char *name;
+    for (size_t at = 0; item.kind == SETTINGS_DIRECTIVE && (name = settings_next_directive(settings, &at));)
+        if (slice_equal(item.name, config_slice(name))) return true;
+    return false;
+}
+
+bool readings_recall(struct settings *settings)
+{
+    const char node = (char)settings->node;
+    const struct setting entry =
+        settings_find(settings, (struct settings_item){SETTINGS_READINGS, {&node, 1}});
+    struct reading reading;
+    if (!entry.life) return true;
+    for (struct reader reader = reader_of(entry.value); reader_has_more(&reader);) {
+        const struct script_source record = {.name = read_string(&reader)};
+        if (!decode(read_string(&reader), &reading) || !record.name.len) break;
+        const struct settings_item item = settings_item_of(&record);
+        if (is_wanted(settings, item) && is_sound(item, &reading) && !reading_put(settings, item, &reading))
+            return false;
+    }
+    if (reading_find(settings, other_users, &reading)) settings->last_users_ms = reading.read_ms;
+    settings->knows_last_start = true;
+    return true;
+}
+
+bool readings_share(struct settings *settings)
+{
+    const char node = (char)settings->node;
+    const struct settings_item own = {SETTINGS_READINGS, {&node, 1}};
+    struct buffer all = {0};
+    /* They must not replace those of the last start, which a peer may be about to send. */
+    if (!settings->has_new_readings || !settings->knows_last_start) return true;
+    for (size_t i = 0; i < settings->readings.live.count; i++) {
+        const struct script_source *record = settings->readings.live.entries[i];
+        const struct settings_item item = settings_item_of(record);
+        struct reading reading;
+        reading_find(settings, item, &reading);
+        const bool is_other_user = item.kind == SETTINGS_USER && item.name.len && !reading.now.len;
+        if (is_other_user && !(reading.flags & READING_IS_EDIT)) continue;
+        write_string(&all, record->name);
+        write_string(&all, record->code);
+    }
+    /* A directory that was restored has an older entry than the peers. */
+    uint64_t at_ms = settings_find(settings, own).changed_ms + 1;
+    if (settings->started_ms > (int64_t)at_ms) at_ms = (uint64_t)settings->started_ms;
+    settings->has_new_readings =
+        all.failed || !settings_put_value(settings, own, buffer_contents(&all), at_ms);
+    buffer_free(&all);
+    return !settings->has_new_readings;
+}
+
+/* ---- a new reading ---- */
+
+/* `next` has the new flags and value. An edit that is not final stays, as long as its value does. */
+static bool note(struct settings *settings, struct settings_item item, struct reading next, bool may_be_edit,
+                 int64_t now_ms)
+{
+    struct reading last = {.now = SLICE("")};
+    const bool is_known = reading_find(settings, item, &last);
+    /* A default that a new release has changed is no edit. */
+    const bool is_same = slice_equal(last.now, next.now) || last.flags & next.flags & READING_IS_DEFAULT;
+    next.read_ms = settings_next_ms(settings, item, now_ms);
+    if (next.read_ms <= last.read_ms) next.read_ms = last.read_ms + 1;
+    if (is_same && last.flags & READING_IS_EDIT) {
+        last.read_ms = next.read_ms;
+        last.now = next.now;
+        next = last;
+    } else if (is_known && !is_same && may_be_edit) {
+        const bool ignores_channels = (last.flags ^ next.flags) & READING_HAS_ALL_CHANNELS;
+        next.flags |= READING_IS_EDIT | (ignores_channels ? READING_IGNORES_CHANNELS : 0);
+        next.since_ms = last.read_ms;
+        next.edited_ms = next.read_ms;
+        next.was = last.now;
+    }
+    return reading_put(settings, item, &next);
+}
+
+void readings_copy_config(struct settings *settings, struct config *to)
+{
+    io_mutex_lock(&settings->files.lock);
+    config_copy(to, &settings->files.config);
+    io_mutex_unlock(&settings->files.lock);
+}
+
+/* Options, variables and the like override what has been written to the file. */
+static bool is_from_file(const struct config *config, const char *name)
+{
+    return config_author_of(config, name) != CONFIG_BY_OPERATOR;
+}
+
+/* The values are those that were asked for, not what they come to on this machine. */
+static bool note_directives(struct settings *settings, bool are_written, int64_t now_ms)
+{
+    struct config files;
+    struct config asked;
+    const char *name;
+    readings_copy_config(settings, &files);
+    bool has_memory = config_copy_asked(&asked, &files);
+    for (size_t at = 0; has_memory && (name = settings_next_directive(settings, &at));) {
+        struct config_text value;
+        if (are_written && !is_from_file(&files, name)) continue;
+        config_get_one(&asked, config_slice(name), &value);
+        const struct reading next = {
+            .flags = config_has_default(&asked, config_slice(name)) ? READING_IS_DEFAULT : 0,
+            .now = config_text_slice(&value)};
+        const bool may_be_edit = !are_written && config_author_of(&files, name) != CONFIG_BY_REWRITE;
+        has_memory = note(settings, settings_directive(name), next, may_be_edit, now_ms);
+        config_text_free(&value);
+    }
+    config_free(&asked);
+    config_free(&files);
+    return has_memory;
+}
+
+bool readings_note_directives(struct settings *settings, int64_t now_ms)
+{
+    return note_directives(settings, false, now_ms);
+}
+
+/* ---- users ---- */
+
+struct users_reading {
+    const struct acl *users;
+    const struct config *config;
+    enum reading_source source;
+    bool are_written;
+    int64_t now_ms;
+};
+
+static bool has_only_requirepass(const struct acl_user *user, const struct config *config)
+{
+    return config->requirepass.len && user->passwords.count == 1 &&
+           acl_user_has_password(user, config_text_slice(&config->requirepass));
+}
+
+/* Would a start not take this user from the file that has been written? */
+static bool is_overridden(const struct config *config, struct slice name)
+{
+    if (slice_equal(name, SLICE("default")) && !is_from_file(config, "requirepass")) return true;
+    for (const char *at = config->overriding_users.ptr; *at; at = strchr(at, '\n') + 1)
+        if (slice_equal(name, (struct slice){at, strcspn(at, "\n")})) return true;
+    return false;
+}
+
+static bool note_user(struct settings *settings, const struct users_reading *reading, struct slice name)
+{
+    const struct acl_user *user = acl_find(reading->users, name);
+    const bool is_default = slice_equal(name, SLICE("default"));
+    struct reading next = {0};
+    struct buffer entry = {0};
+    if (reading->are_written && is_overridden(reading->config, name)) return true;
+    if (user) setting_set_user(&(struct setting){0}, NULL, user, 0, &entry);
+    next.now = user ? buffer_contents(&entry) : SLICE("");
+    if (reading->config->acl_pubsub_default == CONFIG_PUBSUB_ALLCHANNELS)
+        next.flags |= READING_HAS_ALL_CHANNELS;
+    if (user && is_default && has_only_requirepass(user, reading->config))
+        next.flags |= READING_IS_REQUIREPASS;
+    const bool may_be_edit =
+        reading->source == READ_AT_START || (reading->source == READ_BY_LOAD && !is_default);
+    const bool has_memory =
+        !entry.failed && note(settings, settings_user(name), next, may_be_edit, reading->now_ms);
+    buffer_free(&entry);
+    return has_memory;
+}
+
+/* No change that this node knows of may seem to follow this reading, whatever the clocks say. */
+static int64_t find_time_of_others_ms(const struct settings *settings, int64_t now_ms)
+{
+    for (size_t i = 0; i < settings->entries.live.count; i++) {
+        const struct settings_item item = settings_item_of(settings->entries.live.entries[i]);
+        if (item.kind != SETTINGS_USER) continue;
+        const int64_t newest_ms = (int64_t)settings_next_ms(settings, item, 0) - 1;
+        if (newest_ms > now_ms) now_ms = newest_ms;
+    }
+    return now_ms;
+}
+
+static bool note_users(struct settings *settings, const struct users_reading *reading, uint64_t text_sum)
+{
+    bool has_memory = true;
+    /* Those that have gone from the files. A put replaces a record in its place. */
+    for (size_t i = 0; has_memory && i < settings->readings.live.count; i++) {
+        const struct settings_item item = settings_item_of(settings->readings.live.entries[i]);
+        if (item.kind == SETTINGS_USER && item.name.len && !acl_find(reading->users, item.name))
+            has_memory = note_user(settings, reading, item.name);
+    }
+    for (uint32_t i = 0; has_memory && i < reading->users->count; i++)
+        has_memory = note_user(settings, reading, acl_at(reading->users, i)->name);
+    if (has_memory && text_sum) {
+        const struct reading next = {.now = {(const char *)&text_sum, sizeof text_sum}};
+        has_memory = note(settings, settings_nameless(SETTINGS_ACL_FILE), next,
+                          reading->source != READ_WITHOUT_EDITS, reading->now_ms);
+    }
+    return has_memory && note(settings, other_users, (struct reading){.now = SLICE("")}, false,
+                              find_time_of_others_ms(settings, reading->now_ms));
+}
+
+bool readings_note_users(struct settings *settings, const struct acl *users, const struct config *config,
+                         enum reading_source source, int64_t now_ms)
+{
+    const struct users_reading reading = {users, config, source, false, now_ms};
+    return note_users(settings, &reading, config->aclfile.len ? users->text_sum : 0);
+}
+
+/* ---- files that the node has written ---- */
+
+static void hand_over(struct shard *shard, struct settings *settings)
+{
+    atomic_store(&settings->files.has_news, true);
+    if (shard_index(shard) == 0)
+        settings_store(shard, settings, true);
+    else
+        node_knock_at(shard_node(shard), 0);
+}
+
+/* With the lock. */
+static void set_written_users(struct shard *shard, struct settings *settings, uint64_t text_sum)
+{
+    if (!settings->is_shared) return;
+    acl_release(settings->files.users);
+    settings->files.users = acl_retain(shard_acl(shard));
+    settings->files.text_sum = text_sum;
+}
+
+void settings_note_rewrite(struct shard *shard, const struct config *written)
+{
+    struct settings *settings = settings_of(shard);
+    struct config_update update;
+    const char *name;
+    if (!settings) return;
+    struct settings_files *files = &settings->files;
+    io_mutex_lock(&files->lock);
+    config_update_init(&update, written, NULL, 0, ++files->rewrites);
+    for (size_t at = 0; (name = settings_next_directive(settings, &at));) {
+        struct config_text value;
+        config_get_one(written, config_slice(name), &value);
+        /* An equal value may be derived, and the file then has what was asked for. */
+        if (is_from_file(written, name) &&
+            !config_has_value(&files->config, config_slice(name), config_text_slice(&value)))
+            config_update_add(&update, config_slice(name));
+        config_text_free(&value);
+    }
+    config_follow(&files->config, &update);
+    if (!written->aclfile.len) set_written_users(shard, settings, 0);
+    io_mutex_unlock(&files->lock);
+    config_free(&update.values);
+    hand_over(shard, settings);
+}
+
+void settings_note_saved_users(struct shard *shard, uint64_t text_sum)
+{
+    struct settings *settings = settings_of(shard);
+    if (!settings_are_shared(shard)) return;
+    io_mutex_lock(&settings->files.lock);
+    set_written_users(shard, settings, text_sum);
+    io_mutex_unlock(&settings->files.lock);
+    hand_over(shard, settings);
+}
+
+/* Without memory the older readings stay. That is safe, as the cluster has had all that was written. */
+void readings_take_written(struct settings *settings, int64_t now_ms)
+{
+    struct settings_files *files = &settings->files;
+    if (LIKELY(!atomic_load(&files->has_news)) || !atomic_exchange(&files->has_news, false)) return;
+    io_mutex_lock(&files->lock);
+    struct acl *users = files->users;
+    const uint64_t text_sum = files->text_sum;
+    const bool is_rewritten = files->rewrites != settings->taken_rewrites;
+    settings->taken_rewrites = files->rewrites;
+    files->users = NULL;
+    io_mutex_unlock(&files->lock);
+    if (is_rewritten) note_directives(settings, true, now_ms);
+    if (!users) return;
+    struct config config;
+    readings_copy_config(settings, &config);
+    if (text_sum) settings_put_acl_file(settings, text_sum, now_ms);
+    note_users(settings, &(struct users_reading){users, &config, READ_WITHOUT_EDITS, true, now_ms}, text_sum);
+    config_free(&config);
+    acl_release(settings->written_users);
+    settings->written_users = users;
+}

@@ -1,0 +1,206 @@
+/* See rule.h. */
+#include "cluster/settings/rule.h"
+
+#include "base/check.h"
+#include "base/mutant.h"
+
+/* Has a command or an earlier edit given it since? Of the nodes that read one edit, the first answers for
+ * it. */
+static bool is_given_by_others(const struct edit *edit, const uint64_t times_ms[FACT_KINDS])
+{
+    for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
+        if (times_ms[fact] > edit->since_ms && times_ms[fact] < edit->read_ms) return true;
+    return times_ms[FACT_GIVEN] > edit->since_ms;
+}
+
+bool edit_is_news(const struct edit *edit, const struct setting *history, struct slice text, bool is_in_force)
+{
+    uint64_t times_ms[FACT_KINDS];
+    CHECK(edit->node < ORIGIN_NODES && edit->since_ms < edit->read_ms);
+    if (MUTANT(outdated_file_counts)) return true;
+    history_find(history, text, times_ms);
+    if (times_ms[FACT_ENDED] > edit->since_ms || is_given_by_others(edit, times_ms)) return false;
+    return !is_in_force || times_ms[FACT_PROPOSED + edit->node] == edit->read_ms;
+}
+
+uint64_t edit_choose_time_ms(const struct edit *edit, const struct setting *entry,
+                             const struct setting *history)
+{
+    if (entry->changed_ms >= edit->read_ms) return 0;
+    if (MUTANT(edit_is_final_at_once)) return edit->read_ms;
+    if (edit->is_final) return edit->read_ms;
+    if (setting_exists(entry) && slice_equal(entry->value, edit->now.value)) return 0; /* E2 */
+    if (history_newest_ms(history, FACT_PROPOSED) > edit->read_ms) return 0;           /* E3 */
+    return entry->changed_ms + 1;                                                      /* E1 */
+}
+
+/* ---- a user's credentials ---- */
+
+struct user_edit {
+    const struct edit *edit;
+    const struct setting *history;
+    bool creates;
+    bool has_new_password, has_outdated_password; /* among those that it adds; `nopass` is one */
+};
+
+static bool is_switch(struct slice credential)
+{
+    return slice_equal(credential, SLICE("on"));
+}
+
+/* Members of 0.3.0 note no history, but their counts have the time. */
+static uint64_t find_ended_ms(const struct user_edit *user, struct slice text, uint64_t count)
+{
+    uint64_t times_ms[FACT_KINDS];
+    history_find(user->history, text, times_ms);
+    return times_ms[FACT_ENDED] > setting_removed_ms(count) ? times_ms[FACT_ENDED]
+                                                            : setting_removed_ms(count);
+}
+
+static bool is_added_later(const struct user_edit *user, struct slice credential)
+{
+    uint64_t times_ms[FACT_KINDS];
+    history_find(user->history, credential, times_ms);
+    for (unsigned fact = FACT_GIVEN; fact < FACT_KINDS; fact++)
+        if (times_ms[fact] > user->edit->read_ms) return true;
+    return false;
+}
+
+static bool is_new_credential(const struct user_edit *user, struct slice credential, uint64_t count)
+{
+    return setting_removed_ms(count) <= user->edit->since_ms &&
+           edit_is_news(user->edit, user->history, credential, setting_count_is_live(count));
+}
+
+/* The edit has still replaced the passwords before it, also those that its node hears of only now. */
+static bool is_replaced_later(const struct user_edit *user, struct slice password)
+{
+    const struct edit *edit = user->edit;
+    uint64_t times_ms[FACT_KINDS];
+    history_find(user->history, password, times_ms);
+    return times_ms[FACT_PROPOSED + edit->node] == edit->read_ms && times_ms[FACT_ENDED] > edit->read_ms &&
+           !is_given_by_others(edit, times_ms);
+}
+
+/* The walk is over the entry and `now`. */
+static bool is_added(const struct edit *edit, const struct credential_walk *walk)
+{
+    return walk->counts[1] && !setting_count(&edit->was, walk->name);
+}
+
+static void judge_added_passwords(struct user_edit *user, const struct setting *entry)
+{
+    for (struct credential_walk walk = setting_walk(entry, &user->edit->now); setting_walk_on(&walk);) {
+        if (is_switch(walk.name) || !is_added(user->edit, &walk)) continue;
+        const bool is_new = is_new_credential(user, walk.name, walk.counts[0]);
+        user->has_new_password |= is_new || is_replaced_later(user, walk.name);
+        user->has_outdated_password |= !is_new && !setting_count_is_live(walk.counts[0]);
+    }
+}
+
+/* For a credential that is valid, and that the files do not have now. */
+static bool revokes(const struct user_edit *user, struct slice credential, uint64_t count)
+{
+    const struct edit *edit = user->edit;
+    if (!is_switch(credential)) {
+        if (user->has_new_password) return !is_added_later(user, credential);
+        /* The first would leave the user without a password. The second is the middle of a rotation. */
+        if (user->has_outdated_password || edit->is_requirepass) return false;
+    }
+    return setting_count(&edit->was, credential) && find_ended_ms(user, credential, count) <= edit->since_ms;
+}
+
+static bool is_valid_afterwards(const struct user_edit *user, const struct credential_walk *walk)
+{
+    const bool is_valid = setting_count_is_live(walk->counts[0]);
+    if (!walk->counts[1]) return is_valid && !revokes(user, walk->name, walk->counts[0]);
+    if (is_valid || (user->creates && is_switch(walk->name))) return true;
+    if (MUTANT(edit_restores_passwords)) return true;
+    return is_added(user->edit, walk) && is_new_credential(user, walk->name, walk->counts[0]); /* E4 */
+}
+
+/* False: a credential that the edit adds is not valid. */
+static bool write_credentials(const struct user_edit *user, const struct setting *entry, struct buffer *out)
+{
+    bool has_all = true;
+    for (struct credential_walk walk = setting_walk(entry, &user->edit->now); setting_walk_on(&walk);) {
+        const bool is_valid = is_valid_afterwards(user, &walk);
+        const uint64_t count = walk.counts[0] + (is_valid != setting_count_is_live(walk.counts[0])); /* E1 */
+        if (count) setting_write_credential(out, walk.name, count);
+        has_all &= is_valid || !is_added(user->edit, &walk);
+    }
+    return has_all;
+}
+
+/* ---- a user's rules ---- */
+
+static bool is_about_channels(struct slice word)
+{
+    while (word.len && word.ptr[0] == '(') word = (struct slice){word.ptr + 1, word.len - 1};
+    return (word.len && word.ptr[0] == '&') || slice_equal(word, SLICE("resetchannels"));
+}
+
+/* Takes the next word that is not about channels from `rest`. It is empty after the last. */
+static struct slice take_other_word(struct slice *rest)
+{
+    while (rest->len) {
+        const char *space = memchr(rest->ptr, ' ', rest->len);
+        const struct slice word = {rest->ptr, space ? (size_t)(space - rest->ptr) : rest->len};
+        const size_t taken = word.len + (space != NULL);
+        *rest = (struct slice){rest->ptr + taken, rest->len - taken};
+        if (word.len && !is_about_channels(word)) return word;
+    }
+    return SLICE("");
+}
+
+static bool changes_rules(const struct edit *edit)
+{
+    struct slice was = edit->was.value;
+    struct slice now = edit->now.value;
+    if (!setting_exists(&edit->was)) return true;
+    if (!edit->ignores_channels) return !slice_equal(was, now);
+    for (;;) {
+        const struct slice word = take_other_word(&was);
+        if (!slice_equal(word, take_other_word(&now))) return true;
+        if (!word.len) return false;
+    }
+}
+
+/* False: the edit changes the rules, and others stay in force. */
+static bool write_rules(const struct user_edit *user, const struct setting *entry, struct buffer *out)
+{
+    const struct edit *edit = user->edit;
+    const bool is_in_force = slice_equal(entry->value, edit->now.value);
+    const bool is_changed = changes_rules(edit);
+    uint64_t at_ms = 0;
+    if (user->creates)
+        at_ms = edit->is_final ? edit->read_ms : 1;
+    else if (is_changed && edit_is_news(edit, user->history, edit->now.value, is_in_force))
+        at_ms = edit_choose_time_ms(edit, entry, user->history);
+    setting_write_head(out, entry->life + user->creates, at_ms ? at_ms : entry->changed_ms,
+                       at_ms ? edit->now.value : entry->value);
+    return at_ms || is_in_force || !is_changed;
+}
+
+/* ---- a user ---- */
+
+bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, const struct setting *history,
+                        struct buffer *out)
+{
+    struct user_edit user = {.edit = edit, .history = history, .creates = !setting_exists(entry)};
+    const uint64_t deleted_ms = find_ended_ms(&user, HISTORY_EXISTENCE, entry->life);
+    if (!setting_exists(&edit->now)) {
+        const bool deletes = setting_exists(entry) && deleted_ms <= edit->since_ms;
+        if (deletes) setting_write_head(out, entry->life + 1, 0, SLICE("")); /* E1 */
+        return deletes || !setting_exists(entry);
+    }
+    judge_added_passwords(&user, entry);
+    if (user.creates && entry->life) {
+        /* That is how CONFIG REWRITE hides the user of an included file. */
+        if (!edit->now.credentials.len) return true;
+        const bool is_new_line = !setting_exists(&edit->was) && deleted_ms <= edit->since_ms;
+        if (deleted_ms > edit->read_ms || (!is_new_line && !user.has_new_password)) return false;
+    }
+    const bool has_rules = write_rules(&user, entry, out);
+    return write_credentials(&user, entry, out) && has_rules;
+}

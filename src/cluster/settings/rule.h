@@ -1,0 +1,47 @@
+/* The rule for edited files, for users, directives, the factor and the home patterns:
+ *
+ *     What has changed in a node's files since that node last read them counts as a command given at the new
+ *     reading, unless the cluster has had that value in between.
+ *
+ *          since_ms                                     read_ms
+ *     ────────┼────────────────────────────────────────────┼────────────────────────▶
+ *       the files say `was`      did the cluster     the files say `now`     a later command wins
+ *                                have `now`?
+ *
+ * A node may not have heard of all that the cluster has had. So an edit is decided again whenever the node
+ * learns something, and is *final* only once it has heard from all members.
+ *
+ *  E1 Until then, it writes the smallest time and counts that beat what it knows. So it loses to each change
+ *     that it has not heard of, and an outdated file undoes none.
+ *  E2 Deciding again with the same knowledge changes nothing.
+ *  E3 Of two edits that are not final, only the later one writes its value again.
+ *  E4 A password that the edit has not added never becomes valid by it.
+ *
+ * Pure. Tests: test/unit/cluster/settings_rule_test.c. */
+#ifndef WEFT_CLUSTER_SETTINGS_RULE_H
+#define WEFT_CLUSTER_SETTINGS_RULE_H
+
+#include "cluster/settings/history.h"
+
+struct edit {
+    struct setting was, now;
+    uint64_t since_ms, read_ms;
+    unsigned node;
+    bool is_final;
+    /* A user's password is that of `requirepass`, which can name only one of several. */
+    bool is_requirepass;
+    bool ignores_channels; /* of a user's rules, as acl-pubsub-default has changed too */
+};
+
+/* Has the cluster not had this value or credential since the earlier reading, except by this edit? */
+bool edit_is_news(const struct edit *edit, const struct setting *history, struct slice text,
+                  bool is_in_force);
+/* For a value that is news: the time with which it replaces that of `entry`. 0: the entry stays. */
+uint64_t edit_choose_time_ms(const struct edit *edit, const struct setting *entry,
+                             const struct setting *history);
+/* Appends the user's next entry to `out`, or nothing if it stays. `entry` is the cluster's, or else `was`.
+ * False: the result lacks some of the edit. */
+bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, const struct setting *history,
+                        struct buffer *out);
+
+#endif

@@ -1,0 +1,44 @@
+"""Helpers for clusters with cluster-shared-settings."""
+import pathlib
+
+from cluster import QUICK
+from harness import true, wait_until
+from queries import OK
+from resp import ConnectionClosed
+
+SHARED = [*QUICK, '--cluster-shared-settings', 'yes', '--save', '']
+ALL = ('~*', '&*', '+@all')
+
+
+def admitting(cluster, user, password):
+    def admits(node):
+        try:
+            with cluster.nodes[node].conn() as c:
+                return c.call('AUTH', user, password) == OK
+        except (OSError, ConnectionClosed):    # a starting node closes the clients of a user that has lost a password
+            return admits(node) if cluster.nodes[node].alive() else False
+    return set(filter(admits, cluster.nodes))
+
+
+def wait_login(cluster, user, password, nodes=None):
+    wanted = set(cluster.nodes if nodes is None else nodes)
+    wait_until(lambda: admitting(cluster, user, password) == wanted, 30, '%s admit %s' % (wanted, password))
+
+
+def values(cluster, name):
+    return [cluster.call(node, 'CONFIG', 'GET', name)[1] for node in cluster.nodes]
+
+
+def wait_value(cluster, name, value):
+    wait_until(lambda: set(values(cluster, name)) == {value}, 30, 'all have %s %r' % (name, value))
+
+
+def edit(server, old, new):
+    path = pathlib.Path(server.config)
+    true(old in path.read_text(), 'the file has ' + old)
+    path.write_text(path.read_text().replace(old, new))
+
+
+def split(cluster, node):
+    cluster.network.isolate(node)
+    cluster.network.close_cut_links()
