@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "server/start.h"
+#include "sim/apps/edits.h"
 #include "sim/apps/home/home.h"
 #include "sim/apps/repeats.h"
 #include "sim/format.h"
@@ -95,6 +96,7 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (s->factor) add(options, "--cluster-replication-factor %d", s->factor);
     if (s->backups == BACKUPS_SAVE_RDB) add(options, "--save-rdb yes");
     if (s->users) add(options, "--cluster-shared-settings yes --user configured on >p0");
+    if (s->edits) add(options, "%s", edits_mount_files(process));
     if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
     if (s->home && (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))
         add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");

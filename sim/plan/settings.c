@@ -224,6 +224,7 @@ static void drop_idle(struct settings *s)
     if (!s->cluster || s->home == HOME_ALL) s->ledger = s->settled = 0;
     if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;
+    if (!s->users || s->cold) s->edits = 0;
     if (s->large) s->backups = 0; /* `cost` counts elements, and a backup's slices are measured in time */
     if (s->repeats == REPEATS_MOVE && s->home != HOME_SOME) s->repeats = REPEATS_NONE;
     if (s->repeats == REPEATS_IMPORT && (!s->cluster || s->archive)) s->repeats = REPEATS_NONE;
