@@ -66,6 +66,7 @@ struct store_peers {
     /* The key, or a field of it, is due: hides or frees it. The entry is no longer valid afterwards. */
     void (*frees_due)(void *context, const struct entry *entry);
     void *context;
+    _Atomic bool has_0_3_members; /* some member may run that release (store/mutate/mutate_group.h) */
     /* A write has found its key absent, and done nothing. True: other nodes may have it, and should remove
      * it. */
     bool (*invalidates)(void *context, struct entry *absent);

@@ -266,7 +266,13 @@ static void deliver(struct command_context *ctx, const struct read *read, struct
                     struct stream_entry *entry, bool is_late)
 {
     struct stream_id id = entry->id;
-    if (!read->noack || is_late || ctx->env->peers) {
+    const bool may_stay_pending = read->noack && !is_late && ctx->env->peers;
+    const struct stream_pending *stays =
+        may_stay_pending ? stream_pending_find(&batch->entry->value, batch->group, id) : NULL;
+    if (stays) { /* the group was set back, and NOACK acknowledges no earlier delivery */
+        mutate_batch_end(batch);
+        mutate_group_pass_pending(batch->entry, batch->group, stays);
+    } else if (!read->noack || is_late || ctx->env->peers) {
         mutate_delivery_add(batch, id, ctx->now_ms, 1);
         batch->consumer->active_ms = ctx->now_ms;
         if (read->noack) pass_by(batch, id);

@@ -12,6 +12,9 @@
  * covers an entry, and none of those deliveries is left, they were acknowledged, and the entry is not pending
  * for a node that delivered it concurrently either.
  *
+ * An entry can be pending ahead of the position, as after XGROUP SETID. It is then delivered again, and
+ * neither a claim nor an acknowledgement moves the position over it.
+ *
  * All creations of a name show as one group. Every other entry has a lineage, the creations that it was made
  * under, and is dead when they are all gone. So XGROUP DESTROY wins over a concurrent read.
  *

@@ -181,6 +181,48 @@ static void test_changes_and_repair_agree_and_xack_is_final(void **state)
     play_seeds(work_concurrently, 400);
 }
 
+static void run_during_replay(struct node *node)
+{
+    switch (draw(12)) {
+    case 0: run(node, "XGROUP SETID k g 0"); break;
+    case 1: run(node, "XGROUP SETID k g %s", any_id()); break;
+    case 2: run(node, "XCLAIM k g a 0 %s FORCE", any_id()); break;
+    case 3: run(node, "XDEL k %s", any_id()); break;
+    case 4: acknowledge(node); break;
+    default: run_any(node);
+    }
+}
+
+/* Entries are often pending ahead of the group. In some runs, members of 0.3.0 come and go. */
+static void replay_concurrently(uint64_t seed)
+{
+    begin("three nodes replay concurrently", seed, 3, true);
+    run(world.nodes, "XGROUP CREATE k g 0 MKSTREAM");
+    deliver_all();
+    for (int step = 0; step < 120; step++) {
+        struct node *node = &world.nodes[draw(3)];
+        struct node *other = &world.nodes[(node - world.nodes + 1 + draw(2)) % 3];
+        const uint64_t choice = draw(20);
+        atomic_store(&node->shared->hooks.has_0_3_members, seed % 3 == 0 && draw(2));
+        if (choice < 13)
+            run_during_replay(node);
+        else if (choice < 19)
+            deliver(node, other, 1 + (unsigned)draw(12));
+        else
+            repair(node, other);
+    }
+    struct node *repaired = world_start_node(3, false, START_MS);
+    FOR_EACH_MEMBER(node) repair(repaired, node);
+    deliver_all();
+    FOR_EACH_MEMBER(node) expect_same(node, repaired);
+    world_end();
+}
+
+static void test_concurrent_replays_converge(void **state)
+{
+    play_seeds(replay_concurrently, 200);
+}
+
 /* The group begins anew behind the entry, so no position says that it was acknowledged. */
 static void test_xack_wins_over_xclaim_after_xgroup_setid(void **state)
 {
@@ -268,6 +310,7 @@ int main(void)
         world_test(test_concurrent_workers_look_only_at_their_entries),
         world_test(test_a_node_shows_what_the_one_that_it_follows_shows),
         world_test(test_changes_and_repair_agree_and_xack_is_final),
+        world_test(test_concurrent_replays_converge),
         world_test(test_xack_wins_over_xclaim_after_xgroup_setid),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

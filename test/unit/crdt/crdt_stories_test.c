@@ -356,6 +356,17 @@ static const struct story groups[] = {
      TWO_JOBS "A" READS("ann") "; A" READS("ann") "; A XACK k g 5-1; sync; B XGROUP SETID k g 0; "
                                                   "A XADD k 7-1 f c",
      "<5-1=a 6-1=b 7-1=c> g{5-1>? 6-1>ann 7-1>?}"},
+    {"XGROUP SETID back delivers a pending entry again",
+     ONE_JOB "A" READS("ann") "; A XGROUP SETID k g 0; sync; B" READS("bob"), "<5-1=a> g{5-1>bob}"},
+    {"... also after XACK of a later one",
+     TWO_JOBS "A" READS("ann") "; A" READS("ann") "; A XGROUP SETID k g 0; sync; C XACK k g 6-1 -> 1; sync; "
+                                                  "B" READS("bob"),
+     "<5-1=a 6-1=b> g{5-1>bob 6-1>?}"},
+    {"... and after a concurrent XGROUP SETID that lacked it",
+     "C XADD k 5-1 f a; B XADD k 6-1 f b; B XGROUP CREATE k g 0; A gets B; A gets C; A" READS(
+         "ann") "; "
+                "A XGROUP SETID k g 0; B XGROUP SETID k g $; sync; B" READS("bob"),
+     "<5-1=a 6-1=b> g{5-1>bob}"},
     {"XGROUP SETID forward", TWO_JOBS "sync; A XADD k 8-1 f d; A XGROUP SETID k g $; B XADD k 7-1 f c",
      "<5-1=a 6-1=b 7-1=c 8-1=d> g{7-1>?}"},
     {"XGROUP DELCONSUMER", ONE_JOB "A" READS("ann") "; sync; B XGROUP DELCONSUMER k g ann -> 1",

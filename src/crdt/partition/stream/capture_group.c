@@ -111,7 +111,16 @@ static void keep_first_deliveries(struct cell *cell)
     }
 }
 
-/* The entry has been delivered, and is pending as the stream says, or no more. */
+static void pass_entry(struct group_change *c, struct stream_id id, struct mark added)
+{
+    if (stream_id_compare(id, c->last_id) > 0) c->last_id = id;
+    if (group_has_delivered(&c->g.cells, added)) return;
+    marks_raise(&c->position, added);
+    if (stream_id_compare(id, c->passed) > 0) c->passed = id;
+}
+
+/* The entry is pending as the stream says, or no more. Ahead of the group's last ID, it is still to be
+ * delivered. */
 static void add_entry(struct group_change *c, const struct stream_group *group, struct stream_id id)
 {
     const struct value *stream = &c->g.k->entry->value;
@@ -122,22 +131,20 @@ static void add_entry(struct group_change *c, const struct stream_group *group, 
     struct group_entry old;
     struct cell cell;
     begin_progress(c);
-    if (stream_id_compare(id, c->last_id) > 0) c->last_id = id;
-    if (!group_has_delivered(&c->g.cells, entry.added)) {
-        marks_raise(&c->position, entry.added);
-        if (stream_id_compare(id, c->passed) > 0) c->passed = id;
-    }
+    if (stream_id_compare(id, group->last_id) <= 0) pass_entry(c, id, entry.added);
     stream_id_put(id_bytes, id);
     if (!pending) {
         replace_cell(c, GROUP_PENDING, rest, NULL, NULL);
         return;
     }
     group_get_cell(&c->g, GROUP_PENDING, rest, &cell);
-    entry.is_claim = group_show_pending(&c->g.cells, &cell, &old);
+    entry.consumer = stream_consumer_name(stream_pending_consumer(stream, pending));
+    /* Nobody's claim would lose to the delivery that an overtaken entry still has. */
+    entry.is_claim =
+        !slice_equal(entry.consumer, STREAM_NOBODY) && group_show_pending(&c->g.cells, &cell, &old);
     if (entry.is_claim && !entry.added.time) entry.added = old.added;
     entry.delivered_ms = pending->delivered_ms;
     entry.deliveries = pending->deliveries;
-    entry.consumer = stream_consumer_name(stream_pending_consumer(stream, pending));
     keep_first_deliveries(&cell);
     replace_cell(c, GROUP_PENDING, rest, entry.is_claim ? &cell : NULL, &entry);
     cell_free(&cell);

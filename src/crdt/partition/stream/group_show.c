@@ -110,10 +110,12 @@ static bool find_pending(struct showing *s, struct stream_id id, struct group_en
                                        buffer_contents(&s->g.cell_name), &unused);
     }
     cell_free(&cell);
-    if (has_cell && !slice_equal(shown->consumer, STREAM_NOBODY)) return true;
+    const bool is_late = stream_id_compare(id, s->last_id) <= 0 && !group_has_delivered(&s->g.cells, added);
+    /* It was pending ahead of the group, which a node that lacked the entry has moved past it. */
+    const bool is_overtaken = has_cell && is_late && !group_has_delivered(&s->g.cells, shown->added);
+    if (has_cell && !is_overtaken && !slice_equal(shown->consumer, STREAM_NOBODY)) return true;
     *shown =
         (struct group_entry){.consumer = STREAM_NOBODY, .delivered_ms = s->g.k->crdt->partition->env->now_ms};
-    bool is_late = stream_id_compare(id, s->last_id) <= 0 && !group_has_delivered(&s->g.cells, added);
     return added.time && (has_cell || is_late);
 }
 
@@ -246,7 +248,7 @@ static void show_entry(struct open_key *k, struct stream_id id)
     for (uint32_t rank = 0; rank < stream_group_count(stream); rank++) {
         const struct stream_group *group = stream_group_at(stream, rank);
         struct showing s;
-        if (stream_id_compare(id, group->last_id) > 0) continue;
+        if (stream_id_compare(id, group->last_id) > 0 && !stream_pending_find(stream, group, id)) continue;
         begin(&s, k, stream_group_name(group), NULL);
         show_pending(&s, id);
         group_close(&s.g);
