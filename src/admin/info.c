@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "cluster/sentinel/sentinel.h"
+#include "session/sentinel_access.h"
 
 /* ---- writing ---- */
 
@@ -85,8 +86,49 @@ static void begin_section(struct buffer *text, const char *title)
     info_line(text, "# %s", title);
 }
 
+/* False: it is not wanted. */
+static bool begin_if_wanted(const struct command_context *ctx, struct buffer *text, const char *name,
+                            const char *title)
+{
+    if (!is_wanted(ctx, &(struct info_section){.name = name})) return false;
+    begin_section(text, title);
+    return true;
+}
+
+static void reply_text(struct command_context *ctx, struct buffer *text)
+{
+    if (text->failed)
+        command_out_of_memory(ctx);
+    else
+        reply_verbatim(ctx->reply, "txt", text->begin, buffer_len(text));
+    buffer_free(text);
+}
+
+/* Anybody may ask, so it says nothing about the node's files, settings or load. */
+static void reply_as_open_sentinel(struct command_context *ctx)
+{
+    const struct node *node = shard_node(ctx->shard);
+    struct buffer text;
+    buffer_init(&text);
+    if (begin_if_wanted(ctx, &text, "server", "Server")) {
+        info_text(&text, "redis_version", COMMAND_REDIS_VERSION);
+        info_text(&text, "redis_mode", "sentinel");
+        info_text(&text, "run_id", node->run_id);
+    }
+    if (begin_if_wanted(ctx, &text, "clients", "Clients")) {
+        info_unsigned(&text, "sentinel_clients", atomic_load(&node->sentinel_clients));
+        info_signed(&text, "sentinel_maxclients", ctx->config->sentinel_maxclients);
+    }
+    if (begin_if_wanted(ctx, &text, "sentinel", "Sentinel")) sentinel_write_info(ctx, &text);
+    reply_text(ctx, &text);
+}
+
 void cmd_info(struct command_context *ctx)
 {
+    if (session_is_at_open_sentinel(ctx->session, ctx->config)) {
+        reply_as_open_sentinel(ctx);
+        return;
+    }
     const enum session_role role = ctx->session->role;
     uint32_t wanted = 0;
     unsigned needed = 0;
@@ -114,14 +156,8 @@ void cmd_info(struct command_context *ctx)
         else
             info_sections[i].write(&snapshot, &text);
     }
-    if (role == SESSION_OF_SENTINEL && is_wanted(ctx, &(struct info_section){.name = "sentinel"})) {
-        begin_section(&text, "Sentinel");
+    if (role == SESSION_OF_SENTINEL && begin_if_wanted(ctx, &text, "sentinel", "Sentinel"))
         sentinel_write_info(ctx, &text);
-    }
-    if (text.failed)
-        command_out_of_memory(ctx);
-    else
-        reply_verbatim(ctx->reply, "txt", text.begin, buffer_len(&text));
-    buffer_free(&text);
+    reply_text(ctx, &text);
     report_free(report);
 }

@@ -206,6 +206,8 @@ struct cluster {
     _Atomic(char *) table_path;        /* malloc'ed: where to save the member table from now on */
     _Atomic(struct secrets *) secrets; /* those to use from now on; or NULL */
     _Atomic bool has_sentinel_clients; /* some member has been asked for the master */
+    _Atomic uint64_t last_master_term; /* the last term whose home this node has named as the master */
+    _Atomic bool owes_master;          /* a client has learned of no master here, and waits for a message */
     _Atomic uint32_t dismissals;       /* rises when a former master closes its clients */
     _Atomic bool has_shown_slots;      /* this node has been asked for the slot map */
     _Atomic bool is_loaded;

@@ -220,8 +220,8 @@ struct config {
     enum config_eviction cluster_eviction;
     enum config_topology topology;
     enum config_consistency consistency;
-    bool tls_cluster, tls_sentinel, cluster_shared_settings;
-    int64_t sentinel_port, sentinel_replica_port;
+    bool tls_cluster, tls_sentinel, sentinel_auth, cluster_shared_settings;
+    int64_t sentinel_port, sentinel_replica_port, sentinel_maxclients;
     struct config_text cluster_secret_previous, import_share;
     struct config_text cluster_seeds, cluster_secret, cluster_announce_ip, cluster_zone, availability_zone;
     struct config_text cluster_home_keys, sentinel_master_name;

@@ -108,8 +108,8 @@ void doctor_client_limit(const struct doctor_case *c, struct doctor_finding *f)
     doctor_say(f, "Up to %s clients were connected, and maxclients is %s.", COUNT(e.most[FIGURE_CLIENTS]),
                COUNT(e.most[FIGURE_MAXCLIENTS]));
     f->advice = e.most[FIGURE_CLIENTS] < e.most[FIGURE_MAXCLIENTS] / 2
-                    ? "Either there was a brief burst of connections, or protected-mode refused remote "
-                      "clients because no password is set."
+                    ? "Either there was a brief burst of connections, sentinel-maxclients was reached, or "
+                      "protected-mode refused remote clients because no password is set."
                     : "TOP CLIENTS BY IDLE shows idle connections, and the `timeout` directive closes them. "
                       "Otherwise raise maxclients, which the open file limit (ulimit -n) may cap.";
 }

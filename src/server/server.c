@@ -163,6 +163,16 @@ static int64_t files_spare(const struct config *config)
     return 32 + 4 * config->shards + (config->http_port ? HTTP_SERVER_CONNS_MAX + CONSOLE_SESSIONS_MAX : 0);
 }
 
+static int64_t files_for_sentinel(const struct config *config)
+{
+    return config->sentinel_port ? config->sentinel_maxclients : 0;
+}
+
+static int64_t files_needed(const struct config *config)
+{
+    return files_spare(config) + config->maxclients + files_for_sentinel(config);
+}
+
 void server_derive(struct config *config, const char *name, int64_t value)
 {
     char text[32];
@@ -174,11 +184,13 @@ bool server_prepare(const struct config *old, struct config *next, const char **
                     char reason[CONFIG_ERROR_MAX])
 {
     if (next->shards == 0) next->shards = io_cpu_count();
-    *name = "maxclients"; /* also when more shards leave too few files for them */
-    int64_t spare = files_spare(next);
-    if (next->maxclients + spare > old->maxclients + files_spare(old)) {
-        int64_t got = io_files_max(next->maxclients + spare) - spare;
-        if (got < next->maxclients) {
+    const bool is_for_sentinel = files_for_sentinel(next) > files_for_sentinel(old);
+    /* Also when more shards leave too few files for the clients. */
+    *name = is_for_sentinel ? "sentinel-maxclients" : "maxclients";
+    if (files_needed(next) > files_needed(old)) {
+        const int64_t lacking = files_needed(next) - io_files_max(files_needed(next));
+        if (lacking > 0) {
+            const int64_t got = (is_for_sentinel ? next->sentinel_maxclients : next->maxclients) - lacking;
             snprintf(reason, CONFIG_ERROR_MAX,
                      "The operating system is not able to handle the specified number of clients, try with "
                      "%lld",
@@ -240,21 +252,33 @@ static bool enter_daemon(struct server_process *process)
     return process->is_daemon;
 }
 
-/* As many clients as the limit on open files leaves room for. */
+static void lower_limit(struct config *config, const char *name, int64_t value, int64_t files)
+{
+    server_derive(config, name, value);
+    server_log(CONFIG_LOG_WARNING, "Open files are limited to %lld: %s is now %lld", (long long)files, name,
+               (long long)value);
+}
+
+/* As many clients as the limit on open files leaves room for. If that is too little, the sentinel-port gets a
+ * quarter rather than what is left: clients need it to find the master, and CONFIG SET needs spare files. */
 static bool enter_file_limit(struct config *config)
 {
-    int64_t spare = files_spare(config), got = io_files_max(config->maxclients + spare);
-    if (got <= spare) {
+    const int64_t got = io_files_max(files_needed(config));
+    const int64_t room = got - files_spare(config);
+    int64_t for_sentinel = files_for_sentinel(config);
+    if (room <= (for_sentinel != 0)) {
         server_log(CONFIG_LOG_WARNING,
                    "Your current 'ulimit -n' of %lld is not enough for the server to start. Please increase "
                    "your open file limit to at least %lld. Exiting.",
-                   (long long)got, (long long)(config->maxclients + spare));
+                   (long long)got, (long long)files_needed(config));
         return false;
     }
-    if (got >= config->maxclients + spare) return true;
-    server_derive(config, "maxclients", got - spare);
-    server_log(CONFIG_LOG_WARNING, "Open files are limited to %lld: maxclients is now %lld", (long long)got,
-               (long long)config->maxclients);
+    if (got >= files_needed(config)) return true;
+    if (for_sentinel > (room + 3) / 4) {
+        for_sentinel = (room + 3) / 4;
+        lower_limit(config, "sentinel-maxclients", for_sentinel, got);
+    }
+    if (config->maxclients > room - for_sentinel) lower_limit(config, "maxclients", room - for_sentinel, got);
     return true;
 }
 

@@ -1,7 +1,7 @@
 /* Commands of the connection itself: PING, ECHO, SELECT, QUIT, AUTH, HELLO, and most of RESET. They touch
  * their own session only. */
 #include "config/config_text.h"
-#include "session/session.h"
+#include "session/sentinel_access.h"
 
 #include "base/mutant.h"
 #include <stdlib.h>
@@ -131,7 +131,7 @@ static bool is_let_in(struct command_context *ctx, const struct hello *hello)
 {
     struct session *s = ctx->session;
     if (hello->auth && !session_authenticate(ctx, hello->user, hello->password)) return false;
-    if (!(s->flags & SESSION_AUTHENTICATED)) {
+    if (!(s->flags & SESSION_AUTHENTICATED) && !session_is_at_open_sentinel(s, ctx->config)) {
         reply_error(ctx->reply,
                     "NOAUTH HELLO must be called with the client already authenticated, otherwise the "
                     "HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and "
@@ -161,7 +161,9 @@ void cmd_hello(struct command_context *ctx)
     }
     if (hello.version) s->resp = ctx->reply->resp = (uint8_t)hello.version;
     struct reply *r = ctx->reply;
-    const struct slice zone = config_text_slice(&ctx->config->availability_zone);
+    const struct slice zone = session_is_at_open_sentinel(s, ctx->config)
+                                  ? SLICE("")
+                                  : config_text_slice(&ctx->config->availability_zone);
     reply_map(r, zone.len ? 8 : 7);
     reply_bulk_text(r, "server");
     reply_bulk_text(r, "redis");

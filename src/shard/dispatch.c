@@ -20,6 +20,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "session/relay.h"
+#include "session/sentinel_access.h"
 #include <stdio.h>
 #include "store/mutate/carry.h"
 
@@ -466,12 +467,16 @@ static const char *reason_by_session(struct shard *shard, struct session *sessio
                                      const struct request *request, char buf[USERS_REASON_MAX])
 {
     const struct command *command = request->command;
-    if (!(session->flags & SESSION_AUTHENTICATED) && !(command->flags & COMMAND_NO_AUTH))
+    const enum sentinel_access access = sentinel_access_of(session, &shard->config, command);
+    const bool goes_by_user = access == SENTINEL_BY_USER;
+    /* Not NOAUTH: clients that probe a Sentinel would take that for a demand for a password. */
+    if (access == SENTINEL_REFUSED) return SENTINEL_UNKNOWN_COMMAND;
+    if (goes_by_user && !(session->flags & SESSION_AUTHENTICATED) && !(command->flags & COMMAND_NO_AUTH))
         return "NOAUTH Authentication required.";
     const char *reason =
         session->flags & SESSION_FOLLOWER ? hooks_refuse_own_session(session, command) : NULL;
     if (!reason) reason = reason_by_command(shard, session, command);
-    if (!reason && session->flags & SESSION_RESTRICTED)
+    if (!reason && goes_by_user && session->flags & SESSION_RESTRICTED)
         reason = users_refuse(shard, session, command, shard->args.items + request->args_at,
                               (int)request->argc, USERS_AT_TOP, buf);
     if (reason || !session_only_listens(session) || command->flags & COMMAND_SUBSCRIBER) return reason;

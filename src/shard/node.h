@@ -242,10 +242,11 @@ struct node {
     _Atomic uint16_t gathered_shards; /* clients belong on the first so many (clients/gather.h); 0: on all */
     _Atomic bool stop, resharding;
     struct node_loading loading;
-    _Atomic uint64_t closed_shards;   /* a bit for each that has dismissed its clients, as the node stops */
-    _Atomic uint16_t stopped;         /* actors that have nothing left to do */
-    _Atomic uint16_t reshard_waiting; /* actors that have not answered its present phase yet */
-    _Atomic uint32_t client_count;
+    _Atomic uint64_t closed_shards;    /* a bit for each that has dismissed its clients, as the node stops */
+    _Atomic uint16_t stopped;          /* actors that have nothing left to do */
+    _Atomic uint16_t reshard_waiting;  /* actors that have not answered its present phase yet */
+    _Atomic uint32_t client_count;     /* without those of the sentinel-port, */
+    _Atomic uint32_t sentinel_clients; /* which are these, all on shard 0 */
     _Atomic int exit_status;
     struct acl *acl;               /* the users of now: shard 0's; before it runs, of who starts the node */
     _Atomic uint64_t config_stamp; /* grows with each CONFIG SET */

@@ -173,6 +173,7 @@ SLOW = [
     # cluster
     waiting('cluster-2', 100, 'test/blackbox/cluster/cluster_test.py --server {server} --shards 2', parts=3),
     waiting('cluster-clients', 35, 'test/blackbox/cluster/cluster_clients_test.py --server {server} --shards 2'),
+    waiting('group-replay', 15, 'test/blackbox/cluster/group_replay_test.py --server {server} --shards 2'),
     waiting('handover', 30, 'test/blackbox/cluster/handover_test.py --server {server} --shards 2'),
     waiting('idle-consumers', 15, 'test/blackbox/cluster/idle_consumers_test.py --server {server} --shards 2'),
     waiting('min-replicas', 35, 'test/blackbox/cluster/min_replicas_test.py --server {server} --shards 2'),
@@ -182,6 +183,8 @@ SLOW = [
     waiting('outage', 90, 'test/blackbox/cluster/outage_test.py --server {server} --shards 2', parts=3),
     waiting('restart', 75, 'test/blackbox/cluster/restart_test.py --server {server} --shards 2', parts=3),
     waiting('secret-rotation', 15, 'test/blackbox/cluster/secret_rotation_test.py --server {server} --shards 2'),
+    waiting('sentinel-access', 5, 'test/blackbox/cluster/sentinel_access_test.py --server {server} --shards 2'),
+    waiting('sentinel-master', 35, 'test/blackbox/cluster/sentinel_master_test.py --server {server} --shards 2'),
     waiting('sentinel-port', 25, 'test/blackbox/cluster/sentinel_port_test.py --server {server} --shards 2'),
     waiting('shared-config', 65, 'test/blackbox/cluster/shared_config_test.py --server {server} --shards 2', parts=2),
     waiting('wholeness', 70, 'test/blackbox/cluster/wholeness_test.py --server {server} --shards 2', parts=2),
@@ -309,6 +312,8 @@ SLOW = [
     busy('tune', 55, 'test/counted.py test/tune_test.py', needs=TOOLS, covers=('tools/tune/',)),
     # upgrade
     waiting('upgrade-full-stop', 70, 'test/blackbox/upgrade/full_stop_test.py --server {server} --shards 2', parts=2),
+    waiting('upgrade-groups', 5, 'test/blackbox/upgrade/group_upgrade_test.py --server {server} --shards 2',
+            needs=LAST_RELEASE),
     waiting('upgrade-rolling', 140, 'test/blackbox/upgrade/rolling_upgrade_test.py --server {server} --shards 2',
             parts=4, needs=LAST_RELEASE),
     waiting('upgrade-workloads', 40, 'test/blackbox/upgrade/upgrade_test.py --server {server} --shards 2',

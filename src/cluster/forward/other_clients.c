@@ -9,6 +9,7 @@
 #include "cluster/forward/internal.h"
 
 #include "session/client.h"
+#include "session/sentinel_access.h"
 
 #define ANSWER_US 5000000 /* a node that is linked may still be paused */
 
@@ -32,6 +33,7 @@ static uint64_t find_concerned(const struct session *session, const struct forwa
 {
     const uint64_t target = redirected_tracking_target(call);
     int64_t id;
+    if (session_is_at_open_sentinel(session, shard_config(session->shard))) return 0;
     if (target) return forward_bit(client_id_node(target));
     if (!sees_one_server(session)) return 0;
     if (is_named(call, "client|unblock") && number_parse_i64(call->argv[2].ptr, call->argv[2].len, &id))

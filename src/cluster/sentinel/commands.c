@@ -19,18 +19,15 @@ static unsigned count_of(uint64_t nodes)
     return (unsigned)__builtin_popcountll(nodes);
 }
 
-static unsigned quorum_of(const struct scene *scene)
-{
-    return count_of(scene->voters) / 2 + 1;
-}
-
 /* A client that asks for the master shows that the cluster has Sentinel clients. */
 static struct scene take_scene_for_client(const struct command_context *ctx)
 {
     struct cluster *cluster = shard_node(ctx->shard)->cluster;
     if (cluster && !atomic_exchange(&cluster->has_sentinel_clients, true))
         peers_state(ctx->shard)->lane->wakes = true;
-    return scene_take(ctx->shard);
+    const struct scene scene = scene_take(ctx->shard);
+    if (!scene.offered) sentinel_owe_master(ctx->shard);
+    return scene;
 }
 
 static struct slice master_name(const struct command_context *ctx)
@@ -80,11 +77,10 @@ static void reply_down_time(struct command_context *ctx, unsigned node)
                  atomic_load(&shard_node(ctx->shard)->cluster->nodes[node].unheard_ms));
 }
 
-/* Clients expect an address even for a master that is down: they get this node's. */
 static void reply_master(struct command_context *ctx, const struct scene *scene)
 {
     struct endpoint endpoint;
-    topology_endpoint(ctx->session, scene->master ? scene->master : scene->self, &endpoint);
+    topology_endpoint(ctx->session, scene_shown_master(scene), &endpoint);
     reply_map(ctx->reply, COMMON_FIELDS + 5);
     row_text(ctx->reply, "name", master_name(ctx));
     reply_endpoint(ctx, &endpoint, "master", scene->master != 0);
@@ -92,7 +88,7 @@ static void reply_master(struct command_context *ctx, const struct scene *scene)
     reply_number(ctx->reply, "config-epoch", scene->term);
     reply_number(ctx->reply, "num-slaves", count_of(scene->replicas));
     reply_number(ctx->reply, "num-other-sentinels", count_of(scene->sentinels));
-    reply_number(ctx->reply, "quorum", quorum_of(scene));
+    reply_number(ctx->reply, "quorum", scene_quorum(scene));
 }
 
 static void reply_replica(struct command_context *ctx, const struct scene *scene, unsigned node)
@@ -100,7 +96,7 @@ static void reply_replica(struct command_context *ctx, const struct scene *scene
     struct endpoint endpoint, master;
     topology_endpoint(ctx->session, node, &endpoint);
     sentinel_choose_port(ctx->shard, node, SESSION_OF_REPLICA, &endpoint);
-    topology_endpoint(ctx->session, scene->master ? scene->master : scene->self, &master);
+    topology_endpoint(ctx->session, scene_shown_master(scene), &master);
     const bool is_well = scene->up & bit_of(node);
     const char *host = sentinel_host(ctx->config, &endpoint);
     reply_map(ctx->reply, COMMON_FIELDS + 4 + !is_well);
@@ -110,8 +106,8 @@ static void reply_replica(struct command_context *ctx, const struct scene *scene
     if (!is_well) reply_down_time(ctx, node);
     reply_field(ctx->reply, "role-reported", "slave");
     reply_field(ctx->reply, "master-link-status", is_well && scene->master ? "ok" : "err");
-    reply_field(ctx->reply, "master-host", scene->master ? sentinel_host(ctx->config, &master) : "?");
-    reply_number(ctx->reply, "master-port", scene->master ? master.port : 0);
+    reply_field(ctx->reply, "master-host", scene->last ? sentinel_host(ctx->config, &master) : "?");
+    reply_number(ctx->reply, "master-port", scene->last ? master.port : 0);
 }
 
 static void reply_sentinel(struct command_context *ctx, const struct scene *scene, unsigned node)
@@ -131,7 +127,7 @@ static void reply_sentinel(struct command_context *ctx, const struct scene *scen
 void cmd_sentinel_address(struct command_context *ctx)
 {
     const unsigned master =
-        slice_equal(ctx->argv[2], master_name(ctx)) ? take_scene_for_client(ctx).master : 0;
+        slice_equal(ctx->argv[2], master_name(ctx)) ? take_scene_for_client(ctx).offered : 0;
     struct endpoint endpoint;
     if (!master) {
         reply_null_array(ctx->reply);
@@ -188,10 +184,10 @@ void cmd_sentinel_ckquorum(struct command_context *ctx)
     struct scene scene;
     char text[96];
     if (!take_named_scene(ctx, &scene)) return;
-    const unsigned usable = count_of(scene.voters & scene.reachable);
-    const bool is_enough = usable >= quorum_of(&scene);
+    const unsigned usable = scene_usable_voters(&scene);
+    const bool is_enough = usable >= scene_quorum(&scene);
     snprintf(text, sizeof text, "%s %u usable Sentinels. A home needs %u of the %u voters",
-             is_enough ? "OK" : "NOQUORUM", usable, quorum_of(&scene), count_of(scene.voters));
+             is_enough ? "OK" : "NOQUORUM", usable, scene_quorum(&scene), count_of(scene.voters));
     (is_enough ? reply_status : reply_error)(ctx->reply, text);
 }
 

@@ -186,6 +186,21 @@ static void dismiss_clients(struct shard *shard)
 
 /* ---- the service ---- */
 
+/* The first master has no predecessor, so the message names it twice. */
+static void note_master(struct shard *shard, struct events *own, const struct scene *scene)
+{
+    struct cluster *cluster = shard_node(shard)->cluster;
+    const bool is_owed = atomic_exchange(&cluster->owes_master, false);
+    const bool has_changed = own->master && own->master != scene->master;
+    if (has_changed)
+        own->previous = own->master;
+    else if (is_owed && !own->previous)
+        own->previous = scene->master;
+    if (has_changed || is_owed) own->publish_us = shard_monotonic_us(shard) + DELAY_US;
+    own->master = scene->master;
+    atomic_store(&cluster->last_master_term, scene->term);
+}
+
 static void look(struct shard *shard, struct events *own)
 {
     const struct scene scene = scene_take(shard);
@@ -197,11 +212,7 @@ static void look(struct shard *shard, struct events *own)
         own->deposed_us = now_us;
         own->dismiss_us = now_us + DISMISSAL_US;
     }
-    if (scene.master && own->master && own->master != scene.master) {
-        own->previous = own->master;
-        own->publish_us = now_us + DELAY_US;
-    }
-    if (scene.master) own->master = scene.master;
+    if (scene.master) note_master(shard, own, &scene);
     own->scene = scene;
 }
 
@@ -261,5 +272,5 @@ const struct service sentinel_service = {
     .tick = tick,
     .admits_local_keys = true,
     .refuse = sentinel_refuse,
-    .forward = sentinel_subscribe,
+    .forward = sentinel_run,
 };

@@ -5,28 +5,17 @@
 #include "cluster/sentinel/sentinel.h"
 
 #include "base/glob.h"
+#include "session/sentinel_access.h"
 #include "session/sentinel_topics.h"
 #include "shard/execute.h"
 
 #define TOPICS_BYTES_MAX 65536
 
-static bool is_named(const struct command *command, const char *name)
-{
-    const size_t len = strlen(name);
-    return strncmp(command->full_name, name, len) == 0 &&
-           (!command->full_name[len] || command->full_name[len] == '|');
-}
-
 const char *sentinel_refuse(const struct shard *shard, const struct session *session,
                             const struct command *command)
 {
-    static const char *const names[] = {"sentinel", "subscribe", "psubscribe", "unsubscribe", "punsubscribe",
-                                        "ping",     "echo",      "info",       "role",        "hello",
-                                        "auth",     "quit",      "command",    "client",      "acl|whoami"};
-    if (LIKELY(session->role != SESSION_OF_SENTINEL)) return NULL;
-    for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        if (is_named(command, names[i])) return NULL;
-    return "ERR unknown command for a Sentinel. Ask it for the master's address, and connect there";
+    const bool is_refused = sentinel_access_of(session, shard_config(shard), command) == SENTINEL_REFUSED;
+    return is_refused ? SENTINEL_UNKNOWN_COMMAND : NULL;
 }
 
 /* ---- subscribing ---- */
@@ -95,23 +84,44 @@ static void leave(struct session *session, const struct command *command, enum t
     buffer_truncate(topics, buffer_len(topics) - item.len);
 }
 
-enum service_forward sentinel_subscribe(struct shard *shard, struct session *session,
-                                        const struct command *command, const struct slice *argv, int argc)
+static void change_topics(struct shard *shard, struct session *session, const struct command *command,
+                          const struct slice *argv, int argc)
 {
-    if (LIKELY(session->role != SESSION_OF_SENTINEL) || !strstr(command->full_name, "subscribe"))
-        return SERVICE_RUNS_HERE;
     const enum topic_kind kind = command->full_name[0] == 'p' ? TOPIC_PATTERN : TOPIC_CHANNEL;
     const bool leaves = strstr(command->full_name, "unsubscribe") != NULL;
-    session->out.resp = session->resp;
+    if (!leaves && !scene_take(shard).offered) sentinel_owe_master(shard);
     for (int i = 1; i < argc; i++) {
         if (leaves)
             leave(session, command, kind, &argv[i]);
         else
             join(session, command, kind, argv[i]);
     }
-    if (argc > 1) return SERVICE_FORWARD_DONE;
+    if (argc > 1) return;
     do leave(session, command, kind, NULL);
     while (session->subscribed.counts[kind]);
+}
+
+/* Some clients turn tracking on for every connection. A Sentinel has no keys, so it has nothing to report,
+ * whereas real tracking would show the names of the node's keys, or reach another client by REDIRECT. */
+static void track_nothing(struct session *session, struct slice mode)
+{
+    if (slice_is_word(mode, "ON") || slice_is_word(mode, "OFF"))
+        reply_ok(&session->out);
+    else
+        reply_error(&session->out, "ERR syntax error");
+}
+
+enum service_forward sentinel_run(struct shard *shard, struct session *session, const struct command *command,
+                                  const struct slice *argv, int argc)
+{
+    if (LIKELY(session->role != SESSION_OF_SENTINEL)) return SERVICE_RUNS_HERE;
+    session->out.resp = session->resp;
+    if (strstr(command->full_name, "subscribe"))
+        change_topics(shard, session, command, argv, argc);
+    else if (command->handler == cmd_client_tracking && !shard_config(shard)->sentinel_auth)
+        track_nothing(session, argv[2]);
+    else
+        return SERVICE_RUNS_HERE;
     return SERVICE_FORWARD_DONE;
 }
 

@@ -9,7 +9,7 @@
 static struct endpoint find_master(const struct command_context *ctx, const struct scene *scene)
 {
     struct endpoint master;
-    topology_endpoint(ctx->session, scene->master ? scene->master : scene->self, &master);
+    topology_endpoint(ctx->session, scene_shown_master(scene), &master);
     return master;
 }
 

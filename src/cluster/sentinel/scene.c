@@ -27,6 +27,20 @@ static void look_at_cluster(const struct shard *shard, struct scene *scene)
     if (!cluster_takes_clients(cluster) || !(scene->named & node_id_bit(scene->master))) scene->master = 0;
 }
 
+/* Without a home. A former home that is out of reach may still be the home, and one that has a majority
+ * forwards to the next. This node itself, and one that shares its minority, would keep clients from both. */
+static void recall_master(const struct cluster *cluster, struct scene *scene)
+{
+    const uint64_t term = atomic_load(&cluster->last_master_term);
+    const unsigned last = home_of_term(term);
+    if (!last || !(scene->named & node_id_bit(last))) return;
+    const bool shares_minority =
+        scene->reachable & node_id_bit(last) && scene_usable_voters(scene) < scene_quorum(scene);
+    scene->term = term;
+    scene->last = last;
+    scene->offered = last == scene->self || shares_minority ? 0 : last;
+}
+
 struct scene scene_take(const struct shard *shard)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
@@ -35,9 +49,18 @@ struct scene scene_take(const struct shard *shard)
     struct scene scene = {
         .self = self, .master = self, .named = own, .reachable = own, .up = own, .voters = own};
     if (cluster) look_at_cluster(shard, &scene);
-    scene.replicas = scene.named & ~node_id_bit(scene.master);
+    scene.last = scene.offered = scene.master;
+    if (cluster && !scene.master) recall_master(cluster, &scene);
+    scene.replicas = scene.named & ~node_id_bit(scene.last);
     scene.sentinels = scene.named & ~own;
     return scene;
+}
+
+void sentinel_owe_master(const struct shard *shard)
+{
+    struct cluster *cluster = shard_node(shard)->cluster;
+    CHECK(cluster != NULL); /* a single node is always the master */
+    atomic_store(&cluster->owes_master, true);
 }
 
 void sentinel_choose_port(const struct shard *shard, unsigned node, enum session_role role,

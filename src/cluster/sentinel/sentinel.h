@@ -6,10 +6,11 @@
  *     sentinel-replica-port   as `port`, but ROLE, INFO and HELLO say that the node is a replica
  *
  * Any node takes any command on `port`, so the answer only saves clients a hop. A node that knows of no home
- * names no master, and clients then ask the next one, which may be on the majority's side.
+ * names the last one, as down: some clients ask no second Sentinel. Others ask the next one only after a
+ * null, and take any node that calls itself a master. So it gives no address that it knows to be of no use.
  *
  * All functions run on a shard's thread. Tests: test/blackbox/cluster/sentinel_test.py and
- * sentinel_port_test.py, test/apps/sentinel_test.py. */
+ * the other sentinel_*_test.py there, test/apps/sentinel_test.py. */
 #ifndef WEFT_CLUSTER_SENTINEL_SENTINEL_H
 #define WEFT_CLUSTER_SENTINEL_SENTINEL_H
 
@@ -20,18 +21,39 @@ extern const struct service sentinel_service; /* events.c */
 /* Sets of nodes have a bit for each node ID. */
 struct scene {
     unsigned self;
-    unsigned master; /* 0: none */
-    uint64_t named;  /* the members that are no witnesses */
+    unsigned master;  /* 0: none now */
+    unsigned last;    /* `master`, or else the last one; 0: there has been none since the start */
+    unsigned offered; /* `last`, or 0 if clients had better ask another Sentinel */
+    uint64_t named;   /* the members that are no witnesses */
     uint64_t reachable;
     uint64_t up;     /* those of `named` that are reachable and serve */
     uint64_t voters; /* only this node if there are no home keys */
     uint64_t replicas, sentinels;
-    uint64_t term;
+    uint64_t term; /* of `last` */
 };
 
 /* ---- scene.c ---- */
 
 struct scene scene_take(const struct shard *shard);
+/* A client has learned of no master: +switch-master will name the next, even if nothing has changed. */
+void sentinel_owe_master(const struct shard *shard);
+
+/* For replies that need an address even if no master is known. */
+static inline unsigned scene_shown_master(const struct scene *scene)
+{
+    return scene->last ? scene->last : scene->self;
+}
+
+static inline unsigned scene_quorum(const struct scene *scene)
+{
+    return (unsigned)__builtin_popcountll(scene->voters) / 2 + 1;
+}
+
+static inline unsigned scene_usable_voters(const struct scene *scene)
+{
+    return (unsigned)__builtin_popcountll(scene->voters & scene->reachable);
+}
+
 /* Changes a node's endpoint to its port for this role, if it has one with the endpoint's transport. */
 void sentinel_choose_port(const struct shard *shard, unsigned node, enum session_role role,
                           struct endpoint *endpoint);
@@ -48,8 +70,9 @@ static inline const char *sentinel_host(const struct config *config, const struc
 /* The gate of the service, for sessions of the sentinel-port. */
 const char *sentinel_refuse(const struct shard *shard, const struct session *session,
                             const struct command *command);
-enum service_forward sentinel_subscribe(struct shard *shard, struct session *session,
-                                        const struct command *command, const struct slice *argv, int argc);
+/* Runs the commands that a Sentinel has in its own way. */
+enum service_forward sentinel_run(struct shard *shard, struct session *session, const struct command *command,
+                                  const struct slice *argv, int argc);
 void sentinel_publish(struct shard *shard, struct slice channel, struct slice message); /* shard 0 */
 
 /* ---- roles.c: for a session that has not come in by `port` ---- */

@@ -15,6 +15,7 @@
 #include "session/client.h"
 #include "session/relay.h"
 #include "session/sending.h"
+#include "session/sentinel_access.h"
 #include "types/limits.h"
 #include <errno.h>
 #include <stdio.h>
@@ -47,8 +48,12 @@ static void count(struct shard *shard, uint16_t on, int change)
 }
 
 /* One has ended. */
-static void uncount(struct shard *shard)
+static void uncount(struct shard *shard, bool is_of_sentinel)
 {
+    if (is_of_sentinel) {
+        atomic_fetch_sub_explicit(&shard->node->sentinel_clients, 1, memory_order_relaxed);
+        return;
+    }
     count(shard, shard->index, -1);
     atomic_fetch_sub_explicit(&shard->node->client_count, 1, memory_order_relaxed);
 }
@@ -86,6 +91,16 @@ static void warn_of_descriptors(struct shard *shard, int64_t error)
     host->log(host->context, CONFIG_LOG_WARNING, line);
 }
 
+static bool is_full(const struct shard *shard, enum shard_door_kind door)
+{
+    const struct node *node = shard->node;
+    if (door == DOOR_SENTINEL)
+        return atomic_load(&node->sentinel_clients) >= shard->config.sentinel_maxclients;
+    return atomic_load(&node->client_count) >= (uint64_t)shard->config.maxclients +
+                                                   atomic_load(&node->console.count) +
+                                                   MUTANT(maxclients_off_by_one);
+}
+
 void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kind door, int64_t error)
 {
     if (error < 0 || socket == IO_SOCKET_NONE) {
@@ -93,9 +108,7 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
         return;
     }
     struct node *node = shard->node;
-    if (atomic_load(&node->client_count) >= (uint64_t)shard->config.maxclients +
-                                                atomic_load(&node->console.count) +
-                                                MUTANT(maxclients_off_by_one)) {
+    if (is_full(shard, door)) {
         refuse_socket(shard, socket, door, "ERR max number of clients reached");
         return;
     }
@@ -105,8 +118,13 @@ void clients_accepted(struct shard *shard, io_socket socket, enum shard_door_kin
         io_discard(shard->io, plain);
         return;
     }
-    uint16_t target = door == DOOR_SENTINEL ? 0 : emptiest(shard);
     uint64_t id = clients_next_id(shard);
+    if (door == DOOR_SENTINEL) { /* they are mostly idle, so they are left out of the shards' balance */
+        atomic_fetch_add(&node->sentinel_clients, 1);
+        clients_adopt(shard, socket, id, door);
+        return;
+    }
+    uint16_t target = emptiest(shard);
     atomic_fetch_add(&node->client_count, 1);
     struct message *message = target != shard->index ? mail_reserve(shard, target) : NULL;
     count(shard, message ? target : shard->index, 1);
@@ -198,14 +216,15 @@ static void unlink_session(struct shard *shard, struct session *s)
     way_left(shard, s);
 }
 
-static struct session *adopt(struct shard *shard, io_socket socket, uint64_t id, bool is_unix)
+static struct session *adopt(struct shard *shard, io_socket socket, uint64_t id, enum shard_door_kind door)
 {
+    const bool is_unix = door == DOOR_UNIX;
     struct session *s = session_create(shard, id, shard->now_monotonic_us);
     struct io_conn *conn = s ? io_attach(shard->io, socket, s) : NULL;
     if (!conn) {
         if (s) session_destroy(s);
         io_discard(shard->io, socket);
-        uncount(shard);
+        uncount(shard, door == DOOR_SENTINEL);
         return NULL;
     }
     s->conn = conn;
@@ -224,14 +243,14 @@ struct session *clients_adopt_console(struct shard *shard, io_socket socket)
 {
     atomic_fetch_add(&shard->node->client_count, 1);
     count(shard, shard->index, 1);
-    struct session *s = adopt(shard, socket, clients_next_id(shard), false);
+    struct session *s = adopt(shard, socket, clients_next_id(shard), DOOR_TCP);
     if (s) s->flags |= SESSION_CONSOLE;
     return s;
 }
 
 struct session *clients_adopt(struct shard *shard, io_socket socket, uint64_t id, enum shard_door_kind door)
 {
-    struct session *s = adopt(shard, socket, id, door == DOOR_UNIX);
+    struct session *s = adopt(shard, socket, id, door);
     if (!s) return NULL;
     if (door == DOOR_REPLICA) s->role = SESSION_OF_REPLICA;
     if (door == DOOR_SENTINEL) s->role = SESSION_OF_SENTINEL;
@@ -366,6 +385,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     if (s->id) tracking_session_ends(shard, s);
     unlink_session(shard, s);
     bool counted = s->id != 0;
+    const bool is_of_sentinel = s->role == SESSION_OF_SENTINEL;
     if (s->out.begin) {
         size_t len, capacity;
         reply_clear(&s->out);
@@ -374,7 +394,7 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     }
     if (UNLIKELY(shard->node->host.ended != NULL)) shard->node->host.ended(shard->node->host.context, s);
     session_destroy(s);
-    if (counted) uncount(shard);
+    if (counted) uncount(shard, is_of_sentinel);
 }
 
 static inline void end_sending(struct shard *shard, struct session *s)
@@ -488,14 +508,17 @@ void clients_received(struct shard *shard, struct session *s, const struct io_co
 
 /* Who has not shown a password gets little for nothing: a client that does not read errors is closed. */
 #define UNAUTHENTICATED_OUTPUT_MAX 1024
+#define OPEN_SENTINEL_OUTPUT_MAX   65536 /* enough to describe the largest cluster */
 
 static void enforce_output_limit(struct shard *shard, struct session *s)
 {
     static const struct config_output_limit stranger = {.hard_bytes = UNAUTHENTICATED_OUTPUT_MAX};
+    static const struct config_output_limit at_sentinel = {.hard_bytes = OPEN_SENTINEL_OUTPUT_MAX};
     bool listens = s->flags & SESSION_LISTENS;
     const struct config_output_limit *limit =
         &shard->config.output_limit[listens ? CONFIG_CLIENT_PUBSUB : CONFIG_CLIENT_NORMAL];
-    if (UNLIKELY(!(s->flags & SESSION_AUTHENTICATED))) limit = &stranger;
+    if (UNLIKELY(!(s->flags & SESSION_AUTHENTICATED)))
+        limit = session_is_at_open_sentinel(s, &shard->config) ? &at_sentinel : &stranger;
     if (LIKELY(!limit->hard_bytes && !limit->soft_bytes) || s->flags & SESSION_FOLLOWER) return;
     uint64_t bytes = session_output_bytes(s);
     bytes = bytes > REPLY_FREE_BYTES ? bytes - REPLY_FREE_BYTES : 0;

@@ -21,6 +21,7 @@
 #include "config/config_environment.h"
 #include "config/config_text.h"
 #include "session/client.h"
+#include "session/sentinel_access.h"
 #include "session/sentinel_topics.h"
 #include "session/waiter.h"
 #include "shard/pubsub/pubsub.h"
@@ -211,6 +212,7 @@ void users_end(struct shard *shard)
 static bool hears_too_much(const struct session *s, const struct acl_user *user)
 {
     const struct chain *all = &s->subscribed.all;
+    if (session_is_at_open_sentinel(s, &s->shard->config)) return false; /* its events are public */
     for (struct chain_node *node = chain_walk(all, NULL); node; node = chain_walk(all, node)) {
         const struct topic *topic = OWNER_OF(node, struct subscription, node)->audience->topic;
         if (!acl_may_hear(user, topic->name, topic->kind == TOPIC_PATTERN)) return true;

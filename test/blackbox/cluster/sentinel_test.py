@@ -174,18 +174,20 @@ def a_reply_that_is_lost_with_the_home_closes_the_connection(t):
 
 
 @suite.test
-def a_minority_names_no_master(t):
+def a_home_that_is_cut_off_names_no_master(t):
     with homed(t, 3) as cluster:
-        cluster.network.isolate(1)
+        old = wait_home(cluster)
+        first, second = others(cluster, old)
+        cluster.network.isolate(old)
         cluster.network.close_cut_links()
-        c = cluster.nodes[1].conn()
-        wait_until(lambda: c(*ADDRESS) is None and code_of(c, 'CKQUORUM') == b'NOQUORUM', 60, 'node 1 is alone')
+        c = cluster.nodes[old].conn()
+        wait_until(lambda: c(*ADDRESS) is None and code_of(c, 'CKQUORUM') == b'NOQUORUM', 60, 'it is alone')
         equal(pairs(c('SENTINEL', 'MASTER', 'mymaster'))[b'flags'], b's_down,master,disconnected')
         equal(code_of(c, 'FAILOVER'), b'INPROG')
-        wait_home(cluster, [2, 3], but=1)
-        c = cluster.nodes[2].conn()
-        wanted = {cluster.nodes[1].port: b's_down,sentinel,disconnected', cluster.nodes[3].port: b'sentinel'}
-        wait_until(lambda: flags_by_port(c, 'SENTINELS') == wanted, 60, 'node 1 is shown as down')
+        wait_home(cluster, [first, second], but=old)
+        c = cluster.nodes[first].conn()
+        wanted = {cluster.nodes[old].port: b's_down,sentinel,disconnected', cluster.nodes[second].port: b'sentinel'}
+        wait_until(lambda: flags_by_port(c, 'SENTINELS') == wanted, 60, 'it is shown as down')
 
 
 @suite.test

@@ -202,11 +202,24 @@ def few_open_files(t):
             less = int(text.split()[-1])
             true(clients - 64 <= less < clients, 'try with %d, not %d' % (less, clients))
             equal(c.call('CONFIG', 'SET', 'shards', 9, 'maxclients', less), ('+', b'OK'))
+
+    def share():
+        """The Sentinel port gets a quarter of the files that are left for clients."""
+        wait_until(lambda: socket.socket().connect_ex(('127.0.0.1', int(port))) == 0, 20, 'it serves')
+        with Conn(int(port)) as c:
+            equal([c('CONFIG', 'GET', name)[1] for name in ('maxclients', 'sentinel-maxclients')], [b'198', b'66'])
+            kind, text = c.call('CONFIG', 'SET', 'sentinel-maxclients', 100)
+            true(kind == '-' and b"'sentinel-maxclients'" in text and text.endswith(b'try with 66'), text)
+            equal(c.call('CONFIG', 'SET', 'sentinel-maxclients', 100, 'maxclients', 164), ('+', b'OK'))
     port = str(servers.free_port())
     out = limited(30, '--port', port)
     true("Your current 'ulimit -n' of 30 is not enough for the server to start" in out, out)
     out = limited(300, '--port', port, '--save', '', *(['--shards', '1'] if t.server.is_weft else []), meanwhile=grow)
     true('eady to accept' in out and 'limited to 300' in out if t.server.is_weft else True, out)
+    if t.server.is_weft:
+        out = limited(300, '--port', port, '--save', '', '--shards', '1', '--sentinel-port', str(servers.free_port()),
+                      meanwhile=share)
+        true('sentinel-maxclients is now 66' in out, out)
 
 
 STEPPED_CLOCK = r'''
