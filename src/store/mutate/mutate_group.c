@@ -257,7 +257,7 @@ static void move_on(struct entry *entry, struct stream_group *group, struct stre
     late.consumer = NULL;
     stream_iter_seek(&entry->value, group->last_id, true, &iter);
     group->last_id = id; /* first, so that the records are of entries that it has passed */
-    while (stream_iter_next(&iter, &each) && stream_id_compare(each.id, id) < 0 && !MUTANT(late_is_read))
+    while (stream_iter_next(&iter, &each) && stream_id_compare(each.id, id) < 0)
         if (!stream_pending_find(&entry->value, group, each.id)) give_to_nobody(&late, entry, group, each.id);
     if (late.consumer) mutate_batch_end(&late);
 }

@@ -4,6 +4,7 @@
  * group, scan the whole stream. */
 #include "crdt/partition/stream/group.h"
 
+#include "base/mutant.h"
 #include "crdt/partition/stream/producers.h"
 #include "store/mutate/mutate_group.h"
 
@@ -164,6 +165,7 @@ static void show_progress(struct showing *s, struct stream_id after)
     struct stream_entry each;
     if (stream_id_compare(s->group->last_id, s->last_id) != 0 && may_change(s))
         mutate_group_set(s->g.k->entry, s->group, s->last_id, STREAM_READ_UNKNOWN);
+    if (MUTANT(late_is_read)) return;
     stream_iter_seek(s->stream, after, true, &iter);
     while (!s->g.k->failed && stream_iter_next(&iter, &each) && stream_id_compare(each.id, s->last_id) <= 0)
         if (!group_has_delivered(&s->g.cells, group_entry_added(s->g.k, each.id))) show_pending(s, each.id);
