@@ -6,6 +6,7 @@
 #include "acl/user_tree.h"
 #include "base/check.h"
 #include "base/sha256.h"
+#include "config/config_encoding.h"
 
 struct acl *acl_create_empty(void)
 {
@@ -139,14 +140,41 @@ static bool digests_equal(struct slice digest, const char *given)
     return difference == 0;
 }
 
+static bool has_digest(const struct acl_user *user, const char *given)
+{
+    bool fits = false;
+    for (uint32_t i = 0; i < user->passwords.count; i++)
+        fits |= digests_equal(user->passwords.items[i], given);
+    return fits;
+}
+
+/* requirepass loses its line end in a secret file and keeps it in a variable, and so it does for clients. The
+ * user has only digests, possibly from another node, so each line end is tried. */
+static bool fits_with_other_line_end(const struct acl_user *user, struct slice password)
+{
+    static const char *const ends[] = {"", "\n", "\r\n", "\r"};
+    const struct slice stem = config_trim_line_ends(password);
+    char *text = stem.len ? malloc(stem.len + sizeof "\r\n") : NULL;
+    if (!text) return false;
+    bool fits = false;
+    memcpy(text, stem.ptr, stem.len);
+    for (size_t i = 0; i < ARRAY_LEN(ends); i++) {
+        char given[SHA256_HEX_LEN + 1];
+        const size_t end_len = strlen(ends[i]);
+        memcpy(text + stem.len, ends[i], end_len + 1);
+        sha256_hex(text, stem.len + end_len, given);
+        fits |= has_digest(user, given);
+    }
+    free(text);
+    return fits;
+}
+
 struct acl_user *acl_authenticate(const struct acl *acl, struct slice name, struct slice password)
 {
     char given[SHA256_HEX_LEN + 1];
     sha256_hex(password.ptr, password.len, given);
     struct acl_user *user = acl_find(acl, name);
     if (!user || !user->is_on) return NULL;
-    bool fits = user->needs_no_password;
-    for (uint32_t i = 0; i < user->passwords.count; i++)
-        fits |= digests_equal(user->passwords.items[i], given);
-    return fits ? user : NULL;
+    if (user->needs_no_password || has_digest(user, given)) return user;
+    return user == acl_default(acl) && fits_with_other_line_end(user, password) ? user : NULL;
 }

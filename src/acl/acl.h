@@ -75,7 +75,7 @@ static inline struct acl_user *acl_default(const struct acl *acl)
 }
 
 /* The user whose password this is, if he is on; else NULL. How long it takes tells neither who exists nor
- * where a password differs. */
+ * where a password differs. For the user `default`, a line end after a password makes no difference. */
 struct acl_user *acl_authenticate(const struct acl *acl, struct slice name, struct slice password);
 
 /* ---- one user ---- */

@@ -2,6 +2,7 @@
 #include "bucket/credentials.h"
 #include "base/check.h"
 #include "base/mutant.h"
+#include "config/config_encoding.h"
 
 #include <errno.h>
 #include <stdarg.h>
@@ -124,6 +125,13 @@ static bool is_on_this_machine(const char *host)
     return strncmp(host, "127.", 4) == 0 && !host[strspn(host, "0123456789.")];
 }
 
+/* Without line ends after it, as from a file. `value` may be NULL. False: it is too long. */
+static bool copy_variable(char *to, size_t room, const char *value)
+{
+    const struct slice text = config_trim_line_ends(value ? (struct slice){value, strlen(value)} : SLICE(""));
+    return (size_t)snprintf(to, room, "%.*s", (int)text.len, text.ptr) < room;
+}
+
 static void ask_container(struct credentials *c, const char *relative, const char *full)
 {
     const char *path = aws_variable(c->aws, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
@@ -136,8 +144,10 @@ static void ask_container(struct credentials *c, const char *relative, const cha
                     "ECS or EKS agent address");
     char *token = path ? load_token(c, path) : NULL;
     if (path && !token) return;
-    ask(c, CREDENTIALS_CONTAINER, "GET", c->url.path, "authorization",
-        token ? token : aws_variable(c->aws, "AWS_CONTAINER_AUTHORIZATION_TOKEN"));
+    const char *given = token ? token : aws_variable(c->aws, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
+    char trimmed[2 * AWS_TOKEN_MAX];
+    if (given && copy_variable(trimmed, sizeof trimmed, given)) given = trimmed;
+    ask(c, CREDENTIALS_CONTAINER, "GET", c->url.path, "authorization", given);
     free(token);
 }
 
@@ -157,9 +167,9 @@ static void use_variables(struct credentials *c, const char *id)
     const char *secret = aws_variable(c->aws, "AWS_SECRET_ACCESS_KEY");
     const char *token = aws_variable(c->aws, "AWS_SESSION_TOKEN");
     struct aws_keys keys;
-    if ((size_t)snprintf(keys.id, sizeof keys.id, "%s", id) >= sizeof keys.id ||
-        (size_t)snprintf(keys.secret, sizeof keys.secret, "%s", secret ? secret : "") >= sizeof keys.secret ||
-        (size_t)snprintf(keys.token, sizeof keys.token, "%s", token ? token : "") >= sizeof keys.token)
+    if (!copy_variable(keys.id, sizeof keys.id, id) ||
+        !copy_variable(keys.secret, sizeof keys.secret, secret) ||
+        !copy_variable(keys.token, sizeof keys.token, token))
         keys.id[0] = 0;
     adopt(c, &keys, 0, "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
 }

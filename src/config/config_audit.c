@@ -8,7 +8,8 @@
 #include "config/config_load.h"
 #include "config/config_text.h"
 
-/* The secret stays as it is: clients that read it from the same place send the same bytes. */
+/* The secret stays as it is: clients that read it from the same place send the same bytes. Line ends after
+ * it are harmless. */
 static void audit_secrets(const struct load *load)
 {
     for (const struct config_row *row = config_rows; row < config_rows + config_row_count; row++) {
@@ -16,7 +17,7 @@ static void audit_secrets(const struct load *load)
         struct config_text value;
         config_text_init(&value);
         config_row_get(load->config, row, &value);
-        const char *character = config_invisible_character(config_text_slice(&value));
+        const char *character = config_invisible_character(config_trim_secret(config_text_slice(&value)));
         if (character)
             config_load_warn(load,
                              "%s contains %s, which counts as part of it. If that is a mistake, remove it",

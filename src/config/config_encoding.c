@@ -104,6 +104,12 @@ struct slice config_trim_line_ends(struct slice text)
     return text;
 }
 
+struct slice config_trim_secret(struct slice secret)
+{
+    const struct slice trimmed = config_trim_line_ends(secret);
+    return trimmed.len ? trimmed : secret;
+}
+
 const char *config_invisible_character(struct slice text)
 {
     static const struct {

@@ -20,6 +20,8 @@ struct config_lines config_lines_of(struct slice text);
 bool config_lines_next(struct config_lines *lines, struct slice *line);
 
 struct slice config_trim_line_ends(struct slice text); /* CR and LF at its end */
+/* The same, but a secret that has nothing else stays as it is: an empty one would protect nothing. */
+struct slice config_trim_secret(struct slice secret);
 
 /* Names a character that the secret probably has by accident, such as "a line break". NULL: it has none. */
 const char *config_invisible_character(struct slice text);

@@ -412,8 +412,9 @@ static bool apply_secret_file(struct load *load, const struct config_row *row, s
     return applied;
 }
 
-/* An environment file with CRLF leaves a CR after each value, and `echo` an LF. A secret keeps both (see
- * config_audit.c); another string keeps an LF. */
+/* An environment file with CRLF leaves a CR after each value, and `echo` an LF. A string keeps an LF. A
+ * secret keeps both, because clients, peers and stored password hashes may have them: they are ignored where
+ * it is used. */
 static bool apply_variable(struct load *load, const struct config_variable *variable)
 {
     const struct config_row *row = variable->row;

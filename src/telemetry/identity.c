@@ -41,7 +41,7 @@ void identity_add(struct identity *identity, const char *name, const char *value
 static void unescape(const char *from, const char *end, char *to, size_t room)
 {
     while (from < end && *from == ' ') from++;
-    while (from < end && end[-1] == ' ') end--;
+    while (from < end && strchr(" \r\n", end[-1])) end--;
     if (!http_unescape(from, (size_t)(end - from), to, room)) to[0] = 0;
 }
 

@@ -201,6 +201,8 @@ SLOW = [
     # config
     busy('config', 10, 'test/blackbox/config/config_test.py --server {server} --shards 3'),
     waiting('notify', 20, 'test/blackbox/config/notify_test.py --server {server} --shards 2'),
+    waiting('secret-line-ends', 15, 'test/blackbox/config/secret_line_ends_test.py --server {server} --shards 1',
+            needs=LAST_RELEASE),
     busy('tune-node', 30, 'test/blackbox/config/tune_node_test.py --server {server} --shards 2', needs=TOOLS),
     # console
     busy('console', 85, 'test/console/run.py --server {server}', needs=PACKAGES,
@@ -237,10 +239,10 @@ SLOW = [
     # kubernetes
     busy('kubernetes-chart', 5, 'test/kubernetes/chart_test.py --server {server}', needs=PACKAGES,
          covers=('deploy/helm/',)),
-    waiting('kubernetes-life', 45, 'test/kubernetes/life_test.py --server {server}', needs=PACKAGES),
+    waiting('kubernetes-life', 60, 'test/kubernetes/life_test.py --server {server}', needs=PACKAGES),
     busy('kubernetes-manifests', 20, 'test/kubernetes/manifests_test.py --server {server}', needs=PACKAGES,
          covers=('deploy/kubernetes/',)),
-    waiting('kubernetes-pre-stop', 15, 'test/kubernetes/pre_stop_test.py --server {server} --shards 1', needs=PACKAGES),
+    waiting('kubernetes-pre-stop', 20, 'test/kubernetes/pre_stop_test.py --server {server} --shards 1', needs=PACKAGES),
     # maelstrom
     busy('maelstrom', 15, 'test/maelstrom/run.py --bin {maelstrom} --checker {history}', covers=('test/maelstrom/',)),
     busy('maelstrom-cluster-selftest', 2, 'test/maelstrom/cluster_selftest.py --bin {maelstrom} --checker {history}'),

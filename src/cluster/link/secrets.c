@@ -1,6 +1,8 @@
 /* See secrets.h. */
 #include "cluster/internal.h"
 
+#include "config/config_encoding.h"
+
 #define DOUBT_US 2000000 /* the peer's new proofs may be on their way */
 
 struct secrets *secrets_create(const struct config *config)
@@ -21,10 +23,9 @@ struct secrets *secrets_create(const struct config *config)
 
 /* ---- proofs ---- */
 
-static void prove(const struct cluster_link *link, unsigned secret, bool by_dialler,
+static void prove(const struct cluster_link *link, struct slice key, bool by_dialler,
                   uint8_t proof[HMAC_BYTES])
 {
-    const struct slice key = link->thread->secrets->of[secret];
     const struct {
         struct link_greeting dialler, acceptor;
         uint8_t by_dialler;
@@ -33,10 +34,29 @@ static void prove(const struct cluster_link *link, unsigned secret, bool by_dial
     hmac_make(key.ptr, key.len, &text, sizeof text, proof);
 }
 
+static bool has_peer_proved(const struct cluster_link *link, struct slice key)
+{
+    uint8_t proof[HMAC_BYTES];
+    prove(link, key, !link->is_dialled, proof);
+    for (unsigned i = 0; i < link->trust.proof_count; i++)
+        if (hmac_equal(proof, link->trust.proofs[i])) return true;
+    return false;
+}
+
+/* The bytes of a secret that both ends of this link use. */
+static struct slice choose_key(const struct cluster_link *link, unsigned secret)
+{
+    const struct slice given = link->thread->secrets->of[secret];
+    const struct slice trimmed = config_trim_secret(given);
+    if (link->protocol >= PROTOCOL_0_4 || trimmed.len == given.len) return trimmed;
+    /* 0.3.0 keeps a variable's line end, and most likely has the same variable as this node. */
+    return has_peer_proved(link, trimmed) ? trimmed : given;
+}
+
 void secrets_write_proof(struct cluster_link *link, unsigned secret)
 {
     uint8_t proof[HMAC_BYTES];
-    prove(link, secret, link->is_dialled, proof);
+    prove(link, choose_key(link, secret), link->is_dialled, proof);
     buffer_append(&link->out, proof, sizeof proof);
 }
 
@@ -48,12 +68,8 @@ void secrets_write_proofs(struct cluster_link *link)
 
 static int find_common(const struct cluster_link *link)
 {
-    uint8_t proof[HMAC_BYTES];
-    for (unsigned secret = 0; secret < link->thread->secrets->count; secret++) {
-        prove(link, secret, !link->is_dialled, proof);
-        for (unsigned i = 0; i < link->trust.proof_count; i++)
-            if (hmac_equal(proof, link->trust.proofs[i])) return (int)secret;
-    }
+    for (unsigned secret = 0; secret < link->thread->secrets->count; secret++)
+        if (has_peer_proved(link, choose_key(link, secret))) return (int)secret;
     return -1;
 }
 

@@ -8,7 +8,9 @@
  *
  * So a rotation closes no link, and a node that has only a retired secret loses its links.
  *
- * Tests: test/blackbox/cluster/secret_rotation_test.py. */
+ * Line ends after a secret are no part of the key, unless a peer of protocol 10 has them too.
+ *
+ * Tests: test/blackbox/cluster/secret_rotation_test.py, test/blackbox/config/secret_line_ends_test.py. */
 #ifndef WEFT_CLUSTER_LINK_SECRETS_H
 #define WEFT_CLUSTER_LINK_SECRETS_H
 

@@ -343,6 +343,22 @@ static int give_password(char *buf, int size, int writes, void *password)
     return len;
 }
 
+/* A passphrase from a variable may have a line end that the key's has not. */
+static EVP_PKEY *read_key(BIO *bio, const char *password)
+{
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, give_password, (void *)(uintptr_t)password);
+    char trimmed[PEM_BUFSIZE];
+    size_t len = strlen(password);
+    while (len > 0 && (password[len - 1] == '\n' || password[len - 1] == '\r')) len--;
+    if (key != NULL || password[len] == 0 || len >= sizeof trimmed || BIO_reset(bio) != 1) return key;
+    ERR_clear_error();
+    memcpy(trimmed, password, len);
+    trimmed[len] = 0;
+    key = PEM_read_bio_PrivateKey(bio, NULL, give_password, trimmed);
+    OPENSSL_cleanse(trimmed, len);
+    return key;
+}
+
 static bool use_key(struct builder *b)
 {
     char *text;
@@ -350,7 +366,7 @@ static bool use_key(struct builder *b)
     const char *password = settings->key_file_pass != NULL ? settings->key_file_pass : "";
     BIO *bio = load(b, "private key", settings->key_file, &text);
     if (bio == NULL) return false;
-    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, give_password, (void *)(uintptr_t)password);
+    EVP_PKEY *key = read_key(bio, password);
     bool good =
         key != NULL && SSL_CTX_use_PrivateKey(b->ssl, key) == 1 && SSL_CTX_check_private_key(b->ssl) == 1;
     if (!good) refuse(b, "Failed to load private key %s", settings->key_file);

@@ -8,6 +8,7 @@
  * bytes, or one command of client-query-buffer-limit; a master that sends faster waits. */
 #include "replication/replica/replica_internal.h"
 
+#include "config/config_encoding.h"
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
 
@@ -247,15 +248,37 @@ static void dial(struct replica *r)
 
 /* ---- the greeting ---- */
 
-enum greeting { ASK_PING, ASK_AUTH, ASK_PORT, ASK_ADDRESS, ASK_CAPA, ASK_VERSION, ASK_PSYNC };
+enum greeting {
+    ASK_PING,
+    ASK_AUTH,
+    ASK_AUTH_TRIMMED,
+    ASK_PORT,
+    ASK_ADDRESS,
+    ASK_CAPA,
+    ASK_VERSION,
+    ASK_PSYNC
+};
+
+/* A variable's line end may be part of the primary's password too, so it is left out only after a refusal. */
+static bool has_line_ends(const struct config *config)
+{
+    return config_trim_secret(config_text_slice(&config->masteruser)).len != config->masteruser.len ||
+           config_trim_secret(config_text_slice(&config->masterauth)).len != config->masterauth.len;
+}
+
+static void write_credential(struct replica *r, const struct config_text *credential)
+{
+    const struct slice given = config_text_slice(credential);
+    reply_bulk_slice(&r->out, r->greeting == ASK_AUTH_TRIMMED ? config_trim_secret(given) : given);
+}
 
 static void send_password(struct replica *r)
 {
     const struct config *config = shard_config(r->shard);
     reply_array(&r->out, config->masteruser.len ? 3 : 2);
     reply_bulk_text(&r->out, "AUTH");
-    if (config->masteruser.len) reply_bulk_slice(&r->out, config_text_slice(&config->masteruser));
-    reply_bulk_slice(&r->out, config_text_slice(&config->masterauth));
+    if (config->masteruser.len) write_credential(r, &config->masteruser);
+    write_credential(r, &config->masterauth);
     send_out(r);
 }
 
@@ -270,11 +293,12 @@ static int64_t own_port(const struct shard *shard)
 static void ask(struct replica *r)
 {
     const struct config *config = shard_config(r->shard);
-    if (r->greeting == ASK_AUTH && !config->masterauth.len) r->greeting++;
+    if (r->greeting == ASK_AUTH && !config->masterauth.len) r->greeting = ASK_PORT;
     if (r->greeting == ASK_ADDRESS && !config->replica_announce_ip.len) r->greeting++;
     switch ((enum greeting)r->greeting) {
     case ASK_PING: send_words(r, "PING"); break;
-    case ASK_AUTH: send_password(r); break;
+    case ASK_AUTH:
+    case ASK_AUTH_TRIMMED: send_password(r); break;
     case ASK_PORT: send_words(r, "REPLCONF listening-port %" PRId64, own_port(r->shard)); break;
     case ASK_ADDRESS: send_words(r, "REPLCONF ip-address %.255s", config->replica_announce_ip.ptr); break;
     case ASK_CAPA: send_words(r, "REPLCONF capa eof capa psync2 capa weft"); break;
@@ -340,15 +364,19 @@ static void hear_psync(struct replica *r, const char *line)
 static void hear_greeting(struct replica *r, const char *line)
 {
     bool is_known = line[0] == '+' || behind(line, "-NOAUTH") || behind(line, "-NOPERM");
+    const bool is_login = r->greeting == ASK_AUTH || r->greeting == ASK_AUTH_TRIMMED;
     if (r->greeting == ASK_PSYNC) {
         hear_psync(r, line);
     } else if (r->greeting == ASK_PING && !is_known) {
         fail(r, "the primary answered PING with %s", line);
-    } else if (r->greeting == ASK_AUTH && line[0] != '+') { /* the rest of the line may repeat the password */
+    } else if (r->greeting == ASK_AUTH && line[0] != '+' && has_line_ends(shard_config(r->shard))) {
+        r->greeting = ASK_AUTH_TRIMMED;
+        if (can_send(r)) ask(r);
+    } else if (is_login && line[0] != '+') { /* the rest of the line may repeat the password */
         fail(r, "the primary rejected masteruser and masterauth%s",
              behind(line, "-WRONGPASS") ? ": WRONGPASS" : "");
     } else {
-        r->greeting++;
+        r->greeting = is_login ? ASK_PORT : r->greeting + 1;
         if (can_send(r)) ask(r);
     }
 }

@@ -193,6 +193,7 @@ def keys_with_a_password(t):
     s = start(t, tls_key_file=path('locked.key'), tls_key_file_pass='secret')
     equal(cli(s, 'PING'), 'PONG')
     equal(s.conn().call('CONFIG', 'SET', 'tls-key-file-pass', 'wrong')[0], '-')
+    equal([s.conn().call('CONFIG', 'SET', 'tls-key-file-pass', x)[0] for x in ('wrong\n', 'secret\r\n')], ['-', '+'])
     equal(cli(s, 'PING'), 'PONG')
     true(b'secret' not in s.log(), 'the log shows a password')
 

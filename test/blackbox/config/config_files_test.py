@@ -142,10 +142,10 @@ def a_rewrite_keeps_the_password_that_a_variable_overrides(t):
 def secret_files_and_variables(t):
     for encoding in ('utf-8-sig', 'utf-16'):
         login(prepare(t, {'secret': 's3cret\r\n'.encode(encoding)}, WEFT_REQUIREPASS_FILE='secret\r').start(), 's3cret')
-    s = prepare(t, {}, '--logfile', 'own.log', WEFT_REQUIREPASS='s3cret\n', WEFT_HZ='20\r')
+    s = prepare(t, {}, '--logfile', 'own.log', WEFT_REQUIREPASS='s3\ncret', WEFT_HZ='20\r')
     s.launch()
     wait_until(lambda: os.path.exists(s.dir + '/own.log') and 'Ready to' in read(s, 'own.log'), 60, 'it serves')
-    equal(login(s, 's3cret\n')('CONFIG', 'GET', 'hz')[1], b'20')
+    equal(login(s, 's3\ncret')('CONFIG', 'GET', 'hz')[1], b'20')
     true('# requirepass contains a line break' in read(s, 'own.log'), read(s, 'own.log'))
 
 

@@ -62,7 +62,7 @@ def totals_are_those_of_info_at_every_receiver(t):
     with Statsd() as statsd, Otlp() as otlp, VictoriaMetrics() as victoria:
         for receiver in otlp, victoria:
             s = t.start(EACH_SECOND * (receiver is otlp) + ['--otlp-endpoint', receiver.address], env=dict(
-                WHO, OTEL_EXPORTER_OTLP_HEADERS='api-key=s3%20cret', OTEL_RESOURCE_ATTRIBUTES='zone=a',
+                WHO, OTEL_EXPORTER_OTLP_HEADERS='api-key=s3%20cret\n', OTEL_RESOURCE_ATTRIBUTES='zone=a',
                 DD_AGENT_HOST='127.0.0.1', DD_DOGSTATSD_PORT=str(statsd.port)))
             c = s.conn()
             work(c)

@@ -117,6 +117,11 @@ static void keys_of_variables(void **state)
                "/r/s3/aws4_request,SignedHeaders=host;x-amz-content-sha256;x-amz-date;x-amz-security-token,");
     assert_null(strstr(seen, "hush"));
     user_destroy(u);
+    u = USER("", "AWS_ACCESS_KEY_ID=ID\n", "AWS_SECRET_ACCESS_KEY=hush\n", "AWS_SESSION_TOKEN=T\r\n");
+    seen = user_get(u);
+    assert_has(seen, "Credential=ID/");
+    assert_has(seen, "x-amz-security-token: T\r\n");
+    user_destroy(u);
     assert_refused(USER("", "AWS_ACCESS_KEY_ID=ID"), "incomplete");
     assert_refused(USER("", KEYS, "AWS_SESSION_TOKEN=hush\r\nx: y"), "malformed");
     assert_refused(USER("", "AWS_EC2_METADATA_DISABLED=true"), "set AWS_ACCESS_KEY_ID");
