@@ -84,7 +84,10 @@ static bool has_left(struct cluster_thread *t)
     if (is_late) return true;
     if (!is_acked && t->now_us < t->stop_us + LEAVE_US / 2) return false;
     const bool stays = atomic_load(&t->shared->is_stored) || atomic_load(&t->shared->home.is_witness);
-    const bool leaves = !stays || spread_is_drained(t);
+    /* Without a handover, its writes are safe only if the peers hold everything and have confirmed them. */
+    const bool leaves_whole =
+        atomic_load(&t->shared->spread.leaves_whole) && !t->status->table.factor && is_acked;
+    const bool leaves = !stays || spread_is_drained(t) || leaves_whole;
     if (leaves && t->origins[t->shared->node] == t->own->origin) {
         cluster_tell(t, (struct membership_event){.kind = ON_LEAVE});
         for (struct cluster_link *link = t->links; link; link = link->next)

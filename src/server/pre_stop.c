@@ -88,9 +88,11 @@ static enum outcome call(struct hook *hook, const char *command)
     return FAILED;
 }
 
-/* DONE: the server holds no partition any more. */
+/* DONE: the server leaves the cluster when it stops. */
 static enum outcome advance_drain(struct hook *hook)
 {
+    /* Causal order needs every member to hold all partitions. */
+    if (hook->config.consistency == CONFIG_CONSISTENCY_CAUSAL) return call(hook, "CLUSTER DRAIN KEEP");
     enum outcome outcome = call(hook, "INFO cluster");
     if (outcome != DONE) return outcome;
     if (strstr(hook->replies, "\ncluster_draining:1\r"))

@@ -4,13 +4,15 @@
  * the pod is being removed, it sends CLUSTER DRAIN and waits until the server holds no partition. It has no
  * time limit of its own: the pod's grace period is that.
  *
+ *  - With `consistency causal` it sends CLUSTER DRAIN KEEP instead, and has nothing to wait for.
  *  - It keeps asking while it waits, and cancels the drain if the pod is wanted again or all pods stop.
  *  - If the API server stays silent, it drains: a needless drain costs traffic, a missed one availability.
  *  - If the API server refuses, it does not. Deleting an installation deletes the permission, too, and pods
  *    that all drain would wait for each other.
  *  - It takes at least SECONDS, in which the Service stops sending new connections to the pod.
  *
- * The server's `unixsocket`, `requirepass` and `cluster-node-id` (the pod's ordinal) come from the variables.
+ * The server's `unixsocket`, `requirepass`, `consistency` and `cluster-node-id` (the pod's ordinal) come from
+ * the variables.
  * Tests: test/kubernetes/pre_stop_test.py, test/kubernetes/real_test.py. */
 #ifndef WEFT_SERVER_PRE_STOP_H
 #define WEFT_SERVER_PRE_STOP_H

@@ -1,58 +1,28 @@
 #!/usr/bin/python3
 """`weft-server --pre-stop` with real nodes and a mock of the Kubernetes API server. real_test.py has a real one."""
 import contextlib
-import http.server
-import json
 import os
-import ssl
 import subprocess
 import sys
-import tempfile
-import threading
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 import server as servers  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, Writers, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from mock_api import Api, statefulset  # noqa: E402
 from placement import KEYS, fill, local_keys, set_factor, wait_placed  # noqa: E402
 
 PASSWORD = 'a "quoted" pass word'
 suite = Suite('the preStop hook')
 
 
-def statefulset(replicas):
-    """Its scale. As from a real API server, a 0 is left out, and the status has another number."""
-    return 200, json.dumps({'kind': 'Scale', 'status': {'replicas': 9},
-                            'spec': {'replicas': replicas} if replicas else {}})
-
-
-class Api(http.server.BaseHTTPRequestHandler):
-    def do_GET(self):
-        self.server.requests.append((self.path, self.headers['Authorization']))
-        status, body = self.server.response
-        self.send_response(status)
-        self.send_header('Content-Length', str(len(body)))
-        self.end_headers()
-        self.wfile.write(body.encode())
-
-    def log_message(self, *_):
-        pass
-
-
 class Pod:
     """Node 3 of a cluster, with what Kubernetes gives its container."""
 
-    def __init__(self, t, cluster, account, api):
-        self.cluster, self.account, self.api, self.binary = cluster, account, api, t.options.server
-        self.variables = {'KUBERNETES_SERVICE_HOST': '127.0.0.1', 'KUBERNETES_SERVICE_PORT': str(api.server_port),
-                          'WEFT_CLUSTER_NODE_ID': '3', 'WEFT_UNIXSOCKET': account + '/socket'}
-        self.put('namespace', 'shop')
-        self.put('token', 'the-token\n')
-
-    def put(self, name, text):
-        with open(os.path.join(self.account, name), 'w') as f:
-            f.write(text)
+    def __init__(self, t, cluster, api):
+        self.cluster, self.account, self.api, self.binary = cluster, api.account, api, t.options.server
+        self.variables = {**api.variables, 'WEFT_CLUSTER_NODE_ID': '3', 'WEFT_UNIXSOCKET': api.account + '/socket'}
 
     def begin(self, response, first=1, pause_s=0, **variables):
         self.api.response = response
@@ -73,22 +43,16 @@ class Pod:
 
 
 @contextlib.contextmanager
-def pod_of_three(t):
-    with tempfile.TemporaryDirectory() as account, http.server.HTTPServer(('127.0.0.1', 0), Api) as api:
-        subprocess.run([os.path.join(servers.ROOT, 'test', 'certificates.sh'), account, 'api'], check=True)
-        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(account + '/api.crt', account + '/api.key')
-        api.socket, api.requests = tls.wrap_socket(api.socket, server_side=True), []
-        threading.Thread(target=api.serve_forever, args=(0.05,), daemon=True).start()
-        with Cluster(t, 3, ['--cluster-start-wait-ms', 500], first=2) as cluster:
-            cluster.add(3, '--unixsocket', account + '/socket')
-            cluster.wait_linked()
-            fill(cluster, 1)
-            cluster.wait_equal()
-            set_factor(cluster, 1, 2)
-            wait_placed(cluster, 2)
-            yield Pod(t, cluster, account, api)
-        api.shutdown()
+def pod_of_three(t, *args, factor=2):
+    with contextlib.closing(Api()) as api, Cluster(t, 3, ['--cluster-start-wait-ms', 500, *args], first=2) as cluster:
+        cluster.add(3, '--unixsocket', api.account + '/socket')
+        cluster.wait_linked()
+        fill(cluster, 1)
+        cluster.wait_equal()
+        if factor:
+            set_factor(cluster, 1, factor)
+            wait_placed(cluster, factor)
+        yield Pod(t, cluster, api)
 
 
 @suite.test
@@ -101,13 +65,40 @@ def only_a_pod_that_is_removed_drains(t):
         began = time.monotonic()
         pod.expect(pod.begin(statefulset(2), first=2, pause_s=1), 0, 'Node 3 is not drained')
         true(time.monotonic() - began >= 1, 'it pauses')
-        pod.put('password', PASSWORD + '\n')
+        pod.api.put('password', PASSWORD + '\n')
         with pod.cluster.nodes[3].conn() as c:
             c('CONFIG', 'SET', 'requirepass', PASSWORD)
             pod.expect(pod.begin(statefulset(2), WEFT_REQUIREPASS='old'), 1, 'WRONGPASS', 'Node 3 is not drained')
             pod.expect(pod.begin(statefulset(2), WEFT_REQUIREPASS_FILE=pod.account + '/password'), 0, '3 is drained')
             c('CONFIG', 'SET', 'requirepass', '')
         equal([local_keys(pod.cluster, node) for node in (1, 2, 3)], [KEYS, KEYS, 0])
+
+
+@suite.test
+def a_causal_pod_keeps_its_partitions_and_leaves(t):
+    def wait_for_voters(wanted):
+        wait_until(lambda: all(cluster.info(node)['cluster_home_voters'] == wanted for node in cluster.nodes), 60,
+                   'the voters are ' + wanted)
+    with pod_of_three(t, '--consistency', 'causal', '--cluster-home-keys', 'lock:*', factor=None) as pod:
+        cluster = pod.cluster
+        wait_for_voters('1,2,3')
+        for option in 'KEEP', 'CANCEL':
+            cluster.call(3, 'CLUSTER', 'DRAIN', option)
+        cluster.nodes[3].process.terminate()
+        equal((cluster.nodes[3].process.wait(servers.PATIENCE_S), number(cluster, 1, 'peers')), (0, 2))
+        cluster.nodes[3].kill()
+        cluster.nodes[3].start()
+        cluster.wait_linked()
+        with Writers(cluster) as writers:
+            pod.expect(pod.begin(statefulset(2), WEFT_CONSISTENCY='causal'), 0, 'Node 3 is drained')
+            writers.wait(20)
+        equal(number(cluster, 3, 'partitions_held'), 256)
+        data = cluster.wait_equal()
+        cluster.nodes.pop(3).stop()
+        wait_for_voters('1,2')
+        equal([number(cluster, node, 'peers') for node in cluster.nodes], [1, 1])
+        true(cluster.wait_equal() == data, 'the data is the same')
+        true(all(b'Causal order needs' not in s.log() for s in cluster.nodes.values()), 'causal order is kept')
 
 
 @suite.test
@@ -134,7 +125,7 @@ def a_failure_names_its_cause(t):
         os.remove(pod.account + '/token')
         pod.expect(pod.begin(removed), 1, '/token: No such file', 'automountServiceAccountToken')
         true(not pod.is_draining(), 'none of these drains')
-        pod.put('token', 'the-token')
+        pod.api.put('token', 'the-token')
         pod.expect(pod.begin((503, '')), 1, 'status 503', 'Node 3 is drained')
         equal(local_keys(pod.cluster, 3), 0)
         pod.expect(pod.begin((200, '<html>')), 1, 'not the scale of a StatefulSet')

@@ -48,6 +48,7 @@ def a_new_node_takes_its_share_and_a_drained_one_leaves(t):
         equal(total(cluster, 'partitions_dropped') - dropped, number(cluster, 4, 'partitions_held'))
         equal(sum(local_keys(cluster, node) for node in cluster.nodes), 2 * KEYS)
 
+        true('factor all' in error_of(cluster, 2, 'CLUSTER', 'DRAIN', 'KEEP'), 'a holder must hand its share over')
         cluster.call(2, 'CLUSTER', 'DRAIN')
         wait_until(lambda: number(cluster, 2, 'partitions_held') == 0, 30, 'node 2 is drained')
         equal((local_keys(cluster, 2), number(cluster, 2, 'draining')), (0, 1))
