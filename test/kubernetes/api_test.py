@@ -26,7 +26,7 @@ import gen_kubernetes  # noqa: E402
 import manual  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
-from manifests import CHART, DEPLOY, ROOT, container_of, kubectl, render  # noqa: E402
+from manifests import CHART, DEPLOY, ROOT, container_of, kubectl, render, unpack_released_chart  # noqa: E402
 
 PROGRAMS = 'etcd', 'kube-apiserver', 'kube-controller-manager'
 CONTROLLERS = 'statefulset,serviceaccount,endpointslice,disruption'
@@ -83,8 +83,10 @@ def control_plane():
 
 
 class Namespace:
-    def __init__(self, name):
+    def __init__(self, name, is_created=True):
         self.name = name
+        if not is_created:
+            return
         self('create', 'namespace', name)
         self('label', 'namespace', name, *('pod-security.kubernetes.io/%s=restricted' % x for x in ('enforce', 'warn')))
 
@@ -184,12 +186,40 @@ def the_generated_secret_outlasts_all_that_helm_does(t):
 
 
 @suite.test
+def the_secret_of_the_last_release_outlasts_an_upgrade_and_a_rendering(t):
+    def secret():
+        found = space.all('secrets')['weft']
+        return found['metadata']['uid'], found['data']
+    space = Namespace('released')
+    with tempfile.TemporaryDirectory() as directory:
+        space.helm('install', 'weft', unpack_released_chart(directory), '--set', 'mode=active-active')
+    first = secret()
+    for words in ('--reuse-values',), ('--reuse-values', '--set', 'service.sessionAffinity=None'):
+        space.helm('upgrade', 'weft', CHART, *words)
+        equal(secret(), first)
+    equal(space.all('services')['weft']['spec']['sessionAffinity'], 'None')
+    space.helm('uninstall', 'weft')
+    rendered = subprocess.check_output([*space.helm_command(), 'template', 'weft', CHART])
+    subprocess.run([*control_plane(), 'apply', '-f', '-'], input=rendered, check=True, stdout=subprocess.DEVNULL)
+    equal(secret(), first)
+
+
+@suite.test
+def the_secret_is_generated_in_a_namespace_that_helm_creates(t):
+    space = Namespace('created', is_created=False)
+    space.helm('install', 'weft', CHART, '--create-namespace')
+    equal(sorted(space.all('secrets')['weft']['data']), ['cluster-secret', 'password'])
+
+
+@suite.test
 def the_chart_refuses_an_incomplete_secret_and_the_loss_of_a_majority(t):
     space = Namespace('refusals')
     space('create', 'secret', 'generic', 'mine', '--from-literal=password=something')
     space.helm('install', 'weft', CHART, '--set', 'existingSecret=mine', refusal='lacks the key cluster-secret')
     space.helm('install', 'weft', CHART, '--set', 'replicas=6')
     space.helm('upgrade', 'weft', CHART, '--set', 'replicas=3', refusal='scale to 4 first')
+    space.helm('upgrade', 'weft', CHART, '--set', 'replicas=3,mode=active-active,config.cluster-home-keys=@bullmq',
+               refusal='scale to 4 first')
     for count in 4, 3, 0:
         space.helm('upgrade', 'weft', CHART, '--set', 'replicas=%d' % count)
         space.wait_for_pods(count)

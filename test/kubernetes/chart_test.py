@@ -36,11 +36,11 @@ EVERYTHING = {
               'announce': [{'host': '203.0.113.1', 'port': 30001, 'annotations': {'a': 'b'}},
                            {'host': 'b.example.com', 'port': 30002}]},
     'resources': {'limits': {'memory': '2.5Gi'}}, 'storage': {'size': '20Gi', 'className': 'fast'},
-    'service': {'type': 'LoadBalancer', 'annotations': {'a': 'b'}},
+    'service': {'type': 'LoadBalancer', 'sessionAffinity': 'None', 'annotations': {'a': 'b'}},
     'prometheusOperator': {'enabled': True, 'labels': {'release': 'monitoring'}}, 'spread': 'DoNotSchedule',
     'affinity': {'nodeAffinity': {}}, 'nodeSelector': {'disk': 'ssd'}, 'tolerations': [{'operator': 'Exists'}],
     'priorityClassName': 'high', 'podLabels': {'team': 'a'}, 'podAnnotations': {'a': 'b'},
-    'terminationGracePeriodSeconds': 1200, 'podSecurityContext': {'runAsUser': None},
+    'serviceAccountName': 'archiver', 'terminationGracePeriodSeconds': 1200, 'podSecurityContext': {'runAsUser': None},
     'extraVolumes': [{'name': 'more', 'emptyDir': {}}], 'extraVolumeMounts': [{'name': 'more', 'mountPath': '/more'}],
 }
 # Values, and a part of the message.
@@ -60,6 +60,7 @@ BAD = [
     ({'mode': 'single', 'replicas': 3}, 'has one pod'),
     ({'mode': 'single', 'sites': {'nodeIdOffset': 3}}, 'has no sites'),
     ({'replicationFactor': 3}, 'needs the mode partitioned'),
+    ({'service': {'sessionAffinity': 'none'}}, 'sessionAffinity'),
     ({'sites': {'nodeIdOffset': 61}}, 'exceeds 63'),
     ({'sites': {'extraSeeds': ['a:1']}}, 'needs existingSecret'),
     ({'sites': {'announce': [{'host': 'a'}]}}, 'each of the 3 pods'),
@@ -129,7 +130,30 @@ def the_default_is_three_durable_nodes_with_a_home(t):
         WEFT_MAXMEMORY='512mb', WEFT_MAXMEMORY_POLICY='noeviction', WEFT_CLUSTER_SHARED_SETTINGS='yes')
     equal(container_of(objects)['lifecycle']['preStop']['exec']['command'][1:], ['--pre-stop', 'weft', '1', '5'])
     equal(find(objects, 'Role')['rules'][0]['resourceNames'], ['weft'])
-    equal(sorted(find(objects, 'Secret')['data']), ['cluster-secret', 'password'])
+
+
+@suite.test
+def without_a_cluster_no_secret_is_generated_and_the_pods_say_what_they_need(t):
+    equal(render({}), default(), 'two renderings')
+    equal([x for x in default() if x['kind'] == 'Secret'], [])
+    volume, = pod_of(default())['spec']['volumes']
+    equal(volume['secret']['secretName'], 'weft')
+    true(re.fullmatch('create-.*password.*cluster-secret', volume['name']), volume['name'])
+
+
+@suite.test
+def the_service_has_affinity_unless_it_is_turned_off(t):
+    has(find(everything(), 'Service')['spec'], type='LoadBalancer', sessionAffinity='None', sessionAffinityConfig=None)
+    # After `helm upgrade --reuse-values` from 0.3.0, the value is missing.
+    for objects in default(), render({'service': {'type': 'LoadBalancer', 'sessionAffinity': None}}):
+        has(find(objects, 'Service')['spec'], sessionAffinity='ClientIP')
+
+
+@suite.test
+def beside_a_wal_snapshots_are_hourly(t):
+    has(variables(default()), WEFT_SAVE='3600 1')
+    for config, save in ({'appendonly': False}, None), ({'save-rdb': True}, None), ({'save': ''}, ''):
+        has(variables(render({'config': config})), WEFT_SAVE=save)
 
 
 @suite.test
@@ -162,13 +186,14 @@ def values_reach_the_pods(t):
     has(container, image='registry.example.com/weft:20260101', imagePullPolicy='Always',
         resources={'requests': {'cpu': '250m', 'memory': '2.5Gi'}, 'limits': {'cpu': '2', 'memory': '2.5Gi'}})
     has(pod, imagePullSecrets=[{'name': 'a'}], **{key: EVERYTHING[key] for key in (
-        'nodeSelector', 'tolerations', 'priorityClassName', 'terminationGracePeriodSeconds')})
+        'nodeSelector', 'tolerations', 'priorityClassName', 'serviceAccountName', 'terminationGracePeriodSeconds')})
+    equal([x['name'] for x in find(objects, 'RoleBinding')['subjects']], ['archiver'])
     has(pod['securityContext'], runAsUser=None, runAsNonRoot=True)
     equal(sorted(pod['affinity']), ['nodeAffinity', 'podAntiAffinity'])
     equal({x['whenUnsatisfiable'] for x in pod['topologySpreadConstraints']}, {'DoNotSchedule'})
     equal([x['name'] for x in container['volumeMounts']], ['data', *(x['name'] for x in pod['volumes'])])
     equal([x['secret']['secretName'] for x in pod['volumes'] if 'secret' in x], ['mine', 'certificate'])
-    equal([x for x in objects if x['kind'] == 'Secret'], [])
+    equal([x for x in objects if x['kind'] in ('Secret', 'ServiceAccount')], [])
     claim, = find(objects, 'StatefulSet')['spec']['volumeClaimTemplates']
     has(claim['spec'], storageClassName='fast', resources={'requests': {'storage': '20Gi'}})
     for port in (port for x in objects if x['kind'] == 'Service' for port in x['spec']['ports']):

@@ -27,6 +27,7 @@ import wires  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
 from manifests import container_of, find, render, size_of  # noqa: E402
 from play import NAMESPACE, Play  # noqa: E402
+from queries import OK  # noqa: E402
 
 IS_FULL = os.environ.get('WEFT_KUBERNETES') == 'full'
 FAST = 0.04
@@ -105,7 +106,7 @@ def is_whole(play):
 
 
 def forget(play, *ordinals):
-    """After a scale-in every pod has the metric of WeftPeerUnreachable at 0, until one of them is told."""
+    """After a scale-in without a drain, every pod has the metric of WeftPeerUnreachable at 0 until one is told."""
     def unreachable(pod):
         with urllib.request.urlopen('http://%s:8379/metrics' % pod.address, timeout=20) as page:
             text = page.read().decode()
@@ -172,7 +173,6 @@ def three_nodes_live(t):
             c('SET', 'obsolete', 'yes')
         with ledger.written('shrinking to three'):
             play.scale(3)
-        forget(play, 4, 5)
         is_whole(play)
         with play.pods[2].conn() as c:
             equal(c('DEL', 'obsolete'), 1)
@@ -182,6 +182,29 @@ def three_nodes_live(t):
         for pod in play.pods.values():
             with pod.conn() as c:
                 equal(c('EXISTS', 'obsolete'), 0, pod.name)
+
+
+@suite.test
+def removed_pods_no_longer_vote(t):
+    """The manifests know nothing of these home keys."""
+    def wait_for_voters():
+        wanted = ','.join(map(str, sorted(play.pods)))
+        play.wait(lambda: all(pod.info('cluster').get('cluster_home_voters') == wanted for pod in play.pods.values()),
+                  60, 'the voters are ' + wanted)
+
+    def call(*words):
+        with play.pods[1].conn() as c:
+            return c.call(*words)
+    with Play(t.options.server, render('three-nodes'), FAST, dns_lag_s=0) as play:
+        play.scale(5)
+        is_whole(play)
+        equal(call('CONFIG', 'SET', 'cluster-home-keys', 'lock:*'), OK)
+        wait_for_voters()
+        play.scale(3)
+        wait_for_voters()
+        play.pending.add(3)
+        play.kill(3)
+        play.wait(lambda: call('SET', 'lock:a', 1) == OK, 60, 'two pods are a majority')
 
 
 @suite.test
@@ -214,7 +237,7 @@ def another_cluster_gets_the_address_of_a_pod_that_was_scaled_away(t):
         other = Play(t.options.server, render('three-nodes'), FAST, dns_lag_s=0)
         other.reused[4] = play.pods[4].address
         play.scale(3)
-        forget(play, 4)
+        is_whole(play)
         with other:
             other.scale(4)
             time.sleep(7)   # a forgotten node is dialled every 5 s

@@ -10,6 +10,7 @@ import tempfile
 import yaml
 
 import npm
+from releases import COMMITS, LAST
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
@@ -43,6 +44,14 @@ def render(overlay, *components, **variables):
     settings = {'name': 'weft', 'behavior': 'merge', 'literals': ['%s=%s' % pair for pair in variables.items()]}
     return render_own({'resources': ['../deploy/kubernetes/overlays/' + overlay], 'configMapGenerator': [settings],
                        'components': ['../deploy/kubernetes/components/' + name for name in components]})
+
+
+def unpack_released_chart(into):
+    """The chart of the last release. Returns its path."""
+    files = subprocess.check_output(['git', '-c', 'safe.directory=' + ROOT, 'archive', COMMITS[LAST], 'deploy/helm'],
+                                    cwd=ROOT)
+    subprocess.run(['tar', '-x', '-C', into], input=files, check=True)
+    return os.path.join(into, 'deploy', 'helm', 'weft')
 
 
 def objections(objects):

@@ -86,7 +86,7 @@ def pods_are_confined_and_no_secret_is_a_default(t):
         pod, container = pod_of(objects)['spec'], container_of(objects)
         rules = [(x['kind'], x['rules']) for x in objects if 'rules' in x]
         reads_scale = {'apiGroups': ['apps'], 'resources': ['statefulsets/scale'], 'verbs': ['get']}
-        equal(rules, [('Role', [reads_scale])] if overlay == 'partitioned' else [])
+        equal(rules, [('Role', [reads_scale])] if overlay != 'one-node' else [])
         equal(container['securityContext'], {'allowPrivilegeEscalation': False, 'readOnlyRootFilesystem': True,
                                              'capabilities': {'drop': ['ALL']}})
         equal((pod['securityContext']['runAsNonRoot'], pod['securityContext']['seccompProfile']['type'],
@@ -116,10 +116,10 @@ def what_an_installation_cannot_change_is_as_it_was_released(t):
 
 @suite.test
 def the_drain_hook_names_its_statefulset_and_first_ordinal(t):
-    objects = PLAIN['partitioned']
-    first = find(objects, 'StatefulSet')['spec']['ordinals']['start']
-    equal(container_of(objects)['lifecycle']['preStop'],
-          {'exec': {'command': ['weft-server', '--pre-stop', 'weft', str(first), '5']}})
+    for objects in PLAIN['three-nodes'], PLAIN['partitioned']:
+        first = find(objects, 'StatefulSet')['spec']['ordinals']['start']
+        equal(container_of(objects)['lifecycle']['preStop'],
+              {'exec': {'command': ['weft-server', '--pre-stop', 'weft', str(first), '5']}})
 
 
 @suite.test

@@ -6,7 +6,8 @@
 
 It stands for: the StatefulSet controller (ordinals, both policies, rolling updates, claims that stay), the kubelet
 (variables, Secrets, volumes, the three probes, preStop, SIGTERM and the grace period), DNS of headless Services, which
-lags, and the endpoints of the others, which lag, too. Each pod has a new address on loopback (pod_network.c).
+lags, and the endpoints of the others, which lag, too. Each pod has a new address on loopback (pod_network.c), and its
+preStop hook asks mock_api.py.
 
 It does not stand for: scheduling, limits, users, a read-only root; and a dead address refuses where a real one is
 mostly silent. What the controller is assumed to do, api_test.py asks of the real one.
@@ -26,6 +27,7 @@ import threading
 import time
 
 from manifests import ROOT, find, port_of, selects
+from mock_api import Api, statefulset
 import resp
 from harness import wait_until
 
@@ -74,12 +76,13 @@ class Pod:
         self.labels = {**self.template['metadata']['labels'], 'apps.kubernetes.io/pod-index': str(ordinal)}
         self.startup, self.liveness, self.readiness = (Probe(self, x + 'Probe')
                                                        for x in ('startup', 'liveness', 'readiness'))
-        self.is_ready, self.deleted_at, self.is_signalled = False, None, False
+        self.is_ready, self.deleted_at, self.is_signalled, self.hook = False, None, False, None
         self.folder = tempfile.mkdtemp(dir=play.folder)
         self.mounts = {'/dev/shm': self.folder,
                        **{x['mountPath']: self._volume(x['name']) for x in self.container['volumeMounts']}}
         variables, workdir = image()
         variables = {name: self._outside(value) for name, value in {**variables, **self._variables()}.items()}
+        self.environment = {**variables, **play.api.variables}
         variables.update(LD_PRELOAD=os.path.join(ROOT, PRELOAD), POD_ADDRESS=address, POD_NAMES=play.names)
         with open(play.log_of(ordinal), 'ab') as log:
             self.process = subprocess.Popen([play.binary, *map(self._outside, self.container.get('args', []))],
@@ -125,6 +128,24 @@ class Pod:
     def delete(self):
         self.deleted_at = self.deleted_at or self.play.now
 
+    def _has_run_pre_stop(self, since_s):
+        """The command's own pause would go by the real clock, so it is taken here."""
+        hook = self.container['lifecycle']['preStop']
+        if 'sleep' in hook:
+            return since_s >= hook['sleep']['seconds'] * self.play.pace
+        _, *words, pause_s = hook['exec']['command']
+        if not self.hook:
+            with open(self.play.log_of(self.ordinal), 'ab') as log:
+                self.hook = subprocess.Popen([self.play.binary, *words, '0', self.play.api.account],
+                                             env=self.environment, stdout=log, stderr=log)
+        assert not self.hook.poll(), "%s's preStop hook has failed" % self.name
+        return self.hook.returncode == 0 and since_s >= int(pause_s) * self.play.pace
+
+    def kill(self):
+        for process in filter(None, (self.process, self.hook)):
+            process.kill()
+            process.wait()
+
     def step(self):
         """False: it has gone."""
         status = self.process.poll()
@@ -133,9 +154,8 @@ class Pod:
             return False
         if self.deleted_at:
             since_s = self.play.now - self.deleted_at
-            pause_s = self.container.get('lifecycle', {}).get('preStop', {}).get('sleep', {}).get('seconds', 0)
             assert since_s < self.template['spec']['terminationGracePeriodSeconds'], self.name + ' does not stop'
-            if since_s >= pause_s * self.play.pace and not self.is_signalled:
+            if not self.is_signalled and self._has_run_pre_stop(since_s):
                 self.process.send_signal(signal.SIGTERM)
                 self.is_signalled = True
         elif not self.startup.has_passed:
@@ -169,6 +189,7 @@ class Play:
         self.secrets = {'weft': {'password': secrets.token_hex(16), 'cluster-secret': secrets.token_hex(16), **secret}}
         self.folder = tempfile.mkdtemp(prefix='weft-play-')
         self.names = tempfile.mkdtemp(dir=self.folder)
+        self.api = Api()
         self.pods = {}          # by ordinal
         self.pending = set()    # ordinals for which there is no machine
         self.reused = {}        # by ordinal: the address of its next pod, instead of a new one
@@ -200,9 +221,7 @@ class Play:
     def kill(self, ordinal, with_volume=False):
         """Its machine fails."""
         with self._lock:
-            process = self.pods.pop(ordinal).process
-            process.kill()
-            process.wait()
+            self.pods.pop(ordinal).kill()
             if with_volume:
                 shutil.rmtree(self.claims_of(ordinal))
 
@@ -247,6 +266,7 @@ class Play:
 
     def _control(self):
         wanted = self._ordinals()
+        self.api.response = statefulset(len(wanted))
         for n in wanted:
             if n not in self.pods and n not in self.pending:
                 self.pods[n] = Pod(self, n, self.reused.pop(n, None) or next(self._addresses))
@@ -310,5 +330,6 @@ class Play:
                 with open(self.log_of(ordinal), errors='replace') as log:
                     print('    weft-%d:\n%s' % (ordinal, ''.join(log.readlines()[-20:])), flush=True)
         shutil.rmtree(self.folder)
+        self.api.close()
         if self._failure and not kind:
             raise self._failure

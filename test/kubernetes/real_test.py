@@ -18,7 +18,7 @@ from cluster import number  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
 from installation import SERVICE, Clients, Installation  # noqa: E402
 from machine import Machine, fetch_programs  # noqa: E402
-from manifests import container_of, render  # noqa: E402
+from manifests import CHART, container_of, render, unpack_released_chart  # noqa: E402
 from placement import local_keys, wait_placed  # noqa: E402
 from release import Namespace, Release  # noqa: E402
 
@@ -210,6 +210,46 @@ def bullmq_loses_no_job_in_the_life_of_a_release(t):
             queue.finish()
         equal({weft.info(n)['cluster_home_losses'] for n in weft.pods}, {'0'})
         equal(space.failed_hooks(), [])
+
+
+@suite.test
+def the_last_release_is_upgraded_and_removed_pods_no_longer_vote(t):
+    load_image(t.options.server)
+    with Namespace(machine(), 'voters') as space:
+        weft = Release(space, 'weft', range(1, 6), unpack_released_chart(space.directory), mode='active-active',
+                       image={'tag': container_of(render('one-node'))['image'].partition(':')[2]},
+                       config={'cluster-home-keys': 'lock:*'})
+        weft.wait_for_pods(3)
+        weft.wait_for_voters()
+        keys, first_secrets = ('lock:a', 'other'), weft.secrets()
+        for key in keys:
+            weft.call(1, 'SET', key, 1)
+        with weft.rollout():
+            weft.upgrade()
+        equal((weft.secrets(), weft.setting(1, 'save')), (first_secrets, '3600 1'))
+        for count in 5, 3:
+            weft.upgrade(replicas=count)
+            weft.wait_for_pods(count)
+            weft.wait_for_voters()
+        equal({(weft.info(n)['cluster_peers'], weft.call(n, 'GET', key)) for n in weft.pods for key in keys},
+              {('2', b'1')})
+        equal(space.failed_hooks(), [])
+
+
+@suite.test
+def a_rendered_chart_asks_for_its_secret_and_then_starts(t):
+    load_image(t.options.server)
+    with Namespace(machine(), 'rendered') as space:
+        rendered = subprocess.check_output(['helm', 'template', 'weft', CHART, '--namespace', space.name, '--set',
+                                            'mode=single'], text=True)
+        space.add_claim('data-weft-1')
+        subprocess.run(['kubectl', 'apply', '-f', '-'], input=rendered, text=True, check=True, capture_output=True)
+        machine().wait(lambda: any('create-this-secret' in x['message'] and '"weft" not found' in x['message']
+                                   for x in space.get('events')['items']), 'an event says what to do')
+        command = ''.join(line[1:] + '\n' for line in rendered.splitlines() if line.startswith('#   '))
+        subprocess.run(['sh', '-ec', command], check=True, capture_output=True)
+        space.kubectl('rollout', 'status', 'statefulset/weft', '--timeout=300s')
+        space.kubectl('delete', 'statefulset/weft', '--wait=false')
 
 
 @suite.test

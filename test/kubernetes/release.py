@@ -87,12 +87,12 @@ class Release:
 
     `pods` are the pods by number, as of the last wait. A container that ends without kill() fails that wait."""
 
-    def __init__(self, space, name, numbers, **values):
+    def __init__(self, space, name, numbers, chart=CHART, **values):
         self.space, self.name, self.numbers, self.values = space, name, list(numbers), values
         self.pods, self.killed = {}, set()
         for n in numbers:
             space.add_claim('data-%s-%d' % (name, n))
-        space.helm('install', name, CHART, '--values', '-', given=values)
+        space.helm('install', name, chart, '--values', '-', given=values)
         space.releases.append(self)
         self._secret_name = values.get('existingSecret', name)
         self.password = self.secret('password')

@@ -2,10 +2,10 @@
 
 # The server's `topology`. docs/start/topology.md has the defaults that each one sets.
 # consistent     All keys are home keys, and the WAL is synced before each reply. It needs a majority of the pods.
-#                docs/operate/home-keys.md lists its differences from one Redis. Removed pods drain first.
+#                docs/operate/home-keys.md lists its differences from one Redis.
 # active-active  Every pod holds all the data and takes writes by itself. Concurrent writes merge. Locks, rate limits
 #                and queues need `cluster-home-keys` in `config`.
-# partitioned    As active-active, but only `replicationFactor` pods hold each key. Removed pods drain first.
+# partitioned    As active-active, but only `replicationFactor` pods hold each key.
 # single         One server.
 mode: consistent
 
@@ -32,6 +32,8 @@ image:
 #   maxmemory               three quarters of the memory limit; in a cluster half of it, because a pod whose peers are
 #                           away needs room for their backlog (cluster-backlog-size, a quarter of maxmemory)
 #   maxmemory-policy        noeviction: a full node rejects writes
+#   save                    3600 1, because the WAL has the changes in between; the server's default without a WAL, or
+#                           with save-rdb
 #   cluster-start-wait-ms   60000, because DNS can take 30 seconds to learn a pod's address. Raise it if your DNS
 #                           caches longer, or if a missing key is worse than an unready pod
 #   cluster-zone            in the mode `partitioned`, the label topology.kubernetes.io/zone of the pod's machine
@@ -42,7 +44,7 @@ env: []
 
 # A Secret with the keys `password` and, for a cluster, `cluster-secret`. It may have `cluster-secret-previous` during
 # a rotation. Without it the chart generates a Secret once, which no upgrade, rollback or uninstall touches.
-# Set it if you use `helm template` or Argo CD: they cannot see that Secret, and would generate another each time.
+# `helm template` and Argo CD cannot see that Secret, so they generate none: the pods wait until you create it.
 existingSecret: ""
 
 tls:
@@ -91,6 +93,9 @@ storage:
 # The Service for clients.
 service:
   type: ClusterIP
+  # ClientIP sends all connections of a client to one pod, so that it reads its own writes outside home keys. A
+  # LoadBalancer on AWS needs None.
+  sessionAffinity: ClientIP
   annotations: {}
 
 # Pods carry the annotations prometheus.io/scrape, port and path, unless the operator is enabled.
@@ -109,7 +114,11 @@ priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
 
-# By default 60, for the pause before SIGTERM and for saving. Where pods drain it is 600, which limits a drain; a
+# An existing service account for the pods, such as one with a cloud role for the archive. By default a cluster gets
+# its own. Either may read the StatefulSet's scale, by which a pod tells its removal from a restart.
+serviceAccountName: ""
+
+# By default 60, for the pause before SIGTERM and for saving. In a cluster it is 600, which limits a drain; a
 # restart does not wait for it.
 terminationGracePeriodSeconds: null
 

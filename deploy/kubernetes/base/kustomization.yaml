@@ -13,3 +13,4 @@ configMapGenerator:
   - WEFT_HTTP_PORT=8379
   - WEFT_MAXMEMORY=768mb
   - WEFT_MAXMEMORY_POLICY=noeviction
+  - WEFT_SAVE=3600 1

@@ -55,9 +55,13 @@
 {{- end -}}
 {{- end -}}
 
-{{/* A write is safe once a majority has it, so the pods that remain must be a majority. Other sites are not known. */}}
+{{/*
+A write to a home key is safe once a majority has it, so the pods that remain must be a majority. Other sites, and
+patterns from CONFIG SET, are not known.
+*/}}
 {{- define "weft.checkScaleDown" -}}
-{{- if and (eq .Values.mode "consistent") (not .Values.sites.extraSeeds) -}}
+{{- $hasHome := or (eq .Values.mode "consistent") (get .Values.config "cluster-home-keys") -}}
+{{- if and $hasHome (not .Values.sites.extraSeeds) -}}
   {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "weft.name" .) -}}
   {{- $before := dig "spec" "replicas" 0 $running | int -}}
   {{- $replicas := include "weft.replicas" . | int -}}

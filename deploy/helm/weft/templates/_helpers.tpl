@@ -32,13 +32,19 @@ metadata:
 {{- .Values.existingSecret | default (include "weft.name" .) -}}
 {{- end -}}
 
-{{- define "weft.isCluster" -}}
-{{- if ne .Values.mode "single" }}true{{ end -}}
+{{/*
+Whether the Secret is left to the user although no existingSecret is named: `helm template` and Argo CD cannot see if
+there is one. With access to a cluster, even an empty list of Secrets has a kind.
+*/}}
+{{- define "weft.cannotGenerateSecret" -}}
+{{- $namespace := .Release.Namespace -}}
+{{- if not (or .Values.existingSecret (lookup "v1" "Secret" $namespace (include "weft.name" .))) -}}
+  {{- if not (lookup "v1" "Secret" $namespace "") }}true{{ end -}}
+{{- end -}}
 {{- end -}}
 
-{{/* Whether a removed pod leaves the cluster. Otherwise its partitions, or its vote for the home, would be missed. */}}
-{{- define "weft.drains" -}}
-{{- if has .Values.mode (list "consistent" "partitioned") }}true{{ end -}}
+{{- define "weft.isCluster" -}}
+{{- if ne .Values.mode "single" }}true{{ end -}}
 {{- end -}}
 
 {{/* Takes the root and one of "clients", "links" and "http". */}}

@@ -71,12 +71,10 @@ cluster-grace-ms: 300000
   {{- $_ := set $set "cluster-port" 16379 -}}
   {{- $_ = set $set "cluster-seeds" (include "weft.seeds" .) -}}
   {{- $_ = set $set "cluster-start-wait-ms" 60000 -}}
+  {{- $_ = set $set "unixsocket" "/dev/shm/weft.sock" -}}{{/* for the preStop hook */}}
 {{- end -}}
 {{- if eq .Values.mode "partitioned" -}}
   {{- $_ := set $set "cluster-replication-factor" .Values.replicationFactor -}}
-{{- end -}}
-{{- if include "weft.drains" . -}}
-  {{- $_ := set $set "unixsocket" "/dev/shm/weft.sock" -}}{{/* for the preStop hook */}}
 {{- end -}}
 {{- if .Values.sentinel.enabled -}}
   {{- $_ := set $set "sentinel-port" 26379 -}}
@@ -111,6 +109,13 @@ cluster-grace-ms: 300000
   {{- else if not (kindIs "invalid" $value) -}}
     {{- $_ := set $set $directive $value -}}
   {{- end -}}
+{{- end -}}
+
+{{- $hasWal := eq (get $set "appendonly" | include "weft.text" | lower) "yes" -}}
+{{- $savesRdb := eq (get $set "save-rdb" | include "weft.text" | lower) "yes" -}}
+{{- if and $hasWal (not $savesRdb) (not (hasKey $set "save")) -}}
+  {{- /* Not "": a pod also saves when it stops, and keeps some persistence if its WAL is turned off elsewhere. */ -}}
+  {{- $_ := set $set "save" "3600 1" -}}
 {{- end -}}
 
 {{- $variables := dict -}}

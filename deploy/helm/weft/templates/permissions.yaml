@@ -1,10 +1,12 @@
-{{- if include "weft.drains" . }}
+{{- if include "weft.isCluster" . }}
 {{- $name := include "weft.name" . | quote }}
 # A pod may read how many replicas its StatefulSet wants, to tell a scale-in from a restart.
+{{- if not .Values.serviceAccountName }}
 apiVersion: v1
 kind: ServiceAccount
 {{ include "weft.metadata" (list . "") }}
 ---
+{{- end }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 {{ include "weft.metadata" (list . "") }}
@@ -23,5 +25,5 @@ roleRef:
   name: {{ $name }}
 subjects:
   - kind: ServiceAccount
-    name: {{ $name }}
+    name: {{ .Values.serviceAccountName | default (include "weft.name" .) | quote }}
 {{- end }}

@@ -15,6 +15,8 @@ spec:
   {{- if not (include "weft.isCluster" .) }}
     # More replicas would be servers that know nothing of each other: clients stay with the first.
     apps.kubernetes.io/pod-index: "1"
+  {{- else if eq (toString .Values.service.sessionAffinity) "None" }}
+  sessionAffinity: None
   {{- else }}
   sessionAffinity: ClientIP # all connections of a client go to one node, so it reads what it has written
   sessionAffinityConfig:

@@ -1,12 +1,14 @@
 {{- include "weft.check" . }}
 {{- $name := include "weft.name" . }}
-{{- $isCluster := include "weft.isCluster" . }}
-{{- $drains := include "weft.drains" . | eq "true" }}
-{{- $graceSeconds := .Values.terminationGracePeriodSeconds | default (ternary 600 60 $drains) }}
+{{- $isCluster := include "weft.isCluster" . | eq "true" }}
+{{- $graceSeconds := .Values.terminationGracePeriodSeconds | default (ternary 600 60 $isCluster) }}
 {{- $isHttps := include "weft.hasTls" (list . "http") }}
 {{- $probed := $isHttps | empty | ternary "port: http" "port: http, scheme: HTTPS" }}
 {{- $selector := dict "matchLabels" (include "weft.selector" . | fromYaml) }}
 {{- $settings := print (include "weft.variables" .) (include "weft.nodeFiles" .) }}
+{{- /* The kubelet's event for a missing Secret names the volume. It is all that a user of Argo CD gets to see. */}}
+{{- $secrets := include "weft.cannotGenerateSecret" . | empty
+    | ternary "secrets" "create-this-secret-with-keys-password-and-cluster-secret" }}
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "weft.metadata" (list . "") }}
@@ -32,10 +34,10 @@ spec:
       annotations:
         {{- mergeOverwrite $annotations .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
-      {{- if $drains }}
-      serviceAccountName: {{ quote $name }}
+      {{- with .Values.serviceAccountName | default (ternary $name "" $isCluster) }}
+      serviceAccountName: {{ quote . }}
       {{- end }}
-      automountServiceAccountToken: {{ $drains }}
+      automountServiceAccountToken: {{ $isCluster }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ int $graceSeconds }}
       securityContext:
@@ -154,8 +156,9 @@ spec:
           lifecycle:
             # The pod serves on for five seconds, until the Service sends no more connections here.
             preStop:
-              {{- if $drains }}
-              # It also drains if the StatefulSet no longer has it.
+              {{- if $isCluster }}
+              # If the StatefulSet no longer has it, it also drains and leaves the cluster. Otherwise its partitions, or
+              # its vote for the home, would be missed: CONFIG SET can bring a factor or home keys to any mode.
               exec:
                 command: [weft-server, --pre-stop, {{ quote $name }}, {{ include "weft.firstOrdinal" . | quote }}, "5"]
               {{- else }}
@@ -174,7 +177,7 @@ spec:
               drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /data}
-            - {name: secrets, mountPath: /etc/weft/secrets, readOnly: true}
+            - {name: {{ $secrets }}, mountPath: /etc/weft/secrets, readOnly: true}
             {{- if .Values.tls.secret }}
             - {name: tls, mountPath: /etc/weft/tls, readOnly: true}
             {{- end }}
@@ -183,7 +186,7 @@ spec:
             {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
-        - name: secrets
+        - name: {{ $secrets }}
           secret: {secretName: {{ include "weft.secretName" . | quote }}, defaultMode: 0440}
         {{- with .Values.tls.secret }}
         - name: tls

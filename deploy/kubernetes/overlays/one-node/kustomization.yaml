@@ -13,4 +13,5 @@ configMapGenerator:
   - WEFT_HTTP_PORT=8379
   - WEFT_MAXMEMORY=768mb
   - WEFT_MAXMEMORY_POLICY=noeviction
+  - WEFT_SAVE=3600 1
   - WEFT_TOPOLOGY=single

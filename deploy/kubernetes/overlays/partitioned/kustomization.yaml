@@ -19,5 +19,6 @@ configMapGenerator:
   - WEFT_HTTP_PORT=8379
   - WEFT_MAXMEMORY=512mb
   - WEFT_MAXMEMORY_POLICY=noeviction
+  - WEFT_SAVE=3600 1
   - WEFT_TOPOLOGY=partitioned
   - WEFT_UNIXSOCKET=/dev/shm/weft.sock

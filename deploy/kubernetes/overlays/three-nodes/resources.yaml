@@ -12,6 +12,41 @@ spec:
       app.kubernetes.io/name: weft
 ---
 apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: weft
+  labels:
+    app.kubernetes.io/name: weft
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: weft
+  labels:
+    app.kubernetes.io/name: weft
+rules:
+- apiGroups:
+  - apps
+  resources:
+  - statefulsets/scale
+  verbs:
+  - get
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: weft
+  labels:
+    app.kubernetes.io/name: weft
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: weft
+subjects:
+- kind: ServiceAccount
+  name: weft
+---
+apiVersion: v1
 kind: Service
 metadata:
   name: weft
@@ -75,9 +110,10 @@ spec:
         prometheus.io/port: '8379'
         prometheus.io/scrape: 'true'
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: weft
+      automountServiceAccountToken: true
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 600
       securityContext:
         fsGroup: 999
         fsGroupChangePolicy: OnRootMismatch
@@ -163,8 +199,13 @@ spec:
           failureThreshold: 2
         lifecycle:
           preStop:
-            sleep:
-              seconds: 5
+            exec:
+              command:
+              - weft-server
+              - --pre-stop
+              - weft
+              - '1'
+              - '5'
         resources:
           limits:
             cpu: '2'
