@@ -104,8 +104,9 @@ static inline struct slice home_letter_events(const struct home_letter *letter)
 
 /* A lower kind is a keyspace event, and the number of its class's bit. Its text is the key. */
 enum home_event_kind {
-    HOME_LOST_MESSAGES = 27, /* stands for all events of an entry that has had messages, or may have */
-    HOME_SHARD_MESSAGE,      /* the name is the channel */
+    HOME_NOLOOP = 26,   /* it is not published, and says who has made some records (shard/noloop.c) */
+    HOME_LOST_MESSAGES, /* stands for all events of an entry that has had messages, or may have */
+    HOME_SHARD_MESSAGE, /* the name is the channel */
     HOME_MESSAGE,
     HOME_HAS_MESSAGES, /* the first event of an entry with messages. Its text is a token of their causes */
     HOME_LOST_EVENTS,  /* stands for keyspace events that are not known */

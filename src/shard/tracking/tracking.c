@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "shard/home_access.h"
+#include "shard/tracking/noloop.h"
 
 #define TRIM_WORK 512 /* keys in one step */
 
@@ -126,6 +127,17 @@ static void visit_keys(struct shard *shard, const struct session *session, const
 void tracking_before_handler(struct shard *shard, const struct session *session)
 {
     if (session->tracking_mode & TRACKING_NOLOOP) shard->tracking.silent_reader = session->tracking.reader;
+}
+
+uint64_t tracking_silent_reader(const struct shard *shard)
+{
+    return shard->tracking.silent_reader;
+}
+
+void tracking_set_silent_reader(struct shard *shard, uint64_t client_id)
+{
+    DCHECK(client_id <= TRACKING_ID_MAX);
+    shard->tracking.silent_reader = client_id;
 }
 
 void tracking_after_handler(struct shard *shard, const struct session *session,

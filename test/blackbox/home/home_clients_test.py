@@ -202,6 +202,44 @@ def cached_home_keys_are_invalidated(t):
 
 
 @suite.test
+def noloop_spares_a_broadcast_client_its_own_writes(t):
+    def writes(name):
+        script = "redis.call('SET', KEYS[1], 1) return redis.call('RPUSH', KEYS[2], 1)"
+        return [*(('SET', name + str(i), i) for i in range(200)), ('EVAL', script, 2, name + 'a', name + 'b'),
+                ('MULTI',), ('MSET', name + 'c', 1, name + 'd', 1), ('RENAME', name + 'c', name + 'e'), ('EXEC',)]
+
+    def keys(name):
+        return {name + str(end) for end in [*range(200), *'abcde']}
+
+    def heard_until_end(tracker):
+        while 'h:end' not in tracker.heard:
+            tracker.take(tracker.conn.read())
+        return set(tracker.drain()) - {'h:end'}
+
+    with homed(t, 3) as cluster:
+        home, near, away = (cluster.nodes[node] for node in roles(cluster))
+        trackers = {'h:%d:' % i: Tracker(s, 'BCAST', 'NOLOOP') for i, s in enumerate([near, near, away, home])}
+        trackers['h:loud:'] = Tracker(near, 'BCAST')
+        for name, tracker in trackers.items():  # all at once, so that their writes share entries of the log
+            tracker.conn.send(writes(name))
+        for name, tracker in trackers.items():
+            for _ in writes(name):
+                while (reply := tracker.conn.read())[0] == '>':
+                    tracker.take(reply)
+        home.conn()('SET', 'h:end', 1)
+        for name, tracker in trackers.items():
+            writers = [other for other in trackers if other != name or name == 'h:loud:']
+            equal(heard_until_end(tracker), set().union(*map(keys, writers)), name)
+
+        home.conn()('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
+        tracker = trackers['h:0:']
+        tracker('SET', 'h:short', 1, 'PX', 1)
+        wait_until(lambda: tracker('GET', 'h:short') is None, 30, 'its own command finds the key expired')
+        home.conn()('SET', 'h:end', 2)
+        equal(heard_until_end(tracker), {'h:short'})
+
+
+@suite.test
 def permissions_are_those_of_the_clients_node(t):
     with homed(t, 2) as cluster:
         c = cluster.nodes[roles(cluster)[1]].conn()

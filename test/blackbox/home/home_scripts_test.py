@@ -32,6 +32,7 @@ def play(cluster, has_all_keys):
         equal(caller('FCALL', 'f', 1, 'h:k'), i)
         sent = "return 'sent %d'" % i
         equal(loader('EVAL', sent, 1, 'h:k'), caller('EVALSHA', name_of(sent), 1, 'h:k'))
+        equal(loader('EVALSHA_RO', name_of(sent).upper(), 1, 'h:k'), b'sent %d' % i)
         if not has_all_keys:
             continue
         equal(caller('SCRIPT', 'EXISTS', sha, name_of(sent), 'f' * 40), [1, 1, 0])

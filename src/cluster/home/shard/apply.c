@@ -41,8 +41,9 @@ static void log_entry(struct home_shard *own, const struct home_entry *entry, st
     if (entry->settings.ptr) home_settings_changed(own);
 }
 
-static bool apply_entry(struct home_shard *own, struct slice bytes)
+static bool apply_entry(struct home_shard *own, const struct home_letter *letter)
 {
+    const struct slice bytes = home_letter_bytes(letter);
     struct home_entry entry;
     const bool is_sound = home_entry_read(bytes, &entry);
     const struct bitmap256 changed = home_records_partitions(is_sound ? entry.records : SLICE(""));
@@ -50,7 +51,7 @@ static bool apply_entry(struct home_shard *own, struct slice bytes)
     if (!home_lock_siblings(own, changed)) return false;
     /* E1: an entry follows the one before it. Only the end of a copy or patch finds no mark. */
     DCHECK(!is_sound || !own->store->mark.term || entry.mark.index == own->store->mark.index + 1);
-    if (is_sound && home_records_apply(&share, entry.records) == APPLY_DONE &&
+    if (is_sound && home_noloop_apply(own, &share, entry.records, home_letter_events(letter)) &&
         home_entry_apply_head(own->store, &entry))
         log_entry(own, &entry, bytes);
     else
@@ -89,13 +90,13 @@ static void want_ranks(const struct home_shard *own)
         peers_want_ranks(peers_state(own->shard), id);
 }
 
-static bool end_copy(struct home_shard *own, struct slice entry)
+static bool end_copy(struct home_shard *own, const struct home_letter *letter)
 {
     /* Clients have read at the home, and a copy skips the values in between. */
     for (unsigned id = 0; id < PARTITION_COUNT && !MUTANT(home_copy_keeps_caches); id++)
         invalidate_caches(own, id);
     want_ranks(own);
-    return own->shared->work->is_broken || apply_entry(own, entry);
+    return own->shared->work->is_broken || apply_entry(own, letter);
 }
 
 static void change_mark(struct home_shard *own, struct home_mark mark)
@@ -191,10 +192,10 @@ static bool carry_out(struct home_shard *own, const struct home_letter *letter)
 {
     struct home_work *work = own->shared->work;
     switch ((enum home_letter_kind)letter->letter.kind) {
-    case HOME_ENTRY: return work->is_broken || apply_entry(own, home_letter_bytes(letter));
+    case HOME_ENTRY: return work->is_broken || apply_entry(own, letter);
     case HOME_COPY_BEGIN: return begin_copy(own, letter->mark.group);
     case HOME_COPY_PART: return work->is_broken || apply_part(own, home_letter_bytes(letter));
-    case HOME_COPY_END: return end_copy(own, home_letter_bytes(letter));
+    case HOME_COPY_END: return end_copy(own, letter);
     case HOME_OPEN: return open_term(own, letter->mark);
     case HOME_CLOSE: return close_term(own);
     case HOME_PATCH_BEGIN: begin_patch(own); break;

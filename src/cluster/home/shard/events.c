@@ -17,7 +17,7 @@ void home_events_record(const struct entry *entry, uint32_t event_class, const c
 {
     struct home_shard *own = home_state(shard_of_env(entry->partition->env));
     const uint8_t kind = (uint8_t)__builtin_ctz(event_class);
-    DCHECK(kind < HOME_LOST_MESSAGES);
+    DCHECK(kind < HOME_NOLOOP);
     if (entry->partition->is_replica) return;
     home_event_write(&home_operation(own)->events,
                      &(struct home_event){kind, entry->key.db, {event, strlen(event)}, entry->key.name});
@@ -117,7 +117,7 @@ bool home_events_publish(struct home_shard *own, const struct home_letter *lette
         } else if (event.kind == HOME_LOST_MESSAGES || event.kind == HOME_LOST_EVENTS) {
             if (!(losses >> event.kind & 1)) close_subscribers(own, event.kind);
             losses |= UINT32_C(1) << event.kind;
-        } else if (env->event_classes >> event.kind & 1) {
+        } else if (event.kind < HOME_NOLOOP && env->event_classes >> event.kind & 1) {
             env->notify(env, event.name.ptr, event.text, event.db);
         }
         own->published_bytes = letter->len - (size_t)(reader.end - reader.at);

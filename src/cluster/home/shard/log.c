@@ -94,7 +94,10 @@ void home_take_record(struct shard *shard, const struct record *record)
         home_record_is_repeated(store, record, shard_env(shard)->changed->key.db))
         return;
     home_images_follow(store, record, operation ? &operation->images : NULL);
-    if (operation) home_record_write(&operation->records, record);
+    if (!operation) return;
+    const size_t offset = buffer_len(&operation->records);
+    home_record_write(&operation->records, record);
+    home_noloop_note(own, offset);
 }
 
 /* A large one changes its owner, and is not copied. */
@@ -120,6 +123,8 @@ static uint64_t add_operation(struct home_shard *own, struct home_operation *ope
     if (buffer_len(&operation->records) > ENTRY_BYTES) seal(own, log, false);
     open_entry(own, log);
     home_images_end_operation(own->store, &operation->images, &operation->records, &log->images);
+    if (UNLIKELY(buffer_len(&operation->noloop_spans) != 0))
+        home_noloop_write_events(operation, buffer_len(&log->records));
     move_bytes(&log->records, &operation->records);
     move_bytes(&log->events, &operation->events);
     log->has_messages |= operation->has_messages;
@@ -160,6 +165,7 @@ void home_operation_free(struct home_operation *operation)
 {
     buffer_free(&operation->records);
     buffer_free(&operation->events);
+    buffer_free(&operation->noloop_spans);
     buffer_free(&operation->images.bytes);
 }
 

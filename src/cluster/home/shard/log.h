@@ -28,6 +28,7 @@ struct home_operation {
     bool has_messages; /* among its events */
     struct bitmap256 partitions;
     struct buffer records, events;
+    struct buffer noloop_spans; /* noloop.c */
     struct home_image_changes images;
 };
 

@@ -116,6 +116,15 @@ void home_events_mark_messages(const struct home_shard *own, struct buffer *even
 /* HOME_EVENTS. False: a lock is busy, and the next call goes on from there. */
 bool home_events_publish(struct home_shard *own, const struct home_letter *letter);
 
+/* ---- noloop.c ---- */
+/* Of the record that the operation has just got. */
+void home_noloop_note(struct home_shard *own, size_t offset);
+/* Of its records in the entry. */
+void home_noloop_write_events(struct home_operation *operation, size_t offset);
+/* Applies an entry's records. False: the store has only a part of them. */
+bool home_noloop_apply(const struct home_shard *own, const struct home_share *share, struct slice records,
+                       struct slice events);
+
 /* ---- move.c ---- */
 void home_move_some(struct home_shard *own); /* on shard 0, after home_apply_some() */
 
