@@ -55,6 +55,7 @@ struct session_relay {
     bool holds_replies; /* its output has to pass service.check_reply */
     bool is_restarted;  /* by wait_restart() */
     bool is_blocked;    /* its parked command blocks on the other node */
+    bool may_be_served; /* that command is a pop which may be running there, so invalidations wait for it */
     bool ends_watch;    /* an EXEC was refused, so keys that it watches on another node count no more */
 };
 

@@ -226,6 +226,7 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     client->window->partitions = bitmap_or(client->window->partitions, plan->partitions);
     own->sent += plan->nodes != forward_bit(own->self);
     client->window->is_closed = plan->is_alone;
+    client->relay.may_be_served = plan->hole.writes && call->command->flags & COMMAND_BLOCKING;
     plan->hole.nodes = plan->nodes;
     plan->hole.needs_home = plan->home_use & HOME_NEEDED;
     if (MUTANT(forward_repeats_write) && !is_prepared && !buffer_len(&client->window->holes))

@@ -82,7 +82,7 @@ static void destroy(struct forward_shard *own, struct forward_client *client)
     }
     free(window);
     client->relay.request_bytes = client->relay.reply_bytes = 0;
-    client->relay.is_blocked = false;
+    client->relay.is_blocked = client->relay.may_be_served = false;
     session_recount(client->session);
     client->session->flags &= ~(uint32_t)(SESSION_OWED | SESSION_PARKED);
 }
@@ -405,6 +405,7 @@ static void note_blocked(struct forward_shard *own, struct forward_client *clien
     session_recount(session);
     if (session->flags & SESSION_PEER_END) clients_close(own->shard, session);
     client->window->is_idle = state == REPLY_WAITS;
+    client->relay.may_be_served = state == REPLY_OFFER;
     if (state == REPLY_OFFER && !(session->flags & SESSION_CLOSING)) window_tell(own, client, REQUEST_ACCEPT);
 }
 

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #include "session/client.h"
+#include "session/relay.h"
 #include "session/waiter.h"
 
 #define QUEUE_MAX  (4U << 20)
@@ -353,6 +354,7 @@ void tracking_deliver(struct shard *shard, struct session *session)
 /* A blocked command's reply comes before the invalidations that the command has caused. */
 static bool is_being_served(struct shard *shard, const struct session *session)
 {
+    if (session->relay && session->relay->may_be_served) return true;
     const unsigned state = session->waiter ? atomic_load(&session->waiter->state) : WAITER_WAITS;
     if (state == WAITER_CLAIMED) shard->tracking.is_due = true; /* it may be put back without a word */
     return state == WAITER_CLAIMED || state == WAITER_SERVED;

@@ -240,6 +240,38 @@ def noloop_spares_a_broadcast_client_its_own_writes(t):
 
 
 @suite.test
+def a_forwarded_pop_is_answered_before_its_invalidations(t):
+    move = ('BLMOVE', 'h:from', 'h:to', 'LEFT', 'LEFT', 0)
+
+    def invalidation(key):
+        return [b'invalidate', [key]]
+
+    with homed(t, 3) as cluster:
+        home, near, _ = (cluster.nodes[node] for node in roles(cluster))
+        writer, c = home.conn(), Tracker(near).conn
+
+        def read(count):
+            return [resp.plain(c.read()) for _ in range(count)]
+
+        for _ in range(5):
+            writer('RPUSH', 'h:from', 'ready')
+            c('LLEN', 'h:to')
+            c.send([move])
+            equal(read(2), [b'ready', invalidation(b'h:to')])
+
+            c.pipeline([('LLEN', 'h:to'), ('GET', 'h:other')])
+            c.send([move])
+            wait_until(lambda: near.info('clients')['blocked_clients'] == '1', 30, 'it blocks')
+            taken = writer.pipeline([('RPUSH', 'h:from', 'taken'), ('LPOP', 'h:from'), ('SET', 'h:other', 1)])[1]
+            if resp.plain(taken) is None:  # its node has accepted the offer in between
+                equal(read(3)[0], b'taken')
+                continue
+            equal(read(1), [invalidation(b'h:other')], 'while it stays blocked, after an offer that came to nothing')
+            writer('RPUSH', 'h:from', 'awaited')
+            equal(read(2), [b'awaited', invalidation(b'h:to')])
+
+
+@suite.test
 def permissions_are_those_of_the_clients_node(t):
     with homed(t, 2) as cluster:
         c = cluster.nodes[roles(cluster)[1]].conn()
