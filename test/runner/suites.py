@@ -292,6 +292,8 @@ SLOW = [
     busy('spin', 120, 'test/spin/run.py', needs=PACKAGES, covers=('test/spin/',)),
     # tcl
     busy('tcl', 190, 'test/tcl/run.py --server {server} --jobs 2 --short', covers=('test/tcl/',)),
+    waiting('tcl-home', 25, 'test/tcl/run.py --server {server} --shards 2 --jobs 1 --home --short '
+            '--units pubsub,multi,keyspace'),
     # telemetry
     busy('export', 70, 'test/blackbox/telemetry/export_test.py --server {server} --shards 2', needs=PACKAGES),
     busy('metrics', 15, 'test/blackbox/telemetry/metrics_test.py --server {server} --shards 2', needs=PACKAGES),

@@ -16,8 +16,9 @@ keeps it going after errors; a unit that hangs or dies has failed, and goes on b
 that every test is reached or known not to be. No test runs twice.
 
 A test of the baseline counts as passed only if it ran and passed. One that was not reached counts as failed. The
-tests named in expected_failures.txt are counted apart, and one that passes fails the run. External mode does not check
-that, because a test may fail only after one that this mode skips. weft runs with `busy-reply-to-all yes`.
+tests named in expected_failures.txt and home_failures.txt are counted apart, and one that passes fails the run, unless
+its reason begins with "sometimes: ". External mode does not check that for the first file, because a test may fail only
+after one that this mode skips. weft runs with `busy-reply-to-all yes`.
 """
 import argparse
 import collections
@@ -209,6 +210,7 @@ class Runner:
         deadline = time.monotonic() + seconds_left
         current, counts, solo = None, collections.Counter(), []
         progressed = False
+        nested_error = None
         try:
             sock, _ = listener.accept()
         except socket.timeout:
@@ -228,11 +230,11 @@ class Runner:
                 if status == 'ready':
                     self._command(sock, ['run', unit.name])
                 elif status == 'testing':
-                    current = data
+                    current, nested_error = data, None
                     counts[data] += 1
                     progressed = True
                 elif status == 'ok':
-                    unit.add(data, counts[data], 'ok')
+                    unit.add(data, counts[data], 'err' if nested_error else 'ok', nested_error)
                     done.append(data)
                     current = None
                 elif status == 'err':
@@ -240,6 +242,8 @@ class Runner:
                         unit.add(current, counts[current], 'err', data)
                         done.append(current)
                         current = None
+                    elif current is not None and self.start_external:
+                        nested_error = data     # a start_server in a test catches it, and the test then says "ok"
                     else:
                         unit.outside.append(data)
                 elif status == 'exception':
@@ -311,8 +315,10 @@ def read_baseline(options):
         return json.load(f)
 
 
-def read_long_only(baseline):
-    """The tests of the baseline that long_only.txt names: {(unit, test)}."""
+def read_long_only():
+    """The tests of baseline.json that long_only.txt names: {(unit, test)}."""
+    with open(os.path.join(HERE, 'baseline.json')) as f:
+        baseline = json.load(f)['passed']
     out = set()
     for unit, pattern in read_expected('long_only.txt'):
         tests = [t for t in baseline.get(unit, [])
@@ -346,7 +352,7 @@ def run_all(options, server, extra_args):
         if expected:
             baseline = read_baseline(options)['passed']
             not_run = {test for test, reason in expected.items() if reason.startswith('not run: ')}
-            leave_out = left_out({*expected, *read_long_only(baseline)} if options.short else not_run, baseline)
+            leave_out = left_out({*expected, *read_long_only()} if options.short else not_run, baseline)
 
         def start_external():
             # The suite expects Redis's defaults.
@@ -394,7 +400,10 @@ def report(units, options):
     """Compares with the baseline; returns (passed, failed)."""
     data = read_baseline(options)
     expected = expected_failures(options)
-    long_only = read_long_only(data['passed']) if options.short else set()
+    # Those that have to be in the baseline, and to fail.
+    listing = 'home_failures.txt' if options.home else 'expected_failures.txt'
+    checked = read_expected(listing) if options.home or not options.external else {}
+    long_only = read_long_only() if options.short else set()
     passed = failed = later = total = beyond = 0
     print('\nbaseline: %s' % data['server'])
     print('%-30s %8s %8s %8s %8s' % ('unit', 'redis', 'here', 'failed', 'expected'))
@@ -404,12 +413,12 @@ def report(units, options):
         good, bad, wait = 0, [], 0
         for test in base:
             result = unit.results.get(test)
-            may_pass = options.external or expected.get((unit.name, test), '').startswith('sometimes: ')
+            may_pass = checked.get((unit.name, test), 'sometimes: ').startswith('sometimes: ')
             if (unit.name, test) in expected and not (may_pass and result == 'ok'):
                 wait += 1
                 if result == 'ok':
                     failed += 1
-                    print('  FAILED %s: %s: it passes; remove it from expected_failures.txt' % (unit.name, test))
+                    print('  FAILED %s: %s: it passes; remove it from %s' % (unit.name, test, listing))
             elif result == 'ok':
                 good += 1
             else:
@@ -427,11 +436,10 @@ def report(units, options):
         failed += len(bad)
         later += wait
         total += len(base)
-    if not options.external:
-        for unit, test in expected:
-            if test not in data['passed'].get(unit, []):
-                failed += 1
-                print('  FAILED %s: %s: expected_failures.txt names a test that the baseline lacks' % (unit, test))
+    for unit, test in checked:
+        if test not in data['passed'].get(unit, []):
+            failed += 1
+            print('  FAILED %s: %s: %s names a test that the baseline lacks' % (unit, test, listing))
     print('%d of the %d tests that Redis passes (%.1f %%); %d expected failures; %d passed which the baseline lacks' % (
         passed, total, 100 * passed / max(total, 1), later, beyond))
     if long_only:
@@ -447,13 +455,14 @@ def main():
     parser.add_argument('--short', action='store_true', help='without NOT_SHORT, long_only.txt and expected failures')
     parser.add_argument('--seed', type=int, default=1, help='of what the tests draw')
     parser.add_argument('--jobs', type=int, default=2)
-    parser.add_argument('--logs', default=os.path.join(servers.ROOT, 'build', 'test-logs', 'tcl'))
+    parser.add_argument('--logs', help='default: build/test-logs/tcl, or tcl-home')
     parser.add_argument('--keep', action='store_true', help='keep the private folder')
     parser.add_argument('--external', action='store_true', help="in the suite's external mode")
     parser.add_argument('--baseline', action='store_true')
     parser.add_argument('--home', action='store_true', help='external, with connections to three consistent nodes')
     options = parser.parse_args()
     options.external |= options.home
+    options.logs = options.logs or os.path.join(servers.ROOT, 'build', 'test-logs', 'tcl' + '-home' * options.home)
 
     if not shutil.which('tclsh'):
         print('skipped: no tclsh (apt-get install tcl)\n0 passed, 0 failed')

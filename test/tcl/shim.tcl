@@ -10,6 +10,11 @@ proc weft_report {what} {
     send_data_packet $::test_server_fd err "(outside tests) $what"
 }
 
+proc weft_is_disconnected {client} {
+    set id [string map {::redis::redisHandle ""} $client]
+    return [expr {[info exists ::redis::fd($id)] && $::redis::fd($id) eq ""}]
+}
+
 # A usable default client again, after something went wrong: the same one if it still answers in step (tests hold
 # on to its handle and its protocol version), else a new one, on a restarted server if need be.
 proc weft_recover {resp} {
@@ -22,6 +27,8 @@ proc weft_recover {resp} {
         return
     }
     set client [dict get $server client]
+    # The suite's client would connect again by itself, but to database 0.
+    if {$::external && [weft_is_disconnected $client]} {catch {$client select 9}}
     set token "in step [incr ::weft_tokens]"
     if {![catch {$client echo $token} reply]} {
         if {$reply eq $token} {
