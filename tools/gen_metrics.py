@@ -261,6 +261,11 @@ def runbook(alerts, metrics):
         lasts = '' if alert['for'] == '0m' else ', after ' + alert['for'].replace('m', ' min')
         out += ['', '## ' + alert['name'], '', '**%s** (%s%s)' % (alert['summary'], alert['severity'], lasts), '',
                 '    ' + promql(alert, metrics), '', pages.paragraph(alert['steps'])]
+    out += ['', '## Nobody can log in', '', pages.paragraph('''
+        No alert covers this. With [shared users](shared-settings.md#users), a restart does not undo a command that has
+        locked everyone out, but an edit counts. Add a user with a new name to one node's `aclfile` or configuration,
+        such as `user rescue on >PASSWORD ~* &* +@all`, and restart that node with a signal. Log in as that user on any
+        member, and repair the others with `ACL SETUSER`. Then run `ACL DELUSER rescue`, and remove the line.''')]
     return '\n'.join(out) + '\n'
 
 
