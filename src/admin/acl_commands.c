@@ -348,8 +348,11 @@ static bool load(struct shard *shard, const struct order *order, struct scatter_
     struct buffer why;
     buffer_init(&why);
     struct acl *as_at_start = NULL;
-    struct acl *loaded =
-        users_read_file(shard, settings_has_user(shard, SLICE("default")), &as_at_start, &why);
+    struct config files;
+    settings_copy_configured(shard, &files);
+    struct acl *loaded = users_read_file(shard, settings_has_user(shard, SLICE("default")),
+                                         settings_are_shared(shard) ? &files : NULL, &as_at_start, &why);
+    config_free(&files);
     if (loaded) settings_load_users(shard, loaded, as_at_start);
     tell(part, &why);
     return loaded != NULL;

@@ -392,16 +392,9 @@ static bool has_replaced_password(const struct shard *shard)
 
 /* Only the hash of the new password is known. If the ACL file has left `default` to `requirepass`, the files
  * would otherwise ask for no password at all. */
-static bool needs_acl_save(const struct shard *shard)
+static bool needs_acl_save(struct shard *shard)
 {
-    const struct acl_user *configured = acl_default(settings_configured_users(shard));
-    struct config files;
-    settings_copy_configured(shard, &files);
-    const bool is_declared = files.requirepass.len
-                                 ? !acl_user_has_password(configured, config_text_slice(&files.requirepass))
-                                 : !acl_user_is_open(configured);
-    config_free(&files);
-    return shard_config(shard)->aclfile.len && !is_declared;
+    return shard_config(shard)->aclfile.len && !users_file_declares_default(shard);
 }
 
 int shard_rewrite_config(struct shard *shard, bool force)

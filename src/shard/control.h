@@ -57,10 +57,11 @@ void users_refresh(struct shard *shard); /* picks up what was published */
 /* Shard 0: CONFIG SET requirepass. False: no memory. */
 bool users_set_password(struct shard *shard, struct slice password);
 /* Shard 0: reads `aclfile`. With `keeps_default`, the current user `default` stands in for the one that
- * `requirepass` would make; `as_at_start` gets the users without that. Both are references. NULL: `why` has
- * the cause, or has failed for lack of memory. */
-struct acl *users_read_file(struct shard *shard, bool keeps_default, struct acl **as_at_start,
-                            struct buffer *why);
+ * `requirepass` would make. Unless `configured` is NULL, `as_at_start` gets the users of a start with that
+ * configuration. Both are references. NULL: `why` has the cause, or has failed for lack of memory. */
+struct acl *users_read_file(struct shard *shard, bool keeps_default, const struct config *configured,
+                            struct acl **as_at_start, struct buffer *why);
+bool users_file_declares_default(struct shard *shard);       /* any shard; false if it cannot be read */
 void users_replace(struct shard *shard, struct acl *read);   /* like users_publish(), for that result */
 uint64_t users_sum_text(struct slice text);                  /* never 0 */
 void users_write(const struct acl *acl, struct buffer *out); /* as the lines of an ACL file */

@@ -62,7 +62,7 @@ static struct acl_user *make_user(const struct settings *settings, const struct 
         return NULL;
     }
     bool keeps_clients = known && (slice_equal(name, SLICE("default")) || !is_reborn(settings, name));
-    if (keeps_clients && !atomic_load(&settings->has_heard)) keeps_clients = !loses_a_login(known, user);
+    if (keeps_clients && !settings->has_heard) keeps_clients = !loses_a_login(known, user);
     if (keeps_clients) user->born = known->born;
     if (is_understood) return user;
     char shown[80] = "";
@@ -74,16 +74,29 @@ static struct acl_user *make_user(const struct settings *settings, const struct 
     return user;
 }
 
-/* Takes the reference to `acl`. NULL: no memory. */
-static struct acl *apply_user(const struct settings *settings, struct acl *acl, struct slice name)
+/* These two take the reference to `acl`. NULL: no memory. */
+static struct acl *replace_user(const struct settings *settings, struct acl *acl, struct slice name,
+                                struct setting setting)
 {
-    const struct setting setting = settings_find(settings, settings_user(name));
     const struct acl_user *known = acl_find(acl, name);
     if (!setting_exists(&setting) && (!known || known == acl_default(acl))) return acl;
     struct acl_user *user = setting_exists(&setting) ? make_user(settings, &setting, name, known) : NULL;
     struct acl *next = user ? acl_with(acl, user) : setting_exists(&setting) ? NULL : acl_without(acl, name);
     if (!next) acl_user_release(user);
     acl_release(acl);
+    return next;
+}
+
+static struct acl *apply_user(const struct settings *settings, struct acl *acl, struct slice name)
+{
+    struct setting setting = settings_find(settings, settings_user(name));
+    struct buffer edited = {0};
+    edits_preview_user(settings, name, &edited);
+    const bool has_memory =
+        !edited.failed && (!buffer_len(&edited) || setting_read(buffer_contents(&edited), &setting));
+    if (!has_memory) acl_release(acl);
+    struct acl *next = has_memory ? replace_user(settings, acl, name, setting) : NULL;
+    buffer_free(&edited);
     return next;
 }
 
@@ -274,7 +287,7 @@ void settings_apply_directives(struct shard *shard, struct settings *settings)
     uint64_t midway = 0;
     /* A peer's entries may come in several messages, and a command's directives must not be parted. */
     settings_heard_peers(shard, settings, &midway);
-    if (!settings->changes && !stops && !midway && atomic_load(&settings->has_heard))
+    if (!settings->changes && !stops && !midway && settings->has_heard)
         settings->changes = collect_changes(settings, shard_config(shard));
     struct directive_changes *changes = settings->changes;
     if (!changes) return;

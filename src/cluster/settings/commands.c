@@ -25,12 +25,10 @@ bool settings_has_user(const struct shard *shard, struct slice name)
 
 void settings_copy_configured(const struct shard *shard, struct config *to)
 {
-    readings_copy_config(settings_of(shard), to);
-}
-
-const struct acl *settings_configured_users(const struct shard *shard)
-{
-    return settings_of(shard)->started_users;
+    if (settings_of(shard))
+        readings_copy_config(settings_of(shard), to);
+    else
+        config_copy(to, shard_config(shard));
 }
 
 void settings_commit(struct shard *shard)
@@ -47,7 +45,8 @@ void settings_note_user(struct shard *shard, const struct acl *before, struct sl
     CHECK(shard_index(shard) == 0);
     if (!settings_are_shared(shard)) return;
     const bool is_current = settings->users_id == settings->entries.last_id;
-    if (!settings_put_user(settings, name, acl_find(before, name), acl_find(shard_node(shard)->acl, name),
+    if (!edits_release_user(settings, name) ||
+        !settings_put_user(settings, name, acl_find(before, name), acl_find(shard_node(shard)->acl, name),
                            now_ms_of(shard)))
         warn_of_memory(settings);
     if (is_current) settings->users_id = settings->entries.last_id;
@@ -94,15 +93,19 @@ void settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as
     struct settings *settings = settings_of(shard);
     if (!settings_are_shared(shard)) {
         users_replace(shard, loaded);
-        acl_release(as_at_start);
         return;
     }
     const int64_t now_ms = now_ms_of(shard);
     readings_take_written(settings, now_ms);
     const bool is_replaced = edits_is_replaced_file(settings, as_at_start->text_sum, now_ms);
-    bool has_memory = readings_note_users(settings, as_at_start, shard_config(shard),
+    struct config files;
+    readings_copy_config(settings, &files);
+    bool has_memory = readings_note_users(settings, as_at_start, &files,
                                           is_replaced ? READ_WITHOUT_EDITS : READ_BY_LOAD, now_ms) &&
-                      edits_decide(shard, settings) && settings_apply_users(shard, settings);
+                      edits_decide(shard, settings);
+    config_free(&files);
+    if (settings->withholds_users) settings->users_id = 0;
+    has_memory &= settings_apply_users(shard, settings);
     const struct setting newest = settings_find(settings, settings_nameless(SETTINGS_ACL_FILE));
     const bool is_newest = !newest.life || slice_equal(newest.value, (struct slice){(char *)&loaded->text_sum,
                                                                                     sizeof loaded->text_sum});
@@ -112,6 +115,10 @@ void settings_load_users(struct shard *shard, struct acl *loaded, struct acl *as
             settings, CONFIG_LOG_WARNING,
             "ACL LOAD changes nothing, because the cluster has replaced this version of the ACL file. "
             "To load it all the same, change the file, for example by a comment");
+    if (is_replaced && is_newest)
+        settings_say(
+            settings, CONFIG_LOG_NOTICE,
+            "ACL LOAD changes nothing, because another member has loaded this version of the ACL file");
     if (is_replaced)
         acl_release(loaded);
     else

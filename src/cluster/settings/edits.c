@@ -11,6 +11,7 @@ static struct edit make_edit(const struct settings *settings, struct settings_it
 {
     struct edit edit = {.was = settings_value(reading->was),
                         .now = settings_value(reading->now),
+                        .was_text = reading->was,
                         .since_ms = reading->since_ms,
                         .read_ms = reading->edited_ms,
                         .node = settings->node,
@@ -52,11 +53,12 @@ static bool propose(struct settings *settings, struct settings_item item, const 
 
 /* A directive that no command has shared stays each node's own, so an edit of it changes no other node. But
  * a limit without its policy could evict keys that the edit was meant to keep. */
-static bool travels(const struct settings *settings, struct settings_item item)
+static bool travels(const struct settings *settings, struct settings_item item, const struct edit *edit)
 {
-    return item.kind == SETTINGS_ACL_FILE || settings_find_directive(settings, item.name).life ||
-           (slice_equal(item.name, SLICE("maxmemory-policy")) &&
-            settings_find_directive(settings, SLICE("maxmemory")).life);
+    if (item.kind == SETTINGS_ACL_FILE || settings_find_directive(settings, item.name).life) return true;
+    const struct setting limit = settings_find_directive(settings, SLICE("maxmemory"));
+    return slice_equal(item.name, SLICE("maxmemory-policy")) && limit.life &&
+           limit.changed_ms <= edit->read_ms;
 }
 
 static enum outcome decide_value(struct settings *settings, struct settings_item item,
@@ -69,11 +71,11 @@ static enum outcome decide_value(struct settings *settings, struct settings_item
     const bool is_in_force = entry.life && slice_equal(entry.value, edit->now.value);
     if (!edit_is_news(edit, &history, edit->now.value, is_in_force))
         return entry.life && !is_in_force ? EDIT_IS_IGNORED : EDIT_HOLDS;
-    const uint64_t at_ms = travels(settings, item) ? edit_choose_time_ms(edit, &entry, &history) : 0;
+    const uint64_t at_ms = travels(settings, item, edit) ? edit_choose_time_ms(edit, &entry, &history) : 0;
     /* The history also gets a value that stays here, for the node that reads the same edit much later. */
-    const struct setting none = {.value = SLICE(""), .credentials = SLICE("")};
-    const struct setting *before = !at_ms ? &none : entry.life ? &entry : &edit->was;
-    if (!propose(settings, item, edit, before, &edit->now)) return EDIT_LACKS_MEMORY;
+    if (!settings_note_proposal(settings, item, edit->now.value, edit->read_ms) ||
+        (at_ms && !propose(settings, item, edit, entry.life ? &entry : &edit->was, &edit->now)))
+        return EDIT_LACKS_MEMORY;
     if (at_ms && !settings_put_value(settings, item, edit->now.value, at_ms)) return EDIT_LACKS_MEMORY;
     if (at_ms && !is_in_force) report(settings, item, EDIT_HOLDS);
     return EDIT_HOLDS;
@@ -88,7 +90,9 @@ bool edits_is_replaced_file(const struct settings *settings, uint64_t text_sum, 
     uint64_t times_ms[FACT_KINDS];
     struct reading last;
     if (reading_find(settings, item, &last) && !slice_equal(last.now, sum)) {
-        struct edit edit = {.since_ms = last.read_ms, .read_ms = settings_next_ms(settings, item, now_ms)};
+        struct edit edit = {.was_text = last.now,
+                            .since_ms = last.read_ms,
+                            .read_ms = settings_next_ms(settings, item, now_ms)};
         if (edit.read_ms <= edit.since_ms) edit.read_ms = edit.since_ms + 1;
         return !edit_is_news(&edit, &history, sum, is_in_force);
     }
@@ -171,7 +175,8 @@ static bool are_equal(const struct setting *a, const struct setting *b)
            slice_equal(a->credentials, b->credentials);
 }
 
-static enum outcome decide_user(struct settings *settings, struct settings_item item, const struct edit *edit)
+static enum outcome decide_user(struct settings *settings, struct settings_item item, const struct edit *edit,
+                                struct slice now_text)
 {
     const struct setting found = settings_find(settings, item);
     const struct setting entry = found.life ? found : edit->was;
@@ -186,30 +191,84 @@ static enum outcome decide_user(struct settings *settings, struct settings_item 
     }
     next.changed_ms = entry.changed_ms;
     const bool is_only_time = !bytes.failed && are_equal(&entry, &next);
-    bytes.failed = bytes.failed || !propose(settings, item, edit, &entry, &next);
+    bytes.failed = bytes.failed || !propose(settings, item, edit, &entry, &next) ||
+                   !settings_note_proposal(settings, item, now_text, edit->read_ms);
     if (!settings_put(settings, item, &bytes)) return EDIT_LACKS_MEMORY;
     if (!is_only_time) report(settings, item, EDIT_HOLDS);
     return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
 }
 
-/* ---- all edits ---- */
-
-/* `shard` is NULL before the node exists. */
-static enum outcome decide(struct shard *shard, struct settings *settings, struct settings_item item,
-                           const struct edit *edit)
+static bool find_withheld(const struct settings *settings, struct slice name, struct reading *reading)
 {
-    const bool is_always_shared = item.kind == SETTINGS_DIRECTIVE && settings_is_always_shared(item.name);
-    /* A directive is needed at once, as on Redis. The others can wait until the node has heard its peers, and
-     * a password that it revoked too early would stay revoked. */
-    if (item.kind == SETTINGS_DIRECTIVE && !is_always_shared) return decide_value(settings, item, edit);
-    if (!shard) return EDIT_WAITS;
-    if (is_always_shared) return decide_cluster_value(shard, settings, item, edit);
-    return item.kind == SETTINGS_USER ? decide_user(settings, item, edit)
-                                      : decide_value(settings, item, edit);
+    return settings->withholds_users && reading_find(settings, settings_user(name), reading) &&
+           (reading->flags & (READING_IS_EDIT | READING_IS_DECIDED)) == READING_IS_EDIT;
 }
 
-static bool decide_all(struct shard *shard, struct settings *settings, bool is_final)
+/* The edit may be outdated, and a password that it revoked would stay revoked. So it holds only on this node
+ * for now, on top of an entry. */
+static enum outcome withhold(struct settings *settings, struct settings_item item,
+                             const struct reading *reading)
 {
+    struct buffer was = {0};
+    settings->withholds_users = true;
+    if (settings_find(settings, item).life) return EDIT_WAITS;
+    buffer_append(&was, reading->was.ptr, reading->was.len);
+    return settings_put(settings, item, &was) ? EDIT_WAITS : EDIT_LACKS_MEMORY;
+}
+
+void edits_preview_user(const struct settings *settings, struct slice name, struct buffer *out)
+{
+    struct reading reading;
+    if (!find_withheld(settings, name, &reading)) return;
+    const struct edit edit = make_edit(settings, settings_user(name), &reading, false);
+    const struct setting entry = settings_find(settings, settings_user(name));
+    const struct setting history = settings_find_history(settings, settings_user(name));
+    edit_apply_to_user(&edit, &entry, &history, out);
+}
+
+bool edits_release_user(struct settings *settings, struct slice name)
+{
+    struct reading reading;
+    if (!find_withheld(settings, name, &reading)) return true;
+    const struct edit edit = make_edit(settings, settings_user(name), &reading, false);
+    reading.flags |= READING_IS_DECIDED;
+    return decide_user(settings, settings_user(name), &edit, reading.now) != EDIT_LACKS_MEMORY &&
+           reading_put(settings, settings_user(name), &reading);
+}
+
+/* ---- all edits ---- */
+
+enum contact {
+    CONTACT_BEFORE_START, /* the node does not exist yet */
+    CONTACT_NONE,
+    CONTACT_SOME, /* or there is no other member */
+    CONTACT_ALL,
+};
+
+/* A directive is needed at once, as on Redis. The others wait at least until the start is over. */
+static enum outcome decide(struct shard *shard, struct settings *settings, struct settings_item item,
+                           struct reading *reading, enum contact contact)
+{
+    const struct edit edit = make_edit(settings, item, reading, contact == CONTACT_ALL);
+    const bool is_always_shared = item.kind == SETTINGS_DIRECTIVE && settings_is_always_shared(item.name);
+    if (item.kind == SETTINGS_DIRECTIVE && !is_always_shared) return decide_value(settings, item, &edit);
+    if (contact == CONTACT_BEFORE_START) return EDIT_WAITS;
+    if (is_always_shared) return decide_cluster_value(shard, settings, item, &edit);
+    if (item.kind != SETTINGS_USER) return decide_value(settings, item, &edit);
+    const bool may_revoke = reading->was.len || settings_find(settings, item).life;
+    if (contact == CONTACT_NONE && may_revoke && !(reading->flags & READING_IS_DECIDED))
+        return withhold(settings, item, reading);
+    reading->flags |= READING_IS_DECIDED;
+    return decide_user(settings, item, &edit, reading->now);
+}
+
+static bool decide_all(struct shard *shard, struct settings *settings, enum contact contact)
+{
+    const bool is_final = contact == CONTACT_ALL;
+    if (settings->withholds_users && contact > CONTACT_NONE) {
+        settings->withholds_users = false;
+        settings->users_id = 0; /* an edit that is ignored changes no entry */
+    }
     bool has_edits = false;
     bool has_memory = true;
     settings->has_waiting_edits = false;
@@ -217,11 +276,9 @@ static bool decide_all(struct shard *shard, struct settings *settings, bool is_f
     for (size_t i = 0; settings->has_edits && i < settings->readings.live.count; i++) {
         const struct settings_item item = settings_item_of(settings->readings.live.entries[i]);
         struct reading reading;
-        reading_find(settings, item, &reading);
-        if (!(reading.flags & READING_IS_EDIT)) continue;
-        const struct edit edit = make_edit(settings, item, &reading, is_final);
-        const enum outcome outcome = decide(shard, settings, item, &edit);
+        if (!reading_find(settings, item, &reading) || !(reading.flags & READING_IS_EDIT)) continue;
         const unsigned flags = reading.flags;
+        const enum outcome outcome = decide(shard, settings, item, &reading, contact);
         if (outcome == EDIT_IS_IGNORED && !(flags & READING_IS_REPORTED)) report(settings, item, outcome);
         if (outcome == EDIT_IS_IGNORED) reading.flags |= READING_IS_REPORTED;
         if (is_final && outcome < EDIT_WAITS) reading.flags &= ~(unsigned)READING_IS_EDIT;
@@ -238,24 +295,32 @@ static bool decide_all(struct shard *shard, struct settings *settings, bool is_f
 
 bool edits_decide_directives(struct settings *settings)
 {
-    return decide_all(NULL, settings, false);
+    return decide_all(NULL, settings, CONTACT_BEFORE_START);
 }
 
-static bool has_heard_all(const struct shard *shard, const struct settings *settings)
+static enum contact find_contact(const struct shard *shard, const struct settings *settings)
 {
-    uint64_t midway = 0;
     const struct cluster *cluster = shard_node(shard)->cluster;
+    uint64_t midway = 0;
+    uint64_t others = 0;
     const uint64_t heard = settings_heard_peers(shard, settings, &midway);
-    for (unsigned node = 1; node < ORIGIN_NODES; node++)
-        if (node != settings->node && cluster_has_member(cluster, node) && !(heard & node_id_bit(node)))
-            return false;
-    /* Until then it may not know all members: without persistence it has not stored them. */
-    return heard && peers_state(shard)->has_served;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        /* Without persistence it has stored no members, but their readings. */
+        const struct settings_item readings = {SETTINGS_READINGS, {&(char){(char)node}, 1}};
+        const bool is_recalled =
+            !heard && !atomic_load(&cluster->is_stored) && settings_table_find(&settings->entries, readings);
+        if (node != settings->node && (cluster_has_member(cluster, node) || is_recalled))
+            others |= node_id_bit(node);
+    }
+    if (!heard) return others ? CONTACT_NONE : CONTACT_SOME;
+    /* Before it serves it may not know all members. */
+    if (!(others & ~heard)) return peers_state(shard)->has_served ? CONTACT_ALL : CONTACT_SOME;
+    return settings->has_heard_running_peer ? CONTACT_SOME : CONTACT_NONE;
 }
 
 bool edits_decide(struct shard *shard, struct settings *settings)
 {
-    return decide_all(shard, settings, has_heard_all(shard, settings));
+    return decide_all(shard, settings, find_contact(shard, settings));
 }
 
 void edits_step(struct shard *shard, struct settings *settings, bool is_tick)
@@ -263,8 +328,8 @@ void edits_step(struct shard *shard, struct settings *settings, bool is_tick)
     uint64_t midway = 0;
     if (LIKELY(!settings->has_edits || (!is_tick && !settings->has_new_peer))) return;
     settings_heard_peers(shard, settings, &midway);
-    if (midway || !atomic_load(&settings->has_heard)) return;
+    if (midway || !settings->has_heard) return;
     if (settings->has_waiting_edits || settings->decided_id != settings->entries.last_id ||
-        has_heard_all(shard, settings))
+        find_contact(shard, settings) == CONTACT_ALL)
         edits_decide(shard, settings);
 }

@@ -117,6 +117,6 @@ void history_note_change(struct buffer *history, const struct setting *before, c
         if (is_valid != setting_count_is_live(walk.counts[0]))
             history_note(history, is_valid ? begun : FACT_ENDED, walk.name, at_ms);
     }
-    if (setting_exists(before) && !setting_exists(after))
-        history_note(history, FACT_ENDED, HISTORY_EXISTENCE, at_ms);
+    if (setting_exists(before) != setting_exists(after))
+        history_note(history, setting_exists(after) ? begun : FACT_ENDED, HISTORY_EXISTENCE, at_ms);
 }

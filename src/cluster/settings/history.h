@@ -13,7 +13,7 @@
 #include "cluster/settings/entry.h"
 
 #define HISTORY_FACTS_MAX 128
-#define HISTORY_EXISTENCE SLICE("(the user)") /* ends with a deletion */
+#define HISTORY_EXISTENCE SLICE("(the user)") /* begins with a creation, and ends with a deletion */
 
 enum history_fact {
     FACT_ENDED,    /* it was replaced or revoked */

@@ -64,7 +64,8 @@ struct settings {
     uint32_t served_links; /* transit_sources.new_links */
     bool has_unsent;
     /* start.c */
-    _Atomic bool has_heard; /* from its peers, or it has given up */
+    bool has_heard;        /* from its peers, or it has given up */
+    _Atomic bool is_ready; /* and what it has heard is in force */
     bool has_heard_running_peer, has_decided_users;
     int64_t started_ms; /* wall clock */
     int64_t loaded_us;  /* monotonic; 0: not yet */
@@ -76,7 +77,7 @@ struct settings {
     uint64_t taken_rewrites;
     uint64_t last_users_ms; /* when the users were read before this start, or else this start */
     /* edits.c */
-    bool has_edits, has_waiting_edits;
+    bool has_edits, has_waiting_edits, withholds_users;
     bool has_new_peer; /* has sent all its entries in this iteration */
     uint64_t decided_id;
     /* apply.c. The entries up to these ids are in force. */
@@ -167,6 +168,8 @@ bool settings_put_acl_file(struct settings *settings, uint64_t text_sum, int64_t
 /* history_note_change(), for the item's history. */
 bool settings_note_change(struct settings *settings, struct settings_item item, const struct setting *before,
                           const struct setting *after, unsigned begun, uint64_t at_ms);
+bool settings_note_proposal(struct settings *settings, struct settings_item item, struct slice text,
+                            uint64_t at_ms);
 bool settings_join(struct settings *settings, const struct script_source *theirs); /* also false: malformed */
 
 /* ---- readings.c. False: no memory ---- */
@@ -178,6 +181,7 @@ enum reading_flag {
     READING_IS_EDIT = 1 << 3,          /* that is not final yet */
     READING_IGNORES_CHANNELS = 1 << 4,
     READING_IS_REPORTED = 1 << 5,
+    READING_IS_DECIDED = 1 << 6, /* a user's edit, at least once: it is in the entry */
 };
 
 /* What this node's files say of an item. For a user the values are entries, and empty if it is absent. */
@@ -213,6 +217,9 @@ void readings_copy_config(struct settings *settings, struct config *to); /* any 
 bool edits_decide_directives(struct settings *settings); /* before the node exists */
 bool edits_decide(struct shard *shard, struct settings *settings);
 void edits_step(struct shard *shard, struct settings *settings, bool is_tick); /* decides if there is news */
+/* Appends the user's entry as an edit leaves it that this node keeps to itself. Nothing if there is none. */
+void edits_preview_user(const struct settings *settings, struct slice name, struct buffer *out);
+bool edits_release_user(struct settings *settings, struct slice name); /* such an edit, before a command */
 /* Has the cluster replaced the ACL file with this text? Call it before the reading is noted. */
 bool edits_is_replaced_file(const struct settings *settings, uint64_t text_sum, int64_t now_ms);
 /* The value in force of the factor or the patterns, as CONFIG GET shows it. */
@@ -230,6 +237,7 @@ void settings_apply_directives(struct shard *shard, struct settings *settings); 
 /* Node IDs: the linked peers that have sent all their entries; and those that are in the middle of that. */
 uint64_t settings_heard_peers(const struct shard *shard, const struct settings *settings, uint64_t *midway);
 void settings_advance_start(struct shard *shard, struct settings *settings);
+void settings_end_start(struct shard *shard, struct settings *settings); /* if the directives are in force */
 bool settings_delays(const struct shard *shard, const struct session *session, const struct command *command);
 
 /* ---- file.c ---- */

@@ -75,6 +75,8 @@ bool readings_recall(struct settings *settings)
         settings_find(settings, (struct settings_item){SETTINGS_READINGS, {&node, 1}});
     struct reading reading;
     if (!entry.life) return true;
+    script_sources_free(&settings->readings);
+    settings->readings = (struct script_sources){0};
     for (struct reader reader = reader_of(entry.value); reader_has_more(&reader);) {
         const struct script_source record = {.name = read_string(&reader)};
         if (!decode(read_string(&reader), &reading) || !record.name.len) break;
@@ -97,7 +99,7 @@ bool readings_share(struct settings *settings)
     for (size_t i = 0; i < settings->readings.live.count; i++) {
         const struct script_source *record = settings->readings.live.entries[i];
         const struct settings_item item = settings_item_of(record);
-        struct reading reading;
+        struct reading reading = {0};
         reading_find(settings, item, &reading);
         const bool is_other_user = item.kind == SETTINGS_USER && item.name.len && !reading.now.len;
         if (is_other_user && !(reading.flags & READING_IS_EDIT)) continue;
@@ -129,7 +131,16 @@ static bool note(struct settings *settings, struct settings_item item, struct re
         last.read_ms = next.read_ms;
         last.now = next.now;
         next = last;
-    } else if (is_known && !is_same && may_be_edit) {
+        return reading_put(settings, item, &next);
+    }
+    /* A user's edit that has not reached the entry yet becomes part of this one. */
+    const bool is_undecided =
+        item.kind == SETTINGS_USER && last.flags & READING_IS_EDIT && !(last.flags & READING_IS_DECIDED);
+    if (is_undecided) {
+        last.now = last.was;
+        last.read_ms = last.since_ms;
+    }
+    if (is_known && may_be_edit && (is_undecided ? !slice_equal(last.now, next.now) : !is_same)) {
         const bool ignores_channels = (last.flags ^ next.flags) & READING_HAS_ALL_CHANNELS;
         next.flags |= READING_IS_EDIT | (ignores_channels ? READING_IGNORES_CHANNELS : 0);
         next.since_ms = last.read_ms;
@@ -304,6 +315,7 @@ void settings_note_rewrite(struct shard *shard, const struct config *written)
             config_update_add(&update, config_slice(name));
         config_text_free(&value);
     }
+    if (is_from_file(written, "requirepass")) config_update_add(&update, SLICE("requirepass"));
     config_follow(&files->config, &update);
     if (!written->aclfile.len) set_written_users(shard, settings, 0);
     io_mutex_unlock(&files->lock);

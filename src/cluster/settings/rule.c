@@ -13,13 +13,26 @@ static bool is_given_by_others(const struct edit *edit, const uint64_t times_ms[
     return times_ms[FACT_GIVEN] > edit->since_ms;
 }
 
+/* A node that starts with the same edit before it has heard of this node's ends the old value a second
+ * time. */
+static bool has_ended_since(const struct edit *edit, const struct setting *history, uint64_t ended_ms)
+{
+    uint64_t times_ms[FACT_KINDS];
+    if (ended_ms <= edit->since_ms) return false;
+    history_find(history, edit->was_text, times_ms);
+    for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
+        if (times_ms[fact] == ended_ms) return false;
+    return true;
+}
+
 bool edit_is_news(const struct edit *edit, const struct setting *history, struct slice text, bool is_in_force)
 {
     uint64_t times_ms[FACT_KINDS];
     CHECK(edit->node < ORIGIN_NODES && edit->since_ms < edit->read_ms);
     if (MUTANT(outdated_file_counts)) return true;
     history_find(history, text, times_ms);
-    if (times_ms[FACT_ENDED] > edit->since_ms || is_given_by_others(edit, times_ms)) return false;
+    if (has_ended_since(edit, history, times_ms[FACT_ENDED]) || is_given_by_others(edit, times_ms))
+        return false;
     return !is_in_force || times_ms[FACT_PROPOSED + edit->node] == edit->read_ms;
 }
 
@@ -102,12 +115,14 @@ static void judge_added_passwords(struct user_edit *user, const struct setting *
 static bool revokes(const struct user_edit *user, struct slice credential, uint64_t count)
 {
     const struct edit *edit = user->edit;
+    if (is_added_later(user, credential)) return false;
     if (!is_switch(credential)) {
-        if (user->has_new_password) return !is_added_later(user, credential);
+        if (user->has_new_password) return true;
         /* The first would leave the user without a password. The second is the middle of a rotation. */
         if (user->has_outdated_password || edit->is_requirepass) return false;
     }
-    return setting_count(&edit->was, credential) && find_ended_ms(user, credential, count) <= edit->since_ms;
+    return setting_count(&edit->was, credential) &&
+           !has_ended_since(edit, user->history, find_ended_ms(user, credential, count));
 }
 
 static bool is_valid_afterwards(const struct user_edit *user, const struct credential_walk *walk)
@@ -119,7 +134,7 @@ static bool is_valid_afterwards(const struct user_edit *user, const struct crede
     return is_added(user->edit, walk) && is_new_credential(user, walk->name, walk->counts[0]); /* E4 */
 }
 
-/* False: a credential that the edit adds is not valid. */
+/* False: a credential that the edit adds is not valid, or one that it removes is. */
 static bool write_credentials(const struct user_edit *user, const struct setting *entry, struct buffer *out)
 {
     bool has_all = true;
@@ -127,7 +142,8 @@ static bool write_credentials(const struct user_edit *user, const struct setting
         const bool is_valid = is_valid_afterwards(user, &walk);
         const uint64_t count = walk.counts[0] + (is_valid != setting_count_is_live(walk.counts[0])); /* E1 */
         if (count) setting_write_credential(out, walk.name, count);
-        has_all &= is_valid || !is_added(user->edit, &walk);
+        const bool is_removed = !walk.counts[1] && setting_count(&user->edit->was, walk.name);
+        has_all &= is_valid ? !is_removed || user->edit->is_requirepass : !is_added(user->edit, &walk);
     }
     return has_all;
 }
@@ -189,8 +205,10 @@ bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, co
 {
     struct user_edit user = {.edit = edit, .history = history, .creates = !setting_exists(entry)};
     const uint64_t deleted_ms = find_ended_ms(&user, HISTORY_EXISTENCE, entry->life);
+    const bool is_deleted_since = has_ended_since(edit, history, deleted_ms);
     if (!setting_exists(&edit->now)) {
-        const bool deletes = setting_exists(entry) && deleted_ms <= edit->since_ms;
+        const bool deletes =
+            setting_exists(entry) && !is_deleted_since && !is_added_later(&user, HISTORY_EXISTENCE);
         if (deletes) setting_write_head(out, entry->life + 1, 0, SLICE("")); /* E1 */
         return deletes || !setting_exists(entry);
     }
@@ -198,7 +216,7 @@ bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, co
     if (user.creates && entry->life) {
         /* That is how CONFIG REWRITE hides the user of an included file. */
         if (!edit->now.credentials.len) return true;
-        const bool is_new_line = !setting_exists(&edit->was) && deleted_ms <= edit->since_ms;
+        const bool is_new_line = !setting_exists(&edit->was) && !is_deleted_since;
         if (deleted_ms > edit->read_ms || (!is_new_line && !user.has_new_password)) return false;
     }
     const bool has_rules = write_rules(&user, entry, out);

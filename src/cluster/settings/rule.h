@@ -17,6 +17,8 @@
  *  E3 Of two edits that are not final, only the later one writes its value again.
  *  E4 A password that the edit has not added never becomes valid by it.
  *
+ * A revocation cannot lose in that way, so edits.c keeps a user's edit on its node while that hears no peer.
+ *
  * Pure. Tests: test/unit/cluster/settings_rule_test.c. */
 #ifndef WEFT_CLUSTER_SETTINGS_RULE_H
 #define WEFT_CLUSTER_SETTINGS_RULE_H
@@ -25,6 +27,7 @@
 
 struct edit {
     struct setting was, now;
+    struct slice was_text; /* all of `was`: edits note what they lead to as FACT_PROPOSED */
     uint64_t since_ms, read_ms;
     unsigned node;
     bool is_final;

@@ -38,7 +38,7 @@ static void read_message(void *context, const struct transit_batch *batch, struc
 static bool send_state(struct shard *shard, const struct settings *settings, unsigned node,
                        struct settings_peer *peer)
 {
-    const bool has_heard = atomic_load(&settings->has_heard);
+    const bool has_heard = settings->has_heard;
     if (has_heard ? peer->sent_summary == settings->summary_version : peer->knows_of_start) return true;
     struct buffer message = {0};
     const size_t begun = link_message_begin(&message, LINK_SETTINGS);
@@ -79,16 +79,26 @@ static void send_all(struct shard *shard, struct settings *settings)
 static void start(struct shard *shard)
 {
     const struct settings *settings = settings_of(shard);
-    const bool delays = settings && settings->is_shared && !atomic_load(&settings->has_heard);
+    const bool delays = settings && settings->is_shared && !atomic_load(&settings->is_ready);
     *(bool *)service_state(shard, &settings_service) = delays;
     service_set_active(shard, &settings_service, delays || (settings && shard_index(shard) == 0));
     service_set_gate(shard, &settings_service, delays);
 }
 
+static bool is_gate_closed(const struct shard *shard)
+{
+    return *(const bool *)service_state(shard, &settings_service);
+}
+
+static bool may_evict(const struct shard *shard, const struct partition *partition)
+{
+    return !is_gate_closed(shard);
+}
+
 static void open_gate_if_due(struct shard *shard, const struct settings *settings)
 {
     bool *is_closed = service_state(shard, &settings_service);
-    if (LIKELY(!*is_closed) || !atomic_load(&settings->has_heard)) return;
+    if (LIKELY(!*is_closed) || !atomic_load(&settings->is_ready)) return;
     *is_closed = false;
     users_refresh(shard); /* first: it closes the clients whose logins have been revoked */
     service_set_gate(shard, &settings_service, false);
@@ -111,7 +121,7 @@ static void before_commands(struct shard *shard)
         transit_read_mail(transit, &transit->settings, read_message, settings);
         edits_step(shard, settings, false);
         if (settings_apply_users(shard, settings)) settings->has_new_peer = false;
-        if (UNLIKELY(!atomic_load(&settings->has_heard))) settings_advance_start(shard, settings);
+        if (UNLIKELY(!settings->has_heard)) settings_advance_start(shard, settings);
     }
     open_gate_if_due(shard, settings);
 }
@@ -122,6 +132,8 @@ static void before_replies(struct shard *shard)
     if (shard_index(shard) != 0) return;
     if (UNLIKELY(settings->changes || settings->has_new_directives))
         settings_apply_directives(shard, settings);
+    if (UNLIKELY(!atomic_load_explicit(&settings->is_ready, memory_order_relaxed)))
+        settings_end_start(shard, settings);
     send_all(shard, settings);
 }
 
@@ -148,10 +160,11 @@ static void end(struct shard *shard)
 static int64_t due_us(const struct shard *shard)
 {
     const struct settings *settings = settings_of(shard);
+    if (is_gate_closed(shard) && atomic_load(&settings->is_ready)) return SERVICE_AT_ONCE;
     if (shard_index(shard) != 0) return INT64_MAX;
     const bool has_users = settings->is_shared && settings->users_id != settings->entries.last_id;
     if (settings->has_unsent || settings->changes || has_users) return shard_monotonic_us(shard) + RETRY_US;
-    const bool polls = !atomic_load(&settings->has_heard) || settings->has_new_directives;
+    const bool polls = !settings->has_heard || settings->has_new_directives;
     return polls ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;
 }
 
@@ -170,5 +183,6 @@ const struct service settings_service = {
     .before_replies = before_replies,
     .tick = tick,
     .end = end,
+    .may_evict = may_evict,
     .delays = settings_delays,
 };

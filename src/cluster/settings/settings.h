@@ -43,10 +43,8 @@ void settings_close(struct settings *settings); /* may be NULL */
 bool settings_are_shared(const struct shard *shard); /* any shard */
 /* Has the user been changed on some member? Then this node's files may be outdated. */
 bool settings_has_user(const struct shard *shard, struct slice name);
-/* These two are for any shard of a node that shares its settings. The first is like config_copy(), for what
- * the node's files say. */
+/* Like config_copy(), for what the node's files say. Any shard. */
 void settings_copy_configured(const struct shard *shard, struct config *to);
-const struct acl *settings_configured_users(const struct shard *shard); /* as of the start */
 
 /* ---- clients' commands. These do nothing on a node that has nothing to share ---- */
 

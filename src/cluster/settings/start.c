@@ -7,7 +7,8 @@
  *
  * Until then a client may log in and ask how the start goes, so that it finds a loading server as on Redis.
  * All its other commands wait, unless they get -LOADING. If its user has lost a password meanwhile, it is
- * closed before any of them runs (apply.c). */
+ * closed before any of them runs (apply.c). The node evicts nothing either, as its maxmemory may be
+ * outdated. */
 #include "cluster/settings/internal.h"
 
 #include <stdio.h>
@@ -179,9 +180,15 @@ void settings_advance_start(struct shard *shard, struct settings *settings)
     if (!edits_decide(shard, settings)) return;
     settings->has_decided_users = settings->has_new_peer = true;
     if (!settings_apply_users(shard, settings)) return;
-    atomic_store(&settings->has_heard, true);
+    settings->has_heard = true;
     drift_step(shard, settings);
     settings->has_unsent = true;
+}
+
+void settings_end_start(struct shard *shard, struct settings *settings)
+{
+    if (!settings->has_heard || settings->changes || settings->has_new_directives) return;
+    atomic_store(&settings->is_ready, true);
     if (settings->is_shared)
         node_knock(shard_node(shard), UINT64_MAX >> (64 - atomic_load(&shard_node(shard)->shard_count)));
 }

@@ -156,16 +156,30 @@ bool settings_put_value(struct settings *settings, struct settings_item item, st
     return settings_put(settings, item, &bytes);
 }
 
-bool settings_note_change(struct settings *settings, struct settings_item item, const struct setting *before,
-                          const struct setting *after, unsigned begun, uint64_t at_ms)
+static struct buffer copy_history(const struct settings *settings, struct settings_item item)
 {
     const struct script_source *old = settings_table_find(&settings->entries, history_of(item));
     struct buffer history = {0};
     if (old) buffer_append(&history, old->code.ptr, old->code.len);
+    return history;
+}
+
+bool settings_note_change(struct settings *settings, struct settings_item item, const struct setting *before,
+                          const struct setting *after, unsigned begun, uint64_t at_ms)
+{
+    struct buffer history = copy_history(settings, item);
     history_note_change(&history, before, after, begun, at_ms);
     if (history.failed || buffer_len(&history)) return settings_put(settings, history_of(item), &history);
     buffer_free(&history);
     return true;
+}
+
+bool settings_note_proposal(struct settings *settings, struct settings_item item, struct slice text,
+                            uint64_t at_ms)
+{
+    struct buffer history = copy_history(settings, item);
+    history_note(&history, FACT_PROPOSED + settings->node, text, at_ms);
+    return settings_put(settings, history_of(item), &history);
 }
 
 bool settings_put_user(struct settings *settings, struct slice name, const struct acl_user *before,

@@ -404,10 +404,11 @@ static void audit_default(const struct shard *shard, const struct acl *acl, bool
 }
 
 /* The user `default` for a text that does not declare it. NULL: no memory. */
-static struct acl_user *make_default(const struct shard *shard, bool keeps_default)
+static struct acl_user *make_default(const struct shard *shard, const struct config *config,
+                                     bool keeps_default)
 {
-    struct acl *acl = keeps_default ? acl_retain(shard->node->acl)
-                                    : acl_create(config_text_slice(&shard->config.requirepass));
+    struct acl *acl =
+        keeps_default ? acl_retain(shard->node->acl) : acl_create(config_text_slice(&config->requirepass));
     struct acl_user *user = acl ? acl_user_copy(acl_default(acl)) : NULL;
     acl_release(acl);
     return user;
@@ -418,20 +419,22 @@ uint64_t users_sum_text(struct slice text)
     return crc32c(1, text.ptr, text.len) | ((uint64_t)text.len + 1) << 32;
 }
 
+/* `as_at_start`: NULL, or the configuration to go by. It then warns of nothing. */
 static struct acl *read_text(struct shard *shard, struct slice text, const char *name, bool keeps_default,
-                             bool audits, struct buffer *why)
+                             const struct config *as_at_start, struct buffer *why)
 {
-    struct acl_user *otherwise = make_default(shard, keeps_default);
+    const struct config *config = as_at_start ? as_at_start : &shard->config;
+    struct acl_user *otherwise = make_default(shard, config, keeps_default);
     struct acl *acl = otherwise ? acl_file_read(text, name, all_channels(shard), otherwise, why) : NULL;
     bool is_declared = acl && acl_default(acl) != otherwise;
-    if (is_declared && requirepass_wins(&shard->config, acl) &&
+    if (is_declared && requirepass_wins(config, acl) &&
         !acl_user_copy_passwords(acl_default(acl), otherwise)) {
         acl_release(acl);
         acl = NULL;
     }
     acl_user_release(otherwise);
     if (!acl) return NULL;
-    if (audits && (is_declared || !keeps_default)) audit_default(shard, acl, is_declared);
+    if (!as_at_start && (is_declared || !keeps_default)) audit_default(shard, acl, is_declared);
     acl->text_sum = users_sum_text(text);
     return acl;
 }
@@ -442,8 +445,26 @@ void users_replace(struct shard *shard, struct acl *read)
     users_publish(shard, read);
 }
 
-struct acl *users_read_file(struct shard *shard, bool keeps_default, struct acl **as_at_start,
-                            struct buffer *why)
+bool users_file_declares_default(struct shard *shard)
+{
+    const char *name = shard->config.aclfile.ptr;
+    struct buffer why = {0};
+    size_t len;
+    int error;
+    char *text = io_file_load(shard->io, name, FILE_MAX, &len, &error);
+    struct acl_user *otherwise = text ? make_default(shard, &shard->config, false) : NULL;
+    struct acl *acl =
+        otherwise ? acl_file_read((struct slice){text, len}, name, false, otherwise, &why) : NULL;
+    const bool is_declared = acl && acl_default(acl) != otherwise;
+    acl_release(acl);
+    acl_user_release(otherwise);
+    buffer_free(&why);
+    free(text);
+    return is_declared;
+}
+
+struct acl *users_read_file(struct shard *shard, bool keeps_default, const struct config *configured,
+                            struct acl **as_at_start, struct buffer *why)
 {
     const char *name = shard->config.aclfile.ptr;
     size_t len;
@@ -457,10 +478,9 @@ struct acl *users_read_file(struct shard *shard, bool keeps_default, struct acl 
         buffer_append(why, reason, strlen(reason));
         return NULL;
     }
-    struct acl *acl = read_text(shard, (struct slice){text, len}, name, keeps_default, true, why);
-    if (acl && as_at_start) {
-        *as_at_start = keeps_default ? read_text(shard, (struct slice){text, len}, name, false, false, why)
-                                     : acl_retain(acl);
+    struct acl *acl = read_text(shard, (struct slice){text, len}, name, keeps_default, NULL, why);
+    if (acl && configured) {
+        *as_at_start = read_text(shard, (struct slice){text, len}, name, false, configured, why);
         if (!*as_at_start) acl_release(acl);
         if (!*as_at_start) acl = NULL;
     }
@@ -481,8 +501,8 @@ int shard_read_users(struct shard *shard, char *error, size_t error_len)
     }
     buffer_init(&why);
     if (!config->aclfile.len && !lines.len) return 0;
-    struct acl *acl = config->aclfile.len ? users_read_file(shard, false, NULL, &why)
-                                          : read_text(shard, lines, "the configuration", false, true, &why);
+    struct acl *acl = config->aclfile.len ? users_read_file(shard, false, NULL, NULL, &why)
+                                          : read_text(shard, lines, "the configuration", false, NULL, &why);
     const bool is_read = acl != NULL;
     if (is_read) users_replace(shard, acl);
     if (!is_read)

@@ -12,6 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import Cluster, config_file  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from queries import OK  # noqa: E402
+from releases import end  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 from shared_settings import ALL, SHARED, admitting, edit, split, values, wait_login, wait_value  # noqa: E402
 
@@ -92,6 +93,41 @@ def an_edit_overrides_an_earlier_command_that_its_node_has_missed(t):
 
 
 @suite.test
+def an_outdated_limit_evicts_nothing_during_a_start(t):
+    args = [*SHARED, '--appendonly', 'yes', '--maxmemory-policy', 'allkeys-lru']
+    with Cluster(t, 2, args, prepare=config_file('maxmemory 200mb\n')) as cluster:
+        server = cluster.nodes[2]
+        cluster.nodes[1].conn().pipeline([('SET', 'key:%d' % n, 'x' * 1000) for n in range(20000)])
+        wait_until(lambda: cluster.call(2, 'DBSIZE') == 20000, 60, 'node 2 has them')
+        server.kill()
+        cluster.call(1, 'CONFIG', 'SET', 'maxmemory-policy', 'noeviction', 'maxmemory', '5mb')
+        cluster.call(1, 'CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru', 'maxmemory', '250mb')
+        edit(server, '200mb', '5mb')
+        server.start()
+        flush(cluster)
+        equal([(s.info()['evicted_keys'], s.conn()('DBSIZE')) for s in cluster.nodes.values()], [('0', 20000)] * 2)
+
+
+@suite.test
+def one_node_rolls_back_an_edit_with_which_all_have_started(t):
+    with Cluster(t, 2, SHARED, prepare=config_file('timeout 100\nuser app on >one\n')) as cluster:
+        cluster.call(1, 'CONFIG', 'SET', 'timeout', 100)
+        flush(cluster)
+        for server in cluster.nodes.values():
+            end(server)
+        split(cluster, 2)
+        for server in cluster.nodes.values():
+            edit(server, '100\nuser app on >one', '200\nuser app on >two')
+            server.start()
+        cluster.network.heal()
+        flush(cluster)
+        edit(cluster.nodes[1], '200\nuser app on >two', '100\nuser app on >one')
+        cluster.restart(1)
+        wait_value(cluster, 'timeout', b'100')
+        wait_login(cluster, 'app', 'one')
+
+
+@suite.test
 def a_node_without_its_disk_notices_an_edit(t):
     with Cluster(t, 2, SHARED, prepare=config_file('timeout 100\nuser app on >first\n')) as cluster:
         cluster.call(1, 'CONFIG', 'SET', 'timeout', 200)
@@ -101,10 +137,11 @@ def a_node_without_its_disk_notices_an_edit(t):
         flush(cluster)
         equal(values(cluster, 'timeout'), [b'200'] * 2, 'the same file is no edit')
         wipe(cluster.nodes[2])
-        pathlib.Path(cluster.nodes[2].config).write_text('timeout 300\nuser app on >second\n')
+        pathlib.Path(cluster.nodes[2].config).write_text('timeout 300\nuser app on >second\nuser added on >word\n')
         cluster.nodes[2].start()
         wait_value(cluster, 'timeout', b'300')
         wait_login(cluster, 'app', 'second')
+        wait_login(cluster, 'added', 'word')
         equal(logins(cluster, 'app', 'first'), [0])
 
 
@@ -249,6 +286,76 @@ def a_late_load_on_a_node_that_is_cut_off_undoes_nothing(t):
         cluster.network.heal()
         flush(cluster)
         equal(logins(cluster, 'app', 'one', 'two', 'three') + logins(cluster, 'kept', 'word'), [0, 0, 2, 2])
+
+
+@suite.test
+def an_outdated_password_on_a_node_that_starts_alone_locks_nobody_out(t):
+    with Cluster(t, 2, SHARED, prepare=config_file('user app on >old\n')) as cluster:
+        flush(cluster)
+        cluster.nodes[2].kill()
+        for rule in '>new', '<new':
+            cluster.call(1, 'ACL', 'SETUSER', 'app', rule)
+        edit(cluster.nodes[2], 'old', 'new')
+        split(cluster, 2)
+        cluster.nodes[2].start()
+        wait_login(cluster, 'app', 'old', {1})
+        equal(admitting(cluster, 'app', 'new'), {2})
+        cluster.network.heal()
+        wait_login(cluster, 'app', 'new', ())
+        wait_login(cluster, 'app', 'old')
+
+
+@suite.test
+def two_edits_on_a_node_that_is_cut_off_both_count(t):
+    with Cluster(t, 2, SHARED, prepare=config_file('user app on >old\n')) as cluster:
+        flush(cluster)
+        split(cluster, 2)
+        for old, new in ('old', 'new'), ('new', 'new +get'):
+            edit(cluster.nodes[2], old, new)
+            cluster.nodes[2].restart()
+        cluster.network.heal()
+        wait_login(cluster, 'app', 'new')
+        equal(logins(cluster, 'app', 'old'), [0])
+
+
+@suite.test
+def an_edit_undoes_no_later_command_while_a_member_is_down(t):
+    text = 'user gone on >word\nuser paused on >word\n'
+    with Cluster(t, 3, [*SHARED, '--appendonly', 'yes'], prepare=config_file(text)) as cluster:
+        cluster.call(1, 'ACL', 'DELUSER', 'gone')
+        cluster.call(1, 'ACL', 'SETUSER', 'paused', 'off')
+        cluster.restart(1)
+        cluster.lose(3)
+        edit(cluster.nodes[1], text, 'user paused off >word\nmaxmemory-policy allkeys-lru\n')
+        cluster.restart(1)
+        flush(cluster)
+        for user in 'gone', 'paused':
+            cluster.call(2, 'ACL', 'SETUSER', user, 'on', '>word')
+        cluster.call(2, 'CONFIG', 'SET', 'maxmemory', '1gb')
+        flush(cluster)
+        cluster.restart(1)      # which decides its edits again
+        flush(cluster)
+        equal(logins(cluster, 'gone', 'word') + logins(cluster, 'paused', 'word'), [2, 2])
+        equal(values(cluster, 'maxmemory-policy'), [b'allkeys-lru', b'noeviction'])
+
+
+@suite.test
+def acl_load_does_not_mistake_the_running_password_for_that_of_the_files(t):
+    def prepare(node, server):
+        acl_path(server).write_text('user admin on >word ~* &* +@all\n')
+        server.args += ['--aclfile', str(acl_path(server))]
+    with Cluster(t, 2, SHARED, prepare=prepare) as cluster:
+        flush(cluster)
+        admin = cluster.nodes[1].conn()
+        admin('AUTH', 'admin', 'word')
+        admin('CONFIG', 'SET', 'requirepass', 'new')
+        admin('ACL', 'LOAD')
+        wait_login(cluster, 'default', 'wrong', ())
+        cluster.nodes[1].restart()
+        with cluster.nodes[1].conn() as c:
+            c('AUTH', 'admin', 'word')
+            c('CONFIG', 'GET', 'timeout')       # waits until the node has decided
+        equal(logins(cluster, 'default', 'wrong', 'new'), [0, 2])
 
 
 @suite.test

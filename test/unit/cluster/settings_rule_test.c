@@ -69,7 +69,8 @@ static void histories_converge_and_keep_the_newest_facts(void **state)
 
 static bool is_news_after(unsigned fact, uint64_t at_ms, bool is_in_force)
 {
-    const struct edit edit = {.since_ms = SINCE_MS, .read_ms = READ_MS, .node = NODE};
+    const struct edit edit = {
+        .was_text = SLICE("was"), .since_ms = SINCE_MS, .read_ms = READ_MS, .node = NODE};
     struct buffer bytes = {0};
     history_note(&bytes, fact, SLICE("value"), at_ms);
     const struct setting history = view(&bytes);
@@ -204,7 +205,8 @@ static void check_case(size_t index, bool is_final)
     const struct user_case *c = &cases[index];
     struct buffer files[2] = {encode(c->was), encode(c->now)};
     struct cluster_user user = {encode(c->was), {0}};
-    const struct edit edit = {view(&files[0]), view(&files[1]),   SINCE_MS, READ_MS, NODE,
+    const struct edit edit = {view(&files[0]), view(&files[1]),   buffer_contents(&files[0]),
+                              SINCE_MS,        READ_MS,           NODE,
                               is_final,        c->is_requirepass, false};
     for (size_t i = 0; i < ARRAY_LEN(c->commands) && c->commands[i]; i++)
         command(&user, c->commands[i], SINCE_MS + 100 * (i + 1));
