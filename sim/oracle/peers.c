@@ -31,6 +31,8 @@
 /* Of a process since its start. Time counts as for the membership: a longer pause is one second. */
 struct watch {
     int64_t looked_us, waited_us;
+    bool has_joined;  /* it has had a link, and has not served since */
+    int64_t alone_us; /* since it has lost the last of those */
     int64_t held_us
         [ORIGIN_NODES];      /* for how long that member has been away while the side tables were too large */
     uint64_t repair_epoch;   /* of the WAL, when it began to serve after joins by partition; else 0 */
@@ -325,9 +327,18 @@ static void check_serving(struct process *process, struct watch *watch, int64_t 
         run_fail(process->run, ORACLE_LIVENESS, NULL, "node %d has stopped serving", process->index);
     watch->has_served |= serves;
     if (serves) watch->waited_us = 0;
+    watch->has_joined &= !serves;
     if (serves || state == MEMBERSHIP_LOADING || state == MEMBERSHIP_WAITING) return;
-    const int64_t late_us = watch->waited_us - process->run->plan.start_wait_ms * INT64_C(1000);
-    watch->waited_us += passed_us;
+    /* Once it knows who has its data, it waits from the last contact, and without a copy for the grace. */
+    watch->has_joined |= state == MEMBERSHIP_JOINING;
+    if (state == MEMBERSHIP_JOINING) watch->alone_us = 0;
+    const bool is_parted = watch->has_joined && state == MEMBERSHIP_SEEKING;
+    int64_t *waited_us = is_parted ? &watch->alone_us : &watch->waited_us;
+    int64_t wait_ms = process->run->plan.start_wait_ms;
+    if (is_parted && wholeness_is_first_copy(cluster) && process->config.cluster_grace_ms > wait_ms)
+        wait_ms = process->config.cluster_grace_ms;
+    const int64_t late_us = *waited_us - wait_ms * 1000;
+    *waited_us += passed_us;
     if (late_us > (state == MEMBERSHIP_SEEKING ? SLACK_US : JOINING_US))
         run_fail(process->run, ORACLE_LIVENESS, NULL,
                  "node %d does not serve, %" PRId64 " ms after its start wait", process->index,
