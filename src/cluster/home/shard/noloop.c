@@ -26,11 +26,14 @@ void home_noloop_note(struct home_shard *own, size_t offset)
     const struct span span = {tracking_silent_reader(own->shard), offset,
                               buffer_len(&own->operation.records) - offset};
     if (LIKELY(!(span.reader >> TRACKING_NODE_SHIFT)) || !atomic_load(&own->store->all_run_0_4)) return;
-    struct span *last = buffer_len(spans) ? (struct span *)(void *)spans->at - 1 : NULL;
-    if (last && last->reader == span.reader && last->offset + last->len == offset)
-        last->len += span.len;
-    else
-        buffer_append(spans, &span, sizeof span);
+    if (buffer_len(spans)) {
+        struct span *last = (struct span *)(void *)spans->at - 1;
+        if (last->reader == span.reader && last->offset + last->len == offset) {
+            last->len += span.len;
+            return;
+        }
+    }
+    buffer_append(spans, &span, sizeof span);
     spans->failed = false; /* the others are valid without this one */
 }
 
