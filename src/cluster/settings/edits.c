@@ -4,7 +4,7 @@
 #include "cluster/home/shard/service.h"
 #include "cluster/shard/shared_config.h"
 
-enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_WAITS, EDIT_LACKS_MEMORY };
+enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_IS_WITHHELD, EDIT_WAITS, EDIT_LACKS_MEMORY };
 
 static struct edit make_edit(const struct settings *settings, struct settings_item item,
                              const struct reading *reading, bool is_final)
@@ -12,6 +12,7 @@ static struct edit make_edit(const struct settings *settings, struct settings_it
     struct edit edit = {.was = settings_value(reading->was),
                         .now = settings_value(reading->now),
                         .was_text = reading->was,
+                        .now_text = reading->now,
                         .since_ms = reading->since_ms,
                         .read_ms = reading->edited_ms,
                         .node = settings->node,
@@ -175,8 +176,7 @@ static bool are_equal(const struct setting *a, const struct setting *b)
            slice_equal(a->credentials, b->credentials);
 }
 
-static enum outcome decide_user(struct settings *settings, struct settings_item item, const struct edit *edit,
-                                struct slice now_text)
+static enum outcome decide_user(struct settings *settings, struct settings_item item, const struct edit *edit)
 {
     const struct setting found = settings_find(settings, item);
     const struct setting entry = found.life ? found : edit->was;
@@ -192,7 +192,7 @@ static enum outcome decide_user(struct settings *settings, struct settings_item 
     next.changed_ms = entry.changed_ms;
     const bool is_only_time = !bytes.failed && are_equal(&entry, &next);
     bytes.failed = bytes.failed || !propose(settings, item, edit, &entry, &next) ||
-                   !settings_note_proposal(settings, item, now_text, edit->read_ms);
+                   !settings_note_proposal(settings, item, edit->now_text, edit->read_ms);
     if (!settings_put(settings, item, &bytes)) return EDIT_LACKS_MEMORY;
     if (!is_only_time) report(settings, item, EDIT_HOLDS);
     return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
@@ -205,15 +205,21 @@ static bool find_withheld(const struct settings *settings, struct slice name, st
 }
 
 /* The edit may be outdated, and a password that it revoked would stay revoked. So it holds only on this node
- * for now, on top of an entry. */
-static enum outcome withhold(struct settings *settings, struct settings_item item,
-                             const struct reading *reading)
+ * for now, on top of an entry. The history gets what it adds, for a node whose files lag behind. */
+static enum outcome withhold(struct settings *settings, struct settings_item item, const struct edit *edit)
 {
     struct buffer was = {0};
     settings->withholds_users = true;
-    if (settings_find(settings, item).life) return EDIT_WAITS;
-    buffer_append(&was, reading->was.ptr, reading->was.len);
-    return settings_put(settings, item, &was) ? EDIT_WAITS : EDIT_LACKS_MEMORY;
+    bool has_memory = settings_note_proposal(settings, item, edit->now_text, edit->read_ms);
+    if (setting_exists(&edit->now) && !slice_equal(edit->was.value, edit->now.value))
+        has_memory &= settings_note_proposal(settings, item, edit->now.value, edit->read_ms);
+    for (struct credential_walk walk = setting_walk(&edit->was, &edit->now); setting_walk_on(&walk);)
+        if (!walk.counts[0]) has_memory &= settings_note_proposal(settings, item, walk.name, edit->read_ms);
+    if (!settings_find(settings, item).life) {
+        buffer_append(&was, edit->was_text.ptr, edit->was_text.len);
+        has_memory &= settings_put(settings, item, &was);
+    }
+    return has_memory ? EDIT_IS_WITHHELD : EDIT_LACKS_MEMORY;
 }
 
 void edits_preview_user(const struct settings *settings, struct slice name, struct buffer *out)
@@ -232,7 +238,7 @@ bool edits_release_user(struct settings *settings, struct slice name)
     if (!find_withheld(settings, name, &reading)) return true;
     const struct edit edit = make_edit(settings, settings_user(name), &reading, false);
     reading.flags |= READING_IS_DECIDED;
-    return decide_user(settings, settings_user(name), &edit, reading.now) != EDIT_LACKS_MEMORY &&
+    return decide_user(settings, settings_user(name), &edit) != EDIT_LACKS_MEMORY &&
            reading_put(settings, settings_user(name), &reading);
 }
 
@@ -257,9 +263,9 @@ static enum outcome decide(struct shard *shard, struct settings *settings, struc
     if (item.kind != SETTINGS_USER) return decide_value(settings, item, &edit);
     const bool may_revoke = reading->was.len || settings_find(settings, item).life;
     if (contact == CONTACT_NONE && may_revoke && !(reading->flags & READING_IS_DECIDED))
-        return withhold(settings, item, reading);
+        return withhold(settings, item, &edit);
     reading->flags |= READING_IS_DECIDED;
-    return decide_user(settings, item, &edit, reading->now);
+    return decide_user(settings, item, &edit);
 }
 
 static bool decide_all(struct shard *shard, struct settings *settings, enum contact contact)
@@ -281,7 +287,7 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
         const enum outcome outcome = decide(shard, settings, item, &reading, contact);
         if (outcome == EDIT_IS_IGNORED && !(flags & READING_IS_REPORTED)) report(settings, item, outcome);
         if (outcome == EDIT_IS_IGNORED) reading.flags |= READING_IS_REPORTED;
-        if (is_final && outcome < EDIT_WAITS) reading.flags &= ~(unsigned)READING_IS_EDIT;
+        if (is_final && outcome <= EDIT_IS_IGNORED) reading.flags &= ~(unsigned)READING_IS_EDIT;
         const bool is_noted = reading.flags == flags || reading_put(settings, item, &reading);
         has_memory &= is_noted && outcome != EDIT_LACKS_MEMORY;
         has_edits |= reading.flags & READING_IS_EDIT || !is_noted;
@@ -329,7 +335,8 @@ void edits_step(struct shard *shard, struct settings *settings, bool is_tick)
     if (LIKELY(!settings->has_edits || (!is_tick && !settings->has_new_peer))) return;
     settings_heard_peers(shard, settings, &midway);
     if (midway || !settings->has_heard) return;
+    const enum contact enough = settings->withholds_users ? CONTACT_SOME : CONTACT_ALL;
     if (settings->has_waiting_edits || settings->decided_id != settings->entries.last_id ||
-        find_contact(shard, settings) == CONTACT_ALL)
+        find_contact(shard, settings) >= enough)
         edits_decide(shard, settings);
 }

@@ -9,7 +9,9 @@
 static bool is_given_by_others(const struct edit *edit, const uint64_t times_ms[FACT_KINDS])
 {
     for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
-        if (times_ms[fact] > edit->since_ms && times_ms[fact] < edit->read_ms) return true;
+        if (fact != FACT_PROPOSED + edit->node && times_ms[fact] > edit->since_ms &&
+            times_ms[fact] < edit->read_ms)
+            return true;
     return times_ms[FACT_GIVEN] > edit->since_ms;
 }
 
@@ -53,6 +55,7 @@ struct user_edit {
     const struct edit *edit;
     const struct setting *history;
     bool creates;
+    bool is_repeated;                             /* another node has read the same before */
     bool has_new_password, has_outdated_password; /* among those that it adds; `nopass` is one */
 };
 
@@ -121,7 +124,7 @@ static bool revokes(const struct user_edit *user, struct slice credential, uint6
         /* The first would leave the user without a password. The second is the middle of a rotation. */
         if (user->has_outdated_password || edit->is_requirepass) return false;
     }
-    return setting_count(&edit->was, credential) &&
+    return setting_count(&edit->was, credential) && !user->is_repeated &&
            !has_ended_since(edit, user->history, find_ended_ms(user, credential, count));
 }
 
@@ -204,11 +207,14 @@ bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, co
                         struct buffer *out)
 {
     struct user_edit user = {.edit = edit, .history = history, .creates = !setting_exists(entry)};
+    uint64_t times_ms[FACT_KINDS];
+    history_find(history, edit->now_text, times_ms);
+    user.is_repeated = is_given_by_others(edit, times_ms);
     const uint64_t deleted_ms = find_ended_ms(&user, HISTORY_EXISTENCE, entry->life);
     const bool is_deleted_since = has_ended_since(edit, history, deleted_ms);
     if (!setting_exists(&edit->now)) {
-        const bool deletes =
-            setting_exists(entry) && !is_deleted_since && !is_added_later(&user, HISTORY_EXISTENCE);
+        const bool deletes = setting_exists(entry) && !is_deleted_since && !user.is_repeated &&
+                             !is_added_later(&user, HISTORY_EXISTENCE);
         if (deletes) setting_write_head(out, entry->life + 1, 0, SLICE("")); /* E1 */
         return deletes || !setting_exists(entry);
     }

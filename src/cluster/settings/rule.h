@@ -27,7 +27,7 @@
 
 struct edit {
     struct setting was, now;
-    struct slice was_text; /* all of `was`: edits note what they lead to as FACT_PROPOSED */
+    struct slice was_text, now_text; /* all of each: an edit notes the second as FACT_PROPOSED */
     uint64_t since_ms, read_ms;
     unsigned node;
     bool is_final;

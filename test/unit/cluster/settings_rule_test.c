@@ -205,9 +205,16 @@ static void check_case(size_t index, bool is_final)
     const struct user_case *c = &cases[index];
     struct buffer files[2] = {encode(c->was), encode(c->now)};
     struct cluster_user user = {encode(c->was), {0}};
-    const struct edit edit = {view(&files[0]), view(&files[1]),   buffer_contents(&files[0]),
-                              SINCE_MS,        READ_MS,           NODE,
-                              is_final,        c->is_requirepass, false};
+    const struct edit edit = {view(&files[0]),
+                              view(&files[1]),
+                              buffer_contents(&files[0]),
+                              buffer_contents(&files[1]),
+                              SINCE_MS,
+                              READ_MS,
+                              NODE,
+                              is_final,
+                              c->is_requirepass,
+                              false};
     for (size_t i = 0; i < ARRAY_LEN(c->commands) && c->commands[i]; i++)
         command(&user, c->commands[i], SINCE_MS + 100 * (i + 1));
     for (int again = 0; again < 2; again++) {
