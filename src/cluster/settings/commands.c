@@ -34,7 +34,9 @@ void settings_copy_configured(const struct shard *shard, struct config *to)
 void settings_commit(struct shard *shard)
 {
     CHECK(shard_index(shard) == 0);
-    if (settings_of(shard)) settings_store(shard, settings_of(shard), false);
+    if (!settings_of(shard)) return;
+    settings_of(shard)->may_create_file |= settings_are_shared(shard);
+    settings_store(shard, settings_of(shard), false);
 }
 
 /* ---- users ---- */

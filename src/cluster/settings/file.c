@@ -102,6 +102,8 @@ void settings_store(struct shard *shard, struct settings *settings, bool at_once
     settings->is_unstored |= settings->stored_id != settings->entries.last_id;
     settings->stored_id = settings->entries.last_id;
     if (!settings->is_unstored || !settings->path[0] || !settings->entries.live.count) return;
+    /* A node that waits beside an older release leaves its directory as it is. */
+    if (!settings->may_create_file) return;
     const int64_t began_us = io_monotonic_us(shard_io(shard));
     if (began_us < settings->stores_after_us && !at_once) return;
     const int error = write_file(shard_io(shard), settings);
@@ -146,6 +148,7 @@ const char *settings_load(struct settings *settings, struct io *io)
     char *bytes = settings->path[0] ? io_file_load(io, settings->path, FILE_MAX, &len, &error) : NULL;
     if (!bytes)
         return error == -ENOENT || (error == -ENOTDIR && !settings->is_shared) ? NULL : strerror(-error);
+    settings->may_create_file = true;
     if (len > sizeof sum) memcpy(&sum, bytes + len - sizeof sum, sizeof sum);
     const bool is_sound = len > sizeof sum && sum == crc32c(0, bytes, len - sizeof sum);
     const bool is_known = is_sound && bytes[0] == FORMAT;

@@ -90,6 +90,7 @@ struct settings {
     struct buffer stored;    /* the file, until the start is over */
     uint64_t stored_id;
     bool is_unstored, has_failed;
+    bool may_create_file; /* it exists, the node has served, or a client has changed something */
     int64_t stores_after_us;
     /* drift.c */
     struct buffer summary;

@@ -152,7 +152,9 @@ static void end(struct shard *shard)
     struct settings *settings = settings_of(shard);
     const bool stops = atomic_load_explicit(&shard_node(shard)->stop, memory_order_relaxed);
     if (shard_index(shard) != 0) return;
-    if (UNLIKELY(stops || settings->stored_id != settings->entries.last_id ||
+    const bool begins_to_store = !settings->may_create_file && peers_state(shard)->has_served;
+    settings->may_create_file |= begins_to_store;
+    if (UNLIKELY(stops || begins_to_store || settings->stored_id != settings->entries.last_id ||
                  atomic_load_explicit(&settings->files.has_news, memory_order_relaxed)))
         settings_store(shard, settings, stops && !settings->has_failed);
 }
