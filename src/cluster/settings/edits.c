@@ -6,6 +6,21 @@
 
 enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_IS_WITHHELD, EDIT_WAITS, EDIT_LACKS_MEMORY };
 
+/* The ACL file's has no name, unlike any directive's. */
+static struct settings_item displaced_of(struct settings_item item)
+{
+    return (struct settings_item){item.kind == SETTINGS_USER ? SETTINGS_OLD_RULES : SETTINGS_OLD_VALUE,
+                                  item.name};
+}
+
+/* Before an edit that is not final replaces the value of `entry`, with the time `at_ms`. */
+static bool keep_displaced(struct settings *settings, struct settings_item item, const struct edit *edit,
+                           const struct setting *entry, uint64_t at_ms)
+{
+    if (edit->is_final || !setting_exists(entry) || at_ms <= edit->displaced.changed_ms) return true;
+    return settings_put_value(settings, displaced_of(item), entry->value, at_ms);
+}
+
 static struct edit make_edit(const struct settings *settings, struct settings_item item,
                              const struct reading *reading, bool is_final)
 {
@@ -13,6 +28,7 @@ static struct edit make_edit(const struct settings *settings, struct settings_it
                         .now = settings_value(reading->now),
                         .was_text = reading->was,
                         .now_text = reading->now,
+                        .displaced = settings_find(settings, displaced_of(item)),
                         .since_ms = reading->since_ms,
                         .read_ms = reading->edited_ms,
                         .node = settings->node,
@@ -70,6 +86,10 @@ static enum outcome decide_value(struct settings *settings, struct settings_item
                                      : settings_find(settings, item);
     const struct setting history = settings_find_history(settings, item);
     const bool is_in_force = entry.life && slice_equal(entry.value, edit->now.value);
+    if (edit_is_taken_back(edit, &entry, &history))
+        return settings_put_value(settings, item, edit->displaced.value, entry.changed_ms + 1)
+                   ? EDIT_IS_IGNORED
+                   : EDIT_LACKS_MEMORY;
     if (!edit_is_news(edit, &history, edit->now.value, is_in_force))
         return entry.life && !is_in_force ? EDIT_IS_IGNORED : EDIT_HOLDS;
     const uint64_t at_ms = travels(settings, item, edit) ? edit_choose_time_ms(edit, &entry, &history) : 0;
@@ -77,7 +97,9 @@ static enum outcome decide_value(struct settings *settings, struct settings_item
     if (!settings_note_proposal(settings, item, edit->now.value, edit->read_ms) ||
         (at_ms && !propose(settings, item, edit, entry.life ? &entry : &edit->was, &edit->now)))
         return EDIT_LACKS_MEMORY;
-    if (at_ms && !settings_put_value(settings, item, edit->now.value, at_ms)) return EDIT_LACKS_MEMORY;
+    if (at_ms && (!keep_displaced(settings, item, edit, &entry, at_ms) ||
+                  !settings_put_value(settings, item, edit->now.value, at_ms)))
+        return EDIT_LACKS_MEMORY;
     if (at_ms && !is_in_force) report(settings, item, EDIT_HOLDS);
     return EDIT_HOLDS;
 }
@@ -152,7 +174,8 @@ static enum outcome request_if_due(struct shard *shard, struct settings *setting
         return is_moving ? EDIT_WAITS : EDIT_HOLDS;
     }
     if (!edit_is_news(edit, &history, edit->now.value, false)) return EDIT_IS_IGNORED;
-    if (history_newest_ms(&history, FACT_ENDED) > edit->read_ms) return EDIT_HOLDS; /* a later change wins */
+    /* A later change wins. */
+    if (history_newest_ms(&history, FACT_ENDED, FACT_KINDS) > edit->read_ms) return EDIT_HOLDS;
     if (!request(shard, item.name, edit->now.value)) return EDIT_WAITS;
     report(settings, item, EDIT_HOLDS);
     return propose(settings, item, edit, &before, &edit->now) ? EDIT_WAITS : EDIT_LACKS_MEMORY;
@@ -189,12 +212,14 @@ static enum outcome decide_user(struct settings *settings, struct settings_item 
         buffer_free(&bytes);
         return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
     }
+    if (!bytes.failed && next.changed_ms > entry.changed_ms && slice_equal(next.value, edit->now.value))
+        bytes.failed = !keep_displaced(settings, item, edit, &entry, next.changed_ms);
     next.changed_ms = entry.changed_ms;
     const bool is_only_time = !bytes.failed && are_equal(&entry, &next);
     bytes.failed = bytes.failed || !propose(settings, item, edit, &entry, &next) ||
                    !settings_note_proposal(settings, item, edit->now_text, edit->read_ms);
     if (!settings_put(settings, item, &bytes)) return EDIT_LACKS_MEMORY;
-    if (!is_only_time) report(settings, item, EDIT_HOLDS);
+    if (!is_only_time && is_whole) report(settings, item, EDIT_HOLDS);
     return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
 }
 

@@ -41,11 +41,12 @@ void history_find(const struct setting *history, struct slice text, uint64_t tim
     }
 }
 
-uint64_t history_newest_ms(const struct setting *history, enum history_fact first)
+uint64_t history_newest_ms(const struct setting *history, enum history_fact first, enum history_fact end)
 {
     uint64_t newest_ms = 0;
     for (struct credential_walk walk = setting_walk(history, NULL); setting_walk_on(&walk);)
-        if (walk.counts[0] > newest_ms && kind_of(walk.name) >= first) newest_ms = walk.counts[0];
+        if (walk.counts[0] > newest_ms && kind_of(walk.name) >= first && kind_of(walk.name) < end)
+            newest_ms = walk.counts[0];
     return newest_ms;
 }
 

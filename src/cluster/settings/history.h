@@ -24,8 +24,8 @@ enum history_fact {
 
 /* The time of each fact about `text`, or 0. */
 void history_find(const struct setting *history, struct slice text, uint64_t times_ms[FACT_KINDS]);
-/* The newest time among the facts of this kind and the following ones, or 0. */
-uint64_t history_newest_ms(const struct setting *history, enum history_fact first);
+/* The newest time among the facts of the kinds from `first` up to, but without, `end`; or 0. */
+uint64_t history_newest_ms(const struct setting *history, enum history_fact first, enum history_fact end);
 
 /* Appends the join to `out`. */
 void history_join(const struct setting *a, const struct setting *b, struct buffer *out);

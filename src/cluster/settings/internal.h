@@ -16,11 +16,13 @@
 enum settings_kind {
     SETTINGS_USER = 'u',
     SETTINGS_DIRECTIVE = 'c',
-    SETTINGS_RESET = 'r',    /* the time of a directive's last CONFIG RESET */
-    SETTINGS_ACL_FILE = 'f', /* no name. The sum of the text of the newest ACL file */
-    SETTINGS_ACL_LOAD = 'l', /* no name. The time of the last ACL LOAD */
-    SETTINGS_READINGS = 'b', /* named by a node's ID, as one byte: what its files said (readings.c) */
-    SETTINGS_OF_USER = 'U',  /* these three are histories (history.h) */
+    SETTINGS_RESET = 'r',     /* the time of a directive's last CONFIG RESET */
+    SETTINGS_ACL_FILE = 'f',  /* no name. The sum of the text of the newest ACL file */
+    SETTINGS_ACL_LOAD = 'l',  /* no name. The time of the last ACL LOAD */
+    SETTINGS_READINGS = 'b',  /* named by a node's ID, as one byte: what its files said (readings.c) */
+    SETTINGS_OLD_VALUE = 'd', /* these two are a directive's and a user's `displaced` (rule.h) */
+    SETTINGS_OLD_RULES = 'D',
+    SETTINGS_OF_USER = 'U', /* these three are histories (history.h) */
     SETTINGS_OF_DIRECTIVE = 'C',
     SETTINGS_OF_ACL_FILE = 'F',
 };

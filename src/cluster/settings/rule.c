@@ -44,9 +44,29 @@ uint64_t edit_choose_time_ms(const struct edit *edit, const struct setting *entr
     if (entry->changed_ms >= edit->read_ms) return 0;
     if (MUTANT(edit_is_final_at_once)) return edit->read_ms;
     if (edit->is_final) return edit->read_ms;
-    if (setting_exists(entry) && slice_equal(entry->value, edit->now.value)) return 0; /* E2 */
-    if (history_newest_ms(history, FACT_PROPOSED) > edit->read_ms) return 0;           /* E3 */
-    return entry->changed_ms + 1;                                                      /* E1 */
+    if (setting_exists(entry) && slice_equal(entry->value, edit->now.value)) return 0;   /* E2 */
+    if (history_newest_ms(history, FACT_PROPOSED, FACT_KINDS) > edit->read_ms) return 0; /* E3 */
+    return entry->changed_ms + 1;                                                        /* E1 */
+}
+
+/* For a text that this edit has put into force: when others had given it before. 0: they had not. */
+static uint64_t find_repeated_ms(const struct edit *edit, const struct setting *history, struct slice text)
+{
+    uint64_t times_ms[FACT_KINDS];
+    uint64_t first_ms = edit->read_ms;
+    history_find(history, text, times_ms);
+    if (times_ms[FACT_PROPOSED + edit->node] != edit->read_ms) return 0;
+    for (unsigned fact = FACT_GIVEN; fact < FACT_KINDS; fact++)
+        if (times_ms[fact] > edit->since_ms && times_ms[fact] < first_ms) first_ms = times_ms[fact];
+    return first_ms < edit->read_ms ? first_ms : 0;
+}
+
+bool edit_is_taken_back(const struct edit *edit, const struct setting *entry, const struct setting *history)
+{
+    const uint64_t repeated_ms = find_repeated_ms(edit, history, edit->now.value);
+    return repeated_ms && repeated_ms < entry->changed_ms &&
+           entry->changed_ms == edit->displaced.changed_ms &&
+           slice_equal(entry->value, edit->now.value); /* E5 */
 }
 
 /* ---- a user's credentials ---- */
@@ -57,6 +77,7 @@ struct user_edit {
     bool creates;
     bool is_repeated;                             /* another node has read the same before */
     bool has_new_password, has_outdated_password; /* among those that it adds; `nopass` is one */
+    uint64_t repeated_ms;                         /* of the last of those; see find_repeated_ms() */
 };
 
 static bool is_switch(struct slice credential)
@@ -110,6 +131,8 @@ static void judge_added_passwords(struct user_edit *user, const struct setting *
         if (is_switch(walk.name) || !is_added(user->edit, &walk)) continue;
         const bool is_new = is_new_credential(user, walk.name, walk.counts[0]);
         user->has_new_password |= is_new || is_replaced_later(user, walk.name);
+        const uint64_t repeated_ms = find_repeated_ms(user->edit, user->history, walk.name);
+        if (repeated_ms > user->repeated_ms) user->repeated_ms = repeated_ms;
         user->has_outdated_password |= !is_new && !setting_count_is_live(walk.counts[0]);
     }
 }
@@ -128,10 +151,27 @@ static bool revokes(const struct user_edit *user, struct slice credential, uint6
            !has_ended_since(edit, user->history, find_ended_ms(user, credential, count));
 }
 
+/* E5, for a password that this edit has revoked. Whoever has changed the user since has not seen it, and may
+ * rely on that. */
+static bool is_put_back(const struct user_edit *user, struct slice password)
+{
+    const uint64_t read_ms = user->edit->read_ms;
+    uint64_t times_ms[FACT_KINDS];
+    if (!user->repeated_ms || user->has_new_password || is_switch(password)) return false;
+    history_find(user->history, password, times_ms);
+    if (times_ms[FACT_ENDED] != read_ms ||
+        history_newest_ms(user->history, FACT_ENDED, FACT_PROPOSED) > read_ms)
+        return false;
+    for (unsigned fact = FACT_GIVEN; fact < FACT_KINDS; fact++)
+        if (times_ms[fact] > user->repeated_ms) return true;
+    return false;
+}
+
 static bool is_valid_afterwards(const struct user_edit *user, const struct credential_walk *walk)
 {
     const bool is_valid = setting_count_is_live(walk->counts[0]);
-    if (!walk->counts[1]) return is_valid && !revokes(user, walk->name, walk->counts[0]);
+    if (!walk->counts[1])
+        return is_valid ? !revokes(user, walk->name, walk->counts[0]) : is_put_back(user, walk->name);
     if (is_valid || (user->creates && is_switch(walk->name))) return true;
     if (MUTANT(edit_restores_passwords)) return true;
     return is_added(user->edit, walk) && is_new_credential(user, walk->name, walk->counts[0]); /* E4 */
@@ -192,6 +232,10 @@ static bool write_rules(const struct user_edit *user, const struct setting *entr
     const bool is_in_force = slice_equal(entry->value, edit->now.value);
     const bool is_changed = changes_rules(edit);
     uint64_t at_ms = 0;
+    if (!user->creates && edit_is_taken_back(edit, entry, user->history)) {
+        setting_write_head(out, entry->life, entry->changed_ms + 1, edit->displaced.value);
+        return false;
+    }
     if (user->creates)
         at_ms = edit->is_final ? edit->read_ms : 1;
     else if (is_changed && edit_is_news(edit, user->history, edit->now.value, is_in_force))

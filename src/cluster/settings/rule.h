@@ -16,8 +16,9 @@
  *  E2 Deciding again with the same knowledge changes nothing.
  *  E3 Of two edits that are not final, only the later one writes its value again.
  *  E4 A password that the edit has not added never becomes valid by it.
+ *  E5 If it turns out to repeat a change that its node had missed, it puts back what was newer than that.
  *
- * A revocation cannot lose in that way, so edits.c keeps a user's edit on its node while that hears no peer.
+ * A revocation cannot lose as in E1, so edits.c keeps a user's edit on its node while that hears no peer.
  *
  * Pure. Tests: test/unit/cluster/settings_rule_test.c. */
 #ifndef WEFT_CLUSTER_SETTINGS_RULE_H
@@ -28,6 +29,7 @@
 struct edit {
     struct setting was, now;
     struct slice was_text, now_text; /* all of each: an edit notes the second as FACT_PROPOSED */
+    struct setting displaced; /* the value that an edit has last replaced, with the time that it wrote */
     uint64_t since_ms, read_ms;
     unsigned node;
     bool is_final;
@@ -42,6 +44,8 @@ bool edit_is_news(const struct edit *edit, const struct setting *history, struct
 /* For a value that is news: the time with which it replaces that of `entry`. 0: the entry stays. */
 uint64_t edit_choose_time_ms(const struct edit *edit, const struct setting *entry,
                              const struct setting *history);
+/* For a value that is no news: is `displaced` to replace that of `entry` again? */
+bool edit_is_taken_back(const struct edit *edit, const struct setting *entry, const struct setting *history);
 /* Appends the user's next entry to `out`, or nothing if it stays. `entry` is the cluster's, or else `was`.
  * False: the result lacks some of the edit. */
 bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, const struct setting *history,

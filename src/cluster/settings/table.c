@@ -126,7 +126,7 @@ uint64_t settings_next_ms(const struct settings *settings, struct settings_item 
     const struct setting entry = item.kind == SETTINGS_DIRECTIVE
                                      ? settings_find_directive(settings, item.name)
                                      : settings_find(settings, item);
-    uint64_t newest_ms = history_newest_ms(&history, FACT_ENDED);
+    uint64_t newest_ms = history_newest_ms(&history, FACT_ENDED, FACT_KINDS);
     if (entry.changed_ms > newest_ms) newest_ms = entry.changed_ms;
     return now_ms > 0 && (uint64_t)now_ms > newest_ms ? (uint64_t)now_ms : newest_ms + 1;
 }

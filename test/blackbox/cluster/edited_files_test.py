@@ -7,6 +7,7 @@ import pathlib
 import select
 import shutil
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, config_file  # noqa: E402
@@ -76,6 +77,26 @@ def a_file_that_repeats_an_earlier_command_undoes_no_later_one(t):
         flush(cluster)
         equal(values(cluster, 'timeout'), [b'300'] * 4)
         true(b'The configured timeout is outdated' in cluster.nodes[3].log(), cluster.nodes[3].log_tail())
+
+
+@suite.test
+def a_file_that_repeats_a_command_behind_a_split_is_taken_back(t):
+    with Cluster(t, 3, SHARED, prepare=config_file('timeout 100\nuser app on >one +ping\n')) as cluster:
+        flush(cluster)
+        split(cluster, 3)
+        for node, timeout, password, rule in (3, 200, '>two', '+get'), (1, 300, '>three', '+set'):
+            cluster.call(node, 'CONFIG', 'SET', 'timeout', timeout)
+            cluster.call(node, 'ACL', 'SETUSER', 'app', 'resetpass', password, rule)
+            time.sleep(0.005)       # concurrent changes are ordered by their milliseconds
+        edit(cluster.nodes[2], '100\nuser app on >one +ping', '200\nuser app on >two +ping +get')
+        cluster.nodes[2].restart()
+        wait_login(cluster, 'app', 'three', ())
+        wait_value(cluster, 'timeout', b'200')
+        cluster.network.heal()
+        wait_value(cluster, 'timeout', b'300')
+        wait_login(cluster, 'app', 'three')
+        equal([cluster.call(node, 'ACL', 'LIST')[0].split()[-2:] for node in cluster.nodes], [[b'+ping', b'+set']] * 3)
+        equal(logins(cluster, 'app', 'one'), [0])
 
 
 @suite.test

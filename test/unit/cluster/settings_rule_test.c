@@ -209,6 +209,7 @@ static void check_case(size_t index, bool is_final)
                               view(&files[1]),
                               buffer_contents(&files[0]),
                               buffer_contents(&files[1]),
+                              {0},
                               SINCE_MS,
                               READ_MS,
                               NODE,
