@@ -4,7 +4,7 @@
 #include "cluster/home/shard/service.h"
 #include "cluster/shard/shared_config.h"
 
-enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_IS_WITHHELD, EDIT_WAITS, EDIT_LACKS_MEMORY };
+enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_STAYS_OPEN, EDIT_WAITS, EDIT_LACKS_MEMORY };
 
 /* The ACL file's has no name, unlike any directive's. */
 static struct settings_item displaced_of(struct settings_item item)
@@ -199,6 +199,19 @@ static bool are_equal(const struct setting *a, const struct setting *b)
            slice_equal(a->credentials, b->credentials);
 }
 
+/* Notes the whole line. Beside a new password, it also notes those that stay, which E6 needs. */
+static bool propose_line(struct settings *settings, struct settings_item item, const struct edit *edit)
+{
+    bool has_memory = settings_note_proposal(settings, item, edit->now_text, edit->read_ms);
+    bool adds = false;
+    for (struct credential_walk walk = setting_walk(&edit->was, &edit->now); setting_walk_on(&walk);)
+        adds |= !walk.counts[0] && !slice_equal(walk.name, SLICE("on"));
+    for (struct credential_walk walk = setting_walk(&edit->was, &edit->now); adds && setting_walk_on(&walk);)
+        if (walk.counts[0] && walk.counts[1] && !slice_equal(walk.name, SLICE("on")))
+            has_memory &= settings_note_proposal(settings, item, walk.name, edit->read_ms);
+    return has_memory;
+}
+
 static enum outcome decide_user(struct settings *settings, struct settings_item item, const struct edit *edit)
 {
     const struct setting found = settings_find(settings, item);
@@ -216,8 +229,8 @@ static enum outcome decide_user(struct settings *settings, struct settings_item 
         bytes.failed = !keep_displaced(settings, item, edit, &entry, next.changed_ms);
     next.changed_ms = entry.changed_ms;
     const bool is_only_time = !bytes.failed && are_equal(&entry, &next);
-    bytes.failed = bytes.failed || !propose(settings, item, edit, &entry, &next) ||
-                   !settings_note_proposal(settings, item, edit->now_text, edit->read_ms);
+    bytes.failed =
+        bytes.failed || !propose(settings, item, edit, &entry, &next) || !propose_line(settings, item, edit);
     if (!settings_put(settings, item, &bytes)) return EDIT_LACKS_MEMORY;
     if (!is_only_time && is_whole) report(settings, item, EDIT_HOLDS);
     return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
@@ -235,7 +248,7 @@ static enum outcome withhold(struct settings *settings, struct settings_item ite
 {
     struct buffer was = {0};
     settings->withholds_users = true;
-    bool has_memory = settings_note_proposal(settings, item, edit->now_text, edit->read_ms);
+    bool has_memory = propose_line(settings, item, edit);
     if (setting_exists(&edit->now) && !slice_equal(edit->was.value, edit->now.value))
         has_memory &= settings_note_proposal(settings, item, edit->now.value, edit->read_ms);
     for (struct credential_walk walk = setting_walk(&edit->was, &edit->now); setting_walk_on(&walk);)
@@ -244,7 +257,7 @@ static enum outcome withhold(struct settings *settings, struct settings_item ite
         buffer_append(&was, edit->was_text.ptr, edit->was_text.len);
         has_memory &= settings_put(settings, item, &was);
     }
-    return has_memory ? EDIT_IS_WITHHELD : EDIT_LACKS_MEMORY;
+    return has_memory ? EDIT_STAYS_OPEN : EDIT_LACKS_MEMORY;
 }
 
 void edits_preview_user(const struct settings *settings, struct slice name, struct buffer *out)
@@ -269,13 +282,6 @@ bool edits_release_user(struct settings *settings, struct slice name)
 
 /* ---- all edits ---- */
 
-enum contact {
-    CONTACT_BEFORE_START, /* the node does not exist yet */
-    CONTACT_NONE,
-    CONTACT_SOME, /* or there is no other member */
-    CONTACT_ALL,
-};
-
 /* A directive is needed at once, as on Redis. The others wait at least until the start is over. */
 static enum outcome decide(struct shard *shard, struct settings *settings, struct settings_item item,
                            struct reading *reading, enum contact contact)
@@ -290,7 +296,9 @@ static enum outcome decide(struct shard *shard, struct settings *settings, struc
     if (contact == CONTACT_NONE && may_revoke && !(reading->flags & READING_IS_DECIDED))
         return withhold(settings, item, &edit);
     reading->flags |= READING_IS_DECIDED;
-    return decide_user(settings, item, &edit);
+    const enum outcome outcome = decide_user(settings, item, &edit);
+    const struct setting history = settings_find_history(settings, item);
+    return outcome == EDIT_HOLDS && edit_has_rival(&edit, &history) ? EDIT_STAYS_OPEN : outcome;
 }
 
 static bool decide_all(struct shard *shard, struct settings *settings, enum contact contact)
@@ -321,6 +329,7 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
     settings->has_edits = has_edits;
     has_memory &= readings_share(settings);
     settings->decided_id = settings->entries.last_id;
+    settings->decided_contact = contact;
     return has_memory;
 }
 
@@ -360,8 +369,7 @@ void edits_step(struct shard *shard, struct settings *settings, bool is_tick)
     if (LIKELY(!settings->has_edits || (!is_tick && !settings->has_new_peer))) return;
     settings_heard_peers(shard, settings, &midway);
     if (midway || !settings->has_heard) return;
-    const enum contact enough = settings->withholds_users ? CONTACT_SOME : CONTACT_ALL;
     if (settings->has_waiting_edits || settings->decided_id != settings->entries.last_id ||
-        find_contact(shard, settings) >= enough)
+        find_contact(shard, settings) != settings->decided_contact)
         edits_decide(shard, settings);
 }

@@ -55,6 +55,14 @@ struct settings_files {
     _Atomic bool has_news;
 };
 
+/* Whom the node has heard. */
+enum contact {
+    CONTACT_BEFORE_START, /* the node does not exist yet */
+    CONTACT_NONE,
+    CONTACT_SOME, /* or there is no other member */
+    CONTACT_ALL,
+};
+
 struct directive_changes;
 
 struct settings {
@@ -80,8 +88,9 @@ struct settings {
     uint64_t last_users_ms; /* when the users were read before this start, or else this start */
     /* edits.c */
     bool has_edits, has_waiting_edits, withholds_users;
-    bool has_new_peer; /* has sent all its entries in this iteration */
-    uint64_t decided_id;
+    bool has_new_peer;   /* has sent all its entries in this iteration */
+    uint64_t decided_id; /* these two are what the edits were last decided by */
+    enum contact decided_contact;
     /* apply.c. The entries up to these ids are in force. */
     uint64_t users_id, directives_id, load_id;
     bool has_new_directives;

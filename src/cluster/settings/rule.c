@@ -73,7 +73,7 @@ bool edit_is_taken_back(const struct edit *edit, const struct setting *entry, co
 
 struct user_edit {
     const struct edit *edit;
-    const struct setting *history;
+    const struct setting *entry, *history;
     bool creates;
     bool is_repeated;                             /* another node has read the same before */
     bool has_new_password, has_outdated_password; /* among those that it adds; `nopass` is one */
@@ -167,11 +167,40 @@ static bool is_put_back(const struct user_edit *user, struct slice password)
     return false;
 }
 
+bool edit_has_rival(const struct edit *edit, const struct setting *history)
+{
+    const uint64_t newest_ms = history_newest_ms(history, FACT_PROPOSED, FACT_KINDS);
+    uint64_t times_ms[FACT_KINDS];
+    history_find(history, edit->now_text, times_ms);
+    for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
+        if (times_ms[fact] == newest_ms) return false;
+    return newest_ms > edit->read_ms;
+}
+
+/* E6: has a later edit made a password valid, and not had this one beside it? */
+static bool is_superseded(const struct user_edit *user, struct slice password)
+{
+    const struct edit *edit = user->edit;
+    uint64_t own_ms[FACT_KINDS];
+    uint64_t other_ms[FACT_KINDS];
+    history_find(user->history, password, own_ms);
+    for (struct credential_walk walk = setting_walk(user->entry, &edit->now); setting_walk_on(&walk);) {
+        if (is_switch(walk.name) || walk.counts[1] || !setting_count_is_live(walk.counts[0])) continue;
+        history_find(user->history, walk.name, other_ms);
+        for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
+            if (other_ms[fact] > edit->read_ms && other_ms[fact] > own_ms[fact]) return true;
+    }
+    return false;
+}
+
 static bool is_valid_afterwards(const struct user_edit *user, const struct credential_walk *walk)
 {
     const bool is_valid = setting_count_is_live(walk->counts[0]);
     if (!walk->counts[1])
         return is_valid ? !revokes(user, walk->name, walk->counts[0]) : is_put_back(user, walk->name);
+    if (!is_switch(walk->name) && is_added(user->edit, walk) &&
+        is_new_credential(user, walk->name, walk->counts[0]))
+        return !is_superseded(user, walk->name);
     if (is_valid || (user->creates && is_switch(walk->name))) return true;
     if (MUTANT(edit_restores_passwords)) return true;
     return is_added(user->edit, walk) && is_new_credential(user, walk->name, walk->counts[0]); /* E4 */
@@ -250,7 +279,8 @@ static bool write_rules(const struct user_edit *user, const struct setting *entr
 bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, const struct setting *history,
                         struct buffer *out)
 {
-    struct user_edit user = {.edit = edit, .history = history, .creates = !setting_exists(entry)};
+    struct user_edit user = {
+        .edit = edit, .entry = entry, .history = history, .creates = !setting_exists(entry)};
     uint64_t times_ms[FACT_KINDS];
     history_find(history, edit->now_text, times_ms);
     user.is_repeated = is_given_by_others(edit, times_ms);

@@ -17,6 +17,8 @@
  *  E3 Of two edits that are not final, only the later one writes its value again.
  *  E4 A password that the edit has not added never becomes valid by it.
  *  E5 If it turns out to repeat a change that its node had missed, it puts back what was newer than that.
+ *  E6 Of two edits that give a user different passwords, the later one holds, in whichever order they are
+ *     decided.
  *
  * A revocation cannot lose as in E1, so edits.c keeps a user's edit on its node while that hears no peer.
  *
@@ -46,6 +48,8 @@ uint64_t edit_choose_time_ms(const struct edit *edit, const struct setting *entr
                              const struct setting *history);
 /* For a value that is no news: is `displaced` to replace that of `entry` again? */
 bool edit_is_taken_back(const struct edit *edit, const struct setting *entry, const struct setting *history);
+/* Has another node read something else of this user later? That may not be in the entry yet (E6). */
+bool edit_has_rival(const struct edit *edit, const struct setting *history);
 /* Appends the user's next entry to `out`, or nothing if it stays. `entry` is the cluster's, or else `was`.
  * False: the result lacks some of the edit. */
 bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, const struct setting *history,

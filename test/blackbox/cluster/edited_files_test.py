@@ -341,6 +341,22 @@ def two_edits_on_a_node_that_is_cut_off_both_count(t):
 
 
 @suite.test
+def of_two_edits_on_both_sides_of_a_split_the_later_holds(t):
+    with Cluster(t, 2, SHARED, prepare=config_file('user app on >old\nuser both on >old\n')) as cluster:
+        flush(cluster)
+        split(cluster, 2)
+        for node, text in (1, 'user app on >first\nuser both on >first\n'), \
+                          (2, 'user app on >second\nuser both on >first >second\n'):
+            pathlib.Path(cluster.nodes[node].config).write_text(text)
+            cluster.nodes[node].restart()
+        cluster.network.heal()
+        wait_login(cluster, 'app', 'second')
+        wait_login(cluster, 'app', 'first', ())
+        flush(cluster)
+        equal(logins(cluster, 'app', 'old') + logins(cluster, 'both', 'old', 'first', 'second'), [0, 0, 2, 2])
+
+
+@suite.test
 def an_edit_undoes_no_later_command_while_a_member_is_down(t):
     text = 'user gone on >word\nuser paused on >word\n'
     with Cluster(t, 3, [*SHARED, '--appendonly', 'yes'], prepare=config_file(text)) as cluster:
