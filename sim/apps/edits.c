@@ -197,6 +197,11 @@ static void on_tick(struct run *run)
         if (has_served || process_is_gone(edits->open_on))
             close_intent(edits, has_served && edits->open_is_noticed);
     }
+    /* The others may forget it, and then no longer wait to hear from it. */
+    FOR_PROCESSES(process, run) {
+        for (enum subject subject = 0; subject < SUBJECTS && process_is_gone(process); subject++)
+            lose_holder(&edits->courses[subject], process, false);
+    }
     note_contact(run);
     check_clocks(run);
     /* Commands come in bursts, so that some intents stay the last, and the nodes get to be in contact. */

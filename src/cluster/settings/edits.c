@@ -4,7 +4,7 @@
 #include "cluster/home/shard/service.h"
 #include "cluster/shard/shared_config.h"
 
-enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_STAYS_OPEN, EDIT_WAITS, EDIT_LACKS_MEMORY };
+enum outcome { EDIT_HOLDS, EDIT_IS_IGNORED, EDIT_IS_WITHHELD, EDIT_WAITS, EDIT_LACKS_MEMORY };
 
 /* The ACL file's has no name, unlike any directive's. */
 static struct settings_item displaced_of(struct settings_item item)
@@ -257,7 +257,7 @@ static enum outcome withhold(struct settings *settings, struct settings_item ite
         buffer_append(&was, edit->was_text.ptr, edit->was_text.len);
         has_memory &= settings_put(settings, item, &was);
     }
-    return has_memory ? EDIT_STAYS_OPEN : EDIT_LACKS_MEMORY;
+    return has_memory ? EDIT_IS_WITHHELD : EDIT_LACKS_MEMORY;
 }
 
 void edits_preview_user(const struct settings *settings, struct slice name, struct buffer *out)
@@ -284,7 +284,7 @@ bool edits_release_user(struct settings *settings, struct slice name)
 
 /* A directive is needed at once, as on Redis. The others wait at least until the start is over. */
 static enum outcome decide(struct shard *shard, struct settings *settings, struct settings_item item,
-                           struct reading *reading, enum contact contact)
+                           struct reading *reading, enum contact contact, bool *stays_open)
 {
     const struct edit edit = make_edit(settings, item, reading, contact == CONTACT_ALL);
     const bool is_always_shared = item.kind == SETTINGS_DIRECTIVE && settings_is_always_shared(item.name);
@@ -298,7 +298,8 @@ static enum outcome decide(struct shard *shard, struct settings *settings, struc
     reading->flags |= READING_IS_DECIDED;
     const enum outcome outcome = decide_user(settings, item, &edit);
     const struct setting history = settings_find_history(settings, item);
-    return outcome == EDIT_HOLDS && edit_has_rival(&edit, &history) ? EDIT_STAYS_OPEN : outcome;
+    if (outcome != EDIT_LACKS_MEMORY && edit_has_rival(&edit, &history)) *stays_open = true;
+    return outcome;
 }
 
 static bool decide_all(struct shard *shard, struct settings *settings, enum contact contact)
@@ -317,10 +318,11 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
         struct reading reading;
         if (!reading_find(settings, item, &reading) || !(reading.flags & READING_IS_EDIT)) continue;
         const unsigned flags = reading.flags;
-        const enum outcome outcome = decide(shard, settings, item, &reading, contact);
+        bool stays_open = !is_final;
+        const enum outcome outcome = decide(shard, settings, item, &reading, contact, &stays_open);
         if (outcome == EDIT_IS_IGNORED && !(flags & READING_IS_REPORTED)) report(settings, item, outcome);
         if (outcome == EDIT_IS_IGNORED) reading.flags |= READING_IS_REPORTED;
-        if (is_final && outcome <= EDIT_IS_IGNORED) reading.flags &= ~(unsigned)READING_IS_EDIT;
+        if (!stays_open && outcome <= EDIT_IS_IGNORED) reading.flags &= ~(unsigned)READING_IS_EDIT;
         const bool is_noted = reading.flags == flags || reading_put(settings, item, &reading);
         has_memory &= is_noted && outcome != EDIT_LACKS_MEMORY;
         has_edits |= reading.flags & READING_IS_EDIT || !is_noted;

@@ -115,7 +115,7 @@ static bool is_replaced_later(const struct user_edit *user, struct slice passwor
     const struct edit *edit = user->edit;
     uint64_t times_ms[FACT_KINDS];
     history_find(user->history, password, times_ms);
-    return times_ms[FACT_PROPOSED + edit->node] == edit->read_ms && times_ms[FACT_ENDED] > edit->read_ms &&
+    return times_ms[FACT_PROPOSED + edit->node] == edit->read_ms && times_ms[FACT_ENDED] >= edit->read_ms &&
            !is_given_by_others(edit, times_ms);
 }
 
@@ -177,13 +177,15 @@ bool edit_has_rival(const struct edit *edit, const struct setting *history)
     return newest_ms > edit->read_ms;
 }
 
-/* E6: has a later edit made a password valid, and not had this one beside it? */
+/* E6, for a password that the edit adds: has a later edit made another valid, and not had this one beside
+ * it? */
 static bool is_superseded(const struct user_edit *user, struct slice password)
 {
     const struct edit *edit = user->edit;
     uint64_t own_ms[FACT_KINDS];
     uint64_t other_ms[FACT_KINDS];
     history_find(user->history, password, own_ms);
+    if (own_ms[FACT_GIVEN] > edit->read_ms) return false;
     for (struct credential_walk walk = setting_walk(user->entry, &edit->now); setting_walk_on(&walk);) {
         if (is_switch(walk.name) || walk.counts[1] || !setting_count_is_live(walk.counts[0])) continue;
         history_find(user->history, walk.name, other_ms);
@@ -198,9 +200,7 @@ static bool is_valid_afterwards(const struct user_edit *user, const struct crede
     const bool is_valid = setting_count_is_live(walk->counts[0]);
     if (!walk->counts[1])
         return is_valid ? !revokes(user, walk->name, walk->counts[0]) : is_put_back(user, walk->name);
-    if (!is_switch(walk->name) && is_added(user->edit, walk) &&
-        is_new_credential(user, walk->name, walk->counts[0]))
-        return !is_superseded(user, walk->name);
+    if (!is_switch(walk->name) && is_added(user->edit, walk) && is_superseded(user, walk->name)) return false;
     if (is_valid || (user->creates && is_switch(walk->name))) return true;
     if (MUTANT(edit_restores_passwords)) return true;
     return is_added(user->edit, walk) && is_new_credential(user, walk->name, walk->counts[0]); /* E4 */
