@@ -53,6 +53,7 @@ struct edits {
     int contact_count;
     int64_t changed_us;     /* the last intent or start */
     uint64_t first_holders; /* of what set_up() has done */
+    uint64_t strangers;     /* have left or joined since the last contact */
     int64_t clock_zero_us;
     bool has_wrong_clock;
     char options[96];
@@ -142,6 +143,7 @@ static void note_contact(struct run *run)
         all |= process_bit(process);
     }
     edits->contacts_us[edits->contact_count++] = now_us;
+    edits->strangers &= ~all;
     if (edits->first_holders & all) edits->first_holders = all;
     for (struct course *course = edits->courses; course < edits->courses + SUBJECTS; course++)
         for (struct intent *intent = course->intents; intent < course->intents + course->count; intent++) {
@@ -197,9 +199,11 @@ static void on_tick(struct run *run)
         if (has_served || process_is_gone(edits->open_on))
             close_intent(edits, has_served && edits->open_is_noticed);
     }
-    /* The others may forget it, and then no longer wait to hear from it. */
+    /* The others do not wait to hear from a node that they have forgotten, or have not met yet. */
     FOR_PROCESSES(process, run) {
-        for (enum subject subject = 0; subject < SUBJECTS && process_is_gone(process); subject++)
+        if (process_is_gone(process) || condition_of(process)->duty == DUTY_RETIRES)
+            edits->strangers |= process_bit(process);
+        for (enum subject subject = 0; subject < SUBJECTS && edits->strangers & process_bit(process); subject++)
             lose_holder(&edits->courses[subject], process, false);
     }
     note_contact(run);

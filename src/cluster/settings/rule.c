@@ -94,12 +94,18 @@ static uint64_t find_ended_ms(const struct user_edit *user, struct slice text, u
                                                             : setting_removed_ms(count);
 }
 
+/* A later reading of what had been given before this one is an outdated file. */
+static bool is_older_than_edit(const struct edit *edit, const uint64_t times_ms[FACT_KINDS])
+{
+    return times_ms[FACT_GIVEN] < edit->read_ms && is_given_by_others(edit, times_ms);
+}
+
 static bool is_added_later(const struct user_edit *user, struct slice credential)
 {
     uint64_t times_ms[FACT_KINDS];
     history_find(user->history, credential, times_ms);
     for (unsigned fact = FACT_GIVEN; fact < FACT_KINDS; fact++)
-        if (times_ms[fact] > user->edit->read_ms) return true;
+        if (times_ms[fact] > user->edit->read_ms) return !is_older_than_edit(user->edit, times_ms);
     return false;
 }
 
@@ -189,10 +195,33 @@ static bool is_superseded(const struct user_edit *user, struct slice password)
     for (struct credential_walk walk = setting_walk(user->entry, &edit->now); setting_walk_on(&walk);) {
         if (is_switch(walk.name) || walk.counts[1] || !setting_count_is_live(walk.counts[0])) continue;
         history_find(user->history, walk.name, other_ms);
+        if (is_older_than_edit(edit, other_ms)) continue;
         for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
             if (other_ms[fact] > edit->read_ms && other_ms[fact] > own_ms[fact]) return true;
     }
     return false;
+}
+
+/* Has the edit given up this password for a later reading that has turned out to be outdated? */
+static bool is_wrongly_superseded(const struct user_edit *user, struct slice password)
+{
+    const struct edit *edit = user->edit;
+    uint64_t times_ms[FACT_KINDS];
+    history_find(user->history, password, times_ms);
+    if (times_ms[FACT_ENDED] != edit->read_ms || is_given_by_others(edit, times_ms) ||
+        history_newest_ms(user->history, FACT_GIVEN, FACT_PROPOSED) > edit->read_ms)
+        return false;
+    bool has_outdated = false;
+    for (struct credential_walk walk = setting_walk(user->entry, &edit->now); setting_walk_on(&walk);) {
+        if (is_switch(walk.name) || walk.counts[1]) continue;
+        history_find(user->history, walk.name, times_ms);
+        for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++) {
+            if (times_ms[fact] <= edit->read_ms) continue;
+            if (!is_older_than_edit(edit, times_ms)) return false;
+            has_outdated = true;
+        }
+    }
+    return has_outdated;
 }
 
 static bool is_valid_afterwards(const struct user_edit *user, const struct credential_walk *walk)
@@ -203,7 +232,9 @@ static bool is_valid_afterwards(const struct user_edit *user, const struct crede
     if (!is_switch(walk->name) && is_added(user->edit, walk) && is_superseded(user, walk->name)) return false;
     if (is_valid || (user->creates && is_switch(walk->name))) return true;
     if (MUTANT(edit_restores_passwords)) return true;
-    return is_added(user->edit, walk) && is_new_credential(user, walk->name, walk->counts[0]); /* E4 */
+    if (!is_added(user->edit, walk)) return false; /* E4 */
+    return is_new_credential(user, walk->name, walk->counts[0]) ||
+           (!is_switch(walk->name) && is_wrongly_superseded(user, walk->name));
 }
 
 /* False: a credential that the edit adds is not valid, or one that it removes is. */
