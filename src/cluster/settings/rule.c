@@ -193,7 +193,7 @@ static bool is_superseded(const struct user_edit *user, struct slice password)
     history_find(user->history, password, own_ms);
     if (own_ms[FACT_GIVEN] > edit->read_ms) return false;
     for (struct credential_walk walk = setting_walk(user->entry, &edit->now); setting_walk_on(&walk);) {
-        if (is_switch(walk.name) || walk.counts[1] || !setting_count_is_live(walk.counts[0])) continue;
+        if (is_switch(walk.name) || walk.counts[1]) continue;
         history_find(user->history, walk.name, other_ms);
         if (is_older_than_edit(edit, other_ms)) continue;
         for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
@@ -208,7 +208,7 @@ static bool is_wrongly_superseded(const struct user_edit *user, struct slice pas
     const struct edit *edit = user->edit;
     uint64_t times_ms[FACT_KINDS];
     history_find(user->history, password, times_ms);
-    if (times_ms[FACT_ENDED] != edit->read_ms || is_given_by_others(edit, times_ms) ||
+    if (times_ms[FACT_ENDED] != edit->read_ms ||
         history_newest_ms(user->history, FACT_GIVEN, FACT_PROPOSED) > edit->read_ms)
         return false;
     bool has_outdated = false;
