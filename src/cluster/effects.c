@@ -40,6 +40,7 @@ static void follow_table(struct cluster_thread *t)
         atomic_store(&t->shared->nodes[node].release, 0);
     }
     atomic_store(&t->shared->spread.table_factor, t->status->table.factor);
+    atomic_store(&t->shared->home.view.is_returning, t->status->is_returning);
     atomic_store(&t->shared->spread.is_factor_edited, t->status->is_factor_edited);
     t->has_unsaved_table = true;
     t->spread.is_due = true;

@@ -26,7 +26,7 @@ struct home_settings {
     struct home_mark written;  /* the entry that has them, without its voters. Each term writes them anew */
     struct home_text patterns; /* in force */
     struct home_text next;     /* differs from `patterns` while keys move */
-    struct home_text agreed;   /* for 0.3.0: the last value with which all members were started */
+    struct home_text agreed;   /* the last value with which all members were first started */
 };
 
 static inline struct slice home_text_slice(const struct home_text *text)

@@ -18,6 +18,7 @@ struct home_view {
     struct home_settings settings;
     struct home_text configured; /* at the start; constant */
     _Atomic bool is_edited;      /* the file `home` has another `configured` */
+    _Atomic bool is_returning;   /* as in struct membership_status */
     struct home_text request;    /* of CONFIG SET */
     bool has_request;
     struct home_text old_text, new_text; /* of the published keys */

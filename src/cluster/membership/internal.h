@@ -99,7 +99,6 @@ struct membership {
     unsigned lost_claims;  /* how often in a row another origin has overwritten its entry */
     uint64_t needed_links; /* this and `lacks_data` are those of the present event */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
-    bool has_compared_factor; /* with that of its last start */
     struct repair repair;
     unsigned repair_turn, anti_entropy_turn, keys_turn; /* the index of the link that was chosen last */
     unsigned link_end, route_count, effect_count;

@@ -120,12 +120,12 @@ static void propose_factor(struct membership *m)
 {
     struct member_table *table = &m->status.table;
     const struct member_entry *known = &table->entries[own_node(m)];
-    if (known->version && known->origin != m->status.origin && !m->has_compared_factor) {
-        m->has_compared_factor = true;
+    if (known->version && known->origin != m->status.origin && !m->status.is_returning) {
+        m->status.is_returning = true;
         m->status.is_factor_edited =
             known->factor != m->options.factor &&
             !config_may_be_rewritten(m->options.factor_author, known->version < MEMBER_VERSION_NOTES);
-        m->generation += m->status.is_factor_edited;
+        m->generation++;
     }
     if (!m->options.factor || table->factor_version) return;
     table->factor_version = 1;

@@ -219,6 +219,7 @@ struct membership_status {
     bool has_all_seeds;               /* each has sent its table, has left, or is this node */
     bool has_other_seed;              /* than this node; valid with `has_all_seeds` */
     bool drains;
+    bool is_returning;     /* the table has named an earlier start of this node */
     bool is_factor_edited; /* since this node's last start */
     struct member_table table;
 };

@@ -123,12 +123,15 @@ void home_settings_changed(struct home_shard *own)
 
 /* ---- the home's choice ---- */
 
-/* The configured value counts only for a cluster that has none: an edit comes as a request. A home of 0.3.0
- * would apply a value on which all members newly agree, so they repeat the last agreement. */
+/* The configured value counts only for a cluster that has none, or has been restored: all its members are
+ * then new. An edit comes as a request, so a node that has been a member before repeats the last
+ * agreement. */
 struct slice home_settings_proposal(const struct home_shard *own)
 {
+    const struct home_view *view = &own->shared->view;
     const struct home_settings *settings = &moves_of(own)->settings;
-    return home_text_slice(settings->written.term ? &settings->agreed : &own->shared->view.configured);
+    const bool repeats = settings->written.term && atomic_load(&view->is_returning);
+    return home_text_slice(repeats ? &settings->agreed : &view->configured);
 }
 
 /* NULL: it has not reported to this home, or has lost its link since. */
@@ -136,6 +139,18 @@ static struct move_member *reporter(const struct home_shard *own, unsigned node)
 {
     struct move_member *member = &moves_of(own)->round.members[node];
     return member->term == own->term && member->link == move_link_to(own, node) ? member : NULL;
+}
+
+static bool find_agreement(const struct home_shard *own, struct slice *value)
+{
+    *value = home_settings_proposal(own);
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const struct move_member *member = reporter(own, node);
+        if (cluster_has_member(move_cluster(own), node) &&
+            (!member || !slice_equal(buffer_contents(&member->configured), *value)))
+            return false;
+    }
+    return true;
 }
 
 static bool find_request(const struct home_shard *own, struct slice *value)
@@ -168,7 +183,10 @@ bool home_settings_choose(struct home_shard *own, struct home_settings *settings
         const bool is_configured = find_configured(own, &agreed);
         next = agreed;
         if (!find_request(own, &next) && !is_configured) return false;
-    } else if (!find_request(own, &next) || home_text_is(&old->patterns, next)) {
+    } else if (!find_request(own, &next)) {
+        if (!find_agreement(own, &agreed) || home_text_is(&old->agreed, agreed)) return false;
+        next = agreed;
+    } else if (home_text_is(&old->patterns, next)) {
         return false;
     }
     *settings = *old;
