@@ -103,7 +103,8 @@ def subcommand_info(t):
             continue
         theirs = {r[1][0]: r[1] for r in x[9][1]}
         ours = {r[1][0]: r[1] for r in y[9][1]}
-        ours.pop(('$', b'client|trace'), None)  # weft's own
+        for own in b'client|trace', b'config|reset':    # weft's own
+            ours.pop(('$', own), None)
         if name == 'client':
             capa = newer_reference('valkey9').conn().call('COMMAND', 'INFO', 'client|capa')[1][0][1]
             theirs[capa[0]] = capa
