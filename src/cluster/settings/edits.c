@@ -299,7 +299,9 @@ static enum outcome decide(struct shard *shard, struct settings *settings, struc
     const enum outcome outcome = decide_user(settings, item, &edit);
     const struct setting history = settings_find_history(settings, item);
     if (outcome != EDIT_LACKS_MEMORY && edit_has_rival(&edit, &history)) *stays_open = true;
-    return outcome;
+    const bool is_noted = !edit_is_repetition(&edit, &history) ||
+                          settings_note_proposal(settings, item, HISTORY_REPETITION, edit.read_ms);
+    return is_noted ? outcome : EDIT_LACKS_MEMORY;
 }
 
 static bool decide_all(struct shard *shard, struct settings *settings, enum contact contact)

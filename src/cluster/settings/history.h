@@ -15,6 +15,8 @@
 #define HISTORY_FACTS_MAX 128
 #define HISTORY_EXISTENCE SLICE("(the user)") /* begins with a creation, and ends with a deletion */
 
+#define HISTORY_REPETITION SLICE("(a repetition)") /* proposed: that reading has turned out to be one */
+
 enum history_fact {
     FACT_ENDED,    /* it was replaced or revoked */
     FACT_GIVEN,    /* by a command */

@@ -74,6 +74,7 @@ bool edit_is_taken_back(const struct edit *edit, const struct setting *entry, co
 struct user_edit {
     const struct edit *edit;
     const struct setting *entry, *history;
+    uint64_t repetitions_ms[FACT_KINDS]; /* of HISTORY_REPETITION */
     bool creates;
     bool is_repeated;                             /* another node has read the same before */
     bool has_new_password, has_outdated_password; /* among those that it adds; `nopass` is one */
@@ -94,19 +95,22 @@ static uint64_t find_ended_ms(const struct user_edit *user, struct slice text, u
                                                             : setting_removed_ms(count);
 }
 
-/* A later reading of what had been given before this one is an outdated file. */
-static bool is_older_than_edit(const struct edit *edit, const uint64_t times_ms[FACT_KINDS])
+/* Has a reading after the edit's proposed it, and is that no repetition of an earlier change? */
+static bool is_proposed_later(const struct user_edit *user, const uint64_t times_ms[FACT_KINDS],
+                              unsigned fact)
 {
-    return times_ms[FACT_GIVEN] < edit->read_ms && is_given_by_others(edit, times_ms);
+    const struct edit *edit = user->edit;
+    return times_ms[fact] > edit->read_ms && times_ms[fact] != user->repetitions_ms[fact] &&
+           !is_given_by_others(edit, times_ms);
 }
 
 static bool is_added_later(const struct user_edit *user, struct slice credential)
 {
     uint64_t times_ms[FACT_KINDS];
     history_find(user->history, credential, times_ms);
-    for (unsigned fact = FACT_GIVEN; fact < FACT_KINDS; fact++)
-        if (times_ms[fact] > user->edit->read_ms) return !is_older_than_edit(user->edit, times_ms);
-    return false;
+    for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
+        if (is_proposed_later(user, times_ms, fact)) return true;
+    return times_ms[FACT_GIVEN] > user->edit->read_ms;
 }
 
 static bool is_new_credential(const struct user_edit *user, struct slice credential, uint64_t count)
@@ -173,6 +177,13 @@ static bool is_put_back(const struct user_edit *user, struct slice password)
     return false;
 }
 
+bool edit_is_repetition(const struct edit *edit, const struct setting *history)
+{
+    struct user_edit user = {.edit = edit, .history = history};
+    judge_added_passwords(&user, &edit->was);
+    return user.repeated_ms && !user.has_new_password;
+}
+
 bool edit_has_rival(const struct edit *edit, const struct setting *history)
 {
     const uint64_t newest_ms = history_newest_ms(history, FACT_PROPOSED, FACT_KINDS);
@@ -195,9 +206,8 @@ static bool is_superseded(const struct user_edit *user, struct slice password)
     for (struct credential_walk walk = setting_walk(user->entry, &edit->now); setting_walk_on(&walk);) {
         if (is_switch(walk.name) || walk.counts[1]) continue;
         history_find(user->history, walk.name, other_ms);
-        if (is_older_than_edit(edit, other_ms)) continue;
         for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
-            if (other_ms[fact] > edit->read_ms && other_ms[fact] > own_ms[fact]) return true;
+            if (is_proposed_later(user, other_ms, fact) && other_ms[fact] > own_ms[fact]) return true;
     }
     return false;
 }
@@ -217,7 +227,7 @@ static bool is_wrongly_superseded(const struct user_edit *user, struct slice pas
         history_find(user->history, walk.name, times_ms);
         for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++) {
             if (times_ms[fact] <= edit->read_ms) continue;
-            if (!is_older_than_edit(edit, times_ms)) return false;
+            if (is_proposed_later(user, times_ms, fact)) return false;
             has_outdated = true;
         }
     }
@@ -313,6 +323,7 @@ bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, co
     struct user_edit user = {
         .edit = edit, .entry = entry, .history = history, .creates = !setting_exists(entry)};
     uint64_t times_ms[FACT_KINDS];
+    history_find(history, HISTORY_REPETITION, user.repetitions_ms);
     history_find(history, edit->now_text, times_ms);
     user.is_repeated = is_given_by_others(edit, times_ms);
     const uint64_t deleted_ms = find_ended_ms(&user, HISTORY_EXISTENCE, entry->life);

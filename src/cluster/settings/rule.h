@@ -48,6 +48,8 @@ uint64_t edit_choose_time_ms(const struct edit *edit, const struct setting *entr
                              const struct setting *history);
 /* For a value that is no news: is `displaced` to replace that of `entry` again? */
 bool edit_is_taken_back(const struct edit *edit, const struct setting *entry, const struct setting *history);
+/* Has it proposed passwords that, as it now turns out, others had given before? */
+bool edit_is_repetition(const struct edit *edit, const struct setting *history);
 /* Has another node read something else of this user later? That may not be in the entry yet (E6). */
 bool edit_has_rival(const struct edit *edit, const struct setting *history);
 /* Appends the user's next entry to `out`, or nothing if it stays. `entry` is the cluster's, or else `was`.
