@@ -349,10 +349,11 @@ static enum contact find_contact(const struct shard *shard, const struct setting
     uint64_t others = 0;
     const uint64_t heard = settings_heard_peers(shard, settings, &midway);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        /* Without persistence it has stored no members, but their readings. */
+        /* Nodes without persistence may all have lost the member table, but they have stored the readings. */
         const struct settings_item readings = {SETTINGS_READINGS, {&(char){(char)node}, 1}};
-        const bool is_recalled =
-            !heard && !atomic_load(&cluster->is_stored) && settings_table_find(&settings->entries, readings);
+        const bool is_recalled = !atomic_load(&cluster->is_stored) &&
+                                 !atomic_load(&cluster->nodes[node].version) &&
+                                 settings_table_find(&settings->entries, readings);
         if (node != settings->node && (cluster_has_member(cluster, node) || is_recalled))
             others |= node_id_bit(node);
     }
