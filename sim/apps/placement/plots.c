@@ -2,6 +2,8 @@
  * the state that it is about. See placement.h. */
 #include "sim/apps/placement/placement.h"
 
+#include <stdio.h>
+
 #include "sim/nemesis/sites.h"
 
 #define FOR_GOOD_MS 1000000 /* until it is healed */
@@ -246,6 +248,73 @@ static void old_report(struct run *run)
                   returner->id);
 }
 
+/* The number N of a key "late:N" whose partition is empty, is served by `holder`, and is maintained by that
+ * one of its shards. */
+static int find_unused_key(const struct process *holder, int shard)
+{
+    for (int number = 0;; number++) {
+        char key[20];
+        const unsigned p = PARTITION_OF_SLOT(key_slot(key, (size_t)snprintf(key, sizeof key, "late:%d", number)));
+        if (bitmap_has(&process_map(holder)->served, p) && node_keeper((uint16_t)p, 2) == shard &&
+            !cluster_inspect(holder->node->cluster).report->parts[p].seen.len)
+            return number;
+    }
+}
+
+/* Suspends the one of two shards that does not serve this client, and returns it. */
+static int stall_other_shard(struct app *app)
+{
+    struct process *m = app->process;
+    app_say(app, "PING"); /* either shard may accept the connection */
+    app_await(app);
+    for (int shard = 0; shard < 2; shard++) {
+        while (turn_is_open(m, shard)) run_wait(m->run, 1);
+        m->starved_until_us[shard] = INT64_MAX;
+        app_say(app, "PING");
+        run_wait(m->run, 20);
+        if (!app->pending) return shard;
+        m->starved_until_us[shard] = 0;
+        app_await(app);
+    }
+    run_abort(m->run, ORACLE_SCENARIO, "neither shard of node %d answers", m->id);
+}
+
+static void expect_two(struct app *app, const struct answer *answer)
+{
+    if (!answer || answer->numbers[0] != 2)
+        run_fail(app->process->run, ORACLE_OWN_WRITES, NULL, "the second INCR of a connection does not return 2");
+}
+
+/* While a slow shard delays a report, a client writes to an empty partition, and its next holder skips that
+ * frame. The report then arrives after that node has begun to gain the partition, and shows it as empty. */
+static void report_is_overtaken(struct run *run)
+{
+    struct process *old = process_at(run, 1);
+    struct process *next = process_at(run, 2);
+    struct app *app = &nemesis_of(run)->bulk;
+    if (process_shards(old) != 2 || !app_open(app, old, NULL))
+        run_abort(run, ORACLE_SCENARIO, "node %d does not serve with two shards", old->id);
+    const int stalled = stall_other_shard(app);
+    const int marker = find_unused_key(old, stalled);
+    const int counter = find_unused_key(old, 1 - stalled);
+    app_say(app, "INCR late:%d", marker);
+    while (!cluster_inspect(old->node->cluster).is_collecting) run_wait(run, 1);
+    app_say(app, "INCR late:%d", counter);
+    run_wait(run, 20);
+    app_say(app, "CLUSTER DRAIN");
+    while (!bitmap_covers(cluster_inspect(next->node->cluster).spread->takes, bitmap_all())) run_wait(run, 1);
+    if (!cluster_inspect(old->node->cluster).is_collecting)
+        run_abort(run, ORACLE_SCENARIO, "node %d has finished its report too early", old->id);
+    old->starved_until_us[stalled] = 0;
+    run_wait(run, 300); /* less than a node waits before it repairs */
+    app_open(app, old, expect_two);
+    app_say(app, "INCR late:%d", counter);
+    app_await(app);
+    app_open(app, old, NULL);
+    app_say(app, "DEL late:%d late:%d", marker, counter);
+    app_await(app);
+}
+
 /* A node starts without a member table, so at first it is assigned everything. It must not take the changes
  * that the holders stream to it before they know better. */
 static void blank_start(struct run *run)
@@ -349,6 +418,7 @@ static const struct {
     {"read_is_passed_on", "nodes=3 factor=1 log=none", read_is_passed_on},
     {"silent_holder", "nodes=3 factor=1 log=none", silent_holder},
     {"old_report", "nodes=3 factor=2 log=always", old_report},
+    {"report_is_overtaken", "nodes=2 factor=1 log=none", report_is_overtaken},
     {"blank_start", "nodes=3 factor=1 log=always", blank_start},
     {"no_snapshot_yet", "nodes=3 factor=2 log=saves", no_snapshot_yet},
     {"last_copy_returns", "nodes=3 factor=2 log=always", last_copy_returns},

@@ -189,6 +189,8 @@ static void enter(struct cluster_thread *t, unsigned p, enum holding state)
         shared_drop(&t->shared->spread.ignored, p);
         atomic_store(&t->shared->crdt.caught_up_with, 0);
         spread->gains++;
+        for (struct replog *log = t->all_logs; log; log = log->next)
+            log->spread.received_at_gain = log->received;
     } else if (state == HOLDING_SEALED) {
         forget_checks(t, p);
         bitmap_drop(&spread->takes, p);

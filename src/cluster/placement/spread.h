@@ -65,6 +65,7 @@ enum handover_stage {
 struct spread_peer {
     struct bitmap256 unserved, ignored; /* by its newest report */
     struct bitmap256 verified;          /* holding.h */
+    uint64_t received_at_gain;          /* the position of its frames when a partition last began to gain */
     /* Once it has ended: the partitions that are known to have its changes up to `vouched_position`. */
     struct bitmap256 vouched;
     uint64_t vouched_position;

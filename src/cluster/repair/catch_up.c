@@ -126,10 +126,13 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
 /* ---- checks ---- */
 
 /* The partitions of which its report may lack writes that were made before this node began to gain them. No
- * frame brings those, so the report must not count as the holder's state. */
+ * frame brings those, so the report must not count as the holder's state. A report takes time to collect, so
+ * it can arrive after frames that it does not cover. */
 static struct bitmap256 find_too_old(const struct cluster_thread *t, const struct replog *log)
 {
     struct bitmap256 gaining = bitmap_without(t->spread.takes, t->spread.serves);
+    if (vectors_own_position(log->report) < log->spread.received_at_gain && !MUTANT(overtaken_report_counts))
+        return gaining;
     for (int p = bitmap_next(&gaining, 0); p >= 0; p = bitmap_next(&gaining, (unsigned)p + 1))
         if (!log->is_report_relayed && log->report_us > t->spread.partitions[p].since_us)
             bitmap_drop(&gaining, (unsigned)p);

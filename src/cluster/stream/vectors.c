@@ -162,3 +162,12 @@ bool vectors_list(const struct vector_report *report, uint16_t alias)
         if (listed == alias) return true;
     return false;
 }
+
+uint64_t vectors_own_position(const struct vector_report *report)
+{
+    uint16_t alias;
+    uint64_t position;
+    for (struct reader reader = reader_of(report->positions); positions_next(&reader, &alias, &position);)
+        if (alias == report->alias) return position;
+    return 0;
+}

@@ -57,6 +57,7 @@ bool vectors_read(struct reader *reader, struct stream_names *names, struct vect
 void vectors_complete(struct vector_report *draft, const struct vector_report *earlier);
 
 bool vectors_list(const struct vector_report *report, uint16_t alias); /* among its positions */
+uint64_t vectors_own_position(const struct vector_report *report);     /* that of its own origin */
 
 /* For a list of positions, here or in a frame. False: that was all. */
 static inline bool positions_next(struct reader *reader, uint16_t *alias, uint64_t *position)
