@@ -237,6 +237,8 @@ bool io_sim_reachable(const struct io_world *from, const struct io_world *to); /
 int io_sim_reset_connections(struct io_world *node);
 /* The same for those between two nodes; what is on its way, or clogged, is lost. */
 void io_sim_break(struct io_world *a, struct io_world *b);
+/* Holds back what the present connections carry in one direction. Later connections overtake them. */
+void io_sim_delay(struct io_world *from, struct io_world *to, int64_t for_us);
 /* Connections to listeners on this port are peer links from now on: NET_CORRUPT may strike them. */
 void io_sim_net_peer_port(struct io_world *world, uint16_t port);
 void io_sim_net_distance(struct io_world *world, int64_t us); /* added to each delay between two nodes */

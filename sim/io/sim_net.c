@@ -226,7 +226,7 @@ bool sim_net_intercepts(struct sim_socket *s, const struct sim_event *event)
         sim_net_event_over(link);
         return true;
     }
-    if (s->held == NULL &&
+    if (s->held == NULL && link->sim->now_us >= s->held_until_us &&
         (link->sim->ways.blocked == 0 || !sim_net_is_blocked(link->sim, sim_other(s)->node, s->node)))
         return false;
     struct sim_held *held = calloc(1, sizeof(*held));

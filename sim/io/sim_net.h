@@ -30,6 +30,7 @@ struct sim_socket {
     bool space_coming;       /* an event will let a blocked send go on */
     bool release_coming;     /* an event will deliver what is held */
     int reset;               /* 0, or the error that the connection has met: -ECONNRESET, -ETIMEDOUT */
+    int64_t held_until_us;   /* io_sim_delay() */
     struct sim_held *held, **held_end;
     char address[IO_ADDRESS_MAX];
 };

@@ -48,7 +48,7 @@ static void on_release(struct sim *sim, struct sim_event *event)
 {
     struct sim_socket *s = event->object;
     s->release_coming = false;
-    if (!sim_net_is_blocked(sim, sim_other(s)->node, s->node)) {
+    if (sim->now_us >= s->held_until_us && !sim_net_is_blocked(sim, sim_other(s)->node, s->node)) {
         struct sim_held *held = s->held;
         s->held = NULL;
         while (held != NULL) {
@@ -111,6 +111,17 @@ void io_sim_cut(struct io_world *from, struct io_world *to, bool on)
 void io_sim_clog(struct io_world *from, struct io_world *to, bool on)
 {
     way_set_by_hand(from, to, false, on);
+}
+void io_sim_delay(struct io_world *from, struct io_world *to, int64_t for_us)
+{
+    struct sim *sim = sim_of_world(from);
+    for (struct list *l = sim->sockets.next; l != &sim->sockets; l = l->next) {
+        struct sim_link *link = LIST_OWNER(l, struct sim_link, link);
+        struct sim_socket *s = &link->ends[link->ends[1].node == sim_node_of(to)];
+        if (s->node != sim_node_of(to) || sim_other(s)->node != sim_node_of(from)) continue;
+        s->held_until_us = sim->now_us + for_us;
+        sim_net_schedule(s, for_us, on_release, NULL, 0);
+    }
 }
 void io_sim_partition(struct io_world *a, struct io_world *b, bool on)
 {

@@ -97,6 +97,12 @@ static void slow(const struct step *s)
     }
 }
 
+static void delay(const struct step *s)
+{
+    nemesis_prolong(s->run, &condition_of(s->node)->slow_until_us[s->other->index], s->numbers[0], true);
+    io_sim_delay(s->node->world, s->other->world, (int64_t)s->numbers[0] * 1000);
+}
+
 static void reconnect(const struct step *s)
 {
     FOR_PROCESSES(from, s->run) {
@@ -343,6 +349,7 @@ static const struct verb {
     {"mute", "NODES OTHERS MS", mute, false, "the same in one direction"},
     {"reconnect", "", reconnect, false, "end these three at once"},
     {"slow", "NODES OTHERS KB/S MS", slow, false, "limit the bandwidth"},
+    {"delay", "NODES OTHERS MS", delay, false, "hold back what the open connections carry one way; new ones work"},
     {"kill", "NODES MS", kill_node, false, "kill the process, and restart it later"},
     {"power", "NODES MS", power_off, false, "the same by a power loss"},
     {"vanish", "NODES MS", vanish, true, "the same, and peers get no reset"},
