@@ -27,14 +27,16 @@ struct merge {
     struct config config;
     struct prng prng;
     int64_t now_ms;
-    struct state *states[ORIGIN_NODES];
+    struct state *states[ORIGIN_NODES + 1]; /* the first is empty, and one is for the home keys */
     unsigned state_count;
     struct state *result[PARTITION_COUNT]; /* which state has it; NULL: none */
     struct log_replay *replay;             /* into the last state */
     bool is_in_wal;
     struct script_sources libraries; /* of all states */
-    struct home_store *home;         /* the most advanced of all states; NULL: none */
-    struct home_store *last_home;    /* of the last state, until it is joined */
+    struct home_survey last_survey;  /* of the last state */
+    struct home_survey best_survey;  /* of the state with the newest home keys */
+    int home_state;
+    struct home_store *home; /* its keys; NULL: none */
     /* The export. */
     struct journal_snapshot snapshot;
     struct home_snapshot home_snapshot;
@@ -106,8 +108,6 @@ static void end_replay(struct merge *merge)
     if (merge->replay) log_replay_free(merge->replay);
     free(merge->replay);
     merge->replay = NULL;
-    home_store_destroy(merge->last_home);
-    merge->last_home = NULL;
 }
 
 struct merge *merge_create(const struct merge_options *options, int64_t now_ms)
@@ -117,6 +117,7 @@ struct merge *merge_create(const struct merge_options *options, int64_t now_ms)
     memset(merge, 0, sizeof *merge);
     merge->options = *options;
     merge->now_ms = now_ms;
+    merge->home_state = -1;
     config_init(&merge->config);
     prng_seed(&merge->prng, options->hash_seed);
     if (add_state(merge)) return merge; /* for the partitions that no member's state has */
@@ -156,20 +157,18 @@ bool merge_begin(struct merge *merge, struct bitmap256 wanted)
     merge->replay->libraries = &merge->libraries;
     merge->replay->crdt = &state->node;
     merge->replay->memory = merge->options.memory;
+    merge->replay->home.survey = &merge->last_survey;
+    merge->last_survey = (struct home_survey){0};
     merge->is_in_wal = false;
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (bitmap_has(&wanted, p) && !add_partition(merge, state, p)) return false;
-    if (!bitmap_has(&wanted, HOME_PARTITION)) return true;
-    const struct merge_options *options = &merge->options;
-    merge->last_home =
-        home_store_create(options->databases, options->memory, options->limit_bytes, 0, PARTITION_COUNT);
-    merge->replay->home.store = merge->last_home;
-    return merge->last_home || lacks_memory(merge);
+    return true;
 }
 
 bool merge_play(struct merge *merge, bool is_snapshot, const uint8_t *blocks, size_t len)
 {
-    if (!is_snapshot && !merge->is_in_wal) merge->replay->number = 0; /* snapshots count for themselves */
+    /* A snapshot numbers its blocks and records by itself. */
+    if (!is_snapshot && !merge->is_in_wal) merge->replay->number = merge->last_survey.sequence = 0;
     merge->is_in_wal = !is_snapshot;
     for (size_t at = 0; at < len;) {
         const int64_t bytes = log_replay(merge->replay, blocks + at, len - at, merge->error);
@@ -277,13 +276,14 @@ static bool repair(struct merge *merge, struct state *own, struct state *theirs,
     return has_joined;
 }
 
-/* Each member has all home keys, and two states of them are never mixed. */
-static void keep_newer_home(struct merge *merge)
+static void note_newer_home(struct merge *merge)
 {
-    struct home_store *last = merge->last_home;
-    if (merge->home && !home_mark_is_before(&merge->home->mark, &last->mark)) return;
-    merge->last_home = merge->home;
-    merge->home = last;
+    if (!merge->last_survey.has_records) return;
+    if (merge->home_state >= 0 && !home_mark_is_before(&merge->best_survey.mark, &merge->last_survey.mark))
+        return;
+    merge->best_survey = merge->last_survey;
+    if (!merge->is_in_wal) merge->best_survey.sequence = 0;
+    merge->home_state = (int)merge->state_count - 2;
 }
 
 bool merge_join(struct merge *merge, unsigned partition)
@@ -292,7 +292,7 @@ bool merge_join(struct merge *merge, unsigned partition)
     if (!last->partitions[partition]) return true;
     if (!bitmap_has(&merge->replay->dotted, partition))
         return fail(merge, "the snapshot was not written by a cluster member");
-    if (partition == HOME_PARTITION) keep_newer_home(merge);
+    if (partition == HOME_PARTITION) note_newer_home(merge);
     if (!merge->result[partition]) {
         merge->result[partition] = last;
         return true;
@@ -301,6 +301,38 @@ bool merge_join(struct merge *merge, unsigned partition)
     free_partition(last, partition);
     return true;
 }
+
+/* ---- the home keys ---- */
+
+int merge_home_state(const struct merge *merge)
+{
+    return merge->home_state;
+}
+
+/* The first reading has found the last entry, so a copy in the WAL replaces the older keys at once. */
+bool merge_begin_home(struct merge *merge)
+{
+    const struct merge_options *options = &merge->options;
+    struct bitmap256 wanted = {0};
+    CHECK(merge->home_state >= 0 && !merge->home);
+    bitmap_add(&wanted, HOME_PARTITION);
+    if (!merge_begin(merge, wanted)) return false;
+    merge->home =
+        home_store_create(options->databases, options->memory, options->limit_bytes, 0, PARTITION_COUNT);
+    merge->replay->home =
+        (struct home_replay){.store = merge->home, .end = {true, merge->best_survey.sequence}};
+    return merge->home || lacks_memory(merge);
+}
+
+bool merge_end_home(struct merge *merge)
+{
+    end_replay(merge);
+    free_partition(merge->states[merge->state_count - 1], HOME_PARTITION);
+    return !home_mark_is_before(&merge->home->mark, &merge->best_survey.mark) ||
+           fail(merge, "a share has changed while its home keys were read");
+}
+
+/* ---- the result ---- */
 
 uint64_t merge_count_keys(const struct merge *merge, unsigned partition)
 {
@@ -312,8 +344,6 @@ uint64_t merge_count_keys(const struct merge *merge, unsigned partition)
         keys += partition_count_hint(&merge->home->partitions[id], false);
     return keys;
 }
-
-/* ---- writing the result ---- */
 
 /* `block` has its run, number and kind. The payload is `records`, and zeros up to `len`. */
 static void append_block(const struct merge *merge, struct log_block block, struct slice records, size_t len,

@@ -1,10 +1,12 @@
 /* Joins the archived states of several cluster members in memory, and writes the result as a snapshot.
  *
  *     merge_begin, merge_play ..., merge_join for each partition     once for each member's state
+ *     merge_begin_home, merge_play ..., merge_end_home               again for the state of merge_home_state
  *     merge_export ...                                               until it is complete
  *
  * The join is a repair between two private partitions, so the result is the one that the members would have
  * reached over a link. Memory: the result, the wanted part of one more state, and the spool of one partition.
+ * Each member has all home keys, so only those of the most advanced state are loaded, in a second reading.
  *
  * No I/O. One thread. Tests: test/blackbox/archive/archive_shares_test.py. */
 #ifndef WEFT_PERSIST_ARCHIVE_MERGE_H
@@ -37,6 +39,11 @@ bool merge_begin(struct merge *merge, struct bitmap256 wanted);
 bool merge_play(struct merge *merge, bool is_snapshot, const uint8_t *blocks, size_t len);
 /* Joins one partition of that state into the result. */
 bool merge_join(struct merge *merge, unsigned partition);
+
+/* Which state, from 0 on, has the newest home keys. -1: none has any. */
+int merge_home_state(const struct merge *merge);
+bool merge_begin_home(struct merge *merge);
+bool merge_end_home(struct merge *merge);
 
 uint64_t merge_count_keys(const struct merge *merge, unsigned partition); /* of the result */
 

@@ -52,16 +52,22 @@ static bool choose_shares(struct archive *a, struct portion *portion)
     return true;
 }
 
+static bool open_share(struct archive *a, struct share_id id, const struct manifest_image **image)
+{
+    if (!survey_open(a, id, image)) return false;
+    if (!*image) return archive_fail(a, "the share of node %u has changed during the restore", id.node);
+    return read_recent(a) || survey_blame_share(a);
+}
+
 /* `sink` NULL: into files. */
 static bool fetch_share(struct archive *a, struct share_id id, archive_sink *sink)
 {
     const struct manifest_image *image;
     char time[MOMENT_TEXT_MAX];
-    if (!survey_open(a, id, &image)) return false;
-    if (!image) return archive_fail(a, "the share of node %u has changed during the restore", id.node);
+    if (!open_share(a, id, &image)) return false;
     a->root->sharing.snapshot =
         (struct log_name){.number = image->number, .run = image->run, .is_image = true};
-    if (!read_recent(a) || !restore_fetch(a, image, sink)) return survey_blame_share(a);
+    if (!restore_fetch(a, image, sink)) return survey_blame_share(a);
     archive_say(a, CONFIG_LOG_NOTICE, "Restored the share of node %u, whose WAL ends at %s", id.node,
                 moment_write(a->walk.whole.time_ms, time));
     return true;
@@ -98,6 +104,22 @@ static bool write_merged(struct archive *a)
     return true;
 }
 
+/* Reads the share with the newest home keys again. */
+static bool fetch_home_keys(struct archive *a, const struct portion *portion)
+{
+    const struct manifest_image *image;
+    uint64_t nodes = portion->shares;
+    if (merge_home_state(a->merge) < 0) return true;
+    for (int skipped = merge_home_state(a->merge); skipped; skipped--) nodes &= nodes - 1;
+    const struct share_id id = {portion->generation, (unsigned)__builtin_ctzll(nodes)};
+    if (!open_share(a, id, &image)) return false;
+    archive_say(a, CONFIG_LOG_NOTICE, "Restoring the home keys from the share of node %u", id.node);
+    restore_add_to_total(a, image, &a->report);
+    if (!merge_begin_home(a->merge)) return merge_fails(a);
+    if (!restore_fetch(a, image, verify_play)) return survey_blame_share(a);
+    return merge_end_home(a->merge) || merge_fails(a);
+}
+
 static bool merge_shares(struct archive *a, const struct portion *portion)
 {
     a->merge = merge_create(&a->host.partitions, archive_time_ms(a));
@@ -112,7 +134,7 @@ static bool merge_shares(struct archive *a, const struct portion *portion)
             if (!task_wait(&a->main, a->now_us)) return false; /* the root has manifests to write */
         }
     }
-    if (!write_merged(a)) return false;
+    if (!fetch_home_keys(a, portion) || !write_merged(a)) return false;
     merge_destroy(a->merge);
     a->merge = NULL;
     buffer_free(&a->exported);

@@ -60,6 +60,16 @@ static bool verify_images(struct archive *a, const struct manifest_image *chosen
                                    a->stored.head.image_count);
 }
 
+static bool verify_home_keys(struct archive *a, const struct manifest_image *image)
+{
+    if (merge_home_state(a->merge) < 0) return true;
+    if (!merge_begin_home(a->merge)) return archive_fail(a, "%.700s", merge_error(a->merge));
+    if (read_image(a, image, verify_play) != READ_SOUND ||
+        read_log(a, image, a->settings.restore_ms, UINT64_MAX, verify_play) != READ_SOUND)
+        return false;
+    return merge_end_home(a->merge) || archive_fail(a, "%.700s", merge_error(a->merge));
+}
+
 /* One share at a time is in memory. `keys` has the most that any has of each partition. */
 static bool verify_share(struct archive *a, struct share_id id, uint64_t keys[PARTITION_COUNT])
 {
@@ -72,10 +82,11 @@ static bool verify_share(struct archive *a, struct share_id id, uint64_t keys[PA
     if (!a->merge || !merge_begin(a->merge, bitmap_all()))
         return archive_fail(a, "out of memory or address space");
     if (!verify_images(a, chosen)) return false;
-    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (!merge_join(a->merge, p)) return archive_fail(a, "%.700s", merge_error(a->merge));
+    if (!verify_home_keys(a, chosen)) return false;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (merge_count_keys(a->merge, p) > keys[p]) keys[p] = merge_count_keys(a->merge, p);
-    }
     return true;
 }
 

@@ -56,6 +56,16 @@ bool home_replay_find_end(struct home_end *end, struct slice blocks)
     return !end->is_known && (scan.has_home_records || !scan.has_others);
 }
 
+static enum apply_result note_in_survey(struct home_survey *survey, const struct dotted_record *record)
+{
+    struct home_entry entry;
+    survey->has_records = true;
+    if (record->op != DOTTED_HOME_ENTRY) return APPLY_DONE;
+    if (!home_entry_read(record->body, &entry)) return APPLY_CORRUPT;
+    if (entry.mark.term) *survey = (struct home_survey){true, entry.mark, record->sequence};
+    return APPLY_DONE;
+}
+
 /* ---- records ---- */
 
 /* From these a member that has become the home serves the others, which may be a few entries behind. */
@@ -167,6 +177,7 @@ enum apply_result home_replay_apply(struct home_replay *replay, const struct hom
                                     const struct dotted_record *record)
 {
     if (record->partition != HOME_PARTITION) return APPLY_CORRUPT;
+    if (replay->survey) return note_in_survey(replay->survey, record);
     if (place->first == place->end) return APPLY_DONE;
     const struct partition *model = place->partitions[place->folds ? place->first : place->end - 1];
     if (model->sibling) replay->store = home_store_of(model->sibling);

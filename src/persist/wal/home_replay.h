@@ -26,9 +26,17 @@ enum home_switch {
     HOME_SWITCH_KEEPS_ALL,
 };
 
+/* What a reader finds that loads no home keys. */
+struct home_survey {
+    bool has_records;
+    struct home_mark mark; /* of the last entry that has one */
+    uint64_t sequence;     /* of that entry's record */
+};
+
 /* All zeros: a member reads them into its keyspace, and any other reader folds them. */
 struct home_replay {
-    struct home_store *store; /* the caller's, or the private one once there is a record */
+    struct home_store *store;   /* the caller's, or the private one once there is a record */
+    struct home_survey *survey; /* not NULL: it only fills this in */
     bool is_private, is_skipped;
     struct home_end {
         bool is_known;

@@ -8,11 +8,13 @@ import sys
 import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from archives import archived, lose_all, new_bucket  # noqa: E402
 from cluster import number, random_write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import ALWAYS, change, homed, insist, others, start_again, wait_home, wait_voters  # noqa: E402
 from queries import fails  # noqa: E402
 from releases import end  # noqa: E402
+from placement import wait_placed  # noqa: E402
 
 suite = Suite('partitions of home keys')
 
@@ -165,6 +167,23 @@ def a_backup_and_a_start_after_a_copy_need_the_memory_once(t):
         start_again(follower)
         equal(digest(follower), wanted)
         true(peak_mb(follower) < usual + DATA_MB // 2, 'a start: %d MB instead of %d' % (peak_mb(follower), usual))
+
+
+@suite.test
+def shares_are_joined_with_one_state_of_the_home_keys(t):
+    bucket = new_bucket(t)
+    with homed(t, 3, *bucket.args, '--cluster-replication-factor', 1, keys='*') as cluster:
+        wait_placed(cluster, 1)
+        fill(cluster.nodes[wait_home(cluster)], 'a')
+        wait_same(cluster)
+        usual = min(map(peak_mb, cluster.nodes.values()))
+        archived(cluster)
+        lose_all(cluster)
+    alone = bucket.node('--archive-read-only', 'yes')
+    equal(alone.conn()('DBSIZE'), DATA_MB * 100)
+    true(peak_mb(alone) < usual + DATA_MB * 3 // 4, 'a restore: %d MB instead of %d' % (peak_mb(alone), usual))
+    status, text = bucket.verify()
+    true(status == 0 and '%d keys' % (DATA_MB * 100) in text, text)
 
 
 if __name__ == '__main__':
