@@ -323,8 +323,9 @@ static void home_take_message(struct cluster_link *link, struct reader *reader)
     const uint64_t request = read_varint(reader);
     reader_require(reader, kind <= MESSAGE_PATCH_BEGIN);
     /* A late request of the node's previous process must not replace the stream to its current one. */
-    if (reader->failed || !link->thread->home->lease ||
-        (!transit_uses(link) && !MUTANT(home_hears_old_process)))
+    bool is_late = !transit_uses(link);
+    if (MUTANT(home_hears_old_process)) is_late = false;
+    if (reader->failed || !link->thread->home->lease || is_late)
         read_rest(reader);
     else if (kind == MESSAGE_HAND_OVER)
         take_hand_over(link->thread, request);

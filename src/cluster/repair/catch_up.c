@@ -131,8 +131,9 @@ void catch_up_take_report(struct cluster_link *link, struct replog *log, struct 
 static struct bitmap256 find_too_old(const struct cluster_thread *t, const struct replog *log)
 {
     struct bitmap256 gaining = bitmap_without(t->spread.takes, t->spread.serves);
-    if (vectors_own_position(log->report) < log->spread.received_at_gain && !MUTANT(overtaken_report_counts))
-        return gaining;
+    bool is_overtaken = vectors_own_position(log->report) < log->spread.received_at_gain;
+    if (MUTANT(overtaken_report_counts)) is_overtaken = false;
+    if (is_overtaken) return gaining;
     for (int p = bitmap_next(&gaining, 0); p >= 0; p = bitmap_next(&gaining, (unsigned)p + 1))
         if (!log->is_report_relayed && log->report_us > t->spread.partitions[p].since_us)
             bitmap_drop(&gaining, (unsigned)p);
