@@ -1212,6 +1212,9 @@ static slab_handle alloc_dense(struct slab *slab, unsigned class)
     struct slab_state *state = slab->state;
     uint32_t *partial = &state->partial[class];
     while (*partial && is_sparse(state, *partial)) leave(slab, *partial);
+    /* A new span would count as sparse at once, so each object would get its own. */
+    if (!*partial && belongs_in_mixed(state, class, class_units(class)))
+        return mixed_alloc(slab, class, true);
     return alloc_small(slab, class);
 }
 

@@ -247,6 +247,30 @@ static void compaction_gives_pages_back(void **unused)
     }
 }
 
+/* A class with few objects left belongs in mixed pages, also if the slab has had no other class. */
+static void compaction_of_one_size_gives_pages_back(void **unused)
+{
+    enum { OBJECTS = 1600, KEPT_ONE_IN = 10 };
+    for (size_t size = 40; size <= 9000; size += size / 3) {
+        struct slab slab;
+        slab_handle handles[OBJECTS];
+        assert_int_equal(slab_init(&slab, &map_memory, 64u << 20), 0);
+        for (int i = 0; i < OBJECTS; i++) handles[i] = slab_alloc(&slab, size);
+        for (int i = 0; i < OBJECTS; i++)
+            if (i % KEPT_ONE_IN) slab_free(&slab, handles[i], size);
+        const uint64_t before = slab.held_bytes;
+        slab_compaction_begin(&slab);
+        for (int i = 0; i < OBJECTS; i += KEPT_ONE_IN) {
+            slab_relocate(&slab, handles[i], size);
+            assert_in_range(slab.held_bytes, 0, before + slab.used_bytes + 4 * SLAB_PAGE_BYTES);
+        }
+        slab_compaction_end(&slab, true);
+        slab_trim(&slab);
+        assert_in_range(slab.held_bytes, 0, slab.used_bytes * 3 / 2 + 4 * SLAB_PAGE_BYTES);
+        slab_destroy(&slab);
+    }
+}
+
 static void waste_uniform(void **unused)
 {
     /* At 200 KB and more of one size, held is at most 6 % above used (10 % for sizes above a page). */
@@ -577,6 +601,7 @@ int main(void)
         cmocka_unit_test(churn_of_mixed_sizes_stays_dense),
         cmocka_unit_test(page_table_goes_back),
         cmocka_unit_test(compaction_gives_pages_back),
+        cmocka_unit_test(compaction_of_one_size_gives_pages_back),
         cmocka_unit_test(model),
         cmocka_unit_test(speed),
     };
