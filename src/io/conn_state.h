@@ -14,9 +14,10 @@
 
 /* The send in flight: its slices, and how far it has come. */
 struct outgoing {
-    int64_t sent;     /* bytes so far */
-    int first, count; /* segments[first, count) are still to be sent */
-    struct iovec segments[IO_SEND_SLICES_MAX];
+    int64_t sent;           /* bytes so far */
+    int first, count;       /* segments[first, count) are still to be sent */
+    struct iovec *segments; /* `own`, or the caller's array */
+    struct iovec own[IO_SEND_SLICES_MAX];
 };
 
 /* After io_recv_now() the next few receives are short: they probably bring the start of another large
@@ -68,7 +69,9 @@ static inline void conn_begin_send(struct conn_state *c, const struct io_slice *
 {
     struct outgoing *o = &c->outgoing;
     CHECK(!c->send_busy && !c->connecting && !c->connect_done && !c->close_asked && !c->detach_asked);
-    CHECK(count >= 0 && count <= IO_SEND_SLICES_MAX);
+    _Static_assert(sizeof *slices == sizeof *o->segments, "a lent array is converted in place");
+    CHECK(count >= 0 && count <= IO_LENT_SLICES_MAX);
+    o->segments = count <= IO_SEND_SLICES_MAX ? o->own : (struct iovec *)(uintptr_t)slices;
     c->send_busy = true;
     c->send_lazy = lazy;
     c->send_done = false;

@@ -130,6 +130,8 @@ void io_recv_resume(struct io_conn *conn);
 size_t io_recv_now(struct io_conn *conn, void *buf, size_t len);
 /* Sends all of it in order; IO_SENT follows. `count` <= IO_SEND_SLICES_MAX; the slice array is copied. */
 #define IO_SEND_SLICES_MAX 33 /* sixteen large values, and the protocol around them */
+/* A longer array, from malloc and without empty slices, is lent instead: io overwrites it until IO_SENT. */
+#define IO_LENT_SLICES_MAX 1024
 void io_send(struct io_conn *conn, const struct io_slice *slices, int count);
 /* The same for a reply that nothing waits behind: its IO_SENT alone does not end the sleep of io_wait(), it
  * comes with whatever comes next (errors come at once). Saves the loop a turn without work for each request.

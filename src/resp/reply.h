@@ -10,7 +10,7 @@
  * References: a large stored value is not copied. Its header and line end are in the buffer, and `refs` says
  * which pinned bytes (base/slab.h) belong between them. Lengths, marks and offsets count the buffer alone;
  * reply_size() counts both. Only a reply that has `needs_collection` makes references, so the others can be
- * read as plain bytes.
+ * read as plain bytes. A message for several subscribers is referred to in the same way.
  *
  * Memory: the buffer is malloc'ed and belongs to the struct until reply_detach. When it cannot grow, the
  * write is dropped whole and `failed` set: from then on the bytes are no valid stream and the connection must
@@ -25,16 +25,31 @@
 #include "base/slab.h"
 #include "base/slice.h"
 
+#include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdbool.h>
 #include <stdarg.h>
 
+/* Owns bytes that the replies of several threads refer to. */
+struct reply_shared {
+    _Atomic uint32_t references;
+    void (*destroy)(struct reply_shared *shared); /* called by the thread that drops the last one */
+};
+
+static inline void reply_shared_release(struct reply_shared *shared)
+{
+    if (atomic_fetch_sub_explicit(&shared->references, 1, memory_order_acq_rel) == 1) shared->destroy(shared);
+}
+
 struct reply_ref {
     size_t offset; /* the bytes go before this byte of the buffer */
     struct slice bytes;
+    struct reply_shared *shared; /* NULL: `pin` keeps the bytes */
     struct slab_pin pin;
 };
+
+bool reply_ref_release(const struct reply_ref *ref); /* true: slab_collect() now has work */
 
 struct reply_refs {
     size_t bytes;            /* of all items */
@@ -110,6 +125,8 @@ static inline void reply_raw(struct reply *r, const void *ptr, size_t len)
     if (len) memcpy(r->at, ptr, len);
     r->at += len;
 }
+/* For the rest of a reply whose start has been written. The bytes end in CR LF, and belong to `shared`. */
+void reply_raw_shared(struct reply *r, struct slice bytes, struct reply_shared *shared);
 #define REPLY_RAW_LITERAL(r, literal) reply_raw(r, literal, sizeof(literal) - 1)
 
 /* ---- simple replies ---- */

@@ -1,4 +1,5 @@
-/* References from a reply to large stored values; see reply.h. Tests: test/unit/resp/reply_refs_test.c. */
+/* References from a reply to large stored values and to messages; see reply.h. Tests:
+ * test/unit/resp/reply_refs_test.c. */
 #include "resp/reply.h"
 
 #include <stdlib.h>
@@ -19,7 +20,22 @@ static uint32_t first_after(const struct reply_refs *refs, size_t len)
     return low;
 }
 
-/* Takes over the pin. */
+static void retain(const struct reply_ref *ref)
+{
+    if (ref->shared)
+        atomic_fetch_add_explicit(&ref->shared->references, 1, memory_order_relaxed);
+    else
+        slab_pin_again(ref->pin);
+}
+
+bool reply_ref_release(const struct reply_ref *ref)
+{
+    if (!ref->shared) return slab_unpin(ref->pin);
+    reply_shared_release(ref->shared);
+    return false;
+}
+
+/* Takes over the pin or the reference. */
 static void add_ref(struct reply *r, struct reply_ref ref)
 {
     struct reply_refs *refs = &r->refs;
@@ -30,7 +46,7 @@ static void add_ref(struct reply *r, struct reply_ref ref)
         r->failed = !items;
     }
     if (r->failed) {
-        slab_unpin(ref.pin); /* the caller's source still has the value */
+        reply_ref_release(&ref); /* the caller's source still has the value */
         return;
     }
     refs->items[refs->count++] = ref;
@@ -46,7 +62,22 @@ void reply_bulk_pinned(struct reply *r, struct slice s, struct slab *slab, const
     }
     if (r->limit && reply_size(r) + s.len > r->limit) r->failed = true;
     if (!r->failed) reply_header(r, '$', s.len);
-    add_ref(r, (struct reply_ref){reply_len(r), s, pin});
+    add_ref(r, (struct reply_ref){.offset = reply_len(r), .bytes = s, .pin = pin});
+    if (!r->failed) REPLY_RAW_LITERAL(r, "\r\n");
+}
+
+/* The line end stays in the buffer, so that no reference stands at the border between two replies. */
+void reply_raw_shared(struct reply *r, struct slice bytes, struct reply_shared *shared)
+{
+    if (!r->needs_collection) {
+        reply_raw(r, bytes.ptr, bytes.len);
+        return;
+    }
+    const struct reply_ref ref = {
+        .offset = reply_len(r), .bytes = {bytes.ptr, bytes.len - 2}, .shared = shared};
+    if (r->limit && reply_size(r) + bytes.len > r->limit) r->failed = true;
+    retain(&ref);
+    add_ref(r, ref);
     if (!r->failed) REPLY_RAW_LITERAL(r, "\r\n");
 }
 
@@ -56,7 +87,7 @@ void reply_drop_refs(struct reply *r, size_t len)
     for (; refs->count && refs->items[refs->count - 1].offset > len; refs->count--) {
         const struct reply_ref *ref = &refs->items[refs->count - 1];
         refs->bytes -= ref->bytes.len;
-        if (slab_unpin(ref->pin) && r->needs_collection) *r->needs_collection = true;
+        if (reply_ref_release(ref) && r->needs_collection) *r->needs_collection = true;
     }
     if (refs->count) return;
     free(refs->items);
@@ -80,7 +111,7 @@ void reply_append(struct reply *r, const struct reply *from, size_t start, size_
         struct reply_ref ref = from->refs.items[i];
         if (ref.offset > end) break;
         ref.offset = base + (ref.offset - start);
-        slab_pin_again(ref.pin);
+        retain(&ref);
         add_ref(r, ref);
     }
 }

@@ -18,8 +18,10 @@ static inline void sending_begin(struct session *s)
     s->sending = reply_detach(&s->out, &s->sending_len, &s->sending_capacity);
 }
 
-/* Describes the next bytes, `most` of them at most. Returns the number of slices. */
-int sending_next(const struct session *s, size_t most, struct io_slice slices[IO_SEND_SLICES_MAX]);
+/* Describes the next bytes, `most` of them at most. Returns the number of `*slices`, which are in `few`, or
+ * in an array that the session can lend to io_send(). */
+int sending_next(struct session *s, size_t most, struct io_slice few[IO_SEND_SLICES_MAX],
+                 struct io_slice **slices);
 /* The next `len` bytes have been sent. */
 void sending_advance(struct session *s, size_t len);
 

@@ -203,6 +203,7 @@ struct session {
     char *sending;
     size_t sending_left; /* bytes that io has not confirmed, including referenced ones */
     size_t sending_len, sending_at, sending_capacity; /* of the buffer, and how much of it has gone */
+    struct io_slice *sending_slices;                  /* for many references; or NULL */
     struct reply_refs sending_refs;                   /* like the buffer, they count until all has gone */
     uint32_t sending_ref_at;                          /* so many of them have gone */
     int64_t sending_since_us;                         /* monotonic: `sending` was handed to io then */

@@ -578,9 +578,10 @@ _Static_assert(LIMIT_MOST(piece_bytes) % SLAB_PAGE_BYTES, "pieces start at varyi
 
 static void send_piece(struct session *s)
 {
-    struct io_slice slices[IO_SEND_SLICES_MAX];
-    io_send(s->conn, slices,
-            sending_next(s, s->sends_report ? SMALL_PIECE_BYTES : LIMIT(piece_bytes), slices));
+    struct io_slice few[IO_SEND_SLICES_MAX];
+    struct io_slice *slices;
+    const int count = sending_next(s, s->sends_report ? SMALL_PIECE_BYTES : LIMIT(piece_bytes), few, &slices);
+    io_send(s->conn, slices, count);
 }
 
 /* What stands behind a reply that another node owes stays in `out`. */

@@ -9,6 +9,8 @@
 #include "shard/pubsub/topic.h"
 #include "types/limits.h"
 
+#define SHARED_MIN_BYTES 512 /* a reference costs about 100 bytes, and more time than a short copy */
+
 /* ---- publishing ---- */
 
 /* Who gets a message. Without a publication the deliveries are only counted. */
@@ -54,6 +56,16 @@ static char *put_bulk(char *at, struct slice s)
     return at + s.len + 4;
 }
 
+/* Any shard may drop the last reference. */
+static void destroy(struct reply_shared *shared)
+{
+    struct publication *publication = OWNER_OF(shared, struct publication, shared);
+    struct node *node = publication->node;
+    atomic_fetch_sub_explicit(&node->listening_bytes, (int64_t)publication->size, memory_order_relaxed);
+    atomic_fetch_sub_explicit(&node->budget.used_bytes, (int64_t)publication->size, memory_order_relaxed);
+    free(publication);
+}
+
 static struct publication *create(uint32_t deliveries, struct slice channel, struct slice message)
 {
     size_t head = sizeof(struct publication) + deliveries * sizeof(struct delivery);
@@ -68,6 +80,8 @@ static struct publication *create(uint32_t deliveries, struct slice channel, str
 
 static void send_later(struct shard *shard, struct publication *publication)
 {
+    publication->node = shard->node;
+    publication->shared.destroy = destroy;
     topic_count_memory(shard, (int64_t)publication->size);
     if (!shard->unsent) shard->unsent_last = &shard->unsent;
     *shard->unsent_last = publication;
@@ -82,6 +96,7 @@ int64_t pubsub_publish(struct shard *shard, enum topic_kind kind, struct slice c
     if (!mailing.deliveries) return 0;
     struct publication *publication = create(mailing.deliveries, channel, message);
     if (!publication) return -1;
+    publication->is_shared = mailing.receivers > 1 && publication->text_len >= SHARED_MIN_BYTES;
     mailing = (struct mailing){.publication = publication};
     address_all(shard, kind, channel, &mailing);
     send_later(shard, publication);
@@ -147,10 +162,10 @@ bool pubsub_lose_events(struct shard *shard)
 
 /* ---- posting ---- */
 
-/* The last reader frees it. */
+/* Like reply_shared_release(), but it spares the node's budget a write for each short message. */
 static void put_away(struct shard *shard, struct publication *publication)
 {
-    if (atomic_fetch_sub_explicit(&publication->unread, 1, memory_order_acq_rel) > 1) return;
+    if (atomic_fetch_sub_explicit(&publication->shared.references, 1, memory_order_acq_rel) > 1) return;
     topic_count_memory(shard, -(int64_t)publication->size);
     free(publication);
 }
@@ -185,7 +200,7 @@ static void send(struct shard *shard, struct publication *publication)
         posted++;
         mail_post(shard, to, LETTER_MESSAGE, &delivery->letter);
     }
-    atomic_store_explicit(&publication->unread, posted + 1, memory_order_relaxed);
+    atomic_store_explicit(&publication->shared.references, posted + 1, memory_order_relaxed);
     atomic_store_explicit(&publication->is_sent, true, memory_order_release);
     put_away(shard, publication);
 }
@@ -214,7 +229,7 @@ static bool may_hear(const struct session *session)
 }
 
 static void push(struct shard *shard, struct session *session, const struct topic *topic,
-                 const struct publication *publication)
+                 struct publication *publication)
 {
     static const char *const kinds[TOPIC_KINDS] = {"message", "pmessage", "smessage"};
     if (!may_hear(session)) return;
@@ -227,7 +242,10 @@ static void push(struct shard *shard, struct session *session, const struct topi
     reply_push(out, topic->kind == TOPIC_PATTERN ? 4 : 3);
     reply_bulk_text(out, kinds[topic->kind]);
     if (topic->kind == TOPIC_PATTERN) reply_bulk_slice(out, topic->name);
-    reply_raw(out, publication->text, publication->text_len);
+    if (publication->is_shared)
+        reply_raw_shared(out, (struct slice){publication->text, publication->text_len}, &publication->shared);
+    else
+        reply_raw(out, publication->text, publication->text_len);
     hooks_show_all(shard, session);
     if (!session->detaching) shard_want_output(shard, session);
 }

@@ -14,6 +14,8 @@
  *     later ones, which concern other channels: who publishes to one holds its partition.
  *  M2 A message never stands inside a reply: what comes while EXEC runs is shown after its reply.
  *
+ * Subscribers' output refers to the publication until it has been sent, so a message is in memory once.
+ *
  * Bounds: an inbox holds LIMIT(inbox_bytes). A shard that is so far behind closes its clients who listen,
  * as each of them would be that is as far behind (client-output-buffer-limit pubsub). Nobody waits for a slow
  * reader.
@@ -36,9 +38,11 @@ struct publication {
     uint64_t size;            /* of the whole allocation */
     const char *text;         /* channel and message as they are sent, behind the deliveries */
     size_t text_len;
-    _Atomic uint32_t unread; /* letters, and one for the sender: who puts the last away frees it */
-    _Atomic bool is_sent;    /* M1 */
-    bool is_loss;            /* it has no message: its audiences are closed (loss.h) */
+    struct node *node;
+    struct reply_shared shared; /* referred to by the sender, each letter, and subscribers' output */
+    bool is_shared;             /* false: subscribers get copies of the text */
+    _Atomic bool is_sent;       /* M1 */
+    bool is_loss;               /* it has no message: its audiences are closed (loss.h) */
     uint32_t delivery_count;
     struct delivery deliveries[];
 };

@@ -249,6 +249,29 @@ def who_does_not_read_is_closed(t):
 
 
 @suite.test
+def shared_messages_arrive_whole_and_are_counted_once(t):
+    """Long ones are sent from one copy, between short ones and replies, also in more slices than one send takes."""
+    s = t.start()
+    readers = [s.conn() if i % 2 else resp3(s) for i in range(12)]
+    for i, c in enumerate(readers):
+        subscribe(c, 'c*' if i % 3 else 'c', command='PSUBSCRIBE' if i % 3 else 'SUBSCRIBE')
+    leaver = readers.pop()
+    before = int(s.info('memory')['used_memory'])
+    texts = [random.randbytes(random.choice([3, 480, 500, 520, 700, 3000])) for _ in range(1500)]
+    texts += [random.randbytes(MB // 2) for _ in range(16)]
+    with s.conn() as writer:
+        equal(writer.pipeline([('PUBLISH', 'c', text) for text in texts]), [(':', 12)] * len(texts))
+    peak = int(s.info('memory')['used_memory_peak'])
+    true(peak < before + 40 * MB, 'one copy has 9 MB, but memory grows by %d MB' % ((peak - before) // MB))
+    leaver.close()
+    for c in readers:
+        c.send([('PING',)])
+        true([message(c)[2] for _ in texts] == texts, 'all messages arrive')
+        true(b'pong' in repr(c.read()).lower().encode(), 'the reply follows them')
+    wait_until(lambda: int(s.info('memory')['used_memory']) < before + 3 * MB, 20, 'memory is free again')
+
+
+@suite.test
 def clients_come_and_go_at_any_time(t):
     """With channels, patterns and shard channels, inside a transaction or not; in the end nobody is left."""
     s, crowd, sent = t.start(), Crowd(), {}

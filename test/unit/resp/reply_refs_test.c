@@ -216,10 +216,10 @@ static void test_output_is_sent_in_any_pieces(void **state)
         assert_true(session_own_memory(s) < VALUE_BYTES && session_memory(s) > reply_len(&plain));
         const size_t stop = round % 2 ? reply_len(&plain) : reply_len(&plain) / 8;
         for (size_t at = 0; at < stop;) {
-            struct io_slice slices[IO_SEND_SLICES_MAX];
+            struct io_slice few[IO_SEND_SLICES_MAX], *slices;
             const size_t most = 1 + prng_below(&prng, 1u << prng_below(&prng, 19)), before = at;
             assert_int_equal(session_output_bytes(s), reply_len(&plain) - at);
-            for (int i = 0, count = sending_next(s, most, slices); i < count; at += slices[i++].len)
+            for (int i = 0, count = sending_next(s, most, few, &slices); i < count; at += slices[i++].len)
                 assert_memory_equal(slices[i].ptr, plain.begin + at, slices[i].len);
             assert_in_range(at - before, 1, most);
             sending_advance(s, at - before);
