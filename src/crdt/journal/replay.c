@@ -15,13 +15,14 @@ struct stream {
     uint64_t *ids;     /* of origins, by the writer's aliases */
     uint16_t *aliases; /* the reader's, by the writer's; 0: the data has not needed it yet */
     uint32_t last_alias;
+    bool may_be_in_run;
     struct buffer repair; /* the localized records since a BEGIN: | op | payload, with its length | ... */
 };
 
 struct journal_replay {
     struct crdt_node *node;
     const struct slab_memory *memory;
-    bool owns_node;
+    bool owns_node, makes_runs;
     struct buffer payload;
     struct stream streams[PARTITION_COUNT];
 };
@@ -186,7 +187,25 @@ const char *journal_replay_apply(struct journal_replay *replay, struct partition
     struct crdt *crdt = find_crdt(replay, partition, stream->ids[1]);
     const char *why = crdt ? localize(replay, stream, crdt, record) : no_memory;
     if (why) return why;
+    stream->may_be_in_run = replay->makes_runs;
+    if (replay->makes_runs && !durable_continue_run(crdt, is_in_repair ? DOTTED_REPAIR_KEY : op)) return no_memory;
     const struct slice payload = buffer_contents(&replay->payload);
     if (is_in_repair || op == DOTTED_REPAIR_BEGIN) return add_to_repair(&stream->repair, crdt, op, payload);
     return apply(crdt, op, payload);
+}
+
+/* ---- runs ---- */
+
+void journal_replay_allow_runs(struct journal_replay *replay)
+{
+    replay->makes_runs = true;
+}
+
+const char *journal_replay_flush(struct journal_replay *replay)
+{
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        if (replay->streams[p].may_be_in_run && !durable_end_run(replay->node->partitions[p])) return no_memory;
+        replay->streams[p].may_be_in_run = false;
+    }
+    return NULL;
 }

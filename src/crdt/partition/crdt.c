@@ -91,7 +91,7 @@ void crdt_destroy(struct crdt *crdt)
     free_scratch(crdt, 0);
     buffer_free(&crdt->side_name);
     buffer_free(&crdt->context);
-    buffer_free(&crdt->replayed_key);
+    buffer_free(&crdt->deferred_keys);
     buffer_free(&crdt->sums.newer);
     buffer_free(&crdt->sums.older);
     buffer_free(&crdt->large.keys);

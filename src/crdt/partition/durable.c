@@ -451,20 +451,53 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
     }
 }
 
-enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
+struct replaying {
+    const struct store_peers *peers;
+    struct applying applying;
+};
+
+static struct replaying begin_replay(struct crdt *crdt)
 {
     struct store_env *env = crdt->partition->env;
-    const struct store_peers *peers = env->peers;
-    if (!crdt_reserve(crdt)) return DURABLE_NO_MEMORY;
+    struct replaying before = {.peers = env->peers};
     env->peers = &crdt->node->hooks; /* mutators depend on it, and the reader may be no member */
-    struct applying before = crdt_enter(crdt);
+    before.applying = crdt_enter(crdt);
     if (!crdt->started_ms) crdt->started_ms = env->now_ms; /* what has expired by now has no event */
     crdt->is_replaying = true;
     crdt->has_replay_failed = false;
-    const bool is_valid = apply(crdt, op, payload);
+    return before;
+}
+
+static void end_replay(struct crdt *crdt, struct replaying before)
+{
     crdt->is_replaying = false;
-    crdt_leave(crdt, before);
-    env->peers = peers;
+    crdt_leave(crdt, before.applying);
+    crdt->partition->env->peers = before.peers;
+}
+
+bool durable_end_run(struct crdt *crdt)
+{
+    if (!crdt->is_in_run) return true;
+    if (!crdt_reserve(crdt)) return false;
+    const struct replaying before = begin_replay(crdt);
+    crdt_end_run(crdt);
+    end_replay(crdt, before);
+    return !crdt->has_replay_failed;
+}
+
+bool durable_continue_run(struct crdt *crdt, enum dotted_op op)
+{
+    if (op != DOTTED_OWN_CHANGE && op != DOTTED_PEER_CHANGE && op != DOTTED_EVICTION) return durable_end_run(crdt);
+    if (!crdt->is_in_run) crdt_begin_run(crdt);
+    return true;
+}
+
+enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
+{
+    if (!crdt_reserve(crdt)) return DURABLE_NO_MEMORY;
+    const struct replaying before = begin_replay(crdt);
+    const bool is_valid = apply(crdt, op, payload);
+    end_replay(crdt, before);
     if (UNLIKELY(payload.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
     if (crdt->has_replay_failed) return DURABLE_NO_MEMORY;
     return is_valid ? DURABLE_DONE : DURABLE_INVALID;

@@ -60,4 +60,9 @@ enum durable_result {
  * keys that it covers. */
 enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct slice payload);
 
+/* A reader may apply changes as runs (crdt_begin_run). It then calls the first before each payload, and the
+ * second before anything reads the partition. False: no memory. */
+bool durable_continue_run(struct crdt *crdt, enum dotted_op op);
+bool durable_end_run(struct crdt *crdt);
+
 #endif

@@ -13,7 +13,8 @@
  *     offset / 8, as u64    ->  { dot | the bits of that word which it has written last }*
  *
  * Any other late edit needs a replay. So does a late append, once finding their places has cost as much. A
- * run of changes only stores the edits of such a string, and replays them at its end.
+ * run of changes only stores the edits of such strings, and replays them at its end. At start-up a file of the
+ * WAL is one run, since nothing is compacted meanwhile.
  *
  * Tests: test/unit/crdt/crdt_edits_test.c. */
 #include "crdt/partition/internal.h"
@@ -25,6 +26,7 @@
 #define INDEXED_BYTES_MAX 4096 /* a longer write would cost more in the index than a replay does */
 #define ENTRY_COST_BYTES  64U  /* reading an entry takes as long as copying so much */
 #define FOLD_COPIES       8U   /* folding edits and editing again cost as much as so many copies */
+#define NAME_HEAD_BYTES 16U /* a database and a length, with room for the widest encoding */
 #define WORD_BYTES        8U
 
 enum edit_class { CLASS_NONE, CLASS_UNION, CLASS_WRITE, CLASS_APPEND };
@@ -244,42 +246,32 @@ static bool apply_late(struct open_key *k, const struct cell_entry *entry)
 
 /* ---- replays at the end of a run ---- */
 
-static bool owes_replay(const struct open_key *k)
-{
-    const struct slice owed = buffer_contents(&k->crdt->replayed_key);
-    return k->crdt->owes_replay && (uint8_t)owed.ptr[0] == k->key.db &&
-           slice_equal((struct slice){owed.ptr + 1, owed.len - 1}, k->key.name);
-}
-
 /* False: it has to be made now. */
 static bool defer_replay(struct open_key *k)
 {
-    struct crdt *crdt = k->crdt;
-    if (!crdt->is_in_run || crdt->owes_replay || k->failed) return false;
-    buffer_clear(&crdt->replayed_key);
-    buffer_append(&crdt->replayed_key, &k->key.db, sizeof k->key.db);
-    buffer_append(&crdt->replayed_key, k->key.name.ptr, k->key.name.len);
-    crdt->owes_replay = !crdt->replayed_key.failed;
-    return crdt->owes_replay;
+    struct buffer *keys = &k->crdt->deferred_keys;
+    if (!k->crdt->is_in_run || k->failed || !buffer_room(keys, k->key.name.len + NAME_HEAD_BYTES)) return false;
+    write_byte(keys, k->key.db);
+    write_string(keys, k->key.name);
+    k->note.owes_replay = true;
+    return true;
 }
 
 void crdt_begin_run(struct crdt *crdt)
 {
+    DCHECK(!crdt->is_in_run);
     crdt->is_in_run = true;
     crdt->edits_read = 0;
 }
 
 /* Another change may have replaced the string since. */
-void crdt_end_run(struct crdt *crdt)
+static void replay_deferred(struct crdt *crdt, uint8_t db, struct slice name)
 {
-    crdt->is_in_run = false;
-    if (LIKELY(!crdt->owes_replay)) return;
-    struct reader owed = reader_of(buffer_contents(&crdt->replayed_key));
-    const uint8_t db = read_byte(&owed);
-    const struct applying before = crdt_enter(crdt);
     struct open_key k;
     struct cell cell;
-    key_open(&k, crdt, db, read_rest(&owed));
+    key_open(&k, crdt, db, name);
+    if (!k.note.owes_replay) return;
+    k.note.owes_replay = false;
     key_mute_if_hidden(&k);
     cell_init(&cell, crdt->origins);
     cells_get_hidden(&k, ITEM_STRING, SLICE(""), &cell);
@@ -287,9 +279,19 @@ void crdt_end_run(struct crdt *crdt)
     if (cell.count) cells_put(&k, ITEM_STRING, SLICE(""), &cell);
     cell_free(&cell);
     key_close(&k);
+}
+
+void crdt_end_run(struct crdt *crdt)
+{
+    crdt->is_in_run = false;
+    if (LIKELY(!buffer_len(&crdt->deferred_keys) && !crdt->deferred_keys.failed)) return;
+    const struct applying before = crdt_enter(crdt);
+    for (struct reader keys = reader_of(buffer_contents(&crdt->deferred_keys)); reader_has_more(&keys);) {
+        const uint8_t db = read_byte(&keys);
+        replay_deferred(crdt, db, read_string(&keys));
+    }
     crdt_leave(crdt, before);
-    crdt->owes_replay = false;
-    buffer_free(&crdt->replayed_key);
+    buffer_free(&crdt->deferred_keys);
     crdt_trim(crdt);
 }
 
@@ -315,7 +317,7 @@ bool edits_apply_in_place(struct open_key *k, const struct change *change)
     const struct cell_entry *entry = &change->cell->entries[0];
     const uint64_t tip = k->note.text_tip;
     if (vector_covers(&crdt->seen, entry->dot)) return false;
-    if (owes_replay(k)) {
+    if (k->note.owes_replay) {
         edits_drop_index(k);
         store_entry(k, entry);
     } else if (dot_is_before(crdt->origins, tip, entry->dot)) {

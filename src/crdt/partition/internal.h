@@ -123,7 +123,7 @@ struct crdt {
     bool is_replaying, has_replay_failed; /* durable.c */
     bool has_context;                     /* `context` is `seen` */
     bool is_paused;
-    bool is_in_run, owes_replay; /* edits.c */
+    bool is_in_run; /* edits.c */
     uint16_t cell_followers;
     struct derivation *derivation; /* derived.c: it makes the dots, and no change is emitted; or NULL */
     uint32_t cells_counted;        /* since the last offer to pause */
@@ -192,7 +192,7 @@ struct crdt {
     bool follows_notice;
     struct buffer changed_cells; /* names, for stream_refresh() */
     struct buffer side_name, text, encoded, copy;
-    struct buffer replayed_key; /* of `owes_replay`: | db | name | */
+    struct buffer deferred_keys; /* that may owe a replay: { db | name, with its length }* */
 };
 
 /* ---- a key that is being changed ---- */
@@ -215,6 +215,7 @@ struct key_note {
     bool is_missing;    /* crdt->key_missing covers what was evicted of it */
     bool has_text_work; /* compaction has work in the string's cell */
     bool has_edit_index;
+    bool owes_replay; /* until the run ends, the string lacks edits of its cell (edits.c) */
     bool is_due;   /* it is large and has expired, so compaction frees it */
     bool is_stale; /* its metadata is void until crdt_commit() writes it anew */
 };

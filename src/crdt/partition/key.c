@@ -65,7 +65,10 @@ static void read_note(struct open_key *k)
     note->removed = (uint32_t)(removed >> 1);
     note->is_due = removed & 1;
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) note->entries[type] = (uint32_t)read_varint(&reader);
-    if (flags & NOTE_TIP) note->text_tip = read_dot(&reader);
+    if (flags & NOTE_TIP) {
+        note->text_tip = read_dot(&reader);
+        note->owes_replay = read_byte(&reader);
+    }
     if (note->is_behind) vector_read(&crdt->key_behind, read_string(&reader));
     if (flags & NOTE_MISSING) {
         note->is_missing = read_varint(&reader) == crdt->missing_epoch;
@@ -125,7 +128,10 @@ static bool write_note(struct open_key *k, bool is_unsettled)
     if (note->cells[TIER_REMAINS]) write_varint(out, note->taken);
     write_varint(out, (uint64_t)note->removed << 1 | note->is_due);
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) write_varint(out, note->entries[type]);
-    if (note->text_tip) write_word(out, note->text_tip);
+    if (note->text_tip) {
+        write_word(out, note->text_tip);
+        write_byte(out, note->owes_replay);
+    }
     if (note->is_behind) vector_write_string(&crdt->key_behind, out);
     if (note->is_missing) {
         write_varint(out, crdt->missing_epoch);

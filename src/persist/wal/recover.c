@@ -394,6 +394,7 @@ static const char *apply_dotted(struct log_replay *replay, struct applier *appli
     if (!is_wanted(replay, record->partition)) return NULL;
     if (!replay->journal) replay->journal = journal_replay_create(replay->crdt, replay->memory);
     if (!replay->journal) return "out of memory";
+    if (replay->may_queue) journal_replay_allow_runs(replay->journal);
     replay->changes++;
     return journal_replay_apply(replay->journal, replay->partitions[record->partition], record, is_image);
 }
@@ -633,6 +634,7 @@ bool log_replay_flush(struct log_replay *replay, char reason[LOG_REASON_MAX])
     const char *why = NULL;
     for (unsigned p = replay->first; replay->queues && p < replay->end && !why; p++)
         why = apply_queue(replay, p);
+    if (!why && replay->journal) why = journal_replay_flush(replay->journal);
     if (why) snprintf(reason, LOG_REASON_MAX, "a block is damaged: %s", why);
     return !why;
 }

@@ -84,6 +84,29 @@ def the_wal_has_every_acknowledged_write(t):
 
 
 @suite.test
+def edits_that_have_crossed_are_replayed_in_order(t):
+    keys = ['{tag}%d' % i for i in range(3)]
+    with Cluster(t, 2, DURABLE) as cluster:
+        cluster.call(1, 'MSET', *(word for key in keys for word in (key, 'start')))
+        cluster.wait_equal()
+        cluster.network.isolate(1)
+        for i in range(10):
+            for node, s in cluster.nodes.items():
+                s.conn().pipeline([words for key in keys for words in (
+                    ('APPEND', key, '%d.%d' % (node, i)), ('SETRANGE', key, i, node), ('APPEND', key, ','))])
+        cluster.network.heal()
+        cluster.wait_equal()
+        for s in cluster.nodes.values():
+            s.conn().pipeline([('SET', 'synced', 1), ('WAITAOF', 1, 0, 0), ('DEL', 'synced')])
+        cluster.wait_equal()
+        wanted = cluster.call(1, 'MGET', *keys)
+        for s in cluster.nodes.values():
+            alone = t.start(start=False)
+            s.copy_data(alone.dir, without=('pid',))
+            equal(alone.start().conn()('MGET', *keys), wanted)
+
+
+@suite.test
 def save_rules_keep_everything_across_a_stop(t):
     s = filled_member(t, ['--save', '3600 1'])
     true(int(s.info()['rdb_changes_since_last_save']) > 0, 'changes are counted')

@@ -149,6 +149,29 @@ static void test_a_run_of_mixed_edits_is_replayed_once(void **state)
     world_end();
 }
 
+static void test_a_run_replays_each_of_several_strings_once(void **state)
+{
+    world_begin("two nodes append to three strings", 1, 2, 0);
+    for (int i = 0; i < 6; i++) run(A, "APPEND k%d a", i % 3);
+    deliver_all();
+    for (int i = 0; i < 300; i++) {
+        struct node *node = i % 2 ? A : B;
+        advance_clock(node, now_of(node) + 1);
+        run(node, i % 4 < 2 ? "APPEND k%d %d" : "SETRANGE k%d 1 %d", i % 3, i);
+    }
+    world.skips_verify = true;
+    replays = 0;
+    crdt_begin_run(A->crdt);
+    assert_int_equal(deliver(A, B, 150), 150);
+    crdt_end_run(A->crdt);
+    assert_int_equal(replays, 3);
+    deliver_as_run(B, A, 150);
+    node_commit_nothing(A, "the end of a run");
+    node_verify(A);
+    expect_equal_digests(A, B);
+    world_end();
+}
+
 static void play(uint64_t seed)
 {
     enum family family = seed % FAMILIES;
@@ -188,6 +211,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         world_test(test_a_cut_is_merged_without_a_replay),
         world_test(test_a_run_of_mixed_edits_is_replayed_once),
+        world_test(test_a_run_replays_each_of_several_strings_once),
         world_test(test_edits_in_any_order),
         world_test(test_a_long_string_is_compacted_once_it_is_quiet),
         world_test(test_a_long_string_is_compacted_once_its_edits_add_up),
