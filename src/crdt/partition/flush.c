@@ -2,7 +2,7 @@
  *
  * A key with sums is removed by a change of its own first, which carries their TAKENs. Keys of which nothing
  * remains go together, as on a node alone, and leave no note that they were emptied. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/shortcut.h"
 
 #include "base/mutant.h"
 #include "crdt/partition/removals.h"
@@ -57,9 +57,16 @@ static void survey_key(struct survey *survey, struct slice key, bool is_from_sid
     }
 }
 
+/* A string of one write, which all members have, needs no lookup. The result is that of survey_key(). */
 static void survey_entry(void *context, struct entry *entry)
 {
-    survey_key(context, entry->key.name, false);
+    struct survey *survey = context;
+    uint64_t dot = 0;
+    if (survey->lists_all || !short_plain_dot(item_meta(entry->item), &dot) || !dot ||
+        !vector_covers(&survey->crdt->stability.stable, dot) || !vector_covers(survey->their_seen, dot))
+        survey_key(survey, entry->key.name, false);
+    else if (!survey->has_unseen)
+        crdt_forget_expiry(survey->crdt, &(struct expiry){.rank = dot_time(dot), .dot = dot});
 }
 
 static void survey_note(void *context, uint8_t db, struct slice key)
