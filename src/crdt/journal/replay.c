@@ -188,7 +188,8 @@ const char *journal_replay_apply(struct journal_replay *replay, struct partition
     const char *why = crdt ? localize(replay, stream, crdt, record) : no_memory;
     if (why) return why;
     stream->may_be_in_run = replay->makes_runs;
-    if (replay->makes_runs && !durable_continue_run(crdt, is_in_repair ? DOTTED_REPAIR_KEY : op)) return no_memory;
+    if (replay->makes_runs && !durable_continue_run(crdt, is_in_repair ? DOTTED_REPAIR_KEY : op))
+        return no_memory;
     const struct slice payload = buffer_contents(&replay->payload);
     if (is_in_repair || op == DOTTED_REPAIR_BEGIN) return add_to_repair(&stream->repair, crdt, op, payload);
     return apply(crdt, op, payload);
@@ -204,7 +205,8 @@ void journal_replay_allow_runs(struct journal_replay *replay)
 const char *journal_replay_flush(struct journal_replay *replay)
 {
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-        if (replay->streams[p].may_be_in_run && !durable_end_run(replay->node->partitions[p])) return no_memory;
+        if (replay->streams[p].may_be_in_run && !durable_end_run(replay->node->partitions[p]))
+            return no_memory;
         replay->streams[p].may_be_in_run = false;
     }
     return NULL;

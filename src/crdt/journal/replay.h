@@ -20,8 +20,8 @@ struct journal_replay *journal_replay_create(struct crdt_node *node, const struc
 /* The caller keeps each partition's records in order. Returns NULL, or why the record cannot be applied. */
 const char *journal_replay_apply(struct journal_replay *replay, struct partition *partition,
                                  const struct dotted_record *record, bool is_in_snapshot);
-/* From now on a string may lack edits until journal_replay_flush(), which returns NULL or an error. That keeps
- * the cost of concurrent edits linear. */
+/* From now on a string may lack edits until journal_replay_flush(), which returns NULL or an error. That
+ * keeps the cost of concurrent edits linear. */
 void journal_replay_allow_runs(struct journal_replay *replay);
 const char *journal_replay_flush(struct journal_replay *replay);
 /* Before the partitions are destroyed. May be NULL. */

@@ -53,6 +53,7 @@ static void put_hidden_string(struct open_key *k, const struct cell *cell)
 {
     struct buffer *encoded = &k->crdt->encoded;
     edits_drop_index(k);
+    k->note.text_stability = 0;
     if (!cell || cell->count == 0) {
         if (k->note.entries[ITEM_STRING]) side_remove(k->crdt, SIDE_STRING, &k->key);
         k->note.entries[ITEM_STRING] = 0;

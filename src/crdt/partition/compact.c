@@ -145,6 +145,13 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
     return true;
 }
 
+static uint64_t stability_digest(const struct stability *stability)
+{
+    const size_t size = sizeof *stability->stable.times;
+    return hash_bytes(stability->stable.times, stability->stable.len * size,
+                      hash_bytes(stability->everywhere.times, stability->everywhere.len * size, 0));
+}
+
 /* ---- one key ---- */
 
 struct compaction_pass {
@@ -230,6 +237,13 @@ static enum cells_which cells_with_head(const struct open_key *k)
     return CELLS_STRING | (needs_slices(k) ? 0 : CELLS_UNFINISHED | CELLS_REMAINS);
 }
 
+/* Of all that decides which edits can be folded. It is never 0. */
+static uint32_t digest_for_text(const struct stability *stability)
+{
+    return (uint32_t)hash_bytes(&stability->silent, sizeof stability->silent, stability_digest(stability)) |
+           1U;
+}
+
 static void compact_cells(struct open_key *k)
 {
     struct compaction_pass pass = {.k = k, .frees_fields = expire_may_drop_fields(k)};
@@ -240,8 +254,12 @@ static void compact_cells(struct open_key *k)
     pass.is_everywhere = pass.has_rival;
     if (pass.has_rival) cells_each(k, CELLS_LIVE, check_everywhere, &pass);
     enum cells_which which = cells_with_head(k) | (pass.has_rival ? CELLS_HIDDEN : 0);
-    if (!pass.has_rival && postpones_string(k)) which &= ~CELLS_STRING;
+    /* While a member is down nothing becomes stable, and the edits since the last look cannot be folded. */
+    const uint32_t digest = k->note.text_tip ? digest_for_text(&k->crdt->stability) : 0;
+    const bool is_in_vain = digest && digest == k->note.text_stability;
+    if (!pass.has_rival && (is_in_vain || postpones_string(k))) which &= ~CELLS_STRING;
     cells_edit(k, which, compact_cell, &pass);
+    if (which & CELLS_STRING && !pass.has_rival && k->is_unchanged) k->note.text_stability = digest;
 }
 
 static void ripen_note(struct open_key *k)
@@ -291,13 +309,6 @@ void compact_note_expiry(struct crdt *crdt, struct expiry expiry)
     if (expiry.at_ms != EXPIRY_NONE && expiry.at_ms >= crdt->stability.clock_ms &&
         expiry.at_ms < crdt->causes.next_expiry_ms)
         crdt->causes.next_expiry_ms = expiry.at_ms;
-}
-
-static uint64_t stability_digest(const struct stability *stability)
-{
-    const size_t size = sizeof *stability->stable.times;
-    return hash_bytes(stability->stable.times, stability->stable.len * size,
-                      hash_bytes(stability->everywhere.times, stability->everywhere.len * size, 0));
 }
 
 /* False: a pass would find what the last one has found. */

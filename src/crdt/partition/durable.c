@@ -487,7 +487,8 @@ bool durable_end_run(struct crdt *crdt)
 
 bool durable_continue_run(struct crdt *crdt, enum dotted_op op)
 {
-    if (op != DOTTED_OWN_CHANGE && op != DOTTED_PEER_CHANGE && op != DOTTED_EVICTION) return durable_end_run(crdt);
+    if (op != DOTTED_OWN_CHANGE && op != DOTTED_PEER_CHANGE && op != DOTTED_EVICTION)
+        return durable_end_run(crdt);
     if (!crdt->is_in_run) crdt_begin_run(crdt);
     return true;
 }

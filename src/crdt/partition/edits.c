@@ -13,8 +13,8 @@
  *     offset / 8, as u64    ->  { dot | the bits of that word which it has written last }*
  *
  * Any other late edit needs a replay. So does a late append, once finding their places has cost as much. A
- * run of changes only stores the edits of such strings, and replays them at its end. At start-up a file of the
- * WAL is one run, since nothing is compacted meanwhile.
+ * run of changes only stores the edits of such strings, and replays them at its end. At start-up a file of
+ * the WAL is one run, since nothing is compacted meanwhile.
  *
  * Tests: test/unit/crdt/crdt_edits_test.c. */
 #include "crdt/partition/internal.h"
@@ -26,7 +26,7 @@
 #define INDEXED_BYTES_MAX 4096 /* a longer write would cost more in the index than a replay does */
 #define ENTRY_COST_BYTES  64U  /* reading an entry takes as long as copying so much */
 #define FOLD_COPIES       8U   /* folding edits and editing again cost as much as so many copies */
-#define NAME_HEAD_BYTES 16U /* a database and a length, with room for the widest encoding */
+#define NAME_HEAD_BYTES   16U  /* a database and a length, with room for the widest encoding */
 #define WORD_BYTES        8U
 
 enum edit_class { CLASS_NONE, CLASS_UNION, CLASS_WRITE, CLASS_APPEND };
@@ -250,7 +250,8 @@ static bool apply_late(struct open_key *k, const struct cell_entry *entry)
 static bool defer_replay(struct open_key *k)
 {
     struct buffer *keys = &k->crdt->deferred_keys;
-    if (!k->crdt->is_in_run || k->failed || !buffer_room(keys, k->key.name.len + NAME_HEAD_BYTES)) return false;
+    if (!k->crdt->is_in_run || k->failed || !buffer_room(keys, k->key.name.len + NAME_HEAD_BYTES))
+        return false;
     write_byte(keys, k->key.db);
     write_string(keys, k->key.name);
     k->note.owes_replay = true;

@@ -209,15 +209,17 @@ struct key_note {
     uint32_t taken;                    /* of the remains: those with a TAKEN */
     uint32_t removed;                  /* values (removed.h) */
     uint32_t entries[ITEM_TYPE_COUNT]; /* live cells there, and the string's */
-    uint64_t text_tip;  /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
+    uint64_t text_tip; /* the string's newest entry, if it is there, shows, and has no sums; else 0 */
+    /* A digest of the stability under which compaction left that cell as it is; or 0. */
+    uint32_t text_stability;
     bool is_emptied;    /* by a removal, not by eviction */
     bool is_behind;     /* it is known only up to crdt->key_behind */
     bool is_missing;    /* crdt->key_missing covers what was evicted of it */
     bool has_text_work; /* compaction has work in the string's cell */
     bool has_edit_index;
     bool owes_replay; /* until the run ends, the string lacks edits of its cell (edits.c) */
-    bool is_due;   /* it is large and has expired, so compaction frees it */
-    bool is_stale; /* its metadata is void until crdt_commit() writes it anew */
+    bool is_due;      /* it is large and has expired, so compaction frees it */
+    bool is_stale;    /* its metadata is void until crdt_commit() writes it anew */
 };
 
 /* Concurrent entries that a join has found in one cell. `dot` 0: none. */

@@ -67,7 +67,9 @@ static void read_note(struct open_key *k)
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) note->entries[type] = (uint32_t)read_varint(&reader);
     if (flags & NOTE_TIP) {
         note->text_tip = read_dot(&reader);
-        note->owes_replay = read_byte(&reader);
+        const uint64_t word = read_varint(&reader);
+        note->text_stability = (uint32_t)(word >> 1);
+        note->owes_replay = word & 1;
     }
     if (note->is_behind) vector_read(&crdt->key_behind, read_string(&reader));
     if (flags & NOTE_MISSING) {
@@ -130,7 +132,7 @@ static bool write_note(struct open_key *k, bool is_unsettled)
     for (int type = 0; type < ITEM_TYPE_COUNT; type++) write_varint(out, note->entries[type]);
     if (note->text_tip) {
         write_word(out, note->text_tip);
-        write_byte(out, note->owes_replay);
+        write_varint(out, (uint64_t)note->text_stability << 1 | note->owes_replay);
     }
     if (note->is_behind) vector_write_string(&crdt->key_behind, out);
     if (note->is_missing) {

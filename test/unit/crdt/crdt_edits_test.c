@@ -17,6 +17,16 @@ struct slice __wrap_show_value(const struct cell *cell, enum show_as as, struct 
     return __real_show_value(cell, as, scratch);
 }
 
+static unsigned compacted_cells;
+
+bool __real_forget_superseded(struct cell *cell, const struct stability *stability, bool is_string);
+bool __wrap_forget_superseded(struct cell *cell, const struct stability *stability, bool is_string);
+bool __wrap_forget_superseded(struct cell *cell, const struct stability *stability, bool is_string)
+{
+    compacted_cells++;
+    return __real_forget_superseded(cell, stability, is_string);
+}
+
 enum family { UNIONS, WRITES, APPENDS, FAMILIES };
 
 static void edit(struct node *node, enum family family)
@@ -119,6 +129,25 @@ static void test_a_long_string_is_compacted_at_once_where_memory_is_short(void *
     world_end();
 }
 
+static void test_edits_that_wait_for_a_member_are_not_read_again(void **state)
+{
+    world_begin("one of three members is down", 1, 3, 0);
+    for (int round = 0; round < 20; round++) {
+        if (round == 5) compacted_cells = 0;
+        edit(A, UNIONS);
+        edit(B, UNIONS);
+        deliver(A, B, UINT32_MAX);
+        deliver(B, A, UINT32_MAX);
+        report(A, B);
+        compact(A, 0);
+    }
+    assert_int_equal(compacted_cells, 0);
+    deliver_all();
+    rest(4);
+    FOR_EACH_MEMBER(node) expect_nothing_left(node, 0);
+    world_end();
+}
+
 static void deliver_as_run(struct node *to, struct node *from, unsigned most)
 {
     world.skips_verify = true;
@@ -212,6 +241,7 @@ int main(void)
         world_test(test_a_cut_is_merged_without_a_replay),
         world_test(test_a_run_of_mixed_edits_is_replayed_once),
         world_test(test_a_run_replays_each_of_several_strings_once),
+        world_test(test_edits_that_wait_for_a_member_are_not_read_again),
         world_test(test_edits_in_any_order),
         world_test(test_a_long_string_is_compacted_once_it_is_quiet),
         world_test(test_a_long_string_is_compacted_once_its_edits_add_up),
