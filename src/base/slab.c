@@ -162,7 +162,8 @@ struct slab_state {
     bool hoards;
     bool compacts; /* slab_relocate is at work */
     bool huge;
-    uint8_t last_class; /* that had no span with room */
+    uint8_t dense_eighths; /* compaction empties what is less full */
+    uint8_t last_class;    /* that had no span with room */
     uint64_t bin_map[2];
     uint8_t *prepared; /* the huge page that was made ready last */
     void *reserved;
@@ -1153,7 +1154,8 @@ bool slab_is_loose(struct slab *slab)
     struct slab_state *state = slab->state;
     uint32_t loose = loose_pages(slab), used = (uint32_t)(slab->used_bytes / PAGE_BYTES);
     if (loose < state->loose_pages) state->loose_pages = loose;
-    return loose > LOOSE_MIN + used / 4 && loose > state->loose_pages + state->loose_pages / 4;
+    return loose > LOOSE_MIN + used / (slab->is_tight ? 8 : 4) &&
+           loose > state->loose_pages + state->loose_pages / 4;
 }
 
 /* Would the objects of a span or of mixed pages take less elsewhere? Not what is still being filled. */
@@ -1164,14 +1166,14 @@ static bool is_sparse(const struct slab_state *state, uint32_t page)
     if (page >= state->high) return true;
     if (class == KIND_MIXED) {
         used += head->extent * 8u;
-        return page != 0 && used * 4 < given * 3;
+        return page != 0 && used * 8 < given * state->dense_eighths;
     }
     used *= class_units(class);
     bool mixes = belongs_in_mixed(state, class, used);
     if (mixes) given = (given + PAGE_UNITS - 1) / PAGE_UNITS * PAGE_UNITS;
     for (unsigned i = (head->bump + PAGE_UNITS - 1) / PAGE_UNITS; i < head->extent; i++)
         given += state->pages[page + i].dirty * PAGE_UNITS;
-    return used * 4 < given * 3;
+    return used * 8 < given * state->dense_eighths;
 }
 
 /* It stays as it is but for what slab_free does. */
@@ -1201,6 +1203,7 @@ void slab_compaction_begin(struct slab *slab)
     slab_trim(slab); /* run_lowest wants clean ones */
     state->high = state->top > TABLE_ENTRIES && state->top / 2 > room ? (uint32_t)room : PAGES_MAX;
     state->fill_at = 1;
+    state->dense_eighths = slab->is_tight ? 7 : 6;
     for (uint32_t page = state->pages[0].next, next; page != 0; page = next) {
         next = state->pages[page].next;
         if (is_sparse(state, page)) leave(slab, page);

@@ -150,11 +150,16 @@ struct shard {
     struct evict_pool evict_pool;
     uint32_t free_cursor, decay_cursor;
     uint32_t decays_left, compact_slices; /* of this tick: partitions to visit, and slices of compaction */
-    uint64_t spent_at;                    /* what memory.c found nothing to evict at */
-    uint64_t arrivals;                    /* times that a service has changed data without a command */
-    bool memory_is_full;                  /* as of the last command, while there is a limit */
-    bool evicts_more;                     /* did not finish the backlog in this turn */
-    struct bitmap256 cuts;                /* partitions that it holds until what was cut there has gone */
+    struct shard_defrag {
+        int64_t look_us;
+        unsigned effort; /* 0: the slabs are within their allowance */
+        unsigned cursor, partitions_left;
+    } defrag;
+    uint64_t spent_at;           /* what memory.c found nothing to evict at */
+    uint64_t arrivals;           /* times that a service has changed data without a command */
+    bool memory_is_full;         /* as of the last command, while there is a limit */
+    bool evicts_more;            /* did not finish the backlog in this turn */
+    struct bitmap256 cuts;       /* partitions that it holds until what was cut there has gone */
     int64_t over_limit_since_us; /* monotonic: memory is above maxmemory in each turn since; 0: it is not */
     /* periodic work */
     int64_t next_cron_us;
@@ -503,6 +508,9 @@ void memory_turn(struct shard *shard);                     /* once per turn: goe
 void memory_expire(struct shard *shard, int64_t slice_us); /* what is due; some in every turn */
 void memory_free(struct shard *shard, int64_t slice_us);   /* once per turn: large values without keys */
 void memory_tell_deadlines(struct shard *shard);           /* to those who keep house */
+
+/* ---- defrag.c ---- */
+void defrag_step(struct shard *shard); /* at the end of each iteration, while there is a maxmemory */
 
 /* ---- listen.c ---- */
 enum shard_door_kind listen_door_kind(const struct shard *shard, const void *accept_user);

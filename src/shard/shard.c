@@ -427,6 +427,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->tracking.is_due)) tracking_step(shard);
     if (UNLIKELY(shard->posted)) mail_wake_readers(shard); /* who keeps house may have served somebody */
     if (UNLIKELY(shard->decays_left)) memory_decay_step(shard);
+    if (shard->config.maxmemory_bytes) defrag_step(shard);
     cron(shard);
     meter_turn_end(shard);
     set_intake(shard, count);

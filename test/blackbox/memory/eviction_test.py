@@ -181,5 +181,20 @@ def avg_ttl_is_the_mean_of_each_database(t):
     true(',avg_ttl=0,' in t.server.info('keyspace')['db3'], 'without a TTL it is 0')
 
 
+@suite.test
+def sparse_pages_are_emptied_as_fast_as_eviction_leaves_them(t):
+    """Random eviction leaves a few old values in every page, and the new values are too large for the gaps."""
+    limit = 96 << 20
+    server = t.start(['--maxmemory', limit, '--maxmemory-policy', 'allkeys-random', '--save', ''])
+    write = "local v = string.rep('x', ARGV[2]) for i = 1, ARGV[3] do redis.call('SET', ARGV[1] .. i, v) end"
+    most = 0
+    with server.conn() as c:
+        for size in 300, 900:
+            for batch in range(limit // 200000):
+                c('EVAL', write, 0, '%d:%d:' % (size, batch), size, 200000 // size)
+                most = max(most, int(server.info('memory')['allocator_active']) if batch % 8 == 0 else 0)
+    true(limit < most < limit * 1.25 + (8 << 20), 'the slabs have %d MB' % (most >> 20))
+
+
 if __name__ == '__main__':
     suite.main()
