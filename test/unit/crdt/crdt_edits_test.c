@@ -2,6 +2,7 @@
  * with a replay of its cell. */
 #include "crdt_show.h"
 
+#include "crdt/lattice/forget.h"
 #include "crdt/lattice/show.h"
 
 #define A (&world.nodes[0])
