@@ -38,6 +38,9 @@ def changes_reach_a_member_that_was_away_and_outlast_a_crash(t):
         cluster.call(2, 'CONFIG', 'SET', 'maxmemory', '100mb', 'notify-keyspace-events', 'Ex', 'spin-us', 5)
         true(leaver.at_end(), 'the deleted user is disconnected from another node')
         cluster.nodes[3].start()
+        stored = pathlib.Path(cluster.nodes[3].dir, 'weft-data', 'settings')
+        words = hashlib.sha256(b'clear-text').hexdigest().encode(), b'104857600'
+        wait_until(lambda: stored.exists() and all(word in stored.read_bytes() for word in words), 30, 'it has stored')
         for _ in range(2):
             wait_login(cluster, 'app', 'clear-text')
             wait_login(cluster, 'leaver', 'old', ())
@@ -46,8 +49,7 @@ def changes_reach_a_member_that_was_away_and_outlast_a_crash(t):
             equal(len({tuple(cluster.call(node, 'ACL', 'LIST')) for node in cluster.nodes}), 1)
             equal(cluster.call(1, 'CONFIG', 'GET', 'spin-us')[1], b'0', 'it is a node\'s own')
             crash_all(cluster)
-        stored = pathlib.Path(cluster.nodes[3].dir, 'weft-data', 'settings').read_bytes()
-        true(b'clear-text' not in stored and hashlib.sha256(b'clear-text').hexdigest().encode() in stored, 'a hash')
+        true(b'clear-text' not in stored.read_bytes() and words[0] in stored.read_bytes(), 'a hash')
         for node in 1, 2:
             cluster.lose(node)
         cluster.nodes[3].restart()
@@ -223,8 +225,9 @@ def a_damaged_file_stops_the_start(t):
     with Cluster(t, 2, SHARED) as cluster:
         cluster.call(1, 'ACL', 'SETUSER', 'app', 'on', '>pw')
         server = cluster.nodes[1]
-        server.kill()
         path = pathlib.Path(server.dir, 'weft-data', 'settings')
+        wait_until(lambda: path.exists() and b'app' in path.read_bytes(), 30, 'it is stored')
+        server.kill()
         path.write_bytes(path.read_bytes().replace(b'app', b'apq'))
         try:
             server.start()
