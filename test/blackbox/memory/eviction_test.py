@@ -87,18 +87,20 @@ def lfu_resists_a_scan(t):
 
 @suite.test
 def a_delivered_message_no_longer_counts(t):
-    """Its buffers stop counting when they are sent, not at the next periodic count, which is paused here."""
-    server = t.start(['--maxmemory', '20mb', '--client-output-buffer-limit', 'pubsub 0 0 0'])
-    c, subscribers = server.conn(), [server.conn() for _ in range(4)]
-    for subscriber in subscribers:
-        subscriber('SUBSCRIBE', 'news')
-    equal(c('PUBLISH', 'news', 'm' * (24 << 20)), 4)
-    wait_until(lambda: int(server.info('memory')['mem_clients_normal']) > 96 << 20, 1, 'the copies are counted')
-    c('DEBUG', 'PAUSE-CRON', 1)
-    wait_until(lambda: c.call('SET', 'k', 'v')[0] == '-', 1, 'writes are refused')
-    for subscriber in subscribers:
-        equal(len(subscriber.read()[1][2][1]), 24 << 20)
-    wait_until(lambda: c.call('SET', 'k', 'v')[0] == '+', 1, 'writes are accepted again')
+    """It stops counting when it is sent, not at the next periodic count, which is paused here. One subscriber has it
+    in its buffer, and several share it."""
+    for count, field in (1, 'mem_clients_normal'), (4, 'used_memory'):
+        server = t.start(['--maxmemory', '20mb', '--client-output-buffer-limit', 'pubsub 0 0 0'])
+        c, subscribers = server.conn(), [server.conn() for _ in range(count)]
+        for subscriber in subscribers:
+            subscriber('SUBSCRIBE', 'news')
+        equal(c('PUBLISH', 'news', 'm' * (24 << 20)), count)
+        wait_until(lambda: 24 << 20 < int(server.info('memory')[field]) < 48 << 20, 1, 'one copy is counted')
+        c('DEBUG', 'PAUSE-CRON', 1)
+        wait_until(lambda: c.call('SET', 'k', 'v')[0] == '-', 1, 'writes are refused')
+        for subscriber in subscribers:
+            equal(len(subscriber.read()[1][2][1]), 24 << 20)
+        wait_until(lambda: c.call('SET', 'k', 'v')[0] == '+', 1, 'writes are accepted again')
 
 
 @suite.test
