@@ -106,12 +106,25 @@ void history_note(struct buffer *history, unsigned fact, struct slice text, uint
     *history = joined;
 }
 
+static bool is_proposed_after(const struct buffer *history, struct slice text, uint64_t at_ms)
+{
+    uint64_t times_ms[FACT_KINDS];
+    struct setting facts;
+    if (history->failed || !setting_read(buffer_contents(history), &facts)) return false;
+    history_find(&facts, text, times_ms);
+    for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
+        if (times_ms[fact] > at_ms) return true;
+    return false;
+}
+
 void history_note_change(struct buffer *history, const struct setting *before, const struct setting *after,
                          unsigned begun, uint64_t at_ms)
 {
     const bool keeps_value =
         setting_exists(before) && setting_exists(after) && slice_equal(before->value, after->value);
-    if (setting_exists(before) && !keeps_value) history_note(history, FACT_ENDED, before->value, at_ms);
+    /* An edit that becomes final may displace a later one that is not final yet, but cannot have ended it. */
+    if (setting_exists(before) && !keeps_value && !is_proposed_after(history, before->value, at_ms))
+        history_note(history, FACT_ENDED, before->value, at_ms);
     if (setting_exists(after) && !keeps_value) history_note(history, begun, after->value, at_ms);
     for (struct credential_walk walk = setting_walk(before, after); setting_walk_on(&walk);) {
         const bool is_valid = setting_count_is_live(walk.counts[1]);

@@ -107,6 +107,27 @@ static void an_edit_beats_only_what_it_knows_until_it_is_final(void **state)
     buffer_free(&later);
 }
 
+/* Another node's edit displaces this one's value at `at_ms`, before this one is final. */
+static bool is_news_after_change_at(uint64_t at_ms)
+{
+    const struct edit edit = {.was_text = SLICE("was"), .since_ms = SINCE_MS, .read_ms = READ_MS, .node = NODE};
+    const struct setting own = {.life = 1, .value = SLICE("own")};
+    const struct setting other = {.life = 1, .value = SLICE("other")};
+    struct buffer bytes = {0};
+    history_note(&bytes, FACT_PROPOSED + NODE, own.value, READ_MS);
+    history_note_change(&bytes, &own, &other, FACT_PROPOSED + NODE + 1, at_ms);
+    const struct setting history = view(&bytes);
+    const bool is_news = edit_is_news(&edit, &history, own.value, false);
+    buffer_free(&bytes);
+    return is_news;
+}
+
+static void only_a_later_edit_makes_an_edit_outdated(void **state)
+{
+    assert_true(is_news_after_change_at(READ_MS - 1));
+    assert_false(is_news_after_change_at(READ_MS + 1));
+}
+
 /* ---- users ---- */
 
 /* "-" is no user. */
@@ -244,6 +265,7 @@ int main(void)
         cmocka_unit_test(histories_converge_and_keep_the_newest_facts),
         cmocka_unit_test(a_value_is_news_unless_the_cluster_has_had_it_since),
         cmocka_unit_test(an_edit_beats_only_what_it_knows_until_it_is_final),
+        cmocka_unit_test(only_a_later_edit_makes_an_edit_outdated),
         cmocka_unit_test(edits_of_users),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
