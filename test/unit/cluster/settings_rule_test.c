@@ -110,7 +110,8 @@ static void an_edit_beats_only_what_it_knows_until_it_is_final(void **state)
 /* Another node's edit displaces this one's value at `at_ms`, before this one is final. */
 static bool is_news_after_change_at(uint64_t at_ms)
 {
-    const struct edit edit = {.was_text = SLICE("was"), .since_ms = SINCE_MS, .read_ms = READ_MS, .node = NODE};
+    const struct edit edit = {
+        .was_text = SLICE("was"), .since_ms = SINCE_MS, .read_ms = READ_MS, .node = NODE};
     const struct setting own = {.life = 1, .value = SLICE("own")};
     const struct setting other = {.life = 1, .value = SLICE("other")};
     struct buffer bytes = {0};
