@@ -26,7 +26,8 @@ struct probe {
     int64_t steady_since_us; /* it has succeeded without a gap since then */
     int64_t succeeded_us;
     struct process *ran_at, *holder; /* where its last command has run; where `written` has */
-    struct process *read_at;
+    struct process *read_at;     /* NULL: a hot replica has answered, */
+    struct process *last_read_at; /* ... which came from this node */
     int64_t written_us;
     int64_t evicted_us[RUN_NODES_MAX]; /* when each node has last evicted the key */
 };
@@ -79,7 +80,7 @@ static void check_read(struct probe *probe, uint64_t shown)
     if (run_exempts(run, EXEMPT_PROBE_EVICTED, !shown && is_apart)) return;
     run->result.counts.checked[ORACLE_MONOTONIC]++;
     if (shown >= probe->written) return;
-    if (!shown && probe->read_at && probe->evicted_us[probe->read_at->index] >= probe->written_us) return;
+    if (!shown && probe->last_read_at && probe->evicted_us[probe->last_read_at->index] >= probe->written_us) return;
     /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
     if (shown && probe->read_at == probe->holder) return;
     if (run_exempts(run, EXEMPT_OWN_WRITE_LOST, is_lost_elsewhere(probe))) return;
@@ -133,7 +134,7 @@ static void on_command(struct process *process, const struct executed *x)
 {
     struct probe *probe = x->argc < 2 ? NULL : find_probe(process->run, x->argv[1]);
     if (!probe) return;
-    if (x->argc == 2) probe->read_at = process;
+    if (x->argc == 2) probe->read_at = probe->last_read_at = process;
     if (x->argc == 3 && answer_number(x->argv[2]) == probe->sent) probe->ran_at = process;
 }
 
