@@ -418,7 +418,7 @@ static const struct {
     {"read_is_passed_on", "nodes=3 factor=1 log=none", read_is_passed_on},
     {"silent_holder", "nodes=3 factor=1 log=none", silent_holder},
     {"old_report", "nodes=3 factor=2 log=always", old_report},
-    {"report_is_overtaken", "nodes=2 factor=1 log=none", report_is_overtaken},
+    {"report_is_overtaken", "nodes=2 shards=2 factor=1 log=none", report_is_overtaken},
     {"blank_start", "nodes=3 factor=1 log=always", blank_start},
     {"no_snapshot_yet", "nodes=3 factor=2 log=saves", no_snapshot_yet},
     {"last_copy_returns", "nodes=3 factor=2 log=always", last_copy_returns},
