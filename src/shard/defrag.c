@@ -2,33 +2,29 @@
  *
  * `maxmemory` counts allocated bytes. When the sizes of values shift, the old ones leave sparse pages that
  * the new ones cannot use, faster than the background pass of memory.c empties them. So each running shard
- * compares the unused bytes of all slabs with an allowance. Above it, an iteration spends as long on
- * compaction as on everything else, and longer if the surplus still grows.
+ * compares the unused bytes of all slabs with an allowance. Above it, every iteration does compaction work in
+ * proportion to what has become unused since the last one. That is counted in objects and not in time, so it
+ * also holds on a machine that is short of CPU time.
  *
  * Tests: test/blackbox/memory/eviction_test.py. */
 #include "shard/internal.h"
 
 #include "shard/take.h"
 
-#define LOOK_US       5000       /* between two sums over all partitions */
+#define LOOK_US       5000       /* between two sums, while the slabs are within the allowance */
 #define ALLOWED_SHARE 8          /* so much of maxmemory may lie unused in pages, */
 #define ALLOWED_BYTES (8U << 20) /* ... and this, for the few pages that each partition wastes */
-#define EFFORT_SHARE  64         /* each such share of maxmemory beyond that raises the effort by one */
-#define EFFORT_MAX    4
-#define SLICE_MIN_US  100
-#define SLICE_MAX_US  20000
-#define STEP_WORK     128U /* objects between two looks at the clock */
-#define STEPS_PER_US  1    /* bounds a slice in which the clock stands still */
+#define GROWTH_BYTES  4U   /* for each object of work. A pass frees at least an eighth of what it sees */
+#define SURPLUS_BYTES 64U  /* the same for the surplus, so that the work falls as that does */
+#define WORK_MIN      512U /* reduces a surplus that no longer grows */
+#define WORK_MAX      (1U << 17) /* for a shard that has slept while the surplus grew */
+#define STEP_WORK     128U       /* objects for which a partition is locked at a time */
 
-static void look(struct shard *shard)
+static uint64_t sum_unused(const struct shard *shard)
 {
-    const uint64_t limit = shard->config.maxmemory_bytes;
-    const uint64_t allowed = limit / ALLOWED_SHARE + ALLOWED_BYTES;
-    uint64_t unused = 0;
-    KEYSPACE_EACH(partition, shard->node->partitions) unused += partition_unused_hint(partition);
-    const uint64_t effort = unused > allowed ? 1 + (unused - allowed) / (limit / EFFORT_SHARE + 1) : 0;
-    shard->defrag.effort = effort < EFFORT_MAX ? (unsigned)effort : EFFORT_MAX;
-    shard->defrag.look_us = shard->now_monotonic_us + LOOK_US;
+    uint64_t bytes = 0;
+    KEYSPACE_EACH(partition, shard->node->partitions) bytes += partition_unused_hint(partition);
+    return bytes;
 }
 
 /* True: the partition needs another step. */
@@ -43,24 +39,32 @@ static bool step(struct shard *shard, struct partition *partition)
     return has_more;
 }
 
+static void compact(struct shard *shard, uint64_t work)
+{
+    struct shard_defrag *own = &shard->defrag;
+    const unsigned count = keyspace_count(shard->node->partitions);
+    for (uint64_t done = 0, finished = 0; done < work && finished < count; done += STEP_WORK) {
+        if (step(shard, keyspace_at(shard->node->partitions, own->cursor % count))) continue;
+        own->cursor++;
+        finished++;
+    }
+}
+
 void defrag_step(struct shard *shard)
 {
     struct shard_defrag *own = &shard->defrag;
-    if (shard->now_monotonic_us >= own->look_us) look(shard);
-    if (LIKELY(!own->effort)) return;
-    const unsigned count = keyspace_count(shard->node->partitions);
-    const int64_t began_us = io_monotonic_us(shard->io);
-    int64_t slice_us = SLICE_MIN_US + (began_us - shard->now_monotonic_us) * own->effort;
-    if (slice_us > SLICE_MAX_US) slice_us = SLICE_MAX_US;
-    for (int64_t steps = slice_us * STEPS_PER_US; steps > 0; steps--) {
-        if (!own->partitions_left) {
-            own->partitions_left = count;
-            own->cursor = (unsigned)prng_below(&shard->prng, count); /* so that shards rarely meet */
-        }
-        if (!step(shard, keyspace_at(shard->node->partitions, own->cursor % count))) {
-            own->cursor++;
-            if (!--own->partitions_left) own->effort = 0; /* until the next look */
-        }
-        if (!own->effort || io_monotonic_us(shard->io) >= began_us + slice_us) return;
+    if (LIKELY(shard->now_monotonic_us < own->look_us)) return;
+    const uint64_t allowed = shard->config.maxmemory_bytes / ALLOWED_SHARE + ALLOWED_BYTES;
+    const uint64_t unused = sum_unused(shard);
+    const uint64_t growth = unused > own->unused_bytes ? unused - own->unused_bytes : 0;
+    own->unused_bytes = unused;
+    if (unused <= allowed) {
+        own->look_us = shard->now_monotonic_us + LOOK_US;
+        return;
     }
+    const uint64_t for_growth = growth / GROWTH_BYTES;
+    const uint64_t for_surplus = (unused - allowed) / SURPLUS_BYTES;
+    const uint64_t work = WORK_MIN + (for_growth < for_surplus ? for_growth : for_surplus);
+    compact(shard, work < WORK_MAX ? work : WORK_MAX);
+    own->unused_bytes = sum_unused(shard);
 }

@@ -152,8 +152,8 @@ struct shard {
     uint32_t decays_left, compact_slices; /* of this tick: partitions to visit, and slices of compaction */
     struct shard_defrag {
         int64_t look_us;
-        unsigned effort; /* 0: the slabs are within their allowance */
-        unsigned cursor, partitions_left;
+        uint64_t unused_bytes; /* of all slabs, as it has last seen them */
+        unsigned cursor;
     } defrag;
     uint64_t spent_at;           /* what memory.c found nothing to evict at */
     uint64_t arrivals;           /* times that a service has changed data without a command */

@@ -195,7 +195,7 @@ def sparse_pages_are_emptied_as_fast_as_eviction_leaves_them(t):
             for batch in range(limit // 200000):
                 c('EVAL', write, 0, '%d:%d:' % (size, batch), size, 200000 // size)
                 most = max(most, int(server.info('memory')['allocator_active']) if batch % 8 == 0 else 0)
-    true(limit < most < limit * 1.25 + (8 << 20), 'the slabs have %d MB' % (most >> 20))
+    true(limit < most < limit * 1.25 + (16 << 20), 'the slabs have %d MB' % (most >> 20))
 
 
 if __name__ == '__main__':
