@@ -77,8 +77,9 @@ struct settings {
     bool has_heard;        /* from its peers, or it has given up */
     _Atomic bool is_ready; /* and what it has heard is in force */
     bool has_heard_running_peer, has_decided_users;
-    int64_t started_ms; /* wall clock */
-    int64_t loaded_us;  /* monotonic; 0: not yet */
+    int64_t started_ms;   /* wall clock */
+    uint64_t recalled_ms; /* the present time while it notes the readings of its start anew; else 0 */
+    int64_t loaded_us;    /* monotonic; 0: not yet */
     /* readings.c */
     struct script_sources readings;
     struct settings_files files;

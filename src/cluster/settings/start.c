@@ -135,6 +135,7 @@ static bool recall_from_peers(struct shard *shard, struct settings *settings)
     if (!readings_recall(settings)) return false;
     readings_copy_config(settings, &config);
     bool has_memory;
+    settings->recalled_ms = (uint64_t)(shard_now_us(shard) / 1000);
     if (settings->knows_last_start)
         has_memory = readings_note_directives(settings, settings->started_ms) &&
                      (!settings->is_shared || readings_note_users(settings, settings->started_users, &config,
@@ -146,6 +147,7 @@ static bool recall_from_peers(struct shard *shard, struct settings *settings)
                             atomic_load(&cluster->home.view.is_edited) &&
                                 config_author_of(&config, SETTINGS_PATTERNS) != CONFIG_BY_REWRITE);
     config_free(&config);
+    settings->recalled_ms = 0;
     settings->knows_last_start = has_memory;
     return has_memory;
 }

@@ -114,6 +114,27 @@ def an_edit_overrides_an_earlier_command_that_its_node_has_missed(t):
 
 
 @suite.test
+def a_command_overrides_the_earlier_edit_of_a_node_that_has_lost_its_disk(t):
+    """The node learns only from a peer that its files have changed, and by then it has heard of the command."""
+    with Cluster(t, 2, SHARED, prepare=config_file('timeout 100\n')) as cluster:
+        cluster.call(1, 'CONFIG', 'SET', 'timeout', 150)
+        flush(cluster)
+        server = cluster.nodes[2]
+        wipe(server)
+        split(cluster, 2)
+        edit(server, '100', '200')
+        server.args += ['--cluster-start-wait-ms', '600000']
+        server.awaits_data = False
+        server.start()
+        time.sleep(0.005)       # concurrent changes are ordered by their milliseconds
+        cluster.call(1, 'CONFIG', 'SET', 'timeout', 300)
+        cluster.network.heal()
+        cluster.wait_linked()
+        flush(cluster)
+        equal(values(cluster, 'timeout'), [b'300'] * 2)
+
+
+@suite.test
 def an_outdated_limit_evicts_nothing_during_a_start(t):
     args = [*SHARED, '--appendonly', 'yes', '--maxmemory-policy', 'allkeys-lru']
     with Cluster(t, 2, args, prepare=config_file('maxmemory 200mb\n')) as cluster:
