@@ -14,9 +14,9 @@
 #define LOOK_US       5000       /* between two sums, while the slabs are within the allowance */
 #define ALLOWED_SHARE 8          /* so much of maxmemory may lie unused in pages, */
 #define ALLOWED_BYTES (8U << 20) /* ... and this, for the few pages that each partition wastes */
-#define GROWTH_BYTES  4U   /* for each object of work. A pass frees at least an eighth of what it sees */
-#define SURPLUS_BYTES 64U  /* the same for the surplus, so that the work falls as that does */
-#define WORK_MIN      512U /* reduces a surplus that no longer grows */
+#define GROWTH_BYTES  4U         /* one object is visited for so many bytes that have become unused, */
+#define SURPLUS_BYTES 64U        /* ... but at most one for so many bytes above the allowance */
+#define WORK_MIN      512U       /* reduces a surplus that no longer grows */
 #define WORK_MAX      (1U << 17) /* for a shard that has slept while the surplus grew */
 #define STEP_WORK     128U       /* objects for which a partition is locked at a time */
 

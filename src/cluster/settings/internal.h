@@ -78,7 +78,7 @@ struct settings {
     _Atomic bool is_ready; /* and what it has heard is in force */
     bool has_heard_running_peer, has_decided_users;
     int64_t started_ms;   /* wall clock */
-    uint64_t recalled_ms; /* the present time while it notes the readings of its start anew; else 0 */
+    uint64_t recalled_ms; /* the current time during recall_from_peers(); else 0 */
     int64_t loaded_us;    /* monotonic; 0: not yet */
     /* readings.c */
     struct script_sources readings;

@@ -126,8 +126,8 @@ static bool note(struct settings *settings, struct settings_item item, struct re
     /* A default that a new release has changed is no edit. */
     const bool is_same = slice_equal(last.now, next.now) || last.flags & next.flags & READING_IS_DEFAULT;
     next.read_ms = settings_next_ms(settings, item, now_ms);
-    /* What peers have changed since the start follows its reading. Only a time in the future shows a wrong
-     * clock. */
+    /* The files were read at start-up, so commands since then are later and must win. If a known change is
+     * dated in the future, a clock is wrong, and the reading is ordered after that change instead. */
     if (next.read_ms <= settings->recalled_ms + 1 && now_ms > 0) next.read_ms = (uint64_t)now_ms;
     if (next.read_ms <= last.read_ms) next.read_ms = last.read_ms + 1;
     if (is_same && last.flags & READING_IS_EDIT) {

@@ -237,7 +237,7 @@ static enum cells_which cells_with_head(const struct open_key *k)
     return CELLS_STRING | (needs_slices(k) ? 0 : CELLS_UNFINISHED | CELLS_REMAINS);
 }
 
-/* Of all that decides which edits can be folded. It is never 0. */
+/* A digest of everything that decides which edits can be folded. It is never 0. */
 static uint32_t digest_for_text(const struct stability *stability)
 {
     return (uint32_t)hash_bytes(&stability->silent, sizeof stability->silent, stability_digest(stability)) |
