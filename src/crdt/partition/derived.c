@@ -113,7 +113,7 @@ struct derivation {
     uint16_t alias;
     bool shares_dot;
     uint64_t seen_time;    /* of the origin, before the operation */
-    struct buffer written; /* for each key: | what clear_key() returned | database | name | */
+    struct buffer written; /* for each key: | database | name | */
 };
 
 uint64_t derived_next_dot(const struct crdt *crdt)
@@ -161,21 +161,19 @@ static bool find_field_rank(void *context, enum item_type type, struct slice nam
     return false;
 }
 
-/* Leaves nothing under the name, since even a tombstone would be newer than a derived dot. Returns whether
- * there was the expiry time of a hash field. */
-static bool clear_key(struct crdt *crdt, struct dumped_key key)
+/* Leaves nothing under the name, since even a tombstone would be newer than a derived dot. */
+static void clear_key(struct crdt *crdt, struct dumped_key key)
 {
     struct open_key k;
     uint64_t field_rank = 0;
     key_open(&k, crdt, key.db, key.name);
-    if (!k.entry->item && !k.has_note) return false;
+    if (!k.entry->item && !k.has_note) return;
     key_mute_if_hidden(&k);
     cells_each(&k, CELLS_ALL, find_field_rank, &field_rank);
     if (field_rank > crdt->forgotten) crdt->forgotten = field_rank;
     if (k.expiry.rank > crdt->forgotten) crdt->forgotten = k.expiry.rank;
     key_drop(&k);
     key_close(&k);
-    return field_rank != 0;
 }
 
 /* Only lists and streams have an order that all nodes agree on. The elements of other types share one dot. */
@@ -202,8 +200,8 @@ static bool write_key(struct crdt *crdt, struct derivation *derivation, struct d
 {
     struct buffer *written = &derivation->written;
     struct entry entry;
-    if (!buffer_room(written, key.name.len + 3 * (size_t)VARINT_MAX)) return false;
-    write_byte(written, clear_key(crdt, key));
+    if (!buffer_room(written, key.name.len + 2 * (size_t)VARINT_MAX)) return false;
+    clear_key(crdt, key);
     write_byte(written, key.db);
     write_string(written, key.name);
     find_key(crdt, key, &entry);
@@ -213,17 +211,10 @@ static bool write_key(struct crdt *crdt, struct derivation *derivation, struct d
 
 /* ---- expiry times ---- */
 
-struct fields {
-    struct buffer names; /* each with its expiry time behind it */
-    bool wants_all;
-};
-
 static void gather_field(void *context, struct slice name, const struct shown *shown)
 {
-    struct fields *fields = context;
-    if (!fields->wants_all && shown->cell.expires_at_ms == EXPIRY_NONE) return;
-    write_string(&fields->names, name);
-    write_word(&fields->names, (uint64_t)shown->cell.expires_at_ms);
+    write_string(context, name);
+    write_word(context, (uint64_t)shown->cell.expires_at_ms);
 }
 
 static struct expiry restated(const struct crdt *crdt, uint64_t dot, int64_t at_ms)
@@ -233,10 +224,11 @@ static struct expiry restated(const struct crdt *crdt, uint64_t dot, int64_t at_
 
 /* No removal touches an expiry time, so a peer may still have that of an earlier key of this name, which
  * outranks a derived one. An ordinary change therefore states it again. That may be done twice, so it ranks
- * only with what is forgotten, and does not undo a later EXPIRE or PERSIST. */
-static void restate_expiry(struct crdt *crdt, struct dumped_key key, bool had_fields)
+ * only with what is forgotten, and does not undo a later EXPIRE or PERSIST. Every field of a hash needs one,
+ * since this node cannot tell which names it has forgotten. */
+static void restate_expiry(struct crdt *crdt, struct dumped_key key)
 {
-    struct fields fields = {.wants_all = had_fields};
+    struct buffer fields = {0}; /* | name | expiry time | */
     struct open_key k;
     key_open(&k, crdt, key.db, key.name);
     if (!k.entry->item) return;
@@ -245,9 +237,8 @@ static void restate_expiry(struct crdt *crdt, struct dumped_key key, bool had_fi
     change.expiry = restated(crdt, change.dot, k.expiry.at_ms);
     capture_change(&k, &change, NULL);
     if (key_shows(&k, ITEM_HASH)) shown_each(&k, gather_field, &fields);
-    k.failed |= fields.names.failed;
-    for (struct reader reader = reader_of(buffer_contents(&fields.names));
-         !k.failed && reader_has_more(&reader);) {
+    k.failed |= fields.failed;
+    for (struct reader reader = reader_of(buffer_contents(&fields)); !k.failed && reader_has_more(&reader);) {
         struct cell cell;
         cell_init(&cell, crdt->origins);
         change = (struct change){
@@ -257,15 +248,14 @@ static void restate_expiry(struct crdt *crdt, struct dumped_key key, bool had_fi
         capture_change(&k, &change, NULL);
     }
     key_close(&k);
-    buffer_free(&fields.names);
+    buffer_free(&fields);
 }
 
 /* ---- the operation ---- */
 
-static bool next_written(struct reader *reader, struct dumped_key *key, bool *had_fields)
+static bool next_written(struct reader *reader, struct dumped_key *key)
 {
     if (!reader_has_more(reader)) return false;
-    *had_fields = read_byte(reader);
     key->db = read_byte(reader);
     key->name = read_string(reader);
     return true;
@@ -282,11 +272,10 @@ static void log_as_repair(struct crdt *crdt, struct slice written)
 {
     struct buffer message = {0};
     struct dumped_key key;
-    bool had_fields;
     if (!crdt->node->journal) return;
     crdt_export_summary(crdt, &message);
     log_message(crdt, DOTTED_REPAIR_BEGIN, &message);
-    for (struct reader reader = reader_of(written); next_written(&reader, &key, &had_fields);) {
+    for (struct reader reader = reader_of(written); next_written(&reader, &key);) {
         crdt_export_key(crdt, key.db, key.name, &message);
         log_message(crdt, DOTTED_REPAIR_KEY, &message);
     }
@@ -298,24 +287,21 @@ static void commit(struct crdt *crdt, const struct derivation *derivation, uint6
 {
     const struct slice written = buffer_contents(&derivation->written);
     struct dumped_key key;
-    bool had_fields;
     vector_add(&crdt->seen, dot_make(end_time, derivation->alias));
     if (end_time > crdt->clock) crdt->clock = end_time;
     crdt->has_context = false;
     crdt->has_seen_more = crdt->causes.is_forced = true;
     log_as_repair(crdt, written);
-    for (struct reader reader = reader_of(written);
-         crdt->forgotten && next_written(&reader, &key, &had_fields);)
-        restate_expiry(crdt, key, had_fields);
+    for (struct reader reader = reader_of(written); crdt->forgotten && next_written(&reader, &key);)
+        restate_expiry(crdt, key);
 }
 
 /* The vector must not cover a part of a slot (D2), nor may there be an entry that it does not cover. */
 static void roll_back(struct crdt *crdt, const struct derivation *derivation)
 {
     struct dumped_key key;
-    bool had_fields;
     for (struct reader reader = reader_of(buffer_contents(&derivation->written));
-         next_written(&reader, &key, &had_fields);)
+         next_written(&reader, &key);)
         clear_key(crdt, key);
 }
 

@@ -245,6 +245,7 @@ def keys_that_leave_do_not_get_the_ttls_of_their_past(t):
         c('HSET', 'm:hash', 'a', 1, 'b', 2)
         c('HPEXPIREAT', 'm:hash', LATER_MS, 'FIELDS', 1, 'a')
         change(cluster, 1, 'h:* m:*')
+        cluster.wait_stable()     # the nodes forget the deleted ordinary keys, and their WALs do not
         for words in (('PERSIST', 'm:text'), ('HPERSIST', 'm:hash', 'FIELDS', 1, 'a'),
                       ('HPEXPIREAT', 'm:hash', LATER_MS, 'FIELDS', 1, 'b'), ('PEXPIREAT', 'm:hash', LATER_MS + 1)):
             insist(cluster.nodes[1], *words)

@@ -119,6 +119,22 @@ static void test_the_past_of_a_name_does_not_show(void **state)
     expect_source_and_end();
 }
 
+/* The writer has compacted the field away, and its peer has not. */
+static void test_a_past_that_only_a_peer_remembers_does_not_show(void **state)
+{
+    static const char *const commands[] = {"HSET h a 9 b 9", "HEXPIRE h 50 FIELDS 1 a", "PEXPIRE h 60000",
+                                           "DEL h"};
+    begin();
+    for (size_t i = 0; i < ARRAY_LEN(commands); i++) run(A, "%s", commands[i]);
+    deliver_all();
+    for (int round = 0; round < 3; round++) {
+        report_all();
+        compact(A, 0);
+    }
+    write_all(A, true);
+    expect_source_and_end();
+}
+
 static void test_an_attempt_without_memory_can_be_repeated(void **state)
 {
     unsigned failures = 0;
@@ -147,6 +163,7 @@ int main(void)
                                        world_test(test_an_attempt_goes_on_where_another_has_stopped),
                                        world_test(test_a_late_attempt_revives_nothing),
                                        world_test(test_the_past_of_a_name_does_not_show),
+                                       world_test(test_a_past_that_only_a_peer_remembers_does_not_show),
                                        world_test(test_an_attempt_without_memory_can_be_repeated)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
