@@ -14,9 +14,9 @@
 #include "sim/apps/placement/placement.h"
 
 #define UNNOTICED_US 5500000 /* until a node gives up a silent link, and says so */
-#define BOUND_US  10000000
-#define PERIOD_US 500000
-#define KINDS     4 /* of keys: a home key, and ordinary ones in different partitions */
+#define BOUND_US     10000000
+#define PERIOD_US    500000
+#define KINDS        4 /* of keys: a home key, and ordinary ones in different partitions */
 
 struct probe {
     struct app app;
@@ -26,8 +26,8 @@ struct probe {
     int64_t steady_since_us; /* it has succeeded without a gap since then */
     int64_t succeeded_us;
     struct process *ran_at, *holder; /* where its last command has run; where `written` has */
-    struct process *read_at;     /* NULL: a hot replica has answered, */
-    struct process *last_read_at; /* ... which came from this node */
+    struct process *read_at;         /* NULL: a hot replica has answered, */
+    struct process *last_read_at;    /* ... which came from this node */
     int64_t written_us;
     int64_t evicted_us[RUN_NODES_MAX]; /* when each node has last evicted the key */
 };
@@ -80,7 +80,8 @@ static void check_read(struct probe *probe, uint64_t shown)
     if (run_exempts(run, EXEMPT_PROBE_EVICTED, !shown && is_apart)) return;
     run->result.counts.checked[ORACLE_MONOTONIC]++;
     if (shown >= probe->written) return;
-    if (!shown && probe->last_read_at && probe->evicted_us[probe->last_read_at->index] >= probe->written_us) return;
+    if (!shown && probe->last_read_at && probe->evicted_us[probe->last_read_at->index] >= probe->written_us)
+        return;
     /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
     if (shown && probe->read_at == probe->holder) return;
     if (run_exempts(run, EXEMPT_OWN_WRITE_LOST, is_lost_elsewhere(probe))) return;
@@ -164,13 +165,15 @@ static uint64_t find_majority(struct run *run, int64_t since_us)
 }
 
 /* No write can commit before a follower has the large values that precede it, or a copy if it needs one. Home
- * keys get at least a third of a link (cluster/link/channels.h). */
+ * keys get at least a third of a link (cluster/link/channels.h). Under causal order a new home also needs the
+ * ordinary keys that its peers have written. */
 static int64_t transfer_us(const struct run *run, int64_t since_us)
 {
     const struct nemesis *nemesis = nemesis_of(run);
     if (!nemesis->slowest_kbs || !nemesis_was_slow(run, since_us)) return 0;
     const int64_t copy_kb = home_has_copied(run, since_us) ? run->plan.settings.ballast_kb : 0;
-    return (nemesis->large_kb + copy_kb) * 3 * 1000000 / nemesis->slowest_kbs;
+    const int64_t causes_kb = run->plan.is_causal ? nemesis->ordinary_kb : 0;
+    return (nemesis->large_kb + copy_kb + causes_kb) * 3 * 1000000 / nemesis->slowest_kbs;
 }
 
 static void check_majority(struct run *run, int64_t since_us)

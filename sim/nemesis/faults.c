@@ -246,7 +246,7 @@ static void write_large_value(const struct step *s)
     struct app *app = &nemesis_of(s->run)->bulk;
     const bool is_home = s->run->plan.settings.home && !draw_one_in(&s->run->faults, 4);
     if (!app_open(app, s->node, NULL) || s->numbers[0] > CALLER_NOISE_MAX / 1000) return;
-    nemesis_of(s->run)->large_kb += is_home ? s->numbers[0] : 0;
+    *(is_home ? &nemesis_of(s->run)->large_kb : &nemesis_of(s->run)->ordinary_kb) += s->numbers[0];
     app_say(app, "SET %sfill:{%s} !%d EX 3600", is_home ? "h:" : "", apps_shared_tag(s->run, 0),
             s->numbers[0] * 1000);
 }
@@ -326,7 +326,8 @@ static void expect_no_home(const struct step *s)
 static void expect_losses(const struct step *s)
 {
     int losses = 0;
-    FOR_RUNNING(process, s->run) losses += process->node->cluster ? (int)atomic_load(&process->node->cluster->home.losses) : 0;
+    FOR_RUNNING(process, s->run)
+        losses += process->node->cluster ? (int)atomic_load(&process->node->cluster->home.losses) : 0;
     if (losses != s->numbers[0]) run_fail(s->run, ORACLE_SURVIVAL, NULL, "%d losses are reported", losses);
 }
 
@@ -349,7 +350,8 @@ static const struct verb {
     {"mute", "NODES OTHERS MS", mute, false, "the same in one direction"},
     {"reconnect", "", reconnect, false, "end these three at once"},
     {"slow", "NODES OTHERS KB/S MS", slow, false, "limit the bandwidth"},
-    {"delay", "NODES OTHERS MS", delay, false, "hold back what the open connections carry one way; new ones work"},
+    {"delay", "NODES OTHERS MS", delay, false,
+     "hold back what the open connections carry one way; new ones work"},
     {"kill", "NODES MS", kill_node, false, "kill the process, and restart it later"},
     {"power", "NODES MS", power_off, false, "the same by a power loss"},
     {"vanish", "NODES MS", vanish, true, "the same, and peers get no reset"},

@@ -78,9 +78,10 @@ static void go_on_filling(struct run *run)
     if (now_us >= fill->until_us || now_us < fill->next_us || !app_open(&fill->app, fill->process, NULL))
         return;
     fill->next_us = now_us + fill->every_us;
+    nemesis_of(run)->ordinary_kb += SHARED_TAGS * 8;
     for (int i = 0; i < SHARED_TAGS; i++)
-        app_say(&fill->app, "SET fill:{%s}%d !8000 EX %d", apps_shared_tag(run, i),
-                fill->count++ % FILL_KEYS, run->plan.settings.full ? 2 : 3600);
+        app_say(&fill->app, "SET fill:{%s}%d !8000 EX %d", apps_shared_tag(run, i), fill->count++ % FILL_KEYS,
+                run->plan.settings.full ? 2 : 3600);
 }
 
 /* Faults that damage synced data are left out: a node refuses to start from such files. */
@@ -118,7 +119,7 @@ static void make_noise(struct run *run)
 
 void nemesis_begin_round(struct run *run)
 {
-    nemesis_of(run)->large_kb = nemesis_of(run)->slowest_kbs = 0;
+    nemesis_of(run)->large_kb = nemesis_of(run)->ordinary_kb = nemesis_of(run)->slowest_kbs = 0;
     nemesis_of(run)->noise_until_us = nemesis_of(run)->changed_us = LONG_AGO_US;
     FOR_PROCESSES(process, run) {
         struct condition *c = condition_of(process);

@@ -44,7 +44,8 @@ struct nemesis {
         int count;
     } fill;
     struct app bulk; /* writes large values */
-    int large_kb;    /* of those in this round */
+    int large_kb;    /* of those in this round, to home keys */
+    int ordinary_kb; /* of the others, and of `fill` */
     int slowest_kbs; /* the lowest bandwidth of this round; 0: no link was slowed */
 };
 
