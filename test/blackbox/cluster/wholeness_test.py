@@ -11,7 +11,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from archives import Bucket, field, writer_of  # noqa: E402
 from cluster import QUICK, Cluster, end, heal, number, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
+from homes import homed, insist, others, wait_home, wait_said, wait_voters  # noqa: E402
 from placement import DURABLE, key_on, local_keys, placed, set_factor, wait_placed  # noqa: E402
 from queries import fails  # noqa: E402
 import server as servers  # noqa: E402
@@ -40,13 +40,13 @@ def slow_down(cluster, node):
     cluster.network.rates = {(other, node): 2e4 for other in cluster.nodes if other != node}
 
 
-def start_empty(server):
-    """After a crash and on a new disk. It may still answer LOADING."""
+def start_empty(server, wait_ms=5000):
+    """After a crash and on a new disk. It may still answer LOADING. It reaches its seeds within the default wait."""
     server.kill()
     shutil.rmtree(os.path.join(server.dir, 'weft-data'), ignore_errors=True)
     os.truncate(server.log_path, 0)
     server.awaits_data = False
-    server.args += ['--cluster-start-wait-ms', '5000']      # the default, within which it reaches its seeds
+    server.args += ['--cluster-start-wait-ms', str(wait_ms)]
     server.start()
 
 
@@ -239,9 +239,9 @@ def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
         node = others(cluster, home)[0]
         fill(cluster, home)
         slow_down(cluster, node)
-        start_empty(cluster.nodes[node])
-        cluster.wait_joined()
-        wait_home(cluster)
+        start_empty(cluster.nodes[node], 600000)     # on this link, heartbeats come too seldom to keep a home
+        wait_said(cluster.nodes[node], b'Ready to accept connections')
+        wait_said(cluster.nodes[node], b'is the home')
         cluster.call(node, 'SAVE')
         equal(cluster.nodes[node].info('persistence')['save_rdb_last_status'], 'err')
         waiting = ask_for_backup(cluster.nodes[node])
@@ -254,6 +254,9 @@ def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
         true(b'newest' in back_up(cluster.nodes[node]), 'it has the last write')
         cluster.network.delay_s = 0
 
+        cluster.nodes[node].args += ['--cluster-start-wait-ms', '5000']
+        cluster.nodes[node].restart()
+        wait_voters(cluster)
         cluster.network.isolate(node)
         true('reaches no home' in back_up(cluster.nodes[node]), 'without a home it fails by name')
         wait_said(cluster.nodes[node], b'has reached no home')
