@@ -259,6 +259,21 @@ static void an_ailing_home_is_replaced_without_waiting_for_its_lease(void **stat
     }
 }
 
+static void a_stalled_home_is_replaced_with_a_voter_that_it_does_not_reach(void **state)
+{
+    for (unsigned size = 3; size <= 5; size += 2) {
+        struct net *net = founded(size);
+        if (size == 5) net_kill(net, 5);
+        net_cut(net, 1, 2, true);
+        net_run(net, 5000);
+        assert_int_equal(net_home(net), 1);
+        net->nodes[1].facts.health = LEASE_STALLED;
+        net_run(net, 2500);
+        assert_in_range(commit_within(net, 500), 2, 4);
+        net_destroy(net);
+    }
+}
+
 static void an_ailing_home_that_cannot_be_replaced_stays(void **state)
 {
     struct net *net = founded(3);
@@ -398,6 +413,7 @@ int main(void)
         cmocka_unit_test(a_recognized_old_disk_elects_nobody),
         cmocka_unit_test(a_node_keeps_its_vote_during_a_copy),
         cmocka_unit_test(an_ailing_home_is_replaced_without_waiting_for_its_lease),
+        cmocka_unit_test(a_stalled_home_is_replaced_with_a_voter_that_it_does_not_reach),
         cmocka_unit_test(an_ailing_home_that_cannot_be_replaced_stays),
         cmocka_unit_test(a_node_that_remembers_a_group_does_not_found_alone),
         cmocka_unit_test(only_one_half_of_the_voters_founds_again),

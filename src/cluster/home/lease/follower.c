@@ -1,6 +1,8 @@
 /* Following a home: grants, and their release. */
 #include "cluster/home/lease/internal.h"
 
+#include "base/mutant.h"
+
 void lease_become_follower(struct lease *lease)
 {
     struct lease_status *status = &lease->status;
@@ -50,6 +52,30 @@ static void begin_to_follow(struct lease *lease, const struct peer *home)
     if (lease->standing == STANDING_LOST && lease->voted == term) lease_set_standing(lease, STANDING_TRUSTED);
 }
 
+/* A stalled home steps down if it sees that the others can elect a new one. It cannot see a voter that is cut
+ * off from it, so a follower that hears such a voter decides in its place, and grants it no more. */
+static bool can_replace(const struct lease *lease, const struct peer *home)
+{
+    if (MUTANT(follows_stalled_home)) return false;
+    if (home->said.more.health != LEASE_STALLED || !lease->status.may_vote) return false;
+    if (lease->now_us < lease->vote_ends_us) return false; /* it would show that vote again */
+    uint64_t voters = bit_of(lease->origin);
+    bool has_unseen = false;
+    bool has_fit = lease->facts.health == LEASE_SOUND && !lease->facts.is_stopping;
+    FOR_EACH_NODE(node, lease->known & lease->facts.log.voters & ~bit_of(home->origin)) {
+        const struct peer *peer = &lease->peers[node];
+        /* Those that follow a home speak only to it. */
+        const bool follows = peer->said.state.term == home->said.state.term;
+        if (!says(peer, NODE_MAY_VOTE) || peer->said.more.health == LEASE_STALLED ||
+            !(follows || lease->heard & bit_of(node)))
+            continue;
+        voters |= bit_of(node);
+        has_unseen |= !follows;
+        has_fit |= !says(peer, NODE_IS_STOPPING);
+    }
+    return has_unseen && has_fit && is_majority(voters, lease->facts.log.voters);
+}
+
 static void look_for_home(struct lease *lease)
 {
     FOR_EACH_NODE(node, lease->heard) {
@@ -58,6 +84,7 @@ static void look_for_home(struct lease *lease)
         /* A home first hears of each process as one that does not follow. */
         if (!leads_group(lease, peer) || term == lease->status.term || peer->said.to != lease->origin)
             continue;
+        if (can_replace(lease, peer)) continue;
         if (term >= lease->promised || disproves_promise(lease, peer)) begin_to_follow(lease, peer);
     }
 }
@@ -91,7 +118,7 @@ void lease_follow(struct lease *lease)
     if (status->role != LEASE_FOLLOWER || !status->term) return;
 
     if (!is_same_process || !leads_group(lease, home) || home->said.state.term != status->term ||
-        lease->now_us >= home->heard_us + LEASE_US) {
+        lease->now_us >= home->heard_us + LEASE_US || can_replace(lease, home)) {
         lease_become_follower(lease);
         return;
     }
