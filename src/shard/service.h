@@ -43,6 +43,8 @@ struct service {
     void (*report)(const struct shard *shard, void *out);           /* fill in its part; not aligned */
     /* A client starts to wait, perhaps for this service: WAIT, WAITAOF, SAVE, SESSION WAIT. */
     void (*client_waits)(struct shard *shard, const struct command_wait *wants);
+    /* An operation that has ended has run the write of this blocked client. Its partitions are locked. */
+    void (*client_was_served)(struct shard *shard, struct session *session);
     /* For WAIT and WAITAOF: the other servers that have the session's changes, as `wants` defines that. */
     int64_t (*count_copies)(const struct node *node, const struct session *session,
                             const struct command_wait *wants);

@@ -444,11 +444,15 @@ void wait_set_offer(struct shard *shard, struct session *session, enum offer_sta
 static bool leave(struct shard *shard, struct session *session)
 {
     struct waiter *w = session->waiter;
+    /* A WAIT that follows has to count its write, with the target of a BLMOVE. */
+    const bool may_have_written = shard->open_sinks && w->command->flags & COMMAND_WRITE;
     /* Nobody else touches it, and it is in no table. But while answers wait for the log, the unit that has
      * served it has to end first: who gets its partitions knows that. */
-    if (is_over(w) && !w->entered && !(shard->modes & SHARD_HOLDS_REPLIES) && !w->home_shown.term)
+    if (is_over(w) && !w->entered && !(shard->modes & SHARD_HOLDS_REPLIES) && !w->home_shown.term &&
+        !may_have_written)
         return true;
     struct bitmap256 wanted = w->partitions;
+    if (may_have_written) dispatch_partitions(shard, session, w->command, w->argv, w->argc, &wanted);
     if (!(w->offer.is_silent ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
         return false;
     if (offers_review(shard, w)) wait_unit_ends(shard, &session->held);
@@ -479,6 +483,8 @@ static void answer(struct shard *shard, struct session *session, const struct wa
         home_shown_raise(&session->home_shown, shown);
         if (w->command->flags & COMMAND_WRITE) session->logged = UINT64_MAX;
         if (shown.term && w->command->flags & COMMAND_WRITE) session->home_written = shown.index;
+        if (!shown.term && w->command->flags & COMMAND_WRITE && !w->reply.errors)
+            HOOKS_CALL_ALL(shard->node, client_was_served, shard, session);
     } else {
         count_call(shard, w->command, 1);
         command_stats_add(&shard->command_stats[w->command->id], 0, 1, shard->config.latency_tracking);

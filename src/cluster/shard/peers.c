@@ -161,6 +161,18 @@ static void note_dot(const struct peers_shard *own, struct session_relay *relay,
     relay->dots.failed |= own->lane->lost;
 }
 
+/* Its write is among all that the node has done in those partitions. */
+static void client_was_served(struct shard *shard, struct session *session)
+{
+    struct peers_shard *own = peers_state(shard);
+    if (!own->cluster) return;
+    const struct bitmap256 written = bitmap_and(session->held, own->map->served);
+    for (int p = bitmap_next(&written, 0); p >= 0; p = bitmap_next(&written, (unsigned)p + 1))
+        if (session->flags & SESSION_PROXY && session->relay) note_dot(own, session->relay, (unsigned)p);
+    session->written = bitmap_or(session->written, written);
+    session->told = peers_own_position(own->cluster);
+}
+
 static void commit(struct shard *shard, void *state)
 {
     struct peers_shard *own = state;
@@ -441,6 +453,7 @@ const struct service peers_service = {
     .configure = configure,
     .delays_stop = delays_stop,
     .client_waits = peers_client_waits,
+    .client_was_served = client_was_served,
     .count_copies = peers_count_copies,
     .count_good_replicas = count_good_replicas,
     .sources_changed = peers_sources_changed,

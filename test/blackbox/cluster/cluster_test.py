@@ -539,6 +539,24 @@ def a_server_with_data_joins(t):
 
 
 @suite.test
+def wait_counts_the_pop_of_a_client_that_was_blocked(t):
+    with Cluster(t, 3) as cluster:
+        for pop in ('BLPOP', 'jobs', 0), ('BLMOVE', 'jobs', 'active', 'LEFT', 'RIGHT', 0):
+            with cluster.nodes[1].conn() as worker:
+                worker('SET', 'earlier', 1)
+                equal(worker('WAIT', 2, 0), 2)
+                cluster.network.isolate(3)
+                worker.send([pop])
+                wait_until(lambda: cluster.nodes[1].info('clients')['blocked_clients'] == '1', 60, 'it is blocked')
+                cluster.call(1, 'RPUSH', 'jobs', 'job')
+                true(worker.read()[1], 'it has the job')
+                equal(worker('WAIT', 1, 0), 1)
+                equal(worker('WAIT', 2, 100), 1)
+                cluster.network.heal()
+                equal(worker('WAIT', 2, 0), 2)
+
+
+@suite.test
 def wait_counts_nodes(t):
     with Cluster(t, 3) as cluster:
         with cluster.nodes[1].conn() as c, cluster.nodes[2].conn() as other, cluster.nodes[3].conn() as third:
