@@ -328,6 +328,12 @@ bool partition_random(struct partition *partition, uint8_t db, struct entry *ent
 /* ---- expiry and eviction, in bounded slices ---- */
 /* Deletes what is due, at most about `steps` items; true when more is due. */
 bool partition_expire(struct partition *partition, int steps);
+/* If the timing wheel is well ahead of this time, turns it back and files all keys again. */
+void partition_refile_by(struct partition *partition, int64_t time_ms);
+/* For a replay, whose time is behind the clock: visits the keys that had expired at this time. They stay, and
+ * the callback must not change the partition. */
+void partition_find_expired(struct partition *partition, int64_t time_ms, partition_visit *visit,
+                            void *context);
 static inline int64_t partition_next_expiry_ms(const struct partition *partition)
 {
     int64_t next_ms = wheel_next_ms(&partition->wheel);

@@ -11,7 +11,6 @@
 
 #define RETRY_US         1000 /* until a partition that was busy is tried again */
 #define POLL_US          5000 /* between two steps of an exchange that waits */
-#define WHEEL_AHEAD_MS   1000
 #define COMPACT_WORK     256
 #define COMPACT_GAP_US   50000
 #define REST_US_PER_CELL 2
@@ -44,32 +43,6 @@ static void follow_members(const struct cluster *cluster, struct cluster_partiti
     crdt_set_away(part->crdt, atomic_load(&cluster->away) & holders);
     crdt_set_members(part->crdt, atomic_load(&cluster->members) & holders,
                      atomic_load(&cluster->silent) & holders);
-}
-
-/* A scan's entry is only for reading. */
-static void refile(void *context, struct entry *scanned)
-{
-    struct key key = scanned->key;
-    struct entry entry;
-    if (!item_has_expiry(scanned->item) || item_is_hidden(scanned->item)) return;
-    key.hash = key_hash(scanned->partition->env, key.name);
-    if (entry_find(&entry, scanned->partition, &key)) entry_refile(&entry);
-}
-
-/* Keys may have been filed by a wrong clock, before the node took its cluster's time. */
-static void correct_wheel(struct partition *partition)
-{
-    const int64_t now_ms = partition->env->now_ms;
-    if (LIKELY(partition->wheel.now_ms <= now_ms + WHEEL_AHEAD_MS) || !partition->wheel.slots) return;
-    wheel_turn_back(&partition->wheel, &partition->slab, now_ms);
-    const bool was_paused = partition->env->expiry_paused;
-    partition->env->expiry_paused = true; /* nothing is removed during the scan */
-    for (unsigned db = 0; db < partition->databases; db++) {
-        uint64_t cursor = 0;
-        do cursor = partition_scan(partition, (uint8_t)db, cursor, refile, NULL);
-        while (cursor);
-    }
-    partition->env->expiry_paused = was_paused;
 }
 
 /* True: a report has been counted here. */
@@ -156,7 +129,8 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
         if (cluster->is_causal) peers_remove_overflow(own, p);
     }
     const uint32_t drop_round = atomic_load(&cluster->drop_round);
-    correct_wheel(shard_node(own->shard)->partitions[p]);
+    /* Keys may have been filed by a wrong clock, before the node took its cluster's time. */
+    partition_refile_by(shard_node(own->shard)->partitions[p], shard_env(own->shard)->now_ms);
     follow_members(cluster, part);
     if (UNLIKELY(shared_has(&cluster->reuses, p))) {
         const uint16_t alias = atomic_load(&cluster->reused_alias);

@@ -45,6 +45,7 @@ void crdt_node_init(struct crdt_node *node, uint64_t origin)
     node->self = origins_meet(&node->origins, origin);
     CHECK(node->self);
     node->large_cells = LIMIT(large_cells);
+    node->span_bytes = LIMIT(span_bytes);
     capture_set_hooks(node);
 }
 
@@ -95,6 +96,7 @@ void crdt_destroy(struct crdt *crdt)
     buffer_free(&crdt->sums.newer);
     buffer_free(&crdt->sums.older);
     buffer_free(&crdt->large.keys);
+    buffer_free(&crdt->passes.record);
     removed_free_all(crdt);
     free(crdt->history);
     key_marks_clear(&crdt->removals.newer);

@@ -48,6 +48,7 @@ struct crdt_node {
     _Atomic bool shares_evictions, all_members_evict;
     _Atomic bool is_short_of_room; /* for metadata, so compaction postpones nothing */
     uint32_t large_cells;          /* a key with more is large; set by crdt_node_init() */
+    uint32_t span_bytes;           /* of a partition's WAL between two passes that it records; the same */
     bool sends_parts; /* it uses parts.h and removed.h. Constant; a merge of archives keeps keys whole */
     void *context;
     /* Takes a record for the WAL (durable.h), valid during the call. `body.ptr` is NULL if there was no

@@ -2,11 +2,13 @@
 #include "crdt/partition/durable.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/removals.h"
 #include "crdt/partition/shortcut.h"
 #include "store/mutate/mutate.h"
 
 #define COMPACTED_STRING_MAX 1024 /* bytes: a string that is being edited is compacted again and again */
+#define METADATA_BYTES       64   /* about what a record leaves for compaction, beyond its own size */
 
 enum {
     EVICTION_OF_ANY_KEY = 1, /* keys without a TTL may be missing from now on */
@@ -14,7 +16,8 @@ enum {
     EVICTION_NO_MEMORY = 4,
     EVICTION_OF_DB = 8, /* of all its keys, for lack of memory */
     EVICTION_MISS = 16, /* nothing is evicted: a write has missed the key, which gets a mark (removals.h) */
-    EVICTION_FLAGS = 31
+    EVICTION_FLAGS = 31,
+    EVICTION_IS_PASS = EVICTION_MISS | EVICTION_ESTIMATES
 };
 
 /* ---- writing the WAL ---- */
@@ -22,8 +25,15 @@ enum {
 void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct slice body)
 {
     const struct crdt_node *node = crdt->node;
-    if (node->journal && !crdt->is_replaying)
-        node->journal(node->journal_context, crdt->partition, op, head, body);
+    if (!node->journal || crdt->is_replaying) return;
+    crdt->passes.span_bytes += METADATA_BYTES + body.len;
+    node->journal(node->journal_context, crdt->partition, op, head, body);
+}
+
+void durable_log_pass(struct crdt *crdt, uint8_t unripe, struct slice rest)
+{
+    const char head[] = {EVICTION_IS_PASS, 0, (char)unripe};
+    durable_log(crdt, DOTTED_EVICTION, (struct slice){head, sizeof head}, rest);
 }
 
 static void write_lag_of(const struct crdt *crdt, uint16_t alias, struct buffer *lag)
@@ -207,7 +217,12 @@ bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t
     enum crdt_message kind = CRDT_CHANGE;
     if (reader.failed) return false;
     switch (op) {
-    case DOTTED_EVICTION: return len >= 2 && payload[0] <= EVICTION_FLAGS && payload[1] < databases;
+    case DOTTED_EVICTION:
+        if (len < 2 || payload[0] > EVICTION_FLAGS || payload[1] >= databases) return false;
+        if (payload[0] != EVICTION_IS_PASS) return true;
+        return len >= 2 + PASS_HEAD_BYTES &&
+               crdt_localize(crdt->origins, aliases, last_alias, databases, CRDT_VECTOR,
+                             payload + 2 + PASS_HEAD_BYTES, len - 2 - PASS_HEAD_BYTES);
     case DOTTED_REPAIR_END: return len == 1 && payload[0] <= 1;
     case DOTTED_DROP: return len == 0;
     case DOTTED_CLEAR: return len == 1 && payload[0] < databases;
@@ -257,6 +272,11 @@ static void replay_eviction(struct crdt *crdt, struct reader *reader)
     const uint8_t flags = read_byte(reader);
     const uint8_t db = read_byte(reader);
     struct open_key k;
+    if (flags == EVICTION_IS_PASS) {
+        crdt_end_run(crdt);
+        passes_replay(crdt, reader);
+        return;
+    }
     if (flags & EVICTION_OF_DB) {
         evicted_lose_db(crdt, db);
         crdt->has_replay_failed = false;
@@ -406,6 +426,7 @@ static void forget_all(struct crdt *crdt)
     }
     crdt->forgotten = 0;
     crdt->sweep = (struct crdt_cursor){0};
+    passes_forget(crdt);
     crdt->has_seen_more = true;
     crdt->has_lost_key = crdt->their_context.is_valid = false;
     compact_update_stability(crdt);

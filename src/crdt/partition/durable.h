@@ -4,6 +4,7 @@
  *     OWN_CHANGE     | change |                     it had seen the partition's vector
  *     PEER_CHANGE    | lag, with its length | change |
  *     EVICTION       | flags | db | key |
+ *     EVICTION       | 18 | 0 | pass |              of compaction (compaction/passes.h)
  *     REPAIR_BEGIN   | summary |
  *     REPAIR_KEY     | key |
  *     REPAIR_PART    | key |                        the cells of a large key that differ (parts.h)
@@ -20,9 +21,10 @@
  * The lag is the part of the change's vector that is behind the partition's, one word for each origin, in the
  * form of a dot whose time may be 0. So a record does not grow with the number of origins.
  *
- * While compaction waits for all members, no client can tell whether it has run, so it is not recorded.
- * Without a member it decides what that member's late changes do: a dropped tombstone lets an older SET show.
- * Then it is recorded, so that a restart does not decide otherwise.
+ * While compaction waits for all members, no client can tell whether it has run, so only some of its passes
+ * are recorded. 0.3.0 reads these as a write that has missed a key, which does no harm. Without a member,
+ * compaction decides what that member's late changes do: a dropped tombstone lets an older SET show. Then
+ * each key is recorded, so that a restart does not decide otherwise.
  *
  * Every eviction is recorded, behind the change or key that caused it, and a replay
  * evicts nothing by itself. So its result does not depend on the eviction policy in force. */

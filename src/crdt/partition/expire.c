@@ -136,7 +136,8 @@ void expire_free_key(struct open_key *k)
     present.stable = crdt->present.seen;
     present.clock_ms = crdt->present.clock_ms;
     present.silent |= crdt->away & crdt->members;
-    if (k->entry->item && !k->was_hidden) return; /* the timing wheel announces it first */
+    /* The timing wheel announces it first. A replay has no events. */
+    if (k->entry->item && !k->was_hidden && !crdt->is_replaying) return;
     if (forget_has_expired(&present, k->expiry) && !may_be_renewed(k))
         cells_edit(k, CELLS_LIVE, free_cell, &present);
 }

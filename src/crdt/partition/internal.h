@@ -86,6 +86,16 @@ struct large_sweep {
     int64_t shrunk_ms; /* for crdt_is_shrinking() */
 };
 
+/* What the WAL has been told of passes of compaction (compaction/passes.h). */
+#define PASSES_KEPT 8
+struct logged_passes {
+    uint64_t span_bytes;      /* of records since the last one, with an estimate of their metadata */
+    struct buffer record;     /* of the pass under way, without its first byte; empty: it gets none */
+    uint32_t ripe_generation; /* when that pass began */
+    uint32_t generations[PASSES_KEPT]; /* at the last records of this start, the newest first; 0: none */
+    int64_t clock_ms;                  /* of the newest */
+};
+
 /* The last conflicts of a partition, for DEBUG WHY. */
 #define CONFLICT_HISTORY 8
 struct conflict_history {
@@ -158,6 +168,7 @@ struct crdt {
     struct crdt_cursor sweep;
     struct large_sweep large;
     struct sweep_causes causes;
+    struct logged_passes passes;
     _Atomic uint64_t unsettled_keys;
     int64_t stability_updated_ms;
     /* expire.c */
@@ -353,6 +364,7 @@ void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen
 void durable_log_miss(const struct open_key *k); /* one that has no dot */
 void durable_log_eviction(const struct open_key *k);
 void durable_log_compaction(const struct open_key *k); /* after key_close() */
+void durable_log_pass(struct crdt *crdt, uint8_t unripe, struct slice rest);
 void durable_log_lost_db(struct crdt *crdt, uint8_t db);
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
@@ -693,8 +705,9 @@ bool key_message_is_covered(struct crdt *crdt, const struct key_message *message
 /* Does the change name only what its sender had seen, and itself? */
 bool change_is_covered(struct crdt *crdt, const struct change *change, const struct vector *their_seen);
 
-/* ---- compact.c ---- */
+/* ---- compaction/compact.c ---- */
 void compact_update_stability(struct crdt *crdt);
+void compact_all(struct crdt *crdt); /* one whole pass, with `stability` as it is */
 void compact_behind(struct open_key *k);
 /* The side table holds this expiry time: a pass is due when it has passed everywhere. */
 void compact_note_expiry(struct crdt *crdt, struct expiry expiry);

@@ -150,6 +150,7 @@ static void restart_keeper(void)
     files.journal = (struct journal){.sequence = load(KEEPER)};
     KEEPER->known = known;
     KEEPER->shared->journal = write_wal;
+    KEEPER->shared->span_bytes = 1;
 }
 
 /* ---- comparing ---- */
@@ -254,6 +255,7 @@ static void begin(const char *title, uint64_t seed, unsigned caches)
     files.journal = (struct journal){0};
     buffer_clear(&files.wal);
     KEEPER->shared->journal = write_wal;
+    KEEPER->shared->span_bytes = 1;
     save();
 }
 
@@ -683,6 +685,67 @@ static void test_a_node_alone_frees_expired_keys_that_came_by_repair(void **stat
     end();
 }
 
+/* ---- passes of compaction ---- */
+
+static void churn(unsigned round)
+{
+    for (unsigned i = 0; i < 20; i++) {
+        const unsigned n = round * 100 + i;
+        char name[30];
+        run(i % 2 ? KEEPER : PEER, "SET deleted%u 1", n);
+        run(i % 2 ? KEEPER : PEER, "DEL deleted%u", n);
+        run(PEER, "SET expired%u 1 PX 100", n);
+        run(KEEPER, "SET evicted%u 1", n);
+        (void)snprintf(name, sizeof name, "evicted%u", n);
+        evict(KEEPER, 0, name);
+    }
+    deliver_all();
+}
+
+/* The reader starts a day later, so its timing wheel is far ahead of the WAL. */
+static void test_a_replay_keeps_only_what_its_last_passes_could_not_free(void **state)
+{
+    begin("a replay compacts", 1, 1);
+    for (unsigned round = 0; round < 20; round++) {
+        churn(round);
+        if (round == 0) save();
+        rest(1);
+    }
+    struct node *reader = world_start_node(READER, true, now_of(KEEPER) + 86400000);
+    load(reader);
+    assert_in_range(crdt_side_records(reader->crdt), 1, 4 * 60);
+    assert_in_range(table_count(&reader->partition->first.table), 0, 20);
+    end();
+}
+
+static void test_a_replay_keeps_what_a_member_has_not_seen(void **state)
+{
+    struct node *late = &world.nodes[2];
+    begin("a replay waits for all members", 1, 0);
+    run(PEER, "SET renewed 1 PX 500");
+    deliver_all();
+    rest(1);
+    advance_clock(KEEPER, now_of(KEEPER) + 1000);
+    run(KEEPER, "SET deleted new");
+    run(KEEPER, "DEL deleted");
+    for (int round = 0; round < 5; round++) {
+        FOR_EACH_MEMBER(node) advance_clock(node, now_of(node) + 10);
+        run(KEEPER, "SET filler %0500d", round);
+        report(KEEPER, PEER);
+        report(KEEPER, late);
+        compact(KEEPER, 0);
+    }
+    run(late, "SET deleted old");
+    run(late, "PERSIST renewed");
+    deliver(KEEPER, late, UINT32_MAX);
+    expect_same_values(load_reader());
+    restart_keeper();
+    expect_convergence();
+    assert_string_equal(shown(KEEPER, "deleted", SHOW_ALL), shown(KEEPER, "nothing", SHOW_ALL));
+    assert_string_equal(shown(KEEPER, "renewed", SHOW_ALL), "1");
+    end();
+}
+
 static void test_starts_that_wrote_nothing_use_no_alias(void **state)
 {
     begin("idle starts", 1, 0);
@@ -776,6 +839,8 @@ int main(void)
         cmocka_unit_test_teardown(test_a_node_alone_reads_the_files, teardown),
         cmocka_unit_test_teardown(test_a_repair_without_its_end_is_dropped, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_frees_expired_keys_that_came_by_repair, teardown),
+        cmocka_unit_test_teardown(test_a_replay_keeps_only_what_its_last_passes_could_not_free, teardown),
+        cmocka_unit_test_teardown(test_a_replay_keeps_what_a_member_has_not_seen, teardown),
         cmocka_unit_test_teardown(test_starts_that_wrote_nothing_use_no_alias, teardown),
         cmocka_unit_test_teardown(test_plain_and_dotted_records_do_not_mix, teardown),
         cmocka_unit_test_teardown(test_damaged_records_do_no_harm, teardown),

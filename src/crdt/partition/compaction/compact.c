@@ -2,10 +2,12 @@
  * rules for a single cell are in lattice/forget.h. */
 #include "crdt/partition/large/removed.h"
 
+#include <limits.h>
 #include <stdlib.h>
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
 #include "store/hidden.h"
@@ -427,17 +429,9 @@ bool crdt_is_shrinking(const struct crdt *crdt)
     return crdt->removed || (age_ms > -SHRINK_MS && age_ms < SHRINK_MS);
 }
 
-bool crdt_compact(struct crdt *crdt, unsigned work)
+/* True: the pass has more. */
+static bool continue_pass(struct crdt *crdt, unsigned work)
 {
-    struct crdt_cursor *sweep = &crdt->sweep;
-    bool is_at_start = sweep->db == 0 && sweep->at == 0;
-    if (!crdt_reserve(crdt)) return false;
-    bool is_freeing = partition_free_some(&crdt->side, FREE_WORK);
-    if (is_at_start) {
-        crdt->large.cells_in_vain = 0;
-        compact_update_stability(crdt);
-        if (!begin_pass(crdt)) return is_freeing;
-    }
     struct applying before = crdt_enter(crdt);
     struct buffer keys = {0};
     while (work > 0 && has_keys_left(crdt)) {
@@ -450,6 +444,30 @@ bool crdt_compact(struct crdt *crdt, unsigned work)
     crdt_leave(crdt, before);
     crdt_trim(crdt);
     if (has_keys_left(crdt)) return true;
-    *sweep = (struct crdt_cursor){0};
+    crdt->sweep = (struct crdt_cursor){0};
+    return false;
+}
+
+bool crdt_compact(struct crdt *crdt, unsigned work)
+{
+    bool has_pass = crdt->sweep.db != 0 || crdt->sweep.at != 0;
+    if (!crdt_reserve(crdt)) return false;
+    partition_free_some(&crdt->side, FREE_WORK);
+    if (!has_pass) {
+        crdt->large.cells_in_vain = 0;
+        compact_update_stability(crdt);
+        passes_begin(crdt);
+        has_pass = begin_pass(crdt);
+    }
+    if (has_pass && continue_pass(crdt, work)) return true;
+    passes_end(crdt);
     return crdt->side.pending != 0;
+}
+
+void compact_all(struct crdt *crdt)
+{
+    if (!crdt_side_records(crdt)) return;
+    while (continue_pass(crdt, UINT_MAX)) continue;
+    while (partition_free_some(&crdt->side, FREE_WORK)) continue;
+    crdt->causes.is_forced = true;
 }

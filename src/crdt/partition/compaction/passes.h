@@ -1,0 +1,25 @@
+/* Passes of compaction in the WAL, so that a replay needs no more memory than the node that wrote it.
+ *
+ * A replay hears from no member, so by itself it would keep every tombstone, expired key and note of an
+ * eviction. Now and then, the end of a pass therefore adds a record of what the pass could rely on:
+ *
+ *     PASS   | unripe spans u8 | the least clock of all members, u64 | what all members had seen |
+ *
+ * A *span* is what lies between two such records. The notes of all but the newest unripe spans had ripened.
+ * The replay makes a pass of its own with that. It frees only what its writer could have freed by then, and
+ * only what waited for all members, so no client can tell (lattice/forget.h).
+ *
+ * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_journal_test.c. */
+#ifndef WEFT_CRDT_PARTITION_COMPACTION_PASSES_H
+#define WEFT_CRDT_PARTITION_COMPACTION_PASSES_H
+
+#include "crdt/partition/internal.h"
+
+#define PASS_HEAD_BYTES (1 + sizeof(uint64_t)) /* before the vector */
+
+void passes_begin(struct crdt *crdt); /* after `stability` has been updated */
+void passes_end(struct crdt *crdt);
+void passes_forget(struct crdt *crdt); /* the partition is dropped */
+void passes_replay(struct crdt *crdt, struct reader *record);
+
+#endif
