@@ -10,10 +10,13 @@ $(OUT)/repair-bench: $(OUT)/bench/repair/main.o $(LIB)
 	$(call LINK)
 
 #= Measure and tune
-.PHONY: bench bench-stalls bench-repair truth evolve evolve-evidence
+.PHONY: bench scale bench-stalls bench-repair truth evolve evolve-evidence
 #: bench               compare weft with Redis and Valkey
 bench: all
 	bench/run.sh
+
+#: scale               take Redis and each topology through its life at 10 million keys; RSS must stay within its bound
+scale: deps-test build/weft-server build/weft-bench ; $(PY) bench/scale.py $(ARGS)
 
 #: bench-stalls        measure client waits during expiry, freeing, eviction and resharding; needs an idle machine
 bench-stalls: deps-test build/weft-server ; $(PY) bench/stalls.py $(ARGS)

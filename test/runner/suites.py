@@ -314,6 +314,7 @@ SLOW = [
     busy('lint', 10, 'test/counted.py test/lint_test.py', needs=PACKAGES, covers=('tools/lint/',)),
     busy('make', 15, 'test/counted.py test/make_test.py', covers=('Makefile', 'mk/')),
     busy('mutants', 25, 'test/counted.py test/mutants_test.py'),
+    busy('scale', 5, 'test/counted.py test/scale_test.py', needs=TOOLS, covers=('bench/scale',)),
     busy('tune', 55, 'test/counted.py test/tune_test.py', needs=TOOLS, covers=('tools/tune/',)),
     # upgrade
     waiting('upgrade-full-stop', 70, 'test/blackbox/upgrade/full_stop_test.py --server {server} --shards 2', parts=2),

@@ -283,6 +283,17 @@ def the_old_version_reads_parts(t):
 
 
 @suite.test
+def the_old_version_reads_passes_of_compaction(t):
+    with Cluster(t, 3, DURABLE + QUICK + ['--save', '']) as cluster:
+        for turn in range(3):
+            cluster.nodes[1].conn().pipeline([words for i in range(200) for words in (
+                ('SET', '{a}lock%d' % i, 1), ('DEL', '{a}lock%d' % i), ('INCR', '{a}count%d' % turn))])
+            cluster.wait_stable()
+        go_back_alone(cluster, 2, 'pass')
+        equal(cluster.call(2, 'MGET', '{a}lock1', '{a}count2'), [None, b'200'])
+
+
+@suite.test
 def the_old_version_reads_marks_of_removals(t):
     with Cluster(t, 3, QUICK + ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru']) as cluster:
         wait_new_formats(cluster)
