@@ -28,7 +28,7 @@ static enum step add_some(struct home_shard *own, struct home_image *image)
         if (!home_lock_sibling(own, (unsigned)next)) return STEP_WAITS;
         home_log_flush(own);
         const bool is_broken = own->shared->work->is_broken;
-        if (!is_broken) home_image_step(image, shard_env(own->shard), PART_BYTES);
+        if (!is_broken) home_image_step(image, shard_env(own->shard), enough - image->bytes);
         home_unlock_sibling(own, (unsigned)next);
         if (is_broken) return STEP_BREAKS;
     }
@@ -125,19 +125,28 @@ static enum step go_on(struct home_shard *own, struct home_copy *copy)
     return STEP_IS_DONE;
 }
 
+static void move_to_end(struct home_copy **at)
+{
+    struct home_copy *copy = *at;
+    *at = copy->next;
+    while (*at) at = &(*at)->next;
+    *at = copy;
+    copy->next = NULL;
+}
+
+/* One part in a call, however many followers wait. They take turns. */
 bool home_copy_some(struct home_shard *own)
 {
-    bool has_more = false;
-    for (struct home_copy *copy = own->shared->work->copies; copy; copy = copy->next) {
-        struct buffer *records = &copy->image.records;
+    for (struct home_copy **at = &own->shared->work->copies; *at; at = &(*at)->next) {
+        struct buffer *records = &(*at)->image.records;
         records->failed |= buffer_len(records) > BEHIND_MOST;
-        if (atomic_load(&own->shared->part_bytes[copy->node]) > HOME_PARTS_BYTES && !records->failed)
+        if (atomic_load(&own->shared->part_bytes[(*at)->node]) > HOME_PARTS_BYTES && !records->failed)
             continue;
-        const enum step step = go_on(own, copy);
-        if (step == STEP_IS_DONE || step == STEP_BREAKS) return own->shared->work->copies != NULL;
-        has_more |= step == STEP_HAS_MORE;
+        const enum step step = go_on(own, *at);
+        if (step == STEP_HAS_MORE) move_to_end(at);
+        if (step != STEP_WAITS) return own->shared->work->copies != NULL;
     }
-    return has_more;
+    return false;
 }
 
 /* ---- for the WAL ---- */
