@@ -125,6 +125,7 @@ enum hole_kind {
     HOLE_LEAST_PAIR, /* WAITAOF */
     HOLE_TOKEN,
     HOLE_CLIENTS, /* they go to relay.answers */
+    HOLE_SETTLED, /* they go to writes_end_settling() */
     HOLE_CONCATENATION,
     HOLE_RANDOM,
 };
@@ -272,7 +273,8 @@ struct forward_client {
     int64_t wrote_us;
     uint8_t self;                     /* this node's ID */
     uint8_t writers[PARTITION_COUNT]; /* the node of its last write, until that is known to be replicated */
-    uint64_t *tracked_links; /* by node: those that its cached replies came over; malloc'ed, or NULL */
+    struct bitmap256 kept_writers; /* it stays with these, since the other holders did not get its writes */
+    uint64_t *tracked_links;       /* by node: those that its cached replies came over; malloc'ed, or NULL */
     struct forward_proxy proxy;
     struct buffer grants, found_dots; /* for the last reply to the proxy's request */
 };
@@ -605,6 +607,11 @@ struct bitmap256 writes_unsettled(const struct forward_shard *own, const struct 
 /* The client has no window. True: it has one now, or is closed. */
 bool writes_settle(struct forward_shard *own, struct forward_client *client,
                    const struct bitmap256 *partitions);
+/* `replies`: by node, for those that were asked. */
+void writes_end_settling(struct forward_client *client, uint64_t nodes, const struct slice *replies);
+/* The node of the client's last write to this partition, if that can still run its commands; or 0. */
+unsigned writes_usable_writer(const struct forward_shard *own, const struct forward_client *client,
+                              unsigned partition);
 enum service_forward writes_wait(struct forward_shard *own, struct forward_client *client,
                                  const struct forward_call *call); /* WAIT, WAITAOF */
 void writes_encode(const struct forward_shard *own, const struct forward_client *client, unsigned node,

@@ -37,6 +37,9 @@ unsigned plan_holder(const struct forward_shard *own, const struct forward_clien
 {
     if (UNLIKELY(client->watch.node != 0) && bitmap_has(&client->watched, partition))
         return client->watch.node;
+    if (UNLIKELY(bitmap_has(&client->kept_writers, partition)) &&
+        writes_usable_writer(own, client, partition))
+        return client->writers[partition];
     const unsigned nearest = own->map->partitions[partition].nearest;
     if (nearest == own->self || !bitmap_has(&own->map->served, partition)) return nearest;
     if (client->writers[partition] == own->self && client->lacking_nodes & forward_bit(nearest))

@@ -197,7 +197,8 @@ static void put_parts(struct splice *splice, const struct forward_hole *hole)
     case HOLE_LEAST: put_number(splice, hole); break;
     case HOLE_LEAST_PAIR: put_least_pair(splice, hole); break;
     case HOLE_TOKEN: put_token(splice, hole); break;
-    case HOLE_CLIENTS: break; /* it is silent */
+    case HOLE_CLIENTS:
+    case HOLE_SETTLED: break; /* they are silent */
     case HOLE_MGET:
     case HOLE_CONCATENATION: put_array(splice, hole); break;
     case HOLE_RANDOM: put_random(splice, hole); break;
@@ -228,6 +229,8 @@ static void fill(struct splice *splice, const struct forward_hole *hole)
     }
     if (hole->kind == HOLE_CLIENTS)
         other_clients_take(splice->own, forward_client_of(splice->session), splice->parts);
+    if (hole->kind == HOLE_SETTLED)
+        writes_end_settling(forward_client_of(splice->session), hole->nodes, splice->parts);
     if (hole->is_silent) return;
     if (lost) {
         put_loss(splice, hole, lost);

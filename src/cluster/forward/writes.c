@@ -223,6 +223,48 @@ static bool is_stalled(const struct forward_shard *own, unsigned node)
     return node != own->self && atomic_load(&own->cluster->nodes[node].condition) == CONDITION_STALLED;
 }
 
+unsigned writes_usable_writer(const struct forward_shard *own, const struct forward_client *client,
+                              unsigned partition)
+{
+    const unsigned node = client->writers[partition];
+    if (!node || !(forward_holders(own, partition) & forward_bit(node))) return 0;
+    const unsigned condition = atomic_load(&own->cluster->nodes[node].condition);
+    return condition == CONDITION_STALLED || condition == CONDITION_CANNOT_WRITE ? 0 : node;
+}
+
+/* If the wait fails, the client stays with its writer. A command that needs another node waits once more, and
+ * then goes there. A proxy's client decides for itself. */
+static bool keep_writer(const struct forward_shard *own, struct forward_client *client, unsigned partition)
+{
+    if (MUTANT(forward_leaves_writer_in_vain)) return false;
+    if (client->session->flags & SESSION_PROXY || bitmap_has(&client->kept_writers, partition) ||
+        !writes_usable_writer(own, client, partition))
+        return false;
+    bitmap_add(&client->kept_writers, partition);
+    return true;
+}
+
+static void forget_writer(struct forward_client *client, unsigned partition)
+{
+    client->writers[partition] = 0;
+    bitmap_drop(&client->kept_writers, partition);
+}
+
+void writes_end_settling(struct forward_client *client, uint64_t nodes, const struct slice *replies)
+{
+    const struct forward_window *window = client->window;
+    for (; nodes; nodes &= nodes - 1) {
+        const unsigned node = forward_first(nodes);
+        struct slice reply = replies[node];
+        int64_t count = 0;
+        splice_take_line(&reply, &count);
+        if (count < __builtin_popcountll(window->streams[node]->awaited_nodes)) continue;
+        for (int p = bitmap_next(&window->partitions, 0); p >= 0;
+             p = bitmap_next(&window->partitions, (unsigned)p + 1))
+            if (client->writers[p] == node) forget_writer(client, (unsigned)p);
+    }
+}
+
 bool writes_settle(struct forward_shard *own, struct forward_client *client,
                    const struct bitmap256 *partitions)
 {
@@ -231,12 +273,12 @@ bool writes_settle(struct forward_shard *own, struct forward_client *client,
     for (int p = bitmap_next(partitions, 0); p >= 0; p = bitmap_next(partitions, (unsigned)p + 1)) {
         const unsigned node = client->writers[p];
         const struct forward_writes writes = writes_on(own, client, node);
-        client->writers[p] = 0;
         awaited[node] |= forward_holders(own, (unsigned)p) & ~forward_bit(node);
-        if (awaited[node] && writes.position && can_ask(own, &writes) && !is_stalled(own, node))
-            nodes |= forward_bit(node);
+        bool asks = awaited[node] && writes.position && can_ask(own, &writes) && !is_stalled(own, node);
+        if (MUTANT(forward_skips_own_writes)) asks = false;
+        if (asks) nodes |= forward_bit(node);
+        if (!asks || !keep_writer(own, client, (unsigned)p)) forget_writer(client, (unsigned)p);
     }
-    if (MUTANT(forward_skips_own_writes)) return false;
     if (!nodes) return false;
     if (!window_open(own, client, nodes)) return true;
     client->window->flags = REQUEST_COUNTS;
@@ -244,7 +286,7 @@ bool writes_settle(struct forward_shard *own, struct forward_client *client,
     client->window->partitions = *partitions;
     for (uint64_t left = nodes; left; left &= left - 1)
         ask_to_wait(client->window->streams[forward_first(left)], awaited[forward_first(left)]);
-    window_add(client, (struct forward_hole){.kind = HOLE_LEAST, .nodes = nodes, .is_silent = true}, false);
+    window_add(client, (struct forward_hole){.kind = HOLE_SETTLED, .nodes = nodes, .is_silent = true}, false);
     return true;
 }
 
