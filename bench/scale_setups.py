@@ -10,7 +10,8 @@ import tempfile
 from typing import Any, Callable, Optional, Sequence
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'test', 'support'))
-from cluster import at_once, direct_members  # noqa: E402
+# mypy finds bench/cluster.py, which has the same name.
+from cluster import at_once, direct_members  # type: ignore[attr-defined]  # noqa: E402
 from harness import wait_until  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
