@@ -187,7 +187,9 @@ def avg_ttl_is_the_mean_of_each_database(t):
 def sparse_pages_are_emptied_as_fast_as_eviction_leaves_them(t):
     """Random eviction leaves a few old values in every page, and the new values are too large for the gaps."""
     limit = 96 << 20
-    server = t.start(['--maxmemory', limit, '--maxmemory-policy', 'allkeys-random', '--save', ''])
+    # By default a command evicts for half a millisecond, so on a slow machine the data itself outgrows the limit.
+    server = t.start(['--maxmemory', limit, '--maxmemory-policy', 'allkeys-random', '--save', '',
+                      '--maxmemory-eviction-tenacity', 100])
     write = "local v = string.rep('x', ARGV[2]) for i = 1, ARGV[3] do redis.call('SET', ARGV[1] .. i, v) end"
     most = 0
     with server.conn() as c:
