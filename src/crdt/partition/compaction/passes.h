@@ -5,7 +5,8 @@
  *
  *     PASS   | unripe spans u8 | the least clock of all members, u64 | what all members had seen |
  *
- * A *span* is what lies between two such records. The notes of all but the newest unripe spans had ripened.
+ * A *span* is the WAL between two such records. It is *ripe* once all members have seen its changes, and the
+ * notes of its deleted and evicted keys can then go. The record counts the newest spans that are not ripe.
  * The replay makes a pass of its own with that. It frees only what its writer could have freed by then, and
  * only what waited for all members, so no client can tell (lattice/forget.h).
  *
