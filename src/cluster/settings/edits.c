@@ -193,12 +193,6 @@ static enum outcome decide_cluster_value(struct shard *shard, struct settings *s
 
 /* ---- users ---- */
 
-static bool are_equal(const struct setting *a, const struct setting *b)
-{
-    return a->life == b->life && a->changed_ms == b->changed_ms && slice_equal(a->value, b->value) &&
-           slice_equal(a->credentials, b->credentials);
-}
-
 /* Notes the whole line. Beside a new password, it also notes those that stay, which E6 needs. */
 static bool propose_line(struct settings *settings, struct settings_item item, const struct edit *edit)
 {
@@ -212,25 +206,27 @@ static bool propose_line(struct settings *settings, struct settings_item item, c
     return has_memory;
 }
 
-static enum outcome decide_user(struct settings *settings, struct settings_item item, const struct edit *edit)
+static enum outcome decide_user(struct settings *settings, struct settings_item item, const struct edit *own)
 {
     const struct setting found = settings_find(settings, item);
-    const struct setting entry = found.life ? found : edit->was;
+    const struct setting entry = found.life ? found : own->was;
     const struct setting history = settings_find_history(settings, item);
+    const struct edit chosen = edit_choose_reading(own, &entry, &history);
+    const struct edit *edit = &chosen;
     struct buffer bytes = {0};
     struct setting next = entry;
     const bool is_whole = edit_apply_to_user(edit, &entry, &history, &bytes);
     if (!bytes.failed && buffer_len(&bytes)) bytes.failed = !setting_read(buffer_contents(&bytes), &next);
-    if (!bytes.failed && are_equal(&entry, &next)) {
+    if (!bytes.failed && setting_equal(&entry, &next)) {
         buffer_free(&bytes);
         return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
     }
     if (!bytes.failed && next.changed_ms > entry.changed_ms && slice_equal(next.value, edit->now.value))
         bytes.failed = !keep_displaced(settings, item, edit, &entry, next.changed_ms);
     next.changed_ms = entry.changed_ms;
-    const bool is_only_time = !bytes.failed && are_equal(&entry, &next);
-    bytes.failed =
-        bytes.failed || !propose(settings, item, edit, &entry, &next) || !propose_line(settings, item, edit);
+    const bool is_only_time = !bytes.failed && setting_equal(&entry, &next);
+    bytes.failed = bytes.failed || !propose(settings, item, edit, &entry, &next) ||
+                   (edit->node == own->node && !propose_line(settings, item, edit));
     if (!settings_put(settings, item, &bytes)) return EDIT_LACKS_MEMORY;
     if (!is_only_time && is_whole) report(settings, item, EDIT_HOLDS);
     return is_whole ? EDIT_HOLDS : EDIT_IS_IGNORED;
@@ -264,9 +260,10 @@ void edits_preview_user(const struct settings *settings, struct slice name, stru
 {
     struct reading reading;
     if (!find_withheld(settings, name, &reading)) return;
-    const struct edit edit = make_edit(settings, settings_user(name), &reading, false);
+    const struct edit own = make_edit(settings, settings_user(name), &reading, false);
     const struct setting entry = settings_find(settings, settings_user(name));
     const struct setting history = settings_find_history(settings, settings_user(name));
+    const struct edit edit = edit_choose_reading(&own, &entry, &history);
     edit_apply_to_user(&edit, &entry, &history, out);
 }
 

@@ -72,6 +72,12 @@ bool setting_read(struct slice bytes, struct setting *setting)
     return !at.reader.failed;
 }
 
+bool setting_equal(const struct setting *a, const struct setting *b)
+{
+    return a->life == b->life && a->changed_ms == b->changed_ms && slice_equal(a->value, b->value) &&
+           slice_equal(a->credentials, b->credentials);
+}
+
 uint64_t setting_count(const struct setting *setting, struct slice credential)
 {
     for (struct credential_cursor at = first_of(setting->credentials); at.count; advance(&at))

@@ -26,6 +26,7 @@ struct setting {
 
 /* The slices point into `bytes`. False: they are malformed. */
 bool setting_read(struct slice bytes, struct setting *setting);
+bool setting_equal(const struct setting *a, const struct setting *b);
 static inline bool setting_count_is_live(uint64_t count)
 {
     return count % 2;

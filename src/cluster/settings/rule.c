@@ -344,3 +344,33 @@ bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, co
     const bool has_rules = write_rules(&user, entry, out);
     return write_credentials(&user, entry, out) && has_rules;
 }
+
+/* Does the result lack some of the edit? It must also have nothing to take back (E5). */
+static bool is_left_to_first(const struct edit *edit, const struct setting *entry,
+                             const struct setting *history)
+{
+    struct buffer bytes = {0};
+    struct setting next = *entry;
+    const bool is_whole = edit_apply_to_user(edit, entry, history, &bytes);
+    const bool is_read =
+        !bytes.failed && (!buffer_len(&bytes) || setting_read(buffer_contents(&bytes), &next));
+    const bool stays = is_read && setting_equal(entry, &next);
+    buffer_free(&bytes);
+    return !is_whole && (stays || !setting_exists(entry));
+}
+
+struct edit edit_choose_reading(const struct edit *edit, const struct setting *entry,
+                                const struct setting *history)
+{
+    struct edit first = *edit;
+    uint64_t times_ms[FACT_KINDS];
+    history_find(history, edit->now_text, times_ms);
+    for (unsigned node = 0; node < ORIGIN_NODES; node++) {
+        const uint64_t read_ms = times_ms[FACT_PROPOSED + node];
+        if (node == edit->node || read_ms <= edit->since_ms || read_ms >= first.read_ms) continue;
+        first.node = node;
+        first.read_ms = read_ms;
+        first.is_final = false;
+    }
+    return first.node != edit->node && is_left_to_first(edit, entry, history) ? first : *edit;
+}

@@ -19,6 +19,8 @@
  *  E5 If it turns out to repeat a change that its node had missed, it puts back what was newer than that.
  *  E6 Of two edits that give a user different passwords, the later one holds, in whichever order they are
  *     decided.
+ *  E7 The same edit of a user on several nodes counts once, with the time of its first reading. Any of them
+ *     applies it, as the first may not have done so yet.
  *
  * A revocation cannot lose as in E1, so edits.c keeps a user's edit on its node while that hears no peer.
  *
@@ -52,6 +54,9 @@ bool edit_is_taken_back(const struct edit *edit, const struct setting *entry, co
 bool edit_is_repetition(const struct edit *edit, const struct setting *history);
 /* Has another node read something else of this user later? That may not be in the entry yet (E6). */
 bool edit_has_rival(const struct edit *edit, const struct setting *history);
+/* The edit to apply to the user: this one, or the same as another node has read it before (E7). */
+struct edit edit_choose_reading(const struct edit *edit, const struct setting *entry,
+                                const struct setting *history);
 /* Appends the user's next entry to `out`, or nothing if it stays. `entry` is the cluster's, or else `was`.
  * False: the result lacks some of the edit. */
 bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, const struct setting *history,

@@ -176,8 +176,9 @@ static void decide(struct cluster_user *user, const struct edit *edit)
     const struct setting entry = view(&user->entry);
     const struct setting history = view(&user->history);
     struct buffer next = {0};
-    edit_apply_to_user(edit, &entry, &history, &next);
-    if (buffer_len(&next)) change(user, next, FACT_PROPOSED + NODE, READ_MS);
+    const struct edit chosen = edit_choose_reading(edit, &entry, &history);
+    edit_apply_to_user(&chosen, &entry, &history, &next);
+    if (buffer_len(&next)) change(user, next, FACT_PROPOSED + chosen.node, chosen.read_ms);
 }
 
 static void assert_is(const struct cluster_user *user, const char *rules, size_t index)
@@ -222,7 +223,17 @@ static const struct user_case {
     {"on >a", {"on >a >b"}, "on >b", "on >a >b", true},
 };
 
-static void check_case(size_t index, bool is_final)
+/* What a node notes of an edit that it keeps to itself, because it hears no peer. */
+static void withhold(struct cluster_user *user, const struct edit *edit, unsigned node, uint64_t at_ms)
+{
+    history_note(&user->history, FACT_PROPOSED + node, edit->now_text, at_ms);
+    if (setting_exists(&edit->now) && !slice_equal(edit->was.value, edit->now.value))
+        history_note(&user->history, FACT_PROPOSED + node, edit->now.value, at_ms);
+    for (struct credential_walk walk = setting_walk(&edit->was, &edit->now); setting_walk_on(&walk);)
+        if (!walk.counts[0]) history_note(&user->history, FACT_PROPOSED + node, walk.name, at_ms);
+}
+
+static void check_case(size_t index, bool is_final, bool is_withheld_elsewhere)
 {
     const struct user_case *c = &cases[index];
     struct buffer files[2] = {encode(c->was), encode(c->now)};
@@ -240,6 +251,7 @@ static void check_case(size_t index, bool is_final)
                               false};
     for (size_t i = 0; i < ARRAY_LEN(c->commands) && c->commands[i]; i++)
         command(&user, c->commands[i], SINCE_MS + 100 * (i + 1));
+    if (is_withheld_elsewhere) withhold(&user, &edit, NODE + 1, READ_MS - 100);
     for (int again = 0; again < 2; again++) {
         decide(&user, &edit);
         assert_is(&user, c->result, index);
@@ -255,8 +267,16 @@ static void check_case(size_t index, bool is_final)
 static void edits_of_users(void **state)
 {
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        check_case(i, false);
-        check_case(i, true);
+        check_case(i, false, false);
+        check_case(i, true, false);
+    }
+}
+
+static void an_edit_applies_although_another_node_has_read_it_first(void **state)
+{
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        check_case(i, false, true);
+        check_case(i, true, true);
     }
 }
 
@@ -268,6 +288,7 @@ int main(void)
         cmocka_unit_test(an_edit_beats_only_what_it_knows_until_it_is_final),
         cmocka_unit_test(only_a_later_edit_makes_an_edit_outdated),
         cmocka_unit_test(edits_of_users),
+        cmocka_unit_test(an_edit_applies_although_another_node_has_read_it_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
