@@ -121,6 +121,9 @@ def summarize(results, is_strict, seconds):
             print('\n' + '\n'.join([heading, *lines]))
         unexpected = len(lines)
     failed = sum(result.failed for result in results) + (unexpected if is_strict else 0)
+    failures = [line for result in results if result.failed for line in programs.name_failures(result)]
+    if failures:
+        print('\n' + '\n    '.join(['Failed:', *failures]))
     print('\n%d suites and unit programs, %.0f s, %.0f s of CPU, of which %.0f for builds' % (
         len(tests), seconds, sum(r.cpu_s for r in results), sum(r.cpu_s for r in results if not r.suite)))
     print('%d passed, %d failed' % (sum(result.passed for result in results), failed))

@@ -97,6 +97,12 @@ class Counts(unittest.TestCase):
             self.assertRegex(self.summarize(True, skipping), r'(?s)Skipped, but not in .* passed, 1 failed\n$')
             self.assertRegex(self.summarize(False, skipping), r'(?s)Skipped, but not in .* passed, 0 failed\n$')
 
+    def test_the_summary_names_each_failure_at_its_end(self):
+        text = '  ok one (1 s)\n  FAILED two\n      Traceback\n      Error: why\n  FAILED at the end: dead\n'
+        said = self.summarize(False, result('wire', failed=2, text=text), result('unit', failed=1), result('good'))
+        self.assertEqual(said.split('\n')[-8:-3], ['Failed:', '    wire: two: Error: why', '    wire: at the end: dead',
+                                                   '    unit', ''])
+
     def test_a_skip_is_expected_only_of_its_own_suite(self):
         suite, pattern = skips.read_expected()[0]
         text = 'skipped ' + pattern

@@ -72,6 +72,13 @@ def count_suite(outcome):
     return passed, failed, None
 
 
+def name_failures(result):
+    """A line for each failed test of the job, with the last line of its error. CI may show only the end of a log."""
+    found = re.findall(r'^  FAILED (.*)\n((?:      .*\n)*)', result.text, re.M)
+    lines = [': '.join([result.name, name, *trace.strip().splitlines()[-1:]]) for name, trace in found]
+    return [' '.join(line.split())[:300] for line in lines[:10]] or [result.name]
+
+
 def run_job(job, logs, port_base):
     env = dict(os.environ, WEFT_TEST_PORT=str(port_base), PYTHONUNBUFFERED='1', PYTHONHASHSEED='0')
     if job.on_epoll:

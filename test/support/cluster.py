@@ -244,7 +244,7 @@ class Cluster:
         """What it says of a test that has failed."""
         try:
             state = ['%s:%s' % item for item in self.info(node).items()]
-        except (OSError, resp.ConnectionClosed, RuntimeError) as error:
+        except (OSError, resp.ConnectionClosed, resp.ReplyError, RuntimeError) as error:
             state = [repr(error)]
         print('    node %d: %s\n%s' % (node, ' '.join(state), self.nodes[node].log_tail(20)), flush=True)
 
