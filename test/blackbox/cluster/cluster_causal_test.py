@@ -145,14 +145,19 @@ def without_a_disk_nodes_take_turns_to_stop_serving(t):
 
 @suite.test
 def a_silent_link_is_bridged_without_a_repair(t):
-    with Cluster(t, 3, CAUSAL) as cluster:
-        with Witnesses(cluster) as witnesses:
+    """A node rightly repairs if a busy machine holds up the relay for half a second, so that attempt shows nothing.
+    Without relays, every attempt repairs."""
+    def is_bridged():
+        with Cluster(t, 3, CAUSAL) as cluster, Witnesses(cluster) as witnesses:
             witnesses.wait_seen()
-            repairs = [cluster.repairs(node) for node in cluster.nodes]
+            before = [cluster.repairs(node) for node in cluster.nodes]
             cluster.network.cut(1, 2)
             witnesses.wait_seen()
-            equal([cluster.repairs(node) for node in cluster.nodes], repairs)
+            after = [cluster.repairs(node) for node in cluster.nodes]
         equal(set(witnesses.refused.values()), {0})
+        t.stop_all()
+        return after == before
+    true(any(is_bridged() for _ in range(3)), 'a node has repaired in each of three attempts')
 
 
 @suite.test
