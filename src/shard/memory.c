@@ -12,6 +12,9 @@
  * other shards serve clients. A write is refused only when nothing is left that could go. Partitions that
  * others hold do not count as empty.
  *
+ * Slices alone would let fast writers outpace eviction. So once the backlog exceeds a sixteenth of the limit,
+ * eviction goes on until it has freed what was added since the last turn, however long that takes.
+ *
  * Expiry: each shard keeps house for its share of the partitions. node->expiry_ms has every partition's next
  * deadline, written by its holder; who files an earlier one tells the keeper by its door's next_expiry_ms. */
 #include "shard/take_inline.h"
@@ -23,6 +26,7 @@
 #include "store/usage.h"
 
 #define EVICT_LOOK    16  /* keys between two looks at the clock */
+#define BACKLOG_SHARE 16  /* of maxmemory: the backlog that writes may cause */
 #define SPARE_PICKS   8   /* partitions that may be busy or empty when keys are sampled */
 #define REFRESH_MAX   16  /* calls of partition_refresh_usage in one visit; an idle shard comes every 10 s */
 #define FREE_WORK     64  /* allocations that are freed in place of evicting a key */
@@ -265,13 +269,29 @@ static bool home_makes_room(const struct shard *shard)
     return !home->partitions[0].may_evict && home_store_has_keys(home, !config_policy_evicts_any_key(policy));
 }
 
-/* Until no more than `spared` is above the limit, for a slice at most. */
+static bool falls_behind(const struct shard *shard)
+{
+    const int64_t limit = (int64_t)shard->config.maxmemory_bytes;
+    const int64_t last = atomic_load_explicit(&shard->node->budget.last_bytes, memory_order_relaxed);
+    const int64_t excess = memory_excess(shard);
+    return excess > limit / BACKLOG_SHARE && last && limit + excess > last;
+}
+
+static void set_last_bytes(struct shard *shard, int64_t bytes)
+{
+    _Atomic int64_t *last = &shard->node->budget.last_bytes;
+    if (atomic_load_explicit(last, memory_order_relaxed) != bytes)
+        atomic_store_explicit(last, bytes, memory_order_relaxed);
+}
+
+/* Until no more than `spared` is above the limit, for a slice unless it falls behind. */
 static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *busy)
 {
     int64_t start_us = io_monotonic_us(shard->io), now_us = start_us;
     int64_t slice_us = evict_slice_us(shard->config.eviction_tenacity);
     enum found found = SOMETHING;
-    for (int i = 1; memory_excess(shard) > spared && now_us - start_us < slice_us; i++) {
+    for (int i = 1; memory_excess(shard) > spared; i++) {
+        if (now_us - start_us >= slice_us && !falls_behind(shard)) break;
         found = reclaim(shard, busy);
         if (found != SOMETHING) break;
         MARK("memory.reclaimed");
@@ -311,14 +331,20 @@ static bool reduce_backlog(struct shard *shard)
 {
     _Atomic bool *evicts = &shard->node->budget.evicts;
     uint16_t busy;
+    const int64_t limit = (int64_t)shard->config.maxmemory_bytes;
     if (LIKELY(memory_excess(shard) <= 0) || !may_evict(shard)) {
         set_backlog(shard, 0);
+        set_last_bytes(shard, limit + memory_excess(shard));
         return false;
     }
-    if (atomic_exchange(evicts, true)) return false;
-    bool more = evict(shard, 0, &busy) == MEMORY_ROOM && memory_excess(shard) > 0;
+    if (atomic_exchange(evicts, true)) {
+        if (falls_behind(shard)) evict(shard, limit / BACKLOG_SHARE, &busy); /* for peers' writes */
+        return false;
+    }
+    const enum memory_room room = evict(shard, 0, &busy);
+    set_last_bytes(shard, limit + memory_excess(shard));
     atomic_store(evicts, false);
-    return more;
+    return room == MEMORY_ROOM && memory_excess(shard) > 0;
 }
 
 /* For INFO: is memory above its limit at the end of a turn? */
@@ -335,6 +361,7 @@ void memory_turn(struct shard *shard)
     shard->evicts_more = false;
     if (LIKELY(!shard->config.maxmemory_bytes)) {
         note_over_limit(shard, false);
+        set_last_bytes(shard, 0);
         shard->spent_at = 0;        /* changes are not noted at once now */
         memory_tell_changes(shard); /* others may have a new limit already */
         return;

@@ -200,5 +200,25 @@ def sparse_pages_are_emptied_as_fast_as_eviction_leaves_them(t):
     true(limit < most < limit * 1.25 + (16 << 20), 'the slabs have %d MB' % (most >> 20))
 
 
+@suite.test
+def pipelined_scripts_do_not_outpace_eviction(t):
+    """Each script displaces thousands of small keys, and so does each batch of changes on the other member."""
+    limit = 32 << 20
+    write = "local v = string.rep('x', ARGV[2]) for i = 1, ARGV[3] do redis.call('SET', ARGV[1] .. i, v) end"
+    args = ['--maxmemory', limit, '--maxmemory-policy', 'allkeys-lru', '--save', '']
+    with Cluster(t, 2, args) as cluster:
+        for servers in [t.start(args)], list(cluster.nodes.values()):
+            with servers[0].conn() as c:
+                for batch in range(20):
+                    c('EVAL', write, 0, 'small:%d:' % batch, 100, 10000)
+                for batch in range(8):
+                    c.pipeline([('EVAL', write, 0, 'large:%d:%d:' % (batch, n), 4000, 50) for n in range(20)])
+                    equal(c('WAIT', len(servers) - 1, 0), len(servers) - 1)
+            for info in (server.info() for server in servers):
+                peak = int(info['used_memory_peak']) - int(info.get('cluster_backlog_limit_bytes', 0))
+                true(peak < 1.25 * limit, '%d MB with %d nodes' % (peak >> 20, len(servers)))
+                true(int(info['evicted_keys']) > 20000, info['evicted_keys'])
+
+
 if __name__ == '__main__':
     suite.main()
