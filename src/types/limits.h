@@ -61,7 +61,8 @@ struct prng;
     L(edits_rest, 100, 0, "ms that settled increments lie beside a value that is changed all the time")      \
     L(large_cells, 1024, 2, "cells beyond which a member handles a key in parts")                            \
     L(pause_cells, 256, 8, "cells of one key between two chances to pause (crdt_allow_pauses)")              \
-    L(span_bytes, 4096, 1, "bytes of a partition's WAL between two passes of compaction that it records")
+    L(span_bytes, 4096, 1, "bytes of a partition's WAL between two passes of compaction that it records")    \
+    L(recent_keys, 256, 1, "changed keys that a partition remembers at least, for a flush")
 
 #define LIMIT_MOST_OF(name, most, least, what) LIMIT_MOST_##name = most,
 enum { LIMITS(LIMIT_MOST_OF) };

@@ -390,6 +390,7 @@ static bool restore_string(struct crdt *crdt, struct reader *reader)
     crdt->has_replay_failed |= mutate_string_set(&entry, change.value, change.at_ms) != VALUE_OK;
     if (crdt->has_replay_failed) return false;
     memcpy((char *)item_meta(entry.item).ptr, &change.dot, sizeof change.dot);
+    crdt_note_changed(crdt, &entry.key);
     return true;
 }
 

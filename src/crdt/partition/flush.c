@@ -1,7 +1,8 @@
 /* FLUSHDB, and FLUSHALL for one database: a change that removes what it had seen of every key.
  *
  * A key with sums is removed by a change of its own first, which carries their TAKENs. Keys of which nothing
- * remains go together, as on a node alone, and leave no note that they were emptied. */
+ * remains go together, as on a node alone, and leave no note that they were emptied. Most of those are not
+ * even looked at (flush_index.h). */
 #include "crdt/partition/shortcut.h"
 
 #include "base/mutant.h"
@@ -74,18 +75,99 @@ static void survey_note(void *context, uint8_t db, struct slice key)
     survey_key(context, key, true);
 }
 
-static void survey_all(struct survey *survey)
+/* `ranges` NULL: all keys. */
+static void survey_ranges(struct survey *survey, const struct hash_ranges *ranges)
 {
     uint64_t cursor = 0;
     buffer_clear(&survey->keys);
-    do cursor = partition_scan(survey->crdt->partition, survey->db, cursor, survey_entry, survey);
-    while (cursor);
+    while (!ranges || hash_ranges_seek(ranges, &cursor)) {
+        cursor = partition_scan(survey->crdt->partition, survey->db, cursor, survey_entry, survey);
+        if (!cursor) break;
+    }
+    cursor = 0;
     do cursor = side_scan_notes(survey->crdt, survey->db, cursor, survey_note, survey);
     while (cursor);
     if (!survey->keys.failed) return;
     buffer_clear(&survey->keys);
     evicted_lose_db(survey->crdt, survey->db);
     survey->has_lost_db = true;
+}
+
+/* All dots of the partition up to this time are stable, and the flush has seen them. UINT64_MAX: all are. */
+static uint64_t find_settled_time(const struct survey *survey)
+{
+    const struct crdt *crdt = survey->crdt;
+    uint64_t time = UINT64_MAX;
+    for (uint32_t alias = 1; alias < crdt->seen.len; alias++) {
+        const uint64_t stable = vector_time(&crdt->stability.stable, (uint16_t)alias);
+        const uint64_t theirs = vector_time(survey->their_seen, (uint16_t)alias);
+        const uint64_t both = stable < theirs ? stable : theirs;
+        if (both < crdt->seen.times[alias] && both < time) time = both;
+    }
+    return time;
+}
+
+struct selection {
+    const struct store_env *env;
+    struct hash_ranges ranges;
+};
+
+static void select_note(void *context, uint8_t db, struct slice key)
+{
+    struct selection *selection = context;
+    hash_ranges_add(&selection->ranges, key_hash(selection->env, key));
+}
+
+static bool has_items(const struct crdt *crdt, unsigned db)
+{
+    return partition_table_bytes(crdt->partition, (uint8_t)db) != 0;
+}
+
+/* For DCHECK(). It leaves the same state if the answer is yes. */
+static __attribute__((unused)) bool full_scan_agrees(const struct survey *survey)
+{
+    struct survey full = {.crdt = survey->crdt,
+                          .their_seen = survey->their_seen,
+                          .db = survey->db,
+                          .has_unseen = survey->has_unseen};
+    const uint64_t forgotten = survey->crdt->forgotten;
+    survey_ranges(&full, NULL);
+    const bool agrees = full.has_unseen == survey->has_unseen && survey->crdt->forgotten == forgotten &&
+                        buffer_len(&full.keys) == buffer_len(&survey->keys);
+    buffer_free(&full.keys);
+    return agrees || full.has_lost_db;
+}
+
+/* The result is that of a full scan, except that `forgotten` may end higher. */
+static void survey_indexed(struct survey *survey)
+{
+    struct crdt *crdt = survey->crdt;
+    const uint64_t time = find_settled_time(survey);
+    const bool has_void_metadata = buffer_len(&crdt->deferred) || bitmap_has(&crdt->lost_dbs, survey->db);
+    if (!has_items(crdt, survey->db) || has_void_metadata) {
+        survey_ranges(survey, NULL);
+        return;
+    }
+    struct selection selection = {.env = crdt->partition->env};
+    if (!flush_index_select(&crdt->flush_index, time, &selection.ranges)) {
+        survey_ranges(survey, NULL);
+        return;
+    }
+    uint64_t cursor = 0;
+    do cursor = side_scan_notes(crdt, survey->db, cursor, select_note, &selection);
+    while (cursor);
+    survey_ranges(survey, &selection.ranges);
+    const uint64_t skipped_time = time == UINT64_MAX ? crdt->clock : crdt->flush_index.older_time;
+    if (!survey->has_unseen && skipped_time > crdt->forgotten) crdt->forgotten = skipped_time;
+    DCHECK(survey->has_lost_db || full_scan_agrees(survey));
+}
+
+/* When all keys of the database are about to go. */
+static void reset_index(struct crdt *crdt, uint8_t db)
+{
+    for (unsigned other = 0; other < crdt->partition->databases; other++)
+        if (other != db && has_items(crdt, other)) return;
+    flush_index_clear_counters(&crdt->flush_index);
 }
 
 /* A flush that `has_seen_all` does the same on its own node, in a replay and on a peer. */
@@ -136,10 +218,11 @@ void flush_capture(struct crdt *crdt, uint8_t db)
     struct survey survey = {.crdt = crdt, .their_seen = &crdt->seen, .db = db};
     struct applying before = crdt_enter(crdt);
     removals_mark_all(crdt);
-    survey_all(&survey);
+    survey_indexed(&survey);
     take_sums(&survey);
     const struct change change = {.dot = crdt_next_dot(crdt), .scope = CHANGE_DB, .db = db};
     remove_from_each(&survey, change.dot, true);
+    reset_index(crdt, db);
     crdt_tell_watch(crdt, db, (struct slice){0});
     change_prepare(crdt, &change);
     change_emit(crdt, change.dot);
@@ -152,12 +235,15 @@ void flush_receive(struct crdt *crdt, const struct change *change, const struct 
 {
     struct survey survey = {.crdt = crdt, .their_seen = their_seen, .db = change->db};
     removals_mark_all(crdt);
-    survey_all(&survey);
+    survey_indexed(&survey);
     survey.lists_all = survey.has_unseen;
     if (MUTANT(flush_removes_unseen)) survey.lists_all = false;
-    if (survey.lists_all) survey_all(&survey);
+    if (survey.lists_all) survey_ranges(&survey, NULL);
     remove_from_each(&survey, change->dot, vector_dominates(their_seen, &crdt->seen));
-    if (!survey.lists_all) mutate_flush(crdt->partition, change->db);
+    if (!survey.lists_all) {
+        reset_index(crdt, change->db);
+        mutate_flush(crdt->partition, change->db);
+    }
     crdt_tell_watch(crdt, change->db, (struct slice){0});
     if (!survey.has_lost_db && vector_dominates(their_seen, &crdt->missing.all))
         forget_missing(crdt, change->db);

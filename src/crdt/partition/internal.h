@@ -25,6 +25,7 @@
 #include "crdt/lattice/position.h"
 #include "crdt/lattice/show.h"
 #include "crdt/partition/durable.h"
+#include "crdt/partition/flush_index.h"
 #include "crdt/partition/key_marks.h"
 #include "crdt/partition/large/parts.h"
 #include "types/meta.h"
@@ -204,6 +205,7 @@ struct crdt {
     struct buffer changed_cells; /* names, for stream_refresh() */
     struct buffer side_name, text, encoded, copy;
     struct buffer deferred_keys; /* that may owe a replay: { db | name, with its length }* */
+    struct flush_index flush_index;
 };
 
 /* ---- a key that is being changed ---- */
@@ -349,6 +351,12 @@ static inline void crdt_tell_watch_of(const struct crdt *crdt, uint8_t db, struc
 static inline void crdt_tell_watch(const struct crdt *crdt, uint8_t db, struct slice key)
 {
     crdt_tell_watch_of(crdt, db, key, NULL);
+}
+/* The clock takes in another node's change only after it is applied. */
+static inline void crdt_note_changed(struct crdt *crdt, const struct key *key)
+{
+    const uint64_t incoming = dot_time(crdt->incoming);
+    flush_index_note_key(&crdt->flush_index, key->hash, incoming > crdt->clock ? incoming : crdt->clock);
 }
 /* In each loop over the cells of a key. The hooks and the sink of a mutator never pause. */
 static inline void crdt_count_cell(struct crdt *crdt)

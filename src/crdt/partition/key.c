@@ -319,6 +319,7 @@ void key_close(struct open_key *k)
     k->crdt->partition->env->is_muted = false;
     k->is_unchanged &= k->expiry.dot == expiry_dot;
     if (k->is_unchanged && !k->failed) return;
+    crdt_note_changed(k->crdt, &k->key);
     const bool has_named = k->names_cells && !k->failed && !k->note.is_behind && !k->note.is_stale &&
                            k->had_item == (k->entry->item != NULL);
     crdt_tell_watch_of(k->crdt, k->key.db, k->key.name,

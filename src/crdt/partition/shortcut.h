@@ -79,6 +79,7 @@ void short_name_cell(struct crdt *crdt, const struct entry *entry, const struct 
 static inline void short_tell_watch(struct crdt *crdt, const struct entry *entry,
                                     const struct short_change *change)
 {
+    crdt_note_changed(crdt, &entry->key);
     if (UNLIKELY(crdt->cell_followers))
         short_name_cell(crdt, entry, change);
     else
