@@ -82,6 +82,9 @@ static int mark(int fd, off_t from, off_t end)
 int disk_wrote(int fd, off_t from, off_t end)
 {
     if (!is_here(fd)) return 0;
+    char stalled[PATH_BYTES];
+    snprintf(stalled, sizeof stalled, "%s/stalled", root);
+    while (access(stalled, F_OK) == 0) usleep(SYNC_US);
     pthread_mutex_lock(&lock);
     int status = mark(fd, from, end);
     pthread_mutex_unlock(&lock);

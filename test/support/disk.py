@@ -9,6 +9,7 @@ With luck, a share from 0 to 1, some of what was not synced is there all the sam
 folder had at last. That is what a real disk leaves.
 """
 import atexit
+import contextlib
 import os
 import random
 import shutil
@@ -85,6 +86,16 @@ class Disk:
         """Has a file these bytes: as far as it was synced, or as far as it was written?"""
         folder = os.path.join(self.folder, 'data' if synced else 'held')
         return any(text in content(os.path.join(folder, name)) for name in os.listdir(folder))
+
+    @contextlib.contextmanager
+    def stalled(self):
+        """No write ends during the block."""
+        path = os.path.join(self.folder, 'stalled')
+        os.mkdir(path)
+        try:
+            yield
+        finally:
+            os.rmdir(path)
 
     def cut_power(self, luck=0.0):
         """Whoever uses it has ended."""

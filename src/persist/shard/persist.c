@@ -20,12 +20,14 @@
 #include "shard/sink.h"
 #include "shard/take.h"
 
-#define QUEUE_BYTES  (16u << 20)  /* on their way to the log: images wait above that */
+#define QUEUE_BYTES  (8u << 20)   /* on their way to the log: images wait above that */
 #define TURN_SLICES  16           /* of an image */
 #define DOTTED_SLICE 4            /* a full slice of a member counts as so many: its cells cost more */
 #define TURN_US      250          /* ... for so long */
 #define RETRY_US     1000         /* ... or after this time, if it had to wait */
-#define BEHIND_BYTES (256u << 20) /* ... and writes above that */
+#define BEHIND_BYTES (256u << 20) /* ... and writes above that, */
+#define BEHIND_LEAST (12u << 20)  /* ... or above this plus a share of maxmemory */
+#define BEHIND_SHARE 16
 
 /* The service's state on one shard. */
 struct persist_shard {
@@ -404,7 +406,10 @@ static void look_at_limits(struct shard *shard, struct persist_shard *own, struc
         own->misconf = misconf;
         service_review_writes(shard);
     }
-    bool is_full = atomic_load_explicit(&log->epochs.bytes, memory_order_relaxed) > BEHIND_BYTES;
+    const int64_t queued = atomic_load_explicit(&log->epochs.bytes, memory_order_relaxed);
+    const int64_t maxmemory = (int64_t)shard_config(shard)->maxmemory_bytes;
+    const bool is_full =
+        queued > BEHIND_BYTES || (maxmemory && queued > BEHIND_LEAST + maxmemory / BEHIND_SHARE);
     if (UNLIKELY(is_full != own->is_full)) shard_set_mode(shard, SHARD_STALLS_WRITES, is_full);
     own->is_full = is_full;
 }

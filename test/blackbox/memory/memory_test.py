@@ -3,12 +3,14 @@
 with all keys in one slot; noeviction answers -OOM; INFO's figures follow what is stored.
 """
 import binascii
+import concurrent.futures
 import os
 import random
 import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 
 suite = Suite('maxmemory')
@@ -347,6 +349,25 @@ def memory_comes_back_after_churn(t):
     digest = c('DEBUG', 'DIGEST')
     wait_until(lambda: grown() <= 1.5, 15, 'RAM has grown by at most 1.5 times what is in use')
     equal(c('DEBUG', 'DIGEST'), digest, 'nothing was lost on the way')
+
+
+@suite.test
+def writes_wait_for_a_stalled_disk_instead_of_queueing_in_memory(t):
+    def write():
+        with server.conn() as c:
+            return [c('SET', 'key', os.urandom(100000)) for _ in range(600)]
+
+    disk = Disk('preload')
+    server = t.start(['--maxmemory', LIMIT, '--appendonly', 'yes', '--dir', disk.path, *disk.args], env=disk.env)
+    equal(server.conn()('WAITAOF', 1, 0, 0), [1, 0])
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        with disk.stalled():
+            writer = pool.submit(write)
+            wait_until(lambda: int(server.info()['used_memory']) > 14 * MB, 30, 'the writes queue up')
+            concurrent.futures.wait([writer], 1)
+            true(not writer.done(), 'all writes were taken')
+            true(int(server.info()['used_memory']) < 24 * MB, server.info()['used_memory'])
+        equal(set(writer.result()), {b'OK'})
 
 
 if __name__ == '__main__':
