@@ -47,6 +47,7 @@ static const char usage[] =
     "  --spread             a preset for placement: a replication factor, and members that come and go\n"
     "  --home               a preset for home keys\n"
     "  --caching            a preset for client-side caching, on one node or three\n"
+    "  --memory             a preset with many keys, which checks the peak memory of each node\n"
     "  --plain              a preset with nothing on, for scenarios\n"
     "  --set NAME=VALUES    fix a setting, or give the choices for it, such as nodes=3,5-7; repeatable\n"
     "  --list               print the settings, and the verbs of scripts\n"
@@ -143,6 +144,7 @@ enum option_key {
     OPTION_FULL,
     OPTION_COST,
     OPTION_CACHING,
+    OPTION_MEMORY,
     OPTION_HOME,
     OPTION_SCENARIO,
     OPTION_STOP_EARLY,
@@ -190,6 +192,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"full", 0, 0, OPTION_FULL},
                                              {"cost", 0, 0, OPTION_COST},
                                              {"caching", 0, 0, OPTION_CACHING},
+                                             {"memory", 0, 0, OPTION_MEMORY},
                                              {"home", 0, 0, OPTION_HOME},
                                              {"scenario", 1, 0, OPTION_SCENARIO},
                                              {"stop-early", 0, 0, OPTION_STOP_EARLY},
@@ -351,6 +354,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_PLAIN: plan->preset = preset_find("plain"); break;
     case OPTION_SPREAD: plan->preset = preset_find("spread"); break;
     case OPTION_CACHING: plan->preset = preset_find("caching"); break;
+    case OPTION_MEMORY: plan->preset = preset_find("memory"); break;
     case OPTION_HOME: plan->preset = preset_find("home"); break;
     case OPTION_SET: add_setting(plan, "%s", optarg); break;
     case OPTION_LIST: print_list(); exit(0);

@@ -39,6 +39,14 @@ static void count(const struct head *head, int sign)
     if (!head->heap) return;
     head->heap->bytes += sign * (int64_t)SIZE(head);
     head->heap->blocks += sign;
+    if (head->heap->bytes > head->heap->peak_bytes) head->heap->peak_bytes = head->heap->bytes;
+}
+
+int64_t heap_take_peak(struct heap *heap)
+{
+    const int64_t peak_bytes = heap->peak_bytes;
+    heap->peak_bytes = heap->bytes;
+    return peak_bytes;
 }
 
 static void *begin(struct head *head, struct heap *heap, size_t size)

@@ -11,7 +11,11 @@
 
 struct heap {
     int64_t bytes, blocks;
+    int64_t peak_bytes; /* since heap_take_peak() */
 };
+
+/* The most bytes since the last call. */
+int64_t heap_take_peak(struct heap *heap);
 
 /* From now on blocks belong to `heap`; NULL: to nobody. Returns whose they were until now. The heap must outlive
  * its blocks. */

@@ -137,7 +137,7 @@ void nemesis_heal(struct run *run)
     end_faults(run);
     process_faults_end(run);
     if (run->hindered_until_us > run_now_us(run)) run->hindered_until_us = run_now_us(run);
-    if (run->plan.maxmemory) nemesis_limit_memory(run, PLAN_AMPLE_BYTES);
+    if (run->plan.maxmemory && !run->plan.settings.bulk_mb) nemesis_limit_memory(run, PLAN_AMPLE_BYTES);
     run_wait(run, 200); /* for operators' commands */
 }
 

@@ -39,6 +39,12 @@ static const struct preset presets[] = {
      UNDER_FAULTS "tracking=yes flushes=yes scripts=yes cluster=yes,yes,no factor=0-2 rounds=4 reckless=no "
                   "round_ms=20-300,20-1500 gap_ms=50-500 preempt=0,5-50",
      "rounds=16"},
+    {"memory",
+     "bulk_mb=64 backlog_kb=1024 nodes=3,3,3,1,2,4 spares=0,1 shards=1-2 factor=0,0,2 "
+     "home=none,none,some,all "
+     "causal=no,no,no,yes log=none,saves,everysec,always archive=no,no,no,yes backups=no,yes,save-rdb "
+     "repeats=none,none,import,move pubsub=no,yes grace_ms=0-2000 round_ms=8000 faults=2-5 gap_ms=500-4000",
+     "rounds=3"},
 };
 
 /* A feature is a setting that is not plain, or one that has a certain value. */
@@ -295,6 +301,7 @@ void settings_draw(struct plan *plan, const struct plan_options *options)
     plan->start_wait_ms = s->start_wait_ms;
     plan->backlog = (int64_t)s->backlog_kb << 10;
     plan->maxmemory = s->eviction || s->full ? PLAN_AMPLE_BYTES : 0;
+    if (s->bulk_mb) plan->maxmemory = ((int64_t)s->bulk_mb + 7) << 20;
     plan->policy_name =
         (const char *[]){"noeviction", "allkeys-lru", "volatile-lru", "allkeys-lfu"}[s->eviction];
     plan->checks_internals = s->internals && !s->large; /* they would count as work */

@@ -34,6 +34,7 @@ KINDS = [
     ('--spread', 20, 300), ('--spread --twice', 2, 5), ('--spread --full', 1, 10),
     ('--home', 30, 500), ('--home --twice', 2, 5), ('--home --full', 1, 10),
     ('--caching --nodes 1', 60, 1000), ('--caching --nodes 3', 30, 500), ('--caching --twice', 3, 10),
+    ('--memory --set backups=no', 2, 40),
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
     ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
 ]

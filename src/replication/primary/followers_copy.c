@@ -183,7 +183,9 @@ static bool image_a_slice(struct shard *shard, struct followers *all, struct fol
     if (snapshot_is_behind(&copy->snapshot) || !take_try(shard, partition)) return false;
     struct snapshot_image **image = &all->images[copy->partition];
     if (!*image) *image = snapshot_image_begin(&copy->snapshot, partition);
-    if (!*image || !image_some(&(*image)->image, LIMIT(image_bytes))) copy->partition++;
+    const bool is_through = !*image || !image_some(&(*image)->image, LIMIT(image_bytes));
+    if (is_through && *image) snapshot_image_flush(*image);
+    copy->partition += is_through;
     take_leave(shard, partition);
     return true;
 }

@@ -22,13 +22,19 @@ static bool has_failed(const struct snapshot *snapshot)
 
 /* ---- images ---- */
 
+static void enqueue(struct snapshot *snapshot, struct log_chunk *chunk)
+{
+    atomic_fetch_add_explicit(&snapshot->queued_bytes, (int64_t)chunk->capacity, memory_order_relaxed);
+    inbox_push(&snapshot->inbox, &chunk->letter);
+}
+
 static void send_first(struct snapshot_image *image)
 {
     struct log_chunk *chunk = image->chunks.first;
     image->chunks.first = chunk->next;
     if (!chunk->next) image->chunks.last = NULL;
     chunk->block.partition = image->image.partition->index;
-    inbox_push(&image->snapshot->inbox, &chunk->letter);
+    enqueue(image->snapshot, chunk);
 }
 
 /* The last chunk goes on growing, unless it is a large one. */
@@ -59,9 +65,14 @@ struct snapshot_image *snapshot_image_begin(struct snapshot *snapshot, struct pa
     return image;
 }
 
-void snapshot_image_end(struct snapshot_image *image)
+void snapshot_image_flush(struct snapshot_image *image)
 {
     if (image->chunks.first && image->chunks.first->len) send_first(image);
+}
+
+void snapshot_image_end(struct snapshot_image *image)
+{
+    snapshot_image_flush(image);
     log_chunks_free(&image->snapshot->chunks, &image->chunks);
     image_end(&image->image);
     free(image);
@@ -77,7 +88,7 @@ void snapshot_add(struct snapshot *snapshot, unsigned partition, struct slice re
     memcpy(chunk->records, records.ptr, records.len);
     chunk->len = records.len;
     chunk->block.partition = (uint16_t)partition;
-    inbox_push(&snapshot->inbox, &chunk->letter);
+    enqueue(snapshot, chunk);
 }
 
 /* ---- the thread: files ---- */
@@ -139,13 +150,18 @@ static void gather(struct maker *m)
     struct snapshot *snapshot = m->snapshot;
     for (bool is_last = false; !is_last && !has_failed(snapshot);) {
         is_last = atomic_load(&snapshot->is_cut);
-        struct letter *letter = inbox_take(&snapshot->inbox);
+        bool takes = true;
+        if (MUTANT(backup_waits_in_memory)) takes = is_last;
+        struct letter *letter = takes ? inbox_take(&snapshot->inbox) : NULL;
         if (!letter && !is_last)
             io_wait(m->io, io_monotonic_us(m->io) + LOOK_US, &(struct io_completion){0}, 1);
         for (struct letter *next; letter; letter = next) {
             next = letter->next;
-            keep(m, (struct log_chunk *)letter);
-            log_chunk_free(&snapshot->chunks, (struct log_chunk *)letter);
+            struct log_chunk *chunk = (struct log_chunk *)letter;
+            keep(m, chunk);
+            atomic_fetch_sub_explicit(&snapshot->queued_bytes, (int64_t)chunk->capacity,
+                                      memory_order_relaxed);
+            log_chunk_free(&snapshot->chunks, chunk);
         }
     }
 }

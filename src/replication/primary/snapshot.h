@@ -8,14 +8,15 @@
  * So the partitions are written as images first (store/replay/image.h), which go on telling what changes
  * until the last one is through. At the cut they all end.
  *
- * Both files have no name, and nothing is synced. Memory: SNAPSHOT_QUEUE_BYTES, more while the disk is slow,
- * and it fails at SNAPSHOT_LATE_BYTES above the longest string; then one partition, with its largest value
- * once more, and its sibling (store/keyspace.h).
+ * Both files have no name, and nothing is synced. Memory: SNAPSHOT_QUEUE_BYTES and a chunk for each partition
+ * that changes, more while the disk is slow, and it fails at SNAPSHOT_LATE_BYTES above the longest
+ * string; then one partition, with its largest value once more, and its sibling (store/keyspace.h).
  * Threading: an image belongs to its partition's holder. snapshot_run() is a thread's, with an io of its own.
  * Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 #define WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 
+#include "base/mutant.h"
 #include "persist/shard/rdb_output.h"
 #include "persist/shard/scratch_store.h"
 #include "persist/wal/folder.h"
@@ -23,7 +24,7 @@
 #include "store/keyspace.h"
 #include "store/replay/image.h"
 
-#define SNAPSHOT_QUEUE_BYTES (32 << 20)
+#define SNAPSHOT_QUEUE_BYTES (4 << 20)
 #define SNAPSHOT_LATE_BYTES  (256 << 20)
 
 struct snapshot {
@@ -36,7 +37,8 @@ struct snapshot {
     /* Shared. */
     struct log_epochs chunks;
     struct inbox inbox;
-    _Atomic int64_t longest; /* record, about */
+    _Atomic int64_t queued_bytes; /* of the chunks in the inbox; the others are still being filled */
+    _Atomic int64_t longest;      /* record, about */
     _Atomic bool is_cut, is_over;
 };
 
@@ -50,7 +52,8 @@ void snapshot_free(struct snapshot *snapshot); /* what it owns, but the io; the 
 /* Has the thread got so much to write that images should wait? */
 static inline bool snapshot_is_behind(const struct snapshot *snapshot)
 {
-    return atomic_load_explicit(&snapshot->chunks.bytes, memory_order_relaxed) > SNAPSHOT_QUEUE_BYTES;
+    if (MUTANT(backup_waits_in_memory)) return false;
+    return atomic_load_explicit(&snapshot->queued_bytes, memory_order_relaxed) > SNAPSHOT_QUEUE_BYTES;
 }
 
 /* A partition's part: image_some() and image_follow() go on with `image`. */
@@ -63,6 +66,7 @@ struct snapshot_image {
 struct snapshot_image *snapshot_image_begin(struct snapshot *snapshot, struct partition *partition);
 /* Instead of an image: the next records of one that is taken elsewhere. None: those before are void. */
 void snapshot_add(struct snapshot *snapshot, unsigned partition, struct slice records);
-void snapshot_image_end(struct snapshot_image *image); /* at the cut; frees it */
+void snapshot_image_flush(struct snapshot_image *image); /* when only changes are left to come */
+void snapshot_image_end(struct snapshot_image *image);   /* at the cut; frees it */
 
 #endif
