@@ -264,6 +264,13 @@ def the_values_of_the_docs_do_what_they_say(t):
 
 
 @suite.test
+def a_small_pod_gets_a_maxmemory_that_fits_its_limit(t):
+    cases = ('single', '512Mi', '384mb'), ('single', '128Mi', '76mb'), ('consistent', '64Mi', '21mb')
+    for mode, limit, wanted in cases:
+        has(variables(render({'mode': mode, 'resources': {'limits': {'memory': limit}}})), WEFT_MAXMEMORY=wanted)
+
+
+@suite.test
 def bad_values_are_refused_with_the_reason(t):
     for values, reason in BAD if IS_FULL else BAD[::5]:
         try:

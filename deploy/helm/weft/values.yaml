@@ -30,7 +30,8 @@ image:
 # secrets. You can override the topology's defaults, and these choices of the chart:
 #
 #   maxmemory               three quarters of the memory limit; in a cluster half of it, because a pod whose peers are
-#                           away needs room for their backlog (cluster-backlog-size, a quarter of maxmemory)
+#                           away needs room for their backlog (cluster-backlog-size, a quarter of maxmemory). Small pods
+#                           get less, so that 1.25 times maxmemory, the backlog and 32 MB fit
 #   maxmemory-policy        noeviction: a full node rejects writes
 #   save                    3600 1, because the WAL has the changes in between; the server's default without a WAL, or
 #                           with save-rdb

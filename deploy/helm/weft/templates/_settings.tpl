@@ -24,7 +24,10 @@
 {{- else if lt (mulf $number $unit) 67108864.0 -}}
   {{- fail (printf "resources.limits.memory is %q, which is less than 64Mi" $limit) -}}
 {{- end -}}
-{{- divf (mulf $number $unit $share) 1048576 | int64 }}mb
+{{- $mebibytes := divf (mulf $number $unit) 1048576 -}}
+{{- /* The rule of docs/operate/sizing.md, which only small pods would break. */ -}}
+{{- $fitting := include "weft.isCluster" . | empty | ternary 1.25 1.5 | divf (subf $mebibytes 32) -}}
+{{- minf (mulf $mebibytes $share) $fitting | int64 }}mb
 {{- end -}}
 
 {{/* The first three pods, so that scaling from three on restarts nothing. Short names hold in any namespace. */}}
