@@ -338,7 +338,7 @@ bool edit_apply_to_user(const struct edit *edit, const struct setting *entry, co
     if (user.creates && entry->life) {
         /* That is how CONFIG REWRITE hides the user of an included file. */
         if (!edit->now.credentials.len) return true;
-        const bool is_new_line = !setting_exists(&edit->was) && !is_deleted_since;
+        const bool is_new_line = !setting_exists(&edit->was) && !is_deleted_since && !user.is_repeated;
         if (deleted_ms > edit->read_ms || (!is_new_line && !user.has_new_password)) return false;
     }
     const bool has_rules = write_rules(&user, entry, out);
@@ -359,6 +359,19 @@ static bool is_left_to_first(const struct edit *edit, const struct setting *entr
     return !is_whole && (stays || !setting_exists(entry));
 }
 
+/* `readings_ms`: of one line. Has anything else happened to the user after this time? */
+static bool has_changed_after(const struct setting *history, uint64_t at_ms,
+                              const uint64_t readings_ms[FACT_KINDS])
+{
+    for (struct credential_walk walk = setting_walk(history, NULL); setting_walk_on(&walk);) {
+        bool is_other = walk.counts[0] > at_ms;
+        for (unsigned fact = FACT_PROPOSED; fact < FACT_KINDS; fact++)
+            is_other &= walk.counts[0] != readings_ms[fact];
+        if (is_other) return true;
+    }
+    return false;
+}
+
 struct edit edit_choose_reading(const struct edit *edit, const struct setting *entry,
                                 const struct setting *history)
 {
@@ -372,5 +385,6 @@ struct edit edit_choose_reading(const struct edit *edit, const struct setting *e
         first.read_ms = read_ms;
         first.is_final = false;
     }
-    return first.node != edit->node && is_left_to_first(edit, entry, history) ? first : *edit;
+    if (first.node == edit->node || has_changed_after(history, first.read_ms, times_ms)) return *edit;
+    return is_left_to_first(edit, entry, history) ? first : *edit;
 }

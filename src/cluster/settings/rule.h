@@ -20,7 +20,7 @@
  *  E6 Of two edits that give a user different passwords, the later one holds, in whichever order they are
  *     decided.
  *  E7 The same edit of a user on several nodes counts once, with the time of its first reading. Any of them
- *     applies it, as the first may not have done so yet.
+ *     applies it, as the first may not have done so yet, unless the user has changed since.
  *
  * A revocation cannot lose as in E1, so edits.c keeps a user's edit on its node while that hears no peer.
  *

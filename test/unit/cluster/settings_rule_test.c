@@ -280,6 +280,37 @@ static void an_edit_applies_although_another_node_has_read_it_first(void **state
     }
 }
 
+static void a_repeated_edit_does_not_undo_its_rollback(void **state)
+{
+    static const char *const lines[][2] = {{"off >a", "on >a"},
+                                           {"on >a", "on >a >b"},
+                                           {"on >a", "on >b"},
+                                           {"on >a", "on >a +get"},
+                                           {"-", "on >a"}};
+    for (size_t i = 0; i < ARRAY_LEN(lines); i++) {
+        struct buffer files[2] = {encode(lines[i][0]), encode(lines[i][1])};
+        struct cluster_user user = {encode(lines[i][0]), {0}};
+        /* Another node reads the edit, and then the rollback. This one lags. */
+        const uint64_t since_ms[] = {SINCE_MS, READ_MS - 200, SINCE_MS};
+        for (unsigned step = 0; step < 3; step++) {
+            const struct edit edit = {.was = view(&files[step % 2]),
+                                      .now = view(&files[1 - step % 2]),
+                                      .was_text = buffer_contents(&files[step % 2]),
+                                      .now_text = buffer_contents(&files[1 - step % 2]),
+                                      .since_ms = since_ms[step],
+                                      .read_ms = READ_MS - 200 + 100 * step,
+                                      .node = step < 2 ? NODE + 1 : NODE,
+                                      .is_final = true};
+            decide(&user, &edit);
+            if (step < 2) history_note(&user.history, FACT_PROPOSED + edit.node, edit.now_text, edit.read_ms);
+            assert_is(&user, lines[i][step == 0], i);
+        }
+        buffer_free(&user.entry);
+        buffer_free(&user.history);
+        for (size_t k = 0; k < ARRAY_LEN(files); k++) buffer_free(&files[k]);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -289,6 +320,7 @@ int main(void)
         cmocka_unit_test(only_a_later_edit_makes_an_edit_outdated),
         cmocka_unit_test(edits_of_users),
         cmocka_unit_test(an_edit_applies_although_another_node_has_read_it_first),
+        cmocka_unit_test(a_repeated_edit_does_not_undo_its_rollback),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
