@@ -393,6 +393,17 @@ static const char *write_error(const struct shard *shard)
     return own_state(shard)->misconf;
 }
 
+/* The chunks that lanes and snapshots are still filling do not count: waiting would not free them. */
+static bool queue_exceeds(const struct shard *shard, int64_t bytes)
+{
+    const struct node *node = shard_node(shard);
+    const int64_t all = atomic_load_explicit(&node->log->epochs.bytes, memory_order_relaxed);
+    if (LIKELY(all <= bytes)) return false;
+    const int64_t open_chunks = atomic_load(&node->saves->under_way_count) +
+                                __builtin_popcountll(atomic_load(&node->log->lanes_used));
+    return all - open_chunks * (int64_t)(sizeof(struct log_chunk) + LOG_CHUNK_BYTES) > bytes;
+}
+
 static void look_at_limits(struct shard *shard, struct persist_shard *own, struct log *log)
 {
     const char *misconf = NULL;
@@ -406,10 +417,9 @@ static void look_at_limits(struct shard *shard, struct persist_shard *own, struc
         own->misconf = misconf;
         service_review_writes(shard);
     }
-    const int64_t queued = atomic_load_explicit(&log->epochs.bytes, memory_order_relaxed);
     const int64_t maxmemory = (int64_t)shard_config(shard)->maxmemory_bytes;
-    const bool is_full =
-        queued > BEHIND_BYTES || (maxmemory && queued > BEHIND_LEAST + maxmemory / BEHIND_SHARE);
+    const bool is_full = queue_exceeds(shard, BEHIND_BYTES) ||
+                         (maxmemory && queue_exceeds(shard, BEHIND_LEAST + maxmemory / BEHIND_SHARE));
     if (UNLIKELY(is_full != own->is_full)) shard_set_mode(shard, SHARD_STALLS_WRITES, is_full);
     own->is_full = is_full;
 }
@@ -532,7 +542,7 @@ static bool save(struct shard *shard, struct partition *partition, uint32_t roun
 {
     struct log *log = shard_node(shard)->log;
     struct log_saves *saves = shard_node(shard)->saves;
-    if (atomic_load(&log->epochs.bytes) > QUEUE_BYTES || !take_try(shard, partition)) return false;
+    if (queue_exceeds(shard, QUEUE_BYTES) || !take_try(shard, partition)) return false;
     bool is_free = true;
     /* While the number of shards changes, another one may have done it by now. */
     while (atomic_load(&saves->done[partition->id]) != round && *slices > 0 &&

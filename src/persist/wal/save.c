@@ -37,6 +37,7 @@ static void end(struct log *log, struct log_saves *saves, unsigned partition)
     log_chunks_free(&log->epochs, &save->chunks);
     free(save);
     saves->under_way[partition] = NULL;
+    atomic_fetch_sub(&saves->under_way_count, 1);
 }
 
 static struct log_save *begin(struct log *log, struct log_saves *saves, struct partition *partition,
@@ -57,6 +58,7 @@ static struct log_save *begin(struct log *log, struct log_saves *saves, struct p
     if (partition->id == HOME_PARTITION && partition->sibling)
         home_snapshot_begin(&save->home, home_store_of(partition->sibling), &save->dotted);
     saves->under_way[partition->id] = save;
+    atomic_fetch_add(&saves->under_way_count, 1);
     return save;
 }
 

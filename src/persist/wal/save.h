@@ -13,9 +13,10 @@
 /* Of each partition: its holder's. */
 struct log_saves {
     struct log_save *under_way[PARTITION_COUNT]; /* NULL: none */
-    _Atomic uint32_t done[PARTITION_COUNT];      /* the last round that it is in; anybody may look */
-    struct crdt_node *crdt;                      /* of a cluster member, whose files are dotted; else NULL */
-    const struct script_sources *libraries;      /* or NULL */
+    _Atomic uint32_t under_way_count;
+    _Atomic uint32_t done[PARTITION_COUNT]; /* the last round that it is in; anybody may look */
+    struct crdt_node *crdt;                 /* of a cluster member, whose files are dotted; else NULL */
+    const struct script_sources *libraries; /* or NULL */
     struct log_journal {
         struct journal wal;
         bool is_repairing; /* between a repair's BEGIN and its END, where no snapshot may look */

@@ -370,5 +370,23 @@ def writes_wait_for_a_stalled_disk_instead_of_queueing_in_memory(t):
         equal(set(writer.result()), {b'OK'})
 
 
+@suite.test
+def the_open_chunks_of_many_shards_do_not_hold_up_a_snapshot(t):
+    """Each shard fills one for the WAL and one for the snapshot. Together they exceed the limit of the queue."""
+    server = t.start(['--appendonly', 'yes', '--save', '', '--auto-aof-rewrite-percentage', 0], shards=64, spread=True)
+    write = "local v = string.rep('x', 1000) for i = 1, 4000 do redis.call('SET', ARGV[1] .. i, v) end"
+    tags = {binascii.crc_hqx(b'%d' % tag, 0) % 16384 // 64: tag for tag in range(5000)}
+    c = server.conn()
+    for partition in range(0, 256, 4):
+        c('EVAL', write, 0, '{%d}' % tags[partition])
+    for client in [server.conn() for _ in range(128)]:
+        client.pipeline([('SET', 'a%d' % i, 1) for i in range(20)])
+    wait_until(lambda: int(server.info('persistence')['aof_buffer_length']) < 5 * MB, 30, 'the WAL is written')
+    for _ in range(2):
+        c('BGSAVE')
+        wait_until(lambda: server.info('persistence')['rdb_bgsave_in_progress'] == '0', 60, 'the snapshot ends', 0.3)
+    equal(server.info('persistence')['rdb_last_bgsave_status'], 'ok')
+
+
 if __name__ == '__main__':
     suite.main()
