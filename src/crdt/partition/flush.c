@@ -118,11 +118,6 @@ static void select_note(void *context, uint8_t db, struct slice key)
     hash_ranges_add(&selection->ranges, key_hash(selection->env, key));
 }
 
-static bool has_items(const struct crdt *crdt, unsigned db)
-{
-    return partition_table_bytes(crdt->partition, (uint8_t)db) != 0;
-}
-
 /* For DCHECK(). It leaves the same state if the answer is yes. */
 static __attribute__((unused)) bool full_scan_agrees(const struct survey *survey)
 {
@@ -144,12 +139,12 @@ static void survey_indexed(struct survey *survey)
     struct crdt *crdt = survey->crdt;
     const uint64_t time = find_settled_time(survey);
     const bool has_void_metadata = buffer_len(&crdt->deferred) || bitmap_has(&crdt->lost_dbs, survey->db);
-    if (!has_items(crdt, survey->db) || has_void_metadata) {
+    if (!partition_table_bytes(crdt->partition, survey->db) || has_void_metadata) {
         survey_ranges(survey, NULL);
         return;
     }
     struct selection selection = {.env = crdt->partition->env};
-    if (!flush_index_select(&crdt->flush_index, time, &selection.ranges)) {
+    if (!flush_index_select(&crdt->flush_index, survey->db, time, &selection.ranges)) {
         survey_ranges(survey, NULL);
         return;
     }
@@ -160,14 +155,6 @@ static void survey_indexed(struct survey *survey)
     const uint64_t skipped_time = time == UINT64_MAX ? crdt->clock : crdt->flush_index.older_time;
     if (!survey->has_unseen && skipped_time > crdt->forgotten) crdt->forgotten = skipped_time;
     DCHECK(survey->has_lost_db || full_scan_agrees(survey));
-}
-
-/* When all keys of the database are about to go. */
-static void reset_index(struct crdt *crdt, uint8_t db)
-{
-    for (unsigned other = 0; other < crdt->partition->databases; other++)
-        if (other != db && has_items(crdt, other)) return;
-    flush_index_clear_counters(&crdt->flush_index);
 }
 
 /* A flush that `has_seen_all` does the same on its own node, in a replay and on a peer. */
@@ -222,7 +209,7 @@ void flush_capture(struct crdt *crdt, uint8_t db)
     take_sums(&survey);
     const struct change change = {.dot = crdt_next_dot(crdt), .scope = CHANGE_DB, .db = db};
     remove_from_each(&survey, change.dot, true);
-    reset_index(crdt, db);
+    flush_index_note_flush(&crdt->flush_index, db);
     crdt_tell_watch(crdt, db, (struct slice){0});
     change_prepare(crdt, &change);
     change_emit(crdt, change.dot);
@@ -241,7 +228,7 @@ void flush_receive(struct crdt *crdt, const struct change *change, const struct 
     if (survey.lists_all) survey_ranges(&survey, NULL);
     remove_from_each(&survey, change->dot, vector_dominates(their_seen, &crdt->seen));
     if (!survey.lists_all) {
-        reset_index(crdt, change->db);
+        flush_index_note_flush(&crdt->flush_index, change->db);
         mutate_flush(crdt->partition, change->db);
     }
     crdt_tell_watch(crdt, change->db, (struct slice){0});

@@ -4,7 +4,8 @@
  * some member has not seen yet. This index finds the last two kinds, by the top bits of their hashes:
  *
  *     recent     a ring with the keys of the last changes. Any other key has only dots up to `older_time`
- *     counters   a bit for each range of hashes that has had a counter since the partition was last flushed
+ *     counters   a bit for each range of hashes that has had a counter, until all databases with counters
+ *                are flushed
  *
  * It may name too many keys, and never too few. Zeroed, it is that of an empty partition.
  *
@@ -16,6 +17,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/bitmap.h"
 #include "base/check.h"
 #include "types/limits.h"
 
@@ -28,6 +30,7 @@ struct flush_index {
     uint64_t older_time; /* of a dot */
     uint64_t half_time;  /* becomes `older_time` when the older half of the ring is used again */
     uint16_t recent[2 * LIMIT_MOST(recent_keys)];
+    struct bitmap256 counter_dbs;
     uint64_t counters[(1U << (64 - COUNTER_RANGE_SHIFT)) / 64];
 };
 
@@ -44,12 +47,13 @@ static inline void flush_index_note_key(struct flush_index *index, uint64_t hash
     if (UNLIKELY(index->next % LIMIT(recent_keys) == 0)) flush_index_turn(index, clock);
 }
 void flush_index_note_any(struct flush_index *index, uint64_t clock); /* keys that it was not told of */
-void flush_index_note_counter(struct flush_index *index, uint64_t hash);
-void flush_index_clear_counters(struct flush_index *index);
+void flush_index_note_counter(struct flush_index *index, uint8_t db, uint64_t hash);
+void flush_index_note_flush(struct flush_index *index, uint8_t db);
 
-/* Adds all keys with a counter, or with a dot that is later than `time`. UINT64_MAX: there is no such dot.
- * False: any key may have one. */
-bool flush_index_select(const struct flush_index *index, uint64_t time, struct hash_ranges *ranges);
+/* Adds the keys of `db` with a counter, or with a dot that is later than `time`. UINT64_MAX: there is no such
+ * dot. False: any key may have one. */
+bool flush_index_select(const struct flush_index *index, uint8_t db, uint64_t time,
+                        struct hash_ranges *ranges);
 
 void hash_ranges_add(struct hash_ranges *ranges, uint64_t hash);
 /* Raises *hash to the next one in the set, if it is not in it. False: there is none. */
