@@ -37,7 +37,7 @@ enum session_block {
     SESSION_WAITS_KEYS,      /* `waiter` */
     SESSION_WAITS_SCRIPT,    /* its own script has run for long enough: others first */
     SESSION_WAITS_TURN,      /* its command goes on in the next one (store/mutate/carry.h) */
-    SESSION_WAITS_LOG,       /* which has too much to write already */
+    SESSION_WAITS_LOG,       /* which has too much to write already; or for eviction to catch up */
     SESSION_WAITS_MIGRATE,   /* for the target of its MIGRATE (shard/migrate/) */
     SESSION_WAITS_FORWARD,   /* another node runs its command (cluster/forward/) */
     SESSION_WAITS_GATE,      /* a service delays it until its gate opens */

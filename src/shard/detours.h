@@ -30,7 +30,8 @@
     OR_ELSE                                                                                                  \
     X(has_to_read,   session_has_to_read(session, shard->unread_max))                                        \
     OR_ELSE                                                                                                  \
-    X(lacks_memory,  shard->config.maxmemory_bytes && (shard->memory_is_full || !memory_has_room(shard)))
+    X(lacks_memory,  shard->config.maxmemory_bytes &&                                                        \
+                     (shard->memory_is_full | shard->memory_is_behind || !memory_has_room(shard)))
 /* clang-format on */
 
 #define DETOUR_DEFINE(name, value)                                                                           \

@@ -516,8 +516,8 @@ static enum verdict wait_for(struct session *session, struct session **list, enu
     return WAIT;
 }
 
-/* Makes room before any command. WAIT: for a partition that may have something to evict. Else *refuse says
- * whether this command needs room and there is none. */
+/* Makes room before any command. WAIT: for eviction, or for a partition that may have something to evict.
+ * Else *refuse says whether this command needs room and there is none. */
 static enum verdict make_room(struct shard *shard, struct session *session, const struct command *command,
                               uint32_t flags, bool *refuse)
 {
@@ -529,6 +529,9 @@ static enum verdict make_room(struct shard *shard, struct session *session, cons
         enum memory_room room = memory_make_room(shard, &busy);
         shard->memory_is_full = room == MEMORY_FULL;
         if (UNLIKELY(session->tracking_mode)) tracking_deliver(shard, session); /* of evicted keys */
+        if (room == MEMORY_ROOM && flags & (COMMAND_DENYOOM | COMMAND_MAY_REPLICATE) &&
+            shard->memory_is_behind)
+            return wait_for(session, &shard->stalled_writers, SESSION_WAITS_LOG);
         if (!(flags & COMMAND_DENYOOM)) return DONE;
         *refuse = room == MEMORY_FULL;
         if (room != MEMORY_BUSY) return DONE;

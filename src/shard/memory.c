@@ -12,8 +12,9 @@
  * other shards serve clients. A write is refused only when nothing is left that could go. Partitions that
  * others hold do not count as empty.
  *
- * Slices alone would let fast writers outpace eviction. So once the backlog exceeds a sixteenth of the limit,
- * eviction goes on until it has freed what was added since the last turn, however long that takes.
+ * Slices alone would let fast writers outpace eviction. So the budget has a *level*: the memory in use when
+ * eviction last had nothing to do, or the least since. While more is in use, and the backlog exceeds a
+ * sixteenth of the limit, clients' writes wait. Peers' writes cannot wait, so their shard evicts at once.
  *
  * Expiry: each shard keeps house for its share of the partitions. node->expiry_ms has every partition's next
  * deadline, written by its holder; who files an earlier one tells the keeper by its door's next_expiry_ms. */
@@ -269,29 +270,32 @@ static bool home_makes_room(const struct shard *shard)
     return !home->partitions[0].may_evict && home_store_has_keys(home, !config_policy_evicts_any_key(policy));
 }
 
+static int64_t used_bytes(const struct shard *shard)
+{
+    return (int64_t)shard->config.maxmemory_bytes + memory_excess(shard);
+}
+
 static bool falls_behind(const struct shard *shard)
 {
-    const int64_t limit = (int64_t)shard->config.maxmemory_bytes;
-    const int64_t last = atomic_load_explicit(&shard->node->budget.last_bytes, memory_order_relaxed);
-    const int64_t excess = memory_excess(shard);
-    return excess > limit / BACKLOG_SHARE && last && limit + excess > last;
+    const int64_t level = atomic_load_explicit(&shard->node->budget.level_bytes, memory_order_relaxed);
+    return memory_excess(shard) > (int64_t)shard->config.maxmemory_bytes / BACKLOG_SHARE && level &&
+           used_bytes(shard) > level;
 }
 
-static void set_last_bytes(struct shard *shard, int64_t bytes)
+static void set_level(struct shard *shard, int64_t bytes)
 {
-    _Atomic int64_t *last = &shard->node->budget.last_bytes;
-    if (atomic_load_explicit(last, memory_order_relaxed) != bytes)
-        atomic_store_explicit(last, bytes, memory_order_relaxed);
+    _Atomic int64_t *level = &shard->node->budget.level_bytes;
+    if (atomic_load_explicit(level, memory_order_relaxed) != bytes)
+        atomic_store_explicit(level, bytes, memory_order_relaxed);
 }
 
-/* Until no more than `spared` is above the limit, for a slice unless it falls behind. */
+/* Until no more than `spared` is above the limit, for a slice at most. */
 static enum memory_room evict(struct shard *shard, int64_t spared, uint16_t *busy)
 {
     int64_t start_us = io_monotonic_us(shard->io), now_us = start_us;
     int64_t slice_us = evict_slice_us(shard->config.eviction_tenacity);
     enum found found = SOMETHING;
-    for (int i = 1; memory_excess(shard) > spared; i++) {
-        if (now_us - start_us >= slice_us && !falls_behind(shard)) break;
+    for (int i = 1; memory_excess(shard) > spared && now_us - start_us < slice_us; i++) {
         found = reclaim(shard, busy);
         if (found != SOMETHING) break;
         MARK("memory.reclaimed");
@@ -322,29 +326,38 @@ static bool may_evict(const struct shard *shard)
 enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
 {
     int64_t backlog = atomic_load_explicit(&shard->node->budget.backlog_bytes, memory_order_relaxed);
-    return LIKELY(memory_excess(shard) <= backlog) || !may_evict(shard) ? MEMORY_ROOM
-                                                                        : evict(shard, backlog, busy);
+    if (LIKELY(memory_excess(shard) <= backlog) || !may_evict(shard)) return MEMORY_ROOM;
+    const enum memory_room room = evict(shard, backlog, busy);
+    shard->memory_is_behind |= room == MEMORY_ROOM && falls_behind(shard);
+    return room;
 }
 
-/* Takes a slice off the backlog, unless another shard is doing so. True: there is more. */
+/* Takes a slice off the backlog, unless another shard is doing so and keeps up. True: there is more. */
 static bool reduce_backlog(struct shard *shard)
 {
-    _Atomic bool *evicts = &shard->node->budget.evicts;
-    uint16_t busy;
-    const int64_t limit = (int64_t)shard->config.maxmemory_bytes;
+    struct budget *budget = &shard->node->budget;
+    const bool has_arrivals = shard->arrivals != shard->evicted_for_arrivals;
+    shard->evicted_for_arrivals = shard->arrivals;
     if (LIKELY(memory_excess(shard) <= 0) || !may_evict(shard)) {
         set_backlog(shard, 0);
-        set_last_bytes(shard, limit + memory_excess(shard));
+        set_level(shard, used_bytes(shard));
         return false;
     }
-    if (atomic_exchange(evicts, true)) {
-        if (falls_behind(shard)) evict(shard, limit / BACKLOG_SHARE, &busy); /* for peers' writes */
-        return false;
-    }
-    const enum memory_room room = evict(shard, 0, &busy);
-    set_last_bytes(shard, limit + memory_excess(shard));
-    atomic_store(evicts, false);
-    return room == MEMORY_ROOM && memory_excess(shard) > 0;
+    const bool is_first = !atomic_exchange(&budget->evicts, true);
+    if (!is_first && !falls_behind(shard)) return false;
+    uint16_t busy;
+    bool more;
+    do more = evict(shard, 0, &busy) == MEMORY_ROOM && memory_excess(shard) > 0;
+    while (more && has_arrivals && falls_behind(shard) && may_evict(shard));
+    if (!more || !falls_behind(shard)) set_level(shard, used_bytes(shard));
+    if (is_first) atomic_store(&budget->evicts, false);
+    return more;
+}
+
+static void pace_writes(struct shard *shard, bool is_behind)
+{
+    if (UNLIKELY(shard->memory_is_behind) && !is_behind) shard_wake_list(shard, &shard->stalled_writers);
+    shard->memory_is_behind = is_behind;
 }
 
 /* For INFO: is memory above its limit at the end of a turn? */
@@ -361,7 +374,8 @@ void memory_turn(struct shard *shard)
     shard->evicts_more = false;
     if (LIKELY(!shard->config.maxmemory_bytes)) {
         note_over_limit(shard, false);
-        set_last_bytes(shard, 0);
+        set_level(shard, 0);
+        pace_writes(shard, false);
         shard->spent_at = 0;        /* changes are not noted at once now */
         memory_tell_changes(shard); /* others may have a new limit already */
         return;
@@ -373,6 +387,7 @@ void memory_turn(struct shard *shard)
     const bool is_left = atomic_load_explicit(frees, memory_order_relaxed) && find_pending(shard, &busy);
     atomic_store_explicit(frees, shard->env.pending || is_left, memory_order_relaxed);
     shard->evicts_more = reduce_backlog(shard);
+    pace_writes(shard, shard->evicts_more && falls_behind(shard));
     note_over_limit(shard, memory_excess(shard) > 0);
 }
 

@@ -140,7 +140,7 @@ struct budget {
     _Alignas(64) _Atomic int64_t used_bytes;
     _Atomic int64_t client_bytes;  /* of clients, while there is maxmemory-clients (client_eviction.c) */
     _Atomic int64_t backlog_bytes; /* above the limit, and being evicted (memory.c) */
-    _Atomic int64_t last_bytes;    /* used_bytes after the last turn; 0 without a limit (memory.c) */
+    _Atomic int64_t level_bytes;   /* that writes must not raise far above the limit; 0: none (memory.c) */
     _Atomic bool evicts;           /* a shard is about to */
     _Atomic int64_t peak_bytes;    /* the most that was seen, about every 100 ms and by every INFO */
 };

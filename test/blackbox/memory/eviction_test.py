@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Eviction and key usage on a real server. The policies' details are in unit/store/store_evict_test.c."""
 import os
+import re
 import subprocess
 import sys
 
@@ -218,6 +219,19 @@ def pipelined_scripts_do_not_outpace_eviction(t):
                 peak = int(info['used_memory_peak']) - int(info.get('cluster_backlog_limit_bytes', 0))
                 true(peak < 1.25 * limit, '%d MB with %d nodes' % (peak >> 20, len(servers)))
                 true(int(info['evicted_keys']) > 20000, info['evicted_keys'])
+
+
+@suite.test
+def after_a_large_write_only_writes_wait_for_eviction(t):
+    limit = 32 << 20
+    server = t.start(['--maxmemory', limit, '--maxmemory-policy', 'allkeys-lru', '--save', ''], shards=1)
+    with server.conn() as c:
+        for batch in range(25):
+            c('EVAL', "for i = 1, 10000 do redis.call('SET', ARGV[1] .. i, ARGV[2]) end", 0, '%d:' % batch, 'x' * 100)
+        _, (_, read), _, (_, written) = c.pipeline([('SETRANGE', 'large', limit // 2, 'x'), ('INFO', 'memory'),
+                                                    ('SET', 'small', 1), ('INFO', 'memory')])
+    before, after = (int(re.search(rb'used_memory:(\d+)', text)[1]) for text in (read, written))
+    true(before > 1.3 * limit and after < 1.1 * limit, 'from %d to %d bytes' % (before, after))
 
 
 if __name__ == '__main__':
