@@ -150,6 +150,9 @@ static bool note(struct settings *settings, struct settings_item item, struct re
         next.edited_ms = next.read_ms;
         next.was = last.now;
     }
+    /* The history has the edit that this reading takes back, and a peer must not apply that (E7). */
+    const bool takes_back = is_undecided && !(next.flags & READING_IS_EDIT);
+    if (takes_back && !settings_note_proposal(settings, item, next.now, next.read_ms)) return false;
     return reading_put(settings, item, &next);
 }
 
