@@ -82,9 +82,7 @@ def with_full_copies_a_node_forwards_only_while_its_disk_is_full(t):
 def without_a_better_holder_the_error_and_the_health_route_name_the_disk(t):
     with Cluster(t, 2, [*QUICK, *LOGGED], http=True) as cluster:
         fill_disk(cluster, 2)
-        limit_files(cluster, 1, 1)
-        cluster.call(1, 'SET', 'k', 0)
-        wait_condition(cluster, 1, 'cannot-write')
+        fill_disk(cluster, 1)
         for s in cluster.nodes.values():
             wait_until(lambda: web.ask(s, '/health/cluster').status == 503, 10, 'it is unhealthy')
             true(b'cannot write to disk' in web.ask(s, '/health/cluster').body, 'it names the cause')
