@@ -85,10 +85,13 @@ def waiters_are_served_in_order(t):
         equal(c('LLEN', 'h:l'), 0)
 
         # An element that somebody else takes first, or whose client leaves, holds nobody up.
-        leaver, both, last = block(cluster, first, POPS[0], ('BLPOP', 'h:other', 'h:l', 0), POPS[0])
+        leaver, both, last = block(cluster, first, ('BLPOP', 'h:l', 'h:own', 0), ('BLPOP', 'h:other', 'h:l', 0),
+                                   POPS[0])
+        wait_awaited(cluster, home, 3)
         equal(c.pipeline([('RPUSH', 'h:l', 'x'), ('DEL', 'h:l')])[0], (':', 1))
         leaver.close()
         wait_blocked(cluster, first, 2)
+        wait_awaited(cluster, home, 2)  # until the home has heard of it, it may still pop for that client
         c.pipeline([('MULTI',), ('RPUSH', 'h:other', 'a'), ('RPUSH', 'h:l', 'b'), ('EXEC',)])
         equal([plain(worker.read())[1] for worker in (both, last)], [b'a', b'b'])
 
