@@ -38,8 +38,8 @@ static void arm_first(struct uring_io *u, struct list *conns, int count)
 {
     while (!list_empty(conns) && count-- > 0) {
         struct uring_conn *c = LIST_OWNER(conns->next, struct uring_conn, starving);
-        list_remove(&c->starving);
         uring_conn_arm(u, c);
+        list_remove(&c->starving); /* also if it may not receive */
     }
 }
 
@@ -50,6 +50,7 @@ static void prepare(struct uring_io *u)
      * what circulates stays in the cache. */
     bool little = u->used_bytes < (size_t)u->used_count * (URING_BUFFER_BYTES / 4);
     if (UNLIKELY(u->asked_bytes != u->base.receive_bytes)) uring_buffers_fit(u, u->base.receive_bytes);
+    const int recycled = u->used_count;
     uring_buffers_recycle(u);
     arm_wake(u);
     uring_listeners_arm(u);
@@ -57,8 +58,10 @@ static void prepare(struct uring_io *u)
     uring_connect_known(u);
     if (!list_empty(&u->starved)) {
         if (little) uring_buffers_grow(u);
-        /* No more connections than there can be buffers for: the others would only fail again. */
-        arm_first(u, &u->starved, u->live - (int)uring_ready(u));
+        /* No more connections than there can be buffers for: the others would only fail again. But those that
+         * have just come back always go to them, or connections that are still armed would keep them all. */
+        const int spare = u->live - (int)uring_ready(u);
+        arm_first(u, &u->starved, spare > recycled ? spare : recycled);
     }
     arm_first(u, &u->resting, INT32_MAX);
 }

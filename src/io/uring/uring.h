@@ -120,7 +120,7 @@ struct io_uring_sqe *uring_entry(struct uring_io *u, int op, int fd, uint64_t us
 /* Submits, runs the kernel's deferred work and waits up to timeout_us (-1: for ever) for a completion.
  * 0, or -ETIME, or -EINTR. */
 int uring_enter(struct uring_io *u, int64_t timeout_us);
-void uring_prepare_recv(struct uring_io *u, int fd, uint64_t user_data, bool is_short);
+struct io_uring_sqe *uring_prepare_recv(struct uring_io *u, int fd, uint64_t user_data, bool is_short);
 static inline unsigned uring_ready(const struct uring_io *u)
 {
     return io_uring_cq_ready(&u->ring);

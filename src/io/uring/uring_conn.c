@@ -35,7 +35,10 @@ static void complete_if_over(struct uring_io *u, struct uring_conn *c)
 void uring_conn_arm(struct uring_io *u, struct uring_conn *c)
 {
     if (c->recv_armed || !conn_may_receive(&c->state)) return;
-    uring_prepare_recv(u, c->fd, uring_data(c, TAG_RECV), c->state.short_receives > 0);
+    const bool is_short = c->state.short_receives > 0;
+    struct io_uring_sqe *sqe = uring_prepare_recv(u, c->fd, uring_data(c, TAG_RECV), is_short);
+    /* A starved connection has bytes. If it polled first, those that are armed would take its buffer. */
+    if (list_linked(&c->starving) && !is_short) sqe->ioprio &= (uint16_t)~IORING_RECVSEND_POLL_FIRST;
     list_remove(&c->starving);
     c->recv_armed = true;
 }

@@ -116,13 +116,14 @@ struct io_uring_sqe *uring_entry(struct uring_io *u, int op, int fd, uint64_t us
 /* Begins a receive into whatever buffer is next. A multishot one tries at once, so that bytes and an end that
  * are there already are both seen; a single one polls first, which sees them as well, and it rarely finds
  * something at once. */
-void uring_prepare_recv(struct uring_io *u, int fd, uint64_t user_data, bool is_short)
+struct io_uring_sqe *uring_prepare_recv(struct uring_io *u, int fd, uint64_t user_data, bool is_short)
 {
     struct io_uring_sqe *sqe = uring_entry(u, IORING_OP_RECV, fd, user_data);
     sqe->flags = IOSQE_BUFFER_SELECT;
     sqe->len = is_short ? SHORT_RECEIVE_BYTES : 0;
     sqe->buf_group = URING_BUFFER_GROUP;
     sqe->ioprio = u->multishot && !is_short ? IORING_RECV_MULTISHOT : IORING_RECVSEND_POLL_FIRST;
+    return sqe;
 }
 
 /* At most one system call. */
