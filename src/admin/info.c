@@ -8,14 +8,17 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/number.h"
 #include "cluster/sentinel/sentinel.h"
 #include "session/sentinel_access.h"
+
+#define LINE_BYTES 1024
 
 /* ---- writing ---- */
 
 void info_line(struct buffer *out, const char *format, ...)
 {
-    char line[1024];
+    char line[LINE_BYTES];
     va_list args;
     va_start(args, format);
     int len = vsnprintf(line, sizeof line, format, args);
@@ -26,19 +29,35 @@ void info_line(struct buffer *out, const char *format, ...)
     BUFFER_APPEND_LITERAL(out, "\r\n");
 }
 
+/* Most lines are written here, because printf would take most of a section's time. */
+static void write_field(struct buffer *out, const char *field, const char *value, size_t value_len)
+{
+    buffer_append(out, field, strlen(field));
+    BUFFER_APPEND_LITERAL(out, ":");
+    buffer_append(out, value, value_len);
+    BUFFER_APPEND_LITERAL(out, "\r\n");
+}
+
 void info_text(struct buffer *out, const char *field, const char *text)
 {
-    info_line(out, "%s:%s", field, text);
+    if (!text) text = ""; /* a node inside a test has no I/O backend name */
+    const size_t len = strcspn(text, "\r\n");
+    if (text[len] || len > LINE_BYTES / 2) /* it has to be cleaned, or perhaps cut */
+        info_line(out, "%s:%s", field, text);
+    else
+        write_field(out, field, text, len);
 }
 
 void info_signed(struct buffer *out, const char *field, int64_t value)
 {
-    info_line(out, "%s:%" PRId64, field, value);
+    char digits[NUMBER_I64_MAX + 1];
+    write_field(out, field, digits, number_format_i64(digits, value));
 }
 
 void info_unsigned(struct buffer *out, const char *field, uint64_t value)
 {
-    info_line(out, "%s:%" PRIu64, field, value);
+    char digits[NUMBER_I64_MAX + 1];
+    write_field(out, field, digits, number_format_u64(digits, value));
 }
 
 void info_seconds(struct buffer *out, const char *field, uint64_t us)

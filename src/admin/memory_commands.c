@@ -100,7 +100,7 @@ static struct memory_figures figures_of(const struct command_context *ctx, const
 
 void cmd_memory_stats(struct command_context *ctx)
 {
-    struct report *report = report_gather(ctx, 0);
+    struct report *report = report_gather(ctx, REPORT_DATA | REPORT_BUFFERS);
     if (!report) return;
     struct memory_figures figures = figures_of(ctx, report);
     reply_stats(ctx->reply, &figures, report);
@@ -150,7 +150,7 @@ static size_t diagnose(const struct memory_figures *m, const struct report *repo
 
 void cmd_memory_doctor(struct command_context *ctx)
 {
-    struct report *report = report_gather(ctx, 0);
+    struct report *report = report_gather(ctx, REPORT_DATA | REPORT_BUFFERS);
     if (!report) return;
     char text[2048];
     struct memory_figures figures = figures_of(ctx, report);
@@ -162,7 +162,7 @@ void cmd_memory_doctor(struct command_context *ctx)
 
 void cmd_memory_malloc_stats(struct command_context *ctx)
 {
-    struct report *report = report_gather(ctx, 0);
+    struct report *report = report_gather(ctx, REPORT_DATA | REPORT_BUFFERS);
     if (!report) return;
     struct reply text;
     char line[192];

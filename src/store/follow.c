@@ -18,7 +18,8 @@ struct followed {
 };
 
 struct follow_table {
-    uint32_t count, capacity; /* capacity: a power of two */
+    uint32_t count, capacity;                    /* capacity: a power of two */
+    uint32_t watched, awaited, awaited_absences; /* keys with watchers, places, and absences */
     uint64_t last_token;
     struct followed **buckets;
     struct bitmap256 targets;
@@ -76,6 +77,7 @@ static struct follow_table *create(void)
 static void end_if_empty(struct follow_table **table)
 {
     if ((*table)->count) return;
+    DCHECK(!(*table)->watched && !(*table)->awaited && !(*table)->awaited_absences);
     follow_destroy(*table);
     *table = NULL;
 }
@@ -116,7 +118,7 @@ uint64_t follow_watch(struct follow_table **table, struct slice key, uint64_t ha
 {
     struct followed *f = open_key(table, key, hash, db);
     if (!f) return 0;
-    f->watchers++;
+    if (f->watchers++ == 0) (*table)->watched++;
     return f->token;
 }
 
@@ -132,7 +134,7 @@ void follow_unwatch(struct follow_table **table, struct slice key, uint64_t hash
     CHECK(*table);
     struct followed *f = *find(*table, key, hash, db);
     CHECK(f && f->watchers > 0);
-    f->watchers--;
+    if (--f->watchers == 0) (*table)->watched--;
     close_key(table, f);
 }
 
@@ -170,6 +172,7 @@ bool follow_wait(struct follow_table **table, struct slice key, uint64_t hash, u
         return false;
     }
     f->partition_index = place->partition_index;
+    if (!f->first) (*table)->awaited++;
     place->key = f;
     place->next = NULL;
     place->previous = f->last;
@@ -178,7 +181,7 @@ bool follow_wait(struct follow_table **table, struct slice key, uint64_t hash, u
     else
         f->first = place;
     f->last = place;
-    f->absences += place->absence;
+    if (place->absence && f->absences++ == 0) (*table)->awaited_absences++;
     return true;
 }
 
@@ -196,7 +199,8 @@ void follow_leave(struct follow_table **table, struct follow_place *place)
         f->last = place->previous;
     if (place->target >= 0 && --t->target_counts[place->target] == 0)
         bitmap_drop(&t->targets, (unsigned)place->target);
-    f->absences -= place->absence;
+    if (!f->first) t->awaited--;
+    if (place->absence && --f->absences == 0) t->awaited_absences--;
     place->key = NULL;
     close_key(table, f);
 }
@@ -318,20 +322,14 @@ void follow_each(struct follow_table *table, struct follow_ready *ready, uint8_t
 
 uint64_t follow_watched(const struct follow_table *table)
 {
-    uint64_t count = 0;
-    for (uint32_t i = 0; table && i < table->capacity; i++)
-        for (const struct followed *f = table->buckets[i]; f; f = f->next) count += f->watchers > 0;
-    return count;
+    return table ? table->watched : 0;
 }
 
 void follow_count_awaited(const struct follow_table *table, uint64_t *keys, uint64_t *absences)
 {
-    for (uint32_t i = 0; table && i < table->capacity; i++) {
-        for (const struct followed *f = table->buckets[i]; f; f = f->next) {
-            *keys += f->first != NULL;
-            *absences += f->absences > 0;
-        }
-    }
+    if (!table) return;
+    *keys += table->awaited;
+    *absences += table->awaited_absences;
 }
 
 void follow_destroy(struct follow_table *table)

@@ -142,12 +142,12 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
     s->port = config->port ? node->port : config->tls_port ? node->tls_port : 0;
     s->policy = config_get_word(config, SLICE("maxmemory-policy"));
     s->disk_free_bytes = -1;
-    io_usage(io, &s->usage);
+    if (report->parts & REPORT_PROCESS) io_usage(io, &s->usage);
     memory_figures_take(&s->memory, node, report, &s->usage);
     service_reports_read(node, &report->services, &replica_service, &s->replica);
     take_disk(s);
     take_replication(s);
-    if (node->cluster) take_peers(s, node->cluster);
+    if (node->cluster && report->parts & REPORT_PEERS) take_peers(s, node->cluster);
 }
 
 uint64_t snapshot_expiring_keys(const struct snapshot *s)

@@ -13,6 +13,7 @@
 #include "shard/migrate/migrate.h"
 #include "shard/take.h"
 #include "store/follow.h"
+#include "store/in_use.h"
 
 struct question {
     unsigned parts;
@@ -47,12 +48,14 @@ static struct stats_census measure_buffers(struct shard *shard)
     return census;
 }
 
-static void count_sessions(struct shard *shard, struct report_numbers *out, struct report_most *most)
+static void count_sessions(struct shard *shard, unsigned parts, struct report_numbers *out,
+                           struct report_most *most)
 {
     /* Who is about to go must not count against maxmemory: keys would be evicted for him. */
     for (struct session *s = shard->output; s; s = s->output_next) client_eviction_weigh(shard, s);
     client_eviction_settle(shard);
-    const struct stats_census census = measure_buffers(shard);
+    const struct stats_census census =
+        parts & REPORT_BUFFERS ? measure_buffers(shard) : (struct stats_census){0};
     report_copy_counters(shard, &census, out, most);
     out->clients = shard->client_counts.in_state[SESSION_STATE_CONNECTED];
     out->client_bytes = shard->client_bytes + clients_pool_bytes(shard);
@@ -82,11 +85,11 @@ static void leave(struct shard *shard, const struct question *question, struct p
     if (!bitmap_has(&question->held, partition->id)) take_leave(shard, partition);
 }
 
-void report_count_partition(const struct partition *partition, uint16_t database_count,
-                            struct report_numbers *out, struct report_database *databases)
+void report_count_partition(const struct partition *partition, struct report_numbers *out,
+                            struct report_database *databases)
 {
     struct partition_tally tally = {0};
-    for (int db = 0; db < database_count; db++) {
+    for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
         partition_read_tally(partition, (uint8_t)db, &tally);
         databases[db].keys += tally.keys;
         databases[db].expires += tally.expires;
@@ -114,12 +117,20 @@ uint64_t report_average_ttl_ms(const struct report_database *database, int64_t n
     return deadline_ms > now_ms ? (uint64_t)(deadline_ms - now_ms) : 0;
 }
 
-static void count_partitions(struct shard *shard, const struct question *question, struct report_numbers *out,
-                             struct report_database *databases)
+static void count_data(struct shard *shard, const struct question *question, struct report_numbers *out,
+                       struct report_database *databases)
 {
-    KEYSPACE_EACH(partition, shard->node->partitions) {
-        if (!is_counted(shard, question, partition)) continue;
-        report_count_partition(partition, (uint16_t)shard->config.databases, out, databases);
+    KEYSPACE_EACH(partition, shard->node->partitions)
+        if (is_counted(shard, question, partition)) report_count_partition(partition, out, databases);
+}
+
+static void count_followed(struct shard *shard, const struct question *question, struct report_numbers *out)
+{
+    struct partition *const *partitions = shard->node->partitions;
+    /* By index, so that the cache misses overlap. */
+    for (unsigned i = 0, count = keyspace_count(partitions); i < count; i++) {
+        struct partition *partition = keyspace_at(partitions, i);
+        if (!partition_seems_followed(partition) || !is_counted(shard, question, partition)) continue;
         if (!enter(shard, question, partition)) continue;
         out->watched_keys += follow_watched(partition->follows);
         follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
@@ -180,15 +191,19 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
         out->rate[i] = stats_rates_mean(&shard->rates, (enum stats_rate)i);
 }
 
-void report_copy_counters(const struct shard *shard, const struct stats_census *census,
-                          struct report_numbers *numbers, struct report_most *most)
+void report_measure_cpu(const struct shard *shard, struct report_numbers *numbers)
 {
     struct io_usage usage;
     io_usage(shard->io, &usage);
-    copy_counters(shard, numbers);
     numbers->cpu_user_us = (uint64_t)usage.thread_user_us;
     numbers->cpu_system_us = (uint64_t)usage.thread_system_us;
     numbers->cpu_wait_us = (uint64_t)usage.thread_waited_us;
+}
+
+void report_copy_counters(const struct shard *shard, const struct stats_census *census,
+                          struct report_numbers *numbers, struct report_most *most)
+{
+    copy_counters(shard, numbers);
     numbers->clients_blocked = shard->client_counts.in_state[SESSION_STATE_BLOCKED];
     numbers->clients_watching = shard->client_counts.in_state[SESSION_STATE_WATCHING];
     numbers->clients_listening = shard->client_counts.in_state[SESSION_STATE_SUBSCRIBED];
@@ -242,7 +257,7 @@ static bool write_sizes(struct shard *shard, const struct question *question, ui
     KEYSPACE_EACH(partition, shard->node->partitions) {
         if (!is_counted(shard, question, partition)) continue;
         if (!enter(shard, question, partition)) continue;
-        for (size_t db = 0; db < databases; db++) {
+        for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
             uint64_t cursor = 0;
             do cursor = partition_scan(partition, (uint8_t)db, cursor, take_size, &sizes[db]);
             while (cursor);
@@ -266,9 +281,11 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
     struct report_numbers numbers;
     struct report_most most;
     meter_round_end(shard);
-    count_sessions(shard, &numbers, &most);
+    count_sessions(shard, question->parts, &numbers, &most);
+    if (question->parts & REPORT_CPU) report_measure_cpu(shard, &numbers);
     numbers.clients_of_node = shard->index == 0 ? atomic_load(&shard->node->client_count) : 0;
-    count_partitions(shard, question, &numbers, databases);
+    if (question->parts & REPORT_DATA) count_data(shard, question, &numbers, databases);
+    if (question->parts & REPORT_FOLLOWED) count_followed(shard, question, &numbers);
     memory_count_clients(shard, shard->client_bytes); /* and the pool */
     memory_count(shard); /* the node's budget is up to date when all have answered */
     reply_raw(&part->bytes, &numbers, sizeof numbers);
@@ -370,26 +387,40 @@ static void add_sizes(struct report *report, const char *at)
     }
 }
 
-struct report *report_create(uint16_t count, uint16_t databases)
+static struct report *create(uint16_t count, uint16_t databases, unsigned parts)
 {
     struct report *report = calloc(1, sizeof *report);
     if (!report) return NULL;
+    report->parts = parts;
     report->shard_count = count;
     report->database_count = databases;
     report->shards = calloc(count, sizeof *report->shards);
     report->databases = calloc(report->database_count, sizeof *report->databases);
-    report->commands = command_stats_create();
-    report->sizes = calloc(report->database_count, sizeof *report->sizes);
-    if (report->shards && report->databases && report->commands && report->sizes) return report;
+    bool failed = !report->shards || !report->databases;
+    if (parts & REPORT_COMMANDS) {
+        report->commands = command_stats_create();
+        failed |= !report->commands;
+    }
+    if (parts & (REPORT_SIZES | REPORT_SIZES_IF_FEW)) {
+        report->sizes = calloc(report->database_count, sizeof *report->sizes);
+        failed |= !report->sizes;
+    }
+    if (!failed) return report;
     report_free(report);
     return NULL;
 }
 
+struct report *report_create(uint16_t count, uint16_t databases)
+{
+    return create(count, databases, ~0U);
+}
+
 static struct report *collect(struct command_context *ctx, const struct scatter_part *parts, uint16_t count)
 {
+    const struct question *question = scatter_question(ctx);
     bool failed = false;
     for (uint16_t i = 0; i < count; i++) failed |= parts[i].bytes.failed;
-    struct report *report = failed ? NULL : report_create(count, (uint16_t)ctx->config->databases);
+    struct report *report = failed ? NULL : create(count, (uint16_t)ctx->config->databases, question->parts);
     if (!report) {
         command_out_of_memory(ctx);
         return NULL;

@@ -61,6 +61,13 @@ enum report_part {
      * serves nobody; so with IF_FEW a shard of more than REPORT_SIZES_FEW keys leaves it. */
     REPORT_SIZES = 1 << 3,
     REPORT_SIZES_IF_FEW = 1 << 4,
+    REPORT_DATA = 1 << 5,     /* keys and bytes of partitions and databases; REPORT_SIZES_IF_FEW needs it */
+    REPORT_BUFFERS = 1 << 6,  /* clients' buffers, measured now if there are few */
+    REPORT_FOLLOWED = 1 << 7, /* keys that are watched or waited for */
+    REPORT_CPU = 1 << 8,      /* of each shard's thread */
+    /* These two are read by snapshot_take(), not by the shards. */
+    REPORT_PROCESS = 1 << 9, /* CPU time and resident memory */
+    REPORT_PEERS = 1 << 10,
 };
 #define REPORT_SIZES_FEW 16384
 /* A shard with more sessions reports their memory and largest buffers from its periodic pass over them. */
@@ -72,6 +79,7 @@ struct report_sizes {
 };
 
 struct report {
+    unsigned parts; /* that were asked for; the metrics of others are 0 */
     struct report_numbers total;
     struct report_numbers *shards;
     struct report_most most;
@@ -79,7 +87,7 @@ struct report {
     uint16_t database_count;
     struct report_database *databases;
     struct service_reports services; /* as shard 0 sees them */
-    /* Empty unless asked for. */
+    /* Empty or NULL unless asked for. */
     struct command_stats *commands; /* by id, COMMAND_COUNT_MAX */
     struct error_stats errors;
     struct latency_series latency[LATENCY_EVENTS];
@@ -98,9 +106,10 @@ void report_count_session(struct stats_census *census, const struct session *ses
 /* All that the shard's own thread knows without a walk. */
 void report_copy_counters(const struct shard *shard, const struct stats_census *census,
                           struct report_numbers *numbers, struct report_most *most);
+void report_measure_cpu(const struct shard *shard, struct report_numbers *numbers); /* after that */
 /* Adds what can be read of it while others hold it. Any thread. */
-void report_count_partition(const struct partition *partition, uint16_t database_count,
-                            struct report_numbers *numbers, struct report_database *databases);
+void report_count_partition(const struct partition *partition, struct report_numbers *numbers,
+                            struct report_database *databases);
 void report_add_numbers(struct report_numbers *into, const struct report_numbers *from);
 void report_add_most(struct report_most *into, const struct report_most *from);
 

@@ -102,6 +102,7 @@ void sample_post(struct shard *shard, uint32_t times_max)
         atomic_load(&door->waiting) < SAMPLES_WAITING_MAX ? create(shard, times_max) : NULL;
     if (!sample) return;
     report_copy_counters(shard, &shard->census, &sample->numbers, &sample->most);
+    report_measure_cpu(shard, &sample->numbers);
     sample->numbers.clients = atomic_load(&shard->node->doors[shard->index].clients);
     sample->numbers.client_bytes = shard->client_bytes + shard->pool_bytes;
     copy_commands(shard, sample, times_max);
@@ -285,8 +286,7 @@ bool sample_sum_total(struct sample_sum *sum, struct sample_total *total)
     }
     add_times(sum);
     KEYSPACE_EACH(partition, sum->node->partitions)
-        report_count_partition(partition, report->database_count,
-                               &report->shards[node_keeper(partition->id, report->shard_count)],
+        report_count_partition(partition, &report->shards[node_keeper(partition->id, report->shard_count)],
                                report->databases);
     report->total = sum->ended;
     for (uint16_t i = 0; i < report->shard_count; i++) report_add_numbers(&report->total, &report->shards[i]);
