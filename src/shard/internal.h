@@ -155,14 +155,14 @@ struct shard {
         uint64_t unused_bytes; /* of all slabs, as it has last seen them */
         unsigned cursor;
     } defrag;
-    uint64_t spent_at;             /* what memory.c found nothing to evict at */
-    uint64_t arrivals;             /* times that a service has changed data without a command */
-    uint64_t evicted_for_arrivals; /* `arrivals` at the end of the last turn */
-    bool memory_is_behind;         /* writes wait in `stalled_writers` until eviction has caught up */
-    bool memory_is_full;           /* as of the last command, while there is a limit */
-    bool evicts_more;              /* did not finish the backlog in this turn */
-    struct bitmap256 cuts;         /* partitions that it holds until what was cut there has gone */
-    int64_t over_limit_since_us;   /* monotonic: memory is above maxmemory in each turn since; 0: it is not */
+    uint64_t spent_at;           /* what memory.c found nothing to evict at */
+    uint64_t arrivals;           /* times that a service has changed data without a command */
+    bool merges_wait;            /* `memory_is_behind` at the end of the last turn */
+    bool memory_is_behind;       /* writes wait in `stalled_writers` until eviction has caught up */
+    bool memory_is_full;         /* as of the last command, while there is a limit */
+    bool evicts_more;            /* did not finish the backlog in this turn */
+    struct bitmap256 cuts;       /* partitions that it holds until what was cut there has gone */
+    int64_t over_limit_since_us; /* monotonic: memory is above maxmemory in each turn since; 0: it is not */
     /* periodic work */
     int64_t next_cron_us;
     bool stalled;                /* it comes late: what clients have sent meanwhile may be unread yet */

@@ -14,7 +14,8 @@
  *
  * Slices alone would let fast writers outpace eviction. So the budget has a *level*: the memory in use when
  * eviction last had nothing to do, or the least since. While more is in use, and the backlog exceeds a
- * sixteenth of the limit, clients' writes wait. Peers' writes cannot wait, so their shard evicts at once.
+ * sixteenth of the limit, clients' and peers' writes wait. They wait only after a slice that has freed
+ * something, so a node that cannot evict never holds them up.
  *
  * Expiry: each shard keeps house for its share of the partitions. node->expiry_ms has every partition's next
  * deadline, written by its holder; who files an earlier one tells the keeper by its door's next_expiry_ms. */
@@ -336,8 +337,6 @@ enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
 static bool reduce_backlog(struct shard *shard)
 {
     struct budget *budget = &shard->node->budget;
-    const bool has_arrivals = shard->arrivals != shard->evicted_for_arrivals;
-    shard->evicted_for_arrivals = shard->arrivals;
     if (LIKELY(memory_excess(shard) <= 0) || !may_evict(shard)) {
         set_backlog(shard, 0);
         set_level(shard, used_bytes(shard));
@@ -346,9 +345,7 @@ static bool reduce_backlog(struct shard *shard)
     const bool is_first = !atomic_exchange(&budget->evicts, true);
     if (!is_first && !falls_behind(shard)) return false;
     uint16_t busy;
-    bool more;
-    do more = evict(shard, 0, &busy) == MEMORY_ROOM && memory_excess(shard) > 0;
-    while (more && has_arrivals && falls_behind(shard) && may_evict(shard));
+    const bool more = evict(shard, 0, &busy) == MEMORY_ROOM && memory_excess(shard) > 0;
     if (!more || !falls_behind(shard)) set_level(shard, used_bytes(shard));
     if (is_first) atomic_store(&budget->evicts, false);
     return more;
@@ -357,7 +354,7 @@ static bool reduce_backlog(struct shard *shard)
 static void pace_writes(struct shard *shard, bool is_behind)
 {
     if (UNLIKELY(shard->memory_is_behind) && !is_behind) shard_wake_list(shard, &shard->stalled_writers);
-    shard->memory_is_behind = is_behind;
+    shard->memory_is_behind = shard->merges_wait = is_behind;
 }
 
 /* For INFO: is memory above its limit at the end of a turn? */

@@ -10,3 +10,8 @@ int64_t shard_replication_slice_us(const struct shard *shard, int64_t blocked_si
     if (commands_us < REPLICATION_SLICE_MIN_US) return REPLICATION_SLICE_MIN_US;
     return commands_us < REPLICATION_SLICE_MAX_US ? commands_us : REPLICATION_SLICE_MAX_US;
 }
+
+bool shard_replication_waits(const struct shard *shard)
+{
+    return UNLIKELY(shard->merges_wait);
+}

@@ -14,4 +14,10 @@
  * long script holds its locks across many short iterations. */
 int64_t shard_replication_slice_us(const struct shard *shard, int64_t blocked_since_us);
 
+/* True: other nodes' writes have to wait for eviction. Ask again in the next iteration, without sleeping.
+ * Work that keeps locks across iterations should go on, because eviction may need those partitions.
+ *
+ * The answer is fixed before the iteration's commands run, so clients cannot starve replication. */
+bool shard_replication_waits(const struct shard *shard);
+
 #endif

@@ -43,6 +43,7 @@ QUICK = [
     busy('client-info', 1, 'test/blackbox/clients/client_info_test.py --server {server} --shards 2'),
     busy('client-redis-cli', 1, 'test/clients/redis_cli_test.py --server {server} --shards 2 --topology single'),
     busy('client-redis-py', 4, 'test/clients/redis_py_test.py --server {server} --shards 2'),
+    waiting('fairness', 3, 'test/blackbox/clients/fairness_test.py --server {server}', covers=('src/io/',)),
     busy('limits', 5, 'test/blackbox/clients/limits_test.py --server {server} --shards 2'),
     busy('pubsub-4', 9, 'test/blackbox/clients/pubsub_test.py --server {server} --shards 4'),
     busy('tracking', 3, 'test/blackbox/clients/tracking_test.py --server {server} --shards 2'),
@@ -125,6 +126,7 @@ QUICK = [
     busy('sim-scenarios', 140, 'test/sim/scenario_test.py', parts=3, needs=SIMULATOR, covers=('sim/',)),
     # telemetry
     waiting('doctor', 30, 'test/blackbox/telemetry/doctor_test.py --server {server} --shards 2'),
+    busy('info', 2, 'test/blackbox/telemetry/info_test.py --server {server} --shards 2'),
     busy('http', 4, 'test/blackbox/telemetry/http_test.py --server {server} --shards 2'),
     busy('top', 7, 'test/blackbox/telemetry/top_test.py --server {server} --shards 3'),
     # tools
@@ -256,6 +258,7 @@ SLOW = [
     busy('lazyfree', 15, 'test/blackbox/memory/lazyfree_test.py --server {server}'),
     busy('memory', 105, 'test/blackbox/memory/memory_test.py --server {server}', parts=2),
     waiting('restarted-cache', 60, 'test/blackbox/memory/restarted_cache_test.py --server {server} --shards 2'),
+    waiting('eviction-pace', 30, 'test/blackbox/memory/eviction_pace_test.py --server {server}'),
     waiting('shared-eviction', 95, 'test/blackbox/memory/shared_eviction_test.py --server {server} --shards 2',
             parts=3),
     # migration

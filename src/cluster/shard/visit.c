@@ -5,6 +5,7 @@
 #include "crdt/partition/doubt/doubt.h"
 #include "crdt/repair/repair.h"
 #include "cluster/stream/shard/prefetch.h"
+#include "shard/slice.h"
 #include "shard/take.h"
 #include "store/follow.h"
 #include "store/hidden.h"
@@ -323,6 +324,10 @@ void peers_visit_some(struct shard *shard)
     if (shard_monotonic_us(shard) >= own->poll_us) {
         own->poll_us = shard_monotonic_us(shard) + POLL_US;
         todo = bitmap_or(todo, exchanging);
+    }
+    if (shard_replication_waits(shard)) {
+        todo = bitmap_and(todo, own->pinned);
+        own->due_us = SERVICE_AT_ONCE;
     }
     visit_all(own, bitmap_and(todo, share));
     exchanging = bitmap_or(bitmap_and(shared_load(&cluster->exchanging), share), own->pinned);

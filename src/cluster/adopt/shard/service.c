@@ -11,6 +11,7 @@
 #include "persist/shard/persist.h"
 #include "shard/execute.h"
 #include "shard/sink.h"
+#include "shard/slice.h"
 #include "shard/take.h"
 #include "store/mutate/mutate.h"
 
@@ -395,6 +396,8 @@ static int work_on(struct shard *shard, struct adopt_shard *own, struct partitio
 static int work_some(struct shard *shard, struct adopt_shard *own, bool writes)
 {
     const int64_t until_us = io_monotonic_us(shard_io(shard)) + SLICE_US;
+    own->has_more = shard_replication_waits(shard);
+    if (own->has_more) return 0;
     if (own->plan == PLAN_NONE) make_plan(shard, own);
     if (writes && !choose_origin(shard, own)) return 0;
     int error = writes ? note_attempt(shard, own) : 0;

@@ -5,6 +5,7 @@
 #include "cluster/shard/peers.h"
 
 #include "crdt/lattice/vector.h"
+#include "shard/slice.h"
 #include "shard/take.h"
 #include "store/follow.h"
 
@@ -260,6 +261,10 @@ static void run_job(void *context)
 static bool take_partitions(struct peers_shard *own)
 {
     struct shard *shard = own->shard;
+    if (shard_replication_waits(shard)) {
+        own->due_us = SERVICE_AT_ONCE;
+        return false;
+    }
     if (!shard_has_mode(shard, SHARD_LOADING) && take_everything(shard)) {
         own->busy_tries = 0;
         return true;

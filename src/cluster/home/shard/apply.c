@@ -231,6 +231,8 @@ static bool carry_out_some(struct home_shard *own)
     bool is_free = true;
     while (own->first) {
         struct home_letter *letter = home_letter_of(own->first);
+        const bool has_data = letter->letter.kind == HOME_ENTRY || letter->letter.kind == HOME_COPY_PART;
+        if (has_data && shard_replication_waits(own->shard)) break;
         is_free = carry_out(own, letter);
         if (!is_free) break;
         const bool looks = ++count % BATCH == 0 || letter->len > 4096;

@@ -4,6 +4,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "shard/slice.h"
+
 #define BUSY_US 2000
 #define IDLE_US 100000
 
@@ -135,6 +137,10 @@ void home_move_some(struct home_shard *own)
     const int64_t now_us = shard_monotonic_us(own->shard);
     bool goes_on = !inbox_is_empty(inbox) || moves->term != own->term;
     if (LIKELY(!goes_on && !own->term && !moves->task.state)) return;
+    if (shard_replication_waits(own->shard)) {
+        own->due_us = SERVICE_AT_ONCE;
+        return;
+    }
     if (goes_on || now_us >= moves->next_us) {
         moves->term = own->term;
         own->moves_until_us = io_monotonic_us(shard_io(own->shard)) + MOVE_SLICE_US;
