@@ -18,7 +18,7 @@
  *  A6 An object goes when it has been of no use for archive-grace, by a writer of its term or a later one.
  *  A7 While members write shares (manifest.h), a node drops a partition only after another's share has it.
  *
- * Memory: three objects (archive-object-size) while it ships, ARCHIVE_WINDOW more while it reads.
+ * Memory: three objects while it ships, ARCHIVE_WINDOW more while it reads. Their size follows maxmemory.
  * Threading: what is declared here says who may call it; the rest is the actor's.
  * Tests: test/blackbox/archive/archive_test.py, test/unit/persist/archive_test.c, the simulator. */
 #ifndef WEFT_PERSIST_ARCHIVE_ARCHIVE_H

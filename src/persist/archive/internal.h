@@ -239,6 +239,8 @@ bool archive_fail(struct archive *a, const char *format, ...) __attribute__((for
 /* a->why is said, and shown by INFO. */
 void archive_warn(struct archive *a);
 void archive_decide(struct archive *a, enum archive_start start); /* unless that has been done */
+/* The size of object that maxmemory has room for now; UINT64_MAX: any. */
+uint64_t archive_object_room(const struct archive *a);
 int64_t archive_time_ms(const struct archive *a);
 bool archive_awaits_bucket(const struct archive *a); /* the root or a child, and not only to delete */
 void archive_give_up(struct archive *a);             /* its main task has failed for a->why */

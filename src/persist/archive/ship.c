@@ -31,6 +31,24 @@ static uint64_t least(uint64_t a, uint64_t b)
 
 /* ---- parts ---- */
 
+static uint64_t object_bytes(const struct archive *a)
+{
+    return least(a->settings.object_bytes, archive_object_room(a));
+}
+
+/* An object ends with the part that makes it full, so a part is a fraction of its room. */
+static uint64_t part_bytes(const struct archive *a)
+{
+    return least(least(MANIFEST_PART_MAX, a->settings.object_bytes), archive_object_room(a) / 4);
+}
+
+/* For a buffer that has grown under a larger maxmemory, perhaps that of an earlier writer. */
+static void shrink(const struct archive *a, struct task_buffer *buffer)
+{
+    uint8_t *smaller = buffer->room / 2 > archive_object_room(a) ? realloc(buffer->bytes, ENVELOPE) : NULL;
+    if (smaller) *buffer = (struct task_buffer){smaller, ENVELOPE, ENVELOPE};
+}
+
 enum added { ADDED, ADDED_NOTHING /* the file is not what it was */, ADDED_QUITS };
 
 /* The next bytes of the task's file, but none behind `end`, become a part at the end of `object`. */
@@ -39,7 +57,7 @@ static enum added add_part(struct task *task, struct walk *walk, uint64_t end, u
 {
     struct archive *a = task->archive;
     const struct log_name *file = &walk->file;
-    size_t len = (size_t)least(end - walk->at, least(MANIFEST_PART_MAX, a->settings.object_bytes));
+    size_t len = (size_t)least(end - walk->at, part_bytes(a));
     struct manifest_part part = {chain,          file->number, file->before,  file->run,
                                  file->is_image, walk->at,     (uint32_t)len, 0};
     if (!task_reserve(task, &task->plain, len) ||
@@ -76,8 +94,7 @@ static bool put_image(struct archive *a)
     object->len = 0;
     if (!task_reserve(&a->imager, object, ENVELOPE)) return false;
     while (upload->walk.at < image->bytes) {
-        for (object->len = ENVELOPE;
-             object->len < a->settings.object_bytes && upload->walk.at < image->bytes;)
+        for (object->len = ENVELOPE; object->len < object_bytes(a) && upload->walk.at < image->bytes;)
             if (!archive_follows(a) ||
                 add_part(&a->imager, &upload->walk, image->bytes, image->chain, object) != ADDED)
                 return false;
@@ -248,6 +265,8 @@ static bool merge(struct archive *a)
     }
     head->recent = a->stored.number + 1;
     a->told = a->recent.len = ENVELOPE;
+    shrink(a, &a->recent);
+    shrink(a, &a->object);
     a->merged_us = a->now_us;
     a->is_recent_cut = false;
     return true;
@@ -342,7 +361,7 @@ static bool take_log(struct archive *a, const struct log_view *view)
         log_forget_read(a->log, a->main.file, at, walk->at);
         head->log_bytes += walk->at - at;
         head->log_packed += a->recent.len - len;
-        if (a->recent.len < a->settings.object_bytes) continue;
+        if (a->recent.len < object_bytes(a)) continue;
         if (!merge(a)) return false;
         if (a->now_us < began_us + a->settings.interval_us) continue;
         if (!commit(a)) return false; /* it catches up: the log may let go of what is there */

@@ -8,6 +8,9 @@
 #include "persist/wal/save.h"
 #include "shard/control.h"
 
+/* For the objects that a restore fetches, and then for log_find(), which holds a segment and its tail. */
+#define RESTORE_BYTES (128 << 20)
+
 struct reader {
     struct shard *shard;
     struct log_replay replay;
@@ -130,10 +133,15 @@ static const char *advise(size_t file)
                        "it from there on";
 }
 
-/* Only the end of the WAL tells whether a copy of the home keys is whole. Until then it stays on the disk. */
+/* The rest of a restore stays on the disk until the download has ended, if the keys would leave no memory for
+ * that. So does a copy of the home keys: only the end of the WAL tells whether it is whole. */
 static bool needs_all_files(const void *reader)
 {
-    return home_replay_keeps_records(&((const struct reader *)reader)->replay.home);
+    const struct reader *r = reader;
+    const uint64_t maxmemory = shard_config(r->shard)->maxmemory_bytes;
+    const int64_t needed = atomic_load(&shard_node(r->shard)->budget.used_bytes) + RESTORE_BYTES;
+    return (maxmemory && (uint64_t)needed > maxmemory + maxmemory / 8) ||
+           home_replay_keeps_records(&r->replay.home);
 }
 
 const struct load_format load_log = {"snapshot and WAL", begin, take, end, advise, needs_all_files};

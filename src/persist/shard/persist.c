@@ -26,8 +26,9 @@
 #define TURN_US      250          /* ... for so long */
 #define RETRY_US     1000         /* ... or after this time, if it had to wait */
 #define BEHIND_BYTES (256u << 20) /* ... and writes above that, */
-#define BEHIND_LEAST (12u << 20)  /* ... or above this plus a share of maxmemory */
+#define BEHIND_LEAST (4u << 20)   /* ... or above this plus a share of maxmemory */
 #define BEHIND_SHARE 16
+#define SEGMENT_MIN  (8u << 20)
 
 /* The service's state on one shard. */
 struct persist_shard {
@@ -404,6 +405,14 @@ static bool queue_exceeds(const struct shard *shard, int64_t bytes)
     return all - open_chunks * (int64_t)(sizeof(struct log_chunk) + LOG_CHUNK_BYTES) > bytes;
 }
 
+/* Writes wait above this. */
+static int64_t queue_limit(const struct shard *shard)
+{
+    const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
+    const uint64_t share = BEHIND_LEAST + maxmemory / BEHIND_SHARE;
+    return maxmemory && share < BEHIND_BYTES ? (int64_t)share : BEHIND_BYTES;
+}
+
 static void look_at_limits(struct shard *shard, struct persist_shard *own, struct log *log)
 {
     const char *misconf = NULL;
@@ -417,9 +426,7 @@ static void look_at_limits(struct shard *shard, struct persist_shard *own, struc
         own->misconf = misconf;
         service_review_writes(shard);
     }
-    const int64_t maxmemory = (int64_t)shard_config(shard)->maxmemory_bytes;
-    const bool is_full = queue_exceeds(shard, BEHIND_BYTES) ||
-                         (maxmemory && queue_exceeds(shard, BEHIND_LEAST + maxmemory / BEHIND_SHARE));
+    const bool is_full = queue_exceeds(shard, queue_limit(shard));
     if (UNLIKELY(is_full != own->is_full)) shard_set_mode(shard, SHARD_STALLS_WRITES, is_full);
     own->is_full = is_full;
 }
@@ -542,6 +549,7 @@ static bool save(struct shard *shard, struct partition *partition, uint32_t roun
 {
     struct log *log = shard_node(shard)->log;
     struct log_saves *saves = shard_node(shard)->saves;
+    if (queue_exceeds(shard, queue_limit(shard) / 2)) return false; /* the rest is for writes */
     if (queue_exceeds(shard, QUEUE_BYTES) || !take_try(shard, partition)) return false;
     bool is_free = true;
     /* While the number of shards changes, another one may have done it by now. */
@@ -686,6 +694,7 @@ uint32_t persist_configure(struct node *node, const struct config *config, bool 
     atomic_store(&log->wanted, persist_logs(config));
     bool is_spool = persist_logs(config) && !config->appendonly;
     atomic_store(&log->fsync, is_spool ? CONFIG_FSYNC_NO : (int)config->appendfsync);
+    atomic_store(&log->maxmemory_bytes, config->maxmemory_bytes);
     atomic_store(&log->backs_up, config->save_rdb);
     atomic_store(&log->backs_up_extended, config->stream_export_extended);
     atomic_store(&log->idmp_duration_s, config->stream_idmp_duration_s);
@@ -752,6 +761,10 @@ bool persist_find_restored(struct node *node, const struct config *config, char 
 {
     if (!log_find(shard_io(node->shards[0]), config->dir.ptr, false, node->found, reason)) return false;
     log_find_home_end(shard_io(node->shards[0]), node->found);
+    /* The restore has just synced these files, so nothing has to be written again. */
+    free(node->found->place.tail);
+    node->found->place.tail = NULL;
+    node->found->place.tail_bytes = 0;
     log_go_on_from(node->log, &node->found->place);
     snprintf(reason, LOG_REASON_MAX, "The files restored from the archive are missing from %.900s",
              node->log->folder);
@@ -782,6 +795,13 @@ static bool find_data(struct node *node, const struct config *config, struct io 
         say(node, CONFIG_LOG_WARNING, line);
     }
     return true;
+}
+
+/* A start reads the last segment whole, and keeps its unsynced tail while it loads the keys. */
+static void limit_segments(struct log *log, uint64_t maxmemory)
+{
+    const uint64_t bytes = maxmemory / 8 > SEGMENT_MIN ? maxmemory / 8 : SEGMENT_MIN;
+    if (maxmemory && bytes < log->segment_bytes) log->segment_bytes = bytes;
 }
 
 bool persist_open(struct node *node, const struct config *config, struct io *io, persist_standing *standing,
@@ -817,6 +837,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
         return false;
     }
     node->saves->libraries = &node->functions.sources;
+    limit_segments(node->log, config->maxmemory_bytes);
     persist_configure(node, config, false);
     return !config->archive_url.len || open_archive(node, config, standing, reason);
 }

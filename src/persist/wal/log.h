@@ -144,6 +144,7 @@ struct log {
     _Atomic enum log_extent extent;                /* set by the cluster thread */
     _Atomic bool backs_up_extended;                /* `stream-export-extended` */
     _Atomic int64_t idmp_duration_s, idmp_maxsize; /* `stream-idmp-*`, which that file records */
+    _Atomic uint64_t maxmemory_bytes;              /* sizes the buffers for that file and the archive */
     _Atomic bool backup_runs, backup_ends;         /* ends: it shall give up */
     struct inbox inbox;                            /* of images: chunks */
     _Atomic bool stop, lasts;                      /* lasts: the run goes on until then, whoever needs it */

@@ -363,10 +363,10 @@ def writes_wait_for_a_stalled_disk_instead_of_queueing_in_memory(t):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with disk.stalled():
             writer = pool.submit(write)
-            wait_until(lambda: int(server.info()['used_memory']) > 14 * MB, 30, 'the writes queue up')
+            wait_until(lambda: int(server.info()['used_memory']) > 6 * MB, 30, 'the writes queue up')
             concurrent.futures.wait([writer], 1)
             true(not writer.done(), 'all writes were taken')
-            true(int(server.info()['used_memory']) < 24 * MB, server.info()['used_memory'])
+            true(int(server.info()['used_memory']) < 14 * MB, server.info()['used_memory'])
         equal(set(writer.result()), {b'OK'})
 
 
