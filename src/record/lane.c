@@ -44,7 +44,11 @@ void log_epochs_free(struct log_epochs *epochs)
 
 struct log_chunk *log_chunk_create(struct log_epochs *epochs, size_t bytes)
 {
-    size_t capacity = bytes > LOG_CHUNK_BYTES ? bytes : LOG_CHUNK_BYTES;
+    return log_chunk_create_exact(epochs, bytes > LOG_CHUNK_BYTES ? bytes : LOG_CHUNK_BYTES);
+}
+
+struct log_chunk *log_chunk_create_exact(struct log_epochs *epochs, size_t capacity)
+{
     struct log_chunk *chunk = capacity == LOG_CHUNK_BYTES ? take_spare(epochs) : NULL;
     if (!chunk) chunk = malloc(sizeof *chunk + capacity);
     if (!chunk) return NULL;

@@ -65,6 +65,7 @@ void log_epochs_free(struct log_epochs *epochs); /* spares are not needed for a 
 
 /* NULL: no memory. `bytes` of records at least. */
 struct log_chunk *log_chunk_create(struct log_epochs *epochs, size_t bytes);
+struct log_chunk *log_chunk_create_exact(struct log_epochs *epochs, size_t capacity); /* may be small */
 void log_chunk_free(struct log_epochs *epochs, struct log_chunk *chunk);
 void log_chunks_add(struct log_chunks *list, struct log_chunk *chunk);
 void log_chunks_free(struct log_epochs *epochs, struct log_chunks *list);

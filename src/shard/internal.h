@@ -180,10 +180,11 @@ struct shard {
     struct gather gather;
     /* services: sets of them (hooks.h), and what they have asked for */
     uint16_t active_services, open_sinks, dirty_sinks, early_sinks;
-    uint16_t gates;     /* that are closed */
-    uint16_t key_gates; /* ... without those of services with `admits_local_keys` */
-    uint16_t modes;     /* enum shard_mode */
-    bool traces;        /* the request that runs is traced (trace.h) */
+    uint16_t gates;       /* that are closed */
+    uint16_t key_gates;   /* ... without those of services with `admits_local_keys` */
+    uint16_t modes;       /* enum shard_mode */
+    uint8_t write_stalls; /* services that have turned SHARD_STALLS_WRITES on */
+    bool traces;          /* the request that runs is traced (trace.h) */
     struct shard_hooked hooked;
     uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */
     const char *misconf;                  /* the first write_error; NULL: writes are accepted */

@@ -13,7 +13,7 @@
 #include "persist/shard/scratch_store.h"
 #include "shard/service.h"
 
-#define PASS_BYTES  (64u << 20)  /* of the image, whose partitions are in memory at once */
+#define PASS_BYTES  (64u << 20)  /* of partitions that are in memory at once, at most */
 #define SLICE_BYTES (256u << 10) /* that are read at once, or somewhat more */
 #define SYNC_BYTES  (8u << 20)   /* a longer sync would hold up the log's, on the same disk */
 
@@ -25,6 +25,7 @@ struct backup {
     struct log_found files;
     struct span {
         uint64_t begin, end;
+        uint64_t bytes;       /* of its own blocks */
     } spans[PARTITION_COUNT]; /* of the image: where blocks of a partition are, and some of others */
 
     /* Reading: a piece of one file. */
@@ -98,6 +99,7 @@ static bool map_image(struct backup *b)
         struct span *span = &b->spans[block.partition];
         if (!span->end) span->begin = at;
         span->end = at + len;
+        span->bytes += len;
     }
     return fail(b, b->files.files[0].path, -EIO);
 }
@@ -123,7 +125,7 @@ static bool play(struct backup *b, struct log_replay *replay, uint64_t at, uint6
 
 static bool load(struct backup *b, struct log_replay *replay)
 {
-    struct span all = {UINT64_MAX, 0};
+    struct span all = {.begin = UINT64_MAX};
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         if (!log_replay_reads(replay, p)) continue;
         if (b->spans[p].begin < all.begin) all.begin = b->spans[p].begin;
@@ -164,7 +166,8 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
         replay->memory = b->node->memory;
         replay->first = first;
         replay->end = end;
-        if (first == LOG_LIBRARY_PARTITION) replay->libraries = &libraries;
+        replay->subset = b->output.subset;
+        if (first == LOG_LIBRARY_PARTITION && replay->subset.index == 0) replay->libraries = &libraries;
         good = load(b, replay) && log_replay_finish(replay, b->why);
     }
     rdb_output_add_functions(&b->output, &libraries);
@@ -179,18 +182,41 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
     return good && !rdb_output_error(&b->output);
 }
 
+/* The keys may have changed since the snapshot, and may take more in memory than in the file. */
+static uint64_t estimate_bytes(const struct backup *b, unsigned p)
+{
+    const struct partition *own = b->node->partitions[p];
+    const uint64_t live = scratch_store_estimate(own) + scratch_store_estimate(own->sibling);
+    const uint64_t saved =
+        b->spans[p].bytes + (own->sibling ? b->spans[HOME_PARTITION].bytes / PARTITION_COUNT : 0);
+    return live > saved ? live : saved;
+}
+
+/* Writes as many partitions from `first` on as there is room for, and at least one. Returns the next. */
+static unsigned write_some(struct backup *b, unsigned first)
+{
+    const uint64_t maxmemory = atomic_load(&b->node->log->maxmemory_bytes);
+    const uint64_t room = scratch_store_room(maxmemory);
+    uint64_t bytes = estimate_bytes(b, first);
+    unsigned end = first + 1;
+    for (uint64_t sum = bytes; end < PARTITION_COUNT; end++) {
+        sum += estimate_bytes(b, end);
+        if (sum > room || sum > PASS_BYTES) break;
+    }
+    /* Of a member's keys only the home keys can be loaded in subsets. Folding copies them once more. */
+    if (b->node->crdt) bytes = 2 * scratch_store_estimate(b->node->partitions[first]->sibling);
+    struct partition *memory = aligned_alloc(64, (end - first) * sizeof *memory);
+    bool good = memory || fail(b, "cannot load the snapshot", -ENOMEM);
+    struct key_subset *subset = &b->output.subset;
+    *subset = (struct key_subset){.count = scratch_store_count_subsets(maxmemory, bytes)};
+    for (; subset->index < subset->count && good; subset->index++) good = pass(b, memory, first, end);
+    free(memory);
+    return good ? end : PARTITION_COUNT;
+}
+
 static void write_all(struct backup *b)
 {
-    uint64_t bytes = 0;
-    for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        if (b->spans[p].end > bytes) bytes = b->spans[p].end;
-    unsigned step = (unsigned)(PARTITION_COUNT / (1 + bytes / PASS_BYTES));
-    if (step == 0) step = 1;
-    struct partition *memory = aligned_alloc(64, step * sizeof *memory);
-    bool good = memory || fail(b, "cannot load the snapshot", -ENOMEM);
-    for (unsigned p = 0; p < PARTITION_COUNT && good; p += step)
-        good = pass(b, memory, p, p + step < PARTITION_COUNT ? p + step : PARTITION_COUNT);
-    free(memory);
+    for (unsigned p = 0; p < PARTITION_COUNT;) p = write_some(b, p);
 }
 
 /* ---- the file ---- */

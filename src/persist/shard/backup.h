@@ -2,12 +2,12 @@
  * tools.
  *
  * It has what a restart would find, and is read back from the image and the log beside it, some partitions at
- * a time, while the node goes on: so it shows one moment, too. That takes memory of its own, PASS_BYTES or
- * what the largest partition needs, which does not count as the node's. rdb_output.h writes the file.
+ * a time, while the node goes on: so it shows one moment, too. That takes memory of its own, which
+ * follows maxmemory (scratch_store.h) and does not count as the node's. rdb_output.h writes the file.
  *
  * Threading: a thread with an io of its own, which gives way to all others. Only who waits for the save waits
  * for it; and no other image begins meanwhile, since that would remove what is read here.
- * Tests: test/blackbox/persistence/persistence_test.py. */
+ * Tests: test/blackbox/persistence/persistence_test.py, test/blackbox/memory/headroom_test.py. */
 #ifndef WEFT_PERSIST_SHARD_BACKUP_H
 #define WEFT_PERSIST_SHARD_BACKUP_H
 

@@ -152,6 +152,7 @@ static void write_key(void *context, struct entry *entry)
     struct rdb_output *output = context;
     struct rdb_size_hint *hint = &output->hints[entry->key.db];
     if (rdb_output_error(output) || is_shadowed(output, entry)) return;
+    if (!key_subset_has(output->subset, item_key(entry->item))) return;
     /* Each partition selects its databases again, but a reader sizes each table only once. */
     if (hint->keys) rdb_file_write_sizes(&output->encoder, entry->key.db, hint->keys, hint->expires);
     hint->keys = 0;

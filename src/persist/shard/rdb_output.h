@@ -17,6 +17,7 @@
 
 #include "shard/node.h"
 #include "store/rdb/rdb_file.h"
+#include "store/replay/subset.h"
 
 /* All zeros at first, apart from what the user sets. */
 struct rdb_output {
@@ -26,6 +27,7 @@ struct rdb_output {
     const char *directory; /* on whose disk it leaves `spare_bytes` free; NULL: it may fill the disk */
     uint64_t spare_bytes;
     struct partition *shadow; /* its keys are left out of later partitions; or NULL */
+    struct key_subset subset; /* other keys are left out too */
     /* Results. */
     _Atomic int error; /* -errno */
     uint64_t keys, bytes;

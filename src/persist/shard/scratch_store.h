@@ -7,12 +7,36 @@
 
 #include "shard/node.h"
 
+#define SCRATCH_SHARE 32         /* of maxmemory, */
+#define SCRATCH_BYTES (2U << 20) /* ... plus this, is loaded at once */
+
 struct scratch_store {
     const struct node *node;
     struct config config; /* the defaults, apart from the directives that decide what a stream contains */
     struct prng prng;
     struct store_env env; /* the user sets its time */
 };
+
+/* How much to load at once. */
+static inline uint64_t scratch_store_room(uint64_t maxmemory_bytes)
+{
+    return maxmemory_bytes ? SCRATCH_BYTES + maxmemory_bytes / SCRATCH_SHARE : UINT64_MAX;
+}
+
+/* In how many subsets (store/replay/subset.h) to load a partition of so many bytes. Each costs a reading. */
+static inline uint16_t scratch_store_count_subsets(uint64_t maxmemory_bytes, uint64_t bytes)
+{
+    const uint64_t count = 1 + bytes / scratch_store_room(maxmemory_bytes);
+    return (uint16_t)(count < SCRATCH_SHARE ? count : SCRATCH_SHARE);
+}
+
+/* About what a copy of the node's partition would take now. It need not be locked, and may be NULL. */
+static inline uint64_t scratch_store_estimate(const struct partition *partition)
+{
+    struct partition_tally tally = {0};
+    if (partition) partition_read_tally(partition, 0, &tally);
+    return tally.used_bytes;
+}
 
 static inline void scratch_store_init(struct scratch_store *store, const struct node *node,
                                       int64_t stream_idmp_duration_s, int64_t stream_idmp_maxsize)

@@ -133,6 +133,7 @@ enum apply_result home_records_apply(const struct home_share *share, struct slic
             const unsigned id = record->partition;
             const bool is_of_key = !home_record_is_of_all(record);
             if (is_of_key && (id < share->first || id >= share->end)) continue;
+            if (is_of_key && !key_subset_has(share->subset, record->key)) continue;
             if (is_of_key)
                 keys +=
                     record_find_lookup(home_store_open(share->store, id, share->env), record, &lookups[keys]);

@@ -13,7 +13,7 @@
 #include "base/bitmap.h"
 #include "crdt/lattice/codec.h"
 #include "store/home.h"
-#include "store/replay/apply.h"
+#include "store/replay/subset.h"
 
 struct home_entry {
     struct home_mark mark;
@@ -48,6 +48,7 @@ struct home_share {
     struct home_store *store;
     struct store_env *env;
     unsigned first, end;
+    struct key_subset subset;
 };
 
 /* After a failure the store has a part of the records. */

@@ -188,7 +188,8 @@ enum apply_result home_replay_apply(struct home_replay *replay, const struct hom
         replay->is_private = replay->store != NULL;
     }
     if (!replay->store) return APPLY_NO_MEMORY;
-    return apply(replay, &(struct home_share){replay->store, model->env, place->first, place->end}, record);
+    const struct home_share share = {replay->store, model->env, place->first, place->end, place->subset};
+    return apply(replay, &share, record);
 }
 
 /* ---- folding ---- */

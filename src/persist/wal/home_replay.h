@@ -17,7 +17,7 @@
 
 #include "record/dotted.h"
 #include "store/home.h"
-#include "store/replay/apply.h"
+#include "store/replay/subset.h"
 
 enum home_switch {
     HOME_NO_SWITCH,
@@ -53,6 +53,7 @@ struct home_replay_place {
     unsigned first, end;
     const struct slab_memory *memory;
     bool folds;
+    struct key_subset subset;
 };
 
 static inline bool dotted_op_is_of_home(enum dotted_op op)

@@ -359,8 +359,8 @@ bool log_replay_reads(const struct log_replay *replay, unsigned partition)
 
 static struct home_replay_place home_place(const struct log_replay *replay)
 {
-    return (struct home_replay_place){replay->partitions, replay->first, replay->end, replay->memory,
-                                      folds_home(replay)};
+    return (struct home_replay_place){replay->partitions, replay->first,      replay->end,
+                                      replay->memory,     folds_home(replay), replay->subset};
 }
 
 static const char *explain(struct log_replay *replay, enum apply_result result)
@@ -429,7 +429,8 @@ static const char *apply_any(struct log_replay *replay, struct applier *applier,
     if (record->is_dotted) return apply_dotted(replay, applier, &record->dotted);
     const unsigned partition = record->place.partition;
     if (bitmap_has(&replay->dotted, partition)) return mixed;
-    return explain(replay, record_apply(applier, replay->partitions[partition], &record->plain));
+    return explain(replay,
+                   key_subset_apply(replay->subset, applier, replay->partitions[partition], &record->plain));
 }
 
 static bool grow(void **array, size_t *capacity, size_t wanted, size_t size)

@@ -7,6 +7,8 @@
 #include "shard/script/libraries.h"
 #include "shard/sink.h"
 
+#define STALL_LOOK_US 1000
+
 static struct feed_lane *lane_of(const struct shard *shard)
 {
     return &followers_of(shard_node(shard))->lanes[shard_index(shard)].lane;
@@ -243,11 +245,22 @@ static void configure(struct shard *shard)
     enforce_minimum(shard);
 }
 
+/* Under a maxmemory, writes wait for this node's disk and for shard 0. They never wait for a replica. */
+static void limit_queues(struct shard *shard, const struct followers *all)
+{
+    struct followers_shard *own = followers_state(shard);
+    const uint64_t queued = atomic_load(&all->unwritten_bytes) + (uint64_t)atomic_load(&all->order.bytes);
+    const bool stalls = queued > followers_room(shard_config(shard));
+    if (stalls != own->stalls_writes) shard_set_mode(shard, SHARD_STALLS_WRITES, stalls);
+    own->stalls_writes = stalls;
+}
+
 static void followers_look(struct shard *shard)
 {
     struct followers *all = followers_of(shard_node(shard));
     enforce_minimum(shard);
     if (LIKELY(!all)) return;
+    limit_queues(shard, all);
     struct followers_lane *own = &all->lanes[shard_index(shard)];
     uint32_t round = atomic_load(&all->round);
     if (shard_index(shard) == 0 && !inbox_is_empty(&all->order.inbox)) followers_state(shard)->leads = true;
@@ -352,7 +365,9 @@ static void before_replies(struct shard *shard)
 
 static int64_t due_us(const struct shard *shard)
 {
-    return leads(shard) ? followers_state(shard)->leads_at_us : INT64_MAX;
+    const struct followers_shard *own = followers_state(shard);
+    const int64_t look_us = own->stalls_writes ? shard_monotonic_us(shard) + STALL_LOOK_US : INT64_MAX;
+    return own->leads && own->leads_at_us < look_us ? own->leads_at_us : look_us;
 }
 
 static int64_t buffered_bytes(const struct node *node)

@@ -85,6 +85,7 @@ struct followers {
     _Atomic uint32_t news;                                  /* grows when a follower has confirmed more */
     _Atomic bool asks;                                      /* followers shall say how far they are */
     _Atomic uint64_t first, in_memory, end;                 /* the backlog's, for reports */
+    _Atomic uint64_t unwritten_bytes;                       /* that wait for the disk */
     struct follower of[FOLLOWERS_MAX];
     /* Shard 0's own. */
     struct file_wait backlog_wait;
@@ -117,6 +118,11 @@ static inline bool followers_lack_partitions(struct shard *shard)
     const struct bitmap256 *served = shard_context(shard)->served;
     return served && !bitmap_covers(*served, bitmap_all());
 }
+/* The memory for the backlog, and as much again for changes on their way to it or to the disk. */
+static inline uint64_t followers_room(const struct config *config)
+{
+    return scratch_store_room(config->maxmemory_bytes);
+}
 /* `dir` is empty if somebody had removed the folder before the start. */
 static inline const char *followers_folder(const struct config *config)
 {
@@ -148,6 +154,7 @@ struct followers_shard {
     bool changes_all;                             /* by a command that they get as it is */
     bool awaits_followers, awaits_followers_anew; /* WAIT */
     snapshot_gate *gate;                          /* shard 0; may be NULL */
+    bool stalls_writes;                           /* SHARD_STALLS_WRITES */
     bool lacks_followers;                         /* min-replicas-to-write refuses writes */
 };
 

@@ -134,8 +134,11 @@ static void lose_history(struct shard *shard, struct followers *all, enum feed_l
 
 static struct backlog_limits limits_of(const struct config *config)
 {
-    uint64_t memory_bytes = (uint64_t)config->repl_backlog_size;
-    return (struct backlog_limits){memory_bytes > MEMORY_LEAST ? memory_bytes : MEMORY_LEAST,
+    const uint64_t memory_bytes = (uint64_t)config->repl_backlog_size;
+    const uint64_t room = followers_room(config);
+    /* Without a disk, a smaller backlog would cost replicas their link. */
+    const uint64_t least = room < MEMORY_LEAST && config->repl_backlog_disk_size ? room : MEMORY_LEAST;
+    return (struct backlog_limits){memory_bytes > least ? memory_bytes : least,
                                    (uint64_t)config->repl_backlog_disk_size, followers_folder(config)};
 }
 
@@ -178,10 +181,12 @@ static void speak_if_due(struct shard *shard, struct followers *all)
 static void keep(struct shard *shard, struct followers *all)
 {
     const struct backlog_limits limits = limits_of(shard_config(shard));
+    /* Less than the memory holds, so that a replica that keeps up needs no disk. */
+    const uint64_t flight = limits.memory_bytes < MEMORY_LEAST ? limits.memory_bytes / 4 * 3 : FLIGHT_BYTES;
     uint64_t needed = UINT64_MAX;
     for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         uint64_t offset = atomic_load(&f->acked);
-        if (f->sent > offset + FLIGHT_BYTES) offset = f->sent - FLIGHT_BYTES;
+        if (f->sent > offset + flight) offset = f->sent - flight;
         if (follows_history(f) && offset < needed) needed = offset;
     }
     if (needed == UINT64_MAX) end_history(shard, all, "");
@@ -550,6 +555,15 @@ static void set_round(struct shard *shard, struct followers *all)
     node_knock(shard_node(shard), UINT64_MAX >> (64 - shard_count_running(shard)));
 }
 
+static uint64_t count_unwritten(const struct shard *shard, const struct followers *all)
+{
+    const uint64_t held = all->backlog.end - all->backlog.in_memory;
+    const uint64_t kept = limits_of(shard_config(shard)).memory_bytes;
+    const struct snapshot *snapshot = all->copy ? &all->copy->snapshot : NULL;
+    const int64_t queued = snapshot && !snapshot_error(snapshot) ? atomic_load(&snapshot->queued_bytes) : 0;
+    return (held > kept ? held - kept : 0) + (uint64_t)queued;
+}
+
 void followers_lead(struct shard *shard)
 {
     struct followers *all = followers_of(shard_node(shard));
@@ -580,6 +594,7 @@ void followers_lead(struct shard *shard)
     atomic_store(&all->first, all->backlog.first);
     atomic_store(&all->in_memory, all->backlog.in_memory);
     atomic_store(&all->end, all->backlog.end);
+    atomic_store(&all->unwritten_bytes, count_unwritten(shard, all));
     bool has_no_file = (ticks || is_idle) && backlog_tidy(&all->backlog);
     followers_state(shard)->leads = !is_idle || !has_no_file || all->copies > 0;
 }

@@ -37,6 +37,19 @@ static void send_first(struct snapshot_image *image)
     enqueue(image->snapshot, chunk);
 }
 
+static bool append(struct snapshot_image *image, const struct record *record, size_t size)
+{
+    struct log_chunk *chunk = image->chunks.last;
+    if (!chunk || chunk->capacity - chunk->len < size) {
+        chunk = log_chunk_create_exact(&image->snapshot->chunks,
+                                       size > image->chunk_bytes ? size : image->chunk_bytes);
+        if (!chunk) return false;
+        log_chunks_add(&image->chunks, chunk);
+    }
+    chunk->len += record_encode(record, chunk->records + chunk->len);
+    return true;
+}
+
 /* The last chunk goes on growing, unless it is a large one. */
 static void take(void *context, const struct record *record)
 {
@@ -47,9 +60,9 @@ static void take(void *context, const struct record *record)
     if (atomic_load(&snapshot->chunks.bytes) > SNAPSHOT_LATE_BYTES + longest)
         snapshot_fail(snapshot, -ENOBUFS);
     if (has_failed(snapshot)) return;
-    if (!log_chunks_write(&snapshot->chunks, &image->chunks, record)) snapshot_fail(snapshot, -ENOMEM);
+    if (!append(image, record, (size_t)size)) snapshot_fail(snapshot, -ENOMEM);
     for (const struct log_chunk *first;
-         (first = image->chunks.first) && (first->next || first->capacity > LOG_CHUNK_BYTES);)
+         (first = image->chunks.first) && (first->next || first->capacity > image->chunk_bytes);)
         send_first(image);
 }
 
@@ -61,6 +74,7 @@ struct snapshot_image *snapshot_image_begin(struct snapshot *snapshot, struct pa
         return NULL;
     }
     image->snapshot = snapshot;
+    image->chunk_bytes = LOG_CHUNK_BYTES;
     image_begin(&image->image, partition, take, image);
     return image;
 }
@@ -68,10 +82,15 @@ struct snapshot_image *snapshot_image_begin(struct snapshot *snapshot, struct pa
 void snapshot_image_flush(struct snapshot_image *image)
 {
     if (image->chunks.first && image->chunks.first->len) send_first(image);
+    /* From now on it keeps a chunk open for changes, as all the other partitions do. */
+    const uint64_t room = scratch_store_room(image->snapshot->maxmemory_bytes) / KEYSPACE_PARTITIONS_MAX;
+    if (room < image->chunk_bytes) image->chunk_bytes = room;
 }
 
 void snapshot_image_end(struct snapshot_image *image)
 {
+    const struct partition *partition = image->image.partition;
+    image->snapshot->part_bytes[partition->index] = scratch_store_estimate(partition);
     snapshot_image_flush(image);
     log_chunks_free(&image->snapshot->chunks, &image->chunks);
     image_end(&image->image);
@@ -87,6 +106,7 @@ void snapshot_add(struct snapshot *snapshot, unsigned partition, struct slice re
     }
     memcpy(chunk->records, records.ptr, records.len);
     chunk->len = records.len;
+    snapshot->part_bytes[partition] = records.len ? snapshot->part_bytes[partition] + records.len : 0;
     chunk->block.partition = (uint16_t)partition;
     enqueue(snapshot, chunk);
 }
@@ -174,7 +194,9 @@ static void apply(struct maker *m, struct partition *partition, const uint8_t *b
     for (size_t at = 0; at < len && !has_failed(m->snapshot);) {
         int64_t used = record_decode(bytes + at, len - at, &record);
         bool is_good = used > 0 && record.partition == partition->id;
-        enum apply_result result = is_good ? record_apply(&m->applier, partition, &record) : APPLY_CORRUPT;
+        enum apply_result result =
+            is_good ? key_subset_apply(m->snapshot->output.subset, &m->applier, partition, &record)
+                    : APPLY_CORRUPT;
         if (result != APPLY_DONE) snapshot_fail(m->snapshot, result == APPLY_NO_MEMORY ? -ENOMEM : -EIO);
         at += (size_t)used;
     }
@@ -219,19 +241,28 @@ static bool write_part(struct maker *m, struct partition *partition, uint16_t pa
     return true;
 }
 
-static void write_parts(struct maker *m)
+static void write_subset(struct maker *m, uint16_t p)
 {
     struct rdb_output *output = &m->snapshot->output;
+    struct partition sibling, partition;
+    const bool has_sibling = write_part(m, &sibling, PARTITION_COUNT + p);
+    /* A key that is moving may be in both places, and Redis refuses a file that has it twice. */
+    output->shadow = has_sibling ? &sibling : NULL;
+    if (write_part(m, &partition, p)) partition_destroy(&partition);
+    output->shadow = NULL;
+    if (has_sibling) partition_destroy(&sibling);
+}
+
+static void write_parts(struct maker *m)
+{
+    struct snapshot *snapshot = m->snapshot;
+    struct key_subset *subset = &snapshot->output.subset;
     /* No key expires: what follows the cut may refer to one whose time has passed by now. */
-    m->snapshot->store.env.expiry_paused = true;
+    snapshot->store.env.expiry_paused = true;
     for (uint16_t p = 0; p < PARTITION_COUNT; p++) {
-        struct partition sibling, partition;
-        const bool has_sibling = write_part(m, &sibling, PARTITION_COUNT + p);
-        /* A key that is moving may be in both places, and Redis refuses a file that has it twice. */
-        output->shadow = has_sibling ? &sibling : NULL;
-        if (write_part(m, &partition, p)) partition_destroy(&partition);
-        output->shadow = NULL;
-        if (has_sibling) partition_destroy(&sibling);
+        const uint64_t bytes = snapshot->part_bytes[p] + snapshot->part_bytes[PARTITION_COUNT + p];
+        *subset = (struct key_subset){.count = scratch_store_count_subsets(snapshot->maxmemory_bytes, bytes)};
+        for (; subset->index < subset->count; subset->index++) write_subset(m, p);
     }
 }
 

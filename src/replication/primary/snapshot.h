@@ -10,9 +10,10 @@
  *
  * Both files have no name, and nothing is synced. Memory: SNAPSHOT_QUEUE_BYTES and a chunk for each partition
  * that changes, more while the disk is slow, and it fails at SNAPSHOT_LATE_BYTES above the longest
- * string; then one partition, with its largest value once more, and its sibling (store/keyspace.h).
+ * string; then one partition and its sibling (store/keyspace.h), or the subset of their keys that maxmemory
+ * has room for, and the largest value once more.
  * Threading: an image belongs to its partition's holder. snapshot_run() is a thread's, with an io of its own.
- * Tests: test/blackbox/migration/followers_test.py. */
+ * Tests: test/blackbox/migration/followers_test.py, test/blackbox/memory/headroom_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 #define WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 
@@ -33,7 +34,9 @@ struct snapshot {
     struct rdb_output output;
     struct scratch_store store; /* its time is set before `is_cut` */
     char folder[LOG_PATH_MAX / 2];
-    char path[LOG_PATH_MAX]; /* of an empty file that its reader has opened; the thread removes the name */
+    char path[LOG_PATH_MAX];  /* of an empty file that its reader has opened; the thread removes the name */
+    uint64_t maxmemory_bytes; /* set before the thread begins */
+    uint64_t part_bytes[KEYSPACE_PARTITIONS_MAX]; /* about what each takes in memory; final at the cut */
     /* Shared. */
     struct log_epochs chunks;
     struct inbox inbox;
@@ -53,7 +56,9 @@ void snapshot_free(struct snapshot *snapshot); /* what it owns, but the io; the 
 static inline bool snapshot_is_behind(const struct snapshot *snapshot)
 {
     if (MUTANT(backup_waits_in_memory)) return false;
-    return atomic_load_explicit(&snapshot->queued_bytes, memory_order_relaxed) > SNAPSHOT_QUEUE_BYTES;
+    const int64_t queued = atomic_load_explicit(&snapshot->queued_bytes, memory_order_relaxed);
+    return queued > SNAPSHOT_QUEUE_BYTES ||
+           (uint64_t)queued > scratch_store_room(snapshot->maxmemory_bytes) / 2;
 }
 
 /* A partition's part: image_some() and image_follow() go on with `image`. */
@@ -61,6 +66,7 @@ struct snapshot_image {
     struct image image;
     struct snapshot *snapshot;
     struct log_chunks chunks;
+    size_t chunk_bytes;
 };
 /* NULL: no memory, and the snapshot has failed. */
 struct snapshot_image *snapshot_image_begin(struct snapshot *snapshot, struct partition *partition);

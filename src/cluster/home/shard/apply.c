@@ -17,7 +17,7 @@
 static struct home_share all_siblings(const struct home_shard *own)
 {
     DCHECK(!atomic_load(&own->store->writer_term)); /* E2 */
-    return (struct home_share){own->store, shard_env(own->shard), 0, PARTITION_COUNT};
+    return (struct home_share){.store = own->store, .env = shard_env(own->shard), .end = PARTITION_COUNT};
 }
 
 static bool apply_part(struct home_shard *own, struct slice records)

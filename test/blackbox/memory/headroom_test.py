@@ -1,0 +1,228 @@
+#!/usr/bin/python3
+"""A full cache under writes stays within 1.25 times maxmemory plus 32 MB while it archives, restores, saves an RDB
+file and serves replicas. WEFT_HEADROOM_MB sets maxmemory, prints the peaks, and also tries all of these at once."""
+import concurrent.futures
+import contextlib
+import os
+import random
+import subprocess
+import sys
+import threading
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from archives import Bucket, digest, shipped  # noqa: E402
+from disk import Disk  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from homes import homed, wait_home  # noqa: E402
+
+suite = Suite('headroom')
+MB = 1 << 20
+LIMIT_MB = int(os.environ.get('WEFT_HEADROOM_MB', '48'))
+CACHE = ('--maxmemory', LIMIT_MB * MB, '--maxmemory-policy', 'allkeys-lru')
+SAVES = ('--save-rdb', 'yes')
+DEFAULT_INTERVAL = ('--archive-interval', '1s')
+NOISE = random.Random(1).randbytes(32 * MB)
+LIBRARY = "#!lua name=one\nredis.register_function('one', function() return 1 end)"
+slow = suite.spread_test if 'WEFT_HEADROOM_MB' in os.environ else lambda function: None
+draws = random.Random(2)
+
+
+def check_peak(server, what, backlog_mb=0, limit_mb=LIMIT_MB):
+    with open('/proc/%d/status' % server.pid) as f:
+        peak_mb = next(int(line.split()[1]) for line in f if line.startswith('VmHWM')) / 1024
+    bound_mb = 1.25 * limit_mb + 32 + backlog_mb
+    text = '%s: a peak of %.0f MB, with %.0f allowed' % (what, peak_mb, bound_mb)
+    if 'WEFT_HEADROOM_MB' in os.environ:
+        print(text)
+    true(peak_mb <= bound_mb or server.is_sanitized(), text)
+
+
+def write(server, megabytes, prefix=''):
+    """New keys, with values that do not compress."""
+    with server.conn(timeout=300) as c:
+        for _ in range(int(megabytes * 4)):
+            places = [draws.randrange(len(NOISE) - 1000) for _ in range(256)]
+            replies = c.pipeline([('SET', '%s%d' % (prefix, at), NOISE[at:at + 960]) for at in places])
+            equal(set(replies), {('+', b'OK')})
+
+
+@contextlib.contextmanager
+def under_writes(server, prefix=''):
+    def run():
+        for _ in range(LIMIT_MB):
+            if not is_over.is_set():
+                write(server, 1, prefix)
+
+    is_over = threading.Event()
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        writer = pool.submit(run)
+        try:
+            yield
+        finally:
+            is_over.set()
+        writer.result()
+
+
+def save(server):
+    with server.conn(timeout=300) as c:
+        wait_until(lambda: c.call('SAVE')[0] == '+', 300, 'it saves')
+    return os.path.join(server.dir, 'weft-data', 'weft.rdb')
+
+
+def download(server):
+    path = os.path.join(server.dir, 'download.rdb')
+    subprocess.run(['redis-cli', '-p', str(server.port), '--rdb', path], check=True, capture_output=True)
+    return path
+
+
+def check_file(t, server, path):
+    """It has each key once."""
+    said = subprocess.run(['redis-check-rdb', path], check=True, capture_output=True, text=True).stdout
+    true('] %d keys read' % server.conn()('DBSIZE') in said, said)
+    copy = t.start(['--import', path])
+    equal(digest(copy), digest(server))
+    equal(copy.conn()('FUNCTION', 'LIST'), server.conn()('FUNCTION', 'LIST'))
+    copy.kill()
+
+
+def follow(t, primary):
+    replica = t.start(['--replicaof', '127.0.0.1', primary.port])
+    wait_until(lambda: replica.info('replication')['master_link_status'] == 'up', 300, 'the full sync has ended')
+    return replica
+
+
+def check_replica(primary, replica):
+    def has_caught_up():
+        return primary.conn()('WAIT', 1, 500) == 1 and digest(primary) == digest(replica)
+    wait_until(has_caught_up, 300, 'the replica has caught up', 0.5)
+
+
+def stuck_replica(primary):
+    """Asks for a full sync, and reads none of it."""
+    c = primary.conn()
+    c.send([('PSYNC', '?', -1)])
+    wait_until(lambda: 'send_bulk' in str(primary.info('replication')), 300, 'the snapshot is being sent')
+    return c
+
+
+@suite.test
+def an_archive_is_written_and_restored(t):
+    bucket = Bucket(t, *DEFAULT_INTERVAL, *CACHE)
+    server = bucket.node()
+    write(server, 2 * LIMIT_MB)
+    want = shipped(server)
+    check_peak(server, 'shipping')
+    true(max(bucket.contents().values()) < max(2, LIMIT_MB / 32) * MB, 'the objects follow maxmemory')
+    server.kill()
+    server = bucket.node('--maxmemory-policy', 'noeviction')
+    equal(digest(server), want)
+    check_peak(server, 'restoring')
+
+
+@suite.test
+def an_archive_with_large_objects_is_restored(t):
+    bucket = Bucket(t, *DEFAULT_INTERVAL)
+    server = bucket.node('--durable')
+    write(server, 0.9 * LIMIT_MB)
+    want = shipped(server)
+    server.kill()
+    server = bucket.node('--maxmemory', LIMIT_MB * MB)
+    equal(digest(server), want)
+    check_peak(server, 'restoring')
+
+
+@suite.test
+def a_small_node_starts_from_a_long_wal(t):
+    server = t.start(['--maxmemory', '8mb', '--appendonly', 'yes'])
+    with server.conn() as c:
+        for _ in range(600):
+            c('SET', 'key', NOISE[:100000])
+    server.restart()
+    check_peak(server, 'a start', limit_mb=8)
+
+
+@suite.test
+def an_rdb_file_is_saved(t):
+    server = t.start([*CACHE, *SAVES])
+    write(server, LIMIT_MB)
+    with under_writes(server):
+        save(server)
+    check_peak(server, 'save-rdb')
+
+
+@suite.test
+def all_keys_have_one_tag(t):
+    tag = '{3560}'  # of slot 0, whose partition also has the functions
+    server = t.start([*CACHE, *SAVES, '--repl-timeout', 600])
+    server.conn()('FUNCTION', 'LOAD', LIBRARY)
+    write(server, LIMIT_MB, tag)
+    with under_writes(server, tag):
+        replica = follow(t, server)
+    check_replica(server, replica)
+    check_peak(server, 'a full sync')
+    server.conn()('CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
+    check_file(t, server, save(server))
+    check_peak(server, 'save-rdb')
+
+
+@suite.test
+def all_home_keys_have_one_tag(t):
+    args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *SAVES
+    with homed(t, 2, *args) as cluster:
+        server = cluster.nodes[wait_home(cluster)]
+        write(server, 0.5, 'ordinary{tag}')
+        write(server, 0.8 * LIMIT_MB, 'h:{tag}')
+        check_file(t, server, download(server))
+        check_file(t, server, save(server))
+        check_peak(server, 'a member', backlog_mb=4)
+
+
+@suite.spread_test
+def replicas_are_slow(t):
+    server = t.start([*CACHE, '--repl-timeout', 600])
+    write(server, LIMIT_MB)
+    with under_writes(server):
+        replica = follow(t, server)
+        stuck = stuck_replica(server)
+    with stuck, replica.suspended():
+        write(server, LIMIT_MB)
+        wait_until(lambda: int(server.info()['mem_replication_backlog']) < (3 + LIMIT_MB / 32) * MB, 60,
+                   'the backlog is on the disk')
+    check_replica(server, replica)
+    check_peak(server, 'slow replicas')
+
+
+@slow
+def slow_replicas_beside_an_archive_and_saves(t):
+    server = Bucket(t, *DEFAULT_INTERVAL).node(*CACHE, *SAVES, '--repl-timeout', 600)
+    write(server, LIMIT_MB)
+    with under_writes(server):
+        replica = follow(t, server)
+        stuck = stuck_replica(server)
+    with stuck, replica.suspended():
+        write(server, LIMIT_MB)
+        with under_writes(server):
+            save(server)
+    check_replica(server, replica)
+    check_peak(server, 'all at once')
+
+
+@suite.spread_test
+def writes_wait_while_the_backlog_cannot_go_to_disk(t):
+    disk = Disk('preload')
+    server = t.start([*CACHE, '--repl-timeout', 600, '--dir', disk.path, *disk.args], env=disk.env)
+    replica = follow(t, server)
+    with concurrent.futures.ThreadPoolExecutor() as pool, replica.suspended():
+        with disk.stalled():
+            writer = pool.submit(write, server, 2 * LIMIT_MB)
+            wait_until(lambda: int(server.info()['mem_replication_backlog']) > 6 * MB, 300, 'the backlog grows')
+            concurrent.futures.wait([writer], 3)
+            equal(server.conn()('GET', 'absent'), None)
+            check_peak(server, 'a stalled disk')
+            true(not writer.done(), 'all writes were taken')
+        writer.result()
+    check_replica(server, replica)
+
+
+if __name__ == '__main__':
+    suite.main()
