@@ -31,6 +31,7 @@ void partition_refile_by(struct partition *partition, int64_t time_ms)
     partition->env->expiry_paused = was_paused;
 }
 
+/* A hash is also visited if only some of its fields had expired. */
 void partition_find_expired(struct partition *partition, int64_t time_ms, partition_visit *visit,
                             void *context)
 {
@@ -50,7 +51,8 @@ void partition_find_expired(struct partition *partition, int64_t time_ms, partit
         memcpy(&handle, due.begin + at, sizeof handle);
         if (!entry_of_item(&entry, partition, handle)) continue; /* of a flushed keyspace */
         const int64_t expires_at_ms = item_deadline(entry.item);
-        if (expires_at_ms != ITEM_NO_DEADLINE && expires_at_ms < time_ms) visit(context, &entry);
+        const bool has_expired = expires_at_ms != ITEM_NO_DEADLINE && expires_at_ms < time_ms;
+        if (has_expired || collection_earliest_ms(&entry) < time_ms) visit(context, &entry);
         entry_refile(&entry);
     }
     buffer_free(&due);

@@ -301,10 +301,12 @@ static void capture_eviction(struct open_key *k)
 {
     bool is_eviction = !item_is_hidden(k->entry->item) || evicted_is_allowed(k);
     if (MUTANT(expired_key_is_evicted)) is_eviction = true;
-    if (is_eviction)
+    if (is_eviction) {
         evicted_drop_key(k);
-    else
-        freed_leave_placeholder(k);
+        return;
+    }
+    freed_leave_placeholder(k);
+    durable_log_placeholder(k);
 }
 
 static void capture_delete(struct open_key *k, enum record_delete_reason reason)

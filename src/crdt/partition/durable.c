@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "crdt/partition/compaction/passes.h"
+#include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
 #include "crdt/partition/shortcut.h"
 #include "store/mutate/mutate.h"
@@ -17,7 +18,8 @@ enum {
     EVICTION_OF_DB = 8, /* of all its keys, for lack of memory */
     EVICTION_MISS = 16, /* nothing is evicted: a write has missed the key, which gets a mark (removals.h) */
     EVICTION_FLAGS = 31,
-    EVICTION_IS_PASS = EVICTION_MISS | EVICTION_ESTIMATES
+    EVICTION_IS_PASS = EVICTION_MISS | EVICTION_ESTIMATES,
+    EVICTION_IS_PLACEHOLDER = EVICTION_MISS | EVICTION_NO_MEMORY
 };
 
 /* ---- writing the WAL ---- */
@@ -87,6 +89,11 @@ void durable_log_eviction(const struct open_key *k)
 void durable_log_miss(const struct open_key *k)
 {
     log_eviction(k->crdt, &k->key, EVICTION_MISS);
+}
+
+void durable_log_placeholder(const struct open_key *k)
+{
+    log_eviction(k->crdt, &k->key, EVICTION_IS_PLACEHOLDER);
 }
 
 void durable_log_failure(const struct open_key *k)
@@ -220,9 +227,7 @@ bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t
     case DOTTED_EVICTION:
         if (len < 2 || payload[0] > EVICTION_FLAGS || payload[1] >= databases) return false;
         if (payload[0] != EVICTION_IS_PASS) return true;
-        return len >= 2 + PASS_HEAD_BYTES &&
-               crdt_localize(crdt->origins, aliases, last_alias, databases, CRDT_VECTOR,
-                             payload + 2 + PASS_HEAD_BYTES, len - 2 - PASS_HEAD_BYTES);
+        return passes_localize(crdt, aliases, last_alias, (struct slice){whole.ptr + 2, len - 2});
     case DOTTED_REPAIR_END: return len == 1 && payload[0] <= 1;
     case DOTTED_DROP: return len == 0;
     case DOTTED_CLEAR: return len == 1 && payload[0] < databases;
@@ -283,6 +288,11 @@ static void replay_eviction(struct crdt *crdt, struct reader *reader)
         return;
     }
     key_open(&k, crdt, db, read_rest(reader));
+    if (flags == EVICTION_IS_PLACEHOLDER) {
+        if (k.expiry.dot) freed_leave_placeholder(&k);
+        key_close(&k);
+        return;
+    }
     if (flags & EVICTION_MISS) {
         removals_mark(crdt, &k.key);
         return;

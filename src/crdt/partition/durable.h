@@ -5,6 +5,7 @@
  *     PEER_CHANGE    | lag, with its length | change |
  *     EVICTION       | flags | db | key |
  *     EVICTION       | 18 | 0 | pass |              of compaction (compaction/passes.h)
+ *     EVICTION       | 20 | db | key |              it has left a placeholder (doubt/freed.h)
  *     REPAIR_BEGIN   | summary |
  *     REPAIR_KEY     | key |
  *     REPAIR_PART    | key |                        the cells of a large key that differ (parts.h)
@@ -22,7 +23,7 @@
  * form of a dot whose time may be 0. So a record does not grow with the number of origins.
  *
  * While compaction waits for all members, no client can tell whether it has run, so only some of its passes
- * are recorded. 0.3.0 reads these as a write that has missed a key, which does no harm. Without a member,
+ * are recorded. 0.3.0 reads these and placeholders as a write that has missed a key, which does no harm. Without a member,
  * compaction decides what that member's late changes do: a dropped tombstone lets an older SET show. Then
  * each key is recorded, so that a restart does not decide otherwise.
  *

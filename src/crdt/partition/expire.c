@@ -77,6 +77,29 @@ static bool hide_due_fields(struct open_key *k)
     return !name.failed;
 }
 
+void expire_free_fields(struct open_key *k)
+{
+    struct crdt *crdt = k->crdt;
+    struct buffer name = {0};
+    struct hash_field field;
+    bool has_freed = expire_may_drop_fields(k);
+    while (has_freed && !k->failed && key_shows(k, ITEM_HASH) && hash_earliest(&k->entry->value, &field) &&
+           field.deadline_ms < crdt->stability.clock_ms) {
+        struct shown shown;
+        struct cell cell;
+        buffer_clear(&name);
+        buffer_append(&name, field.field.ptr, field.field.len);
+        if (name.failed) break;
+        cell_init(&cell, crdt->origins);
+        cells_get(k, ITEM_HASH, buffer_contents(&name), &cell, &shown);
+        has_freed =
+            forget_has_expired(&crdt->stability, cell.expiry) && forget_expired(&cell, &crdt->stability);
+        if (has_freed) cells_put(k, ITEM_HASH, buffer_contents(&name), &cell);
+        cell_free(&cell);
+    }
+    buffer_free(&name);
+}
+
 /* ---- keys ---- */
 
 void expire_hide_or_revive(struct open_key *k)
@@ -111,6 +134,8 @@ static bool may_be_renewed(struct open_key *k)
 {
     const struct crdt *crdt = k->crdt;
     struct age_search search = {.before_ms = INT64_MIN};
+    if (crdt->everywhere_ms > k->expiry.at_ms && vector_covers(&crdt->stability.everywhere, k->expiry.dot))
+        return false;
     for (uint64_t away = crdt->away & crdt->members; away; away &= away - 1) {
         const struct member_report *report = crdt->stability.reports[__builtin_ctzll(away)];
         if (report && report->clock_ms > k->expiry.at_ms && vector_covers(&report->seen, k->expiry.dot))

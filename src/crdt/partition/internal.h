@@ -90,11 +90,12 @@ struct large_sweep {
 /* What the WAL has been told of passes of compaction (compaction/passes.h). */
 #define PASSES_KEPT 8
 struct logged_passes {
-    uint64_t span_bytes;      /* of records since the last one, with an estimate of their metadata */
+    uint64_t span_bytes;      /* of records since the last one, and of the metadata made and freed since */
     struct buffer record;     /* of the pass under way, without its first byte; empty: it gets none */
     uint32_t ripe_generation; /* when that pass began */
+    uint64_t side_bytes;      /* the same */
+    int64_t clock_ms;         /* of `stability`, when that pass or the last replayed one began */
     uint32_t generations[PASSES_KEPT]; /* at the last records of this start, the newest first; 0: none */
-    int64_t clock_ms;                  /* of the newest */
 };
 
 /* The last conflicts of a partition, for DEBUG WHY. */
@@ -371,7 +372,8 @@ void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct
 void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
 void durable_log_miss(const struct open_key *k); /* one that has no dot */
 void durable_log_eviction(const struct open_key *k);
-void durable_log_compaction(const struct open_key *k); /* after key_close() */
+void durable_log_placeholder(const struct open_key *k); /* doubt/freed.h */
+void durable_log_compaction(const struct open_key *k);  /* after key_close() */
 void durable_log_pass(struct crdt *crdt, uint8_t unripe, struct slice rest);
 void durable_log_lost_db(struct crdt *crdt, uint8_t db);
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
@@ -731,6 +733,7 @@ bool expire_may_drop_fields(const struct open_key *k); /* not if that could let 
 bool expire_hides_field(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
 void expire_hide_or_revive(struct open_key *k); /* after a join, for a key that clients did not see */
 void expire_free_key(struct open_key *k);       /* if it has expired, and nobody can have extended it */
+void expire_free_fields(struct open_key *k);    /* the same for a replay, which leaves fields in their hash */
 void expire_due(struct crdt *crdt, const struct entry *entry); /* store_peers.frees_due */
 
 /* ---- stream/stream.c ---- */

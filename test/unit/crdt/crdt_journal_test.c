@@ -13,6 +13,7 @@
 #include "crdt/journal/snapshot.h"
 #include "crdt/lattice/vector.h"
 #include "persist/wal/recover.h"
+#include "store/hidden.h"
 
 #define MEMBERS 3
 #define KEEPER  (&world.nodes[0])
@@ -718,6 +719,100 @@ static void test_a_replay_keeps_only_what_its_last_passes_could_not_free(void **
     end();
 }
 
+/* As in a server, nothing expires by the reader's own clock while it loads. */
+static struct node *load_a_day_later(void)
+{
+    struct node *reader = world_start_node(READER, false, now_of(KEEPER) + 86400000);
+    reader->store->env.floor_ms = INT64_MIN;
+    load(reader);
+    return reader;
+}
+
+static void test_a_replay_frees_expired_fields(void **state)
+{
+    begin("a replay frees fields", 1, 0);
+    run(KEEPER, "HSET h stays 1");
+    for (unsigned n = 0; n < 200; n++) {
+        run(KEEPER, "HSET h f%u %0900d", n, 0);
+        run(KEEPER, "HPEXPIRE h 100 FIELDS 1 f%u", n);
+        deliver_all();
+        if (n % 10 == 9) rest(1);
+    }
+    struct node *reader = load_a_day_later();
+    assert_in_range(partition_memory(reader->partition) + crdt_side_bytes(reader->crdt), 1, 50000);
+    end();
+}
+
+#define THIRD_BIT (UINT64_C(1) << world.nodes[2].id)
+
+static void rest_without_third(uint64_t silent)
+{
+    deliver(KEEPER, PEER, UINT32_MAX);
+    deliver(PEER, KEEPER, UINT32_MAX);
+    align_clocks(200);
+    report(KEEPER, PEER);
+    compact(KEEPER, silent);
+}
+
+static void test_a_replay_frees_what_expired_while_a_member_was_away(void **state)
+{
+    begin("a member is away", 1, 0);
+    run(PEER, "SET renewed 1 PX 500");
+    deliver_all();
+    rest(1);
+    crdt_set_away(KEEPER->crdt, THIRD_BIT);
+    run(&world.nodes[2], "PERSIST renewed");
+    align_clocks(2000);
+    for (unsigned n = 0; n < 200; n++) {
+        run(n % 2 ? KEEPER : PEER, "SET expired%u 1 PX 100", n);
+        if (n % 10 == 9) rest_without_third(0);
+    }
+    assert_in_range(table_count(&load_a_day_later()->partition->first.table), 1, 20);
+    deliver(&world.nodes[2], KEEPER, UINT32_MAX);
+    restart_keeper();
+    expect_convergence();
+    assert_string_equal(shown(KEEPER, "renewed", SHOW_ALL), "1");
+    end();
+}
+
+static void test_a_replay_of_a_cache_compacts_without_a_silent_member(void **state)
+{
+    begin("a member is silent", 1, 1);
+    rest(1);
+    crdt_set_away(KEEPER->crdt, THIRD_BIT);
+    for (unsigned n = 0; n < 200; n++) {
+        char name[30];
+        run(n % 2 ? KEEPER : PEER, "SET deleted%u 1", n);
+        run(n % 2 ? KEEPER : PEER, "INCR deleted%u", n);
+        run(n % 2 ? KEEPER : PEER, "DEL deleted%u", n);
+        run(KEEPER, "SET evicted%u 1", n);
+        (void)snprintf(name, sizeof name, "evicted%u", n);
+        evict(KEEPER, 0, name);
+        if (n % 10 == 9) rest_without_third(THIRD_BIT);
+    }
+    assert_in_range(crdt_side_records(load_a_day_later()->crdt), 0, 80);
+    end();
+}
+
+static void test_a_replay_frees_the_expired_keys_that_made_room(void **state)
+{
+    begin("a placeholder is replayed", 1, 0);
+    run(PEER, "SET renewed 1 PX 500");
+    deliver_all();
+    rest(1);
+    crdt_set_away(KEEPER->crdt, THIRD_BIT);
+    run(&world.nodes[2], "PERSIST renewed");
+    for (int round = 0; round < 3; round++) rest_without_third(0);
+    assert_true(partition_evict_hidden(KEEPER->partition));
+    node_commit_nothing(KEEPER, "freeing an expired key");
+    assert_int_equal(table_count(&load_a_day_later()->partition->first.table), 0);
+    restart_keeper();
+    expect_convergence();
+    assert_string_equal(shown(KEEPER, "renewed", SHOW_ALL), "1");
+    expect_same_values(load_reader());
+    end();
+}
+
 static void test_a_replay_keeps_what_a_member_has_not_seen(void **state)
 {
     struct node *late = &world.nodes[2];
@@ -840,6 +935,10 @@ int main(void)
         cmocka_unit_test_teardown(test_a_repair_without_its_end_is_dropped, teardown),
         cmocka_unit_test_teardown(test_a_node_alone_frees_expired_keys_that_came_by_repair, teardown),
         cmocka_unit_test_teardown(test_a_replay_keeps_only_what_its_last_passes_could_not_free, teardown),
+        cmocka_unit_test_teardown(test_a_replay_frees_expired_fields, teardown),
+        cmocka_unit_test_teardown(test_a_replay_frees_what_expired_while_a_member_was_away, teardown),
+        cmocka_unit_test_teardown(test_a_replay_of_a_cache_compacts_without_a_silent_member, teardown),
+        cmocka_unit_test_teardown(test_a_replay_frees_the_expired_keys_that_made_room, teardown),
         cmocka_unit_test_teardown(test_a_replay_keeps_what_a_member_has_not_seen, teardown),
         cmocka_unit_test_teardown(test_starts_that_wrote_nothing_use_no_alias, teardown),
         cmocka_unit_test_teardown(test_plain_and_dotted_records_do_not_mix, teardown),

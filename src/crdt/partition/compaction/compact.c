@@ -104,6 +104,7 @@ void crdt_set_members(struct crdt *crdt, uint64_t members, uint64_t silent)
     silent = without_self(crdt, silent);
     if (members != crdt->members || silent != crdt->stability.silent) {
         crdt->causes.is_forced = true;
+        passes_forget(crdt);
         wake_hidden(crdt);
     }
     crdt->members = members;
@@ -118,6 +119,7 @@ void crdt_set_away(struct crdt *crdt, uint64_t away)
     if (away & ~crdt->away && crdt->partition->env->floor_ms != INT64_MIN)
         crdt->away_since_ms = crdt->partition->env->now_ms;
     crdt->away = away;
+    passes_forget(crdt);
     crdt->causes.is_forced = true;
     wake_hidden(crdt);
     compact_update_stability(crdt);

@@ -59,6 +59,7 @@ static bool source_knows_better(struct open_key *k, const struct key_message *th
     if (!(theirs->flags & KEY_HAS_ENTRIES))
         return !(theirs->flags & KEY_BEHIND) &&
                (theirs->flags & KEY_EMPTIED || !evicted_any(&crdt->their_missing, k->key.db));
+    if (crdt->is_replaying) return true; /* its clock does not say whether the key had expired then */
     /* An expired copy would only have to be freed again. */
     return !expire_has_passed(crdt, k->expiry) || !evicted_covers_any(crdt, &crdt->seen, theirs->cells);
 }

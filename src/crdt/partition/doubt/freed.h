@@ -8,7 +8,7 @@
  *                                ├─ a write replaces the key ──────────────────▶ the new value
  *                                └─ a member has renewed it ─▶ a repair ───────▶ that member's version
  *
- * The WAL does not record it, as it does not record the freeing of other expired keys.
+ * The WAL records it, so that a replay frees the key too.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_doubt_test.c. */
 #ifndef WEFT_CRDT_PARTITION_DOUBT_FREED_H
