@@ -39,6 +39,7 @@ $(OUT)/test/unit/log_cases_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_dir
 $(OUT)/test/unit/replica_test: LDLIBS += $(addprefix -Wl$(COMMA)--wrap=,io_connect \
     $(addprefix io_file_,open write read unlink close))
 $(OUT)/test/unit/crdt_edits_test: LDLIBS += -Wl,--wrap=show_value,--wrap=forget_superseded
+$(OUT)/test/unit/crdt_flush_test: LDLIBS += -Wl,--wrap=hash_ranges_seek
 $(OUT)/test/unit/crdt_groups_test: LDLIBS += -Wl,--wrap=group_show_pending,--wrap=side_each_cell
 $(OUT)/test/unit/migrate_test: LDLIBS += -Wl,--wrap=io_connect
 $(OUT)/test/unit/push_test: LDLIBS += -Wl,--wrap=metric_next

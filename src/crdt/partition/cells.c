@@ -195,8 +195,7 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
     if (shows && is_own) is_inline = annotate_own(k, type, is_done ? cell : NULL);
     if (shows && has_element)
         is_inline = type == ITEM_LIST || shown_annotate(k, type, name, is_done ? cell : NULL);
-    if (is_inline && (cell_has_kind(cell, CELL_SUM) || cell_has_kind(cell, CELL_TAKEN)))
-        flush_index_note_counter(&k->crdt->flush_index, k->key.db, k->key.hash);
+    k->has_counter |= is_inline && (cell_has_kind(cell, CELL_SUM) || cell_has_kind(cell, CELL_TAKEN));
     cells_put_hidden(k, type, name, is_inline ? NULL : cell);
 }
 

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  19
+#define VECTOR_COUNT  21
 #define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
@@ -27,6 +27,8 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
                                                   &crdt->removals.unmarked,
                                                   &crdt->removals.taken_until,
                                                   &crdt->sums.checkpoint,
+                                                  &crdt->flush_index.checkpoint,
+                                                  &crdt->flush_index.base,
                                                   &crdt->present.seen};
     memcpy(all, vectors, sizeof vectors);
 }
@@ -83,6 +85,7 @@ void crdt_destroy(struct crdt *crdt)
 {
     struct vector *vectors[VECTOR_COUNT];
     if (!crdt) return;
+    flush_index_clear(&crdt->flush_index);
     list_vectors(crdt, vectors);
     for (size_t i = 0; i < VECTOR_COUNT; i++) vector_free(vectors[i]);
     for (size_t node = 0; node < ORIGIN_NODES; node++) {

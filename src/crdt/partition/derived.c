@@ -289,7 +289,7 @@ static void commit(struct crdt *crdt, const struct derivation *derivation, uint6
     struct dumped_key key;
     vector_add(&crdt->seen, dot_make(end_time, derivation->alias));
     if (end_time > crdt->clock) crdt->clock = end_time;
-    flush_index_note_any(&crdt->flush_index, crdt->clock); /* the keys were noted with an earlier clock */
+    flush_index_note_any(&crdt->flush_index, &crdt->seen); /* the keys were noted before it covered them */
     crdt->has_context = false;
     crdt->has_seen_more = crdt->causes.is_forced = true;
     log_as_repair(crdt, written);

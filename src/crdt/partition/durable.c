@@ -438,6 +438,7 @@ static void forget_all(struct crdt *crdt)
     crdt->forgotten = 0;
     crdt->sweep = (struct crdt_cursor){0};
     passes_forget(crdt);
+    flush_index_clear(&crdt->flush_index);
     crdt->has_seen_more = true;
     crdt->has_lost_key = crdt->their_context.is_valid = false;
     compact_update_stability(crdt);

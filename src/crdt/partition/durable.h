@@ -23,9 +23,9 @@
  * form of a dot whose time may be 0. So a record does not grow with the number of origins.
  *
  * While compaction waits for all members, no client can tell whether it has run, so only some of its passes
- * are recorded. 0.3.0 reads these and placeholders as a write that has missed a key, which does no harm. Without a member,
- * compaction decides what that member's late changes do: a dropped tombstone lets an older SET show. Then
- * each key is recorded, so that a restart does not decide otherwise.
+ * are recorded. 0.3.0 reads these and placeholders as a write that has missed a key, which does no harm.
+ * Without a member, compaction decides what that member's late changes do: a dropped tombstone lets an older
+ * SET show. Then each key is recorded, so that a restart does not decide otherwise.
  *
  * Every eviction is recorded, behind the change or key that caused it, and a replay
  * evicts nothing by itself. So its result does not depend on the eviction policy in force. */

@@ -7,13 +7,12 @@
 
 #include "base/mutant.h"
 #include "crdt/partition/removals.h"
-#include "store/mutate/mutate.h"
+#include "store/mutate/mutate_flush.h"
 
 struct survey {
     struct crdt *crdt;
     const struct vector *their_seen;
     uint8_t db;
-    bool lists_all;
     bool has_lost_db;                /* there was no memory for `keys` */
     bool has_unseen;                 /* some entry of the database */
     bool has_sums, leaves_something; /* of the key that is being looked at */
@@ -25,9 +24,10 @@ static bool survey_cell(void *context, enum item_type type, struct slice name, s
     struct survey *survey = context;
     for (uint32_t i = 0; i < cell->count; i++) {
         const struct cell_entry *entry = &cell->entries[i];
-        survey->has_unseen |= !vector_covers(survey->their_seen, entry->dot);
+        const bool is_unseen = !vector_covers(survey->their_seen, entry->dot);
+        survey->has_unseen |= is_unseen;
         survey->has_sums |= entry->kind == CELL_SUM;
-        survey->leaves_something |= entry->kind == CELL_SUM || entry->kind == CELL_TAKEN;
+        survey->leaves_something |= is_unseen || entry->kind == CELL_SUM || entry->kind == CELL_TAKEN;
     }
     survey->leaves_something |= !vector_covers(&survey->crdt->stability.stable, cell->expiry.dot);
     return false;
@@ -48,11 +48,10 @@ static void survey_key(struct survey *survey, struct slice key, bool is_from_sid
     survey->has_sums = false;
     survey->leaves_something = k.has_note || !vector_covers(&survey->crdt->stability.stable, k.expiry.dot);
     cells_each(&k, CELLS_ALL, survey_cell, survey);
-    if (survey->leaves_something || survey->lists_all) {
+    if (survey->leaves_something) {
         write_byte(&survey->keys, survey->has_sums);
         write_string(&survey->keys, key);
-    } else if (!survey->has_unseen) {
-        /* This raises `forgotten`, which is harmless if the key stays. */
+    } else {
         crdt_forget_expiry(survey->crdt, &k.expiry);
         if (key_shows(&k, ITEM_HASH)) cells_each(&k, CELLS_INLINE, forget_field_expiry, survey->crdt);
     }
@@ -63,10 +62,10 @@ static void survey_entry(void *context, struct entry *entry)
 {
     struct survey *survey = context;
     uint64_t dot = 0;
-    if (survey->lists_all || !short_plain_dot(item_meta(entry->item), &dot) || !dot ||
+    if (!short_plain_dot(item_meta(entry->item), &dot) || !dot ||
         !vector_covers(&survey->crdt->stability.stable, dot) || !vector_covers(survey->their_seen, dot))
         survey_key(survey, entry->key.name, false);
-    else if (!survey->has_unseen)
+    else
         crdt_forget_expiry(survey->crdt, &(struct expiry){.rank = dot_time(dot), .dot = dot});
 }
 
@@ -93,20 +92,6 @@ static void survey_ranges(struct survey *survey, const struct hash_ranges *range
     survey->has_lost_db = true;
 }
 
-/* All dots of the partition up to this time are stable, and the flush has seen them. UINT64_MAX: all are. */
-static uint64_t find_settled_time(const struct survey *survey)
-{
-    const struct crdt *crdt = survey->crdt;
-    uint64_t time = UINT64_MAX;
-    for (uint32_t alias = 1; alias < crdt->seen.len; alias++) {
-        const uint64_t stable = vector_time(&crdt->stability.stable, (uint16_t)alias);
-        const uint64_t theirs = vector_time(survey->their_seen, (uint16_t)alias);
-        const uint64_t both = stable < theirs ? stable : theirs;
-        if (both < crdt->seen.times[alias] && both < time) time = both;
-    }
-    return time;
-}
-
 struct selection {
     const struct store_env *env;
     struct hash_ranges ranges;
@@ -121,10 +106,7 @@ static void select_note(void *context, uint8_t db, struct slice key)
 /* For DCHECK(). It leaves the same state if the answer is yes. */
 static __attribute__((unused)) bool full_scan_agrees(const struct survey *survey)
 {
-    struct survey full = {.crdt = survey->crdt,
-                          .their_seen = survey->their_seen,
-                          .db = survey->db,
-                          .has_unseen = survey->has_unseen};
+    struct survey full = {.crdt = survey->crdt, .their_seen = survey->their_seen, .db = survey->db};
     const uint64_t forgotten = survey->crdt->forgotten;
     survey_ranges(&full, NULL);
     const bool agrees = full.has_unseen == survey->has_unseen && survey->crdt->forgotten == forgotten &&
@@ -137,14 +119,17 @@ static __attribute__((unused)) bool full_scan_agrees(const struct survey *survey
 static void survey_indexed(struct survey *survey)
 {
     struct crdt *crdt = survey->crdt;
-    const uint64_t time = find_settled_time(survey);
     const bool has_void_metadata = buffer_len(&crdt->deferred) || bitmap_has(&crdt->lost_dbs, survey->db);
     if (!partition_table_bytes(crdt->partition, survey->db) || has_void_metadata) {
         survey_ranges(survey, NULL);
         return;
     }
     struct selection selection = {.env = crdt->partition->env};
-    if (!flush_index_select(&crdt->flush_index, survey->db, time, &selection.ranges)) {
+    vector_copy(&crdt->known, &crdt->stability.stable);
+    vector_intersect(&crdt->known, survey->their_seen);
+    const struct vector *skipped =
+        flush_index_select(&crdt->flush_index, survey->db, &crdt->seen, &crdt->known, &selection.ranges);
+    if (!skipped) {
         survey_ranges(survey, NULL);
         return;
     }
@@ -152,8 +137,8 @@ static void survey_indexed(struct survey *survey)
     do cursor = side_scan_notes(crdt, survey->db, cursor, select_note, &selection);
     while (cursor);
     survey_ranges(survey, &selection.ranges);
-    const uint64_t skipped_time = time == UINT64_MAX ? crdt->clock : crdt->flush_index.older_time;
-    if (!survey->has_unseen && skipped_time > crdt->forgotten) crdt->forgotten = skipped_time;
+    const uint64_t skipped_time = vector_newest_time(skipped);
+    if (skipped_time > crdt->forgotten) crdt->forgotten = skipped_time;
     DCHECK(survey->has_lost_db || full_scan_agrees(survey));
 }
 
@@ -218,16 +203,36 @@ void flush_capture(struct crdt *crdt, uint8_t db)
     crdt_leave(crdt, before);
 }
 
+/* After remove_from_each(): the listed keys that still exist have concurrent writes. All others go. */
+static void remove_unlisted(struct survey *survey)
+{
+    struct crdt *crdt = survey->crdt;
+    struct buffer spared = {0};
+    for (struct reader reader = reader_of(buffer_contents(&survey->keys)); reader_has_more(&reader);) {
+        struct entry entry;
+        read_byte(&reader);
+        struct key key = {.name = read_string(&reader), .db = survey->db};
+        key.hash = key_hash(crdt->partition->env, key.name);
+        if (entry_find(&entry, crdt->partition, &key)) buffer_append(&spared, &key, sizeof key);
+    }
+    if (spared.failed || mutate_flush_except(crdt->partition, survey->db, (const struct key *)spared.begin,
+                                             buffer_len(&spared) / sizeof(struct key)) != VALUE_OK) {
+        evicted_lose_db(crdt, survey->db);
+        survey->has_lost_db = true;
+    }
+    buffer_free(&spared);
+}
+
 void flush_receive(struct crdt *crdt, const struct change *change, const struct vector *their_seen)
 {
     struct survey survey = {.crdt = crdt, .their_seen = their_seen, .db = change->db};
     removals_mark_all(crdt);
     survey_indexed(&survey);
-    survey.lists_all = survey.has_unseen;
-    if (MUTANT(flush_removes_unseen)) survey.lists_all = false;
-    if (survey.lists_all) survey_ranges(&survey, NULL);
+    if (MUTANT(flush_removes_unseen)) survey.has_unseen = false;
     remove_from_each(&survey, change->dot, vector_dominates(their_seen, &crdt->seen));
-    if (!survey.lists_all) {
+    if (survey.has_unseen) {
+        remove_unlisted(&survey);
+    } else {
         flush_index_note_flush(&crdt->flush_index, change->db);
         mutate_flush(crdt->partition, change->db);
     }

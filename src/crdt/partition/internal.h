@@ -211,6 +211,8 @@ struct crdt {
 
 /* ---- a key that is being changed ---- */
 
+enum { META_HAS_NOTE = 1, META_HAS_COUNTER = 2 }; /* the flags of a key's metadata (key.c) */
+
 #define OWN_CELL_MAX 104U /* bytes: the rest of a key's metadata is its flags and its expiry time */
 
 /* The side table keeps a key's cells apart by what is left to do with them. The first two are live. */
@@ -263,6 +265,8 @@ struct open_key {
     bool is_unsettled;  /* as its stored note says: it counts in crdt->unsettled_keys */
     bool arrives;       /* a repair is joined into a key that has no item */
     bool had_item;      /* when it was opened */
+    bool has_counter;   /* its item may hold a SUM or a TAKEN */
+    bool is_counted;    /* as its stored metadata says: it is among the counters of crdt->flush_index */
     bool names_cells;   /* the watchers have been told of each cell that has changed */
     bool has_expected;  /* its value goes to crdt->expected */
     bool is_incomplete; /* more parts of it are to be loaded */
@@ -353,11 +357,9 @@ static inline void crdt_tell_watch(const struct crdt *crdt, uint8_t db, struct s
 {
     crdt_tell_watch_of(crdt, db, key, NULL);
 }
-/* The clock takes in another node's change only after it is applied. */
 static inline void crdt_note_changed(struct crdt *crdt, const struct key *key)
 {
-    const uint64_t incoming = dot_time(crdt->incoming);
-    flush_index_note_key(&crdt->flush_index, key->hash, incoming > crdt->clock ? incoming : crdt->clock);
+    flush_index_note_key(&crdt->flush_index, key->hash);
 }
 /* In each loop over the cells of a key. The hooks and the sink of a mutator never pause. */
 static inline void crdt_count_cell(struct crdt *crdt)

@@ -12,7 +12,6 @@
 
 #include "store/mutate/mutate.h"
 
-enum { META_HAS_NOTE = 1 };
 enum {
     NOTE_EMPTIED = 1,
     NOTE_BEHIND = 2,
@@ -147,6 +146,11 @@ static bool write_note(struct open_key *k, bool is_unsettled)
 /* An own cell of one VALUE that the item shows is this tag and the dot. */
 #define OWN_PLAIN_TAG (CELL_VALUE | 1U << 3)
 
+static bool is_one_write(const struct open_key *k)
+{
+    return k->own_len == 1 + sizeof(uint64_t) && k->own[0] == OWN_PLAIN_TAG;
+}
+
 /* True: the side table has to be asked for a note. */
 static bool read_meta(struct open_key *k)
 {
@@ -168,6 +172,7 @@ static bool read_meta(struct open_key *k)
     CHECK(!reader.failed && own.len <= OWN_CELL_MAX);
     memcpy(k->own, own.ptr, own.len);
     k->own_len = (uint8_t)own.len;
+    k->has_counter = k->is_counted = flags & META_HAS_COUNTER;
     return flags & META_HAS_NOTE;
 }
 
@@ -175,12 +180,12 @@ static bool write_meta(struct open_key *k)
 {
     const uint64_t dot = k->expiry.dot;
     struct slice meta = {(const char *)&dot, sizeof dot};
-    bool is_plain = !k->has_note && k->own_len == 1 + sizeof dot && k->own[0] == OWN_PLAIN_TAG &&
-                    k->expiry.rank == dot_time(dot) && memcmp(k->own + 1, &dot, sizeof dot) == 0;
+    bool is_plain = !k->has_note && is_one_write(k) && k->expiry.rank == dot_time(dot) &&
+                    memcmp(k->own + 1, &dot, sizeof dot) == 0;
     if (!is_plain) {
         struct buffer *out = &k->crdt->encoded;
         buffer_clear(out);
-        write_byte(out, k->has_note ? META_HAS_NOTE : 0);
+        write_byte(out, (k->has_note ? META_HAS_NOTE : 0) | (k->has_counter ? META_HAS_COUNTER : 0));
         expiry_write(k->expiry, &(struct cell_shown){0}, out);
         buffer_append(out, k->own, k->own_len);
         if (out->failed) return false;
@@ -207,7 +212,7 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->store_leads = store_leads;
     k->reason = RECORD_DELETED;
     k->own_len = 0;
-    k->has_expected = k->is_incomplete = false;
+    k->has_expected = k->is_incomplete = k->has_counter = k->is_counted = false;
     k->removal = NULL;
     k->had_item = entry->item != NULL;
     if (!entry->item || read_meta(k)) read_note(k);
@@ -288,7 +293,13 @@ static bool store(struct open_key *k)
     set_unsettled(k, is_unsettled);
     if (is_unsettled) note_causes(k);
     if (had_note && !k->has_note) side_remove(k->crdt, SIDE_NOTE, &k->key);
-    return !k->entry->item || write_meta(k);
+    k->has_counter &= k->entry->item && !is_one_write(k);
+    if (k->entry->item && !write_meta(k)) return false;
+    if (k->has_counter && !k->is_counted)
+        flush_index_add_counter(&k->crdt->flush_index, k->key.db, k->key.hash);
+    if (!k->has_counter && k->is_counted) flush_index_remove_counter(&k->crdt->flush_index, k->key.hash);
+    k->is_counted = k->has_counter;
+    return true;
 }
 
 /* Without memory the key cannot be kept whole, and is evicted: other nodes still have it. */

@@ -220,6 +220,7 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->doubt.has_grown = crdt->has_lost_key;
     crdt->doubt.has_met_freed_key = false;
     crdt->keeps_evicted = crdt->shares_with_source = false;
+    crdt->flush_index.has_aged = false;
     removals_take(crdt, &summary);
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
@@ -490,6 +491,8 @@ void crdt_repair_end(struct crdt *crdt)
     crdt->has_lost_key = crdt->shares_with_source = false;
     inherit_missing(crdt);
     vector_merge(&crdt->seen, &crdt->their_seen);
+    /* A report between two slices has made the index take the repaired keys for older than they are. */
+    if (crdt->flush_index.has_aged) flush_index_note_any(&crdt->flush_index, &crdt->seen);
     crdt->has_context = false;
     if (crdt->their_forgotten > crdt->forgotten) crdt->forgotten = crdt->their_forgotten;
     crdt->has_seen_more = crdt->causes.is_forced = true;

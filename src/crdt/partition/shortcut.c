@@ -129,7 +129,7 @@ void short_expand(const struct short_change *from, struct change *change, struct
 bool short_plain_key(const struct item *item, struct plain_key *key)
 {
     const struct slice meta = key->meta = item_meta(item);
-    if (meta.len == META_FRESH || meta.ptr[0] != 0) return false;
+    if (meta.len == META_FRESH || meta.ptr[0] & META_HAS_NOTE) return false;
     key->expiry = (struct slice){meta.ptr + 1, expiry_shown_len((const uint8_t *)meta.ptr + 1)};
     key->own = (struct slice){key->expiry.ptr + key->expiry.len, meta.len - 1 - key->expiry.len};
     return true;

@@ -91,6 +91,7 @@ void compact_update_stability(struct crdt *crdt)
         wake_hidden(crdt);
     crdt->everywhere_ms = everywhere_ms;
     removals_age(crdt);
+    flush_index_age(&crdt->flush_index, &crdt->seen, &crdt->stability.everywhere);
     removal_age_log(crdt);
     if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint) || may_be_cut_off(crdt)) return;
     crdt->heard = 0;
