@@ -321,24 +321,49 @@ static int set_field(struct value *hash, const struct hash_config *config, const
                                          : small_set(hash, config, field, meta);
 }
 
+/* As hash_find(). `*is_pinned`: a reply still refers to the field's value. */
+static bool find_to_write(const struct value *hash, struct slice field, struct hash_field *out,
+                          bool *is_pinned)
+{
+    *is_pinned = false;
+    if (hash_form(hash) != HASH_TABLE) return hash_find(hash, field, out);
+    const struct hash_root root = hash_root_load(hash);
+    const slab_handle *slot =
+        hash_find_slot(&root, hash->slab, field, hash_field_hash(field, root.hash_seed));
+    struct hash_item item;
+    if (!slot) return false;
+    hash_item_read(hash->slab, *slot, &item);
+    *out = item.field;
+    *is_pinned = slab_is_pinned(hash->slab, *slot, item.size);
+    return true;
+}
+
+/* `old` is NULL for a new field. */
+static int set_keeping_meta(struct value *hash, const struct hash_config *config,
+                            const struct hash_field *field, const struct hash_field *old)
+{
+    if (LIKELY(!hash->slab->has_meta)) return set_field(hash, config, field, NULL);
+    char copy[META_MAX]; /* of the metadata, since the original may move or be overwritten */
+    struct slice kept = old ? meta_after(old->value) : packed_fresh_meta();
+    kept.ptr = memcpy(copy, kept.ptr, kept.len);
+    return set_field(hash, config, field, &kept);
+}
+
 int hash_set(struct value *hash, const struct hash_config *config, struct slice field, struct slice value,
              int64_t deadline_ms, bool *created)
 {
     struct hash_field old, new = {field, value, deadline_ms};
-    bool exists = hash_find(hash, field, &old);
+    bool is_pinned;
+    bool exists = find_to_write(hash, field, &old, &is_pinned);
     enum hash_visible before = hash_visible(hash);
     if (deadline_ms == HASH_KEEP_DEADLINE || (MUTANT(hset_keeps_ttl) && deadline_ms == HASH_NO_DEADLINE))
         new.deadline_ms = exists ? old.deadline_ms : HASH_NO_DEADLINE;
     *created = !exists;
-    char copy[META_MAX]; /* of the metadata, since the original may move or be overwritten */
-    struct slice kept;
-    const struct slice *meta = NULL;
-    if (UNLIKELY(hash->slab->has_meta)) {
-        kept = exists ? meta_after(old.value) : packed_fresh_meta();
-        kept.ptr = memcpy(copy, kept.ptr, kept.len);
-        meta = &kept;
-    }
-    int error = set_field(hash, config, &new, meta);
+    int error = VALUE_OK;
+    if (!exists || is_pinned || old.value.len != value.len || old.deadline_ms != new.deadline_ms)
+        error = set_keeping_meta(hash, config, &new, exists ? &old : NULL);
+    else if (value.len)
+        memmove((char *)old.value.ptr, value.ptr, value.len);
     if (error == VALUE_OK)
         hash_tag_put(hash, hash_form(hash),
                      visible_with(before, config, field.len, value.len, new.deadline_ms != HASH_NO_DEADLINE,
