@@ -6,13 +6,18 @@
 #include "shard/clients/direct_input.h"
 #include "shard/hooks.h"
 #include "shard/meter/trace.h"
+#include "store/prefetch.h"
 
 #define DIRECT_BUFFERS 4 /* times receive-buffer-size may be read directly in one iteration */
 
+#define COLLECTIONS                                                                                          \
+    (COMMAND_CATEGORY_HASH | COMMAND_CATEGORY_SET | COMMAND_CATEGORY_SORTEDSET | COMMAND_CATEGORY_LIST)
+
 struct round {
-    unsigned session_count, lookup_count;
+    unsigned session_count, lookup_count, value_count;
     struct session *sessions[BATCH_MAX]; /* that have requests in it */
     struct key_lookup lookups[BATCH_MAX];
+    struct value_lookup values[BATCH_MAX];
     uint64_t last_name;                 /* name_word() of the request before, */
     const struct command *last_command; /* and its command */
     /* See direct_input.h. */
@@ -70,6 +75,21 @@ static __attribute__((noinline)) void add_lookup(const struct shard *shard, stru
     lookup->db = db;
 }
 
+/* For the last key lookup. It guesses the element from the usual forms of commands, since a wrong guess only
+ * wastes a prefetch. */
+static __attribute__((noinline)) void add_value_lookup(struct round *round, const struct request *request,
+                                                       const struct slice *argv)
+{
+    const struct command *command = request->command;
+    const bool has_element = request->argc > 2 && command->categories & COMMAND_CATEGORY_FAST;
+    if (!has_element && !(command->flags & COMMAND_WRITE)) return;
+    const bool is_last = !has_element || command->categories & COMMAND_CATEGORY_SORTEDSET;
+    struct value_lookup *lookup = &round->values[round->value_count++];
+    lookup->key = &round->lookups[round->lookup_count - 1];
+    lookup->element = argv[is_last ? request->argc - 1 : 2];
+    lookup->at_tail = command->name[0] == 'r';
+}
+
 /* Hash, slot and first prefetch for a single-key command, and for the first key of a script. */
 static inline void stage(struct shard *shard, struct round *round, struct request *request,
                          const struct slice *argv)
@@ -84,6 +104,7 @@ static inline void stage(struct shard *shard, struct round *round, struct reques
     const struct slice name = argv[at];
     if (!command_goes_by_slot(&shard->ctx, name)) {
         add_lookup(shard, round, name, request->session->db);
+        if (command->categories & COLLECTIONS) add_value_lookup(round, request, argv);
         return;
     }
     request->partition = partition_of_key(name);
@@ -98,6 +119,7 @@ static inline void stage(struct shard *shard, struct round *round, struct reques
     lookup->hash = request->key.hash;
     lookup->db = request->key.db;
     partition_prefetch(lookup->partition);
+    if (UNLIKELY(command->categories & COLLECTIONS)) add_value_lookup(round, request, argv);
 }
 
 static bool plan_direct_read(struct round *round, struct session *session)
@@ -206,12 +228,13 @@ void round_run_all(struct shard *shard)
     round.direct_bytes_left = DIRECT_BUFFERS * (size_t)shard->config.receive_buffer_bytes;
     while (shard->ready) {
         round.to_read = NULL;
-        shard->request_count = round.session_count = round.lookup_count = 0;
+        shard->request_count = round.session_count = round.lookup_count = round.value_count = 0;
         resp_args_clear(&shard->args);
         collect(shard, &round);
         trace_round(shard);
         partition_prefetch_keys(round.lookups, round.lookup_count);
         HOOKS_CALL(shard, prefetch, shard, shard->requests, shard->request_count);
+        if (round.value_count > 1) partition_prefetch_values(&shard->env, round.values, round.value_count);
         dispatch_requests(shard);
         meter_round_end(shard);
         for (unsigned i = 0; i < round.session_count; i++) settle(shard, round.sessions[i]);

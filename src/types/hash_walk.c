@@ -3,6 +3,7 @@
 
 #include "base/hash.h"
 #include "base/mark.h"
+#include "types/peek.h"
 
 /* ---- the table's view of field items ---- */
 
@@ -222,4 +223,11 @@ void hash_verify(const struct value *hash)
         verify_table(hash);
     else
         CHECK(count <= LIMIT(packed_count) && hash->len <= packed_len_max(hash, LIMIT(packed_count)));
+}
+
+uint64_t hash_peek_table(struct peek_range range, uint64_t area)
+{
+    uint8_t tag = (uint8_t)peek_word(range, area);
+    const bool has_table = hash_form(&(struct value){.bytes = &tag}) == HASH_TABLE;
+    return has_table ? area + sizeof tag + offsetof(struct hash_root, table) : 0;
 }

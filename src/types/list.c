@@ -10,6 +10,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "types/peek.h"
 #define TAG_CHUNKED   1u
 #define TAG_QUICKLIST 2u
 #define SMALL_AGAIN                                                                                          \
@@ -47,7 +48,7 @@ static const struct slice *fresh_meta(const struct value *list)
     return UNLIKELY(list->slab->has_meta) ? &fresh : NULL;
 }
 
-static struct large large_read(const struct value *list)
+__attribute__((always_inline)) static inline struct large large_read(const struct value *list)
 {
     struct root root;
     DCHECK(is_chunked(list) && list->len == sizeof root);
@@ -59,7 +60,7 @@ static struct large large_read(const struct value *list)
                           .used = slab_live_bytes(list->slab)};
 }
 
-static void large_write(struct value *list, const struct large *large)
+__attribute__((always_inline)) static inline void large_write(struct value *list, const struct large *large)
 {
     uint64_t bytes = large->bytes + (slab_live_bytes(list->slab) - large->used);
     struct root root = {.tag = large->tag,
@@ -177,10 +178,19 @@ struct slice list_get(const struct value *list, uint32_t index)
         entry_read(list->bytes + small_offset(list, index), &element);
         return element;
     }
-    struct large large = large_read(list);
+    struct root root;
     struct list_path path;
-    list_tree_seek(&large.tree, list->slab, index, &path);
+    memcpy(&root, list->bytes, sizeof root);
+    list_tree_seek(&(struct list_tree){root.tree, root.count, root.height}, list->slab, index, &path);
     return chunk_get(chunk_at(list->slab, path.chunk), path.index, list->slab->has_meta);
+}
+
+uint64_t list_peek_root(struct peek_range range, uint64_t area, uint8_t *height)
+{
+    struct root root;
+    peek_copy(range, area, &root, offsetof(struct root, count));
+    *height = root.height;
+    return root.tag & TAG_CHUNKED ? peek_offset(root.tree) : 0;
 }
 
 /* Sets the run to the path's chunk, the place to its entry path.index. */

@@ -7,6 +7,7 @@
 #include "types/list_tree.h"
 
 #include "types/value.h"
+#include "types/peek.h"
 
 struct node {
     uint16_t count, cap;
@@ -551,4 +552,20 @@ size_t list_tree_verify(const struct list_tree *tree, const struct slab *slab)
     size_t bytes = verify_below(slab, tree->root, tree->height, &count);
     CHECK(count == tree->count);
     return bytes;
+}
+
+uint64_t list_peek_child(struct peek_range range, uint64_t node, bool is_last)
+{
+    const uint16_t count = (uint16_t)peek_word(range, node + offsetof(struct node, count));
+    const size_t index = is_last && count ? count - 1U : 0;
+    return peek_offset(
+        (slab_handle)peek_word(range, node + sizeof(struct node) + index * sizeof(slab_handle)));
+}
+
+uint64_t list_peek_end(struct peek_range range, uint64_t chunk, bool is_last)
+{
+    struct chunk head;
+    peek_copy(range, chunk, &head, offsetof(struct chunk, lp));
+    if (chunk_is_big(&head)) return chunk + CHUNK_HEAD;
+    return chunk + (is_last ? head.end : head.begin);
 }

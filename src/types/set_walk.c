@@ -6,6 +6,7 @@
 #include "base/hash.h"
 #include "base/mark.h"
 #include "base/number.h"
+#include "types/peek.h"
 
 /* ---- the table's view of member items ---- */
 
@@ -253,4 +254,11 @@ void set_verify(const struct value *set)
     struct set_context context = {set->slab, root.hash_seed};
     CHECK(set->len == SET_TABLE_AREA && root.item_bytes == item_bytes);
     table_check(&root.table, set->slab, &set_table_type, &context);
+}
+
+uint64_t set_peek_table(struct peek_range range, uint64_t area)
+{
+    uint8_t tag = (uint8_t)peek_word(range, area);
+    const bool has_table = set_form(&(struct value){.bytes = &tag}) == SET_TABLE;
+    return has_table ? area + sizeof tag + offsetof(struct set_root, table) : 0;
 }

@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "types/peek.h"
 
 #define COPY_WORK 4u /* of a member: item, place in the table, place in the tree */
 
@@ -667,4 +668,9 @@ void zset_verify(const struct value *zset)
     table_check(&large.table, zset->slab, &zset_table_type, &large);
     bytes += zset_tree_verify(&large.tree, zset->slab) + table_memory(&large.table);
     CHECK(bytes == large.bytes && large.tree.count == n);
+}
+
+uint64_t zset_peek_table(struct peek_range range, uint64_t area)
+{
+    return peek_word(range, area) & TAG_LARGE ? area + offsetof(struct root, table) : 0;
 }
