@@ -241,6 +241,16 @@ static int64_t filing_time(const struct entry *entry, int64_t deadline_ms)
     return deadline_ms < earliest ? deadline_ms : earliest;
 }
 
+/* A cluster member keeps an expired key for a while, and files it for a later look. */
+static bool may_be_filed_late(const struct entry *entry)
+{
+    const struct partition *partition = entry->partition;
+    if (LIKELY(!partition_peers(partition))) return false;
+    const int64_t expiry_ms = item_deadline(entry->item);
+    return item_is_hidden(entry->item) || expiry_ms < partition->env->now_ms ||
+           expiry_ms < partition->wheel.now_ms;
+}
+
 bool entry_set_deadline(struct entry *entry, int64_t deadline_ms)
 {
     struct partition *partition = entry->partition;
@@ -255,7 +265,7 @@ bool entry_set_deadline(struct entry *entry, int64_t deadline_ms)
         struct item_expiry expiry = item_expiry(entry->item);
         bool sooner = deadline_ms < expiry.deadline_ms && !MUTANT(wheel_sooner_not_refiled);
         bool later =
-            item_type(entry->item) != ITEM_HASH && has && had && !sooner && !partition_peers(partition);
+            item_type(entry->item) != ITEM_HASH && has && had && !sooner && !may_be_filed_late(entry);
         expiry.deadline_ms = deadline_ms;
         if (!later) entry_unfile(entry);
         item_expiry_put(entry->item, expiry);

@@ -130,12 +130,18 @@ static const struct {
     {"IFDNE", OPTION_IFDNE, OPTION_CONDITIONS & ~OPTION_IFDNE},
 };
 
+/* The first letter rules out most words without a call. */
+static bool is_option(struct slice argument, const char *word)
+{
+    return argument.len > 0 && (argument.ptr[0] | ' ') == (word[0] | ' ') && slice_is_word(argument, word);
+}
+
 /* A repeated option is no error; of a repeated deadline or comparison the last one counts. */
 static bool parse_options(struct command_context *ctx, int first, unsigned allowed, struct options *options)
 {
     for (int i = first; i < ctx->argc; i++) {
         size_t w = 0;
-        while (w < ARRAY_LEN(option_words) && !command_arg_is(ctx, i, option_words[w].word)) w++;
+        while (w < ARRAY_LEN(option_words) && !is_option(ctx->argv[i], option_words[w].word)) w++;
         unsigned flag = w < ARRAY_LEN(option_words) ? option_words[w].flag : 0;
         if (!(flag & allowed) || (options->flags & option_words[w].excluded) ||
             ((flag & (OPTION_DEADLINES | OPTION_COMPARISONS)) && i + 1 == ctx->argc)) {
