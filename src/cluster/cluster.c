@@ -10,8 +10,7 @@
 #include "cluster/link/seeds.h"
 #include "shard/pubsub/counts.h"
 
-#define POLL_US      1500    /* while changes flow it looks for more, */
-#define ACTIVE_US    50000   /* ... until so long after the last; then shards have to wake it */
+#define ACTIVE_US    50000   /* it polls for so long after the last change; then shards have to wake it */
 #define LEAVE_US     2000000 /* a node that stops waits so long for its peers */
 #define SECRET_LEAST 16
 #define BACKLOG_MIN  (1 << 20)
@@ -111,9 +110,18 @@ static void close_all(struct cluster_thread *t)
 
 /* ---- the loop ---- */
 
+/* When the next frame is due, so that other events do not delay it by a whole interval. */
+static int64_t next_poll_us(const struct cluster_thread *t)
+{
+    const int64_t frame_us = t->cut_us + t->interval_us;
+    const int64_t earliest_us = t->now_us + FRAME_INTERVAL_MIN_US;
+    if (frame_us <= t->now_us) return t->now_us + t->interval_us;
+    return frame_us > earliest_us ? frame_us : earliest_us;
+}
+
 static int64_t next_look_us(const struct cluster_thread *t)
 {
-    int64_t until_us = t->cutting || t->now_us < t->active_us + ACTIVE_US ? t->now_us + POLL_US : t->tick_us;
+    int64_t until_us = t->cutting || t->now_us < t->active_us + ACTIVE_US ? next_poll_us(t) : t->tick_us;
     if (t->stop_us && t->now_us + SLOW_POLL_US < until_us) until_us = t->now_us + SLOW_POLL_US;
     FOR_PROTOCOLS(protocol) {
         const int64_t due_us = protocol->due_us ? protocol->due_us(t) : INT64_MAX;
@@ -134,7 +142,7 @@ int64_t cluster_lie_down(struct cluster *cluster)
     struct cluster_thread *t = cluster->thread;
     if (t->is_over) return t->now_us + SLOW_POLL_US;
     int64_t until_us = next_look_us(t);
-    if (until_us <= t->now_us + POLL_US) return until_us;
+    if (until_us <= t->now_us + t->interval_us) return until_us;
     atomic_store(&cluster->epochs.asleep, true); /* what shards have done before this is seen below */
     publish_changes(t, true);
     if (t->cutting || t->cut_us == t->now_us || has_applied_frame(t)) return t->now_us;
@@ -336,6 +344,7 @@ struct cluster *cluster_create(const struct cluster_host *host, struct io *io, c
     t->io = io;
     t->host = *host;
     t->started_us = t->now_us = io_monotonic_us(io);
+    t->interval_us = FRAME_INTERVAL_MIN_US;
     t->databases = (uint16_t)config->databases;
     t->compression = config->cluster_compression;
     t->needs_other_seed = config->topology == CONFIG_TOPOLOGY_CONSISTENT;

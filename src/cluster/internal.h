@@ -12,6 +12,7 @@
 #include "cluster/stream/missed.h"
 #include "cluster/stream/wal_sync.h"
 #include "cluster/wholeness/internal.h"
+#include "cluster/stream/interval.h"
 
 #define LINK_NONCE_BYTES 16
 #define SLOW_POLL_US     10000
@@ -238,8 +239,9 @@ struct cluster_thread {
     int64_t log_needed_us; /* when most of that was last in use */
     int64_t crowded_us;    /* since when too much has been unapplied; 0: it is not */
     int64_t dropped_us;
-    uint64_t cutting; /* the epoch that is being taken; 0: none */
-    int64_t cut_us;
+    uint64_t cutting;             /* the epoch that is being taken; 0: none */
+    int64_t cut_us, interval_us;  /* the time of its last frame, and the time between two */
+    struct frame_traffic traffic; /* since the last tick */
     /* this node's reports */
     struct vector_report *draft; /* scratch memory */
     bool is_collecting, wants_round;

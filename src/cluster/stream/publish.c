@@ -1,7 +1,6 @@
 /* What this node tells the others of itself: frames of its changes, and reports of its vectors. */
 #include "cluster/internal.h"
 
-#define FLUSH_US           1500    /* after a frame, changes wait so long for others to go with them */
 #define BUSY_US            50      /* until the next look at a lane that a shard was just adding to */
 #define ROUND_US           200000  /* between two reports while anything changes, */
 #define BUSY_FOR_US        1000000 /* ... and for so long afterwards */
@@ -82,7 +81,7 @@ static void make_frame(struct cluster_thread *t, uint64_t position, bool has_hol
 void publish_changes(struct cluster_thread *t, bool is_urgent)
 {
     struct cluster *cluster = t->shared;
-    if (!is_urgent && !t->cutting && t->now_us < t->cut_us + FLUSH_US) return;
+    if (!is_urgent && !t->cutting && t->now_us < t->cut_us + t->interval_us) return;
     if (!log_lanes_take(&cluster->epochs, cluster->lanes, lane_count(cluster), &t->cutting,
                         &t->publish->operations))
         return;
@@ -254,6 +253,14 @@ static void step(struct cluster_thread *t)
     if (t->is_collecting && !shared_count(&cluster->collect)) end_round(t);
 }
 
+static void tick(struct cluster_thread *t)
+{
+    t->interval_us =
+        frame_interval_us(&t->traffic, t->now_us, (uint64_t)atomic_load(&t->shared->backlog_limit));
+    t->traffic = (struct frame_traffic){.since_us = t->now_us};
+    bar_silent_origins(t);
+}
+
 static int64_t due_us(const struct cluster_thread *t)
 {
     return t->cutting ? t->now_us + BUSY_US : cluster_poll_if(t, t->wants_round || owes_ack(t, false));
@@ -273,5 +280,5 @@ static void destroy(struct cluster_thread *t)
     buffer_free(&t->publish->round_positions);
 }
 
-const struct cluster_protocol publish_protocol = {PROTOCOL_STATE(publish), .destroy = destroy,
-                                                  .tick = bar_silent_origins, .step = step, .due_us = due_us};
+const struct cluster_protocol publish_protocol = {PROTOCOL_STATE(publish), .destroy = destroy, .tick = tick,
+                                                  .step = step, .due_us = due_us};

@@ -109,6 +109,8 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
     log->messages.active_us = t->now_us;
     frame->entries_before = log->entries;
     log->entries += frame->entry_count;
+    t->traffic.entries += frame->entry_count;
+    t->traffic.bytes += frame->len;
     t->log_bytes += frame_bytes(frame);
     t->active_us = t->now_us;
     if (log == t->own) {
