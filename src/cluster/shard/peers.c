@@ -5,6 +5,7 @@
 #include "base/mutant.h"
 #include "cluster/home/shard/service.h"
 #include "command/string/msetex.h"
+#include "crdt/partition/prefetch.h"
 #include "session/relay.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"
@@ -177,10 +178,10 @@ static void commit(struct shard *shard, void *state)
 {
     struct peers_shard *own = state;
     struct session *session = dispatch_current_session(shard);
-    if (session) session->written = bitmap_or(session->written, own->changed);
     for (unsigned word = 0; word < 4; word++) {
         for (uint64_t bits = own->changed.words[word]; bits; bits &= bits - 1) {
             const unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
+            if (session) bitmap_add(&session->written, p);
             crdt_commit(own->cluster->partitions[p].crdt);
             shared_add(&own->cluster->changed, p);
             if (session && session->flags & SESSION_PROXY && session->relay) note_dot(own, session->relay, p);
@@ -302,11 +303,16 @@ static bool may_evict(const struct shard *shard, const struct partition *partiti
 static void prefetch(const struct shard *shard, const struct request *batch, uint32_t count)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
+    const struct crdt *written[BATCH_MAX];
+    unsigned writes = 0;
     for (const struct request *request = batch; request < batch + count; request++) {
         if (!request->staged || !(request->command->flags & COMMAND_WRITE)) continue;
-        prefetch_to_write(&cluster->partitions[request->partition]);
-        crdt_prefetch(cluster->crdt.partitions[request->partition]);
+        __builtin_prefetch(&cluster->partitions[request->partition].crdt);
+        prefetch_to_write(&cluster->partitions[request->partition].sequence);
+        written[writes] = cluster->crdt.partitions[request->partition];
+        crdt_prefetch_capture(written[writes++]);
     }
+    for (unsigned i = 0; i < writes; i++) crdt_prefetch_indirect(written[i], false);
 }
 
 static const char *refuse(const struct shard *shard, const struct session *session,

@@ -190,7 +190,7 @@ struct frame *frame_create(uint16_t alias, uint64_t after, uint64_t position, st
 /* ---- a frame that has arrived ---- */
 
 /* Returns whether it has a vector. */
-static bool read_entry(struct reader *reader, struct frame_entry *entry)
+__attribute__((always_inline)) static inline bool read_entry(struct reader *reader, struct frame_entry *entry)
 {
     const uint64_t head = read_varint(reader);
     entry->kind = head >> 1 & ((1 << KIND_BITS) - 1);
@@ -366,7 +366,7 @@ void frame_write_part(const struct frame *frame, struct bitmap256 ignored, struc
 /* ---- reading ---- */
 
 /* The frame's bytes may be on their way to another node, so the vector is changed in a copy. */
-static void add_last_dot(struct frame_reader *reader)
+static struct slice add_last_dot(struct frame_reader *reader)
 {
     struct buffer *vector = reader->vector;
     if (reader->seen.ptr != vector->begin) {
@@ -375,7 +375,7 @@ static void add_last_dot(struct frame_reader *reader)
     }
     if (!context_update(vector, reader->last_dot)) write_word(vector, reader->last_dot);
     reader->bytes.failed |= vector->failed;
-    reader->seen = buffer_contents(vector);
+    return buffer_contents(vector);
 }
 
 bool frame_next_change(struct reader *reader, struct slice *change)
@@ -394,11 +394,8 @@ bool frame_next(struct frame_reader *reader, struct frame_entry *entry)
     if (!reader_has_more(&reader->bytes)) return false;
     const bool has_seen = read_entry(&reader->bytes, entry);
     if (entry->kind != FRAME_CHANGE) return true;
-    if (has_seen)
-        reader->seen = entry->seen;
-    else
-        add_last_dot(reader);
-    entry->seen = reader->seen;
+    const struct slice seen = has_seen ? entry->seen : add_last_dot(reader);
+    entry->seen = reader->seen = seen;
     reader->last_dot = crdt_change_dot(entry->bytes);
     return !reader->bytes.failed;
 }

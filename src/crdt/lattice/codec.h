@@ -70,6 +70,7 @@ static inline uint64_t read_word(struct reader *reader)
 
 static inline uint64_t read_varint(struct reader *reader)
 {
+    if (LIKELY(reader_has_more(reader) && *reader->at < 0x80)) return *reader->at++;
     uint64_t value = 0;
     int used = reader->failed ? 0 : varint_get(reader->at, (size_t)(reader->end - reader->at), &value);
     reader_require(reader, used > 0);

@@ -94,16 +94,19 @@ void change_prepare(struct crdt *crdt, const struct change *change)
 
 void change_emit(struct crdt *crdt, uint64_t dot)
 {
+    change_emit_bytes(crdt, dot, crdt->change.failed ? (struct slice){0} : buffer_contents(&crdt->change));
+}
+
+void change_emit_bytes(struct crdt *crdt, uint64_t dot, struct slice bytes)
+{
     struct crdt_node *node = crdt->node;
     if (UNLIKELY(crdt->derivation != NULL)) {
         derived_see(crdt, dot);
         return;
     }
-    durable_log(crdt, DOTTED_OWN_CHANGE, SLICE(""),
-                crdt->change.failed ? (struct slice){0} : buffer_contents(&crdt->change));
-    if (!crdt->change.failed && crdt_need_context(crdt)) {
-        node->emit(node->context, crdt, buffer_contents(&crdt->change), buffer_contents(&crdt->context),
-                   crdt->has_seen_more);
+    durable_log(crdt, DOTTED_OWN_CHANGE, SLICE(""), bytes);
+    if (bytes.ptr && crdt_need_context(crdt)) {
+        node->emit(node->context, crdt, bytes, buffer_contents(&crdt->context), crdt->has_seen_more);
         crdt->has_seen_more = false;
     } else {
         node->emit(node->context, crdt, (struct slice){0}, SLICE(""), true);

@@ -110,16 +110,20 @@ void crdt_destroy(struct crdt *crdt)
     free(crdt);
 }
 
-bool crdt_reserve(struct crdt *crdt)
+static __attribute__((noinline)) bool reserve_vectors(struct crdt *crdt, uint32_t last_alias)
 {
     struct vector *vectors[VECTOR_COUNT];
-    uint32_t last_alias = origins_last_alias(crdt->origins);
-    if (LIKELY(last_alias == crdt->reserved_alias)) return true;
     list_vectors(crdt, vectors);
     for (size_t i = 0; i < VECTOR_COUNT; i++)
         if (!vector_reserve(vectors[i], last_alias)) return false;
     crdt->reserved_alias = last_alias;
     return true;
+}
+
+bool crdt_reserve(struct crdt *crdt)
+{
+    const uint32_t last_alias = origins_last_alias(crdt->origins);
+    return LIKELY(last_alias == crdt->reserved_alias) || reserve_vectors(crdt, last_alias);
 }
 
 void crdt_watch(struct crdt *crdt, crdt_watcher *watch, void *context)
@@ -244,13 +248,6 @@ bool crdt_write_context(struct crdt *crdt)
     context_write(crdt->origins, &crdt->seen, may_fold, crdt, &crdt->context);
     crdt->has_context = !crdt->context.failed;
     return crdt->has_context;
-}
-
-void crdt_prefetch(const struct crdt *crdt)
-{
-    for (size_t at = 0; at < offsetof(struct crdt, their_context.listed[8]); at += 64)
-        prefetch_to_write((const char *)crdt + at);
-    prefetch_to_write(&crdt->stash);
 }
 
 uint64_t crdt_side_bytes(const struct crdt *crdt)

@@ -131,12 +131,6 @@ bool crdt_is_short_removal(struct slice change);
 /* Of one whose context it can unfold, before or after its origin's earlier changes. */
 bool crdt_can_apply_removal(struct crdt *crdt, struct slice change, struct slice seen);
 
-/* ---- hints for the CPU's cache ---- */
-
-void crdt_prefetch(const struct crdt *crdt); /* any thread */
-/* Finds the key of a change for partition_prefetch_keys(). False: it has none. */
-bool crdt_prefetch_change(const struct crdt *crdt, struct slice change, struct key *key);
-
 /* ---- repair ---- */
 
 /* A key that has any state, whether clients see it or not. The callback must not change the partition. */

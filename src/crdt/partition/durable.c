@@ -38,7 +38,7 @@ void durable_log_pass(struct crdt *crdt, uint8_t unripe, struct slice rest)
     durable_log(crdt, DOTTED_EVICTION, (struct slice){head, sizeof head}, rest);
 }
 
-static void write_lag_of(const struct crdt *crdt, uint16_t alias, struct buffer *lag)
+static inline void write_lag_of(const struct crdt *crdt, uint16_t alias, struct buffer *lag)
 {
     const uint64_t time = vector_time(&crdt->their_seen, alias);
     if (time != crdt->seen.times[alias]) write_word(lag, dot_make(time, alias));

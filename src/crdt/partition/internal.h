@@ -118,7 +118,7 @@ struct sweep_causes {
     bool is_forced;
 };
 
-/* What the usual change needs comes first, for crdt_prefetch(). */
+/* What the usual change needs comes first, for prefetch.c. */
 struct crdt {
     struct crdt_node *node;
     const struct origins *origins;
@@ -145,15 +145,17 @@ struct crdt {
     crdt_watcher *watch;
     void *watch_context;
     crdt_watcher *snapshot_watch;
-    struct buffer context;  /* for this node's next change */
-    struct buffer change;   /* the one that is being made */
-    struct buffer deferred; /* keys for crdt_commit() */
-    struct slice unlogged;  /* the change of another node that is being applied, until it is in the WAL */
-    uint64_t incoming;      /* the dot of the last change that came in */
+    struct buffer context;          /* for this node's next change */
+    struct buffer change;           /* the one that is being made */
+    struct buffer deferred;         /* keys for crdt_commit() */
+    uint64_t incoming;              /* the dot of the last change that came in */
+    struct removed_value *expected; /* removed.h */
+    struct stash stash;
+    /* Other nodes' changes also need these. */
+    _Alignas(64) struct slice unlogged; /* the change that is being applied, until it is in the WAL */
     struct buffer logged_vector;
     struct vector their_seen;
     struct context_cache their_context; /* of `their_seen` */
-    struct stash stash;
     void *snapshot_context;
     struct partition side;
     struct store_env side_env;
@@ -182,7 +184,7 @@ struct crdt {
     int64_t kept_waits_ms; /* for present.clock_ms: the earliest expiry time of such a kept key */
     bool holds_back;       /* XREAD has not been given an entry, because it was not stable */
     /* removed.h */
-    struct removed_value *removed, *expected;
+    struct removed_value *removed;
     uint64_t removals_made;
     uint64_t unknown_removal; /* the dot of one that has to wait for a repair */
     struct sum_log sums;
@@ -561,6 +563,8 @@ void change_join_cells(struct open_key *k, struct slice cells, const struct vect
  * seen. */
 void change_prepare(struct crdt *crdt, const struct change *change);
 void change_emit(struct crdt *crdt, uint64_t dot);
+/* The same for a change that is not in crdt->change. `bytes.ptr` NULL: there was no memory for it. */
+void change_emit_bytes(struct crdt *crdt, uint64_t dot, struct slice bytes);
 
 /* ---- edits.c ---- */
 /* Costs what the edit does, however long the string is. False: the change needs a join. */

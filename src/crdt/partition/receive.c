@@ -150,13 +150,14 @@ static enum crdt_result apply(struct crdt *crdt, struct change *change)
     return result;
 }
 
-static enum crdt_result apply_long(struct crdt *crdt, struct reader *reader, struct slice seen)
+static enum crdt_result apply_long(struct crdt *crdt, struct slice bytes, struct slice seen)
 {
+    struct reader reader = reader_of(bytes);
     struct change change;
     struct cell cell;
     cell_init(&cell, crdt->origins);
-    change_read(reader, &change, &cell);
-    CHECK(!reader->failed); /* crdt_localize() has passed it */
+    change_read(&reader, &change, &cell);
+    CHECK(!reader.failed); /* crdt_localize() has passed it */
     enum crdt_result result = cell.failed ? CRDT_NO_MEMORY : admit(crdt, change.dot, seen);
     if (result == CRDT_DONE) result = apply(crdt, &change);
     cell_free(&cell);
@@ -186,11 +187,10 @@ static __attribute__((noinline)) bool apply_short_with_events(struct crdt *crdt,
     return true;
 }
 
-static enum crdt_result apply_short(struct crdt *crdt, struct reader *reader, struct slice seen)
+static enum crdt_result apply_short(struct crdt *crdt, struct slice bytes, struct slice seen)
 {
     struct short_change change;
-    short_read(reader, &change);
-    CHECK(!reader->failed);
+    short_read_own(bytes, &change);
     enum crdt_result result = admit(crdt, change.dot, seen);
     if (result != CRDT_DONE) return result;
     if (UNLIKELY(crdt->is_replaying) && change.form == SHORT_POP)
@@ -209,31 +209,12 @@ uint64_t crdt_change_dot(struct slice change)
     return read_dot(&reader);
 }
 
-bool crdt_prefetch_change(const struct crdt *crdt, struct slice change, struct key *key)
-{
-    struct reader reader = reader_of(change);
-    read_bytes(&reader, (short_is(change) ? 3 : 2) + sizeof(uint64_t));
-    key->name = read_string(&reader);
-    if (reader.failed) return false; /* FLUSHDB */
-    key->db = (uint8_t)change.ptr[1];
-    key->hash = key_hash(crdt->partition->env, key->name);
-    const uint16_t alias = dot_alias(crdt_change_dot(change));
-    if (crdt->watch) prefetch_to_write(crdt->watch_context);
-    __builtin_prefetch(&crdt->side.slab.used_bytes);
-    __builtin_prefetch(&crdt->unsettled_keys);
-    if (alias > crdt->reserved_alias) return true;
-    prefetch_to_write(&crdt->seen.times[alias]);
-    prefetch_to_write(&crdt->their_seen.times[alias]);
-    return true;
-}
-
 enum crdt_result crdt_apply(struct crdt *crdt, struct slice change, struct slice seen)
 {
-    struct reader reader = reader_of(change);
     if (!crdt_reserve(crdt)) return CRDT_NO_MEMORY;
     crdt->unlogged = change;
     enum crdt_result result =
-        short_is(change) ? apply_short(crdt, &reader, seen) : apply_long(crdt, &reader, seen);
+        short_is(change) ? apply_short(crdt, change, seen) : apply_long(crdt, change, seen);
     if (result == CRDT_DONE) durable_log_peer_change(crdt);
     crdt->unlogged = (struct slice){0};
     if (UNLIKELY(change.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);

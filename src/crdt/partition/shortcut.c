@@ -6,6 +6,7 @@
 #define SHORT_HAS_TIME 0x40U
 #define FORM_BITS      3
 #define FIELD_MASK     7U
+#define ON_STACK_MAX   2048                                                /* bytes of a change */
 #define FIXED_MAX      (3 + 2 * sizeof(uint64_t) + 5 * (size_t)VARINT_MAX) /* all but the slices */
 
 /* ---- the encoding ---- */
@@ -20,14 +21,16 @@ static uint8_t *put_signed(uint8_t *at, int64_t value)
     return varint_put(at, fold_signed(value));
 }
 
-void short_write(const struct short_change *change, struct buffer *out)
+static size_t size_max(const struct short_change *change)
+{
+    return FIXED_MAX + change->key.len + change->expiry.len + change->name.len + change->value.len;
+}
+
+/* Returns the end. */
+static uint8_t *encode(const struct short_change *change, uint8_t *at)
 {
     const unsigned form = change->form;
     const bool has_time = change->at_ms != EXPIRY_NONE;
-    if (!buffer_room(out,
-                     FIXED_MAX + change->key.len + change->expiry.len + change->name.len + change->value.len))
-        return;
-    uint8_t *at = (uint8_t *)out->at;
     *at++ = (uint8_t)(SHORT_FLAG | (has_time ? SHORT_HAS_TIME : 0) | change->type << FORM_BITS | form);
     *at++ = change->db;
     *at++ = change->end;
@@ -40,7 +43,26 @@ void short_write(const struct short_change *change, struct buffer *out)
     if (form == SHORT_EXPIRING) at = put_signed(at, change->field_at_ms);
     if (form == SHORT_ADD)
         at = put_signed(put_bytes(at, &change->run, sizeof change->run), (int64_t)change->total);
-    out->at = (char *)put_bytes(at, change->value.ptr, change->value.len);
+    return put_bytes(at, change->value.ptr, change->value.len);
+}
+
+void short_write(const struct short_change *change, struct buffer *out)
+{
+    if (buffer_room(out, size_max(change))) out->at = (char *)encode(change, (uint8_t *)out->at);
+}
+
+/* The stack is in the CPU's cache, and the partition's buffer seldom is. */
+void short_emit(struct crdt *crdt, const struct short_change *change)
+{
+    uint8_t bytes[ON_STACK_MAX];
+    if (LIKELY(size_max(change) <= sizeof bytes)) {
+        const size_t len = (size_t)(encode(change, bytes) - bytes);
+        change_emit_bytes(crdt, change->dot, (struct slice){(const char *)bytes, len});
+        return;
+    }
+    buffer_clear(&crdt->change);
+    short_write(change, &crdt->change);
+    change_emit(crdt, change->dot);
 }
 
 static bool is_valid(const struct short_change *change)
@@ -69,7 +91,7 @@ static struct slice read_key_expiry(struct reader *reader)
     return (struct slice){(const char *)start, (size_t)(reader->at - start)};
 }
 
-void short_read(struct reader *reader, struct short_change *change)
+__attribute__((flatten)) void short_read(struct reader *reader, struct short_change *change)
 {
     struct slice fixed = read_bytes(reader, 3);
     if (reader->failed) return;
@@ -92,6 +114,19 @@ void short_read(struct reader *reader, struct short_change *change)
     if (!reader->aliases || reader->failed) return;
     if (form == SHORT_POP) position_check(reader, change->name);
     reader_require(reader, is_valid(change));
+}
+
+/* Inlined here, the reader stays in registers and all validation falls away. */
+__attribute__((flatten)) void short_read_own(struct slice bytes, struct short_change *change)
+{
+    struct reader reader = reader_of(bytes);
+    short_read(&reader, change);
+    CHECK(!reader.failed);
+}
+
+enum item_type short_type(struct slice bytes)
+{
+    return (uint8_t)bytes.ptr[0] >> FORM_BITS & FIELD_MASK;
 }
 
 void short_expand(const struct short_change *from, struct change *change, struct cell *cell)

@@ -39,8 +39,12 @@ static inline bool short_is(struct slice change)
 }
 
 void short_write(const struct short_change *change, struct buffer *out);
+void short_emit(struct crdt *crdt, const struct short_change *change); /* encodes it for change_emit() */
 /* A reader with aliases also validates it. */
 void short_read(struct reader *reader, struct short_change *change);
+/* These two take bytes that are known to be valid. */
+void short_read_own(struct slice bytes, struct short_change *change);
+enum item_type short_type(struct slice bytes);
 void short_expand(const struct short_change *from, struct change *change, struct cell *cell);
 
 /* ---- metadata as shortcuts read it ---- */

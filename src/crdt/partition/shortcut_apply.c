@@ -37,17 +37,14 @@ static enum outcome apply_set(struct crdt *crdt, struct entry *entry, const stru
 static enum outcome apply_add(struct crdt *crdt, struct entry *entry, const struct plain_key *key,
                               const struct short_change *change)
 {
-    char digits[NUMBER_I64_MAX + 1];
     char bytes[META_MAX + 32];
     struct plain_sum sum;
     int64_t value;
     if (!short_find_sum(key, change->run, 0, &sum) || !vector_covers(&crdt->their_seen, sum.dot))
         return DECLINED;
     const int64_t delta = (int64_t)(change->total - sum.total);
-    const struct slice text = entry_string(entry, digits);
     const struct slice meta = short_replace_sum(key, &sum, change, bytes);
-    if (!meta.len || !number_parse_i64(text.ptr, text.len, &value) ||
-        __builtin_add_overflow(value, delta, &value))
+    if (!meta.len || !entry_integer(entry, &value) || __builtin_add_overflow(value, delta, &value))
         return DECLINED;
     if (mutate_string_add(entry, delta, value) != VALUE_OK) return OUT_OF_MEMORY;
     return outcome_of(entry_set_meta(entry, meta));

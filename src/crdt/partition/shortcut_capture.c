@@ -127,9 +127,7 @@ bool short_capture(struct crdt *crdt, struct entry *entry, const struct record *
     change.at_ms = item_deadline(entry->item);
     change.expiry = change.name = change.value = SLICE("");
     if (!capture_any(crdt, entry, record, &change)) return false;
-    buffer_clear(&crdt->change);
-    short_write(&change, &crdt->change);
-    change_emit(crdt, change.dot);
+    short_emit(crdt, &change);
     short_tell_watch(crdt, entry, &change);
     return true;
 }

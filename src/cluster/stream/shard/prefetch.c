@@ -1,6 +1,7 @@
 /* See prefetch.h. */
 #include "cluster/stream/shard/prefetch.h"
 
+#include "crdt/partition/prefetch.h"
 #include "shard/take.h"
 
 #define PARTITIONS_MAX 12
@@ -9,8 +10,9 @@
 #define BYTES_MAX      2048 /* of a batch */
 
 struct fetched_keys {
-    unsigned count;
+    unsigned count, value_count;
     struct key_lookup of[KEYS_MAX];
+    struct value_lookup values[KEYS_MAX];
 };
 
 /* The partition is held, so nobody takes its letters. */
@@ -21,15 +23,15 @@ static const struct letter *newest_letter(const struct cluster_partition *part)
 
 static void fetch_batch(struct fetched_keys *keys, struct crdt *crdt, const struct frame_batch *batch)
 {
-    struct partition *partition = crdt_partition(crdt);
     struct reader reader = reader_of(batch->entries);
     struct slice change;
     for (size_t at = 0; at < batch->entries.len && at < BYTES_MAX; at += 64)
         __builtin_prefetch(batch->entries.ptr + at);
     while (keys->count < KEYS_MAX && frame_next_change(&reader, &change)) {
-        struct key key;
-        if (!crdt_prefetch_change(crdt, change, &key)) continue;
-        keys->of[keys->count++] = (struct key_lookup){.partition = partition, .hash = key.hash, .db = key.db};
+        struct value_lookup *value = &keys->values[keys->value_count];
+        if (!crdt_find_lookups(crdt, change, &keys->of[keys->count], value)) continue;
+        keys->count++;
+        keys->value_count += value->key != NULL;
     }
 }
 
@@ -38,6 +40,9 @@ static void fetch_batches(struct peers_shard *own, struct fetched_keys *keys, un
     const struct cluster_partition *part = &own->cluster->partitions[p];
     struct partition *partition = shard_node(own->shard)->partitions[p];
     if (inbox_is_empty(&part->inbox) || !take_try(own->shard, partition)) return;
+    crdt_prefetch_indirect(part->crdt, true);
+    if (partition->sibling) __builtin_prefetch(&partition->sibling->follows);
+    if (partition->sibling) __builtin_prefetch(&partition->sibling->sibling);
     for (const struct letter *letter = newest_letter(part); letter && keys->count < KEYS_MAX;
          letter = letter->next)
         if (letter->kind == CLUSTER_BATCH)
@@ -58,11 +63,16 @@ unsigned peers_prefetch_visits(struct peers_shard *own, const struct bitmap256 *
         prefetch_to_write(&cluster->partitions[p].compacts_after_us);
         prefetch_to_write(&partition->holder);
         partition_prefetch(partition);
-        crdt_prefetch(cluster->crdt.partitions[p]);
+        __builtin_prefetch(&partition->wheel.now_ms);
+        __builtin_prefetch(&partition->sibling);
+        __builtin_prefetch(&cluster->partitions[p].receiver);
+        __builtin_prefetch(&cluster->partitions[p].paused);
+        crdt_prefetch_apply(cluster->crdt.partitions[p]);
     }
     unsigned covered = 0;
-    for (keys.count = 0; covered < count && keys.count < KEYS_ENOUGH; covered++)
+    for (keys.count = keys.value_count = 0; covered < count && keys.count < KEYS_ENOUGH; covered++)
         fetch_batches(own, &keys, ids[covered]);
     partition_prefetch_keys(keys.of, keys.count);
+    partition_prefetch_values(shard_env(own->shard), keys.values, keys.value_count);
     return covered;
 }
