@@ -55,8 +55,12 @@ static void scan_bucket(const struct scan *scan, const struct table_bucket *buck
 
 static void prefetch_items(const struct table_bucket *bucket, const struct slab *slab)
 {
-    for (unsigned used = used_slots(bucket); used; used &= used - 1)
-        __builtin_prefetch(slab_ptr(slab, bucket->handles[__builtin_ctz(used)]));
+    for (unsigned used = used_slots(bucket); used; used &= used - 1) {
+        const char *item = slab_ptr(slab, bucket->handles[__builtin_ctz(used)]);
+        __builtin_prefetch(item);
+        __builtin_prefetch(item + 48); /* a snapshot also reads the value, and the metadata behind it */
+        __builtin_prefetch(item + 96);
+    }
     TABLE_KEEP_PREFETCH();
 }
 
