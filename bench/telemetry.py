@@ -133,7 +133,7 @@ def measure(binary, setting, ports, options):
             load(counter.port, 16000)
             counter.take(2)
             idle, idle_s = counter.take(options.idle - 0.5)
-            counter.load_slowly(options.requests)
+            counter.load_slowly(options.requests, options.mix)
             busy, busy_s = counter.take(1.5)  # with what waits for an exporter
         finally:
             is_over.set()
@@ -232,10 +232,11 @@ def questions(binary, clients):
 def main():
     parser = argparse.ArgumentParser(description=__doc__.split('\n')[0])
     parser.add_argument('--requests', type=int, default=320000)
+    parser.add_argument('--mix', default='get,set', help='the commands, as for weft-bench')
     parser.add_argument('--rounds', type=int, default=3)
     parser.add_argument('--idle', type=float, default=3, help='seconds')
     parser.add_argument('--rate', type=int, default=1000000)
-    parser.add_argument('--before', help='a server without any of this')
+    parser.add_argument('--before', help='another server, which runs with its defaults')
     parser.add_argument('--slices', type=int, metavar='KEYS')
     parser.add_argument('--questions', type=int, metavar='CLIENTS')
     parser.add_argument('settings', nargs='*', default=list(SETTINGS), help=', '.join(SETTINGS))
