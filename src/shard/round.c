@@ -20,6 +20,9 @@ struct round {
     struct value_lookup values[BATCH_MAX];
     uint64_t last_name;                 /* name_word() of the request before, */
     const struct command *last_command; /* and its command */
+    /* Of the last plain request that needed only its key staged. One of the same form needs no checks. */
+    const struct command *plain_command;
+    uint32_t plain_argc;
     /* See direct_input.h. */
     struct session *to_read;       /* has ended this round, and is still first in the ready list */
     const struct session *drained; /* its socket did not have the whole argument */
@@ -90,11 +93,31 @@ static __attribute__((noinline)) void add_value_lookup(struct round *round, cons
     lookup->at_tail = command->name[0] == 'r';
 }
 
+__attribute__((always_inline)) static inline void stage_key(struct shard *shard, struct round *round,
+                                                            struct request *request, struct slice name)
+{
+    request->partition = partition_of_key(name);
+    request->key =
+        (struct key){.name = name, .hash = key_hash(&shard->env, name), .db = request->session->db};
+    request->staged = true;
+    struct key_lookup *lookup = &round->lookups[round->lookup_count++];
+    lookup->partition = shard->node->partitions[request->partition];
+    lookup->hash = request->key.hash;
+    lookup->db = request->key.db;
+    partition_prefetch(lookup->partition);
+}
+
 /* Hash, slot and first prefetch for a single-key command, and for the first key of a script. */
 static inline void stage(struct shard *shard, struct round *round, struct request *request,
                          const struct slice *argv)
 {
     const struct command *command = request->command;
+    if (command == round->plain_command && request->argc == round->plain_argc &&
+        command_goes_by_slot(&shard->ctx, argv[1])) {
+        stage_key(shard, round, request, argv[1]);
+        request->is_plain = true;
+        return;
+    }
     const bool has_one_key =
         LIKELY(command->route == COMMAND_ROUTE_KEY) || names_one_of_several(command, request->argc);
     if (!has_one_key && command->route != COMMAND_ROUTE_SCRIPT) return;
@@ -107,19 +130,16 @@ static inline void stage(struct shard *shard, struct round *round, struct reques
         if (command->categories & COLLECTIONS) add_value_lookup(round, request, argv);
         return;
     }
-    request->partition = partition_of_key(name);
-    request->key =
-        (struct key){.name = name, .hash = key_hash(&shard->env, name), .db = request->session->db};
-    request->staged = true;
+    stage_key(shard, round, request, name);
     request->is_plain = has_one_key && command->status == COMMAND_SUPPORTED && command->handler &&
                         command_arity_fits(command, request->argc) &&
                         !(command->flags & (COMMAND_PROTECTED | COMMAND_UNMERGED));
-    struct key_lookup *lookup = &round->lookups[round->lookup_count++];
-    lookup->partition = shard->node->partitions[request->partition];
-    lookup->hash = request->key.hash;
-    lookup->db = request->key.db;
-    partition_prefetch(lookup->partition);
-    if (UNLIKELY(command->categories & COLLECTIONS)) add_value_lookup(round, request, argv);
+    if (UNLIKELY(command->categories & COLLECTIONS)) {
+        add_value_lookup(round, request, argv);
+    } else if (request->is_plain && at == 1) {
+        round->plain_command = command;
+        round->plain_argc = request->argc;
+    }
 }
 
 static bool plan_direct_read(struct round *round, struct session *session)
@@ -223,7 +243,8 @@ void round_run_all(struct shard *shard)
 {
     struct round round;
     round.last_name = UINT64_MAX;
-    round.last_command = NULL;
+    round.last_command = round.plain_command = NULL;
+    round.plain_argc = 0;
     round.drained = NULL;
     round.direct_bytes_left = DIRECT_BUFFERS * (size_t)shard->config.receive_buffer_bytes;
     while (shard->ready) {

@@ -8,18 +8,10 @@
 #include "store/follow.h"
 #include "store/usage.h"
 
-static bool resize_area(struct value *value, uint32_t len)
+bool entry_resize_area(struct value *value, uint32_t len)
 {
     struct entry *entry = (struct entry *)value;
     return entry_reshape(entry, entry->item->header, len);
-}
-
-void entry_refresh(struct entry *entry)
-{
-    entry->value.slab = &entry->partition->slab;
-    entry->value.resize = resize_area;
-    entry->value.bytes = entry->item ? item_value(entry->item) : NULL;
-    entry->value.len = entry->item ? item_value_len(entry->item) : 0;
 }
 
 /* The lengths are carried by `header` or, with ITEM_LONG, by the words behind it. */

@@ -125,8 +125,15 @@ bool entry_of_handle(struct entry *entry, struct partition *partition, uint64_t 
 
 /* entry.c */
 void entry_at(struct entry *entry, struct partition *partition, slab_handle *slot);
+bool entry_resize_area(struct value *value, uint32_t len); /* the `resize` of entry->value */
 /* Sets entry->value from entry->item. */
-void entry_refresh(struct entry *entry);
+__attribute__((always_inline)) static inline void entry_refresh(struct entry *entry)
+{
+    entry->value = (struct value){.slab = &entry->partition->slab,
+                                  .resize = entry_resize_area,
+                                  .bytes = entry->item ? item_value(entry->item) : NULL,
+                                  .len = entry->item ? item_value_len(entry->item) : 0};
+}
 /* Gives the item other lengths, representation or an expiry block; header bits of `header` that ITEM_HAS_*
  * keep decide about the blocks. Keeps the key and the first bytes of the value area. False: no memory,
  * unchanged. */

@@ -236,12 +236,18 @@ void partition_reserve_keys(struct partition *partition, uint8_t db, uint32_t co
     table_reserve(&partition_keyspace(partition, db)->table, &partition->slab, count);
 }
 
-void entry_at(struct entry *entry, struct partition *partition, slab_handle *slot)
+__attribute__((always_inline)) static inline void point_at(struct entry *entry, struct partition *partition,
+                                                           slab_handle *slot)
 {
     entry->partition = partition;
     entry->slot = slot;
     entry->item = slot ? slab_ptr(&partition->slab, *slot) : NULL;
     entry_refresh(entry);
+}
+
+void entry_at(struct entry *entry, struct partition *partition, slab_handle *slot)
+{
+    point_at(entry, partition, slot);
 }
 
 static bool keeps_expired(const struct partition *partition)
@@ -258,7 +264,7 @@ __attribute__((always_inline)) static inline bool find(struct entry *entry, stru
     entry->key.hash = key->hash;
     entry->key.db = key->db;
     struct keyspace *keyspace = partition_keyspace(partition, key->db);
-    entry_at(entry, partition,
+    point_at(entry, partition,
              table_find(&keyspace->table, &partition->slab, key->hash, key_matches, partition, key));
     if (!entry->item) return false;
     bool stays = MUTANT(pause_serves_expired) && partition->env->expired_stay;

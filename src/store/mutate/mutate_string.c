@@ -62,8 +62,10 @@ static bool set_in_place(struct entry *entry, const struct shape *shape)
     if (item_type(item) != ITEM_STRING || item_representation(item) == ITEM_LARGE) return false;
     if (item->header & ITEM_LONG || shape->representation == ITEM_LARGE) return false;
     uint32_t key_len = item_key_len(item);
-    size_t size = item_size(item);
-    if (slab_rounded(size) != slab_rounded(size - entry->value.len + shape->len)) return false;
+    if (shape->len != entry->value.len) {
+        size_t size = item_size(item);
+        if (slab_rounded(size) != slab_rounded(size - entry->value.len + shape->len)) return false;
+    }
     uint32_t keep = item->header & (ITEM_HAS_EXPIRY | ITEM_HAS_META | ITEM_WHEEL_HEAD | ITEM_USAGE_BITS);
     if (UNLIKELY(item_has_meta(item)) && shape->len != entry->value.len)
         memmove(entry->value.bytes + shape->len, entry->value.bytes + entry->value.len,
