@@ -31,6 +31,7 @@ RACES void crdt_prefetch_indirect(const struct crdt *crdt, bool applies)
 {
     const volatile struct crdt *seen = crdt;
     __builtin_prefetch(seen->seen.times, 1);
+    __builtin_prefetch(crdt->flush_index.newer.listed + seen->flush_index.newer.count, 1);
     if (seen->watch) __builtin_prefetch(seen->watch_context);
     if (seen->has_context) __builtin_prefetch(seen->context.begin, 1);
     if (!applies) return;
