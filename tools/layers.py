@@ -15,7 +15,8 @@ ROWS = (
     'types',
     'store store/mutate store/replay store/rdb',
     'crdt/lattice',
-    'crdt/partition crdt/partition/compaction crdt/partition/doubt crdt/partition/large crdt/partition/stream',
+    'crdt/partition crdt/partition/compaction crdt/partition/doubt crdt/partition/large '
+    'crdt/partition/shortcut crdt/partition/stream',
     'crdt/inspect',
     'crdt/repair',
     'crdt/journal',

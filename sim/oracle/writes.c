@@ -7,7 +7,7 @@
 #include "base/crc.h"
 #include "cluster/inspect.h"
 #include "cluster/shard/peers.h"
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 #include "sim/oracle/clocks.h"
 #include "sim/trace/story.h"
 #include "types/hash.h"

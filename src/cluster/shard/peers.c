@@ -5,7 +5,7 @@
 #include "base/mutant.h"
 #include "cluster/home/shard/service.h"
 #include "command/string/msetex.h"
-#include "crdt/partition/prefetch.h"
+#include "crdt/partition/shortcut/prefetch.h"
 #include "session/relay.h"
 #include "shard/pubsub/counts.h"
 #include "store/internal.h"

@@ -6,7 +6,7 @@
  *
  * A value that is stored whole, and a key that is behind, are written anew when the operation ends
  * (rewrite.c). */
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/hash.h"
 #include "base/mutant.h"

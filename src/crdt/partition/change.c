@@ -12,7 +12,7 @@
 #include "base/mutant.h"
 #include "crdt/partition/large/cell_index.h"
 #include "crdt/partition/large/removed.h"
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 #include "store/mutate/mutate_list.h"
 
 #define SCOPE_BITS 3

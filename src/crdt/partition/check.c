@@ -1,6 +1,6 @@
 /* Messages from other nodes are checked whole before anything changes: a faulty peer, or one of another
  * version, must not be able to break an invariant here. See crdt_localize() in crdt.h. */
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 #include "crdt/partition/stream/producers.h"
 
 #include <math.h>

@@ -5,7 +5,7 @@
 #include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 #include "store/mutate/mutate.h"
 
 #define COMPACTED_STRING_MAX 1024 /* bytes: a string that is being edited is compacted again and again */

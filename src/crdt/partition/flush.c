@@ -3,7 +3,7 @@
  * A key with sums is removed by a change of its own first, which carries their TAKENs. Keys of which nothing
  * remains go together, as on a node alone, and leave no note that they were emptied. Most of those are not
  * even looked at (flush_index.h). */
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/mutant.h"
 #include "crdt/partition/removals.h"

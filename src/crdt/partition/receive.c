@@ -1,5 +1,5 @@
 /* Changes from other nodes. */
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/mutant.h"
 #include "crdt/partition/doubt/freed.h"

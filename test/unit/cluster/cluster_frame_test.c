@@ -12,7 +12,7 @@
 #include "base/prng.h"
 #include "cluster/stream/frame.h"
 #include "cluster/stream/vectors.h"
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #define LANES      3
 #define ENTRIES    300

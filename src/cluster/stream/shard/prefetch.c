@@ -1,7 +1,7 @@
 /* See prefetch.h. */
 #include "cluster/stream/shard/prefetch.h"
 
-#include "crdt/partition/prefetch.h"
+#include "crdt/partition/shortcut/prefetch.h"
 #include "shard/take.h"
 
 #define PARTITIONS_MAX 12

@@ -1,7 +1,7 @@
 /* Hints for the CPU's cache. Writes are spread over all partitions, so the replicated state of each is seldom
  * in the cache when its next change comes. These need no lock, and change nothing. */
-#ifndef WEFT_CRDT_PARTITION_PREFETCH_H
-#define WEFT_CRDT_PARTITION_PREFETCH_H
+#ifndef WEFT_CRDT_PARTITION_SHORTCUT_PREFETCH_H
+#define WEFT_CRDT_PARTITION_SHORTCUT_PREFETCH_H
 
 #include "crdt/partition/crdt.h"
 #include "store/prefetch.h"

@@ -15,8 +15,8 @@
  *
  * The key's expiry time is its item as it stands in the key's metadata, and at_ms if SHORT_HAS_TIME is
  * set. */
-#ifndef WEFT_CRDT_PARTITION_SHORTCUT_H
-#define WEFT_CRDT_PARTITION_SHORTCUT_H
+#ifndef WEFT_CRDT_PARTITION_SHORTCUT_SHORTCUT_H
+#define WEFT_CRDT_PARTITION_SHORTCUT_SHORTCUT_H
 
 #include "crdt/partition/internal.h"
 

@@ -1,5 +1,5 @@
 /* Short changes from other nodes, where they replace only what their senders had seen. See shortcut.h. */
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/mutant.h"
 #include "store/mutate/mutate_list.h"

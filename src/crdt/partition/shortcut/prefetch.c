@@ -1,7 +1,7 @@
 /* See prefetch.h. */
-#include "crdt/partition/prefetch.h"
+#include "crdt/partition/shortcut/prefetch.h"
 
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #define LINE_BYTES 64
 

@@ -1,5 +1,5 @@
 /* The usual commands of this node become short changes. See shortcut.h. */
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #include "store/mutate/mutate.h"
 #include "types/list.h"

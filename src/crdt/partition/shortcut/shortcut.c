@@ -1,5 +1,5 @@
 /* Short changes, and the metadata that shortcuts read. See shortcut.h. */
-#include "crdt/partition/shortcut.h"
+#include "crdt/partition/shortcut/shortcut.h"
 
 #include "types/hash.h"
 
