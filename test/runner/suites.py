@@ -43,7 +43,7 @@ QUICK = [
     busy('client-info', 1, 'test/blackbox/clients/client_info_test.py --server {server} --shards 2'),
     busy('client-redis-cli', 1, 'test/clients/redis_cli_test.py --server {server} --shards 2 --topology single'),
     busy('client-redis-py', 4, 'test/clients/redis_py_test.py --server {server} --shards 2'),
-    waiting('fairness', 3, 'test/blackbox/clients/fairness_test.py --server {server}', covers=('src/io/',)),
+    waiting('starvation', 3, 'test/blackbox/clients/starvation_test.py --server {server}', covers=('src/io/',)),
     busy('limits', 5, 'test/blackbox/clients/limits_test.py --server {server} --shards 2'),
     busy('pubsub-4', 9, 'test/blackbox/clients/pubsub_test.py --server {server} --shards 4'),
     busy('tracking', 3, 'test/blackbox/clients/tracking_test.py --server {server} --shards 2'),

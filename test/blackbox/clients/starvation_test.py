@@ -8,7 +8,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true  # noqa: E402
 
-suite = Suite('fairness')
+suite = Suite('starvation')
 CONNECTIONS = 600
 ROUNDS = 3
 REQUEST = b'DEBUG SLEEP 0.0005\r\n'  # slower than this client
