@@ -62,6 +62,7 @@ struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
         free(crdt);
         return NULL;
     }
+    crdt->side.slab.is_tight = true; /* nothing else returns its free pages to the kernel */
     crdt->side_env = (struct store_env){.expiry_paused = true, .no_touch = true};
     partition_hold(&crdt->side, &crdt->side_env);
     crdt->node = node;

@@ -12,9 +12,10 @@
 #include "crdt/partition/removals.h"
 #include "store/hidden.h"
 
-#define FREE_WORK     1000U
-#define SHRINK_MS     3000
-#define KEYS_PER_HINT 8 /* hints alone begin a pass if there are this few keys for each */
+#define DEFRAGMENT_WORK 2048
+#define FREE_WORK       1000U
+#define SHRINK_MS       3000
+#define KEYS_PER_HINT   8 /* hints alone begin a pass if there are this few keys for each */
 
 #define LONG_STRING_BYTES  (64U << 10)
 #define EDITS_SHARE        32U   /* a long string's edits are folded once they take 1/32 of its size, */
@@ -451,6 +452,13 @@ static bool continue_pass(struct crdt *crdt, unsigned work)
     return false;
 }
 
+/* What a pass has left lies scattered over the side table's pages. True: there is more to do. */
+static bool defragment_side(struct crdt *crdt)
+{
+    uint32_t work = DEFRAGMENT_WORK;
+    return partition_compact_some(&crdt->side, &work);
+}
+
 bool crdt_compact(struct crdt *crdt, unsigned work)
 {
     bool has_pass = crdt->sweep.db != 0 || crdt->sweep.at != 0;
@@ -464,6 +472,7 @@ bool crdt_compact(struct crdt *crdt, unsigned work)
     }
     if (has_pass && continue_pass(crdt, work)) return true;
     passes_end(crdt);
+    defragment_side(crdt); /* the next pass continues it */
     return crdt->side.pending != 0;
 }
 
@@ -471,6 +480,6 @@ void compact_all(struct crdt *crdt)
 {
     if (!crdt_side_records(crdt)) return;
     while (continue_pass(crdt, UINT_MAX)) continue;
-    while (partition_free_some(&crdt->side, FREE_WORK)) continue;
+    while (partition_free_some(&crdt->side, FREE_WORK) || defragment_side(crdt)) continue;
     crdt->causes.is_forced = true;
 }
