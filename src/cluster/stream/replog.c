@@ -177,13 +177,30 @@ static bool advance(struct cluster_thread *t, struct replog *log)
 
 /* ---- bounds ---- */
 
-uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log)
+static uint64_t least_complete(const struct cluster_thread *t, const struct replog *log,
+                               uint64_t ignored_nodes)
 {
     uint64_t least = log->complete;
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
         if (t->origins[node] && t->origins[node] != log->origin && node != t->shared->node &&
-            log->acked[node] < least)
+            log->acked[node] < least && !(ignored_nodes & node_id_bit(node)))
             least = log->acked[node];
+    return least;
+}
+
+uint64_t replog_everywhere(const struct cluster_thread *t, const struct replog *log)
+{
+    return least_complete(t, log, 0);
+}
+
+/* On the links that follow its origin. */
+static uint64_t least_sent(const struct cluster_thread *t, const struct replog *log)
+{
+    uint64_t least = UINT64_MAX;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        for (unsigned i = 0; i < link->follow_count; i++)
+            if (link->follows[i].log == log && link->follows[i].position < least)
+                least = link->follows[i].position;
     return least;
 }
 
@@ -223,28 +240,36 @@ static void trim(struct cluster_thread *t, struct replog *log)
 {
     /* Clients can publish while the node starts, when it may not know its members yet. */
     if (log == t->own && log->messages.newest && !atomic_load(&t->shared->serves)) return;
-    uint64_t until = replog_everywhere(t, log);
-    for (const struct cluster_link *link = t->links; link; link = link->next)
-        for (unsigned i = 0; i < link->follow_count; i++)
-            if (link->follows[i].log == log && link->follows[i].position < until)
-                until = link->follows[i].position;
+    const uint64_t everywhere = replog_everywhere(t, log);
+    const uint64_t sent = least_sent(t, log);
+    const uint64_t until = sent < everywhere ? sent : everywhere;
     while (log->applied && (replog_at(log, 0)->position <= until || is_orphan(t, log, replog_at(log, 0))))
         remove_first(t, log, false);
 }
 
-/* Side tables and subscriber counts come first: losing a frame costs only a repair. A frame of any size gets
- * its chance to be sent. */
+/* Is the log's first frame kept only for members that are away? */
+static bool serves_only_absent(const struct cluster_thread *t, const struct replog *log)
+{
+    const uint64_t position = replog_at(log, 0)->position;
+    const uint64_t away = atomic_load(&t->shared->away);
+    return away && position <= least_complete(t, log, away) && position <= least_sent(t, log);
+}
+
+/* Side tables and subscriber counts come first: losing a frame costs only a repair. A quarter of the limit
+ * always remains for the members that are present. A frame of any size gets its chance to be sent. */
 static void keep_bound(struct cluster_thread *t)
 {
     const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
     const uint64_t side = atomic_load(&t->shared->side_bytes) + counts_copied_bytes(t->shared->subscribers);
-    const uint64_t room = side < limit - limit / 4 ? limit - side : limit / 4;
+    const uint64_t resident = side + side / 4; /* with the unused parts of their pages */
+    const uint64_t room = resident < limit ? limit - resident : 0;
     while (t->log_bytes - t->unapplied_bytes > room) {
         struct replog *oldest = NULL;
         for (struct replog *log = t->all_logs; log; log = log->next)
             if (log->applied && (!oldest || replog_at(log, 0)->made_us < replog_at(oldest, 0)->made_us))
                 oldest = log;
         if (!oldest || replog_at(oldest, 0)->made_us == t->now_us) return;
+        if (t->log_bytes - t->unapplied_bytes <= limit / 4 && !serves_only_absent(t, oldest)) return;
         remove_first(t, oldest, true);
     }
 }
@@ -303,12 +328,16 @@ static void step(struct cluster_thread *t)
     if (!t->shared->is_causal) replog_step(t);
 }
 
-/* By itself malloc returns only the top of its heap, so the backlog of an outage would stay in the RSS. */
+/* By itself malloc returns only the top of its heap, so the backlog of an outage would stay in the RSS. That
+ * cannot wait if side tables have taken the frames' share of the limit. */
 static void return_surplus(struct cluster_thread *t)
 {
     if (t->log_bytes > t->log_peak_bytes) t->log_peak_bytes = t->log_bytes;
     if (t->log_peak_bytes < 4 * t->log_bytes + SURPLUS_BYTES) t->log_needed_us = t->now_us;
-    if (t->now_us < t->log_needed_us + SURPLUS_US) return;
+    const uint64_t limit = (uint64_t)atomic_load(&t->shared->backlog_limit);
+    const bool is_displaced = t->log_peak_bytes > t->log_bytes + limit / 8 &&
+                              t->log_peak_bytes + atomic_load(&t->shared->side_bytes) > limit + limit / 8;
+    if (!is_displaced && t->now_us < t->log_needed_us + SURPLUS_US) return;
     t->log_peak_bytes = t->log_bytes;
     malloc_trim(0);
 }

@@ -5,6 +5,7 @@
  */
 #include "io/world.h"
 #include "base/check.h"
+#include "io/heap.h"
 
 #include <errno.h>
 #include <malloc.h>
@@ -190,6 +191,14 @@ bool io_may_write(const char *path)
 
 #define HEAP_KEPT_BYTES (64 << 20) /* free at the end of a heap before it is given back */
 #define HEAP_MMAP_BYTES (4 << 20)  /* from here on a block is a mapping of its own */
+#define HEAP_KEPT_LEAST (2 << 20)
+#define HEAP_KEPT_SHARE 128 /* of maxmemory */
+
+void io_heap_fit(uint64_t maxmemory_bytes)
+{
+    const uint64_t share = HEAP_KEPT_LEAST + maxmemory_bytes / HEAP_KEPT_SHARE;
+    mallopt(M_TRIM_THRESHOLD, maxmemory_bytes && share < HEAP_KEPT_BYTES ? (int)share : HEAP_KEPT_BYTES);
+}
 
 static void end_by_signal(int number)
 {
@@ -208,7 +217,7 @@ void io_process_prepare(void)
         signal(SIGTERM, end_by_signal);
         signal(SIGINT, end_by_signal);
     }
-    mallopt(M_TRIM_THRESHOLD, HEAP_KEPT_BYTES);
+    io_heap_fit(0);
     mallopt(M_MMAP_THRESHOLD, HEAP_MMAP_BYTES);
 }
 

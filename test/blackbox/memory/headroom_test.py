@@ -1,6 +1,8 @@
 #!/usr/bin/python3
 """A full cache under writes stays within 1.25 times maxmemory plus 32 MB while it archives, restores, saves an RDB
-file and serves replicas. WEFT_HEADROOM_MB sets maxmemory, prints the peaks, and also tries all of these at once."""
+file, serves replicas and waits for a member.
+
+WEFT_HEADROOM_MB sets maxmemory, prints the peaks, and also tries all of these at once."""
 import concurrent.futures
 import contextlib
 import os
@@ -11,6 +13,7 @@ import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, digest, shipped  # noqa: E402
+from cluster import Cluster  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
@@ -222,6 +225,22 @@ def writes_wait_while_the_backlog_cannot_go_to_disk(t):
             true(not writer.done(), 'all writes were taken')
         writer.result()
     check_replica(server, replica)
+
+
+@suite.test
+def keys_are_deleted_while_a_member_is_down(t):
+    """Frames fill the backlog first, and tombstones then take their place."""
+    limit_mb = 2 * LIMIT_MB
+    churn = "for i = ARGV[1], ARGV[1] + 499 do redis.call('SET', ARGV[2] .. i, 1) redis.call('DEL', ARGV[2] .. i) end"
+    with Cluster(t, 2, [*CACHE, '--maxmemory', limit_mb * MB]) as cluster:
+        server = cluster.nodes[1]
+        cluster.lose(2)
+        wait_until(lambda: cluster.peer(1, 2)['link'] != 'up', 60, 'it has lost the link')
+        write(server, 1.1 * limit_mb)
+        with server.conn(timeout=300) as c:
+            for first in range(0, limit_mb * 2000, 500):
+                c('EVAL', churn, 0, first, 'lock:')
+        check_peak(server, 'a member is down', limit_mb / 4, limit_mb)
 
 
 if __name__ == '__main__':
