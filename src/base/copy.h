@@ -6,8 +6,14 @@
 
 #define COPY_STREAMED_MIN (16U << 10)
 
+enum copy_method {
+    COPY_STREAMING,  /* non-temporal stores, which neither fetch the old contents nor evict anything */
+    COPY_PREFETCHING /* ordinary stores, behind a prefetch that does not stop at the end of a page */
+};
+
 /* memcpy() for a destination that will not be read soon. From COPY_STREAMED_MIN bytes on, and with AVX2, it
- * uses non-temporal stores, which neither fetch the old contents nor evict anything from the caches. */
+ * uses the method that is faster on this processor. */
 void copy_to_cold(void *to, const void *from, size_t len);
+void copy_to_cold_by(void *to, const void *from, size_t len, enum copy_method method);
 
 #endif

@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <cmocka.h>
 
-static void a_cold_copy_writes_exactly_its_bytes(void **state)
+static void check_cold_copy(enum copy_method method)
 {
     static uint8_t from[COPY_STREAMED_MIN + 256];
     static uint8_t to[sizeof from];
@@ -19,10 +19,16 @@ static void a_cold_copy_writes_exactly_its_bytes(void **state)
         for (size_t len = COPY_STREAMED_MIN - 1; len < COPY_STREAMED_MIN + 65; len++) {
             memset(to, 0, sizeof to);
             memset(wanted, 0, sizeof wanted);
-            copy_to_cold(to + at, from + len % 7, len);
+            copy_to_cold_by(to + at, from + len % 7, len, method);
             memcpy(wanted + at, from + len % 7, len);
             assert_int_equal(memcmp(to, wanted, sizeof to), 0);
         }
+}
+
+static void a_cold_copy_writes_exactly_its_bytes(void **state)
+{
+    check_cold_copy(COPY_STREAMING);
+    check_cold_copy(COPY_PREFETCHING);
 }
 
 static void check_kernels(const struct hll_kernels *kernels, struct prng *prng, unsigned least,
