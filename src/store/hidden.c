@@ -138,6 +138,18 @@ void partition_run_timers(struct partition *partition, int *steps)
     if (timers->kept_ms < timers->next_ms) timers->next_ms = timers->kept_ms;
 }
 
+int64_t partition_earliest_expiry_ms(struct partition *partition)
+{
+    int64_t earliest_ms = wheel_next_ms(&partition->wheel);
+    for (int list = 0; list < HIDDEN_LISTS; list++)
+        for (slab_handle handle = partition->wheel.hidden[list]; handle;) {
+            const struct item_expiry expiry = item_expiry(slab_ptr(&partition->slab, handle));
+            if (expiry.deadline_ms < earliest_ms) earliest_ms = expiry.deadline_ms;
+            handle = expiry.next;
+        }
+    return earliest_ms;
+}
+
 /* ---- eviction ---- */
 
 RACES bool partition_seems_to_keep_hidden(const struct partition *partition)

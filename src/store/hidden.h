@@ -28,6 +28,8 @@ void entry_refile(struct entry *entry);
 void partition_wake_hidden(struct partition *partition);
 /* A hint for those who do not hold the partition: has it hidden keys? */
 bool partition_seems_to_keep_hidden(const struct partition *partition);
+/* No key or field that the partition holds, hidden or not, expires before this. Visits all hidden keys. */
+int64_t partition_earliest_expiry_ms(struct partition *partition);
 /* Evicts one hidden key, whatever the policy is. False: there is none. */
 bool partition_evict_hidden(struct partition *partition);
 

@@ -9,7 +9,7 @@ IMAGED = 4                                  # this kind of block ends with a seq
 DOTTED = 3                                  # the version of these records (src/record/dotted.h)
 OWN_CHANGE, EVICTION, STATE, REPAIR_PART, PART = 2, 4, 8, 17, 18
 EVICTION_MISS = 16                          # a flag (src/crdt/partition/durable.c)
-EVICTION_IS_PASS = 18                       # the flags of a pass of compaction
+REMARKS = {17: 'outcome', 18: 'pass', 19: 'fold', 20: 'placeholder', 21: 'flush'}     # by an EVICTION's flags
 TAKES_SUMS = bytes([0, 0, 9, 6])            # before the last dot of a short removal (src/crdt/partition/change.c)
 
 
@@ -54,8 +54,8 @@ def has_marks(payload):
 
 
 def feature_of(op, payload):
-    if op == EVICTION and payload[0] == EVICTION_IS_PASS:
-        return 'pass'
+    if op == EVICTION and payload[0] in REMARKS:
+        return REMARKS[payload[0]]
     if op == EVICTION:
         return 'miss' if payload[0] & EVICTION_MISS else 'eviction'
     if op == STATE and has_marks(payload):

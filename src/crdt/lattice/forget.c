@@ -164,14 +164,6 @@ static bool is_tombstone(const struct cell *cell, const struct cell_entry *entry
 
 /* ---- counters ---- */
 
-static bool is_reporter(const struct stability *stability, uint16_t alias)
-{
-    if (!stability->reporters.len) return false;
-    for (struct reader reader = reader_of(stability->reporters); reader_has_more(&reader);)
-        if (dot_alias(read_word(&reader)) == alias) return true;
-    return false;
-}
-
 /* Never for lack of memory: only when the origin that counted, or every member, has seen the reset. */
 static bool is_released(const struct stability *stability, const struct cell *cell,
                         const struct cell_entry *taken)
@@ -180,7 +172,6 @@ static bool is_released(const struct stability *stability, const struct cell *ce
     const struct member_report *report = stability->reports[dot_node(cell->origins, taken->basis)];
     if (MUTANT(reset_released_early)) return true;
     if (vector_covers(&stability->everywhere, taken->dot)) return true;
-    if (is_reporter(stability, counter)) return vector_covers(&stability->stable, taken->dot);
     if (counter == stability->self) return vector_covers(stability->own_seen, taken->dot);
     return report && (report->alias == counter || report->reused == counter) &&
            vector_covers(&report->seen, taken->dot);

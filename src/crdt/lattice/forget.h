@@ -21,8 +21,6 @@ struct stability {
     uint64_t silent;          /* the members that are not, a bit for each node ID */
     const struct vector *own_seen;
     struct member_report *reports[ORIGIN_NODES]; /* by node ID; NULL: none */
-    /* A replay has no reports. This encoded vector names the origins that have reported `stable`. */
-    struct slice reporters;
     uint16_t self;
 };
 

@@ -306,7 +306,7 @@ static void capture_eviction(struct open_key *k)
         return;
     }
     freed_leave_placeholder(k);
-    durable_log_placeholder(k);
+    durable_log_remark(k->crdt, REMARK_PLACEHOLDER, k->key.db, k->key.name);
 }
 
 static void capture_delete(struct open_key *k, enum record_delete_reason reason)

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  21
+#define VECTOR_COUNT  22
 #define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
@@ -29,6 +29,7 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
                                                   &crdt->sums.checkpoint,
                                                   &crdt->flush_index.checkpoint,
                                                   &crdt->flush_index.base,
+                                                  &crdt->flush_stable,
                                                   &crdt->present.seen};
     memcpy(all, vectors, sizeof vectors);
 }
@@ -73,6 +74,7 @@ struct crdt *crdt_create(struct crdt_node *node, struct partition *partition,
     crdt->generation = 1;
     crdt->causes.next_expiry_ms = crdt->kept_waits_ms = INT64_MAX;
     crdt->present.clock_ms = crdt->everywhere_ms = INT64_MIN;
+    crdt->passes.everywhere_ms = crdt->passes.expired_ms = INT64_MIN;
     crdt->stability = (struct stability){.clock_ms = INT64_MIN, .own_seen = &crdt->seen, .self = node->self};
     crdt->members = UINT64_MAX; /* until it is told: nothing is stable */
     partition->slab.has_meta = true;
@@ -297,7 +299,10 @@ uint64_t crdt_next_dot(struct crdt *crdt)
 
 void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry)
 {
-    if (!expiry->dot || !vector_covers(&crdt->stability.stable, expiry->dot)) return;
+    const struct stability *stability = &crdt->stability;
+    if (!expiry->dot) return;
+    if (!vector_covers(crdt->is_compacting ? &stability->stable : &stability->everywhere, expiry->dot))
+        return;
     if (expiry->rank > crdt->forgotten) crdt->forgotten = expiry->rank;
     *expiry = EXPIRY_UNSET;
 }

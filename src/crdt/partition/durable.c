@@ -2,6 +2,7 @@
 #include "crdt/partition/durable.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/compaction/outcome.h"
 #include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
@@ -17,10 +18,14 @@ enum {
     EVICTION_NO_MEMORY = 4,
     EVICTION_OF_DB = 8, /* of all its keys, for lack of memory */
     EVICTION_MISS = 16, /* nothing is evicted: a write has missed the key, which gets a mark (removals.h) */
-    EVICTION_FLAGS = 31,
-    EVICTION_IS_PASS = EVICTION_MISS | EVICTION_ESTIMATES,
-    EVICTION_IS_PLACEHOLDER = EVICTION_MISS | EVICTION_NO_MEMORY
+    EVICTION_FLAGS = 31
 };
+
+/* 0: the record is no remark. 0.3.0 ignores the lower flags beside EVICTION_MISS, but not EVICTION_OF_DB. */
+static unsigned remark_of(uint8_t flags)
+{
+    return (flags & (EVICTION_MISS | EVICTION_OF_DB)) == EVICTION_MISS ? flags & (EVICTION_OF_DB - 1) : 0;
+}
 
 /* ---- writing the WAL ---- */
 
@@ -32,10 +37,10 @@ void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct
     node->journal(node->journal_context, crdt->partition, op, head, body);
 }
 
-void durable_log_pass(struct crdt *crdt, uint8_t unripe, struct slice rest)
+void durable_log_remark(struct crdt *crdt, enum remark remark, uint8_t db, struct slice body)
 {
-    const char head[] = {EVICTION_IS_PASS, 0, (char)unripe};
-    durable_log(crdt, DOTTED_EVICTION, (struct slice){head, sizeof head}, rest);
+    const char head[] = {(char)(EVICTION_MISS | remark), (char)db};
+    durable_log(crdt, DOTTED_EVICTION, (struct slice){head, sizeof head}, body.ptr ? body : SLICE(""));
 }
 
 static inline void write_lag_of(const struct crdt *crdt, uint16_t alias, struct buffer *lag)
@@ -91,11 +96,6 @@ void durable_log_miss(const struct open_key *k)
     log_eviction(k->crdt, &k->key, EVICTION_MISS);
 }
 
-void durable_log_placeholder(const struct open_key *k)
-{
-    log_eviction(k->crdt, &k->key, EVICTION_IS_PLACEHOLDER);
-}
-
 void durable_log_failure(const struct open_key *k)
 {
     k->crdt->has_replay_failed = true;
@@ -108,23 +108,24 @@ void durable_log_lost_db(struct crdt *crdt, uint8_t db)
     log_eviction(crdt, &(struct key){.db = db}, EVICTION_OF_DB);
 }
 
-static bool is_small(const struct open_key *k)
+bool durable_is_small(const struct open_key *k)
 {
     char digits[NUMBER_I64_MAX + 1];
     return !k->entry->item ||
            (key_shows(k, ITEM_STRING) && entry_string(k->entry, digits).len <= COMPACTED_STRING_MAX);
 }
 
-void durable_log_compaction(const struct open_key *k)
+bool durable_log_compaction(const struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
-    if (!crdt->node->journal || crdt->is_replaying) return;
+    if (!crdt->node->journal || crdt->is_replaying) return true;
     /* What a key's note says of evictions may have moved to the summary, which this record lacks. */
-    if (evicted_any(&crdt->missing, k->key.db) || !is_small(k)) return;
+    if (evicted_any(&crdt->missing, k->key.db) || !durable_is_small(k)) return false;
     struct buffer key = {0};
     crdt_export_key(crdt, k->key.db, k->key.name, &key);
     if (!key.failed) durable_log(crdt, DOTTED_COMPACTION, SLICE(""), buffer_contents(&key));
     buffer_free(&key);
+    return true;
 }
 
 /* ---- writing a snapshot ---- */
@@ -214,6 +215,33 @@ static bool localize_lag(const uint16_t *aliases, uint32_t last_alias, struct sl
     return true;
 }
 
+/* A remark has fields of its own, and at most one message. */
+static bool localize_remark(const struct crdt *crdt, const uint16_t *aliases, uint32_t last_alias,
+                            unsigned remark, struct slice body)
+{
+    struct reader reader = reader_of(body);
+    struct slice message;
+    switch (remark) {
+    case REMARK_OUTCOME:
+        reader_require(&reader, read_word(&reader) <= dot_time(UINT64_MAX));
+        message = read_rest(&reader);
+        break;
+    case REMARK_PASS:
+        read_bytes(&reader, PASS_HEAD_BYTES);
+        message = read_rest(&reader);
+        break;
+    case REMARK_FOLD:
+        read_word(&reader);
+        message = read_string(&reader);
+        break;
+    case REMARK_FLUSH: message = body; break;
+    default: return true;
+    }
+    return !reader.failed && crdt_localize(crdt->origins, aliases, last_alias, crdt->partition->databases,
+                                           remark == REMARK_OUTCOME ? CRDT_KEY : CRDT_VECTOR,
+                                           (uint8_t *)message.ptr, message.len);
+}
+
 bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t last_alias,
                       enum dotted_op op, uint8_t *payload, size_t len)
 {
@@ -226,8 +254,8 @@ bool durable_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t
     switch (op) {
     case DOTTED_EVICTION:
         if (len < 2 || payload[0] > EVICTION_FLAGS || payload[1] >= databases) return false;
-        if (payload[0] != EVICTION_IS_PASS) return true;
-        return passes_localize(crdt, aliases, last_alias, (struct slice){whole.ptr + 2, len - 2});
+        return localize_remark(crdt, aliases, last_alias, remark_of(payload[0]),
+                               (struct slice){whole.ptr + 2, len - 2});
     case DOTTED_REPAIR_END: return len == 1 && payload[0] <= 1;
     case DOTTED_DROP: return len == 0;
     case DOTTED_CLEAR: return len == 1 && payload[0] < databases;
@@ -272,30 +300,43 @@ static bool replay_change(struct crdt *crdt, struct slice lag, struct slice chan
     return result == CRDT_DONE;
 }
 
-static void replay_eviction(struct crdt *crdt, struct reader *reader)
+static void replay_placeholder(struct crdt *crdt, uint8_t db, struct slice name)
+{
+    struct open_key k;
+    key_open(&k, crdt, db, name);
+    if (k.expiry.dot) freed_leave_placeholder(&k);
+    key_close(&k);
+}
+
+static bool replay_remark(struct crdt *crdt, unsigned remark, uint8_t db, struct reader *reader)
+{
+    if (remark == REMARK_OUTCOME || remark == REMARK_PASS || remark == REMARK_FOLD) crdt_end_run(crdt);
+    switch (remark) {
+    case REMARK_OUTCOME: return outcome_replay(crdt, reader);
+    case REMARK_PASS: passes_replay(crdt, reader); break;
+    case REMARK_FOLD: outcome_replay_fold(crdt, db, reader); break;
+    case REMARK_PLACEHOLDER: replay_placeholder(crdt, db, read_rest(reader)); break;
+    case REMARK_FLUSH: vector_read(&crdt->flush_stable, read_rest(reader)); break;
+    default: break;
+    }
+    return true;
+}
+
+static bool replay_eviction(struct crdt *crdt, struct reader *reader)
 {
     const uint8_t flags = read_byte(reader);
     const uint8_t db = read_byte(reader);
     struct open_key k;
-    if (flags == EVICTION_IS_PASS) {
-        crdt_end_run(crdt);
-        passes_replay(crdt, reader);
-        return;
-    }
+    if (remark_of(flags)) return replay_remark(crdt, remark_of(flags), db, reader);
     if (flags & EVICTION_OF_DB) {
         evicted_lose_db(crdt, db);
         crdt->has_replay_failed = false;
-        return;
+        return true;
     }
     key_open(&k, crdt, db, read_rest(reader));
-    if (flags == EVICTION_IS_PLACEHOLDER) {
-        if (k.expiry.dot) freed_leave_placeholder(&k);
-        key_close(&k);
-        return;
-    }
     if (flags & EVICTION_MISS) {
         removals_mark(crdt, &k.key);
-        return;
+        return true;
     }
     crdt->missing.is_any_key |= (flags & EVICTION_OF_ANY_KEY) != 0;
     k.failed = flags & EVICTION_NO_MEMORY;
@@ -303,6 +344,7 @@ static void replay_eviction(struct crdt *crdt, struct reader *reader)
     key_close(&k);
     if (flags & EVICTION_NO_MEMORY)
         crdt->has_replay_failed = false; /* the writer's failure, not this one's */
+    return true;
 }
 
 /* ---- loading a snapshot ---- */
@@ -370,18 +412,22 @@ static bool restore_key(struct crdt *crdt, struct reader *reader, const struct v
     return true;
 }
 
-static bool replay_compaction(struct crdt *crdt, struct reader *reader)
+const struct vector *durable_replayed_vector(struct crdt *crdt)
 {
-    struct key_message message;
-    struct reader again = *reader;
+    vector_copy(&crdt->known, &crdt->seen);
+    vector_merge(&crdt->known, &crdt->their_seen);
+    return &crdt->known;
+}
+
+bool durable_replay_compaction(struct crdt *crdt, struct slice key)
+{
+    const struct key_message message = key_message_of(key);
+    struct reader reader = reader_of(key);
     struct open_key k;
-    key_message_read(reader, &message);
     key_open(&k, crdt, message.db, message.key);
     if (k.expiry.dot && !message.expiry.dot && k.expiry.rank > crdt->forgotten)
         crdt->forgotten = k.expiry.rank;
-    vector_copy(&crdt->known, &crdt->seen);
-    vector_merge(&crdt->known, &crdt->their_seen); /* of the repair that it may be a part of */
-    return restore_key(crdt, &again, &crdt->known);
+    return restore_key(crdt, &reader, durable_replayed_vector(crdt));
 }
 
 static bool restore_string(struct crdt *crdt, struct reader *reader)
@@ -465,7 +511,7 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
     switch (op) {
     case DOTTED_OWN_CHANGE: return replay_change(crdt, SLICE(""), payload);
     case DOTTED_PEER_CHANGE: lag = read_string(&reader); return replay_change(crdt, lag, read_rest(&reader));
-    case DOTTED_EVICTION: replay_eviction(crdt, &reader); return true;
+    case DOTTED_EVICTION: return replay_eviction(crdt, &reader);
     case DOTTED_REPAIR_BEGIN: crdt->has_replay_failed = !crdt_repair_begin(crdt, payload); return true;
     case DOTTED_REPAIR_PART:
     case DOTTED_REPAIR_KEY: crdt_repair_key(crdt, payload); return true;
@@ -473,7 +519,7 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
         crdt->has_lost_key |= read_byte(&reader) != 0;
         crdt_repair_end(crdt);
         return true;
-    case DOTTED_COMPACTION: return replay_compaction(crdt, &reader);
+    case DOTTED_COMPACTION: return durable_replay_compaction(crdt, payload);
     case DOTTED_DROP: forget_all(crdt); return true;
     case DOTTED_STATE: return restore_state(crdt, &reader);
     case DOTTED_PART:

@@ -4,8 +4,7 @@
  *     OWN_CHANGE     | change |                     it had seen the partition's vector
  *     PEER_CHANGE    | lag, with its length | change |
  *     EVICTION       | flags | db | key |
- *     EVICTION       | 18 | 0 | pass |              of compaction (compaction/passes.h)
- *     EVICTION       | 20 | db | key |              it has left a placeholder (doubt/freed.h)
+ *     EVICTION       | 16 + kind | db | remark |    see below
  *     REPAIR_BEGIN   | summary |
  *     REPAIR_KEY     | key |
  *     REPAIR_PART    | key |                        the cells of a large key that differ (parts.h)
@@ -22,10 +21,12 @@
  * The lag is the part of the change's vector that is behind the partition's, one word for each origin, in the
  * form of a dot whose time may be 0. So a record does not grow with the number of origins.
  *
- * While compaction waits for all members, no client can tell whether it has run, so only some of its passes
- * are recorded. 0.3.0 reads these and placeholders as a write that has missed a key, which does no harm.
- * Without a member, compaction decides what that member's late changes do: a dropped tombstone lets an older
- * SET show. Then each key is recorded, so that a restart does not decide otherwise.
+ * A *remark* has the form of a write that has missed a key. 0.3.0 reads it as one, which does no harm.
+ *
+ *     OUTCOME, FOLD   compaction has changed a key without a member (compaction/outcome.h)
+ *     PASS            what compaction could drop with all members (compaction/passes.h)
+ *     PLACEHOLDER     | key |      it was freed to make room (doubt/freed.h)
+ *     FLUSH           | vector |   the next change is a flush, which forgets these expiry times (flush.c)
  *
  * Every eviction is recorded, behind the change or key that caused it, and a replay
  * evicts nothing by itself. So its result does not depend on the eviction policy in force. */

@@ -6,7 +6,7 @@
  *
  * A join that moves the expiry time into the future shows either again. A member that is away holds back only
  * the keys that it may have had when it was last heard. Tests: test/unit/crdt/crdt_expiry_test.c. */
-#include "crdt/partition/internal.h"
+#include "crdt/partition/compaction/outcome.h"
 
 #include "base/mutant.h"
 #include "store/event.h"
@@ -154,7 +154,7 @@ static bool free_cell(void *context, enum item_type type, struct slice name, str
     return forget_expired(cell, context);
 }
 
-void expire_free_key(struct open_key *k)
+bool expire_free_key(struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
     struct stability present = crdt->stability;
@@ -162,34 +162,48 @@ void expire_free_key(struct open_key *k)
     present.clock_ms = crdt->present.clock_ms;
     present.silent |= crdt->away & crdt->members;
     /* The timing wheel announces it first. A replay has no events. */
-    if (k->entry->item && !k->was_hidden && !crdt->is_replaying) return;
-    if (forget_has_expired(&present, k->expiry) && !may_be_renewed(k))
-        cells_edit(k, CELLS_LIVE, free_cell, &present);
+    if (k->entry->item && !k->was_hidden && !crdt->is_replaying) return false;
+    if (!forget_has_expired(&present, k->expiry) || may_be_renewed(k)) return false;
+    cells_edit(k, CELLS_LIVE, free_cell, &present);
+    return true;
 }
 
 /* ---- the timing wheel ---- */
 
+static void look_at_fields(struct open_key *k)
+{
+    const bool refiles = expire_may_drop_fields(k) && hide_due_fields(k);
+    key_close(k);
+    if (refiles && k->entry->item) entry_refile(k->entry);
+}
+
+static void look_at_hidden(struct open_key *k)
+{
+    struct outcome outcome;
+    outcome_begin(&outcome, k);
+    if (key_is_large(k))
+        k->note.is_due = k->crdt->causes.is_forced = true; /* compaction can pause */
+    else if (k->note.is_behind)
+        compact_behind(k);
+    else
+        outcome.is_freed = expire_free_key(k);
+    key_close(k);
+    outcome_end(&outcome, k);
+}
+
 static void look_at_key(struct crdt *crdt, uint8_t db, struct slice name)
 {
     struct open_key k;
-    bool refiles = false;
     key_open(&k, crdt, db, name);
     if (k.note.is_stale) return;
     key_mute_if_hidden(&k);
     k.is_unchanged = true;
     const bool is_large = key_is_large(&k);
-    if (!k.was_hidden)
-        refiles = expire_may_drop_fields(&k) && hide_due_fields(&k);
-    else if (is_large)
-        k.note.is_due = crdt->causes.is_forced = true; /* compaction can pause */
-    else if (k.note.is_behind)
-        compact_behind(&k);
+    if (k.was_hidden)
+        look_at_hidden(&k);
     else
-        expire_free_key(&k);
-    key_close(&k);
+        look_at_fields(&k);
     if (is_large && !k.is_unchanged) crdt->large.shrunk_ms = crdt->partition->env->now_ms;
-    if (crdt->stability.silent && k.was_hidden && !k.is_unchanged) durable_log_compaction(&k);
-    if (refiles && k.entry->item) entry_refile(k.entry);
 }
 
 /* A hidden key has to wait for the clocks of the members that are not away. */

@@ -2,7 +2,10 @@
  *
  * A key with sums is removed by a change of its own first, which carries their TAKENs. Keys of which nothing
  * remains go together, as on a node alone, and leave no note that they were emptied. Most of those are not
- * even looked at (flush_index.h). */
+ * even looked at (flush_index.h).
+ *
+ * A key's expiry time remains unless it is stable. The WAL gets the vector that decides that, so that a replay
+ * keeps the same ones. */
 #include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/mutant.h"
@@ -29,13 +32,18 @@ static bool survey_cell(void *context, enum item_type type, struct slice name, s
         survey->has_sums |= entry->kind == CELL_SUM;
         survey->leaves_something |= is_unseen || entry->kind == CELL_SUM || entry->kind == CELL_TAKEN;
     }
-    survey->leaves_something |= !vector_covers(&survey->crdt->stability.stable, cell->expiry.dot);
+    survey->leaves_something |= !vector_covers(&survey->crdt->flush_stable, cell->expiry.dot);
     return false;
+}
+
+static void forget_rank(struct crdt *crdt, uint64_t rank)
+{
+    if (rank > crdt->forgotten) crdt->forgotten = rank;
 }
 
 static bool forget_field_expiry(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
-    crdt_forget_expiry(context, &cell->expiry);
+    forget_rank(context, cell->expiry.rank);
     return false;
 }
 
@@ -46,13 +54,13 @@ static void survey_key(struct survey *survey, struct slice key, bool is_from_sid
     key_open(&k, survey->crdt, survey->db, key);
     if (is_from_side && k.entry->item) return;
     survey->has_sums = false;
-    survey->leaves_something = k.has_note || !vector_covers(&survey->crdt->stability.stable, k.expiry.dot);
+    survey->leaves_something = k.has_note || !vector_covers(&survey->crdt->flush_stable, k.expiry.dot);
     cells_each(&k, CELLS_ALL, survey_cell, survey);
     if (survey->leaves_something) {
         write_byte(&survey->keys, survey->has_sums);
         write_string(&survey->keys, key);
     } else {
-        crdt_forget_expiry(survey->crdt, &k.expiry);
+        forget_rank(survey->crdt, k.expiry.rank);
         if (key_shows(&k, ITEM_HASH)) cells_each(&k, CELLS_INLINE, forget_field_expiry, survey->crdt);
     }
 }
@@ -63,10 +71,10 @@ static void survey_entry(void *context, struct entry *entry)
     struct survey *survey = context;
     uint64_t dot = 0;
     if (!short_plain_dot(item_meta(entry->item), &dot) || !dot ||
-        !vector_covers(&survey->crdt->stability.stable, dot) || !vector_covers(survey->their_seen, dot))
+        !vector_covers(&survey->crdt->flush_stable, dot) || !vector_covers(survey->their_seen, dot))
         survey_key(survey, entry->key.name, false);
     else
-        crdt_forget_expiry(survey->crdt, &(struct expiry){.rank = dot_time(dot), .dot = dot});
+        forget_rank(survey->crdt, dot_time(dot));
 }
 
 static void survey_note(void *context, uint8_t db, struct slice key)
@@ -125,7 +133,7 @@ static void survey_indexed(struct survey *survey)
         return;
     }
     struct selection selection = {.env = crdt->partition->env};
-    vector_copy(&crdt->known, &crdt->stability.stable);
+    vector_copy(&crdt->known, &crdt->flush_stable);
     vector_intersect(&crdt->known, survey->their_seen);
     const struct vector *skipped =
         flush_index_select(&crdt->flush_index, survey->db, &crdt->seen, &crdt->known, &selection.ranges);
@@ -137,9 +145,31 @@ static void survey_indexed(struct survey *survey)
     do cursor = side_scan_notes(crdt, survey->db, cursor, select_note, &selection);
     while (cursor);
     survey_ranges(survey, &selection.ranges);
-    const uint64_t skipped_time = vector_newest_time(skipped);
-    if (skipped_time > crdt->forgotten) crdt->forgotten = skipped_time;
+    forget_rank(crdt, vector_newest_time(skipped));
     DCHECK(survey->has_lost_db || full_scan_agrees(survey));
+}
+
+static void find_stable(struct crdt *crdt, uint8_t db)
+{
+    if (!partition_table_bytes(crdt->partition, db)) return; /* all that is left has a note, and remains */
+    vector_copy(&crdt->flush_stable, &crdt->stability.stable);
+    if (!crdt->node->journal) return;
+    struct buffer vector = {0};
+    vector_write(&crdt->flush_stable, &vector);
+    if (vector.failed)
+        vector_clear(&crdt->flush_stable);
+    else
+        durable_log_remark(crdt, REMARK_FLUSH, db, buffer_contents(&vector));
+    buffer_free(&vector);
+}
+
+static void survey_db(struct survey *survey)
+{
+    struct crdt *crdt = survey->crdt;
+    if (!crdt->is_replaying) find_stable(crdt, survey->db);
+    vector_intersect(&crdt->flush_stable, &crdt->seen);
+    survey_indexed(survey);
+    vector_clear(&crdt->flush_stable);
 }
 
 /* A flush that `has_seen_all` does the same on its own node, in a replay and on a peer. */
@@ -190,7 +220,7 @@ void flush_capture(struct crdt *crdt, uint8_t db)
     struct survey survey = {.crdt = crdt, .their_seen = &crdt->seen, .db = db};
     struct applying before = crdt_enter(crdt);
     removals_mark_all(crdt);
-    survey_indexed(&survey);
+    survey_db(&survey);
     take_sums(&survey);
     const struct change change = {.dot = crdt_next_dot(crdt), .scope = CHANGE_DB, .db = db};
     remove_from_each(&survey, change.dot, true);
@@ -227,7 +257,7 @@ void flush_receive(struct crdt *crdt, const struct change *change, const struct 
 {
     struct survey survey = {.crdt = crdt, .their_seen = their_seen, .db = change->db};
     removals_mark_all(crdt);
-    survey_indexed(&survey);
+    survey_db(&survey);
     if (MUTANT(flush_removes_unseen)) survey.has_unseen = false;
     remove_from_each(&survey, change->dot, vector_dominates(their_seen, &crdt->seen));
     if (survey.has_unseen) {

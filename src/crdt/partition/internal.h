@@ -82,7 +82,6 @@ struct large_sweep {
     struct buffer keys; /* each with its database in front */
     size_t taken;
     struct key_cursor cursor; /* in the next one */
-    bool has_changed;         /* the same */
     uint64_t cells_in_vain;
     int64_t shrunk_ms; /* for crdt_is_shrinking() */
 };
@@ -91,10 +90,12 @@ struct large_sweep {
 #define PASSES_KEPT 8
 struct logged_passes {
     uint64_t span_bytes;      /* of records since the last one, and of the metadata made and freed since */
-    struct buffer record;     /* of the pass under way, without its first byte; empty: it gets none */
+    struct buffer record;     /* of the pass under way; empty: it gets none */
     uint32_t ripe_generation; /* when that pass began */
     uint64_t side_bytes;      /* the same */
-    int64_t clock_ms;         /* of `stability`, when that pass or the last replayed one began */
+    int64_t stable_ms;        /* the same: the clock of `stability` */
+    int64_t expired_ms;       /* of the last record, also in a replay */
+    int64_t everywhere_ms;    /* when that was determined */
     uint32_t generations[PASSES_KEPT]; /* at the last records of this start, the newest first; 0: none */
 };
 
@@ -135,7 +136,8 @@ struct crdt {
     bool is_replaying, has_replay_failed; /* durable.c */
     bool has_context;                     /* `context` is `seen` */
     bool is_paused;
-    bool is_in_run; /* edits.c */
+    bool is_compacting; /* one key (compaction/outcome.h) */
+    bool is_in_run;     /* edits.c */
     uint16_t cell_followers;
     struct derivation *derivation; /* derived.c: it makes the dots, and no change is emitted; or NULL */
     uint32_t cells_counted;        /* since the last offer to pause */
@@ -208,6 +210,7 @@ struct crdt {
     struct buffer changed_cells; /* names, for stream_refresh() */
     struct buffer side_name, text, encoded, copy;
     struct buffer deferred_keys; /* that may owe a replay: { db | name, with its length }* */
+    struct vector flush_stable;  /* the expiry times that the flush under way forgets (flush.c) */
     struct flush_index flush_index;
 };
 
@@ -368,17 +371,21 @@ static inline void crdt_count_cell(struct crdt *crdt)
 {
     if (UNLIKELY(++crdt->cells_counted >= LIMIT(pause_cells)) && crdt->is_applying) crdt_offer_pause(crdt);
 }
-void crdt_trim(struct crdt *crdt);                                 /* gives back large scratch buffers */
-void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry); /* drops it, if it is stable */
+void crdt_trim(struct crdt *crdt); /* gives back large scratch buffers */
+/* Drops it, if all members have seen it. Compaction, which records that, does not wait for silent ones. */
+void crdt_forget_expiry(struct crdt *crdt, struct expiry *expiry);
 
 /* ---- durable.c: what goes to the WAL ---- */
 void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct slice body);
 void durable_log_peer_change(struct crdt *crdt); /* crdt->unlogged, before `seen` covers it */
 void durable_log_miss(const struct open_key *k); /* one that has no dot */
 void durable_log_eviction(const struct open_key *k);
-void durable_log_placeholder(const struct open_key *k); /* doubt/freed.h */
-void durable_log_compaction(const struct open_key *k);  /* after key_close() */
-void durable_log_pass(struct crdt *crdt, uint8_t unripe, struct slice rest);
+bool durable_is_small(const struct open_key *k);       /* it shows a short string, or nothing */
+bool durable_log_compaction(const struct open_key *k); /* after key_close(). False: it would not say enough */
+bool durable_replay_compaction(struct crdt *crdt, struct slice key);
+const struct vector *durable_replayed_vector(struct crdt *crdt); /* with the repair under way; crdt->known */
+enum remark { REMARK_OUTCOME = 1, REMARK_PASS, REMARK_FOLD, REMARK_PLACEHOLDER, REMARK_FLUSH };
+void durable_log_remark(struct crdt *crdt, enum remark remark, uint8_t db, struct slice body);
 void durable_log_lost_db(struct crdt *crdt, uint8_t db);
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
@@ -738,7 +745,7 @@ bool expire_may_drop_fields(const struct open_key *k); /* not if that could let 
 /* Does the cell stay out of its hash, because it has expired? */
 bool expire_hides_field(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
 void expire_hide_or_revive(struct open_key *k); /* after a join, for a key that clients did not see */
-void expire_free_key(struct open_key *k);       /* if it has expired, and nobody can have extended it */
+bool expire_free_key(struct open_key *k);       /* false: it has not expired, or may have been extended */
 void expire_free_fields(struct open_key *k);    /* the same for a replay, which leaves fields in their hash */
 void expire_due(struct crdt *crdt, const struct entry *entry); /* store_peers.frees_due */
 

@@ -248,12 +248,12 @@ def a_large_key_is_removed_and_repaired_across_versions(t):
             equal(cluster.call(2, 'ZRANGE', 'board', 0, -1, 'WITHSCORES'), [b'player7', b'5'])
 
 
-def go_back_alone(cluster, node, feature):
-    """Restarts the node with the last release, on files with that feature. It cannot copy from its peers."""
+def go_back_alone(cluster, node, *features):
+    """Restarts the node with the last release, on files with these features. It cannot copy from its peers."""
     s = cluster.nodes[node]
     data = cluster.wait_equal()
     end(s)
-    true(feature in formats.features(s.dir), 'its files have ' + feature)
+    equal(set(features) - formats.features(s.dir), set(), 'what its files lack')
     cluster.network.isolate(node)
     cluster.network.close_cut_links()
     begin(s, released_server(LAST))
@@ -291,6 +291,29 @@ def the_old_version_reads_passes_of_compaction(t):
             cluster.wait_stable()
         go_back_alone(cluster, 2, 'pass')
         equal(cluster.call(2, 'MGET', '{a}lock1', '{a}count2'), [None, b'200'])
+
+
+@suite.test
+def the_old_version_reads_what_was_dropped_without_a_member(t):
+    with Cluster(t, 2, DURABLE + QUICK + ['--save', '', '--cluster-backlog-size', '1mb']) as cluster:
+        c = cluster.nodes[1].conn()
+        c.pipeline([('SET', 'flushed', 1), ('FLUSHDB',), ('SET', 'page', 1), ('SET', 'long', 'x' * 2000),
+                    ('HSET', 'hash', 'stays', 1, 'expires', 1)])
+        cluster.wait_stable()
+        cluster.network.cut(1, 2)
+        cluster.network.close_cut_links()
+        c('PEXPIRE', 'page', 1)
+        wait_until(lambda: c('DBSIZE') == 2, 30, 'the page has expired')
+        c('CONFIG', 'SET', 'maxmemory', 1)
+        wait_until(lambda: cluster.nodes[1].info()['evicted_keys'] == '1', 30, 'it is freed')
+        c.pipeline([('CONFIG', 'SET', 'maxmemory', 0), ('APPEND', 'long', 'y'),
+                    ('HPEXPIRE', 'hash', 1, 'FIELDS', 1, 'expires')])
+        c.pipeline([(verb, 'lock%d' % i) for i in range(10000) for verb in ('INCR', 'DEL')])
+        wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 60, 'it has compacted without node 2')
+        cluster.network.heal()
+        cluster.wait_linked()
+        go_back_alone(cluster, 1, 'placeholder', 'outcome', 'fold', 'flush')
+        equal(sorted(cluster.contents(1)), [b'hash', b'long'])
 
 
 @suite.test

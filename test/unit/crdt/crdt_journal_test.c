@@ -841,6 +841,133 @@ static void test_a_replay_keeps_what_a_member_has_not_seen(void **state)
     end();
 }
 
+/* ---- late changes of a member that compaction has not waited for ---- */
+
+#define THIRD (&world.nodes[2])
+
+/* In a server, the timing wheel and the passes of compaction run independently. */
+static void turn_wheel(void)
+{
+    note("A turns its timing wheel");
+    assert_true(crdt_reserve(KEEPER->crdt));
+    while (partition_expire(KEEPER->partition, 100)) node_commit_nothing(KEEPER, "expiry");
+    node_commit_nothing(KEEPER, "expiry");
+}
+
+static bool compact_some(unsigned work)
+{
+    note("A compacts some keys");
+    const bool has_more = crdt_compact(KEEPER->crdt, work);
+    node_commit_nothing(KEEPER, "compaction");
+    return has_more;
+}
+
+enum absence { AWAY, SILENT, FORGOTTEN, ABSENCES };
+
+static void lose_third(enum absence absence)
+{
+    note("C is %s", (const char *[]){"away", "silent", "forgotten"}[absence]);
+    crdt_set_away(KEEPER->crdt, THIRD_BIT);
+    crdt_set_members(KEEPER->crdt, absence == FORGOTTEN ? member_bits() & ~THIRD_BIT : member_bits(),
+                     absence == SILENT ? THIRD_BIT : 0);
+}
+
+/* A loses contact with C, which still gets the commands of `story` and answers with `late`. A then makes a
+ * pass after the TTL has ended. `frees`: its timing wheel comes to the key first. */
+static void play_late_change(enum absence absence, bool is_cache, bool frees, const char *const *story,
+                             const char *late)
+{
+    begin("a late change", 1, is_cache);
+    run(KEEPER, "SET evicted 1");
+    deliver_all();
+    rest(1);
+    if (is_cache) evict(KEEPER, 0, "evicted");
+    lose_third(absence);
+    align_clocks(2000);
+    for (; *story; story++) run(KEEPER, "%s", *story);
+    deliver_all();
+    run(THIRD, "%s", late);
+    align_clocks(1000);
+    run(KEEPER, "SET filler %02000d", 0);
+    report(KEEPER, PEER);
+    if (frees) turn_wheel();
+    while (compact_some(1000)) continue;
+    deliver(KEEPER, THIRD, UINT32_MAX);
+    expect_same_values(load_reader());
+    end();
+}
+
+static void play_late_changes(const char *const *story, const char *late)
+{
+    for (unsigned i = 0; i < 4 * ABSENCES; i++) play_late_change(i / 4, i & 2, i & 1, story, late);
+}
+
+static void test_a_late_renewal_of_a_key_ends_the_same_in_a_replay(void **state)
+{
+    const char *const string[] = {"SET k 1 PX 500", NULL};
+    const char *const set[] = {"SADD k 1 2", "PEXPIRE k 500", NULL};
+    play_late_changes(string, "PERSIST k");
+    play_late_changes(set, "PEXPIRE k 100000");
+}
+
+static void test_a_late_renewal_of_a_field_ends_the_same_in_a_replay(void **state)
+{
+    const char *const hash[] = {"HSET k stays 1 f 1", "HPEXPIRE k 500 FIELDS 1 f", NULL};
+    play_late_changes(hash, "HPERSIST k FIELDS 1 f");
+}
+
+/* C gets A's changes, but its own are held back for many steps. */
+static void play_absence(uint64_t seed)
+{
+    static const char *const commands[] = {"SET s%u 5",
+                                           "SET s%u 7 PX 200",
+                                           "DEL s%u",
+                                           "INCR s%u",
+                                           "APPEND s%u 1",
+                                           "PEXPIRE s%u 300",
+                                           "PERSIST s%u",
+                                           "SETRANGE long%u 1500 x",
+                                           "APPEND long%u y",
+                                           "SETRANGE long%u 1501 z",
+                                           "HSET h%u a 1 b 2 c 3",
+                                           "HINCRBY h%u a 1",
+                                           "HDEL h%u a",
+                                           "HPEXPIRE h%u 200 FIELDS 2 a b",
+                                           "HPERSIST h%u FIELDS 1 a",
+                                           "PEXPIRE h%u 300",
+                                           "PERSIST h%u",
+                                           "DEL h%u",
+                                           "SADD e%u 1",
+                                           "SREM e%u 1",
+                                           "PEXPIRE e%u 300"};
+    const bool is_cache = seed / 2 % 2;
+    begin("a member is absent", seed, is_cache);
+    run(KEEPER, "SET evicted 1");
+    if (is_cache) evict(KEEPER, 0, "evicted");
+    lose_third(seed % 2 ? SILENT : AWAY);
+    align_clocks(2000);
+    for (int step = 0; step < 200; step++) {
+        align_clocks(30);
+        run(draw(3) ? KEEPER : THIRD, commands[draw(ARRAY_LEN(commands))], (unsigned)draw(2));
+        if (draw(60) == 0) run(KEEPER, "FLUSHDB");
+        if (draw(3) == 0) turn_wheel();
+        if (draw(2) == 0) compact_some(draw(2) ? 1000 : 1);
+        if (draw(2) == 0) deliver(PEER, KEEPER, UINT32_MAX);
+        if (draw(2) == 0) report(KEEPER, PEER);
+        if (draw(6) == 0) deliver(THIRD, KEEPER, UINT32_MAX);
+        if (draw(20)) continue;
+        deliver(KEEPER, THIRD, UINT32_MAX);
+        deliver(PEER, THIRD, UINT32_MAX);
+        expect_same_values(load_reader());
+    }
+    end();
+}
+
+static void test_late_changes_of_all_kinds_end_the_same_in_a_replay(void **state)
+{
+    play_seeds(play_absence, 100);
+}
+
 static void test_starts_that_wrote_nothing_use_no_alias(void **state)
 {
     begin("idle starts", 1, 0);
@@ -940,6 +1067,9 @@ int main(void)
         cmocka_unit_test_teardown(test_a_replay_of_a_cache_compacts_without_a_silent_member, teardown),
         cmocka_unit_test_teardown(test_a_replay_frees_the_expired_keys_that_made_room, teardown),
         cmocka_unit_test_teardown(test_a_replay_keeps_what_a_member_has_not_seen, teardown),
+        cmocka_unit_test_teardown(test_a_late_renewal_of_a_key_ends_the_same_in_a_replay, teardown),
+        cmocka_unit_test_teardown(test_a_late_renewal_of_a_field_ends_the_same_in_a_replay, teardown),
+        cmocka_unit_test_teardown(test_late_changes_of_all_kinds_end_the_same_in_a_replay, teardown),
         cmocka_unit_test_teardown(test_starts_that_wrote_nothing_use_no_alias, teardown),
         cmocka_unit_test_teardown(test_plain_and_dotted_records_do_not_mix, teardown),
         cmocka_unit_test_teardown(test_damaged_records_do_no_harm, teardown),

@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "crdt/partition/compaction/outcome.h"
 #include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
@@ -162,6 +163,7 @@ static uint64_t stability_digest(const struct stability *stability)
 
 struct compaction_pass {
     struct open_key *k;
+    struct outcome *outcome;
     bool is_everywhere; /* all entries of the key are */
     bool has_rival;     /* a hidden type could show */
     bool frees_fields;
@@ -184,10 +186,18 @@ static bool drop_hidden_type(struct cell *cell)
 }
 
 /* Of a removed field only its expiry time is left, which cells_put() drops once it is stable. */
-static bool is_spent(void *context, enum item_type type, struct slice name, struct cell *cell)
+static bool is_spent(const struct crdt *crdt, const struct cell *cell)
+{
+    return cell->count == 0 && vector_covers(&crdt->stability.stable, cell->expiry.dot);
+}
+
+static bool compact_spent(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     const struct compaction_pass *pass = context;
-    return cell->count == 0 && vector_covers(&pass->k->crdt->stability.stable, cell->expiry.dot);
+    if (!is_spent(pass->k->crdt, cell)) return false;
+    crdt_forget_expiry(pass->k->crdt, &cell->expiry);
+    outcome_note_cell(pass->outcome, type, name, cell);
+    return true;
 }
 
 static bool compact_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
@@ -200,7 +210,9 @@ static bool compact_cell(void *context, enum item_type type, struct slice name, 
     compact_note_expiry(crdt, cell->expiry);
     if (type != ITEM_LIST && !(type == ITEM_STREAM && name.len == 0))
         has_changed |= forget_superseded(cell, &crdt->stability, type == ITEM_STRING);
-    return has_changed || is_spent(context, type, name, cell);
+    if (compact_spent(context, type, name, cell)) return true;
+    if (has_changed) outcome_note_cell(pass->outcome, type, name, cell);
+    return has_changed;
 }
 
 static bool find_rival(void *context, enum item_type type, struct slice name, struct cell *cell)
@@ -250,9 +262,9 @@ static uint32_t digest_for_text(const struct stability *stability)
            1U;
 }
 
-static void compact_cells(struct open_key *k)
+static void compact_cells(struct open_key *k, struct outcome *outcome)
 {
-    struct compaction_pass pass = {.k = k, .frees_fields = expire_may_drop_fields(k)};
+    struct compaction_pass pass = {.k = k, .outcome = outcome, .frees_fields = expire_may_drop_fields(k)};
     bool has_other_types = k->entry->item && cells_has_other_types(k, item_type(k->entry->item));
     for (unsigned type = 0; has_other_types && type < ITEM_TYPE_COUNT; type++)
         if (k->note.entries[type] && !key_shows(k, type))
@@ -280,12 +292,13 @@ static void ripen_note(struct open_key *k)
 /* What a key that is behind lacks may be a PERSIST, so it must remove nothing for others. */
 void compact_behind(struct open_key *k)
 {
+    if (k->crdt->is_replaying) return; /* the WAL names what was evicted */
     if ((!k->entry->item || k->was_hidden) &&
         vector_dominates(&k->crdt->stability.stable, &k->crdt->key_behind))
         evicted_drop_key(k);
 }
 
-static void compact_key(struct open_key *k)
+static void compact_key(struct open_key *k, struct outcome *outcome)
 {
     k->is_unchanged = true;
     k->note.is_due = false;
@@ -296,11 +309,12 @@ static void compact_key(struct open_key *k)
     }
     if (k->note.is_behind) {
         compact_behind(k);
-        cells_edit(k, cells_with_head(k) & CELLS_REMAINS, is_spent, &(struct compaction_pass){.k = k});
+        cells_edit(k, cells_with_head(k) & CELLS_REMAINS, compact_spent,
+                   &(struct compaction_pass){.k = k, .outcome = outcome});
         return;
     }
-    if (k->expiry.at_ms != EXPIRY_NONE) expire_free_key(k);
-    compact_cells(k);
+    if (k->expiry.at_ms != EXPIRY_NONE) outcome->is_freed = expire_free_key(k);
+    compact_cells(k, outcome);
 }
 
 /* ---- the side table ---- */
@@ -346,15 +360,17 @@ static void end_key(struct open_key *k, bool was_large)
 static void compact_named(struct crdt *crdt, uint8_t db, struct slice name)
 {
     struct open_key k;
+    struct outcome outcome;
     crdt->cells_counted = 0;
     key_open(&k, crdt, db, name);
     if (!k.is_unsettled) return;
     const bool is_large = key_is_large(&k);
     key_mute_if_hidden(&k);
-    compact_key(&k);
+    outcome_begin(&outcome, &k);
+    compact_key(&k, &outcome);
     k.is_incomplete = is_large && k.is_unchanged;
     end_key(&k, is_large);
-    if (crdt->stability.silent && !k.is_unchanged) durable_log_compaction(&k);
+    outcome_end(&outcome, &k);
     if (!needs_slices(&k) || k.failed) return;
     write_byte(&crdt->large.keys, db);
     write_string(&crdt->large.keys, name);
@@ -365,22 +381,23 @@ static bool compact_slice(struct crdt *crdt, uint8_t db, struct slice name, unsi
 {
     struct large_sweep *large = &crdt->large;
     struct open_key k;
+    struct outcome outcome;
     key_open(&k, crdt, db, name);
-    struct compaction_pass pass = {.k = &k, .frees_fields = expire_may_drop_fields(&k)};
+    outcome_begin(&outcome, &k);
+    struct compaction_pass pass = {.k = &k, .outcome = &outcome, .frees_fields = expire_may_drop_fields(&k)};
     key_mute_if_hidden(&k);
     k.is_unchanged = true;
     bool has_more = removed_compact(&k, work);
     const unsigned before = *work;
     crdt->cells_counted = 0;
     has_more = has_more || cells_edit_some(&k, CELLS_UNFINISHED | CELLS_REMAINS, &large->cursor, work,
-                                           k.note.is_behind ? is_spent : compact_cell, &pass);
-    large->has_changed |= !k.is_unchanged;
+                                           k.note.is_behind ? compact_spent : compact_cell, &pass);
     large->cells_in_vain += k.is_unchanged ? before - *work : 0;
     const bool is_quiet =
         !k.entry->item && !cells_has_other_types(&k, ITEM_HASH); /* its fields have expired */
     k.is_incomplete = k.is_unchanged || is_quiet;
     end_key(&k, true);
-    if (!has_more && large->has_changed && crdt->stability.silent) durable_log_compaction(&k);
+    outcome_end(&outcome, &k);
     return has_more && !k.failed;
 }
 
@@ -394,7 +411,6 @@ static void compact_large(struct crdt *crdt, unsigned *work)
     crdt->causes.is_forced |= large->keys.failed;
     if (!large->keys.failed && compact_slice(crdt, db, name, work)) return;
     large->cursor = (struct key_cursor){0};
-    large->has_changed = false;
     large->taken = (size_t)((const char *)reader.at - large->keys.begin);
     if (reader_has_more(&reader) && !large->keys.failed) return;
     buffer_clear(&large->keys);

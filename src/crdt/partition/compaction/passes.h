@@ -3,15 +3,14 @@
  * A replay hears from no member, so by itself it would keep every tombstone, expired key and note of an
  * eviction. Now and then, the end of a pass therefore adds a record of what the pass could rely on:
  *
- *     PASS    | unripe spans u8 | silent u64 | away u64 | away since u64 | level x 3 | reporters |
- *     level   | the least clock, u64 | what these members had seen |
+ *     PASS    | unripe spans u8 | absent members u64 | expired u64 | what all members had seen |
  *
- * The levels are of all members, of those that are not silent, and of those that are not away either. The
- * reporters are those of struct stability. Each vector has its length in front.
+ * The writer held no key that had expired before the time `expired`, and all members' clocks were past it.
  *
  * A *span* is the WAL between two such records. It is *ripe* once its changes are stable, and the
  * notes of its deleted and evicted keys can then go. The record counts the newest spans that are not ripe.
- * The replay makes a pass of its own with that. It frees only what its writer could have freed by then.
+ * The replay makes a pass of its own with that, which drops only what its writer had dropped by then. What
+ * compaction does without a member has records of its own (outcome.h).
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_journal_test.c. */
 #ifndef WEFT_CRDT_PARTITION_COMPACTION_PASSES_H
@@ -19,12 +18,11 @@
 
 #include "crdt/partition/internal.h"
 
+#define PASS_HEAD_BYTES (1 + 2 * sizeof(uint64_t)) /* before the vector */
+
 void passes_begin(struct crdt *crdt); /* after `stability` has been updated */
 void passes_end(struct crdt *crdt);
 void passes_forget(struct crdt *crdt); /* the pass under way gets no record */
-/* Validates a record and rewrites its aliases in place, as crdt_localize() does. */
-bool passes_localize(const struct crdt *crdt, const uint16_t *aliases, uint32_t last_alias,
-                     struct slice record);
 void passes_replay(struct crdt *crdt, struct reader *record);
 
 #endif

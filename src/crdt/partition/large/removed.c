@@ -131,7 +131,7 @@ void removed_create(struct open_key *k, const struct change *change)
     removed->dot = change->dot;
     removed->takes_sums = change->takes_sums;
     removed->since_ms = crdt->partition->env->now_ms;
-    vector_copy(&removed->stable, &crdt->stability.stable);
+    vector_copy(&removed->stable, &crdt->stability.everywhere);
     if (may_have_fields && vector_newest_time(&removed->stable) > crdt->forgotten)
         crdt->forgotten = vector_newest_time(&removed->stable);
     if (!k->store_leads) take_value(k, removed);
