@@ -9,7 +9,9 @@ IMAGED = 4                                  # this kind of block ends with a seq
 DOTTED = 3                                  # the version of these records (src/record/dotted.h)
 OWN_CHANGE, EVICTION, STATE, REPAIR_PART, PART = 2, 4, 8, 17, 18
 EVICTION_MISS = 16                          # a flag (src/crdt/partition/durable.c)
-REMARKS = {17: 'outcome', 18: 'pass', 19: 'fold', 20: 'placeholder', 21: 'flush'}     # by an EVICTION's flags
+# By the flags of an EVICTION.
+REMARKS = {17: 'outcome', 18: 'pass', 19: 'fold', 20: 'placeholder', 21: 'flush', 22: 'confirmed'}
+CONFIRMED_STATE = b'\0\xff\xff\xff\xff\x0f'  # how that STATE begins
 TAKES_SUMS = bytes([0, 0, 9, 6])            # before the last dot of a short removal (src/crdt/partition/change.c)
 
 
@@ -58,6 +60,8 @@ def feature_of(op, payload):
         return REMARKS[payload[0]]
     if op == EVICTION:
         return 'miss' if payload[0] & EVICTION_MISS else 'eviction'
+    if op == STATE and payload.startswith(CONFIRMED_STATE):
+        return 'confirmed state'
     if op == STATE and has_marks(payload):
         return 'marks of removals'
     if op == OWN_CHANGE and payload[-12:-8] == TAKES_SUMS:

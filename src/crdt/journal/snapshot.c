@@ -95,6 +95,8 @@ static bool scan_some(struct journal_snapshot *snapshot, uint64_t bytes)
 bool journal_snapshot_step(struct journal_snapshot *snapshot, uint64_t bytes)
 {
     struct dirty_set *changed = &snapshot->changed;
+    if (!snapshot->journal.sequence && durable_export_first_state(snapshot->crdt, &snapshot->payload))
+        write_payload(snapshot, DOTTED_STATE);
     durable_export_state(snapshot->crdt, &snapshot->payload);
     write_payload(snapshot, DOTTED_STATE);
     for (unsigned db = 0; !bitmap_is_empty(&changed->lost_dbs) && db < PARTITION_DATABASES_MAX; db++)

@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#define VECTOR_COUNT  22
+#define VECTOR_COUNT  23
 #define SCRATCH_COUNT 8
 
 static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
@@ -30,6 +30,7 @@ static void list_vectors(struct crdt *crdt, struct vector *all[VECTOR_COUNT])
                                                   &crdt->flush_index.checkpoint,
                                                   &crdt->flush_index.base,
                                                   &crdt->flush_stable,
+                                                  &crdt->confirmed,
                                                   &crdt->present.seen};
     memcpy(all, vectors, sizeof vectors);
 }

@@ -2,6 +2,7 @@
 #include "crdt/partition/durable.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/compaction/confirmed.h"
 #include "crdt/partition/compaction/outcome.h"
 #include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
@@ -11,6 +12,7 @@
 
 #define COMPACTED_STRING_MAX 1024 /* bytes: a string that is being edited is compacted again and again */
 #define METADATA_BYTES       64   /* about what a record leaves for compaction, beyond its own size */
+#define EPOCH_OF_CONFIRMED   UINT32_MAX /* marks the STATE whose vector is crdt->confirmed */
 
 enum {
     EVICTION_OF_ANY_KEY = 1, /* keys without a TTL may be missing from now on */
@@ -33,7 +35,7 @@ void durable_log(struct crdt *crdt, enum dotted_op op, struct slice head, struct
 {
     const struct crdt_node *node = crdt->node;
     if (!node->journal || crdt->is_replaying) return;
-    crdt->passes.span_bytes += METADATA_BYTES + body.len;
+    crdt->passes.logged_bytes += METADATA_BYTES + body.len;
     node->journal(node->journal_context, crdt->partition, op, head, body);
 }
 
@@ -41,6 +43,17 @@ void durable_log_remark(struct crdt *crdt, enum remark remark, uint8_t db, struc
 {
     const char head[] = {(char)(EVICTION_MISS | remark), (char)db};
     durable_log(crdt, DOTTED_EVICTION, (struct slice){head, sizeof head}, body.ptr ? body : SLICE(""));
+}
+
+bool durable_log_vector(struct crdt *crdt, enum remark remark, const struct vector *vector)
+{
+    struct buffer bytes = {0};
+    if (!crdt->node->journal) return true;
+    vector_write(vector, &bytes);
+    const bool has_memory = !bytes.failed;
+    if (has_memory) durable_log_remark(crdt, remark, 0, buffer_contents(&bytes));
+    buffer_free(&bytes);
+    return has_memory;
 }
 
 static inline void write_lag_of(const struct crdt *crdt, uint16_t alias, struct buffer *lag)
@@ -134,6 +147,15 @@ void durable_watch(struct crdt *crdt, crdt_watcher *watch, void *context)
 {
     crdt->snapshot_watch = watch;
     crdt->snapshot_context = context;
+}
+
+bool durable_export_first_state(const struct crdt *crdt, struct buffer *out)
+{
+    if (!vector_newest_time(&crdt->confirmed)) return false;
+    write_byte(out, false);
+    write_varint(out, EPOCH_OF_CONFIRMED);
+    summary_write(&crdt->confirmed, &(struct missing){0}, 0, out);
+    return true;
 }
 
 void durable_export_state(const struct crdt *crdt, struct buffer *out)
@@ -234,7 +256,8 @@ static bool localize_remark(const struct crdt *crdt, const uint16_t *aliases, ui
         read_word(&reader);
         message = read_string(&reader);
         break;
-    case REMARK_FLUSH: message = body; break;
+    case REMARK_FLUSH:
+    case REMARK_CONFIRMED: message = body; break;
     default: return true;
     }
     return !reader.failed && crdt_localize(crdt->origins, aliases, last_alias, crdt->partition->databases,
@@ -317,6 +340,7 @@ static bool replay_remark(struct crdt *crdt, unsigned remark, uint8_t db, struct
     case REMARK_FOLD: outcome_replay_fold(crdt, db, reader); break;
     case REMARK_PLACEHOLDER: replay_placeholder(crdt, db, read_rest(reader)); break;
     case REMARK_FLUSH: vector_read(&crdt->flush_stable, read_rest(reader)); break;
+    case REMARK_CONFIRMED: confirmed_replay(crdt, read_rest(reader)); break;
     default: break;
     }
     return true;
@@ -353,6 +377,10 @@ static bool restore_state(struct crdt *crdt, struct reader *reader)
 {
     crdt->has_lost_key = read_byte(reader);
     crdt->missing_epoch = (uint32_t)read_varint(reader);
+    if (crdt->missing_epoch == EPOCH_OF_CONFIRMED) {
+        confirmed_restore(crdt, read_string(reader));
+        return true;
+    }
     struct reader again = *reader;
     struct summary summary;
     if (!crdt_repair_begin(crdt, read_rest(reader))) {
@@ -385,7 +413,9 @@ static bool restore_key(struct crdt *crdt, struct reader *reader, const struct v
     struct key_message message;
     struct open_key k;
     key_message_read(reader, &message);
-    if (!key_message_is_covered(crdt, &message, seen)) return false;
+    const struct vector *base = &crdt->flush_index.base;
+    const bool is_old = vector_dominates(seen, base) && key_message_is_covered(crdt, &message, base);
+    if (!is_old && !key_message_is_covered(crdt, &message, seen)) return false;
     if ((message.flags & (KEY_PART | KEY_FIRST)) == KEY_PART)
         key_open(&k, crdt, message.db, message.key);
     else
@@ -408,6 +438,7 @@ static bool restore_key(struct crdt *crdt, struct reader *reader, const struct v
     k.note.is_missing = message.flags & KEY_MISSING;
     vector_read(&crdt->key_behind, message.behind);
     vector_read(&crdt->key_missing, message.missing);
+    k.is_unchanged = is_old; /* so the flush index does not list it */
     key_close(&k);
     return true;
 }
@@ -446,7 +477,7 @@ static bool restore_string(struct crdt *crdt, struct reader *reader)
     crdt->has_replay_failed |= mutate_string_set(&entry, change.value, change.at_ms) != VALUE_OK;
     if (crdt->has_replay_failed) return false;
     memcpy((char *)item_meta(entry.item).ptr, &change.dot, sizeof change.dot);
-    crdt_note_changed(crdt, &entry.key);
+    if (!vector_covers(&crdt->flush_index.base, change.dot)) crdt_note_changed(crdt, &entry.key);
     return true;
 }
 
@@ -468,6 +499,7 @@ static void forget_all(struct crdt *crdt)
     evicted_forget(crdt);
     vector_clear(&crdt->seen);
     vector_clear(&crdt->checkpoint);
+    vector_clear(&crdt->confirmed);
     vector_clear(&crdt->sums.checkpoint);
     buffer_clear(&crdt->large.keys);
     crdt->large = (struct large_sweep){.keys = crdt->large.keys};

@@ -18,6 +18,8 @@
  *     PART           | key |                        replaces the cells that it names (parts.h)
  *     CLEAR          | db |                         drops all that earlier records said of its keys
  *
+ * A STATE with the epoch 2^32 - 1 only has the confirmed vector. For 0.3.0 the next one replaces it.
+ *
  * The lag is the part of the change's vector that is behind the partition's, one word for each origin, in the
  * form of a dot whose time may be 0. So a record does not grow with the number of origins.
  *
@@ -25,6 +27,7 @@
  *
  *     OUTCOME, FOLD   compaction has changed a key without a member (compaction/outcome.h)
  *     PASS            what compaction could drop with all members (compaction/passes.h)
+ *     CONFIRMED       | vector |   all members have seen it (compaction/confirmed.h)
  *     PLACEHOLDER     | key |      it was freed to make room (doubt/freed.h)
  *     FLUSH           | vector |   the next change is a flush, which forgets these expiry times (flush.c)
  *
@@ -40,6 +43,8 @@
 
 /* Like crdt_watch(), and independent of it. */
 void durable_watch(struct crdt *crdt, crdt_watcher *watch, void *context);
+/* The STATE that begins a snapshot (compaction/confirmed.h). False: there is no need for one. */
+bool durable_export_first_state(const struct crdt *crdt, struct buffer *out);
 void durable_export_state(const struct crdt *crdt, struct buffer *out);
 /* The STATE that ends a snapshot, since it has the marks (removals.h). False: there is no need for one. */
 bool durable_export_last_state(const struct crdt *crdt, struct buffer *out);

@@ -9,6 +9,7 @@
 #include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/mutant.h"
+#include "crdt/partition/compaction/confirmed.h"
 #include "crdt/partition/removals.h"
 #include "store/mutate/mutate_flush.h"
 
@@ -152,15 +153,8 @@ static void survey_indexed(struct survey *survey)
 static void find_stable(struct crdt *crdt, uint8_t db)
 {
     if (!partition_table_bytes(crdt->partition, db)) return; /* all that is left has a note, and remains */
-    vector_copy(&crdt->flush_stable, &crdt->stability.stable);
-    if (!crdt->node->journal) return;
-    struct buffer vector = {0};
-    vector_write(&crdt->flush_stable, &vector);
-    if (vector.failed)
-        vector_clear(&crdt->flush_stable);
-    else
-        durable_log_remark(crdt, REMARK_FLUSH, db, buffer_contents(&vector));
-    buffer_free(&vector);
+    confirmed_find_stable(crdt, &crdt->flush_stable);
+    if (!durable_log_vector(crdt, REMARK_FLUSH, &crdt->flush_stable)) vector_clear(&crdt->flush_stable);
 }
 
 static void survey_db(struct survey *survey)

@@ -53,7 +53,6 @@ void flush_index_age(struct flush_index *index, const struct vector *seen, const
         newer->spilled = NULL;
         vector_copy(&index->base, &index->checkpoint);
         vector_copy(&index->checkpoint, seen);
-        index->has_aged = true;
     }
 }
 

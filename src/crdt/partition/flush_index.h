@@ -7,7 +7,7 @@
  *     older      those that had changed before, since it was `base`. That covers the dots of all other keys
  *     counters   for each range of hashes, the number of keys whose metadata has META_HAS_COUNTER
  *
- * Once all members have seen `checkpoint`, `newer` takes the place of `older`. The index allocates at most
+ * Once all members have confirmed `checkpoint`, `newer` takes the place of `older`. The index allocates at most
  * 20 KB. Without that memory it names all keys.
  *
  * It may name too many keys, and never too few. Zeroed, it is that of an empty partition. Its owner
@@ -47,7 +47,6 @@ struct changed_keys {
 struct flush_index {
     struct changed_keys newer, older;
     struct vector checkpoint, base;
-    bool has_aged; /* since a repair began */
     struct bitmap256 counter_dbs;
     uint8_t *counters; /* UINT8_MAX never goes down. NULL: any key of `counter_dbs` may have one */
 };

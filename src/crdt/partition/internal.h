@@ -89,13 +89,14 @@ struct large_sweep {
 /* What the WAL has been told of passes of compaction (compaction/passes.h). */
 #define PASSES_KEPT 8
 struct logged_passes {
-    uint64_t span_bytes;      /* of records since the last one, and of the metadata made and freed since */
-    struct buffer record;     /* of the pass under way; empty: it gets none */
-    uint32_t ripe_generation; /* when that pass began */
-    uint64_t side_bytes;      /* the same */
-    int64_t stable_ms;        /* the same: the clock of `stability` */
-    int64_t expired_ms;       /* of the last record, also in a replay */
-    int64_t everywhere_ms;    /* when that was determined */
+    uint64_t logged_bytes; /* of this start's records, and of the metadata that they made and passes freed */
+    uint64_t span_start;   /* that number at the last record of a pass */
+    struct buffer record;  /* of the pass under way; empty: it gets none */
+    uint32_t ripe_generation;          /* when that pass began */
+    uint64_t side_bytes;               /* the same */
+    int64_t stable_ms;                 /* the same: the clock of `stability` */
+    int64_t expired_ms;                /* of the last record, also in a replay */
+    int64_t everywhere_ms;             /* when that was determined */
     uint32_t generations[PASSES_KEPT]; /* at the last records of this start, the newest first; 0: none */
 };
 
@@ -175,6 +176,8 @@ struct crdt {
     struct large_sweep large;
     struct sweep_causes causes;
     struct logged_passes passes;
+    struct vector confirmed;  /* compaction/confirmed.h */
+    uint64_t confirmed_bytes; /* passes.logged_bytes, when the WAL was last told that it covers all */
     _Atomic uint64_t unsettled_keys;
     int64_t stability_updated_ms;
     /* expire.c */
@@ -384,8 +387,17 @@ bool durable_is_small(const struct open_key *k);       /* it shows a short strin
 bool durable_log_compaction(const struct open_key *k); /* after key_close(). False: it would not say enough */
 bool durable_replay_compaction(struct crdt *crdt, struct slice key);
 const struct vector *durable_replayed_vector(struct crdt *crdt); /* with the repair under way; crdt->known */
-enum remark { REMARK_OUTCOME = 1, REMARK_PASS, REMARK_FOLD, REMARK_PLACEHOLDER, REMARK_FLUSH };
+enum remark {
+    REMARK_OUTCOME = 1,
+    REMARK_PASS,
+    REMARK_FOLD,
+    REMARK_PLACEHOLDER,
+    REMARK_FLUSH,
+    REMARK_CONFIRMED
+};
 void durable_log_remark(struct crdt *crdt, enum remark remark, uint8_t db, struct slice body);
+/* False: no memory. */
+bool durable_log_vector(struct crdt *crdt, enum remark remark, const struct vector *vector);
 void durable_log_lost_db(struct crdt *crdt, uint8_t db);
 void durable_log_failure(const struct open_key *k); /* it is given up for lack of memory */
 
@@ -681,7 +693,8 @@ struct summary {
     bool has_marks; /* and with them these two (removals.h) */
     struct slice unmarked, marks;
 };
-void summary_write(const struct crdt *crdt, const struct missing *missing, struct buffer *out);
+void summary_write(const struct vector *seen, const struct missing *missing, uint64_t forgotten,
+                   struct buffer *out);
 void summary_read(struct reader *reader, struct summary *summary);
 
 enum { KEY_HAS_ENTRIES = 1, KEY_EMPTIED = 2, KEY_BEHIND = 4, KEY_MISSING = 8 };

@@ -47,20 +47,21 @@ void crdt_export_seen(const struct crdt *crdt, struct buffer *out)
     vector_write(&crdt->seen, out);
 }
 
-void summary_write(const struct crdt *crdt, const struct missing *missing, struct buffer *out)
+void summary_write(const struct vector *seen, const struct missing *missing, uint64_t forgotten,
+                   struct buffer *out)
 {
     const unsigned narrow_kind = missing->has_persisted ? MISSING_PERSISTED : MISSING_VOLATILE;
-    vector_write_string(&crdt->seen, out);
+    vector_write_string(seen, out);
     vector_write_string(&missing->all, out);
     vector_write_string(&missing->settled, out);
     for (size_t i = 0; i < ARRAY_LEN(missing->dbs.words); i++) write_varint(out, missing->dbs.words[i]);
     write_byte(out, missing->is_any_key ? MISSING_ANY : narrow_kind);
-    write_varint(out, crdt->forgotten);
+    write_varint(out, forgotten);
 }
 
 void crdt_export_summary(const struct crdt *crdt, struct buffer *out)
 {
-    summary_write(crdt, &crdt->missing, out);
+    summary_write(&crdt->seen, &crdt->missing, crdt->forgotten, out);
 }
 
 void crdt_export_summary_with_marks(const struct crdt *crdt, struct buffer *out)
@@ -220,7 +221,6 @@ bool crdt_repair_begin(struct crdt *crdt, struct slice bytes)
     crdt->doubt.has_grown = crdt->has_lost_key;
     crdt->doubt.has_met_freed_key = false;
     crdt->keeps_evicted = crdt->shares_with_source = false;
-    crdt->flush_index.has_aged = false;
     removals_take(crdt, &summary);
     uint64_t newest = vector_newest_time(&crdt->their_seen);
     if (newest > crdt->clock) crdt->clock = newest;
@@ -491,8 +491,6 @@ void crdt_repair_end(struct crdt *crdt)
     crdt->has_lost_key = crdt->shares_with_source = false;
     inherit_missing(crdt);
     vector_merge(&crdt->seen, &crdt->their_seen);
-    /* A report between two slices has made the index take the repaired keys for older than they are. */
-    if (crdt->flush_index.has_aged) flush_index_note_any(&crdt->flush_index, &crdt->seen);
     crdt->has_context = false;
     if (crdt->their_forgotten > crdt->forgotten) crdt->forgotten = crdt->their_forgotten;
     crdt->has_seen_more = crdt->causes.is_forced = true;

@@ -37,8 +37,11 @@ int mutate_flush_except(struct partition *partition, uint8_t db, const struct ke
     mutate_flush(partition, db);
     table_destroy(&keyspace->table, &partition->slab);
     *keyspace = next;
+    struct follow_table *follows = partition->follows;
+    partition->follows = NULL; /* for WATCH, the spared keys have not changed */
     for (size_t i = 0; i < count; i++)
         if (entry_find(&entry, partition, &spared[i]) && !item_is_hidden(entry.item))
             entry_emit_revived(&entry);
+    partition->follows = follows;
     return VALUE_OK;
 }

@@ -289,7 +289,9 @@ def the_old_version_reads_passes_of_compaction(t):
             cluster.nodes[1].conn().pipeline([words for i in range(200) for words in (
                 ('SET', '{a}lock%d' % i, 1), ('DEL', '{a}lock%d' % i), ('INCR', '{a}count%d' % turn))])
             cluster.wait_stable()
-        go_back_alone(cluster, 2, 'pass')
+        go_back_alone(cluster, 2, 'pass', 'confirmed')
+        cluster.call(3, 'SAVE')
+        go_back_alone(cluster, 3, 'confirmed state')
         equal(cluster.call(2, 'MGET', '{a}lock1', '{a}count2'), [None, b'200'])
 
 

@@ -2,11 +2,15 @@
  * steps of an indexed scan through this file; a full scan makes none. */
 #include "crdt_show.h"
 
+#include "crdt/journal/replay.h"
+#include "crdt/journal/snapshot.h"
 #include "crdt/partition/flush_index.h"
+#include "store/follow.h"
 
 #define STABLE_KEYS 20000
 #define A           (&world.nodes[0])
 #define B           (&world.nodes[1])
+#define C           (&world.nodes[2])
 
 static unsigned steps;
 
@@ -84,12 +88,144 @@ static void test_a_concurrent_write_leaves_the_other_keys_to_the_background(void
     end(2);
 }
 
+static void test_a_key_that_survives_a_flush_stays_watched(void **state)
+{
+    const struct slice names[] = {SLICE(TAG "survives"), SLICE(TAG "goes")};
+    uint64_t tokens[2];
+    world_begin("WATCH", 1, 2, 0);
+    struct follow_table **follows = &B->partition->follows;
+    run(A, "SET goes 1");
+    deliver_all();
+    run(B, "SADD survives 1");
+    for (int i = 0; i < 2; i++)
+        tokens[i] = follow_watch(follows, names[i], key_hash(&B->store->env, names[i]), 0);
+    run(A, "FLUSHDB");
+    deliver(B, A, UINT32_MAX);
+    for (int i = 0; i < 2; i++) {
+        const uint64_t hash = key_hash(&B->store->env, names[i]);
+        assert_int_equal(follow_token(*follows, names[i], hash, 0) == tokens[i], i == 0);
+        follow_unwatch(follows, names[i], hash, 0);
+    }
+    end(1);
+}
+
+/* ---- restarts while C is down ---- */
+
+static struct {
+    struct log_epochs epochs;
+    struct journal journal;
+    struct log_chunks chunks;
+} files; /* of A */
+
+static void write_wal(void *context, struct partition *partition, unsigned op, struct slice head,
+                      struct slice body)
+{
+    const struct journal_output output = {&A->shared->origins, &files.epochs, &files.chunks};
+    struct dotted_record record = {.head = head, .body = body, .partition = partition->id, .op = (uint8_t)op};
+    assert_true(journal_write(&files.journal, &output, &record));
+}
+
+static void save_a(void)
+{
+    struct journal_snapshot snapshot;
+    journal_snapshot_begin(&snapshot, A->shared, A->partition->id, &files.epochs, &files.chunks);
+    while (journal_snapshot_step(&snapshot, 10000)) continue;
+    assert_false(snapshot.failed);
+    journal_snapshot_end(&snapshot, true);
+}
+
+static void restart_a(bool is_snapshot)
+{
+    const struct knowledge known = A->known;
+    struct dotted_record record;
+    node_start(A);
+    struct journal_replay *replay = journal_replay_create(A->shared, &slab_memory);
+    crdt_set_passive(A->crdt, true);
+    for (const struct log_chunk *chunk = files.chunks.first; chunk; chunk = chunk->next)
+        for (size_t at = 0; at < chunk->len;) {
+            at += dotted_decode(chunk->records + at, chunk->len - at, &record);
+            assert_null(journal_replay_apply(replay, A->partition, &record, is_snapshot));
+        }
+    crdt_set_passive(A->crdt, false);
+    journal_replay_destroy(replay);
+    log_chunks_free(&files.epochs, &files.chunks);
+    log_epochs_free(&files.epochs);
+    A->known = known;
+}
+
+/* C lacks the TTL of one key, and adds to that key. */
+static void begin_outage(const char *title, bool has_wal)
+{
+    world_begin(title, 1, 3, 0);
+    world.skips_verify = true;
+    memset(&files, 0, sizeof files);
+    if (has_wal) A->shared->journal = write_wal;
+    for (unsigned n = 0; n < STABLE_KEYS / 10; n++) run(A, n % 2 ? "SET stable%u 1" : "HSET stable%u f 1", n);
+    deliver_all();
+    rest(2);
+    buffer_clear(&world.history);
+    run(C, "HSET stable0 late 1");
+    run(A, "EXPIRE stable0 1000");
+    deliver(B, A, UINT32_MAX);
+}
+
+static void flush_and_end_outage(void)
+{
+    report(A, B);
+    steps = 0;
+    run(A, "FLUSHDB");
+    assert_in_range(steps, 1, 10);
+    assert_in_range(crdt_side_records(A->crdt), 1, 2);
+    deliver(A, C, UINT32_MAX);
+    run(A, "TTL stable0");
+    assert_true(word_number(answer.words[0]) > 0);
+    world_end();
+}
+
+static void test_a_peers_restart_leaves_stable_keys_unvisited(void **state)
+{
+    begin_outage("a peer restarts", false);
+    restart(B, NULL);
+    flush_and_end_outage();
+}
+
+static void test_a_start_from_a_snapshot_leaves_stable_keys_unvisited(void **state)
+{
+    begin_outage("a start from a snapshot", false);
+    save_a();
+    restart_a(true);
+    flush_and_end_outage();
+}
+
+static void test_a_start_from_the_wal_leaves_stable_keys_unvisited(void **state)
+{
+    begin_outage("a start from the WAL", true);
+    restart_a(false);
+    flush_and_end_outage();
+}
+
+static void test_a_flush_keeps_expiry_times_for_a_member_that_has_lost_them(void **state)
+{
+    begin_outage("a member has lost its data", false);
+    node_start(B);
+    report(A, B);
+    run(A, "FLUSHDB");
+    assert_int_equal(crdt_side_records(A->crdt), STABLE_KEYS / 10);
+    world_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(test_a_flush_visits_only_what_a_member_lacks, world_teardown),
         cmocka_unit_test_teardown(test_a_flush_does_not_look_for_counters_that_are_gone, world_teardown),
         cmocka_unit_test_teardown(test_a_concurrent_write_leaves_the_other_keys_to_the_background,
+                                  world_teardown),
+        cmocka_unit_test_teardown(test_a_key_that_survives_a_flush_stays_watched, world_teardown),
+        cmocka_unit_test_teardown(test_a_peers_restart_leaves_stable_keys_unvisited, world_teardown),
+        cmocka_unit_test_teardown(test_a_start_from_a_snapshot_leaves_stable_keys_unvisited, world_teardown),
+        cmocka_unit_test_teardown(test_a_start_from_the_wal_leaves_stable_keys_unvisited, world_teardown),
+        cmocka_unit_test_teardown(test_a_flush_keeps_expiry_times_for_a_member_that_has_lost_them,
                                   world_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

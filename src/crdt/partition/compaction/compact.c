@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "crdt/partition/compaction/confirmed.h"
 #include "crdt/partition/compaction/outcome.h"
 #include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
@@ -93,7 +94,7 @@ void compact_update_stability(struct crdt *crdt)
         wake_hidden(crdt);
     crdt->everywhere_ms = everywhere_ms;
     removals_age(crdt);
-    flush_index_age(&crdt->flush_index, &crdt->seen, &crdt->stability.everywhere);
+    confirmed_update(crdt);
     removal_age_log(crdt);
     if (!vector_dominates(&crdt->stability.stable, &crdt->checkpoint) || may_be_cut_off(crdt)) return;
     crdt->heard = 0;

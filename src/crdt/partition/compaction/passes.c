@@ -11,6 +11,11 @@
 
 /* ---- writing ---- */
 
+static uint64_t span_bytes(const struct logged_passes *passes)
+{
+    return passes->logged_bytes - passes->span_start;
+}
+
 static uint64_t least_span_bytes(const struct crdt *crdt)
 {
     const uint64_t bytes = partition_memory(crdt->partition) + crdt_side_bytes(crdt);
@@ -40,7 +45,7 @@ void passes_begin(struct crdt *crdt)
     buffer_clear(out);
     if (!crdt->node->journal || crdt->present.clock_ms == INT64_MIN) return;
     passes->side_bytes = crdt_side_bytes(crdt);
-    if (passes->span_bytes + passes->side_bytes < least_span_bytes(crdt)) return;
+    if (span_bytes(passes) + passes->side_bytes < least_span_bytes(crdt)) return;
     passes->stable_ms = stability->clock_ms;
     passes->ripe_generation = crdt->ripe_generation;
     write_byte(out, NONE_RIPE); /* until the pass ends */
@@ -64,7 +69,7 @@ static void log_pass(struct crdt *crdt)
     passes->generations[0] = crdt->generation;
     passes->record.begin[0] = (char)count_unripe(passes);
     durable_log_remark(crdt, REMARK_PASS, 0, buffer_contents(&passes->record));
-    passes->span_bytes = 0;
+    passes->span_start = passes->logged_bytes;
 }
 
 void passes_end(struct crdt *crdt)
@@ -73,10 +78,10 @@ void passes_end(struct crdt *crdt)
     if (!buffer_len(&passes->record) || passes->record.failed) return;
     /* A pass that has freed much is recorded, however little was written before it. */
     const uint64_t side_bytes = crdt_side_bytes(crdt);
-    if (side_bytes < passes->side_bytes) passes->span_bytes += passes->side_bytes - side_bytes;
+    if (side_bytes < passes->side_bytes) passes->logged_bytes += passes->side_bytes - side_bytes;
     /* If reports have ceased to count, the rest of the pass has kept tombstones that a replay would drop. */
     const bool was_cut_short = crdt->stability.clock_ms < passes->stable_ms;
-    if (passes->span_bytes >= least_span_bytes(crdt) && !was_cut_short) log_pass(crdt);
+    if (span_bytes(passes) >= least_span_bytes(crdt) && !was_cut_short) log_pass(crdt);
     buffer_clear(&passes->record);
 }
 

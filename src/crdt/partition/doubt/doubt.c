@@ -52,7 +52,7 @@ static void end_doubt(struct crdt *crdt)
     if (policy_of(crdt) != CONFIG_POLICY_NOEVICTION)
         left = (struct missing){
             .all = crdt->missing.all, .settled = crdt->missing.settled, .dbs = crdt->missing.dbs};
-    summary_write(crdt, &left, &summary);
+    summary_write(&crdt->seen, &left, crdt->forgotten, &summary);
     if (!summary.failed && crdt_repair_begin(crdt, buffer_contents(&summary))) crdt_repair_end(crdt);
     buffer_free(&summary);
 }

@@ -11,7 +11,7 @@ void crdt_prefetch_capture(const struct crdt *crdt)
     for (size_t at = 0; at < offsetof(struct crdt, stash.key_hash); at += LINE_BYTES)
         prefetch_to_write((const char *)crdt + at);
     prefetch_to_write(&crdt->flush_index);
-    prefetch_to_write(&crdt->passes.span_bytes);
+    prefetch_to_write(&crdt->passes.logged_bytes);
 }
 
 void crdt_prefetch_apply(const struct crdt *crdt)
