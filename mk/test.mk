@@ -43,7 +43,7 @@ $(OUT)/test/unit/crdt_flush_test: LDLIBS += -Wl,--wrap=hash_ranges_seek
 $(OUT)/test/unit/crdt_groups_test: LDLIBS += -Wl,--wrap=group_show_pending,--wrap=side_each_cell
 $(OUT)/test/unit/migrate_test: LDLIBS += -Wl,--wrap=io_connect
 $(OUT)/test/unit/push_test: LDLIBS += -Wl,--wrap=metric_next
-$(OUT)/test/unit/log_recover_test: LDLIBS += -Wl,--wrap=io_dir_list,--wrap=io_file_load
+$(OUT)/test/unit/log_recover_test: LDLIBS += -Wl,--wrap=io_dir_list
 
 # A disk that can simulate a power cut (test/disk/disk.h).
 build/disk/fuse: test/disk/fuse.c test/disk/disk.c test/disk/disk.h | deps-test

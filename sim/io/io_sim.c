@@ -458,6 +458,7 @@ static const struct io_ops sim_ops = {
     .file_unlink = sim_file_unlink,
     .dir_sync = sim_dir_sync,
     .file_load = sim_file_load,
+    .file_load_range = sim_file_load_range,
     .file_store_atomic = sim_file_store_atomic,
     .file_append = sim_file_append,
     .file_remove = sim_file_remove,

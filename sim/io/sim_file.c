@@ -411,6 +411,17 @@ char *sim_file_load(struct io *io, const char *path, size_t limit, size_t *len, 
     return text;
 }
 
+int64_t sim_file_load_range(struct io *io, const char *path, void *buf, size_t len, uint64_t offset)
+{
+    struct sim_node *node = sim_of(io)->node;
+    struct sim_entry *e = sim_disk_find(node, path);
+    if (sim_of(io)->dead) return -EIO;
+    if (e == NULL) return -ENOENT;
+    if (e->content->directory) return -EISDIR;
+    if (sim_fault_hit(node, IO_SIM_DISK_OPEN_ERROR)) return -EMFILE;
+    return read_at(node, e->content, buf, len, offset);
+}
+
 /* The same steps as the real one's; a temporary file that failed is removed. */
 int sim_file_store_atomic(struct io *io, const char *path, const void *data, size_t len)
 {

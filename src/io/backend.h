@@ -64,6 +64,7 @@ struct io_ops {
     void (*dir_sync)(struct io *io, const char *path, void *user);
 
     char *(*file_load)(struct io *io, const char *path, size_t limit, size_t *len, int *error);
+    int64_t (*file_load_range)(struct io *io, const char *path, void *buf, size_t len, uint64_t offset);
     int (*file_store_atomic)(struct io *io, const char *path, const void *data, size_t len);
     int (*file_append)(struct io *io, const char *path, const void *data, size_t len);
     int (*file_remove)(struct io *io, const char *path);

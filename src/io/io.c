@@ -195,6 +195,10 @@ char *io_file_load(struct io *io, const char *path, size_t limit, size_t *len, i
 {
     return io->ops->file_load(io, path, limit, len, error);
 }
+int64_t io_file_load_range(struct io *io, const char *path, void *buf, size_t len, uint64_t offset)
+{
+    return io->ops->file_load_range(io, path, buf, len, offset);
+}
 int io_file_store_atomic(struct io *io, const char *path, const void *data, size_t len)
 {
     return io->ops->file_store_atomic(io, path, data, len);

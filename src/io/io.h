@@ -197,6 +197,8 @@ void io_dir_sync(struct io *io, const char *path, void *user);
 /* malloc'ed, NUL behind the last byte; NULL with *error = -errno. At most `limit` bytes, else -EFBIG; a named
  * pipe that nobody writes to is -ENODATA. */
 char *io_file_load(struct io *io, const char *path, size_t limit, size_t *len, int *error);
+/* Returns the bytes read, which are fewer only at the end of the file, or -errno. */
+int64_t io_file_load_range(struct io *io, const char *path, void *buf, size_t len, uint64_t offset);
 /* Writes a temporary file beside it, syncs, renames: afterwards the file is the old one or the new one, with
  * the old one's owner and mode. A link is replaced, not followed. */
 int io_file_store_atomic(struct io *io, const char *path, const void *data, size_t len);

@@ -197,6 +197,7 @@ static const struct io_ops epoll_ops = {
     .file_unlink = epoll_file_unlink,
     .dir_sync = epoll_dir_sync,
     .file_load = posix_file_load,
+    .file_load_range = posix_file_load_range,
     .file_store_atomic = posix_file_store_atomic,
     .file_append = posix_file_append,
     .file_remove = posix_file_remove,

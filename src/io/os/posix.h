@@ -63,6 +63,7 @@ void posix_datagrams_close(struct io_datagrams *datagrams);
 
 /* posix_file.c: see io.h for the functions of the same name */
 char *posix_file_load(struct io *io, const char *path, size_t limit, size_t *len, int *error);
+int64_t posix_file_load_range(struct io *io, const char *path, void *buf, size_t len, uint64_t offset);
 int posix_file_store_atomic(struct io *io, const char *path, const void *data, size_t len);
 int posix_file_append(struct io *io, const char *path, const void *data, size_t len);
 int posix_file_remove(struct io *io, const char *path);

@@ -122,6 +122,15 @@ char *posix_file_load(struct io *io, const char *path, size_t limit, size_t *len
     return text;
 }
 
+int64_t posix_file_load_range(struct io *io, const char *path, void *buf, size_t len, uint64_t offset)
+{
+    const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0) return -errno;
+    const int64_t result = posix_read_all(fd, buf, len, offset);
+    close(fd);
+    return result;
+}
+
 /* A new file beside `path`, under a name that nobody can foresee: who may write to the folder cannot have put
  * a link or a file of his own there. The descriptor, or -errno; *name is malloc'ed. */
 static int create_beside(const char *path, mode_t mode, char **name)

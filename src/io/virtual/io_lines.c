@@ -313,6 +313,10 @@ static char *lines_file_load(struct io *io, const char *path, size_t limit, size
 {
     return io_file_load(below(io), path, limit, len, error);
 }
+static int64_t lines_file_load_range(struct io *io, const char *path, void *buf, size_t len, uint64_t offset)
+{
+    return io_file_load_range(below(io), path, buf, len, offset);
+}
 static int lines_file_store_atomic(struct io *io, const char *path, const void *data, size_t len)
 {
     return io_file_store_atomic(below(io), path, data, len);
@@ -383,6 +387,7 @@ static const struct io_ops lines_ops = {
     .file_unlink = lines_file_unlink,
     .dir_sync = lines_dir_sync,
     .file_load = lines_file_load,
+    .file_load_range = lines_file_load_range,
     .file_store_atomic = lines_file_store_atomic,
     .file_append = lines_file_append,
     .file_remove = lines_file_remove,

@@ -18,7 +18,7 @@
 #include "persist/archive/ticket.h"
 #include "base/notice.h"
 
-#define ARCHIVE_WINDOW 6 /* objects that are fetched at once */
+#define ARCHIVE_WINDOW 6 /* objects that are fetched at once, at most */
 
 struct call {
     struct bucket_request request;
@@ -51,6 +51,7 @@ struct fetch {
     struct manifest_source source; /* of the image */
     uint64_t next, asked, end;
     uint64_t received_bytes; /* of whole objects */
+    uint64_t largest_bytes;  /* of those that have been read; 0: none yet */
     struct call calls[ARCHIVE_WINDOW];
 };
 

@@ -48,13 +48,30 @@ static void fetch_begin(struct archive *a, int kind, uint64_t first, uint64_t en
     a->fetch.kind = kind;
     a->fetch.next = a->fetch.asked = first;
     a->fetch.end = end;
+    a->fetch.largest_bytes = 0;
+}
+
+/* How many objects to fetch at once. They may have been written under a larger maxmemory than this node's.
+ * The manifests since the last pack are about one object together. */
+static uint64_t count_at_once(const struct archive *a)
+{
+    const uint64_t room = archive_object_room(a);
+    if (a->fetch.kind == FETCH_MANIFESTS) return ARCHIVE_WINDOW;
+    /* An object ends with the part that makes it full, which is up to a quarter of it. */
+    const uint64_t largest =
+        a->fetch.largest_bytes ? a->fetch.largest_bytes / 5 * 4 : a->settings.object_bytes;
+    if (largest <= room) return ARCHIVE_WINDOW;
+    return largest < ARCHIVE_WINDOW * room ? ARCHIVE_WINDOW * room / largest : 1;
 }
 
 /* While fetch.next < fetch.end. `body` is valid until the next call. */
 static enum read_result fetch_next(struct archive *a, struct slice *body)
 {
     struct fetch *f = &a->fetch;
-    for (; f->asked < f->end && f->asked < f->next + ARCHIVE_WINDOW; f->asked++) {
+    struct call *last = &f->calls[(f->next + ARCHIVE_WINDOW - 1) % ARCHIVE_WINDOW];
+    if (last->request.data_len > f->largest_bytes) f->largest_bytes = last->request.data_len;
+    call_prepare(last, BUCKET_GET, ""); /* frees its object */
+    for (; f->asked < f->end && f->asked < f->next + count_at_once(a); f->asked++) {
         struct call *call = &f->calls[f->asked % ARCHIVE_WINDOW];
         char name[BUCKET_NAME_MAX];
         if (f->kind == FETCH_MANIFESTS)

@@ -8,8 +8,7 @@
 #include "persist/wal/save.h"
 #include "shard/control.h"
 
-/* For the objects that a restore fetches, and then for log_find(), which holds a segment and its tail. */
-#define RESTORE_BYTES (128 << 20)
+#define RESTORE_BYTES (64 << 20) /* for the objects that a restore fetches */
 
 struct reader {
     struct shard *shard;

@@ -28,7 +28,6 @@
 #define BEHIND_BYTES (256u << 20) /* ... and writes above that, */
 #define BEHIND_LEAST (4u << 20)   /* ... or above this plus a share of maxmemory */
 #define BEHIND_SHARE 16
-#define SEGMENT_MIN  (8u << 20)
 
 /* The service's state on one shard. */
 struct persist_shard {
@@ -762,8 +761,6 @@ bool persist_find_restored(struct node *node, const struct config *config, char 
     if (!log_find(shard_io(node->shards[0]), config->dir.ptr, false, node->found, reason)) return false;
     log_find_home_end(shard_io(node->shards[0]), node->found);
     /* The restore has just synced these files, so nothing has to be written again. */
-    free(node->found->place.tail);
-    node->found->place.tail = NULL;
     node->found->place.tail_bytes = 0;
     log_go_on_from(node->log, &node->found->place);
     snprintf(reason, LOG_REASON_MAX, "The files restored from the archive are missing from %.900s",
@@ -795,13 +792,6 @@ static bool find_data(struct node *node, const struct config *config, struct io 
         say(node, CONFIG_LOG_WARNING, line);
     }
     return true;
-}
-
-/* A start reads the last segment whole, and keeps its unsynced tail while it loads the keys. */
-static void limit_segments(struct log *log, uint64_t maxmemory)
-{
-    const uint64_t bytes = maxmemory / 8 > SEGMENT_MIN ? maxmemory / 8 : SEGMENT_MIN;
-    if (maxmemory && bytes < log->segment_bytes) log->segment_bytes = bytes;
 }
 
 bool persist_open(struct node *node, const struct config *config, struct io *io, persist_standing *standing,
@@ -837,7 +827,6 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
         return false;
     }
     node->saves->libraries = &node->functions.sources;
-    limit_segments(node->log, config->maxmemory_bytes);
     persist_configure(node, config, false);
     return !config->archive_url.len || open_archive(node, config, standing, reason);
 }
@@ -855,7 +844,6 @@ void persist_stop(struct node *node)
 void persist_close(struct node *node)
 {
     if (node->found) log_found_free(node->found);
-    if (node->found && !node->log) free(node->found->place.tail); /* otherwise the log owns it */
     if (node->found) free(atomic_load(&node->found->redis_files));
     free(node->found);
     if (node->archive) {

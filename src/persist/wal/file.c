@@ -151,12 +151,12 @@ void log_file_open(struct log *log, struct log_file *file, int flags, log_then *
     file->file = io_file_open(log->io, path, flags, file);
 }
 
-void log_file_write_again(struct log *log, struct log_file *file, const void *bytes, uint64_t len,
+void log_file_write_again(struct log *log, struct log_file *file, struct slice bytes, uint64_t at,
                           log_then *then)
 {
-    struct io_slice slice = {bytes, len};
+    struct io_slice slice = {bytes.ptr, bytes.len};
     ask(log, file, then, end);
-    io_file_write(file->file, &slice, 1, file->bytes - len, file);
+    io_file_write(file->file, &slice, 1, at, file);
 }
 
 void log_file_sync(struct log *log, struct log_file *file, log_then *then)

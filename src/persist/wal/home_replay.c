@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "persist/wal/home_entry.h"
-#include "record/block.h"
 #include "script/source_record.h"
 #include "store/rdb/rdb_entry.h"
 
@@ -13,13 +12,10 @@
 
 /* ---- looking ahead ---- */
 
-struct segment_scan {
-    struct home_end *end;
-    bool has_home_records, has_others;
-};
-
-static void scan_records(struct segment_scan *scan, const uint8_t *at, const uint8_t *end)
+void home_scan_records(struct home_scan *scan, struct slice records)
 {
+    const uint8_t *at = (const uint8_t *)records.ptr;
+    const uint8_t *end = at + records.len;
     struct dotted_record record;
     struct script_source library;
     while (at < end) {
@@ -38,22 +34,9 @@ static void scan_records(struct segment_scan *scan, const uint8_t *at, const uin
 }
 
 /* It gives up at a segment that has only other records, so that no start reads a whole WAL twice. */
-bool home_replay_find_end(struct home_end *end, struct slice blocks)
+bool home_scan_needs_earlier(const struct home_scan *scan)
 {
-    struct segment_scan scan = {.end = end};
-    const uint8_t *at = (const uint8_t *)blocks.ptr;
-    for (size_t left = blocks.len; left >= sizeof(struct log_block);) {
-        struct log_block block;
-        memcpy(&block, at, sizeof block);
-        left -= sizeof block;
-        at += sizeof block;
-        /* The replay will refuse it. */
-        if (block.magic != LOG_BLOCK_MAGIC || block.bytes > left) return false;
-        if (block.kind == LOG_BLOCK_UNITS) scan_records(&scan, at, at + block.bytes);
-        left -= block.bytes;
-        at += block.bytes;
-    }
-    return !end->is_known && (scan.has_home_records || !scan.has_others);
+    return !scan->end->is_known && (scan->has_home_records || !scan->has_others);
 }
 
 static enum apply_result note_in_survey(struct home_survey *survey, const struct dotted_record *record)

@@ -66,9 +66,14 @@ static inline bool home_replay_keeps_records(const struct home_replay *replay)
     return replay->switching == HOME_SWITCH_KEEPS_SOME || replay->switching == HOME_SWITCH_KEEPS_ALL;
 }
 
-/* Looks for the files' last entry in a part of their records. Call it for the WAL's segments from the last
- * one back, with the blocks of each, for as long as it returns true. */
-bool home_replay_find_end(struct home_end *end, struct slice blocks);
+/* The search for the files' last entry in one segment of the WAL. Begin with the last segment, give it the
+ * records of each block, and go on to the one before for as long as that is needed. */
+struct home_scan {
+    struct home_end *end;
+    bool has_home_records, has_others;
+};
+void home_scan_records(struct home_scan *scan, struct slice records);
+bool home_scan_needs_earlier(const struct home_scan *scan);
 
 enum apply_result home_replay_apply(struct home_replay *replay, const struct home_replay_place *place,
                                     const struct dotted_record *record);

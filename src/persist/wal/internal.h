@@ -10,8 +10,8 @@ typedef void log_then(struct log *log, int64_t result);
 void log_file_begin(struct log *log, struct log_file *file, log_then *then);
 /* Opens it under its name; `flags` of io_file_open. */
 void log_file_open(struct log *log, struct log_file *file, int flags, log_then *then);
-/* Bytes that have been there already, before the file's end. */
-void log_file_write_again(struct log *log, struct log_file *file, const void *bytes, uint64_t len,
+/* Bytes that have been there already. */
+void log_file_write_again(struct log *log, struct log_file *file, struct slice bytes, uint64_t at,
                           log_then *then);
 /* All of file->chunks. */
 void log_file_write(struct log *log, struct log_file *file, log_then *then);

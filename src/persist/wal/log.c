@@ -393,10 +393,39 @@ static void run_begins(struct log *log, int64_t result)
     log->taken_us = log->rotates_us;
 }
 
-static void found_is_written(struct log *log, int64_t result)
+/* Takes some whole blocks off the front of the tail. Empty: they are no longer what the start has found, as
+ * when the system has dropped pages that it could not write. */
+static struct slice take_from_tail(struct log *log)
 {
-    free(log->found.tail);
-    log->found.tail = NULL;
+    struct log_place *found = &log->found;
+    struct log_block block;
+    const uint64_t at = found->bytes - found->tail_bytes;
+    log_window_read_block(&log->tail, at, &block); /* so that the view has one, however large */
+    const struct slice view = log_window_view(&log->tail, at, sizeof block);
+    size_t len = 0;
+    for (int64_t n; (n = log_block_read((const uint8_t *)view.ptr + len, view.len - len, &block)) > 0;) {
+        const bool follows = block.number == found->tail_number && log_segment_owns(&found->segment, &block);
+        if (!follows || (uint64_t)n > found->tail_bytes) break;
+        found->tail_number++;
+        found->tail_bytes -= (uint64_t)n;
+        len += (size_t)n;
+    }
+    return (struct slice){view.ptr, len};
+}
+
+static void rewrite_tail(struct log *log, int64_t result)
+{
+    if (MUTANT(found_is_trusted)) log->found.tail_bytes = 0;
+    if (result >= 0 && log->found.tail_bytes) {
+        const uint64_t at = log->found.bytes - log->found.tail_bytes;
+        const struct slice blocks = take_from_tail(log);
+        if (blocks.len) {
+            log_file_write_again(log, &log->segment, blocks, at, rewrite_tail);
+            return;
+        }
+        result = log->tail.error ? log->tail.error : -EIO;
+    }
+    log_window_close(&log->tail);
     if (result < 0)
         run_begins(log, result);
     else
@@ -405,10 +434,10 @@ static void found_is_written(struct log *log, int64_t result)
 
 static void found_is_open(struct log *log, int64_t result)
 {
-    if (result < 0 || !log->found.tail_bytes || MUTANT(found_is_trusted))
-        found_is_written(log, result);
-    else
-        log_file_write_again(log, &log->segment, log->found.tail, log->found.tail_bytes, found_is_written);
+    char path[LOG_PATH_MAX];
+    log_name_write(&log->found.segment, log->folder, path);
+    log_window_open(&log->tail, log->io, path);
+    rewrite_tail(log, result);
 }
 
 /* There is no run, and nobody has to tell anything, unless `dir` is changing: a write that is not recorded
@@ -420,8 +449,6 @@ static void rest(struct log *log)
     log->state = LOG_OFF;
     log->ends = log->goes_on = false;
     atomic_store(&log->has_base, false);
-    free(log->found.tail);
-    log->found.tail = NULL;
     log->looks_again = true; /* somebody may want another one */
     char *folder = atomic_exchange(&log->moves_to, NULL), path[LOG_PATH_MAX];
     if (!folder) return;
@@ -737,7 +764,6 @@ void log_go_on_from(struct log *log, const struct log_place *place)
     bool wanted = atomic_load(&log->wanted);
     atomic_store(&log->epochs.now, MUTANT(epochs_begin_anew) ? 1 : place->epoch + 1);
     log->segment.next_number = place->number + 1;
-    free(log->found.tail);
     log->found = *place;
     log->segment.name = place->segment;
     log->segment.bytes = place->bytes;
@@ -792,7 +818,7 @@ void log_destroy(struct log *log)
     log_epochs_free(&log->epochs);
     io_dir_free(log->trash.entries, log->trash.count);
     free(atomic_load(&log->moves_to));
-    free(log->found.tail);
+    log_window_close(&log->tail);
     span_free(log->image_span);
     free(log);
 }

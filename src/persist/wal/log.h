@@ -27,6 +27,7 @@
 #include "persist/wal/folder.h"
 #include "record/lane.h"
 #include "persist/wal/mode.h"
+#include "persist/wal/window.h"
 
 #define LOG_PARTITIONS 256
 
@@ -54,11 +55,10 @@ struct log_place {
     struct log_name segment;             /* the last one, */
     uint64_t bytes;                      /* of which so many are good; 0: the log does not go on from there */
     uint64_t image_bytes, earlier_bytes; /* of the image; of the segments before the last one */
-    /* The end of these bytes, as far as nothing says that it is on the disk for good; malloc'ed. It was
+    /* The end of these bytes, as far as nothing says that it is on the disk for good. It was
      * read, but a sync that failed before the crash may have left it in the system's memory alone, marked
      * as written: so it is written again before anything is promised upon it. */
-    uint8_t *tail;
-    uint64_t tail_bytes;
+    uint64_t tail_bytes, tail_number; /* the number is that of its first block */
 };
 
 /* What is durable of the newest run that has had an image, for who reads its files while it goes on. */
@@ -184,7 +184,8 @@ struct log {
     int64_t taken_us, unsynced_us; /* when units were taken last; what is not durable is so old, 0: all is */
     int64_t rotates_us;            /* since then a new segment is on its way */
     int64_t retry_us;
-    struct log_place found; /* whose tail is to be written again */
+    struct log_place found; /* whose tail is to be written again, */
+    struct log_window tail; /* through this */
     struct log_place place; /* the newest image, and how far the log has come on the disk since */
     struct {                /* the newest image: */
         uint32_t run;
@@ -208,11 +209,11 @@ struct log {
     uint64_t image_changes;
 };
 
-/* Before any shard runs; takes place->tail. `wanted`: what shards change is logged from their first turn
+/* Before any shard runs. `wanted`: what shards change is logged from their first turn
  * on, by the run that was found if there is one. NULL: no memory. */
 struct log *log_create(const struct log_host *host, struct io *io, const char *dir,
                        const struct log_place *place, bool wanted);
-/* Before its thread runs: the folder has got data since, and this is what was found. Takes place->tail. */
+/* Before its thread runs: the folder has got data since, and this is what was found. */
 void log_go_on_from(struct log *log, const struct log_place *place);
 /* Before its thread runs, for who writes there first: makes the folder this process's. 0 or -errno. */
 int log_claim_folder(struct log *log);

@@ -23,59 +23,58 @@ const char *log_read_advice(int error)
     return ". Run weft as the user that owns the data, or give this user access to it (chown -R)";
 }
 
-/* A segment may have been written before, as another one (spare.c), and hold blocks of that behind its own.
- * Its own were written when its first one was durable; older ones were not, whatever their run and number. */
-static bool is_own(const struct log_block *block, const struct log_name *segment)
-{
-    return block->run == segment->run && block->durable >= segment->number;
-}
-
 /* Behind what can be read: how far do the segment's blocks go, whole or not? And was one written when the one
  * at `number` was durable? */
-static size_t find_end(const uint8_t *data, size_t len, size_t at, const struct log_name *name,
-                       uint64_t number, bool *was_durable)
+static uint64_t find_end(struct log_window *window, uint64_t at, const struct log_name *name, uint64_t number,
+                         bool *was_durable)
 {
     static const uint32_t magic = LOG_BLOCK_MAGIC;
-    size_t end = at;
-    const uint8_t *next;
-    for (*was_durable = false; (next = memmem(data + at, len - at, &magic, sizeof magic)) != NULL; at++) {
-        struct log_block block;
-        at = (size_t)(next - data);
-        int64_t n = log_block_read(next, len - at, &block);
-        if (len - at < sizeof block || !is_own(&block, name)) continue;
-        end = block.bytes < len - at - sizeof block ? at + sizeof block + block.bytes : len;
-        *was_durable |= n > 0 && block.durable >= number;
+    struct log_block block;
+    uint64_t end = at;
+    *was_durable = false;
+    for (struct slice view; (view = log_window_view(window, at, sizeof block)).len >= sizeof block; at++) {
+        const char *next = memmem(view.ptr, view.len, &magic, sizeof magic);
+        /* One may begin in the last bytes of the view. */
+        at += next ? (size_t)(next - view.ptr) : view.len - sizeof magic;
+        if (!next || !log_window_read_header(window, at, &block) || !log_segment_owns(name, &block)) continue;
+        const uint64_t left = window->file_bytes - at - sizeof block;
+        end = at + sizeof block + (block.bytes < left ? block.bytes : left);
+        *was_durable |= block.durable >= number && log_window_read_block(window, at, &block).len > 0;
     }
     return end;
 }
 
-/* place->tail stays NULL when there is no memory. */
-static void keep_tail(const uint8_t *data, uint64_t durable, struct log_place *place)
+/* The tail begins after the block `durable`. */
+static void find_tail(struct log_window *window, uint64_t durable, struct log_place *place)
 {
     struct log_block block;
     uint64_t at = 0;
-    for (; at < place->bytes; at += sizeof block + block.bytes) {
-        memcpy(&block, data + at, sizeof block);
-        if (block.number > durable) break;
+    place->tail_number = place->segment.number;
+    for (; at < place->bytes && place->tail_number <= durable; place->tail_number++) {
+        const bool is_unchanged = log_window_read_header(window, at, &block) &&
+                                  block.number == place->tail_number && block.bytes < place->bytes &&
+                                  at + sizeof block + block.bytes <= place->bytes;
+        if (!is_unchanged && !window->error) window->error = -EIO;
+        if (!is_unchanged) return;
+        at += sizeof block + block.bytes;
     }
     place->tail_bytes = place->bytes - at;
-    place->tail = malloc(place->tail_bytes + 1);
-    if (place->tail) memcpy(place->tail, data + at, place->tail_bytes);
 }
 
 /* How far the last segment goes: to the end of its last whole epoch. False: what follows was durable once. */
-static bool measure(const uint8_t *data, size_t len, const struct log_name *name, struct log_place *place,
+static bool measure(struct log_window *window, const struct log_name *name, struct log_place *place,
                     uint64_t *cut_bytes)
 {
     struct log_block block;
     uint64_t number = name->number,
              durable = name->number; /* a segment has its name when its first block is */
-    size_t at = 0;
+    uint64_t at = 0;
     *place = (struct log_place){.segment = *name};
-    for (int64_t n; (n = log_block_read(data + at, len - at, &block)) > 0; number++) {
-        bool follows = block.run == name->run && block.number == number && (!at || is_own(&block, name));
+    for (size_t n; (n = log_window_read_block(window, at, &block).len) > 0; number++) {
+        bool follows =
+            block.run == name->run && block.number == number && (!at || log_segment_owns(name, &block));
         if (!follows && !MUTANT(old_blocks_found)) break;
-        at += (size_t)n;
+        at += n;
         if (block.durable > durable) durable = block.durable;
         bool is_whole = block.kind == LOG_BLOCK_BEGIN || block.flags & LOG_BLOCK_EPOCH_ENDS;
         if (!is_whole && !MUTANT(half_epoch_found)) continue;
@@ -84,8 +83,8 @@ static bool measure(const uint8_t *data, size_t len, const struct log_name *name
         place->epoch = block.epoch;
     }
     bool was_durable;
-    *cut_bytes = find_end(data, len, at, name, number, &was_durable) - place->bytes;
-    if (!was_durable) keep_tail(data, durable, place);
+    *cut_bytes = find_end(window, at, name, number, &was_durable) - place->bytes;
+    if (!was_durable) find_tail(window, durable, place);
     return !was_durable;
 }
 
@@ -128,18 +127,12 @@ static void report_unreadable(const char *path, int error, char reason[LOG_REASO
 static bool look_at(struct io *io, struct log_found_file *file, const struct log_name *name,
                     struct log_place *place, uint64_t *cut_bytes, bool *whole, char reason[LOG_REASON_MAX])
 {
-    int error = 0;
-    size_t bytes = 0;
-    char *data = io_file_load(io, file->path, SIZE_MAX / 2, &bytes, &error);
-    if (!data) {
-        report_unreadable(file->path, error, reason);
-        return false;
-    }
-    *whole = measure((const uint8_t *)data, bytes, name, place, cut_bytes);
-    free(data);
-    if (!*whole || place->tail) return true;
-    snprintf(reason, LOG_REASON_MAX, "out of memory");
-    return false;
+    struct log_window window;
+    log_window_open(&window, io, file->path);
+    *whole = measure(&window, name, place, cut_bytes);
+    log_window_close(&window);
+    if (window.error) report_unreadable(file->path, window.error, reason);
+    return !window.error;
 }
 
 /* The last segment says where the log ends. */
@@ -170,8 +163,6 @@ static bool salvage(struct io *io, struct log_found *found, char reason[LOG_REAS
         uint64_t cut_bytes, wanted = file->bytes;
         bool whole;
         CHECK(log_name_read(strrchr(file->path, '/') + 1, &name));
-        free(found->place.tail);
-        found->place.tail = NULL;
         if (!look_at(io, file, &name, &found->place, &cut_bytes, &whole, reason)) return false;
         file->bytes = found->place.bytes;
         if (file->bytes >= wanted && (wanted || whole)) continue;
@@ -275,7 +266,6 @@ bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *fo
                  choose(io, folder, listing.names, listing.count, listing.image, repairs, found, reason));
     if (!good) {
         log_found_free(found);
-        free(found->place.tail);
         found->place = (struct log_place){0};
     }
     found->place.image_bytes = listing.image_bytes;
@@ -306,18 +296,29 @@ bool log_find_place(struct io *io, const char *folder, const struct log_place *p
     return good;
 }
 
-/* If a segment cannot be read, the load says so. */
+/* False: the earlier segments need not be read. If this one cannot be, the load says so. */
+static bool scan_for_home_end(struct io *io, const struct log_found_file *file, struct home_end *end)
+{
+    struct home_scan scan = {.end = end};
+    struct log_window window;
+    struct log_block block;
+    log_window_open(&window, io, file->path);
+    const uint64_t bytes = file->bytes ? file->bytes : window.file_bytes;
+    uint64_t at = 0;
+    for (struct slice whole; at < bytes && (whole = log_window_read_block(&window, at, &block)).len > 0;) {
+        if (block.kind == LOG_BLOCK_UNITS)
+            home_scan_records(&scan, (struct slice){whole.ptr + sizeof block, block.bytes});
+        at += whole.len;
+    }
+    log_window_close(&window);
+    return !window.error && at == bytes && home_scan_needs_earlier(&scan);
+}
+
 void log_find_home_end(struct io *io, struct log_found *found)
 {
     bool looks_on = found->count > 0;
-    for (size_t i = found->count - 1; i > 0 && looks_on; i--) {
-        int error;
-        size_t len = 0;
-        char *data = io_file_load(io, found->files[i].path, SIZE_MAX / 2, &len, &error);
-        if (found->files[i].bytes && found->files[i].bytes < len) len = found->files[i].bytes;
-        looks_on = data && home_replay_find_end(&found->home_end, (struct slice){data, len});
-        free(data);
-    }
+    for (size_t i = found->count - 1; i > 0 && looks_on; i--)
+        looks_on = scan_for_home_end(io, &found->files[i], &found->home_end);
     found->home_end.is_known |= looks_on;
 }
 

@@ -58,7 +58,7 @@ struct log_found {
  * left out. */
 bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *found,
               char reason[LOG_REASON_MAX]);
-/* Sets `home_end`. It reads segments whole, so call it before the keys are loaded. */
+/* Sets `home_end`. Call it before the keys are loaded. */
 void log_find_home_end(struct io *io, struct log_found *found);
 void log_found_free(struct log_found *found);
 /* What to do about a file that cannot be read, to follow strerror(-error); perhaps "". */

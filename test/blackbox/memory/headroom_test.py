@@ -13,7 +13,7 @@ import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, digest, shipped  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, member_args  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
@@ -24,6 +24,7 @@ LIMIT_MB = int(os.environ.get('WEFT_HEADROOM_MB', '48'))
 CACHE = ('--maxmemory', LIMIT_MB * MB, '--maxmemory-policy', 'allkeys-lru')
 SAVES = ('--save-rdb', 'yes')
 DEFAULT_INTERVAL = ('--archive-interval', '1s')
+NO_REWRITE = ('--auto-aof-rewrite-percentage', 0)
 NOISE = random.Random(1).randbytes(32 * MB)
 LIBRARY = "#!lua name=one\nredis.register_function('one', function() return 1 end)"
 slow = suite.spread_test if 'WEFT_HEADROOM_MB' in os.environ else lambda function: None
@@ -134,14 +135,41 @@ def an_archive_with_large_objects_is_restored(t):
     check_peak(server, 'restoring')
 
 
+def overwrite(server, megabytes):
+    """A long WAL of few keys, which does not compress."""
+    with server.conn(timeout=300) as c:
+        for i in range(megabytes * 10):
+            at = draws.randrange(len(NOISE) - 100000)
+            c('SET', 'key%d' % (i % 60), NOISE[at:at + 100000])
+
+
 @suite.test
-def a_small_node_starts_from_a_long_wal(t):
-    server = t.start(['--maxmemory', '8mb', '--appendonly', 'yes'])
-    with server.conn() as c:
-        for _ in range(600):
-            c('SET', 'key', NOISE[:100000])
-    server.restart()
-    check_peak(server, 'a start', limit_mb=8)
+def a_small_node_restores_large_objects(t):
+    bucket = Bucket(t, *DEFAULT_INTERVAL, *NO_REWRITE)
+    server = bucket.node()
+    overwrite(server, 60)
+    want = shipped(server)
+    server.kill()
+    server = bucket.node('--maxmemory', '8mb')
+    equal(digest(server), want)
+    check_peak(server, 'restoring', limit_mb=8)
+
+
+@suite.test
+def maxmemory_is_set_for_a_start_from_a_long_wal(t):
+    """Without syncs, the start has to write the whole segment again. A member also searches it."""
+    for member in [], [*member_args(1), '--cluster-backlog-size', '1mb']:
+        args = ['--appendonly', 'yes', '--appendfsync', 'no', *NO_REWRITE, *member]
+        server = t.start(args)
+        overwrite(server, 60)
+        want = digest(server)
+        server.conn()('CONFIG', 'SET', 'save', '')
+        server.stop(keeps_dir=True)
+        server = t.start([*args, '--maxmemory', '8mb', '--dir', server.dir])
+        equal(digest(server), want)
+        server.conn()('CONFIG', 'SET', 'appendfsync', 'always')
+        equal(server.conn().call('SET', 'synced', 1), ('+', b'OK'))
+        check_peak(server, 'a start', backlog_mb=1 if member else 0, limit_mb=8)
 
 
 @suite.test

@@ -56,8 +56,8 @@ static void describe(struct home_store *store, struct store_env *env, char *text
 
 static struct home_end find_end(const struct step *steps, size_t count)
 {
-    struct buffer blocks = {0};
     struct home_end end = {0};
+    struct home_scan scan = {.end = &end};
     for (size_t i = 0; i < count; i++) {
         struct buffer body = {0};
         uint8_t bytes[200];
@@ -66,14 +66,10 @@ static struct home_end find_end(const struct step *steps, size_t count)
                                              .body = buffer_contents(&body),
                                              .partition = HOME_PARTITION,
                                              .op = (uint8_t)steps[i].op};
-        const struct log_block block = {
-            .magic = LOG_BLOCK_MAGIC, .kind = LOG_BLOCK_UNITS, .bytes = dotted_encode(&record, bytes)};
-        buffer_append(&blocks, &block, sizeof block);
-        buffer_append(&blocks, bytes, block.bytes);
+        home_scan_records(&scan, (struct slice){(const char *)bytes, dotted_encode(&record, bytes)});
         buffer_free(&body);
     }
-    end.is_known |= home_replay_find_end(&end, buffer_contents(&blocks));
-    buffer_free(&blocks);
+    end.is_known |= home_scan_needs_earlier(&scan);
     assert_true(end.is_known);
     return end;
 }

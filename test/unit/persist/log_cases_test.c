@@ -288,6 +288,54 @@ static void test_a_rest_is_no_delay(void **state)
     destroy(&node);
 }
 
+/* Leaves 3 MB that were never synced, and looks at them. Returns the last epoch. */
+static uint64_t find_long_tail(struct node *node)
+{
+    uint64_t epoch = 0;
+    create(node, CONFIG_FSYNC_NO);
+    for (int i = 0; i < 30; i++) epoch = change_much(node, 1, 100000);
+    run(node, SECOND_US);
+    crash(node, IO_SIM_KILL);
+    assert_true(look(node, false));
+    assert_true(node->found.place.tail_bytes > 3000000);
+    return epoch;
+}
+
+static void test_a_long_tail_is_written_again(void **state)
+{
+    struct node node;
+    const uint64_t epoch = find_long_tail(&node);
+    const uint32_t found_run = node.found.place.segment.run;
+    begin(&node, CONFIG_FSYNC_ALWAYS);
+    RUN_UNTIL(&node, atomic_load(&node.log->durable) >= epoch);
+    assert_int_equal(node.log->segment.name.run, found_run);
+    assert_int_equal(node.log->found.tail_bytes, 0);
+    crash(&node, IO_SIM_KILL);
+    assert_true(look(&node, true)); /* a repair checks every block */
+    assert_int_equal(node.found.dropped, 0);
+    assert_true(node.found.place.epoch >= epoch);
+    begin(&node, CONFIG_FSYNC_ALWAYS);
+    destroy(&node);
+}
+
+/* The system has dropped pages that it could not write. */
+static void test_a_tail_that_has_changed_ends_the_run(void **state)
+{
+    struct node node;
+    size_t len;
+    int error;
+    find_long_tail(&node);
+    const char *path = node.found.files[node.found.count - 1].path;
+    char *bytes = io_file_load(node.io, path, SIZE_MAX / 2, &len, &error);
+    bytes[node.found.place.bytes - 1] ^= 1;
+    assert_int_equal(io_file_store_atomic(node.io, path, bytes, len), 0);
+    free(bytes);
+    begin(&node, CONFIG_FSYNC_ALWAYS);
+    RUN_UNTIL(&node, atomic_load(&node.log->error) == -EIO);
+    assert_int_equal(atomic_load(&node.log->durable), 0);
+    destroy(&node);
+}
+
 /* Changes and images for a while; the last change's epoch. */
 static uint64_t work(struct node *node, int steps)
 {
@@ -646,7 +694,6 @@ static void test_a_real_thread(void **state)
     end(&node);
     assert_true(look(&node, false));
     assert_true(node.found.place.epoch >= epoch);
-    free(node.found.place.tail);
     log_found_free(&node.found);
     io_destroy(node.io);
     io_world_destroy(node.world);
@@ -1082,6 +1129,8 @@ int main(void)
                                        cmocka_unit_test(test_a_failure_beside_a_snapshot),
                                        cmocka_unit_test(test_no_spares_on_a_bad_disk),
                                        cmocka_unit_test(test_enough_spares),
+                                       cmocka_unit_test(test_a_long_tail_is_written_again),
+                                       cmocka_unit_test(test_a_tail_that_has_changed_ends_the_run),
                                        cmocka_unit_test(test_synced_pages_are_given_back),
                                        cmocka_unit_test(test_parts_after_their_image),
                                        cmocka_unit_test(test_an_old_segment_stays)};

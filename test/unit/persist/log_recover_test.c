@@ -14,8 +14,6 @@
 
 DOOR(int, io_dir_list, (struct io * io, const char *path, struct io_dir_entry **entries, size_t *count),
      (io, path, entries, count))
-DOOR(char *, io_file_load, (struct io * io, const char *path, size_t limit, size_t *len, int *error),
-     (io, path, limit, len, error))
 
 struct file {
     _Alignas(8) uint8_t bytes[4096];
@@ -58,7 +56,6 @@ static void folder_make(struct folder *folder)
 
 static void folder_free(struct folder *folder)
 {
-    free(folder->found.place.tail);
     log_found_free(&folder->found);
     io_destroy(folder->io);
     io_world_destroy(folder->world);
@@ -102,7 +99,6 @@ static void fill(struct folder *folder, size_t first, size_t second)
 
 static bool find(struct folder *folder, bool repairs)
 {
-    free(folder->found.place.tail);
     log_found_free(&folder->found);
     return log_find(folder->io, "", repairs, &folder->found, folder->reason);
 }
@@ -244,6 +240,28 @@ static void test_torn_before_a_whole_block(void **state)
         store(&folder, (struct log_name){.number = 10}, &file);
         assert_int_equal(find(&folder, false), durable < 11); /* the torn one's number */
         assert_true(durable == 11 || folder.found.cut_bytes == file.len - at[0]);
+        folder_free(&folder);
+    }
+}
+
+/* A segment is read in pieces of 1 MB. The block that proves a damage may begin anywhere. */
+static void test_damage_is_found_across_pieces(void **state)
+{
+    for (size_t at = (1 << 20) - 64; at < (1 << 20) + 128; at++) {
+        struct folder folder;
+        struct file file = {.len = 0};
+        size_t blocks[2];
+        char path[LOG_PATH_MAX];
+        begin_segment(&folder, &file, blocks);
+        const size_t last_len = file.len - blocks[1];
+        uint8_t *bytes = calloc(1, at + last_len);
+        memcpy(bytes, file.bytes, blocks[0]);
+        memcpy(bytes + at, file.bytes + blocks[1], last_len);
+        log_name_write(&(struct log_name){.number = 10, .run = RUN}, LOG_FOLDER, path);
+        assert_int_equal(io_file_store_atomic(folder.io, path, bytes, at + last_len), 0);
+        assert_false(find(&folder, false));
+        assert_non_null(strstr(folder.reason, "damaged at byte 56,"));
+        free(bytes);
         folder_free(&folder);
     }
 }
@@ -764,6 +782,7 @@ int main(void)
                                        cmocka_unit_test(test_missing_files),
                                        cmocka_unit_test(test_blocks_of_another_run),
                                        cmocka_unit_test(test_torn_before_a_whole_block),
+                                       cmocka_unit_test(test_damage_is_found_across_pieces),
                                        cmocka_unit_test(test_unreadable_bytes),
                                        cmocka_unit_test(test_places),
                                        cmocka_unit_test(test_no_memory_is_no_damage),

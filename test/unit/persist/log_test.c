@@ -352,7 +352,6 @@ static void test_old_blocks(void **state)
     assert_int_equal(found.place.number, 101);
     assert_int_equal(found.place.bytes, end);
     assert_int_equal(found.cut_bytes, 0);
-    free(found.place.tail);
     log_found_free(&found);
     io_destroy(io);
     io_world_destroy(world);
