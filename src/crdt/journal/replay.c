@@ -22,6 +22,7 @@ struct stream {
 struct journal_replay {
     struct crdt_node *node;
     const struct slab_memory *memory;
+    struct key_subset subset;
     bool owns_node, makes_runs;
     struct buffer payload;
     struct stream streams[PARTITION_COUNT];
@@ -35,6 +36,11 @@ struct journal_replay *journal_replay_create(struct crdt_node *node, const struc
     replay->memory = memory;
     replay->owns_node = !node;
     return replay;
+}
+
+void journal_replay_select(struct journal_replay *replay, struct key_subset subset)
+{
+    replay->subset = subset;
 }
 
 void journal_replay_destroy(struct journal_replay *replay)
@@ -191,6 +197,10 @@ const char *journal_replay_apply(struct journal_replay *replay, struct partition
     if (replay->makes_runs && !durable_continue_run(crdt, is_in_repair ? DOTTED_REPAIR_KEY : op))
         return no_memory;
     const struct slice payload = buffer_contents(&replay->payload);
+    struct slice key;
+    if (replay->subset.count > 1 && durable_find_key(op, payload, &key) &&
+        !key_subset_has(replay->subset, key))
+        return durable_skip(crdt, op, payload) ? NULL : no_memory;
     if (is_in_repair || op == DOTTED_REPAIR_BEGIN) return add_to_repair(&stream->repair, crdt, op, payload);
     return apply(crdt, op, payload);
 }

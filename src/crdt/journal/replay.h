@@ -12,11 +12,14 @@
 #define WEFT_CRDT_JOURNAL_REPLAY_H
 
 #include "crdt/partition/durable.h"
+#include "store/replay/subset.h"
 
 struct journal_replay;
 
 /* `node` is NULL for a reader that is no member, whose partitions are empty. NULL: no memory. */
 struct journal_replay *journal_replay_create(struct crdt_node *node, const struct slab_memory *memory);
+/* From now on it loads no other keys. Tests: test/unit/crdt/crdt_journal_test.c. */
+void journal_replay_select(struct journal_replay *replay, struct key_subset subset);
 /* The caller keeps each partition's records in order. Returns NULL, or why the record cannot be applied. */
 const char *journal_replay_apply(struct journal_replay *replay, struct partition *partition,
                                  const struct dotted_record *record, bool is_in_snapshot);

@@ -73,6 +73,16 @@ void change_read(struct reader *reader, struct change *change, struct cell *cell
     change->more = read_rest(reader);
 }
 
+bool change_find_key(struct slice change, struct slice *key)
+{
+    struct reader reader = reader_of(change);
+    if ((read_byte(&reader) & ((1 << SCOPE_BITS) - 1)) == CHANGE_DB) return false;
+    read_byte(&reader);
+    read_dot(&reader);
+    *key = read_string(&reader);
+    return true;
+}
+
 bool crdt_is_short_removal(struct slice change)
 {
     struct reader reader = reader_of(change);

@@ -455,6 +455,49 @@ bool crdt_drop(struct crdt *crdt)
     return true;
 }
 
+/* ---- skipping keys ---- */
+
+static bool find_key_of_change(struct slice change, struct slice *key)
+{
+    if (!short_is(change)) return change_find_key(change, key);
+    struct short_change decoded;
+    short_read_own(change, &decoded);
+    *key = decoded.key;
+    return true;
+}
+
+bool durable_find_key(enum dotted_op op, struct slice payload, struct slice *key)
+{
+    struct reader reader = reader_of(payload);
+    switch (op) {
+    case DOTTED_OWN_CHANGE:
+    case DOTTED_PEER_CHANGE:
+    case DOTTED_STRING: return find_key_of_change(skip_head(&reader, op), key);
+    case DOTTED_EVICTION: {
+        const uint8_t flags = read_byte(&reader);
+        read_byte(&reader);
+        *key = read_rest(&reader);
+        return flags != EVICTION_IS_PASS && !(flags & EVICTION_OF_DB);
+    }
+    case DOTTED_KEY:
+    case DOTTED_PART:
+    case DOTTED_COMPACTION:
+    case DOTTED_REPAIR_PART:
+    case DOTTED_REPAIR_KEY: *key = key_message_of(payload).key; return true;
+    default: return false;
+    }
+}
+
+bool durable_skip(struct crdt *crdt, enum dotted_op op, struct slice payload)
+{
+    if (op != DOTTED_OWN_CHANGE && op != DOTTED_PEER_CHANGE) return true;
+    if (!crdt_reserve(crdt)) return false; /* the vector may need room for a new origin */
+    struct reader reader = reader_of(payload);
+    const uint64_t dot = crdt_change_dot(skip_head(&reader, op));
+    if (!vector_covers(&crdt->seen, dot)) crdt_see(crdt, dot);
+    return true;
+}
+
 /* ---- one payload ---- */
 
 static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)

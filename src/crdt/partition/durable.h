@@ -63,6 +63,11 @@ enum durable_result {
  * keys that it covers. */
 enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct slice payload);
 
+/* For a reader that wants only some keys. False: the localized payload is not about one key. */
+bool durable_find_key(enum dotted_op op, struct slice payload, struct slice *key);
+/* In place of applying such a payload, since later changes may depend on its dot. False: no memory. */
+bool durable_skip(struct crdt *crdt, enum dotted_op op, struct slice payload);
+
 /* A reader may apply changes as runs (crdt_begin_run). It then calls the first before each payload, and the
  * second before anything reads the partition. False: no memory. */
 bool durable_continue_run(struct crdt *crdt, enum dotted_op op);

@@ -551,6 +551,7 @@ struct change {
 };
 void change_write(const struct change *change, struct buffer *out);
 void change_read(struct reader *reader, struct change *change, struct cell *cell);
+bool change_find_key(struct slice change, struct slice *key); /* of a valid one; false: it is a flush */
 /* `mine`: the cell that it names, if the caller has it. */
 void change_join(struct open_key *k, const struct vector *known, const struct change *change,
                  const struct vector *their_seen, struct cell *mine);

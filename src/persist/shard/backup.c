@@ -203,8 +203,8 @@ static unsigned write_some(struct backup *b, unsigned first)
         sum += estimate_bytes(b, end);
         if (sum > room || sum > PASS_BYTES) break;
     }
-    /* Of a member's keys only the home keys can be loaded in subsets. Folding copies them once more. */
-    if (b->node->crdt) bytes = 2 * scratch_store_estimate(b->node->partitions[first]->sibling);
+    /* Folding copies the home keys once more. */
+    bytes += scratch_store_estimate(b->node->partitions[first]->sibling);
     struct partition *memory = aligned_alloc(64, (end - first) * sizeof *memory);
     bool good = memory || fail(b, "cannot load the snapshot", -ENOMEM);
     struct key_subset *subset = &b->output.subset;

@@ -80,7 +80,7 @@ struct log_replay {
     struct partition *const *partitions;
     unsigned first, end;              /* those that are wanted, */
     struct bitmap256 skipped;         /* apart from these */
-    struct key_subset subset;         /* of their keys; but keys with dots are all loaded */
+    struct key_subset subset;         /* of their keys */
     struct script_sources *libraries; /* NULL: they are not wanted */
     /* WAL records may wait in a queue of their partition until log_replay_flush(). One that cannot be applied
      * then fails a later call than that of its block. */

@@ -208,6 +208,35 @@ def all_home_keys_have_one_tag(t):
         check_peak(server, 'a member', backlog_mb=4)
 
 
+@suite.test
+def all_keys_of_a_member_have_one_tag(t):
+    """Both members write during the save, so that the WAL has changes that depend on those of other keys."""
+    args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *SAVES
+    count = "redis.call('INCR', KEYS[1]) redis.call('HINCRBY', KEYS[2], 'n', 1) redis.call('RPUSH', KEYS[3], 'x')"
+
+    def change(node):
+        with cluster.nodes[node].conn() as c:
+            while not is_over.wait(0.002):
+                c('EVAL', count, 3, '{tag}string', '{tag}hash', '{tag}list')
+
+    is_over = threading.Event()
+    with Cluster(t, 2, args) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
+        server = cluster.nodes[1]
+        write(server, 0.8 * LIMIT_MB, '{tag}')
+        writers = [pool.submit(change, node) for node in (1, 2)]
+        try:
+            wait_until(lambda: server.conn()('LLEN', '{tag}list') > 10, 60, 'they write')
+            path = save(server)
+        finally:
+            is_over.set()
+        for writer in writers:
+            writer.result()
+        check_peak(server, 'save-rdb on a member', backlog_mb=4)
+        with t.start(['--import', path]).conn() as c:
+            equal(c('DBSIZE'), server.conn()('DBSIZE'))
+            equal({int(c('GET', '{tag}string')), int(c('HGET', '{tag}hash', 'n'))}, {c('LLEN', '{tag}list')})
+
+
 @suite.spread_test
 def replicas_are_slow(t):
     server = t.start([*CACHE, '--repl-timeout', 600])

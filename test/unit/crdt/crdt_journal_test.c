@@ -5,6 +5,7 @@
  *  - With its WAL it loads as the state of now: exactly, or as far as clients can see if A has compacted.
  *  - A node that restarts from its files, any number of times, converges with its peers.
  *  - A reader that is no member shows the same values.
+ *  - A reader of a subset of the keys shows the same values for these, and no others.
  *  - Damaged records are refused, or leave a sound partition. */
 #include "crdt_show.h"
 
@@ -93,6 +94,7 @@ static void save(void)
 /* ---- reading ---- */
 
 static char refusal[LOG_REASON_MAX];
+static struct key_subset subset; /* that is loaded */
 
 static bool play_block(struct log_replay *replay, enum log_block_kind kind, struct slice records)
 {
@@ -115,6 +117,7 @@ static int64_t try_load(struct node *node, struct slice snapshot, struct slice w
     replay = (struct log_replay){.partitions = node->store->partitions,
                                  .first = id,
                                  .end = id + 1U,
+                                 .subset = subset,
                                  .crdt = node->crdt ? node->shared : NULL,
                                  .memory = &slab_memory};
     if (node->crdt) crdt_set_passive(node->crdt, true);
@@ -268,6 +271,7 @@ static void end(void)
 
 static int teardown(void **state)
 {
+    subset = (struct key_subset){0};
     stop_saving();
     log_epochs_free(&files.epochs);
     buffer_free(&files.snapshot);
@@ -367,6 +371,42 @@ static void test_files_load_as_the_node_was(void **state)
     const unsigned of_wal = 1U << DOTTED_COMPACTION | 1U << DOTTED_DROP | 1U << DOTTED_REPAIR_PART;
     const unsigned of_home = 1U << DOTTED_HOME_ENTRY | 1U << DOTTED_HOME_RECORDS | 1U << DOTTED_HOME_CLEAR;
     if (!getenv("SEED")) assert_int_equal(ops_seen | of_wal, ((1U << DOTTED_OP_COUNT) - 2) & ~of_home);
+}
+
+static void expect_subset(struct node *reader)
+{
+    struct buffer names = {0};
+    for (size_t i = 0, count = list_keys(KEEPER, reader, &names); i < count; i++) {
+        const struct key_name *name = (const struct key_name *)names.begin + i;
+        const bool is_loaded = key_subset_has(subset, (struct slice){name->bytes, name->len});
+        struct buffer texts[2] = {0};
+        show_key(KEEPER, name->db, is_loaded ? name->bytes : "absent", SHOW_ALL, &texts[0]);
+        show_key(reader, name->db, name->bytes, SHOW_ALL, &texts[1]);
+        expect(strcmp(text_of(&texts[0]), text_of(&texts[1])) == 0, "%s should be %s, and is %s", name->bytes,
+               text_of(&texts[0]), text_of(&texts[1]));
+        buffer_free(&texts[0]);
+        buffer_free(&texts[1]);
+    }
+    buffer_free(&names);
+}
+
+static void play_subsets(uint64_t seed)
+{
+    begin("files load in subsets", seed, seed / 2 % 2 ? seed / 4 % 8 : 0);
+    if (world.large_cells) build_large_keys(KEEPER);
+    for (int step = 1; step <= 150; step++) {
+        random_step(seed % 2);
+        if (files.is_saving ? draw(2) : !draw(25)) save_some(1 + draw(300));
+        if (step % 50) continue;
+        for (subset.count = 3; subset.index < subset.count; subset.index++) expect_subset(load_reader());
+        subset = (struct key_subset){0};
+    }
+    end();
+}
+
+static void test_files_load_in_subsets(void **state)
+{
+    play_seeds(play_subsets, 100);
 }
 
 /* Peers that never evict must not lose a key because A has evicted it, or had no memory for it, and has then
@@ -926,6 +966,7 @@ int main(void)
         cmocka_unit_test_teardown(test_a_compacted_write_stays_away_after_a_repair_and_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_key_that_was_freed_early_stays_away_after_a_restart, teardown),
         cmocka_unit_test_teardown(test_compaction_without_members_survives_a_restart, teardown),
+        cmocka_unit_test_teardown(test_files_load_in_subsets, teardown),
         cmocka_unit_test_teardown(test_evictions_survive_a_restart, teardown),
         cmocka_unit_test_teardown(test_a_restart_in_a_split_tells_removals_from_evictions, teardown),
         cmocka_unit_test_teardown(test_a_miss_without_a_dot_survives_a_restart, teardown),
