@@ -62,7 +62,7 @@ bool backlog_append(struct backlog *b, const struct backlog_limits *limits, cons
                     int count)
 {
     uint64_t held = b->end - b->in_memory, before = b->end;
-    if (held > limits->memory_bytes + BACKLOG_LATE_BYTES + b->longest) return false;
+    if (held > limits->memory_bytes + limits->late_bytes + b->longest) return false;
     for (int i = 0; i < count; i++)
         if (!append(b, parts[i])) return false;
     if (held <= limits->memory_bytes || b->end - before > b->longest) b->longest = b->end - before;

@@ -8,7 +8,7 @@
  * The file is a ring, has no name, and is closed when nothing of it is needed. Nothing is synced: a node that
  * starts again has no followers that could go on. When the ring is full or the disk fails, `first` moves on.
  *
- * Bounds: limits.memory_bytes, and while the disk is slow BACKLOG_LATE_BYTES and the longest unit more; of
+ * Bounds: limits.memory_bytes, and while the disk is slow limits.late_bytes and the longest unit more; of
  * the disk limits.disk_bytes, or half of what was free. Threading: the actor of its io.
  * Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_BACKLOG_H
@@ -18,12 +18,11 @@
 #include "io/io.h"
 
 #define BACKLOG_BLOCK_BYTES (256u << 10)
-#define BACKLOG_LATE_BYTES  (256u << 20)
 
 struct backlog_block;
 
 struct backlog_limits {
-    uint64_t memory_bytes, disk_bytes;
+    uint64_t memory_bytes, late_bytes, disk_bytes;
     const char *folder;
 };
 

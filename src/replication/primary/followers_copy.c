@@ -153,6 +153,7 @@ static void begin(struct shard *shard, struct followers *all, enum snapshot_sour
     }
     struct snapshot *snapshot = &copy->snapshot;
     snapshot->maxmemory_bytes = shard_config(shard)->maxmemory_bytes;
+    snapshot->late_bytes = followers_late_bytes(shard);
     snapshot->output.directory = snapshot->folder;
     snapshot->output.spare_bytes = spare_bytes(shard);
     scratch_store_init(&snapshot->store, node, shard_config(shard)->stream_idmp_duration_s,

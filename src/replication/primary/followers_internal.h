@@ -10,6 +10,9 @@
 #include "shard/control.h"
 #include "shard/execute.h"
 
+#define LATE_MIN_BYTES (4U << 20)
+#define LATE_MAX_BYTES (256U << 20)
+
 /* What a client has said of itself, and asks for. */
 struct follower_wish {
     char host[FOLLOWER_HOST_MAX]; /* "": where it comes from */
@@ -122,6 +125,15 @@ static inline bool followers_lack_partitions(struct shard *shard)
 static inline uint64_t followers_room(const struct config *config)
 {
     return scratch_store_room(config->maxmemory_bytes);
+}
+/* How much may wait for the disk before replicas are dropped. Under a maxmemory the writes of clients stop
+ * long before, but those of peers or a primary cannot be held back. */
+static inline uint64_t followers_late_bytes(const struct shard *shard)
+{
+    const struct config *config = shard_config(shard);
+    if (!config->maxmemory_bytes || !(config->cluster_node_id || replica_role(shard))) return LATE_MAX_BYTES;
+    const uint64_t bytes = LATE_MIN_BYTES + 2 * followers_room(config);
+    return bytes < LATE_MAX_BYTES ? bytes : LATE_MAX_BYTES;
 }
 /* `dir` is empty if somebody had removed the folder before the start. */
 static inline const char *followers_folder(const struct config *config)

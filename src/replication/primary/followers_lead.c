@@ -132,19 +132,20 @@ static void lose_history(struct shard *shard, struct followers *all, enum feed_l
     all->refuses_until_us = shard_monotonic_us(shard) + shard_config(shard)->repl_timeout_s * SECOND_US;
 }
 
-static struct backlog_limits limits_of(const struct config *config)
+static struct backlog_limits limits_of(const struct shard *shard)
 {
+    const struct config *config = shard_config(shard);
     const uint64_t memory_bytes = (uint64_t)config->repl_backlog_size;
     const uint64_t room = followers_room(config);
     /* Without a disk, a smaller backlog would cost replicas their link. */
     const uint64_t least = room < MEMORY_LEAST && config->repl_backlog_disk_size ? room : MEMORY_LEAST;
-    return (struct backlog_limits){memory_bytes > least ? memory_bytes : least,
+    return (struct backlog_limits){memory_bytes > least ? memory_bytes : least, followers_late_bytes(shard),
                                    (uint64_t)config->repl_backlog_disk_size, followers_folder(config)};
 }
 
 static void gather(struct shard *shard, struct followers *all)
 {
-    const struct backlog_limits limits = limits_of(shard_config(shard));
+    const struct backlog_limits limits = limits_of(shard);
     struct feed_piece piece;
     enum feed_loss loss = feed_order_gather(&all->order);
     if (replica_role(shard) & REPLICA_LOADS) loss = FEED_REPLACED;
@@ -180,7 +181,7 @@ static void speak_if_due(struct shard *shard, struct followers *all)
 /* Keeps what followers need, and ends the history when there are none. */
 static void keep(struct shard *shard, struct followers *all)
 {
-    const struct backlog_limits limits = limits_of(shard_config(shard));
+    const struct backlog_limits limits = limits_of(shard);
     /* Less than the memory holds, so that a replica that keeps up needs no disk. */
     const uint64_t flight = limits.memory_bytes < MEMORY_LEAST ? limits.memory_bytes / 4 * 3 : FLIGHT_BYTES;
     uint64_t needed = UINT64_MAX;
@@ -558,7 +559,7 @@ static void set_round(struct shard *shard, struct followers *all)
 static uint64_t count_unwritten(const struct shard *shard, const struct followers *all)
 {
     const uint64_t held = all->backlog.end - all->backlog.in_memory;
-    const uint64_t kept = limits_of(shard_config(shard)).memory_bytes;
+    const uint64_t kept = limits_of(shard).memory_bytes;
     const struct snapshot *snapshot = all->copy ? &all->copy->snapshot : NULL;
     const int64_t queued = snapshot && !snapshot_error(snapshot) ? atomic_load(&snapshot->queued_bytes) : 0;
     return (held > kept ? held - kept : 0) + (uint64_t)queued;

@@ -57,7 +57,7 @@ static void take(void *context, const struct record *record)
     struct snapshot *snapshot = image->snapshot;
     int64_t size = (int64_t)record_size_max(record), longest = atomic_load(&snapshot->longest);
     if (size > longest) atomic_store(&snapshot->longest, size);
-    if (atomic_load(&snapshot->chunks.bytes) > SNAPSHOT_LATE_BYTES + longest)
+    if (atomic_load(&snapshot->queued_bytes) > (int64_t)snapshot->late_bytes + longest)
         snapshot_fail(snapshot, -ENOBUFS);
     if (has_failed(snapshot)) return;
     if (!append(image, record, (size_t)size)) snapshot_fail(snapshot, -ENOMEM);

@@ -9,7 +9,7 @@
  * until the last one is through. At the cut they all end.
  *
  * Both files have no name, and nothing is synced. Memory: SNAPSHOT_QUEUE_BYTES and a chunk for each partition
- * that changes, more while the disk is slow, and it fails at SNAPSHOT_LATE_BYTES above the longest
+ * that changes, more while the disk is slow, and it fails at `late_bytes` above the longest
  * string; then one partition and its sibling (store/keyspace.h), or the subset of their keys that maxmemory
  * has room for, and the largest value once more.
  * Threading: an image belongs to its partition's holder. snapshot_run() is a thread's, with an io of its own.
@@ -26,7 +26,6 @@
 #include "store/replay/image.h"
 
 #define SNAPSHOT_QUEUE_BYTES (4 << 20)
-#define SNAPSHOT_LATE_BYTES  (256 << 20)
 
 struct snapshot {
     /* Its io, directory and spare bytes are set before the thread begins, and it is begun before `is_cut`.
@@ -36,6 +35,7 @@ struct snapshot {
     char folder[LOG_PATH_MAX / 2];
     char path[LOG_PATH_MAX];  /* of an empty file that its reader has opened; the thread removes the name */
     uint64_t maxmemory_bytes; /* set before the thread begins */
+    uint64_t late_bytes;      /* the same */
     uint64_t part_bytes[KEYSPACE_PARTITIONS_MAX]; /* about what each takes in memory; final at the cut */
     /* Shared. */
     struct log_epochs chunks;

@@ -285,6 +285,25 @@ def writes_wait_while_the_backlog_cannot_go_to_disk(t):
 
 
 @suite.test
+def replicas_are_dropped_when_a_members_disk_stalls(t):
+    """The writes of its peer do not wait."""
+    disk = Disk('preload')
+    args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', '--repl-timeout', 600
+    with Cluster(t, 2, args, first=1) as cluster:
+        cluster.add(2, '--dir', disk.path, *disk.args, env=disk.env)
+        cluster.wait_linked()
+        server = cluster.nodes[2]
+        replica = follow(t, server)
+        with replica.suspended(), disk.stalled():
+            for step in range(3 * LIMIT_MB):
+                overwrite(cluster.nodes[1], 1)
+                cluster.call(1, 'SET', 'step', step)
+                wait_until(lambda: cluster.call(2, 'GET', 'step') == b'%d' % step, 60, 'it has the writes', 0.005)
+            check_peak(server, 'a stalled disk on a member', backlog_mb=4)
+            equal(server.info('replication')['connected_slaves'], '0')
+
+
+@suite.test
 def keys_are_deleted_while_a_member_is_down(t):
     """Frames fill the backlog first, and tombstones then take their place."""
     limit_mb = 2 * LIMIT_MB
