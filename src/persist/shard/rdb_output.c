@@ -5,6 +5,7 @@
 
 #include "io/blocking.h"
 #include "persist/shard/export.h"
+#include "persist/shard/spill.h"
 #include "shard/script/libraries.h"
 #include "store/keyspace.h"
 #include "store/rdb/rdb_entry.h"
@@ -87,6 +88,13 @@ static void flush(struct rdb_output *output)
     if (!rdb_output_error(output)) rdb_output_check(output, blocking_sync(output->io, output->file));
 }
 
+static void drain(struct rdb_writer *writer)
+{
+    struct rdb_output *output = OWNER_OF(writer, struct rdb_output, encoder.out);
+    if (rdb_writer_len(writer) >= BUFFER_BYTES) flush(output);
+    writer->failed |= rdb_output_error(output) != 0;
+}
+
 int rdb_output_finish(struct rdb_output *output)
 {
     if (!rdb_output_error(output)) {
@@ -156,8 +164,14 @@ static void write_key(void *context, struct entry *entry)
     /* Each partition selects its databases again, but a reader sizes each table only once. */
     if (hint->keys) rdb_file_write_sizes(&output->encoder, entry->key.db, hint->keys, hint->expires);
     hint->keys = 0;
-    rdb_object_save(&output->encoder, entry);
-    output->keys++;
+    output->encoder.out.drain = drain; /* only here: the functions are added under locks */
+    if (output->spill && spill_find(output->spill, entry)) {
+        output->keys += spill_write(output->spill, entry, &output->encoder);
+    } else {
+        rdb_object_save(&output->encoder, entry);
+        output->keys++;
+    }
+    output->encoder.out.drain = NULL;
     if (rdb_writer_len(&output->encoder.out) >= BUFFER_BYTES || output->encoder.out.failed) flush(output);
 }
 

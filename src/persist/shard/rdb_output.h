@@ -9,7 +9,7 @@
  * It decides the version, the auxiliary fields and the size hints, and writes the bytes. The first error
  * sticks, and makes the later calls do nothing, so a user need only look at the result of the last one.
  *
- * Memory: 256 KB, and one serialized value. Threading: one thread at a time, which blocks on `io`. Any thread
+ * Memory: 256 KB, and the longest string. Threading: one thread at a time, which blocks on `io`. Any thread
  * may set or read the error. Tests: test/blackbox/persistence/load_test.py,
  * test/blackbox/migration/followers_test.py, the simulator's oracle `backup`. */
 #ifndef WEFT_PERSIST_SHARD_RDB_OUTPUT_H
@@ -28,6 +28,7 @@ struct rdb_output {
     uint64_t spare_bytes;
     struct partition *shadow; /* its keys are left out of later partitions; or NULL */
     struct key_subset subset; /* other keys are left out too */
+    struct spill *spill;      /* has the large collections of the partitions (spill.h); or NULL */
     /* Results. */
     _Atomic int error; /* -errno */
     uint64_t keys, bytes;

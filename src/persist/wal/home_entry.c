@@ -107,7 +107,7 @@ static enum apply_result apply_to(const struct home_share *share, unsigned id, s
     struct applier applier; /* marks order the entries, so the records' own numbers are ignored */
     record->partition = (uint16_t)id;
     applier_start(&applier, record->partition, record->sequence - 1);
-    return record_apply(&applier, home_store_open(share->store, id, share->env), record);
+    return key_subset_apply(share->subset, &applier, home_store_open(share->store, id, share->env), record);
 }
 
 static enum apply_result apply(const struct home_share *share, struct record *record)

@@ -86,6 +86,8 @@ struct rdb_writer {
     bool compress;    /* LZF for strings above 20 bytes, where it helps */
     uint16_t version; /* of who is to read it: forms that it knows are preferred; 0: the newest */
     bool failed;      /* out of memory; further writes do nothing */
+    /* May write out and clear the contents when the buffer is full, in the middle of a value; or NULL. */
+    void (*drain)(struct rdb_writer *w);
 };
 
 void rdb_writer_init(struct rdb_writer *w, bool compress);

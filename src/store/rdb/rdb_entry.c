@@ -27,37 +27,59 @@
 
 /* ---- writing ---- */
 
-static void write_list(struct rdb_writer *w, const struct slice *name, const struct value *list)
+static void write_list(struct rdb_writer *w, const struct value *list)
 {
     struct list_iter iter;
     struct slice element;
-    rdb_write_type(w, RDB_LIST, name);
-    rdb_write_len(w, list_count(list));
     for (list_iter_seek(list, 0, &iter); list_iter_next(&iter, &element);)
         rdb_write_string(w, element.ptr, element.len);
 }
 
-static void write_set(struct rdb_writer *w, const struct slice *name, const struct value *set)
+static void write_set(struct rdb_writer *w, const struct value *set)
 {
     struct set_iter iter;
     struct slice member;
-    rdb_write_type(w, RDB_SET, name);
-    rdb_write_len(w, set_count(set));
     for (set_iter_begin(&iter, set); set_iter_next(&iter, &member);)
         rdb_write_string(w, member.ptr, member.len);
 }
 
 /* From the highest to the lowest, as Redis does: its skip list is then built at its head. */
-static void write_zset(struct rdb_writer *w, const struct slice *name, const struct value *zset)
+static void write_zset(struct rdb_writer *w, const struct value *zset)
 {
     struct zset_iter iter;
     struct slice member;
     double score;
-    rdb_write_type(w, RDB_ZSET_2, name);
-    rdb_write_len(w, zset_count(zset));
     for (zset_iter_seek(zset, zset_count(zset), &iter); zset_iter_prev(&iter, &member, &score);) {
         rdb_write_string(w, member.ptr, member.len);
         rdb_write_double(w, score);
+    }
+}
+
+/* `earliest_ms` is INT64_MAX if no field has a deadline. */
+static void write_hash_head(struct rdb_writer *w, const struct slice *name, int64_t earliest_ms,
+                            uint64_t count)
+{
+    const bool deadlines = earliest_ms != INT64_MAX;
+    const bool behind = deadlines && w->version == RDB_FILE_VERSION_VALKEY, before = deadlines && !behind;
+    rdb_write_type(w, before ? RDB_HASH_METADATA : behind ? RDB_HASH_METADATA_PRE_GA : RDB_HASH, name);
+    if (before) rdb_write_u64(w, (uint64_t)earliest_ms);
+    rdb_write_len(w, count);
+}
+
+/* Those that are not due at `now_ms`. */
+static void write_fields(struct rdb_writer *w, const struct value *hash, int64_t earliest_ms, int64_t now_ms)
+{
+    const bool deadlines = earliest_ms != INT64_MAX;
+    const bool behind = deadlines && w->version == RDB_FILE_VERSION_VALKEY, before = deadlines && !behind;
+    struct hash_iter iter;
+    struct hash_field field;
+    for (hash_iter_begin(&iter, hash); hash_iter_next(&iter, &field);) {
+        if (hash_field_is_due(&field, now_ms)) continue;
+        bool has = field.deadline_ms != HASH_NO_DEADLINE;
+        if (before) rdb_write_len(w, has ? (uint64_t)(field.deadline_ms - earliest_ms) + 1 : 0);
+        rdb_write_string(w, field.field.ptr, field.field.len);
+        rdb_write_string(w, field.value.ptr, field.value.len);
+        if (behind) rdb_write_u64(w, (uint64_t)(has ? field.deadline_ms : RDB_NO_DEADLINE));
     }
 }
 
@@ -83,20 +105,22 @@ static bool write_hash(struct rdb_writer *w, const struct slice *name, const str
         now_ms = INT64_MIN;
         earliest_ms = hash_earliest_ms(hash);
     }
-    bool deadlines = earliest_ms != INT64_MAX;
-    bool behind = deadlines && w->version == RDB_FILE_VERSION_VALKEY, before = deadlines && !behind;
-    rdb_write_type(w, before ? RDB_HASH_METADATA : behind ? RDB_HASH_METADATA_PRE_GA : RDB_HASH, name);
-    if (before) rdb_write_u64(w, (uint64_t)earliest_ms);
-    rdb_write_len(w, hash_count(hash) - due);
-    for (hash_iter_begin(&iter, hash); hash_iter_next(&iter, &field);) {
-        if (hash_field_is_due(&field, now_ms)) continue;
-        bool has = field.deadline_ms != HASH_NO_DEADLINE;
-        if (before) rdb_write_len(w, has ? (uint64_t)(field.deadline_ms - earliest_ms) + 1 : 0);
-        rdb_write_string(w, field.field.ptr, field.field.len);
-        rdb_write_string(w, field.value.ptr, field.value.len);
-        if (behind) rdb_write_u64(w, (uint64_t)(has ? field.deadline_ms : RDB_NO_DEADLINE));
-    }
-    return deadlines;
+    write_hash_head(w, name, earliest_ms, hash_count(hash) - due);
+    write_fields(w, hash, earliest_ms, now_ms);
+    return earliest_ms != INT64_MAX;
+}
+
+/* Of a list, set or sorted set. */
+static void write_head(struct rdb_writer *w, const struct slice *name, enum item_type type, uint64_t count)
+{
+    rdb_write_type(w, type == ITEM_LIST ? RDB_LIST : type == ITEM_SET ? RDB_SET : RDB_ZSET_2, name);
+    rdb_write_len(w, count);
+}
+
+static void write_elements(struct rdb_writer *w, const struct entry *entry)
+{
+    const enum item_type type = item_type(entry->item);
+    (type == ITEM_LIST ? write_list : type == ITEM_SET ? write_set : write_zset)(w, &entry->value);
 }
 
 void rdb_object_write(struct rdb_writer *w, const struct slice *name, const struct entry *entry,
@@ -111,11 +135,12 @@ void rdb_object_write(struct rdb_writer *w, const struct slice *name, const stru
         rdb_write_type(w, RDB_STRING, name);
         rdb_write_string(w, text.ptr, text.len);
         break;
-    case ITEM_LIST: write_list(w, name, &entry->value); break;
-    case ITEM_SET: write_set(w, name, &entry->value); break;
+    case ITEM_LIST:
+    case ITEM_SET:
     case ITEM_ZSET:
-        write_zset(w, name, &entry->value);
-        needs = VERSION_ZSET_2;
+        write_head(w, name, item_type(entry->item), entry_count(entry));
+        write_elements(w, entry);
+        if (item_type(entry->item) == ITEM_ZSET) needs = VERSION_ZSET_2;
         break;
     case ITEM_HASH:
         if (write_hash(w, name, entry)) needs = VERSION_FIELD_DEADLINES;
@@ -127,14 +152,62 @@ void rdb_object_write(struct rdb_writer *w, const struct slice *name, const stru
     if (*version < needs) *version = needs;
 }
 
+static void write_key_head(struct rdb_file_writer *file, const struct entry *entry)
+{
+    const int64_t deadline_ms = item_deadline(entry->item);
+    rdb_file_write_head(file, entry->key.db, deadline_ms == ITEM_NO_DEADLINE ? RDB_NO_DEADLINE : deadline_ms);
+}
+
 void rdb_object_save(struct rdb_file_writer *file, const struct entry *entry)
 {
     uint16_t version = 0;
     struct slice name = item_key(entry->item);
-    rdb_file_write_head(file, entry->key.db,
-                        item_deadline(entry->item) == ITEM_NO_DEADLINE ? RDB_NO_DEADLINE
-                                                                       : item_deadline(entry->item));
+    write_key_head(file, entry);
     rdb_object_write(&file->out, &name, entry, &version);
+}
+
+void rdb_parts_count(struct rdb_parts *parts, const struct entry *part)
+{
+    const struct value *value = &part->value;
+    struct stream_entry first;
+    CHECK(item_type(part->item) == parts->type);
+    if (parts->type == ITEM_HASH && hash_count_deadlines(value) &&
+        hash_earliest_ms(value) < parts->earliest_ms)
+        parts->earliest_ms = hash_earliest_ms(value);
+    if (parts->type == ITEM_STREAM) {
+        if (!parts->count && stream_first(value, &first)) parts->first_id = first.id;
+        parts->chunks += stream_chunks(value);
+    }
+    parts->count += entry_count(part);
+}
+
+void rdb_parts_begin(struct rdb_file_writer *file, const struct rdb_parts *parts, const struct entry *key)
+{
+    const struct slice name = item_key(key->item);
+    write_key_head(file, key);
+    if (parts->type == ITEM_STREAM)
+        rdb_stream_write_head(&file->out, &name, &parts->groups->value, parts->chunks);
+    else if (parts->type == ITEM_HASH)
+        write_hash_head(&file->out, &name, parts->earliest_ms, parts->count);
+    else
+        write_head(&file->out, &name, parts->type, parts->count);
+}
+
+void rdb_parts_write(struct rdb_writer *w, const struct rdb_parts *parts, const struct entry *part)
+{
+    if (parts->type == ITEM_STREAM)
+        rdb_stream_write_entries(w, &part->value);
+    else if (parts->type == ITEM_HASH)
+        write_fields(w, &part->value, parts->earliest_ms, INT64_MIN);
+    else
+        write_elements(w, part);
+}
+
+void rdb_parts_end(struct rdb_writer *w, const struct rdb_parts *parts)
+{
+    if (parts->type != ITEM_STREAM) return;
+    rdb_stream_write_end(w, &parts->groups->value, parts->count, parts->first_id,
+                         mutate_idmp_defaults(parts->groups->partition->env));
 }
 
 char *rdb_object_dump_as(const struct entry *entry, bool compress, size_t *len)

@@ -7,6 +7,7 @@
 
 #include "store/partition.h"
 #include "store/rdb/rdb_file.h"
+#include "types/stream.h"
 
 /* Type byte, `name` (may be NULL) and body of a present key's value. *version becomes the first RDB version
  * that has this form, if it is lower. Memory: w->failed. */
@@ -14,6 +15,23 @@ void rdb_object_write(struct rdb_writer *w, const struct slice *name, const stru
                       uint16_t *version);
 /* A present key with deadline and value, as the next of a snapshot. Memory: file->out.failed. */
 void rdb_object_save(struct rdb_file_writer *file, const struct entry *entry);
+
+/* The same for a collection whose elements are in several values, its parts. Count each of them, begin, write
+ * each in the same order, and end. Fields that have expired are written too. */
+struct rdb_parts {
+    enum item_type type;
+    uint64_t count;
+    int64_t earliest_ms; /* of the TTLs of fields; INT64_MAX at first */
+    /* Of a stream. */
+    const struct entry *groups; /* has its counters, groups and producers; set before the beginning */
+    uint64_t chunks;
+    struct stream_id first_id;
+};
+void rdb_parts_count(struct rdb_parts *parts, const struct entry *part);
+/* `key` gives the name, database and TTL. */
+void rdb_parts_begin(struct rdb_file_writer *file, const struct rdb_parts *parts, const struct entry *key);
+void rdb_parts_write(struct rdb_writer *w, const struct rdb_parts *parts, const struct entry *part);
+void rdb_parts_end(struct rdb_writer *w, const struct rdb_parts *parts);
 
 /* The value as DUMP gives it, footer included: malloc'ed, NULL without memory. */
 char *rdb_object_dump(const struct entry *entry, size_t *len);

@@ -146,13 +146,12 @@ static void put_entry(struct pack *pack, const struct stream_entry *master, cons
     put_int(pack, pack->elements - before);
 }
 
-static void write_entries(struct rdb_writer *w, const struct value *stream)
+void rdb_stream_write_entries(struct rdb_writer *w, const struct value *stream)
 {
     struct pack pack = {0};
     struct stream_iter iter;
     struct stream_entry entry, ahead;
     rdb_writer_init(&pack.bytes, false);
-    rdb_write_len(w, stream_chunks(stream));
     stream_iter_seek(stream, (struct stream_id){0}, false, &iter);
     for (bool more = stream_iter_next(&iter, &entry); more;) {
         struct stream_entry master = entry;
@@ -290,27 +289,40 @@ static enum rdb_type choose_type(const struct rdb_writer *w, const struct value 
     return groups && knows_active ? RDB_STREAM_LISTPACKS_3 : RDB_STREAM_LISTPACKS_2;
 }
 
-uint16_t rdb_stream_write(struct rdb_writer *w, const struct slice *name, const struct value *stream,
-                          struct stream_idmp_limits defaults)
+void rdb_stream_write_head(struct rdb_writer *w, const struct slice *name, const struct value *groups,
+                           uint64_t chunks)
+{
+    rdb_write_type(w, choose_type(w, groups), name);
+    rdb_write_len(w, chunks);
+}
+
+uint16_t rdb_stream_write_end(struct rdb_writer *w, const struct value *groups, uint64_t count,
+                              struct stream_id first_id, struct stream_idmp_limits defaults)
 {
     static const uint16_t versions[] = {[RDB_STREAM_LISTPACKS_2] = VERSION_GROUP_COUNTS,
                                         [RDB_STREAM_LISTPACKS_3] = VERSION_ACTIVE_TIMES,
                                         [RDB_STREAM_LISTPACKS_4] = VERSION_PRODUCERS,
                                         [RDB_STREAM_LISTPACKS_5] = RDB_FILE_VERSION_STREAMS};
-    struct stream_state state = stream_state(stream);
-    struct stream_entry first = {0};
-    const uint32_t groups = stream_group_count(stream);
-    const enum rdb_type type = choose_type(w, stream);
-    rdb_write_type(w, type, name);
-    write_entries(w, stream);
-    rdb_write_len(w, stream_count(stream));
+    const struct stream_state state = stream_state(groups);
+    const uint32_t group_count = stream_group_count(groups);
+    const enum rdb_type type = choose_type(w, groups);
+    rdb_write_len(w, count);
     write_id(w, state.last);
-    stream_first(stream, &first);
-    write_id(w, first.id);
+    write_id(w, first_id);
     write_id(w, state.max_deleted);
     rdb_write_len(w, state.added);
-    rdb_write_len(w, groups);
-    for (uint32_t i = 0; i < groups; i++) write_group(w, stream, stream_group_at(stream, i), type);
-    if (type >= RDB_STREAM_LISTPACKS_4) write_producers(w, stream, stream_idmp_limits(stream, defaults));
+    rdb_write_len(w, group_count);
+    for (uint32_t i = 0; i < group_count; i++) write_group(w, groups, stream_group_at(groups, i), type);
+    if (type >= RDB_STREAM_LISTPACKS_4) write_producers(w, groups, stream_idmp_limits(groups, defaults));
     return versions[type];
+}
+
+uint16_t rdb_stream_write(struct rdb_writer *w, const struct slice *name, const struct value *stream,
+                          struct stream_idmp_limits defaults)
+{
+    struct stream_entry first = {0};
+    stream_first(stream, &first);
+    rdb_stream_write_head(w, name, stream, stream_chunks(stream));
+    rdb_stream_write_entries(w, stream);
+    return rdb_stream_write_end(w, stream, stream_count(stream), first.id, defaults);
 }

@@ -26,6 +26,8 @@ void rdb_writer_free(struct rdb_writer *w)
 static bool reserve(struct rdb_writer *w, size_t room)
 {
     if (LIKELY((size_t)(w->end - w->at) >= room)) return !w->failed;
+    if (w->drain) w->drain(w);
+    if ((size_t)(w->end - w->at) >= room) return !w->failed;
     size_t len = rdb_writer_len(w), capacity = (size_t)(w->end - w->begin);
     size_t wanted = capacity * 2;
     if (wanted < len + room) wanted = len + room;

@@ -8,9 +8,16 @@
 #include "base/crc.h"
 #include "store/replay/apply.h"
 
+/* Gets the records of a subset in place of record_apply(), for a reader that keeps some keys elsewhere. */
+struct record_diverter {
+    enum apply_result (*apply)(struct record_diverter *diverter, struct applier *applier,
+                               struct partition *partition, const struct record *record);
+};
+
 /* All zeros: all keys. */
 struct key_subset {
     uint16_t index, count;
+    struct record_diverter *diverter; /* or NULL */
 };
 
 /* The hash is not that of the tables, whose buckets a subset has to fill evenly. */
@@ -27,7 +34,8 @@ static inline enum apply_result key_subset_apply(struct key_subset subset, struc
         record->op != RECORD_FLUSH && record->op != RECORD_SWAP && record->op != RECORD_HEARD;
     uint64_t *applied = &applier->applied[partition->id];
     if (key_subset_has(subset, record->key) || !is_of_key || record->sequence != *applied + 1)
-        return record_apply(applier, partition, record);
+        return subset.diverter ? subset.diverter->apply(subset.diverter, applier, partition, record)
+                               : record_apply(applier, partition, record);
     *applied = record->sequence;
     return APPLY_DONE;
 }

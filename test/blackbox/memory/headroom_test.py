@@ -237,6 +237,39 @@ def all_keys_of_a_member_have_one_tag(t):
             equal({int(c('GET', '{tag}string')), int(c('HGET', '{tag}hash', 'n'))}, {c('LLEN', '{tag}list')})
 
 
+def fill_key(server, key, command):
+    """To four fifths of maxmemory."""
+    with server.conn(timeout=300) as c:
+        for first in range(0, LIMIT_MB * 3000, 1000):
+            replies = c.pipeline([(command[0], key, *(part.replace(b'#', b'%d' % i) for part in command[1:]),
+                                   NOISE[i * 7:i * 7 + 240]) for i in range(first, first + 1000)])
+            true('-' not in {kind for kind, _ in replies}, replies[-1])
+
+
+@suite.test
+def one_key_is_most_of_the_data(t):
+    for command in ('RPUSH',), ('ZADD', b'#'), ('XADD', b'*', b'job'):
+        server = t.start(['--maxmemory', LIMIT_MB * MB, *SAVES, '--repl-timeout', 600])
+        fill_key(server, 'large', command)
+        server.conn()('EXPIRE', 'large', 10000)
+        check_file(t, server, save(server))
+        check_peak(server, 'save-rdb after ' + command[0])
+        check_file(t, server, download(server))
+        check_peak(server, 'a full sync after ' + command[0])
+        server.kill()
+
+
+@suite.test
+def one_home_key_is_most_of_the_data(t):
+    args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *SAVES
+    with homed(t, 2, *args) as cluster:
+        server = cluster.nodes[wait_home(cluster)]
+        fill_key(server, 'h:large', ('HSET', b'#'))
+        check_file(t, server, save(server))
+        check_file(t, server, download(server))
+        check_peak(server, 'a large home key', backlog_mb=4)
+
+
 @suite.spread_test
 def replicas_are_slow(t):
     server = t.start([*CACHE, '--repl-timeout', 600])

@@ -1,0 +1,322 @@
+/* Routes the records of spilled collections to their slices. See spill.h. */
+#include "persist/shard/spill.h"
+
+#include <stdlib.h>
+
+#include "base/number.h"
+#include "io/blocking.h"
+#include "persist/shard/rdb_output.h"
+#include "store/internal.h"
+#include "store/mutate/mutate.h"
+#include "store/replay/tell.h"
+
+#define HASHED_SLICES 64 /* a slice may have 1/64 of maxmemory, which is also the most that a key has */
+
+struct stub {
+    uint64_t secret, index;
+};
+
+/* ---- slices ---- */
+
+static void free_slice(struct spill *spill, struct spill_slice *slice)
+{
+    spill->unwritten_bytes -= buffer_len(&slice->unwritten);
+    buffer_free(&slice->unwritten);
+    buffer_free(&slice->extents);
+}
+
+/* False: no memory. */
+static bool insert_slice(struct spilled *key, size_t index)
+{
+    struct spill_slice *slices = realloc(key->slices, (key->slice_count + 1) * sizeof *slices);
+    if (!slices) return false;
+    memmove(&slices[index + 1], &slices[index], (key->slice_count - index) * sizeof *slices);
+    slices[index] = (struct spill_slice){0};
+    key->slices = slices;
+    key->slice_count++;
+    return true;
+}
+
+static void remove_slice(struct spill *spill, struct spilled *key, size_t index)
+{
+    free_slice(spill, &key->slices[index]);
+    key->slice_count--;
+    memmove(&key->slices[index], &key->slices[index + 1], (key->slice_count - index) * sizeof *key->slices);
+}
+
+static void flush_slice(struct spill *spill, struct spill_slice *slice)
+{
+    const struct spill_extent extent = {spill->file_bytes, buffer_len(&slice->unwritten)};
+    if (!extent.len) return;
+    rdb_output_append_to(spill->output, spill->file, &spill->file_bytes,
+                         (struct slice){slice->unwritten.begin, extent.len});
+    buffer_append(&slice->extents, &extent, sizeof extent);
+    buffer_free(&slice->unwritten);
+}
+
+static void flush_all(struct spill *spill)
+{
+    for (struct spilled *key = spill->keys; key < spill->keys + spill->key_count; key++) {
+        for (size_t i = 0; i < key->slice_count; i++) flush_slice(spill, &key->slices[i]);
+        flush_slice(spill, &key->groups);
+    }
+    spill->unwritten_bytes = 0;
+}
+
+/* A slice is loaded as the key "" of partition 0, and may be empty between two of its records. */
+static enum apply_result append(struct spill *spill, struct spill_slice *slice, const struct record *record)
+{
+    struct record bare = {.sequence = 1,
+                          .key = SLICE(""),
+                          .op = record->op,
+                          .flags = RECORD_CREATES,
+                          .args_count = record->args_count};
+    memcpy(bare.args, record->args, sizeof bare.args);
+    if (!buffer_room(&slice->unwritten, record_size_max(&bare))) return APPLY_NO_MEMORY;
+    const size_t len = record_encode(&bare, (uint8_t *)slice->unwritten.at);
+    slice->unwritten.at += len;
+    slice->bytes += len;
+    spill->unwritten_bytes += len;
+    if (spill->unwritten_bytes > spill->slice_bytes / 2) flush_all(spill);
+    return APPLY_DONE;
+}
+
+/* ---- lists ---- */
+
+/* Returns the slice that has the element, and makes `index` relative to it. Behind the last element is a
+ * place of the last slice. */
+static size_t find_element(const struct spilled *key, int64_t *index)
+{
+    size_t i = key->slice_count - 1;
+    const int64_t before_last = (int64_t)(key->count - key->slices[i].count);
+    if (*index >= before_last) {
+        *index -= before_last;
+        return i;
+    }
+    for (i = 0; *index >= (int64_t)key->slices[i].count; i++) *index -= (int64_t)key->slices[i].count;
+    return i;
+}
+
+static enum apply_result insert_element(struct spill *spill, struct spilled *key, struct record record)
+{
+    int64_t index = record_arg_int(&record, 0);
+    if (index < 0) index += (int64_t)key->count + 1;
+    if (index < 0 || index > (int64_t)key->count) return APPLY_CORRUPT;
+    const bool is_at_end = index == 0 || index == (int64_t)key->count;
+    size_t i = key->slice_count ? find_element(key, &index) : 0;
+    if (!key->slice_count || (is_at_end && key->slices[i].bytes >= spill->slice_bytes)) {
+        i += index > 0;
+        index = 0;
+        if (!insert_slice(key, i)) return APPLY_NO_MEMORY;
+    }
+    key->count++;
+    key->slices[i].count++;
+    record.args[0] = record_int(&index);
+    return append(spill, &key->slices[i], &record);
+}
+
+static enum apply_result remove_elements(struct spill *spill, struct spilled *key, int64_t first,
+                                         int64_t count)
+{
+    enum apply_result result = APPLY_DONE;
+    if (count <= 0 || count > (int64_t)key->count - first) return APPLY_CORRUPT;
+    while (count > 0 && result == APPLY_DONE) {
+        int64_t index = first;
+        const size_t i = find_element(key, &index);
+        struct spill_slice *slice = &key->slices[i];
+        const int64_t removed = count < (int64_t)slice->count - index ? count : (int64_t)slice->count - index;
+        const struct record record = {
+            .op = RECORD_LIST_REMOVE, .args = {record_int(&index), record_int(&removed)}, .args_count = 2};
+        count -= removed;
+        key->count -= (uint64_t)removed;
+        slice->count -= (uint64_t)removed;
+        if (slice->count)
+            result = append(spill, slice, &record);
+        else
+            remove_slice(spill, key, i);
+    }
+    return result;
+}
+
+static enum apply_result route_list(struct spill *spill, struct spilled *key, struct record record)
+{
+    if (record.op == RECORD_LIST_INSERT) return insert_element(spill, key, record);
+    int64_t index = record_arg_int(&record, 0);
+    if (index < 0) index += (int64_t)key->count;
+    if (index < 0 || index >= (int64_t)key->count) return APPLY_CORRUPT;
+    if (record.op == RECORD_LIST_REMOVE)
+        return remove_elements(spill, key, index, record_arg_int(&record, 1));
+    const size_t i = find_element(key, &index);
+    record.args[0] = record_int(&index);
+    return append(spill, &key->slices[i], &record);
+}
+
+/* ---- streams ---- */
+
+static enum apply_result route_entry(struct spill *spill, struct spilled *key, const struct record *record)
+{
+    struct stream_state *state = &key->state;
+    struct stream_id id;
+    memcpy(&id, record->args[0].ptr, sizeof id);
+    const bool is_highest = record->op == RECORD_STREAM_APPEND && stream_id_compare(id, key->highest_id) > 0;
+    if (!key->slice_count || (is_highest && key->slices[key->slice_count - 1].bytes >= spill->slice_bytes)) {
+        if (!insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
+        key->slices[key->slice_count - 1].first_id = id;
+    }
+    if (is_highest) key->highest_id = id;
+    size_t i = key->slice_count - 1;
+    while (i > 0 && stream_id_compare(id, key->slices[i].first_id) < 0) i--;
+    if (record->op == RECORD_STREAM_APPEND) {
+        state->added++;
+        if (stream_id_compare(id, state->last) > 0) state->last = id;
+    } else if (record->op == RECORD_STREAM_TRIM) {
+        for (; i > 0; i--) remove_slice(spill, key, 0);
+    } else if (record_arg_int(record, 1) && stream_id_compare(id, state->max_deleted) > 0) {
+        state->max_deleted = id;
+    }
+    return append(spill, &key->slices[i], record);
+}
+
+static enum apply_result route_stream(struct spill *spill, struct spilled *key, const struct record *record)
+{
+    if (record->op < RECORD_STREAM_SET) return route_entry(spill, key, record);
+    if (record->op != RECORD_STREAM_SET) return append(spill, &key->groups, record);
+    memcpy(&key->state, record->args[0].ptr, sizeof key->state);
+    return APPLY_DONE;
+}
+
+/* ---- any collection ---- */
+
+/* ITEM_STRING: the record is not about the inside of a collection. */
+static enum item_type type_of(enum record_op op)
+{
+    if (op >= RECORD_HASH_SET && op <= RECORD_HASH_ADD_FLOAT) return ITEM_HASH;
+    if (op >= RECORD_SET_ADD && op <= RECORD_SET_REMOVE) return ITEM_SET;
+    if (op >= RECORD_ZSET_SET && op <= RECORD_ZSET_REMOVE) return ITEM_ZSET;
+    if (op >= RECORD_LIST_INSERT && op <= RECORD_LIST_REMOVE) return ITEM_LIST;
+    if (op >= RECORD_STREAM_APPEND && op <= RECORD_CONSUMER_REMOVE) return ITEM_STREAM;
+    return record_is_of_producers(op) ? ITEM_STREAM : ITEM_STRING;
+}
+
+static enum apply_result route(struct spill *spill, struct spilled *key, const struct record *record)
+{
+    if (type_of(record->op) != key->type || !record_is_well_formed(record)) return APPLY_CORRUPT;
+    if (key->type == ITEM_LIST) return route_list(spill, key, *record);
+    if (key->type == ITEM_STREAM) return route_stream(spill, key, record);
+    while (key->slice_count < HASHED_SLICES)
+        if (!insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
+    const struct slice name = record->args[0];
+    return append(spill, &key->slices[crc32c(0, name.ptr, name.len) % HASHED_SLICES], record);
+}
+
+struct moving {
+    struct spill *spill;
+    struct spilled *key;
+    enum apply_result result;
+};
+
+static void move_element(void *context, struct entry *entry, enum record_op op, const struct slice *args,
+                         int args_count)
+{
+    struct moving *moving = context;
+    struct record record = {.op = (uint8_t)op, .args_count = (uint8_t)args_count};
+    if (moving->result != APPLY_DONE || type_of(op) == ITEM_STRING) return;
+    memcpy(record.args, args, (size_t)args_count * sizeof *args);
+    moving->result = route(moving->spill, moving->key, &record);
+}
+
+static void open_file(struct spill *spill)
+{
+    struct io *io = spill->output->io;
+    const int flags = IO_FILE_READ | IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_EXCLUSIVE;
+    io_entropy(io, &spill->secret, sizeof spill->secret);
+    io_file_remove(io, spill->path); /* a crash may have left it */
+    rdb_output_check(spill->output, blocking_open(io, spill->path, flags, &spill->file));
+    io_file_remove(io, spill->path);
+}
+
+static enum apply_result move_to_disk(struct spill *spill, struct entry *entry)
+{
+    struct spilled *keys = realloc(spill->keys, (spill->key_count + 1) * sizeof *keys);
+    if (!keys) return APPLY_NO_MEMORY;
+    spill->keys = keys;
+    if (!spill->key_count) open_file(spill);
+    const struct stub stub = {spill->secret, spill->key_count++};
+    struct moving moving = {spill, &keys[stub.index], APPLY_DONE};
+    *moving.key = (struct spilled){.type = item_type(entry->item)};
+    tell_elements(entry, move_element, &moving);
+    if (moving.result != APPLY_DONE) return moving.result;
+    const struct slice value = {(const char *)&stub, sizeof stub};
+    return mutate_string_set(entry, value, item_deadline(entry->item)) == VALUE_OK ? APPLY_DONE
+                                                                                   : APPLY_NO_MEMORY;
+}
+
+struct spilled *spill_find(const struct spill *spill, const struct entry *entry)
+{
+    char digits[NUMBER_I64_MAX + 1];
+    struct stub stub;
+    if (!spill->key_count || item_type(entry->item) != ITEM_STRING) return NULL;
+    const struct slice value = entry_string(entry, digits);
+    if (value.len != sizeof stub) return NULL;
+    memcpy(&stub, value.ptr, sizeof stub);
+    return stub.secret == spill->secret && stub.index < spill->key_count ? &spill->keys[stub.index] : NULL;
+}
+
+/* Sets *found if the record's key is spilled, which it may become here. */
+static enum apply_result find_or_spill(struct spill *spill, struct partition *partition,
+                                       const struct record *record, struct spilled **found)
+{
+    struct key key = {.name = record->key, .hash = key_hash(partition->env, record->key)};
+    struct entry entry;
+    if (!partition_database_of(partition, record->keyspace, &key.db) || !entry_find(&entry, partition, &key))
+        return APPLY_DONE;
+    *found = spill_find(spill, &entry);
+    if (item_type(entry.item) == ITEM_STRING || entry_memory(&entry) <= spill->slice_bytes) return APPLY_DONE;
+    const enum apply_result result = move_to_disk(spill, &entry);
+    if (result == APPLY_DONE) *found = &spill->keys[spill->key_count - 1];
+    while (partition_free_some(partition, UINT32_MAX)) continue;
+    return result;
+}
+
+static enum apply_result divert(struct record_diverter *diverter, struct applier *applier,
+                                struct partition *partition, const struct record *record)
+{
+    struct spill *spill = (struct spill *)diverter;
+    uint64_t *applied = &applier->applied[partition->id];
+    const bool may_be_large = spill->key_count || partition_memory(partition) > spill->slice_bytes;
+    if (!may_be_large || type_of(record->op) == ITEM_STRING || record->sequence != *applied + 1)
+        return record_apply(applier, partition, record);
+    struct spilled *key = NULL;
+    const bool was_paused = partition->env->expiry_paused;
+    partition->env->expiry_paused = true;
+    enum apply_result result = find_or_spill(spill, partition, record, &key);
+    partition->env->expiry_paused = was_paused;
+    if (result != APPLY_DONE) return result;
+    if (!key) return record_apply(applier, partition, record);
+    result = route(spill, key, record);
+    if (result == APPLY_DONE) *applied = record->sequence;
+    return result;
+}
+
+struct record_diverter *spill_begin(struct spill *spill, uint64_t room_bytes)
+{
+    CHECK(!spill->key_count && !spill->file);
+    spill->diverter.apply = divert;
+    spill->slice_bytes = room_bytes / 2;
+    return room_bytes == UINT64_MAX ? NULL : &spill->diverter;
+}
+
+void spill_end(struct spill *spill)
+{
+    for (size_t k = 0; k < spill->key_count; k++) {
+        struct spilled *key = &spill->keys[k];
+        for (size_t i = 0; i < key->slice_count; i++) free_slice(spill, &key->slices[i]);
+        free_slice(spill, &key->groups);
+        free(key->slices);
+    }
+    CHECK(spill->unwritten_bytes == 0);
+    free(spill->keys);
+    blocking_close(spill->output->io, &spill->file);
+    spill->keys = NULL;
+    spill->key_count = spill->file_bytes = 0;
+}
