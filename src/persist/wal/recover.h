@@ -58,7 +58,7 @@ struct log_found {
  * left out. */
 bool log_find(struct io *io, const char *dir, bool repairs, struct log_found *found,
               char reason[LOG_REASON_MAX]);
-/* Sets `home_end`. It reads segments whole, so call it before the keys are loaded. */
+/* Sets `home_end`. Call it before the keys are loaded. */
 void log_find_home_end(struct io *io, struct log_found *found);
 void log_found_free(struct log_found *found);
 /* What to do about a file that cannot be read, to follow strerror(-error); perhaps "". */
@@ -80,7 +80,7 @@ struct log_replay {
     struct partition *const *partitions;
     unsigned first, end;              /* those that are wanted, */
     struct bitmap256 skipped;         /* apart from these */
-    struct key_subset subset;         /* of their keys; but keys with dots are all loaded */
+    struct key_subset subset;         /* of their keys */
     struct script_sources *libraries; /* NULL: they are not wanted */
     /* WAL records may wait in a queue of their partition until log_replay_flush(). One that cannot be applied
      * then fails a later call than that of its block. */

@@ -13,7 +13,7 @@ import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, digest, shipped  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, member_args  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
@@ -24,6 +24,7 @@ LIMIT_MB = int(os.environ.get('WEFT_HEADROOM_MB', '48'))
 CACHE = ('--maxmemory', LIMIT_MB * MB, '--maxmemory-policy', 'allkeys-lru')
 SAVES = ('--save-rdb', 'yes')
 DEFAULT_INTERVAL = ('--archive-interval', '1s')
+NO_REWRITE = ('--auto-aof-rewrite-percentage', 0)
 NOISE = random.Random(1).randbytes(32 * MB)
 LIBRARY = "#!lua name=one\nredis.register_function('one', function() return 1 end)"
 slow = suite.spread_test if 'WEFT_HEADROOM_MB' in os.environ else lambda function: None
@@ -134,14 +135,41 @@ def an_archive_with_large_objects_is_restored(t):
     check_peak(server, 'restoring')
 
 
+def overwrite(server, megabytes):
+    """A long WAL of few keys, which does not compress."""
+    with server.conn(timeout=300) as c:
+        for i in range(megabytes * 10):
+            at = draws.randrange(len(NOISE) - 100000)
+            c('SET', 'key%d' % (i % 60), NOISE[at:at + 100000])
+
+
 @suite.test
-def a_small_node_starts_from_a_long_wal(t):
-    server = t.start(['--maxmemory', '8mb', '--appendonly', 'yes'])
-    with server.conn() as c:
-        for _ in range(600):
-            c('SET', 'key', NOISE[:100000])
-    server.restart()
-    check_peak(server, 'a start', limit_mb=8)
+def a_small_node_restores_large_objects(t):
+    bucket = Bucket(t, *DEFAULT_INTERVAL, *NO_REWRITE)
+    server = bucket.node()
+    overwrite(server, 60)
+    want = shipped(server)
+    server.kill()
+    server = bucket.node('--maxmemory', '8mb')
+    equal(digest(server), want)
+    check_peak(server, 'restoring', limit_mb=8)
+
+
+@suite.test
+def maxmemory_is_set_for_a_start_from_a_long_wal(t):
+    """Without syncs, the start has to write the whole segment again. A member also searches it."""
+    for member in [], [*member_args(1), '--cluster-backlog-size', '1mb']:
+        args = ['--appendonly', 'yes', '--appendfsync', 'no', *NO_REWRITE, *member]
+        server = t.start(args)
+        overwrite(server, 60)
+        want = digest(server)
+        server.conn()('CONFIG', 'SET', 'save', '')
+        server.stop(keeps_dir=True)
+        server = t.start([*args, '--maxmemory', '8mb', '--dir', server.dir])
+        equal(digest(server), want)
+        server.conn()('CONFIG', 'SET', 'appendfsync', 'always')
+        equal(server.conn().call('SET', 'synced', 1), ('+', b'OK'))
+        check_peak(server, 'a start', backlog_mb=1 if member else 0, limit_mb=8)
 
 
 @suite.test
@@ -178,6 +206,68 @@ def all_home_keys_have_one_tag(t):
         check_file(t, server, download(server))
         check_file(t, server, save(server))
         check_peak(server, 'a member', backlog_mb=4)
+
+
+@suite.test
+def all_keys_of_a_member_have_one_tag(t):
+    """Both members write during the save, so that the WAL has changes that depend on those of other keys."""
+    args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *SAVES
+    count = "redis.call('INCR', KEYS[1]) redis.call('HINCRBY', KEYS[2], 'n', 1) redis.call('RPUSH', KEYS[3], 'x')"
+
+    def change(node):
+        with cluster.nodes[node].conn() as c:
+            while not is_over.wait(0.002):
+                c('EVAL', count, 3, '{tag}string', '{tag}hash', '{tag}list')
+
+    is_over = threading.Event()
+    with Cluster(t, 2, args) as cluster, concurrent.futures.ThreadPoolExecutor() as pool:
+        server = cluster.nodes[1]
+        write(server, 0.8 * LIMIT_MB, '{tag}')
+        writers = [pool.submit(change, node) for node in (1, 2)]
+        try:
+            wait_until(lambda: server.conn()('LLEN', '{tag}list') > 10, 60, 'they write')
+            path = save(server)
+        finally:
+            is_over.set()
+        for writer in writers:
+            writer.result()
+        check_peak(server, 'save-rdb on a member', backlog_mb=4)
+        with t.start(['--import', path]).conn() as c:
+            equal(c('DBSIZE'), server.conn()('DBSIZE'))
+            equal({int(c('GET', '{tag}string')), int(c('HGET', '{tag}hash', 'n'))}, {c('LLEN', '{tag}list')})
+
+
+def fill_key(server, key, command):
+    """To four fifths of maxmemory."""
+    with server.conn(timeout=300) as c:
+        for first in range(0, LIMIT_MB * 3000, 1000):
+            replies = c.pipeline([(command[0], key, *(part.replace(b'#', b'%d' % i) for part in command[1:]),
+                                   NOISE[i * 7:i * 7 + 240]) for i in range(first, first + 1000)])
+            true('-' not in {kind for kind, _ in replies}, replies[-1])
+
+
+@suite.test
+def one_key_is_most_of_the_data(t):
+    for command in ('RPUSH',), ('ZADD', b'#'), ('XADD', b'*', b'job'):
+        server = t.start(['--maxmemory', LIMIT_MB * MB, *SAVES, '--repl-timeout', 600])
+        fill_key(server, 'large', command)
+        server.conn()('EXPIRE', 'large', 10000)
+        check_file(t, server, save(server))
+        check_peak(server, 'save-rdb after ' + command[0])
+        check_file(t, server, download(server))
+        check_peak(server, 'a full sync after ' + command[0])
+        server.kill()
+
+
+@suite.test
+def one_home_key_is_most_of_the_data(t):
+    args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *SAVES
+    with homed(t, 2, *args) as cluster:
+        server = cluster.nodes[wait_home(cluster)]
+        fill_key(server, 'h:large', ('HSET', b'#'))
+        check_file(t, server, save(server))
+        check_file(t, server, download(server))
+        check_peak(server, 'a large home key', backlog_mb=4)
 
 
 @suite.spread_test
@@ -225,6 +315,25 @@ def writes_wait_while_the_backlog_cannot_go_to_disk(t):
             true(not writer.done(), 'all writes were taken')
         writer.result()
     check_replica(server, replica)
+
+
+@suite.test
+def replicas_are_dropped_when_a_members_disk_stalls(t):
+    """The writes of its peer do not wait."""
+    disk = Disk('preload')
+    args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', '--repl-timeout', 600
+    with Cluster(t, 2, args, first=1) as cluster:
+        cluster.add(2, '--dir', disk.path, *disk.args, env=disk.env)
+        cluster.wait_linked()
+        server = cluster.nodes[2]
+        replica = follow(t, server)
+        with replica.suspended(), disk.stalled():
+            for step in range(3 * LIMIT_MB):
+                overwrite(cluster.nodes[1], 1)
+                cluster.call(1, 'SET', 'step', step)
+                wait_until(lambda: cluster.call(2, 'GET', 'step') == b'%d' % step, 60, 'it has the writes', 0.005)
+            check_peak(server, 'a stalled disk on a member', backlog_mb=4)
+            equal(server.info('replication')['connected_slaves'], '0')
 
 
 @suite.test
