@@ -216,7 +216,9 @@ def all_keys_of_a_member_have_one_tag(t):
 
     def change(node):
         with cluster.nodes[node].conn() as c:
-            while not is_over.wait(0.002):
+            for _ in range(1000):
+                if is_over.wait(0.002):
+                    break
                 c('EVAL', count, 3, '{tag}string', '{tag}hash', '{tag}list')
 
     is_over = threading.Event()
