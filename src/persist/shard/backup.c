@@ -11,7 +11,7 @@
 #include "persist/shard/export.h"
 #include "persist/shard/rdb_output.h"
 #include "persist/shard/scratch_store.h"
-#include "persist/shard/spill.h"
+#include "persist/shard/slicer.h"
 #include "shard/service.h"
 
 #define PASS_BYTES  (64u << 20)  /* of partitions that are in memory at once, at most */
@@ -38,7 +38,7 @@ struct backup {
     /* The partitions of this pass, in memory of their own. */
     struct scratch_store store;
     struct partition *partitions[PARTITION_COUNT];
-    struct spill spill;
+    struct slicer slicer;
 
     struct rdb_output output;
     bool is_extended, has_field_ttls;
@@ -212,11 +212,11 @@ static unsigned write_some(struct backup *b, unsigned first)
     struct key_subset *subset = &b->output.subset;
     *subset = (struct key_subset){.count = scratch_store_count_subsets(maxmemory, bytes)};
     for (; subset->index < subset->count && good; subset->index++) {
-        subset->diverter = spill_begin(&b->spill, room);
+        subset->diverter = slicer_begin(&b->slicer, room);
         good = pass(b, memory, first, end);
-        spill_end(&b->spill);
+        slicer_end(&b->slicer);
     }
-    b->has_field_ttls |= b->spill.has_field_ttls;
+    b->has_field_ttls |= b->slicer.has_field_ttls;
     free(memory);
     return good ? end : PARTITION_COUNT;
 }
@@ -237,12 +237,12 @@ static uint16_t version_needed(const struct backup *b)
 static bool write_file(struct backup *b)
 {
     const uint16_t version = version_needed(b);
-    char path[LOG_PATH_MAX], temporary[LOG_PATH_MAX], spilled[LOG_PATH_MAX];
+    char path[LOG_PATH_MAX], temporary[LOG_PATH_MAX], sliced[LOG_PATH_MAX];
     snprintf(path, sizeof path, "%s/" BACKUP_FILE, b->folder);
     snprintf(temporary, sizeof temporary, "%s/" BACKUP_FILE ".new", b->folder);
-    snprintf(spilled, sizeof spilled, "%s/" BACKUP_FILE ".spill", b->folder);
-    b->output = (struct rdb_output){.io = b->io, .sync_bytes = SYNC_BYTES, .spill = &b->spill};
-    b->spill = (struct spill){.output = &b->output, .memory = b->node->memory, .path = spilled};
+    snprintf(sliced, sizeof sliced, "%s/" BACKUP_FILE ".slices", b->folder);
+    b->output = (struct rdb_output){.io = b->io, .sync_bytes = SYNC_BYTES, .slicer = &b->slicer};
+    b->slicer = (struct slicer){.output = &b->output, .memory = b->node->memory, .path = sliced};
     rdb_output_create(&b->output, path, temporary);
     rdb_output_begin(&b->output, b->node, node_time_us(b->node, b->io), version, b->is_share);
     if (!rdb_output_error(&b->output)) write_all(b);

@@ -5,7 +5,7 @@
 
 #include "io/blocking.h"
 #include "persist/shard/export.h"
-#include "persist/shard/spill.h"
+#include "persist/shard/slicer.h"
 #include "shard/script/libraries.h"
 #include "store/keyspace.h"
 #include "store/rdb/rdb_entry.h"
@@ -165,8 +165,8 @@ static void write_key(void *context, struct entry *entry)
     if (hint->keys) rdb_file_write_sizes(&output->encoder, entry->key.db, hint->keys, hint->expires);
     hint->keys = 0;
     output->encoder.out.drain = drain; /* only here: the functions are added under locks */
-    if (output->spill && spill_find(output->spill, entry)) {
-        output->keys += spill_write(output->spill, entry, &output->encoder);
+    if (output->slicer && slicer_find(output->slicer, entry)) {
+        output->keys += slicer_write(output->slicer, entry, &output->encoder);
     } else {
         rdb_object_save(&output->encoder, entry);
         output->keys++;

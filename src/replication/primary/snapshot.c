@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "io/blocking.h"
-#include "persist/shard/spill.h"
+#include "persist/shard/slicer.h"
 #include "store/replay/apply.h"
 
 #define LOOK_US 1000 /* for chunks */
@@ -125,7 +125,7 @@ struct maker {
     } * spans; /* of the scratch file, in its order */
     size_t span_count, span_room;
     struct applier applier;
-    struct spill spill;
+    struct slicer slicer;
 };
 
 /* NULL: it has failed, and so has the snapshot. */
@@ -247,14 +247,14 @@ static void write_subset(struct maker *m, uint16_t p)
 {
     struct rdb_output *output = &m->snapshot->output;
     struct partition sibling, partition;
-    output->subset.diverter = spill_begin(&m->spill, scratch_store_room(m->snapshot->maxmemory_bytes));
+    output->subset.diverter = slicer_begin(&m->slicer, scratch_store_room(m->snapshot->maxmemory_bytes));
     const bool has_sibling = write_part(m, &sibling, PARTITION_COUNT + p);
     /* A key that is moving may be in both places, and Redis refuses a file that has it twice. */
     output->shadow = has_sibling ? &sibling : NULL;
     if (write_part(m, &partition, p)) partition_destroy(&partition);
     output->shadow = NULL;
     if (has_sibling) partition_destroy(&sibling);
-    spill_end(&m->spill);
+    slicer_end(&m->slicer);
 }
 
 static void write_parts(struct maker *m)
@@ -263,15 +263,15 @@ static void write_parts(struct maker *m)
     struct key_subset *subset = &snapshot->output.subset;
     /* No key expires: what follows the cut may refer to one whose time has passed by now. */
     snapshot->store.env.expiry_paused = true;
-    m->spill = (struct spill){
+    m->slicer = (struct slicer){
         .output = &snapshot->output, .memory = snapshot->store.node->memory, .path = snapshot->path};
-    snapshot->output.spill = &m->spill;
+    snapshot->output.slicer = &m->slicer;
     for (uint16_t p = 0; p < PARTITION_COUNT; p++) {
         const uint64_t bytes = snapshot->part_bytes[p] + snapshot->part_bytes[PARTITION_COUNT + p];
         *subset = (struct key_subset){.count = scratch_store_count_subsets(snapshot->maxmemory_bytes, bytes)};
         for (; subset->index < subset->count; subset->index++) write_subset(m, p);
     }
-    snapshot->output.spill = NULL;
+    snapshot->output.slicer = NULL;
 }
 
 void snapshot_run(void *argument)

@@ -11,7 +11,7 @@
  * Both files have no name, and nothing is synced. Memory: SNAPSHOT_QUEUE_BYTES and a chunk for each partition
  * that changes, more while the disk is slow, and it fails at `late_bytes` above the longest
  * string; then one partition and its sibling (store/keyspace.h), or the subset of their keys that maxmemory
- * has room for. Large collections stay on the disk (persist/shard/spill.h).
+ * has room for. Large collections stay on the disk (persist/shard/slicer.h).
  * Threading: an image belongs to its partition's holder. snapshot_run() is a thread's, with an io of its own.
  * Tests: test/blackbox/migration/followers_test.py, test/blackbox/memory/headroom_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_SNAPSHOT_H

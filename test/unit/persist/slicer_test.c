@@ -1,12 +1,12 @@
-/* The records of random commands are replayed with so little room that most collections are spilled
- * (persist/shard/spill.h). Each stub is then replaced by the value that is written for it, and the result
+/* The records of random commands are replayed with so little room that most collections are sliced
+ * (persist/shard/slicer.h). Each stub is then replaced by the value that is written for it, and the result
  * has to equal the origin. */
 #include "test/unit/support/store_node.h"
 
 #include <unistd.h>
 
 #include "persist/shard/rdb_output.h"
-#include "persist/shard/spill.h"
+#include "persist/shard/slicer.h"
 #include "store/rdb/rdb_entry.h"
 
 struct run {
@@ -15,7 +15,7 @@ struct run {
     struct generator generator;
     struct line line;
     struct rdb_output output;
-    struct spill spill;
+    struct slicer slicer;
     struct entry stub; /* the last that a scan has found */
     size_t most_slices[ITEM_TYPE_COUNT];
 };
@@ -50,7 +50,7 @@ static void make_long_line(struct run *run)
 
 static void replay(struct run *run, uint64_t room_bytes)
 {
-    const struct key_subset subset = {.diverter = spill_begin(&run->spill, room_bytes)};
+    const struct key_subset subset = {.diverter = slicer_begin(&run->slicer, room_bytes)};
     struct applier applier = {0};
     struct record record;
     for (size_t at = 0; at < run->origin->records_len;) {
@@ -65,7 +65,7 @@ static void replay(struct run *run, uint64_t room_bytes)
 static void note_stub(void *context, struct entry *entry)
 {
     struct run *run = context;
-    if (spill_find(&run->spill, entry)) run->stub = *entry;
+    if (slicer_find(&run->slicer, entry)) run->stub = *entry;
 }
 
 static bool find_stub(struct run *run, struct partition *partition, uint8_t db)
@@ -79,13 +79,13 @@ static bool find_stub(struct run *run, struct partition *partition, uint8_t db)
 
 static void replace_stub(struct run *run)
 {
-    const struct spilled *spilled = spill_find(&run->spill, &run->stub);
+    const struct sliced *sliced = slicer_find(&run->slicer, &run->stub);
     const int64_t deadline_ms = item_deadline(run->stub.item);
     struct rdb_file_writer file = {.db = run->stub.key.db};
     struct rdb_writer name = {0};
-    if (spilled->slice_count > run->most_slices[spilled->type])
-        run->most_slices[spilled->type] = spilled->slice_count;
-    assert_true(spill_write(&run->spill, &run->stub, &file));
+    if (sliced->slice_count > run->most_slices[sliced->type])
+        run->most_slices[sliced->type] = sliced->slice_count;
+    assert_true(slicer_write(&run->slicer, &run->stub, &file));
 
     const struct slice text = item_key(run->stub.item);
     rdb_write_string(&name, text.ptr, text.len);
@@ -129,26 +129,26 @@ static void run_seed(struct run *run, uint64_t seed)
             while (find_stub(run, run->copy->partitions[p], db)) replace_stub(run);
     assert_int_equal(rdb_output_error(&run->output), 0);
     assert_same(run->origin, run->copy);
-    spill_end(&run->spill);
+    slicer_end(&run->slicer);
     node_free(run->origin);
     node_free(run->copy);
 }
 
 static void test_random_commands(void **state)
 {
-    char directory[] = "/tmp/weft-spill-XXXXXX";
+    char directory[] = "/tmp/weft-slicer-XXXXXX";
     char path[100];
     int error;
     struct run *run = calloc(1, sizeof *run);
     struct io_world *world = io_world_create(IO_BACKEND_EPOLL, &error);
     assert_non_null(mkdtemp(directory));
-    snprintf(path, sizeof path, "%s/spill", directory);
+    snprintf(path, sizeof path, "%s/slicer", directory);
     run->output.io = io_create(world, &error);
-    run->spill = (struct spill){.output = &run->output, .memory = &slab_memory, .path = path};
+    run->slicer = (struct slicer){.output = &run->output, .memory = &slab_memory, .path = path};
     for (uint64_t seed = 1; seed <= 12; seed++) run_seed(run, seed);
     static const enum item_type types[] = {ITEM_LIST, ITEM_SET, ITEM_ZSET, ITEM_HASH, ITEM_STREAM};
     for (size_t i = 0; i < ARRAY_LEN(types); i++) assert_true(run->most_slices[types[i]] > 10);
-    assert_true(run->spill.has_field_ttls);
+    assert_true(run->slicer.has_field_ttls);
     assert_int_equal(rmdir(directory), 0); /* the file has no name */
     io_destroy(run->output.io);
     io_world_destroy(world);

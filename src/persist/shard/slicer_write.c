@@ -1,10 +1,10 @@
-/* Writes a spilled collection as one RDB value. See spill.h. */
+/* Writes a sliced collection as one RDB value. See slicer.h. */
 #include <errno.h>
 #include <stdlib.h>
 
 #include "io/blocking.h"
 #include "persist/shard/rdb_output.h"
-#include "persist/shard/spill.h"
+#include "persist/shard/slicer.h"
 #include "store/mutate/mutate_stream.h"
 #include "store/rdb/rdb_entry.h"
 
@@ -14,11 +14,11 @@ struct loaded {
     struct entry entry; /* its `item` is NULL if the slice has no elements */
 };
 
-static void apply_records(struct spill *spill, struct partition *partition, const char *bytes, size_t len)
+static void apply_records(struct slicer *slicer, struct partition *partition, const char *bytes, size_t len)
 {
     struct applier applier;
     struct record record;
-    for (size_t at = 0; at < len && !rdb_output_error(spill->output);) {
+    for (size_t at = 0; at < len && !rdb_output_error(slicer->output);) {
         const int64_t used = record_decode((const uint8_t *)bytes + at, len - at, &record);
         const bool is_good = used > 0 && record.partition == partition->id;
         applier_start(&applier, partition->id, 0);
@@ -26,58 +26,58 @@ static void apply_records(struct spill *spill, struct partition *partition, cons
         /* What a trim removes may all have been in the slices before. */
         const bool trims_nothing = result == APPLY_CORRUPT && record.op == RECORD_STREAM_TRIM;
         if (result != APPLY_DONE && !trims_nothing)
-            rdb_output_check(spill->output, result == APPLY_NO_MEMORY ? -ENOMEM : -EIO);
+            rdb_output_check(slicer->output, result == APPLY_NO_MEMORY ? -ENOMEM : -EIO);
         at += (size_t)used;
     }
     while (partition_free_some(partition, UINT32_MAX)) continue;
 }
 
-static void apply_slice(struct spill *spill, struct partition *partition, const struct spill_slice *slice)
+static void apply_slice(struct slicer *slicer, struct partition *partition, const struct slicer_slice *slice)
 {
-    struct rdb_output *output = spill->output;
-    struct spill_extent extent;
+    struct rdb_output *output = slicer->output;
+    struct slicer_extent extent;
     if (slice->extents.failed) rdb_output_check(output, -ENOMEM);
     for (size_t at = 0; at < buffer_len(&slice->extents) && !rdb_output_error(output); at += sizeof extent) {
         memcpy(&extent, slice->extents.begin + at, sizeof extent);
         char *bytes = malloc(extent.len);
         const int64_t result =
-            bytes ? blocking_read(output->io, spill->file, bytes, extent.len, extent.at) : -ENOMEM;
+            bytes ? blocking_read(output->io, slicer->file, bytes, extent.len, extent.at) : -ENOMEM;
         if (result == (int64_t)extent.len)
-            apply_records(spill, partition, bytes, extent.len);
+            apply_records(slicer, partition, bytes, extent.len);
         else
             rdb_output_check(output, result < 0 ? result : -EIO);
         free(bytes);
     }
-    apply_records(spill, partition, slice->unwritten.begin, buffer_len(&slice->unwritten));
+    apply_records(slicer, partition, slice->unwritten.begin, buffer_len(&slice->unwritten));
 }
 
 /* `state`: of a stream that exists before the first record, or NULL. True: the caller destroys the partition.
  * False: the output has an error. */
-static bool load(struct spill *spill, const struct partition *model, const struct spill_slice *slice,
+static bool load(struct slicer *slicer, const struct partition *model, const struct slicer_slice *slice,
                  const struct stream_state *state, struct loaded *out)
 {
     const struct key key = {.name = SLICE(""), .hash = key_hash(model->env, SLICE(""))};
-    if (!partition_init(&out->partition, 0, 1, spill->memory, model->limit_bytes)) {
-        rdb_output_check(spill->output, -ENOMEM);
+    if (!partition_init(&out->partition, 0, 1, slicer->memory, model->limit_bytes)) {
+        rdb_output_check(slicer->output, -ENOMEM);
         return false;
     }
     partition_hold(&out->partition, model->env);
     entry_find(&out->entry, &out->partition, &key);
-    if (state && mutate_stream_set(&out->entry, state) != VALUE_OK) rdb_output_check(spill->output, -ENOMEM);
-    apply_slice(spill, &out->partition, slice);
+    if (state && mutate_stream_set(&out->entry, state) != VALUE_OK) rdb_output_check(slicer->output, -ENOMEM);
+    apply_slice(slicer, &out->partition, slice);
     entry_find(&out->entry, &out->partition, &key);
-    if (!rdb_output_error(spill->output)) return true;
+    if (!rdb_output_error(slicer->output)) return true;
     partition_destroy(&out->partition);
     return false;
 }
 
 /* Without a writer it only counts. */
-static void visit_slices(struct spill *spill, const struct entry *stub, struct rdb_parts *parts,
+static void visit_slices(struct slicer *slicer, const struct entry *stub, struct rdb_parts *parts,
                          struct rdb_writer *writer)
 {
-    const struct spilled *key = spill_find(spill, stub);
+    const struct sliced *key = slicer_find(slicer, stub);
     struct loaded loaded;
-    for (size_t i = 0; i < key->slice_count && load(spill, stub->partition, &key->slices[i], NULL, &loaded);
+    for (size_t i = 0; i < key->slice_count && load(slicer, stub->partition, &key->slices[i], NULL, &loaded);
          i++) {
         if (loaded.entry.item && writer) rdb_parts_write(writer, parts, &loaded.entry);
         if (loaded.entry.item && !writer) rdb_parts_count(parts, &loaded.entry);
@@ -85,30 +85,30 @@ static void visit_slices(struct spill *spill, const struct entry *stub, struct r
     }
 }
 
-static bool write_key(struct spill *spill, const struct entry *stub, struct rdb_file_writer *file)
+static bool write_key(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file)
 {
-    const struct spilled *key = spill_find(spill, stub);
+    const struct sliced *key = slicer_find(slicer, stub);
     const bool is_stream = key->type == ITEM_STREAM;
     struct rdb_parts parts = {.type = key->type, .earliest_ms = INT64_MAX};
     struct loaded groups;
-    visit_slices(spill, stub, &parts, NULL);
-    if (is_stream ? !load(spill, stub->partition, &key->groups, &key->state, &groups) : !parts.count)
+    visit_slices(slicer, stub, &parts, NULL);
+    if (is_stream ? !load(slicer, stub->partition, &key->groups, &key->state, &groups) : !parts.count)
         return false;
     parts.groups = is_stream ? &groups.entry : NULL;
-    spill->has_field_ttls |= parts.earliest_ms != INT64_MAX;
+    slicer->has_field_ttls |= parts.earliest_ms != INT64_MAX;
     rdb_parts_begin(file, &parts, stub);
-    visit_slices(spill, stub, &parts, &file->out);
+    visit_slices(slicer, stub, &parts, &file->out);
     rdb_parts_end(&file->out, &parts);
     if (is_stream) partition_destroy(&groups.partition);
     return true;
 }
 
-bool spill_write(struct spill *spill, const struct entry *stub, struct rdb_file_writer *file)
+bool slicer_write(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file)
 {
     struct store_env *env = stub->partition->env;
     const bool was_paused = env->expiry_paused;
     env->expiry_paused = true; /* the file's reader drops the fields that have expired */
-    const bool is_written = write_key(spill, stub, file);
+    const bool is_written = write_key(slicer, stub, file);
     env->expiry_paused = was_paused;
     return is_written;
 }

@@ -1,5 +1,5 @@
-/* Routes the records of spilled collections to their slices. See spill.h. */
-#include "persist/shard/spill.h"
+/* Routes the records of sliced collections to their slices. See slicer.h. */
+#include "persist/shard/slicer.h"
 
 #include <stdlib.h>
 
@@ -18,53 +18,53 @@ struct stub {
 
 /* ---- slices ---- */
 
-static void free_slice(struct spill *spill, struct spill_slice *slice)
+static void free_slice(struct slicer *slicer, struct slicer_slice *slice)
 {
-    spill->unwritten_bytes -= buffer_len(&slice->unwritten);
+    slicer->unwritten_bytes -= buffer_len(&slice->unwritten);
     buffer_free(&slice->unwritten);
     buffer_free(&slice->extents);
 }
 
 /* False: no memory. */
-static bool insert_slice(struct spilled *key, size_t index)
+static bool insert_slice(struct sliced *key, size_t index)
 {
-    struct spill_slice *slices = realloc(key->slices, (key->slice_count + 1) * sizeof *slices);
+    struct slicer_slice *slices = realloc(key->slices, (key->slice_count + 1) * sizeof *slices);
     if (!slices) return false;
     memmove(&slices[index + 1], &slices[index], (key->slice_count - index) * sizeof *slices);
-    slices[index] = (struct spill_slice){0};
+    slices[index] = (struct slicer_slice){0};
     key->slices = slices;
     key->slice_count++;
     return true;
 }
 
-static void remove_slice(struct spill *spill, struct spilled *key, size_t index)
+static void remove_slice(struct slicer *slicer, struct sliced *key, size_t index)
 {
-    free_slice(spill, &key->slices[index]);
+    free_slice(slicer, &key->slices[index]);
     key->slice_count--;
     memmove(&key->slices[index], &key->slices[index + 1], (key->slice_count - index) * sizeof *key->slices);
 }
 
-static void flush_slice(struct spill *spill, struct spill_slice *slice)
+static void flush_slice(struct slicer *slicer, struct slicer_slice *slice)
 {
-    const struct spill_extent extent = {spill->file_bytes, buffer_len(&slice->unwritten)};
+    const struct slicer_extent extent = {slicer->file_bytes, buffer_len(&slice->unwritten)};
     if (!extent.len) return;
-    rdb_output_append_to(spill->output, spill->file, &spill->file_bytes,
+    rdb_output_append_to(slicer->output, slicer->file, &slicer->file_bytes,
                          (struct slice){slice->unwritten.begin, extent.len});
     buffer_append(&slice->extents, &extent, sizeof extent);
     buffer_free(&slice->unwritten);
 }
 
-static void flush_all(struct spill *spill)
+static void flush_all(struct slicer *slicer)
 {
-    for (struct spilled *key = spill->keys; key < spill->keys + spill->key_count; key++) {
-        for (size_t i = 0; i < key->slice_count; i++) flush_slice(spill, &key->slices[i]);
-        flush_slice(spill, &key->groups);
+    for (struct sliced *key = slicer->keys; key < slicer->keys + slicer->key_count; key++) {
+        for (size_t i = 0; i < key->slice_count; i++) flush_slice(slicer, &key->slices[i]);
+        flush_slice(slicer, &key->groups);
     }
-    spill->unwritten_bytes = 0;
+    slicer->unwritten_bytes = 0;
 }
 
 /* A slice is loaded as the key "" of partition 0, and may be empty between two of its records. */
-static enum apply_result append(struct spill *spill, struct spill_slice *slice, const struct record *record)
+static enum apply_result append(struct slicer *slicer, struct slicer_slice *slice, const struct record *record)
 {
     struct record bare = {.sequence = 1,
                           .key = SLICE(""),
@@ -76,8 +76,8 @@ static enum apply_result append(struct spill *spill, struct spill_slice *slice, 
     const size_t len = record_encode(&bare, (uint8_t *)slice->unwritten.at);
     slice->unwritten.at += len;
     slice->bytes += len;
-    spill->unwritten_bytes += len;
-    if (spill->unwritten_bytes > spill->slice_bytes / 2) flush_all(spill);
+    slicer->unwritten_bytes += len;
+    if (slicer->unwritten_bytes > slicer->slice_bytes / 2) flush_all(slicer);
     return APPLY_DONE;
 }
 
@@ -85,7 +85,7 @@ static enum apply_result append(struct spill *spill, struct spill_slice *slice, 
 
 /* Returns the slice that has the element, and makes `index` relative to it. Behind the last element is a
  * place of the last slice. */
-static size_t find_element(const struct spilled *key, int64_t *index)
+static size_t find_element(const struct sliced *key, int64_t *index)
 {
     size_t i = key->slice_count - 1;
     const int64_t before_last = (int64_t)(key->count - key->slices[i].count);
@@ -97,14 +97,14 @@ static size_t find_element(const struct spilled *key, int64_t *index)
     return i;
 }
 
-static enum apply_result insert_element(struct spill *spill, struct spilled *key, struct record record)
+static enum apply_result insert_element(struct slicer *slicer, struct sliced *key, struct record record)
 {
     int64_t index = record_arg_int(&record, 0);
     if (index < 0) index += (int64_t)key->count + 1;
     if (index < 0 || index > (int64_t)key->count) return APPLY_CORRUPT;
     const bool is_at_end = index == 0 || index == (int64_t)key->count;
     size_t i = key->slice_count ? find_element(key, &index) : 0;
-    if (!key->slice_count || (is_at_end && key->slices[i].bytes >= spill->slice_bytes)) {
+    if (!key->slice_count || (is_at_end && key->slices[i].bytes >= slicer->slice_bytes)) {
         i += index > 0;
         index = 0;
         if (!insert_slice(key, i)) return APPLY_NO_MEMORY;
@@ -112,10 +112,10 @@ static enum apply_result insert_element(struct spill *spill, struct spilled *key
     key->count++;
     key->slices[i].count++;
     record.args[0] = record_int(&index);
-    return append(spill, &key->slices[i], &record);
+    return append(slicer, &key->slices[i], &record);
 }
 
-static enum apply_result remove_elements(struct spill *spill, struct spilled *key, int64_t first,
+static enum apply_result remove_elements(struct slicer *slicer, struct sliced *key, int64_t first,
                                          int64_t count)
 {
     enum apply_result result = APPLY_DONE;
@@ -123,7 +123,7 @@ static enum apply_result remove_elements(struct spill *spill, struct spilled *ke
     while (count > 0 && result == APPLY_DONE) {
         int64_t index = first;
         const size_t i = find_element(key, &index);
-        struct spill_slice *slice = &key->slices[i];
+        struct slicer_slice *slice = &key->slices[i];
         const int64_t removed = count < (int64_t)slice->count - index ? count : (int64_t)slice->count - index;
         const struct record record = {
             .op = RECORD_LIST_REMOVE, .args = {record_int(&index), record_int(&removed)}, .args_count = 2};
@@ -131,35 +131,35 @@ static enum apply_result remove_elements(struct spill *spill, struct spilled *ke
         key->count -= (uint64_t)removed;
         slice->count -= (uint64_t)removed;
         if (slice->count)
-            result = append(spill, slice, &record);
+            result = append(slicer, slice, &record);
         else
-            remove_slice(spill, key, i);
+            remove_slice(slicer, key, i);
     }
     return result;
 }
 
-static enum apply_result route_list(struct spill *spill, struct spilled *key, struct record record)
+static enum apply_result route_list(struct slicer *slicer, struct sliced *key, struct record record)
 {
-    if (record.op == RECORD_LIST_INSERT) return insert_element(spill, key, record);
+    if (record.op == RECORD_LIST_INSERT) return insert_element(slicer, key, record);
     int64_t index = record_arg_int(&record, 0);
     if (index < 0) index += (int64_t)key->count;
     if (index < 0 || index >= (int64_t)key->count) return APPLY_CORRUPT;
     if (record.op == RECORD_LIST_REMOVE)
-        return remove_elements(spill, key, index, record_arg_int(&record, 1));
+        return remove_elements(slicer, key, index, record_arg_int(&record, 1));
     const size_t i = find_element(key, &index);
     record.args[0] = record_int(&index);
-    return append(spill, &key->slices[i], &record);
+    return append(slicer, &key->slices[i], &record);
 }
 
 /* ---- streams ---- */
 
-static enum apply_result route_entry(struct spill *spill, struct spilled *key, const struct record *record)
+static enum apply_result route_entry(struct slicer *slicer, struct sliced *key, const struct record *record)
 {
     struct stream_state *state = &key->state;
     struct stream_id id;
     memcpy(&id, record->args[0].ptr, sizeof id);
     const bool is_highest = record->op == RECORD_STREAM_APPEND && stream_id_compare(id, key->highest_id) > 0;
-    if (!key->slice_count || (is_highest && key->slices[key->slice_count - 1].bytes >= spill->slice_bytes)) {
+    if (!key->slice_count || (is_highest && key->slices[key->slice_count - 1].bytes >= slicer->slice_bytes)) {
         if (!insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
         key->slices[key->slice_count - 1].first_id = id;
     }
@@ -170,17 +170,17 @@ static enum apply_result route_entry(struct spill *spill, struct spilled *key, c
         state->added++;
         if (stream_id_compare(id, state->last) > 0) state->last = id;
     } else if (record->op == RECORD_STREAM_TRIM) {
-        for (; i > 0; i--) remove_slice(spill, key, 0);
+        for (; i > 0; i--) remove_slice(slicer, key, 0);
     } else if (record_arg_int(record, 1) && stream_id_compare(id, state->max_deleted) > 0) {
         state->max_deleted = id;
     }
-    return append(spill, &key->slices[i], record);
+    return append(slicer, &key->slices[i], record);
 }
 
-static enum apply_result route_stream(struct spill *spill, struct spilled *key, const struct record *record)
+static enum apply_result route_stream(struct slicer *slicer, struct sliced *key, const struct record *record)
 {
-    if (record->op < RECORD_STREAM_SET) return route_entry(spill, key, record);
-    if (record->op != RECORD_STREAM_SET) return append(spill, &key->groups, record);
+    if (record->op < RECORD_STREAM_SET) return route_entry(slicer, key, record);
+    if (record->op != RECORD_STREAM_SET) return append(slicer, &key->groups, record);
     memcpy(&key->state, record->args[0].ptr, sizeof key->state);
     return APPLY_DONE;
 }
@@ -198,20 +198,20 @@ static enum item_type type_of(enum record_op op)
     return record_is_of_producers(op) ? ITEM_STREAM : ITEM_STRING;
 }
 
-static enum apply_result route(struct spill *spill, struct spilled *key, const struct record *record)
+static enum apply_result route(struct slicer *slicer, struct sliced *key, const struct record *record)
 {
     if (type_of(record->op) != key->type || !record_is_well_formed(record)) return APPLY_CORRUPT;
-    if (key->type == ITEM_LIST) return route_list(spill, key, *record);
-    if (key->type == ITEM_STREAM) return route_stream(spill, key, record);
+    if (key->type == ITEM_LIST) return route_list(slicer, key, *record);
+    if (key->type == ITEM_STREAM) return route_stream(slicer, key, record);
     while (key->slice_count < HASHED_SLICES)
         if (!insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
     const struct slice name = record->args[0];
-    return append(spill, &key->slices[crc32c(0, name.ptr, name.len) % HASHED_SLICES], record);
+    return append(slicer, &key->slices[crc32c(0, name.ptr, name.len) % HASHED_SLICES], record);
 }
 
 struct moving {
-    struct spill *spill;
-    struct spilled *key;
+    struct slicer *slicer;
+    struct sliced *key;
     enum apply_result result;
 };
 
@@ -222,28 +222,28 @@ static void move_element(void *context, struct entry *entry, enum record_op op, 
     struct record record = {.op = (uint8_t)op, .args_count = (uint8_t)args_count};
     if (moving->result != APPLY_DONE || type_of(op) == ITEM_STRING) return;
     memcpy(record.args, args, (size_t)args_count * sizeof *args);
-    moving->result = route(moving->spill, moving->key, &record);
+    moving->result = route(moving->slicer, moving->key, &record);
 }
 
-static void open_file(struct spill *spill)
+static void open_file(struct slicer *slicer)
 {
-    struct io *io = spill->output->io;
+    struct io *io = slicer->output->io;
     const int flags = IO_FILE_READ | IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_EXCLUSIVE;
-    io_entropy(io, &spill->secret, sizeof spill->secret);
-    io_file_remove(io, spill->path); /* a crash may have left it */
-    rdb_output_check(spill->output, blocking_open(io, spill->path, flags, &spill->file));
-    io_file_remove(io, spill->path);
+    io_entropy(io, &slicer->secret, sizeof slicer->secret);
+    io_file_remove(io, slicer->path); /* a crash may have left it */
+    rdb_output_check(slicer->output, blocking_open(io, slicer->path, flags, &slicer->file));
+    io_file_remove(io, slicer->path);
 }
 
-static enum apply_result move_to_disk(struct spill *spill, struct entry *entry)
+static enum apply_result move_to_disk(struct slicer *slicer, struct entry *entry)
 {
-    struct spilled *keys = realloc(spill->keys, (spill->key_count + 1) * sizeof *keys);
+    struct sliced *keys = realloc(slicer->keys, (slicer->key_count + 1) * sizeof *keys);
     if (!keys) return APPLY_NO_MEMORY;
-    spill->keys = keys;
-    if (!spill->key_count) open_file(spill);
-    const struct stub stub = {spill->secret, spill->key_count++};
-    struct moving moving = {spill, &keys[stub.index], APPLY_DONE};
-    *moving.key = (struct spilled){.type = item_type(entry->item)};
+    slicer->keys = keys;
+    if (!slicer->key_count) open_file(slicer);
+    const struct stub stub = {slicer->secret, slicer->key_count++};
+    struct moving moving = {slicer, &keys[stub.index], APPLY_DONE};
+    *moving.key = (struct sliced){.type = item_type(entry->item)};
     tell_elements(entry, move_element, &moving);
     if (moving.result != APPLY_DONE) return moving.result;
     const struct slice value = {(const char *)&stub, sizeof stub};
@@ -251,29 +251,29 @@ static enum apply_result move_to_disk(struct spill *spill, struct entry *entry)
                                                                                    : APPLY_NO_MEMORY;
 }
 
-struct spilled *spill_find(const struct spill *spill, const struct entry *entry)
+struct sliced *slicer_find(const struct slicer *slicer, const struct entry *entry)
 {
     char digits[NUMBER_I64_MAX + 1];
     struct stub stub;
-    if (!spill->key_count || item_type(entry->item) != ITEM_STRING) return NULL;
+    if (!slicer->key_count || item_type(entry->item) != ITEM_STRING) return NULL;
     const struct slice value = entry_string(entry, digits);
     if (value.len != sizeof stub) return NULL;
     memcpy(&stub, value.ptr, sizeof stub);
-    return stub.secret == spill->secret && stub.index < spill->key_count ? &spill->keys[stub.index] : NULL;
+    return stub.secret == slicer->secret && stub.index < slicer->key_count ? &slicer->keys[stub.index] : NULL;
 }
 
-/* Sets *found if the record's key is spilled, which it may become here. */
-static enum apply_result find_or_spill(struct spill *spill, struct partition *partition,
-                                       const struct record *record, struct spilled **found)
+/* Sets *found if the record's key is sliced, which it may become here. */
+static enum apply_result find_or_slice(struct slicer *slicer, struct partition *partition,
+                                       const struct record *record, struct sliced **found)
 {
     struct key key = {.name = record->key, .hash = key_hash(partition->env, record->key)};
     struct entry entry;
     if (!partition_database_of(partition, record->keyspace, &key.db) || !entry_find(&entry, partition, &key))
         return APPLY_DONE;
-    *found = spill_find(spill, &entry);
-    if (item_type(entry.item) == ITEM_STRING || entry_memory(&entry) <= spill->slice_bytes) return APPLY_DONE;
-    const enum apply_result result = move_to_disk(spill, &entry);
-    if (result == APPLY_DONE) *found = &spill->keys[spill->key_count - 1];
+    *found = slicer_find(slicer, &entry);
+    if (item_type(entry.item) == ITEM_STRING || entry_memory(&entry) <= slicer->slice_bytes) return APPLY_DONE;
+    const enum apply_result result = move_to_disk(slicer, &entry);
+    if (result == APPLY_DONE) *found = &slicer->keys[slicer->key_count - 1];
     while (partition_free_some(partition, UINT32_MAX)) continue;
     return result;
 }
@@ -281,42 +281,42 @@ static enum apply_result find_or_spill(struct spill *spill, struct partition *pa
 static enum apply_result divert(struct record_diverter *diverter, struct applier *applier,
                                 struct partition *partition, const struct record *record)
 {
-    struct spill *spill = (struct spill *)diverter;
+    struct slicer *slicer = (struct slicer *)diverter;
     uint64_t *applied = &applier->applied[partition->id];
-    const bool may_be_large = spill->key_count || partition_memory(partition) > spill->slice_bytes;
+    const bool may_be_large = slicer->key_count || partition_memory(partition) > slicer->slice_bytes;
     if (!may_be_large || type_of(record->op) == ITEM_STRING || record->sequence != *applied + 1)
         return record_apply(applier, partition, record);
-    struct spilled *key = NULL;
+    struct sliced *key = NULL;
     const bool was_paused = partition->env->expiry_paused;
     partition->env->expiry_paused = true;
-    enum apply_result result = find_or_spill(spill, partition, record, &key);
+    enum apply_result result = find_or_slice(slicer, partition, record, &key);
     partition->env->expiry_paused = was_paused;
     if (result != APPLY_DONE) return result;
     if (!key) return record_apply(applier, partition, record);
-    result = route(spill, key, record);
+    result = route(slicer, key, record);
     if (result == APPLY_DONE) *applied = record->sequence;
     return result;
 }
 
-struct record_diverter *spill_begin(struct spill *spill, uint64_t room_bytes)
+struct record_diverter *slicer_begin(struct slicer *slicer, uint64_t room_bytes)
 {
-    CHECK(!spill->key_count && !spill->file);
-    spill->diverter.apply = divert;
-    spill->slice_bytes = room_bytes / 2;
-    return room_bytes == UINT64_MAX ? NULL : &spill->diverter;
+    CHECK(!slicer->key_count && !slicer->file);
+    slicer->diverter.apply = divert;
+    slicer->slice_bytes = room_bytes / 2;
+    return room_bytes == UINT64_MAX ? NULL : &slicer->diverter;
 }
 
-void spill_end(struct spill *spill)
+void slicer_end(struct slicer *slicer)
 {
-    for (size_t k = 0; k < spill->key_count; k++) {
-        struct spilled *key = &spill->keys[k];
-        for (size_t i = 0; i < key->slice_count; i++) free_slice(spill, &key->slices[i]);
-        free_slice(spill, &key->groups);
+    for (size_t k = 0; k < slicer->key_count; k++) {
+        struct sliced *key = &slicer->keys[k];
+        for (size_t i = 0; i < key->slice_count; i++) free_slice(slicer, &key->slices[i]);
+        free_slice(slicer, &key->groups);
         free(key->slices);
     }
-    CHECK(spill->unwritten_bytes == 0);
-    free(spill->keys);
-    blocking_close(spill->output->io, &spill->file);
-    spill->keys = NULL;
-    spill->key_count = spill->file_bytes = 0;
+    CHECK(slicer->unwritten_bytes == 0);
+    free(slicer->keys);
+    blocking_close(slicer->output->io, &slicer->file);
+    slicer->keys = NULL;
+    slicer->key_count = slicer->file_bytes = 0;
 }

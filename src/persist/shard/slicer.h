@@ -1,6 +1,6 @@
 /* Keeps large collections on the disk while records are replayed for an RDB file (rdb_output.h).
  *
- * A collection that outgrows its share of memory is *spilled*. A short string, its *stub*, takes its place in
+ * A collection that outgrows its share of memory is *sliced*. A short string, its *stub*, takes its place in
  * the partition, so TTLs, deletions, flushes and swaps work as for any key. Its elements, and the later
  * records about them, go to a temporary file in *slices* that do not depend on each other:
  *
@@ -8,13 +8,13 @@
  *     list                     consecutive elements; indexes are relative to the slice
  *     stream                   ranges of IDs, and one more slice for groups and producers
  *
- * spill.c routes the records. spill_write.c then loads one slice at a time, twice: RDB has counts in front.
+ * slicer.c routes the records. slicer_write.c then loads one slice at a time, twice: RDB has counts in front.
  *
  * A slice is never split, so it keeps growing with LINSERT, LSET or pending entries. Only plain records are
  * seen here, not those with dots. One thread, which holds the partitions.
- * Tests: test/unit/persist/spill_test.c, test/blackbox/memory/headroom_test.py. */
-#ifndef WEFT_PERSIST_SHARD_SPILL_H
-#define WEFT_PERSIST_SHARD_SPILL_H
+ * Tests: test/unit/persist/slicer_test.c, test/blackbox/memory/headroom_test.py. */
+#ifndef WEFT_PERSIST_SHARD_SLICER_H
+#define WEFT_PERSIST_SHARD_SLICER_H
 
 #include "base/buffer.h"
 #include "store/rdb/rdb.h"
@@ -24,54 +24,54 @@
 struct io_file;
 struct rdb_output;
 
-struct spill_extent {
+struct slicer_extent {
     uint64_t at, len;
 };
 
-struct spill_slice {
-    struct buffer extents;     /* of struct spill_extent: where its records are in the file, */
+struct slicer_slice {
+    struct buffer extents;     /* of struct slicer_extent: where its records are in the file, */
     struct buffer unwritten;   /* and those that follow */
     uint64_t bytes;            /* of all its records */
     uint64_t count;            /* of a list: its elements */
     struct stream_id first_id; /* of a stream: lower IDs belong to the slice before, if there is one */
 };
 
-struct spilled {
+struct sliced {
     enum item_type type;
-    struct spill_slice *slices;
+    struct slicer_slice *slices;
     size_t slice_count;
     uint64_t count; /* of a list: its elements */
     /* Of a stream. */
-    struct spill_slice groups;
+    struct slicer_slice groups;
     struct stream_state state;
     struct stream_id highest_id; /* that was ever added */
 };
 
 /* All zeros at first, apart from what the user sets. */
-struct spill {
+struct slicer {
     struct record_diverter diverter; /* first member */
     /* Set by the user. */
     struct rdb_output *output; /* for its io and its spare bytes, and it gets the errors */
     const struct slab_memory *memory;
     const char *path; /* that the file has for a moment */
-    /* Result: a spilled hash was written with the TTLs of fields. */
+    /* Result: a sliced hash was written with the TTLs of fields. */
     bool has_field_ttls;
     /* Private. */
     uint64_t slice_bytes, unwritten_bytes, file_bytes;
     struct io_file *file;
     uint64_t secret; /* begins each stub, so that no client's string is taken for one */
-    struct spilled *keys;
+    struct sliced *keys;
     size_t key_count;
 };
 
 /* Returns the diverter for one replay that should need about `room_bytes`; NULL if that is UINT64_MAX. */
-struct record_diverter *spill_begin(struct spill *spill, uint64_t room_bytes);
+struct record_diverter *slicer_begin(struct slicer *slicer, uint64_t room_bytes);
 /* After its partitions have been written. Frees everything; another replay may begin. */
-void spill_end(struct spill *spill);
+void slicer_end(struct slicer *slicer);
 /* NULL: the entry is no stub. */
-struct spilled *spill_find(const struct spill *spill, const struct entry *entry);
+struct sliced *slicer_find(const struct slicer *slicer, const struct entry *entry);
 /* In place of rdb_object_save(). A collection that has lost all its elements is left out: false. */
 struct rdb_file_writer;
-bool spill_write(struct spill *spill, const struct entry *stub, struct rdb_file_writer *file);
+bool slicer_write(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
 
 #endif
