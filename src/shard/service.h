@@ -135,6 +135,7 @@ enum shard_mode {
     SHARD_IS_HOME = 1 << 8,       /* commands on home keys are routed to this node */
     /* Keys may be ranked wrongly for now: they are evicted only from a quarter above maxmemory. */
     SHARD_DEFERS_EVICTION = 1 << 9,
+    SHARD_STALLS_REPLICATION = 1 << 10, /* the writes of peers or a primary wait until this mode ends */
 };
 
 void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on);

@@ -327,7 +327,7 @@ void peers_visit_some(struct shard *shard)
     }
     if (shard_replication_waits(shard)) {
         todo = bitmap_and(todo, own->pinned);
-        own->due_us = SERVICE_AT_ONCE;
+        own->due_us = shard_replication_retry_us(shard);
     }
     visit_all(own, bitmap_and(todo, share));
     exchanging = bitmap_or(bitmap_and(shared_load(&cluster->exchanging), share), own->pinned);

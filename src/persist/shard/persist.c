@@ -425,7 +425,11 @@ static void look_at_limits(struct shard *shard, struct persist_shard *own, struc
         own->misconf = misconf;
         service_review_writes(shard);
     }
-    const bool is_full = queue_exceeds(shard, queue_limit(shard));
+    const int64_t limit = queue_limit(shard);
+    const bool is_full = queue_exceeds(shard, limit);
+    /* Replicated writes get half as much again, so that clients cannot starve them. */
+    if (UNLIKELY(is_full || own->is_full))
+        shard_set_mode(shard, SHARD_STALLS_REPLICATION, is_full && queue_exceeds(shard, limit + limit / 2));
     if (UNLIKELY(is_full != own->is_full)) shard_set_mode(shard, SHARD_STALLS_WRITES, is_full);
     own->is_full = is_full;
 }

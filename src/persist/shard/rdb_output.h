@@ -28,7 +28,7 @@ struct rdb_output {
     uint64_t spare_bytes;
     struct partition *shadow; /* its keys are left out of later partitions; or NULL */
     struct key_subset subset; /* other keys are left out too */
-    struct slicer *slicer;      /* has the large collections of the partitions (slicer.h); or NULL */
+    struct slicer *slicer;    /* has the large collections of the partitions (slicer.h); or NULL */
     /* Results. */
     _Atomic int error; /* -errno */
     uint64_t keys, bytes;

@@ -64,7 +64,8 @@ static void flush_all(struct slicer *slicer)
 }
 
 /* A slice is loaded as the key "" of partition 0, and may be empty between two of its records. */
-static enum apply_result append(struct slicer *slicer, struct slicer_slice *slice, const struct record *record)
+static enum apply_result append(struct slicer *slicer, struct slicer_slice *slice,
+                                const struct record *record)
 {
     struct record bare = {.sequence = 1,
                           .key = SLICE(""),
@@ -271,7 +272,8 @@ static enum apply_result find_or_slice(struct slicer *slicer, struct partition *
     if (!partition_database_of(partition, record->keyspace, &key.db) || !entry_find(&entry, partition, &key))
         return APPLY_DONE;
     *found = slicer_find(slicer, &entry);
-    if (item_type(entry.item) == ITEM_STRING || entry_memory(&entry) <= slicer->slice_bytes) return APPLY_DONE;
+    if (item_type(entry.item) == ITEM_STRING || entry_memory(&entry) <= slicer->slice_bytes)
+        return APPLY_DONE;
     const enum apply_result result = move_to_disk(slicer, &entry);
     if (result == APPLY_DONE) *found = &slicer->keys[slicer->key_count - 1];
     while (partition_free_some(partition, UINT32_MAX)) continue;

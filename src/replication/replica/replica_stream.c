@@ -41,6 +41,9 @@ enum replica_pace replica_stream_step(struct replica *r)
     if (replica_input(r).len == 0) return REPLICA_HUNGERS;
     r->stream_awaited_us = 0;
     if (has_to_wait(shard, r->session)) return REPLICA_WAITS;
+    /* A command that has some of its locks goes on, so that readers are not held up. */
+    if (shard_has_mode(shard, SHARD_STALLS_REPLICATION) && !r->session->gathers_since_us)
+        return REPLICA_POLLS;
     int64_t until_us = io_monotonic_us(shard_io(shard)) + REPLICA_SLICE_US;
     for (int i = 1;
          pace == REPLICA_GOES_ON && (i % LOOK_EVERY || io_monotonic_us(shard_io(shard)) < until_us); i++)

@@ -10,6 +10,7 @@ import random
 import subprocess
 import sys
 import threading
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, digest, shipped  # noqa: E402
@@ -336,6 +337,58 @@ def replicas_are_dropped_when_a_members_disk_stalls(t):
                 wait_until(lambda: cluster.call(2, 'GET', 'step') == b'%d' % step, 60, 'it has the writes', 0.005)
             check_peak(server, 'a stalled disk on a member', backlog_mb=4)
             equal(server.info('replication')['connected_slaves'], '0')
+
+
+def check_stalled_wal(source, server, disk, what, backlog_mb=0):
+    """`server` applies the writes of `source`, which go on while its disk takes none."""
+    with disk.stalled():
+        for _ in range(3 * LIMIT_MB):
+            overwrite(source, 1)
+            time.sleep(0.005)   # so that a node that does not wait keeps up
+        equal(server.conn()('PING'), b'PONG')
+        check_peak(server, what, backlog_mb)
+    equal(source.conn()('SET', 'last', 1), b'OK')
+    wait_until(lambda: server.info('keyspace') == source.info('keyspace') and digest(server) == digest(source), 120,
+               'it has caught up')
+    check_peak(server, what + ', afterwards', backlog_mb)
+
+
+def check_stalled_member(t, what, *more):
+    disk = Disk('preload')
+    args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *more
+    with Cluster(t, 3, args, first=2) as cluster:
+        source = cluster.nodes[wait_home(cluster) if '--cluster-home-keys' in more else 1]
+        cluster.add(3, '--appendonly', 'yes', '--dir', disk.path, *disk.args, env=disk.env)
+        cluster.wait_linked()
+        equal(source.conn()('SET', 'first', 1), b'OK')
+        wait_until(lambda: 'db0' in cluster.nodes[3].info('keyspace'), 60, 'it gets writes')
+        check_stalled_wal(source, cluster.nodes[3], disk, what, backlog_mb=4)
+
+
+@suite.test
+def the_writes_of_peers_wait_for_a_stalled_wal(t):
+    check_stalled_member(t, 'a member with a stalled WAL')
+
+
+@suite.test
+def causal_writes_wait_for_a_stalled_wal(t):
+    check_stalled_member(t, 'a causal member with a stalled WAL', '--cluster-causal', 'yes')
+
+
+@suite.test
+def the_writes_of_the_home_wait_for_a_stalled_wal(t):
+    check_stalled_member(t, 'a follower with a stalled WAL', '--cluster-home-keys', '*')
+
+
+@suite.test
+def the_writes_of_a_primary_wait_for_a_stalled_wal(t):
+    disk = Disk('preload')
+    source = t.start(['--repl-timeout', 600])
+    server = t.start(['--maxmemory', LIMIT_MB * MB, '--appendonly', 'yes', '--dir', disk.path, *disk.args,
+                      '--replicaof', '127.0.0.1', source.port], env=disk.env)
+    wait_until(lambda: server.info('replication')['master_link_status'] == 'up' and
+               server.info('persistence')['aof_rewrite_in_progress'] == '0', 60, 'it follows')
+    check_stalled_wal(source, server, disk, 'a replica with a stalled WAL')
 
 
 @suite.test

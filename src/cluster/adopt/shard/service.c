@@ -458,8 +458,8 @@ static int64_t due_us(const struct shard *shard)
 {
     const struct adopt_shard *own = own_state(shard);
     const enum adoption_phase phase = adoption_phase(cluster_of(shard));
-    if (own->has_more ||
-        (phase == ADOPTION_LOADING && !shard_index(shard) && !shard_has_mode(shard, SHARD_LOADING)))
+    if (own->has_more) return shard_replication_retry_us(shard);
+    if (phase == ADOPTION_LOADING && !shard_index(shard) && !shard_has_mode(shard, SHARD_LOADING))
         return SERVICE_AT_ONCE;
     const bool polls = shard_index(shard) == 0 && phase > ADOPTION_SURVEYS && phase < ADOPTION_SPREADS;
     return polls ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;

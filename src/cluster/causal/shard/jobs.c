@@ -262,7 +262,8 @@ static bool take_partitions(struct peers_shard *own)
 {
     struct shard *shard = own->shard;
     if (shard_replication_waits(shard)) {
-        own->due_us = SERVICE_AT_ONCE;
+        const int64_t retry_us = shard_replication_retry_us(shard);
+        if (retry_us < own->due_us) own->due_us = retry_us;
         return false;
     }
     if (!shard_has_mode(shard, SHARD_LOADING) && take_everything(shard)) {

@@ -297,8 +297,10 @@ void home_apply_some(struct home_shard *own)
     atomic_store(&own->shared->applied, applied.index);
     atomic_store(&own->shared->applied_term, applied.term);
     if (is_free) own->blocked_since_us = 0;
-    if (has_more || (own->first && is_free))
+    if (has_more)
         own->due_us = SERVICE_AT_ONCE;
+    else if (own->first && is_free)
+        own->due_us = shard_replication_retry_us(shard);
     else if (!is_free)
         retry_soon(own);
     else if (!own->has_copies)

@@ -138,7 +138,8 @@ void home_move_some(struct home_shard *own)
     bool goes_on = !inbox_is_empty(inbox) || moves->term != own->term;
     if (LIKELY(!goes_on && !own->term && !moves->task.state)) return;
     if (shard_replication_waits(own->shard)) {
-        own->due_us = SERVICE_AT_ONCE;
+        const int64_t retry_us = shard_replication_retry_us(own->shard);
+        if (retry_us < own->due_us) own->due_us = retry_us;
         return;
     }
     if (goes_on || now_us >= moves->next_us) {
