@@ -460,6 +460,7 @@ static const struct io_ops sim_ops = {
     .file_load = sim_file_load,
     .file_store_atomic = sim_file_store_atomic,
     .file_append = sim_file_append,
+    .scratch_open = sim_scratch_open,
     .file_remove = sim_file_remove,
     .file_rename_new = sim_file_rename_new,
     .file_size = sim_file_size,

@@ -256,6 +256,7 @@ void sim_dir_sync(struct io *io, const char *path, void *user);
 char *sim_file_load(struct io *io, const char *path, size_t limit, size_t *len, int *error);
 int sim_file_store_atomic(struct io *io, const char *path, const void *data, size_t len);
 int sim_file_append(struct io *io, const char *path, const void *data, size_t len);
+struct io_scratch *sim_scratch_open(struct io *io, const char *directory);
 int sim_file_remove(struct io *io, const char *path);
 int sim_file_rename_new(struct io *io, const char *from, const char *to);
 int64_t sim_file_size(struct io *io, const char *path);

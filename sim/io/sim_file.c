@@ -446,6 +446,56 @@ int sim_file_append(struct io *io, const char *path, const void *data, size_t le
     return n < 0 ? (int)n : 0;
 }
 
+struct sim_scratch {
+    struct io_scratch base;
+    struct sim_node *node;
+    struct sim_content *content;
+    uint64_t read_end;
+};
+
+static bool scratch_append(struct io_scratch *base, const void *bytes, size_t len)
+{
+    const struct sim_scratch *file = (struct sim_scratch *)base;
+    return write_at(file->node, file->content, bytes, len, file->content->now.len) >= 0;
+}
+
+/* Only the first read of a byte meets faults: a node aborts if a file fails after it has been verified. */
+static bool scratch_read(struct io_scratch *base, uint64_t offset, void *bytes, size_t len)
+{
+    struct sim_scratch *file = (struct sim_scratch *)base;
+    if (offset + len <= file->read_end) {
+        memcpy(bytes, file->content->now.data + offset, len);
+        return true;
+    }
+    if (read_at(file->node, file->content, bytes, len, offset) != (int64_t)len) return false;
+    file->read_end = offset + len;
+    return true;
+}
+
+static void scratch_close(struct io_scratch *base)
+{
+    sim_content_release(((struct sim_scratch *)base)->content);
+    free(base);
+}
+
+struct io_scratch *sim_scratch_open(struct io *io, const char *directory)
+{
+    struct sim_node *node = sim_of(io)->node;
+    char path[NAME_MAX_BYTES];
+    int error;
+    if (sim_of(io)->dead || sim_fault_hit(node, IO_SIM_DISK_OPEN_ERROR)) return NULL;
+    CHECK(snprintf(path, sizeof path, "%s/scratch", directory) < (int)sizeof path);
+    struct sim_entry *entry = open_or_create(node, path, &error);
+    if (error < 0) return NULL;
+    struct sim_scratch *file = malloc(sizeof *file);
+    CHECK(file != NULL);
+    *file = (struct sim_scratch){{scratch_append, scratch_read, scratch_close}, node, entry->content, 0};
+    file->content->references++;
+    sim_content_truncate(file->content);
+    sim_disk_unlink(node, entry);
+    return &file->base;
+}
+
 int sim_file_remove(struct io *io, const char *path)
 {
     return sim_of(io)->dead ? -EIO : unlink_name(sim_of(io)->node, path);

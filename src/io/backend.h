@@ -9,6 +9,7 @@
 #define WEFT_IO_BACKEND_H
 
 #include "io/io.h"
+#include "io/scratch.h"
 #include "io/world.h"
 
 struct io_ops {
@@ -66,6 +67,7 @@ struct io_ops {
     char *(*file_load)(struct io *io, const char *path, size_t limit, size_t *len, int *error);
     int (*file_store_atomic)(struct io *io, const char *path, const void *data, size_t len);
     int (*file_append)(struct io *io, const char *path, const void *data, size_t len);
+    struct io_scratch *(*scratch_open)(struct io *io, const char *directory);
     int (*file_remove)(struct io *io, const char *path);
     int (*file_rename_new)(struct io *io, const char *from, const char *to);
     int64_t (*file_size)(struct io *io, const char *path);

@@ -199,6 +199,10 @@ int io_file_store_atomic(struct io *io, const char *path, const void *data, size
 {
     return io->ops->file_store_atomic(io, path, data, len);
 }
+struct io_scratch *io_scratch_open(struct io *io, const char *directory)
+{
+    return io->ops->scratch_open(io, directory);
+}
 int io_file_append(struct io *io, const char *path, const void *data, size_t len)
 {
     return io->ops->file_append(io, path, data, len);

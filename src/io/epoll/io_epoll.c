@@ -199,6 +199,7 @@ static const struct io_ops epoll_ops = {
     .file_load = posix_file_load,
     .file_store_atomic = posix_file_store_atomic,
     .file_append = posix_file_append,
+    .scratch_open = posix_scratch_open,
     .file_remove = posix_file_remove,
     .file_rename_new = posix_file_rename_new,
     .file_size = posix_file_size,

@@ -65,6 +65,7 @@ void posix_datagrams_close(struct io_datagrams *datagrams);
 char *posix_file_load(struct io *io, const char *path, size_t limit, size_t *len, int *error);
 int posix_file_store_atomic(struct io *io, const char *path, const void *data, size_t len);
 int posix_file_append(struct io *io, const char *path, const void *data, size_t len);
+struct io_scratch *posix_scratch_open(struct io *io, const char *directory);
 int posix_file_remove(struct io *io, const char *path);
 int posix_file_rename_new(struct io *io, const char *from, const char *to);
 int64_t posix_file_size(struct io *io, const char *path);

@@ -321,6 +321,10 @@ static int lines_file_append(struct io *io, const char *path, const void *data, 
 {
     return io_file_append(below(io), path, data, len);
 }
+static struct io_scratch *lines_scratch_open(struct io *io, const char *directory)
+{
+    return io_scratch_open(below(io), directory);
+}
 static int lines_file_remove(struct io *io, const char *path)
 {
     return io_file_remove(below(io), path);
@@ -385,6 +389,7 @@ static const struct io_ops lines_ops = {
     .file_load = lines_file_load,
     .file_store_atomic = lines_file_store_atomic,
     .file_append = lines_file_append,
+    .scratch_open = lines_scratch_open,
     .file_remove = lines_file_remove,
     .file_rename_new = lines_file_rename_new,
     .file_size = lines_file_size,

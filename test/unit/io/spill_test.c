@@ -1,0 +1,126 @@
+/* A spill returns what was appended, from memory and from its file, and frees what is released. */
+#include "io/spill.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <cmocka.h>
+
+#include "io/backend.h"
+#include "base/buffer.h"
+
+#define PIECE_WORDS 2503U /* so that pieces straddle blocks */
+#define PIECE_BYTES (PIECE_WORDS * sizeof(uint32_t))
+#define PIECES      1000U
+
+static struct {
+    struct buffer bytes;
+    bool is_open, fails_reads;
+} disk;
+
+static bool append_to_disk(struct io_scratch *file, const void *bytes, size_t len)
+{
+    buffer_append(&disk.bytes, bytes, len);
+    return !disk.bytes.failed;
+}
+
+static bool read_disk(struct io_scratch *file, uint64_t offset, void *bytes, size_t len)
+{
+    assert_true(offset + len <= buffer_len(&disk.bytes));
+    memcpy(bytes, disk.bytes.begin + offset, len);
+    return !disk.fails_reads;
+}
+
+static void close_disk(struct io_scratch *file)
+{
+    buffer_free(&disk.bytes);
+    memset(&disk, 0, sizeof disk);
+}
+
+static struct io_scratch *open_disk(struct io *io, const char *directory)
+{
+    static struct io_scratch file = {append_to_disk, read_disk, close_disk};
+    assert_false(disk.is_open);
+    disk.is_open = true;
+    return &file;
+}
+
+static int make_directory(struct io *io, const char *path)
+{
+    return 0;
+}
+
+static bool write_out(struct spill *spill)
+{
+    static const struct io_ops ops = {.scratch_open = open_disk, .dir_make = make_directory};
+    return spill_write_out(spill, &(struct io){.ops = &ops}, "directory");
+}
+
+static void append_pieces(struct spill *spill, uint32_t first, uint32_t end)
+{
+    uint32_t words[PIECE_WORDS];
+    for (uint32_t piece = first; piece < end; piece++) {
+        for (uint32_t i = 0; i < PIECE_WORDS; i++) words[i] = piece * PIECE_WORDS + i;
+        assert_true(spill_append(spill, words, sizeof words));
+    }
+}
+
+static void read_and_release(struct spill *spill, uint32_t first, uint32_t end)
+{
+    uint32_t words[PIECE_WORDS];
+    for (uint32_t piece = first; piece < end; piece++) {
+        assert_true(spill_read(spill, piece * PIECE_BYTES, words, sizeof words));
+        for (uint32_t i = 0; i < PIECE_WORDS; i++) assert_int_equal(words[i], piece * PIECE_WORDS + i);
+        spill_release(spill, piece * PIECE_BYTES, sizeof words);
+    }
+}
+
+static enum spill_check check(struct spill *spill)
+{
+    enum spill_check result;
+    while ((result = spill_check_some(spill)) == SPILL_UNCHECKED) continue;
+    return result;
+}
+
+static void test_a_failed_write_loses_nothing_and_blocks_go_when_released(void **state)
+{
+    struct spill spill = {0};
+    disk.bytes.limit = 100 * PIECE_BYTES + SPILL_BLOCK_BYTES;
+    append_pieces(&spill, 0, 100);
+    assert_true(write_out(&spill));
+    assert_int_equal(spill.memory_bytes, 0);
+    append_pieces(&spill, 100, PIECES);
+    assert_false(write_out(&spill)); /* after its first block */
+    assert_int_equal(spill.memory_bytes, (PIECES - 100) * PIECE_BYTES);
+    assert_int_equal(check(&spill), SPILL_INTACT);
+    read_and_release(&spill, 600, PIECES);
+    assert_int_equal(spill.memory_bytes, 2 * SPILL_BLOCK_BYTES);
+    read_and_release(&spill, 0, 600);
+    assert_int_equal(spill.memory_bytes, 0);
+    spill_free(&spill);
+    assert_false(disk.is_open);
+}
+
+static void test_a_damaged_file_is_noticed(void **state)
+{
+    for (int is_unreadable = 0; is_unreadable < 2; is_unreadable++) {
+        struct spill spill = {0};
+        append_pieces(&spill, 0, 20);
+        assert_true(write_out(&spill));
+        disk.fails_reads = is_unreadable;
+        if (!is_unreadable) disk.bytes.at[-1] ^= 1;
+        assert_int_equal(check(&spill), SPILL_DAMAGED);
+        spill_free(&spill);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_failed_write_loses_nothing_and_blocks_go_when_released),
+        cmocka_unit_test(test_a_damaged_file_is_noticed),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
