@@ -78,17 +78,20 @@ void conflicts_of_change(struct open_key *k, const struct change *change, struct
     if (rival) count(k, kind_of_change(change, &k->meeting.mine), rival, change->dot);
 }
 
-void conflicts_of_repair(struct open_key *k, struct expiry old, struct expiry theirs)
+bool conflicts_of_repair(struct open_key *k, struct expiry old, struct expiry theirs)
 {
     const struct meeting *met = &k->meeting;
-    if (met->theirs.dot) {
+    const bool are_concurrent =
+        !vector_covers(&k->crdt->their_seen, old.dot) && !vector_covers(&k->crdt->seen, theirs.dot);
+    if (met->theirs.dot)
         count(k, kind_of(met->theirs.kind), met->mine.dot, met->theirs.dot);
-    } else if (!vector_covers(&k->crdt->their_seen, old.dot) && !vector_covers(&k->crdt->seen, theirs.dot)) {
-        if (k->entry->item && cells_has_other_types(k, item_type(k->entry->item)))
-            count(k, CRDT_CONFLICT_TYPE, old.dot, theirs.dot);
-        else if (old.at_ms != theirs.at_ms)
-            count(k, CRDT_CONFLICT_EXPIRY, old.dot, theirs.dot);
-    }
+    else if (are_concurrent && k->entry->item && cells_has_other_types(k, item_type(k->entry->item)))
+        count(k, CRDT_CONFLICT_TYPE, old.dot, theirs.dot);
+    else if (are_concurrent && old.at_ms != theirs.at_ms)
+        count(k, CRDT_CONFLICT_EXPIRY, old.dot, theirs.dot);
+    else
+        return false;
+    return true;
 }
 
 uint64_t crdt_conflicts(const struct crdt *crdt, enum crdt_conflict kind)

@@ -8,7 +8,8 @@
  *     EVICTION       | 20 | db | key |              it has left a placeholder (doubt/freed.h)
  *     REPAIR_BEGIN   | summary |
  *     REPAIR_KEY     | key |
- *     REPAIR_PART    | key |                        the cells of a large key that differ (parts.h)
+ *     REPAIR_PART    | key |                        the cells of a large key that differ (parts.h), or a
+ *                                                   slice of its join (repair/large_key.h)
  *     REPAIR_END     | has it lost a key? |
  *     COMPACTION     | key |                        what is left of it
  *     DROP           |                              the partition is as if it had never seen anything

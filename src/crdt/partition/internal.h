@@ -202,6 +202,7 @@ struct crdt {
     struct vector key_behind, key_missing, known, their_known, their_behind;
     struct missing their_missing;
     uint64_t their_forgotten;
+    bool has_counted_slice;  /* as a conflict, of the key that a repair joins in slices */
     bool keeps_evicted;      /* crdt_repair_keep_evicted() */
     bool shares_with_source; /* crdt_repair_share_evictions() */
     bool follows_notice;
@@ -272,6 +273,7 @@ struct open_key {
     bool names_cells;   /* the watchers have been told of each cell that has changed */
     bool has_expected;  /* its value goes to crdt->expected */
     bool is_incomplete; /* more parts of it are to be loaded */
+    bool keeps_expiry;  /* even without entries, since a further slice of a repair may bring some */
     const struct removal *removal; /* of the change that is being joined, or NULL */
     struct meeting meeting;
     bool has_stream_changed;
@@ -679,6 +681,8 @@ void summary_read(struct reader *reader, struct summary *summary);
 
 enum { KEY_HAS_ENTRIES = 1, KEY_EMPTIED = 2, KEY_BEHIND = 4, KEY_MISSING = 8 };
 enum { KEY_PART = 16, KEY_FIRST = 32, KEY_LAST = 64 }; /* parts.h */
+/* The slices of a repair's join (repair/large_key.h) are parts with this flag, up to one with KEY_LAST. */
+enum { KEY_UNFINISHED = KEY_FIRST };
 struct key_message {
     uint8_t db, flags;
     struct slice key, behind, missing, cells;
@@ -689,6 +693,7 @@ struct key_message key_message_of(struct slice bytes); /* which are valid */
 void key_message_write_head(struct open_key *k, unsigned flags, bool is_for_peer, struct buffer *out);
 /* Corrects the flags of the message from `start` on, once its cells are known. */
 void key_message_finish(struct buffer *out, size_t start, bool is_whole, bool has_entries);
+bool repair_may_log_compaction(const struct open_key *k);
 void repair_lose_key(struct crdt *crdt, uint8_t db, struct slice key); /* for lack of memory */
 
 /* ---- notices.c ---- */

@@ -212,7 +212,7 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->store_leads = store_leads;
     k->reason = RECORD_DELETED;
     k->own_len = 0;
-    k->has_expected = k->is_incomplete = k->has_counter = k->is_counted = false;
+    k->has_expected = k->is_incomplete = k->keeps_expiry = k->has_counter = k->is_counted = false;
     k->removal = NULL;
     k->had_item = entry->item != NULL;
     if (!entry->item || read_meta(k)) read_note(k);
@@ -285,7 +285,8 @@ static void show(struct open_key *k)
 
 static bool store(struct open_key *k)
 {
-    if (!key_has_entries(k) && !k->note.is_behind) crdt_forget_expiry(k->crdt, &k->expiry);
+    if (!key_has_entries(k) && !k->note.is_behind && !k->keeps_expiry)
+        crdt_forget_expiry(k->crdt, &k->expiry);
     bool had_note = k->has_note;
     k->has_note = needs_note(k);
     const bool is_unsettled = k->has_note && has_work_left(k);

@@ -35,6 +35,7 @@ void conflicts_meet(struct open_key *k, enum item_type type, struct slice name, 
                     const struct cell *theirs, const struct vector *their_seen);
 /* After the join. `old` is the key's expiry time before it. */
 void conflicts_of_change(struct open_key *k, const struct change *change, struct expiry old);
-void conflicts_of_repair(struct open_key *k, struct expiry old, struct expiry theirs);
+bool conflicts_of_repair(struct open_key *k, struct expiry old,
+                         struct expiry theirs); /* true: it has counted */
 
 #endif

@@ -289,9 +289,11 @@ static void join_key(struct open_key *k, const struct key_message *theirs, const
         change_join_cells(k, theirs->cells, their_known);
     else
         change_join_key(k, known, theirs->cells, their_known, CELL_SCOPE_STATE);
+    k->has_stream_changed |=
+        theirs->flags & KEY_LAST && (key_shows(k, ITEM_STREAM) || k->note.entries[ITEM_STREAM]);
     /* Unlike a change, a state does not name the entries that a group has passed. */
     k->checks_all_groups = k->has_stream_changed;
-    if (k->has_stream_changed) stream_refresh(k);
+    if (k->has_stream_changed && !k->is_incomplete) stream_refresh(k);
     bool is_news = had_entries || (theirs->flags & KEY_EMPTIED && !k->note.is_emptied);
     k->note.is_emptied = !key_has_entries(k) && (is_news || k->note.is_emptied);
     if (k->note.is_emptied && is_news) k->note.generation = k->crdt->generation;
@@ -369,6 +371,13 @@ static void join_message(struct open_key *k, const struct key_message *theirs)
         join_key(k, theirs, &crdt->seen, &crdt->their_seen);
 }
 
+/* A replay may still hold an entry that was compacted here, and would keep it if the peer has it too. */
+bool repair_may_log_compaction(const struct open_key *k)
+{
+    return k->crdt->node->journal && (!k->entry->item || key_shows(k, ITEM_STRING));
+}
+
+/* For a slice, events and the record of compaction are left to the caller. */
 static void repair_key(struct crdt *crdt, struct slice bytes)
 {
     const struct key_message theirs = key_message_of(bytes);
@@ -376,25 +385,27 @@ static void repair_key(struct crdt *crdt, struct slice bytes)
     durable_log(crdt, theirs.flags & KEY_PART ? DOTTED_REPAIR_PART : DOTTED_REPAIR_KEY, SLICE(""), bytes);
     const bool has_room = crdt_reserve(crdt);
     struct applying before = crdt_enter(crdt);
-    const bool has_events = events_are_on(crdt);
+    const bool is_slice = theirs.flags & (KEY_UNFINISHED | KEY_LAST);
+    const bool has_events = events_are_on(crdt) && !is_slice;
     struct events_before events;
     if (has_events) events_look(crdt, theirs.db, theirs.key, NULL, &events);
     key_open(&k, crdt, theirs.db, theirs.key);
     key_mute_if_hidden(&k);
     k.arrives = !k.entry->item;
+    k.is_incomplete = k.keeps_expiry = theirs.flags & KEY_UNFINISHED;
     const struct expiry old = k.expiry;
     if (!has_room)
         k.failed = true; /* it counts as evicted: the vector is about to say that its entries were seen */
     else
         join_message(&k, &theirs);
-    conflicts_of_repair(&k, old, theirs.expiry);
+    const bool is_counted =
+        (is_slice && crdt->has_counted_slice) || conflicts_of_repair(&k, old, theirs.expiry);
+    crdt->has_counted_slice = is_counted && k.is_incomplete;
     key_close(&k);
-    if (!k.entry->item && !key_is_absent(&k)) removals_mark(crdt, &k.key);
+    if (!k.entry->item && !key_is_absent(&k) && !k.is_incomplete) removals_mark(crdt, &k.key);
     if (crdt->shares_with_source && k.arrives && k.entry->item)
         evict_rank_in_middle(k.entry->item, crdt->partition->env);
-    /* A replay may still hold an entry that was compacted here, and would keep it if the peer has it too. */
-    if (crdt->node->journal && (!k.entry->item || key_shows(&k, ITEM_STRING)) &&
-        evicted_covers_any(crdt, &crdt->seen, theirs.cells))
+    if (!is_slice && repair_may_log_compaction(&k) && evicted_covers_any(crdt, &crdt->seen, theirs.cells))
         durable_log_compaction(&k);
     if (has_events) events_of_repair(crdt, theirs.db, theirs.key, &events);
     crdt_leave(crdt, before);

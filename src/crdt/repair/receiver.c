@@ -17,6 +17,7 @@
 #include <stdlib.h>
 
 #include "base/crc.h"
+#include "crdt/repair/large_key.h"
 #include "crdt/repair/message.h"
 #include "crdt/repair/spool.h"
 #include "crdt/repair/tree.h"
@@ -136,7 +137,7 @@ static bool check_spool(struct repair_receiver *receiver, enum spool_result resu
 {
     if (result == SPOOL_NO_MEMORY) fail(receiver, NO_MEMORY);
     if (result == SPOOL_IO_ERROR) fail(receiver, "the spool of the repair could not be written");
-    if (result == SPOOL_FULL) fail(receiver, "the source of the repair sent too many keys of one range");
+    if (result == SPOOL_FULL) fail(receiver, "the source of the repair sent too many keys");
     return result == SPOOL_OK;
 }
 
@@ -348,12 +349,9 @@ static const struct key_walks_owner walks_owner = {.send_part = spool_names, .en
 
 static bool on_accept(struct repair_receiver *receiver, struct reader *body)
 {
-    unsigned theirs = read_byte(body);
-    unsigned mine = tree_fitting_depth(receiver->tree);
-    if (!message_is_read(body) || theirs > RANGE_DEPTH_MAX) return false;
-    if (receiver->spool.chains ||
-        check_spool(receiver, spool_open(&receiver->spool, mine > theirs ? mine : theirs)))
-        enter(receiver, RECEIVER_DIGESTING);
+    const unsigned depth = read_byte(body);
+    if (!message_is_read(body) || depth > RANGE_DEPTH_MAX) return false;
+    enter(receiver, RECEIVER_DIGESTING);
     return true;
 }
 
@@ -534,41 +532,17 @@ static void drain(struct repair_receiver *receiver, unsigned work, enum receiver
     enter(receiver, next);
 }
 
-struct assembly {
-    struct crdt *crdt;
-    struct key_parts parts;
-};
-
-static void add_part(void *context, struct slice message)
-{
-    struct assembly *assembly = context;
-    key_parts_add(&assembly->parts, assembly->crdt, message);
-}
-
-/* Without memory the key is lost, as in any join. `newest` is overwritten, and read again last. */
-static enum spool_result join_parts(struct repair_receiver *receiver, struct slice newest)
-{
-    struct assembly assembly = {.crdt = receiver->tree->crdt};
-    const enum spool_result result = spool_each_part(&receiver->spool, add_part, &assembly);
-    assembly.parts.cells.failed |= result != SPOOL_OK;
-    if (result != SPOOL_IO_ERROR) {
-        const struct repair_key key = message_key_name(newest);
-        key_parts_join(&assembly.parts, assembly.crdt, key.db, key.name);
-    }
-    buffer_free(&assembly.parts.head);
-    buffer_free(&assembly.parts.cells);
-    return result == SPOOL_IO_ERROR ? result : SPOOL_OK;
-}
-
 static void join(struct repair_receiver *receiver, unsigned work)
 {
     struct slice message;
     enum spool_result result;
     while ((result = spool_next(&receiver->spool, &work, &message)) == SPOOL_OK) {
-        if (!crdt_is_part(message))
+        if (!crdt_is_part(message)) {
             crdt_repair_key(receiver->tree->crdt, message);
-        else if ((result = join_parts(receiver, message)) != SPOOL_OK)
+        } else if (!large_key_join(receiver->tree->crdt, &receiver->spool, message)) {
+            result = SPOOL_IO_ERROR;
             break;
+        }
         receiver->counts.keys_joined++;
     }
     if (result == SPOOL_END) {
@@ -644,6 +618,11 @@ enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsign
     default: break;
     }
     return end_call(receiver);
+}
+
+void repair_receiver_release_with(struct repair_receiver *receiver, repair_spool_release *release)
+{
+    receiver->spool.release = release;
 }
 
 void repair_receiver_stop_before_join(struct repair_receiver *receiver)

@@ -107,14 +107,17 @@ const char *repair_source_error(const struct repair_source *source); /* NULL unl
 
 /* ---- the receiver ---- */
 
-/* Where keys wait for the summary. It is empty at first, is read in any order, and is the caller's to delete.
- * False: an error. */
+/* Where keys wait for the summary. It is empty at first, is read mostly in order, and is the caller's to
+ * delete. False: an error. */
 struct repair_spool {
     bool (*append)(void *context, const void *bytes, size_t len);
     bool (*flush)(void *context); /* after the last append; reads should not fail from then on */
     bool (*read)(void *context, uint64_t offset, void *bytes, size_t len); /* fails on damage, too */
     void *context;
 };
+
+/* These bytes of the spool are not read again. */
+typedef void repair_spool_release(void *context, uint64_t offset, size_t len);
 
 /* The source's aliases, as for crdt_localize(). They may grow from one message to the next. */
 struct repair_aliases {
@@ -147,6 +150,8 @@ enum repair_status repair_receiver_receive(struct repair_receiver *receiver, str
                                            const struct repair_aliases *aliases, struct buffer *out);
 enum repair_status repair_receiver_step(struct repair_receiver *receiver, unsigned work, struct buffer *out);
 
+/* Has the join release what it is done with, with the spool's context. */
+void repair_receiver_release_with(struct repair_receiver *receiver, repair_spool_release *release);
 /* Has it stop at REPAIR_STAGED, with the source done and the partition unchanged. It still holds streams. */
 void repair_receiver_stop_before_join(struct repair_receiver *receiver);
 /* The same, but the source is not done before the join, so the receiver can be refreshed. It then needs no
