@@ -154,7 +154,8 @@ bool peers_repair_can_join(const struct cluster_partition *part);    /* one that
 bool peers_repair_join(struct peers_shard *own, unsigned partition); /* false: it has failed */
 
 /* ---- repair/shard/overflow.c ---- */
-void peers_remove_overflow(struct peers_shard *own, unsigned partition); /* that a crash has left */
+/* Would the rest of a large join only add to what the WAL has yet to write? */
+bool peers_repair_awaits_wal(const struct peers_shard *own, const struct cluster_partition *part);
 
 /* ---- eviction/shard/partners.c ---- */
 void peers_share_use(struct peers_shard *own); /* in each iteration */

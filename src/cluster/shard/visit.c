@@ -127,7 +127,6 @@ enum peers_progress peers_visit(struct peers_shard *own, unsigned p, int64_t unt
         crdt_set_passive(part->crdt, false);
         peers_add_barrier(own, p);
         peers_want_ranks(own, p);
-        if (cluster->is_causal) peers_remove_overflow(own, p);
     }
     const uint32_t drop_round = atomic_load(&cluster->drop_round);
     /* Keys may have been filed by a wrong clock, before the node took its cluster's time. */
@@ -230,6 +229,7 @@ static enum peers_progress lock_and_visit(struct peers_shard *own, unsigned p, i
     const bool was_paused = bitmap_has(&own->pinned, p) && part->paused;
     struct bitmap256 held;
     if (was_paused) {
+        if (until_us != INT64_MAX && peers_repair_awaits_wal(own, part)) return PEERS_LATER;
         held = part->paused_with;
     } else if (!lock(own, p, &held)) {
         if (!own->blocked_since_us) own->blocked_since_us = shard_monotonic_us(shard);

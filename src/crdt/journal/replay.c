@@ -4,10 +4,14 @@
 #include <stdlib.h>
 
 #include "crdt/lattice/codec.h"
+#include "io/spill.h"
+
+#define REPAIR_MEMORY_BYTES (2U << 20) /* of one partition, beyond which they go to a file */
 
 static const char no_memory[] = "out of memory";
 static const char malformed[] = "a record is malformed (if you lowered `databases`, raise it again)";
 static const char misplaced[] = "a record does not fit the records before it";
+static const char unreadable[] = "the scratch file of a repair cannot be read back";
 static const char too_many_origins[] = "its data was written by more than 4,094 starts of cluster members";
 
 /* What is known of one partition's records. */
@@ -16,13 +20,19 @@ struct stream {
     uint16_t *aliases; /* the reader's, by the writer's; 0: the data has not needed it yet */
     uint32_t last_alias;
     bool may_be_in_run;
-    struct buffer repair; /* the localized records since a BEGIN: | op | payload, with its length | ... */
+    struct spill repair; /* the localized records since a BEGIN, each after its struct repair_head */
+};
+
+struct repair_head {
+    uint64_t len : 56, op : 8;
 };
 
 struct journal_replay {
     struct crdt_node *node;
     const struct slab_memory *memory;
     bool owns_node, makes_runs;
+    struct io *io; /* NULL: repairs stay in memory */
+    const char *directory;
     struct buffer payload;
     struct stream streams[PARTITION_COUNT];
 };
@@ -37,13 +47,19 @@ struct journal_replay *journal_replay_create(struct crdt_node *node, const struc
     return replay;
 }
 
+void journal_replay_allow_files(struct journal_replay *replay, struct io *io, const char *directory)
+{
+    replay->io = io;
+    replay->directory = directory;
+}
+
 void journal_replay_destroy(struct journal_replay *replay)
 {
     if (!replay) return;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         free(replay->streams[p].ids);
         free(replay->streams[p].aliases);
-        buffer_free(&replay->streams[p].repair);
+        spill_free(&replay->streams[p].repair);
         if (replay->owns_node && replay->node) crdt_destroy(replay->node->partitions[p]);
     }
     if (replay->owns_node) free(replay->node);
@@ -71,7 +87,7 @@ static const char *declare(struct stream *stream, struct slice payload)
     const uint64_t count = ids.len / sizeof *stream->ids;
     if (first == 0 || count == 0 || ids.len % sizeof *stream->ids) return malformed;
     if (first > stream->last_alias + 1 || first + count > ORIGINS_MAX) return misplaced;
-    if (first == 1) buffer_free(&stream->repair); /* its writer has stopped before the END */
+    if (first == 1) spill_free(&stream->repair); /* its writer has stopped before the END */
     const uint32_t known = stream->last_alias;
     stream->last_alias = (uint32_t)(first + count - 1);
     if (!make_room(stream, stream->last_alias)) return no_memory;
@@ -152,21 +168,40 @@ static const char *apply(struct crdt *crdt, enum dotted_op op, struct slice payl
     return result == DURABLE_DONE ? NULL : misplaced;
 }
 
-static const char *add_to_repair(struct buffer *repair, struct crdt *crdt, enum dotted_op op,
-                                 struct slice payload)
+/* `payload` has held each of the records, so it has room. */
+static const char *apply_repair(struct spill *repair, struct crdt *crdt, char *payload)
 {
     const char *why = NULL;
-    if (op == DOTTED_REPAIR_BEGIN) buffer_clear(repair);
-    write_byte(repair, op);
-    write_string(repair, payload);
-    if (repair->failed) return no_memory;
-    if (op != DOTTED_REPAIR_END) return NULL;
-    for (struct reader reader = reader_of(buffer_contents(repair)); !why && reader_has_more(&reader);) {
-        enum dotted_op each = read_byte(&reader);
-        why = apply(crdt, each, read_string(&reader));
+    struct repair_head head;
+    enum spill_check check;
+    while ((check = spill_check_some(repair)) == SPILL_UNCHECKED) continue;
+    if (check == SPILL_DAMAGED) return unreadable;
+    for (uint64_t at = 0; at < repair->bytes && !why; at += sizeof head + head.len) {
+        if (!spill_read(repair, at, &head, sizeof head) ||
+            !spill_read(repair, at + sizeof head, payload, head.len))
+            return unreadable;
+        spill_release(repair, at, sizeof head + head.len);
+        why = apply(crdt, head.op, (struct slice){payload, head.len});
     }
-    buffer_free(repair);
     return why;
+}
+
+/* The record is in replay->payload. */
+static const char *add_to_repair(struct journal_replay *replay, struct spill *repair, struct crdt *crdt,
+                                 enum dotted_op op)
+{
+    const struct repair_head head = {buffer_len(&replay->payload), op};
+    if (op == DOTTED_REPAIR_BEGIN) spill_free(repair);
+    if (!spill_append(repair, &head, sizeof head) || !spill_append(repair, replay->payload.begin, head.len))
+        return no_memory;
+    if (op == DOTTED_REPAIR_END) {
+        const char *why = apply_repair(repair, crdt, replay->payload.begin);
+        spill_free(repair);
+        return why;
+    }
+    if (replay->io && repair->memory_bytes > REPAIR_MEMORY_BYTES)
+        spill_write_out(repair, replay->io, replay->directory);
+    return NULL;
 }
 
 static bool is_in_place(enum dotted_op op, bool is_in_snapshot, bool is_in_repair)
@@ -181,7 +216,7 @@ const char *journal_replay_apply(struct journal_replay *replay, struct partition
 {
     struct stream *stream = &replay->streams[partition->id];
     const enum dotted_op op = record->op;
-    const bool is_in_repair = buffer_len(&stream->repair) > 0;
+    const bool is_in_repair = stream->repair.bytes > 0;
     if (op == DOTTED_ORIGINS) return declare(stream, record->body);
     if (stream->last_alias == 0 || !is_in_place(op, is_in_snapshot, is_in_repair)) return misplaced;
     struct crdt *crdt = find_crdt(replay, partition, stream->ids[1]);
@@ -190,9 +225,8 @@ const char *journal_replay_apply(struct journal_replay *replay, struct partition
     stream->may_be_in_run = replay->makes_runs;
     if (replay->makes_runs && !durable_continue_run(crdt, is_in_repair ? DOTTED_REPAIR_KEY : op))
         return no_memory;
-    const struct slice payload = buffer_contents(&replay->payload);
-    if (is_in_repair || op == DOTTED_REPAIR_BEGIN) return add_to_repair(&stream->repair, crdt, op, payload);
-    return apply(crdt, op, payload);
+    if (is_in_repair || op == DOTTED_REPAIR_BEGIN) return add_to_repair(replay, &stream->repair, crdt, op);
+    return apply(crdt, op, buffer_contents(&replay->payload));
 }
 
 /* ---- runs ---- */

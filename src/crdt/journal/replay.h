@@ -13,10 +13,13 @@
 
 #include "crdt/partition/durable.h"
 
+struct io;
 struct journal_replay;
 
 /* `node` is NULL for a reader that is no member, whose partitions are empty. NULL: no memory. */
 struct journal_replay *journal_replay_create(struct crdt_node *node, const struct slab_memory *memory);
+/* A large repair then waits for its END in a scratch file, if one can be written. `directory` is borrowed. */
+void journal_replay_allow_files(struct journal_replay *replay, struct io *io, const char *directory);
 /* The caller keeps each partition's records in order. Returns NULL, or why the record cannot be applied. */
 const char *journal_replay_apply(struct journal_replay *replay, struct partition *partition,
                                  const struct dotted_record *record, bool is_in_snapshot);

@@ -164,6 +164,8 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
     if (good) {
         replay->partitions = b->partitions;
         replay->memory = b->node->memory;
+        replay->io = b->io;
+        replay->scratch_directory = b->folder;
         replay->first = first;
         replay->end = end;
         replay->subset = b->output.subset;

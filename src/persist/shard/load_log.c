@@ -14,6 +14,7 @@
 struct reader {
     struct shard *shard;
     struct log_replay replay;
+    char scratch_directory[LOG_PATH_MAX];
     bool has_older_libraries; /* from the `functions` file of 0.1.0 */
     size_t file;              /* that the last block was of */
     /* A block that is larger than a piece is gathered here. */
@@ -30,6 +31,8 @@ static void *begin(struct shard *shard)
     r->replay.crdt = shard_node(shard)->crdt;
     r->replay.memory = shard_node(shard)->memory;
     r->replay.may_queue = true;
+    r->replay.scratch_directory = r->scratch_directory;
+    if (persist_scratch_directory(shard, r->scratch_directory)) r->replay.io = shard_io(shard);
     if (shard_index(shard) == 0) {
         r->replay.libraries = &shard_node(shard)->functions.sources;
         r->has_older_libraries = r->replay.libraries->live.count > 0;

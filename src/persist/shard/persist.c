@@ -413,6 +413,18 @@ static int64_t queue_limit(const struct shard *shard)
     return maxmemory && share < BEHIND_BYTES ? (int64_t)share : BEHIND_BYTES;
 }
 
+bool persist_is_behind(const struct shard *shard)
+{
+    return shard_node(shard)->log && !own_state(shard)->misconf && queue_exceeds(shard, queue_limit(shard));
+}
+
+bool persist_scratch_directory(const struct shard *shard, char path[LOG_PATH_MAX])
+{
+    const struct config_text *dir = &shard_config(shard)->dir;
+    return shard_node(shard)->host.log_start &&
+           snprintf(path, LOG_PATH_MAX, "%s/" LOG_FOLDER, dir->len ? dir->ptr : ".") < LOG_PATH_MAX;
+}
+
 static void look_at_limits(struct shard *shard, struct persist_shard *own, struct log *log)
 {
     const char *misconf = NULL;

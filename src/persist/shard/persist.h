@@ -92,6 +92,9 @@ uint64_t persist_await(struct shard *shard); /* all that is done now becomes dur
 uint64_t persist_last_epoch(const struct shard *shard); /* of the last change that this shard has logged */
 bool persist_is_durable(const struct shard *shard, uint64_t epoch); /* never without `appendonly yes` */
 void persist_wake_after_sync(struct shard *shard); /* the next one. Call it before persist_is_durable() */
+bool persist_is_behind(const struct shard *shard); /* writes wait for the WAL to catch up */
+/* Where scratch files go (io/scratch.h). False: the node has no directory. */
+bool persist_scratch_directory(const struct shard *shard, char path[LOG_PATH_MAX]);
 
 /* For the simulator: the partitions that the running operation has changed and not committed yet. */
 struct bitmap256 persist_uncommitted(const struct shard *shard);

@@ -392,8 +392,11 @@ static const char *apply_dotted(struct log_replay *replay, struct applier *appli
         return explain(replay, home_replay_apply(&replay->home, &place, record));
     }
     if (!is_wanted(replay, record->partition)) return NULL;
-    if (!replay->journal) replay->journal = journal_replay_create(replay->crdt, replay->memory);
-    if (!replay->journal) return "out of memory";
+    if (!replay->journal) {
+        replay->journal = journal_replay_create(replay->crdt, replay->memory);
+        if (!replay->journal) return "out of memory";
+        journal_replay_allow_files(replay->journal, replay->io, replay->scratch_directory);
+    }
     if (replay->may_queue) journal_replay_allow_runs(replay->journal);
     replay->changes++;
     return journal_replay_apply(replay->journal, replay->partitions[record->partition], record, is_image);

@@ -91,6 +91,8 @@ struct log_replay {
     /* For dotted files: the node's replicated state or NULL, and where partitions get their memory. */
     struct crdt_node *crdt;
     const struct slab_memory *memory;
+    struct io *io; /* for scratch files; NULL: none are made */
+    const char *scratch_directory;
     struct journal_replay *journal; /* NULL: no dotted record has been read */
     struct bitmap256 dotted;        /* partitions whose snapshot is */
     struct applier images, units;

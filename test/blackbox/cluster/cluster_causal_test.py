@@ -129,7 +129,8 @@ def a_large_repair_is_staged_on_disk_and_wakes_blocked_clients(t):
     with Cluster(t, 2, CAUSAL) as cluster:
         equal(repair_much(cluster), {1: 0, 2: 0})
         for s in cluster.nodes.values():
-            equal(glob.glob(os.path.join(s.dir, 'weft-data', 'repair-*')), [])
+            files = [*glob.glob(s.dir + '/weft-data/*'), *map(os.path.realpath, glob.glob('/proc/%d/fd/*' % s.pid))]
+            equal([path for path in files if os.path.basename(path).startswith('scratch-')], [])
 
 
 @suite.test

@@ -1,22 +1,25 @@
 #!/usr/bin/python3
 """A full cache under writes stays within 1.25 times maxmemory plus 32 MB while it archives, restores, saves an RDB
-file, serves replicas and waits for a member.
+file, serves replicas, waits for a member and repairs.
 
 WEFT_HEADROOM_MB sets maxmemory, prints the peaks, and also tries all of these at once."""
 import concurrent.futures
 import contextlib
 import os
 import random
+import resource
 import subprocess
 import sys
 import threading
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, digest, shipped  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, wait_home  # noqa: E402
+from homes import homed, local_size, wait_home, wait_voters  # noqa: E402
+from placement import holders, placed, wait_placed  # noqa: E402
 
 suite = Suite('headroom')
 MB = 1 << 20
@@ -241,6 +244,176 @@ def keys_are_deleted_while_a_member_is_down(t):
             for first in range(0, limit_mb * 2000, 500):
                 c('EVAL', churn, 0, first, 'lock:')
         check_peak(server, 'a member is down', limit_mb / 4, limit_mb)
+
+
+# ---- repairs of one partition that has all data ----
+
+MEMBER_MB = 2 * LIMIT_MB
+MEMBER = ('--maxmemory', MEMBER_MB * MB)
+MEMBER_VALUES = MEMBER_MB * 896
+
+
+def strings(i, value):
+    return 'SET', '{tag}%d' % i, value
+
+
+def one_hash(i, value):
+    return 'HSET', '{tag}hash', i, value
+
+
+def one_list(i, value):
+    return 'RPUSH', '{tag}list', value
+
+
+def one_stream(i, value):
+    return 'XADD', '{tag}stream', '*', 'field', value
+
+
+def fill(server, command):
+    """Replaces all data with as much as fits."""
+    with server.conn(timeout=300) as c:
+        c('DEL', '{tag}hash', '{tag}list', '{tag}stream')
+        wait_until(lambda: command is strings or int(server.info()['used_memory']) < MEMBER_MB * MB / 4, 300,
+                   'the old value is freed', 0.05)
+        for first in range(0, MEMBER_VALUES, 256):
+            places = [draws.randrange(len(NOISE) - 1000) for _ in range(256)]
+            replies = c.pipeline([command(first + i, NOISE[at:at + 960]) for i, at in enumerate(places)])
+            equal([reply for reply in replies if reply[0] == '-'], [])
+        c('INCR', '{tag}fills')
+
+
+def wait_repaired(cluster, node, source):
+    fills = cluster.nodes[source].conn().call('GET', '{tag}fills')
+    with cluster.nodes[node].conn(timeout=300) as c:
+        wait_until(lambda: c.call('GET', '{tag}fills') == fills, 300, 'node %d has repaired' % node, 0.1)
+    want = digest(cluster.nodes[source])
+    equal(digest(cluster.nodes[node]), want)
+    return want
+
+
+def check_members(cluster, what):
+    for node, server in cluster.nodes.items():
+        check_peak(server, '%s, node %d' % (what, node), MEMBER_MB / 4, MEMBER_MB)
+
+
+def is_copied_replaced_and_replayed(t, command):
+    with Cluster(t, 2, [*MEMBER, '--appendonly', 'yes'], first=1) as cluster:
+        fill(cluster.nodes[1], command)
+        server = cluster.add(2)
+        wait_repaired(cluster, 2, 1)
+        check_members(cluster, 'a new disk')
+        with cluster.nodes[2].conn(timeout=300) as c:
+            c('CONFIG', 'SET', 'auto-aof-rewrite-percentage', 0)  # a start is to replay the next repair
+            wait_until(lambda: c.call('SAVE')[0] == '+', 300, 'it saves')
+        cluster.network.isolate(2)
+        cluster.network.close_cut_links()
+        fill(cluster.nodes[1], command)
+        cluster.network.heal()
+        want = wait_repaired(cluster, 2, 1)
+        check_members(cluster, 'a return')
+        with server.conn(timeout=300) as c:
+            c('SET', 'last', 1)
+            c('DEL', 'last')
+            c('WAITAOF', 1, 0, 0)
+        cluster.lose(1)
+        server.process.kill()
+        server.process.wait()
+        server.start()
+        cluster.wait_joined(300)
+        equal(digest(server), want)
+        check_members(cluster, 'a replay')
+
+
+@suite.test
+def keys_of_one_tag_are_repaired(t):
+    is_copied_replaced_and_replayed(t, strings)
+
+
+@suite.test
+def a_very_large_hash_is_repaired(t):
+    is_copied_replaced_and_replayed(t, one_hash)
+
+
+@slow
+def a_very_large_list_is_repaired(t):
+    is_copied_replaced_and_replayed(t, one_list)
+
+
+@slow
+def a_very_large_stream_is_repaired(t):
+    is_copied_replaced_and_replayed(t, one_stream)
+
+
+@suite.test
+def a_new_member_cannot_write_its_directory(t):
+    with Cluster(t, 2, [*MEMBER, '--save', ''], first=1) as cluster:
+        fill(cluster.nodes[1], strings)
+        cluster.network.isolate(2)
+        server = cluster.add(2, awaits_data=False)
+        resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (50000, resource.RLIM_INFINITY))  # enough for the log
+        cluster.network.heal()
+        wait_repaired(cluster, 2, 1)
+        check_members(cluster, 'no disk')
+
+
+@suite.test
+def a_large_repair_waits_for_the_wal(t):
+    def buffered_bytes():
+        return int(server.info('persistence')['aof_buffer_length'])
+
+    def has_stopped():
+        before = buffered_bytes()
+        time.sleep(1)
+        return buffered_bytes() == before > 4 * MB
+
+    disk = Disk('preload')
+    with Cluster(t, 2, MEMBER, first=1) as cluster:
+        # With this backlog the keys are staged in memory, so only the WAL needs the disk.
+        server = cluster.add(2, '--appendonly', 'yes', '--cluster-backlog-size', 8 * MEMBER_MB * MB,
+                             '--dir', disk.path, *disk.args, env=disk.env)
+        cluster.wait_linked()
+        cluster.network.isolate(2)
+        cluster.network.close_cut_links()
+        write(cluster.nodes[1], MEMBER_MB / 2, '{tag}')
+        cluster.call(1, 'INCR', '{tag}fills')
+        with disk.stalled():
+            cluster.network.heal()
+            wait_until(has_stopped, 300, 'the WAL is behind')
+            true(buffered_bytes() < MEMBER_MB * MB / 4, '%d bytes wait for the disk' % buffered_bytes())
+        wait_repaired(cluster, 2, 1)
+
+
+@suite.test
+def a_partition_with_all_data_gets_a_new_holder(t):
+    with placed(t, 3, 2, *MEMBER) as cluster:
+        source, lost = holders(cluster, '{tag}')
+        fill(cluster.nodes[source], strings)
+        cluster.lose(lost)
+        wait_until(lambda: cluster.peer(source, lost)['link'] != 'up', 60, 'it has lost the link')
+        cluster.call(source, 'CLUSTER', 'FORGET', lost)
+        wait_placed(cluster, 2)
+        equal({local_size(server) for server in cluster.nodes.values()}, {MEMBER_VALUES + 1})
+        check_members(cluster, 'a new holder')
+
+
+@suite.test
+def home_keys_of_one_tag_are_copied(t):
+    with Cluster(t, 3, [*MEMBER, '--topology', 'consistent']) as cluster:
+        home = wait_voters(cluster)
+        fill(cluster.nodes[home], strings)
+        cluster.lose(home % 3 + 1)
+        server = cluster.add(home % 3 + 1)
+        wait_until(lambda: local_size(server) == MEMBER_VALUES + 1, 300, 'it has all keys', 0.1)
+        wait_voters(cluster)
+        check_members(cluster, 'a copy of the home keys')
+
+
+@slow
+def a_member_with_one_tag_sends_an_rdb_file(t):
+    with Cluster(t, 1, MEMBER) as cluster:
+        fill(cluster.nodes[1], strings)
+        check_file(t, cluster.nodes[1], download(cluster.nodes[1]))
+        check_members(cluster, 'redis-cli --rdb')
 
 
 if __name__ == '__main__':

@@ -45,11 +45,9 @@ void exchange_destroy(struct cluster_exchange *exchange)
     }
     if (exchange->source) repair_source_destroy(exchange->source);
     repair_receiver_destroy(exchange->receiver);
-    atomic_fetch_sub(&exchange->cluster->staged_bytes, (int64_t)buffer_len(&exchange->spool));
+    atomic_fetch_sub(&exchange->cluster->staged_bytes, (int64_t)exchange->spool.memory_bytes);
     if (exchange->first) parcel_free(exchange->first);
-    buffer_free(&exchange->spool);
-    free(exchange->overflow.path);
-    free(exchange->overflow.loaded);
+    spill_free(&exchange->spool);
     buffer_free(&exchange->out);
     free(exchange);
 }

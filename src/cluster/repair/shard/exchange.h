@@ -5,17 +5,9 @@
 
 #include "cluster/shard/peers.h"
 #include "crdt/repair/repair.h"
+#include "io/spill.h"
 
 #define STEP_WORK 128
-
-/* The first bytes of a receiver's spool, in a file (overflow.c). */
-struct overflow {
-    char *path; /* malloc'ed; NULL: there is no file */
-    uint64_t bytes;
-    uint32_t sum;
-    bool has_failed;
-    char *loaded; /* for the join; malloc'ed */
-};
 
 struct cluster_exchange {
     struct cluster_exchange *next;
@@ -33,11 +25,10 @@ struct cluster_exchange {
     bool has_opened, is_reported; /* the cluster thread knows that it is staged */
     bool stays_open;              /* repair_receiver_stay_open() */
     uint64_t number;              /* of the parcel that has begun or last refreshed it */
-    struct buffer spool;
-    struct overflow overflow;
-    bool has_news;        /* the source has seen changes that this node has not */
-    bool has_missing;     /* the source may lack keys, or this node by its eviction policy */
-    uint64_t joined_keys; /* that have changed visibly */
+    struct spill spool;           /* its memory counts in cluster->staged_bytes */
+    bool has_news;                /* the source has seen changes that this node has not */
+    bool has_missing;             /* the source may lack keys, or this node by its eviction policy */
+    uint64_t joined_keys;         /* that have changed visibly */
 };
 
 /* ---- exchange.c ---- */
@@ -51,11 +42,11 @@ bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parc
                      struct slice bytes);
 void exchange_flush(struct peers_shard *own, struct cluster_exchange *exchange);
 
-/* ---- overflow.c ---- */
-void overflow_write(struct peers_shard *own,
-                    struct cluster_exchange *exchange); /* empties `spool`, if it can */
-bool overflow_read(struct peers_shard *own, struct cluster_exchange *exchange); /* false: the file is lost */
-void overflow_end(struct peers_shard *own, struct cluster_exchange *exchange);
+/* ---- staging.c: the receiver's spool ---- */
+struct repair_receiver *staging_create_receiver(struct cluster_exchange *exchange,
+                                                struct repair_tree *tree); /* NULL: no memory */
+void staging_keep_bound(struct peers_shard *own, struct cluster_exchange *exchange);
+bool staging_is_intact(struct cluster_exchange *exchange, struct crdt *crdt); /* may pause */
 
 /* ---- receiver.c ---- */
 void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part,

@@ -1,8 +1,7 @@
 /* The receiving end of a partition's repair (exchange.h).
  *
- * It stages the keys that differ in memory, or on a causal node also on disk, and joins them in one
- * visit. The partition stays locked when that pauses, and the WAL's replay ignores a join without its
- * end. */
+ * It stages the keys that differ (staging.c), and joins them in one visit. The partition stays locked when
+ * that pauses, and the WAL's replay ignores a join without its end. */
 #include "cluster/repair/shard/exchange.h"
 
 #include "crdt/partition/doubt/doubt.h"
@@ -11,30 +10,6 @@
 #define COMPARED_MAX_BYTES (64U << 20)
 #define APPLY_US           500
 #define HOLD_US            500000 /* plus four round trips: so long clients may be kept from the partition */
-
-static bool spool_append(void *context, const void *bytes, size_t len)
-{
-    struct cluster_exchange *exchange = context;
-    buffer_append(&exchange->spool, bytes, len);
-    if (!exchange->spool.failed) atomic_fetch_add(&exchange->cluster->staged_bytes, (int64_t)len);
-    return !exchange->spool.failed;
-}
-
-static bool spool_flush(void *context)
-{
-    return !((struct cluster_exchange *)context)->spool.failed;
-}
-
-static bool spool_read(void *context, uint64_t offset, void *bytes, size_t len)
-{
-    const struct cluster_exchange *exchange = context;
-    const struct overflow *overflow = &exchange->overflow;
-    const bool is_in_file = offset < overflow->bytes; /* no record is in both */
-    CHECK(offset + len <= overflow->bytes + (is_in_file ? 0 : buffer_len(&exchange->spool)));
-    memcpy(bytes, is_in_file ? overflow->loaded + offset : exchange->spool.begin + (offset - overflow->bytes),
-           len);
-    return true;
-}
 
 static void send_result(struct peers_shard *own, struct parcel *first, enum parcel_kind kind, const char *why)
 {
@@ -54,7 +29,6 @@ void peers_repair_give_up(struct peers_shard *own, unsigned partition, const cha
     if (exchange->has_opened) exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
     send_result(own, exchange->first, PARCEL_FAILED, why);
     exchange->first = NULL;
-    overflow_end(own, exchange);
     exchange_destroy(exchange);
     part->receiver = NULL;
 }
@@ -106,9 +80,7 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
         return;
     }
     struct cluster_exchange *exchange = exchange_create(own, parcel->partition);
-    if (exchange)
-        exchange->receiver = repair_receiver_create(
-            part->tree, &(struct repair_spool){spool_append, spool_flush, spool_read, exchange});
+    if (exchange) exchange->receiver = staging_create_receiver(exchange, part->tree);
     if (!exchange || !exchange->receiver) {
         if (exchange) exchange_destroy(exchange);
         send_result(own, parcel, PARCEL_FAILED, "there is no memory");
@@ -157,7 +129,6 @@ static void end_receiver(struct peers_shard *own, struct cluster_partition *part
         exchange_answer(own, exchange->first, PARCEL_CANCEL, SLICE(""));
     send_result(own, exchange->first, result, NULL);
     exchange->first = NULL;
-    overflow_end(own, exchange);
     exchange_destroy(exchange);
     part->receiver = NULL;
 }
@@ -217,7 +188,8 @@ static void join(struct peers_shard *own, unsigned p)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
-    if (exchange->status == REPAIR_STAGED && !overflow_read(own, exchange)) exchange->status = REPAIR_FAILED;
+    if (exchange->status == REPAIR_STAGED && !staging_is_intact(exchange, part->crdt))
+        exchange->status = REPAIR_FAILED;
     if (exchange->status == REPAIR_STAGED) {
         exchange->has_news = has_news(part);
         exchange->has_missing = atomic_load(&own->cluster->evicts) && crdt_has_missing(part->crdt);
@@ -234,7 +206,8 @@ static void join(struct peers_shard *own, unsigned p)
     }
     exchange->joined_keys += own->joined_keys;
     if (exchange->status == REPAIR_DONE) exchange_flush(own, exchange); /* the end of an open source */
-    CHECK(exchange->status != REPAIR_TORN);                             /* the spool is in memory */
+    /* The disk has failed on a file that was intact a moment ago. Half a join must not be served or saved. */
+    CHECK(exchange->status != REPAIR_TORN);
     if (exchange->status != REPAIR_DONE) return;
     doubt_note_repair(part->crdt, exchange->first->route->node);
     exchange->has_missing |= doubt_repair_met_freed_key(part->crdt);
@@ -277,7 +250,7 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
         peers_repair_give_up(own, p, "the source does not answer");
         return PEERS_IDLE;
     }
-    if (exchange->first->kind == PARCEL_COMPARE && buffer_len(&exchange->spool) > COMPARED_MAX_BYTES &&
+    if (exchange->first->kind == PARCEL_COMPARE && exchange->spool.bytes > COMPARED_MAX_BYTES &&
         crdt_has_missing(part->crdt)) {
         peers_repair_give_up(own, p, "eviction has made more of it differ than anti-entropy takes at once");
         return PEERS_IDLE;
@@ -288,9 +261,7 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
         exchange->holds_since_us = 0;
     else if (!exchange->holds_since_us)
         exchange->holds_since_us = shard_monotonic_us(own->shard);
-    if (exchange->stays_open &&
-        atomic_load(&own->cluster->staged_bytes) > atomic_load(&own->cluster->backlog_limit) / 8)
-        overflow_write(own, exchange);
+    if (exchange->status <= REPAIR_STAGED) staging_keep_bound(own, exchange);
     if (exchange->status == REPAIR_STAGED) run_staged(own, p);
     return progress;
 }

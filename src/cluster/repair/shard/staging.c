@@ -1,0 +1,80 @@
+/* Where a receiver keeps the keys that differ until its join: in memory, and in a scratch file once the
+ * node's repairs exceed their share of the backlog. If that cannot be written, the join frees the memory as
+ * it goes. See exchange.h. */
+#include "cluster/repair/shard/exchange.h"
+
+#include "base/mark.h"
+#include "persist/shard/persist.h"
+
+#define BACKLOG_SHARE 8
+#define LARGE_BYTES   (4U << 20) /* a smaller join does not keep readers waiting for the disk */
+
+static void count_memory(const struct cluster_exchange *exchange, uint64_t bytes_before)
+{
+    const int64_t growth = (int64_t)(exchange->spool.memory_bytes - bytes_before);
+    if (growth) atomic_fetch_add(&exchange->cluster->staged_bytes, growth);
+}
+
+static bool append(void *context, const void *bytes, size_t len)
+{
+    struct cluster_exchange *exchange = context;
+    const uint64_t bytes_before = exchange->spool.memory_bytes;
+    const bool has_memory = spill_append(&exchange->spool, bytes, len);
+    count_memory(exchange, bytes_before);
+    return has_memory;
+}
+
+static bool flush(void *context)
+{
+    return true;
+}
+
+static bool read_back(void *context, uint64_t offset, void *bytes, size_t len)
+{
+    return spill_read(&((struct cluster_exchange *)context)->spool, offset, bytes, len);
+}
+
+static void release(void *context, uint64_t offset, size_t len)
+{
+    struct cluster_exchange *exchange = context;
+    const uint64_t bytes_before = exchange->spool.memory_bytes;
+    spill_release(&exchange->spool, offset, len);
+    count_memory(exchange, bytes_before);
+}
+
+struct repair_receiver *staging_create_receiver(struct cluster_exchange *exchange, struct repair_tree *tree)
+{
+    struct repair_receiver *receiver =
+        repair_receiver_create(tree, &(struct repair_spool){append, flush, read_back, exchange});
+    if (receiver) repair_receiver_release_with(receiver, release);
+    return receiver;
+}
+
+void staging_keep_bound(struct peers_shard *own, struct cluster_exchange *exchange)
+{
+    struct cluster *cluster = own->cluster;
+    const uint64_t bytes_before = exchange->spool.memory_bytes;
+    char directory[LOG_PATH_MAX];
+    if (!bytes_before ||
+        atomic_load(&cluster->staged_bytes) <= atomic_load(&cluster->backlog_limit) / BACKLOG_SHARE)
+        return;
+    MARK("repair.staged_on_disk");
+    const bool is_written = persist_scratch_directory(own->shard, directory) &&
+                            spill_write_out(&exchange->spool, shard_io(own->shard), directory);
+    if (!is_written && exchange->stays_open) atomic_store(&cluster->causal.lacks_disk, true);
+    count_memory(exchange, bytes_before);
+}
+
+bool staging_is_intact(struct cluster_exchange *exchange, struct crdt *crdt)
+{
+    enum spill_check check;
+    while ((check = spill_check_some(&exchange->spool)) == SPILL_UNCHECKED) crdt_offer_pause(crdt);
+    return check == SPILL_INTACT;
+}
+
+bool peers_repair_awaits_wal(const struct peers_shard *own, const struct cluster_partition *part)
+{
+    const struct cluster_exchange *exchange = part->receiver;
+    return exchange && repair_receiver_hold(exchange->receiver) == REPAIR_HOLD_ALL &&
+           exchange->spool.bytes > LARGE_BYTES && persist_is_behind(own->shard);
+}
