@@ -390,6 +390,12 @@ static void expect_subset(struct node *reader)
     buffer_free(&names);
 }
 
+static void expect_subsets(void)
+{
+    for (subset.count = 3; subset.index < subset.count; subset.index++) expect_subset(load_reader());
+    subset = (struct key_subset){0};
+}
+
 static void play_subsets(uint64_t seed)
 {
     begin("files load in subsets", seed, seed / 2 % 2 ? seed / 4 % 8 : 0);
@@ -397,9 +403,7 @@ static void play_subsets(uint64_t seed)
     for (int step = 1; step <= 150; step++) {
         random_step(seed % 2);
         if (files.is_saving ? draw(2) : !draw(25)) save_some(1 + draw(300));
-        if (step % 50) continue;
-        for (subset.count = 3; subset.index < subset.count; subset.index++) expect_subset(load_reader());
-        subset = (struct key_subset){0};
+        if (step % 50 == 0) expect_subsets();
     }
     end();
 }
@@ -999,6 +1003,7 @@ static void play_absence(uint64_t seed)
         deliver(KEEPER, THIRD, UINT32_MAX);
         deliver(PEER, THIRD, UINT32_MAX);
         expect_same_values(load_reader());
+        expect_subsets();
     }
     end();
 }
