@@ -1003,8 +1003,8 @@ static void play_absence(uint64_t seed)
         deliver(KEEPER, THIRD, UINT32_MAX);
         deliver(PEER, THIRD, UINT32_MAX);
         expect_same_values(load_reader());
-        expect_subsets();
     }
+    expect_subsets();
     end();
 }
 
