@@ -4,8 +4,8 @@
  * remains go together, as on a node alone, and leave no note that they were emptied. Most of those are not
  * even looked at (flush_index.h).
  *
- * A key's expiry time remains unless it is stable. The WAL gets the vector that decides that, so that a replay
- * keeps the same ones. */
+ * A key's expiry time remains unless it is stable. The WAL gets the vector that decides that, so that a
+ * replay keeps the same ones. */
 #include "crdt/partition/shortcut/shortcut.h"
 
 #include "base/mutant.h"

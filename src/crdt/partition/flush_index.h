@@ -7,8 +7,8 @@
  *     older      those that had changed before, since it was `base`. That covers the dots of all other keys
  *     counters   for each range of hashes, the number of keys whose metadata has META_HAS_COUNTER
  *
- * Once all members have confirmed `checkpoint`, `newer` takes the place of `older`. The index allocates at most
- * 20 KB. Without that memory it names all keys.
+ * Once all members have confirmed `checkpoint`, `newer` takes the place of `older`. The index allocates at
+ * most 20 KB. Without that memory it names all keys.
  *
  * It may name too many keys, and never too few. Zeroed, it is that of an empty partition. Its owner
  * reserves and frees the two vectors.

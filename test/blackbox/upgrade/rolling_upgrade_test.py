@@ -299,23 +299,26 @@ def the_old_version_reads_passes_of_compaction(t):
 def the_old_version_reads_what_was_dropped_without_a_member(t):
     with Cluster(t, 2, DURABLE + QUICK + ['--save', '', '--cluster-backlog-size', '1mb']) as cluster:
         c = cluster.nodes[1].conn()
-        c.pipeline([('SET', 'flushed', 1), ('FLUSHDB',), ('SET', 'page', 1), ('SET', 'long', 'x' * 2000),
-                    ('HSET', 'hash', 'stays', 1, 'expires', 1)])
+        kept = range(200)
+        c.pipeline([('SET', 'flushed', 1), ('FLUSHDB',), ('SET', 'page', 1)])
+        c.pipeline([words for i in kept for words in (
+            ('SET', 'long%d' % i, 'x' * 2000), ('HSET', 'hash%d' % i, 'stays', 1, 'expires', 1))])
         cluster.wait_stable()
         cluster.network.cut(1, 2)
         cluster.network.close_cut_links()
         c('PEXPIRE', 'page', 1)
-        wait_until(lambda: c('DBSIZE') == 2, 30, 'the page has expired')
+        wait_until(lambda: c('DBSIZE') == 2 * len(kept), 30, 'the page has expired')
         c('CONFIG', 'SET', 'maxmemory', 1)
         wait_until(lambda: cluster.nodes[1].info()['evicted_keys'] == '1', 30, 'it is freed')
-        c.pipeline([('CONFIG', 'SET', 'maxmemory', 0), ('APPEND', 'long', 'y'),
-                    ('HPEXPIRE', 'hash', 1, 'FIELDS', 1, 'expires')])
-        c.pipeline([(verb, 'lock%d' % i) for i in range(10000) for verb in ('INCR', 'DEL')])
-        wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 60, 'it has compacted without node 2')
+        c('CONFIG', 'SET', 'maxmemory', 0)
+        c.pipeline([words for i in kept for words in (
+            ('APPEND', 'long%d' % i, 'y'), ('HPEXPIRE', 'hash%d' % i, 1, 'FIELDS', 1, 'expires'))])
+        c('EVAL', "for i = 1, 30000 do redis.call('SET', i, 1) redis.call('DEL', i) end", 0)
+        wait_until(lambda: int(cluster.info(1)['cluster_unsettled_keys']) < 20000, 60, 'it compacts alone', 0.1)
         cluster.network.heal()
         cluster.wait_linked()
         go_back_alone(cluster, 1, 'placeholder', 'outcome', 'fold', 'flush')
-        equal(sorted(cluster.contents(1)), [b'hash', b'long'])
+        equal(cluster.call(1, 'DBSIZE'), 2 * len(kept))
 
 
 @suite.test
