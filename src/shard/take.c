@@ -324,6 +324,11 @@ void take_pause_everything(struct shard *shard, struct session_unit *unit, bool 
     if (shard->excludes) leave_exclusive(shard);
 }
 
+void take_split_operation(struct shard *shard)
+{
+    if (shard->dirty_sinks) sinks_commit(shard);
+}
+
 void take_resume_everything(struct shard *shard, struct session_unit *unit)
 {
     sinks_resume(shard, unit);

@@ -82,6 +82,8 @@ void take_leave_everything(struct shard *shard, const struct bitmap256 *used);
  * so that the operation stays one. */
 void take_pause_everything(struct shard *shard, struct session_unit *unit, bool has_paused_before);
 void take_resume_everything(struct shard *shard, struct session_unit *unit);
+/* Commits the operation so far to the sinks, and keeps the locks. A crash may keep only that part. */
+void take_split_operation(struct shard *shard);
 
 /* ---- a range, within this turn: from `first` up to `end`, exclusive ---- */
 bool take_try_range(struct shard *shard, unsigned first, unsigned end); /* false: none is held */

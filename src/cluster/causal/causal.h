@@ -51,6 +51,7 @@ struct causal_job {
     /* Set by the shard. */
     enum causal_outcome outcome;
     struct bitmap256 used;
+    bool is_split; /* the last slice has given the WAL all that it had */
     /* Each frame comes after its predecessor and its causes. */
     size_t count;
     struct causal_step steps[];

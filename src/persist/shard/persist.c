@@ -417,6 +417,15 @@ bool persist_is_behind(const struct shard *shard)
     return shard_node(shard)->log && !own_state(shard)->misconf && queue_exceeds(shard, queue_limit(shard));
 }
 
+bool persist_is_operation_large(const struct shard *shard)
+{
+    if (!shard_node(shard)->log || !shard_config(shard)->maxmemory_bytes) return false;
+    int64_t bytes = 0;
+    for (const struct log_chunk *chunk = own_state(shard)->lane->open.first; chunk; chunk = chunk->next)
+        bytes += (int64_t)chunk->len;
+    return bytes > queue_limit(shard) / 2;
+}
+
 bool persist_scratch_directory(const struct shard *shard, char path[LOG_PATH_MAX])
 {
     const struct config_text *dir = &shard_config(shard)->dir;

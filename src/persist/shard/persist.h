@@ -93,6 +93,8 @@ uint64_t persist_last_epoch(const struct shard *shard); /* of the last change th
 bool persist_is_durable(const struct shard *shard, uint64_t epoch); /* never without `appendonly yes` */
 void persist_wake_after_sync(struct shard *shard); /* the next one. Call it before persist_is_durable() */
 bool persist_is_behind(const struct shard *shard); /* writes wait for the WAL to catch up */
+/* The running operation has filled half of the WAL's share of maxmemory. False without maxmemory. */
+bool persist_is_operation_large(const struct shard *shard);
 /* Where scratch files go (io/scratch.h). False: the node has no directory. */
 bool persist_scratch_directory(const struct shard *shard, char path[LOG_PATH_MAX]);
 

@@ -420,6 +420,10 @@ def strings(i, value):
     return 'SET', '{tag}%d' % i, value
 
 
+def spread_strings(i, value):
+    return 'SET', 'key%d' % i, value
+
+
 def one_hash(i, value):
     return 'HSET', '{tag}hash', i, value
 
@@ -436,8 +440,8 @@ def fill(server, command):
     """Replaces all data with as much as fits."""
     with server.conn(timeout=300) as c:
         c('DEL', '{tag}hash', '{tag}list', '{tag}stream')
-        wait_until(lambda: command is strings or int(server.info()['used_memory']) < MEMBER_MB * MB / 4, 300,
-                   'the old value is freed', 0.05)
+        if command not in (strings, spread_strings):
+            wait_until(lambda: int(server.info()['used_memory']) < MEMBER_MB * MB / 4, 300, 'it is freed', 0.05)
         for first in range(0, MEMBER_VALUES, 256):
             places = [draws.randrange(len(NOISE) - 1000) for _ in range(256)]
             replies = c.pipeline([command(first + i, NOISE[at:at + 960]) for i, at in enumerate(places)])
@@ -459,8 +463,8 @@ def check_members(cluster, what):
         check_peak(server, '%s, node %d' % (what, node), MEMBER_MB / 4, MEMBER_MB)
 
 
-def is_copied_replaced_and_replayed(t, command):
-    with Cluster(t, 2, [*MEMBER, '--appendonly', 'yes'], first=1) as cluster:
+def is_copied_replaced_and_replayed(t, command, *args):
+    with Cluster(t, 2, [*MEMBER, '--appendonly', 'yes', *args], first=1) as cluster:
         fill(cluster.nodes[1], command)
         server = cluster.add(2)
         wait_repaired(cluster, 2, 1)
@@ -505,6 +509,12 @@ def a_very_large_list_is_repaired(t):
 @slow
 def a_very_large_stream_is_repaired(t):
     is_copied_replaced_and_replayed(t, one_stream)
+
+
+@suite.test
+def a_causal_member_is_repaired(t):
+    """It merges all partitions in one step."""
+    is_copied_replaced_and_replayed(t, spread_strings, '--consistency', 'causal')
 
 
 @suite.test

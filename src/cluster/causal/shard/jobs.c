@@ -1,10 +1,11 @@
 /* Shard 0's part of `consistency causal` (cluster/causal/causal.h): it runs jobs while it holds all
  * partitions, as a script does. Whether a frame or a repair can be shown whole is decided before anything
  * changes, and as a rule on vectors alone. A long job pauses like a long script: it keeps the partitions, and
- * reaches the WAL as one operation. */
+ * reaches the WAL as one operation. Only a repair that maxmemory has no room for goes there in parts. */
 #include "cluster/shard/peers.h"
 
 #include "crdt/lattice/vector.h"
+#include "persist/shard/persist.h"
 #include "shard/slice.h"
 #include "shard/take.h"
 #include "store/follow.h"
@@ -278,17 +279,24 @@ static bool take_partitions(struct peers_shard *own)
 }
 
 /* False: it has paused. Locks must not be kept across a stop or a change of the shards. */
-static bool run_slice(struct peers_shard *own)
+static bool run_slice(struct peers_shard *own, struct causal_job *job)
 {
     struct shard *shard = own->shard;
     const bool was_paused = own->paused_job;
     const bool must_end =
         atomic_load(&shard_node(shard)->stop) || atomic_load(&shard_node(shard)->resharding);
+    if (job->is_split && !must_end && persist_is_behind(shard)) {
+        const int64_t retry_us = shard_monotonic_us(shard) + RETRY_US;
+        if (retry_us < own->due_us) own->due_us = retry_us;
+        return false;
+    }
     if (was_paused) take_resume_everything(shard, &own->job_unit);
     const int64_t slice_us = peers_begin_slice(own, own->job_blocked_since_us);
     own->job_blocked_since_us = 0;
     const int64_t until_us = must_end ? INT64_MAX : io_monotonic_us(shard_io(shard)) + slice_us;
     if (peers_run_slice(own, &own->paused_job, run_job, until_us)) return true;
+    job->is_split = job->target && persist_is_operation_large(shard);
+    if (job->is_split) take_split_operation(shard);
     take_pause_everything(shard, &own->job_unit, was_paused);
     own->due_us = SERVICE_AT_ONCE;
     return false;
@@ -304,7 +312,7 @@ void peers_causal_run(struct peers_shard *own)
         ((!job && !own->has_reopened) || atomic_load(&shard_node(shard)->stop) || !take_partitions(own)))
         return;
     own->is_visiting = true;
-    if (job && !run_slice(own)) {
+    if (job && !run_slice(own, job)) {
         own->is_visiting = false;
         return;
     }
