@@ -96,6 +96,12 @@ static bool sends_from_ring(const struct home_stream *stream)
            stream->state == STREAM_PATCHES;
 }
 
+/* The ring has dropped its next entry, so the next step begins a copy. */
+static bool has_fallen_behind(const struct home_thread *own, const struct home_stream *stream)
+{
+    return sends_from_ring(stream) && stream->sent_index < own->ring.base.index;
+}
+
 static void step_stream(struct cluster_thread *t, unsigned node)
 {
     struct home_thread *own = t->home;
@@ -103,7 +109,7 @@ static void step_stream(struct cluster_thread *t, unsigned node)
     const bool leads = home_leads(own, stream->term);
     if (stream->link != home_link_to(t, node) || (!leads && stream->state != STREAM_ASKED))
         end_stream(t, node);
-    else if (sends_from_ring(stream) && stream->sent_index < own->ring.base.index)
+    else if (has_fallen_behind(own, stream))
         begin_copy(t, node, "which has fallen too far behind");
     else if (leads && stream->state == STREAM_ASKED)
         answer_request(t, node);
@@ -280,7 +286,7 @@ void streams_fill(struct cluster_link *link)
         end_stream(link->thread, link->log->node);
         return;
     }
-    if (sends_from_ring(stream) && stream->sent_index < own->ring.base.index) return; /* a copy begins next */
+    if (has_fallen_behind(own, stream)) return;
     if (stream->state == STREAM_BEGINS_COPY || stream->state == STREAM_BEGINS_PATCH) {
         const enum home_message kind = stream->is_patch ? MESSAGE_PATCH_BEGIN : MESSAGE_COPY_BEGIN;
         end_message(link, stream, home_message_begin(link, kind, stream->request));
@@ -290,6 +296,7 @@ void streams_fill(struct cluster_link *link)
     /* Little at a time, so that the lease's messages do not wait behind much. */
     while (stream->sent_bytes < stream->credit_bytes + HOME_WINDOW_BYTES &&
            buffer_len(&link->out) < MESSAGE_BYTES && !link->out.failed) {
+        if (has_fallen_behind(own, stream)) return; /* the end of its copy had to wait for too long */
         if (stream->parts.first && stream->state == STREAM_PATCHES)
             send_records(link, stream);
         else if (stream->parts.first)
