@@ -532,7 +532,9 @@ static const char *play_unit(struct log_replay *replay, const struct any_record 
     struct log_queue *queue = &replay->queues->of[partition];
     const uint64_t next = replay->units.applied[partition] + queue->count + 1;
     if (record->place.sequence > next && queue->count) return gap;
-    if (record->place.sequence == next && record->len <= QUEUED_MAX &&
+    /* A repair's records stay in memory until its end has been applied. */
+    const bool ends_repair = record->is_dotted && record->dotted.op == DOTTED_REPAIR_END;
+    if (record->place.sequence == next && record->len <= QUEUED_MAX && !ends_repair &&
         record->len <= QUEUE_BYTES - queue->len) {
         enqueue(queue, replay->queues->bytes[partition - replay->first], record);
         return NULL;
