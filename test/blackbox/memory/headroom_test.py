@@ -355,16 +355,18 @@ def check_stalled_wal(source, server, disk, what, backlog_mb=0):
     check_peak(server, what + ', afterwards', backlog_mb)
 
 
-def check_stalled_member(t, what, *more):
+def check_stalled_member(t, what, *more, ballast_mb=0):
     disk = Disk('preload')
     args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *more
     with Cluster(t, 3, args, first=2) as cluster:
         source = cluster.nodes[wait_home(cluster) if '--cluster-home-keys' in more else 1]
+        write(source, ballast_mb, 'ballast')
         cluster.add(3, '--appendonly', 'yes', '--dir', disk.path, *disk.args, env=disk.env)
         cluster.wait_linked()
         equal(source.conn()('SET', 'first', 1), b'OK')
-        wait_until(lambda: 'db0' in cluster.nodes[3].info('keyspace'), 60, 'it gets writes')
+        wait_until(lambda: local_size(cluster.nodes[3]) == local_size(source), 60, 'it has the keys')
         check_stalled_wal(source, cluster.nodes[3], disk, what, backlog_mb=4)
+        check_peak(source, 'the writer beside ' + what, backlog_mb=4)
 
 
 @suite.test
@@ -379,7 +381,14 @@ def causal_writes_wait_for_a_stalled_wal(t):
 
 @suite.test
 def the_writes_of_the_home_wait_for_a_stalled_wal(t):
+    """The follower falls so far behind that it needs a copy, which ends at the home before it is sent."""
     check_stalled_member(t, 'a follower with a stalled WAL', '--cluster-home-keys', '*')
+
+
+@suite.test
+def a_copy_of_the_home_keys_waits_for_a_stalled_wal(t):
+    """With so many keys the copy does not end, and collects the changes."""
+    check_stalled_member(t, 'a copying follower', '--cluster-home-keys', '*', ballast_mb=LIMIT_MB / 2)
 
 
 @suite.test

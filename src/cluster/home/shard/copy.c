@@ -4,8 +4,9 @@
 
 #include "base/mutant.h"
 
-#define PART_BYTES  (64U << 10)
-#define BEHIND_MOST (256U << 20) /* bytes of changes that wait for the follower */
+#define PART_BYTES   (64U << 10)
+#define BEHIND_MOST  (256U << 20)
+#define BEHIND_SHARE 32 /* of maxmemory */
 
 struct home_copy {
     struct home_copy *next;
@@ -134,14 +135,22 @@ static void move_to_end(struct home_copy **at)
     copy->next = NULL;
 }
 
+/* Bytes of changes that may wait for a follower. They become one part, which both nodes copy. */
+static uint64_t behind_limit(const struct home_shard *own)
+{
+    const uint64_t maxmemory = shard_config(own->shard)->maxmemory_bytes;
+    const uint64_t bytes = HOME_WINDOW_BYTES + maxmemory / BEHIND_SHARE;
+    return maxmemory && bytes < BEHIND_MOST ? bytes : BEHIND_MOST;
+}
+
 /* One part in a call, however many followers wait. They take turns. */
 bool home_copy_some(struct home_shard *own)
 {
     for (struct home_copy **at = &own->shared->work->copies; *at; at = &(*at)->next) {
         struct buffer *records = &(*at)->image.records;
-        records->failed |= buffer_len(records) > BEHIND_MOST;
-        if (atomic_load(&own->shared->part_bytes[(*at)->node]) > HOME_PARTS_BYTES && !records->failed)
-            continue;
+        const bool waits = atomic_load(&own->shared->part_bytes[(*at)->node]) > HOME_PARTS_BYTES;
+        records->failed |= waits && buffer_len(records) > behind_limit(own);
+        if (waits && !records->failed) continue;
         const enum step step = go_on(own, *at);
         if (step == STEP_HAS_MORE) move_to_end(at);
         if (step != STEP_WAITS) return own->shared->work->copies != NULL;
