@@ -58,9 +58,11 @@ static struct table_segment segment_create(struct table *table, struct slab *sla
         segment.homes = (uint8_t)(buckets - stash);
     } else {
         segment.homes = (uint8_t)(buckets - stash_of(buckets));
-        stash = items / TABLE_SLOTS + 4;
+        /* It fills its allocation, so that table_memory() is exact. */
+        const size_t least = segment.homes + (size_t)items / TABLE_SLOTS + 4;
+        buckets = (uint32_t)(slab_rounded(least * sizeof(struct table_bucket)) / sizeof(struct table_bucket));
+        stash = buckets - segment.homes;
         if (stash > UINT16_MAX) return (struct table_segment){.homes = 0};
-        buckets = segment.homes + stash;
     }
     segment.stash = (uint16_t)stash;
     segment.buckets = slab_alloc_aligned64(slab, (size_t)buckets * sizeof(struct table_bucket));

@@ -110,9 +110,7 @@ static void check_all(struct fixture *f)
     }
     size_t directory = f->table.depth ? slab_rounded((size_t)12 << f->table.depth) : 0;
     assert_int_equal(table_memory(&f->table), (size_t)f->table.buckets * 64 + directory);
-    /* Segments of colliding hashes are longer than a page and rounded up. */
-    assert_true(f->slab.used_bytes >= table_memory(&f->table));
-    assert_true(f->slab.used_bytes <= table_memory(&f->table) * 17 / 16);
+    assert_int_equal(f->slab.used_bytes, table_memory(&f->table));
 }
 
 static void model_run(uint64_t seed, enum hash_kind kind, uint32_t keys, int steps)
