@@ -347,7 +347,8 @@ def check_stalled_wal(source, server, disk, what, backlog_mb=0):
         for _ in range(3 * LIMIT_MB):
             overwrite(source, 1)
             time.sleep(0.005)   # so that a node that does not wait keeps up
-        equal(server.conn()('PING'), b'PONG')
+        if 'causal' not in server.args:     # there a repair writes to the disk from a shard
+            equal(server.conn()('PING'), b'PONG')
         check_peak(server, what, backlog_mb)
     equal(source.conn()('SET', 'last', 1), b'OK')
     wait_until(lambda: server.info('keyspace') == source.info('keyspace') and digest(server) == digest(source), 120,

@@ -1,13 +1,13 @@
-/* Where a receiver keeps the keys that differ until its join: in memory, and in a scratch file once the
- * node's repairs exceed their share of the backlog. If that cannot be written, the join frees the memory as
- * it goes. See exchange.h. */
+/* Where a receiver keeps the keys that differ until its join: in memory, and in a scratch file if they exceed
+ * their share of the backlog. If that cannot be written, the join frees the memory as it goes. See
+ * exchange.h. */
 #include "cluster/repair/shard/exchange.h"
 
 #include "base/mark.h"
 #include "persist/shard/persist.h"
 
 #define BACKLOG_SHARE 8
-#define LARGE_BYTES   (4U << 20) /* a smaller join does not keep readers waiting for the disk */
+#define LARGE_BYTES   (4U << 20) /* a smaller repair does not keep readers waiting for the disk */
 
 static void count_memory(const struct cluster_exchange *exchange, uint64_t bytes_before)
 {
@@ -50,14 +50,21 @@ struct repair_receiver *staging_create_receiver(struct cluster_exchange *exchang
     return receiver;
 }
 
+/* Writing blocks the shard, so ordinary repairs must not: their pass limits how many run at once. A causal
+ * node has to keep all partitions until its one join. */
+static bool needs_file(const struct cluster_exchange *exchange)
+{
+    const int64_t share = atomic_load(&exchange->cluster->backlog_limit) / BACKLOG_SHARE;
+    if (exchange->stays_open) return atomic_load(&exchange->cluster->staged_bytes) > share;
+    return exchange->spool.bytes > LARGE_BYTES && exchange->spool.bytes > (uint64_t)share;
+}
+
 void staging_keep_bound(struct peers_shard *own, struct cluster_exchange *exchange)
 {
     struct cluster *cluster = own->cluster;
     const uint64_t bytes_before = exchange->spool.memory_bytes;
     char directory[LOG_PATH_MAX];
-    if (!bytes_before ||
-        atomic_load(&cluster->staged_bytes) <= atomic_load(&cluster->backlog_limit) / BACKLOG_SHARE)
-        return;
+    if (!bytes_before || !needs_file(exchange)) return;
     MARK("repair.staged_on_disk");
     const bool is_written = persist_scratch_directory(own->shard, directory) &&
                             spill_write_out(&exchange->spool, shard_io(own->shard), directory);
