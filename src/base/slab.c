@@ -634,6 +634,11 @@ void slab_trim(struct slab *slab)
     gone_collect(slab->state);
 }
 
+bool slab_is_returning_pages(const struct slab *slab)
+{
+    return slab->state->gone != 0;
+}
+
 /* Gives back a run whose dirty bits are right; `dirty` of its pages are dirty. */
 static void run_give(struct slab *slab, uint32_t run, uint32_t pages, uint32_t dirty)
 {

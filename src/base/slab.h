@@ -79,6 +79,7 @@ bool slab_reserve(struct slab *slab, uint64_t bytes);
 void slab_release(struct slab *slab);
 /* Gives the free pages that are kept for reuse back to the system (MEMORY PURGE). Walks all free runs. */
 void slab_trim(struct slab *slab);
+bool slab_is_returning_pages(const struct slab *slab); /* as of slab_trim(): some may still be resident */
 /* Called about once a second: free pages that were kept all the time since the last call go back, some at a
  * time. */
 void slab_decay(struct slab *slab);

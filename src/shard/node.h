@@ -204,6 +204,11 @@ struct node_loading {
     _Atomic int64_t used_bytes; /* that the data took where it was saved, if the file tells */
     uint64_t total_bytes;       /* of the files */
     int64_t started_us, started_monotonic_us;
+    /* persist/shard/load_passes.h */
+    _Atomic uint64_t postponed[PARTITION_COUNT / 64];
+    _Atomic bool ends_alone; /* `shards_left` counts one more, for shard 0's further passes and `then` */
+    bool may_evict;          /* the node's role and settings allow it before loading ends */
+    uint64_t evicted_keys;   /* shard 0's */
 };
 
 struct node {

@@ -225,18 +225,35 @@ void evict_entry(struct entry *entry)
     wheel_release_if_empty(&partition->wheel, &partition->slab); /* or 256 empty ones would count for ever */
 }
 
-bool partition_evict_candidate(struct partition *partition, const struct evict_candidate *candidate)
+static bool open_candidate(struct partition *partition, const struct evict_candidate *candidate,
+                           struct entry *entry)
 {
     struct store_env *env = partition->env;
-    struct entry entry;
     CHECK(env && candidate->partition == partition->index);
-    if (!entry_of_handle(&entry, partition, candidate->hash, candidate->item)) return false;
-    if (!may_evict(entry.item, env->config->maxmemory_policy) ||
-        evict_rank(entry.item, env) < candidate->rank)
+    if (!entry_of_handle(entry, partition, candidate->hash, candidate->item)) return false;
+    if (!may_evict(entry->item, env->config->maxmemory_policy) ||
+        evict_rank(entry->item, env) < candidate->rank)
         return false;
-    entry.key.hash = key_hash(env, entry.key.name); /* another key may have taken over the handle */
+    entry->key.hash = key_hash(env, entry->key.name); /* another key may have taken over the handle */
+    return true;
+}
+
+bool partition_evict_candidate(struct partition *partition, const struct evict_candidate *candidate)
+{
+    struct entry entry;
+    if (!open_candidate(partition, candidate, &entry)) return false;
     evict_entry(&entry);
     return true;
+}
+
+bool partition_find_victim(struct partition *partition, struct entry *victim)
+{
+    struct evict_pool pool;
+    struct evict_candidate best;
+    pool.count = 0;
+    if (partition->env->config->maxmemory_policy == CONFIG_POLICY_NOEVICTION) return false;
+    evict_pool_sample(&pool, partition, SAMPLES_MAX);
+    return evict_pool_pop(&pool, &best) && open_candidate(partition, &best, victim);
 }
 
 bool partition_evict(struct partition *partition)
@@ -248,9 +265,8 @@ bool partition_evict(struct partition *partition)
         partition_free_some(partition, FREE_WORK);
         return true;
     }
-    struct evict_pool pool;
-    struct evict_candidate best;
-    pool.count = 0;
-    evict_pool_sample(&pool, partition, SAMPLES_MAX);
-    return evict_pool_pop(&pool, &best) && partition_evict_candidate(partition, &best);
+    struct entry victim;
+    if (!partition_find_victim(partition, &victim)) return false;
+    evict_entry(&victim);
+    return true;
 }

@@ -47,6 +47,8 @@ unsigned evict_pool_sample(struct evict_pool *pool, struct partition *partition,
 bool evict_pool_pop(struct evict_pool *pool, struct evict_candidate *candidate);
 /* False: the key has gone, has moved or has been accessed since it was sampled. */
 bool partition_evict_candidate(struct partition *partition, const struct evict_candidate *candidate);
+/* The best of a sample from one partition. False: the policy may evict nothing there. */
+bool partition_find_victim(struct partition *partition, struct entry *victim);
 void evict_entry(struct entry *entry);
 
 /* ---- for shared eviction (crdt/partition/notices.h) ---- */

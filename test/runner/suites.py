@@ -259,6 +259,7 @@ SLOW = [
     busy('lazyfree', 15, 'test/blackbox/memory/lazyfree_test.py --server {server}'),
     busy('memory', 105, 'test/blackbox/memory/memory_test.py --server {server}', parts=2),
     waiting('restarted-cache', 60, 'test/blackbox/memory/restarted_cache_test.py --server {server} --shards 2'),
+    busy('small-start', 50, 'test/blackbox/memory/small_start_test.py --server {server} --shards 2'),
     waiting('eviction-pace', 30, 'test/blackbox/memory/eviction_pace_test.py --server {server}'),
     waiting('shared-eviction', 95, 'test/blackbox/memory/shared_eviction_test.py --server {server} --shards 2',
             parts=3),
@@ -348,5 +349,5 @@ CUT = {
     'acl-4', 'archive-cluster', 'blocking-4', 'client-redis-py', 'cluster-1', 'config', 'differential-valkey9', 'dump',
     'eval-4', 'eviction', 'forwarding', 'functions', 'home-clients', 'home-copy', 'hot-replicas', 'http', 'import',
     'large-values', 'member-files', 'pubsub-4', 'released-stored', 'round-trip', 'server-commands-4', 'slow-links',
-    'sentinel-port', 'shared-settings', 'tls', 'tracking', 'whole-backup', 'wire',
+    'sentinel-port', 'shared-settings', 'small-start', 'tls', 'tracking', 'whole-backup', 'wire',
 }

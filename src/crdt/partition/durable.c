@@ -622,12 +622,7 @@ static bool apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
     }
 }
 
-struct replaying {
-    const struct store_peers *peers;
-    struct applying applying;
-};
-
-static struct replaying begin_replay(struct crdt *crdt)
+struct replaying durable_begin_replay(struct crdt *crdt)
 {
     struct store_env *env = crdt->partition->env;
     struct replaying before = {.peers = env->peers};
@@ -639,7 +634,7 @@ static struct replaying begin_replay(struct crdt *crdt)
     return before;
 }
 
-static void end_replay(struct crdt *crdt, struct replaying before)
+void durable_end_replay(struct crdt *crdt, struct replaying before)
 {
     crdt->is_replaying = false;
     crdt_leave(crdt, before.applying);
@@ -650,9 +645,9 @@ bool durable_end_run(struct crdt *crdt)
 {
     if (!crdt->is_in_run) return true;
     if (!crdt_reserve(crdt)) return false;
-    const struct replaying before = begin_replay(crdt);
+    const struct replaying before = durable_begin_replay(crdt);
     crdt_end_run(crdt);
-    end_replay(crdt, before);
+    durable_end_replay(crdt, before);
     return !crdt->has_replay_failed;
 }
 
@@ -667,9 +662,9 @@ bool durable_continue_run(struct crdt *crdt, enum dotted_op op)
 enum durable_result durable_apply(struct crdt *crdt, enum dotted_op op, struct slice payload)
 {
     if (!crdt_reserve(crdt)) return DURABLE_NO_MEMORY;
-    const struct replaying before = begin_replay(crdt);
+    const struct replaying before = durable_begin_replay(crdt);
     const bool is_valid = apply(crdt, op, payload);
-    end_replay(crdt, before);
+    durable_end_replay(crdt, before);
     if (UNLIKELY(payload.len > SCRATCH_KEPT_BYTES)) crdt_trim(crdt);
     if (crdt->has_replay_failed) return DURABLE_NO_MEMORY;
     return is_valid ? DURABLE_DONE : DURABLE_INVALID;

@@ -389,6 +389,12 @@ bool durable_is_small(const struct open_key *k);       /* it shows a short strin
 bool durable_log_compaction(const struct open_key *k); /* after key_close(). False: it would not say enough */
 bool durable_replay_compaction(struct crdt *crdt, struct slice key);
 const struct vector *durable_replayed_vector(struct crdt *crdt); /* with the repair under way; crdt->known */
+struct replaying {
+    const struct store_peers *peers;
+    struct applying applying;
+};
+struct replaying durable_begin_replay(struct crdt *crdt); /* until its end, changes are not logged */
+void durable_end_replay(struct crdt *crdt, struct replaying before);
 enum remark {
     REMARK_OUTCOME = 1,
     REMARK_PASS,

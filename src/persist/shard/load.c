@@ -20,7 +20,7 @@
 
 #define WINDOW       (32u << 10) /* bytes between two looks at the clock */
 #define FORGET_BYTES (4u << 20)  /* leave the page cache at once; a multiple of its largest pages */
-#define LOG_LOOK_US  1000
+#define POLL_US      1000
 #define PROGRESS_US  5000000 /* between two lines in the log */
 
 struct load_plan {
@@ -51,6 +51,7 @@ struct loader {
     const struct load_format *format;
     struct restored_files *restored; /* NULL: it waits for the plan */
     void *reader;
+    struct load_pass pass;
     struct io_file *file;
     struct file_wait opened, closed;
     uint64_t taken, next_read; /* offsets in the file */
@@ -63,7 +64,8 @@ struct loader {
     uint8_t now;     /* piece */
     bool awaits_log; /* it has read everything: persist_may_end_load() */
     bool begun, waits, at_end, finished, failed;
-    bool opens_unnamed; /* the snapshot of a restore, under its temporary name */
+    bool has_postponed_first; /* of all loaders: it leaves its persist_loaded() to the last pass */
+    bool opens_unnamed;       /* the snapshot of a restore, under its temporary name */
     struct piece pieces[2];
     XXH64_state_t checksum;  /* of the bytes taken */
     char path[LOG_PATH_MAX]; /* of the current file */
@@ -140,13 +142,22 @@ static bool measure(struct node *node, const struct load_file *files, size_t cou
     return true;
 }
 
+/* True for the first that asks. The count comes first: shard 0 must not take the caller for the extra one. */
+static bool ask_to_end_alone(struct node_loading *loading)
+{
+    atomic_fetch_add(&loading->shards_left, 1);
+    if (!atomic_exchange(&loading->ends_alone, true)) return true;
+    atomic_fetch_sub(&loading->shards_left, 1);
+    return false;
+}
+
 bool load_then(struct node *node, const struct load_format *format, const struct load_file *files,
                size_t count, char *error, size_t error_len)
 {
     if (!measure(node, files, count, error, error_len)) return false;
     node->loading.then = plan_create(format, files, count);
     if (!node->loading.then) snprintf(error, error_len, "Cannot load %s: out of memory", files[0].path);
-    atomic_fetch_add(&node->loading.shards_left, 1);
+    ask_to_end_alone(&node->loading);
     return node->loading.then;
 }
 
@@ -249,17 +260,22 @@ static void count_import(const struct loader *l)
     persist_count_changes(shard);
 }
 
+static void end_reader(struct loader *l)
+{
+    l->format->end(l->reader);
+    l->reader = NULL;
+    l->finished = true;
+}
+
 static void finish(struct loader *l)
 {
     struct node *node = shard_node(l->shard);
     struct node_loading *loading = &node->loading;
     char line[256];
-    l->format->end(l->reader);
-    l->reader = NULL;
-    l->finished = true;
-    persist_loaded(l->shard);
+    end_reader(l);
+    if (!l->has_postponed_first || l->pass.number > 0) persist_loaded(l->shard);
     uint16_t left = atomic_fetch_sub(&loading->shards_left, 1) - 1;
-    if (left == 1 && loading->then) node_knock_at(node, 0);
+    if (left == 1 && atomic_load(&loading->ends_alone)) node_knock_at(node, 0);
     if (left > 0) return;
     count_import(l);
     int64_t took_us = io_monotonic_us(shard_io(l->shard)) - loading->started_monotonic_us;
@@ -370,6 +386,12 @@ static bool has_no_rest(const struct loader *l)
     return l->plan->files[l->index].start == LOAD_REST && shard_node(l->shard)->loading.rest_at == UINT64_MAX;
 }
 
+static bool has_more_to_do_alone(const struct loader *l)
+{
+    const struct node *node = shard_node(l->shard);
+    return load_pass_is_needed(node) || (node->loading.then && l->plan != node->loading.then);
+}
+
 static void open_next(struct loader *l)
 {
     l->opened.done = on_opened;
@@ -380,6 +402,10 @@ static void open_next(struct loader *l)
         return;
     }
     if (l->index < l->plan->count && has_no_rest(l)) l->index++;
+    if (l->index == l->plan->count && l->pass.number > 0 && has_more_to_do_alone(l)) {
+        end_reader(l);
+        return;
+    }
     if (l->index == l->plan->count) {
         l->awaits_log = !persist_may_end_load(l->shard);
         if (!l->awaits_log) finish(l);
@@ -484,13 +510,27 @@ static bool take_share(struct shard *shard, unsigned first, unsigned end)
     return false;
 }
 
+static void postpone_what_exceeds(struct loader *l)
+{
+    char why[LOAD_WHY_MAX];
+    while (l->format->skip && !l->failed) {
+        const int id = load_pass_choose_postponed(&l->pass, l->shard);
+        if (id < 0) return;
+        if (!l->format->skip(l->reader, (unsigned)id, why))
+            fail(l, why);
+        else if (!load_pass_postpone(&l->pass, l->shard, (unsigned)id))
+            fail_with(l, "out of memory", "");
+        else
+            l->has_postponed_first |= ask_to_end_alone(&shard_node(l->shard)->loading);
+    }
+}
+
 /* What is loaded counts neither as a change (but see count_import) nor as an expiry, and is no event. */
 static void take_slice(struct loader *l)
 {
     struct shard *shard = l->shard;
     struct node_loading *loading = &shard_node(shard)->loading;
-    unsigned first, end;
-    shard_share(shard, &first, &end);
+    unsigned first = l->pass.first, end = l->pass.end;
     const bool is_alone = l->plan && l->plan == loading->then;
     if (!l->plan) MARK("load.during_restore");
     if (is_alone) end = PARTITION_COUNT; /* the others have finished */
@@ -500,7 +540,10 @@ static void take_slice(struct loader *l)
     int64_t until_us = io_monotonic_us(shard_io(shard)) + LOAD_SLICE_US;
     shard_env(shard)->event_classes = 0;
     shard_env(shard)->expired_stay = false;
-    while (take_some(l) && !awaits_all_files(l) && io_monotonic_us(shard_io(shard)) < until_us) {
+    postpone_what_exceeds(l);
+    load_pass_return_pages(&l->pass, shard_node(shard));
+    while (!l->failed && !l->pass.awaits_pages && take_some(l) && !awaits_all_files(l) &&
+           io_monotonic_us(shard_io(shard)) < until_us) {
     }
     shard_env(shard)->event_classes = events;
     if (is_alone) l->changes += shard_env(shard)->stats.dirty - stats.dirty;
@@ -516,7 +559,7 @@ static void take_slice(struct loader *l)
 static void forget_restored(struct loader *l)
 {
     _Static_assert(SHARDS_MAX <= RESTORED_READERS_MAX, "each shard reads");
-    if (!l->restored) return;
+    if (!l->restored || l->pass.number > 0) return;
     uint64_t end =
         restored_files_note_read(l->restored, shard_index(l->shard), shard_node(l->shard)->loading.shards,
                                  (struct restored_position){l->index, l->taken});
@@ -533,7 +576,7 @@ static void tell_progress(struct loader *l)
     struct load_progress progress;
     char line[512];
     int64_t now_us = shard_monotonic_us(l->shard);
-    if (shard_index(l->shard) != 0 || now_us < l->next_progress_us) return;
+    if (shard_index(l->shard) != 0 || l->pass.number > 0 || now_us < l->next_progress_us) return;
     bool is_first = l->next_progress_us == 0;
     l->next_progress_us = now_us + PROGRESS_US;
     if (is_first) return;
@@ -569,13 +612,42 @@ static bool can_take(const struct loader *l)
 static bool goes_on_alone(const struct loader *l)
 {
     const struct node_loading *loading = &shard_node(l->shard)->loading;
-    return shard_index(l->shard) == 0 && loading->then && l->plan != loading->then &&
+    return shard_index(l->shard) == 0 && atomic_load(&loading->ends_alone) &&
            atomic_load(&loading->shards_left) == 1;
+}
+
+/* A command may read other keys than it writes, so all have to be there. */
+static bool commands_follow(const struct node_loading *loading)
+{
+    return loading->then && (loading->then->count > 1 || loading->rest_at != UINT64_MAX);
+}
+
+/* True: the next pass can begin. Its evictions count as changes, and are no events. */
+static bool prepare_pass(struct loader *l)
+{
+    struct shard *shard = l->shard;
+    const struct node_loading *loading = &shard_node(shard)->loading;
+    struct store_env *env = shard_env(shard);
+    if (!take_share(shard, 0, PARTITION_COUNT)) return false;
+    const uint32_t events = env->event_classes;
+    const int64_t until_us = io_monotonic_us(shard_io(shard)) + LOAD_SLICE_US;
+    enum load_room room;
+    env->event_classes = 0;
+    do room = load_pass_prepare(&l->pass, shard, loading->may_evict && !commands_follow(loading));
+    while (room == LOAD_ROOM_GOES_ON && io_monotonic_us(shard_io(shard)) < until_us);
+    env->event_classes = events;
+    take_leave_range(shard, 0, PARTITION_COUNT);
+    if (room == LOAD_ROOM_NO_MEMORY) fail_with(l, "out of memory", "");
+    return room == LOAD_ROOM_IS_MADE;
 }
 
 static void begin_alone(struct loader *l)
 {
-    l->plan = shard_node(l->shard)->loading.then;
+    CHECK(has_more_to_do_alone(l));
+    if (!load_pass_is_needed(shard_node(l->shard)))
+        l->plan = shard_node(l->shard)->loading.then;
+    else if (!prepare_pass(l))
+        return;
     l->index = 0;
     l->begun = l->finished = l->at_end = false;
 }
@@ -651,7 +723,8 @@ static void load_step(struct shard *shard)
     } else if (can_begin(l)) {
         l->begun = true;
         l->format = l->plan ? l->plan->format : &load_log;
-        l->reader = l->format->begin(shard);
+        if (l->pass.number == 0) l->pass = load_pass_first(shard);
+        l->reader = l->format->begin(shard, &l->pass);
         if (l->reader)
             open_next(l);
         else
@@ -679,7 +752,8 @@ static void before_commands(struct shard *shard)
 
 static int64_t due_us(const struct shard *shard)
 {
-    if ((*loader_of(shard))->awaits_log) return shard_monotonic_us(shard) + LOG_LOOK_US;
+    const struct loader *l = *loader_of(shard);
+    if (l->awaits_log || l->pass.awaits_pages) return shard_monotonic_us(shard) + POLL_US;
     return load_has_work(shard) ? SERVICE_AT_ONCE : INT64_MAX;
 }
 

@@ -6,8 +6,8 @@
  * Every shard reads all files itself, by its own io, and puts in what belongs to its share of the partitions:
  * loading is spread over the shards, and nobody sends anything. A piece is read while the one before it is
  * used, in slices of LOAD_SLICE_US beside the shard's clients. These hear -LOADING, but for commands with the
- * flag COMMAND_LOADING. Nothing expires or is evicted meanwhile, and the number of shards stays. The node
- * serves when all shards have finished.
+ * flag COMMAND_LOADING. Nothing expires meanwhile, and the number of shards stays. The node serves when all
+ * shards have finished. Files that exceed maxmemory take further passes (load_passes.h).
  *
  * What the bytes mean is a *format's* matter: snapshots of Redis are one (load_rdb.c), its logs of commands
  * another (load_commands.c). Those need keys of several partitions at once, so shard 0 takes them alone, when
@@ -19,6 +19,7 @@
 #ifndef WEFT_PERSIST_SHARD_LOAD_H
 #define WEFT_PERSIST_SHARD_LOAD_H
 
+#include "persist/shard/load_passes.h"
 #include "shard/service.h"
 
 extern const struct service load_service;
@@ -44,8 +45,8 @@ struct load_input {
 
 struct load_format {
     const char *name;
-    /* For this shard, on its thread. NULL: no memory. */
-    void *(*begin)(struct shard *shard);
+    /* For this shard, on its thread. NULL: no memory. Only pass 0 loads what belongs to no partition. */
+    void *(*begin)(struct shard *shard, const struct load_pass *pass);
     /* Takes bytes of the files, front to back; all partitions of the shard's share are held. *taken is how
      * many: what is left comes again with more behind it, up to LOAD_PIECE; of the last ones all must be
      * taken. LOAD_ENOUGH: whatever else the file has does not matter. False: it is wrong there, and `why` is
@@ -57,6 +58,8 @@ struct load_format {
     const char *(*advise)(size_t file);
     /* During a restore: does the reader have to wait until the files are complete? May be NULL. */
     bool (*needs_all_files)(const void *reader);
+    /* Loads no more of a partition, which is about to be emptied. False: as for `take`. May be NULL. */
+    bool (*skip)(void *reader, unsigned partition, char why[LOAD_WHY_MAX]);
 };
 
 /* Before the actors run. False, with a sentence: a file is not there, or no memory. */

@@ -104,7 +104,7 @@ static bool end_file(struct aof_reader *r, bool is_last)
 
 /* ---- the format ---- */
 
-static void *begin(struct shard *shard)
+static void *begin(struct shard *shard, const struct load_pass *pass)
 {
     struct aof_reader *r = calloc(1, sizeof *r);
     struct session *session = r ? session_create(shard, 0, shard_now_us(shard)) : NULL;
@@ -156,4 +156,4 @@ static void end(void *reader)
     free(r);
 }
 
-const struct load_format load_commands = {"AOF", begin, take, end, NULL, NULL};
+const struct load_format load_commands = {"AOF", begin, take, end, NULL, NULL, NULL};

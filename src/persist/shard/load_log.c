@@ -21,7 +21,7 @@ struct reader {
     size_t large_len, large_bytes; /* so far; in all */
 };
 
-static void *begin(struct shard *shard)
+static void *begin(struct shard *shard, const struct load_pass *pass)
 {
     struct reader *r = calloc(1, sizeof *r);
     if (!r) return NULL;
@@ -32,11 +32,14 @@ static void *begin(struct shard *shard)
     r->replay.may_queue = true;
     r->replay.scratch_directory = r->scratch_directory;
     if (persist_scratch_directory(shard, r->scratch_directory)) r->replay.io = shard_io(shard);
-    if (shard_index(shard) == 0) {
+    if (shard_index(shard) == 0 && pass->number == 0) {
         r->replay.libraries = &shard_node(shard)->functions.sources;
         r->has_older_libraries = r->replay.libraries->live.count > 0;
     }
-    shard_share(shard, &r->replay.first, &r->replay.end);
+    r->replay.first = pass->first;
+    r->replay.end = pass->end;
+    r->replay.skipped = r->replay.home.skipped = bitmap_without(bitmap_all(), pass->wanted);
+    r->replay.home.wants_only_keys = pass->number > 0;
     return r;
 }
 
@@ -105,6 +108,15 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     return false;
 }
 
+static bool skip(void *reader, unsigned partition, char why[LOAD_WHY_MAX])
+{
+    struct reader *r = reader;
+    char reason[LOG_REASON_MAX];
+    if (log_replay_skip(&r->replay, partition, reason)) return true;
+    snprintf(why, LOAD_WHY_MAX, "%.500s", reason);
+    return false;
+}
+
 static void end(void *reader)
 {
     struct reader *r = reader;
@@ -117,6 +129,7 @@ static void end(void *reader)
     if (r->replay.libraries) script_sources_trim(r->replay.libraries, joins ? 0 : SOURCE_TOMBSTONES_MAX);
     if (r->replay.libraries && joins) r->replay.libraries->trimmed_stamp = 0;
     for (unsigned p = r->replay.first; p < r->replay.end; p++) {
+        if (bitmap_has(&r->replay.skipped, p)) continue;
         node->partitions[p]->epoch = epoch;
         if (node->saves) node->saves->journals[p].wal.sequence = r->replay.units.applied[p];
     }
@@ -146,4 +159,4 @@ static bool needs_all_files(const void *reader)
            home_replay_keeps_records(&r->replay.home);
 }
 
-const struct load_format load_log = {"snapshot and WAL", begin, take, end, advise, needs_all_files};
+const struct load_format load_log = {"snapshot and WAL", begin, take, end, advise, needs_all_files, skip};

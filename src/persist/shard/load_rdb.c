@@ -15,8 +15,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define BATCH     16 /* keys that are looked up together, so that memory answers meanwhile */
-#define SIZES_MIN 64 /* keys of a partition that are worth to make room for */
+#define BATCH         16 /* keys that are looked up together, so that memory answers meanwhile */
+#define SIZES_MIN     64 /* keys of a partition that are worth to make room for */
+#define KEY_BYTES_MIN 24 /* in memory, with its share of the table */
 
 struct pending {
     struct partition *partition;
@@ -31,9 +32,10 @@ struct load_snapshot {
     struct rdb_file file;
     struct rdb_file_visitor visitor;
     struct shard *shard;
-    unsigned first, end;         /* the shard's share of the partitions */
+    struct bitmap256 wanted;     /* partitions */
+    bool takes_common;           /* it loads and logs what belongs to no partition */
     struct partition *partition; /* of the last key */
-    uint64_t keys, expired_keys, empty_keys;
+    uint64_t keys[PARTITION_COUNT], expired_keys[PARTITION_COUNT], empty_keys;
     uint64_t taken, bytes; /* ... of at least so many */
     int64_t stream_db;
     struct losses losses;
@@ -54,8 +56,7 @@ static bool wants(void *context, struct slice name)
     uint16_t partition = partition_of_key(name);
     r->partition = shard_node(r->shard)->partitions[partition];
     subkeys_forget_key(&r->subkeys);
-    return partition >= r->first && partition < r->end &&
-           !bitmap_has(&shard_node(r->shard)->loading.skipped, partition);
+    return bitmap_has(&r->wanted, partition);
 }
 
 static const char *name_damaged(struct load_snapshot *r, const struct key *key)
@@ -82,7 +83,8 @@ static int put(struct load_snapshot *r, const struct pending *p)
     if (r->only_checks && (result == RDB_OK || result == RDB_EMPTY)) {
         result = RDB_OK;
     } else if (result == RDB_OK) {
-        *(entry.item ? &r->keys : &r->expired_keys) += 1; /* a hash may have lost all its fields */
+        (entry.item ? r->keys
+                    : r->expired_keys)[p->partition->id]++; /* a hash may have lost all its fields */
         if (p->has_metadata) losses_add(&r->losses, &p->key);
     } else if (result == RDB_EMPTY) {
         r->empty_keys++;
@@ -106,12 +108,13 @@ static int take_key(void *context, const struct rdb_file_key *from)
 {
     struct load_snapshot *r = context;
     const struct store_env *env = shard_env(r->shard);
+    if (!bitmap_has(&r->wanted, r->partition->id)) return RDB_OK; /* postponed in the middle of the key */
     if (from->db >= r->partition->databases) {
         r->wrong = "the file has keys in a database whose number is out of range. Raise `databases`";
         return RDB_UNSUPPORTED;
     }
     if (from->deadline_ms != RDB_NO_DEADLINE && from->deadline_ms <= (env->expiry_paused ? 0 : env->now_ms)) {
-        r->expired_keys++;
+        r->expired_keys[r->partition->id]++;
         return RDB_OK;
     }
     struct pending *p = &r->batch[r->count];
@@ -140,8 +143,10 @@ static void take_sizes(void *context, uint64_t db, uint64_t keys)
     struct node *node = shard_node(r->shard);
     uint64_t most = r->bytes / 5, each = (keys < most ? keys : most) / PARTITION_COUNT;
     if (each < SIZES_MIN || db >= node->partitions[0]->databases) return;
-    for (unsigned p = r->first; p < r->end; p++)
-        if (!bitmap_has(&node->loading.skipped, p))
+    const uint64_t maxmemory = shard_config(r->shard)->maxmemory_bytes;
+    if (maxmemory && keys > maxmemory / KEY_BYTES_MIN) return; /* they cannot all stay */
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (bitmap_has(&r->wanted, p))
             partition_reserve_keys(node->partitions[p], (uint8_t)db, (uint32_t)each);
 }
 
@@ -180,10 +185,9 @@ static void take_note(void *context, struct slice name, struct slice value)
         number_parse_i64(value.ptr, value.len, &number) && number > 0 && number < INT64_MAX / 1000)
         r->subkeys.written_ms = number * 1000;
     if (r->is_aof_base) r->subkeys.written_ms = 0;
-    if (slice_equal(name, SLICE(EXPORT_SHARE_FIELD)) && shard_index(r->shard) == 0)
-        warn_of_share(shard_node(r->shard));
+    if (slice_equal(name, SLICE(EXPORT_SHARE_FIELD)) && r->takes_common) warn_of_share(shard_node(r->shard));
     bool is_version = slice_equal(name, SLICE("redis-ver")) || slice_equal(name, SLICE("valkey-ver"));
-    if (!is_version || shard_index(r->shard) != 0 || !host->log) return;
+    if (!is_version || !r->takes_common || !host->log) return;
     snprintf(line, sizeof line, "Loading RDB produced by version %.*s", value.len > 32 ? 32 : (int)value.len,
              value.ptr);
     host->log(host->context, CONFIG_LOG_NOTICE, line);
@@ -192,31 +196,34 @@ static void take_note(void *context, struct slice name, struct slice value)
 static int take_library(void *context, struct slice code)
 {
     const struct load_snapshot *r = context;
-    return shard_index(r->shard) == 0 ? libraries_import(r->shard, code) : RDB_OK;
+    return r->takes_common ? libraries_import(r->shard, code) : RDB_OK;
 }
 
-static struct load_snapshot *create(struct shard *shard, uint64_t bytes)
+static struct load_snapshot *create(struct shard *shard, uint64_t bytes, struct bitmap256 wanted)
 {
     struct load_snapshot *r = calloc(1, sizeof *r);
     if (!r) return NULL;
     r->shard = shard;
     r->bytes = bytes;
+    r->wanted = bitmap_without(wanted, shard_node(shard)->loading.skipped);
+    r->takes_common = shard_index(shard) == 0;
     r->visitor = (struct rdb_file_visitor){r, wants, take_key, take_note, take_library, take_sizes};
     rdb_file_init(&r->file, &r->visitor, shard_index(shard) == 0);
     return r;
 }
 
-static void *begin(struct shard *shard)
+static void *begin(struct shard *shard, const struct load_pass *pass)
 {
-    struct load_snapshot *r = create(shard, shard_node(shard)->loading.total_bytes);
-    if (r) shard_share(shard, &r->first, &r->end);
+    struct load_snapshot *r = create(shard, shard_node(shard)->loading.total_bytes, pass->wanted);
+    if (r && pass->number > 0) r->takes_common = false;
     return r;
 }
 
 /* Tables for which no keys have come give their room back. */
 static void end_tables(struct load_snapshot *r)
 {
-    for (unsigned p = r->first; p < r->end; p++) {
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        if (!bitmap_has(&r->wanted, p)) continue;
         struct partition *partition = shard_node(r->shard)->partitions[p];
         for (unsigned db = 0; db < partition->databases; db++)
             partition_reserve_keys(partition, (uint8_t)db, 0);
@@ -289,7 +296,7 @@ static void warn_of_modules(const struct load_snapshot *r)
 {
     const struct node_host *host = &shard_node(r->shard)->host;
     char line[320];
-    if (!r->file.skipped_modules || shard_index(r->shard) != 0 || r->only_checks || !host->log) return;
+    if (!r->file.skipped_modules || !r->takes_common || r->only_checks || !host->log) return;
     snprintf(line, sizeof line,
              "Skipped data that modules keep outside of keys (such as search indexes), as weft has no "
              "modules: %s",
@@ -308,16 +315,32 @@ void load_snapshot_end(struct load_snapshot *r)
     free(r);
 }
 
+static bool skip(void *reader, unsigned partition, char why[LOAD_WHY_MAX])
+{
+    struct load_snapshot *r = reader;
+    CHECK(r->count == 0);
+    bitmap_drop(&r->wanted, partition);
+    r->keys[partition] = r->expired_keys[partition] = 0;
+    return true;
+}
+
+static uint64_t sum(const uint64_t counts[PARTITION_COUNT])
+{
+    uint64_t total = 0;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) total += counts[p];
+    return total;
+}
+
 static void end(void *reader)
 {
     struct load_snapshot *r = reader;
     struct node_loading *loading = &shard_node(r->shard)->loading;
-    atomic_fetch_add(&loading->keys, r->keys);
-    atomic_fetch_add(&loading->expired_keys, r->expired_keys);
+    atomic_fetch_add(&loading->keys, sum(r->keys));
+    atomic_fetch_add(&loading->expired_keys, sum(r->expired_keys));
     load_snapshot_end(r);
 }
 
-const struct load_format load_rdb = {"RDB", begin, take, end, NULL, NULL};
+const struct load_format load_rdb = {"RDB", begin, take, end, NULL, NULL, skip};
 
 /* ---- a master's ---- */
 
@@ -342,9 +365,8 @@ static int take_masters_library(void *context, struct slice code)
 
 struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64_t bytes)
 {
-    struct load_snapshot *r = create(shard, bytes);
+    struct load_snapshot *r = create(shard, bytes, bitmap_all());
     if (!r) return NULL;
-    r->end = PARTITION_COUNT;
     r->only_checks = !puts;
     r->visitor.note = take_masters_note;
     r->visitor.library = take_masters_library;
@@ -353,5 +375,5 @@ struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64
 
 struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *r)
 {
-    return (struct load_snapshot_facts){r->keys, r->stream_db, r->file.ended};
+    return (struct load_snapshot_facts){sum(r->keys), r->stream_db, r->file.ended};
 }

@@ -46,7 +46,7 @@ struct persist_shard {
     bool holds_replies;               /* some are held back now */
     bool is_full;                     /* SHARD_STALLS_WRITES */
     bool saves, saves_soon;           /* it writes a snapshot, and goes on at once, or in a moment */
-    bool ends_dotted_run;             /* persist_may_end_load() has asked the WAL to rest */
+    bool ends_loaded_run;             /* persist_may_end_load() has asked the WAL to rest */
     bool is_held;                     /* persist_is_held() */
     bool wakes_log;                   /* at the end of the iteration */
     bool awaits_log, awaits_log_anew; /* clients wait: WAITAOF, SAVE, SHUTDOWN */
@@ -500,12 +500,15 @@ bool persist_may_end_load(struct shard *shard)
     if (shard_index(shard) == 0 && node->crdt && node->loading.total_bytes &&
         !atomic_load(&node->loading.has_dots))
         return hold_wal(shard);
-    if (shard_index(shard) != 0 || !node->log || node->crdt || !atomic_load(&node->loading.has_dots))
-        return true;
-    if (!own->ends_dotted_run) log_rest(node->log, true);
-    own->ends_dotted_run = true;
+    if (shard_index(shard) != 0 || !node->log) return true;
+    const bool drops_dots = !node->crdt && atomic_load(&node->loading.has_dots);
+    const bool differs_from_wal = node->found->count && node->loading.evicted_keys;
+    if (!drops_dots && !differs_from_wal) return true;
+    if (!own->ends_loaded_run) log_rest(node->log, true);
+    own->ends_loaded_run = true;
     if (!log_rests(node->log)) return false;
     log_rest(node->log, false);
+    if (!drops_dots) return true;
     say(node, CONFIG_LOG_NOTICE,
         "The data was saved by a cluster member, and cluster-node-id is not set. All keys are kept, and the "
         "next "

@@ -48,10 +48,10 @@ uint32_t persist_configure(struct node *node, const struct config *config, bool 
 /* Before a CONFIG SET takes effect: can the data be kept in next->dir? False: `reason`. */
 bool persist_prepare_move(struct shard *shard, const struct config *next, char reason[CONFIG_ERROR_MAX]);
 /* Each shard, when it has read all files. A node alone cannot continue a cluster member's WAL, so it ends
- * that run first; writes then wait for the first snapshot of the next. A member cannot continue a
- * run without dots: persist_is_held(). False: ask again soon. */
+ * that run first, as does a node that has evicted keys meanwhile; writes then wait for the first snapshot of
+ * the next. A member cannot continue a run without dots: persist_is_held(). False: ask again soon. */
 bool persist_may_end_load(struct shard *shard);
-/* Each shard, when it has loaded its share and before the node serves: persist_set_aside.c. */
+/* Once for each shard, when its share is loaded and before the node serves: persist_set_aside.c. */
 void persist_loaded(struct shard *shard);
 /* Before the WAL or the archive starts: keeps segments without a snapshot from being deleted, and warns. */
 void persist_set_aside_orphans(struct node *node);

@@ -102,6 +102,11 @@ struct bitmap256 home_records_partitions(struct slice records)
     return partitions;
 }
 
+static bool is_in_share(const struct home_share *share, unsigned id)
+{
+    return id >= share->first && id < share->end && !bitmap_has(&share->skipped, id);
+}
+
 static enum apply_result apply_to(const struct home_share *share, unsigned id, struct record *record)
 {
     struct applier applier; /* marks order the entries, so the records' own numbers are ignored */
@@ -115,7 +120,7 @@ static enum apply_result apply(const struct home_share *share, struct record *re
     if (!home_record_is_of_all(record)) return apply_to(share, record->partition, record);
     enum apply_result result = APPLY_DONE;
     for (unsigned id = share->first; id < share->end && result == APPLY_DONE; id++)
-        result = apply_to(share, id, record);
+        if (is_in_share(share, id)) result = apply_to(share, id, record);
     return result;
 }
 
@@ -132,7 +137,7 @@ enum apply_result home_records_apply(const struct home_share *share, struct slic
             if (!take_record(&records, record)) return APPLY_CORRUPT;
             const unsigned id = record->partition;
             const bool is_of_key = !home_record_is_of_all(record);
-            if (is_of_key && (id < share->first || id >= share->end)) continue;
+            if (is_of_key && !is_in_share(share, id)) continue;
             if (is_of_key && !key_subset_has(share->subset, record->key)) continue;
             if (is_of_key)
                 keys +=
@@ -147,12 +152,17 @@ enum apply_result home_records_apply(const struct home_share *share, struct slic
 
 static void restore_order(const struct home_share *share)
 {
-    const struct partition *model = &share->store->partitions[share->first];
+    unsigned first = share->first;
+    while (first < share->end && !is_in_share(share, first)) first++;
+    if (first == share->end) return;
+    const struct partition *model = &share->store->partitions[first];
     for (unsigned db = 0; db < model->databases; db++) {
         unsigned other = db;
         while (model->keyspace_of_db[other] != db) other++;
         for (unsigned id = share->first; other != db && id < share->end; id++)
-            mutate_swap_databases(home_store_open(share->store, id, share->env), (uint8_t)db, (uint8_t)other);
+            if (is_in_share(share, id))
+                mutate_swap_databases(home_store_open(share->store, id, share->env), (uint8_t)db,
+                                      (uint8_t)other);
     }
 }
 
@@ -161,7 +171,7 @@ void home_share_clear(const struct home_share *share)
 {
     for (unsigned id = share->first; id < share->end; id++)
         for (unsigned db = 0; db < share->store->partitions[id].databases; db++)
-            if (partition_keys(&share->store->partitions[id], (uint8_t)db))
+            if (is_in_share(share, id) && partition_keys(&share->store->partitions[id], (uint8_t)db))
                 mutate_flush(home_store_open(share->store, id, share->env), (uint8_t)db);
     restore_order(share);
 }

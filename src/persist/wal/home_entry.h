@@ -49,6 +49,7 @@ struct home_share {
     struct store_env *env;
     unsigned first, end;
     struct key_subset subset;
+    struct bitmap256 skipped; /* of first to end */
 };
 
 /* After a failure the store has a part of the records. */

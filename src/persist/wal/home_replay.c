@@ -8,6 +8,7 @@
 #include "store/rdb/rdb_entry.h"
 
 #define RECENT_BYTES (8U << 20)  /* in each of the store's two buffers, and one more entry */
+#define RECENT_SHARE 32          /* ... or this share of maxmemory */
 #define ENTRY_BYTES  (64U << 20) /* a larger one leaves a gap */
 
 /* ---- looking ahead ---- */
@@ -52,9 +53,12 @@ static enum apply_result note_in_survey(struct home_survey *survey, const struct
 /* ---- records ---- */
 
 /* From these a member that has become the home serves the others, which may be a few entries behind. */
-static void keep_recent(struct home_store *store, struct slice entry)
+static void keep_recent(const struct home_share *share, struct slice entry)
 {
-    if (buffer_len(&store->recent[1]) > RECENT_BYTES) {
+    struct home_store *store = share->store;
+    const uint64_t maxmemory = share->env->config->maxmemory_bytes;
+    const uint64_t bytes = buffer_len(&store->recent[1]);
+    if (bytes > RECENT_BYTES || (maxmemory && bytes > maxmemory / RECENT_SHARE)) {
         const struct buffer older = store->recent[0];
         store->recent[0] = store->recent[1];
         store->recent[1] = older;
@@ -66,7 +70,7 @@ static void keep_recent(struct home_store *store, struct slice entry)
 /* One reader keeps what the store has besides its keys. */
 static bool has_state(const struct home_replay *replay, const struct home_share *share)
 {
-    return !replay->is_private && share->end == PARTITION_COUNT;
+    return !replay->is_private && !replay->wants_only_keys && share->end == PARTITION_COUNT;
 }
 
 /* The old keys are freed first, so that the memory never has both states. */
@@ -137,7 +141,7 @@ static enum apply_result apply_entry(struct home_replay *replay, const struct ho
     if (result == APPLY_DONE) result = home_records_apply(share, entry.records);
     replay->has_mark = entry.mark.term != 0;
     if (result != APPLY_DONE || !has_state(replay, share)) return result;
-    if (record->body.len <= ENTRY_BYTES) keep_recent(share->store, record->body);
+    if (record->body.len <= ENTRY_BYTES) keep_recent(share, record->body);
     return home_entry_apply_head(share->store, &entry) ? APPLY_DONE : APPLY_NO_MEMORY;
 }
 
@@ -171,7 +175,8 @@ enum apply_result home_replay_apply(struct home_replay *replay, const struct hom
         replay->is_private = replay->store != NULL;
     }
     if (!replay->store) return APPLY_NO_MEMORY;
-    const struct home_share share = {replay->store, model->env, place->first, place->end, place->subset};
+    const struct home_share share = {replay->store, model->env,    place->first,
+                                     place->end,    place->subset, replay->skipped};
     return apply(replay, &share, record);
 }
 

@@ -37,7 +37,9 @@ struct home_survey {
 struct home_replay {
     struct home_store *store;   /* the caller's, or the private one once there is a record */
     struct home_survey *survey; /* not NULL: it only fills this in */
+    struct bitmap256 skipped;   /* siblings that it leaves alone */
     bool is_private, is_skipped;
+    bool wants_only_keys; /* an earlier reader has loaded the mark and the settings */
     struct home_end {
         bool is_known;
         uint64_t sequence; /* of the last entry with a mark in the WAL's segments; 0: they have none */

@@ -354,8 +354,7 @@ bool log_replay_reads(const struct log_replay *replay, unsigned partition)
 {
     if (is_wanted(replay, partition)) return true;
     if (partition != HOME_PARTITION) return false;
-    return folds_home(replay) ||
-           (is_wanted(replay, replay->first) && replay->partitions[replay->first]->sibling);
+    return folds_home(replay) || (replay->first < replay->end && replay->partitions[replay->first]->sibling);
 }
 
 static struct home_replay_place home_place(const struct log_replay *replay)
@@ -544,6 +543,11 @@ static const char *play_unit(struct log_replay *replay, const struct any_record 
     return why ? why : apply_any(replay, &replay->units, record);
 }
 
+static bool is_read(const struct log_replay *replay, const struct any_record *record)
+{
+    return (record->is_dotted ? log_replay_reads : is_wanted)(replay, record->place.partition);
+}
+
 static const char *apply_early(struct log_replay *replay)
 {
     const char *why = NULL;
@@ -552,15 +556,10 @@ static const char *apply_early(struct log_replay *replay)
         struct any_record record;
         size_t at = replay->early[i].at;
         CHECK(decode(replay->text + at, replay->text_len - at, &record) > 0);
-        why = play_unit(replay, &record);
+        if (is_read(replay, &record)) why = play_unit(replay, &record);
     }
     replay->early_count = replay->text_len = 0;
     return why;
-}
-
-static bool is_read(const struct log_replay *replay, const struct any_record *record)
-{
-    return (record->is_dotted ? log_replay_reads : is_wanted)(replay, record->place.partition);
 }
 
 /* For what is no record of a partition. Adds its bytes to *at. */
@@ -647,6 +646,14 @@ bool log_replay_flush(struct log_replay *replay, char reason[LOG_REASON_MAX])
     return !why;
 }
 
+bool log_replay_skip(struct log_replay *replay, unsigned partition, char reason[LOG_REASON_MAX])
+{
+    if (!log_replay_flush(replay, reason)) return false;
+    bitmap_add(&replay->skipped, partition);
+    bitmap_add(&replay->home.skipped, partition);
+    return true;
+}
+
 bool log_replay_finish(struct log_replay *replay, char reason[LOG_REASON_MAX])
 {
     const struct home_replay_place place = home_place(replay);
@@ -662,14 +669,15 @@ uint64_t log_replay_count_keys(const struct log_replay *replay)
 {
     uint64_t keys = home_replay_count_keys(&replay->home);
     KEYSPACE_EACH_IN(partition, replay->partitions, replay->first, replay->end)
-        for (unsigned db = 0; db < partition->databases; db++) keys += partition_keys(partition, (uint8_t)db);
+        for (unsigned db = 0; is_wanted(replay, partition->id) && db < partition->databases; db++)
+            keys += partition_keys(partition, (uint8_t)db);
     return keys;
 }
 
 void log_replay_end(struct log_replay *replay)
 {
     for (unsigned p = replay->first; p < replay->end; p++)
-        applier_adopt(&replay->units, replay->partitions[p]);
+        if (is_wanted(replay, p)) applier_adopt(&replay->units, replay->partitions[p]);
 }
 
 /* A save also logs what changes while it runs, and at a stop until the last client has gone. */

@@ -114,6 +114,8 @@ bool log_replay_reads(const struct log_replay *replay, unsigned partition); /* i
 int64_t log_replay(struct log_replay *replay, const uint8_t *data, uint64_t len, char reason[LOG_REASON_MAX]);
 /* With `may_queue`: after the last block, at the latest. False: `reason`. */
 bool log_replay_flush(struct log_replay *replay, char reason[LOG_REASON_MAX]);
+/* Between two blocks: a partition and its sibling are no longer wanted. False: `reason`. */
+bool log_replay_skip(struct log_replay *replay, unsigned partition, char reason[LOG_REASON_MAX]);
 /* After all that, and before the keys are used (home_replay.h). False, with `reason`: no memory. */
 bool log_replay_finish(struct log_replay *replay, char reason[LOG_REASON_MAX]);
 uint64_t log_replay_count_keys(const struct log_replay *replay); /* of the wanted partitions */

@@ -40,7 +40,7 @@ static struct home_store *create_store(void)
 static void apply(struct world *world, struct home_store *store, struct buffer *records)
 {
     assert_false(records->failed);
-    const struct home_share share = {store, &world->quiet_env, 0, PARTITION_COUNT, {0}};
+    const struct home_share share = {.store = store, .env = &world->quiet_env, .end = PARTITION_COUNT};
     assert_int_equal(home_records_apply(&share, buffer_contents(records)), APPLY_DONE);
     buffer_clear(records);
 }
@@ -158,7 +158,8 @@ static void prepare_follower(struct world *world, struct home_store *follower, e
     buffer_append(&log, world->log.begin, buffer_len(&world->log));
     apply(world, follower, &log);
     if (kind == HOME_IMAGE_COPY)
-        home_share_clear(&(struct home_share){follower, &world->quiet_env, 0, PARTITION_COUNT, {0}});
+        home_share_clear(
+            &(struct home_share){.store = follower, .env = &world->quiet_env, .end = PARTITION_COUNT});
     buffer_free(&log);
 }
 
