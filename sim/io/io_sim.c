@@ -398,7 +398,7 @@ static int64_t sim_thread_cpu_us(struct io *io, int thread_clock)
 {
     return sim_of(io)->usage.thread_user_us;
 }
-static void sim_usage(struct io *io, struct io_usage *out)
+static void sim_usage(struct io *io, unsigned parts, struct io_usage *out)
 {
     *out = sim_of(io)->usage;
 }

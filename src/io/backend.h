@@ -10,6 +10,7 @@
 
 #include "io/io.h"
 #include "io/scratch.h"
+#include "io/usage.h"
 #include "io/world.h"
 
 struct io_ops {
@@ -18,7 +19,7 @@ struct io_ops {
     int64_t (*realtime_us)(struct io *io);
     int64_t (*thread_cpu_us)(struct io *io, int thread_clock); /* 0: the caller */
     void (*entropy)(struct io *io, void *buf, size_t len);
-    void (*usage)(struct io *io, struct io_usage *out);
+    void (*usage)(struct io *io, unsigned parts, struct io_usage *out);
     void (*stall)(struct io *io, int64_t us);
 
     int (*wait)(struct io *io, int64_t deadline_us, struct io_completion *out, int max);

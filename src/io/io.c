@@ -28,7 +28,11 @@ void io_entropy(struct io *io, void *buf, size_t len)
 }
 void io_usage(struct io *io, struct io_usage *out)
 {
-    io->ops->usage(io, out);
+    io_usage_read(io, IO_USAGE_ALL, out);
+}
+void io_usage_read(struct io *io, unsigned parts, struct io_usage *out)
+{
+    io->ops->usage(io, parts, out);
 }
 void io_stall(struct io *io, int64_t us)
 {

@@ -4,6 +4,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "io/usage.h"
 #include "persist/shard/load.h"
 #include "shard/pubsub/counts.h"
 #include "telemetry/telemetry.h"
@@ -142,7 +143,9 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
     s->port = config->port ? node->port : config->tls_port ? node->tls_port : 0;
     s->policy = config_get_word(config, SLICE("maxmemory-policy"));
     s->disk_free_bytes = -1;
-    if (report->parts & REPORT_PROCESS) io_usage(io, &s->usage);
+    const unsigned usage_parts = (report->parts & REPORT_PROCESS ? IO_USAGE_PROCESS : 0) |
+                                 (report->parts & REPORT_RESIDENT ? IO_USAGE_RESIDENT : 0);
+    io_usage_read(io, usage_parts, &s->usage);
     memory_figures_take(&s->memory, node, report, &s->usage);
     service_reports_read(node, &report->services, &replica_service, &s->replica);
     take_disk(s);

@@ -26,7 +26,7 @@ int64_t posix_realtime_us(void);
 int64_t posix_sleep_us(int64_t *now_us, int64_t deadline_us);
 void posix_entropy(void *buf, size_t len);
 int64_t posix_thread_cpu_us(struct io *unused, int thread_clock);
-void posix_usage(struct io_usage *out);
+void posix_usage(unsigned parts, struct io_usage *out);
 void posix_stall(int64_t us);
 
 /* posix_socket.c */

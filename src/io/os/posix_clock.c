@@ -1,6 +1,7 @@
 /* Clocks, entropy and resource usage of the real backends. */
 #include "io/os/posix.h"
 #include "base/check.h"
+#include "io/usage.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -70,20 +71,25 @@ static int64_t second_number(const char *path)
     return sscanf(text, "%lld %lld", &first, &second) == 2 ? second : 0;
 }
 
-void posix_usage(struct io_usage *out)
+void posix_usage(unsigned parts, struct io_usage *out)
 {
     struct rusage u;
     *out = (struct io_usage){0};
-    CHECK(getrusage(RUSAGE_SELF, &u) == 0);
-    out->user_us = (int64_t)u.ru_utime.tv_sec * 1000000 + u.ru_utime.tv_usec;
-    out->system_us = (int64_t)u.ru_stime.tv_sec * 1000000 + u.ru_stime.tv_usec;
-    out->resident_peak_bytes = (int64_t)u.ru_maxrss * 1024;
-    out->resident_bytes = second_number("/proc/self/statm") * sysconf(_SC_PAGESIZE);
-    out->thread_waited_us = second_number("/proc/thread-self/schedstat") / 1000;
-    CHECK(pthread_getcpuclockid(pthread_self(), &out->thread_clock) == 0);
-    CHECK(getrusage(RUSAGE_THREAD, &u) == 0);
-    out->thread_user_us = (int64_t)u.ru_utime.tv_sec * 1000000 + u.ru_utime.tv_usec;
-    out->thread_system_us = (int64_t)u.ru_stime.tv_sec * 1000000 + u.ru_stime.tv_usec;
+    if (parts & IO_USAGE_PROCESS) {
+        CHECK(getrusage(RUSAGE_SELF, &u) == 0);
+        out->user_us = (int64_t)u.ru_utime.tv_sec * 1000000 + u.ru_utime.tv_usec;
+        out->system_us = (int64_t)u.ru_stime.tv_sec * 1000000 + u.ru_stime.tv_usec;
+        out->resident_peak_bytes = (int64_t)u.ru_maxrss * 1024;
+    }
+    if (parts & IO_USAGE_RESIDENT)
+        out->resident_bytes = second_number("/proc/self/statm") * sysconf(_SC_PAGESIZE);
+    if (parts & IO_USAGE_WAITED) out->thread_waited_us = second_number("/proc/thread-self/schedstat") / 1000;
+    if (parts & IO_USAGE_THREAD) {
+        CHECK(pthread_getcpuclockid(pthread_self(), &out->thread_clock) == 0);
+        CHECK(getrusage(RUSAGE_THREAD, &u) == 0);
+        out->thread_user_us = (int64_t)u.ru_utime.tv_sec * 1000000 + u.ru_utime.tv_usec;
+        out->thread_system_us = (int64_t)u.ru_stime.tv_sec * 1000000 + u.ru_stime.tv_usec;
+    }
 }
 
 void posix_stall(int64_t us)

@@ -148,9 +148,9 @@ static void uring_entropy(struct io *io, void *buf, size_t len)
 {
     posix_entropy(buf, len);
 }
-static void uring_usage(struct io *io, struct io_usage *out)
+static void uring_usage(struct io *io, unsigned parts, struct io_usage *out)
 {
-    posix_usage(out);
+    posix_usage(parts, out);
 }
 static void uring_stall(struct io *io, int64_t us)
 {

@@ -268,9 +268,9 @@ static int64_t lines_thread_cpu_us(struct io *io, int thread_clock)
 {
     return below(io)->ops->thread_cpu_us(below(io), thread_clock);
 }
-static void lines_usage(struct io *io, struct io_usage *out)
+static void lines_usage(struct io *io, unsigned parts, struct io_usage *out)
 {
-    io_usage(below(io), out);
+    io_usage_read(below(io), parts, out);
 }
 static void lines_stall(struct io *io, int64_t us)
 {

@@ -298,9 +298,9 @@ static void memory_entropy(struct io *io, void *buf, size_t len)
 {
     posix_entropy(buf, len);
 }
-static void memory_usage(struct io *io, struct io_usage *out)
+static void memory_usage(struct io *io, unsigned parts, struct io_usage *out)
 {
-    posix_usage(out);
+    posix_usage(parts, out);
 }
 static void memory_stall(struct io *io, int64_t us)
 {

@@ -9,6 +9,7 @@
 #include "shard/meter/report.h"
 
 #include <stdlib.h>
+#include "io/usage.h"
 #include "shard/internal.h"
 #include "shard/migrate/migrate.h"
 #include "shard/take.h"
@@ -191,10 +192,10 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
         out->rate[i] = stats_rates_mean(&shard->rates, (enum stats_rate)i);
 }
 
-void report_measure_cpu(const struct shard *shard, struct report_numbers *numbers)
+void report_measure_cpu(const struct shard *shard, bool with_wait, struct report_numbers *numbers)
 {
     struct io_usage usage;
-    io_usage(shard->io, &usage);
+    io_usage_read(shard->io, IO_USAGE_THREAD | (with_wait ? IO_USAGE_WAITED : 0), &usage);
     numbers->cpu_user_us = (uint64_t)usage.thread_user_us;
     numbers->cpu_system_us = (uint64_t)usage.thread_system_us;
     numbers->cpu_wait_us = (uint64_t)usage.thread_waited_us;
@@ -282,7 +283,7 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
     struct report_most most;
     meter_round_end(shard);
     count_sessions(shard, question->parts, &numbers, &most);
-    if (question->parts & REPORT_CPU) report_measure_cpu(shard, &numbers);
+    if (question->parts & REPORT_CPU) report_measure_cpu(shard, false, &numbers);
     numbers.clients_of_node = shard->index == 0 ? atomic_load(&shard->node->client_count) : 0;
     if (question->parts & REPORT_DATA) count_data(shard, question, &numbers, databases);
     if (question->parts & REPORT_FOLLOWED) count_followed(shard, question, &numbers);

@@ -65,9 +65,10 @@ enum report_part {
     REPORT_BUFFERS = 1 << 6,  /* clients' buffers, measured now if there are few */
     REPORT_FOLLOWED = 1 << 7, /* keys that are watched or waited for */
     REPORT_CPU = 1 << 8,      /* of each shard's thread */
-    /* These two are read by snapshot_take(), not by the shards. */
-    REPORT_PROCESS = 1 << 9, /* CPU time and resident memory */
+    /* These are read by snapshot_take(), not by the shards. */
+    REPORT_PROCESS = 1 << 9, /* CPU time */
     REPORT_PEERS = 1 << 10,
+    REPORT_RESIDENT = 1 << 11, /* resident memory */
 };
 #define REPORT_SIZES_FEW 16384
 /* A shard with more sessions reports their memory and largest buffers from its periodic pass over them. */
@@ -106,7 +107,8 @@ void report_count_session(struct stats_census *census, const struct session *ses
 /* All that the shard's own thread knows without a walk. */
 void report_copy_counters(const struct shard *shard, const struct stats_census *census,
                           struct report_numbers *numbers, struct report_most *most);
-void report_measure_cpu(const struct shard *shard, struct report_numbers *numbers); /* after that */
+/* Call it after that. `with_wait` adds cpu_wait_us, which is slow to read and is not in INFO. */
+void report_measure_cpu(const struct shard *shard, bool with_wait, struct report_numbers *numbers);
 /* Adds what can be read of it while others hold it. Any thread. */
 void report_count_partition(const struct partition *partition, struct report_numbers *numbers,
                             struct report_database *databases);

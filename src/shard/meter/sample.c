@@ -102,7 +102,7 @@ void sample_post(struct shard *shard, uint32_t times_max)
         atomic_load(&door->waiting) < SAMPLES_WAITING_MAX ? create(shard, times_max) : NULL;
     if (!sample) return;
     report_copy_counters(shard, &shard->census, &sample->numbers, &sample->most);
-    report_measure_cpu(shard, &sample->numbers);
+    report_measure_cpu(shard, true, &sample->numbers);
     sample->numbers.clients = atomic_load(&shard->node->doors[shard->index].clients);
     sample->numbers.client_bytes = shard->client_bytes + shard->pool_bytes;
     copy_commands(shard, sample, times_max);

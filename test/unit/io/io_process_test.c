@@ -2,6 +2,7 @@
 #include "test/unit/support/child.h"
 #include "test/unit/support/io_suite.h"
 #include "io/uring/uring.h"
+#include "io/usage.h"
 
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -30,6 +31,23 @@ static void parts_of_pages_are_given_back(void **state)
             for (size_t i = 0; i < len; i += part / 2) assert_int_equal(p[i], i < from || i >= to);
         }
     io_memory_unreserve(p, len);
+}
+
+static void only_the_requested_usage_is_read(void **state)
+{
+    struct io_usage usage;
+    int error;
+    struct io_world *world = io_world_create(IO_BACKEND_EPOLL, &error);
+    struct io *io = io_create(world, &error);
+    for (unsigned parts = 0; parts <= IO_USAGE_ALL; parts++) {
+        io_usage_read(io, parts, &usage);
+        assert_int_equal(!usage.resident_peak_bytes, !(parts & IO_USAGE_PROCESS));
+        assert_int_equal(!usage.thread_clock, !(parts & IO_USAGE_THREAD));
+        assert_int_equal(!usage.resident_bytes, !(parts & IO_USAGE_RESIDENT));
+        if (!(parts & IO_USAGE_WAITED)) assert_int_equal(usage.thread_waited_us, 0);
+    }
+    io_destroy(io);
+    io_world_destroy(world);
 }
 
 static void reserved_memory_costs_nothing_until_touched(void **state)
@@ -392,6 +410,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(parts_of_pages_are_given_back),
+        cmocka_unit_test(only_the_requested_usage_is_read),
         cmocka_unit_test(reserved_memory_costs_nothing_until_touched),
         cmocka_unit_test(a_helper_gives_pages_back),
         cmocka_unit_test(a_helper_makes_pages_ready),
