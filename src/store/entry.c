@@ -6,6 +6,7 @@
 #include "base/number.h"
 #include "store/event.h"
 #include "store/follow.h"
+#include "store/in_use.h"
 #include "store/usage.h"
 
 bool entry_resize_area(struct value *value, uint32_t len)
@@ -141,6 +142,9 @@ bool entry_insert(struct entry *entry, enum item_type type, enum item_representa
     slab_handle handle = slab_alloc(slab, size);
     if (!handle) return false;
     struct keyspace *keyspace = partition_keyspace(partition, entry->key.db);
+    /* The first keyspace is that of database 0, or of one that SWAPDB has noted. */
+    if (UNLIKELY(partition->keyspace_of_db[entry->key.db] != 0))
+        partition_note_database(partition, entry->key.db);
     slab_handle *slot =
         table_insert(&keyspace->table, slab, &store_item_table, partition, entry->key.hash, handle);
     if (!slot) {

@@ -8,6 +8,7 @@
 #include "store/internal.h"
 #include "store/follow.h"
 #include "store/hidden.h"
+#include "store/in_use.h"
 #include "store/usage.h"
 
 /* ---- the table's view of items ---- */
@@ -37,10 +38,11 @@ bool partition_init(struct partition *partition, uint16_t id, uint16_t databases
     partition->databases = databases;
     partition->limit_bytes = limit_bytes;
     partition->timers = (struct partition_timers){INT64_MAX, INT64_MAX, INT64_MAX, INT64_MAX, 0};
-    partition->others = calloc(databases, sizeof *partition->others);
-    if (!partition->others) return false;
+    struct other_keyspaces *others = calloc(1, sizeof *others + (databases - 1U) * sizeof others->of[0]);
+    if (!others) return false;
+    partition->others = others->of;
     if (slab_init(&partition->slab, memory, limit_bytes) != 0) {
-        free(partition->others);
+        free(others);
         return false;
     }
     for (unsigned i = 0; i < databases; i++) {
@@ -54,7 +56,7 @@ void partition_destroy(struct partition *partition)
 {
     follow_destroy(partition->follows);
     slab_destroy(&partition->slab);
-    free(partition->others);
+    if (partition->others) free(partition_others(partition));
 }
 
 static const struct keyspace *partition_keyspace_const(const struct partition *partition, uint8_t db)
@@ -233,6 +235,7 @@ RACES bool partition_has_pending(const struct partition *partition)
 void partition_reserve_keys(struct partition *partition, uint8_t db, uint32_t count)
 {
     CHECK(partition->env);
+    partition_note_database(partition, db);
     table_reserve(&partition_keyspace(partition, db)->table, &partition->slab, count);
 }
 

@@ -9,6 +9,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "store/in_use.h"
 #include "types/hash.h"
 #include "types/list.h"
 #include "types/set.h"
@@ -110,6 +111,10 @@ static void verify_keyspace(struct verification *v, unsigned number)
         v->bytes += entry_memory(&entry) - ENTRY_TABLE_SHARE;
     }
     v->bytes += table_memory(&keyspace->table);
+    for (unsigned db = partition_databases_in_use(partition);
+         keyspace->table.buckets && db < partition->databases; db++)
+        if (partition->keyspace_of_db[db] == number)
+            complain(v, "database %u has a table, but is not in use", db);
     if (expires != keyspace->expires)
         complain(v, "keyspace %u has %u keys with a deadline, but counts %u (P4)", number, expires,
                  keyspace->expires);

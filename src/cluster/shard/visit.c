@@ -5,6 +5,7 @@
 #include "crdt/partition/doubt/doubt.h"
 #include "crdt/repair/repair.h"
 #include "cluster/stream/shard/prefetch.h"
+#include "shard/share.h"
 #include "shard/slice.h"
 #include "shard/take.h"
 #include "store/follow.h"
@@ -271,19 +272,6 @@ static void release_pins(struct peers_shard *own)
 
 /* ---- an iteration ---- */
 
-static struct bitmap256 own_share(const struct shard *shard)
-{
-    struct bitmap256 share = {0};
-    unsigned first;
-    unsigned end;
-    shard_share(shard, &first, &end);
-    for (unsigned word = first / 64; word * 64 < end; word++) {
-        share.words[word] = first > word * 64 ? UINT64_MAX << (first % 64) : UINT64_MAX;
-        if (end < word * 64 + 64) share.words[word] &= ~(UINT64_MAX << (end % 64));
-    }
-    return share;
-}
-
 static void visit_all(struct peers_shard *own, struct bitmap256 todo)
 {
     struct io *io = shard_io(own->shard);
@@ -320,7 +308,7 @@ void peers_visit_some(struct shard *shard)
         own->due_us = shard_monotonic_us(shard) + RETRY_US;
         return;
     }
-    const struct bitmap256 share = own_share(shard);
+    const struct bitmap256 share = shard_share_ids(shard);
     if (shard_monotonic_us(shard) >= own->poll_us) {
         own->poll_us = shard_monotonic_us(shard) + POLL_US;
         todo = bitmap_or(todo, exchanging);

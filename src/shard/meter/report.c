@@ -12,6 +12,7 @@
 #include "io/usage.h"
 #include "shard/internal.h"
 #include "shard/migrate/migrate.h"
+#include "shard/share.h"
 #include "shard/take.h"
 #include "store/follow.h"
 #include "store/in_use.h"
@@ -64,14 +65,12 @@ static void count_sessions(struct shard *shard, unsigned parts, struct report_nu
 
 /* ---- partitions ---- */
 
-/* Is it this shard that counts the partition? */
-static bool is_counted(const struct shard *shard, const struct question *question,
-                       const struct partition *partition)
+/* The IDs of the partitions that this shard counts. */
+static struct bitmap256 counted_ids(const struct shard *shard, const struct question *question)
 {
-    if (bitmap_has(&question->held, partition->id)) return shard->index == question->asker;
-    unsigned first, end;
-    shard_share(shard, &first, &end);
-    return partition->id >= first && partition->id < end;
+    struct bitmap256 share = shard_share_ids(shard);
+    return shard->index == question->asker ? bitmap_or(share, question->held)
+                                           : bitmap_without(share, question->held);
 }
 
 /* May it be looked into? Then leave() follows. */
@@ -86,19 +85,32 @@ static void leave(struct shard *shard, const struct question *question, struct p
     if (!bitmap_has(&question->held, partition->id)) take_leave(shard, partition);
 }
 
-void report_count_partition(const struct partition *partition, struct report_numbers *out,
-                            struct report_database *databases)
+RACES static inline void count_keys(const struct partition *partition, struct report_numbers *out,
+                                    struct report_database *databases)
+{
+    for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
+        const volatile struct keyspace *keyspace = partition_peek_database(partition, (uint8_t)db);
+        const uint32_t items = keyspace->table.count, hidden = keyspace->hidden;
+        const uint32_t keys = items > hidden ? items - hidden : 0;
+        out->keys += keys;
+        databases[db].keys += keys;
+        databases[db].timed_hashes += keyspace->timed_hashes;
+        const uint32_t expires = keyspace->expires;
+        if (!expires) continue;
+        const uint64_t deadline_sum_ms = keyspace->deadline_sum_ms;
+        databases[db].expires += expires;
+        databases[db].deadline_sum_high += deadline_sum_ms >> 32;
+        databases[db].deadline_sum_low += (uint32_t)deadline_sum_ms;
+    }
+}
+
+static void count_bytes(const struct partition *partition, struct report_numbers *out,
+                        struct report_database *databases)
 {
     struct partition_tally tally = {0};
     for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
         partition_read_tally(partition, (uint8_t)db, &tally);
-        databases[db].keys += tally.keys;
-        databases[db].expires += tally.expires;
-        databases[db].deadline_sum_high += tally.deadline_sum_ms >> 32;
-        databases[db].deadline_sum_low += (uint32_t)tally.deadline_sum_ms;
-        databases[db].timed_hashes += tally.timed_hashes;
         databases[db].table_bytes += tally.table_bytes;
-        out->keys += tally.keys;
     }
     /* Read without the lock, the counters may be of different moments. */
     uint64_t retired = tally.retired_bytes < tally.used_bytes ? tally.retired_bytes : tally.used_bytes;
@@ -107,6 +119,13 @@ void report_count_partition(const struct partition *partition, struct report_num
     out->data_bytes += tally.used_bytes - retired;
     out->held_bytes += tally.held_bytes - retired;
     out->pending_objects += tally.pending_objects;
+}
+
+void report_count_partition(const struct partition *partition, struct report_numbers *out,
+                            struct report_database *databases)
+{
+    count_keys(partition, out, databases);
+    count_bytes(partition, out, databases);
 }
 
 uint64_t report_average_ttl_ms(const struct report_database *database, int64_t now_ms)
@@ -121,17 +140,25 @@ uint64_t report_average_ttl_ms(const struct report_database *database, int64_t n
 static void count_data(struct shard *shard, const struct question *question, struct report_numbers *out,
                        struct report_database *databases)
 {
-    KEYSPACE_EACH(partition, shard->node->partitions)
-        if (is_counted(shard, question, partition)) report_count_partition(partition, out, databases);
+    const struct bitmap256 counted = counted_ids(shard, question);
+    struct partition *const *partitions = shard->node->partitions;
+    const unsigned parts = question->parts;
+    /* By index, so that the cache misses overlap. */
+    for (unsigned i = 0, count = keyspace_count(partitions); i < count; i++) {
+        if (!bitmap_has(&counted, i % PARTITION_COUNT)) continue;
+        if (parts & REPORT_KEYS) count_keys(keyspace_at(partitions, i), out, databases);
+        if (parts & REPORT_BYTES) count_bytes(keyspace_at(partitions, i), out, databases);
+    }
 }
 
 static void count_followed(struct shard *shard, const struct question *question, struct report_numbers *out)
 {
+    const struct bitmap256 counted = counted_ids(shard, question);
     struct partition *const *partitions = shard->node->partitions;
     /* By index, so that the cache misses overlap. */
     for (unsigned i = 0, count = keyspace_count(partitions); i < count; i++) {
         struct partition *partition = keyspace_at(partitions, i);
-        if (!partition_seems_followed(partition) || !is_counted(shard, question, partition)) continue;
+        if (!partition_seems_followed(partition) || !bitmap_has(&counted, partition->id)) continue;
         if (!enter(shard, question, partition)) continue;
         out->watched_keys += follow_watched(partition->follows);
         follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
@@ -255,8 +282,9 @@ static bool write_sizes(struct shard *shard, const struct question *question, ui
         out->failed = true;
         return false;
     }
+    const struct bitmap256 counted = counted_ids(shard, question);
     KEYSPACE_EACH(partition, shard->node->partitions) {
-        if (!is_counted(shard, question, partition)) continue;
+        if (!bitmap_has(&counted, partition->id)) continue;
         if (!enter(shard, question, partition)) continue;
         for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
             uint64_t cursor = 0;

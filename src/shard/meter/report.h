@@ -61,14 +61,16 @@ enum report_part {
      * serves nobody; so with IF_FEW a shard of more than REPORT_SIZES_FEW keys leaves it. */
     REPORT_SIZES = 1 << 3,
     REPORT_SIZES_IF_FEW = 1 << 4,
-    REPORT_DATA = 1 << 5,     /* keys and bytes of partitions and databases; REPORT_SIZES_IF_FEW needs it */
+    REPORT_KEYS = 1 << 5,     /* counts of keys and TTLs; REPORT_SIZES_IF_FEW needs it */
     REPORT_BUFFERS = 1 << 6,  /* clients' buffers, measured now if there are few */
     REPORT_FOLLOWED = 1 << 7, /* keys that are watched or waited for */
     REPORT_CPU = 1 << 8,      /* of each shard's thread */
+    REPORT_BYTES = 1 << 9,    /* memory of partitions and their tables */
+    REPORT_DATA = REPORT_KEYS | REPORT_BYTES,
     /* These are read by snapshot_take(), not by the shards. */
-    REPORT_PROCESS = 1 << 9, /* CPU time */
-    REPORT_PEERS = 1 << 10,
-    REPORT_RESIDENT = 1 << 11, /* resident memory */
+    REPORT_PROCESS = 1 << 10, /* CPU time */
+    REPORT_PEERS = 1 << 11,
+    REPORT_RESIDENT = 1 << 12, /* resident memory */
 };
 #define REPORT_SIZES_FEW 16384
 /* A shard with more sessions reports their memory and largest buffers from its periodic pass over them. */

@@ -10,6 +10,7 @@
 #include "store/follow.h"
 #include "store/mutate/mutate_stream.h"
 #include "store/replay/tell.h"
+#include "store/in_use.h"
 #include "store/usage.h"
 
 int mutate_key_delete(struct entry *entry, enum record_delete_reason reason)
@@ -227,6 +228,7 @@ int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b)
     int64_t other = partition->keyspace_of_db[b];
     struct slice args[1] = {record_int(&other)};
     emit_keyspace(partition, a, RECORD_SWAP, SLICE(""), args, 1);
+    partition_note_database(partition, a > b ? a : b);
     uint8_t keyspace = partition->keyspace_of_db[a];
     partition->keyspace_of_db[a] = partition->keyspace_of_db[b];
     partition->keyspace_of_db[b] = keyspace;
