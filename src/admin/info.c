@@ -79,16 +79,20 @@ void info_human(struct buffer *out, const char *field, uint64_t bytes)
 
 /* ---- choosing sections ---- */
 
-static bool is_wanted(const struct command_context *ctx, const struct info_section *section)
+/* Most names differ in their first letter, which is cheaper to compare. `name` is in lower case. */
+static bool is_named(const struct command_context *ctx, const char *name)
 {
-    bool wanted = ctx->argc == 1 && section->shown == INFO_BY_DEFAULT;
-    for (int i = 1; i < ctx->argc; i++) {
-        wanted |= command_arg_is(ctx, i, section->name);
-        wanted |= command_arg_is(ctx, i, "default") && section->shown == INFO_BY_DEFAULT;
-        bool all = command_arg_is(ctx, i, "all") || command_arg_is(ctx, i, "everything");
-        wanted |= all && section->shown != INFO_BY_NAME;
-    }
-    return wanted;
+    for (int i = 1; i < ctx->argc; i++)
+        if (ctx->argv[i].len && (ctx->argv[i].ptr[0] | 0x20) == name[0] && command_arg_is(ctx, i, name))
+            return true;
+    return false;
+}
+
+/* A bit for each value of info_section.shown whose sections are all wanted. */
+static unsigned wanted_groups(const struct command_context *ctx)
+{
+    if (is_named(ctx, "all") || is_named(ctx, "everything")) return 1U << INFO_BY_DEFAULT | 1U << INFO_BY_ALL;
+    return ctx->argc == 1 || is_named(ctx, "default") ? 1U << INFO_BY_DEFAULT : 0;
 }
 
 static bool is_of_sentinels(const struct info_section *section)
@@ -102,14 +106,16 @@ static bool is_of_sentinels(const struct info_section *section)
 static void begin_section(struct buffer *text, const char *title)
 {
     if (buffer_len(text)) BUFFER_APPEND_LITERAL(text, "\r\n");
-    info_line(text, "# %s", title);
+    BUFFER_APPEND_LITERAL(text, "# ");
+    buffer_append(text, title, strlen(title));
+    BUFFER_APPEND_LITERAL(text, "\r\n");
 }
 
 /* False: it is not wanted. */
 static bool begin_if_wanted(const struct command_context *ctx, struct buffer *text, const char *name,
                             const char *title)
 {
-    if (!is_wanted(ctx, &(struct info_section){.name = name})) return false;
+    if (!wanted_groups(ctx) && !is_named(ctx, name)) return false;
     begin_section(text, title);
     return true;
 }
@@ -149,16 +155,16 @@ void cmd_info(struct command_context *ctx)
         return;
     }
     const enum session_role role = ctx->session->role;
+    const unsigned groups = wanted_groups(ctx);
     uint32_t wanted = 0;
     unsigned needed = 0;
     for (int i = 0; info_sections[i].name; i++) {
-        if (!is_wanted(ctx, &info_sections[i])) continue;
+        if (!(groups >> info_sections[i].shown & 1) && !is_named(ctx, info_sections[i].name)) continue;
         if (role == SESSION_OF_SENTINEL && !is_of_sentinels(&info_sections[i])) continue;
         wanted |= 1u << i;
         needed |= info_sections[i].parts;
     }
-    for (int i = 1; i < ctx->argc; i++)
-        if (command_arg_is(ctx, i, "keysizes")) needed |= REPORT_SIZES;
+    if (is_named(ctx, "keysizes")) needed |= REPORT_SIZES;
     struct report *report = report_gather(ctx, needed);
     if (!report) return;
     struct snapshot snapshot;

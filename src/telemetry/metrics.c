@@ -79,7 +79,7 @@ static void label_instance(const struct snapshot *s, struct metric_series *serie
     label(series, "redis_build_id", NULL, "%s", WEFT_VERSION);
     label(series, "redis_mode", NULL, "%s", s->mode);
     label(series, "os", NULL, "%s", s->node->os);
-    label(series, "maxmemory_policy", NULL, "%s", s->policy);
+    label(series, "maxmemory_policy", NULL, "%s", snapshot_policy(s));
     label(series, "tcp_port", NULL, "%d", s->port);
     label(series, "run_id", NULL, "%s", s->node->run_id);
 }

@@ -141,7 +141,6 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
     s->machine_us = io_realtime_us(io);
     s->uptime_s = (s->monotonic_us - node->started_monotonic_us) / 1000000;
     s->port = config->port ? node->port : config->tls_port ? node->tls_port : 0;
-    s->policy = config_get_word(config, SLICE("maxmemory-policy"));
     s->disk_free_bytes = -1;
     const unsigned usage_parts = (report->parts & REPORT_PROCESS ? IO_USAGE_PROCESS : 0) |
                                  (report->parts & REPORT_RESIDENT ? IO_USAGE_RESIDENT : 0);
@@ -151,6 +150,11 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
     take_disk(s);
     take_replication(s);
     if (node->cluster && report->parts & REPORT_PEERS) take_peers(s, node->cluster);
+}
+
+const char *snapshot_policy(const struct snapshot *s)
+{
+    return config_get_word(s->config, SLICE("maxmemory-policy"));
 }
 
 uint64_t snapshot_expiring_keys(const struct snapshot *s)

@@ -25,7 +25,6 @@ struct snapshot {
     int64_t machine_us;           /* the wall clock as it is here, whatever a cluster's time is */
     int64_t uptime_s;
     int port;
-    const char *policy; /* maxmemory-policy */
     struct io_usage usage;
     struct memory_figures memory;
     /* data on the disk */
@@ -67,6 +66,7 @@ void snapshot_take(struct snapshot *s, const struct node *node, const struct con
                    const struct report *report, struct io *io, int64_t now_us);
 void snapshot_choose_timed(struct snapshot *s);
 
+const char *snapshot_policy(const struct snapshot *s);     /* maxmemory-policy */
 uint64_t snapshot_expiring_keys(const struct snapshot *s); /* of all databases */
 /* Is this another member of the cluster? */
 bool snapshot_has_peer(const struct snapshot *s, uint16_t node);

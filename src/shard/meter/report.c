@@ -3,7 +3,7 @@
  *   numbers | most | shard 0: services | databases | { command id, its stats, its histogram if any }* ,
  *   id COMMAND_COUNT_MAX | errors | latency | sizes of each database
  *
- * (the last four only if asked for). Each shard counts the partitions that it keeps house for; those that
+ * (the last five only if asked for). Each shard counts the partitions that it keeps house for; those that
  * the asking session holds (INFO inside MULTI) are counted by its own shard. Counters are read whoever
  * holds a partition; what has to look inside leaves out one that stays busy. */
 #include "shard/meter/report.h"
@@ -260,6 +260,12 @@ static void write_commands(const struct shard *shard, struct reply *out)
     reply_raw(out, &id, sizeof id);
 }
 
+static void write_errors(const struct error_stats *errors, struct reply *out)
+{
+    reply_raw(out, &errors->kinds, sizeof errors->kinds);
+    reply_raw(out, errors->items, errors->kinds * sizeof errors->items[0]);
+}
+
 /* ---- sizes ---- */
 
 static void take_size(void *context, struct entry *entry)
@@ -301,12 +307,9 @@ static bool write_sizes(struct shard *shard, const struct question *question, ui
 static void write_part(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct question *question = argument;
-    size_t databases_size = (size_t)shard->config.databases * sizeof(struct report_database);
-    struct report_database *databases = calloc(1, databases_size);
-    if (!databases) {
-        part->bytes.failed = true;
-        return;
-    }
+    const size_t databases_size = (size_t)shard->config.databases * sizeof(struct report_database);
+    struct report_database databases[PARTITION_DATABASES_MAX];
+    memset(databases, 0, databases_size);
     struct report_numbers numbers;
     struct report_most most;
     meter_round_end(shard);
@@ -317,6 +320,7 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
     if (question->parts & REPORT_FOLLOWED) count_followed(shard, question, &numbers);
     memory_count_clients(shard, shard->client_bytes); /* and the pool */
     memory_count(shard); /* the node's budget is up to date when all have answered */
+    reply_grow(&part->bytes, sizeof numbers + sizeof most + sizeof(struct service_reports) + databases_size);
     reply_raw(&part->bytes, &numbers, sizeof numbers);
     reply_raw(&part->bytes, &most, sizeof most);
     if (shard->index == 0) {
@@ -324,16 +328,15 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
         service_reports_take(shard, &services);
         reply_raw(&part->bytes, &services, sizeof services);
     }
-    reply_raw(&part->bytes, databases, databases_size);
+    if (question->parts & REPORT_DATA) reply_raw(&part->bytes, databases, databases_size);
     if (question->parts & REPORT_COMMANDS) write_commands(shard, &part->bytes);
-    if (question->parts & REPORT_ERRORS) reply_raw(&part->bytes, &shard->errors, sizeof shard->errors);
+    if (question->parts & REPORT_ERRORS) write_errors(&shard->errors, &part->bytes);
     if (question->parts & REPORT_LATENCY) reply_raw(&part->bytes, shard->latency, sizeof shard->latency);
     unsigned written = question->parts & ~(REPORT_SIZES | REPORT_SIZES_IF_FEW);
     bool sizes = question->parts & (REPORT_SIZES | REPORT_SIZES_IF_FEW);
     if (sizes && write_sizes(shard, question, numbers.keys, &part->bytes)) written |= REPORT_SIZES;
     part->numbers[0] = written;
     part->numbers[1] = sizes && !(written & REPORT_SIZES);
-    free(databases);
 }
 
 static void ask(struct command_context *ctx, unsigned parts)
@@ -390,7 +393,8 @@ static const char *add_commands(struct report *report, const char *at)
 static const char *add_errors(struct report *report, const char *at)
 {
     struct error_stats part;
-    at = take(at, &part, sizeof part);
+    at = take(at, &part.kinds, sizeof part.kinds);
+    at = take(at, part.items, part.kinds * sizeof part.items[0]);
     for (uint32_t i = 0; i < part.kinds; i++)
         error_stats_add(&report->errors, (struct slice){part.items[i].code, strlen(part.items[i].code)},
                         part.items[i].count);
@@ -430,6 +434,10 @@ static struct report *create(uint16_t count, uint16_t databases, unsigned parts)
         report->commands = command_stats_create();
         failed |= !report->commands;
     }
+    if (parts & REPORT_LATENCY) {
+        report->latency = calloc(LATENCY_EVENTS, sizeof *report->latency);
+        failed |= !report->latency;
+    }
     if (parts & (REPORT_SIZES | REPORT_SIZES_IF_FEW)) {
         report->sizes = calloc(report->database_count, sizeof *report->sizes);
         failed |= !report->sizes;
@@ -461,7 +469,7 @@ static struct report *collect(struct command_context *ctx, const struct scatter_
         if (i == 0) at = take(at, &report->services, sizeof report->services);
         report_add_numbers(&report->total, &report->shards[i]);
         report_add_most(&report->most, &most);
-        for (int db = 0; db < report->database_count; db++) {
+        for (int db = 0; question->parts & REPORT_DATA && db < report->database_count; db++) {
             struct report_database database;
             at = take(at, &database, sizeof database);
             merge_words(&report->databases[db], &database, sizeof database, false);
@@ -488,6 +496,7 @@ void report_free(struct report *report)
 {
     command_stats_destroy(report->commands);
     free(report->databases);
+    free(report->latency);
     free(report->sizes);
     free(report->shards);
     free(report);

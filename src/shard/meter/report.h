@@ -93,9 +93,9 @@ struct report {
     /* Empty or NULL unless asked for. */
     struct command_stats *commands; /* by id, COMMAND_COUNT_MAX */
     struct error_stats errors;
-    struct latency_series latency[LATENCY_EVENTS];
-    struct report_sizes *sizes; /* of each database */
-    bool sizes_left_out;        /* by some shard */
+    struct latency_series *latency; /* LATENCY_EVENTS */
+    struct report_sizes *sizes;     /* of each database */
+    bool sizes_left_out;            /* by some shard */
 };
 
 /* For a scatter handler: asks every shard for the basics and the named parts and returns NULL; or, when the
