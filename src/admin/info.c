@@ -65,16 +65,28 @@ void info_seconds(struct buffer *out, const char *field, uint64_t us)
     info_line(out, "%s:%" PRIu64 ".%06" PRIu64, field, us / 1000000, us % 1000000);
 }
 
+/* `bytes` in hundredths of 2^shift. A tie goes to the even number, as in printf, which is much slower. */
+static uint64_t hundredths_of(uint64_t bytes, unsigned shift)
+{
+    const unsigned __int128 scaled = (unsigned __int128)bytes * 100;
+    return (uint64_t)((scaled + (UINT64_C(1) << (shift - 1)) - 1 + (scaled >> shift & 1)) >> shift);
+}
+
 void info_human(struct buffer *out, const char *field, uint64_t bytes)
 {
     static const char units[] = "BKMGTP";
-    double value = (double)bytes;
-    int unit = 0;
-    while (value >= 1024 && units[unit + 1]) {
-        value /= 1024;
-        unit++;
+    char text[NUMBER_I64_MAX + sizeof ".00B"];
+    unsigned unit = 0;
+    while (bytes >> 10 * unit >= 1024 && units[unit + 1]) unit++;
+    const uint64_t hundredths = unit ? hundredths_of(bytes, 10 * unit) : bytes * 100;
+    size_t len = number_format_u64(text, hundredths / 100);
+    if (unit) {
+        text[len++] = '.';
+        text[len++] = (char)('0' + hundredths / 10 % 10);
+        text[len++] = (char)('0' + hundredths % 10);
     }
-    info_line(out, "%s:%.*f%c", field, unit ? 2 : 0, value, units[unit]);
+    text[len++] = units[unit];
+    write_field(out, field, text, len);
 }
 
 /* ---- choosing sections ---- */

@@ -104,21 +104,23 @@ RACES static inline void count_keys(const struct partition *partition, struct re
     }
 }
 
-static void count_bytes(const struct partition *partition, struct report_numbers *out,
-                        struct report_database *databases)
+RACES static inline void count_bytes(const struct partition *partition, struct report_numbers *out,
+                                     struct report_database *databases)
 {
-    struct partition_tally tally = {0};
     for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
-        partition_read_tally(partition, (uint8_t)db, &tally);
-        databases[db].table_bytes += tally.table_bytes;
+        const struct table table = partition_peek_database(partition, (uint8_t)db)->table;
+        databases[db].table_bytes += table_memory(&table);
     }
     /* Read without the lock, the counters may be of different moments. */
-    uint64_t retired = tally.retired_bytes < tally.used_bytes ? tally.retired_bytes : tally.used_bytes;
-    if (retired > tally.held_bytes) retired = tally.held_bytes;
+    const volatile struct partition *seen = partition;
+    const uint64_t used = seen->slab.used_bytes, held = seen->slab.held_bytes;
+    uint64_t retired = (uint64_t)seen->slab.retired_pages * SLAB_PAGE_BYTES;
+    if (retired > used) retired = used;
+    if (retired > held) retired = held;
     out->retired_bytes += retired;
-    out->data_bytes += tally.used_bytes - retired;
-    out->held_bytes += tally.held_bytes - retired;
-    out->pending_objects += tally.pending_objects;
+    out->data_bytes += used - retired;
+    out->held_bytes += held - retired;
+    out->pending_objects += seen->pending_objects;
 }
 
 void report_count_partition(const struct partition *partition, struct report_numbers *out,

@@ -43,6 +43,24 @@ def keys_are_counted_in_any_database(t):
 
 
 @suite.test
+def keys_are_counted_after_a_swap_with_an_unused_database(t):
+    server = t.start()
+    with server.conn() as c:
+        c.pipeline([('SET', 'a', 1), ('SWAPDB', 0, 9), ('SELECT', 9), ('SET', 'b', 1)])
+        equal(server.info('keyspace'), {'db9': 'keys=2,expires=0,avg_ttl=0,subexpiry=0'})
+
+
+@suite.test
+def sizes_are_rounded_as_by_printf(t):
+    server = t.start()
+    with server.conn() as c:
+        for size, text in ((0, '0B'), (1023, '1023B'), (1024, '1.00K'), (1152, '1.12K'), (1153, '1.13K'),
+                           (1408, '1.38K'), (2**20 - 1, '1024.00K'), (3 << 29, '1.50G'), (1 << 62, '4096.00P')):
+            c('CONFIG', 'SET', 'maxmemory', size)
+            equal(server.info('memory')['maxmemory_human'], text)
+
+
+@suite.test
 def a_key_that_several_clients_follow_counts_once(t):
     def counts():
         info = server.info('clients')
