@@ -195,6 +195,9 @@ CASES = [
         'AUTH': repeated('AUTH default any'),
         'ACL LIST, per user': per_element(first=['ACL LIST'])}, ['--aclfile', 'users.acl']),
     Case('similar Lua strings', 500, nothing, {'one more': script(SIMILAR)}),
+    Case('keys behind INFO', 2000, filled('SET k# v'), {
+        'INFO ' + section: repeated('INFO ' + section, count=200)
+        for section in 'server clients memory persistence stats replication cpu errorstats keyspace'.split()}),
     Case('scripts', 2000, scripts, {
         'EVALSHA': repeated('EVALSHA %s 0' % RETURN_1),
         'EVAL of a new one': repeated('EVAL return(#) 0'),
