@@ -21,6 +21,7 @@ static struct peek_range range_of(const struct value_lookup *lookup)
 static void fetch(struct value_lookup *lookup, uint64_t offset, enum stage next)
 {
     __builtin_prefetch(range_of(lookup).base + offset);
+    TABLE_KEEP_PREFETCH(); /* gcc also drops a branch whose only lasting effect is a prefetch */
     lookup->offset = offset;
     lookup->stage = next;
 }
