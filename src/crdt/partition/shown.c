@@ -43,7 +43,10 @@ struct slice shown_list_position(struct slice stored, struct position *position)
 {
     struct slice meta = meta_after(stored);
     position->len = (uint8_t)(meta.len - ((uint8_t)meta.ptr[0] & LIST_HAS_LSET ? sizeof(uint64_t) : 0));
-    memcpy(position->bytes, meta.ptr, position->len);
+    if (LIKELY(position->len == POSITION_MIN)) /* a copy of constant length is much faster */
+        memcpy(position->bytes, meta.ptr, POSITION_MIN);
+    else
+        memcpy(position->bytes, meta.ptr, position->len);
     position->bytes[0] &= ~LIST_HAS_LSET;
     return position_name(position);
 }

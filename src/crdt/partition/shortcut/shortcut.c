@@ -174,12 +174,12 @@ bool short_find_sum(const struct plain_key *key, uint64_t run, uint16_t alias, s
 {
     bool is_found = false;
     for (struct reader reader = reader_of(key->own); reader_has_more(&reader);) {
-        struct plain_sum each = {.item.ptr = (const char *)reader.at};
-        if (!cell_read_integer(&reader, &each.dot, &each.run, &each.total)) return false;
-        if (!each.run || (run ? each.run != run : dot_alias(each.dot) != alias)) continue;
+        const uint8_t *start = reader.at;
+        uint64_t dot, its_run, total;
+        if (!cell_read_integer(&reader, &dot, &its_run, &total)) return false;
+        if (!its_run || (run ? its_run != run : dot_alias(dot) != alias)) continue;
         if (is_found) return false;
-        each.item.len = (size_t)((const char *)reader.at - each.item.ptr);
-        *sum = each;
+        *sum = (struct plain_sum){{(const char *)start, (size_t)(reader.at - start)}, dot, its_run, total};
         is_found = true;
     }
     return is_found;

@@ -79,6 +79,23 @@ bool short_find_sum(const struct plain_key *key, uint64_t run, uint16_t alias, s
 struct slice short_replace_sum(const struct plain_key *key, const struct plain_sum *sum,
                                const struct short_change *change, char meta[META_MAX + 32]);
 
+/* True if short_replace_sum() would move no bytes, so that short_overwrite_sum() can be used instead. */
+static inline bool short_sum_fits(const struct plain_key *key, const struct plain_sum *sum, uint64_t total)
+{
+    const size_t len = 1 + 2 * sizeof(uint64_t) + varint_size(fold_signed((int64_t)total));
+    return sum->item.len == len && sum->item.ptr + len == key->meta.ptr + key->meta.len &&
+           key->own.len <= OWN_CELL_MAX;
+}
+
+/* `meta` is the key's metadata, which may have moved since `sum` was found. */
+static inline void short_overwrite_sum(struct slice meta, const struct plain_sum *sum,
+                                       const struct short_change *change)
+{
+    uint8_t *end = (uint8_t *)meta.ptr + meta.len;
+    CHECK(meta.len > sum->item.len);
+    CHECK(cell_put_sum(end - sum->item.len, change->dot, change->run, change->total) == end);
+}
+
 void short_name_cell(struct crdt *crdt, const struct entry *entry, const struct short_change *change);
 static inline void short_tell_watch(struct crdt *crdt, const struct entry *entry,
                                     const struct short_change *change)

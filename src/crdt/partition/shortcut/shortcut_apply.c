@@ -43,11 +43,14 @@ static enum outcome apply_add(struct crdt *crdt, struct entry *entry, const stru
     if (!short_find_sum(key, change->run, 0, &sum) || !vector_covers(&crdt->their_seen, sum.dot))
         return DECLINED;
     const int64_t delta = (int64_t)(change->total - sum.total);
-    const struct slice meta = short_replace_sum(key, &sum, change, bytes);
+    const bool fits = short_sum_fits(key, &sum, change->total);
+    const struct slice meta = fits ? key->meta : short_replace_sum(key, &sum, change, bytes);
     if (!meta.len || !entry_integer(entry, &value) || __builtin_add_overflow(value, delta, &value))
         return DECLINED;
     if (mutate_string_add(entry, delta, value) != VALUE_OK) return OUT_OF_MEMORY;
-    return outcome_of(entry_set_meta(entry, meta));
+    if (!fits) return outcome_of(entry_set_meta(entry, meta));
+    short_overwrite_sum(item_meta(entry->item), &sum, change);
+    return APPLIED;
 }
 
 /* An element keeps its metadata when its value changes, so one that is there gets its dot first. */
@@ -93,8 +96,12 @@ static enum outcome apply_pop(struct crdt *crdt, struct entry *entry, const stru
 {
     const uint32_t last = list_count(&entry->value) - 1;
     if (last == 0 || !vector_covers(&crdt->their_seen, position_dot(change->name))) return DECLINED;
-    const uint32_t index = compare_with(crdt, entry, change->name, 0) == 0 ? 0 : last;
-    if (index && compare_with(crdt, entry, change->name, last) != 0) return DECLINED;
+    /* In a queue, an element leaves at the end opposite to its push. That end has been prefetched. */
+    uint32_t index = change->name.ptr[0] == POSITION_HEAD ? last : 0;
+    if (compare_with(crdt, entry, change->name, index) != 0) {
+        index = last - index;
+        if (compare_with(crdt, entry, change->name, index) != 0) return DECLINED;
+    }
     mutate_list_remove(entry, index, 1);
     return APPLIED;
 }

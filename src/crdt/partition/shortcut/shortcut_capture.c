@@ -35,11 +35,11 @@ static bool capture_add(struct crdt *crdt, struct entry *entry, const struct pla
     change->dot = crdt_next_dot(crdt);
     change->run = sum.run;
     change->total = sum.total + (uint64_t)record_arg_int(record, 0);
-    const struct slice meta = short_replace_sum(key, &sum, change, bytes);
-    if (LIKELY(meta.len == key->meta.len)) {
-        memcpy((char *)key->meta.ptr, meta.ptr, meta.len);
+    if (LIKELY(short_sum_fits(key, &sum, change->total))) {
+        short_overwrite_sum(key->meta, &sum, change);
         return true;
     }
+    const struct slice meta = short_replace_sum(key, &sum, change, bytes);
     if (!meta.len || entry_set_meta(entry, meta) != VALUE_OK) return false;
     change->key = item_key(entry->item);
     change->expiry.ptr = item_meta(entry->item).ptr + 1;
