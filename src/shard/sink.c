@@ -47,6 +47,16 @@ static void pass_record_to_one(void *context, const struct record *record)
         shard->dirty_sinks |= shard->open_sinks;
 }
 
+/* The usual case on a cluster member. */
+static void pass_record_to_annotator(void *context, const struct record *record)
+{
+    struct shard *shard = context;
+    unsigned place = first_place(shard->open_sinks);
+    struct record annotated = *record;
+    if (sink_at(shard, place)->annotate(shard, hooks_state(shard, place), &annotated))
+        shard->dirty_sinks |= (uint16_t)(1U << place);
+}
+
 static void end_record_unit(void *context)
 {
     const struct node_host *host = &((struct shard *)context)->node->host;
@@ -57,8 +67,9 @@ static void connect_mutators(struct shard *shard)
 {
     unsigned open = shard->open_sinks;
     bool is_observed = shard->node->host.record != NULL;
-    if (!is_observed && is_one(open) && sink_at(shard, first_place(open))->record)
-        shard->env.record_sink = pass_record_to_one;
+    if (!is_observed && is_one(open))
+        shard->env.record_sink =
+            sink_at(shard, first_place(open))->record ? pass_record_to_one : pass_record_to_annotator;
     else
         shard->env.record_sink = open || is_observed ? pass_record : NULL;
 }
