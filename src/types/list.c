@@ -18,7 +18,8 @@
 #define TIDY_BELOW (CHUNK_MAX / 4)
 #define LP_FRAME   7u /* a listpack's own bytes */
 
-struct root {
+/* It lies unaligned in its item. */
+struct __attribute__((packed, may_alias)) root {
     uint8_t tag, height;
     uint16_t unused;
     slab_handle tree;
@@ -50,9 +51,8 @@ static const struct slice *fresh_meta(const struct value *list)
 
 __attribute__((always_inline)) static inline struct large large_read(const struct value *list)
 {
-    struct root root;
-    DCHECK(is_chunked(list) && list->len == sizeof root);
-    memcpy(&root, list->bytes, sizeof root);
+    DCHECK(is_chunked(list) && list->len == sizeof(struct root));
+    const struct root root = *(const struct root *)list->bytes;
     return (struct large){.tree = {root.tree, root.count, root.height},
                           .tag = root.tag,
                           .lp = root.lp_low | (uint64_t)root.lp_high << 32,
@@ -63,15 +63,14 @@ __attribute__((always_inline)) static inline struct large large_read(const struc
 __attribute__((always_inline)) static inline void large_write(struct value *list, const struct large *large)
 {
     uint64_t bytes = large->bytes + (slab_live_bytes(list->slab) - large->used);
-    struct root root = {.tag = large->tag,
-                        .height = large->tree.height,
-                        .tree = large->tree.root,
-                        .count = large->tree.count,
-                        .lp_low = (uint32_t)large->lp,
-                        .lp_high = (uint32_t)(large->lp >> 32),
-                        .bytes_low = (uint32_t)bytes,
-                        .bytes_high = (uint32_t)(bytes >> 32)};
-    memcpy(list->bytes, &root, sizeof root);
+    *(struct root *)list->bytes = (struct root){.tag = large->tag,
+                                                .height = large->tree.height,
+                                                .tree = large->tree.root,
+                                                .count = large->tree.count,
+                                                .lp_low = (uint32_t)large->lp,
+                                                .lp_high = (uint32_t)(large->lp >> 32),
+                                                .bytes_low = (uint32_t)bytes,
+                                                .bytes_high = (uint32_t)(bytes >> 32)};
 }
 
 /* ---- the small form ---- */

@@ -395,7 +395,9 @@ bool frame_next(struct frame_reader *reader, struct frame_entry *entry)
     const bool has_seen = read_entry(&reader->bytes, entry);
     if (entry->kind != FRAME_CHANGE) return true;
     const struct slice seen = has_seen ? entry->seen : add_last_dot(reader);
-    entry->seen = reader->seen = seen;
+    /* By member: a copy of the whole slice would wait for the stores that it reads. */
+    entry->seen.ptr = reader->seen.ptr = seen.ptr;
+    entry->seen.len = reader->seen.len = seen.len;
     reader->last_dot = crdt_change_dot(entry->bytes);
     return !reader->bytes.failed;
 }

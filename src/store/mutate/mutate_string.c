@@ -151,26 +151,22 @@ static bool overwrite_large(struct entry *entry, struct slice value, int64_t dea
 }
 
 /* `shape` as shape_of() left it. Emits nothing. */
-static int store_value(struct entry *entry, struct slice value, struct shape shape, int64_t deadline_ms)
+static int store_value(struct entry *entry, struct slice value, const struct shape *shape,
+                       int64_t deadline_ms)
 {
+    if (shape->representation != ITEM_LARGE)
+        return store_shape(entry, shape, deadline_ms) ? VALUE_OK : VALUE_NO_MEMORY;
+    if (overwrite_large(entry, value, deadline_ms, shape->is_cold)) return VALUE_OK;
     struct item_large large;
-    if (shape.representation == ITEM_LARGE) {
-        if (overwrite_large(entry, value, deadline_ms, shape.is_cold)) return VALUE_OK;
-        if (!large_create(&entry->partition->slab, value, value.len, &large, shape.is_cold))
-            return VALUE_NO_MEMORY;
-        shape.bytes = &large;
-    } else if (shape.representation == ITEM_INT) {
-        shape.bytes = &shape.integer;
-    }
-    if (!store_shape(entry, &shape, deadline_ms)) {
-        if (shape.representation == ITEM_LARGE)
-            slab_free(&entry->partition->slab, large.bytes, large.capacity);
+    if (!large_create(&entry->partition->slab, value, value.len, &large, shape->is_cold))
         return VALUE_NO_MEMORY;
-    }
-    return VALUE_OK;
+    if (store_shape(entry, &(struct shape){ITEM_LARGE, sizeof large, &large, 0, false}, deadline_ms))
+        return VALUE_OK;
+    slab_free(&entry->partition->slab, large.bytes, large.capacity);
+    return VALUE_NO_MEMORY;
 }
 
-static int set_value(struct entry *entry, struct slice value, struct shape shape, int64_t deadline_ms)
+static int set_value(struct entry *entry, struct slice value, const struct shape *shape, int64_t deadline_ms)
 {
     if (store_value(entry, value, shape, deadline_ms) != VALUE_OK) return VALUE_NO_MEMORY;
     struct slice args[2] = {value, record_int(&deadline_ms)};
@@ -182,7 +178,7 @@ int mutate_string_set(struct entry *entry, struct slice value, int64_t deadline_
 {
     struct shape shape;
     shape_of(&shape, value);
-    return set_value(entry, value, shape, deadline_ms);
+    return set_value(entry, value, &shape, deadline_ms);
 }
 
 int mutate_string_set_as(struct entry *entry, struct slice value, enum item_representation representation,
@@ -195,7 +191,7 @@ int mutate_string_set_as(struct entry *entry, struct slice value, enum item_repr
         shape = (struct shape){ITEM_LARGE, sizeof(struct item_large), NULL, 0, false};
     else
         shape = (struct shape){representation, (uint32_t)value.len, value.ptr, 0, false};
-    return set_value(entry, value, shape, deadline_ms);
+    return set_value(entry, value, &shape, deadline_ms);
 }
 
 int mutate_string_adopt(struct entry *entry, const struct item_large *large, int64_t deadline_ms)
@@ -217,7 +213,8 @@ static struct shape shape_raw(struct slice value)
 
 int mutate_string_set_raw(struct entry *entry, struct slice value, int64_t deadline_ms)
 {
-    return set_value(entry, value, shape_raw(value), deadline_ms);
+    struct shape shape = shape_raw(value);
+    return set_value(entry, value, &shape, deadline_ms);
 }
 
 int mutate_string_join(struct entry *entry, struct slice registers, enum hll_result *result)
@@ -234,8 +231,9 @@ int mutate_string_join(struct entry *entry, struct slice registers, enum hll_res
     *result = hll_join(&hll, registers);
     if (*result == HLL_CORRUPT) return VALUE_OK;
     struct slice joined = hll_string(&hll);
+    struct shape shape = shape_raw(joined);
     entry_adds(entry, SLICE(""));
-    if (!slice_equal(joined, old) && store_value(entry, joined, shape_raw(joined), deadline_ms) != VALUE_OK)
+    if (!slice_equal(joined, old) && store_value(entry, joined, &shape, deadline_ms) != VALUE_OK)
         return VALUE_NO_MEMORY;
     entry_emit(entry, RECORD_STRING_JOIN, &registers, 1);
     return VALUE_OK;
@@ -368,7 +366,7 @@ int mutate_string_add_float(struct entry *entry, struct slice delta, struct slic
     if (result.len <= ITEM_INLINE_MAX)
         shape = (struct shape){ITEM_INLINE, (uint32_t)result.len, result.ptr, 0, false};
     int64_t deadline_ms = entry->item ? item_deadline(entry->item) : ITEM_NO_DEADLINE;
-    if (store_value(entry, result, shape, deadline_ms) != VALUE_OK) return VALUE_NO_MEMORY;
+    if (store_value(entry, result, &shape, deadline_ms) != VALUE_OK) return VALUE_NO_MEMORY;
     struct slice args[2] = {delta, result};
     entry_emit(entry, RECORD_STRING_ADD_FLOAT, args, 2);
     return VALUE_OK;
