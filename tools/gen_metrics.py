@@ -62,6 +62,8 @@ SECONDS = {'s': '1', 'ms': '1e-3', 'us': '1e-6'}
 FORMATS = {'': 'INFO_NUMBER(out, "{0}", {1});',
            'human': 'INFO_NUMBER(out, "{0}", {1}), info_human(out, "{0}_human", {1});',
            'only-human': 'info_human(out, "{0}", {1});',
+           '%.2f': 'info_decimal(out, "{0}", (double)({1}), false);',
+           '%.2f%%': 'info_decimal(out, "{0}", (double)({1}), true);',
            'seconds': 'info_seconds(out, "{0}", {1});',
            'status': 'info_text(out, "{0}", ({1}) ? "ok" : "err");',
            'link': 'info_text(out, "{0}", ({1}) ? "up" : "down");'}
@@ -159,7 +161,7 @@ def info_statement(row):
     if 'value' not in row:
         return 'info_text(out, "%s", %s);' % (row['info'], c_of(row['text']) if 'text' in row else c_text(row['is']))
     form = row.get('format', '')
-    if form.startswith('%'):
+    if form.startswith('%') and form not in FORMATS:
         return 'info_line(out, "%s:%s", (double)(%s));' % (row['info'], form, c_of(row['value']))
     return FORMATS[form].format(row['info'], c_of(row['value']))
 

@@ -5,6 +5,7 @@
 #include "admin/info.h"
 
 #include <inttypes.h>
+#include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -65,11 +66,33 @@ void info_seconds(struct buffer *out, const char *field, uint64_t us)
     info_line(out, "%s:%" PRIu64 ".%06" PRIu64, field, us / 1000000, us % 1000000);
 }
 
-/* `bytes` in hundredths of 2^shift. A tie goes to the even number, as in printf, which is much slower. */
-static uint64_t hundredths_of(uint64_t bytes, unsigned shift)
+/* Writes value / 2^shift with two decimals, and returns the length. A tie goes to the even number, as in
+ * printf, which is much slower. */
+static size_t format_fraction(char *text, uint64_t value, unsigned shift)
 {
-    const unsigned __int128 scaled = (unsigned __int128)bytes * 100;
-    return (uint64_t)((scaled + (UINT64_C(1) << (shift - 1)) - 1 + (scaled >> shift & 1)) >> shift);
+    CHECK(shift >= 10 && shift < 64);
+    const unsigned __int128 scaled = (unsigned __int128)value * 100;
+    const uint64_t hundredths =
+        (uint64_t)((scaled + (UINT64_C(1) << (shift - 1)) - 1 + (scaled >> shift & 1)) >> shift);
+    size_t len = number_format_u64(text, hundredths / 100);
+    text[len++] = '.';
+    text[len++] = (char)('0' + hundredths / 10 % 10);
+    text[len++] = (char)('0' + hundredths % 10);
+    return len;
+}
+
+void info_decimal(struct buffer *out, const char *field, double value, bool is_percent)
+{
+    if (!(value >= 0.001 && value < 1e9)) { /* the shift would be out of range */
+        info_line(out, "%s:%.2f%s", field, value, is_percent ? "%" : "");
+        return;
+    }
+    char text[NUMBER_I64_MAX + sizeof ".00%"];
+    int exponent;
+    const uint64_t mantissa = (uint64_t)(frexp(value, &exponent) * 0x1p53);
+    size_t len = format_fraction(text, mantissa, (unsigned)(53 - exponent));
+    if (is_percent) text[len++] = '%';
+    write_field(out, field, text, len);
 }
 
 void info_human(struct buffer *out, const char *field, uint64_t bytes)
@@ -78,13 +101,7 @@ void info_human(struct buffer *out, const char *field, uint64_t bytes)
     char text[NUMBER_I64_MAX + sizeof ".00B"];
     unsigned unit = 0;
     while (bytes >> 10 * unit >= 1024 && units[unit + 1]) unit++;
-    const uint64_t hundredths = unit ? hundredths_of(bytes, 10 * unit) : bytes * 100;
-    size_t len = number_format_u64(text, hundredths / 100);
-    if (unit) {
-        text[len++] = '.';
-        text[len++] = (char)('0' + hundredths / 10 % 10);
-        text[len++] = (char)('0' + hundredths % 10);
-    }
+    size_t len = unit ? format_fraction(text, bytes, 10 * unit) : number_format_u64(text, bytes);
     text[len++] = units[unit];
     write_field(out, field, text, len);
 }

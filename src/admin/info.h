@@ -24,6 +24,7 @@ void info_unsigned(struct buffer *out, const char *field, uint64_t value);
 #define INFO_NUMBER(out, field, value)                                                                       \
     _Generic((value) + 0, uint64_t : info_unsigned, default : info_signed)(out, field, value)
 void info_seconds(struct buffer *out, const char *field, uint64_t us);
+void info_decimal(struct buffer *out, const char *field, double value, bool is_percent); /* as "%.2f" */
 void info_human(struct buffer *out, const char *field, uint64_t bytes); /* "1.50K", as Redis writes sizes */
 
 /* ---- info_lines.c: lines with several figures ---- */

@@ -51,13 +51,17 @@ def keys_are_counted_after_a_swap_with_an_unused_database(t):
 
 
 @suite.test
-def sizes_are_rounded_as_by_printf(t):
+def numbers_are_rounded_as_by_printf(t):
     server = t.start()
     with server.conn() as c:
         for size, text in ((0, '0B'), (1023, '1023B'), (1024, '1.00K'), (1152, '1.12K'), (1153, '1.13K'),
                            (1408, '1.38K'), (2**20 - 1, '1024.00K'), (3 << 29, '1.50G'), (1 << 62, '4096.00P')):
             c('CONFIG', 'SET', 'maxmemory', size)
-            equal(server.info('memory')['maxmemory_human'], text)
+            info = server.info('memory')
+            equal(info['maxmemory_human'], text)
+            used, rss, peak = (int(info['used_memory' + suffix]) for suffix in ('', '_rss', '_peak'))
+            equal(info['mem_fragmentation_ratio'], '%.2f' % (rss / used))
+            equal(info['used_memory_peak_perc'], '%.2f%%' % (used / peak * 100))
 
 
 @suite.test
