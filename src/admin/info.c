@@ -5,6 +5,7 @@
 #include "admin/info.h"
 
 #include <inttypes.h>
+#include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 
@@ -65,30 +66,62 @@ void info_seconds(struct buffer *out, const char *field, uint64_t us)
     info_line(out, "%s:%" PRIu64 ".%06" PRIu64, field, us / 1000000, us % 1000000);
 }
 
+/* Writes value / 2^shift with two decimals, and returns the length. A tie goes to the even number, as in
+ * printf, which is much slower. */
+static size_t format_fraction(char *text, uint64_t value, unsigned shift)
+{
+    CHECK(shift >= 10 && shift < 64);
+    const unsigned __int128 scaled = (unsigned __int128)value * 100;
+    const uint64_t hundredths =
+        (uint64_t)((scaled + (UINT64_C(1) << (shift - 1)) - 1 + (scaled >> shift & 1)) >> shift);
+    size_t len = number_format_u64(text, hundredths / 100);
+    text[len++] = '.';
+    text[len++] = (char)('0' + hundredths / 10 % 10);
+    text[len++] = (char)('0' + hundredths % 10);
+    return len;
+}
+
+void info_decimal(struct buffer *out, const char *field, double value, bool is_percent)
+{
+    if (!(value >= 0.001 && value < 1e9)) { /* the shift would be out of range */
+        info_line(out, "%s:%.2f%s", field, value, is_percent ? "%" : "");
+        return;
+    }
+    char text[NUMBER_I64_MAX + sizeof ".00%"];
+    int exponent;
+    const uint64_t mantissa = (uint64_t)(frexp(value, &exponent) * 0x1p53);
+    size_t len = format_fraction(text, mantissa, (unsigned)(53 - exponent));
+    if (is_percent) text[len++] = '%';
+    write_field(out, field, text, len);
+}
+
 void info_human(struct buffer *out, const char *field, uint64_t bytes)
 {
     static const char units[] = "BKMGTP";
-    double value = (double)bytes;
-    int unit = 0;
-    while (value >= 1024 && units[unit + 1]) {
-        value /= 1024;
-        unit++;
-    }
-    info_line(out, "%s:%.*f%c", field, unit ? 2 : 0, value, units[unit]);
+    char text[NUMBER_I64_MAX + sizeof ".00B"];
+    unsigned unit = 0;
+    while (bytes >> 10 * unit >= 1024 && units[unit + 1]) unit++;
+    size_t len = unit ? format_fraction(text, bytes, 10 * unit) : number_format_u64(text, bytes);
+    text[len++] = units[unit];
+    write_field(out, field, text, len);
 }
 
 /* ---- choosing sections ---- */
 
-static bool is_wanted(const struct command_context *ctx, const struct info_section *section)
+/* Most names differ in their first letter, which is cheaper to compare. `name` is in lower case. */
+static bool is_named(const struct command_context *ctx, const char *name)
 {
-    bool wanted = ctx->argc == 1 && section->shown == INFO_BY_DEFAULT;
-    for (int i = 1; i < ctx->argc; i++) {
-        wanted |= command_arg_is(ctx, i, section->name);
-        wanted |= command_arg_is(ctx, i, "default") && section->shown == INFO_BY_DEFAULT;
-        bool all = command_arg_is(ctx, i, "all") || command_arg_is(ctx, i, "everything");
-        wanted |= all && section->shown != INFO_BY_NAME;
-    }
-    return wanted;
+    for (int i = 1; i < ctx->argc; i++)
+        if (ctx->argv[i].len && (ctx->argv[i].ptr[0] | 0x20) == name[0] && command_arg_is(ctx, i, name))
+            return true;
+    return false;
+}
+
+/* A bit for each value of info_section.shown whose sections are all wanted. */
+static unsigned wanted_groups(const struct command_context *ctx)
+{
+    if (is_named(ctx, "all") || is_named(ctx, "everything")) return 1U << INFO_BY_DEFAULT | 1U << INFO_BY_ALL;
+    return ctx->argc == 1 || is_named(ctx, "default") ? 1U << INFO_BY_DEFAULT : 0;
 }
 
 static bool is_of_sentinels(const struct info_section *section)
@@ -102,14 +135,16 @@ static bool is_of_sentinels(const struct info_section *section)
 static void begin_section(struct buffer *text, const char *title)
 {
     if (buffer_len(text)) BUFFER_APPEND_LITERAL(text, "\r\n");
-    info_line(text, "# %s", title);
+    BUFFER_APPEND_LITERAL(text, "# ");
+    buffer_append(text, title, strlen(title));
+    BUFFER_APPEND_LITERAL(text, "\r\n");
 }
 
 /* False: it is not wanted. */
 static bool begin_if_wanted(const struct command_context *ctx, struct buffer *text, const char *name,
                             const char *title)
 {
-    if (!is_wanted(ctx, &(struct info_section){.name = name})) return false;
+    if (!wanted_groups(ctx) && !is_named(ctx, name)) return false;
     begin_section(text, title);
     return true;
 }
@@ -149,16 +184,16 @@ void cmd_info(struct command_context *ctx)
         return;
     }
     const enum session_role role = ctx->session->role;
+    const unsigned groups = wanted_groups(ctx);
     uint32_t wanted = 0;
     unsigned needed = 0;
     for (int i = 0; info_sections[i].name; i++) {
-        if (!is_wanted(ctx, &info_sections[i])) continue;
+        if (!(groups >> info_sections[i].shown & 1) && !is_named(ctx, info_sections[i].name)) continue;
         if (role == SESSION_OF_SENTINEL && !is_of_sentinels(&info_sections[i])) continue;
         wanted |= 1u << i;
         needed |= info_sections[i].parts;
     }
-    for (int i = 1; i < ctx->argc; i++)
-        if (command_arg_is(ctx, i, "keysizes")) needed |= REPORT_SIZES;
+    if (is_named(ctx, "keysizes")) needed |= REPORT_SIZES;
     struct report *report = report_gather(ctx, needed);
     if (!report) return;
     struct snapshot snapshot;

@@ -3,14 +3,16 @@
  *   numbers | most | shard 0: services | databases | { command id, its stats, its histogram if any }* ,
  *   id COMMAND_COUNT_MAX | errors | latency | sizes of each database
  *
- * (the last four only if asked for). Each shard counts the partitions that it keeps house for; those that
+ * (the last five only if asked for). Each shard counts the partitions that it keeps house for; those that
  * the asking session holds (INFO inside MULTI) are counted by its own shard. Counters are read whoever
  * holds a partition; what has to look inside leaves out one that stays busy. */
 #include "shard/meter/report.h"
 
 #include <stdlib.h>
+#include "io/usage.h"
 #include "shard/internal.h"
 #include "shard/migrate/migrate.h"
+#include "shard/share.h"
 #include "shard/take.h"
 #include "store/follow.h"
 #include "store/in_use.h"
@@ -63,14 +65,12 @@ static void count_sessions(struct shard *shard, unsigned parts, struct report_nu
 
 /* ---- partitions ---- */
 
-/* Is it this shard that counts the partition? */
-static bool is_counted(const struct shard *shard, const struct question *question,
-                       const struct partition *partition)
+/* The IDs of the partitions that this shard counts. */
+static struct bitmap256 counted_ids(const struct shard *shard, const struct question *question)
 {
-    if (bitmap_has(&question->held, partition->id)) return shard->index == question->asker;
-    unsigned first, end;
-    shard_share(shard, &first, &end);
-    return partition->id >= first && partition->id < end;
+    struct bitmap256 share = shard_share_ids(shard);
+    return shard->index == question->asker ? bitmap_or(share, question->held)
+                                           : bitmap_without(share, question->held);
 }
 
 /* May it be looked into? Then leave() follows. */
@@ -85,27 +85,49 @@ static void leave(struct shard *shard, const struct question *question, struct p
     if (!bitmap_has(&question->held, partition->id)) take_leave(shard, partition);
 }
 
+RACES static inline void count_keys(const struct partition *partition, struct report_numbers *out,
+                                    struct report_database *databases)
+{
+    for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
+        const volatile struct keyspace *keyspace = partition_peek_database(partition, (uint8_t)db);
+        const uint32_t items = keyspace->table.count, hidden = keyspace->hidden;
+        const uint32_t keys = items > hidden ? items - hidden : 0;
+        out->keys += keys;
+        databases[db].keys += keys;
+        databases[db].timed_hashes += keyspace->timed_hashes;
+        const uint32_t expires = keyspace->expires;
+        if (!expires) continue;
+        const uint64_t deadline_sum_ms = keyspace->deadline_sum_ms;
+        databases[db].expires += expires;
+        databases[db].deadline_sum_high += deadline_sum_ms >> 32;
+        databases[db].deadline_sum_low += (uint32_t)deadline_sum_ms;
+    }
+}
+
+RACES static inline void count_bytes(const struct partition *partition, struct report_numbers *out,
+                                     struct report_database *databases)
+{
+    for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
+        const struct table table = partition_peek_database(partition, (uint8_t)db)->table;
+        databases[db].table_bytes += table_memory(&table);
+    }
+    /* Read without the lock, the counters may be of different moments. */
+    const volatile struct partition *seen = partition;
+    const uint64_t used = seen->slab.used_bytes, held = seen->slab.held_bytes;
+    uint64_t retired = (uint64_t)seen->slab.retired_pages * SLAB_PAGE_BYTES;
+    if (retired > used) retired = used;
+    if (retired > held) retired = held;
+    out->retired_bytes += retired;
+    out->data_bytes += used - retired;
+    out->held_bytes += held - retired;
+    out->pending_objects += seen->pending_objects;
+}
+
 void report_count_partition(const struct partition *partition, struct report_numbers *out,
                             struct report_database *databases)
 {
-    struct partition_tally tally = {0};
-    for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
-        partition_read_tally(partition, (uint8_t)db, &tally);
-        databases[db].keys += tally.keys;
-        databases[db].expires += tally.expires;
-        databases[db].deadline_sum_high += tally.deadline_sum_ms >> 32;
-        databases[db].deadline_sum_low += (uint32_t)tally.deadline_sum_ms;
-        databases[db].timed_hashes += tally.timed_hashes;
-        databases[db].table_bytes += tally.table_bytes;
-        out->keys += tally.keys;
-    }
-    /* Read without the lock, the counters may be of different moments. */
-    uint64_t retired = tally.retired_bytes < tally.used_bytes ? tally.retired_bytes : tally.used_bytes;
-    if (retired > tally.held_bytes) retired = tally.held_bytes;
-    out->retired_bytes += retired;
-    out->data_bytes += tally.used_bytes - retired;
-    out->held_bytes += tally.held_bytes - retired;
-    out->pending_objects += tally.pending_objects;
+    count_keys(partition, out, databases);
+    count_bytes(partition, out, databases);
 }
 
 uint64_t report_average_ttl_ms(const struct report_database *database, int64_t now_ms)
@@ -120,17 +142,25 @@ uint64_t report_average_ttl_ms(const struct report_database *database, int64_t n
 static void count_data(struct shard *shard, const struct question *question, struct report_numbers *out,
                        struct report_database *databases)
 {
-    KEYSPACE_EACH(partition, shard->node->partitions)
-        if (is_counted(shard, question, partition)) report_count_partition(partition, out, databases);
+    const struct bitmap256 counted = counted_ids(shard, question);
+    struct partition *const *partitions = shard->node->partitions;
+    const unsigned parts = question->parts;
+    /* By index, so that the cache misses overlap. */
+    for (unsigned i = 0, count = keyspace_count(partitions); i < count; i++) {
+        if (!bitmap_has(&counted, i % PARTITION_COUNT)) continue;
+        if (parts & REPORT_KEYS) count_keys(keyspace_at(partitions, i), out, databases);
+        if (parts & REPORT_BYTES) count_bytes(keyspace_at(partitions, i), out, databases);
+    }
 }
 
 static void count_followed(struct shard *shard, const struct question *question, struct report_numbers *out)
 {
+    const struct bitmap256 counted = counted_ids(shard, question);
     struct partition *const *partitions = shard->node->partitions;
     /* By index, so that the cache misses overlap. */
     for (unsigned i = 0, count = keyspace_count(partitions); i < count; i++) {
         struct partition *partition = keyspace_at(partitions, i);
-        if (!partition_seems_followed(partition) || !is_counted(shard, question, partition)) continue;
+        if (!partition_seems_followed(partition) || !bitmap_has(&counted, partition->id)) continue;
         if (!enter(shard, question, partition)) continue;
         out->watched_keys += follow_watched(partition->follows);
         follow_count_awaited(partition->follows, &out->awaited_keys, &out->awaited_absences);
@@ -191,10 +221,10 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
         out->rate[i] = stats_rates_mean(&shard->rates, (enum stats_rate)i);
 }
 
-void report_measure_cpu(const struct shard *shard, struct report_numbers *numbers)
+void report_measure_cpu(const struct shard *shard, bool with_wait, struct report_numbers *numbers)
 {
     struct io_usage usage;
-    io_usage(shard->io, &usage);
+    io_usage_read(shard->io, IO_USAGE_THREAD | (with_wait ? IO_USAGE_WAITED : 0), &usage);
     numbers->cpu_user_us = (uint64_t)usage.thread_user_us;
     numbers->cpu_system_us = (uint64_t)usage.thread_system_us;
     numbers->cpu_wait_us = (uint64_t)usage.thread_waited_us;
@@ -232,6 +262,12 @@ static void write_commands(const struct shard *shard, struct reply *out)
     reply_raw(out, &id, sizeof id);
 }
 
+static void write_errors(const struct error_stats *errors, struct reply *out)
+{
+    reply_raw(out, &errors->kinds, sizeof errors->kinds);
+    reply_raw(out, errors->items, errors->kinds * sizeof errors->items[0]);
+}
+
 /* ---- sizes ---- */
 
 static void take_size(void *context, struct entry *entry)
@@ -254,8 +290,9 @@ static bool write_sizes(struct shard *shard, const struct question *question, ui
         out->failed = true;
         return false;
     }
+    const struct bitmap256 counted = counted_ids(shard, question);
     KEYSPACE_EACH(partition, shard->node->partitions) {
-        if (!is_counted(shard, question, partition)) continue;
+        if (!bitmap_has(&counted, partition->id)) continue;
         if (!enter(shard, question, partition)) continue;
         for (unsigned db = 0, count = partition_databases_in_use(partition); db < count; db++) {
             uint64_t cursor = 0;
@@ -272,22 +309,20 @@ static bool write_sizes(struct shard *shard, const struct question *question, ui
 static void write_part(struct shard *shard, void *argument, struct scatter_part *part)
 {
     const struct question *question = argument;
-    size_t databases_size = (size_t)shard->config.databases * sizeof(struct report_database);
-    struct report_database *databases = calloc(1, databases_size);
-    if (!databases) {
-        part->bytes.failed = true;
-        return;
-    }
+    const size_t databases_size = (size_t)shard->config.databases * sizeof(struct report_database);
+    struct report_database databases[PARTITION_DATABASES_MAX];
+    memset(databases, 0, databases_size);
     struct report_numbers numbers;
     struct report_most most;
     meter_round_end(shard);
     count_sessions(shard, question->parts, &numbers, &most);
-    if (question->parts & REPORT_CPU) report_measure_cpu(shard, &numbers);
+    if (question->parts & REPORT_CPU) report_measure_cpu(shard, false, &numbers);
     numbers.clients_of_node = shard->index == 0 ? atomic_load(&shard->node->client_count) : 0;
     if (question->parts & REPORT_DATA) count_data(shard, question, &numbers, databases);
     if (question->parts & REPORT_FOLLOWED) count_followed(shard, question, &numbers);
     memory_count_clients(shard, shard->client_bytes); /* and the pool */
     memory_count(shard); /* the node's budget is up to date when all have answered */
+    reply_grow(&part->bytes, sizeof numbers + sizeof most + sizeof(struct service_reports) + databases_size);
     reply_raw(&part->bytes, &numbers, sizeof numbers);
     reply_raw(&part->bytes, &most, sizeof most);
     if (shard->index == 0) {
@@ -295,16 +330,15 @@ static void write_part(struct shard *shard, void *argument, struct scatter_part 
         service_reports_take(shard, &services);
         reply_raw(&part->bytes, &services, sizeof services);
     }
-    reply_raw(&part->bytes, databases, databases_size);
+    if (question->parts & REPORT_DATA) reply_raw(&part->bytes, databases, databases_size);
     if (question->parts & REPORT_COMMANDS) write_commands(shard, &part->bytes);
-    if (question->parts & REPORT_ERRORS) reply_raw(&part->bytes, &shard->errors, sizeof shard->errors);
+    if (question->parts & REPORT_ERRORS) write_errors(&shard->errors, &part->bytes);
     if (question->parts & REPORT_LATENCY) reply_raw(&part->bytes, shard->latency, sizeof shard->latency);
     unsigned written = question->parts & ~(REPORT_SIZES | REPORT_SIZES_IF_FEW);
     bool sizes = question->parts & (REPORT_SIZES | REPORT_SIZES_IF_FEW);
     if (sizes && write_sizes(shard, question, numbers.keys, &part->bytes)) written |= REPORT_SIZES;
     part->numbers[0] = written;
     part->numbers[1] = sizes && !(written & REPORT_SIZES);
-    free(databases);
 }
 
 static void ask(struct command_context *ctx, unsigned parts)
@@ -361,7 +395,8 @@ static const char *add_commands(struct report *report, const char *at)
 static const char *add_errors(struct report *report, const char *at)
 {
     struct error_stats part;
-    at = take(at, &part, sizeof part);
+    at = take(at, &part.kinds, sizeof part.kinds);
+    at = take(at, part.items, part.kinds * sizeof part.items[0]);
     for (uint32_t i = 0; i < part.kinds; i++)
         error_stats_add(&report->errors, (struct slice){part.items[i].code, strlen(part.items[i].code)},
                         part.items[i].count);
@@ -401,6 +436,10 @@ static struct report *create(uint16_t count, uint16_t databases, unsigned parts)
         report->commands = command_stats_create();
         failed |= !report->commands;
     }
+    if (parts & REPORT_LATENCY) {
+        report->latency = calloc(LATENCY_EVENTS, sizeof *report->latency);
+        failed |= !report->latency;
+    }
     if (parts & (REPORT_SIZES | REPORT_SIZES_IF_FEW)) {
         report->sizes = calloc(report->database_count, sizeof *report->sizes);
         failed |= !report->sizes;
@@ -432,7 +471,7 @@ static struct report *collect(struct command_context *ctx, const struct scatter_
         if (i == 0) at = take(at, &report->services, sizeof report->services);
         report_add_numbers(&report->total, &report->shards[i]);
         report_add_most(&report->most, &most);
-        for (int db = 0; db < report->database_count; db++) {
+        for (int db = 0; question->parts & REPORT_DATA && db < report->database_count; db++) {
             struct report_database database;
             at = take(at, &database, sizeof database);
             merge_words(&report->databases[db], &database, sizeof database, false);
@@ -459,6 +498,7 @@ void report_free(struct report *report)
 {
     command_stats_destroy(report->commands);
     free(report->databases);
+    free(report->latency);
     free(report->sizes);
     free(report->shards);
     free(report);

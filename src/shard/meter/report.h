@@ -61,13 +61,16 @@ enum report_part {
      * serves nobody; so with IF_FEW a shard of more than REPORT_SIZES_FEW keys leaves it. */
     REPORT_SIZES = 1 << 3,
     REPORT_SIZES_IF_FEW = 1 << 4,
-    REPORT_DATA = 1 << 5,     /* keys and bytes of partitions and databases; REPORT_SIZES_IF_FEW needs it */
+    REPORT_KEYS = 1 << 5,     /* counts of keys and TTLs; REPORT_SIZES_IF_FEW needs it */
     REPORT_BUFFERS = 1 << 6,  /* clients' buffers, measured now if there are few */
     REPORT_FOLLOWED = 1 << 7, /* keys that are watched or waited for */
     REPORT_CPU = 1 << 8,      /* of each shard's thread */
-    /* These two are read by snapshot_take(), not by the shards. */
-    REPORT_PROCESS = 1 << 9, /* CPU time and resident memory */
-    REPORT_PEERS = 1 << 10,
+    REPORT_BYTES = 1 << 9,    /* memory of partitions and their tables */
+    REPORT_DATA = REPORT_KEYS | REPORT_BYTES,
+    /* These are read by snapshot_take(), not by the shards. */
+    REPORT_PROCESS = 1 << 10, /* CPU time */
+    REPORT_PEERS = 1 << 11,
+    REPORT_RESIDENT = 1 << 12, /* resident memory */
 };
 #define REPORT_SIZES_FEW 16384
 /* A shard with more sessions reports their memory and largest buffers from its periodic pass over them. */
@@ -90,9 +93,9 @@ struct report {
     /* Empty or NULL unless asked for. */
     struct command_stats *commands; /* by id, COMMAND_COUNT_MAX */
     struct error_stats errors;
-    struct latency_series latency[LATENCY_EVENTS];
-    struct report_sizes *sizes; /* of each database */
-    bool sizes_left_out;        /* by some shard */
+    struct latency_series *latency; /* LATENCY_EVENTS */
+    struct report_sizes *sizes;     /* of each database */
+    bool sizes_left_out;            /* by some shard */
 };
 
 /* For a scatter handler: asks every shard for the basics and the named parts and returns NULL; or, when the
@@ -106,7 +109,8 @@ void report_count_session(struct stats_census *census, const struct session *ses
 /* All that the shard's own thread knows without a walk. */
 void report_copy_counters(const struct shard *shard, const struct stats_census *census,
                           struct report_numbers *numbers, struct report_most *most);
-void report_measure_cpu(const struct shard *shard, struct report_numbers *numbers); /* after that */
+/* Call it after that. `with_wait` adds cpu_wait_us, which is slow to read and is not in INFO. */
+void report_measure_cpu(const struct shard *shard, bool with_wait, struct report_numbers *numbers);
 /* Adds what can be read of it while others hold it. Any thread. */
 void report_count_partition(const struct partition *partition, struct report_numbers *numbers,
                             struct report_database *databases);
