@@ -15,6 +15,7 @@ struct parcel_route {
     _Atomic int64_t unsent_bytes; /* of parcels */
     uint64_t link;
     unsigned node;
+    uint16_t protocol;
     uint16_t aliases[ORIGINS_MAX]; /* the peer's to ours. Each is written once, before a parcel counts it */
 };
 
@@ -44,7 +45,8 @@ struct parcel {
     char bytes[];
 };
 
-struct parcel_route *parcel_route_create(uint64_t link, unsigned node); /* NULL: no memory */
+/* NULL: no memory. */
+struct parcel_route *parcel_route_create(uint64_t link, unsigned node, uint16_t protocol);
 struct parcel_route *parcel_route_retain(struct parcel_route *route);
 void parcel_route_release(struct parcel_route *route); /* may be NULL */
 

@@ -195,7 +195,8 @@ bool crdt_localize(const struct origins *origins, const uint16_t *aliases, uint3
 
 struct bound {
     const struct vector *vector;
-    uint64_t dot; /* is covered too */
+    uint64_t dot;   /* is covered too */
+    bool is_strict; /* a cell that cannot be decoded for lack of memory is not covered */
 };
 
 static bool covers(const struct bound *bound, uint64_t dot)
@@ -218,26 +219,36 @@ static bool covers_named_cells(struct crdt *crdt, const struct bound *bound, str
     cell_init(&cell, crdt->origins);
     for (struct reader reader = reader_of(bytes); is_covered && named_cell_next(&reader, &named);) {
         cell_decode(&cell, named.bytes, NULL);
-        is_covered = covers_cell(bound, &cell);
+        is_covered = covers_cell(bound, &cell) && !(cell.failed && bound->is_strict);
         cell_free(&cell);
         crdt_count_cell(crdt);
     }
     return is_covered;
 }
 
-bool key_message_is_covered(struct crdt *crdt, const struct key_message *message, const struct vector *seen)
+static bool covers_key(struct crdt *crdt, const struct bound *bound, const struct key_message *message)
 {
-    const struct bound bound = {seen, 0};
     const struct applying before = crdt_enter(crdt);
     const bool is_covered =
-        covers(&bound, message->expiry.dot) && covers_named_cells(crdt, &bound, message->cells);
+        covers(bound, message->expiry.dot) && covers_named_cells(crdt, bound, message->cells);
     crdt_leave(crdt, before);
     return is_covered;
 }
 
+bool key_message_is_covered(struct crdt *crdt, const struct key_message *message, const struct vector *seen)
+{
+    return covers_key(crdt, &(struct bound){.vector = seen}, message);
+}
+
+bool key_message_is_old(struct crdt *crdt, const struct key_message *message, const struct vector *seen)
+{
+    const struct bound base = {.vector = &crdt->flush_index.base, .is_strict = true};
+    return vector_dominates(seen, base.vector) && covers_key(crdt, &base, message);
+}
+
 bool change_is_covered(struct crdt *crdt, const struct change *change, const struct vector *their_seen)
 {
-    const struct bound bound = {their_seen, change->dot};
+    const struct bound bound = {.vector = their_seen, .dot = change->dot};
     return covers(&bound, change->expiry.dot) && (!change->cell || covers_cell(&bound, change->cell)) &&
            covers_named_cells(crdt, &bound, change->more);
 }

@@ -413,8 +413,7 @@ static bool restore_key(struct crdt *crdt, struct reader *reader, const struct v
     struct key_message message;
     struct open_key k;
     key_message_read(reader, &message);
-    const struct vector *base = &crdt->flush_index.base;
-    const bool is_old = vector_dominates(seen, base) && key_message_is_covered(crdt, &message, base);
+    const bool is_old = key_message_is_old(crdt, &message, seen);
     if (!is_old && !key_message_is_covered(crdt, &message, seen)) return false;
     if ((message.flags & (KEY_PART | KEY_FIRST)) == KEY_PART)
         key_open(&k, crdt, message.db, message.key);

@@ -37,6 +37,12 @@ void flush_index_note_any(struct flush_index *index, const struct vector *seen)
     vector_copy(&index->base, seen);
 }
 
+void flush_index_raise_base(struct flush_index *index, const struct vector *old)
+{
+    vector_merge(&index->checkpoint, old);
+    vector_merge(&index->base, old);
+}
+
 void flush_index_age(struct flush_index *index, const struct vector *seen, const struct vector *everywhere)
 {
     struct changed_keys *newer = &index->newer;

@@ -62,6 +62,8 @@ static inline void flush_index_note_key(struct flush_index *index, uint64_t hash
 }
 /* Where that was not so: any key may have any dot of `seen`. */
 void flush_index_note_any(struct flush_index *index, const struct vector *seen);
+/* From now on a key that gets only dots of `old` need not be noted. */
+void flush_index_raise_base(struct flush_index *index, const struct vector *old);
 void flush_index_age(struct flush_index *index, const struct vector *seen, const struct vector *everywhere);
 
 void flush_index_add_counter(struct flush_index *index, uint8_t db, uint64_t hash);

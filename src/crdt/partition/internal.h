@@ -285,6 +285,7 @@ struct open_key {
     bool has_stream_changed;
     bool checks_all_groups;           /* and not only crdt->changed_cells */
     bool is_unchanged;                /* compaction has opened it, and found nothing to do so far */
+    bool gets_only_old;               /* the message that is joined adds nothing to crdt->flush_index */
     enum record_delete_reason reason; /* for what it removes from the store */
     uint8_t own_len;                  /* 0: the own cell is empty, or in the side table */
     uint8_t own[OWN_CELL_MAX];
@@ -744,6 +745,8 @@ bool check_is_score(struct slice value);
 void check_cell_name(struct reader *reader, enum item_type type, struct slice name);
 /* Does its sender's vector cover all of the key? If not, the sender is faulty. */
 bool key_message_is_covered(struct crdt *crdt, const struct key_message *message, const struct vector *seen);
+/* Does the base of the flush index cover it as well? False without memory to find out. */
+bool key_message_is_old(struct crdt *crdt, const struct key_message *message, const struct vector *seen);
 /* Does the change name only what its sender had seen, and itself? */
 bool change_is_covered(struct crdt *crdt, const struct change *change, const struct vector *their_seen);
 

@@ -204,7 +204,7 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->expiry = EXPIRY_UNSET;
     k->note = (struct key_note){0};
     k->has_note = k->failed = k->is_new = k->skips_cell = k->has_stream_changed = k->is_unchanged = false;
-    k->is_revealing = k->hides_fields = k->is_unsettled = k->arrives = false;
+    k->is_revealing = k->hides_fields = k->is_unsettled = k->arrives = k->gets_only_old = false;
     k->was_hidden = !store_leads && entry->item && item_is_hidden(entry->item);
     k->meeting.mine.dot = k->meeting.theirs.dot = 0;
     k->checks_all_groups = false;
@@ -331,7 +331,7 @@ void key_close(struct open_key *k)
     k->crdt->partition->env->is_muted = false;
     k->is_unchanged &= k->expiry.dot == expiry_dot;
     if (k->is_unchanged && !k->failed) return;
-    crdt_note_changed(k->crdt, &k->key);
+    if (!k->gets_only_old) crdt_note_changed(k->crdt, &k->key);
     const bool has_named = k->names_cells && !k->failed && !k->note.is_behind && !k->note.is_stale &&
                            k->had_item == (k->entry->item != NULL);
     crdt_tell_watch_of(k->crdt, k->key.db, k->key.name,

@@ -378,7 +378,7 @@ bool repair_may_log_compaction(const struct open_key *k)
 }
 
 /* For a slice, events and the record of compaction are left to the caller. */
-static void repair_key(struct crdt *crdt, struct slice bytes)
+static void repair_key(struct crdt *crdt, struct slice bytes, bool is_old)
 {
     const struct key_message theirs = key_message_of(bytes);
     struct open_key k;
@@ -392,6 +392,7 @@ static void repair_key(struct crdt *crdt, struct slice bytes)
     key_open(&k, crdt, theirs.db, theirs.key);
     key_mute_if_hidden(&k);
     k.arrives = !k.entry->item;
+    k.gets_only_old = is_old;
     k.is_incomplete = k.keeps_expiry = theirs.flags & KEY_UNFINISHED;
     const struct expiry old = k.expiry;
     if (!has_room)
@@ -424,7 +425,7 @@ static bool repair_key_known_as(struct crdt *crdt, const struct key_message *the
     vector_write_string(known, &out);
     buffer_append(&out, theirs->cells.ptr, theirs->cells.len);
     const bool works = !out.failed;
-    if (works) repair_key(crdt, buffer_contents(&out));
+    if (works) repair_key(crdt, buffer_contents(&out), false);
     buffer_free(&out);
     return works;
 }
@@ -432,14 +433,16 @@ static bool repair_key_known_as(struct crdt *crdt, const struct key_message *the
 void crdt_repair_key(struct crdt *crdt, struct slice bytes)
 {
     const struct key_message theirs = key_message_of(bytes);
-    if (!key_message_is_covered(crdt, &theirs, &crdt->their_seen) || stays_evicted(crdt, &theirs)) return;
+    const bool is_old = key_message_is_old(crdt, &theirs, &crdt->their_seen);
+    if (!is_old && !key_message_is_covered(crdt, &theirs, &crdt->their_seen)) return;
+    if (stays_evicted(crdt, &theirs)) return;
     const enum settlement settlement = notices_settle(crdt, &theirs);
     if (settlement == SETTLE_RESTORE) {
         vector_copy(&crdt->known, &crdt->seen);
         vector_merge(&crdt->known, &crdt->their_seen);
         if (repair_key_known_as(crdt, &theirs, &crdt->known)) return;
     }
-    if (settlement == SETTLE_BY_JOIN || settlement == SETTLE_RESTORE) repair_key(crdt, bytes);
+    if (settlement == SETTLE_BY_JOIN || settlement == SETTLE_RESTORE) repair_key(crdt, bytes, is_old);
 }
 
 /* If the key was absent on both sides, the source may have evicted changes to it that this node has not

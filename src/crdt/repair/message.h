@@ -32,7 +32,8 @@ enum repair_message {
     MESSAGE_OFFER,    /* name | digest: word */
     MESSAGE_OFFERED,
     MESSAGE_KEY, /* CRDT_KEY */
-    /* lost databases | it has joined a repair meanwhile: byte | CRDT_SUMMARY: string | seal: word */
+    /* lost databases | it has joined a repair meanwhile: byte | CRDT_SUMMARY: string |
+     * [ what all members have confirmed, a CRDT_VECTOR: string ] | seal: word */
     MESSAGE_SUMMARY,
     /* with REPAIR_WITH_PARTS */
     MESSAGE_OFFER_RANGES, /* name | depth: byte | a word for each range of its cells */

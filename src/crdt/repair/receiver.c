@@ -17,6 +17,7 @@
 #include <stdlib.h>
 
 #include "base/crc.h"
+#include "crdt/partition/compaction/confirmed.h"
 #include "crdt/repair/large_key.h"
 #include "crdt/repair/message.h"
 #include "crdt/repair/spool.h"
@@ -51,7 +52,8 @@ struct repair_receiver {
     struct key_walks walks; /* of offered keys */
     enum spool_result walk_result;
     struct spool spool;
-    struct buffer local; /* a key or a summary with this node's aliases */
+    struct buffer local;     /* a key or a summary with this node's aliases */
+    struct buffer confirmed; /* the vector that came with the last summary, also with those aliases */
     struct repair_counts counts;
     const struct repair_aliases *aliases; /* during a call */
     /* the round */
@@ -95,6 +97,7 @@ static void free_unneeded(struct repair_receiver *receiver)
         tree_unwatch(receiver->tree, &receiver->dirty);
         key_walks_free(&receiver->walks);
         buffer_free(&receiver->local);
+        buffer_free(&receiver->confirmed);
     }
     if (is_in(receiver, ENDED)) spool_free(&receiver->spool);
 }
@@ -227,6 +230,8 @@ static void begin_join(struct repair_receiver *receiver)
         fail(receiver, NO_MEMORY);
         return;
     }
+    if (buffer_len(&receiver->confirmed))
+        confirmed_learn(receiver->tree->crdt, buffer_contents(&receiver->confirmed));
     receiver->tree->joins_begun++;
     if (receiver->stays_open) join_late_keys(receiver);
     enter(receiver, RECEIVER_JOINING);
@@ -443,11 +448,25 @@ static bool on_key(struct repair_receiver *receiver, struct reader *body)
     return true;
 }
 
+/* A source of 0.3.0 sends no vector, so only the seal is left. */
+static bool read_confirmed(struct repair_receiver *receiver, struct reader *body)
+{
+    const bool has_vector = (size_t)(body->end - body->at) > sizeof(uint64_t);
+    const struct slice vector = has_vector ? read_string(body) : SLICE("");
+    buffer_free(&receiver->confirmed);
+    if (vector.len == 0) return true;
+    if (!localize(receiver, CRDT_VECTOR, vector)) return false;
+    receiver->confirmed = receiver->local;
+    receiver->local = (struct buffer){0};
+    return true;
+}
+
 static bool on_summary(struct repair_receiver *receiver, struct reader *body)
 {
     struct bitmap256 lost_dbs = bitmap_or(message_read_dbs(body), receiver->unfetched_dbs);
     bool source_has_joined = read_byte(body);
     struct slice summary = read_string(body);
+    if (!read_confirmed(receiver, body)) return false;
     read_word(body); /* the seal */
     if (!message_is_read(body) || !localize(receiver, CRDT_SUMMARY, summary)) return false;
     summary = buffer_contents(&receiver->local);

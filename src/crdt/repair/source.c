@@ -9,6 +9,7 @@
  * In SUMMED_UP it sends nothing unasked, so that no message crosses the receiver's next BEGIN. */
 #include <stdlib.h>
 
+#include "crdt/partition/compaction/confirmed.h"
 #include "crdt/repair/message.h"
 #include "crdt/repair/tree.h"
 #include "crdt/repair/walks.h"
@@ -34,6 +35,8 @@ struct repair_source {
     struct dirty_set dirty;
     struct key_walks walks;
     uint64_t joins_before; /* the tree's, at the first BEGIN */
+    bool sends_confirmed;
+    unsigned receiver; /* its node ID, with `sends_confirmed` */
     /* the round */
     struct bitmap256 dbs;
     uint64_t ticket;
@@ -341,6 +344,11 @@ static void drain(struct repair_source *source, unsigned work)
     size_t mark = write_string_open(out);
     crdt_export_summary_with_marks(source->tree->crdt, out);
     write_string_close(out, mark);
+    if (source->sends_confirmed) {
+        mark = write_string_open(out);
+        confirmed_export(source->tree->crdt, source->receiver, out);
+        write_string_close(out, mark);
+    }
     message_write_seal(&source->channel);
     message_close(&source->channel);
     enter(source, SOURCE_SUMMED_UP);
@@ -408,6 +416,12 @@ struct repair_source *repair_source_create(struct repair_tree *tree)
     source->tree = tree;
     source->walks = (struct key_walks){.crdt = tree->crdt, .owner = &walks_owner, .context = source};
     return source;
+}
+
+void repair_source_send_confirmed(struct repair_source *source, unsigned receiver)
+{
+    source->sends_confirmed = true;
+    source->receiver = receiver;
 }
 
 void repair_source_destroy(struct repair_source *source)

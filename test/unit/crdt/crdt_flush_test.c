@@ -1,5 +1,6 @@
 /* The work of a flush does not grow with the stable keys (crdt/partition/flush.c). The linker routes the
  * steps of an indexed scan through this file; a full scan makes none. */
+#include "crdt_repair_link.h"
 #include "crdt_show.h"
 
 #include "crdt/journal/replay.h"
@@ -214,6 +215,87 @@ static void test_a_flush_keeps_expiry_times_for_a_member_that_has_lost_them(void
     world_end();
 }
 
+/* ---- A starts empty while C is down ---- */
+
+static void start_a_empty(void)
+{
+    node_start(A);
+    report(B, A);
+}
+
+static void copy_b_to_a(void)
+{
+    wire.work = 100;
+    for (int i = 0; i < 2; i++)
+        wire.trees[i] = repair_tree_create(world.nodes[i].crdt, world.nodes[i].partition, REPAIR_DIRTY_BYTES);
+    link_repair(A, B);
+    link_close();
+    for (int i = 0; i < 2; i++) repair_tree_destroy(wire.trees[i]);
+    wire = (struct link){0};
+    for (unsigned start = 0; start < A->start; start++) A->known.batches[start] = B->known.batches[start];
+}
+
+static void expect_flush_to_keep_expiry_times(void)
+{
+    report(A, B);
+    run(A, "FLUSHDB");
+    assert_int_equal(crdt_side_records(A->crdt), STABLE_KEYS / 10);
+    world_end();
+}
+
+static void test_a_copy_leaves_stable_keys_unvisited(void **state)
+{
+    begin_outage("a copy", false);
+    start_a_empty();
+    copy_b_to_a();
+    flush_and_end_outage();
+}
+
+static void test_a_copy_from_the_wal_leaves_stable_keys_unvisited(void **state)
+{
+    begin_outage("a copy, and a start from the WAL", false);
+    start_a_empty();
+    A->shared->journal = write_wal;
+    copy_b_to_a();
+    restart_a(false);
+    flush_and_end_outage();
+}
+
+static void test_a_copied_write_survives_the_absent_members_flush(void **state)
+{
+    begin_outage("a copy, and a concurrent flush", false);
+    run(B, "SET stable1 again");
+    run(B, "HSET stable2 new 1");
+    run(C, "FLUSHDB");
+    start_a_empty();
+    run(A, "HSET stable4 early 1");
+    copy_b_to_a();
+    steps = 0;
+    deliver(A, C, UINT32_MAX);
+    assert_in_range(steps, 1, 10);
+    assert_int_equal(partition_keys(A->partition, 0), 3);
+    world_end();
+}
+
+static void test_a_copy_does_not_confirm_what_a_member_has_lost(void **state)
+{
+    begin_outage("a copy after a member has lost its data", false);
+    node_start(C);
+    report(B, C);
+    start_a_empty();
+    copy_b_to_a();
+    expect_flush_to_keep_expiry_times();
+}
+
+static void test_a_copy_by_protocol_10_confirms_nothing(void **state)
+{
+    begin_outage("a copy from 0.3.0", false);
+    start_a_empty();
+    wire.is_protocol_10 = true;
+    copy_b_to_a();
+    expect_flush_to_keep_expiry_times();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -227,6 +309,11 @@ int main(void)
         cmocka_unit_test_teardown(test_a_start_from_the_wal_leaves_stable_keys_unvisited, world_teardown),
         cmocka_unit_test_teardown(test_a_flush_keeps_expiry_times_for_a_member_that_has_lost_them,
                                   world_teardown),
+        link_test(test_a_copy_leaves_stable_keys_unvisited),
+        link_test(test_a_copy_from_the_wal_leaves_stable_keys_unvisited),
+        link_test(test_a_copied_write_survives_the_absent_members_flush),
+        link_test(test_a_copy_does_not_confirm_what_a_member_has_lost),
+        link_test(test_a_copy_by_protocol_10_confirms_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

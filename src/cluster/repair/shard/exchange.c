@@ -1,6 +1,8 @@
 /* A partition's exchanges (exchange.h): the parcels between their ends, and the sources. */
 #include "cluster/repair/shard/exchange.h"
 
+#include "cluster/membership/protocol.h"
+
 #define SILENCE_US 20000000 /* of the other end, while this one waits */
 
 bool exchange_is_congested(const struct cluster_exchange *exchange)
@@ -108,6 +110,8 @@ static void open_source(struct peers_shard *own, struct cluster_partition *part,
         parcel_free(parcel);
         return;
     }
+    if (parcel->route->protocol >= PROTOCOL_0_4)
+        repair_source_send_confirmed(exchange->source, parcel->route->node);
     exchange->next = part->sources;
     part->sources = exchange;
     queue_input(own, exchange, parcel);

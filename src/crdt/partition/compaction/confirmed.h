@@ -9,6 +9,11 @@
  *
  * A member that has lost its data reports less. The flush then goes by that report.
  *
+ * A node that starts empty learns the vector from the source of a repair. That is as good as having counted
+ * the reports itself: the source had seen all that they covered, and so has this node after the join. No
+ * flush runs during a join, and a replay drops an unfinished one together with its remark. Only flushes use
+ * the vector; compaction still waits for reports.
+ *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_flush_test.c. */
 #ifndef WEFT_CRDT_PARTITION_COMPACTION_CONFIRMED_H
 #define WEFT_CRDT_PARTITION_COMPACTION_CONFIRMED_H
@@ -18,6 +23,10 @@
 void confirmed_update(struct crdt *crdt); /* after `stability` has changed */
 /* Sets `out` to what all members that are waited for have, as far as this node knows. */
 void confirmed_find_stable(const struct crdt *crdt, struct vector *out);
+/* Writes a CRDT_VECTOR for the node with the ID `receiver`, which is about to join this partition's state. */
+void confirmed_export(struct crdt *crdt, unsigned receiver, struct buffer *out);
+/* Takes that vector between crdt_repair_begin() and the first key. */
+void confirmed_learn(struct crdt *crdt, struct slice vector);
 void confirmed_replay(struct crdt *crdt, struct slice vector);
 void confirmed_restore(struct crdt *crdt, struct slice vector); /* before a snapshot's keys */
 
