@@ -178,6 +178,7 @@ struct crdt {
     struct logged_passes passes;
     struct vector confirmed;  /* compaction/confirmed.h */
     uint64_t confirmed_bytes; /* passes.logged_bytes, when the WAL was last told that it covers all */
+    uint64_t non_holders;     /* node IDs that have been outside `members` since they last reported data */
     _Atomic uint64_t unsettled_keys;
     int64_t stability_updated_ms;
     /* expire.c */

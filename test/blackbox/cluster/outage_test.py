@@ -38,6 +38,24 @@ def begin_slow_repair(cluster, node):
 # ---- a peer is dead ----
 
 @suite.test
+def a_flush_keeps_nothing_of_old_keys_on_a_node_that_started_empty(t):
+    for size, args in (3, []), (4, ['--cluster-replication-factor', 3]):
+        with Cluster(t, size, ['--save', '', '--cluster-start-wait-ms', 300, *args]) as cluster:
+            with cluster.nodes[2].conn() as c:
+                c.pipeline([('SET', 'old%d' % i, 1) for i in range(2000)])
+            cluster.wait_stable()
+            cluster.lose(3)
+            cluster.nodes[1].restart()
+            cluster.wait_linked()
+            wait_until(lambda: cluster.info(1)['cluster_partitions_moving'] == '0', 60, 'it has its partitions')
+            equal(run(cluster, 1, 'DBSIZE'), [2000])
+            run(cluster, 1, 'SET new 1', 'FLUSHALL')
+            wait_for(cluster, {})
+            kept = int(cluster.info(1)['cluster_unsettled_keys'])
+            true(kept <= 1, (size, kept))
+
+
+@suite.test
 def memory_stays_bounded_while_a_peer_is_dead(t):
     def write(prefix, rounds):
         for i in range(rounds):

@@ -296,6 +296,50 @@ static void test_a_copy_by_protocol_10_confirms_nothing(void **state)
     expect_flush_to_keep_expiry_times();
 }
 
+/* ---- C does not hold the partition, and is then waited for ---- */
+
+static void begin_with_non_holder(const char *title)
+{
+    world_begin(title, 1, 3, 0);
+    world.skips_verify = true;
+    crdt_set_members(A->crdt, member_bits() & ~(UINT64_C(1) << C->id), 0);
+    for (unsigned n = 0; n < STABLE_KEYS / 10; n++) run(A, "SET stable%u 1", n);
+    deliver(B, A, UINT32_MAX);
+    report(A, B);
+    report(A, C);
+    buffer_clear(&world.history);
+    crdt_set_members(A->crdt, member_bits(), 0);
+}
+
+static void test_an_absent_non_holder_leaves_stable_keys_unvisited(void **state)
+{
+    begin_with_non_holder("a non-holder is down");
+    run(A, "SET new 1");
+    steps = 0;
+    run(A, "FLUSHDB");
+    assert_in_range(steps, 1, 10);
+    assert_int_equal(crdt_side_records(A->crdt), 1);
+    world_end();
+}
+
+static void test_a_node_that_is_still_copying_leaves_stable_keys_unvisited(void **state)
+{
+    begin_with_non_holder("a node is copying");
+    report(A, C);
+    run(A, "FLUSHDB");
+    assert_int_equal(crdt_side_records(A->crdt), 0);
+    world_end();
+}
+
+static void test_a_flush_goes_by_the_report_of_a_new_holder(void **state)
+{
+    begin_with_non_holder("a new holder");
+    deliver(C, A, 1);
+    report(A, C);
+    run(A, "SET stable0 again");
+    expect_flush_to_keep_expiry_times();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -314,6 +358,10 @@ int main(void)
         link_test(test_a_copied_write_survives_the_absent_members_flush),
         link_test(test_a_copy_does_not_confirm_what_a_member_has_lost),
         link_test(test_a_copy_by_protocol_10_confirms_nothing),
+        cmocka_unit_test_teardown(test_an_absent_non_holder_leaves_stable_keys_unvisited, world_teardown),
+        cmocka_unit_test_teardown(test_a_flush_goes_by_the_report_of_a_new_holder, world_teardown),
+        cmocka_unit_test_teardown(test_a_node_that_is_still_copying_leaves_stable_keys_unvisited,
+                                  world_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -148,6 +148,7 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
     (*report)->alias = alias;
     (*report)->reused = atomic_load(&crdt->node->reused[dot_node(crdt->origins, alias)]);
     if (roster != atomic_load(&crdt->node->roster)) (*report)->reused = 0; /* the report may be older */
+    if (seen.len) crdt->non_holders &= ~(UINT64_C(1) << dot_node(crdt->origins, alias));
     crdt->heard |= UINT64_C(1) << dot_node(crdt->origins, alias);
     compact_update_stability(crdt);
     return true;

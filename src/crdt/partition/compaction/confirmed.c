@@ -22,6 +22,7 @@ static void log_confirmed(struct crdt *crdt)
 
 void confirmed_update(struct crdt *crdt)
 {
+    crdt->non_holders |= ~crdt->members;
     if (!vector_dominates(&crdt->confirmed, &crdt->stability.everywhere)) {
         vector_merge(&crdt->confirmed, &crdt->stability.everywhere);
         log_confirmed(crdt);
@@ -29,12 +30,18 @@ void confirmed_update(struct crdt *crdt)
     age_flush_index(crdt);
 }
 
+/* NULL: the node has not reported as a holder of the partition. */
+static const struct member_report *find_holder_report(const struct crdt *crdt, int node)
+{
+    return crdt->non_holders >> node & 1 ? NULL : crdt->stability.reports[node];
+}
+
 /* Leaves out what one of `members` has lost since, according to its last report. */
 static void find_still_held(const struct crdt *crdt, uint64_t members, struct vector *out)
 {
     vector_copy(out, &crdt->confirmed);
     for (uint64_t nodes = members & ~crdt->stability.silent; nodes; nodes &= nodes - 1) {
-        const struct member_report *report = crdt->stability.reports[__builtin_ctzll(nodes)];
+        const struct member_report *report = find_holder_report(crdt, __builtin_ctzll(nodes));
         if (report) vector_intersect(out, &report->seen);
     }
 }
@@ -56,7 +63,7 @@ static bool have_all_reported(const struct crdt *crdt)
 {
     const uint64_t self = UINT64_C(1) << dot_node(crdt->origins, crdt->node->self);
     for (uint64_t nodes = crdt->members & ~self; nodes; nodes &= nodes - 1)
-        if (!crdt->stability.reports[__builtin_ctzll(nodes)]) return false;
+        if (!find_holder_report(crdt, __builtin_ctzll(nodes))) return false;
     return true;
 }
 

@@ -9,6 +9,10 @@
  *
  * A member that has lost its data reports less. The flush then goes by that report.
  *
+ * With a replication factor, a node that goes out of reach counts as a member of every partition, since it
+ * may have copied any. So does one that is still copying. Their reports show no loss, and are ignored until
+ * they have data: nothing waited for these nodes before, and a copy has all that is confirmed.
+ *
  * A node that starts empty learns the vector from the source of a repair. That is as good as having counted
  * the reports itself: the source had seen all that they covered, and so has this node after the join. No
  * flush runs during a join, and a replay drops an unfinished one together with its remark. Only flushes use
