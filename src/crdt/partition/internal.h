@@ -178,6 +178,7 @@ struct crdt {
     struct logged_passes passes;
     struct vector confirmed;  /* compaction/confirmed.h */
     uint64_t confirmed_bytes; /* passes.logged_bytes, when the WAL was last told that it covers all */
+    uint64_t non_holders;     /* node IDs that have been outside `members` since they last reported data */
     _Atomic uint64_t unsettled_keys;
     int64_t stability_updated_ms;
     /* expire.c */
@@ -285,6 +286,7 @@ struct open_key {
     bool has_stream_changed;
     bool checks_all_groups;           /* and not only crdt->changed_cells */
     bool is_unchanged;                /* compaction has opened it, and found nothing to do so far */
+    bool gets_only_old;               /* the message that is joined adds nothing to crdt->flush_index */
     enum record_delete_reason reason; /* for what it removes from the store */
     uint8_t own_len;                  /* 0: the own cell is empty, or in the side table */
     uint8_t own[OWN_CELL_MAX];
@@ -750,6 +752,8 @@ bool check_is_score(struct slice value);
 void check_cell_name(struct reader *reader, enum item_type type, struct slice name);
 /* Does its sender's vector cover all of the key? If not, the sender is faulty. */
 bool key_message_is_covered(struct crdt *crdt, const struct key_message *message, const struct vector *seen);
+/* Does the base of the flush index cover it as well? False without memory to find out. */
+bool key_message_is_old(struct crdt *crdt, const struct key_message *message, const struct vector *seen);
 /* Does the change name only what its sender had seen, and itself? */
 bool change_is_covered(struct crdt *crdt, const struct change *change, const struct vector *their_seen);
 
