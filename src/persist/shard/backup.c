@@ -16,12 +16,13 @@
 
 #define PASS_BYTES  (64u << 20)  /* of partitions that are in memory at once, at most */
 #define SLICE_BYTES (256u << 10) /* that are read at once, or somewhat more */
-#define SYNC_BYTES  (8u << 20)   /* a longer sync would hold up the log's, on the same disk */
+#define POLL_US     1000         /* for the end of a job */
 
 struct backup {
     struct node *node;
     struct io *io;
     char folder[LOG_PATH_MAX / 2];
+    char path[LOG_PATH_MAX], temporary[LOG_PATH_MAX];
     struct log_place place;
     struct log_found files;
     struct span {
@@ -239,25 +240,50 @@ static uint16_t version_needed(const struct backup *b)
 static bool write_file(struct backup *b)
 {
     const uint16_t version = version_needed(b);
-    char path[LOG_PATH_MAX], temporary[LOG_PATH_MAX], sliced[LOG_PATH_MAX];
-    snprintf(path, sizeof path, "%s/" BACKUP_FILE, b->folder);
-    snprintf(temporary, sizeof temporary, "%s/" BACKUP_FILE ".new", b->folder);
+    char sliced[LOG_PATH_MAX];
     snprintf(sliced, sizeof sliced, "%s/" BACKUP_FILE ".slices", b->folder);
-    b->output = (struct rdb_output){.io = b->io, .sync_bytes = SYNC_BYTES, .slicer = &b->slicer};
+    b->output = (struct rdb_output){.io = b->io, .sync_bytes = BACKUP_SYNC_BYTES, .slicer = &b->slicer};
     b->slicer = (struct slicer){.output = &b->output, .memory = b->node->memory, .path = sliced};
-    rdb_output_create(&b->output, path, temporary);
+    rdb_output_create(&b->output, b->path, b->temporary);
     rdb_output_begin(&b->output, b->node, node_time_us(b->node, b->io), version, b->is_share);
     if (!rdb_output_error(&b->output)) write_all(b);
     const bool repeats = !b->why[0] && !rdb_output_error(&b->output) && version != version_needed(b);
     if (b->why[0] || repeats) rdb_output_check(&b->output, -ECANCELED);
     const int error = rdb_output_finish(&b->output);
     rdb_output_free(&b->output);
-    if (error && !repeats) fail(b, temporary, error);
+    if (error && !repeats) fail(b, b->temporary, error);
     return !repeats;
+}
+
+static bool may_have_large_dotted_key(const struct node *node)
+{
+    const uint64_t room = scratch_store_room(atomic_load(&node->log->maxmemory_bytes));
+    for (unsigned p = 0; node->cluster && p < PARTITION_COUNT; p++)
+        if (scratch_store_estimate(node->partitions[p]) > room) return true;
+    return false;
+}
+
+/* False: the file is unchanged. */
+static bool write_from_live_data(struct backup *b)
+{
+    struct node *node = b->node;
+    struct log *log = node->log;
+    struct backup_job job = {.path = b->path, .temporary = b->temporary, .is_share = b->is_share};
+    atomic_store(&log->backup_job, &job);
+    node_knock_at(node, 0);
+    while (!atomic_load(&job.is_done)) {
+        /* Shard 0 may have stopped, but never in the middle of a job. */
+        if (atomic_load(&log->backup_ends) && atomic_exchange(&log->backup_job, NULL)) return false;
+        io_wait(b->io, io_monotonic_us(b->io) + POLL_US, &(struct io_completion){0}, 1);
+    }
+    b->output.bytes = job.bytes;
+    b->is_share = job.is_share;
+    return !job.error;
 }
 
 static void make(struct backup *b)
 {
+    if (may_have_large_dotted_key(b->node) && write_from_live_data(b)) return;
     if (!log_find_place(b->io, b->folder, &b->place, &b->files, b->why) || !map_image(b)) return;
     b->has_field_ttls = rdb_output_has_field_ttls(b->node);
     while (!write_file(b)) continue;
@@ -324,6 +350,8 @@ bool backup_begin(struct node *node)
     b->is_extended = atomic_load(&log->backs_up_extended);
     scratch_store_init(&b->store, node, atomic_load(&log->idmp_duration_s), atomic_load(&log->idmp_maxsize));
     snprintf(b->folder, sizeof b->folder, "%s", log->folder);
+    snprintf(b->path, sizeof b->path, "%s/" BACKUP_FILE, log->folder);
+    snprintf(b->temporary, sizeof b->temporary, "%s/" BACKUP_FILE ".new", log->folder);
     b->place = log->place;
     b->is_share = log->noted_extent == LOG_EXTENT_SHARE;
     atomic_store(&log->backup_ends, false);

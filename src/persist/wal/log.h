@@ -146,6 +146,7 @@ struct log {
     _Atomic int64_t idmp_duration_s, idmp_maxsize; /* `stream-idmp-*`, which that file records */
     _Atomic uint64_t maxmemory_bytes;              /* sizes the buffers for that file and the archive */
     _Atomic bool backup_runs, backup_ends;         /* ends: it shall give up */
+    _Atomic(struct backup_job *) backup_job;       /* that shard 0 has yet to take (persist/shard/backup.h) */
     struct inbox inbox;                            /* of images: chunks */
     _Atomic bool stop, lasts;                      /* lasts: the run goes on until then, whoever needs it */
     _Atomic bool has_base;                         /* the run has an image */

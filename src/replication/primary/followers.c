@@ -241,7 +241,9 @@ static void enforce_minimum(struct shard *shard)
 
 static void configure(struct shard *shard)
 {
-    if (shard_config(shard)->min_replicas_to_write) service_set_active(shard, &followers_service, true);
+    const struct config *config = shard_config(shard);
+    const bool gets_save_jobs = shard_index(shard) == 0 && shard_node(shard)->cluster && config->save_rdb;
+    if (config->min_replicas_to_write || gets_save_jobs) service_set_active(shard, &followers_service, true);
     enforce_minimum(shard);
 }
 
@@ -259,6 +261,8 @@ static void followers_look(struct shard *shard)
 {
     struct followers *all = followers_of(shard_node(shard));
     enforce_minimum(shard);
+    if (shard_index(shard) == 0 && !(all && all->copy) && followers_has_save_job(shard_node(shard)))
+        followers_expect(shard);
     if (LIKELY(!all)) return;
     limit_queues(shard, all);
     struct followers_lane *own = &all->lanes[shard_index(shard)];

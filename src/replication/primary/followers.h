@@ -19,7 +19,8 @@
  *     cut. A partition is dropped only after an iteration in which shard 0 did not serve it, so a snapshot of
  *     the node's own partitions lacks none.
  *
- * Nothing here exists before the first follower. Tests: test/blackbox/migration/followers_test.py. */
+ * Nothing here exists before the first follower, or the first job of `save-rdb` (persist/shard/backup.h).
+ * Tests: test/blackbox/migration/followers_test.py. */
 #ifndef WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
 #define WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
 

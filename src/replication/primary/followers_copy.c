@@ -3,11 +3,15 @@
  *   OPENS the file ─▶ ASKS all shards to tell their changes ─▶ IMAGES, a slice in each turn ─▶ the cut
  *   ─▶ the thread WRITES ─▶ IS_OVER: followers read it, and the last one closes it
  *
- * One that fails, or that nobody wants any more, goes the same way in a hurry. See followers.h. */
+ * One that fails, or that nobody wants any more, goes the same way in a hurry. See followers.h.
+ *
+ * A job of `save-rdb` (persist/shard/backup.h) gets a snapshot of its own, of the partitions that the node
+ * serves. Tests: test/blackbox/memory/headroom_test.py. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "persist/shard/load.h"
 #include "persist/wal/log.h"
 #include "replication/primary/followers_internal.h"
 #include "shard/take.h"
@@ -16,6 +20,11 @@
 #define TURN_US     250  /* of images */
 #define LOOK_US     1000 /* at what others do meanwhile */
 #define SPARE_BYTES (UINT64_C(64) << 20)
+
+static const char *describe_error(int error)
+{
+    return error == -ENOBUFS ? "data changes faster than it can be written to disk" : strerror(-error);
+}
 
 /* ---- the gate ---- */
 
@@ -50,7 +59,7 @@ static const struct follower *ask_gate(struct shard *shard, struct followers *al
 /* Gathered partitions do not follow later changes, so they are too old for a request that came meanwhile. */
 static bool waits_for(const struct follower *f, const struct follower_copy *copy)
 {
-    return follower_is(f, FOLLOWER_WAITS) && f->source == copy->source &&
+    return !copy->snapshot.job && follower_is(f, FOLLOWER_WAITS) && f->source == copy->source &&
            (copy->source == SNAPSHOT_OWN || f->asked_us <= copy->began_us);
 }
 
@@ -59,6 +68,64 @@ static bool is_awaited(const struct followers *all, const struct follower_copy *
     for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
         if (waits_for(f, copy)) return true;
     return false;
+}
+
+/* ---- jobs of save-rdb ---- */
+
+bool followers_has_save_job(const struct node *node)
+{
+    /* Shard 0 still runs for a while after it has agreed to stop, and would not finish the job. */
+    return node->log && atomic_load(&node->log->backup_job) && !atomic_load(&node->stop);
+}
+
+static struct bitmap256 served_partitions(struct shard *shard)
+{
+    const struct bitmap256 *served = shard_context(shard)->served;
+    return served ? *served : bitmap_all();
+}
+
+static bool is_save_cancelled(const struct node *node)
+{
+    return atomic_load(&node->stop) || atomic_load(&node->log->backup_ends);
+}
+
+/* F4. Unlike a backup, a save waits for no other node, and needs no recent contact with the home. */
+static bool can_save(struct shard *shard, const struct follower_copy *copy)
+{
+    snapshot_gate *gate = followers_state(shard)->gate;
+    const struct bitmap256 served = served_partitions(shard);
+    if (!gate || load_is_under_way(shard_node(shard)) || (replica_role(shard) & REPLICA_LOADS)) return false;
+    if (memcmp(&served, &copy->served, sizeof served) != 0) return false;
+    const enum snapshot_source source = gate(shard, &(struct snapshot_request){.is_backup = true}).source;
+    return source == SNAPSHOT_OWN || source == SNAPSHOT_GATHERED;
+}
+
+/* A partition that is not served can be dropped at any time, so it gets no image. The job fails if that would
+ * leave out keys. */
+static bool skip_unserved(struct follower_copy *copy, const struct partition *partition)
+{
+    if (copy->partition >= PARTITION_COUNT || bitmap_has(&copy->served, copy->partition)) return false;
+    for (unsigned db = 0; db < partition->databases; db++) {
+        struct partition_tally tally;
+        partition_read_tally(partition, (uint8_t)db, &tally);
+        if (tally.keys) snapshot_fail(&copy->snapshot, -ECANCELED);
+    }
+    copy->snapshot.job->is_share = true;
+    copy->partition++;
+    return true;
+}
+
+static void end_job(struct shard *shard, struct backup_job *job, int error, uint64_t bytes)
+{
+    if (error && !is_save_cancelled(shard_node(shard)))
+        followers_say(shard, CONFIG_LOG_NOTICE,
+                      "Writing " BACKUP_FILE
+                      " from the data files, which can take as much memory as the largest key: %s",
+                      error == -ECANCELED ? "this node lacks data, or keys are moving"
+                                          : describe_error(error));
+    job->error = error;
+    job->bytes = bytes;
+    atomic_store(&job->is_done, true);
 }
 
 /* ---- beginning and end ---- */
@@ -82,10 +149,8 @@ void followers_copy_leave(struct shard *shard, struct follower_copy *copy)
 /* Those who waited for it are told, and nobody begins the next one at once. */
 static void fail(struct shard *shard, struct followers *all, int error, enum follower_state who)
 {
-    const char *why =
-        error == -ENOBUFS ? "data changes faster than it can be written to disk" : strerror(-error);
     snprintf(all->refusal, sizeof all->refusal, "cannot write a snapshot in the data directory (`dir`): %s",
-             why);
+             describe_error(error));
     all->refuses_until_us = shard_monotonic_us(shard) + shard_config(shard)->repl_timeout_s * 1000000;
     for (int i = 0; i < FOLLOWERS_MAX; i++)
         if (follower_is(&all->of[i], who)) followers_refuse(shard, all->of[i].session, all->refusal);
@@ -99,7 +164,9 @@ static void end(struct shard *shard, struct followers *all, enum follower_state 
     int error = snapshot_error(snapshot);
     if (snapshot->output.io) host->io_destroy(host->context, snapshot->output.io);
     snapshot_free(snapshot);
-    if (!error)
+    if (snapshot->job)
+        end_job(shard, snapshot->job, error, snapshot->output.bytes);
+    else if (!error)
         followers_say(shard, CONFIG_LOG_NOTICE, "Created a snapshot for replicas: %.1f MB in %.2f s",
                       (double)snapshot->output.bytes / 1e6,
                       (double)(shard_monotonic_us(shard) - copy->began_us) / 1e6);
@@ -137,12 +204,16 @@ static uint64_t spare_bytes(const struct shard *shard)
     return 4 * SPARE_BYTES + (image_bytes ? image_bytes : (uint64_t)node_memory(shard_node(shard)));
 }
 
-static void begin(struct shard *shard, struct followers *all, enum snapshot_source source)
+static void begin(struct shard *shard, struct followers *all, enum snapshot_source source,
+                  struct backup_job *job)
 {
     const struct node *node = shard_node(shard);
     struct follower_copy *copy = aligned_alloc(_Alignof(struct follower_copy), sizeof *copy);
     if (!copy) {
-        fail(shard, all, -ENOMEM, FOLLOWER_WAITS);
+        if (job)
+            end_job(shard, job, -ENOMEM, 0);
+        else
+            fail(shard, all, -ENOMEM, FOLLOWER_WAITS);
         return;
     }
     *copy = (struct follower_copy){
@@ -152,6 +223,8 @@ static void begin(struct shard *shard, struct followers *all, enum snapshot_sour
         copy->partition = PARTITION_COUNT; /* the home keys are on every member */
     }
     struct snapshot *snapshot = &copy->snapshot;
+    copy->served = served_partitions(shard);
+    snapshot->job = job;
     snapshot->maxmemory_bytes = shard_config(shard)->maxmemory_bytes;
     snapshot->late_bytes = followers_late_bytes(shard);
     snapshot->output.directory = snapshot->folder;
@@ -182,6 +255,7 @@ static bool all_tell(const struct shard *shard, const struct followers *all)
 static bool image_a_slice(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
     struct partition *partition = keyspace_at(shard_node(shard)->partitions, copy->partition);
+    if (copy->snapshot.job && skip_unserved(copy, partition)) return true;
     if (snapshot_is_behind(&copy->snapshot) || !take_try(shard, partition)) return false;
     struct snapshot_image **image = &all->images[copy->partition];
     if (!*image) *image = snapshot_image_begin(&copy->snapshot, partition);
@@ -248,6 +322,9 @@ void followers_end_gathering(struct shard *shard, bool has_field_ttls, const cha
 static uint16_t give(struct shard *shard, struct followers *all, struct follower_copy *copy)
 {
     const bool has_field_ttls = copy->has_field_ttls || rdb_output_has_field_ttls(shard_node(shard));
+    if (copy->snapshot.job)
+        return rdb_output_version(shard_config(shard)->stream_export_extended, has_field_ttls,
+                                  RDB_FILE_VERSION_DEADLINES);
     uint16_t version = 0;
     for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         if (!waits_for(f, copy)) continue;
@@ -278,26 +355,39 @@ static bool cut(struct shard *shard, struct followers *all, struct follower_copy
     int error = snapshot_error(snapshot);
     uint16_t version = error ? 0 : give(shard, all, copy);
     if (version) {
-        rdb_output_begin(&snapshot->output, shard_node(shard), shard_now_us(shard), version, false);
+        rdb_output_begin(&snapshot->output, shard_node(shard), shard_now_us(shard), version,
+                         snapshot->job && snapshot->job->is_share);
         rdb_output_add_functions(&snapshot->output, &shard_node(shard)->functions.sources);
     }
     take_leave_everything(shard, &(struct bitmap256){0});
-    if (error && error != -ECANCELED) fail(shard, all, error, FOLLOWER_WAITS);
+    if (error && error != -ECANCELED && !snapshot->job) fail(shard, all, error, FOLLOWER_WAITS);
     if (!version) snapshot_fail(snapshot, -ECANCELED);
     snapshot->store.env.now_ms = shard_env(shard)->now_ms;
     atomic_store(&snapshot->is_cut, true);
     return true;
 }
 
+static bool is_wanted(struct shard *shard, const struct followers *all, const struct follower_copy *copy)
+{
+    const bool is_cut = copy->state == COPY_WRITES;
+    if (copy->snapshot.job) return !is_save_cancelled(shard_node(shard)) && (is_cut || can_save(shard, copy));
+    return is_cut ? copy->users > 1 : is_awaited(all, copy); /* F4 */
+}
+
 void followers_copy_step(struct shard *shard, struct followers *all)
 {
     struct follower_copy *copy = all->copy;
     const struct follower *first = ask_gate(shard, all);
-    if (!copy && first) begin(shard, all, first->source);
+    struct node *node = shard_node(shard);
+    struct backup_job *job =
+        !copy && followers_has_save_job(node) ? atomic_exchange(&node->log->backup_job, NULL) : NULL;
+    if (job)
+        begin(shard, all, SNAPSHOT_OWN, job);
+    else if (!copy && first)
+        begin(shard, all, first->source, NULL);
     if (!copy || copy->state == COPY_OPENS) return;
     followers_state(shard)->leads_at_us = shard_monotonic_us(shard) + LOOK_US;
-    if (copy->state == COPY_WRITES ? copy->users == 1 : !is_awaited(all, copy)) /* F4 */
-        snapshot_fail(&copy->snapshot, -ECANCELED);
+    if (!is_wanted(shard, all, copy)) snapshot_fail(&copy->snapshot, -ECANCELED);
     bool has_failed = snapshot_error(&copy->snapshot) != 0;
     if (copy->state == COPY_ASKS && (has_failed || all_tell(shard, all))) copy->state = COPY_IMAGES;
     if (copy->state == COPY_IMAGES && (has_failed || image_a_while(shard, all, copy)) &&

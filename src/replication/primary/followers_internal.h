@@ -68,8 +68,9 @@ struct follower_copy {
     struct io_file *file;
     unsigned partition; /* whose image is under way */
     enum snapshot_source source;
-    bool awaits_parts;   /* that are gathered */
-    bool has_field_ttls; /* among those that were gathered */
+    bool awaits_parts;       /* that are gathered */
+    bool has_field_ttls;     /* among those that were gathered */
+    struct bitmap256 served; /* by the node, at the beginning */
     unsigned users;
     int64_t began_us; /* monotonic */
 };
@@ -155,6 +156,7 @@ uint16_t followers_timed_version(const struct shard *shard, const struct followe
 uint64_t followers_begin_history(struct followers *all);
 
 /* ---- followers_copy.c ---- */
+bool followers_has_save_job(const struct node *node); /* that has not begun */
 void followers_copy_step(struct shard *shard, struct followers *all);
 void followers_copy_leave(struct shard *shard, struct follower_copy *copy); /* one user less */
 

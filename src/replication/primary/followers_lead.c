@@ -597,5 +597,6 @@ void followers_lead(struct shard *shard)
     atomic_store(&all->end, all->backlog.end);
     atomic_store(&all->unwritten_bytes, count_unwritten(shard, all));
     bool has_no_file = (ticks || is_idle) && backlog_tidy(&all->backlog);
-    followers_state(shard)->leads = !is_idle || !has_no_file || all->copies > 0;
+    followers_state(shard)->leads =
+        !is_idle || !has_no_file || all->copies > 0 || followers_has_save_job(shard_node(shard));
 }

@@ -278,9 +278,15 @@ void snapshot_run(void *argument)
 {
     struct snapshot *snapshot = argument;
     struct maker m = {.snapshot = snapshot, .io = snapshot->output.io};
-    struct io_file *file = open_nameless(&m, 0);
-    rdb_output_adopt(&snapshot->output, file);
-    if (file) m.scratch = open_nameless(&m, IO_FILE_READ | IO_FILE_CREATE | IO_FILE_EXCLUSIVE);
+    if (snapshot->job) {
+        io_file_remove(m.io, snapshot->path);
+        snapshot->output.sync_bytes = BACKUP_SYNC_BYTES;
+        rdb_output_create(&snapshot->output, snapshot->job->path, snapshot->job->temporary);
+    } else {
+        rdb_output_adopt(&snapshot->output, open_nameless(&m, 0));
+    }
+    if (!has_failed(snapshot))
+        m.scratch = open_nameless(&m, IO_FILE_READ | IO_FILE_CREATE | IO_FILE_EXCLUSIVE);
     gather(&m);
     if (!has_failed(snapshot)) write_parts(&m);
     rdb_output_finish(&snapshot->output);

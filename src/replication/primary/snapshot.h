@@ -18,6 +18,7 @@
 #define WEFT_REPLICATION_PRIMARY_SNAPSHOT_H
 
 #include "base/mutant.h"
+#include "persist/shard/backup.h"
 #include "persist/shard/rdb_output.h"
 #include "persist/shard/scratch_store.h"
 #include "persist/wal/folder.h"
@@ -34,6 +35,7 @@ struct snapshot {
     struct scratch_store store; /* its time is set before `is_cut` */
     char folder[LOG_PATH_MAX / 2];
     char path[LOG_PATH_MAX];  /* of an empty file that its reader has opened; the thread removes the name */
+    struct backup_job *job;   /* of `save-rdb`, whose file is written instead of that one; or NULL */
     uint64_t maxmemory_bytes; /* set before the thread begins */
     uint64_t late_bytes;      /* the same */
     uint64_t part_bytes[KEYSPACE_PARTITIONS_MAX]; /* about what each takes in memory; final at the cut */

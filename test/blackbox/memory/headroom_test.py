@@ -26,6 +26,7 @@ MB = 1 << 20
 LIMIT_MB = int(os.environ.get('WEFT_HEADROOM_MB', '48'))
 CACHE = ('--maxmemory', LIMIT_MB * MB, '--maxmemory-policy', 'allkeys-lru')
 SAVES = ('--save-rdb', 'yes')
+FROM_FILES = b'Writing weft.rdb from the data files'
 DEFAULT_INTERVAL = ('--archive-interval', '1s')
 NO_REWRITE = ('--auto-aof-rewrite-percentage', 0)
 NOISE = random.Random(1).randbytes(32 * MB)
@@ -273,6 +274,54 @@ def one_home_key_is_most_of_the_data(t):
         check_file(t, server, save(server))
         check_file(t, server, download(server))
         check_peak(server, 'a large home key', backlog_mb=4)
+
+
+@suite.test
+def one_key_is_most_of_a_members_data(t):
+    with Cluster(t, 2, ['--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '1mb', *SAVES]) as cluster:
+        server = cluster.nodes[1]
+        server.conn()('FUNCTION', 'LOAD', LIBRARY)
+        fill_key(server, 'large', ('HSET', b'#'))
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            paths = list(pool.map(lambda write_file: write_file(server), (save, download)))
+        check_peak(server, 'save-rdb of a large key with dots', backlog_mb=1)
+        for path in paths:
+            check_file(t, server, path)
+        cluster.lose(2)
+        server.conn()('HSET', 'large', 'last', 1)
+        want = digest(server)
+        with server.conn() as c:
+            c.send([('SHUTDOWN', 'SAVE')])
+            equal(server.process.wait(300), 0)
+        true(FROM_FILES not in server.log(), server.log())
+        equal(digest(t.start(['--import', paths[0]])), want)
+        server.kill()
+
+
+@suite.test
+def one_key_is_most_of_a_share(t):
+    with placed(t, 2, 1, '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '1mb', *SAVES) as cluster:
+        server = cluster.nodes[min(holders(cluster, 'large'))]
+        fill_key(server, 'large', ('RPUSH',))
+        path = save(server)
+        check_peak(server, 'save-rdb of a share', backlog_mb=1)
+        check_file(t, server, path)
+        with open(path, 'rb') as f:
+            true(b'weft-share' in f.read(200), 'the file is marked')
+
+
+@suite.test
+def a_member_without_a_temporary_file_saves_from_its_data_files(t):
+    with Cluster(t, 1, ['--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *SAVES]) as cluster:
+        server = cluster.nodes[1]
+        write(server, 0.8 * LIMIT_MB, '{tag}')
+        obstacle = os.path.join(server.dir, 'temp-%.16s.rdb' % server.info()['run_id'])
+        os.mkdir(obstacle)
+        check_file(t, server, save(server))
+        true(FROM_FILES in server.log(), server.log())
+        check_peak(server, 'save-rdb from the data files', backlog_mb=4)
+        os.rmdir(obstacle)
+        check_file(t, server, download(server))
 
 
 @suite.spread_test
