@@ -214,6 +214,8 @@ struct shard {
     uint64_t turn_commands, turn_most_commands,
         turn_most_us;                  /* stats.commands at its begin; of one turn: the most */
     uint64_t client_bytes, pool_bytes; /* counted for its sessions (their `weight`) and their buffer pool */
+    uint64_t untrimmed_bytes;          /* of output, freed since it last trimmed the heap */
+    int64_t pubsub_peak_bytes;         /* of node->listening_bytes, less what was freed since */
     struct shard_stats stats;
 };
 

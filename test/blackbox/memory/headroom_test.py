@@ -324,6 +324,36 @@ def a_member_without_a_temporary_file_saves_from_its_data_files(t):
         check_file(t, server, download(server))
 
 
+def check_slow_subscribers(t, count, message_bytes, catch_up):
+    limit_mb = 2 * LIMIT_MB
+    server = t.start([*CACHE, '--maxmemory', limit_mb * MB, '--client-output-buffer-limit', 'pubsub 0 0 0'], shards=1)
+    subscribers = [server.conn(timeout=300) for _ in range(count)]
+    for subscriber in subscribers:
+        subscriber('SUBSCRIBE', 'news')
+    with server.conn(timeout=300) as c:
+        messages = 0
+        while int(server.info()['used_memory']) < 0.6 * limit_mb * MB:
+            messages += len(c.pipeline([('PUBLISH', 'news', NOISE[:message_bytes])] * 200))
+            c('SCRIPT', 'LOAD', 'return %d' % messages + ' ' * 10000)    # keeps the heap from shrinking
+        c('CLIENT', 'SETNAME', 'n' * 3 * MB)    # and so does this
+        for subscriber in subscribers if catch_up else ():
+            for _ in range(messages):
+                subscriber.read()
+        c('CLIENT', 'KILL', 'TYPE', 'pubsub')
+        write(server, limit_mb)
+    check_peak(server, 'after slow subscribers', limit_mb=limit_mb)
+
+
+@suite.test
+def keys_take_the_room_of_subscribers_that_were_closed(t):
+    check_slow_subscribers(t, LIMIT_MB, 100, catch_up=False)
+
+
+@suite.test
+def keys_take_the_room_of_messages_that_were_read_late(t):
+    check_slow_subscribers(t, 4, 8000, catch_up=True)
+
+
 @suite.spread_test
 def replicas_are_slow(t):
     server = t.start([*CACHE, '--repl-timeout', 600])
