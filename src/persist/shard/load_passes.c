@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "crdt/partition/early_eviction.h"
 #include "shard/execute.h"
+#include "shard/share.h"
 #include "store/evict.h"
 #include "store/mutate/mutate.h"
 
@@ -59,9 +60,8 @@ static void free_deleted(struct shard *shard, unsigned first, unsigned end)
 
 struct load_pass load_pass_first(const struct shard *shard)
 {
-    struct load_pass pass = {0};
+    struct load_pass pass = {.wanted = shard_share_ids(shard)};
     shard_share(shard, &pass.first, &pass.end);
-    for (unsigned id = pass.first; id < pass.end; id++) bitmap_add(&pass.wanted, id);
     return pass;
 }
 

@@ -18,7 +18,7 @@ from archives import Bucket, digest, shipped  # noqa: E402
 from cluster import Cluster, member_args  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, local_size, wait_home, wait_voters  # noqa: E402
+from homes import homed, local_size, wait_home, wait_patterns, wait_voters  # noqa: E402
 from placement import holders, placed, wait_placed  # noqa: E402
 
 suite = Suite('headroom')
@@ -352,6 +352,29 @@ def keys_take_the_room_of_subscribers_that_were_closed(t):
 @suite.test
 def keys_take_the_room_of_messages_that_were_read_late(t):
     check_slow_subscribers(t, 4, 8000, catch_up=True)
+
+
+@suite.test
+def keys_leave_the_home_of_a_nearly_full_cache(t):
+    """They are not evicted for their own copies, also if the home dies in the middle."""
+    def has_begun():
+        return cluster.repairs(follower) > repairs + 2
+
+    for home_dies in False, True:
+        with homed(t, 3, *CACHE, '--cluster-backlog-size', '4mb', keys='h:* leaves:*') as cluster:
+            home = wait_home(cluster)
+            follower = home % 3 + 1
+            write(cluster.nodes[home], 0.8 * LIMIT_MB, 'leaves:')
+            want, repairs = digest(cluster.nodes[home]), cluster.repairs(follower)
+            cluster.call(follower, 'CONFIG', 'SET', 'cluster-home-keys', 'h:*')
+            if home_dies:
+                wait_until(has_begun, 300, 'some keys have left', 0.001)
+                cluster.nodes.pop(home).kill()
+            wait_patterns(cluster, 'h:*')
+            for server in cluster.nodes.values():
+                equal(server.info()['evicted_keys'], '0')
+                wait_until(lambda: digest(server) == want, 60, 'it has all keys', 0.5)
+                check_peak(server, 'keys leave the home', backlog_mb=4)
 
 
 @suite.spread_test

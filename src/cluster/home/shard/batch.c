@@ -2,6 +2,7 @@
 #include "cluster/home/shard/move.h"
 
 #include "shard/take.h"
+#include "store/mutate/mutate.h"
 
 struct partition *move_lock(struct home_shard *own, unsigned partition)
 {
@@ -59,6 +60,20 @@ bool move_collect_sibling(struct home_shard *own, struct partition *sibling, str
     if (move_collect(own, sibling, scan, filter, batch)) return true;
     scan->sibling = (sibling->id + 1U) % PARTITION_COUNT;
     return scan->sibling != 0;
+}
+
+uint64_t move_delete(struct home_shard *own, struct partition *partition, const struct buffer *batch)
+{
+    uint64_t count = 0;
+    for (size_t at = 0; at < buffer_len(batch); count++) {
+        struct move_key key;
+        struct entry entry;
+        at = move_key_read(own, batch, at, &key);
+        CHECK(at);
+        if (entry_find(&entry, partition, &key.key))
+            CHECK(mutate_key_delete(&entry, RECORD_DELETED) == VALUE_OK);
+    }
+    return count;
 }
 
 size_t move_key_read(struct home_shard *own, const struct buffer *batch, size_t offset, struct move_key *key)

@@ -5,12 +5,18 @@
  * in which the members in reach carry out tasks (task.c):
  *
  *     SYNC ─────────────▶ COPY ─────────────▶ PURGE ─────────────▶ the next patterns are in force
+ *                         ▲  ▼
+ *                         FREE
  *
  *  SYNC   Each member waits until its shards use the new settings, and the others have its writes so far.
  *  COPY   One holder of each partition offers the home its ordinary keys with home names, a batch at a time.
  *         The home stores those that it lacks, and once that is committed the holder deletes the batch. The
  *         holder also writes the keys that leave into its partitions, from its own replica of the home keys.
  *         Their dots are derived from the move, so every holder and every round writes the same entries.
+ *  FREE   Keys that leave exist twice until the home deletes them. If maxmemory has no room for that, COPY
+ *         takes the partitions in *waves*, and the home deletes a wave's keys before the next. It does so for
+ *         a whole partition in one atomic operation, so a later COPY finds all of these keys or none. The
+ *         last wave has all partitions.
  *  PURGE  The home logs that all keys are copied, and deletes those that have left. No COPY follows that,
  *         since the keys that it would lack would count as removed.
  *
@@ -107,7 +113,7 @@ struct move_task {
 
 /* ---- the home's round ---- */
 
-enum move_round_state { ROUND_NONE, ROUND_SYNCS, ROUND_COPIES, ROUND_PURGES, ROUND_ENDS };
+enum move_round_state { ROUND_NONE, ROUND_SYNCS, ROUND_COPIES, ROUND_FREES, ROUND_PURGES, ROUND_ENDS };
 
 struct move_member {
     /* Its last MOVE_STATUS. */
@@ -130,6 +136,10 @@ struct move_round {
     uint32_t link_changes;
     uint8_t holders[PARTITION_COUNT];
     struct move_scan scan;
+    struct move_wave {
+        unsigned first, end; /* partitions */
+        uint64_t bytes;      /* of their home keys */
+    } wave;
     bool is_wanted; /* for strays */
     int64_t rests_until_us;
     uint64_t entered, dropped, left; /* keys, since they were last logged */
@@ -194,6 +204,8 @@ bool move_collect(struct home_shard *own, struct partition *partition, struct mo
 /* The same for the home keys, of which `sibling` has the scan's next. */
 bool move_collect_sibling(struct home_shard *own, struct partition *sibling, struct move_scan *scan,
                           const struct move_filter *filter, struct buffer *batch);
+/* Deletes the batch's keys from the partition, and returns their number. */
+uint64_t move_delete(struct home_shard *own, struct partition *partition, const struct buffer *batch);
 /* Reads the key at `offset`, and returns the offset of the next. 0: it is malformed. */
 size_t move_key_read(struct home_shard *own, const struct buffer *batch, size_t offset, struct move_key *key);
 
@@ -207,6 +219,21 @@ void move_round_take(struct home_shard *own, enum move_message kind, struct move
                      const struct transit_batch *from, struct reader *reader);
 bool move_round_step(struct home_shard *own);
 void move_round_end(struct move_round *round);
+
+/* ---- wave.c: at the home, with its lock ---- */
+/* Extends the wave as far as memory allows. False: a partition is busy; call it again. */
+bool move_wave_extend(struct home_shard *own, struct move_wave *wave);
+/* Deletes the keys that have left its first partition, adds them to *count, and drops that partition from the
+ * wave. False: as above. */
+bool move_wave_free_first(struct home_shard *own, struct move_wave *wave, uint64_t *count);
+static inline bool move_wave_is_last(const struct move_wave *wave)
+{
+    return wave->end == PARTITION_COUNT;
+}
+static inline bool move_wave_has(const struct move_wave *wave, unsigned partition)
+{
+    return move_wave_is_last(wave) || (partition >= wave->first && partition < wave->end);
+}
 
 /* ---- orphans.c ---- */
 void move_orphans_step(struct home_shard *own);

@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 
-#include "store/mutate/mutate.h"
 #include "store/rdb/rdb_entry.h"
 
 #define REST_US 500000 /* after a failure, and between rounds for strays */
@@ -94,7 +93,7 @@ static void send_orders(struct home_shard *own, struct move_round *round)
         struct bitmap256 partitions = {0};
         struct buffer message;
         for (unsigned p = 0; p < PARTITION_COUNT; p++)
-            if (round->holders[p] == node) bitmap_add(&partitions, p);
+            if (round->holders[p] == node && move_wave_has(&round->wave, p)) bitmap_add(&partitions, p);
         move_message_begin(&message, round->state == ROUND_SYNCS ? MOVE_SYNC : MOVE_COPY, round->order);
         write_varint(&message, round->index);
         for (size_t i = 0; i < ARRAY_LEN(partitions.words); i++) write_word(&message, partitions.words[i]);
@@ -142,6 +141,7 @@ static bool begin_round(struct home_shard *own, struct move_round *round)
         round->holders[p] = choose_holder(own, round->nodes, p);
         if (!round->holders[p] && needs_holders) return fail(own, round);
     }
+    round->wave = (struct move_wave){0};
     return enter(own, round, ROUND_SYNCS);
 }
 
@@ -193,14 +193,8 @@ static bool purge_in_sibling(struct home_shard *own, struct move_round *round)
     const struct move_filter filter = {.keys = moves_of(own)->keys, .leaves = true, .omits_values = true};
     struct buffer names = {0};
     const bool has_more = move_collect_sibling(own, home, &round->scan, &filter, &names);
-    bool works = !names.failed;
-    for (size_t at = 0; works && at < buffer_len(&names); round->left++) {
-        struct move_key key;
-        struct entry entry;
-        at = move_key_read(own, &names, at, &key);
-        CHECK(at);
-        works = !entry_find(&entry, home, &key.key) || mutate_key_delete(&entry, RECORD_DELETED) == VALUE_OK;
-    }
+    const bool works = !names.failed;
+    if (works) round->left += move_delete(own, home, &names);
     move_empty(&names);
     home_unlock_sibling(own, home->id);
     if (!works) return fail(own, round);
@@ -213,6 +207,15 @@ static bool purge_some(struct home_shard *own, struct move_round *round)
     while (goes_on && round->state == ROUND_PURGES && move_has_time(own))
         goes_on = purge_in_sibling(own, round);
     return goes_on;
+}
+
+static bool free_wave(struct home_shard *own, struct move_round *round)
+{
+    if (round->wave.first < round->wave.end)
+        return !atomic_load(&own->shared->is_congested) &&
+               move_wave_free_first(own, &round->wave, &round->left);
+    round->wave.bytes = 0;
+    return enter(own, round, ROUND_COPIES);
 }
 
 static bool finish(struct home_shard *own, struct move_round *round)
@@ -254,9 +257,14 @@ static bool step(struct home_shard *own, struct move_round *round)
     if (!is_committed(own, round->index)) return false;
     if (round->state == ROUND_PURGES) return purge_some(own, round);
     if (round->state == ROUND_ENDS) return finish(own, round);
-    if (!round->is_ordered) send_orders(own, round);
+    if (round->state == ROUND_FREES) return free_wave(own, round);
+    if (!round->is_ordered) {
+        if (!move_wave_extend(own, &round->wave)) return false;
+        send_orders(own, round);
+    }
     if (round->awaited) return serve_batches(own, round);
     if (round->state == ROUND_COPIES) {
+        if (!move_wave_is_last(&round->wave)) return enter(own, round, ROUND_FREES);
         if (!home_settings_are_moving(&moves_of(own)->settings)) return enter(own, round, ROUND_ENDS);
         home_settings_put_copied(own);
         return enter(own, round, ROUND_PURGES);

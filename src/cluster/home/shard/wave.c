@@ -1,0 +1,73 @@
+/* The waves in which keys leave the home when memory is short. See move.h. */
+#include "cluster/home/shard/move.h"
+
+#define WAVE_SHARE     32         /* of maxmemory: so much may exist twice on a full node, */
+#define WAVE_MIN_BYTES (2U << 20) /* ... or this */
+
+static uint64_t used_bytes(const struct home_shard *own)
+{
+    const int64_t bytes = atomic_load(&shard_node(own->shard)->budget.used_bytes);
+    return bytes > 0 ? (uint64_t)bytes : 0;
+}
+
+/* Half of the free memory, because ordinary keys also have dots. */
+static uint64_t room_bytes(const struct home_shard *own)
+{
+    const uint64_t maxmemory = shard_config(own->shard)->maxmemory_bytes;
+    const uint64_t used = used_bytes(own);
+    const uint64_t spare = used < maxmemory ? (maxmemory - used) / 2 : 0;
+    const uint64_t least = maxmemory / WAVE_SHARE > WAVE_MIN_BYTES ? maxmemory / WAVE_SHARE : WAVE_MIN_BYTES;
+    if (!maxmemory) return UINT64_MAX;
+    return spare > least ? spare : least;
+}
+
+bool move_wave_extend(struct home_shard *own, struct move_wave *wave)
+{
+    const struct home_settings *settings = &moves_of(own)->settings;
+    const uint64_t room = room_bytes(own);
+    const bool may_keys_leave = home_settings_are_moving(settings) && settings->patterns.len;
+    if (!may_keys_leave || used_bytes(own) <= room) wave->end = PARTITION_COUNT;
+    for (; wave->end < PARTITION_COUNT; wave->end++) {
+        const struct partition *sibling = home_lock_sibling(own, wave->end);
+        if (!sibling) return false;
+        const uint64_t bytes = partition_memory(sibling);
+        home_unlock_sibling(own, wave->end);
+        if (wave->end > wave->first && wave->bytes + bytes > room) break;
+        wave->bytes += bytes;
+    }
+    return true;
+}
+
+/* False: they take more than `most_bytes`, or there is no memory. */
+static bool list_leaving(struct home_shard *own, struct partition *sibling, uint64_t most_bytes,
+                         struct buffer *names)
+{
+    const struct move_filter filter = {.keys = moves_of(own)->keys, .leaves = true, .omits_values = true};
+    struct move_scan scan = {0};
+    bool has_more = true;
+    while (has_more && !names->failed && buffer_len(names) <= most_bytes) {
+        struct buffer batch = {0};
+        has_more = move_collect(own, sibling, &scan, &filter, &batch);
+        if (buffer_len(&batch)) buffer_append(names, batch.begin, buffer_len(&batch));
+        names->failed |= batch.failed;
+        buffer_free(&batch);
+    }
+    return !has_more && !names->failed;
+}
+
+/* Keys that are too many for one operation are left to PURGE. */
+bool move_wave_free_first(struct home_shard *own, struct move_wave *wave, uint64_t *count)
+{
+    CHECK(wave->first < wave->end && !move_wave_is_last(wave));
+    struct partition *sibling = home_lock_sibling(own, wave->first);
+    if (!sibling) return false;
+    struct buffer names = {0};
+    struct store_env *env = shard_env(own->shard);
+    const bool was_paused = env->expiry_paused;
+    env->expiry_paused = true; /* expired keys must go in this operation too */
+    if (list_leaving(own, sibling, room_bytes(own) / 4, &names)) *count += move_delete(own, sibling, &names);
+    env->expiry_paused = was_paused;
+    buffer_free(&names);
+    home_unlock_sibling(own, wave->first++);
+    return true;
+}
