@@ -36,8 +36,8 @@ struct load_pass {
 
 struct load_pass load_pass_first(const struct shard *shard);
 
-/* These three need the pass's partitions locked. The first returns the one to postpone, or -1. The format must
- * stop loading it before the second is called. False: no memory. */
+/* These three need the pass's partitions locked. The first returns the one to postpone, or -1. The format
+ * must stop loading it before the second is called. False: no memory. */
 int load_pass_choose_postponed(const struct load_pass *pass, struct shard *shard);
 bool load_pass_postpone(struct load_pass *pass, struct shard *shard, unsigned id);
 void load_pass_return_pages(struct load_pass *pass, const struct node *node); /* updates `awaits_pages` */
