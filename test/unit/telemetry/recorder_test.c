@@ -35,8 +35,7 @@ static int begin(void **state)
                                     .report = s->report,
                                     .latency = &s->latency,
                                     .disk_free_bytes = -1,
-                                    .role = "",
-                                    .policy = ""};
+                                    .role = ""};
     s->recorder = recorder_create(0);
     return 0;
 }
