@@ -377,6 +377,20 @@ def keys_leave_the_home_of_a_nearly_full_cache(t):
                 check_peak(server, 'keys leave the home', backlog_mb=4)
 
 
+@suite.test
+def few_keys_leave_a_full_home_in_one_wave(t):
+    """Each wave takes the follower a repair, during which commands on these keys wait."""
+    with homed(t, 2, *CACHE, keys='h:* leaves:*') as cluster:
+        home = wait_home(cluster)
+        write(cluster.nodes[home], 0.9 * LIMIT_MB, 'h:')
+        write(cluster.nodes[home], 0.5, 'leaves:')
+        repairs = cluster.repairs(3 - home)
+        cluster.call(home, 'CONFIG', 'SET', 'cluster-home-keys', 'h:*')
+        wait_patterns(cluster, 'h:*')
+        repairs = cluster.repairs(3 - home) - repairs
+        true(0 < repairs < 10, '%d repairs' % repairs)
+
+
 @suite.spread_test
 def replicas_are_slow(t):
     server = t.start([*CACHE, '--repl-timeout', 600])

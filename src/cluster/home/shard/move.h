@@ -137,8 +137,9 @@ struct move_round {
     uint8_t holders[PARTITION_COUNT];
     struct move_scan scan;
     struct move_wave {
-        unsigned first, end; /* partitions */
-        uint64_t bytes;      /* of their home keys */
+        unsigned first, end;   /* partitions */
+        uint64_t bytes;        /* of the keys that leave them */
+        struct move_scan scan; /* of partition `end`, while it is measured */
     } wave;
     bool is_wanted; /* for strays */
     int64_t rests_until_us;
@@ -221,10 +222,10 @@ bool move_round_step(struct home_shard *own);
 void move_round_end(struct move_round *round);
 
 /* ---- wave.c: at the home, with its lock ---- */
-/* Extends the wave as far as memory allows. False: a partition is busy; call it again. */
+/* Extends the wave as far as memory allows. False: a partition is busy, or the time is up. */
 bool move_wave_extend(struct home_shard *own, struct move_wave *wave);
 /* Deletes the keys that have left its first partition, adds them to *count, and drops that partition from the
- * wave. False: as above. */
+ * wave. False: it is busy. */
 bool move_wave_free_first(struct home_shard *own, struct move_wave *wave, uint64_t *count);
 static inline bool move_wave_is_last(const struct move_wave *wave)
 {

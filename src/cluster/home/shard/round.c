@@ -259,7 +259,7 @@ static bool step(struct home_shard *own, struct move_round *round)
     if (round->state == ROUND_ENDS) return finish(own, round);
     if (round->state == ROUND_FREES) return free_wave(own, round);
     if (!round->is_ordered) {
-        if (!move_wave_extend(own, &round->wave)) return false;
+        if (!move_wave_extend(own, &round->wave)) return !move_has_time(own);
         send_orders(own, round);
     }
     if (round->awaited) return serve_batches(own, round);

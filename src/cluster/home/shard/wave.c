@@ -21,20 +21,48 @@ static uint64_t room_bytes(const struct home_shard *own)
     return spare > least ? spare : least;
 }
 
+static bool collect_leaving(struct home_shard *own, struct partition *sibling, struct move_scan *scan,
+                            struct buffer *names)
+{
+    const struct move_filter filter = {.keys = moves_of(own)->keys, .leaves = true, .omits_values = true};
+    return move_collect(own, sibling, scan, &filter, names);
+}
+
+/* False: the partition has no more keys. */
+static bool measure_some(struct home_shard *own, struct partition *sibling, struct move_wave *wave)
+{
+    struct buffer names = {0};
+    const bool has_more = collect_leaving(own, sibling, &wave->scan, &names);
+    for (size_t at = 0; !names.failed && at < buffer_len(&names);) {
+        struct move_key key;
+        struct entry entry;
+        at = move_key_read(own, &names, at, &key);
+        CHECK(at);
+        if (entry_find(&entry, sibling, &key.key)) wave->bytes += entry_memory(&entry);
+    }
+    buffer_free(&names);
+    return has_more;
+}
+
 bool move_wave_extend(struct home_shard *own, struct move_wave *wave)
 {
     const struct home_settings *settings = &moves_of(own)->settings;
     const uint64_t room = room_bytes(own);
     const bool may_keys_leave = home_settings_are_moving(settings) && settings->patterns.len;
     if (!may_keys_leave || used_bytes(own) <= room) wave->end = PARTITION_COUNT;
-    for (; wave->end < PARTITION_COUNT; wave->end++) {
-        const struct partition *sibling = home_lock_sibling(own, wave->end);
+    while (wave->end < PARTITION_COUNT && wave->bytes < room) {
+        struct partition *sibling = home_lock_sibling(own, wave->end);
         if (!sibling) return false;
-        const uint64_t bytes = partition_memory(sibling);
+        const bool has_more = measure_some(own, sibling, wave);
         home_unlock_sibling(own, wave->end);
-        if (wave->end > wave->first && wave->bytes + bytes > room) break;
-        wave->bytes += bytes;
+        if (!has_more || wave->bytes >= room) {
+            wave->scan = (struct move_scan){0};
+            wave->end++;
+        }
+        if (!move_has_time(own)) return false;
     }
+    if (wave->end == wave->first) wave->end++; /* the room has shrunk meanwhile */
+    wave->scan = (struct move_scan){0};
     return true;
 }
 
@@ -42,12 +70,11 @@ bool move_wave_extend(struct home_shard *own, struct move_wave *wave)
 static bool list_leaving(struct home_shard *own, struct partition *sibling, uint64_t most_bytes,
                          struct buffer *names)
 {
-    const struct move_filter filter = {.keys = moves_of(own)->keys, .leaves = true, .omits_values = true};
     struct move_scan scan = {0};
     bool has_more = true;
     while (has_more && !names->failed && buffer_len(names) <= most_bytes) {
         struct buffer batch = {0};
-        has_more = move_collect(own, sibling, &scan, &filter, &batch);
+        has_more = collect_leaving(own, sibling, &scan, &batch);
         if (buffer_len(&batch)) buffer_append(names, batch.begin, buffer_len(&batch));
         names->failed |= batch.failed;
         buffer_free(&batch);
