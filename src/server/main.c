@@ -437,6 +437,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     server.node_id = (unsigned)config.cluster_node_id;
     if (config.export_file.len) config.cluster_node_id = 0; /* the file has no home keys and no dots */
     bool is_job = config.export_file.len || config.verify_archive;
+    if (is_job) config.maxmemory_policy = CONFIG_POLICY_NOEVICTION; /* it needs every key of the files */
     /* Who asked for a job waits for it, and a container ends with its first process. */
     if (is_job || config_in_container(environment)) config.daemonize = false;
     if (config_notify_socket(&config, environment)) config.daemonize = false; /* systemd hears no child */

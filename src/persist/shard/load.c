@@ -62,7 +62,7 @@ struct loader {
     int64_t next_progress_us;
     uint32_t flying; /* operations of its io */
     uint8_t now;     /* piece */
-    bool awaits_log; /* it has read everything: persist_may_end_load() */
+    bool awaits_end; /* it has read everything: prepare_pass(), persist_may_end_load() */
     bool begun, waits, at_end, finished, failed;
     bool has_postponed_first; /* of all loaders: it leaves its persist_loaded() to the last pass */
     bool opens_unnamed;       /* the snapshot of a restore, under its temporary name */
@@ -386,6 +386,31 @@ static bool has_no_rest(const struct loader *l)
     return l->plan->files[l->index].start == LOAD_REST && shard_node(l->shard)->loading.rest_at == UINT64_MAX;
 }
 
+/* A command may read other keys than it writes, so all have to be there. */
+static bool commands_follow(const struct node_loading *loading)
+{
+    return loading->then && (loading->then->count > 1 || loading->rest_at != UINT64_MAX);
+}
+
+/* True: the next pass can begin, or loading can end. Its evictions count as changes, and are no events. */
+static bool prepare_pass(struct loader *l)
+{
+    struct shard *shard = l->shard;
+    const struct node_loading *loading = &shard_node(shard)->loading;
+    struct store_env *env = shard_env(shard);
+    if (!take_try_range(shard, 0, PARTITION_COUNT)) return false;
+    const uint32_t events = env->event_classes;
+    const int64_t until_us = io_monotonic_us(shard_io(shard)) + LOAD_SLICE_US;
+    enum load_room room;
+    env->event_classes = 0;
+    do room = load_pass_prepare(&l->pass, shard, loading->may_evict && !commands_follow(loading));
+    while (room == LOAD_ROOM_GOES_ON && io_monotonic_us(shard_io(shard)) < until_us);
+    env->event_classes = events;
+    take_leave_range(shard, 0, PARTITION_COUNT);
+    if (room == LOAD_ROOM_NO_MEMORY) fail_with(l, "out of memory", "");
+    return room == LOAD_ROOM_IS_MADE;
+}
+
 static bool has_more_to_do_alone(const struct loader *l)
 {
     const struct node *node = shard_node(l->shard);
@@ -407,8 +432,8 @@ static void open_next(struct loader *l)
         return;
     }
     if (l->index == l->plan->count) {
-        l->awaits_log = !persist_may_end_load(l->shard);
-        if (!l->awaits_log) finish(l);
+        l->awaits_end = (l->pass.number > 0 && !prepare_pass(l)) || !persist_may_end_load(l->shard);
+        if (!l->awaits_end) finish(l);
         return;
     }
     snprintf(l->path, sizeof l->path, "%s", l->plan->files[l->index].path);
@@ -616,31 +641,6 @@ static bool goes_on_alone(const struct loader *l)
            atomic_load(&loading->shards_left) == 1;
 }
 
-/* A command may read other keys than it writes, so all have to be there. */
-static bool commands_follow(const struct node_loading *loading)
-{
-    return loading->then && (loading->then->count > 1 || loading->rest_at != UINT64_MAX);
-}
-
-/* True: the next pass can begin. Its evictions count as changes, and are no events. */
-static bool prepare_pass(struct loader *l)
-{
-    struct shard *shard = l->shard;
-    const struct node_loading *loading = &shard_node(shard)->loading;
-    struct store_env *env = shard_env(shard);
-    if (!take_share(shard, 0, PARTITION_COUNT)) return false;
-    const uint32_t events = env->event_classes;
-    const int64_t until_us = io_monotonic_us(shard_io(shard)) + LOAD_SLICE_US;
-    enum load_room room;
-    env->event_classes = 0;
-    do room = load_pass_prepare(&l->pass, shard, loading->may_evict && !commands_follow(loading));
-    while (room == LOAD_ROOM_GOES_ON && io_monotonic_us(shard_io(shard)) < until_us);
-    env->event_classes = events;
-    take_leave_range(shard, 0, PARTITION_COUNT);
-    if (room == LOAD_ROOM_NO_MEMORY) fail_with(l, "out of memory", "");
-    return room == LOAD_ROOM_IS_MADE;
-}
-
 static void begin_alone(struct loader *l)
 {
     CHECK(has_more_to_do_alone(l));
@@ -729,7 +729,7 @@ static void load_step(struct shard *shard)
             open_next(l);
         else
             fail_with(l, "out of memory", "");
-    } else if (l->awaits_log) {
+    } else if (l->awaits_end) {
         open_next(l);
     } else if (can_read(l)) {
         read_on(l);
@@ -753,7 +753,7 @@ static void before_commands(struct shard *shard)
 static int64_t due_us(const struct shard *shard)
 {
     const struct loader *l = *loader_of(shard);
-    if (l->awaits_log || l->pass.awaits_pages) return shard_monotonic_us(shard) + POLL_US;
+    if (l->awaits_end || l->pass.awaits_pages) return shard_monotonic_us(shard) + POLL_US;
     return load_has_work(shard) ? SERVICE_AT_ONCE : INT64_MAX;
 }
 

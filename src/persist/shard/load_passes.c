@@ -5,13 +5,14 @@
 #include <stdio.h>
 
 #include "base/check.h"
+#include "crdt/partition/derived.h"
 #include "crdt/partition/early_eviction.h"
 #include "shard/execute.h"
 #include "shard/share.h"
 #include "store/evict.h"
 #include "store/mutate/mutate.h"
 
-/* Writes may exceed maxmemory by a sixteenth, so a node's own files load in one pass. */
+/* Writes may exceed maxmemory by a sixteenth, so a node's own files usually load in one pass. */
 #define SLACK_SHARE     16
 #define SLACK_BYTES     (1U << 20)
 #define METADATA_SHARE  4 /* of maxmemory: a member may have so much beside its data, in its backlog */
@@ -161,25 +162,59 @@ static uint64_t target_bytes(const struct load_pass *pass, uint64_t maxmemory, u
     return maxmemory - (share > largest ? share : largest);
 }
 
-/* False: no memory. */
+/* The functions that evict return false for lack of memory. */
+static bool evict(struct shard *shard, struct entry *victim)
+{
+    struct node *node = shard_node(shard);
+    const unsigned id = victim->partition->id;
+    if (!node->crdt)
+        evict_entry(victim);
+    else if (!crdt_evict_early(node->crdt->partitions[id], &victim->key))
+        return false;
+    node->loading.evicted_keys++;
+    free_deleted(shard, id, id + 1);
+    return true;
+}
+
 static bool evict_some(struct load_pass *pass, struct shard *shard, struct partition *partition,
                        uint64_t target)
 {
-    struct node *node = shard_node(shard);
     for (int i = 0; i < EVICTED_AT_ONCE && used_bytes(shard) > target; i++) {
         struct entry victim;
         if (!partition_find_victim(partition, &victim)) {
             bitmap_add(&pass->exhausted, partition->id);
             break;
         }
-        if (!node->crdt)
-            evict_entry(&victim);
-        else if (!crdt_evict_early(node->crdt->partitions[partition->id], &victim.key))
-            return false;
-        node->loading.evicted_keys++;
-        free_deleted(shard, partition->id, partition->id + 1U);
+        if (!evict(shard, &victim)) return false;
     }
     return true;
+}
+
+static void gather_if_expired(void *names, struct entry *entry)
+{
+    const int64_t expiry_ms = item_deadline(entry->item);
+    if (expiry_ms != ITEM_NO_DEADLINE && expiry_ms < entry->partition->env->now_ms)
+        dumped_key_write(entry, DUMPED_NAME, names);
+}
+
+/* They are evicted and not deleted, because a peer may have renewed them. */
+static bool evict_expired(struct shard *shard, struct partition *partition)
+{
+    struct store_env *env = shard_env(shard);
+    const bool was_paused = env->expiry_paused;
+    struct buffer names = {0};
+    env->expiry_paused = true;
+    partition_find_expired(partition, env->now_ms, gather_if_expired, &names);
+    bool has_memory = !names.failed;
+    for (struct reader reader = reader_of(buffer_contents(&names)); has_memory && reader_has_more(&reader);) {
+        const struct dumped_key name = dumped_key_read(&reader);
+        const struct key key = {.name = name.name, .hash = key_hash(env, name.name), .db = name.db};
+        struct entry victim;
+        has_memory = !entry_find(&victim, partition, &key) || evict(shard, &victim);
+    }
+    env->expiry_paused = was_paused;
+    buffer_free(&names);
+    return has_memory;
 }
 
 static void defragment_some(struct load_pass *pass, struct partition *const *partitions)
@@ -212,9 +247,17 @@ enum load_room load_pass_prepare(struct load_pass *pass, struct shard *shard, bo
     struct node *node = shard_node(shard);
     const struct bitmap256 postponed = find_postponed(node);
     const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
-    CHECK(shard_index(shard) == 0 && !bitmap_is_empty(&postponed));
+    CHECK(shard_index(shard) == 0);
     if (!pass->evicts && pass->defragmented == 0) free_deleted(shard, 0, PARTITION_COUNT);
-    pass->evicts = may_evict && maxmemory && (pass->evicts || used_bytes(shard) > maxmemory);
+    may_evict &= maxmemory && shard_config(shard)->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    const struct bitmap256 unswept = bitmap_without(bitmap_all(), bitmap_or(postponed, pass->swept));
+    if (may_evict && !bitmap_is_empty(&unswept)) {
+        const unsigned id = (unsigned)bitmap_next(&unswept, 0);
+        bitmap_add(&pass->swept, id);
+        return evict_expired(shard, node->partitions[id]) ? LOAD_ROOM_GOES_ON : LOAD_ROOM_NO_MEMORY;
+    }
+    if (bitmap_is_empty(&postponed)) return LOAD_ROOM_IS_MADE;
+    pass->evicts = may_evict && (pass->evicts || used_bytes(shard) > maxmemory);
     struct partition *fullest =
         pass->evicts ? find_fullest(node, bitmap_or(postponed, pass->exhausted)) : NULL;
     if (fullest && partition_memory(fullest) > pass->largest_bytes)

@@ -10,7 +10,7 @@
  *
  * Invariants
  *  1. Each partition is loaded by one pass, from the first record to the last.
- *  2. Nothing is evicted before the complete partitions alone have exceeded maxmemory.
+ *  2. No live key is evicted before those of the complete partitions alone have exceeded maxmemory.
  *  3. Each of shard 0's passes completes a partition. If no room can be made, it completes all.
  *  4. These evictions are in no WAL, so the WAL must begin a new run after them.
  *
@@ -29,6 +29,7 @@ struct load_pass {
     bool awaits_pages;       /* what it has freed may still be resident, so it must not load more */
     /* Between passes. */
     bool evicts;                /* invariant 2 allows it */
+    struct bitmap256 swept;     /* their expired keys have been evicted */
     struct bitmap256 exhausted; /* the policy finds no key in these */
     unsigned defragmented;      /* partitions */
     uint64_t largest_bytes;     /* of a complete partition */
@@ -45,8 +46,8 @@ void load_pass_return_pages(struct load_pass *pass, const struct node *node); /*
 bool load_pass_is_needed(const struct node *node); /* are any partitions postponed? */
 
 enum load_room { LOAD_ROOM_IS_MADE, LOAD_ROOM_GOES_ON, LOAD_ROOM_NO_MEMORY };
-/* Shard 0, with all partitions locked, once all readers have ended: a short step towards the next pass.
- * With LOAD_ROOM_IS_MADE, `pass` describes that. */
+/* Shard 0, with all partitions locked, once all have read the files: a short step towards the next pass.
+ * With LOAD_ROOM_IS_MADE, `pass` describes that. After the last pass it only evicts expired keys. */
 enum load_room load_pass_prepare(struct load_pass *pass, struct shard *shard, bool may_evict);
 
 #endif

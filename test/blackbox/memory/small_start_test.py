@@ -3,11 +3,13 @@
 whole or evicted, and none goes that the policy would keep."""
 import os
 import re
+import subprocess
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, digest, shipped  # noqa: E402
-from cluster import Cluster, heal, restart_all  # noqa: E402
+from cluster import Cluster, heal, member_args, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, wait_home  # noqa: E402
 
@@ -144,6 +146,32 @@ def noeviction_and_replicas_load_everything(t):
         equal(differences(values(server), before), [])
         true(b'cannot be evicted while it loads' in server.log(), 'a warning')
         server.kill()
+
+
+@suite.test
+def an_export_has_every_key(t):
+    server = t.start(WAL)
+    fill(server)
+    before = values(server)
+    crash(server)
+    path = os.path.join(server.dir, 'export.rdb')
+    subprocess.run([*server.command(), *limit('allkeys-lru'), '--export', path], check=True, capture_output=True)
+    equal(differences(values(t.start(['--import', path])), before), [])
+
+
+@suite.test
+def expired_keys_go_before_live_ones(t):
+    for member in [], member_args(1):
+        server = t.start([*WAL, *member])
+        fill(server)
+        live = {i: d for i, d in values(server).items() if i % 11 == 0}
+        server.conn()('DEBUG', 'SET-ACTIVE-EXPIRE', 0)
+        send(server, [('PEXPIRE', 'h:%d' % i, 500) for i in range(KEYS) if i not in live])
+        crash(server)
+        time.sleep(0.6)
+        start_with(server, limit('allkeys-lru'))
+        check_peak(server, backlog_mb=LIMIT_MB / 4 if member else 0)
+        equal(differences(values(server), live), [])
 
 
 def shrink(server):

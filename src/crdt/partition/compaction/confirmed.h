@@ -15,8 +15,8 @@
  *
  * A node that starts empty learns the vector from the source of a repair. That is as good as having counted
  * the reports itself: the source had seen all that they covered, and so has this node after the join. No
- * flush runs during a join, and a replay drops an unfinished one together with its remark. Only flushes use
- * the vector; compaction still waits for reports.
+ * flush runs during a join, and a replay drops an unfinished one together with its remark. Compaction still
+ * waits for reports. The only other user, early_eviction.c, puts more keys in doubt by it, never fewer.
  *
  * Threading: whoever holds the partition. Tests: test/unit/crdt/crdt_flush_test.c. */
 #ifndef WEFT_CRDT_PARTITION_COMPACTION_CONFIRMED_H
