@@ -354,7 +354,9 @@ bool log_replay_reads(const struct log_replay *replay, unsigned partition)
 {
     if (is_wanted(replay, partition)) return true;
     if (partition != HOME_PARTITION) return false;
-    return folds_home(replay) || (replay->first < replay->end && replay->partitions[replay->first]->sibling);
+    /* A partition that is skipped need not exist. */
+    const struct partition *first = replay->first < replay->end ? replay->partitions[replay->first] : NULL;
+    return folds_home(replay) || (first && first->sibling);
 }
 
 static struct home_replay_place home_place(const struct log_replay *replay)
