@@ -151,6 +151,7 @@ def a_redirection_ends_with_its_link(t):
         cluster.network.isolate(1)
         cluster.network.close_cut_links()
         true(target.at_end(), 'it may have missed invalidations')
+        wait_until(lambda: cluster.peer(2, 1)['link'] != 'up', 60, 'node 2 has lost the link too')
         cluster.network.heal()
         equal(bystander('PING'), [b'pong', b''])
         reader('GET', 'k')
