@@ -346,8 +346,7 @@ static bool go_on(struct node *node, const struct config *config, char *error, s
 
 bool start_loading(struct node *node, const struct config *config, char *error, size_t error_len)
 {
-    const bool mirrors_primary = config->master_host[0] && config->replica_ignore_maxmemory;
-    node->loading.may_evict = !mirrors_primary && !settings_are_unknown(node->shards[0]);
+    node->loading.may_evict = !config->master_host[0] || !config->replica_ignore_maxmemory;
     persist_set_aside_orphans(node);
     /* The libraries that 0.1.0 kept beside its data have to be loaded first, which go_on() does. */
     if (node->archive) return load_hold(node, go_on, !import_has_functions(node), error, error_len);

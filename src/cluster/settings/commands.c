@@ -17,11 +17,6 @@ bool settings_are_shared(const struct shard *shard)
     return settings_of(shard) && settings_of(shard)->is_shared;
 }
 
-bool settings_are_unknown(const struct shard *shard)
-{
-    return settings_are_shared(shard) && !settings_of(shard)->knows_last_start;
-}
-
 bool settings_has_user(const struct shard *shard, struct slice name)
 {
     CHECK(shard_index(shard) == 0);

@@ -41,8 +41,6 @@ void settings_close(struct settings *settings); /* may be NULL */
 /* ---- questions ---- */
 
 bool settings_are_shared(const struct shard *shard); /* any shard */
-/* At the start: the cluster may have other values than the configured ones, and no file says which. */
-bool settings_are_unknown(const struct shard *shard);
 /* Has the user been changed on some member? Then this node's files may be outdated. */
 bool settings_has_user(const struct shard *shard, struct slice name);
 /* Like config_copy(), for what the node's files say. Any shard. */

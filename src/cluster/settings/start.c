@@ -8,7 +8,7 @@
  * Until then a client may log in and ask how the start goes, so that it finds a loading server as on Redis.
  * All its other commands wait, unless they get -LOADING. If its user has lost a password meanwhile, it is
  * closed before any of them runs (apply.c). The node evicts nothing either, as its maxmemory may be
- * outdated, except to load files that exceed it (persist/shard/load_passes.h). */
+ * outdated, except to fit its files into its container (persist/shard/load_passes.h). */
 #include "cluster/settings/internal.h"
 
 #include <stdio.h>

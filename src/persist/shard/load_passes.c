@@ -16,6 +16,7 @@
 #define SLACK_SHARE     16
 #define SLACK_BYTES     (1U << 20)
 #define METADATA_SHARE  4 /* of maxmemory: a member may have so much beside its data, in its backlog */
+#define PROCESS_BYTES   (32U << 20) /* a node needs this, and 5/4 of maxmemory */
 #define EVICTED_AT_ONCE 32
 #define DEFRAGMENT_WORK 4096U
 
@@ -28,9 +29,20 @@ static uint64_t used_bytes(const struct shard *shard)
     return bytes > 0 ? (uint64_t)bytes : 0;
 }
 
-static bool has_room(const struct shard *shard, uint64_t more_bytes)
+/* 0: none. */
+static uint64_t limit_bytes(const struct load_pass *pass, const struct shard *shard)
 {
     const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
+    const uint64_t total = (uint64_t)shard_node(shard)->memory_total;
+    if (!maxmemory || !pass->fills_container) return maxmemory;
+    if (total <= PROCESS_BYTES) return 0; /* it is not known */
+    const uint64_t largest = (total - PROCESS_BYTES) / 5 * 4;
+    return largest > maxmemory ? largest : maxmemory;
+}
+
+static bool has_room(const struct load_pass *pass, const struct shard *shard, uint64_t more_bytes)
+{
+    const uint64_t maxmemory = limit_bytes(pass, shard);
     return !maxmemory || used_bytes(shard) + more_bytes <= maxmemory + maxmemory / SLACK_SHARE + SLACK_BYTES;
 }
 
@@ -77,11 +89,11 @@ int load_pass_choose_postponed(const struct load_pass *pass, struct shard *shard
 {
     const unsigned kept = pass->number ? 1 : 0;
     const uint64_t metadata_bytes = excess_metadata_bytes(pass, shard);
-    if (has_room(shard, metadata_bytes) || pass->takes_all || converts_files(shard_node(shard)) ||
+    if (has_room(pass, shard, metadata_bytes) || pass->takes_all || converts_files(shard_node(shard)) ||
         bitmap_count(&pass->wanted) <= kept)
         return -1;
     free_deleted(shard, pass->first, pass->end);
-    if (has_room(shard, metadata_bytes)) return -1;
+    if (has_room(pass, shard, metadata_bytes)) return -1;
     /* A snapshot has its partitions in ascending order, so the last one wastes the least work. */
     unsigned id = pass->end - 1;
     while (!bitmap_has(&pass->wanted, id)) id--;
@@ -246,10 +258,10 @@ enum load_room load_pass_prepare(struct load_pass *pass, struct shard *shard, bo
 {
     struct node *node = shard_node(shard);
     const struct bitmap256 postponed = find_postponed(node);
-    const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
+    const struct config *config = shard_config(shard);
     CHECK(shard_index(shard) == 0);
     if (!pass->evicts && pass->defragmented == 0) free_deleted(shard, 0, PARTITION_COUNT);
-    may_evict &= maxmemory && shard_config(shard)->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    may_evict &= config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     const struct bitmap256 unswept = bitmap_without(bitmap_all(), bitmap_or(postponed, pass->swept));
     if (may_evict && !bitmap_is_empty(&unswept)) {
         const unsigned id = (unsigned)bitmap_next(&unswept, 0);
@@ -257,7 +269,10 @@ enum load_room load_pass_prepare(struct load_pass *pass, struct shard *shard, bo
         return evict_expired(shard, node->partitions[id]) ? LOAD_ROOM_GOES_ON : LOAD_ROOM_NO_MEMORY;
     }
     if (bitmap_is_empty(&postponed)) return LOAD_ROOM_IS_MADE;
-    pass->evicts = may_evict && (pass->evicts || used_bytes(shard) > maxmemory);
+    pass->fills_container |=
+        node->crdt && config->cluster_shared_settings && used_bytes(shard) > config->maxmemory_bytes;
+    const uint64_t maxmemory = limit_bytes(pass, shard);
+    pass->evicts = may_evict && maxmemory && (pass->evicts || used_bytes(shard) > maxmemory);
     struct partition *fullest =
         pass->evicts ? find_fullest(node, bitmap_or(postponed, pass->exhausted)) : NULL;
     if (fullest && partition_memory(fullest) > pass->largest_bytes)
@@ -275,7 +290,7 @@ enum load_room load_pass_prepare(struct load_pass *pass, struct shard *shard, bo
     pass->end = PARTITION_COUNT;
     pass->wanted = postponed;
     pass->awaits_pages = true;
-    pass->takes_all = !has_room(shard, 0);
+    pass->takes_all = !has_room(pass, shard, 0);
     announce(pass, node);
     return LOAD_ROOM_IS_MADE;
 }

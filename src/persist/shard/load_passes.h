@@ -13,6 +13,8 @@
  *  2. No live key is evicted before those of the complete partitions alone have exceeded maxmemory.
  *  3. Each of shard 0's passes completes a partition. If no room can be made, it completes all.
  *  4. These evictions are in no WAL, so the WAL must begin a new run after them.
+ *  5. A shared maxmemory may be outdated, and a member hears from its peers only after loading. So such a
+ *     member evicts live keys only beyond the largest maxmemory that its container or machine has room for.
  *
  * Tests: test/blackbox/memory/small_start_test.py. */
 #ifndef WEFT_PERSIST_SHARD_LOAD_PASSES_H
@@ -25,6 +27,7 @@ struct load_pass {
     unsigned number;         /* 0: the one of all shards */
     unsigned first, end;     /* the partitions that it locks */
     struct bitmap256 wanted; /* those of them that it loads */
+    bool fills_container;    /* its limit is what the container can hold, if that exceeds maxmemory */
     bool takes_all;          /* it postpones none */
     bool awaits_pages;       /* what it has freed may still be resident, so it must not load more */
     /* Between passes. */

@@ -10,6 +10,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Skip, Suite, equal, true, wait_until  # noqa: E402
+from cluster import member_args  # noqa: E402
 import masters  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -235,6 +236,15 @@ def the_first_process_ends_while_it_starts(t):
             parent.kill()
 
 
+def show_cgroups(s, groups, files):
+    write(s, 'groups', groups)
+    for name, value in files.items():
+        os.makedirs(os.path.dirname(os.path.join(s.dir, 'tree', name)), exist_ok=True)
+        write(s, 'tree/' + name, '%s\n' % value)
+    s.prefix = unshared('--mount') + ['sh', '-ec', 'mount --bind groups /proc/$$/cgroup; '
+                                      'mount --bind tree /sys/fs/cgroup; exec "$@"', 'sh']
+
+
 @suite.test
 def limits_of_both_versions_of_cgroups(t):
     """The files of a group with half a CPU and 256 MiB, the limits one level up, as a pod's are."""
@@ -246,13 +256,23 @@ def limits_of_both_versions_of_cgroups(t):
                            {'cpu/pod/cpu.cfs_quota_us': 50000, 'cpu/pod/cpu.cfs_period_us': 100000,
                             'memory/pod/memory.limit_in_bytes': 2**28})):
         s = prepare(t)
-        write(s, 'groups', groups)
-        for name, value in files.items():
-            os.makedirs(os.path.dirname(os.path.join(s.dir, 'tree', name)), exist_ok=True)
-            write(s, 'tree/' + name, '%s\n' % value)
-        s.prefix = unshared('--mount') + ['sh', '-ec', 'mount --bind groups /proc/$$/cgroup; '
-                                          'mount --bind tree /sys/fs/cgroup; exec "$@"', 'sh']
+        show_cgroups(s, groups, files)
         equal((get(s.start().conn(), 'shards'), s.info()['total_system_memory']), (['1'], str(2**28)), groups)
+
+
+@suite.test
+def a_member_with_shared_settings_loads_no_more_than_its_container_holds(t):
+    container_kb = 128 << 10
+    s = t.start([*member_args(1), '--cluster-shared-settings', 'yes', '--maxmemory-policy', 'allkeys-lru'])
+    for first in range(0, 40000, 500):
+        s.conn().pipeline([('SET', i, str(i).ljust(4000)) for i in range(first, first + 500)])
+    s.stop(keeps_dir=True)
+    s.args += ['--maxmemory', '64mb']
+    show_cgroups(s, '0::/pod\n', {'pod/memory.max': container_kb << 10})
+    true(s.start().conn()('DBSIZE') > 10000, 'the cache is full')
+    with open('/proc/%d/status' % s.pid) as f:
+        peak_kb = next(int(line.split()[1]) for line in f if line.startswith('VmHWM'))
+    true(peak_kb <= container_kb or s.is_sanitized(), 'a peak of %d KB' % peak_kb)
 
 
 if __name__ == '__main__':
