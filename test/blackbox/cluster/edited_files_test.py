@@ -324,6 +324,7 @@ def a_late_load_on_a_node_that_is_cut_off_undoes_nothing(t):
         split(cluster, 2)
         wait_until(lambda: all(cluster.peer(node, 3 - node)['link'] != 'up' for node in (1, 2)), 30, 'both know')
         for node, users in ((1, {'app': 'two'}), (1, {'app': 'three', 'kept': 'word'}), (2, {'app': 'two'})):
+            time.sleep(0.005)   # concurrent changes are ordered by their milliseconds
             write_users(cluster.nodes[node], **users)
             cluster.call(node, 'ACL', 'LOAD')
         cluster.network.heal()
