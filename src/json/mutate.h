@@ -1,0 +1,28 @@
+/* The mutators of JSON documents, and their change records.
+ *
+ *     RECORD_JSON_SET      location, text          an absent key takes it at the root
+ *     RECORD_JSON_INSERT   location, text, name
+ *     RECORD_JSON_REMOVE   location, count, name   the name of a single member, or else empty
+ *     RECORD_JSON_APPEND   location, text
+ *
+ * A location is a varint for each index. A record is emitted after the change.
+ * Threading: whoever holds the partition. Tests: test/unit/json/. */
+#ifndef WEFT_JSON_MUTATE_H
+#define WEFT_JSON_MUTATE_H
+
+#include "json/document/edit.h"
+#include "store/partition.h"
+
+/* Before several edits of one partition, of which all or none must happen: `bytes` is the sum of their
+ * json_edit_cost(). It holds until the atomic operation ends. VALUE_OK or VALUE_NO_MEMORY. */
+int json_mutate_reserve(struct entry *entry, uint64_t bytes);
+
+/* The entry is a document, or absent for a JSON_SET of the root. Its TTL stays. VALUE_NO_MEMORY: nothing has
+ * changed. */
+int json_mutate(struct entry *entry, const struct json_edit *edit);
+
+/* False: the record is malformed. The edit points into it and into `indexes`. */
+bool json_edit_of_record(const struct record *record, uint32_t indexes[JSON_DEPTH_MAX],
+                         struct json_edit *edit);
+
+#endif
