@@ -8,7 +8,7 @@ import unittest
 
 TOOLS = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'tools')
 MODULES = {'liburing': '2.9', 'openssl': '3.5', 'libxxhash': '0.8.3', 'libzstd': '1.5', 'jansson': '2.14',
-           'libllhttp': '9.2', 'lua-5.1': '5.1.5'}
+           'libpcre2-8': '10.42', 'libllhttp': '9.2', 'lua-5.1': '5.1.5'}
 DEBIAN = {
     'dpkg-query': 'exit 1',
     'apt-cache': '[ -e $T/updated ] && [ -e $T/has-llhttp ] && echo Filename: pool',

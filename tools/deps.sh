@@ -20,7 +20,7 @@ http_package() {
     fi
 }
 
-libraries="libc6-dev liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev liblua5.1-0-dev HTTP"
+libraries="libc6-dev liburing-dev libssl-dev libxxhash-dev libzstd-dev libjansson-dev libpcre2-dev liblua5.1-0-dev HTTP"
 with_http() { echo "$1" | sed "s/HTTP/$(http_package)/"; }
 build="gcc make python3 pkgconf ca-certificates $libraries"
 run="$build redis-tools"

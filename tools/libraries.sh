@@ -36,6 +36,7 @@ find_any 'openssl >= 3' || note_missing 'OpenSSL 3 or later'
 find_any 'libxxhash >= 0.8' || note_missing 'xxHash 0.8 or later'
 find_any 'libzstd >= 1.4' || note_missing 'Zstandard 1.4 or later'
 find_any jansson || note_missing Jansson
+find_any 'libpcre2-8 >= 10.32' || note_missing 'PCRE2 10.32 or later'
 
 # http-parser has no pkg-config file.
 if find_any 'libllhttp >= 9.1' 'llhttp >= 9.1'; then

@@ -43,7 +43,7 @@ PURE_HEADERS = set('''
     malloc.h stdint.h stdio.h stdlib.h string.h strings.h
     emmintrin.h immintrin.h nmmintrin.h smmintrin.h tmmintrin.h arm_neon.h
     sanitizer/asan_interface.h xxhash.h zstd.h jansson.h http_parser.h llhttp.h lauxlib.h lua.h lualib.h
-    openssl/sha.h
+    openssl/sha.h pcre2.h
 '''.split())
 PURE_SYMBOLS = set('''
     malloc calloc realloc free aligned_alloc malloc_trim
@@ -64,7 +64,7 @@ PURE_SYMBOLS = set('''
 PURE_SYMBOLS |= set('SHA1_Init SHA1_Update SHA1_Final SHA256_Init SHA256_Update SHA256_Final'.split())
 PURE_PREFIXES = ('XXH', 'ZSTD_', 'json_', 'http_parser_', 'http_should_keep_alive', 'lua_', 'luaL_', 'luaopen_',
                  'llhttp_', '__atomic_', '__cpu_model', '__popcount', '__clz', '__ctz', '__mul', '__div', '__udiv',
-                 '__umod', '__float', '__fix', '__ext', '__trunc')
+                 '__umod', '__float', '__fix', '__ext', '__trunc', 'pcre2_')
 # What a library may change in any version. Each pattern is searched in the code of src/, without its comments.
 INTERNALS = {
     'a field of liburing\'s ring': r'\bring(?:\.|->)(\w+)',
