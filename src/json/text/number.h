@@ -12,7 +12,8 @@ struct json_number {
     bool is_integer;
 };
 
-struct json_number json_number_read(struct slice canonical);
+/* Reads any well-formed number, correctly rounded. `real` is infinite if it is out of range. */
+struct json_number json_number_read(struct slice text);
 /* Returns the length. A double has its shortest digits, and always a point or an exponent. */
 size_t json_number_write(struct json_number number, char text[JSON_NUMBER_MAX]);
 
