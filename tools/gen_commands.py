@@ -63,7 +63,7 @@ FLAGS = ("write readonly denyoom admin pubsub noscript blocking loading stale sk
          "may_replicate protected unqueued runs_queue ends_watch unpaused looks touches subscriber "
          "copies unmerged claims").split()
 CATEGORIES = ("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin "
-              "fast slow blocking dangerous connection transaction scripting").split()
+              "fast slow blocking dangerous connection transaction scripting json bloom").split()
 KEY_FLAGS = "RO RW OW RM access update insert delete not_key incomplete variable_flags".split()
 ARG_TYPES = "string integer double key pattern unix-time pure-token oneof block".split()
 ARG_FLAGS = ("optional", "multiple", "multiple_token")
@@ -75,7 +75,7 @@ SPECIAL_KEYS = {"set": "SET", "bitfield": "BITFIELD", "sort": "SORT", "sort_ro":
                 "xreadgroup": "XREAD", "delex": "DELEX"}
 # The files in the order of the compatibility page.
 FILES = ("string bitmap generic hash list set sorted_set transactions connection server acl stream pubsub "
-         "scripting hyperloglog geo cluster replication sentinel weft").split()
+         "scripting hyperloglog geo json bloom cluster replication sentinel weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
                  "args history deprecated_since replaced_by syscmd subcommands own valkey newer".split())
@@ -112,7 +112,7 @@ class Row:
         self.full_name = f"{container.name}|{self.name}" if container else self.name
         self.group = data.get("group", group)
         need(set(data) <= ROW_FIELDS, self, f"unknown fields {set(data) - ROW_FIELDS}")
-        need(re.fullmatch(r"[a-z][a-z0-9_-]*", self.name), self, "bad name")
+        need(re.fullmatch(r"[a-z][a-z0-9_.-]*", self.name), self, "bad name")
         need(len(self.name) <= NAME_LEN_MAX, self, "name too long")
         for field in ("since", "arity", "summary", "complexity"):
             need(field in data, self, f"no {field}")

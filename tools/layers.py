@@ -13,7 +13,7 @@ ROWS = (
     'config',
     'record',
     'types',
-    'store store/mutate store/replay store/rdb',
+    'store store/mutate store/replay store/rdb store/type',
     'crdt/lattice',
     'crdt/partition crdt/partition/compaction crdt/partition/doubt crdt/partition/large '
     'crdt/partition/shortcut crdt/partition/stream',
@@ -58,6 +58,8 @@ RANK = {directory: rank for rank, row in enumerate(ROWS) for directory in row.sp
 # Headers that only their own top-level directory includes. The simulator and the tests use shard/inspect.h.
 PRIVATE = ('shard/internal.h', 'shard/hooks.h', 'shard/take_inline.h', 'shard/meter/trace.h', 'shard/pubsub/pubsub.h',
            'shard/detours.h', 'shard/script/run.h', 'shard/tracking/internal.h')
+# Constant tables that server/ defines, and that any layer may read.
+REGISTRIES = ('type_registry',)
 C_FILES_MAX = 30  # in one directory
 
 

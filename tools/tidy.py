@@ -279,6 +279,8 @@ def check_calls(report, source, definers):
     """A prototype in a lower header would let a file call upwards without including anything from there."""
     own = layers.directory_of(source)
     for symbol, definer in sorted(definers.items()):
+        if symbol in layers.REGISTRIES:
+            continue
         used = layers.directory_of(definer)
         if own in layers.RANK and used in layers.RANK and not layers.may_use(own, used):
             report.fault('call', source, 0, '%s may not use %s of %s' % (own, symbol, used), symbol)

@@ -179,9 +179,9 @@ const char *command_key_flag_name(unsigned bit)
 const char *command_category_name(unsigned bit)
 {
     static const char *const names[] = {
-        "keyspace", "read",   "write",       "set",       "sortedset",  "list",        "hash",
-        "string",   "bitmap", "hyperloglog", "geo",       "stream",     "pubsub",      "admin",
-        "fast",     "slow",   "blocking",    "dangerous", "connection", "transaction", "scripting",
+        "keyspace", "read",        "write",      "set",         "sortedset", "list",  "hash",  "string",
+        "bitmap",   "hyperloglog", "geo",        "stream",      "pubsub",    "admin", "fast",  "slow",
+        "blocking", "dangerous",   "connection", "transaction", "scripting", "json",  "bloom",
     };
     _Static_assert(ARRAY_LEN(names) == COMMAND_CATEGORY_COUNT, "one name per category");
     CHECK(bit < ARRAY_LEN(names));

@@ -89,8 +89,10 @@ enum command_category {
     COMMAND_CATEGORY_CONNECTION = 1u << 18,
     COMMAND_CATEGORY_TRANSACTION = 1u << 19,
     COMMAND_CATEGORY_SCRIPTING = 1u << 20,
+    COMMAND_CATEGORY_JSON = 1u << 21,
+    COMMAND_CATEGORY_BLOOM = 1u << 22,
 };
-#define COMMAND_CATEGORY_COUNT 21
+#define COMMAND_CATEGORY_COUNT 23
 
 /* Which partitions a command needs; it runs on its session's shard. */
 enum command_route {

@@ -107,8 +107,16 @@ enum record_op {
     RECORD_RECEIPT_REMOVE,   /* producer, idempotency ID */
     RECORD_IDMP_LIMITS,      /* duration in seconds and size, 4 bytes each */
     RECORD_IDMP_COUNTS,      /* receipts added and duplicates found, 8 bytes each */
+    RECORD_JSON_SET,         /* these four: json/mutate.h */
+    RECORD_JSON_INSERT,
+    RECORD_JSON_REMOVE,
+    RECORD_JSON_APPEND,
+    RECORD_BLOOM_LAYER, /* these three: bloom/ */
+    RECORD_BLOOM_ADD,
+    RECORD_BLOOM_BITS,
     RECORD_OP_COUNT
 };
+#define RECORD_FIRST_OF_MODULES RECORD_JSON_SET
 
 static inline bool record_is_of_producers(enum record_op op)
 {

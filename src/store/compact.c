@@ -12,24 +12,7 @@
 #include "store/internal.h"
 
 #include "base/mark.h"
-#include "types/hash.h"
-#include "types/list.h"
-#include "types/set.h"
-#include "types/stream.h"
-#include "types/zset.h"
-
-static bool compact_collection(struct entry *entry, uint64_t *cursor, uint32_t *work)
-{
-    switch (item_type(entry->item)) {
-    case ITEM_LIST: return list_compact_some(&entry->value, cursor, work);
-    case ITEM_SET: return set_compact_some(&entry->value, cursor, work);
-    case ITEM_ZSET: return zset_compact_some(&entry->value, cursor, work);
-    case ITEM_HASH: return hash_compact_some(&entry->value, cursor, work);
-    case ITEM_STREAM: return stream_compact_some(&entry->value, cursor, work);
-    case ITEM_STRING: break;
-    }
-    ITEM_UNEXPECTED_TYPE();
-}
+#include "store/type/type.h"
 
 static void compact_large(struct entry *entry)
 {
@@ -52,7 +35,7 @@ static bool compact_item(struct partition *partition, slab_handle *slot, uint64_
     value_work_done(work, 1);
     switch (item_representation(entry.item)) {
     case ITEM_LARGE: compact_large(&entry); return true;
-    case ITEM_COLLECTION: return compact_collection(&entry, cursor, work);
+    case ITEM_COLLECTION: return entry_type(&entry)->compact_some(&entry.value, cursor, work);
     default: return true;
     }
 }

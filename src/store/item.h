@@ -34,13 +34,20 @@
 #include "types/limits.h"
 #include "types/meta.h"
 
-/* A switch over these has no `default`, so that the compiler lists the places that a new type needs. */
-#define ITEM_TYPES ITEM_STRING, ITEM_LIST, ITEM_SET, ITEM_ZSET, ITEM_HASH, ITEM_STREAM
+/* Their numbers are in files and on links. What differs between them is in store/type/type.h. */
+#define ITEM_TYPES ITEM_STRING, ITEM_LIST, ITEM_SET, ITEM_ZSET, ITEM_HASH, ITEM_STREAM, ITEM_JSON, ITEM_BLOOM
 enum item_type { ITEM_TYPES };
 #define ITEM_TYPE_COUNT        ((int)sizeof((char[]){ITEM_TYPES}))
 #define ITEM_UNEXPECTED_TYPE() check_failed("a type that may occur here", __FILE__, __LINE__)
 
 enum item_representation { ITEM_INT, ITEM_INLINE, ITEM_RAW, ITEM_LARGE, ITEM_COLLECTION };
+
+/* In a header this code stands for all types from its own on. They are collections, and the representation
+ * bits have ITEM_COLLECTION plus the rest of the number. That costs nothing while there is only one. */
+#define ITEM_TYPE_ESCAPE      7
+#define ITEM_IS_ESCAPED(code) (ITEM_TYPE_COUNT > ITEM_TYPE_ESCAPE + 1 && (code) >= ITEM_TYPE_ESCAPE)
+_Static_assert(ITEM_TYPE_COUNT <= ITEM_TYPE_ESCAPE + 8 - ITEM_COLLECTION,
+               "the header has a code for every type");
 
 #define ITEM_NO_DEADLINE INT64_MIN            /* as in change records */
 #define ITEM_INLINE_MAX  LIMIT(string_inline) /* 1 KiB: longest string kept inline */
@@ -78,11 +85,12 @@ struct item_large {
 
 static inline enum item_type item_type(const struct item *item)
 {
-    return item->header & 7;
+    const uint32_t code = item->header & 7;
+    return ITEM_IS_ESCAPED(code) ? code + ((item->header >> 3) & 7) - ITEM_COLLECTION : code;
 }
 static inline enum item_representation item_representation(const struct item *item)
 {
-    return (item->header >> 3) & 7;
+    return ITEM_IS_ESCAPED(item->header & 7) ? ITEM_COLLECTION : (item->header >> 3) & 7;
 }
 static inline bool item_has_expiry(const struct item *item)
 {
@@ -187,6 +195,8 @@ static inline uint32_t item_header(enum item_type type, enum item_representation
                                    size_t key_len, size_t value_len)
 {
     uint32_t header = (uint32_t)type | (uint32_t)representation << 3;
+    if (ITEM_IS_ESCAPED(type))
+        header = ITEM_TYPE_ESCAPE | ((uint32_t)type - ITEM_TYPE_ESCAPE + ITEM_COLLECTION) << 3;
     if (key_len > ITEM_KEY_SHORT_MAX || value_len > ITEM_VALUE_SHORT_MAX) return header | ITEM_LONG;
     return header | (uint32_t)key_len << 10 | (uint32_t)value_len << 18;
 }

@@ -79,6 +79,8 @@ struct store_peers {
     bool (*keeps)(void *context, const struct entry *entry);
     void (*flushes)(void *context, struct partition *partition,
                     uint8_t db); /* before a database is emptied */
+    /* An edit in the type's own form is about to happen. True: the merge has carried it out. */
+    bool (*edits)(void *context, struct entry *entry, const void *edit);
 };
 
 /* A command of Redis that does to the same data what many records tell, or a long one. */

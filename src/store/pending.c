@@ -15,11 +15,8 @@
  * here: ~100 ns. Threading: the partition's holder. Tests: test/unit/store/store_pending_test.c. */
 #include "store/internal.h"
 
-#include "types/hash.h"
-#include "types/list.h"
-#include "types/set.h"
+#include "store/type/type.h"
 #include "types/stream_group.h"
-#include "types/zset.h"
 
 #define AREA_MAX   80u                  /* longest area of a large collection's root */
 #define KEYS_WORTH LIMIT(pending_keys)  /* a keyspace of fewer keys is freed at once */
@@ -137,15 +134,8 @@ static bool free_some(struct partition *partition, struct pending *pending, uint
 {
     struct value value = {
         .slab = &partition->slab, .bytes = pending->area, .len = pending->area_len, .resize = resize_never};
-    switch ((enum item_type)pending->kind) {
-    case ITEM_LIST: return list_free_some(&value, &pending->cursor, work);
-    case ITEM_SET: return set_free_some(&value, &pending->cursor, work);
-    case ITEM_ZSET: return zset_free_some(&value, &pending->cursor, work);
-    case ITEM_HASH: return hash_free_some(&value, &pending->cursor, work);
-    case ITEM_STREAM: return stream_free_some(&value, &pending->cursor, work);
-    case ITEM_STRING: break;
-    }
-    CHECK(pending->kind == PENDING_KEYSPACE);
+    if (pending->kind != PENDING_KEYSPACE)
+        return value_type_of(pending->kind)->free_some(&value, &pending->cursor, work);
     struct table table;
     memcpy(&table, pending->area, sizeof table);
     bool done = table_free_some(&table, &partition->slab, &pending->cursor, free_item, partition, work);

@@ -109,8 +109,7 @@ static void begin(const struct store_env *env, struct value_lookup *lookup)
     case ITEM_SET: enter_table(env, lookup, set_peek_table(range, area)); break;
     case ITEM_ZSET: enter_table(env, lookup, zset_peek_table(range, area)); break;
     case ITEM_LIST: enter_list(lookup, area); break;
-    case ITEM_STRING:
-    case ITEM_STREAM: break;
+    default: break; /* prefetching is optional */
     }
 }
 

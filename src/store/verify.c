@@ -10,11 +10,7 @@
 #include <stdio.h>
 
 #include "store/in_use.h"
-#include "types/hash.h"
-#include "types/list.h"
-#include "types/set.h"
-#include "types/stream.h"
-#include "types/zset.h"
+#include "store/type/type.h"
 
 struct verification {
     struct partition *partition;
@@ -35,18 +31,6 @@ __attribute__((format(printf, 2, 3))) static void complain(struct verification *
     va_start(args, format);
     vsnprintf(v->complaint + n, v->size - (size_t)n, format, args);
     va_end(args);
-}
-
-static void verify_collection(const struct entry *entry)
-{
-    switch (item_type(entry->item)) {
-    case ITEM_LIST: list_verify(&entry->value); break;
-    case ITEM_SET: set_verify(&entry->value); break;
-    case ITEM_ZSET: zset_verify(&entry->value); break;
-    case ITEM_HASH: hash_verify(&entry->value); break;
-    case ITEM_STREAM: stream_verify(&entry->value); break;
-    case ITEM_STRING: ITEM_UNEXPECTED_TYPE();
-    }
 }
 
 static void verify_string(struct verification *v, const struct entry *entry)
@@ -78,10 +62,10 @@ static void verify_item(struct verification *v, struct entry *entry)
     if (is_collection == (item_type(entry->item) == ITEM_STRING))
         complain(v, "key %.*s: a representation of another type", shown, name.ptr);
     else if (is_collection)
-        verify_collection(entry);
+        entry_type(entry)->verify(&entry->value);
     else
         verify_string(v, entry);
-    if (entry_count(entry) == 0 && item_type(entry->item) != ITEM_STREAM)
+    if (entry_count(entry) == 0 && !entry_type(entry)->may_be_empty)
         complain(v, "key %.*s is an empty collection (P3)", shown, name.ptr);
     bool has_deadline = item_deadline(entry->item) != ITEM_NO_DEADLINE || entry_is_timed_hash(entry);
     if (has_deadline && !item_has_expiry(entry->item))

@@ -62,7 +62,11 @@ struct prng;
     L(large_cells, 1024, 2, "cells beyond which a member handles a key in parts")                            \
     L(pause_cells, 256, 8, "cells of one key between two chances to pause (crdt_allow_pauses)")              \
     L(span_bytes, 4096, 1, "bytes of a partition's WAL between two passes of compaction that it records")    \
-    L(recent_keys, 256, 1, "changed keys that a partition remembers at least, for a flush")
+    L(recent_keys, 256, 1, "changed keys that a partition remembers at least, for a flush")                  \
+    L(json_text_bytes, 4096, 8,                                                                              \
+      "bytes of a JSON container that is one text; a longer one is split into rows")                         \
+    L(json_members, 32, 2, "members of a JSON object without an index")                                      \
+    L(bloom_block, 4096, 8, "bytes of a block of a Bloom filter's bits")
 
 #define LIMIT_MOST_OF(name, most, least, what) LIMIT_MOST_##name = most,
 enum { LIMITS(LIMIT_MOST_OF) };

@@ -485,10 +485,9 @@ int list_push(struct value *list, enum list_end end, const struct slice *element
     return done == n ? VALUE_OK : VALUE_NO_MEMORY;
 }
 
-int list_insert(struct value *list, uint32_t index, struct slice element)
+static int insert_with(struct value *list, uint32_t index, struct slice element, const struct slice *meta)
 {
     CHECK(index <= list_count(list));
-    const struct slice *meta = fresh_meta(list);
     if (!is_chunked(list)) {
         size_t size = entry_size_with(element.len, meta);
         if (list->len + size <= VALUE_PACKED_MAX) {
@@ -506,6 +505,16 @@ int list_insert(struct value *list, uint32_t index, struct slice element)
     large_write(list, &large);
     if (!done) become_small(list);
     return done ? VALUE_OK : VALUE_NO_MEMORY;
+}
+
+int list_insert(struct value *list, uint32_t index, struct slice element)
+{
+    return insert_with(list, index, element, fresh_meta(list));
+}
+
+int list_insert_bare(struct value *list, uint32_t index, struct slice element)
+{
+    return insert_with(list, index, element, list->slab->has_meta ? &SLICE("") : NULL);
 }
 
 /* The size of the entry at `at`. */

@@ -35,6 +35,8 @@ struct slice list_get(const struct value *list, uint32_t index);
 int list_push(struct value *list, enum list_end end, const struct slice *elements, uint32_t n);
 /* Puts an element in front of the one at index <= count. */
 int list_insert(struct value *list, uint32_t index, struct slice element);
+/* The same with empty metadata, in a slab that has metadata. */
+int list_insert_bare(struct value *list, uint32_t index, struct slice element);
 /* Gives the element at index < count another value. It keeps its metadata. */
 int list_set(struct value *list, uint32_t index, struct slice element);
 /* Gives the element at index < count other metadata, of at most META_MAX bytes; the slab has `has_meta`. If

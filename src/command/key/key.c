@@ -2,6 +2,7 @@
  * any type is the store's matter; here are arguments, order of checks and replies. TTLs: expire.c; iteration:
  * scan.c. Compared with a real Redis by test/differential. */
 #include "command/command.h"
+#include "store/type/type.h"
 #include "store/usage.h"
 
 #include "store/mutate/carry.h"
@@ -56,12 +57,7 @@ void cmd_touch(struct command_context *ctx)
 
 const char *command_type_name(enum item_type type)
 {
-    static const char *const names[] = {
-        [ITEM_STRING] = "string", [ITEM_LIST] = "list", [ITEM_SET] = "set",
-        [ITEM_ZSET] = "zset",     [ITEM_HASH] = "hash", [ITEM_STREAM] = "stream",
-    };
-    _Static_assert(ARRAY_LEN(names) == ITEM_TYPE_COUNT, "every type has a name");
-    return names[type];
+    return value_type_of(type) ? value_type_of(type)->name : "";
 }
 
 void cmd_type(struct command_context *ctx)

@@ -457,9 +457,7 @@ static bool load(struct sort *sort)
     case ITEM_LIST: load_list(sort, &entry.value); break;
     case ITEM_SET: load_set(sort, &entry.value); break;
     case ITEM_ZSET: load_zset(sort, &entry.value); break;
-    case ITEM_STRING:
-    case ITEM_HASH:
-    case ITEM_STREAM: ITEM_UNEXPECTED_TYPE();
+    default: ITEM_UNEXPECTED_TYPE();
     }
     if (sort->unsorted) sort->first = 0; /* what came before was not kept */
     return true;

@@ -13,6 +13,7 @@
 #include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/large/removed.h"
 #include "crdt/partition/removals.h"
+#include "store/type/type.h"
 #include "types/list.h"
 
 #define REPEATED_MAX 128 /* remains of a key */
@@ -375,6 +376,8 @@ static void capture(struct open_key *k, const struct record *record)
         switch (k->entry->item ? item_type(k->entry->item) : ITEM_STRING) {
         case ITEM_LIST: capture_list(k, record); break;
         case ITEM_STREAM: capture_stream(k, record); break;
+        case ITEM_JSON:
+        case ITEM_BLOOM:
         case ITEM_STRING:
         case ITEM_SET:
         case ITEM_ZSET:
@@ -416,13 +419,9 @@ static void capture_in_open_key(struct crdt *crdt, struct entry *entry, const st
 /* May it leave no entry with its dot? */
 static bool is_removal(const struct record *record)
 {
-    const uint64_t ops = UINT64_C(1) << RECORD_HASH_REMOVE | UINT64_C(1) << RECORD_SET_REMOVE |
-                         UINT64_C(1) << RECORD_ZSET_REMOVE | UINT64_C(1) << RECORD_LIST_REMOVE |
-                         UINT64_C(1) << RECORD_STREAM_REMOVE | UINT64_C(1) << RECORD_STREAM_TRIM |
-                         UINT64_C(1) << RECORD_GROUP_REMOVE | UINT64_C(1) << RECORD_GROUP_SETTLE |
-                         UINT64_C(1) << RECORD_CONSUMER_REMOVE | UINT64_C(1) << RECORD_RECEIPT_REMOVE;
-    return ops >> record->op & 1 ||
-           (record->op == RECORD_KEY_DELETE && record_arg_int(record, 0) != RECORD_EVICTED);
+    if (record->op == RECORD_STRING_SET) return false;
+    if (record->op == RECORD_KEY_DELETE) return record_arg_int(record, 0) != RECORD_EVICTED;
+    return record_row_of(record->op)->removes;
 }
 
 void crdt_capture(struct crdt *crdt, struct record *record)

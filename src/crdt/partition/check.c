@@ -68,6 +68,8 @@ static bool is_valid_entry(enum item_type type, struct slice name, const struct 
     case ITEM_STREAM: return is_stream_value(name, entry->value);
     case ITEM_ZSET: return check_is_score(entry->value);
     case ITEM_SET: return entry->value.len == 0;
+    case ITEM_JSON:
+    case ITEM_BLOOM:
     case ITEM_STRING:
     case ITEM_HASH: return true;
     }

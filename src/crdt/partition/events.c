@@ -106,6 +106,8 @@ static struct event cell_event(const struct change *change, const struct cell_en
 {
     const char *name;
     switch ((enum item_type)change->type) {
+    case ITEM_JSON:
+    case ITEM_BLOOM:
     case ITEM_STRING:
         if (!own) return (struct event){0};
         return own->kind == CELL_TOMBSTONE ? generic("del")

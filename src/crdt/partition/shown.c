@@ -134,6 +134,8 @@ bool shown_find_in(const struct value *value, enum item_type type, struct slice 
         if (name.ptr[0] != STREAM_TAG_ENTRY || !stream_find(value, entry_id(name), &entry)) return false;
         fill(shown, entry.fields, entry.fields, EXPIRY_NONE);
         return true;
+    case ITEM_JSON:
+    case ITEM_BLOOM:
     case ITEM_STRING:
     case ITEM_LIST: break;
     }
@@ -284,6 +286,8 @@ bool shown_some(struct open_key *k, struct key_cursor *cursor, uint64_t most, sh
     case ITEM_HASH: return some_in_table(value, cursor, &s);
     case ITEM_LIST: return some_in_list(k, cursor, &s);
     case ITEM_STREAM: return some_in_stream(value, cursor, &s);
+    case ITEM_JSON:
+    case ITEM_BLOOM:
     case ITEM_STRING: break;
     }
     return false;
@@ -334,6 +338,8 @@ int shown_set_in(struct entry *entry, enum item_type type, struct slice name, st
     case ITEM_ZSET:
         if (mutate_zset_prepare(entry, 1, name.len) != VALUE_OK) return VALUE_NO_MEMORY;
         return mutate_zset_change(entry, name, choose_score, (void *)value.ptr, NULL, &outcome);
+    case ITEM_JSON:
+    case ITEM_BLOOM:
     case ITEM_STRING:
     case ITEM_LIST: break;
     }
@@ -375,6 +381,8 @@ void shown_remove(struct open_key *k, enum item_type type, struct slice name)
     struct entry *entry = k->entry;
     struct shown shown;
     switch (type) {
+    case ITEM_JSON:
+    case ITEM_BLOOM:
     case ITEM_STRING: mutate_key_delete(entry, k->reason); break;
     case ITEM_HASH: remove_field(k, name); break;
     case ITEM_SET: mutate_set_remove(entry, name); break;
@@ -402,6 +410,8 @@ static int set_meta(struct open_key *k, enum item_type type, struct slice name, 
     case ITEM_HASH: return hash_set_meta(value, (struct hash_config[]){mutate_hash_config(env)}, name, meta);
     case ITEM_SET: return set_set_meta(value, (struct set_config[]){mutate_set_config(env)}, name, meta);
     case ITEM_ZSET: return zset_set_meta(value, (struct zset_limits[]){mutate_zset_limits(env)}, name, meta);
+    case ITEM_JSON:
+    case ITEM_BLOOM:
     case ITEM_STRING:
     case ITEM_LIST:
     case ITEM_STREAM: break;

@@ -9,6 +9,7 @@
 #include "store/mutate/mutate_producers.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/replay/tell.h"
+#include "store/type/type.h"
 #include "types/hash.h"
 #include "types/list.h"
 
@@ -591,6 +592,20 @@ static void change_producers(const struct change *c)
     }
 }
 
+/* ---- the types of modules ---- */
+
+static void say_for_module(void *context, const struct slice *argv, int argc)
+{
+    const struct change *c = context;
+    feed_unit_say(c->unit, c->entry->key.db, argv, argc);
+}
+
+static void change_module(struct change c)
+{
+    const struct record_row *row = record_row_of(c.record->op);
+    if (!row->command || !row->command(c.entry, c.record, say_for_module, &c)) store(&c);
+}
+
 /* ---- dispatch ---- */
 
 static void say_like(struct feed_unit *unit, const struct store_likeness *like)
@@ -662,6 +677,7 @@ enum feed_loss feed_unit_add(struct feed_unit *unit, const struct store_env *env
     case RECORD_RECEIPT_REMOVE:
     case RECORD_IDMP_LIMITS:
     case RECORD_IDMP_COUNTS: change_producers(c); break;
+    case RECORD_FIRST_OF_MODULES ... RECORD_OP_COUNT - 1: change_module(change); break;
     case RECORD_FLUSH:
     case RECORD_SWAP: return FEED_REPLACED;
     case RECORD_MESSAGE:

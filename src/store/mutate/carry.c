@@ -6,11 +6,7 @@
 #include "store/mutate/build.h"
 #include "store/internal.h"
 #include "store/rdb/rdb_entry.h"
-#include "types/hash.h"
-#include "types/list.h"
-#include "types/set.h"
-#include "types/stream.h"
-#include "types/zset.h"
+#include "store/type/type.h"
 
 struct carry {
     struct build build;
@@ -21,21 +17,10 @@ struct carry {
     int result;
 };
 
-static const struct copied_type {
-    int (*copy_some)(const struct value *from, struct value *copy, uint32_t *cursor, uint32_t *work);
-    void (*free)(struct value *value);
-    uint32_t area_len;
-} types[] = {[ITEM_LIST] = {list_copy_some, list_free, 1},
-             [ITEM_SET] = {set_copy_some, set_free, 1},
-             [ITEM_ZSET] = {zset_copy_some, zset_free, 1},
-             [ITEM_HASH] = {hash_copy_some, hash_free, 1},
-             [ITEM_STREAM] = {stream_copy_some, stream_free, STREAM_EMPTY_AREA}};
-_Static_assert(ARRAY_LEN(types) == ITEM_TYPE_COUNT, "every collection can be copied");
-
 static void begin(struct carry *carry, const struct entry *from, struct partition *to)
 {
     enum item_type type = item_type(from->item);
-    build_begin(&carry->build, to, type, types[type].area_len, types[type].free);
+    build_begin(&carry->build, to, type, value_type_of(type)->empty_area, value_type_of(type)->free);
     carry->to = to;
     carry->from = from->value;
     carry->item = from->item;
@@ -55,8 +40,8 @@ struct carry *carry_begin(const struct entry *from, struct partition *to)
 bool carry_some(struct carry *carry, uint32_t work)
 {
     if (carry->result == VALUE_MORE)
-        carry->result =
-            types[carry->build.type].copy_some(&carry->from, &carry->build.value, &carry->cursor, &work);
+        carry->result = value_type_of(carry->build.type)
+                            ->copy_some(&carry->from, &carry->build.value, &carry->cursor, &work);
     return carry->result != VALUE_MORE;
 }
 

@@ -6,9 +6,9 @@
  * A payload is <type byte> <body> <2 bytes version> <8 bytes CRC64>. Types we write are those that every
  * version since the stated one reads, and that a real Redis turns into its own best encoding: STRING, LIST,
  * SET, HASH, ZSET_2 (8), STREAM_LISTPACKS_2 (10), _3 (11), _4 (13) and _5 (14), HASH_METADATA (12). We read
- * all that Redis up to 8.8 and Valkey up to 9.1 can write, but modules and arrays. A newer version number is
- * no reason to refuse a value; an unknown type is. Valkey numbers its own types from 22 on, and its versions
- * from 80 on.
+ * all that Redis up to 8.8 and Valkey up to 9.1 can write, but most modules and arrays. A newer version
+ * number is no reason to refuse a value; an unknown type is. Valkey numbers its own types from 22 on, and its
+ * versions from 80 on.
  *
  * Hostile payloads: every length is checked against the bytes that are there before anything is allocated;
  * packed blobs are checked entry by entry while they are walked. What the visitor may see before an error is
@@ -66,7 +66,7 @@ enum rdb_type {
 enum {
     RDB_OK = 0,
     RDB_CORRUPT = -1,     /* not the bytes of a value */
-    RDB_UNSUPPORTED = -2, /* a value of a module */
+    RDB_UNSUPPORTED = -2, /* a value of a module that weft lacks */
     RDB_NO_MEMORY = -3,
     RDB_BAD_FOOTER = -4,   /* checksum wrong, or an impossible version */
     RDB_EMPTY = -5,        /* a collection without elements: some versions of Redis have saved such */
@@ -114,7 +114,15 @@ void rdb_write_footer(struct rdb_writer *w, uint16_t version);
 
 /* ---- reading ---- */
 
-enum rdb_kind { RDB_KIND_STRING, RDB_KIND_LIST, RDB_KIND_SET, RDB_KIND_ZSET, RDB_KIND_HASH, RDB_KIND_STREAM };
+enum rdb_kind {
+    RDB_KIND_STRING,
+    RDB_KIND_LIST,
+    RDB_KIND_SET,
+    RDB_KIND_ZSET,
+    RDB_KIND_HASH,
+    RDB_KIND_STREAM,
+    RDB_KIND_MODULE
+};
 
 #define RDB_NO_DEADLINE ((int64_t)-1)
 
@@ -130,8 +138,8 @@ struct rdb_visitor {
     int (*element)(void *context, struct slice element);             /* of a list (in order) or a set */
     int (*member)(void *context, struct slice member, double score); /* never NaN */
     int (*field)(void *context, struct slice field, struct slice value, int64_t deadline_ms);
-    /* A stream, without begin: to be read by rdb_stream_read(). NULL: unsupported. */
-    int (*stream)(void *context, enum rdb_type type, struct rdb_reader *reader);
+    /* A stream (rdb_stream.h) or a module's value (rdb_module.h), without begin. NULL: unsupported. */
+    int (*whole)(void *context, enum rdb_type type, struct rdb_reader *reader);
 };
 
 /* A payload with footer. */

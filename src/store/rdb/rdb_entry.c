@@ -12,6 +12,7 @@
 #include "store/mutate/mutate_producers.h"
 #include "store/mutate/mutate_set.h"
 #include "store/mutate/mutate_zset.h"
+#include "store/rdb/rdb_module.h"
 #include "store/rdb/rdb_stream.h"
 #include "types/hash.h"
 #include "types/list.h"
@@ -83,9 +84,9 @@ static void write_fields(struct rdb_writer *w, const struct value *hash, int64_t
     }
 }
 
-/* True if fields have deadlines. Fields whose deadline has passed are not written, unless nothing would be
+/* Fields whose deadline has passed are not written, unless nothing would be
  * left, or deadlines do not pass. */
-static bool write_hash(struct rdb_writer *w, const struct slice *name, const struct entry *entry)
+uint16_t rdb_object_write_hash(struct rdb_writer *w, const struct slice *name, const struct entry *entry)
 {
     const struct value *hash = &entry->value;
     const struct store_env *env = entry->partition->env;
@@ -107,7 +108,7 @@ static bool write_hash(struct rdb_writer *w, const struct slice *name, const str
     }
     write_hash_head(w, name, earliest_ms, hash_count(hash) - due);
     write_fields(w, hash, earliest_ms, now_ms);
-    return earliest_ms != INT64_MAX;
+    return earliest_ms != INT64_MAX ? VERSION_FIELD_DEADLINES : VERSION_PLAIN;
 }
 
 /* Of a list, set or sorted set. */
@@ -123,32 +124,31 @@ static void write_elements(struct rdb_writer *w, const struct entry *entry)
     (type == ITEM_LIST ? write_list : type == ITEM_SET ? write_set : write_zset)(w, &entry->value);
 }
 
+uint16_t rdb_object_write_string(struct rdb_writer *w, const struct slice *name, const struct entry *entry)
+{
+    char scratch[NUMBER_I64_MAX + 1];
+    const struct slice text = entry_string(entry, scratch);
+    rdb_write_type(w, RDB_STRING, name);
+    rdb_write_string(w, text.ptr, text.len);
+    return VERSION_PLAIN;
+}
+
+uint16_t rdb_object_write_elements(struct rdb_writer *w, const struct slice *name, const struct entry *entry)
+{
+    write_head(w, name, item_type(entry->item), entry_count(entry));
+    write_elements(w, entry);
+    return item_type(entry->item) == ITEM_ZSET ? VERSION_ZSET_2 : VERSION_PLAIN;
+}
+
+uint16_t rdb_object_write_stream(struct rdb_writer *w, const struct slice *name, const struct entry *entry)
+{
+    return rdb_stream_write(w, name, &entry->value, mutate_idmp_defaults(entry->partition->env));
+}
+
 void rdb_object_write(struct rdb_writer *w, const struct slice *name, const struct entry *entry,
                       uint16_t *version)
 {
-    char scratch[NUMBER_I64_MAX + 1];
-    struct slice text;
-    uint16_t needs = VERSION_PLAIN;
-    switch (item_type(entry->item)) {
-    case ITEM_STRING:
-        text = entry_string(entry, scratch);
-        rdb_write_type(w, RDB_STRING, name);
-        rdb_write_string(w, text.ptr, text.len);
-        break;
-    case ITEM_LIST:
-    case ITEM_SET:
-    case ITEM_ZSET:
-        write_head(w, name, item_type(entry->item), entry_count(entry));
-        write_elements(w, entry);
-        if (item_type(entry->item) == ITEM_ZSET) needs = VERSION_ZSET_2;
-        break;
-    case ITEM_HASH:
-        if (write_hash(w, name, entry)) needs = VERSION_FIELD_DEADLINES;
-        break;
-    case ITEM_STREAM:
-        needs = rdb_stream_write(w, name, &entry->value, mutate_idmp_defaults(entry->partition->env));
-        break;
-    }
+    const uint16_t needs = entry_type(entry)->rdb_write(w, name, entry);
     if (*version < needs) *version = needs;
 }
 
@@ -248,22 +248,24 @@ static int as_rdb_result(int value_result)
     return value_result == VALUE_OK ? RDB_OK : RDB_NO_MEMORY;
 }
 
+static void begin_build(struct restoring *r, enum item_type type)
+{
+    build_begin(r->build, r->entry->partition, type, value_type_of(type)->empty_area,
+                value_type_of(type)->free);
+    r->begun = true;
+}
+
 static int restore_begin(void *context, enum rdb_kind kind, uint64_t count_hint)
 {
-    static const struct {
-        enum item_type type;
-        uint32_t area_len;
-        void (*free)(struct value *value);
-    } forms[] = {[RDB_KIND_LIST] = {ITEM_LIST, LIST_EMPTY_AREA, list_free},
-                 [RDB_KIND_SET] = {ITEM_SET, SET_EMPTY_AREA, set_free},
-                 [RDB_KIND_ZSET] = {ITEM_ZSET, ZSET_EMPTY_AREA, zset_free},
-                 [RDB_KIND_HASH] = {ITEM_HASH, HASH_EMPTY_AREA, hash_free}};
+    static const enum item_type types[] = {[RDB_KIND_LIST] = ITEM_LIST,
+                                           [RDB_KIND_SET] = ITEM_SET,
+                                           [RDB_KIND_ZSET] = ITEM_ZSET,
+                                           [RDB_KIND_HASH] = ITEM_HASH};
     struct restoring *r = context;
     r->kind = kind;
     r->count_hint = count_hint;
     if (kind == RDB_KIND_STRING) return RDB_OK;
-    build_begin(r->build, r->entry->partition, forms[kind].type, forms[kind].area_len, forms[kind].free);
-    r->begun = true;
+    begin_build(r, types[kind]);
     /* Which of the encodings it is shows at the end, and only one of them would change a -0.0 on the way. */
     if (kind == RDB_KIND_ZSET) zset_encoding_skiplist(&r->build->value);
     return RDB_OK;
@@ -314,12 +316,24 @@ static int restore_field(void *context, struct slice field, struct slice value, 
     return created ? RDB_OK : RDB_CORRUPT;
 }
 
-static int restore_stream(void *context, enum rdb_type type, struct rdb_reader *reader)
+static int restore_module(struct restoring *r, struct rdb_reader *reader)
+{
+    const struct store_env *env = r->entry->partition->env;
+    struct rdb_module module;
+    TRY(rdb_module_read_id(reader, &module));
+    if (!module.format) return RDB_UNSUPPORTED;
+    begin_build(r, module.type);
+    r->kind = RDB_KIND_MODULE;
+    TRY(module.format->read(reader, module.version, &r->build->value, env));
+    return rdb_module_read_end(reader);
+}
+
+static int restore_whole(void *context, enum rdb_type type, struct rdb_reader *reader)
 {
     struct restoring *r = context;
-    build_begin(r->build, r->entry->partition, ITEM_STREAM, STREAM_EMPTY_AREA, stream_free);
+    if (type == RDB_MODULE_2) return restore_module(r, reader);
+    begin_build(r, ITEM_STREAM);
     r->kind = RDB_KIND_STREAM;
-    r->begun = true;
     const struct store_env *env = r->entry->partition->env;
     return rdb_stream_read(reader, type, mutate_stream_chunk_entries(env), mutate_idmp_defaults(env),
                            &r->build->value);
@@ -351,7 +365,7 @@ static int restore(struct entry *entry, struct slice bytes, int type, int64_t de
     struct build build;
     struct restoring r = {.build = &build, .entry = entry, .deadline_ms = deadline_ms, .purpose = purpose};
     struct rdb_visitor visitor = {
-        &r, restore_begin, restore_string, restore_element, restore_member, restore_field, restore_stream};
+        &r, restore_begin, restore_string, restore_element, restore_member, restore_field, restore_whole};
     int result = read_value(bytes, type, &visitor);
     if (!r.begun) return result;
     if (purpose == CHECK_ONLY) {

@@ -13,6 +13,11 @@
  * that has this form, if it is lower. Memory: w->failed. */
 void rdb_object_write(struct rdb_writer *w, const struct slice *name, const struct entry *entry,
                       uint16_t *version);
+/* The core types' `rdb_write` (store/type/type.h). Lists, sets and sorted sets share one. */
+uint16_t rdb_object_write_string(struct rdb_writer *w, const struct slice *name, const struct entry *entry);
+uint16_t rdb_object_write_elements(struct rdb_writer *w, const struct slice *name, const struct entry *entry);
+uint16_t rdb_object_write_hash(struct rdb_writer *w, const struct slice *name, const struct entry *entry);
+uint16_t rdb_object_write_stream(struct rdb_writer *w, const struct slice *name, const struct entry *entry);
 /* A present key with deadline and value, as the next of a snapshot. Memory: file->out.failed. */
 void rdb_object_save(struct rdb_file_writer *file, const struct entry *entry);
 

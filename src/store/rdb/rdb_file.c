@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/crc.h"
+#include "store/rdb/rdb_module.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -21,7 +22,7 @@ static const char *const forms[256] = {
     [RDB_HASH] = "(ss)",
     [RDB_ZSET_2] = "(s8)",
     [RDB_MODULE] = "l", /* read no further than to its name */
-    [RDB_MODULE_2] = "l",
+    [RDB_MODULE_2] = "lm",
     [RDB_HASH_ZIPMAP] = "s",
     [RDB_LIST_ZIPLIST] = "s",
     [RDB_SET_INTSET] = "s",
@@ -188,14 +189,6 @@ static int keep_name(struct rdb_file *file)
 
 /* ---- items ---- */
 
-/* Nine characters of six bits each, above ten bits of a version. */
-static void name_module(uint64_t id, char name[10])
-{
-    static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    for (int i = 8; i >= 0; i--) name[i] = letters[id >> (10 + 6 * (8 - i)) & 63];
-    name[9] = 0;
-}
-
 #define KEY_SHOWN 64 /* bytes */
 
 static void show_key(const struct rdb_file *file, char key[KEY_SHOWN + 1])
@@ -208,13 +201,20 @@ static void show_key(const struct rdb_file *file, char key[KEY_SHOWN + 1])
     key[len] = 0;
 }
 
-static int refuse_module(struct rdb_file *file, uint64_t id)
+/* Looks at the ID in front of a module's value, if that has come. Every reader refuses a type that weft
+ * lacks, whether it wants the key or not. */
+static int check_module(struct rdb_file *file, struct rdb_reader ahead)
 {
-    char module[10], key[KEY_SHOWN + 1];
-    name_module(id, module);
+    char text[RDB_MODULE_TEXT_MAX], key[KEY_SHOWN + 1];
+    struct rdb_module module;
+    if (rdb_module_read_id(&ahead, &module) != RDB_OK) return RDB_OK;
+    if (module.format && file->key.type == RDB_MODULE_2) {
+        file->is_wanted = file->visitor->wants(file->visitor->context, file->key.name);
+        return RDB_OK;
+    }
     show_key(file, key);
-    return fail(file, RDB_UNSUPPORTED,
-                "the key '%s' has a value of the module type '%s', which weft does not support", key, module);
+    return fail(file, RDB_UNSUPPORTED, "the key '%s' has a value of %s, which weft does not support", key,
+                rdb_module_describe(&module, text));
 }
 
 static int refuse_type(struct rdb_file *file)
@@ -229,14 +229,15 @@ static int refuse_type(struct rdb_file *file)
                 file->is_valkey ? "Valkey" : "Redis", file->version);
 }
 
-static void skip_module(struct rdb_file *file, uint64_t id)
+static int skip_module(struct rdb_file *file, struct rdb_reader *r)
 {
-    char module[10];
+    struct rdb_module module;
     size_t len = strlen(file->skipped_names), room = sizeof file->skipped_names - len;
-    name_module(id, module);
+    TRY(rdb_module_read_id(r, &module));
     file->skipped_modules++;
-    if (!strstr(file->skipped_names, module) && room >= sizeof ", ''" + sizeof module)
-        snprintf(file->skipped_names + len, room, "%s'%s'", len ? ", " : "", module);
+    if (!strstr(file->skipped_names, module.name) && room >= sizeof ", ''" + sizeof module.name)
+        snprintf(file->skipped_names + len, room, "%s'%s'", len ? ", " : "", module.name);
+    return RDB_OK;
 }
 
 /* Valkey's types part from Redis's at 22. */
@@ -245,7 +246,6 @@ static bool is_known_type(const struct rdb_file *file)
     return forms[file->item] && file->item < (file->is_valkey ? RDB_HASH_METADATA_PRE_GA + 1 : RDB_TYPES);
 }
 
-/* Nobody can have it, and all are told. */
 static bool is_of_module(const struct rdb_file *file)
 {
     return file->key.type == RDB_MODULE || file->key.type == RDB_MODULE_2;
@@ -267,12 +267,7 @@ static int end_name(struct rdb_file *file, struct rdb_reader *r)
 
 static int end_value(struct rdb_file *file, struct rdb_reader *r)
 {
-    uint64_t id;
     file->inside = file->has_name = false;
-    if (is_of_module(file)) {
-        TRY(rdb_read_len(r, &id));
-        return refuse_module(file, id);
-    }
     if (file->is_wanted) {
         file->key.value = (struct slice){(const char *)r->at, rdb_bytes_left(r)};
         file->key.in_place &= !file->kept;
@@ -335,10 +330,7 @@ static int end_item(struct rdb_file *file, struct rdb_reader *r)
         TRY(rdb_read_little(r, (uint32_t)rdb_bytes_left(r), &number));
         file->key.deadline_ms = (int64_t)(file->item == RDB_FILE_DEADLINE_S ? number * 1000 : number);
         return RDB_OK;
-    case RDB_FILE_MODULE:
-        TRY(rdb_read_len(r, &number));
-        skip_module(file, number);
-        return RDB_OK;
+    case RDB_FILE_MODULE: return skip_module(file, r);
     case RDB_FILE_KEY_METADATA: file->key.has_metadata = true; return RDB_OK;
     case RDB_FILE_END: return end_file(file, r);
     default: return RDB_OK; /* when a key was used */
@@ -374,6 +366,8 @@ static int begin_item(struct rdb_file *file, uint8_t item)
 static bool take_item(struct rdb_file *file, struct rdb_reader *r)
 {
     const uint8_t *from = r->at;
+    const bool is_at_module_id = file->has_name && is_of_module(file) && *file->form.at == 'l';
+    if (is_at_module_id && check_module(file, *r) != RDB_OK) return false;
     int measured = measure(&file->form, r);
     size_t len = (size_t)(r->at - from);
     if (measured < 0) {

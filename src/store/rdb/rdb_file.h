@@ -8,8 +8,8 @@
  * is passed over without being read, and one that does not fit into a piece is gathered until it is whole.
  * That is all the memory there is: one key with its value.
  *
- * Every version is read; what stops the reading is a type or an item that we do not know, or a module's
- * value. What modules keep outside of values is skipped, and noted for a warning. A snapshot is written the
+ * Every version is read; what stops the reading is a type or an item that we do not know, also a module's
+ * type. What modules keep outside of values is skipped, and noted for a warning. A snapshot is written the
  * same way, key by key, into a buffer that its user empties whenever he likes.
  *
  * Hostile files: nothing is believed that is not there; memory grows with the bytes that have come. Values

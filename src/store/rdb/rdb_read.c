@@ -322,10 +322,10 @@ static int read_typed(struct rdb_reader *r, uint8_t type)
     case RDB_STREAM_LISTPACKS_3:
     case RDB_STREAM_LISTPACKS_4:
     case RDB_STREAM_LISTPACKS_5:
-        if (!r->visitor->stream) return RDB_UNSUPPORTED;
-        return r->visitor->stream(r->visitor->context, (enum rdb_type)type, r);
-    case RDB_MODULE:
-    case RDB_MODULE_2: return RDB_UNSUPPORTED;
+    case RDB_MODULE_2:
+        if (!r->visitor->whole) return RDB_UNSUPPORTED;
+        return r->visitor->whole(r->visitor->context, (enum rdb_type)type, r);
+    case RDB_MODULE: return RDB_UNSUPPORTED;
     case RDB_TYPES: break;
     }
     return RDB_CORRUPT;

@@ -109,14 +109,13 @@ int rdb_measure_string(struct rdb_reader *r, uint64_t *len)
 
 int rdb_measure_module_field(struct rdb_reader *r, uint64_t *len, bool *is_last)
 {
-    enum { END, SIGNED, UNSIGNED, FLOAT, DOUBLE, STRING };
     uint64_t kind, number;
     TRY(rdb_read_len(r, &kind));
-    *is_last = kind == END;
-    *len = kind == FLOAT ? 4 : kind == DOUBLE ? 8 : 0;
-    if (kind == SIGNED || kind == UNSIGNED) return rdb_read_len(r, &number);
-    if (kind == STRING) return rdb_measure_string(r, len);
-    return kind < STRING ? RDB_OK : RDB_CORRUPT;
+    *is_last = kind == RDB_TAG_END;
+    *len = kind == RDB_TAG_FLOAT ? 4 : kind == RDB_TAG_DOUBLE ? 8 : 0;
+    if (kind == RDB_TAG_SIGNED || kind == RDB_TAG_UNSIGNED) return rdb_read_len(r, &number);
+    if (kind == RDB_TAG_STRING) return rdb_measure_string(r, len);
+    return kind < RDB_TAG_STRING ? RDB_OK : RDB_CORRUPT;
 }
 
 void rdb_reader_free(struct rdb_reader *r)

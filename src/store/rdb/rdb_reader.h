@@ -20,6 +20,16 @@ struct rdb_reader {
     struct rdb_scratch first, second;
 };
 
+/* In front of each field of a module's data. */
+enum rdb_module_tag {
+    RDB_TAG_END,
+    RDB_TAG_SIGNED,
+    RDB_TAG_UNSIGNED,
+    RDB_TAG_FLOAT,
+    RDB_TAG_DOUBLE,
+    RDB_TAG_STRING
+};
+
 /* Ends the function with a result that is not RDB_OK. */
 #define TRY(call)                                                                                            \
     do {                                                                                                     \

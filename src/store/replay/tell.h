@@ -8,6 +8,7 @@
  *     hash, set, sorted set    fields and members whose hash is below place.at
  *     list                     the first place.at elements
  *     stream                   entries before place.id
+ *     JSON document            values before the location place.indexes, depth first
  *
  * Last, and in one piece, come a stream's counters, groups and producers, and the key's deadline.
  *
@@ -19,10 +20,13 @@
 #include "store/partition.h"
 #include "types/stream.h"
 
+#define TELL_DEPTH_MAX 128
+
 struct tell_place { /* all zeros: nothing is told */
     uint64_t at;
     struct stream_id id;
     int64_t removed; /* backs an argument that tell_concerns() changed */
+    uint32_t depth, indexes[TELL_DEPTH_MAX];
 };
 
 /* A record of the entry's key. `args` are valid during the call only. */
@@ -48,5 +52,24 @@ bool tell_some(struct entry *entry, struct tell_place *place, uint64_t bytes, te
  * wrong now, and the record mends it; it may be cut to what concerns that, and is then good until the next
  * call. */
 bool tell_concerns(struct tell_place *place, const struct store_env *env, struct record *record);
+
+/* ---- for the types (store/type/type.h) ---- */
+
+struct telling {
+    struct entry *entry;
+    tell_record *tell;
+    void *context;
+    uint64_t bytes, enough;
+};
+
+#define TELL_BYTES(thing) ((struct slice){(const char *)&(thing), sizeof(thing)})
+
+void tell_say(struct telling *telling, enum record_op op, const struct slice *args, int args_count);
+static inline bool tell_has_room(const struct telling *telling)
+{
+    return telling->bytes < telling->enough;
+}
+/* Where the first argument names an element, and the place is a hash of such names. */
+bool tell_concerns_hashed(struct tell_place *place, const struct store_env *env, struct record *record);
 
 #endif
