@@ -100,6 +100,12 @@ struct usage_decay {
     int64_t period_began_ms;          /* of lfu-decay-time; 0: none has */
 };
 
+/* On a cluster member, about the types that the previous release lacks (cluster/membership/protocol.h). */
+struct type_gate {
+    _Atomic bool is_open; /* all members have them, so clients may create such keys */
+    _Atomic bool is_used; /* this process has stored such a key, wherever it came from */
+};
+
 /* What a holder brings along. One per actor; changes only between commands. */
 struct store_env {
     int64_t now_ms;     /* wall clock of this turn */
@@ -158,6 +164,7 @@ struct store_env {
     const struct record *applied; /* the one that is being applied (apply.h), or NULL */
     struct partition *reserved;   /* whose slab has promised memory: mutate_reserve */
     struct carry *carry;          /* copied for the command that runs now, or NULL: store/mutate/carry.h */
+    struct type_gate *type_gate;  /* NULL: the node is no member */
 };
 
 struct keyspace {

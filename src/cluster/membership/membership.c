@@ -194,14 +194,18 @@ static void start_new_rules(struct membership *m)
     m->generation++;
 }
 
+static void require_protocol(struct membership *m, uint16_t protocol)
+{
+    if (m->status.table.rules < protocol) m->status.table.rules = protocol;
+    m->generation++;
+}
+
 /* Peers of 0.3.0 rely on the raised `rules` to refuse nodes of 0.2.0, which cannot merge a reused origin. */
 static void reuse(struct membership *m, uint64_t origin)
 {
-    struct member_table *table = &m->status.table;
     CHECK(origin_node(origin) == own_node(m));
     m->reused = origin;
-    if (table->rules < PROTOCOL_0_3) table->rules = PROTOCOL_0_3;
-    m->generation++;
+    require_protocol(m, PROTOCOL_0_3);
 }
 
 static void forget(struct membership *m, unsigned node)
@@ -357,6 +361,7 @@ static void handle(struct membership *m, const struct membership_event *event)
     case ON_FACTOR: change_factor(m, (uint8_t)event->factor); break;
     case ON_DRAIN: m->status.drains = event->drains; break;
     case ON_REUSE: reuse(m, event->origin); break;
+    case ON_NEW_TYPE: require_protocol(m, PROTOCOL_0_4); break;
     case ON_LEAVE:
         m->has_left = true;
         forget(m, own_node(m));

@@ -45,7 +45,8 @@
  *  2. Every route has an open link, and an origin with an open link is routed over it.
  *  3. At most one repair runs, over an open link.
  *  4. Compaction leaves out a member only after the side table has outgrown the backlog size.
- *  5. This node raises the table's `rules` only to a protocol that all members speak (protocol.h).
+ *  5. This node raises the table's `rules` only to a protocol that all members speak, or that its data needs
+ *     (protocol.h).
  *
  * One thread at a time. Tests: test/unit/cluster/membership_*_test.c. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_MEMBERSHIP_H
@@ -135,6 +136,7 @@ enum membership_event_kind {
     ON_FACTOR,   /* factor: an operator sets the cluster's replication factor */
     ON_DRAIN,    /* drains */
     ON_REUSE,    /* origin: this process reuses it */
+    ON_NEW_TYPE, /* this node has a key of a type that came with PROTOCOL_0_4 */
     ON_LEAVE,    /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */

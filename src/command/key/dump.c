@@ -3,6 +3,7 @@
  * test/blackbox/commands/dump_test.py. */
 #include "command/command.h"
 #include "command/losses.h"
+#include "store/rdb/rdb_module.h"
 #include "store/usage.h"
 #include "store/rdb/rdb_entry.h"
 
@@ -107,6 +108,28 @@ static void refuse_type(struct command_context *ctx, struct slice payload)
                  rdb_unknown_type_hint(head.type, head.is_valkey));
 }
 
+/* False: the payload does not begin like a module's value. */
+static bool find_module(struct slice payload, struct rdb_module *module)
+{
+    struct rdb_dump_head head;
+    if (payload.len < RDB_FOOTER_SIZE || rdb_read_dump_head(payload.ptr, payload.len, &head) != RDB_OK)
+        return false;
+    const uint8_t *bytes = (const uint8_t *)payload.ptr;
+    struct rdb_reader reader = {.at = bytes + head.len, .end = bytes + payload.len - RDB_FOOTER_SIZE};
+    return head.type == RDB_MODULE_2 && rdb_module_read_id(&reader, module) == RDB_OK;
+}
+
+static void refuse_module(struct command_context *ctx, struct slice payload)
+{
+    char text[RDB_MODULE_TEXT_MAX];
+    struct rdb_module module;
+    if (find_module(payload, &module))
+        reply_errorf(ctx->reply, "ERR Bad data format: weft cannot read this value of %s",
+                     rdb_module_describe(&module, text));
+    else
+        reply_error(ctx->reply, "ERR module values cannot be restored");
+}
+
 void cmd_restore(struct command_context *ctx)
 {
     struct options options = {0};
@@ -122,6 +145,8 @@ void cmd_restore(struct command_context *ctx)
     bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
     const int old_type = entry_type_before(&entry);
     struct rdb_dump_head head;
+    struct rdb_module module;
+    if (find_module(payload, &module) && !command_may_create(ctx, module.type)) return;
     switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
     case RDB_OK:
         if (!past && rdb_read_dump_head(payload.ptr, payload.len, &head) == RDB_OK && head.has_key_metadata)
@@ -132,7 +157,7 @@ void cmd_restore(struct command_context *ctx)
         reply_ok(ctx->reply);
         break;
     case RDB_BAD_FOOTER: reply_error(ctx->reply, "ERR DUMP payload version or checksum are wrong"); break;
-    case RDB_UNSUPPORTED: reply_error(ctx->reply, "ERR module values cannot be restored"); break;
+    case RDB_UNSUPPORTED: refuse_module(ctx, payload); break;
     case RDB_UNKNOWN_TYPE: refuse_type(ctx, payload); break;
     case RDB_NO_MEMORY: command_out_of_memory(ctx); break;
     default: reply_error(ctx->reply, "ERR Bad data format");

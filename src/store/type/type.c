@@ -24,7 +24,7 @@ const struct record_row *record_row_of(enum record_op op)
 
 bool value_type_is_available(const struct store_env *env, enum item_type type)
 {
-    return type <= ITEM_STREAM || !env->peers || !atomic_load(&env->peers->has_0_3_members);
+    return !value_type_is_new(type) || !env->type_gate || atomic_load(&env->type_gate->is_open);
 }
 
 void value_digest_blend(uint8_t digest[SHA1_BYTES], const void *data, size_t len)

@@ -32,6 +32,7 @@ struct adopt_shard {
     struct derived_job job;     /* PLAN_KEYS */
     struct source_search search;
     bool has_origin;
+    bool has_new_types; /* its data has keys that the previous release cannot read */
     struct buffer attempts;
     bool has_dropped, has_noted_attempt;
     uint32_t snapshot;
@@ -66,13 +67,13 @@ static void enter(struct shard *shard, enum adoption_phase phase)
     cluster_wake(cluster_of(shard));
 }
 
-static void fail(struct shard *shard, int error)
+static void fail(struct shard *shard, const char *cause)
 {
     adopt_say(
         shard, CONFIG_LOG_WARNING,
         "Cannot bring this node's data into the cluster: %s. Its files are unchanged. Fix the cause and "
         "start it again",
-        strerror(-error));
+        cause);
     node_stop(shard_node(shard), 1);
 }
 
@@ -178,6 +179,8 @@ static void end_loading(struct shard *shard)
         enter(shard, ADOPTION_MEMBER);
         return;
     }
+    /* These keys are not the cluster's yet. */
+    own_state(shard)->has_new_types = atomic_exchange(&node->cluster->type_gate.is_used, false);
     if (first->is_member) {
         atomic_store(&adoption->data, ADOPTION_OLD);
         atomic_store(&adoption->rank_ms, rank_old_data(adoption->work));
@@ -399,6 +402,11 @@ static int work_some(struct shard *shard, struct adopt_shard *own, bool writes)
     own->has_more = shard_replication_waits(shard);
     if (own->has_more) return 0;
     if (own->plan == PLAN_NONE) make_plan(shard, own);
+    if (writes && own->plan == PLAN_KEYS && own->has_new_types &&
+        !atomic_load(&cluster_of(shard)->type_gate.is_open)) {
+        fail(shard, "it has JSON documents or Bloom filters, which need weft 0.4.0 on all members");
+        return 0;
+    }
     if (writes && !choose_origin(shard, own)) return 0;
     int error = writes ? note_attempt(shard, own) : 0;
     while (!error && own->partition < PARTITION_COUNT) {
@@ -433,7 +441,7 @@ static void background(struct shard *shard)
     if (phase == ADOPTION_STASHES || phase == ADOPTION_WRITES)
         error = work_some(shard, own, phase == ADOPTION_WRITES);
     if (phase == ADOPTION_SAVES) await_snapshot(shard, own);
-    if (error) fail(shard, error);
+    if (error) fail(shard, strerror(-error));
 }
 
 /* ---- every shard ---- */
