@@ -317,6 +317,19 @@ static void save_lines(const struct config *config, bool force, config_put_fn pu
     config_text_free(&line);
 }
 
+/* ---- bf-error-rate ---- */
+
+static bool error_rate_set(double *rate, const struct slice *words, size_t count, char *reason)
+{
+    double fresh;
+    if (count != 1 || !number_parse_double(words[0].ptr, words[0].len, &fresh) || fresh <= 0 || fresh >= 1) {
+        REASON("argument must be a number above 0 and below 1");
+        return false;
+    }
+    *rate = fresh;
+    return true;
+}
+
 /* ---- trace-sample ---- */
 
 static bool share_set(double *share, const struct slice *words, size_t count, char *reason)
@@ -367,6 +380,7 @@ bool config_special_set(struct config *config, const struct config_row *row, con
     case CONFIG_SPECIAL_OOM_SCORE_ADJ_VALUES: return oom_set(config, words, count, reason);
     case CONFIG_SPECIAL_REPLICAOF: return replicaof_set(config, words, count, reason);
     case CONFIG_SPECIAL_SAVE: return save_set(config, words, count, reason);
+    case CONFIG_SPECIAL_BF_ERROR_RATE: return error_rate_set(&config->bf_error_rate, words, count, reason);
     case CONFIG_SPECIAL_TRACE_SAMPLE: return share_set(&config->trace_sample, words, count, reason);
     case CONFIG_SPECIAL_CLUSTER_REPLICATION_FACTOR:
         return factor_set(&config->cluster_replication_factor, words, count, reason);
@@ -388,6 +402,7 @@ void config_special_get(const struct config *config, const struct config_row *ro
         return;
     case CONFIG_SPECIAL_REPLICAOF: replicaof_get(config, out); return;
     case CONFIG_SPECIAL_SAVE: save_get(config, out); return;
+    case CONFIG_SPECIAL_BF_ERROR_RATE: config_text_format(out, "%.15g", config->bf_error_rate); return;
     case CONFIG_SPECIAL_TRACE_SAMPLE: config_text_format(out, "%.9g", config->trace_sample); return;
     case CONFIG_SPECIAL_CLUSTER_REPLICATION_FACTOR:
         factor_get(config->cluster_replication_factor, out);
@@ -421,6 +436,7 @@ void config_special_copy(struct config *to, const struct config *from, const str
         COPY(save);
         COPY(save_count);
         return;
+    case CONFIG_SPECIAL_BF_ERROR_RATE: COPY(bf_error_rate); return;
     case CONFIG_SPECIAL_TRACE_SAMPLE: COPY(trace_sample); return;
     case CONFIG_SPECIAL_CLUSTER_REPLICATION_FACTOR: COPY(cluster_replication_factor); return;
     case CONFIG_SPECIAL_NONE: break;

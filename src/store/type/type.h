@@ -77,7 +77,7 @@ struct value_type {
     /* Writes the type byte, the name unless it is NULL, and the value. Returns the first RDB version that has
      * this form. It is also the form of RECORD_KEY_STORE, so it must lose nothing. */
     uint16_t (*rdb_write)(struct rdb_writer *w, const struct slice *name, const struct entry *entry);
-    struct module_format formats[2];
+    struct module_format formats[3];
     const char *module_name; /* for MODULE LIST; NULL: a core type */
     uint32_t module_version;
 };
