@@ -21,6 +21,7 @@ struct json_path {
     /* private */
     struct path_step *steps, *last;
     struct path_block *blocks;
+    bool may_overlap; /* matches can repeat or contain each other */
     struct path_regexes *regexes;
     char *spare;
     size_t spare_bytes;
