@@ -65,7 +65,7 @@ struct prng;
     L(recent_keys, 256, 1, "changed keys that a partition remembers at least, for a flush")                  \
     L(json_text_bytes, 4096, 8,                                                                              \
       "bytes of a JSON container that is one text; a longer one is split into rows")                         \
-    L(json_members, 32, 2, "members of a JSON object without an index")                                      \
+    L(json_members, 256, 2, "members of a JSON object without an index")                                     \
     L(bloom_block, 4096, 8, "bytes of a block of a Bloom filter's bits")
 
 #define LIMIT_MOST_OF(name, most, least, what) LIMIT_MOST_##name = most,
