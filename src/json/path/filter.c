@@ -15,6 +15,16 @@ struct slice path_unquote(struct path_run *run, struct slice string, unsigned sl
     return bytes;
 }
 
+/* On a cluster member, a number or string can consist of several rows. */
+static struct slice text_of(struct path_run *run, struct json_node scalar, unsigned slot)
+{
+    if (!scalar.group) return scalar.text;
+    const struct slice text = json_node_text(scalar, &run->texts[slot]);
+    if (run->texts[slot].failed) path_fail_memory(run->path);
+    path_spend(run, text.len);
+    return text;
+}
+
 static bool is_kind(struct json_node node, enum json_kind kind)
 {
     return node.text.ptr && json_node_kind(node) == kind;
@@ -29,6 +39,8 @@ static unsigned compare(struct path_run *run, struct json_node a, struct json_no
 {
     const enum json_kind kind = json_node_kind(a);
     if (kind != json_node_kind(b) || json_kind_is_container(kind)) return 0;
+    a.text = text_of(run, a, 0);
+    b.text = text_of(run, b, 1);
     if (kind == JSON_NUMBER) {
         const struct json_number x = json_number_read(a.text), y = json_number_read(b.text);
         path_spend(run, (a.text.len + b.text.len) / PATH_DECODED_BYTES);
@@ -45,9 +57,10 @@ static bool are_equal(struct path_run *run, struct json_node a, struct json_node
     const enum json_kind kind = json_node_kind(a);
     if (kind != json_node_kind(b)) return false;
     if (kind == JSON_NUMBER) return compare(run, a, b) == ORDER_SAME;
-    if (!json_kind_is_container(kind))
-        return a.text.len == b.text.len && path_spend(run, a.text.len / PATH_SKIPPED_BYTES) &&
-               slice_equal(a.text, b.text);
+    if (!json_kind_is_container(kind)) {
+        const struct slice x = text_of(run, a, 0), y = text_of(run, b, 1);
+        return x.len == y.len && path_spend(run, x.len / PATH_SKIPPED_BYTES) && slice_equal(x, y);
+    }
     if (path_count(run, a) != path_count(run, b)) return false;
     struct json_iter in_a, in_b;
     struct json_child x, y;
@@ -75,7 +88,8 @@ static bool matches(struct path_run *run, const struct path_term *term, struct j
                     struct json_node pattern)
 {
     return is_kind(subject, JSON_STRING) && is_kind(pattern, JSON_STRING) &&
-           path_regex_prepare(run, term, pattern.text) && path_regex_matches(run, term, subject.text);
+           path_regex_prepare(run, term, text_of(run, pattern, 0)) &&
+           path_regex_matches(run, term, text_of(run, subject, 0));
 }
 
 /* ---- values ---- */
@@ -132,7 +146,7 @@ static struct json_node value_of(struct path_run *run, const struct path_term *t
         const struct json_node value = value_of(run, term->operands, current, digits);
         if (term->op == TERM_VALUE || !value.text.ptr) return value;
         if (json_node_kind(value) == JSON_STRING) {
-            const struct slice bytes = path_unquote(run, value.text, 0);
+            const struct slice bytes = path_unquote(run, text_of(run, value, 0), 0);
             for (size_t i = 0; i < bytes.len; i++) count += (bytes.ptr[i] & 0xc0) != 0x80;
         } else if (json_kind_is_container(json_node_kind(value))) {
             count = path_count(run, value);

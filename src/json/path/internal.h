@@ -73,7 +73,7 @@ struct path_run {
     uint64_t work, matched_bytes;
     uint64_t document_bytes; /* 0 until a fixed budget has run out */
     unsigned nesting, large_matches, known_count;
-    struct buffer strings[2];
+    struct buffer texts[2], strings[2]; /* for the two sides of a comparison */
     /* The values of queries from the root, which a filter would look up for each element. */
     struct path_known {
         const struct path_term *query;

@@ -234,8 +234,10 @@ static bool evaluate(struct json_path *path, struct json_node root, bool wants_m
     const struct walk parents = {&run, path->last, indexes, visit_if_missing, &matches};
     walk_from(wants_missing ? &parents : &matches, path->steps, root, 0);
     DCHECK(run.nesting == 0);
-    for (size_t i = 0; i < ARRAY_LEN(run.strings); i++)
+    for (size_t i = 0; i < ARRAY_LEN(run.strings); i++) {
+        if (run.texts[i].begin) buffer_free(&run.texts[i]);
         if (run.strings[i].begin) buffer_free(&run.strings[i]);
+    }
     return !path->error[0];
 }
 
