@@ -1,15 +1,15 @@
 /* The types of values that this program has. To add one, give it a `struct value_type` (store/type/type.h)
  * and a `struct cell_type`, and list them here. */
-#include "store/type/type.h"
+#include "crdt/partition/cell_type.h"
 
 const struct type_registration type_registry[ITEM_TYPE_COUNT] = {
     /* clang-format off */
-    [ITEM_STRING] = {&string_value_type, NULL},
-    [ITEM_LIST] = {&list_value_type, NULL},
-    [ITEM_SET] = {&set_value_type, NULL},
-    [ITEM_ZSET] = {&zset_value_type, NULL},
-    [ITEM_HASH] = {&hash_value_type, NULL},
-    [ITEM_STREAM] = {&stream_value_type, NULL},
+    [ITEM_STRING] = {&string_value_type, &string_cells},
+    [ITEM_LIST] = {&list_value_type, &list_cells},
+    [ITEM_SET] = {&set_value_type, &set_cells},
+    [ITEM_ZSET] = {&zset_value_type, &zset_cells},
+    [ITEM_HASH] = {&hash_value_type, &hash_cells},
+    [ITEM_STREAM] = {&stream_value_type, &stream_cells},
     [ITEM_JSON] = {NULL, NULL},
     [ITEM_BLOOM] = {NULL, NULL},
     /* clang-format on */

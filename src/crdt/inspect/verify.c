@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 
 struct verification {
@@ -31,10 +32,10 @@ static void verify_shown(struct verification *v, enum item_type type, struct sli
     struct open_key *k = &v->k;
     struct shown shown = {.cell = {SLICE(""), EXPIRY_NONE}};
     char digits[NUMBER_I64_MAX + 1];
-    if (type == ITEM_STREAM && (name.len == 0 || name.ptr[0] != STREAM_TAG_ENTRY)) return;
+    if (cell_type_of(type)->nested || (type != ITEM_STRING && !cell_has_element(type, name))) return;
     if (type == ITEM_STRING) shown.cell.value = entry_string(k->entry, digits);
     require(v, type == ITEM_STRING || shown_find(k, type, name, &shown), "a cell that shows has no element");
-    require(v, slice_equal(show_value(cell, show_as_of(type), &v->text), shown.cell.value),
+    require(v, slice_equal(show_value(cell, cell_type_of(type)->show_as, &v->text), shown.cell.value),
             "an element is not what its cell shows");
     require(v, shown.cell.expires_at_ms == cell->expiry.at_ms, "a field has not its cell's expiry time");
     v->shown_cells++;
@@ -93,7 +94,12 @@ static void verify_key(void *context, uint8_t db, struct slice name)
     for (int type = 0; type < ITEM_TYPE_COUNT; type++)
         require(v, !dot_is_before(v->crdt->origins, shown, v->newest[type]), "a newer type is hidden");
     if (!k->entry->item) return;
-    require(v, shown && v->shown_cells == entry_count(k->entry), "an element has no cell that shows");
+    const struct nested_type *nested = nested_type_of(k);
+    require(v, shown && (nested || v->shown_cells == entry_count(k->entry)),
+            "an element has no cell that shows");
+    require(v, !nested || !k->note.entries[item_type(k->entry->item)], "a cell lacks its parent");
+    require(v, !nested || !nested->verify || nested->verify((struct nested[]){nested_of(k)}),
+            "a nested value is not what its cells show");
     require(v, item_deadline(k->entry->item) == k->expiry.at_ms, "the key has not its expiry time");
     require(v, !key_shows(k, ITEM_STREAM) || group_verify(k), "a group is not what its cells show");
 }

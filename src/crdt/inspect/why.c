@@ -1,7 +1,6 @@
 /* DEBUG WHY: a key's recent conflicts, and its changes that some member may still lack, in words. */
 #include "crdt/partition/derived.h"
 #include "crdt/partition/doubt/freed.h"
-#include "crdt/partition/stream/producers.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -85,16 +84,9 @@ static bool find_newest(void *context, enum item_type type, struct slice name, s
 
 static void put_name(const struct explanation *e, enum item_type type, struct slice name)
 {
-    if (type == ITEM_LIST) {
-        put(e, "list element\n");
-    } else if (type == ITEM_STREAM && name.len == STREAM_ENTRY_NAME && name.ptr[0] == STREAM_TAG_ENTRY) {
-        const struct stream_id id = stream_id_get(name.ptr + 1);
-        put(e, "entry %" PRIu64 "-%" PRIu64 "\n", id.ms, id.seq);
-    } else if (type == ITEM_STREAM) {
-        put(e, "%s\n",
-            name.len == 0             ? "last ID"
-            : producers_is_cell(name) ? "idempotent producers"
-                                      : "consumer group");
+    if (cell_type_of(type)->describe) {
+        cell_type_of(type)->describe(name, e->out);
+        put(e, "\n");
     } else if (type != ITEM_STRING) {
         put(e, "element %.*s\n", (int)(name.len < NAME_MAX_BYTES ? name.len : NAME_MAX_BYTES), name.ptr);
     }

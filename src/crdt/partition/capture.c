@@ -13,7 +13,7 @@
 #include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/large/removed.h"
 #include "crdt/partition/removals.h"
-#include "store/type/type.h"
+#include "crdt/partition/types/nested.h"
 #include "types/list.h"
 
 #define REPEATED_MAX 128 /* remains of a key */
@@ -128,7 +128,7 @@ static bool removes_briefly(const struct crdt *crdt, uint64_t cells)
 
 static void stash_cells(struct open_key *k)
 {
-    const bool may_leave = !k->note.is_stale && (key_shows(k, ITEM_HASH) || key_shows(k, ITEM_ZSET));
+    const bool may_leave = !k->note.is_stale && key_value_leaves_remains(k);
     const bool is_kept = may_leave && removes_briefly(k->crdt, entry_count(k->entry)) && removed_expect(k);
     begin_stash(k->crdt, k->entry, is_kept ? STASH_VALUE : STASH_CELLS, SLICE(""));
     if (may_leave && !is_kept) cells_each(k, CELLS_INLINE, keep_remains, k->crdt);
@@ -178,10 +178,25 @@ static bool invalidates(void *context, struct entry *absent)
     return crdt && notices_invalidate(crdt, absent);
 }
 
+/* A key without valid metadata is edited as on a node alone, and its record has it written anew. */
+static bool edits(void *context, struct entry *entry, const void *edit)
+{
+    struct crdt *crdt = crdt_of(context, entry->partition);
+    struct open_key k;
+    if (!crdt || !entry->item || !item_has_meta(entry->item) || key_is_fresh(entry->item)) return false;
+    key_open_entry(&k, crdt, entry);
+    if (k.note.is_behind || k.note.is_stale) return false;
+    const bool is_done = nested_type_of(&k)->edit(&k, edit);
+    key_close(&k);
+    if (is_done) begin_stash(crdt, entry, STASH_EDITED, SLICE(""));
+    return is_done;
+}
+
 void capture_set_hooks(struct crdt_node *node)
 {
     node->hooks = (struct store_peers){.context = node,
                                        .adds = adds,
+                                       .edits = edits,
                                        .invalidates = invalidates,
                                        .holds_back = holds_back,
                                        .removes = removes,
@@ -373,16 +388,7 @@ static void capture(struct open_key *k, const struct record *record)
     } else if (op == RECORD_KEY_EXPIRE) {
         capture_expiry(k, record_arg_int(record, 0));
     } else {
-        switch (k->entry->item ? item_type(k->entry->item) : ITEM_STRING) {
-        case ITEM_LIST: capture_list(k, record); break;
-        case ITEM_STREAM: capture_stream(k, record); break;
-        case ITEM_JSON:
-        case ITEM_BLOOM:
-        case ITEM_STRING:
-        case ITEM_SET:
-        case ITEM_ZSET:
-        case ITEM_HASH: capture_value(k, record); break;
-        }
+        cell_type_of(k->entry->item ? item_type(k->entry->item) : ITEM_STRING)->capture(k, record);
     }
 }
 
@@ -429,6 +435,10 @@ void crdt_capture(struct crdt *crdt, struct record *record)
     struct entry *entry = (struct entry *)crdt->partition->env->changed;
     if (is_removal(record)) removals_mark(crdt, &entry->key);
     if (crdt->is_applying || record->flags & RECORD_PART || record->op == RECORD_FLUSH) return;
+    if (UNLIKELY(crdt->stash.kind == STASH_EDITED)) {
+        crdt->stash.kind = STASH_NONE;
+        if (crdt->stash.key_hash == entry->key.hash) return;
+    }
     const struct slice old = entry->item ? contents_of(entry->item) : (struct slice){0};
     if (crdt->has_failed || !short_capture(crdt, entry, record)) capture_in_open_key(crdt, entry, record);
     if (entry->item && UNLIKELY(item_key(entry->item).ptr != old.ptr))

@@ -120,18 +120,19 @@ static void edit_string(struct writing *w, const struct record *record)
 /* ---- counters ---- */
 
 /* A run of an earlier start goes on only when no member can have more of it. */
-static bool may_continue(const struct crdt *crdt, const struct cell_entry *sum)
+bool capture_may_continue(const struct crdt *crdt, uint64_t run, uint64_t dot)
 {
     unsigned self = dot_node(crdt->origins, crdt->node->self);
-    if (dot_alias(sum->dot) == crdt->self) return true;
-    if (dot_node(crdt->origins, sum->run) != self) return false;
+    if (dot_alias(dot) == crdt->self) return true;
+    if (dot_node(crdt->origins, run) != self) return false;
     return !(crdt->members & ~(UINT64_C(1) << self) & ~atomic_load(&crdt->node->caught_up_with));
 }
 
 static const struct cell_entry *find_own_sum(const struct writing *w)
 {
     for (uint32_t i = w->mine.count; i-- > 0;)
-        if (w->mine.entries[i].kind == CELL_SUM && may_continue(w->k->crdt, &w->mine.entries[i]) &&
+        if (w->mine.entries[i].kind == CELL_SUM &&
+            capture_may_continue(w->k->crdt, w->mine.entries[i].run, w->mine.entries[i].dot) &&
             !show_is_outdone(&w->mine, i))
             return &w->mine.entries[i];
     return NULL;
@@ -147,7 +148,7 @@ static uint64_t basis_with(struct writing *w, const struct cell_entry *sum, bool
         if (w->mine.entries[i].kind != CELL_SUM || w->mine.entries[i].run != sum->run)
             cell_add(&after, &w->mine.entries[i]);
     cell_add(&after, sum);
-    uint64_t basis = show_basis(&after, show_as_of(w->change.type), &crdt->text);
+    uint64_t basis = show_basis(&after, cell_type_of(w->change.type)->show_as, &crdt->text);
     w->k->failed |= after.failed;
     cell_free(&after);
     return basis;
@@ -171,7 +172,7 @@ static void add_to_counter(struct writing *w, struct amount delta, struct slice 
     if (sum.value.len) sum.basis = basis_with(w, &sum, begins);
     cell_add(&w->left, &sum);
     w->change.scope = begins ? CHANGE_CELLS : CHANGE_RUNS;
-    if (w->change.type == ITEM_HASH)
+    if (cell_type_of(w->change.type)->has_element_ttls)
         w->left.expiry = begins ? capture_cleared_expiry(crdt, w->mine.expiry, sum.dot) : w->mine.expiry;
     finish(w);
 }
@@ -202,7 +203,7 @@ static void add_record_to_counter(struct writing *w, const struct record *record
 static void write_element(struct writing *w, const struct record *record)
 {
     read_old_cell(w);
-    if (w->change.type == ITEM_HASH) w->left.expiry = w->mine.expiry;
+    if (cell_type_of(w->change.type)->has_element_ttls) w->left.expiry = w->mine.expiry;
     switch (record->op) {
     case RECORD_HASH_SET:
         add_value(w, record->args[1]);

@@ -4,6 +4,7 @@
 
 #include "base/mutant.h"
 #include "crdt/partition/large/removed.h"
+#include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 
 /* ---- reading ---- */
@@ -34,6 +35,8 @@ void cells_get(struct open_key *k, enum item_type type, struct slice name, struc
     if (key_shows(k, type)) {
         if (is_own_cell(type, name))
             cells_get_own(k, cell);
+        else if (UNLIKELY(cell_type_of(type)->nested != NULL))
+            cell_type_of(type)->nested->get((struct nested[]){nested_of(k)}, name, cell);
         else if (shown_find(k, type, name, shown))
             shown_read(cell, type, shown);
     }
@@ -42,10 +45,9 @@ void cells_get(struct open_key *k, enum item_type type, struct slice name, struc
 
 /* ---- writing ---- */
 
-/* The head of a stream has the greatest of its values, not the newest, so it keeps them all. */
 static bool is_finished(enum item_type type, struct slice name, const struct cell *cell)
 {
-    if (type == ITEM_LIST || (type == ITEM_STREAM && name.len == 0)) return cell->count > 0;
+    if (cell_keeps_losers(type, name)) return cell->count > 0;
     return forget_is_done(cell);
 }
 
@@ -142,7 +144,7 @@ static void show_cell(struct open_key *k, enum item_type type, struct slice name
         return;
     }
     buffer_clear(text);
-    struct slice value = show_value(cell, show_as_of(type), text);
+    struct slice value = show_value(cell, cell_type_of(type)->show_as, text);
     k->failed |= text->failed;
     if (!k->failed) shown_set(k, type, name, value, cell);
 }
@@ -170,12 +172,11 @@ static bool may_create_item(const struct open_key *k, enum item_type type)
     return type == ITEM_STRING || k->note.entries[type] == 0 || k->is_revealing;
 }
 
-void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
+static void put_element(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
 {
-    bool is_own = is_own_cell(type, name);
-    k->is_unchanged = false;
-    bool has_element = !is_own && (type != ITEM_STREAM || name.ptr[0] == STREAM_TAG_ENTRY);
-    if (type == ITEM_LIST) cell_normalize_list(cell);
+    const struct cell_type *cells = cell_type_of(type);
+    const bool is_own = is_own_cell(type, name);
+    if (cells->normalize) cells->normalize(cell);
     if (cell->count == 0) crdt_forget_expiry(k->crdt, &cell->expiry);
     bool shows = show_newest_dot(cell) && (key_shows(k, type) || may_create_item(k, type)) &&
                  !(UNLIKELY(cell->expiry.at_ms != EXPIRY_NONE) && expire_hides_field(k, type, name, cell));
@@ -183,20 +184,33 @@ void cells_put(struct open_key *k, enum item_type type, struct slice name, struc
     if (!k->store_leads || !is_done) stop_borrowing(k, cell);
     k->failed |= cell->failed;
     if (k->failed) return;
-    k->has_stream_changed |= type == ITEM_STREAM;
-    if (type == ITEM_STREAM) group_note_change(k, name, cell);
+    if (cells->refresh) k->changed_types |= 1U << type;
+    if (cells->note_change) cells->note_change(k, name, cell);
     if (!k->store_leads && shows) show_cell(k, type, name, cell);
     if (k->failed) return;
     if (!shows && key_shows(k, type)) {
         if (is_own) k->own_len = 0;
-        if (!k->store_leads && (has_element || type == ITEM_STRING)) shown_remove(k, type, name);
+        if (!k->store_leads) cells->remove(k, name);
     }
     bool is_inline = false;
     if (shows && is_own) is_inline = annotate_own(k, type, is_done ? cell : NULL);
-    if (shows && has_element)
-        is_inline = type == ITEM_LIST || shown_annotate(k, type, name, is_done ? cell : NULL);
+    if (shows && cell_has_element(type, name))
+        is_inline = cells->show || shown_annotate(k, type, name, is_done ? cell : NULL);
     k->has_counter |= is_inline && (cell_has_kind(cell, CELL_SUM) || cell_has_kind(cell, CELL_TAKEN));
     cells_put_hidden(k, type, name, is_inline ? NULL : cell);
+}
+
+void cells_put(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
+{
+    k->is_unchanged = false;
+    if (LIKELY(!cell_type_of(type)->nested)) {
+        put_element(k, type, name, cell);
+        return;
+    }
+    stop_borrowing(k, cell);
+    k->failed |= cell->failed;
+    k->changed_types |= 1U << type;
+    if (!k->failed) nested_put(k, type, name, cell);
 }
 
 void cells_put_each(struct open_key *k, struct slice named_cells)
@@ -211,6 +225,25 @@ void cells_put_each(struct open_key *k, struct slice named_cells)
         cell_free(&cell);
         crdt_count_cell(k->crdt);
     }
+}
+
+void cells_refresh(struct open_key *k)
+{
+    for (uint32_t left = k->changed_types; left; left &= left - 1) {
+        const enum item_type type = (enum item_type)__builtin_ctz(left);
+        if (cell_type_of(type)->nested) nested_refresh(k, type);
+        if (cell_type_of(type)->refresh) cell_type_of(type)->refresh(k);
+    }
+    k->changed_types = 0;
+}
+
+void cells_refresh_state(struct open_key *k, bool is_last_part)
+{
+    for (unsigned type = 0; is_last_part && type < ITEM_TYPE_COUNT; type++)
+        if (key_shows(k, type) || k->note.entries[type]) k->changed_types |= 1U << type;
+    /* Unlike a change, a state does not name the entries that a group has passed. */
+    k->checks_all_groups = k->changed_types >> ITEM_STREAM & 1;
+    if (!k->is_incomplete) cells_refresh(k);
 }
 
 /* ---- the type that shows ---- */
@@ -318,6 +351,6 @@ void cells_choose_type(struct open_key *k)
     k->is_revealing = true;
     if (!k->failed) cells_put_each(k, buffer_contents(&contest.cells));
     k->is_revealing = false;
-    if (!k->failed && contest.winner == ITEM_STREAM) stream_refresh(k);
+    if (!k->failed) cells_refresh(k);
     buffer_free(&contest.cells);
 }

@@ -13,6 +13,7 @@
 #include "crdt/partition/large/cell_index.h"
 #include "crdt/partition/large/removed.h"
 #include "crdt/partition/shortcut/shortcut.h"
+#include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate_list.h"
 
 #define SCOPE_BITS 3
@@ -31,6 +32,11 @@ static bool read_takes_sums(struct reader *reader, uint64_t dot)
     return true;
 }
 
+static bool has_last(const struct change *change)
+{
+    return change->scope == CHANGE_RANGE || change->scope == CHANGE_NESTED;
+}
+
 void change_write(const struct change *change, struct buffer *out)
 {
     write_byte(out, change->scope | change->type << SCOPE_BITS);
@@ -40,7 +46,7 @@ void change_write(const struct change *change, struct buffer *out)
     write_string(out, change->key);
     expiry_write(change->expiry, NULL, out);
     write_string(out, change->name);
-    if (change->scope == CHANGE_RANGE) write_string(out, change->last);
+    if (has_last(change)) write_string(out, change->last);
     if (change->cell)
         cell_write_string(change->cell, out);
     else
@@ -64,7 +70,7 @@ void change_read(struct reader *reader, struct change *change, struct cell *cell
     change->key = read_string(reader);
     change->expiry = expiry_read(reader, NULL);
     change->name = read_string(reader);
-    if (change->scope == CHANGE_RANGE) change->last = read_string(reader);
+    if (has_last(change)) change->last = read_string(reader);
     struct reader within = reader_within(reader, read_string(reader));
     cell_read(cell, &within, NULL);
     reader->failed |= within.failed;
@@ -135,6 +141,15 @@ struct joining {
     struct cell_index theirs;
 };
 
+static bool join_by_type(const struct joining *joining, enum item_type type, struct slice name,
+                         struct cell *mine, const struct cell *theirs, enum cell_scope scope)
+{
+    const struct cell_type *cells = cell_type_of(type);
+    if (UNLIKELY(cells->join != NULL))
+        return cells->join(name, mine, joining->known, theirs, joining->their_seen, scope);
+    return cell_join(mine, joining->known, theirs, joining->their_seen, scope);
+}
+
 static void join_held(const struct joining *joining, enum item_type type, struct slice name,
                       struct cell *mine, const struct cell *theirs, enum cell_scope scope)
 {
@@ -142,7 +157,7 @@ static void join_held(const struct joining *joining, enum item_type type, struct
         conflicts_meet(joining->k, type, name, mine, theirs, joining->their_seen);
     if (scope == CELL_SCOPE_RUN && type != ITEM_STRING && theirs)
         removal_note_increment(joining->k, mine, theirs);
-    bool has_changed = cell_join(mine, joining->known, theirs, joining->their_seen, scope);
+    bool has_changed = join_by_type(joining, type, name, mine, theirs, scope);
     /* XACK of a late entry names a cell that was empty before, too. */
     has_changed |= type == ITEM_STREAM && scope == CELL_SCOPE_ALL;
     if (has_changed || joining->k->store_leads) cells_put(joining->k, type, name, mine);
@@ -178,12 +193,12 @@ static bool join_with_theirs(void *context, enum item_type type, struct slice na
     struct named_cell named;
     const bool is_named = cell_index_find(&joining->theirs, type, name, &named);
     if (MUTANT(repair_removes_nothing) && !is_named) return false;
-    if (!is_named) return cell_join(mine, joining->known, NULL, joining->their_seen, joining->scope);
+    if (!is_named) return join_by_type(joining, type, name, mine, NULL, joining->scope);
     struct cell theirs;
     cell_init(&theirs, mine->origins);
     cell_decode(&theirs, named.bytes, NULL);
     conflicts_meet(joining->k, type, name, mine, &theirs, joining->their_seen);
-    bool has_changed = cell_join(mine, joining->known, &theirs, joining->their_seen, joining->scope);
+    bool has_changed = join_by_type(joining, type, name, mine, &theirs, joining->scope);
     cell_free(&theirs);
     return has_changed;
 }
@@ -286,7 +301,9 @@ void change_join(struct open_key *k, const struct vector *known, const struct ch
     if (edited) cells_edit(k, edited, remove_seen, &joining);
     if (change->scope == CHANGE_RANGE && !(edited & CELLS_INLINE) && k->entry->item && !k->store_leads)
         remove_range(&joining);
-    if (mine)
+    if (change->scope == CHANGE_NESTED)
+        nested_apply(k, change, their_seen);
+    else if (mine)
         join_held(&joining, change->type, change->name, mine, change->cell, scope_in(change, change->type));
     else if (change->cell && !k->skips_cell)
         join_cell(&joining, change->type, change->name, change->cell, scope_in(change, change->type));

@@ -1,14 +1,11 @@
 /* Messages from other nodes are checked whole before anything changes: a faulty peer, or one of another
  * version, must not be able to break an invariant here. See crdt_localize() in crdt.h. */
 #include "crdt/partition/shortcut/shortcut.h"
-#include "crdt/partition/stream/producers.h"
 
 #include <math.h>
 
-#include "crdt/lattice/edit.h"
-#include "crdt/lattice/group.h"
+#include "crdt/partition/types/nested.h"
 #include "types/hash.h"
-#include "types/stream.h"
 
 #define TIME_MAX (UINT64_MAX >> DOT_ALIAS_BITS)
 
@@ -37,64 +34,27 @@ bool check_is_score(struct slice value)
     return !isnan(score) && !(score == 0 && signbit(score));
 }
 
-static bool is_stream_value(struct slice name, struct slice value)
+static bool is_type(enum item_type type)
 {
-    if (name.len == 0) return value.len == STREAM_HEAD_BYTES || value.len == STREAM_HEAD_MAX;
-    return value.len <= STREAM_FIELDS_MAX && stream_fields_check(value);
-}
-
-static bool is_valid_entry(enum item_type type, struct slice name, const struct cell_entry *entry)
-{
-    struct edit edit;
-    struct group_cell_name group;
-    struct group_entry payload;
-    if (type == ITEM_STREAM && group_cell_name_read(name, &group))
-        return entry->kind == CELL_GROUP && group_entry_read(group.tag, entry->value, &payload);
-    if (type == ITEM_STREAM && producers_is_cell(name))
-        return entry->kind == CELL_GROUP && producers_is_payload(name, entry->value);
-    bool counts = type == ITEM_STRING || type == ITEM_HASH || type == ITEM_ZSET;
-    switch (entry->kind) {
-    case CELL_ELEMENT: return type == ITEM_LIST && entry->dot == position_dot(name);
-    case CELL_EDIT: return type == ITEM_STRING && edit_read(entry->value, &edit);
-    case CELL_TOMBSTONE: return type == ITEM_STRING;
-    case CELL_GROUP: return false;
-    case CELL_TAKEN: return counts;
-    case CELL_SUM:
-        return counts && (type != ITEM_ZSET || entry->value.len == 0 || check_is_score(entry->value));
-    default: break;
-    }
-    switch (type) {
-    case ITEM_LIST: return dot_time(entry->dot) > dot_time(position_dot(name));
-    case ITEM_STREAM: return is_stream_value(name, entry->value);
-    case ITEM_ZSET: return check_is_score(entry->value);
-    case ITEM_SET: return entry->value.len == 0;
-    case ITEM_JSON:
-    case ITEM_BLOOM:
-    case ITEM_STRING:
-    case ITEM_HASH: return true;
-    }
-    return false;
+    return type < ITEM_TYPE_COUNT && cell_type_of(type);
 }
 
 void check_cell_name(struct reader *reader, enum item_type type, struct slice name)
 {
-    static const char no_id[STREAM_ID_BYTES];
-    struct group_cell_name group;
-    reader_require(reader, type < ITEM_TYPE_COUNT && (type != ITEM_STRING || name.len == 0));
-    if (type == ITEM_LIST) position_check(reader, name);
-    if (type == ITEM_STREAM && name.len > 0 && !group_cell_name_read(name, &group) &&
-        !producers_is_cell(name))
-        reader_require(reader, name.len == STREAM_ENTRY_NAME && name.ptr[0] == STREAM_TAG_ENTRY &&
-                                   memcmp(name.ptr + 1, no_id, sizeof no_id) != 0);
+    reader_require(reader, is_type(type));
+    if (is_type(type) && cell_type_of(type)->check_name) cell_type_of(type)->check_name(reader, name);
 }
 
 static void check_cell(struct reader *reader, enum item_type type, struct slice name, const struct cell *cell)
 {
     reader_require(reader, !cell->failed);
-    reader_require(reader, type == ITEM_HASH ? hash_is_deadline(cell->expiry.at_ms) : !cell->expiry.dot);
+    if (reader->failed) return;
+    const struct cell_type *cells = cell_type_of(type);
+    reader_require(reader,
+                   cells->has_element_ttls ? hash_is_deadline(cell->expiry.at_ms) : !cell->expiry.dot);
     for (uint32_t i = 0; i < cell->count && !reader->failed; i++) {
         const struct cell_entry *entry = &cell->entries[i];
-        reader_require(reader, is_valid_entry(type, name, entry));
+        reader_require(reader, cells->is_valid(name, entry));
         if (i > 0 && entry[-1].dot == entry->dot)
             reader_require(reader, entry->kind == CELL_TAKEN &&
                                        (entry[-1].kind != CELL_TAKEN || entry[-1].run != entry->run));
@@ -130,16 +90,19 @@ static void check_change(struct reader *reader, const struct origins *origins, u
     struct cell cell;
     cell_init(&cell, origins);
     change_read(reader, &change, &cell);
-    reader_require(reader,
-                   change.scope <= CHANGE_DB && change.type < ITEM_TYPE_COUNT && change.db < databases);
+    reader_require(reader, change.scope <= CHANGE_NESTED && is_type(change.type) && change.db < databases);
     if (change.scope != CHANGE_DB && !reader->failed) {
-        if (change.cell || change.scope == CHANGE_RANGE) check_cell_name(reader, change.type, change.name);
+        if (change.cell || change.scope == CHANGE_RANGE || change.scope == CHANGE_NESTED)
+            check_cell_name(reader, change.type, change.name);
         if (change.scope == CHANGE_RANGE) {
             reader_require(reader, change.type == ITEM_LIST);
             position_check(reader, change.last);
         }
         check_cell(reader, change.type, change.name, &cell);
         check_named_cells(reader, origins, change.more);
+        const struct nested_type *nested = cell_type_of(change.type)->nested;
+        reader_require(reader, nested || change.scope != CHANGE_NESTED);
+        if (nested && change.scope == CHANGE_NESTED && !reader->failed) nested->check_change(reader, &change);
     }
     cell_free(&cell);
 }

@@ -185,7 +185,7 @@ static bool give_dots(struct crdt *crdt, struct derivation *derivation, struct d
     struct entry entry = k.found; /* key_detach() overwrites that */
     k.entry = &entry;
     k.store_leads = k.note.is_stale = true;
-    derivation->shares_dot = !key_shows(&k, ITEM_LIST) && !key_shows(&k, ITEM_STREAM);
+    derivation->shares_dot = !cell_type_of(item_type(entry.item))->is_ordered;
     crdt->seen.times[derivation->alias] = slot_of(key) * SLOT_TICKS;
     crdt->derivation = derivation;
     rewrite_key(&k);

@@ -426,10 +426,7 @@ static bool restore_key(struct crdt *crdt, struct reader *reader, const struct v
         cells_put_each(&k, message.cells);
     else
         change_join_key(&k, &(struct vector){0}, message.cells, seen, CELL_SCOPE_STATE);
-    k.has_stream_changed |=
-        message.flags & KEY_LAST && (key_shows(&k, ITEM_STREAM) || k.note.entries[ITEM_STREAM]);
-    k.checks_all_groups = k.has_stream_changed;
-    if (k.has_stream_changed && !k.is_incomplete) stream_refresh(&k);
+    cells_refresh_state(&k, message.flags & KEY_LAST);
     k.note.is_emptied = message.flags & KEY_EMPTIED ||
                         (message.flags & KEY_HAS_ENTRIES && message.flags & KEY_LAST && !key_has_entries(&k));
     k.note.generation = crdt->generation;

@@ -4,8 +4,6 @@
  * one command are one event each. A repair has one event for each key whose value it changes. */
 #include "crdt/partition/observe.h"
 
-#include "crdt/lattice/edit.h"
-#include "crdt/lattice/group.h"
 #include "types/list.h"
 
 struct event {
@@ -61,66 +59,12 @@ void events_look(struct crdt *crdt, uint8_t db, struct slice key, const struct c
 
 /* ---- a change ---- */
 
-static const char *string_event(const struct cell_entry *own)
-{
-    static const char *const edits[] = {
-        [EDIT_APPEND] = "append", [EDIT_WRITE] = "setrange", [EDIT_BITS] = "setbit", [EDIT_UNION] = "pfadd"};
-    struct edit edit;
-    if (own->kind == CELL_SUM) return own->amount.has_real ? "incrbyfloat" : "incrby";
-    return own->kind == CELL_EDIT && edit_read(own->value, &edit) ? edits[edit.kind] : "set";
-}
-
-static const char *hash_event(const struct change *change, const struct cell_entry *own)
-{
-    if (!own) return change->scope == CHANGE_ADDS ? "hexpire" : "hdel";
-    if (own->kind != CELL_SUM) return "hset";
-    return own->amount.has_real ? "hincrbyfloat" : "hincrby";
-}
-
-static const char *zset_event(const struct cell_entry *own)
-{
-    if (!own) return "zrem";
-    return own->kind == CELL_SUM ? "zincr" : "zadd";
-}
-
-static const char *list_event(const struct change *change, const struct cell_entry *own)
-{
-    if (!own || own->kind != CELL_ELEMENT) return "lset";
-    if (change->name.ptr[0] == POSITION_BETWEEN) return "linsert";
-    return change->name.ptr[0] == POSITION_HEAD ? "lpush" : "rpush";
-}
-
-/* NULL: deliveries and acknowledgements have none. */
-static const char *stream_event(const struct change *change, const struct cell_entry *own)
-{
-    if (change->name.len == 0) return "xsetid";
-    switch (change->name.ptr[0]) {
-    case STREAM_TAG_ENTRY: return own ? "xadd" : "xdel";
-    case GROUP_CREATIONS: return own ? "xgroup-create" : "xgroup-destroy";
-    case GROUP_CONSUMER: return own ? NULL : "xgroup-delconsumer";
-    default: return NULL;
-    }
-}
-
 static struct event cell_event(const struct change *change, const struct cell_entry *own)
 {
-    const char *name;
-    switch ((enum item_type)change->type) {
-    case ITEM_JSON:
-    case ITEM_BLOOM:
-    case ITEM_STRING:
-        if (!own) return (struct event){0};
-        return own->kind == CELL_TOMBSTONE ? generic("del")
-                                           : (struct event){CONFIG_EVENT_STRING, string_event(own)};
-    case ITEM_HASH: return (struct event){CONFIG_EVENT_HASH, hash_event(change, own)};
-    case ITEM_SET: return (struct event){CONFIG_EVENT_SET, own ? "sadd" : "srem"};
-    case ITEM_ZSET: return (struct event){CONFIG_EVENT_ZSET, zset_event(own)};
-    case ITEM_LIST: return (struct event){CONFIG_EVENT_LIST, list_event(change, own)};
-    case ITEM_STREAM:
-        name = stream_event(change, own);
-        return (struct event){name ? CONFIG_EVENT_STREAM : 0, name};
-    }
-    ITEM_UNEXPECTED_TYPE();
+    const struct cell_type *cells = cell_type_of(change->type);
+    if (own && own->kind == CELL_TOMBSTONE) return generic("del");
+    const char *name = cells->event(change, own);
+    return (struct event){name ? cells->event_class : 0, name};
 }
 
 /* A value that is stored whole comes as two such changes in a row, and then its elements. */
@@ -132,7 +76,7 @@ static bool is_store(const struct change *change)
 static struct event event_of(const struct change *change, const struct events_before *before)
 {
     if (before->list_removal) return (struct event){CONFIG_EVENT_LIST, before->list_removal};
-    if (change->cell) return cell_event(change, change_own_entry(change));
+    if (change->cell || change->scope == CHANGE_NESTED) return cell_event(change, change_own_entry(change));
     if (change->scope == CHANGE_ADDS)
         return generic(change->expiry.at_ms == EXPIRY_NONE ? "persist" : "expire");
     return is_store(change) ? generic("restore") : (struct event){0};

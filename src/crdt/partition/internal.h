@@ -4,6 +4,7 @@
  *
  *     it shows, and compaction is done with it   in its element's metadata; a string's and a stream's own
  *                                                cell in the key's
+ *     its type is nested, and shows              in the value (types/nested.h)
  *     a large key was removed a moment ago       in the removed value (removed.h)
  *     otherwise                                  in the side table; if it shows, its metadata is all zeros
  *
@@ -24,6 +25,7 @@
 #include "crdt/lattice/forget.h"
 #include "crdt/lattice/position.h"
 #include "crdt/lattice/show.h"
+#include "crdt/partition/cell_type.h"
 #include "crdt/partition/durable.h"
 #include "crdt/partition/flush_index.h"
 #include "crdt/partition/key_marks.h"
@@ -61,7 +63,8 @@ struct removals {
 
 /* What a mutator is about to destroy, kept for the record that follows. */
 struct stash {
-    enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS, STASH_VALUE } kind;
+    /* STASH_EDITED: the hook has made the record's change already. */
+    enum { STASH_NONE, STASH_CELL, STASH_RANGE, STASH_CELLS, STASH_VALUE, STASH_EDITED } kind;
     struct buffer bytes; /* the cell's value, or named cells */
     uint64_t key_hash, name_hash;
     uint8_t db;
@@ -283,7 +286,7 @@ struct open_key {
     bool keeps_expiry;  /* even without entries, since a further slice of a repair may bring some */
     const struct removal *removal; /* of the change that is being joined, or NULL */
     struct meeting meeting;
-    bool has_stream_changed;
+    uint32_t changed_types;           /* a bit for each, until cells_refresh() */
     bool checks_all_groups;           /* and not only crdt->changed_cells */
     bool is_unchanged;                /* compaction has opened it, and found nothing to do so far */
     bool gets_only_old;               /* the message that is joined adds nothing to crdt->flush_index */
@@ -318,17 +321,28 @@ static inline bool key_is_large(const struct open_key *k)
     return k->note.removed || key_live_cells(k) + k->note.cells[TIER_REMAINS] > k->crdt->node->large_cells;
 }
 
-static inline enum show_as show_as_of(enum item_type type)
-{
-    return type == ITEM_ZSET ? SHOW_SCORE : SHOW_TEXT;
-}
-
 /* A stream's cells have a tag in front of their names. Its own cell, named "", has the last ID. */
 #define STREAM_TAG_ENTRY 'e'
 
 static inline bool is_own_cell(enum item_type type, struct slice name)
 {
-    return type == ITEM_STRING || (type == ITEM_STREAM && name.len == 0);
+    return name.len == 0 && cell_type_of(type)->has_own_cell;
+}
+
+static inline bool cell_has_element(enum item_type type, struct slice name)
+{
+    const struct cell_type *cells = cell_type_of(type);
+    return cells->has_element ? cells->has_element(name) : type != ITEM_STRING;
+}
+
+static inline bool cell_keeps_losers(enum item_type type, struct slice name)
+{
+    return cell_type_of(type)->keeps_losers && cell_type_of(type)->keeps_losers(name);
+}
+
+static inline bool key_value_leaves_remains(const struct open_key *k)
+{
+    return k->entry->item && cell_type_leaves_remains(item_type(k->entry->item));
 }
 
 /* A run of named cells: | type | name, with its length | cell, with its length | ... */
@@ -487,14 +501,41 @@ struct shown {
     double score;   /* backs the value of a sorted set's member */
     uint32_t index; /* in a list: where it is, or would be */
 };
+static inline void shown_fill(struct shown *shown, struct slice value, struct slice stored,
+                              int64_t expires_at_ms)
+{
+    shown->cell = (struct cell_shown){value, expires_at_ms};
+    shown->meta = meta_after(stored);
+}
 /* Of a key that shows this type; not for an own cell. */
-bool shown_find(struct open_key *k, enum item_type type, struct slice name, struct shown *shown);
+static inline bool shown_find(struct open_key *k, enum item_type type, struct slice name, struct shown *shown)
+{
+    return cell_type_of(type)->find(&k->entry->value, k->crdt->origins, name, shown);
+}
 /* The same for any collection but a list, and setting an element without its metadata. */
-bool shown_find_in(const struct value *value, enum item_type type, struct slice name, struct shown *shown);
-int shown_set_in(struct entry *entry, enum item_type type, struct slice name, struct slice value,
-                 int64_t expires_at_ms);
+static inline bool shown_find_in(const struct value *value, enum item_type type, struct slice name,
+                                 struct shown *shown)
+{
+    return cell_type_of(type)->find(value, NULL, name, shown);
+}
+static inline int shown_set_in(struct entry *entry, enum item_type type, struct slice name,
+                               struct slice value, int64_t expires_at_ms)
+{
+    return cell_type_of(type)->set(entry, name, value, expires_at_ms);
+}
 void shown_read(struct cell *cell, enum item_type type, const struct shown *shown);
 typedef void shown_visit(void *context, struct slice name, const struct shown *shown);
+struct showing {
+    shown_visit *visit;
+    void *context;
+    uint64_t left; /* elements that may still be visited */
+};
+static inline void shown_visit_one(struct showing *showing, struct slice name, const struct shown *shown)
+{
+    showing->left -= showing->left > 0;
+    showing->visit(showing->context, name, shown);
+}
+bool shown_some_scanned(struct open_key *k, struct key_cursor *cursor, struct showing *showing);
 /* Goes on from the cursor, for about `most` elements. True: there are more. */
 bool shown_some(struct open_key *k, struct key_cursor *cursor, uint64_t most, shown_visit *visit,
                 void *context);
@@ -505,7 +546,6 @@ uint64_t shown_scan(const struct value *value, enum item_type type, uint64_t cur
 /* These set k->failed without memory. Their slices must not point into the partition. */
 void shown_set(struct open_key *k, enum item_type type, struct slice name, struct slice value,
                const struct cell *cell);
-void shown_remove(struct open_key *k, enum item_type type, struct slice name);
 /* Not for lists. False: the metadata cannot hold the cell, and says that the side table has it. `cell` NULL:
  * the same. */
 bool shown_annotate(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell);
@@ -540,6 +580,9 @@ bool cells_has_other_types(const struct open_key *k, enum item_type type);
 /* The cells to go through for a change that concerns more than those that it names. */
 enum cells_which cells_concerned(const struct open_key *k, bool is_whole, enum item_type type);
 void cells_choose_type(struct open_key *k);
+/* After a join: what follows from several cells together. The second is for a state, or a part of one. */
+void cells_refresh(struct open_key *k);
+void cells_refresh_state(struct open_key *k, bool is_last_part);
 
 /* ---- walk.c ---- */
 /* Returns true if it has changed the cell, which counts only in an edit. It must not change the key. */
@@ -557,12 +600,13 @@ bool cells_edit_some(struct open_key *k, enum cells_which which, struct key_curs
 /* ---- change.c ---- */
 /* Each also speaks for all types but its own. */
 enum change_scope {
-    CHANGE_ADDS,  /* removes nothing of its type */
-    CHANGE_CELLS, /* replaces the cells that it names */
-    CHANGE_RUNS,  /* replaces the runs of its SUMs */
-    CHANGE_RANGE, /* removes the list elements from `name` to `last` */
-    CHANGE_KEY,   /* replaces the key */
-    CHANGE_DB,    /* FLUSHDB */
+    CHANGE_ADDS,   /* removes nothing of its type */
+    CHANGE_CELLS,  /* replaces the cells that it names */
+    CHANGE_RUNS,   /* replaces the runs of its SUMs */
+    CHANGE_RANGE,  /* removes the list elements from `name` to `last` */
+    CHANGE_KEY,    /* replaces the key */
+    CHANGE_DB,     /* FLUSHDB */
+    CHANGE_NESTED, /* the operation `last`, at the cell `name` (types/nested.h) */
 };
 
 /* A small state: "in this scope, of all that I had seen, these entries are left". */
@@ -573,7 +617,7 @@ struct change {
     uint8_t db;
     struct slice key;
     struct expiry expiry;    /* the key's */
-    struct slice name, last; /* `last`: CHANGE_RANGE only */
+    struct slice name, last; /* `last`: CHANGE_RANGE and CHANGE_NESTED only */
     const struct cell *cell; /* the one of that name, or NULL */
     struct slice more;       /* further named cells */
     bool takes_sums;         /* a CHANGE_KEY that does not list the TAKENs of elements (removed.h) */
@@ -629,6 +673,8 @@ struct expiry capture_cleared_expiry(struct crdt *crdt, struct expiry old, uint6
 
 /* ---- capture_value.c, capture_list.c ---- */
 void capture_value(struct open_key *k, const struct record *record);
+/* May this node add to the run of increments whose first and last have these dots? */
+bool capture_may_continue(const struct crdt *crdt, uint64_t run, uint64_t dot);
 void capture_list(struct open_key *k, const struct record *record);
 void capture_list_element(struct open_key *k, uint32_t index,
                           const struct position *position); /* a new one */
@@ -640,6 +686,7 @@ void derived_share_dot(struct crdt *crdt);         /* the key's remaining change
 
 /* ---- rewrite.c ---- */
 void rewrite_key(struct open_key *k);        /* the store leads, and the key's metadata is void */
+void rewrite_elements(struct open_key *k);   /* one change for each */
 void capture_defer(struct open_key *k);      /* crdt_commit() writes all of the key anew */
 void rewrite_drop_failed(struct crdt *crdt); /* evicts the keys for whose metadata there was no memory */
 

@@ -10,6 +10,7 @@
  * length of the metadata, so the item does not move under a mutator that still reads it. */
 #include "crdt/partition/large/removed.h"
 
+#include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 
 enum {
@@ -82,7 +83,8 @@ static bool needs_note(const struct open_key *k)
 {
     const struct key_note *note = &k->note;
     return key_has_side_cells(k) || note->is_due || note->entries[ITEM_STRING] || note->is_emptied ||
-           note->is_behind || note->is_missing || note->is_stale || (!k->entry->item && k->expiry.dot);
+           note->is_behind || note->is_missing || note->is_stale || (!k->entry->item && k->expiry.dot) ||
+           nested_has_losers(k);
 }
 
 /* Not so a key whose state merely does not fit its metadata: a counter of many nodes, a stream's groups. */
@@ -93,7 +95,7 @@ static bool has_work_left(const struct open_key *k)
         note->has_text_work || note->is_emptied || note->is_missing || note->is_stale)
         return true;
     if (!k->entry->item) return note->is_behind || k->expiry.dot;
-    return cells_has_other_types(k, item_type(k->entry->item));
+    return cells_has_other_types(k, item_type(k->entry->item)) || nested_has_losers(k);
 }
 
 static void set_unsettled(struct open_key *k, bool is_unsettled)
@@ -203,11 +205,12 @@ static void begin(struct open_key *k, struct crdt *crdt, struct entry *entry, bo
     k->key = entry->key;
     k->expiry = EXPIRY_UNSET;
     k->note = (struct key_note){0};
-    k->has_note = k->failed = k->is_new = k->skips_cell = k->has_stream_changed = k->is_unchanged = false;
+    k->has_note = k->failed = k->is_new = k->skips_cell = k->is_unchanged = false;
     k->is_revealing = k->hides_fields = k->is_unsettled = k->arrives = k->gets_only_old = false;
     k->was_hidden = !store_leads && entry->item && item_is_hidden(entry->item);
     k->meeting.mine.dot = k->meeting.theirs.dot = 0;
     k->checks_all_groups = false;
+    k->changed_types = 0;
     buffer_clear(&crdt->changed_cells);
     k->store_leads = store_leads;
     k->reason = RECORD_DELETED;
@@ -277,7 +280,7 @@ void key_drop(struct open_key *k)
 
 static void show(struct open_key *k)
 {
-    if (k->has_stream_changed && !k->is_incomplete) stream_refresh(k);
+    if (k->changed_types && !k->is_incomplete) cells_refresh(k);
     if (!k->is_incomplete) cells_choose_type(k);
     if (k->failed || !k->entry->item || item_deadline(k->entry->item) == k->expiry.at_ms) return;
     k->failed = mutate_key_expire(k->entry, k->expiry.at_ms) != VALUE_OK;

@@ -62,7 +62,7 @@ static void join(struct open_key *k, const struct vector *known, const struct ch
                  const struct vector *their_seen)
 {
     change_join(k, known, change, their_seen, NULL);
-    if (k->has_stream_changed) stream_refresh(k);
+    if (k->changed_types) cells_refresh(k);
     note_emptied(k);
 }
 
@@ -107,8 +107,9 @@ void receive_key(struct open_key *k, const struct change *change, const struct v
 static enum crdt_result admit(struct crdt *crdt, uint64_t dot, struct slice seen)
 {
     if (vector_covers(&crdt->seen, dot)) return CRDT_KNOWN;
-    if (!context_read(crdt->origins, &crdt->seen, seen, &crdt->their_seen, &crdt->their_context))
-        return CRDT_WAITS;
+    bool has_causes = context_read(crdt->origins, &crdt->seen, seen, &crdt->their_seen, &crdt->their_context);
+    if (MUTANT(applies_too_early)) has_causes = true;
+    if (!has_causes) return CRDT_WAITS;
     crdt->incoming = dot;
     return CRDT_DONE;
 }

@@ -86,7 +86,7 @@ void removals_age(struct crdt *crdt)
 /* Whether the change leaves its dot in the key, so that an eviction notes it as missing. */
 static bool leaves_its_dot(const struct change *change)
 {
-    if (change->type == ITEM_STREAM || change->scope == CHANGE_RANGE) return false;
+    if (cell_type_of(change->type)->removes_silently || change->scope == CHANGE_RANGE) return false;
     if (!change->cell) return change->scope == CHANGE_ADDS && change->expiry.dot == change->dot;
     for (uint32_t i = 0; i < change->cell->count; i++)
         if (change->cell->entries[i].dot == change->dot) return true;

@@ -289,11 +289,7 @@ static void join_key(struct open_key *k, const struct key_message *theirs, const
         change_join_cells(k, theirs->cells, their_known);
     else
         change_join_key(k, known, theirs->cells, their_known, CELL_SCOPE_STATE);
-    k->has_stream_changed |=
-        theirs->flags & KEY_LAST && (key_shows(k, ITEM_STREAM) || k->note.entries[ITEM_STREAM]);
-    /* Unlike a change, a state does not name the entries that a group has passed. */
-    k->checks_all_groups = k->has_stream_changed;
-    if (k->has_stream_changed && !k->is_incomplete) stream_refresh(k);
+    cells_refresh_state(k, theirs->flags & KEY_LAST);
     bool is_news = had_entries || (theirs->flags & KEY_EMPTIED && !k->note.is_emptied);
     k->note.is_emptied = !key_has_entries(k) && (is_news || k->note.is_emptied);
     if (k->note.is_emptied && is_news) k->note.generation = k->crdt->generation;

@@ -3,14 +3,11 @@
  * that is behind, and a list that has run out of positions.
  *
  * It is one change that replaces the key, and one for each element. */
-#include "crdt/partition/stream/group.h"
+#include "crdt/partition/internal.h"
 
 #include "base/mutant.h"
 #include "crdt/partition/large/removed.h"
-#include "crdt/partition/stream/producers.h"
 #include "store/mutate/mutate.h"
-#include "types/list.h"
-#include "types/stream.h"
 
 void capture_defer(struct open_key *k)
 {
@@ -45,7 +42,7 @@ static void rewrite_element(struct open_key *k, enum item_type type, struct slic
     cell_init(&mine, crdt->origins);
     cell_init(&left, crdt->origins);
     cell_add(&left, &(struct cell_entry){.kind = CELL_VALUE, .dot = change.dot, .value = shown.cell.value});
-    if (type == ITEM_HASH)
+    if (cell_type_of(type)->has_element_ttls)
         left.expiry = (struct expiry){dot_time(change.dot), change.dot, shown.cell.expires_at_ms};
     if (MUTANT(copy_sends_no_field_ttl)) left.expiry.at_ms = EXPIRY_NONE;
     cells_get_hidden(k, type, name, &mine);
@@ -53,23 +50,15 @@ static void rewrite_element(struct open_key *k, enum item_type type, struct slic
     cell_free(&mine);
 }
 
-static void rewrite_elements(struct open_key *k, enum item_type type)
+void rewrite_elements(struct open_key *k)
 {
+    const enum item_type type = item_type(k->entry->item);
     struct buffer names = {0};
     shown_each(k, gather_name, &names);
     k->failed |= names.failed;
     for (struct reader reader = reader_of(buffer_contents(&names)); !k->failed && reader_has_more(&reader);)
         rewrite_element(k, type, read_string(&reader));
     buffer_free(&names);
-}
-
-static void rewrite_list(struct open_key *k)
-{
-    for (uint32_t index = 0; !k->failed && index < list_count(&k->entry->value); index++) {
-        struct position position;
-        position_at_end(&position, POSITION_TAIL, crdt_next_dot(k->crdt));
-        capture_list_element(k, index, &position);
-    }
 }
 
 void rewrite_key(struct open_key *k)
@@ -91,20 +80,7 @@ void rewrite_key(struct open_key *k)
     }
     capture_change(k, &change, NULL);
     k->entry = entry;
-    if (!entry->item || key_shows(k, ITEM_STRING)) return;
-    if (key_shows(k, ITEM_LIST)) {
-        rewrite_list(k);
-        return;
-    }
-    rewrite_elements(k, item_type(entry->item));
-    if (!key_shows(k, ITEM_STREAM)) return;
-    capture_stream_head(k);
-    capture_all_groups(k);
-    if (k->crdt->derivation) { /* receipts expire, so no dot may depend on which are left */
-        derived_share_dot(k->crdt);
-        capture_stream_head(k);
-    }
-    capture_all_producers(k);
+    if (entry->item && !key_shows(k, ITEM_STRING)) cell_type_of(item_type(entry->item))->rewrite(k);
 }
 
 /* After a failure the deferred keys have no usable metadata, and are evicted. */

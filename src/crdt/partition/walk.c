@@ -1,6 +1,7 @@
 /* Going through the cells of an open key, whole or in slices. */
 #include "crdt/partition/large/removed.h"
 
+#include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 
 struct walk {
@@ -51,6 +52,15 @@ static void visit_own_cells(struct walk *walk, enum cells_which which)
     }
 }
 
+static bool walk_value(struct walk *walk, struct key_cursor *cursor, uint64_t most)
+{
+    struct open_key *k = walk->k;
+    const struct nested_type *nested = cell_type_of(cursor->type)->nested;
+    if (LIKELY(!nested)) return shown_some(k, cursor, most, visit_shown, walk);
+    return key_shows(k, cursor->type) && !k->failed &&
+           nested->some((struct nested[]){nested_of(k)}, cursor, most, visit_cell, walk);
+}
+
 /* False: the stage is done. */
 static bool walk_stage(struct walk *walk, enum cells_which which, struct key_cursor *cursor, uint64_t most)
 {
@@ -61,8 +71,7 @@ static bool walk_stage(struct walk *walk, enum cells_which which, struct key_cur
     }
     if (cursor->stage == KEY_IN_REMOVED)
         return which & CELLS_REMOVED && k->note.removed && removed_scan(k, cursor, visit_cell, walk);
-    if (cursor->stage == KEY_IN_ELEMENTS)
-        return which & CELLS_INLINE && shown_some(k, cursor, most, visit_shown, walk);
+    if (cursor->stage == KEY_IN_ELEMENTS) return which & CELLS_INLINE && walk_value(walk, cursor, most);
     const unsigned tier = cursor->stage - KEY_IN_SIDE;
     if (!(which & CELLS_FINISHED << tier) || !k->note.cells[tier]) return false;
     cursor->at = side_scan_cells(k->crdt, &k->key, tier, cursor->at, visit_hidden, walk);
@@ -119,7 +128,7 @@ static bool edit_cell(void *context, enum item_type type, struct slice name, str
 {
     struct editing *editing = context;
     bool has_changed = editing->visit(editing->context, type, name, cell);
-    if (type == ITEM_LIST) cell_normalize_list(cell);
+    if (cell_type_of(type)->normalize) cell_type_of(type)->normalize(cell);
     editing->survivors += key_shows(editing->k, type) && show_newest_dot(cell);
     if (!has_changed) return false;
     editing->k->is_unchanged = false;

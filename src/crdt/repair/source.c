@@ -211,13 +211,14 @@ static bool on_fetch(struct repair_source *source, struct reader *body)
 static bool on_fetch_cell(struct repair_source *source, struct reader *body)
 {
     struct repair_key key = message_read_name(body, source->tree->partition->databases);
-    struct position room;
+    struct buffer room = {0};
     struct cell_name cell;
-    if (body->failed || !source->walks.has_parts ||
-        !crdt_read_cell_name(source->tree->crdt, read_rest(body), &room, &cell))
-        return false;
-    key_walks_send(&source->walks, key, &cell);
-    return true;
+    const bool is_read = !body->failed && source->walks.has_parts &&
+                         crdt_read_cell_name(source->tree->crdt, read_rest(body), &room, &cell);
+    if (is_read) key_walks_send(&source->walks, key, &cell);
+    source->walks.failed |= room.failed;
+    buffer_free(&room);
+    return is_read || room.failed;
 }
 
 static bool on_want_ranges(struct repair_source *source, struct reader *body)

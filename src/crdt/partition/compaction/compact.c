@@ -12,6 +12,7 @@
 #include "crdt/partition/compaction/passes.h"
 #include "crdt/partition/doubt/freed.h"
 #include "crdt/partition/removals.h"
+#include "crdt/partition/types/nested.h"
 #include "store/hidden.h"
 
 #define DEFRAGMENT_WORK 2048
@@ -134,6 +135,7 @@ bool crdt_hear(struct crdt *crdt, uint16_t alias, struct slice seen, int64_t clo
     struct member_report **report = &crdt->stability.reports[dot_node(crdt->origins, alias)];
     if (!crdt_reserve(crdt)) return false;
     vector_read(&crdt->known, seen);
+    if (MUTANT(trusts_every_report)) vector_intersect(&crdt->known, &crdt->seen);
     if (!vector_dominates(&crdt->seen, &crdt->known)) return false;
     if (!*report) *report = calloc(1, sizeof **report);
     if (!*report || !vector_reserve(&(*report)->seen, crdt->reserved_alias)) return false;
@@ -210,7 +212,7 @@ static bool compact_cell(void *context, enum item_type type, struct slice name, 
     if (pass->frees_fields && forget_has_expired(&crdt->stability, cell->expiry))
         has_changed |= forget_expired(cell, &crdt->stability);
     compact_note_expiry(crdt, cell->expiry);
-    if (type != ITEM_LIST && !(type == ITEM_STREAM && name.len == 0))
+    if (!cell_keeps_losers(type, name))
         has_changed |= forget_superseded(cell, &crdt->stability, type == ITEM_STRING);
     if (compact_spent(context, type, name, cell)) return true;
     if (has_changed) outcome_note_cell(pass->outcome, type, name, cell);
@@ -282,6 +284,27 @@ static void compact_cells(struct open_key *k, struct outcome *outcome)
     if (which & CELLS_STRING && !pass.has_rival && k->is_unchanged) k->note.text_stability = digest;
 }
 
+/* Beside another type they stay, since one of them may have the newest dot. */
+static void compact_losers(struct open_key *k, struct outcome *outcome)
+{
+    if (k->failed || !nested_has_losers(k) || cells_has_other_types(k, item_type(k->entry->item))) return;
+    const enum item_type type = item_type(k->entry->item);
+    const struct nested n = nested_of(k);
+    struct buffer names = {0};
+    struct cell empty;
+    cell_init(&empty, k->crdt->origins);
+    nested_type_of(k)->find_spent(&n, &k->crdt->stability.everywhere, &names);
+    k->crdt->causes.is_forced |= names.failed;
+    for (struct reader reader = reader_of(buffer_contents(&names));
+         !names.failed && reader_has_more(&reader);) {
+        const struct slice name = read_string(&reader);
+        outcome_note_cell(outcome, type, name, &empty);
+        cells_put(k, type, name, &empty);
+        crdt_count_cell(k->crdt);
+    }
+    buffer_free(&names);
+}
+
 static void ripen_note(struct open_key *k)
 {
     struct crdt *crdt = k->crdt;
@@ -317,6 +340,7 @@ static void compact_key(struct open_key *k, struct outcome *outcome)
     }
     if (k->expiry.at_ms != EXPIRY_NONE) outcome->is_freed = expire_free_key(k);
     compact_cells(k, outcome);
+    compact_losers(k, outcome);
 }
 
 /* ---- the side table ---- */

@@ -26,14 +26,6 @@ struct key_size crdt_key_size(struct crdt *crdt, uint8_t db, struct slice key)
 
 /* ---- ranges ---- */
 
-static uint64_t hash_of_cell(const struct origins *origins, uint64_t seed, enum item_type type,
-                             struct slice name)
-{
-    const uint64_t position = type == ITEM_LIST ? position_digest(origins, name) : 0;
-    if (type == ITEM_LIST) name = (struct slice){(const char *)&position, sizeof position};
-    return hash_bytes(name.ptr, name.len, seed + type);
-}
-
 static uint32_t range_of(uint64_t hash, unsigned depth)
 {
     return (uint32_t)(hash >> 32 >> (32 - depth));
@@ -49,7 +41,7 @@ struct digesting {
 static bool digest_cell(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     const struct digesting *digesting = context;
-    const uint64_t hash = hash_of_cell(cell->origins, digesting->seed, type, name);
+    const uint64_t hash = cell_name_hash(cell->origins, digesting->seed, type, name);
     digesting->sums[range_of(hash, digesting->depth)] += cell_digest(cell, hash);
     return false;
 }
@@ -108,7 +100,7 @@ static bool export_if_chosen(void *context, enum item_type type, struct slice na
     struct cell empty;
     if (choice->ranges) {
         const uint32_t range =
-            range_of(hash_of_cell(cell->origins, choosing->seed, type, name), choice->depth);
+            range_of(cell_name_hash(cell->origins, choosing->seed, type, name), choice->depth);
         if (!(choice->ranges[range / 8] >> range % 8 & 1)) return false;
     }
     cell_init(&empty, cell->origins);
@@ -172,32 +164,6 @@ bool crdt_is_part(struct slice message)
 bool crdt_part_continues(struct slice message)
 {
     return (key_message_of(message).flags & (KEY_PART | KEY_FIRST)) == KEY_PART;
-}
-
-/* ---- names: | type | the ID of a list position's origin | name | ---- */
-
-void crdt_write_cell_name(const struct crdt *crdt, struct cell_name name, struct buffer *out)
-{
-    write_byte(out, name.type);
-    if (name.type == ITEM_LIST) write_word(out, dot_origin(crdt->origins, position_dot(name.name)));
-    buffer_append(out, name.name.ptr, name.name.len);
-}
-
-bool crdt_read_cell_name(struct crdt *crdt, struct slice bytes, struct position *room, struct cell_name *name)
-{
-    struct reader reader = reader_of(bytes);
-    name->type = read_byte(&reader);
-    const uint64_t origin = name->type == ITEM_LIST ? read_word(&reader) : 0;
-    name->name = read_rest(&reader);
-    check_cell_name(&reader, name->type, name->name);
-    if (reader.failed || name->type != ITEM_LIST) return !reader.failed;
-    const uint64_t dot =
-        dot_make(dot_time(position_dot(name->name)), origins_intern(&crdt->node->origins, origin));
-    room->len = (uint8_t)name->name.len;
-    memcpy(room->bytes, name->name.ptr, name->name.len);
-    memcpy(room->bytes + 1, &dot, sizeof dot);
-    name->name = position_name(room);
-    return dot_alias(dot) != 0;
 }
 
 /* ---- joining ---- */

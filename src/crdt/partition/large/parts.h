@@ -19,7 +19,7 @@ struct key_cursor {
     enum { KEY_AT_START, KEY_IN_REMOVED, KEY_IN_ELEMENTS, KEY_IN_SIDE, KEY_AT_END = KEY_IN_SIDE + 3 } stage;
     uint8_t type;
     uint64_t at, seq;
-    struct position position; /* in a list */
+    struct position position; /* in a list or a document */
 };
 
 enum part_place {
@@ -60,10 +60,11 @@ void crdt_export_part(struct crdt *crdt, uint8_t db, struct slice key, enum part
 bool crdt_is_part(struct slice message);
 bool crdt_part_continues(struct slice message); /* does it depend on earlier ones of its key? */
 
-/* A cell's name as another node can read it. False: it is malformed. The result may point into `room`. */
+/* The same on all nodes, whatever their aliases are. */
+uint64_t cell_name_hash(const struct origins *origins, uint64_t seed, enum item_type type, struct slice name);
+/* A cell's name as another node can read it. False: it is malformed, or no memory. The result may point into `room`. */
 void crdt_write_cell_name(const struct crdt *crdt, struct cell_name name, struct buffer *out);
-bool crdt_read_cell_name(struct crdt *crdt, struct slice bytes, struct position *room,
-                         struct cell_name *name);
+bool crdt_read_cell_name(struct crdt *crdt, struct slice bytes, struct buffer *room, struct cell_name *name);
 
 /* Makes one message of a key's parts, since a join must see only the last version of a cell. All zeros at
  * first. */

@@ -98,7 +98,7 @@ bool removed_keeps(struct crdt *crdt, const struct entry *entry)
 
 static void take_value(struct open_key *k, struct removed_value *removed)
 {
-    if (key_shows(k, ITEM_HASH) || key_shows(k, ITEM_ZSET))
+    if (key_value_leaves_remains(k))
         k->failed |= !kept_take_key(&removed->parts[PART_VALUE], k->entry, k->reason);
     else if (k->entry->item)
         mutate_key_delete(k->entry, k->reason);
@@ -119,7 +119,9 @@ void removed_create(struct open_key *k, const struct change *change)
 {
     struct crdt *crdt = k->crdt;
     const bool may_have_fields = k->has_expected || key_shows(k, ITEM_HASH) || k->note.entries[ITEM_HASH];
-    const bool may_leave = may_have_fields || key_shows(k, ITEM_ZSET) || k->note.entries[ITEM_ZSET];
+    bool may_leave = k->has_expected || key_value_leaves_remains(k);
+    for (unsigned type = 0; type < ITEM_TYPE_COUNT; type++)
+        may_leave |= k->note.entries[type] && cell_type_leaves_remains(type);
     struct removed_value *removed = k->has_expected ? crdt->expected : allocate(k);
     k->has_expected = k->is_unchanged = false;
     k->failed |= !removed;
@@ -186,14 +188,9 @@ static bool find_cell(struct crdt *crdt, const struct removed_value *removed, en
     return cell->count > 0;
 }
 
-static bool leaves_remains(enum item_type type)
-{
-    return type == ITEM_HASH || type == ITEM_ZSET;
-}
-
 void removed_get_cell(struct open_key *k, enum item_type type, struct slice name, struct cell *cell)
 {
-    if (!leaves_remains(type)) return;
+    if (!cell_type_leaves_remains(type)) return;
     for (struct removed_value *each = first_of_key(k); each; each = next_of_key(k, each->next)) {
         if (!find_cell(k->crdt, each, type, name, cell)) continue;
         leave_remains(each, cell);
@@ -205,7 +202,7 @@ void removed_get_cell(struct open_key *k, enum item_type type, struct slice name
 void removed_forget_cell(struct open_key *k, enum item_type type, struct slice name)
 {
     struct crdt *crdt = k->crdt;
-    if (!leaves_remains(type)) return;
+    if (!cell_type_leaves_remains(type)) return;
     for (struct removed_value *each = first_of_key(k); each; each = next_of_key(k, each->next)) {
         const struct slice field = side_field_of(crdt, type, name);
         k->failed |= crdt->side_name.failed;

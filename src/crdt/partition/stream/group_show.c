@@ -10,7 +10,7 @@
 
 #define LATE_LOOKED_AT 16
 
-struct showing {
+struct group_showing {
     struct open_group g;
     struct value *stream;
     struct stream_group *group; /* NULL: the stream has none of this name */
@@ -18,13 +18,13 @@ struct showing {
     bool *differs; /* not NULL: nothing is changed, but this is set */
 };
 
-static bool may_change(struct showing *s)
+static bool may_change(struct group_showing *s)
 {
     if (s->differs) *s->differs = true;
     return !s->differs && !s->g.k->failed;
 }
 
-static void begin(struct showing *s, struct open_key *k, struct slice name, bool *differs)
+static void begin(struct group_showing *s, struct open_key *k, struct slice name, bool *differs)
 {
     group_open(&s->g, k, name);
     s->stream = &k->entry->value;
@@ -35,7 +35,7 @@ static void begin(struct showing *s, struct open_key *k, struct slice name, bool
 
 /* ---- consumers ---- */
 
-static bool find_times(struct showing *s, struct slice consumer, struct group_entry *times)
+static bool find_times(struct group_showing *s, struct slice consumer, struct group_entry *times)
 {
     struct cell cell;
     group_get_cell(&s->g, GROUP_CONSUMER, consumer, &cell);
@@ -45,7 +45,7 @@ static bool find_times(struct showing *s, struct slice consumer, struct group_en
 }
 
 /* Its own node knows of later polls than the cell does, so that time only moves forward here. */
-static bool begin_delivery(struct showing *s, struct slice name, struct mutate_batch *batch)
+static bool begin_delivery(struct group_showing *s, struct slice name, struct mutate_batch *batch)
 {
     struct open_key *k = s->g.k;
     const struct stream_consumer *old = stream_consumer_find(s->stream, s->group, name);
@@ -68,7 +68,7 @@ static void end_delivery(struct mutate_batch *batch)
 }
 
 /* A consumer is there while its cell shows, or anything is pending for it. */
-static void drop_if_idle(struct showing *s, struct stream_consumer *consumer)
+static void drop_if_idle(struct group_showing *s, struct stream_consumer *consumer)
 {
     struct group_entry times;
     if (consumer->pending.count == 0 && !find_times(s, stream_consumer_name(consumer), &times) &&
@@ -76,7 +76,7 @@ static void drop_if_idle(struct showing *s, struct stream_consumer *consumer)
         mutate_consumer_remove(s->g.k->entry, s->group, consumer);
 }
 
-static void show_consumer(struct showing *s, struct slice name)
+static void show_consumer(struct group_showing *s, struct slice name)
 {
     struct stream_consumer *consumer = stream_consumer_find(s->stream, s->group, name);
     struct group_entry times;
@@ -92,7 +92,7 @@ static void show_consumer(struct showing *s, struct slice name)
 
 /* ---- pending entries ---- */
 
-static bool find_pending(struct showing *s, struct stream_id id, struct group_entry *shown)
+static bool find_pending(struct group_showing *s, struct stream_id id, struct group_entry *shown)
 {
     uint8_t id_bytes[STREAM_ID_BYTES];
     struct cell cell;
@@ -129,7 +129,7 @@ static bool is_as_shown(const struct stream_pending *pending, const struct strea
            (pending->delivered_ms == shown->delivered_ms && pending->deliveries == shown->deliveries);
 }
 
-static void show_pending(struct showing *s, struct stream_id id)
+static void show_pending(struct group_showing *s, struct stream_id id)
 {
     struct stream_pending *pending = stream_pending_find(s->stream, s->group, id);
     struct stream_consumer *holder = pending ? stream_pending_consumer(s->stream, pending) : NULL;
@@ -149,7 +149,7 @@ static void show_pending(struct showing *s, struct stream_id id)
     if (holder) drop_if_idle(s, holder);
 }
 
-static void show_held_pending(struct showing *s)
+static void show_held_pending(struct group_showing *s)
 {
     const struct zset_tree *held = &s->group->pending;
     for (uint32_t rank = held->count; rank-- > 0 && !s->g.k->failed;)
@@ -159,7 +159,7 @@ static void show_held_pending(struct showing *s)
 /* ---- a group ---- */
 
 /* Looks for late entries behind `after`, up to the group's last ID. */
-static void show_progress(struct showing *s, struct stream_id after)
+static void show_progress(struct group_showing *s, struct stream_id after)
 {
     struct stream_iter iter;
     struct stream_entry each;
@@ -173,7 +173,7 @@ static void show_progress(struct showing *s, struct stream_id after)
 
 /* Progress may cover a late entry without naming it, if its writer saw another entry under the same ID. Only
  * those that are next to be delivered are looked at, so a long list costs nothing more. */
-static void show_first_late(struct showing *s)
+static void show_first_late(struct group_showing *s)
 {
     const struct stream_consumer *nobody = stream_consumer_find(s->stream, s->group, STREAM_NOBODY);
     struct stream_id ids[LATE_LOOKED_AT];
@@ -186,7 +186,7 @@ static void show_first_late(struct showing *s)
 /* All but the cells of pending entries and consumers that the stream lacks. */
 static void show_group(struct open_key *k, struct slice name, bool *differs)
 {
-    struct showing s;
+    struct group_showing s;
     begin(&s, k, name, differs);
     if (!s.group && may_change(&s)) {
         k->failed |= mutate_group_create(k->entry, name, s.last_id, STREAM_READ_UNKNOWN) != VALUE_OK;
@@ -203,7 +203,7 @@ static void show_group(struct open_key *k, struct slice name, bool *differs)
 
 static void show_cell(struct open_key *k, const struct group_cell_name *name, bool *differs)
 {
-    struct showing s;
+    struct group_showing s;
     begin(&s, k, name->group, differs);
     if (s.group && name->tag == GROUP_PENDING) show_pending(&s, stream_id_get(name->rest.ptr));
     if (s.group && name->tag == GROUP_CONSUMER) show_consumer(&s, name->rest);
@@ -233,7 +233,7 @@ static void show_all(struct open_key *k, bool *differs)
 {
     struct value *stream = &k->entry->value;
     for (uint32_t rank = stream_group_count(stream); rank-- > 0;) {
-        struct showing s;
+        struct group_showing s;
         begin(&s, k, stream_group_name(stream_group_at(stream, rank)), differs);
         if (s.g.cells.creations.count == 0 && may_change(&s)) mutate_group_remove(k->entry, s.group);
         group_close(&s.g);
@@ -249,7 +249,7 @@ static void show_entry(struct open_key *k, struct stream_id id)
     struct value *stream = &k->entry->value;
     for (uint32_t rank = 0; rank < stream_group_count(stream); rank++) {
         const struct stream_group *group = stream_group_at(stream, rank);
-        struct showing s;
+        struct group_showing s;
         if (stream_id_compare(id, group->last_id) > 0 && !stream_pending_find(stream, group, id)) continue;
         begin(&s, k, stream_group_name(group), NULL);
         show_pending(&s, id);

@@ -74,7 +74,7 @@ void stream_refresh(struct open_key *k)
         if (!k->failed && key_shows(k, ITEM_STREAM)) refresh_head(k);
         if (!k->failed && key_shows(k, ITEM_STREAM)) group_show_changes(k);
     }
-    k->has_stream_changed = k->checks_all_groups = false;
+    k->checks_all_groups = false;
     buffer_clear(&k->crdt->changed_cells);
 }
 
