@@ -14,12 +14,16 @@
 #include "store/partition.h"
 
 /* Before several edits of one partition, of which all or none must happen: `bytes` is the sum of their
- * json_edit_cost(). It holds until the atomic operation ends. VALUE_OK or VALUE_NO_MEMORY. */
+ * json_edit_cost(). It holds until mutate_release(). VALUE_OK or VALUE_NO_MEMORY. */
 int json_mutate_reserve(struct entry *entry, uint64_t bytes);
 
 /* The entry is a document, or absent for a JSON_SET of the root. Its TTL stays. VALUE_NO_MEMORY: nothing has
  * changed. */
 int json_mutate(struct entry *entry, const struct json_edit *edit);
+
+/* For the merge: the two halves of json_mutate(). The first is for the root. */
+int json_replace_document(struct entry *entry, struct slice text);
+void json_emit(struct entry *entry, const struct json_edit *edit);
 
 /* False: the record is malformed. The edit points into it and into `indexes`. */
 bool json_edit_of_record(const struct record *record, uint32_t indexes[JSON_DEPTH_MAX],

@@ -1,6 +1,7 @@
 /* The types of values that this program has. To add one, give it a `struct value_type` (store/type/type.h)
  * and a `struct cell_type`, and list them here. */
 #include "crdt/partition/cell_type.h"
+#include "json/type.h"
 
 const struct type_registration type_registry[ITEM_TYPE_COUNT] = {
     /* clang-format off */
@@ -10,7 +11,7 @@ const struct type_registration type_registry[ITEM_TYPE_COUNT] = {
     [ITEM_ZSET] = {&zset_value_type, &zset_cells},
     [ITEM_HASH] = {&hash_value_type, &hash_cells},
     [ITEM_STREAM] = {&stream_value_type, &stream_cells},
-    [ITEM_JSON] = {NULL, NULL},
+    [ITEM_JSON] = {&json_value_type, &json_cells},
     [ITEM_BLOOM] = {NULL, NULL},
     /* clang-format on */
 };

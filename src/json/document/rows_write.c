@@ -1,0 +1,266 @@
+/* Adding, opening and removing rows, together with their groups and index rows. See rows.h. */
+#include "json/document/rows.h"
+
+#define STACK_BYTES (JSON_ROW_HEAD_MAX + LIMIT_MOST(json_text_bytes) + 256)
+
+enum placing { INSERT, REPLACE };
+
+/* The row's text is the pieces, which may point into the document. Not inlined into any recursion. */
+static __attribute__((noinline)) void store_pieces(struct json_writer *w, enum placing placing,
+                                                   const struct json_row *row, const struct slice pieces[3])
+{
+    struct slab *slab = w->document->slab;
+    uint8_t stack[STACK_BYTES];
+    const size_t size = JSON_ROW_HEAD_MAX + pieces[0].len + pieces[1].len + pieces[2].len;
+    const slab_handle scratch = size > sizeof stack && !w->failed ? slab_alloc(slab, size) : 0;
+    w->failed |= size > sizeof stack && !scratch;
+    if (w->failed) return;
+    uint8_t *start = scratch ? slab_ptr(slab, scratch) : stack;
+    uint8_t *at = start + json_row_write_head(row, start);
+    for (int i = 0; i < 3; i++)
+        if (pieces[i].len) at = mempcpy(at, pieces[i].ptr, pieces[i].len);
+    const struct slice bytes = {(const char *)start, (size_t)(at - start)};
+    w->failed = (placing == INSERT ? list_insert_bare : list_set)(w->document, row->index, bytes) != VALUE_OK;
+    if (scratch) slab_free(slab, scratch, size);
+}
+
+static void store(struct json_writer *w, enum placing placing, const struct json_row *row)
+{
+    store_pieces(w, placing, row, (const struct slice[3]){row->text});
+}
+
+static void store_item(struct json_writer *w, enum placing placing, const struct json_row *row,
+                       struct json_item item)
+{
+    const enum json_kind kind = json_text_kind(item.value);
+    if (row->inner && json_kind_is_container(kind))
+        item.value = kind == JSON_ARRAY ? SLICE("[]") : SLICE("{}");
+    store_pieces(w, placing, row, (const struct slice[]){item.name, {":", item.name.len > 0}, item.value});
+}
+
+static void store_header(struct json_writer *w, enum placing placing, struct json_header header)
+{
+    uint8_t text[VARINT_MAX + sizeof header.seed];
+    uint8_t *end = varint_put(text, header.parts);
+    if (header.is_indexed) end = mempcpy(end, &header.seed, sizeof header.seed);
+    header.row.text = (struct slice){(const char *)text, (size_t)(end - text)};
+    store(w, placing, &header.row);
+}
+
+static void remove_span(struct json_writer *w, struct json_span span)
+{
+    if (!w->failed && span.end > span.first) list_remove(w->document, span.first, span.end - span.first);
+}
+
+/* ---- the index of an object ---- */
+
+static void index_member(struct json_writer *w, const struct json_header *header, struct json_row member)
+{
+    uint32_t hash;
+    struct json_row row = json_rows_index_key(header, json_text_split(member.text).name, &hash);
+    row.place = member.place;
+    row.index = json_rows_seek(w->document, NULL, &row);
+    store(w, INSERT, &row);
+}
+
+static void index_if_large(struct json_writer *w, uint64_t group)
+{
+    const struct json_span shown = json_rows_span(w->document, ROW_SHOWN, group);
+    if (shown.end - shown.first <= LIMIT(json_members)) return;
+    struct json_header header = json_rows_header(w->document, group);
+    header.is_indexed = true;
+    header.seed = w->hash_seed;
+    store_header(w, REPLACE, header);
+    for (uint32_t at = shown.first; at < shown.end && !w->failed; at++)
+        index_member(w, &header, json_row_at(w->document, at));
+    const struct json_span lost = json_rows_span(w->document, ROW_LOST, group);
+    for (uint32_t i = 0; i < lost.end - lost.first; i++) /* each index row moves the losers on by one */
+        index_member(w, &header, json_row_at(w->document, lost.first + 2 * i));
+}
+
+static void unindex_member(struct json_writer *w, const struct json_header *header, struct json_row member)
+{
+    uint32_t hash;
+    const struct json_row key = json_rows_index_key(header, json_text_split(member.text).name, &hash);
+    struct json_row row = json_row_at(w->document, json_rows_seek(w->document, NULL, &key));
+    while (row.role == ROW_INDEX && !slice_equal(row.place, member.place))
+        row = json_row_at(w->document, row.index + 1);
+    CHECK(json_row_compare(NULL, &row, &key) == 0); /* R3 */
+    list_remove(w->document, row.index, 1);
+}
+
+/* ---- adding ---- */
+
+static uint32_t end_of_groups(const struct json_writer *w)
+{
+    return json_rows_first(w->document, ROW_INDEX, 0);
+}
+
+static uint64_t next_group(const struct json_writer *w)
+{
+    const uint32_t end = end_of_groups(w);
+    return end ? json_row_at(w->document, end - 1).group + 1 : 1;
+}
+
+static uint64_t group_for(const struct json_writer *w, struct slice value)
+{
+    const bool may_have_holes = w->origins && json_kind_is_container(json_text_kind(value));
+    return json_text_is_split(value) || (may_have_holes && json_text_has_holes(value)) ? next_group(w) : 0;
+}
+
+/* Makes the inner group of a row that has just been stored. Neither argument points into the document. */
+static void fill_group(struct json_writer *w, const struct json_row *owner, struct slice value)
+{
+    const enum json_kind kind = json_text_kind(value);
+    const bool has_places = kind == JSON_OBJECT || w->document->slab->has_meta;
+    const struct slice all = json_kind_is_container(kind) ? json_text_inside(value) : SLICE("");
+    struct json_header header = {.row = {.role = ROW_HEADER,
+                                         .index = end_of_groups(w),
+                                         .group = owner->inner,
+                                         .inner = owner->group,
+                                         .place = owner->place,
+                                         .dot = owner->dot}};
+    struct json_row row = {.group = owner->inner, .is_part = !json_text_is_split(value)};
+    struct json_item item;
+    struct position place;
+    for (struct slice items = all; row.is_part && json_text_next(&items, &item);) header.parts++;
+    store_header(w, INSERT, header);
+    uint32_t stubs = 0;
+    uint32_t rows = 0;
+    uint64_t ordinal = 0;
+    for (struct slice items = all; !w->failed && json_text_next(&items, &item); ordinal++) {
+        if (slice_equal(item.value, JSON_HOLE)) continue;
+        row.role = slice_equal(item.value, JSON_STUB) ? ROW_STUB : ROW_SHOWN;
+        row.index = header.row.index + 1 + (row.role == ROW_STUB ? stubs++ : rows);
+        rows++;
+        if (has_places) row.place = json_place_of_ordinal(ordinal, &place);
+        row.inner = group_for(w, item.value);
+        store_item(w, INSERT, &row, item);
+        if (row.inner) fill_group(w, &row, item.value);
+    }
+    if (kind == JSON_OBJECT && rows > LIMIT(json_members)) index_if_large(w, row.group);
+}
+
+void json_rows_add(struct json_writer *w, struct json_row row, struct json_item item)
+{
+    struct position place;
+    row.place = json_place_copy(row.place, &place);
+    row.inner = group_for(w, item.value);
+    store_item(w, INSERT, &row, item);
+    if (item.name.len) {
+        const struct json_header header = json_rows_header(w->document, row.group);
+        if (header.is_indexed)
+            index_member(w, &header, json_row_at(w->document, row.index));
+        else
+            index_if_large(w, row.group);
+    }
+    if (row.inner) fill_group(w, &row, item.value);
+}
+
+uint64_t json_rows_open(struct json_writer *w, uint32_t index)
+{
+    char text[LIMIT_MOST(json_text_bytes)];
+    struct position place;
+    struct json_row row = json_row_at(w->document, index);
+    if (row.inner || w->failed) return row.inner;
+    const struct json_item item = json_text_split(row.text);
+    struct slice value = SLICE("null");
+    CHECK(!json_text_is_split(item.value)); /* R2 */
+    if (json_kind_is_container(json_text_kind(item.value)))
+        value = (struct slice){memcpy(text, item.value.ptr, item.value.len), item.value.len};
+    row.place = json_place_copy(row.place, &place);
+    row.inner = next_group(w);
+    store_item(w, REPLACE, &row, item);
+    fill_group(w, &row, value);
+    return row.inner;
+}
+
+/* ---- removing ---- */
+
+/* Returns the inner group of the span's first opened row, behind which the span then begins; or 0. */
+static __attribute__((noinline)) uint64_t take_opened(const struct value *document, struct json_span *span)
+{
+    struct list_iter iter;
+    struct slice bytes;
+    uint64_t inner = 0;
+    list_iter_seek(document, span->first, &iter);
+    while (!inner && span->first < span->end && list_iter_next(&iter, &bytes))
+        inner = json_row_decode(bytes, span->first++).inner;
+    return inner;
+}
+
+static void remove_group(struct json_writer *w, uint64_t group)
+{
+    if (!group || w->failed) return;
+    struct json_span shown = json_rows_span(w->document, ROW_SHOWN, group);
+    while (shown.first < shown.end) remove_group(w, take_opened(w->document, &shown));
+    remove_span(w, (struct json_span){json_rows_first(w->document, ROW_HEADER, group), shown.end});
+    remove_span(w, json_rows_span(w->document, ROW_INDEX, group));
+    for (;;) {
+        const struct json_row loser = json_row_at(w->document, json_rows_first(w->document, ROW_LOST, group));
+        if (loser.group != group) return;
+        list_remove(w->document, loser.index, 1);
+        remove_group(w, loser.inner);
+    }
+}
+
+void json_rows_remove(struct json_writer *w, uint32_t index, uint32_t count)
+{
+    if (w->failed || count == 0) return;
+    const struct json_row first = json_row_at(w->document, index);
+    const struct json_header header = json_rows_header(w->document, first.group);
+    struct json_span rest = {index + 1, index + count};
+    CHECK(count == 1 || first.role == ROW_SHOWN);
+    for (uint32_t i = 0; header.is_indexed && i < count; i++)
+        unindex_member(w, &header, json_row_at(w->document, index + i));
+    while (rest.first < rest.end) remove_group(w, take_opened(w->document, &rest));
+    list_remove(w->document, index - (header.is_indexed && first.role == ROW_LOST), count);
+    remove_group(w, first.inner);
+}
+
+/* ---- changing ---- */
+
+void json_rows_replace(struct json_writer *w, struct json_row row, struct slice value)
+{
+    struct position place;
+    row.place = json_place_copy(row.place, &place);
+    if (row.inner) {
+        remove_group(w, row.inner);
+        row.text = json_row_at(w->document, row.index).text;
+    }
+    row.inner = group_for(w, value);
+    row.is_part = false;
+    store_item(w, REPLACE, &row, (struct json_item){json_text_split(row.text).name, value});
+    if (row.inner) fill_group(w, &row, value);
+}
+
+void json_rows_extend_string(struct json_writer *w, uint32_t index, struct slice string)
+{
+    struct json_row row = json_row_at(w->document, index);
+    const struct json_span pieces =
+        row.inner ? json_rows_span(w->document, ROW_SHOWN, row.inner) : (struct json_span){0};
+    if (pieces.end > pieces.first) row = json_row_at(w->document, pieces.end - 1);
+    store_pieces(w, REPLACE, &row,
+                 (const struct slice[3]){{row.text.ptr, row.text.len - 1}, {string.ptr + 1, string.len - 1}});
+}
+
+void json_rows_move(struct json_writer *w, uint32_t index, enum json_role role)
+{
+    struct json_row row = json_row_at(w->document, index);
+    row.role = role;
+    row.index = json_rows_seek(w->document, w->origins, &row);
+    store(w, INSERT, &row);
+    index += row.index <= index;
+    remove_span(w, (struct json_span){index, index + 1});
+}
+
+void json_rows_set_root_dot(struct json_writer *w, uint64_t dot)
+{
+    struct json_row root = json_row_at(w->document, 0);
+    root.dot = dot;
+    store(w, REPLACE, &root);
+    if (!root.inner) return;
+    struct json_header header = json_rows_header(w->document, root.inner);
+    header.row.dot = dot;
+    store_header(w, REPLACE, header);
+}
