@@ -169,7 +169,7 @@ class Changes(unittest.TestCase):
         self.assertEqual(changes.tests_of('src/base/chain.h'), {'unit-chain_test'})
         self.assertEqual(changes.tests_of('src/base/chain.c'), {'unit-chain_test'})
         self.assertEqual(changes.tests_of('src/admin/top_commands.c'), {'top'})
-        self.assertEqual(changes.tests_of('src/command/absent.c'), {'script'})
+        self.assertEqual(changes.tests_of('src/command/modules.c'), {'script'})
         self.assertEqual(changes.tests_of('src/config/config_audit.c'), {'config-files', 'config-warnings'})
         self.assertLessEqual({'unit-crdt_parts_test', 'unit-crdt_edits_test'},
                              changes.tests_of('src/crdt/partition/crdt.h'))

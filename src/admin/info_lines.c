@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "config/config_supervised.h"
+#include "store/type/type.h"
 
 /* ---- the server and its shards ---- */
 
@@ -228,5 +229,15 @@ void info_sizes(const struct snapshot *s, struct buffer *out)
             }
             if (n) info_line(out, "db%d_distrib_%s%s", db, kinds[k].name, line);
         }
+    }
+}
+
+void info_modules(const struct snapshot *s, struct buffer *out)
+{
+    for (int code = 0; code < ITEM_TYPE_COUNT; code++) {
+        const struct value_type *type = value_type_of(code);
+        if (type && type->module_name)
+            info_line(out, "module:name=%s,ver=%u,api=1,filters=0,usedby=[],using=[],options=[]",
+                      type->module_name, type->module_version);
     }
 }

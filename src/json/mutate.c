@@ -9,22 +9,30 @@
 
 /* ---- records ---- */
 
-void json_emit(struct entry *entry, const struct json_edit *edit)
+void json_record_of_edit(const struct json_edit *edit, struct json_record *made)
 {
     static const uint8_t ops[] = {[JSON_SET] = RECORD_JSON_SET,
                                   [JSON_ADD] = RECORD_JSON_SET,
                                   [JSON_INSERT] = RECORD_JSON_INSERT,
                                   [JSON_REMOVE] = RECORD_JSON_REMOVE,
                                   [JSON_APPEND] = RECORD_JSON_APPEND};
-    uint8_t location[JSON_DEPTH_MAX * VARINT_MAX];
-    uint8_t *end = location;
-    const int64_t count = edit->count;
+    uint8_t *end = made->location;
     CHECK(edit->location.depth <= JSON_DEPTH_MAX);
     for (uint32_t i = 0; i < edit->location.depth; i++) end = varint_put(end, edit->location.indexes[i]);
-    const struct slice args[] = {{(const char *)location, (size_t)(end - location)},
-                                 edit->verb == JSON_REMOVE ? record_int(&count) : edit->text,
-                                 edit->name.len ? edit->name : SLICE("")};
-    entry_emit(entry, ops[edit->verb], args, edit->verb == JSON_INSERT || edit->verb == JSON_REMOVE ? 3 : 2);
+    made->count = edit->count;
+    made->record =
+        (struct record){.op = ops[edit->verb],
+                        .args = {{(const char *)made->location, (size_t)(end - made->location)},
+                                 edit->verb == JSON_REMOVE ? record_int(&made->count) : edit->text,
+                                 edit->name.len ? edit->name : SLICE("")},
+                        .args_count = edit->verb == JSON_INSERT || edit->verb == JSON_REMOVE ? 3 : 2};
+}
+
+void json_emit(struct entry *entry, const struct json_edit *edit)
+{
+    struct json_record made;
+    json_record_of_edit(edit, &made);
+    entry_emit(entry, made.record.op, made.record.args, made.record.args_count);
 }
 
 bool json_edit_of_record(const struct record *record, uint32_t indexes[JSON_DEPTH_MAX],

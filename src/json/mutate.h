@@ -10,6 +10,7 @@
 #ifndef WEFT_JSON_MUTATE_H
 #define WEFT_JSON_MUTATE_H
 
+#include "base/varint.h"
 #include "json/document/edit.h"
 #include "store/partition.h"
 
@@ -25,6 +26,13 @@ int json_mutate(struct entry *entry, const struct json_edit *edit);
 int json_replace_document(struct entry *entry, struct slice text);
 void json_emit(struct entry *entry, const struct json_edit *edit);
 
+/* A record with only its op and arguments, which point into this struct and to the edit's texts. */
+struct json_record {
+    struct record record;
+    int64_t count;
+    uint8_t location[JSON_DEPTH_MAX * VARINT_MAX];
+};
+void json_record_of_edit(const struct json_edit *edit, struct json_record *made);
 /* False: the record is malformed. The edit points into it and into `indexes`. */
 bool json_edit_of_record(const struct record *record, uint32_t indexes[JSON_DEPTH_MAX],
                          struct json_edit *edit);

@@ -100,6 +100,28 @@ const PARTS = {
         }));
     },
 
+    async documents() {
+        const open = (name) => page.locator('.tree summary', { hasText: name }).first().click();
+        const small = `{"2":18446744073709551615,"1":{"${HOSTILE[0]}":["${HOSTILE[1]}"]}}`;
+        const large = JSON.stringify({ 'ro"ws': Array.from({ length: 30000 }, (_, i) => `row ${i}`), long: 'x'.repeat(300000) });
+        db4(`JSON.SET small $ '${small}'\nJSON.SET large $ '${large}'\nBF.INSERT filter CAPACITY 5000 ITEMS a b`);
+        await openKey('small', 4);
+        await shows(/"2": 18446744073709551615\s+"1": \{\} 1 member/, '.tree');
+        await open('"1"');
+        await open(HOSTILE[0]);
+        await until('markup is text', async () => (await text('.tree')).includes(HOSTILE[1]));
+        assert.equal(await page.locator('.tree img, .tree script').count(), 0);
+        await audit('document');
+        await openKey('large', 4);
+        await shows(/"long": a string of 293 KiB/, '.tree');
+        await open('30,000 elements');
+        await press('Show more', page.locator('.tree'));
+        await shows(/99: "row 99"\s+Show more/, '.tree');
+        await openKey('filter', 4);
+        await shows(/2 items[^]*Capacity\s+5,000/);
+        db4('DEL small large filter');
+    },
+
     // A plot with known data, in place of the view's.
     async charts() {
         await visit('slow');

@@ -119,7 +119,7 @@ def axis_labels(t):
 def one_node(t):
     s = node(t)
     with shop(s):
-        browse('views charts hostile rights damage away' +
+        browse('views charts documents hostile rights damage away' +
                (' types extremes actions commands phone keyboard silence' if IS_FULL else ''), s, config=s.config)
 
 

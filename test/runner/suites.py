@@ -101,6 +101,7 @@ QUICK = [
     busy('expiry', 4, 'test/blackbox/memory/expiry_test.py --server {server}'),
     # migration
     busy('compare', 3, 'test/blackbox/migration/compare_test.py --server {server} --shards 1'),
+    waiting('json-exchange', 25, 'test/blackbox/migration/json_exchange_test.py --server {server} --shards 2'),
     busy('import', 2, 'test/blackbox/migration/import_test.py --server {server} --shards 3'),
     busy('keydb', 1, 'test/blackbox/migration/keydb_test.py --server {server} --shards 3'),
     busy('migrate', 3, 'test/blackbox/migration/migrate_test.py --server {server} --shards 2'),
@@ -324,6 +325,8 @@ SLOW = [
     # upgrade
     waiting('upgrade-full-stop', 70, 'test/blackbox/upgrade/full_stop_test.py --server {server} --shards 2', parts=2),
     waiting('upgrade-groups', 5, 'test/blackbox/upgrade/group_upgrade_test.py --server {server} --shards 2',
+            needs=LAST_RELEASE),
+    waiting('upgrade-types', 20, 'test/blackbox/upgrade/types_upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),
     waiting('upgrade-settings', 25, 'test/blackbox/upgrade/settings_upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),

@@ -124,7 +124,7 @@ static void refuse_module(struct command_context *ctx, struct slice payload)
     char text[RDB_MODULE_TEXT_MAX];
     struct rdb_module module;
     if (find_module(payload, &module))
-        reply_errorf(ctx->reply, "ERR Bad data format: weft cannot read this value of %s",
+        reply_errorf(ctx->reply, "ERR module values cannot be restored: weft cannot read this one, of %s",
                      rdb_module_describe(&module, text));
     else
         reply_error(ctx->reply, "ERR module values cannot be restored");

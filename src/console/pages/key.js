@@ -1,8 +1,9 @@
 // One key: what it is, a page of its value, and the ways to change it.
 import { callIn, change, changeIf } from './api.js';
-import { ask, badge, button, bytes, empty, h, note, table } from './dom.js';
+import { ask, badge, button, bytes, empty, facts, h, note, table } from './dom.js';
 import { TYPES, VALUE_MAX, formOf, isLarge } from './values.js';
 import { counted, escaped, isText, millis, readableLines, size, whole } from './text.js';
+import { tree } from './tree.js';
 
 const ROWS_MAX = 50, PAGE_BYTES = 2 ** 20; // that are asked for
 const LISTED_MAX = 1000; // rows: HSCAN and SSCAN give all of a packed value at once
@@ -66,6 +67,8 @@ export function showKey(page, element, db, key, onchange) {
             : h('.tools.pager', button('Edit value', edit, '.small')), pager(from + VALUE_MAX < length ? from + VALUE_MAX : null)];
     }
 
+    const filter = async () => facts(Object.entries(await read('BF.INFO', key)).map(([name, value]) => [name, (name === 'Size' ? size : whole)(value)]));
+
     async function groups() {
         return [h('h3', 'Consumer groups'), table('Consumer groups', [['Group', (g) => bytes(g.name), 'name'], ['Consumers', (g) => whole(g.consumers), 'number'],
             ['Pending', (g) => whole(g.pending), 'number'], ['Lag', (g) => whole(g.lag), 'number']], (await read('XINFO', 'GROUPS', key)).slice(0, 100), 'No consumer groups.')];
@@ -99,11 +102,11 @@ export function showKey(page, element, db, key, onchange) {
         const [name, ttl_ms, memory] = await Promise.all([read('TYPE', key), read('PTTL', key).catch(() => null), read('MEMORY', 'USAGE', key).catch(() => null)]);
         const type = TYPES[name], title = h('h2', bytes(key, 1000));
         if (!type) return [h('header', title), empty('This key does not exist.')];
-        const length = await read(type.length, key);
+        const length = type.length && await read(type.length, key);
         return [h('header', title, h('.tools', button('Reload', () => reload(), '.small'), button('Rename', rename, '.small'),
             button('Expire', () => expire(ttl_ms), '.small'), button('Delete', remove, '.small.warns'))),
-        h('p.about', badge(name, 'notice'), h('span', counted(length, type.unit).replace('entrys', 'entries')), memory && h('span', `${size(memory)} of memory`),
+        h('p.about', badge(name, 'notice'), type.length && h('span', counted(length, type.unit).replace('entrys', 'entries')), memory && h('span', `${size(memory)} of memory`),
             ttl_ms != null && h('span', ttl_ms < 0 ? 'does not expire' : `expires in ${millis(ttl_ms)}`)),
-        await (type.read ? collection(name, memory / length || 1) : string(length))];
+        await (type.read ? collection(name, memory / length || 1) : name === 'ReJSON-RL' ? tree(read, key) : name === 'MBbloom--' ? filter() : string(length))];
     }, { once: true });
 }

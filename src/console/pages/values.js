@@ -87,6 +87,9 @@ export const TYPES = {
         add: (key, row) => [['XADD', key, '*', ...row]],
         remove: (key, [id]) => [['XDEL', key, id]],
     },
+    // These two have no rows: key.js shows them.
+    'ReJSON-RL': { columns: [['JSON', 'long']], add: (key, [text]) => [['JSON.SET', key, '$', text, 'NX']] },
+    'MBbloom--': { length: 'BF.CARD', unit: 'item', columns: [['Item', 'line']], add: (key, [item]) => [['BF.ADD', key, item]] },
 };
 
 // The fields of a form for a new row, or for `row`.

@@ -5,10 +5,12 @@
 
 #include "base/number.h"
 #include "io/blocking.h"
+#include "json/mutate.h"
 #include "persist/shard/rdb_output.h"
 #include "store/internal.h"
 #include "store/mutate/mutate.h"
 #include "store/replay/tell.h"
+#include "store/type/type.h"
 
 #define HASHED_SLICES 64 /* a slice may have 1/64 of maxmemory, which is also the most that a key has */
 
@@ -23,10 +25,14 @@ static void free_slice(struct slicer *slicer, struct slicer_slice *slice)
     slicer->unwritten_bytes -= buffer_len(&slice->unwritten);
     buffer_free(&slice->unwritten);
     buffer_free(&slice->extents);
+    buffer_free(&slice->name);
+    if (!slice->inner) return;
+    for (size_t i = 0; i < slice->inner->slice_count; i++) free_slice(slicer, &slice->inner->slices[i]);
+    free(slice->inner->slices);
+    free(slice->inner);
 }
 
-/* False: no memory. */
-static bool insert_slice(struct sliced *key, size_t index)
+bool slicer_insert_slice(struct sliced *key, size_t index)
 {
     struct slicer_slice *slices = realloc(key->slices, (key->slice_count + 1) * sizeof *slices);
     if (!slices) return false;
@@ -37,7 +43,7 @@ static bool insert_slice(struct sliced *key, size_t index)
     return true;
 }
 
-static void remove_slice(struct slicer *slicer, struct sliced *key, size_t index)
+void slicer_remove_slice(struct slicer *slicer, struct sliced *key, size_t index)
 {
     free_slice(slicer, &key->slices[index]);
     key->slice_count--;
@@ -47,6 +53,8 @@ static void remove_slice(struct slicer *slicer, struct sliced *key, size_t index
 static void flush_slice(struct slicer *slicer, struct slicer_slice *slice)
 {
     const struct slicer_extent extent = {slicer->file_bytes, buffer_len(&slice->unwritten)};
+    for (size_t i = 0; slice->inner && i < slice->inner->slice_count; i++)
+        flush_slice(slicer, &slice->inner->slices[i]);
     if (!extent.len) return;
     rdb_output_append_to(slicer->output, slicer->file, &slicer->file_bytes,
                          (struct slice){slice->unwritten.begin, extent.len});
@@ -64,7 +72,7 @@ static void flush_all(struct slicer *slicer)
 }
 
 /* A slice is loaded as the key "" of partition 0, and may be empty between two of its records. */
-static enum apply_result append(struct slicer *slicer, struct slicer_slice *slice,
+enum apply_result slicer_append(struct slicer *slicer, struct slicer_slice *slice,
                                 const struct record *record)
 {
     struct record bare = {.sequence = 1,
@@ -84,9 +92,7 @@ static enum apply_result append(struct slicer *slicer, struct slicer_slice *slic
 
 /* ---- lists ---- */
 
-/* Returns the slice that has the element, and makes `index` relative to it. Behind the last element is a
- * place of the last slice. */
-static size_t find_element(const struct sliced *key, int64_t *index)
+size_t slicer_find_element(const struct sliced *key, int64_t *index)
 {
     size_t i = key->slice_count - 1;
     const int64_t before_last = (int64_t)(key->count - key->slices[i].count);
@@ -104,16 +110,16 @@ static enum apply_result insert_element(struct slicer *slicer, struct sliced *ke
     if (index < 0) index += (int64_t)key->count + 1;
     if (index < 0 || index > (int64_t)key->count) return APPLY_CORRUPT;
     const bool is_at_end = index == 0 || index == (int64_t)key->count;
-    size_t i = key->slice_count ? find_element(key, &index) : 0;
+    size_t i = key->slice_count ? slicer_find_element(key, &index) : 0;
     if (!key->slice_count || (is_at_end && key->slices[i].bytes >= slicer->slice_bytes)) {
         i += index > 0;
         index = 0;
-        if (!insert_slice(key, i)) return APPLY_NO_MEMORY;
+        if (!slicer_insert_slice(key, i)) return APPLY_NO_MEMORY;
     }
     key->count++;
     key->slices[i].count++;
     record.args[0] = record_int(&index);
-    return append(slicer, &key->slices[i], &record);
+    return slicer_append(slicer, &key->slices[i], &record);
 }
 
 static enum apply_result remove_elements(struct slicer *slicer, struct sliced *key, int64_t first,
@@ -123,7 +129,7 @@ static enum apply_result remove_elements(struct slicer *slicer, struct sliced *k
     if (count <= 0 || count > (int64_t)key->count - first) return APPLY_CORRUPT;
     while (count > 0 && result == APPLY_DONE) {
         int64_t index = first;
-        const size_t i = find_element(key, &index);
+        const size_t i = slicer_find_element(key, &index);
         struct slicer_slice *slice = &key->slices[i];
         const int64_t removed = count < (int64_t)slice->count - index ? count : (int64_t)slice->count - index;
         const struct record record = {
@@ -132,9 +138,9 @@ static enum apply_result remove_elements(struct slicer *slicer, struct sliced *k
         key->count -= (uint64_t)removed;
         slice->count -= (uint64_t)removed;
         if (slice->count)
-            result = append(slicer, slice, &record);
+            result = slicer_append(slicer, slice, &record);
         else
-            remove_slice(slicer, key, i);
+            slicer_remove_slice(slicer, key, i);
     }
     return result;
 }
@@ -147,9 +153,9 @@ static enum apply_result route_list(struct slicer *slicer, struct sliced *key, s
     if (index < 0 || index >= (int64_t)key->count) return APPLY_CORRUPT;
     if (record.op == RECORD_LIST_REMOVE)
         return remove_elements(slicer, key, index, record_arg_int(&record, 1));
-    const size_t i = find_element(key, &index);
+    const size_t i = slicer_find_element(key, &index);
     record.args[0] = record_int(&index);
-    return append(slicer, &key->slices[i], &record);
+    return slicer_append(slicer, &key->slices[i], &record);
 }
 
 /* ---- streams ---- */
@@ -161,7 +167,7 @@ static enum apply_result route_entry(struct slicer *slicer, struct sliced *key, 
     memcpy(&id, record->args[0].ptr, sizeof id);
     const bool is_highest = record->op == RECORD_STREAM_APPEND && stream_id_compare(id, key->highest_id) > 0;
     if (!key->slice_count || (is_highest && key->slices[key->slice_count - 1].bytes >= slicer->slice_bytes)) {
-        if (!insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
+        if (!slicer_insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
         key->slices[key->slice_count - 1].first_id = id;
     }
     if (is_highest) key->highest_id = id;
@@ -171,32 +177,27 @@ static enum apply_result route_entry(struct slicer *slicer, struct sliced *key, 
         state->added++;
         if (stream_id_compare(id, state->last) > 0) state->last = id;
     } else if (record->op == RECORD_STREAM_TRIM) {
-        for (; i > 0; i--) remove_slice(slicer, key, 0);
+        for (; i > 0; i--) slicer_remove_slice(slicer, key, 0);
     } else if (record_arg_int(record, 1) && stream_id_compare(id, state->max_deleted) > 0) {
         state->max_deleted = id;
     }
-    return append(slicer, &key->slices[i], record);
+    return slicer_append(slicer, &key->slices[i], record);
 }
 
 static enum apply_result route_stream(struct slicer *slicer, struct sliced *key, const struct record *record)
 {
     if (record->op < RECORD_STREAM_SET) return route_entry(slicer, key, record);
-    if (record->op != RECORD_STREAM_SET) return append(slicer, &key->groups, record);
+    if (record->op != RECORD_STREAM_SET) return slicer_append(slicer, &key->groups, record);
     memcpy(&key->state, record->args[0].ptr, sizeof key->state);
     return APPLY_DONE;
 }
 
 /* ---- any collection ---- */
 
-/* ITEM_STRING: the record is not about the inside of a collection. */
+/* ITEM_STRING: the record is not about the inside of a collection that can be sliced. */
 static enum item_type type_of(enum record_op op)
 {
-    if (op >= RECORD_HASH_SET && op <= RECORD_HASH_ADD_FLOAT) return ITEM_HASH;
-    if (op >= RECORD_SET_ADD && op <= RECORD_SET_REMOVE) return ITEM_SET;
-    if (op >= RECORD_ZSET_SET && op <= RECORD_ZSET_REMOVE) return ITEM_ZSET;
-    if (op >= RECORD_LIST_INSERT && op <= RECORD_LIST_REMOVE) return ITEM_LIST;
-    if (op >= RECORD_STREAM_APPEND && op <= RECORD_CONSUMER_REMOVE) return ITEM_STREAM;
-    return record_is_of_producers(op) ? ITEM_STREAM : ITEM_STRING;
+    return record_op_type(op) <= ITEM_JSON ? record_op_type(op) : ITEM_STRING;
 }
 
 static enum apply_result route(struct slicer *slicer, struct sliced *key, const struct record *record)
@@ -205,9 +206,9 @@ static enum apply_result route(struct slicer *slicer, struct sliced *key, const 
     if (key->type == ITEM_LIST) return route_list(slicer, key, *record);
     if (key->type == ITEM_STREAM) return route_stream(slicer, key, record);
     while (key->slice_count < HASHED_SLICES)
-        if (!insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
+        if (!slicer_insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
     const struct slice name = record->args[0];
-    return append(slicer, &key->slices[crc32c(0, name.ptr, name.len) % HASHED_SLICES], record);
+    return slicer_append(slicer, &key->slices[crc32c(0, name.ptr, name.len) % HASHED_SLICES], record);
 }
 
 struct moving {
@@ -245,7 +246,10 @@ static enum apply_result move_to_disk(struct slicer *slicer, struct entry *entry
     const struct stub stub = {slicer->secret, slicer->key_count++};
     struct moving moving = {slicer, &keys[stub.index], APPLY_DONE};
     *moving.key = (struct sliced){.type = item_type(entry->item)};
-    tell_elements(entry, move_element, &moving);
+    if (moving.key->type == ITEM_JSON)
+        moving.result = slicer_move_json(slicer, moving.key, entry);
+    else
+        tell_elements(entry, move_element, &moving);
     if (moving.result != APPLY_DONE) return moving.result;
     const struct slice value = {(const char *)&stub, sizeof stub};
     return mutate_string_set(entry, value, item_deadline(entry->item)) == VALUE_OK ? APPLY_DONE
@@ -263,6 +267,16 @@ struct sliced *slicer_find(const struct slicer *slicer, const struct entry *entr
     return stub.secret == slicer->secret && stub.index < slicer->key_count ? &slicer->keys[stub.index] : NULL;
 }
 
+/* A new root keeps the TTL, so the stub becomes some document that has it. */
+static enum apply_result drop_slices_of_document(struct entry *stub)
+{
+    const int64_t expiry_ms = item_deadline(stub->item);
+    int result = mutate_key_delete(stub, RECORD_OVERWRITTEN);
+    if (result == VALUE_OK)
+        result = json_mutate(stub, &(struct json_edit){.verb = JSON_SET, .text = SLICE("null")});
+    return apply_result_of(result == VALUE_OK ? mutate_key_expire(stub, expiry_ms) : result);
+}
+
 /* Sets *found if the record's key is sliced, which it may become here. */
 static enum apply_result find_or_slice(struct slicer *slicer, struct partition *partition,
                                        const struct record *record, struct sliced **found)
@@ -271,8 +285,10 @@ static enum apply_result find_or_slice(struct slicer *slicer, struct partition *
     struct entry entry;
     if (!partition_database_of(partition, record->keyspace, &key.db) || !entry_find(&entry, partition, &key))
         return APPLY_DONE;
+    const bool is_of_root = type_of(record->op) == ITEM_JSON && record->args_count && !record->args[0].len;
+    if (is_of_root) return slicer_find(slicer, &entry) ? drop_slices_of_document(&entry) : APPLY_DONE;
     *found = slicer_find(slicer, &entry);
-    if (item_type(entry.item) == ITEM_STRING || entry_memory(&entry) <= slicer->slice_bytes)
+    if (item_type(entry.item) != type_of(record->op) || entry_memory(&entry) <= slicer->slice_bytes)
         return APPLY_DONE;
     const enum apply_result result = move_to_disk(slicer, &entry);
     if (result == APPLY_DONE) *found = &slicer->keys[slicer->key_count - 1];
@@ -295,7 +311,8 @@ static enum apply_result divert(struct record_diverter *diverter, struct applier
     partition->env->expiry_paused = was_paused;
     if (result != APPLY_DONE) return result;
     if (!key) return record_apply(applier, partition, record);
-    result = route(slicer, key, record);
+    result = type_of(record->op) == ITEM_JSON ? slicer_route_json(slicer, partition, key, record)
+                                              : route(slicer, key, record);
     if (result == APPLY_DONE) *applied = record->sequence;
     return result;
 }

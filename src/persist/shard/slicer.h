@@ -7,11 +7,12 @@
  *     hash, set, sorted set    by the hash of the field or member
  *     list                     consecutive elements; indexes are relative to the slice
  *     stream                   ranges of IDs, and one more slice for groups and producers
+ *     JSON document            consecutive children, on several levels (slicer_json.c)
  *
  * slicer.c routes the records. slicer_write.c then loads one slice at a time, twice: RDB has counts in front.
  *
- * A slice is never split, so it keeps growing with LINSERT, LSET or pending entries. Only plain records are
- * seen here, not those with dots. One thread, which holds the partitions.
+ * Other slices are never split, so they keep growing with LINSERT, LSET or pending entries. Only plain
+ * records are seen here, not those with dots. One thread, which holds the partitions.
  * Tests: test/unit/persist/slicer_test.c, test/blackbox/memory/headroom_test.py. */
 #ifndef WEFT_PERSIST_SHARD_SLICER_H
 #define WEFT_PERSIST_SHARD_SLICER_H
@@ -32,15 +33,20 @@ struct slicer_slice {
     struct buffer extents;     /* of struct slicer_extent: where its records are in the file, */
     struct buffer unwritten;   /* and those that follow */
     uint64_t bytes;            /* of all its records */
-    uint64_t count;            /* of a list: its elements */
+    uint64_t count;            /* of a list or a JSON container: its elements */
     struct stream_id first_id; /* of a stream: lower IDs belong to the slice before, if there is one */
+    /* Of a JSON container. */
+    struct sliced *inner;   /* its only child, in place of records; or NULL */
+    struct buffer name;     /* of that child */
+    uint64_t divided_bytes; /* `bytes` when it was made */
 };
 
 struct sliced {
     enum item_type type;
     struct slicer_slice *slices;
     size_t slice_count;
-    uint64_t count; /* of a list: its elements */
+    uint64_t count; /* of a list or a JSON container: its elements */
+    bool is_object;
     /* Of a stream. */
     struct slicer_slice groups;
     struct stream_state state;
@@ -73,5 +79,30 @@ struct sliced *slicer_find(const struct slicer *slicer, const struct entry *entr
 /* In place of rdb_object_save(). A collection that has lost all its elements is left out: false. */
 struct rdb_file_writer;
 bool slicer_write(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
+
+/* ---- for the slicer's own files ---- */
+
+/* One slice in a partition of its own. */
+struct slicer_loaded {
+    struct partition partition;
+    struct entry entry; /* its `item` is NULL if the slice has no elements */
+};
+
+bool slicer_insert_slice(struct sliced *key, size_t index); /* false: no memory */
+void slicer_remove_slice(struct slicer *slicer, struct sliced *key, size_t index);
+enum apply_result slicer_append(struct slicer *slicer, struct slicer_slice *slice,
+                                const struct record *record);
+/* Returns the slice that has the element, and makes `index` relative to it. Behind the last element is a
+ * place of the last slice. */
+size_t slicer_find_element(const struct sliced *key, int64_t *index);
+/* `state`: of a stream that exists before the first record, or NULL. True: the caller destroys the partition.
+ * False: the output has an error. */
+bool slicer_load(struct slicer *slicer, const struct partition *model, const struct slicer_slice *slice,
+                 const struct stream_state *state, struct slicer_loaded *out);
+
+enum apply_result slicer_move_json(struct slicer *slicer, struct sliced *key, const struct entry *entry);
+enum apply_result slicer_route_json(struct slicer *slicer, const struct partition *partition,
+                                    struct sliced *key, const struct record *record);
+void slicer_write_json(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
 
 #endif

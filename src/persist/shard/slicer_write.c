@@ -8,12 +8,6 @@
 #include "store/mutate/mutate_stream.h"
 #include "store/rdb/rdb_entry.h"
 
-/* One slice in a partition of its own. */
-struct loaded {
-    struct partition partition;
-    struct entry entry; /* its `item` is NULL if the slice has no elements */
-};
-
 static void apply_records(struct slicer *slicer, struct partition *partition, const char *bytes, size_t len)
 {
     struct applier applier;
@@ -51,10 +45,8 @@ static void apply_slice(struct slicer *slicer, struct partition *partition, cons
     apply_records(slicer, partition, slice->unwritten.begin, buffer_len(&slice->unwritten));
 }
 
-/* `state`: of a stream that exists before the first record, or NULL. True: the caller destroys the partition.
- * False: the output has an error. */
-static bool load(struct slicer *slicer, const struct partition *model, const struct slicer_slice *slice,
-                 const struct stream_state *state, struct loaded *out)
+bool slicer_load(struct slicer *slicer, const struct partition *model, const struct slicer_slice *slice,
+                 const struct stream_state *state, struct slicer_loaded *out)
 {
     const struct key key = {.name = SLICE(""), .hash = key_hash(model->env, SLICE(""))};
     if (!partition_init(&out->partition, 0, 1, slicer->memory, model->limit_bytes)) {
@@ -76,9 +68,9 @@ static void visit_slices(struct slicer *slicer, const struct entry *stub, struct
                          struct rdb_writer *writer)
 {
     const struct sliced *key = slicer_find(slicer, stub);
-    struct loaded loaded;
-    for (size_t i = 0; i < key->slice_count && load(slicer, stub->partition, &key->slices[i], NULL, &loaded);
-         i++) {
+    struct slicer_loaded loaded;
+    for (size_t i = 0;
+         i < key->slice_count && slicer_load(slicer, stub->partition, &key->slices[i], NULL, &loaded); i++) {
         if (loaded.entry.item && writer) rdb_parts_write(writer, parts, &loaded.entry);
         if (loaded.entry.item && !writer) rdb_parts_count(parts, &loaded.entry);
         partition_destroy(&loaded.partition);
@@ -90,9 +82,13 @@ static bool write_key(struct slicer *slicer, const struct entry *stub, struct rd
     const struct sliced *key = slicer_find(slicer, stub);
     const bool is_stream = key->type == ITEM_STREAM;
     struct rdb_parts parts = {.type = key->type, .earliest_ms = INT64_MAX};
-    struct loaded groups;
+    struct slicer_loaded groups;
+    if (key->type == ITEM_JSON) {
+        slicer_write_json(slicer, stub, file);
+        return true;
+    }
     visit_slices(slicer, stub, &parts, NULL);
-    if (is_stream ? !load(slicer, stub->partition, &key->groups, &key->state, &groups) : !parts.count)
+    if (is_stream ? !slicer_load(slicer, stub->partition, &key->groups, &key->state, &groups) : !parts.count)
         return false;
     parts.groups = is_stream ? &groups.entry : NULL;
     slicer->has_field_ttls |= parts.earliest_ms != INT64_MAX;

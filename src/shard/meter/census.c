@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 #include "base/hash.h"
+#include "store/type/type.h"
 #include "types/stream_group.h"
 
 #define SLICE_US       50
@@ -86,6 +87,12 @@ static int64_t many_pending_since_us(const struct shard *shard, uint64_t hash, u
     return shard->now_monotonic_us;
 }
 
+static uint64_t count_elements(const struct entry *entry)
+{
+    const struct value_type *type = entry_type(entry);
+    return type->elements ? type->elements(&entry->value) : entry_count(entry);
+}
+
 static void note_size(struct shard *shard, const struct entry *entry, uint64_t hash, uint64_t bytes)
 {
     struct census *census = shard->key_census;
@@ -98,7 +105,7 @@ static void note_size(struct shard *shard, const struct entry *entry, uint64_t h
     struct census_key *key = &census->keys[census->key_count - 1];
     for (; key > census->keys && key[-1].item.sums[BIG_BYTES] < bytes; key--) *key = key[-1];
     *key = (struct census_key){.item = {.hash = hash,
-                                        .sums = {bytes, entry_count(entry), item_type(entry->item)},
+                                        .sums = {bytes, count_elements(entry), item_type(entry->item)},
                                         .db = entry->key.db},
                                .since_us = since_us ? since_us : shard->now_monotonic_us,
                                .pending = pending,

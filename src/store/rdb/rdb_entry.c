@@ -152,7 +152,7 @@ void rdb_object_write(struct rdb_writer *w, const struct slice *name, const stru
     if (*version < needs) *version = needs;
 }
 
-static void write_key_head(struct rdb_file_writer *file, const struct entry *entry)
+void rdb_object_save_head(struct rdb_file_writer *file, const struct entry *entry)
 {
     const int64_t deadline_ms = item_deadline(entry->item);
     rdb_file_write_head(file, entry->key.db, deadline_ms == ITEM_NO_DEADLINE ? RDB_NO_DEADLINE : deadline_ms);
@@ -162,7 +162,7 @@ void rdb_object_save(struct rdb_file_writer *file, const struct entry *entry)
 {
     uint16_t version = 0;
     struct slice name = item_key(entry->item);
-    write_key_head(file, entry);
+    rdb_object_save_head(file, entry);
     rdb_object_write(&file->out, &name, entry, &version);
 }
 
@@ -184,7 +184,7 @@ void rdb_parts_count(struct rdb_parts *parts, const struct entry *part)
 void rdb_parts_begin(struct rdb_file_writer *file, const struct rdb_parts *parts, const struct entry *key)
 {
     const struct slice name = item_key(key->item);
-    write_key_head(file, key);
+    rdb_object_save_head(file, key);
     if (parts->type == ITEM_STREAM)
         rdb_stream_write_head(&file->out, &name, &parts->groups->value, parts->chunks);
     else if (parts->type == ITEM_HASH)

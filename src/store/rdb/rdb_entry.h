@@ -20,6 +20,7 @@ uint16_t rdb_object_write_hash(struct rdb_writer *w, const struct slice *name, c
 uint16_t rdb_object_write_stream(struct rdb_writer *w, const struct slice *name, const struct entry *entry);
 /* A present key with deadline and value, as the next of a snapshot. Memory: file->out.failed. */
 void rdb_object_save(struct rdb_file_writer *file, const struct entry *entry);
+void rdb_object_save_head(struct rdb_file_writer *file, const struct entry *entry); /* up to its type */
 
 /* The same for a collection whose elements are in several values, its parts. Count each of them, begin, write
  * each in the same order, and end. Fields that have expired are written too. */

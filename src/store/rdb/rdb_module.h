@@ -3,7 +3,7 @@
  *     type 7 | key | ID: nine characters of 6 bits, and a version of 10 | { tag | field }* | 0
  *
  * Readers return RDB_OK or why not; a field with another tag is RDB_CORRUPT. Pure.
- * Tests: test/unit/persist/rdb_test.c. */
+ * Tests: test/blackbox/migration/json_exchange_test.py. */
 #ifndef WEFT_STORE_RDB_RDB_MODULE_H
 #define WEFT_STORE_RDB_RDB_MODULE_H
 

@@ -62,7 +62,8 @@ struct value_type {
     /* See types/value.h. An area whose first byte is 0 owns nothing; any other has 80 bytes at most. */
     const char *(*encoding)(const struct value *value);
     uint64_t (*count)(const struct value *value);
-    uint64_t (*memory)(const struct value *value); /* beside the area */
+    uint64_t (*elements)(const struct value *value); /* as users count them, for TOP; NULL: `count` */
+    uint64_t (*memory)(const struct value *value);   /* beside the area */
     void (*free)(struct value *value);
     bool (*free_some)(struct value *value, uint32_t *cursor, uint32_t *work);
     int (*copy_some)(const struct value *from, struct value *copy, uint32_t *cursor, uint32_t *work);

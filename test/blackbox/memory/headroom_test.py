@@ -266,6 +266,19 @@ def one_key_is_most_of_the_data(t):
 
 
 @suite.test
+def one_document_is_most_of_the_data(t):
+    server = t.start(['--maxmemory', LIMIT_MB * MB, *SAVES, '--repl-timeout', 600])
+    c = server.conn(timeout=300)
+    c('JSON.SET', 'large', '$', '{"log":{"lines":[]}}')
+    for first in range(0, LIMIT_MB * 2800, 100):
+        lines = ('"%s"' % NOISE[i * 7:i * 7 + 120].hex() for i in range(first, first + 100))
+        c('JSON.ARRAPPEND', 'large', '$.log.lines', *lines)
+    check_file(t, server, save(server))
+    check_file(t, server, download(server))
+    check_peak(server, 'a large document')
+
+
+@suite.test
 def one_home_key_is_most_of_the_data(t):
     args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *SAVES
     with homed(t, 2, *args) as cluster:
