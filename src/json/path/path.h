@@ -1,4 +1,4 @@
-/* Paths into JSON documents: JSONPath as RedisJSON has it, and its legacy form (docs/reference/json-paths.md).
+/* Paths into documents: JSONPath as RedisJSON has it, and its legacy form (docs/reference/json-paths.md).
  *
  * A simple path is compiled and evaluated without an allocation. An evaluation has a budget of work, which
  * grows with the document and does not depend on time. Pure. Tests: test/unit/json/json_path_test.c. */
@@ -32,12 +32,12 @@ struct json_path {
 bool json_path_compile(struct json_path *path, struct slice text);
 void json_path_free(struct json_path *path);
 
-/* The location is valid during the call, which must not change the document. False: stop, without an error. */
+/* The location is valid during the call, which must not change the document. False: stop; it is no error. */
 typedef bool json_path_visit(void *context, struct json_node node, struct json_location location);
 
 /* Visits the matches in RedisJSON's order. That need not be the document's: a value can match twice, as with
  * `$[0,0]`, or lie inside another match. A path can be evaluated any number of times, on any documents.
- * False: see `error`. Some matches may have been visited by then, so collect them before you reply or write. */
+ * False: see `error`. Some matches may have been visited by then, so collect them before you use any. */
 bool json_path_evaluate(struct json_path *path, struct json_node root, json_path_visit *visit, void *context);
 
 /* For JSON.SET and JSON.MERGE: visits the objects that all steps but the last match, and that lack the member

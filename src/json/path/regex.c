@@ -1,4 +1,4 @@
-/* Regular expressions in filters, with PCRE2. Its match limit starts anew for each position of each string, so
+/* Regular expressions in filters, with PCRE2. Its match limit restarts at each position of each string, so
  * a callout before every item of the pattern also charges the path's budget. See internal.h. */
 #include <stdlib.h>
 

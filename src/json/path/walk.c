@@ -194,6 +194,7 @@ static bool walk_from(const struct walk *walk, const struct path_step *step, str
         if (walk->indexes && run->path->may_overlap && !admit_match(run, node, depth)) return false;
         return walk->visit(walk->context, node, (struct json_location){walk->indexes, depth});
     }
+    CHECK(step);
     if (!json_kind_is_container(json_node_kind(node))) return true;
     if (!path_enter(run)) return false;
     bool goes_on = true;

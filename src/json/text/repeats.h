@@ -1,4 +1,4 @@
-/* Repeated member names. The parser only hashes names, and leaves the rare text with equal hashes to a second,
+/* Repeated member names. The parser only hashes names, and leaves text with equal hashes to a second,
  * exact pass. Private to this directory. Pure. */
 #ifndef WEFT_JSON_TEXT_REPEATS_H
 #define WEFT_JSON_TEXT_REPEATS_H

@@ -20,7 +20,7 @@ static inline const char *skip_string(const char *at, const char *end)
     return at;
 }
 
-/* `at` is the opening bracket. Returns the place behind the closing one. `| 32` turns [ and ] into { and }. */
+/* `at` is the opening bracket. Returns the place behind the closing one. `| 32` turns [] into {}. */
 static const char *skip_container(const char *at, const char *end)
 {
     int depth = 0;
