@@ -21,22 +21,28 @@ struct walk {
 
 /* ---- budgets ---- */
 
-static void add_length(void *sum, struct slice piece)
+struct size {
+    uint64_t bytes, seeks;
+};
+
+static void add_piece(void *context, struct slice piece)
 {
-    *(uint64_t *)sum += piece.len;
+    struct size *size = context;
+    size->bytes += piece.len;
+    size->seeks += piece.len == 1 && json_kind_is_container(json_text_kind(piece)); /* its items are rows */
 }
 
-static uint64_t measure(struct json_node node)
+static struct size measure(struct json_node node)
 {
-    uint64_t bytes = 0;
-    json_node_stream(node, add_length, &bytes);
-    return bytes;
+    struct size size = {0};
+    json_node_stream(node, add_piece, &size);
+    return size;
 }
 
 static inline bool is_within(struct path_run *run, uint64_t used, uint64_t fixed, unsigned per_byte)
 {
     if (LIKELY(used <= fixed)) return true;
-    if (!run->document_bytes) run->document_bytes = measure(run->root);
+    if (!run->document_bytes) run->document_bytes = measure(run->root).bytes;
     return used <= fixed + per_byte * run->document_bytes;
 }
 
@@ -61,8 +67,9 @@ bool path_enter(struct path_run *run)
 static bool admit_match(struct path_run *run, struct json_node node, uint32_t depth)
 {
     const bool is_measured = node.group && ++run->large_matches > UNMEASURED_MAX;
-    run->matched_bytes +=
-        (is_measured ? measure(node) : node.text.len) + MATCH_BYTES + depth * sizeof(uint32_t);
+    const struct size size = is_measured ? measure(node) : (struct size){node.text.len, 0};
+    if (!path_spend(run, size.seeks * SEEK_WORK)) return false;
+    run->matched_bytes += size.bytes + MATCH_BYTES + depth * sizeof(uint32_t);
     return is_within(run, run->matched_bytes, MATCHED_FIXED, MATCHED_PER_BYTE) ||
            path_fail(run->path,
                      "JSON path matches too much: its `..` or unions repeat the document many times");
