@@ -7,7 +7,10 @@
 #include <stdlib.h>
 #include <cmocka.h>
 
+#include "json/document/edit.h"
+#include "json/document/rows.h"
 #include "json/text/parse.h"
+#include "test/unit/support/value_fixture.h"
 
 /* Documents and results have ' in place of ". */
 static const char shop[] = "{'items':[{'id':1,'name':'Tea','price':4.5,'tags':['hot','leaf']},"
@@ -63,11 +66,45 @@ static size_t expect_at(struct json_node root, const char *text, const char *wan
     return matches.count;
 }
 
+static void store(struct slab *slab, struct fixture_value *document, const char *text)
+{
+    assert_int_equal(slab_init(slab, &map_memory, 1U << 30), 0);
+    fixture_value_init(document, slab, LIST_EMPTY_AREA);
+    assert_int_equal(json_document_build(&document->value, slice_of(text), 1), VALUE_OK);
+}
+
+static void discard(struct fixture_value *document)
+{
+    list_free(&document->value);
+    slab_destroy(document->value.slab);
+    fixture_value_done(document);
+}
+
+/* Gives each value its own rows, as edits do. */
+static void open_all(struct value *document)
+{
+    struct json_writer writer = {.document = document};
+    for (uint32_t i = 0; i < list_count(document); i++) {
+        const struct json_row row = json_row_at(document, i);
+        if (row.role == ROW_SHOWN && json_text_kind(json_text_split(row.text).value) >= JSON_NUMBER)
+            assert_true(json_rows_open(&writer, i));
+    }
+}
+
+/* Tries the document as it is first stored, and a small one also with all values opened. */
 static size_t expect(const char *document, const char *path, const char *wanted)
 {
     char *text = swap_quotes(strdup(document));
     assert_true(json_is_canonical(slice_of(text), JSON_DEPTH_MAX));
-    const size_t count = expect_at(json_node_of_text(slice_of(text)), path, wanted);
+    struct slab slab;
+    struct fixture_value stored;
+    store(&slab, &stored, text);
+    const size_t count = expect_at(json_node_root(&stored.value), path, wanted);
+    if (strlen(text) < 1000) {
+        open_all(&stored.value);
+        expect_at(json_node_root(&stored.value), path, wanted);
+    }
+    discard(&stored);
     free(text);
     return count;
 }
@@ -178,6 +215,23 @@ static void regular_expressions(void **state)
     expect_ids("@.name =~ '(a)\\\\1'", "!backreferences");
 }
 
+static void a_string_in_pieces_is_read_whole(void **state)
+{
+    struct slab slab;
+    struct fixture_value stored;
+    store(&slab, &stored, "[\"tea\"]");
+    open_all(&stored.value);
+    const uint32_t end = list_count(&stored.value);
+    const struct json_row piece = {.role = ROW_SHOWN,
+                                   .index = end,
+                                   .group = json_row_at(&stored.value, end - 1).group,
+                                   .place = SLICE("")};
+    json_rows_add(&(struct json_writer){.document = &stored.value}, piece, json_text_split(SLICE("\"pot\"")));
+    expect_at(json_node_root(&stored.value),
+              "$[?@=='teapot' && @>'tea' && length(@)==6 && @=~'pot' && match('teapot',@)]", "'teapot'");
+    discard(&stored);
+}
+
 static void errors_name_cause_and_place(void **state)
 {
     expect("1", "", "!it is empty");
@@ -249,8 +303,8 @@ static void explosions_are_refused(void **state)
     const char *deep = repeat(&document, "<[>1<]>", JSON_DEPTH_MAX);
     expect(deep, "$..[?@==1]", "1");
     expect(deep, repeat(&path, "$<[0]>", JSON_DEPTH_MAX), "1");
-    expect(deep, "$..*..*..*..*", "!matches too much");
-    expect(deep, repeat(&path, "$<[0,0]>", 60), "!matches too much");
+    expect(deep, "$..*..*..*..*", "!too much"); /* matches as text, and work as rows */
+    expect_at(json_node_of_text(slice_of(deep)), repeat(&path, "$<[0,0]>", 60), "!matches too much");
     expect(deep, repeat(&path, "$<..[?$>.x<]>", 8), "!nested too deeply");
     expect("[1,2,3]", repeat(&path, "$<[?$>.x<]>", 40), "!too much work");
     expect(repeat(&document, "['<a>!b']", 60000), "$[?@=~'(a+)+$']", "!too much work");
@@ -283,6 +337,7 @@ int main(void)
         cmocka_unit_test(comparisons),
         cmocka_unit_test(logic_and_functions),
         cmocka_unit_test(regular_expressions),
+        cmocka_unit_test(a_string_in_pieces_is_read_whole),
         cmocka_unit_test(errors_name_cause_and_place),
         cmocka_unit_test(what_a_write_needs),
         cmocka_unit_test(a_path_can_be_stopped_and_used_again),
