@@ -92,6 +92,7 @@ static void tell_settings(struct cluster_link *link)
     const struct eviction_settings own = own_settings(link->thread);
     const struct eviction_settings told = link->told_eviction;
     if (told.are_known && told.limit_bytes == own.limit_bytes && told.mode == own.mode) return;
+    find_partners(link->thread); /* before the peer does, which then begins a repair and sends notices */
     const size_t begun = link_message_begin(&link->out, LINK_EVICTION);
     write_byte(&link->out, own.mode);
     write_varint(&link->out, own.limit_bytes);

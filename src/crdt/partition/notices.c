@@ -152,10 +152,21 @@ const struct vector *notices_exported_missing(const struct open_key *k)
     struct crdt *crdt = k->crdt;
     if (!k->note.is_missing)
         return removals_cover(crdt, &k->key, &(struct vector){0}); /* the summary has its entries */
-    if (!is_sharing(crdt)) return &crdt->key_missing;
+    /* Also without partners: the receiver may count this node as one by the time that it joins the key. */
     removals_narrow(crdt);
     return removals_are_marked(crdt, &k->key) ? &crdt->seen
                                               : removals_cover(crdt, &k->key, &crdt->key_missing);
+}
+
+/* Whether this node has seen all that the source has evicted of the key, which is in crdt->known, and all
+ * that it has removed from it. Only a partner's vector for the key is sure to cover the removals. Otherwise
+ * they follow from the marks in the source's summary, which crdt_repair_begin() has merged. */
+static bool is_current(const struct open_key *k, const struct key_message *theirs)
+{
+    struct crdt *crdt = k->crdt;
+    const bool covers_removals = crdt->shares_with_source && theirs->flags & KEY_MISSING;
+    return vector_dominates(&crdt->seen,
+                            covers_removals ? &crdt->known : removals_cover(crdt, &k->key, &crdt->known));
 }
 
 /* The source lacks a key that is here. */
@@ -166,11 +177,9 @@ static enum settlement settle_held(struct open_key *k, const struct key_message 
     vector_merge(&crdt->known, &crdt->their_missing.settled);
     if (!may_evict(k) || !evicted_any(&crdt->their_missing, k->key.db) || !concerns(&crdt->known, k->expiry))
         return SETTLE_BY_JOIN;
-    /* Without the key's own vector, the source may also have deleted it and compacted that. */
-    const bool is_current =
-        vector_dominates(&crdt->seen, theirs->flags & KEY_MISSING ? &crdt->known : &crdt->their_seen);
-    if (!is_current) return SETTLE_BY_JOIN;
-    return keeps(k, 0) ? SETTLE_KEEP : SETTLE_EVICT;
+    if (!is_current(k, theirs)) return SETTLE_BY_JOIN;
+    if (crdt->shares_with_source) return keeps(k, 0) ? SETTLE_KEEP : SETTLE_EVICT;
+    return k->note.is_behind ? SETTLE_BY_JOIN : SETTLE_KEEP;
 }
 
 /* The source has a key that is absent here. */
@@ -186,13 +195,19 @@ static enum settlement settle_absent(struct open_key *k, const struct key_messag
                : SETTLE_BY_JOIN;
 }
 
+/* Whether the join could drop a key that the source has evicted, because of unseen changes to other keys. */
+static bool join_may_drop(const struct crdt *crdt, const struct key_message *theirs)
+{
+    return !(theirs->flags & KEY_HAS_ENTRIES) && evicted_any(&crdt->their_missing, theirs->db) &&
+           !vector_dominates(&crdt->seen, &crdt->their_seen);
+}
+
 enum settlement notices_settle(struct crdt *crdt, const struct key_message *theirs)
 {
     struct open_key k;
     enum settlement settlement = SETTLE_BY_JOIN;
-    if (LIKELY(!crdt->shares_with_source) || theirs->flags & (KEY_BEHIND | KEY_EMPTIED | KEY_PART) ||
-        !crdt_reserve(crdt))
-        return settlement;
+    if (LIKELY(!crdt->shares_with_source && !join_may_drop(crdt, theirs))) return settlement;
+    if (theirs->flags & (KEY_BEHIND | KEY_EMPTIED | KEY_PART) || !crdt_reserve(crdt)) return settlement;
     const struct applying before = crdt_enter(crdt);
     key_open(&k, crdt, theirs->db, theirs->key);
     if (!(theirs->flags & KEY_HAS_ENTRIES))

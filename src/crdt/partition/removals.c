@@ -47,7 +47,7 @@ void removals_narrow(struct crdt *crdt)
 {
     struct removals *removals = &crdt->removals;
     if (!removals->newer.has_all && !removals->older.has_all) return;
-    vector_copy(&removals->unmarked, &crdt->seen);
+    vector_merge(&removals->unmarked, &crdt->seen); /* during a repair, `unmarked` may be ahead */
     removals->newer.has_all = removals->older.has_all = false;
 }
 

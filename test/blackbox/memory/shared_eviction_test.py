@@ -210,7 +210,7 @@ def a_limit_that_changes_node_by_node_leaves_no_key_split(t):
         with cluster.nodes[1].conn() as c, cluster.nodes[2].conn() as sticky:
             def is_restored():      # under writes to all partitions, which keep anti-entropy away
                 for conn in c, sticky:
-                    users(sticky)
+                    equal(set(users(sticky)), {b'ada'}, 'node 2 keeps the sessions')
                     conn.pipeline([('INCR', 'visits:%d' % i) for i in range(2000)])
                 return c('EXISTS', *SESSIONS) == users(sticky).count(b'ada') == len(SESSIONS)
             wait_until(is_restored, 30, 'node 1 has the sessions again', 0)

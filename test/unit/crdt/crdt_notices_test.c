@@ -183,6 +183,83 @@ static void test_a_key_in_use_survives_an_old_eviction_beside_unseen_writes(void
     }
 }
 
+/* B has a new maxmemory and no partner. A may count B as one already, or still. */
+static void begin_apart(const char *title, bool receiver_shares)
+{
+    begin(title);
+    FOR_EACH_MEMBER(node) atomic_store(&node->shared->all_members_evict, true);
+    world.shares_evictions = receiver_shares;
+    atomic_store(&A->shared->shares_evictions, receiver_shares);
+    atomic_store(&B->shared->shares_evictions, false);
+}
+
+static void compact_eviction_notes(struct node *node)
+{
+    run(node, "SET j 1");
+    deliver_all();
+    rest(4);
+}
+
+static void test_a_key_in_use_survives_a_repair_from_a_node_without_partners(void **state)
+{
+    for (int variant = 0; variant < 4; variant++) {
+        const bool receiver_shares = variant & 1, is_old = variant & 2;
+        begin_apart("an eviction beside unseen writes", receiver_shares);
+        evict(B, 0, "k");
+        if (is_old) compact_eviction_notes(B);
+        run(B, "SET j 2");
+        lose_changes(B);
+        assert_true(has_field(A, "g"));
+        repair(A, B);
+        assert_true(has_field(A, "g"));
+        world_share_evictions();
+        repair(B, A);
+        assert_true(has_field(B, "g"));
+        world_end();
+    }
+}
+
+static void test_a_removal_arrives_from_a_node_without_partners(void **state)
+{
+    for (int receiver_shares = 0; receiver_shares < 2; receiver_shares++) {
+        begin_apart("an unseen removal before an eviction", receiver_shares);
+        run(B, "HDEL k g");
+        lose_changes(B);
+        evict(B, 0, "k");
+        assert_true(has_field(A, "g"));
+        repair(A, B);
+        assert_false(has_field(A, "g"));
+        world_end();
+    }
+}
+
+/* Without a memory limit, a removal marks all keys. */
+static void remove_without_limit(struct node *node, const char *command)
+{
+    const uint64_t limit = node->store->config.maxmemory_bytes;
+    node->store->config.maxmemory_bytes = 0;
+    run(node, "%s", command);
+    node->store->config.maxmemory_bytes = limit;
+}
+
+static void test_a_removal_arrives_where_all_keys_are_marked(void **state)
+{
+    begin_with("an unmarked removal that passes through a node without the key", 3);
+    FOR_EACH_MEMBER(node) atomic_store(&node->shared->all_members_evict, true);
+    evict(C, 0, "k");
+    run(C, "SET j 1");
+    remove_without_limit(C, "DEL j");
+    deliver_all();
+    remove_without_limit(B, "HDEL k g");
+    lose_changes(B);
+    evict(B, 0, "k");
+    repair(C, B);
+    assert_true(has_field(A, "g"));
+    repair(A, C);
+    assert_false(has_field(A, "g"));
+    world_end();
+}
+
 static void test_a_repair_within_one_side_of_a_split_costs_no_key_in_use(void **state)
 {
     for (int has_removed = 0; has_removed < 2; has_removed++) {
@@ -270,6 +347,9 @@ int main(void)
         world_test(test_a_removed_field_does_not_come_back_through_a_third_node),
         world_test(test_a_key_in_use_survives_a_split_that_was_quiet_at_first),
         world_test(test_a_key_in_use_survives_an_old_eviction_beside_unseen_writes),
+        world_test(test_a_key_in_use_survives_a_repair_from_a_node_without_partners),
+        world_test(test_a_removal_arrives_from_a_node_without_partners),
+        world_test(test_a_removal_arrives_where_all_keys_are_marked),
         world_test(test_a_repair_within_one_side_of_a_split_costs_no_key_in_use),
         world_test(test_an_idle_third_node_leaves_a_key_to_its_user),
         world_test(test_removals_of_other_keys_do_not_cost_a_key_in_use),

@@ -23,7 +23,7 @@ static void export_named(uint8_t db, const char *prefix, char letter, unsigned n
     char name[30];
     struct buffer message = {0};
     int len = snprintf(name, sizeof name, TAG "%s%c%u", prefix, letter, number);
-    crdt_export_key(SOURCE->crdt, db, (struct slice){name, (size_t)len}, &message);
+    crdt_export_key_to_peer(SOURCE->crdt, db, (struct slice){name, (size_t)len}, &message);
     add_message(&all_keys, &message);
     buffer_free(&message);
 }
@@ -32,7 +32,7 @@ static void export_all_keys(void)
 {
     struct buffer summary = {0};
     buffer_clear(&all_keys.messages);
-    crdt_export_summary(SOURCE->crdt, &summary);
+    crdt_export_summary_with_marks(SOURCE->crdt, &summary);
     add_message(&all_keys, &summary);
     buffer_free(&summary);
     for (unsigned i = 0; i < fillers; i++) export_named(i % 2, "", 'f', i);
