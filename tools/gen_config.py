@@ -60,6 +60,7 @@ KEYS = set('name alias valkey group kind default min max values enum words chang
 SPECIAL_FIELDS = {'bind': 'bind_count', 'client-output-buffer-limit': 'output_limit',
                   'latency-tracking-info-percentiles': 'latency_percentile_count',
                   'notify-keyspace-events': 'notify_events', 'replicaof': 'master_host', 'save': 'save_count',
+                  'bf-error-rate': 'bf_error_rate',
                   'trace-sample': 'trace_sample', 'cluster-replication-factor': 'cluster_replication_factor'}
 FILE_READERS = {'include': 'io_file_glob', 'rename-command': 'rename_count', 'user': 'users'}
 

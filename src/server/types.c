@@ -1,5 +1,6 @@
 /* The types of values that this program has. To add one, give it a `struct value_type` (store/type/type.h)
  * and a `struct cell_type`, and list them here. */
+#include "bloom/type.h"
 #include "crdt/partition/cell_type.h"
 #include "json/type.h"
 
@@ -12,6 +13,6 @@ const struct type_registration type_registry[ITEM_TYPE_COUNT] = {
     [ITEM_HASH] = {&hash_value_type, &hash_cells},
     [ITEM_STREAM] = {&stream_value_type, &stream_cells},
     [ITEM_JSON] = {&json_value_type, &json_cells},
-    [ITEM_BLOOM] = {NULL, NULL},
+    [ITEM_BLOOM] = {&bloom_value_type, &bloom_cells},
     /* clang-format on */
 };

@@ -5,6 +5,7 @@
 #include <math.h>
 
 #include "base/check.h"
+#include "base/murmur.h"
 #include "types/hll_kernels.h"
 
 #define INDEX_BITS    14
@@ -47,29 +48,9 @@ void hll_drop_cache(struct hll *hll)
 
 /* ---- elements ---- */
 
-/* MurmurHash64A, by Austin Appleby, in the public domain. */
-static uint64_t murmur(struct slice s, uint64_t seed)
-{
-    const uint64_t m = 0xc6a4a7935bd1e995;
-    uint64_t h = seed ^ s.len * m, word;
-    for (; s.len >= 8; s.ptr += 8, s.len -= 8) {
-        memcpy(&word, s.ptr, 8);
-        word *= m;
-        word ^= word >> 47;
-        h = (h ^ word * m) * m;
-    }
-    if (s.len) {
-        word = 0;
-        memcpy(&word, s.ptr, s.len);
-        h = (h ^ word) * m;
-    }
-    h = (h ^ h >> 47) * m;
-    return h ^ h >> 47;
-}
-
 struct hll_rank hll_rank_of(struct slice element)
 {
-    uint64_t hash = murmur(element, 0xadc83b19);
+    uint64_t hash = murmur64a(element, 0xadc83b19);
     uint64_t rest = hash >> INDEX_BITS | 1ull << RANK_BITS;
     return (struct hll_rank){hash & (HLL_REGISTERS - 1), (uint8_t)(__builtin_ctzll(rest) + 1)};
 }

@@ -17,6 +17,7 @@ static bool visit_cell(void *context, enum item_type type, struct slice name, st
 {
     struct walk *walk = context;
     walk->count += name.len > 0;
+    if (UNLIKELY(cell_type_of(type)->nested != NULL)) walk->count += nested_extra_work(cell);
     if (!cell_is_empty(cell)) walk->visit(walk->context, type, name, cell);
     walk->k->failed |= cell->failed;
     cell_free(cell);

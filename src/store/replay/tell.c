@@ -16,8 +16,10 @@ void tell_say(struct telling *telling, enum record_op op, const struct slice *ar
 
 bool tell_is_large(const struct entry *entry)
 {
-    return item_representation(entry->item) == ITEM_COLLECTION &&
-           collection_memory(entry) >= LIMIT(record_bytes);
+    if (item_representation(entry->item) != ITEM_COLLECTION) return false;
+    /* A module's value may be sparse, and far smaller than its RDB form. */
+    if (entry_type(entry)->module_name && entry_count(entry) > LIMIT(large_cells)) return true;
+    return collection_memory(entry) >= LIMIT(record_bytes);
 }
 
 bool tell_some(struct entry *entry, struct tell_place *place, uint64_t bytes, tell_record *tell,

@@ -1,6 +1,7 @@
 /* The usual commands of this node become short changes. See shortcut.h. */
 #include "crdt/partition/shortcut/shortcut.h"
 
+#include "crdt/partition/types/nested.h"
 #include "store/mutate/mutate.h"
 #include "types/list.h"
 
@@ -116,10 +117,32 @@ static bool capture_any(struct crdt *crdt, struct entry *entry, const struct rec
     }
 }
 
+/* Such a change has the long encoding. */
+static __attribute__((noinline)) bool capture_nested(struct crdt *crdt, struct entry *entry,
+                                                     const struct record *record)
+{
+    const struct nested_type *nested = cell_type_of(item_type(entry->item))->nested;
+    struct plain_key key;
+    struct change change;
+    if (!nested->shortcut || crdt->cell_followers || !short_plain_key(entry->item, &key) ||
+        !nested->shortcut(crdt, &entry->value, record, &change))
+        return false;
+    struct reader expiry = reader_of(key.expiry);
+    change.expiry = expiry_read(&expiry, &(struct cell_shown){.expires_at_ms = item_deadline(entry->item)});
+    change.db = entry->key.db;
+    change.key = record->key;
+    change_prepare(crdt, &change);
+    change_emit(crdt, change.dot);
+    crdt_note_changed(crdt, &entry->key);
+    crdt_tell_watch(crdt, change.db, change.key);
+    return true;
+}
+
 bool short_capture(struct crdt *crdt, struct entry *entry, const struct record *record)
 {
     struct short_change change;
     if (!entry->item) return false;
+    if (UNLIKELY(record->op >= RECORD_FIRST_OF_MODULES)) return capture_nested(crdt, entry, record);
     change.type = (uint8_t)item_type(entry->item);
     change.db = entry->key.db;
     change.end = 0;

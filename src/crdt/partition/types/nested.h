@@ -36,6 +36,10 @@ struct nested_type {
     /* Optional: carries out store_peers.edits by capture_change(). The key has valid metadata. The record
      * that follows is not captured. False: clients see no change yet, so the mutator has to make it. */
     bool (*edit)(struct open_key *k, const void *edit);
+    /* Optional: captures the usual record of a key that has nothing in the side table, without opening it. It
+     * updates the value's metadata, and fills in the change but for its key. False: it declines. */
+    bool (*shortcut)(struct crdt *crdt, const struct value *value, const struct record *record,
+                     struct change *change);
 
     /* Optional: has the value work for compaction? The second writes the names of the cells that can go, each
      * with its length. */
@@ -46,6 +50,12 @@ struct nested_type {
 
 /* For each cell that `apply` changes, and any other that `put` moves. Not for those inside a removed one. */
 void nested_name_cell(const struct nested *n, enum item_type type, struct slice name);
+
+/* A walk's budget is in small cells. A long payload counts as so many more. */
+static inline uint64_t nested_extra_work(const struct cell *cell)
+{
+    return cell->count ? cell->entries[0].value.len / 256 : 0;
+}
 
 /* ---- for the rest of crdt/partition/ ---- */
 
