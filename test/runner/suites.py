@@ -51,6 +51,7 @@ QUICK = [
     busy('wire', 4, 'test/blackbox/clients/wire_test.py --server {server} --shards 2'),
     # cluster
     waiting('adoption', 10, 'test/blackbox/cluster/adoption_test.py --server {server} --shards 2'),
+    waiting('bloom-merge', 20, 'test/blackbox/cluster/bloom_merge_test.py --server {server} --shards 2'),
     busy('cluster-1', 20, 'test/blackbox/cluster/cluster_test.py --server {server} --shards 1 a_partition_heals '
          'a_newcomer_joins_under_load a_lost_node_gives_back removals_and_deadlines_return_from_the_log '
          'wait_counts_nodes a_session_waits_for_what_is_missing transactions_of_others_appear_at_once '
@@ -65,6 +66,7 @@ QUICK = [
     waiting('shared-settings', 35, 'test/blackbox/cluster/shared_settings_test.py --server {server} --shards 2'),
     waiting('slots', 10, 'test/blackbox/cluster/slots_test.py --server {server} --shards 2'),
     # commands
+    busy('bloom', 2, 'test/blackbox/commands/bloom_test.py --server {server} --shards 2', covers=('src/bloom/',)),
     busy('debug', 2, 'test/blackbox/commands/debug_test.py --server {server} --shards 2'),
     busy('hash-set', 5, 'test/blackbox/commands/hash_set_test.py --server {server} --shards 2'),
     busy('newer-values', 1, 'test/blackbox/commands/newer_values_test.py --server {server} --shards 2'),
