@@ -132,6 +132,11 @@ static void add_to_digest(uint8_t digest[SHA1_BYTES], const struct entry *entry)
     }
 }
 
+static uint64_t count_items(const struct value *filter)
+{
+    return bloom_totals_of(filter).items;
+}
+
 static const char *encoding(const struct value *filter)
 {
     return "raw";
@@ -143,6 +148,7 @@ const struct value_type bloom_value_type = {
     .empty_area = sizeof(struct bloom_root),
     .encoding = encoding,
     .count = bloom_weight,
+    .elements = count_items,
     .memory = bloom_memory,
     .free = bloom_free,
     .free_some = bloom_free_some,

@@ -263,7 +263,17 @@ static void test_a_snapshot_without_dots_follows_merges(void **state)
     play_seeds(play_records, 30);
 }
 
-/* Only B and C write, and they never evict. So A has all of a filter, or none of it. */
+static bool claims_whole(struct node *node, struct slice key)
+{
+    enum { HAS_ENTRIES = 1, BEHIND = 4 }; /* flags of a key's message */
+    struct buffer message = {0};
+    crdt_export_key(node->crdt, 0, key, &message);
+    const int flags = message.begin[2 + key.len] & (HAS_ENTRIES | BEHIND);
+    buffer_free(&message);
+    return flags == HAS_ENTRIES;
+}
+
+/* Only B and C write, and they never evict. A has all of a filter, or knows that it may not. */
 static void play_evictions(uint64_t seed)
 {
     choose_block(8);
@@ -274,10 +284,7 @@ static void play_evictions(uint64_t seed)
         if (draw(2)) deliver(other_than(node), node, UINT32_MAX);
         if (draw(10) == 0) evict(A, 0, "u");
         if (draw(10) == 0) repair(A, node);
-        run(A, "EXISTS u");
-        const bool has_u = word_is(answer.words[0], "1");
-        run(A, "EXISTS k");
-        if (has_u && word_is(answer.words[0], "1") && knows_all(&A->known, &node->known)) expect_items(A);
+        if (claims_whole(A, SLICE(TAG "u")) && claims_whole(A, SLICE(TAG "k"))) expect_items(A);
     }
     deliver_all();
     repair_all();
