@@ -69,8 +69,11 @@ static void take_turns(uint64_t seed)
 {
     world_begin("members take turns", seed, MEMBERS, 0);
     struct node *alone = start_alone();
-    struct generator generator = {
-        .prng = &world.prng, .keys = 1, .many = draw(6) ? 8 : 200, .value_max = 200};
+    struct generator generator = {.prng = &world.prng,
+                                  .keys = 1,
+                                  .many = draw(6) ? 8 : 200,
+                                  .value_max = 200,
+                                  .documents = seed >= DOCUMENT_SEEDS};
     for (int step = 0; step < 150; step++) {
         struct node *member = &world.nodes[draw(MEMBERS)];
         align_clocks((int64_t[]){0, 0, 10, 150}[draw(4)]);
@@ -87,7 +90,7 @@ static void take_turns(uint64_t seed)
 
 static void test_members_that_take_turns_answer_as_a_node_alone(void **state)
 {
-    play_seeds(take_turns, 60);
+    play_seeds_of_all_types(take_turns, 60);
 }
 
 int main(void)

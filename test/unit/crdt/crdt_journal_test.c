@@ -118,7 +118,8 @@ static void begin(const char *title, uint64_t seed, unsigned caches)
                                    .keys = 1 + (unsigned)draw(3),
                                    .many = draw(8) ? 10 : 200,
                                    .value_max = 400,
-                                   .streams = true};
+                                   .streams = true,
+                                   .documents = seed >= DOCUMENT_SEEDS};
     keep_files();
 }
 
@@ -210,13 +211,13 @@ static void play_shared_history(uint64_t seed)
 
 static void test_files_load_with_shared_eviction(void **state)
 {
-    play_seeds(play_shared_history, 100);
+    play_seeds_of_all_types(play_shared_history, 100);
     play_shared_history(996); /* a repair follows the node's own FLUSHALL */
 }
 
 static void test_files_load_as_the_node_was(void **state)
 {
-    play_seeds(play_history, 200);
+    play_seeds_of_all_types(play_history, 200);
     const unsigned of_wal = 1U << DOTTED_COMPACTION | 1U << DOTTED_DROP | 1U << DOTTED_REPAIR_PART;
     const unsigned of_home = 1U << DOTTED_HOME_ENTRY | 1U << DOTTED_HOME_RECORDS | 1U << DOTTED_HOME_CLEAR;
     if (!getenv("SEED")) assert_int_equal(ops_seen | of_wal, ((1U << DOTTED_OP_COUNT) - 2) & ~of_home);
@@ -259,7 +260,7 @@ static void play_subsets(uint64_t seed)
 
 static void test_files_load_in_subsets(void **state)
 {
-    play_seeds(play_subsets, 100);
+    play_seeds_of_all_types(play_subsets, 100);
 }
 
 /* Peers that never evict must not lose a key because A has evicted it, or had no memory for it, and has then
@@ -290,7 +291,7 @@ static void play_shortage(uint64_t seed)
 
 static void test_evictions_survive_a_restart(void **state)
 {
-    play_seeds(play_shortage, 100);
+    play_seeds_of_all_types(play_shortage, 100);
 }
 
 static bool has_key(struct node *node, const char *key)
@@ -402,7 +403,7 @@ static void play_handover(uint64_t seed)
 
 static void test_a_dropped_partition_is_as_if_it_had_never_been_held(void **state)
 {
-    play_seeds(play_handover, 60);
+    play_seeds_of_all_types(play_handover, 60);
 }
 
 static void test_a_partition_is_not_dropped_under_a_snapshot(void **state)
@@ -441,7 +442,7 @@ static void play_leaving(uint64_t seed)
 
 static void test_a_node_alone_reads_the_files(void **state)
 {
-    play_seeds(play_leaving, 40);
+    play_seeds_of_all_types(play_leaving, 40);
 }
 
 /* ---- stories ---- */
@@ -561,7 +562,7 @@ static void play_isolation(uint64_t seed)
 
 static void test_compaction_without_members_survives_a_restart(void **state)
 {
-    play_seeds(play_isolation, 100);
+    play_seeds_of_all_types(play_isolation, 100);
     if (!getenv("SEED")) assert_true(ops_seen >> DOTTED_COMPACTION & 1);
 }
 
@@ -859,7 +860,7 @@ static void play_absence(uint64_t seed)
 
 static void test_late_changes_of_all_kinds_end_the_same_in_a_replay(void **state)
 {
-    play_seeds(play_absence, 100);
+    play_seeds_of_all_types(play_absence, 100);
 }
 
 static void test_starts_that_wrote_nothing_use_no_alias(void **state)
@@ -933,7 +934,7 @@ static void play_damage(uint64_t seed)
 
 static void test_damaged_records_do_no_harm(void **state)
 {
-    play_seeds(play_damage, 60);
+    play_seeds_of_all_types(play_damage, 60);
     assert_true(refused > 0);
 }
 

@@ -62,9 +62,14 @@ static void begin(const char *title, uint64_t seed, unsigned caches)
 {
     world_begin(title, seed, MEMBERS, caches);
     world.splits_batches = true;
-    generator = (struct generator){
-        .prng = &world.prng, .keys = 1 + (unsigned)draw(2), .many = 20, .value_max = 400, .streams = true};
+    generator = (struct generator){.prng = &world.prng,
+                                   .keys = 1 + (unsigned)draw(2),
+                                   .many = 20,
+                                   .value_max = 400,
+                                   .streams = true,
+                                   .documents = seed >= DOCUMENT_SEEDS};
     family = "SLTZHX\0"[draw(8)];
+    if (generator.documents) family = 0;
     if (draw(6) == 0) generator.many = 200; /* beyond the packed encodings */
     FOR_EACH_MEMBER(node) advance_clock(node, START_MS + (int64_t)draw(3) * 40);
 }
@@ -202,7 +207,7 @@ static void play_repair_laws(uint64_t seed)
 
 static void test_repair_is_commutative_associative_and_idempotent(void **state)
 {
-    play_seeds(play_repair_laws, 200);
+    play_seeds_of_all_types(play_repair_laws, 200);
     for (int i = 0; i < 3; i++) buffer_free(&states[i].messages);
 }
 
@@ -242,7 +247,7 @@ static void play_both_ways(uint64_t seed)
 
 static void test_changes_and_repairs_give_the_same_state(void **state)
 {
-    play_seeds(play_both_ways, 300);
+    play_seeds_of_all_types(play_both_ways, 300);
 }
 
 /* Each element goes between the two newest, which is the worst case for the length of positions. */
@@ -343,7 +348,7 @@ static void play_missing_keys(uint64_t seed)
 
 static void test_nodes_that_have_a_key_agree_on_it(void **state)
 {
-    play_seeds(play_missing_keys, 300);
+    play_seeds_of_all_types(play_missing_keys, 300);
 }
 
 /* ---- damaged messages ---- */
@@ -452,7 +457,7 @@ static void play_damage(uint64_t seed)
 
 static void test_damaged_messages_are_refused_or_harmless(void **state)
 {
-    play_seeds(play_damage, 400);
+    play_seeds_of_all_types(play_damage, 400);
     assert_true(damaged.refused > 0 && damaged.accepted > 0);
 }
 

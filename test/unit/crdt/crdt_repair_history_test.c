@@ -193,8 +193,12 @@ static void play_until_join(uint64_t seed)
 {
     link_begin("a repair equals a full exchange", seed, 3, seed % 2 ? 0 : seed / 2 % 8,
                seed % 5 ? REPAIR_DIRTY_BYTES : 40);
-    generator = (struct generator){
-        .prng = &world.prng, .keys = TYPED_KEYS, .many = 10, .value_max = 400, .streams = true};
+    generator = (struct generator){.prng = &world.prng,
+                                   .keys = TYPED_KEYS,
+                                   .many = 10,
+                                   .value_max = 400,
+                                   .streams = true,
+                                   .documents = seed >= DOCUMENT_SEEDS};
     fillers = draw(2) ? 4 : 4 + (unsigned)draw(FILLERS_MAX - 4);
     fill(THIRD, 0, fillers * 3 / 4, "1");
     build_large_keys(THIRD);
@@ -263,7 +267,7 @@ static void play_history(uint64_t seed)
 
 static void test_a_repair_equals_a_full_exchange(void **state)
 {
-    play_seeds(play_history, 300);
+    play_seeds_of_all_types(play_history, 300);
     play_history(3622); /* the source drops its note on a spooled key */
     if (getenv("SEED")) return;
     assert_true(reached.holds > 0 && reached.further_rounds > 0 && reached.late_writes_without_hold > 0);

@@ -232,6 +232,14 @@ static void show_key(struct node *node, uint8_t db, const char *key, enum detail
     } else if (word_is(type, "zset")) {
         ask(&viewer, "ZRANGE", "0 -1 WITHSCORES");
         show_elements(out, "()", 2, true);
+    } else if (word_is(type, "ReJSON-RL")) {
+        ask(&viewer, "JSON.GET", "");
+        buffer_append(out, answer.words[0].ptr, answer.words[0].len);
+    } else if (word_is(type, "MBbloom--")) {
+        ask(&viewer, "BF.INFO", "");
+        text_add_answer(out);
+        ask(&viewer, "BF.MEXISTS", "0 1 2 3 4 5 6 7 8 9 10 11");
+        text_add_answer(out);
     } else if (word_is(type, "stream")) {
         show_stream(&viewer);
     } else if (!show_hash(&viewer)) {

@@ -6,10 +6,23 @@
 #define A (&world.nodes[0])
 #define B (&world.nodes[1])
 
-static const char *const commands[] = {
-    "APPEND text b", "INCR count", "HINCRBY h n 1", "HDEL h a",
-    "COPY h copy",   "RENAME l m", "XADD x * n 2",  "XREADGROUP GROUP g ann STREAMS x >",
-    "DEL h",         "FLUSH"};
+static const char *const commands[] = {"APPEND text b",
+                                       "INCR count",
+                                       "HINCRBY h n 1",
+                                       "HDEL h a",
+                                       "COPY h copy",
+                                       "RENAME l m",
+                                       "XADD x * n 2",
+                                       "XREADGROUP GROUP g ann STREAMS x >",
+                                       "DEL h",
+                                       "FLUSH",
+                                       "JSON.SET j $ [[1],2]",
+                                       "JSON.SET j $.a[0] [7]",
+                                       "JSON.NUMINCRBY j $.n 1",
+                                       "JSON.CLEAR j $",
+                                       "JSON.DEL j $.n",
+                                       "JSON.ARRINSERT j $.a 1 5",
+                                       "COPY j copy"};
 
 /* The harness must not run out of memory itself. */
 static void keep_change_safely(void *context, struct crdt *crdt, struct slice change, struct slice seen,
@@ -29,6 +42,7 @@ static void begin(void)
     run(A, "INCR count");
     run(A, "HSET h a 1 n 1");
     run(A, "RPUSH l a b");
+    run(A, "JSON.SET j $ {\"a\":[1,2],\"n\":1}");
     run(A, "XADD x * n 1");
     run(A, "XGROUP CREATE x g 0");
     deliver_all();

@@ -161,14 +161,26 @@ static inline uint64_t draw(uint64_t bound)
     return prng_below(&world.prng, bound);
 }
 
-/* Calls `play` with each seed that the environment asks for, or with 1 to `count`. */
-static inline void play_seeds(void (*play)(uint64_t seed), uint64_t count)
+/* Calls `play` with each seed that the environment asks for, or with `count` from `first` on. */
+static inline void play_seeds_from(void (*play)(uint64_t seed), uint64_t first, uint64_t count)
 {
     const char *only = getenv("SEED"), *many = getenv("SEEDS"), *from = only ? only : getenv("FROM");
-    uint64_t first = from ? strtoull(from, NULL, 10) : 1;
+    if (from) first = strtoull(from, NULL, 10);
     if (many) count = strtoull(many, NULL, 10);
     for (uint64_t i = 0; i < (only ? 1 : count); i++) play(first + i);
     assert_true(only || world.batches > count); /* the histories were not empty */
+}
+
+static inline void play_seeds(void (*play)(uint64_t seed), uint64_t count)
+{
+    play_seeds_from(play, 1, count);
+}
+
+/* The same, and then half as many with documents and filters. */
+static inline void play_seeds_of_all_types(void (*play)(uint64_t seed), uint64_t count)
+{
+    play_seeds(play, count);
+    if (!getenv("SEED") && !getenv("FROM")) play_seeds_from(play, DOCUMENT_SEEDS, count / 2);
 }
 
 /* ---- causality ---- */
@@ -427,6 +439,7 @@ static void world_begin(const char *title, uint64_t seed, int size, unsigned cac
     sigaction(SIGABRT, &(struct sigaction){.sa_handler = on_abort}, NULL);
     (void)snprintf(world.title, sizeof world.title, "%s, SEED=%llu", title, (unsigned long long)seed);
     prng_seed(&world.prng, seed);
+    choose_document_limits(seed);
     buffer_clear(&world.history);
     world.size = size;
     world.starts = 0;

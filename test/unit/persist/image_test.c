@@ -234,8 +234,12 @@ static struct run *run_begin(uint64_t seed, struct prng *prng)
     struct run *run = calloc(1, sizeof *run);
     assert_non_null(run);
     prng_seed(prng, seed);
-    run->g = (struct generator){
-        .prng = prng, .keys = seed % 2 ? 1000 : 100, .many = 40, .value_max = 200, .streams = true};
+    run->g = (struct generator){.prng = prng,
+                                .keys = seed % 2 ? 1000 : 100,
+                                .many = 40,
+                                .value_max = 200,
+                                .streams = true,
+                                .documents = seed >= DOCUMENT_SEEDS};
     run->origin = node_new(seed, true);
     run->copy = node_new(seed + 1000, false);
     run->origin->leaves_cuts = true;
@@ -289,6 +293,7 @@ static void test_everything(void **state)
     for (unsigned round = 0; round < LIMITS_ROUNDS; round++) {
         limits_round(round, 1);
         for (uint64_t seed = 1; seed <= (LIMITS_ROUNDS > 1 ? 2 : 5); seed++) run_seed(round * 100 + seed);
+        if (round < 2) run_seed(DOCUMENT_SEEDS + 2 * round);
     }
     type_limits_choose(NULL);
 }

@@ -34,7 +34,8 @@ static void begin(struct run *run, uint64_t seed, size_t limit_bytes)
     *run =
         (struct run){.origin = node_new_limited(seed, true, limit_bytes), .copy = node_new(seed + 1, false)};
     prng_seed(&run->prng, seed);
-    run->generator = (struct generator){.prng = &run->prng, .keys = 10, .many = 200, .value_max = 3000};
+    run->generator = (struct generator){
+        .prng = &run->prng, .keys = 10, .many = 200, .value_max = 3000, .documents = seed >= DOCUMENT_SEEDS};
     run->copy->env.expiry_paused = true;
     if (seed % 2) {
         struct config *c = &run->origin->config;
@@ -102,6 +103,7 @@ static void test_injected_failures(void **state)
     for (uint64_t seed = first; seed < first + (nodes_have_meta ? 2 : 6); seed++) {
         limits_round((unsigned)(seed - first), seed);
         run_injected(seed);
+        if (seed < first + 2) run_injected(DOCUMENT_SEEDS + seed);
     }
 }
 

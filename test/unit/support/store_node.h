@@ -21,6 +21,8 @@
 #include "store/mutate/mutate_list.h"
 #include "store/mutate/mutate_set.h"
 #include "store/mutate/mutate_zset.h"
+#include "store/type/type.h"
+#include "test/unit/support/random_documents.h"
 
 #define DATABASES     3
 #define SLAB_BYTES    (64u << 20)
@@ -430,6 +432,7 @@ struct generator {
     unsigned many;    /* most elements of a list of arguments */
     size_t value_max; /* longest value */
     bool streams;     /* these too */
+    bool documents;   /* most commands are for JSON and Bloom filters */
 };
 
 static uint64_t below(const struct generator *g, uint64_t bound)
@@ -441,6 +444,7 @@ static void add_key(const struct generator *g, struct line *line, char type)
 {
     char name[400];
     static const char types[] = "SLTZHX";
+    if (g->documents && below(g, type == 'K' ? 2 : 6) == 0) type = 'H';
     if (type == 'K' || below(g, 40) == 0) type = types[below(g, g->streams ? 6 : 5)];
     unsigned i = (unsigned)below(g, g->keys);
     int len = sprintf(name, "%s%c%u", i % 2 ? "{a}" : "", type, i);
@@ -522,6 +526,14 @@ static unsigned some(const struct generator *g)
     return below(g, 12) ? 1 + (unsigned)below(g, 4) : 1 + (unsigned)below(g, g->many);
 }
 
+static void add_json(const struct generator *g, struct line *line, bool is_path)
+{
+    char value[RANDOM_JSON_MAX];
+    if (!is_path) random_json(g->prng, 2, value);
+    const char *text = is_path ? random_json_path(g->prng) : value;
+    line_add(line, text, strlen(text));
+}
+
 static void add_one(const struct generator *g, struct line *line, char what)
 {
     switch (what) {
@@ -537,6 +549,8 @@ static void add_one(const struct generator *g, struct line *line, char what)
     case 'P':
         add_number(line, g->now_ms + (below(g, 4) ? (int64_t)below(g, 3000) - 200 : 40000000000));
         break;
+    case 'j':
+    case 'q': add_json(g, line, what == 'q'); break;
     case 'd': add_id(g, line); break;
     case 'g':
     case 'c': line_add(line, &"abc"[below(g, 3)], 1); break;
@@ -548,6 +562,8 @@ static void add_word(const struct generator *g, struct line *line, const char *w
 {
     if (word[0] == '?') {
         if (below(g, 3) == 0) line_add(line, word + 1, len - 1);
+    } else if (word[0] == '$' && (len == 1 || word[1] == '.')) { /* a JSON path */
+        line_add(line, word, len);
     } else if (word[0] == '$' && len == 2) {
         add_one(g, line, word[1]);
     } else if (word[0] == '$' && word[2] == 's') {
@@ -571,6 +587,7 @@ __attribute__((unused)) static void random_line(const struct generator *g, struc
                           : writes[below(g, sizeof writes / sizeof *writes)];
     if (g->streams && below(g, 6) == 0)
         at = stream_writes[below(g, sizeof stream_writes / sizeof *stream_writes)];
+    if (g->documents && below(g, 5)) at = document_writes[below(g, ARRAY_LEN(document_writes))];
     line_clear(line);
     line->db = below(g, 5) ? 0 : (uint8_t)below(g, DATABASES);
     while (*at) {
@@ -712,6 +729,14 @@ static void same_stream(const struct value *a, const struct value *b)
     }
 }
 
+static void same_digest(const struct entry *a, const struct entry *b)
+{
+    uint8_t digests[2][SHA1_BYTES] = {0};
+    entry_type(a)->digest(digests[0], a);
+    entry_type(b)->digest(digests[1], b);
+    assert_memory_equal(digests[0], digests[1], SHA1_BYTES);
+}
+
 static void same_entry(void *context, struct entry *a)
 {
     struct comparison *c = context;
@@ -730,7 +755,7 @@ static void same_entry(void *context, struct entry *a)
     case ITEM_ZSET: same_zset(&a->value, &b.value); break;
     case ITEM_HASH: same_hash(&a->value, &b.value); break;
     case ITEM_STREAM: same_stream(&a->value, &b.value); break;
-    default: fail();
+    default: same_digest(a, &b);
     }
 }
 

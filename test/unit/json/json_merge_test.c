@@ -1,0 +1,379 @@
+/* Documents on three members, in stories and in random histories with late and lost changes, repairs,
+ * compaction and old disks. After each step a node must show what json_history.h gives for the commands that
+ * it has seen, and its change records must have made the same document on a node alone. */
+#include "json_history.h"
+
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/mutant.h"
+#include "json/mutate.h"
+
+#define A       (&world.nodes[0])
+#define B       (&world.nodes[1])
+#define MEMBERS 3
+
+static const char *document_of(struct node *node)
+{
+    return shown(node, "k", SHOW_ALL);
+}
+
+static void settle(bool by_repair)
+{
+    (by_repair ? repair_all : deliver_all)();
+    rest(4);
+    FOR_EACH_MEMBER(node) {
+        expect_equal_digests(A, node);
+        expect_nothing_left(node, 0);
+    }
+}
+
+/* ---- stories ---- */
+
+/* The document; what one node does; what another does later, unaware of that; the result. */
+static const char *const stories[][4] = {
+    {"{'a':1,'b':2}", "SET $.a 7;SET $.z 1", "SET $.b 8;SET $.y 2", "{'a':7,'b':8,'z':1,'y':2}"},
+    {"{'n':10}", "NUMINCRBY $.n 1;NUMINCRBY $.n 2", "NUMINCRBY $.n 4", "{'n':17}"},
+    {"{'n':10}", "SET $.n 0", "NUMINCRBY $.n 4", "{'n':0}"},
+    {"[1,2]", "ARRAPPEND $ 3;ARRINSERT $ 1 4", "ARRAPPEND $ 5;ARRINSERT $ 1 6;ARRINSERT $ 0 7",
+     "[7,1,4,6,2,3,5]"},
+    {"{}", "SET $.o {'x':1};SET $.o.z 3", "SET $.o {'y':[2]}", "{'o':{'y':[2]}}"},
+    {"{'o':{'x':1},'p':0}", "DEL $.o", "SET $.o.y 2", "{'p':0}"},
+    {"{'o':{'x':1},'p':0}", "SET $.o 5", "DEL $.o", "{'o':5,'p':0}"},
+    {"{'o':{'x':1,'w':2}}", "SET $.o.y 2", "CLEAR $.o", "{'o':{'y':2}}"},
+    {"[0,{'x':1},{'x':2}]", "DEL $[0];DEL $[0]", "SET $[1] 9;SET $[2].x 3", "[{'x':3}]"},
+    {"{'p':0}", "SET $.o {'x':1}", "SET $.o {'y':2};DEL $.o", "{'p':0,'o':{'x':1}}"},
+    {"{}", "SET $.l [];ARRAPPEND $.l 1", "SET $.l [];ARRAPPEND $.l 2", "{'l':[2]}"},
+    {"[[1]]", "ARRAPPEND $[0] 2;SET $ [[2,2],{}]", "ARRAPPEND $ 3", "[[2,2],{}]"},
+    {"{'a':1}", "SET $ {'b':2}", "DEL $", "{'b':2}"},
+    {"{'a':1}", "DEL $", "SET $.b 2", ""},
+    {"{'s':'a'}", "STRAPPEND $.s 'b'", "STRAPPEND $.s 'c'", "{'s':'abc'}"},
+    {"{'a':{'x':1,'y':2}}", "MERGE $ {'a':{'x':null,'z':3}}", "MERGE $ {'a':{'y':4}}", "{'a':{'y':4,'z':3}}"},
+    {"[true,3]", "TOGGLE $[0];NUMMULTBY $[1] 2", "TOGGLE $[0];NUMMULTBY $[1] 3", "[false,9]"},
+    {"[1,2,3,4]", "ARRINSERT $ 1 9", "ARRTRIM $ 3 3", "[9,4]"},
+    {"[1,2]", "NUMINCRBY $[*] 10", "NUMINCRBY $[*] 0.5", "[11.5,12.5]"},
+    {"[0.1]", "NUMINCRBY $[0] 0.2;NUMINCRBY $[0] 0.3", "", "[0.6000000000000001]"},
+    {"[1000000.0]", "NUMINCRBY $[0] -1000000;NUMINCRBY $[0] 0.1", "NUMINCRBY $[0] 1", "[1.1]"},
+    {"[1e300]", "NUMINCRBY $[0] -1e300;NUMINCRBY $[0] 1.5", "", "[1.5]"},
+    {"[9223372036854775805]", "NUMINCRBY $[0] 1", "NUMINCRBY $[0] 1", "[9223372036854775807]"},
+    {"[0]", "NUMINCRBY $[0] 1.5e308", "NUMINCRBY $[0] 1.5e308", "[1.7976931348623157e308]"},
+};
+
+static const char *quoted(const char *text)
+{
+    static char copy[200];
+    (void)snprintf(copy, sizeof copy, "%s", text);
+    for (char *at = copy; (at = strchr(at, '\''));) *at = '"';
+    return copy;
+}
+
+static void run_script(struct node *node, const char *script)
+{
+    align_clocks(10);
+    for (const char *at = quoted(script); *at; at += *at == ';') {
+        const int verb = (int)strcspn(at, " "), len = (int)strcspn(at, ";");
+        expect(run(node, "JSON.%.*s k%.*s", verb, at, len - verb, at + verb), "that has changed nothing");
+        at += len;
+    }
+}
+
+static void test_stories(void **state)
+{
+    for (uint64_t i = 0; i < 6 * ARRAY_LEN(stories); i++) {
+        const char *const *story = stories[i / 6];
+        world_begin("a story", DOCUMENT_SEEDS + i, MEMBERS, 0);
+        run(A, "JSON.SET k $ %s", quoted(story[0]));
+        settle(i % 2);
+        run_script(A, story[1]);
+        run_script(B, story[2]);
+        settle(i % 2);
+        FOR_EACH_MEMBER(node)
+            expect(strcmp(document_of(node), quoted(story[3])) == 0, "%c shows %s", node->name,
+                   document_of(node));
+        world_end();
+    }
+}
+
+static void test_history_costs_nothing_at_rest(void **state)
+{
+    uint64_t bytes = 0;
+    world_begin("history is free", 1, MEMBERS, 0);
+    run(A, "JSON.SET k $ %s", quoted("{'a':0,'l':[1],'n':0}"));
+    deliver_all();
+    for (int round = 0; round < 30; round++) {
+        FOR_EACH_MEMBER(node)
+            run_script(
+                node,
+                "SET $.a [1];ARRAPPEND $.l 2;SET $.l[0] 3;ARRPOP $.l;NUMINCRBY $.n 0;SET $.t 1;DEL $.t");
+        settle(false);
+        if (round == 1) bytes = partition_memory(A->partition);
+    }
+    assert_int_equal(partition_memory(A->partition), bytes);
+    world_end();
+}
+
+/* Each insertion goes between the two newest. */
+static void test_an_array_outlives_its_positions(void **state)
+{
+    enum { COUNT = 1500 };
+    struct buffer due = {0};
+    for (int i = 1; i < COUNT; i += 2) text_add(&due, "%d,", i);
+    for (int i = COUNT - 2; i >= 0; i -= 2) text_add(&due, "%d%s", i, i ? "," : "");
+    for (int is_root = 0; is_root < 2; is_root++) {
+        world_begin("long positions", 1, 2, 0);
+        world.skips_verify = true;
+        run(A, "JSON.SET k $ %s", is_root ? "[]" : "[[]]");
+        for (int i = 0; i < COUNT; i++) run(A, "JSON.ARRINSERT k %s %d %d", is_root ? "$" : "$[0]", i / 2, i);
+        assert_true(change_count(A) > 1 + COUNT);
+        settle(false);
+        FOR_EACH_MEMBER(node) assert_non_null(strstr(document_of(node), text_of(&due)));
+        world_end();
+    }
+    buffer_free(&due);
+}
+
+/* ---- what the records say ---- */
+
+static struct entry mirror_of(const struct node *node)
+{
+    struct partition *partition = world.nodes[MEMBERS].partition;
+    struct key key = {.name = {&node->name, 1}};
+    struct entry entry;
+    key.hash = key_hash(partition->env, key.name);
+    entry_find(&entry, partition, &key);
+    return entry;
+}
+
+static void mirror_record(void *context, const struct record *record)
+{
+    uint32_t indexes[JSON_DEPTH_MAX];
+    struct json_edit edit;
+    struct entry entry = mirror_of(context);
+    if (record->op == RECORD_KEY_DELETE) {
+        if (entry.item) mutate_key_delete(&entry, RECORD_DELETED);
+    } else {
+        expect(json_edit_of_record(record, indexes, &edit) &&
+                   json_edit_is_valid(entry.item ? &entry.value : NULL, &edit),
+               "a record does not fit those before it");
+        assert_int_equal(json_mutate(&entry, &edit), VALUE_OK);
+    }
+    capture_record(context, record);
+}
+
+static void start_mirror(struct node *node)
+{
+    struct entry entry = mirror_of(node);
+    if (entry.item) mutate_key_delete(&entry, RECORD_DELETED);
+    node->store->env.record_sink = mirror_record;
+}
+
+static void expect_rules(struct node *node)
+{
+    static struct buffer due;
+    struct written *root[SIBLINGS_MAX];
+    const struct entry mirror = mirror_of(node);
+    const char *got = document_of(node);
+    buffer_clear(&due);
+    if (winners(past.all, &node->known, root)) read_written(root[0], &node->known, &due);
+    expect(strcmp(got, text_of(&due)) == 0, "%c shows %s\nthe rules %s", node->name, got, text_of(&due));
+    buffer_clear(&due);
+    if (mirror.item) json_node_write(json_node_root(&mirror.value), &due);
+    expect(strcmp(got, text_of(&due)) == 0, "%c shows %s\nits records %s", node->name, got, text_of(&due));
+}
+
+/* ---- random commands ---- */
+
+struct target {
+    struct node *node;
+    struct knowledge known;
+    struct written *parent, *value, *inside[SIBLINGS_MAX];
+    unsigned count, depth, siblings;
+    char path[200], text[RANDOM_JSON_MAX];
+};
+
+static void aim(struct target *t, struct node *node)
+{
+    *t = (struct target){.node = node, .known = node->known, .parent = past.all, .path = "$"};
+    random_json(&world.prng, 2, t->text);
+    t->value = winners(past.all, &t->known, t->inside) ? t->inside[0] : NULL;
+    while (t->value) {
+        const bool is_container = t->value->kind == '{' || t->value->kind == '[';
+        t->count = is_container ? winners(t->value, &t->known, t->inside) : 0;
+        if (!t->count || draw(t->depth ? 3 : 5) == 0) return;
+        const unsigned index = (unsigned)draw(t->count);
+        char *end = t->path + strlen(t->path);
+        t->parent = t->value;
+        t->value = t->inside[index];
+        t->siblings = t->count;
+        t->depth++;
+        (void)(t->value->name ? snprintf(end, 8, ".%c", t->value->name) : snprintf(end, 16, "[%u]", index));
+    }
+}
+
+static struct deed perform(const struct target *t, const char *verb, const char *rest)
+{
+    struct node *node = t->node;
+    expect(run(node, "JSON.%s k %s%s", verb, t->path, rest), "that has changed nothing");
+    const uint64_t dot = crdt_change_dot(change_at(node, change_count(node) - 1, &(struct slice){0}));
+    const uint16_t alias = origins_intern(&past.origins, dot_origin(&node->shared->origins, dot));
+    return (struct deed){node->start, node->known.batches[node->start], dot_make(dot_time(dot), alias)};
+}
+
+static struct written *perform_write(const struct target *t, struct written *parent, const char *verb,
+                                     const char *where)
+{
+    char rest[RANDOM_JSON_MAX + 20];
+    (void)snprintf(rest, sizeof rest, "%s %s", where, t->text);
+    return write_into(parent, &(const char *){t->text}, perform(t, verb, rest));
+}
+
+static void set_value(const struct target *t, struct written *parent, struct written *old, const char *step)
+{
+    struct written *w = perform_write(t, parent, "SET", step);
+    w->name = *(old ? &old->name : *step ? step + 1 : "$");
+    if (!old) return;
+    end_slot(parent, old, &t->known, w->deed);
+    w->rank = old->rank;
+    w->slot = old->slot;
+}
+
+static void set_member(const struct target *t)
+{
+    const char step[] = {'.', (char)('a' + draw(5)), 0};
+    struct written *old = NULL;
+    for (unsigned i = 0; i < t->count; i++)
+        if (t->inside[i]->name == step[1]) old = t->inside[i];
+    set_value(t, t->value, old, step);
+}
+
+static void insert_element(const struct target *t)
+{
+    const unsigned index = draw(2) ? t->count : (unsigned)draw(t->count + 1);
+    char where[16];
+    (void)snprintf(where, sizeof where, " %u", index);
+    struct written *w = perform_write(t, t->value, "ARRINSERT", where);
+    if (index == t->count) return;
+    position_at_end(&w->rank, POSITION_HEAD, w->deed.dot);
+    assert_true(index == 0 ||
+                position_between(&w->rank, &past.origins, position_name(&t->inside[index - 1]->rank),
+                                 position_name(&t->inside[index]->rank), w->deed.dot));
+}
+
+static void random_command(struct node *node)
+{
+    struct target t;
+    aim(&t, node);
+    const uint64_t dice = draw(t.depth || !t.value || !strchr("{[", t.value->kind) ? 12 : 40);
+    if (!t.value || dice < 3 || t.value->kind == 'n') {
+        set_value(&t, t.parent, t.value, "");
+    } else if (dice < 5 && !(t.depth == 1 && t.siblings == 1)) { /* which would delete the key too */
+        remove_slot(t.parent, t.value, &t.known, perform(&t, "DEL", ""));
+    } else if (dice == 5 && t.count) {
+        const struct deed deed = perform(&t, "CLEAR", "");
+        for (unsigned i = 0; i < t.count; i++) remove_slot(t.value, t.inside[i], &t.known, deed);
+    } else if (t.value->kind == '0') {
+        (void)snprintf(t.text, sizeof t.text, "%d", (int)draw(19) - 9);
+        perform_write(&t, t.value, "NUMINCRBY", "");
+    } else if (t.value->kind == '"') {
+        (void)snprintf(t.text, sizeof t.text, "\"%c\"", 'a' + (int)draw(26));
+        perform_write(&t, t.value, "STRAPPEND", "");
+    } else {
+        (t.value->kind == '{' ? set_member : insert_element)(&t);
+    }
+}
+
+/* ---- histories ---- */
+
+enum climate { STREAMS, REPAIRS, OLD_DISKS, CLIMATES };
+
+static void play_history(uint64_t seed)
+{
+    static struct transfer disk;
+    const enum climate climate = seed / 3 % CLIMATES;
+    world_begin("documents merge by the rules", seed, MEMBERS, 0);
+    struct node *alone = world_start_node(MEMBERS, false, START_MS);
+    node_stop(alone);
+    alone->partition->slab.has_meta = false;
+    FOR_EACH_MEMBER(node) start_mirror(node);
+    past_begin();
+    export_state(A, NULL, &disk);
+    for (int step = 0; step < 200; step++) {
+        const uint64_t index = draw(MEMBERS), dice = draw(100);
+        struct node *node = &world.nodes[index], *other = &world.nodes[(index + 1 + draw(2)) % MEMBERS];
+        if (draw(6) == 0) align_clocks(1);
+        if (dice < 45) {
+            random_command(node);
+        } else if (dice < 70) {
+            deliver(node, other, draw(3) ? UINT32_MAX : 1);
+        } else if (dice < 80 && climate != STREAMS) {
+            repair(node, other);
+        } else if (climate != OLD_DISKS) {
+            report(node, other);
+            compact(node, 0);
+        } else if (dice < 90) {
+            export_state(node, NULL, &disk);
+        } else if (dice < 92) {
+            note("%c starts from an old disk", node->name);
+            node_start(node);
+            start_mirror(node);
+            import_state(node, &disk);
+        }
+        expect_rules(node);
+    }
+    settle(climate != STREAMS);
+    FOR_EACH_MEMBER(node) expect_rules(node);
+    world_end();
+}
+
+static void test_histories_follow_the_rules(void **state)
+{
+    play_seeds_from(play_history, DOCUMENT_SEEDS, 300);
+}
+
+#ifdef WEFT_MUTANTS
+/* `mutant` may be NULL. */
+static bool histories_fail(const char *mutant, uint64_t count)
+{
+    int status = 0;
+    (void)fflush(NULL);
+    const pid_t child = fork();
+    if (child == 0) {
+        setrlimit(RLIMIT_CORE, &(struct rlimit){0});
+        setenv("CMOCKA_TEST_ABORT", "1", 1);
+        close(STDOUT_FILENO);
+        close(STDERR_FILENO);
+        if (mutant) mutant_choose(mutant);
+        for (uint64_t i = 1; i <= count; i++) play_history(DOCUMENT_SEEDS + i);
+        _exit(0);
+    }
+    assert_int_equal(waitpid(child, &status, 0), child);
+    return status != 0;
+}
+
+static void test_histories_catch_each_mutant(void **state)
+{
+    int tried = 0;
+    assert_false(histories_fail(NULL, 5));
+    for (int i = 0; i < mutant_count(); i++) {
+        if (strcmp(mutant_area(i), "json") != 0) continue;
+        if (!histories_fail(mutant_name(i), 300)) fail_msg("%s survives", mutant_name(i));
+        tried++;
+    }
+    assert_true(tried >= 12);
+}
+#endif
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        world_test(test_stories),
+        world_test(test_history_costs_nothing_at_rest),
+        world_test(test_an_array_outlives_its_positions),
+        world_test(test_histories_follow_the_rules),
+#ifdef WEFT_MUTANTS
+        world_test(test_histories_catch_each_mutant),
+#endif
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
