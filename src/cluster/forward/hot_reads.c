@@ -24,17 +24,19 @@ struct forward_sketch {
 };
 
 /* Their replies depend on nothing but their one key, which is their first argument. */
-static const char *const cacheable[] = {"bitcount",  "bitfield_ro", "bitpos",         "exists",
-                                        "geodist",   "geohash",     "geopos",         "geosearch",
-                                        "get",       "getbit",      "getrange",       "hexists",
-                                        "hget",      "hgetall",     "hkeys",          "hlen",
-                                        "hmget",     "hstrlen",     "hvals",          "lindex",
-                                        "llen",      "lpos",        "lrange",         "scard",
-                                        "sismember", "smembers",    "smismember",     "strlen",
-                                        "type",      "zcard",       "zcount",         "zlexcount",
-                                        "zmscore",   "zrange",      "zrangebylex",    "zrangebyscore",
-                                        "zrank",     "zrevrange",   "zrevrangebylex", "zrevrangebyscore",
-                                        "zrevrank",  "zscore"};
+static const char *const cacheable[] = {"bitcount",    "bitfield_ro", "bitpos",         "exists",
+                                        "geodist",     "geohash",     "geopos",         "geosearch",
+                                        "get",         "getbit",      "getrange",       "hexists",
+                                        "hget",        "hgetall",     "hkeys",          "hlen",
+                                        "hmget",       "hstrlen",     "hvals",          "lindex",
+                                        "llen",        "lpos",        "lrange",         "scard",
+                                        "sismember",   "smembers",    "smismember",     "strlen",
+                                        "type",        "zcard",       "zcount",         "zlexcount",
+                                        "zmscore",     "zrange",      "zrangebylex",    "zrangebyscore",
+                                        "zrank",       "zrevrange",   "zrevrangebylex", "zrevrangebyscore",
+                                        "zrevrank",    "zscore",      "json.get",       "json.type",
+                                        "json.resp",   "json.strlen", "json.arrlen",    "json.arrindex",
+                                        "json.objlen", "json.objkeys"};
 
 static int64_t budget_of(const struct forward_shard *own)
 {

@@ -117,9 +117,10 @@ struct forward_dots {
 /* How the replies of a command's nodes become one. */
 enum hole_kind {
     HOLE_ONE,
-    HOLE_EXEC, /* `number` replies come before its own */
-    HOLE_MGET, /* of `number` keys */
-    HOLE_SCAN, /* `number` is the cursor that follows the holder's partitions */
+    HOLE_EXEC,   /* `number` replies come before its own */
+    HOLE_MGET,   /* of `number` keys */
+    HOLE_ALL_OK, /* OK if every part is, or else a part that is not */
+    HOLE_SCAN,   /* `number` is the cursor that follows the holder's partitions */
     HOLE_SUM,
     HOLE_LEAST,
     HOLE_LEAST_PAIR, /* WAITAOF */
@@ -440,6 +441,7 @@ enum plan_problem {
     PLAN_MOVING,
     PLAN_NOT_AT_HOME, /* it has home keys, and others that the home does not serve */
     PLAN_ODD_MSET,
+    PLAN_BAD_JSON_MSET,
     PLAN_BAD_MSETEX,
 };
 

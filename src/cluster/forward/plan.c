@@ -2,6 +2,7 @@
 #include "cluster/forward/internal.h"
 
 #include "command/string/msetex.h"
+#include "json/command/mset.h"
 
 static bool spans_keyspace(const struct command *command)
 {
@@ -199,10 +200,11 @@ static bool is_unconditional_msetex(const struct forward_call *call)
 static bool can_split(const struct forward_call *call, struct forward_hole *hole)
 {
     command_handler *const handler = call->command->handler;
-    if (handler == cmd_mget) {
+    if (handler == cmd_mget || handler == cmd_json_mget) {
         hole->kind = HOLE_MGET;
-        hole->number = (uint32_t)call->argc - 1;
+        hole->number = (uint32_t)(call->argc + call->command->key_last);
     }
+    if (handler == cmd_json_mset) hole->kind = HOLE_ALL_OK;
     if (handler == cmd_del || handler == cmd_unlink || handler == cmd_exists || handler == cmd_touch)
         hole->kind = HOLE_SUM;
     return hole->kind != HOLE_ONE || handler == cmd_mset || is_unconditional_msetex(call);
@@ -229,6 +231,9 @@ static void plan_keys(const struct forward_shard *own, const struct forward_clie
     if (plan->nodes & (plan->nodes - 1) && !needs_home && can_split(call, &hole)) {
         plan->kind = PLAN_SPLIT;
         plan->hole = hole;
+        char error[JSON_ERROR_MAX];
+        if (call->command->handler == cmd_json_mset && !json_mset_is_valid(call->argv, call->argc, error))
+            plan->problem = PLAN_BAD_JSON_MSET; /* only one holder would notice */
     } else {
         plan_whole(own, client, watches ? watching_nodes(own, client) : UINT64_MAX, plan);
     }

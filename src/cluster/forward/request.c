@@ -72,10 +72,12 @@ void request_split(const struct forward_shard *own, struct forward_client *clien
                    const struct forward_call *call)
 {
     struct forward_window *window = client->window;
-    /* MSETEX has a count before its pairs, and options after them that every part repeats. */
+    /* MSETEX has a count before its pairs, and options after them that every part repeats. So it does
+     * the path after the keys of JSON.MGET. */
     const bool is_msetex = call->command->handler == cmd_msetex;
     const int step = is_msetex ? 2 : call->command->key_step, begin = is_msetex ? 2 : 1;
-    const int end = is_msetex ? msetex_options_at(call->argv, call->argc) : call->argc;
+    const int end =
+        is_msetex ? msetex_options_at(call->argv, call->argc) : call->argc + 1 + call->command->key_last;
     const size_t first = buffer_len(&window->key_nodes);
     uint32_t counts[ORIGIN_NODES] = {0};
     uint64_t nodes = 0;
@@ -100,5 +102,6 @@ void request_split(const struct forward_shard *own, struct forward_client *clien
     for (; nodes; nodes &= nodes - 1)
         for (int i = end; i < call->argc; i++)
             reply_bulk_slice(&window->streams[forward_first(nodes)]->bytes, call->argv[i]);
-    if (call->command->handler != cmd_mget) buffer_truncate(&window->key_nodes, first);
+    if (call->command->handler != cmd_mget && call->command->handler != cmd_json_mget)
+        buffer_truncate(&window->key_nodes, first);
 }

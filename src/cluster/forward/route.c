@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "command/string/msetex.h"
+#include "json/command/mset.h"
 #include <stdio.h>
 
 #include "replication/primary/followers.h"
@@ -116,6 +117,11 @@ static enum service_forward refuse_plan(struct forward_shard *own, struct forwar
         return reject(own, client->session, call, "ERR wrong number of arguments for 'mset' command");
     if (problem == PLAN_BAD_MSETEX)
         return reject(own, client->session, call, msetex_layout_error(call->argv));
+    if (problem == PLAN_BAD_JSON_MSET) {
+        char error[JSON_ERROR_MAX] = "ERR out of memory"; /* if it passes the check this time */
+        json_mset_is_valid(call->argv, call->argc, error);
+        return reject(own, client->session, call, error);
+    }
     if (problem == PLAN_NEEDS_ALL)
         return reject(
             own, client->session, call,

@@ -187,12 +187,21 @@ static struct slice skip_queued(struct forward_stream *stream, uint32_t count)
     return cause;
 }
 
+static void put_all_ok(struct splice *splice, const struct forward_hole *hole)
+{
+    struct slice reply = SLICE("+OK\r\n");
+    for (uint64_t left = hole->nodes; left && *reply.ptr == '+'; left &= left - 1)
+        reply = splice->parts[forward_first(left)];
+    put(splice, reply);
+}
+
 static void put_parts(struct splice *splice, const struct forward_hole *hole)
 {
     const struct slice first = splice->parts[forward_first(hole->nodes)];
     switch ((enum hole_kind)hole->kind) {
     case HOLE_ONE:
     case HOLE_EXEC: put(splice, first); break;
+    case HOLE_ALL_OK: put_all_ok(splice, hole); break;
     case HOLE_SUM:
     case HOLE_LEAST: put_number(splice, hole); break;
     case HOLE_LEAST_PAIR: put_least_pair(splice, hole); break;

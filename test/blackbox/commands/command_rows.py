@@ -19,9 +19,9 @@ def peer_of(row):
 
 
 def rows_of(groups):
-    """But those that Redis does not have."""
+    """But those that Redis does not have, or only as a module."""
     for _, rows in groups:
         for top in rows:
-            if not top.is_own:
+            if not top.is_own and top.group not in ('json', 'bloom'):
                 yield top
                 yield from (sub for sub in top.subs if not sub.is_own)

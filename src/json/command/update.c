@@ -1,0 +1,278 @@
+/* The JSON commands that change each match of one kind: numbers, booleans, strings and arrays. With a legacy
+ * path they change all matches too, and reply for the last. Tests: test/blackbox/commands/json_test.py. */
+#include "json/command/call.h"
+
+#include <math.h>
+
+static void update(struct json_call *call, enum json_kind kind, json_action *action, const void *arguments)
+{
+    static const char *const errors[] = {[JSON_BOOLEAN] = JSON_NO_PATH " or not a bool",
+                                         [JSON_NUMBER] = JSON_NO_PATH " or does not contains a number",
+                                         [JSON_STRING] = JSON_NO_PATH " or not a string",
+                                         [JSON_ARRAY] = JSON_NO_PATH " or not an array"};
+    struct reply *reply = call->ctx->reply;
+    const bool replies_all = !call->path.is_legacy || (kind == JSON_NUMBER && reply->resp == 3);
+    bool has_replied = replies_all;
+    if (replies_all) reply_array(reply, call->match_count);
+    JSON_EACH_MATCH(match, call) {
+        if (json_node_kind(match->node) == kind && json_charge(call, match->node.text.len)) {
+            if (!replies_all) reply_truncate(reply, call->reply_start);
+            action(call, match, arguments);
+            has_replied = true;
+        } else if (replies_all) {
+            reply_null(reply);
+        }
+    }
+    if (!has_replied) json_fail(call, errors[kind]);
+}
+
+static void plan_scalar(struct json_call *call, enum json_verb verb, const struct json_match *match,
+                        struct slice text)
+{
+    json_plan(call, (struct json_planned){.edit = {verb, match->location, .text = text}});
+}
+
+/* ---- numbers ---- */
+
+struct arithmetic {
+    char sign; /* +, * or ^ */
+    struct json_number operand;
+};
+
+static bool power_overflows(__int128 base, __int128 exponent, __int128 *result)
+{
+    for (*result = 1; exponent; exponent >>= 1) {
+        if (exponent & 1 && __builtin_mul_overflow(*result, base, result)) return true;
+        if (exponent > 1 && __builtin_mul_overflow(base, base, &base)) return true;
+    }
+    return false;
+}
+
+static struct json_number calculate(struct json_call *call, struct json_number a, char sign,
+                                    struct json_number b)
+{
+    if (!a.is_integer || !b.is_integer || (sign == '^' && b.integer < 0)) {
+        const double real = sign == '+'   ? a.real + b.real
+                            : sign == '*' ? a.real * b.real
+                                          : pow(a.real, b.real);
+        if (isfinite(real)) return (struct json_number){.real = real};
+        json_fail(call, "ERR result is not a number");
+        return a;
+    }
+    /* Signed operands give a signed result, which every client can read. */
+    const __int128 most = a.integer > INT64_MAX || b.integer > INT64_MAX ? UINT64_MAX : INT64_MAX;
+    __int128 result;
+    const bool overflows = sign == '+'   ? __builtin_add_overflow(a.integer, b.integer, &result)
+                           : sign == '*' ? __builtin_mul_overflow(a.integer, b.integer, &result)
+                                         : power_overflows(a.integer, b.integer, &result);
+    if (!overflows && result >= INT64_MIN && result <= most)
+        return (struct json_number){result, result < 0 ? (double)(int64_t)result : (double)(uint64_t)result,
+                                    true};
+    json_fail(call, "ERR numeric overflow");
+    return a;
+}
+
+/* Returns the result's text. */
+static struct slice plan_number(struct json_call *call, const struct json_match *match,
+                                const struct arithmetic *how)
+{
+    char digits[JSON_NUMBER_MAX];
+    const struct json_number old = json_number_read(json_text_of(call, match->node));
+    const size_t len = json_number_write(calculate(call, old, how->sign, how->operand), digits);
+    const struct slice text = json_keep(call, digits, len);
+    plan_scalar(call, how->sign == '+' ? JSON_ADD : JSON_SET, match, text);
+    return text;
+}
+
+static void change_number(struct json_call *call, const struct json_match *match, const void *arguments)
+{
+    const struct slice text = plan_number(call, match, arguments);
+    if (call->ctx->reply->resp == 2)
+        reply_bulk_slice(call->ctx->reply, text);
+    else if (!call->error)
+        json_reply_number(call->ctx->reply, json_number_read(text));
+}
+
+/* In RESP2, the results of a JSONPath are the text of one array. */
+static void change_numbers_as_text(struct json_call *call, const struct arithmetic *how)
+{
+    struct reply *reply = call->ctx->reply;
+    const size_t header_at = reply_defer(reply, 0), text_at = reply_len(reply);
+    REPLY_RAW_LITERAL(reply, "[");
+    JSON_EACH_MATCH(match, call) {
+        const bool is_number = json_node_kind(match->node) == JSON_NUMBER;
+        const struct slice text = is_number ? plan_number(call, match, how) : SLICE("null");
+        if (match != call->matches) REPLY_RAW_LITERAL(reply, ",");
+        reply_raw(reply, text.ptr, text.len);
+    }
+    REPLY_RAW_LITERAL(reply, "]");
+    json_close_bulk(reply, header_at, text_at);
+}
+
+static void change_numbers(struct command_context *ctx, char sign)
+{
+    struct json_call call;
+    struct json_parsed value;
+    json_call_begin(&call, ctx, 0);
+    if (json_arg_value(&call, 3, &value) && json_text_kind(value.text) != JSON_NUMBER)
+        json_fail(&call, "ERR bad input number");
+    if (json_find_targets(&call, 2)) {
+        const struct arithmetic how = {sign, json_number_read(value.text)};
+        if (ctx->reply->resp == 2 && !call.path.is_legacy)
+            change_numbers_as_text(&call, &how);
+        else
+            update(&call, JSON_NUMBER, change_number, &how);
+    }
+    json_call_end(&call);
+}
+
+void cmd_json_numincrby(struct command_context *ctx)
+{
+    change_numbers(ctx, '+');
+}
+
+void cmd_json_nummultby(struct command_context *ctx)
+{
+    change_numbers(ctx, '*');
+}
+
+void cmd_json_numpowby(struct command_context *ctx)
+{
+    change_numbers(ctx, '^');
+}
+
+/* ---- booleans and strings ---- */
+
+static void toggle(struct json_call *call, const struct json_match *match, const void *arguments)
+{
+    const bool result = *json_text_of(call, match->node).ptr == 'f';
+    const struct slice text = result ? SLICE("true") : SLICE("false");
+    plan_scalar(call, JSON_SET, match, text);
+    if (call->path.is_legacy)
+        reply_bulk_slice(call->ctx->reply, text);
+    else
+        reply_integer(call->ctx->reply, result);
+}
+
+void cmd_json_toggle(struct command_context *ctx)
+{
+    struct json_call call;
+    json_call_begin(&call, ctx, 0);
+    if (json_find_targets(&call, 2)) update(&call, JSON_BOOLEAN, toggle, NULL);
+    json_call_end(&call);
+}
+
+static void append_string(struct json_call *call, const struct json_match *match, const void *arguments)
+{
+    const struct slice *suffix = arguments;
+    const size_t added = json_bytes_of(call, json_node_of_text(*suffix)).len;
+    const struct slice old = json_text_of(call, match->node);
+    if (old.len + suffix->len > (uint64_t)call->ctx->config->proto_max_bulk_len && !call->ctx->obeys)
+        json_fail(call, "ERR string exceeds maximum allowed size (proto-max-bulk-len)");
+    if (added) plan_scalar(call, JSON_APPEND, match, *suffix);
+    reply_integer(call->ctx->reply, (int64_t)(json_bytes_of(call, json_node_of_text(old)).len + added));
+}
+
+void cmd_json_strappend(struct command_context *ctx)
+{
+    struct json_call call;
+    struct json_parsed value;
+    json_call_begin(&call, ctx, 4);
+    if (json_arg_value(&call, ctx->argc - 1, &value) && json_text_kind(value.text) != JSON_STRING)
+        json_fail(&call, JSON_EXPECTED("string"));
+    if (json_find_targets(&call, ctx->argc == 4 ? 2 : ctx->argc))
+        update(&call, JSON_STRING, append_string, &value.text);
+    json_call_end(&call);
+}
+
+/* ---- arrays ---- */
+
+struct insertion {
+    struct slice *texts;
+    uint32_t count, depth; /* of the deepest */
+    int64_t index;
+    bool appends;
+};
+
+static void insert(struct json_call *call, const struct json_match *match, const void *arguments)
+{
+    const struct insertion *values = arguments;
+    const int64_t count = json_node_count(match->node);
+    const int64_t index = values->appends ? count : values->index < 0 ? count + values->index : values->index;
+    if (index < 0 || index > count) json_fail(call, "ERR index out of bounds");
+    const struct json_location location = json_child_location(call, match->location, (uint32_t)index);
+    for (uint32_t i = 0; i < values->count; i++)
+        json_plan(call, (struct json_planned){{JSON_INSERT, location, .text = values->texts[i]},
+                                              .order = i,
+                                              .reach = location.depth + values->depth});
+    reply_integer(call->ctx->reply, count + values->count);
+}
+
+static void insert_values(struct command_context *ctx, bool appends)
+{
+    const int first = appends ? 3 : 4;
+    struct json_call call;
+    struct json_parsed value;
+    struct insertion insertion = {.appends = appends};
+    json_call_begin(&call, ctx, 0);
+    if (!appends) json_arg_int(&call, 3, &insertion.index);
+    insertion.texts = json_allocate(&call, (size_t)(ctx->argc - first) * sizeof *insertion.texts);
+    for (int at = first; at < ctx->argc && json_arg_value(&call, at, &value); at++) {
+        insertion.texts[insertion.count++] = value.text;
+        if (value.depth > insertion.depth) insertion.depth = value.depth;
+    }
+    if (json_find_targets(&call, 2)) update(&call, JSON_ARRAY, insert, &insertion);
+    json_call_end(&call);
+}
+
+void cmd_json_arrappend(struct command_context *ctx)
+{
+    insert_values(ctx, true);
+}
+
+void cmd_json_arrinsert(struct command_context *ctx)
+{
+    insert_values(ctx, false);
+}
+
+static void pop(struct json_call *call, const struct json_match *match, const void *arguments)
+{
+    const uint32_t index = json_nearest_index(*(const int64_t *)arguments, json_node_count(match->node));
+    struct json_child child;
+    if (json_node_child(match->node, index, &child)) {
+        reply_bulk_slice(call->ctx->reply, json_text_of(call, child.node));
+        json_plan_removal(call, match->location, index, 1);
+    } else {
+        reply_null(call->ctx->reply);
+    }
+}
+
+void cmd_json_arrpop(struct command_context *ctx)
+{
+    struct json_call call;
+    int64_t index = -1;
+    json_call_begin(&call, ctx, 4);
+    if (json_arg_int(&call, 3, &index) && json_find_targets(&call, 2)) update(&call, JSON_ARRAY, pop, &index);
+    json_call_end(&call);
+}
+
+static void trim(struct json_call *call, const struct json_match *match, const void *arguments)
+{
+    const int64_t *range = arguments;
+    const uint32_t count = json_node_count(match->node);
+    uint32_t start = json_nearest_index(range[0], count), end = json_nearest_index(range[1], count) + 1;
+    if (!count || range[0] >= count || start >= end) start = end = 0;
+    json_plan_removal(call, match->location, 0, start);
+    json_plan_removal(call, match->location, end, count - end);
+    reply_integer(call->ctx->reply, end - start);
+}
+
+void cmd_json_arrtrim(struct command_context *ctx)
+{
+    struct json_call call;
+    int64_t range[2];
+    json_call_begin(&call, ctx, 0);
+    if (json_arg_int(&call, 3, &range[0]) && json_arg_int(&call, 4, &range[1]) && json_find_targets(&call, 2))
+        update(&call, JSON_ARRAY, trim, range);
+    json_call_end(&call);
+}
