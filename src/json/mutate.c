@@ -71,23 +71,35 @@ int json_mutate_reserve(struct entry *entry, uint64_t bytes)
     return mutate_reserve_elements(entry, 0, bytes + 2 * held + (by_edits < by_size ? by_edits : by_size));
 }
 
+/* Frees the document, and leaves an area of `len` bytes. False: no memory, and nothing has changed. */
+static bool vacate(struct entry *entry, uint32_t len)
+{
+    uint8_t area[LIST_PART_AREA];
+    struct value old = {.slab = entry->value.slab, .bytes = area, .len = entry->value.len};
+    const bool owns_chunks = entry->value.bytes[0] != 0 && list_memory(&entry->value) > 0;
+    const bool is_large = owns_chunks && pending_is_worth(entry);
+    CHECK(!owns_chunks || old.len == sizeof area);
+    if (owns_chunks) memcpy(area, entry->value.bytes, sizeof area);
+    if (len != old.len && !entry->value.resize(&entry->value, len)) return false;
+    if (is_large) pending_take_part(entry->partition, ITEM_JSON, area, sizeof area);
+    for (uint32_t cursor = 0;
+         owns_chunks && !is_large && !list_free_some(&old, &cursor, &(uint32_t){UINT32_MAX});)
+        continue;
+    return true;
+}
+
 int json_replace_document(struct entry *entry, struct slice text)
 {
     struct build build;
     build_begin(&build, entry->partition, ITEM_JSON, LIST_EMPTY_AREA, list_free);
-    bool works = json_document_build(&build.value, text, entry->partition->env->hash_seed) == VALUE_OK;
+    const bool is_built =
+        json_document_build(&build.value, text, entry->partition->env->hash_seed) == VALUE_OK;
     const uint32_t len = build.value.len;
-    if (works && !entry->item) {
-        works = entry_create_collection(entry, ITEM_JSON, len) == VALUE_OK;
-    } else if (works) {
-        works = len <= entry->value.len || entry->value.resize(&entry->value, len);
-        if (works && list_memory(&entry->value) && !pending_take(entry)) list_free(&entry->value);
-    }
-    if (!works) {
+    if (!is_built ||
+        !(entry->item ? vacate(entry, len) : entry_create_collection(entry, ITEM_JSON, len) == VALUE_OK)) {
         build_drop(&build);
         return VALUE_NO_MEMORY;
     }
-    CHECK(len == entry->value.len || entry->value.resize(&entry->value, len));
     memcpy(entry->value.bytes, build.area, len);
     return VALUE_OK;
 }

@@ -179,6 +179,20 @@ bool json_cells_some(const struct nested *n, struct key_cursor *cursor, uint64_t
     return has_more;
 }
 
+void json_name_new_cells(const struct nested *n, uint64_t first_group)
+{
+    const uint32_t end = json_rows_first(n->value, ROW_INDEX, 0);
+    struct naming naming = {0};
+    for (uint32_t at = json_rows_first(n->value, ROW_HEADER, first_group); at < end; at++) {
+        const struct json_row row = json_row_at(n->value, at);
+        if (row.role == ROW_HEADER) continue;
+        name_row(&naming, n->value, &row);
+        n->k->names_cells &= !naming.name.failed; /* then the whole key counts as changed */
+        nested_name_cell(n, ITEM_JSON, buffer_contents(&naming.name));
+    }
+    buffer_free(&naming.name);
+}
+
 /* ---- losers ---- */
 
 static bool has_newer_rival(const struct nested *n, const struct json_row *loser, enum json_role role,

@@ -265,6 +265,9 @@ static bool put_write(const struct nested *n, struct slice name, const struct ce
             if (seen && (parts.last.dot || slot.name.len)) retire_seen(&site, &slot, seen);
             add_write(&site, &slot, parts.last, entry->value);
         }
+        if (n->k->names_cells && !site.w.failed && json_text_is_split(json_text_split(entry->value).value) &&
+            json_find_write(n, site.group, parts.last, &row))
+            json_name_new_cells(n, row.inner);
         emit_slot(&site, &slot, entry);
     }
     leave(&site);

@@ -11,8 +11,8 @@
  * text, and the join of two texts has the holes of both. A container longer than LIMIT(json_text_bytes) has
  * no parts: each item is a cell with the same dot. So no cell is large, unless a single string is.
  *
- * Writes with the same name in an object, or else with the same place, are *rivals* for one *slot*. The newest
- * shows. The others stay as losers until all members have seen both.
+ * Writes with the same name in an object, or else with the same place, are *rivals* for one *slot*.
+ * The newest shows. The others stay as losers until all members have seen both.
  *
  * An array element exists as long as its first write does, of which a *stub* is left once it is overwritten.
  * The sums of a number and the appended pieces of a string are cells inside it.
@@ -81,6 +81,8 @@ bool json_find_rival(const struct nested *n, struct slice name, struct slice pla
 void json_cell_get(const struct nested *n, struct slice name, struct cell *cell);
 bool json_cells_some(const struct nested *n, struct key_cursor *cursor, uint64_t most, cells_visit *visit,
                      void *context);
+/* nested_name_cell() for the cells of this group and all newer ones. */
+void json_name_new_cells(const struct nested *n, uint64_t first_group);
 void json_find_spent(const struct nested *n, const struct vector *everywhere, struct buffer *names);
 bool json_cells_verify(const struct nested *n);
 

@@ -62,7 +62,8 @@ bool crdt_part_continues(struct slice message); /* does it depend on earlier one
 
 /* The same on all nodes, whatever their aliases are. */
 uint64_t cell_name_hash(const struct origins *origins, uint64_t seed, enum item_type type, struct slice name);
-/* A cell's name as another node can read it. False: it is malformed, or no memory. The result may point into `room`. */
+/* A cell's name as another node can read it. False: it is malformed, or there is no memory. The result may
+ * point into `room`. */
 void crdt_write_cell_name(const struct crdt *crdt, struct cell_name name, struct buffer *out);
 bool crdt_read_cell_name(struct crdt *crdt, struct slice bytes, struct buffer *room, struct cell_name *name);
 
