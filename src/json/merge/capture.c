@@ -6,6 +6,14 @@
 #include "json/document/sum.h"
 #include "json/mutate.h"
 
+/* It leaves the document as it is. */
+static void send_change(struct open_key *k, struct change *change)
+{
+    k->skips_cell = true;
+    capture_change(k, change, NULL);
+    k->skips_cell = false;
+}
+
 /* ---- whole documents ---- */
 
 static void publish_root(struct open_key *k, enum change_scope scope, struct slice text)
@@ -23,14 +31,12 @@ static void publish_root(struct open_key *k, enum change_scope scope, struct sli
     k->key.name = item_key(k->entry->item);
     k->failed |= w.failed;
     capture_begin(k, &change);
-    k->skips_cell = true;
-    capture_change(k, &change, NULL);
-    k->skips_cell = false;
+    send_change(k, &change);
 }
 
 void json_capture(struct open_key *k, const struct record *record)
 {
-    if (record->op == RECORD_JSON_SET && record->args[0].len == 0 && !json_has_losers(&k->entry->value))
+    if (record->op == RECORD_JSON_SET && record->args[0].len == 0)
         publish_root(k, CHANGE_KEY, record->args[1]);
     else
         capture_defer(k); /* json_capture_edit() has declined it */
@@ -105,8 +111,11 @@ static bool publish(struct draft *d, size_t name_len)
         change.cell = &cell;
         change.last.len = 1;
     }
-    capture_change(d->k, &change, NULL);
-    return !d->k->failed;
+    /* The edit must happen exactly once, even if the key's other state runs out of memory. */
+    send_change(d->k, &change);
+    json_change_apply((struct nested[]){nested_of(d->k)}, &change, &d->k->crdt->seen);
+    d->k->key.name = item_key(d->k->entry->item);
+    return true;
 }
 
 static bool publish_write(struct draft *d, struct json_step step, struct json_item item)

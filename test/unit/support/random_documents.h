@@ -50,7 +50,7 @@ static inline const char *random_json_path(struct prng *prng)
     return paths[prng_below(prng, sizeof paths / sizeof *paths)];
 }
 
-/* "$j" is a value, and "$q" a path. Documents use the keys of hashes, so that the types meet. */
+/* "$j" is a value, and "$q" a path. The keys are those of hashes and sets, so that the types meet. */
 static const char *const document_writes[] = {
     "JSON.SET $H $ {\"a\":[1,{\"a\":2,\"b\":\"x\"},[3]],\"b\":{\"a\":[],\"b\":0.1,\"c\":true},\"c\":\"s\"} "
     "NX",
@@ -73,6 +73,9 @@ static const char *const document_writes[] = {
     "JSON.ARRINSERT $H $.a 1 $j",
     "JSON.ARRPOP $H $q $x",
     "JSON.ARRTRIM $H $q 1 $n",
+    "BF.INSERT $T CAPACITY 3 ITEMS $n $n $m",
+    "BF.MADD $T $ms",
+    "BF.ADD $T $n",
 };
 
 #endif
