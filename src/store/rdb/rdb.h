@@ -6,7 +6,7 @@
  * A payload is <type byte> <body> <2 bytes version> <8 bytes CRC64>. Types we write are those that every
  * version since the stated one reads, and that a real Redis turns into its own best encoding: STRING, LIST,
  * SET, HASH, ZSET_2 (8), STREAM_LISTPACKS_2 (10), _3 (11), _4 (13) and _5 (14), HASH_METADATA (12). We read
- * all that Redis up to 8.8 and Valkey up to 9.1 can write, but most modules and arrays. A newer version
+ * all that Redis up to 8.10 and Valkey up to 9.1 can write, but most modules and arrays. A newer version
  * number is no reason to refuse a value; an unknown type is. Valkey numbers its own types from 22 on, and its
  * versions from 80 on.
  *
@@ -57,9 +57,13 @@ enum rdb_type {
     RDB_HASH_LISTPACK_EX_PRE_GA = 23,
     RDB_HASH_METADATA = 24,
     RDB_HASH_LISTPACK_EX = 25,
-    RDB_STREAM_LISTPACKS_4 = 26, /* Redis 8.6: with the records of idempotent producers */
-    RDB_STREAM_LISTPACKS_5 = 27, /* Redis 8.8: with pending entries that XNACK has released */
-    RDB_TYPES,
+    RDB_STREAM_LISTPACKS_4 = 26,     /* Redis 8.6: with the records of idempotent producers */
+    RDB_STREAM_LISTPACKS_5 = 27,     /* Redis 8.8: with pending entries that XNACK has released */
+    RDB_TYPES,                       /* the first that is not read: arrays */
+    RDB_HASH_TEMPLATE_LISTPACK = 29, /* Redis 8.10: these four are in rdb_template.h */
+    RDB_HASH_TEMPLATE_LISTPACK_REF = 30,
+    RDB_HASH_TEMPLATE_ARRAY = 31,
+    RDB_HASH_TEMPLATE_ARRAY_REF = 32,
     RDB_VALKEY_HASH_2 = 128, /* 22 in Valkey's files and payloads */
 };
 

@@ -13,7 +13,8 @@
 #define VERSION_WITH_SUM 5
 
 /* s: a string; l: a length; d: a double as text; m: a module's fields, up to their end mark; a digit: so many
- * bytes; (...): a count, and so often what is between them. Values have their key in front. */
+ * bytes; (...): a count, and so often what is between them; t...): the same with the ID of a hash template,
+ * once for each of its fields. Values have their key in front. */
 static const char *const forms[256] = {
     [RDB_STRING] = "s",
     [RDB_LIST] = "(s)",
@@ -42,7 +43,10 @@ static const char *const forms[256] = {
     [RDB_HASH_LISTPACK_EX] = "8s",
     [RDB_STREAM_LISTPACKS_4] = "(ss)llllllll(slll(888l)(s88(88)))ll(s(sll))ll",
     [RDB_STREAM_LISTPACKS_5] = "(ss)llllllll(slll(888l)(s88(88))(88))ll(s(sll))ll",
+    [RDB_HASH_TEMPLATE_LISTPACK_REF] = "s",
+    [RDB_HASH_TEMPLATE_ARRAY_REF] = "ts)",
     [RDB_VALKEY_HASH_2] = "(ss8)",
+    [RDB_FILE_HASH_TEMPLATE] = "l(s)",
     [RDB_FILE_KEY_METADATA] = "(4m)",
     [RDB_FILE_SLOT_INFO] = "lll",
     [RDB_FILE_LIBRARY] = "s",
@@ -66,6 +70,7 @@ void rdb_file_free(struct rdb_file *file)
     free(file->name.bytes);
     free(file->value.bytes);
     free(file->second.bytes);
+    rdb_templates_free(&file->templates);
 }
 
 __attribute__((format(printf, 3, 4))) static int fail(struct rdb_file *file, int result, const char *format,
@@ -102,6 +107,21 @@ static int enter_loop(struct rdb_form *form, struct rdb_reader *r)
     return RDB_OK;
 }
 
+/* Without its template the value ends at the ID, and end_value() refuses it. */
+static int enter_template(struct rdb_file *file, struct rdb_reader *r)
+{
+    struct rdb_form *form = &file->form;
+    uint64_t id;
+    TRY(rdb_read_len(r, &id));
+    const uint64_t count = rdb_templates_count_fields(&file->templates, id);
+    if (count > 0)
+        form->loops[form->depth++] = (struct rdb_loop){form->at, count};
+    else
+        form->at = "";
+    file->lacks_template = count == 0;
+    return RDB_OK;
+}
+
 static void repeat_loop(struct rdb_form *form)
 {
     struct rdb_loop *loop = &form->loops[form->depth - 1];
@@ -111,8 +131,9 @@ static void repeat_loop(struct rdb_form *form)
         form->depth--;
 }
 
-static int measure_one(struct rdb_form *form, struct rdb_reader *r)
+static int measure_one(struct rdb_file *file, struct rdb_reader *r)
 {
+    struct rdb_form *form = &file->form;
     uint64_t number;
     char what = *form->at++;
     switch (what) {
@@ -120,6 +141,7 @@ static int measure_one(struct rdb_form *form, struct rdb_reader *r)
     case 'm': return measure_module_field(form, r);
     case 'l': return rdb_read_len(r, &number);
     case '(': return enter_loop(form, r);
+    case 't': return enter_template(file, r);
     case ')': repeat_loop(form); return RDB_OK;
     case 'd':
         TRY(rdb_read_little(r, 1, &number));
@@ -129,8 +151,9 @@ static int measure_one(struct rdb_form *form, struct rdb_reader *r)
     }
 }
 
-static int measure(struct rdb_form *form, struct rdb_reader *r)
+static int measure(struct rdb_file *file, struct rdb_reader *r)
 {
+    struct rdb_form *form = &file->form;
     for (;;) {
         size_t left = rdb_bytes_left(r);
         if (form->skip > left) {
@@ -143,7 +166,7 @@ static int measure(struct rdb_form *form, struct rdb_reader *r)
         if (!*form->at) return WHOLE;
         const char *at = form->at;
         const uint8_t *start = r->at;
-        int result = measure_one(form, r);
+        int result = measure_one(file, r);
         if (result == RDB_OK) continue;
         if (r->end - start >= RDB_FILE_UNUSED_MAX) return result;
         form->at = at; /* wrong, or just not there yet */
@@ -240,9 +263,35 @@ static int skip_module(struct rdb_file *file, struct rdb_reader *r)
     return RDB_OK;
 }
 
+static bool has_templates(const struct rdb_file *file)
+{
+    return !file->is_valkey && file->version >= RDB_VERSION_TEMPLATES;
+}
+
+static int refuse_template(struct rdb_file *file, int result)
+{
+    if (result == RDB_NO_MEMORY) return fail(file, result, "out of memory for a hash template");
+    return fail(file, result, "a hash template is missing, damaged or defined twice");
+}
+
+static int expand_template(struct rdb_file *file)
+{
+    if (LIKELY(!rdb_type_refers_to_template(file->key.type))) return RDB_OK;
+    const int result = rdb_templates_expand(&file->templates, &file->key.type, &file->key.value);
+    file->key.in_place = false;
+    return result == RDB_OK ? RDB_OK : refuse_template(file, result);
+}
+
+static int end_template(struct rdb_file *file, struct rdb_reader *r)
+{
+    const int result = rdb_templates_add(&file->templates, r);
+    return result == RDB_OK ? RDB_OK : refuse_template(file, result);
+}
+
 /* Valkey's types part from Redis's at 22. */
 static bool is_known_type(const struct rdb_file *file)
 {
+    if (rdb_type_refers_to_template(file->item)) return has_templates(file);
     return forms[file->item] && file->item < (file->is_valkey ? RDB_HASH_METADATA_PRE_GA + 1 : RDB_TYPES);
 }
 
@@ -268,9 +317,11 @@ static int end_name(struct rdb_file *file, struct rdb_reader *r)
 static int end_value(struct rdb_file *file, struct rdb_reader *r)
 {
     file->inside = file->has_name = false;
+    if (file->lacks_template) return refuse_template(file, RDB_CORRUPT);
     if (file->is_wanted) {
         file->key.value = (struct slice){(const char *)r->at, rdb_bytes_left(r)};
         file->key.in_place &= !file->kept;
+        TRY(expand_template(file));
         int result = file->visitor->key(file->visitor->context, &file->key);
         if (result != RDB_OK && file->result == RDB_OK)
             return fail(file, result, "a value of type %u could not be loaded", file->key.type);
@@ -318,6 +369,7 @@ static int end_item(struct rdb_file *file, struct rdb_reader *r)
     if (file->item < RDB_FILE_ITEMS) return file->has_name ? end_value(file, r) : end_name(file, r);
     file->inside = false;
     switch (file->item) {
+    case RDB_FILE_HASH_TEMPLATE: return end_template(file, r);
     case RDB_FILE_NOTE: return end_note(file, r);
     case RDB_FILE_LIBRARY: return end_library(file, r);
     case RDB_FILE_SIZES:
@@ -353,10 +405,10 @@ static int begin_item(struct rdb_file *file, uint8_t item)
                     "it again after the migration");
     /* Before Redis 8.6 only forks used the number of RDB_FILE_KEY_METADATA, each in its own way. */
     bool is_known = forms[item] && (item != RDB_FILE_KEY_METADATA || file->version > RDB_VERSION);
+    if (item == RDB_FILE_HASH_TEMPLATE) is_known = has_templates(file);
     if (item >= RDB_FILE_ITEMS && !is_known)
         return fail(file, RDB_UNKNOWN_TYPE,
-                    "the file contains opcode %u%s, which weft cannot read (%s RDB version %u)", item,
-                    item == RDB_FILE_HASH_TEMPLATE && !file->is_valkey ? " (a hash template)" : "",
+                    "the file contains opcode %u, which weft cannot read (%s RDB version %u)", item,
                     file->is_valkey ? "Valkey" : "Redis", file->version);
     file->form = (struct rdb_form){.at = item < RDB_FILE_ITEMS ? "s" : forms[item]};
     return RDB_OK;
@@ -368,7 +420,7 @@ static bool take_item(struct rdb_file *file, struct rdb_reader *r)
     const uint8_t *from = r->at;
     const bool is_at_module_id = file->has_name && is_of_module(file) && *file->form.at == 'l';
     if (is_at_module_id && check_module(file, *r) != RDB_OK) return false;
-    int measured = measure(&file->form, r);
+    int measured = measure(file, r);
     size_t len = (size_t)(r->at - from);
     if (measured < 0) {
         fail(file, measured, "an entry of type %u is damaged", file->item);

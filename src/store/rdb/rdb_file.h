@@ -6,7 +6,7 @@
  * the next key (deadline, idle time), the database, the file (AUX), a library of functions. What follows is
  * described by a *form*, a few letters, so that one loop finds the end of everything: a key that nobody wants
  * is passed over without being read, and one that does not fit into a piece is gathered until it is whole.
- * That is all the memory there is: one key with its value.
+ * That is all the memory there is: one key with its value, and the hash templates.
  *
  * Every version is read; what stops the reading is a type or an item that we do not know, also a module's
  * type. What modules keep outside of values is skipped, and noted for a warning. A snapshot is written the
@@ -20,12 +20,13 @@
 #define WEFT_STORE_RDB_RDB_FILE_H
 
 #include "store/rdb/rdb_reader.h"
+#include "store/rdb/rdb_template.h"
 
 /* Items that are no keys; lower ones are types (enum rdb_type). 246, libraries of a candidate of Redis 7.0,
  * is not read. */
 enum rdb_file_item {
     RDB_FILE_ITEMS = 224,         /* types are numbered upwards from 0, these downwards from 255 */
-    RDB_FILE_HASH_TEMPLATE = 242, /* Redis 8.10: field names that hashes share; not read */
+    RDB_FILE_HASH_TEMPLATE = 242, /* Redis 8.10: field names that hashes share */
     RDB_FILE_KEY_METADATA = RDB_KEY_METADATA,
     RDB_FILE_SLOT_IMPORT = 243, /* Valkey: slots come from another node */
     RDB_FILE_SLOT_INFO = 244,
@@ -79,12 +80,13 @@ struct rdb_file {
     uint16_t version; /* 0: the header has not come yet */
     bool is_valkey, checks, ended;
     uint8_t item; /* that is being read, if `inside` */
-    bool inside, has_name, is_wanted;
+    bool inside, has_name, is_wanted, lacks_template;
     struct rdb_form form;
     struct rdb_file_key key;        /* the next one */
     struct rdb_scratch name, value; /* a name, or what was in earlier pieces of an item */
     size_t kept;                    /* bytes in `value` */
     struct rdb_scratch second;
+    struct rdb_templates templates;
     uint64_t sum;
     uint64_t skipped_modules; /* items with data that a module keeps outside of keys */
     char skipped_names[96];   /* of their types, each once, as far as there is room: "'a', 'b'" */

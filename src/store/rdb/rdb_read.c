@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/crc.h"
 #include "store/rdb/rdb_blob.h"
+#include "store/rdb/rdb_template.h"
 
 #include <math.h>
 #include <stdlib.h>
@@ -317,6 +318,10 @@ static int read_typed(struct rdb_reader *r, uint8_t type)
     case RDB_HASH_LISTPACK_EX:
         TRY(rdb_read_little(r, 8, &ignored)); /* the earliest deadline, which the entries tell as well */
         return read_packed_fields(r, false, true);
+    case RDB_HASH_TEMPLATE_LISTPACK: return rdb_template_read_hash(r, true);
+    case RDB_HASH_TEMPLATE_ARRAY: return rdb_template_read_hash(r, false);
+    case RDB_HASH_TEMPLATE_LISTPACK_REF:
+    case RDB_HASH_TEMPLATE_ARRAY_REF: return RDB_CORRUPT; /* they mean nothing outside their file */
     case RDB_STREAM_LISTPACKS:
     case RDB_STREAM_LISTPACKS_2:
     case RDB_STREAM_LISTPACKS_3:
@@ -361,16 +366,23 @@ int rdb_check_footer(const void *payload, size_t len)
     const uint8_t *footer = (const uint8_t *)payload + len - RDB_FOOTER_SIZE;
     uint64_t version = dump_version(payload, len), sum = 0;
     for (int i = 0; i < 8; i++) sum |= (uint64_t)footer[2 + i] << 8 * i;
+    /* Redis replicates HIMPORT SET as a RESTORE without a checksum. */
+    if (sum == 0 && version >= RDB_VERSION_TEMPLATES && version < RDB_VERSION_VALKEY) return RDB_OK;
     return version <= RDB_VERSION_MAX && crc64(0, payload, len - 8) == sum ? RDB_OK : RDB_BAD_FOOTER;
+}
+
+static bool has_template(uint8_t type)
+{
+    return type >= RDB_HASH_TEMPLATE_LISTPACK && type <= RDB_HASH_TEMPLATE_ARRAY_REF;
 }
 
 const char *rdb_unknown_type_hint(uint8_t type, bool is_valkey)
 {
-    enum { ARRAY = 28, TEMPLATE_FIRST = 29, TEMPLATE_LAST = 32, KEYDB_CRON = 64 };
+    enum { ARRAY = 28, KEYDB_CRON = 64 };
     if (is_valkey) return "";
     if (type == ARRAY) return " (an array)";
     if (type == KEYDB_CRON) return " (a job of KEYDB.CRON)";
-    return type >= TEMPLATE_FIRST && type <= TEMPLATE_LAST ? " (a hash with a template)" : "";
+    return has_template(type) ? " (a hash with a template)" : "";
 }
 
 /* A count of classes; each is four bytes of name and version, and the fields of its module. */
@@ -403,6 +415,7 @@ int rdb_read_dump_head(const void *payload, size_t len, struct rdb_dump_head *he
     head->type = (uint8_t)type;
     head->len = (size_t)(r.at - (const uint8_t *)payload);
     if (type < (head->is_valkey ? RDB_HASH_METADATA_PRE_GA + 1 : RDB_TYPES)) return RDB_OK;
+    if (has_template(head->type) && version >= RDB_VERSION_TEMPLATES && !head->is_valkey) return RDB_OK;
     return version <= RDB_VERSION ? RDB_CORRUPT : RDB_UNKNOWN_TYPE;
 }
 

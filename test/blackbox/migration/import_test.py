@@ -218,7 +218,7 @@ def an_unknown_type_or_opcode_is_refused_by_name(t):
             (rdb(b'REDIS0020', STRING + b'\x63\x03a\nb'), "the key 'a?b' in database 0 has a value of type 99,"),
             (rdb(b'REDIS0014', b'\x80\x01k\x00'), "the key 'k' in database 0 has a value of type 128,"),
             (rdb(b'VALKEY081', b'\x1a\x01k\x00'), "the key 'k' in database 0 has a value of type 26,"),
-            (rdb(b'REDIS0015', b'\xf2\x00'), 'opcode 242 (a hash template)'),
+            (rdb(b'REDIS0016', b'\xf1\x00'), 'opcode 241,'), (rdb(b'VALKEY081', b'\xf2\x00'), 'opcode 242,'),
             (rdb(b'VALKEY080', KEY_METADATA + STRING), 'saved during a slot migration')):
         line = refuses(t, write(t, data))
         true(why in line, line)
