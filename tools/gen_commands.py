@@ -25,6 +25,7 @@ such commands. A row (also of "subcommands"):
                 (see enum command_route)
     own         true: a subcommand that Redis's container does not have
     valkey      true: only Valkey has it, and `since` is Valkey's version. Also for an argument
+    unconfirmed true: it follows published descriptions, as no server to compare with has it. Also for an argument
     newer       true: Redis 8.8 describes it otherwise than 8.0, though the row names no version after 8.0
     note        shown in the compatibility page: why not, or what differs. Names of pages become links
     summary, complexity       in our own words
@@ -78,8 +79,8 @@ FILES = ("string bitmap generic hash list set sorted_set transactions connection
          "scripting hyperloglog geo json bloom cluster replication sentinel weft").split()
 
 ROW_FIELDS = set("name since arity group status handler route note summary complexity flags acl tips keys "
-                 "args history deprecated_since replaced_by syscmd subcommands own valkey newer".split())
-ARG_FIELDS = set("name type spec token display since deprecated_since args valkey".split()) | set(ARG_FLAGS)
+                 "args history deprecated_since replaced_by syscmd subcommands own valkey newer unconfirmed".split())
+ARG_FIELDS = set("name type spec token display since deprecated_since args valkey unconfirmed".split()) | set(ARG_FLAGS)
 
 HASH_BUCKETS, HASH_SLOTS = 128, 512
 COUNT_MAX, NAME_LEN_MAX, RANGES_MAX = 512, 24, 4
@@ -462,7 +463,10 @@ DIFFERENCES = (
     "the other probabilistic types, and vector sets.",
     "weft assigns slots by itself, so the commands that move or measure them are refused or unknown, such as CLUSTER "
     "SETSLOT, CLUSTER MIGRATION, CLUSTER SLOT-STATS and TRIMSLOTS. So are Valkey's CLUSTERSCAN and import mode.",
-    "Redis 8.8's subkey notifications do not exist.",
+    "Redis 8.8's subkey notifications do not exist. Of later releases, weft has only "
+    "[these additions](#not-confirmed-by-a-real-server).",
+    "A command of a well-known module that weft lacks gets Redis's `unknown command` error, followed by the name of "
+    "the missing feature.",
     "XINFO STREAM shows the fields of Redis 8.6 and 8.8 only for streams that use those features, unless "
     "`stream-info-extended` is set. Their state reaches replicas and RDB files only with `stream-export-extended` "
     "(docs/start/leaving.md).",
@@ -483,6 +487,26 @@ DIFFERENCES = (
     "([configuration](configuration.md)).")
 
 
+UNCONFIRMED = (
+    "Hashes with templates in RDB version 15: opcode 242 and the types 30 and 32 in files, and the types 29 and 31 in "
+    "RESTORE. They load as ordinary hashes. The tests build these bytes from the layout in Redis's source.",
+    "Where the descriptions disagree, weft follows the tests of Redis and its clients: LMOVEM answers a null array "
+    "whenever it moves nothing, and `COUNT 0` is an error for ZMOVE.",
+    "MAXSIZE ends a reply with the entry that reaches the size. Redis may count a few bytes differently.",
+    "The page of HIMPORT SET names no keyspace events. weft sends `hset`, after `overwritten` if the key "
+    "existed.")
+
+
+def unconfirmed_names(rows: list[Row]) -> str:
+    names = []
+    for row in rows:
+        name = row.full_name.upper().replace("|", " ")
+        options = [each["token"] for arg in row.args if arg.get("unconfirmed") for each in arg.get("args", [arg])]
+        if options or row.data.get("unconfirmed"):
+            names.append(f"{name} {'/'.join(options)}".strip())
+    return ", ".join(sorted(names))
+
+
 def write_page(groups):
     real = [row for _, rows in groups for top in rows for row in [top] + top.subs if row.callable]
     of_redis = [row for row in real if not row.is_own]
@@ -498,6 +522,12 @@ def write_page(groups):
                  These are the differences; the tables below note those of single commands. See also
                  [limits](../start/limits.md)."""), "",
              *(pages.item(pages.link_pages(text)) for text in DIFFERENCES), "",
+             "## Not confirmed by a real server", "",
+             pages.paragraph("""
+                 weft is compared with Redis up to 8.8 and Valkey 9.1. What it has of Redis 8.10 and 8.12 and of Valkey
+                 9.2 follows their published documentation and tests, so details may differ:"""), "",
+             pages.item(f"The replies, error texts and keyspace events of {unconfirmed_names(real)}."),
+             *(pages.item(text) for text in UNCONFIRMED), "",
              "## Commands", "",
              f"Of the {len(of_redis)} commands and subcommands of Redis and Valkey that are listed here:", "",
              pages.item(f"**{count['yes']} are supported**, with every option unless a note says otherwise."),

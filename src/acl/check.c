@@ -5,6 +5,7 @@
 #include "acl/internal.h"
 #include "base/check.h"
 #include "base/glob.h"
+#include "command/exec_conditions.h"
 
 /* A command line, and where its keys stand: that is looked for once. */
 struct line {
@@ -76,6 +77,17 @@ static bool allows_keys(const struct acl_selector *s, struct line *line, size_t 
     return true;
 }
 
+static enum acl_verdict check_exec_conditions(const struct acl_selector *s, const struct line *line,
+                                              size_t *at)
+{
+    EXEC_EACH_CONDITION(each, line->argv, (int)line->argc) {
+        if (!acl_databases_have(&s->databases, line->scope.db)) return ACL_DENIED_DATABASE;
+        *at = (size_t)(each.argv + 1 - line->argv);
+        if (!s->all_keys && !allows_key(s, line->argv[*at], COMMAND_KEY_ACCESS)) return ACL_DENIED_KEY;
+    }
+    return ACL_ALLOWED;
+}
+
 /* ---- channels ---- */
 
 /* A pattern has to be in the list as it is; a channel has to match one. */
@@ -110,7 +122,8 @@ static enum acl_verdict check(const struct acl_selector *s, struct line *line, s
     if (!s->all_commands && !allows_command(s, line)) return ACL_DENIED_COMMAND;
     if (!s->all_keys && line->command->key_spec_count && !allows_keys(s, line, at)) return ACL_DENIED_KEY;
     if (!s->all_channels && !allows_channels(s, line, at)) return ACL_DENIED_CHANNEL;
-    return ACL_ALLOWED;
+    return UNLIKELY(line->command->flags & COMMAND_RUNS_QUEUE) ? check_exec_conditions(s, line, at)
+                                                               : ACL_ALLOWED;
 }
 
 enum acl_verdict acl_check(const struct acl_user *user, struct acl_scope scope, const struct command *command,

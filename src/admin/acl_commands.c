@@ -168,7 +168,7 @@ void cmd_acl_dryrun(struct command_context *ctx)
         reply_errorf(ctx->reply, "ERR Command '%.*s' not found", (int)argv[0].len, argv[0].ptr);
         return;
     }
-    if (!command_arity_fits(command, argc)) {
+    if (!command_accepts(command, argv, argc)) {
         reply_errorf(ctx->reply, "ERR wrong number of arguments for '%s' command", command->full_name);
         return;
     }

@@ -99,22 +99,35 @@ void cmd_lolwut(struct command_context *ctx)
 
 /* ---- SHUTDOWN ---- */
 
+/* As in Valkey, the reason goes to the server log, also if FORCE overrules it. */
+static bool check_safe_stop(struct shard *shard)
+{
+    const struct node_host *host = &shard_node(shard)->host;
+    const char *hazard = peers_find_stop_hazard(shard);
+    char line[160];
+    if (!hazard) return true;
+    snprintf(line, sizeof line, "It is not safe to shut this node down: %s", hazard);
+    if (host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
+    return false;
+}
+
 void cmd_shutdown(struct command_context *ctx)
 {
-    bool save = false, nosave = false, now = false, force = false, abort = false;
+    bool save = false, nosave = false, now = false, force = false, safe = false, abort = false;
     for (int i = 1; i < ctx->argc; i++) {
         bool known = false;
         known |= command_arg_is(ctx, i, "SAVE") && (save = true);
         known |= command_arg_is(ctx, i, "NOSAVE") && (nosave = true);
         known |= command_arg_is(ctx, i, "NOW") && (now = true);
         known |= command_arg_is(ctx, i, "FORCE") && (force = true);
+        known |= command_arg_is(ctx, i, "SAFE") && (safe = true);
         known |= command_arg_is(ctx, i, "ABORT") && (abort = true);
         if (!known) {
             command_error_syntax(ctx);
             return;
         }
     }
-    if ((abort && (save || nosave || now || force)) || (save && nosave)) {
+    if ((abort && (save || nosave || now || force || safe)) || (save && nosave)) {
         command_error_syntax(ctx);
         return;
     }
@@ -124,6 +137,10 @@ void cmd_shutdown(struct command_context *ctx)
             reply_ok(ctx->reply);
         else
             reply_error(ctx->reply, "ERR No shutdown in progress.");
+        return;
+    }
+    if (safe && !check_safe_stop(ctx->shard) && !force) {
+        reply_error(ctx->reply, PERSIST_NO_STOP);
         return;
     }
     if (save && !force && !node->log) {

@@ -45,6 +45,7 @@ struct command_wait {
     int first, count;     /* the keys, side by side; any of them ends it */
     int target;           /* a key that changes, too, when the client is served (BLMOVE); 0: none */
     int group;            /* XREADGROUP: clients compete for entries only within this group; else 0 */
+    uint64_t least;       /* BLMOVEM EXACTLY: the elements that a key has to have; else 0 */
     enum item_type type;  /* what a key has to hold, */
     bool serves_absence;  /* or it may just be gone (XREADGROUP) */
     int64_t timeout_ms;   /* 0: none */

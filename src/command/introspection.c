@@ -250,7 +250,7 @@ static void reply_keys(struct command_context *ctx, bool with_flags)
         reply_error(ctx->reply, "ERR Invalid command specified");
     } else if (!command_has_keys(row)) {
         reply_error(ctx->reply, "ERR The command has no key arguments");
-    } else if (!command_arity_fits(row, argc)) {
+    } else if (!command_accepts(row, argv, argc)) {
         reply_error(ctx->reply, "ERR Invalid number of arguments specified for command");
     } else if (!command_keys(row, argv, argc, &keys) || keys.key_count == 0) {
         if (row->flags & COMMAND_NO_MANDATORY_KEYS)

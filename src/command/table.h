@@ -248,6 +248,15 @@ static inline bool command_arity_fits(const struct command *command, size_t argc
     return command->arity >= 0 ? argc == (size_t)command->arity : argc >= (size_t)-command->arity;
 }
 
+/* Does the line have the options that Valkey adds to MOVE or EXEC? Those rows keep the fixed arity of Redis,
+ * so that any other extra argument is refused when and as Redis does it. */
+bool command_extends_arity(const struct command *command, const struct slice *argv, size_t argc);
+
+static inline bool command_accepts(const struct command *command, const struct slice *argv, size_t argc)
+{
+    return command_arity_fits(command, argc) || command_extends_arity(command, argv, argc);
+}
+
 /* Names of single bits, by bit number; category names without '@'. */
 const char *command_flag_name(unsigned bit);
 const char *command_key_flag_name(unsigned bit);

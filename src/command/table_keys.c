@@ -171,13 +171,14 @@ static void add_georadius_keys(const struct command *command, const struct slice
     if (store > 0) add_range(keys, store, 1, 1, KEY_SET_ONLY);
 }
 
-/* [GROUP group consumer] [COUNT n] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS key ... id ... */
+/* [GROUP group consumer] [COUNT|MAXCOUNT|MAXSIZE n] [BLOCK ms] [CLAIM ms] [NOACK] STREAMS key ... id ... */
 static bool add_xread_keys(const struct command *command, const struct slice *argv, size_t argc,
                            struct command_keys *keys)
 {
     if (find_keyword(&command->key_specs[0], argv, argc) == 0) return true;
     for (size_t i = 1; i < argc; i++) {
-        if (is_word(argv[i], "COUNT") || is_word(argv[i], "BLOCK") || is_word(argv[i], "CLAIM")) {
+        if (is_word(argv[i], "COUNT") || is_word(argv[i], "BLOCK") || is_word(argv[i], "CLAIM") ||
+            is_word(argv[i], "MAXCOUNT") || is_word(argv[i], "MAXSIZE")) {
             i += 1;
         } else if (is_word(argv[i], "GROUP")) {
             i += 2;

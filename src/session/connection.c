@@ -49,6 +49,7 @@ void session_reset(struct command_context *ctx)
     struct session *s = ctx->session;
     session_multi_reset(s);
     session_unwatch(s);
+    fieldsets_clear(&s->fieldsets);
     s->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP_NEXT | SESSION_MONITOR | SESSION_NO_EVICT |
                             SESSION_NO_TOUCH);
     session_greet(s);

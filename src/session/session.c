@@ -32,6 +32,8 @@ void session_destroy(struct session *s)
     free(s->multi.items);
     free(s->watches);
     free(s->wish);
+    fieldsets_clear(&s->fieldsets);
+    fieldsets_clear(&s->script_fieldsets);
     buffer_free(&s->tracking.prefixes);
     free(atomic_load(&s->tracking.tracker_links));
     buffer_free(&s->sentinel_topics);
@@ -179,5 +181,6 @@ uint64_t session_own_memory(const struct session *s)
     if (s->relay) bytes += s->relay->request_bytes + s->relay->reply_bytes;
     bytes += s->name.len + s->library_name.len + s->library_version.len;
     bytes += reply_len(&s->multi.later) + s->subscribed.bytes + s->tracking.prefix_bytes;
+    bytes += s->fieldsets.bytes + s->script_fieldsets.bytes;
     return bytes + s->multi.bytes + s->watch_capacity * sizeof *s->watches + s->watch_bytes;
 }

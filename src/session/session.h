@@ -25,6 +25,7 @@
 #include "resp/parser.h"
 #include "base/bitmap.h"
 #include "session/counts.h"
+#include "session/fieldsets.h"
 #include "session/tracking.h"
 
 enum session_block {
@@ -226,6 +227,7 @@ struct session {
     uint32_t watch_void; /* the first so many count no more: given up, when their partitions are held again */
     struct session_subscribed subscribed;
     struct session_messages messages;
+    struct fieldsets fieldsets, script_fieldsets; /* of the connection; of the script that it runs */
     struct session_tracking tracking;
     struct follower_wish *wish; /* what it has said by REPLCONF and PSYNC; malloc'ed, or NULL */
     /* identity and statistics */

@@ -23,6 +23,8 @@
 #include "session/sentinel_access.h"
 #include <stdio.h>
 #include "store/mutate/carry.h"
+#include "command/exec_conditions.h"
+#include "command/missing.h"
 
 enum verdict { DONE, WAIT };
 
@@ -413,6 +415,8 @@ static void refuse_unknown(struct shard *shard, struct session *session, const s
         int len = argv[i].len < (size_t)left ? (int)argv[i].len : left;
         n += (size_t)snprintf(text + n, sizeof text - n, "'%.*s' ", len, argv[i].ptr);
     }
+    const char *feature = command_missing_feature(argv[0]);
+    if (feature) snprintf(text + n, sizeof text - n, COMMAND_MISSING_FORMAT, feature);
     refuse(shard, session, text);
 }
 
@@ -494,10 +498,13 @@ static const char *reason_to_refuse(struct shard *shard, struct session *session
     const struct command *command = request->command;
     bool is_supported =
         command->status == COMMAND_SUPPORTED && (command->handler || command->subcommand_count);
-    if (!command_arity_fits(command, request->argc) || (is_supported && !command->handler)) {
+    const struct slice *argv = shard->args.items + request->args_at;
+    if (!command_accepts(command, argv, request->argc) || (is_supported && !command->handler)) {
         snprintf(buf, USERS_REASON_MAX, "ERR wrong number of arguments for '%s' command", command->full_name);
         return buf;
     }
+    if (UNLIKELY(is_exec(command)) && !exec_note_conditions(session, argv, (int)request->argc))
+        return "ERR invalid check condition syntax";
     uint32_t who =
         session->flags & (SESSION_AUTHENTICATED | SESSION_LISTENS | SESSION_RESTRICTED | SESSION_FOLLOWER);
     const char *reason = LIKELY(who == SESSION_AUTHENTICATED)
@@ -708,16 +715,13 @@ static enum verdict run_on_session(struct shard *shard, struct session *session,
     struct bitmap256 wanted = {0};
     if (ends_watch && !(runs_queue && MUTANT(exec_watch_untaken))) session_watch_partitions(session, &wanted);
     if (runs_queue && session->in_multi && !session->multi.dirty)
-        for (uint32_t i = 0; i < session->multi.count; i++) {
-            const struct session_queued *q = &session->multi.items[i];
-            dispatch_partitions(shard, session, q->command, q->argv, q->argc, &wanted);
-        }
+        exec_partitions(shard, session, argv, (int)request->argc, &wanted);
     /* An EXEC that goes on has them all; what its commands would need by now may be more (SELECT, SCAN). */
     if (ends_watch && !session->multi.running && !wait_take(shard, session, &wanted)) return WAIT;
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (runs_queue && session->in_multi) {
-        if (!exec_run(shard, session, argv)) return WAIT;
+        if (!exec_run(shard, session, argv, (int)request->argc)) return WAIT;
     } else {
         call_here(shard, session);
     }

@@ -4,12 +4,15 @@
  * answered so far stands aside: nothing gets between the parts of one reply, and CLIENT REPLY SKIP can drop
  * it whole. The transaction's time stands still. A client that goes in between changes nothing: EXEC runs to
  * its end (exec_finish). */
+#include "shard/detours.h"
+#include "shard/home_access.h"
 #include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"
 #include "shard/take.h"
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "command/exec_conditions.h"
 
 static void end(struct shard *shard, struct session *session)
 {
@@ -21,12 +24,61 @@ static void end(struct shard *shard, struct session *session)
     pubsub_catch_up(shard, session);
 }
 
-static bool refused(struct shard *shard, struct session *session, struct reply *reply)
+bool exec_note_conditions(struct session *session, const struct slice *argv, int argc)
+{
+    if (LIKELY(argc == 1) || !session->in_multi) return true;
+    EXEC_EACH_CONDITION(each, argv, argc) {
+        session->multi.any_flags |= each.read->flags;
+        session->multi.lacked_flags |= ~each.read->flags;
+    }
+    return exec_conditions_are_valid(argv, argc);
+}
+
+void exec_partitions(const struct shard *shard, const struct session *session, const struct slice *argv,
+                     int argc, struct bitmap256 *out)
+{
+    for (uint32_t i = 0; i < session->multi.count; i++) {
+        const struct session_queued *queued = &session->multi.items[i];
+        dispatch_partitions(shard, session, queued->command, queued->argv, queued->argc, out);
+    }
+    EXEC_EACH_CONDITION(each, argv, argc)
+        dispatch_partitions(shard, session, each.read, each.argv, EXEC_READ_ARGC, out);
+}
+
+/* As after any read of a home key, the reply then waits until what was read is committed. */
+static bool meets_condition(struct shard *shard, struct session *session,
+                            const struct exec_condition *condition, const char **error)
+{
+    struct command_context ctx = shard->ctx;
+    struct home_access access;
+    ctx.command = condition->read;
+    ctx.argv = condition->argv;
+    ctx.argc = EXEC_READ_ARGC;
+    ctx.in_multi = true;
+    *error = dispatch_is_served(shard, ctx.command, ctx.argv, ctx.argc)
+                 ? home_access_begin(&ctx, session, &access)
+                 : "TRYAGAIN The key has just moved to another node";
+    if (*error) return false;
+    shard->env.no_touch = true;
+    if (detour_is_paused(shard, session) || detour_keeps_expired(shard, session))
+        shard->env.expired_stay = true;
+    const bool holds = exec_condition_holds(&ctx, condition, error);
+    home_access_end(&ctx, &access, &session->home_shown);
+    return holds;
+}
+
+static void count_failure(struct shard *shard, const struct reply *reply)
+{
+    meter_error(shard, reply);
+    shard->command_stats[command_lookup("exec", 4)->id].failed++;
+}
+
+static bool refused(struct shard *shard, struct session *session, struct reply *reply,
+                    const struct slice *argv, int argc)
 {
     if (session->multi.dirty) {
         reply_error(reply, "EXECABORT Transaction discarded because of previous errors.");
-        meter_error(shard, reply);
-        shard->command_stats[command_lookup("exec", 4)->id].failed++;
+        count_failure(shard, reply);
         return true;
     }
     if (session_watch_is_dirty(session, shard->node->partitions)) {
@@ -34,18 +86,30 @@ static bool refused(struct shard *shard, struct session *session, struct reply *
         reply_null_array(reply);
         return true;
     }
+    if (session->multi.is_decided) return false; /* the node with the keys has checked the conditions */
+    EXEC_EACH_CONDITION(each, argv, argc) {
+        const char *error;
+        if (meets_condition(shard, session, &each, &error)) continue;
+        if (error) {
+            reply_errorf(reply, "EXECABORT Transaction discarded because of: %s", error);
+            count_failure(shard, reply);
+        } else {
+            reply_null_array(reply);
+        }
+        return true;
+    }
     return false;
 }
 
 /* EXEC's own time is little: what its commands take is theirs, in the log and in the statistics. */
-static void count_exec(struct shard *shard, struct session *session, const struct slice *argv)
+static void count_exec(struct shard *shard, struct session *session, const struct slice *argv, int argc)
 {
     const struct command *command = command_lookup("exec", 4);
     session->last_command = command;
     shard->command_stats[command->id].calls++;
     shard->stats.commands++;
     if (LIKELY(!shard->monitor_shards)) return;
-    struct command_context line = {.command = command, .argv = argv, .argc = 1, .db = session->db};
+    struct command_context line = {.command = command, .argv = argv, .argc = argc, .db = session->db};
     monitor_command(shard, session, &line);
 }
 
@@ -155,7 +219,7 @@ static bool run_queued(struct shard *shard, struct session *session, const struc
     return true;
 }
 
-bool exec_run(struct shard *shard, struct session *session, const struct slice *argv)
+bool exec_run(struct shard *shard, struct session *session, const struct slice *argv, int argc)
 {
     struct session_multi *multi = &session->multi;
     clients_provide_buffer(shard, session);
@@ -170,11 +234,11 @@ bool exec_run(struct shard *shard, struct session *session, const struct slice *
     } else {
         if (session->flags & SESSION_LISTENS) pubsub_take_in(shard); /* it may stop listening now */
         multi->reply_start = reply_len(reply);
-        if (refused(shard, session, reply)) {
+        if (refused(shard, session, reply, argv, argc)) {
             tell(shard, session, reply, argv);
             if (silent) reply_truncate(reply, multi->reply_start);
             session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
-            count_exec(shard, session, argv);
+            count_exec(shard, session, argv, argc);
             end(shard, session);
             return true;
         }
@@ -204,7 +268,7 @@ bool exec_run(struct shard *shard, struct session *session, const struct slice *
     set_time(shard, turn_us);
     if (silent) reply_truncate(reply, multi->reply_start);
     session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
-    count_exec(shard, session, argv);
+    count_exec(shard, session, argv, argc);
     session->commands++;
     end(shard, session);
     return true;
@@ -215,7 +279,7 @@ bool exec_finish(struct shard *shard, struct session *session)
     static const struct slice argv[] = {SLICE("EXEC")};
     MARK("exec.client_gone");
     shard->executing = session; /* not released while it runs */
-    bool is_done = exec_run(shard, session, argv);
+    bool is_done = exec_run(shard, session, argv, 1);
     shard->executing = NULL;
     if (is_done && shard->env.has_effects) wait_unit_ends(shard, &session->held);
     if (is_done) take_end(shard, session);

@@ -1,6 +1,7 @@
 /* See home_access.h. */
 #include "shard/home_access.h"
 
+#include "command/exec_conditions.h"
 #include "shard/execute.h"
 #include "shard/service.h"
 
@@ -59,6 +60,8 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
     }
     for (uint32_t i = session->watch_void; i < session->watch_count; i++)
         if (session->watches[i].partition->has_one_writer) use |= HOME_NAMED;
+    if (session->multi.is_decided) return use;
+    EXEC_EACH_CONDITION(each, argv, argc) use |= use_of_key(keys, each.argv[1]);
     return use;
 }
 

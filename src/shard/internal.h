@@ -293,7 +293,12 @@ static inline bool eval_is_busy(const struct shard *shard)
 /* ---- exec.c ---- */
 /* Runs (or goes on with) the transaction; its partitions are held. `argv`: EXEC itself, as it was sent.
  * False: waits for a scatter. */
-bool exec_run(struct shard *shard, struct session *session, const struct slice *argv);
+bool exec_run(struct shard *shard, struct session *session, const struct slice *argv, int argc);
+/* Before EXEC is admitted: its conditions count as reads of the transaction. False: they are malformed. */
+bool exec_note_conditions(struct session *session, const struct slice *argv, int argc);
+/* Adds the partitions of the queued commands and of the conditions. */
+void exec_partitions(const struct shard *shard, const struct session *session, const struct slice *argv,
+                     int argc, struct bitmap256 *out);
 /* Goes on with the EXEC of a client that has gone; its scatter is answered. True: it is done, nothing is held
  * any more. False: waits for the next scatter. */
 bool exec_finish(struct shard *shard, struct session *session);

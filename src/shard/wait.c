@@ -325,6 +325,8 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
         bool is_there = entry_find(&entry, partition, &key);
         if (!is_there && !follow_awaits_absence(followed)) break;
         if (!w->wants.serves_absence && (!is_there || item_type(entry.item) != w->wants.type)) continue;
+        /* Until there is enough for it, it gets no offer and keeps nothing from those behind it. */
+        if (w->wants.least && entry_count(&entry) < w->wants.least) continue;
         if (is_spoken_for(&walk, w, &entry)) break;
         if (!claim(shard, w)) continue;
         if (serve_in_turn(shard, &walk, w, &entry, held)) {

@@ -70,6 +70,7 @@ QUICK = [
     busy('debug', 2, 'test/blackbox/commands/debug_test.py --server {server} --shards 2'),
     busy('hash-set', 5, 'test/blackbox/commands/hash_set_test.py --server {server} --shards 2'),
     busy('newer-values', 1, 'test/blackbox/commands/newer_values_test.py --server {server} --shards 2'),
+    busy('newest', 2, 'test/blackbox/commands/newest_test.py --server {server} --shards 2'),
     busy('server-commands-4', 10, 'test/blackbox/commands/server_commands_test.py --server {server} --shards 4'),
     busy('stream', 6, 'test/blackbox/commands/stream_test.py --server {server}'),
     busy('string', 6, 'test/blackbox/commands/string_test.py --server {server} --shards 2'),
@@ -105,11 +106,13 @@ QUICK = [
     busy('compare', 3, 'test/blackbox/migration/compare_test.py --server {server} --shards 1'),
     waiting('json-exchange', 25, 'test/blackbox/migration/json_exchange_test.py --server {server} --shards 2'),
     busy('import', 2, 'test/blackbox/migration/import_test.py --server {server} --shards 3'),
+    busy('templates', 1, 'test/blackbox/migration/templates_test.py --server {server} --shards 3'),
     busy('keydb', 1, 'test/blackbox/migration/keydb_test.py --server {server} --shards 3'),
     busy('migrate', 3, 'test/blackbox/migration/migrate_test.py --server {server} --shards 2'),
     busy('replication-stream', 1, 'test/blackbox/migration/replication_stream_test.py --server {server} --shards 2'),
     # persistence
     busy('data-directory', 4, 'test/blackbox/persistence/data_directory_test.py --server {server} --shards 2'),
+    busy('cancel', 1, 'test/blackbox/persistence/cancel_test.py --server {server} --shards 2'),
     busy('persistence', 30, 'test/blackbox/persistence/persistence_test.py --server {server} --shards 2'),
     # placement
     waiting('cluster-map', 1, 'test/blackbox/placement/cluster_map_test.py --server {server} --shards 2'),
@@ -177,6 +180,8 @@ SLOW = [
     busy('wire-differential', 8, 'test/blackbox/clients/wire_differential_test.py --server {server} --shards 2'),
     # cluster
     waiting('cluster-2', 100, 'test/blackbox/cluster/cluster_test.py --server {server} --shards 2', parts=3),
+    waiting('newest-cluster', 20, 'test/blackbox/cluster/newest_cluster_test.py --server {server} --shards 2',
+            needs=LAST_RELEASE),
     waiting('cluster-clients', 35, 'test/blackbox/cluster/cluster_clients_test.py --server {server} --shards 2'),
     waiting('group-replay', 15, 'test/blackbox/cluster/group_replay_test.py --server {server} --shards 2'),
     waiting('handover', 30, 'test/blackbox/cluster/handover_test.py --server {server} --shards 2'),

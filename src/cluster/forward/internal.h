@@ -567,6 +567,8 @@ bool transaction_take_replies(const struct forward_shard *own, struct forward_cl
 
 /* ---- request.c: RESP for the holders ---- */
 void request_write(struct reply *out, const struct forward_call *call);
+/* Does the command, or its transaction, have a command or option that 0.3.0 does not know? */
+bool request_needs_0_4(const struct session *session, const struct forward_call *call);
 /* A script or a transaction, to own->scratch. False: the script cache is locked. */
 bool request_prepare(struct forward_shard *own, const struct session *session,
                      const struct forward_call *call, unsigned node);

@@ -2,6 +2,7 @@
 #include "cluster/forward/internal.h"
 
 #include "command/string/msetex.h"
+#include "command/exec_conditions.h"
 #include "json/command/mset.h"
 
 static bool spans_keyspace(const struct command *command)
@@ -113,7 +114,7 @@ static bool needs_all_partitions(const struct forward_plan *plan, const struct f
 }
 
 static void plan_transaction(const struct forward_shard *own, const struct forward_client *client,
-                             struct forward_plan *plan)
+                             const struct forward_call *exec, struct forward_plan *plan)
 {
     const struct session_multi *multi = &client->session->multi;
     const uint64_t allowed = watching_nodes(own, client);
@@ -129,6 +130,8 @@ static void plan_transaction(const struct forward_shard *own, const struct forwa
         plan->hole.writes |= may_write(q->command) || q->command->route == COMMAND_ROUTE_CHANNEL;
         plan->selects |= q->command->handler == cmd_select;
     }
+    EXEC_EACH_CONDITION(each, exec->argv, exec->argc)
+        add_keys(own, &(struct forward_call){each.read, each.argv, EXEC_READ_ARGC}, &plan->partitions);
     if (spans) plan->partitions = bitmap_all();
     const bool has_no_keys = bitmap_is_empty(&plan->partitions) && !(plan->home_use & HOME_NEEDED);
     plan->is_alone =
@@ -263,7 +266,7 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
         plan->nodes = forward_bit(plan->node);
         if (!plan->node) plan->problem = PLAN_NO_HOLDER;
     } else if (command->flags & COMMAND_RUNS_QUEUE) {
-        plan_transaction(own, client, plan);
+        plan_transaction(own, client, call, plan);
     } else if (spans_keyspace(command)) {
         plan_span(own, client, call, plan);
     } else {

@@ -1,4 +1,5 @@
-/* Commands as holders get them: in RESP, under their original names, and scripts with their text. */
+/* Commands as holders get them: in RESP, under their original names, scripts with their text, and HIMPORT SET
+ * with its fields. */
 #include "cluster/forward/internal.h"
 
 #include "command/string/msetex.h"
@@ -21,6 +22,41 @@ void request_write(struct reply *out, const struct forward_call *call)
     write_arguments(out, call, 1);
 }
 
+/* ---- HIMPORT (session/fieldsets.h) ---- */
+
+/* The fieldsets as a queued command will find them. The session's own change only after the holder has run
+ * its part. */
+struct fieldset_view {
+    const struct session *session;
+    struct fieldsets changed; /* by the commands ahead of it; a discarded one has no fields */
+    bool is_cleared;
+};
+
+static void preview_fieldsets(struct forward_shard *own, struct fieldset_view *view,
+                              const struct forward_call *call)
+{
+    command_handler *const handler = call->command->handler;
+    if (handler == cmd_himport_discardall) {
+        fieldsets_clear(&view->changed);
+        view->is_cleared = true;
+    } else if (handler == cmd_himport_prepare || handler == cmd_himport_discard) {
+        own->scratch.failed |= fieldsets_put(&view->changed, shard_env(own->shard), call->argv[2],
+                                             call->argv + 3, (size_t)call->argc - 3) == FIELDSETS_NO_MEMORY;
+    }
+}
+
+static void write_import(struct forward_shard *own, const struct fieldset_view *view,
+                         const struct forward_call *call)
+{
+    const struct store_env *env = shard_env(own->shard);
+    struct slice layout;
+    if (!fieldsets_find(&view->changed, env, call->argv[3], &layout) && !view->is_cleared)
+        fieldsets_find(&view->session->fieldsets, env, call->argv[3], &layout);
+    reply_array(&own->scratch, (uint64_t)call->argc);
+    reply_bulk_slice(&own->scratch, name_of(call->command));
+    for (int i = 1; i < call->argc; i++) reply_bulk_slice(&own->scratch, i == 3 ? layout : call->argv[i]);
+}
+
 /* ---- scripts and transactions ---- */
 
 /* A script that this node does not know keeps its name, since the holder may know it. */
@@ -38,19 +74,24 @@ static bool write_cached_script(struct shard *shard, struct reply *out, const st
     return found != EVAL_LOCKED;
 }
 
-static bool write_any(struct forward_shard *own, const struct forward_call *call, bool adds_texts)
+static bool write_any(struct forward_shard *own, const struct fieldset_view *view,
+                      const struct forward_call *call, bool adds_texts)
 {
     if (adds_texts && call->command->handler == cmd_evalsha)
         return write_cached_script(own->shard, &own->scratch, call);
     if (call->command->handler == cmd_eval && eval_remember(own->shard, call->argv[1]) == EVAL_LOCKED)
         return false;
-    request_write(&own->scratch, call);
+    if (call->command->handler == cmd_himport_set && !(view->session->flags & SESSION_PROXY))
+        write_import(own, view, call);
+    else
+        request_write(&own->scratch, call);
     return true;
 }
 
-bool request_prepare(struct forward_shard *own, const struct session *session,
-                     const struct forward_call *call, unsigned node)
+static bool write_all(struct forward_shard *own, struct fieldset_view *view, const struct forward_call *call,
+                      unsigned node)
 {
+    const struct session *session = view->session;
     const struct session_multi *multi = &session->multi;
     bool adds_texts = !code_is_known_to(own, session, node);
     reply_clear(&own->scratch);
@@ -58,12 +99,53 @@ bool request_prepare(struct forward_shard *own, const struct session *session,
     for (uint32_t i = 0; session->in_multi && i < multi->count; i++) {
         const struct session_queued *queued = &multi->items[i];
         struct forward_call each = {queued->command, queued->argv, queued->argc};
+        preview_fieldsets(own, view, &each);
         if (!transaction_is_sent(session, queued)) continue;
         if (each.command->handler == cmd_hello) each.argc = 2; /* its options concern this node */
-        if (!write_any(own, &each, adds_texts)) return false;
+        if (!write_any(own, view, &each, adds_texts)) return false;
         adds_texts &= each.command->handler != cmd_script_flush;
     }
-    return write_any(own, call, adds_texts);
+    return write_any(own, view, call, adds_texts);
+}
+
+bool request_prepare(struct forward_shard *own, const struct session *session,
+                     const struct forward_call *call, unsigned node)
+{
+    struct fieldset_view view = {.session = session};
+    const bool is_written = write_all(own, &view, call, node);
+    fieldsets_clear(&view.changed);
+    return is_written;
+}
+
+/* ---- holders of 0.3.0 ---- */
+
+static bool has_stream_limit(const struct forward_call *call)
+{
+    for (int i = 1; i < call->argc && !slice_is_word(call->argv[i], "STREAMS"); i++) {
+        if (slice_is_word(call->argv[i], "MAXCOUNT") || slice_is_word(call->argv[i], "MAXSIZE")) return true;
+        if (slice_is_word(call->argv[i], "GROUP")) i += 2;
+    }
+    return false;
+}
+
+static bool is_new_in_0_4(const struct forward_call *call)
+{
+    command_handler *const handler = call->command->handler;
+    command_handler *const added[] = {cmd_lmovem, cmd_blmovem, cmd_sunioncard,  cmd_sdiffcard,
+                                      cmd_zmove,  cmd_bzmove,  cmd_zmovemember, cmd_himport_set};
+    for (size_t i = 0; i < ARRAY_LEN(added); i++)
+        if (handler == added[i]) return true;
+    if (handler == cmd_xread || handler == cmd_xreadgroup) return has_stream_limit(call);
+    return command_extends_arity(call->command, call->argv, (size_t)call->argc);
+}
+
+bool request_needs_0_4(const struct session *session, const struct forward_call *call)
+{
+    for (uint32_t i = 0; session->in_multi && i < session->multi.count; i++) {
+        const struct session_queued *queued = &session->multi.items[i];
+        if (is_new_in_0_4(&(struct forward_call){queued->command, queued->argv, queued->argc})) return true;
+    }
+    return is_new_in_0_4(call);
 }
 
 /* ---- commands that are split by key ---- */

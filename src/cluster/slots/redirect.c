@@ -5,6 +5,7 @@
 
 #include "base/crc.h"
 #include "cluster/slots/topology.h"
+#include "command/exec_conditions.h"
 
 #define RELOAD_US 1000000 /* after MOVED, commands by the old map may still arrive */
 
@@ -56,8 +57,10 @@ static void survey_command(struct key_survey *survey, const struct command *comm
             survey_key(survey, argv[range->first + k * range->step]);
 }
 
-static void survey_transaction(struct key_survey *survey, const struct session *session)
+static void survey_transaction(struct key_survey *survey, const struct session *session,
+                               const struct slice *argv, int argc)
 {
+    EXEC_EACH_CONDITION(each, argv, argc) survey_key(survey, each.argv[1]);
     for (uint32_t i = 0; i < session->multi.count; i++) {
         const struct session_queued *queued = &session->multi.items[i];
         survey_command(survey, queued->command, queued->argv, queued->argc);
@@ -168,7 +171,7 @@ static enum service_forward forward(struct shard *shard, struct session *session
     struct key_survey survey = {
         .served = &own->served, .home_keys = shard_context(shard)->home_keys, .slot = -1};
     if (runs_queue)
-        survey_transaction(&survey, session);
+        survey_transaction(&survey, session, argv, argc);
     else
         survey_command(&survey, command, argv, argc);
     if (!is_sent_away(shard, session, command, &survey)) {

@@ -116,7 +116,8 @@ static int carry_out(struct entry *from, struct entry *to, bool keeps)
     if (!keeps && from->key.db != to->key.db)
         like = (struct store_likeness){{SLICE("MOVE"), a, db}, .argc = 3};
     like.db = from->key.db;
-    env->like = env->peers ? NULL : &like;
+    const bool is_move_replace = !keeps && from->key.db != to->key.db && to->item; /* which Redis lacks */
+    env->like = env->peers || is_move_replace ? NULL : &like;
     int result = keeps ? mutate_key_copy(from, to) : mutate_key_rename(from, to);
     env->like = NULL;
     return result;
@@ -169,7 +170,8 @@ void cmd_move(struct command_context *ctx)
     }
     struct entry from, to;
     command_open_in_db(ctx, ctx->argv[1], db, &to);
-    bool movable = command_open(ctx, 1, &from) && !to.item;
+    const bool replaces = ctx->argc > 3; /* command_accepts() has checked the word */
+    bool movable = command_open(ctx, 1, &from) && (replaces || !to.item);
     if (movable && !rename_as(&from, &to, "move_from", "move_to"))
         command_out_of_memory(ctx);
     else

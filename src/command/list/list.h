@@ -5,6 +5,8 @@
 #include "command/command.h"
 #include "store/mutate/mutate_list.h"
 
+/* The end named by argv[index]; replies the error itself. */
+bool list_parse_end(struct command_context *ctx, int index, enum list_end *end);
 /* An array of the elements [from, from + n), in reverse order with `backward`. */
 void list_reply_range(struct reply *reply, const struct value *list, uint32_t from, uint32_t n,
                       bool backward);

@@ -5,8 +5,7 @@
 #include "base/mutant.h"
 #include <stdlib.h>
 
-/* The end named by argv[index]; replies the error itself. */
-static bool parse_end(struct command_context *ctx, int index, enum list_end *end)
+bool list_parse_end(struct command_context *ctx, int index, enum list_end *end)
 {
     if (command_arg_is(ctx, index, "RIGHT")) {
         *end = LIST_TAIL;
@@ -84,7 +83,7 @@ static void move(struct command_context *ctx, enum list_end from, enum list_end 
 void cmd_lmove(struct command_context *ctx)
 {
     enum list_end from, to;
-    if (parse_end(ctx, 3, &from) && parse_end(ctx, 4, &to)) move(ctx, from, to, NULL);
+    if (list_parse_end(ctx, 3, &from) && list_parse_end(ctx, 4, &to)) move(ctx, from, to, NULL);
 }
 
 void cmd_rpoplpush(struct command_context *ctx)
@@ -101,7 +100,7 @@ static void move_or_wait(struct command_context *ctx, enum list_end from, enum l
 void cmd_blmove(struct command_context *ctx)
 {
     enum list_end from, to;
-    if (parse_end(ctx, 3, &from) && parse_end(ctx, 4, &to)) move_or_wait(ctx, from, to);
+    if (list_parse_end(ctx, 3, &from) && list_parse_end(ctx, 4, &to)) move_or_wait(ctx, from, to);
 }
 
 void cmd_brpoplpush(struct command_context *ctx)
@@ -120,7 +119,7 @@ static void pop_several(struct command_context *ctx, int at, struct command_wait
         return;
     }
     int first = at + 1, where = (int)keys + first;
-    if (!parse_end(ctx, where, &end)) return;
+    if (!list_parse_end(ctx, where, &end)) return;
     for (int i = where + 1; i < ctx->argc; i += 2) {
         if (count != -1 || i + 1 >= ctx->argc || !command_arg_is(ctx, i, "COUNT")) {
             command_error_syntax(ctx);

@@ -1,4 +1,4 @@
-/* Unions, differences and intersections: SUNION, SDIFF, SINTER, their STORE forms and SINTERCARD. Results
+/* Unions, differences and intersections: SUNION, SDIFF, SINTER, with their STORE and CARD forms. Results
  * that may repeat members, or are to be stored, are built as a set in the slab of the first key's partition
  * (store/mutate/build.h); the others go to the reply as they are found. Compared with a real Redis by
  * test/blackbox/commands/hash_set_test.py. */
@@ -245,7 +245,7 @@ void cmd_sdiff(struct command_context *ctx)
     free(sources.sets);
 }
 
-/* ---- SINTERCARD ---- */
+/* ---- counting ---- */
 
 struct limited_count {
     uint64_t count, limit; /* 0: none */
@@ -258,26 +258,97 @@ static bool take_count(void *context, struct slice member)
     return ++out->count != out->limit;
 }
 
+/* numkeys key ... [APPROX] [LIMIT n]. False: replied; else free sources->sets. */
+static bool open_counted(struct command_context *ctx, bool takes_approx, struct sources *sources,
+                         struct limited_count *out)
+{
+    int64_t keys, limit = 0;
+    if (!command_arg_range(ctx, 1, 1, INT64_MAX, &keys, "ERR numkeys should be greater than 0")) return false;
+    if (keys > ctx->argc - 2) {
+        reply_error(ctx->reply, "ERR Number of keys can't be greater than number of args");
+        return false;
+    }
+    for (int i = 2 + (int)keys; i < ctx->argc; i++) {
+        if (takes_approx && command_arg_is(ctx, i, "APPROX"))
+            continue; /* it allows an error, and needs none */
+        if (!command_arg_is(ctx, i, "LIMIT") || i + 1 == ctx->argc) {
+            command_error_syntax(ctx);
+            return false;
+        }
+        if (!command_arg_range(ctx, ++i, 0, INT64_MAX, &limit, "ERR LIMIT can't be negative")) return false;
+    }
+    *out = (struct limited_count){.limit = (uint64_t)limit};
+    return open_sources(ctx, 2, (int)keys, sources);
+}
+
 void cmd_sintercard(struct command_context *ctx)
 {
     struct sources sources;
-    int64_t keys, limit = 0;
-    if (!command_arg_range(ctx, 1, 1, INT64_MAX, &keys, "ERR numkeys should be greater than 0")) return;
-    if (keys > ctx->argc - 2) {
-        reply_error(ctx->reply, "ERR Number of keys can't be greater than number of args");
-        return;
-    }
-    for (int i = 2 + (int)keys; i < ctx->argc; i++) {
-        if (!command_arg_is(ctx, i, "LIMIT") || i + 1 == ctx->argc) {
-            command_error_syntax(ctx);
-            return;
-        }
-        if (!command_arg_range(ctx, ++i, 0, INT64_MAX, &limit, "ERR LIMIT can't be negative")) return;
-    }
-    if (!open_sources(ctx, 2, (int)keys, &sources)) return;
-    struct limited_count out = {.limit = (uint64_t)limit};
+    struct limited_count out;
+    if (!open_counted(ctx, false, &sources, &out)) return;
     intersect(&sources, take_count, &out);
     reply_integer(ctx->reply, (int64_t)out.count);
+    free(sources.sets);
+}
+
+static bool is_at_limit(const struct limited_count *out)
+{
+    return out->limit && out->count >= out->limit;
+}
+
+/* Replies the count (or that memory ran out), and drops the set that was built for it. */
+static void reply_count(struct command_context *ctx, const struct limited_count *out, struct result *result)
+{
+    if (result->failed)
+        command_out_of_memory(ctx);
+    else
+        reply_integer(ctx->reply, (int64_t)(is_at_limit(out) ? out->limit : out->count));
+    build_drop(&result->build);
+}
+
+/* Goes from the smallest set up. The largest is only searched, and the one before it is the last to be
+ * walked, so neither is copied into `seen`. */
+static void count_union(struct sources *sources, struct result *seen, struct limited_count *out)
+{
+    struct set_iter iter;
+    struct slice member;
+    qsort(sources->sets, (size_t)sources->count, sizeof *sources->sets, compare_counts);
+    const struct source *largest = &sources->sets[sources->count - 1];
+    out->count = largest->count;
+    for (const struct source *each = sources->sets; each < largest; each++) {
+        if (!each->item || each->item == largest->item) continue;
+        for (set_iter_begin(&iter, &each->value); !is_at_limit(out) && set_iter_next(&iter, &member);) {
+            if (set_has(&largest->value, member) || set_has(&seen->build.value, member)) continue;
+            if (each + 1 < largest && !take_into_build(seen, member)) return;
+            out->count++;
+        }
+    }
+}
+
+void cmd_sunioncard(struct command_context *ctx)
+{
+    struct sources sources;
+    struct limited_count out;
+    struct result seen;
+    if (!open_counted(ctx, true, &sources, &out)) return;
+    result_begin(ctx, 2, true, &seen);
+    count_union(&sources, &seen, &out);
+    reply_count(ctx, &out, &seen);
+    free(sources.sets);
+}
+
+void cmd_sdiffcard(struct command_context *ctx)
+{
+    struct sources sources;
+    struct limited_count out;
+    struct result rest;
+    if (!open_counted(ctx, false, &sources, &out)) return;
+    result_begin(ctx, 2, true, &rest);
+    if (!difference_is_empty(&sources) && lookups_are_cheaper(&sources))
+        subtract_by_lookups(&sources, take_count, &out);
+    else if (build_difference(&sources, &rest))
+        out.count = set_count(&rest.build.value);
+    reply_count(ctx, &out, &rest);
     free(sources.sets);
 }
 

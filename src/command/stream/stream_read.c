@@ -15,12 +15,14 @@
 
 struct read {
     bool by_group, noack, block, claims;
-    int group;          /* argv: its name; the consumer's is behind it. 0: not given */
-    int first, streams; /* argv: the first key; how many, each with an ID `streams` further on */
-    uint64_t count;
-    int64_t timeout_ms;       /* with `block`; 0: for ever */
-    int64_t idle_ms;          /* with `claims` */
-    struct stream_idle *idle; /* room for a search in any of the groups */
+    int group;                     /* argv: its name; the consumer's is behind it. 0: not given */
+    int first, streams;            /* argv: the first key; how many, each with an ID `streams` further on */
+    uint64_t count;                /* for the stream at hand */
+    uint64_t max_count, max_bytes; /* for all streams together; 0: no limit */
+    size_t bytes_before;           /* the size of the client's output before this reply */
+    int64_t timeout_ms;            /* with `block`; 0: for ever */
+    int64_t idle_ms;               /* with `claims` */
+    struct stream_idle *idle;      /* room for a search in any of the groups */
     size_t idle_room;
 };
 
@@ -32,6 +34,23 @@ static bool parse_count(struct command_context *ctx, int index, struct read *rea
     if (!command_arg_int(ctx, index, &count)) return false;
     read->count = count > 0 ? (uint64_t)count : UINT64_MAX;
     return true;
+}
+
+static bool parse_limit(struct command_context *ctx, int index, uint64_t *limit, const char *error)
+{
+    int64_t value;
+    if (!command_arg_range(ctx, index, 1, INT64_MAX, &value, error)) return false;
+    *limit = (uint64_t)value;
+    return true;
+}
+
+static bool apply_max_count(struct command_context *ctx, struct read *read)
+{
+    if (!read->max_count) return true;
+    if (read->count == UINT64_MAX) read->count = read->max_count;
+    if (read->count <= read->max_count) return true;
+    reply_error(ctx->reply, "ERR MAXCOUNT must be greater than or equal to COUNT");
+    return false;
 }
 
 static bool parse_streams(struct command_context *ctx, int first, struct read *read)
@@ -63,24 +82,48 @@ static bool parse_claim(struct command_context *ctx, int index, struct read *rea
     return read->claims;
 }
 
+static bool parse_block(struct command_context *ctx, int index, struct read *read)
+{
+    read->block = true;
+    return command_arg_timeout_ms(ctx, index, &read->timeout_ms);
+}
+
+static bool parse_max_count(struct command_context *ctx, int index, struct read *read)
+{
+    return parse_limit(ctx, index, &read->max_count, "ERR MAXCOUNT must be a positive integer");
+}
+
+static bool parse_max_size(struct command_context *ctx, int index, struct read *read)
+{
+    return parse_limit(ctx, index, &read->max_bytes, "ERR MAXSIZE must be a positive integer");
+}
+
+typedef bool number_parser(struct command_context *ctx, int index, struct read *read);
+
+/* NULL unless the option takes a number. */
+static number_parser *find_parser(struct slice option)
+{
+    if (slice_is_word(option, "COUNT")) return parse_count;
+    if (slice_is_word(option, "BLOCK")) return parse_block;
+    if (slice_is_word(option, "CLAIM")) return parse_claim;
+    if (slice_is_word(option, "MAXCOUNT")) return parse_max_count;
+    return slice_is_word(option, "MAXSIZE") ? parse_max_size : NULL;
+}
+
 /* Up to STREAMS, which ends the options. */
 static bool parse_options(struct command_context *ctx, struct read *read)
 {
     for (int i = 1; i < ctx->argc; i++) {
         int more = ctx->argc - i - 1;
-        if (more && command_arg_is(ctx, i, "BLOCK")) {
-            read->block = true;
-            if (!command_arg_timeout_ms(ctx, ++i, &read->timeout_ms)) return false;
-        } else if (more && command_arg_is(ctx, i, "COUNT")) {
-            if (!parse_count(ctx, ++i, read)) return false;
+        number_parser *parse = find_parser(ctx->argv[i]);
+        if (more && parse) {
+            if (!parse(ctx, ++i, read)) return false;
         } else if (more && command_arg_is(ctx, i, "STREAMS")) {
-            return parse_streams(ctx, i + 1, read);
+            return parse_streams(ctx, i + 1, read) && apply_max_count(ctx, read);
         } else if (more >= 2 && command_arg_is(ctx, i, "GROUP")) {
             if (!read->by_group) return refuse_xread(ctx, "GROUP");
             read->group = i + 1;
             i += 2;
-        } else if (more && command_arg_is(ctx, i, "CLAIM")) {
-            if (!parse_claim(ctx, ++i, read)) return false;
         } else if (command_arg_is(ctx, i, "NOACK")) {
             if (!read->by_group) return refuse_xread(ctx, "NOACK");
             read->noack = true;
@@ -165,8 +208,27 @@ static bool open_stream(struct command_context *ctx, const struct read *read, in
 /* The reply has begun when the first stream is in it. */
 struct answer {
     size_t mark;
-    uint64_t streams;
+    uint64_t streams, entries;
 };
+
+static bool is_at_max_size(const struct command_context *ctx, const struct read *read)
+{
+    return UNLIKELY(read->max_bytes != 0) && reply_size(ctx->reply) - read->bytes_before >= read->max_bytes;
+}
+
+/* May a stream give another entry after `n`? Its first one always fits. */
+static bool wants_entry(const struct command_context *ctx, const struct read *read, uint64_t n)
+{
+    return n < read->count && (n == 0 || !is_at_max_size(ctx, read));
+}
+
+/* May another stream be read? Lowers read->count to what is left for it. */
+static bool wants_stream(const struct command_context *ctx, struct read *read, const struct answer *answer)
+{
+    const uint64_t left = read->max_count ? read->max_count - answer->entries : UINT64_MAX;
+    if (read->count > left) read->count = left;
+    return left > 0 && (answer->entries == 0 || !is_at_max_size(ctx, read));
+}
 
 static void begin_stream(struct command_context *ctx, const struct read *read, int i, struct answer *answer)
 {
@@ -198,8 +260,9 @@ static void read_plainly(struct command_context *ctx, const struct read *read, i
     size_t mark = reply_defer(ctx->reply, read->count);
     uint64_t n = 0;
     do stream_reply_entry(ctx->reply, &each);
-    while (++n < read->count && next_ripe(&opened->entry, &iter, &each));
+    while (wants_entry(ctx, read, ++n) && next_ripe(&opened->entry, &iter, &each));
     reply_close_array(ctx->reply, mark, n);
+    answer->entries += n;
 }
 
 /* Peers have to know which entries the group has got, if only for a moment: one by one. */
@@ -245,13 +308,14 @@ static size_t find_idle(const struct command_context *ctx, const struct read *re
     return 0;
 }
 
-/* They stay pending even with NOACK, as in Redis. */
-static void deliver_idle(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
-                         size_t count)
+/* They stay pending even with NOACK, as in Redis. Returns how many fitted. */
+static size_t deliver_idle(struct command_context *ctx, const struct read *read, struct mutate_batch *batch,
+                           size_t count)
 {
     const struct value *stream = &batch->entry->value;
     struct stream_entry each;
     for (size_t i = 0; i < count; i++) {
+        if (!wants_entry(ctx, read, i)) return i;
         const struct stream_pending *pending = stream_pending_find(stream, batch->group, read->idle[i].id);
         CHECK(stream_find(stream, read->idle[i].id, &each));
         reply_with_history(ctx->reply, &each, ctx->now_ms - stream_pending_time(stream, pending),
@@ -259,6 +323,7 @@ static void deliver_idle(struct command_context *ctx, const struct read *read, s
         mutate_delivery_add(batch, each.id, ctx->now_ms, stream_next_delivery(pending->deliveries));
         batch->consumer->active_ms = ctx->now_ms;
     }
+    return count;
 }
 
 /* `is_late`: it is pending for nobody so far. */
@@ -292,7 +357,7 @@ static uint64_t deliver_late(struct command_context *ctx, const struct read *rea
     const struct stream_consumer *nobody = stream_consumer_find(stream, batch->group, STREAM_NOBODY);
     struct stream_entry each;
     if (LIKELY(!nobody) || nobody == batch->consumer) return n;
-    while (n < read->count && nobody->pending.count > 0) {
+    while (wants_entry(ctx, read, n) && nobody->pending.count > 0) {
         struct stream_id id = stream_pending_id(stream_pending_at(stream, &nobody->pending, 0));
         if (stream_find(stream, id, &each)) {
             deliver(ctx, read, batch, &each, true);
@@ -311,7 +376,7 @@ static uint64_t deliver_new(struct command_context *ctx, const struct read *read
 {
     const struct value *stream = &batch->entry->value;
     struct stream_entry each;
-    for (; n < read->count && stream_iter_next(iter, &each); n++) {
+    for (; wants_entry(ctx, read, n) && stream_iter_next(iter, &each); n++) {
         if (!read->noack || !MUTANT(noack_delivers_again))
             stream_group_advance(stream, batch->group, each.id);
         deliver(ctx, read, batch, &each, false);
@@ -328,8 +393,8 @@ static uint64_t deliver_again(struct command_context *ctx, const struct read *re
     struct stream_entry each;
     uint64_t n = 0;
     if (!stream_id_next(&after)) return 0;
-    for (uint32_t at = stream_pending_lower(stream, tree, after); n < read->count && at < tree->count;
-         at++, n++) {
+    for (uint32_t at = stream_pending_lower(stream, tree, after);
+         wants_entry(ctx, read, n) && at < tree->count; at++, n++) {
         const struct stream_pending *pending = stream_pending_at(stream, tree, at);
         struct stream_id id = stream_pending_id(pending);
         if (stream_find(stream, id, &each)) {
@@ -375,11 +440,11 @@ static void read_group(struct command_context *ctx, const struct read *read, int
     }
     begin_stream(ctx, read, i, answer);
     size_t mark = reply_defer(ctx->reply, read->count);
-    if (idle) deliver_idle(ctx, read, &batch, idle);
-    uint64_t n =
-        only_new ? deliver_late(ctx, read, &batch, idle) : deliver_again(ctx, read, &batch, opened->after);
+    uint64_t n = deliver_idle(ctx, read, &batch, idle);
+    n = only_new ? deliver_late(ctx, read, &batch, n) : deliver_again(ctx, read, &batch, opened->after);
     if (only_new) n = deliver_new(ctx, read, &batch, &iter, n);
     reply_close_array(ctx->reply, mark, n);
+    answer->entries += n;
     mutate_batch_end(&batch);
     ctx->env->stats.dirty =
         changes + created + only_new; /* as Redis counts: what is read again is no change */
@@ -395,7 +460,8 @@ static void count_stock(const struct command_context *ctx, const struct read *re
     if (UNLIKELY(read->claims)) n += find_idle(ctx, read, opened);
     stream_iter_seek(&opened->entry.value, opened->group->last_id, true, &iter);
     while (n < ctx->stock->most && stream_iter_next(&iter, &each)) n++;
-    ctx->stock->count += read->count == UINT64_MAX ? n > 0 : n; /* without COUNT, one client takes all */
+    const bool takes_all = read->count == UINT64_MAX && !read->max_bytes;
+    ctx->stock->count += takes_all ? n > 0 : n;
 }
 
 /* ---- both ---- */
@@ -479,7 +545,7 @@ static bool check_streams(struct command_context *ctx, struct read *read, struct
 
 static void read_streams(struct command_context *ctx, bool by_group)
 {
-    struct read read = {.by_group = by_group, .count = UINT64_MAX};
+    struct read read = {.by_group = by_group, .count = UINT64_MAX, .bytes_before = reply_size(ctx->reply)};
     struct answer answer = {0};
     struct opened opened;
     if (!parse_options(ctx, &read)) return;
@@ -490,7 +556,7 @@ static void read_streams(struct command_context *ctx, bool by_group)
     }
     if ((by_group && !stream_consumer_arg(ctx, read.group + 1)) || !check_streams(ctx, &read, &opened))
         return;
-    for (int i = 0; i < read.streams; i++) {
+    for (int i = 0; i < read.streams && wants_stream(ctx, &read, &answer); i++) {
         if (!command_holds(ctx, read.first + i)) continue;
         if (read.streams > 1) CHECK(open_stream(ctx, &read, i, &opened));
         if (UNLIKELY(ctx->stock != NULL))

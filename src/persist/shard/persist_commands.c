@@ -3,6 +3,7 @@
  * Tests: test/blackbox/persistence/persistence_test.py. */
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
+#include "persist/wal/cancel.h"
 #include "shard/control.h"
 
 #include <stdio.h>
@@ -41,11 +42,31 @@ void cmd_save(struct command_context *ctx)
         reply_error(ctx->reply, "ERR SAVE cannot block here. Run it outside transactions and scripts");
 }
 
+static void cancel_saving(struct reply *reply, struct log *log)
+{
+    switch (log_cancel_images(log)) {
+    case LOG_CANCELS_RUNNING: reply_status(reply, "Background saving cancelled"); break;
+    case LOG_CANCELS_SCHEDULED: reply_status(reply, "Scheduled background saving cancelled"); break;
+    case LOG_CANCEL_IS_LATE:
+        reply_error(reply, "ERR Background saving cannot be cancelled: the snapshot is almost complete");
+        break;
+    case LOG_CANCELS_NOTHING:
+        reply_error(reply, is_saving(log)
+                               ? "ERR Background saving cannot be cancelled: the WAL, the cluster or another "
+                                 "command needs the snapshot"
+                               : "ERR Background saving is currently not in progress or scheduled");
+    }
+}
+
 void cmd_bgsave(struct command_context *ctx)
 {
     struct log *log = log_of(ctx);
     bool schedules = ctx->argc == 2 && command_arg_is(ctx, 1, "SCHEDULE");
     if (!log) return;
+    if (ctx->argc == 2 && command_arg_is(ctx, 1, "CANCEL")) {
+        cancel_saving(ctx->reply, log);
+        return;
+    }
     if (ctx->argc > 1 && !schedules) {
         command_error_syntax(ctx);
         return;
@@ -56,7 +77,7 @@ void cmd_bgsave(struct command_context *ctx)
         return;
     }
     persist_count_changes(ctx->shard);
-    log_ask_image(log);
+    log_ask_optional_image(log);
     reply_status(ctx->reply, saves ? "Background saving scheduled" : "Background saving started");
 }
 
@@ -132,9 +153,10 @@ void persist_cron(struct shard *shard)
     /* While writes are refused, no rule may ever come due. */
     const bool blocks_writes = has_failed && config->save_count && config->stop_writes_on_bgsave_error;
     uint64_t changes = atomic_load(&log->report.changes) - atomic_load(&log->report.saved_changes);
-    if (blocks_writes || is_due(config, changes, now_s - persist_saved_s(shard_node(shard))) ||
-        is_bloated(config, log))
+    if (blocks_writes || is_bloated(config, log))
         log_ask_image(log);
+    else if (is_due(config, changes, now_s - persist_saved_s(shard_node(shard))))
+        log_ask_optional_image(log);
 }
 
 static bool awaits_first_image(struct log *log)

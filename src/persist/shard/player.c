@@ -179,6 +179,7 @@ static enum player_result play_control(struct player *p, const struct command *c
         p->in_multi = true;
     } else if (handler == cmd_exec) {
         if (!p->in_multi) return refuse(p, argv[0], " without MULTI");
+        if (argc > 1) return refuse(p, argv[0], " with conditions");
         enum player_result result = run_atomically(p, p->queue, p->queue_count);
         if (result == PLAYER_GOES_ON) clear_queue(p);
         return result;
@@ -195,7 +196,7 @@ static enum player_result play_control(struct player *p, const struct command *c
 static enum player_result play(struct player *p, struct slice *argv, int argc)
 {
     const struct command *command = find(shard_config(p->shard), argv, argc);
-    if (UNLIKELY(command && !command_arity_fits(command, (size_t)argc)))
+    if (UNLIKELY(command && !command_accepts(command, argv, (size_t)argc)))
         return refuse(p, argv[0], " with this number of arguments");
     if (UNLIKELY(!command || !is_about_data(command))) return play_control(p, command, argv, argc);
     struct player_command one = {.command = command, .argv = argv, .argc = argc, .offset = p->offset};

@@ -11,6 +11,7 @@
 #include "base/mutant.h"
 #include "base/span.h"
 #include "persist/wal/failure.h"
+#include "persist/wal/cancel.h"
 
 #define SEGMENT_BYTES (64u << 20)         /* as shipped: tests have smaller ones */
 #define BLOCKS_MAX    (UINT64_C(1) << 32) /* of a segment */
@@ -700,6 +701,7 @@ bool log_get_up(struct log *log, int64_t until_us)
     log->looks_again = false;
     take_images(log);
     uint32_t rests = atomic_load(&log->rest_asked);
+    log_cancel_step(log);
     steer(log);
     log_image_step(log);
     flow(log, false);

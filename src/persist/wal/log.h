@@ -136,22 +136,23 @@ struct log {
     _Atomic int error;                     /* -errno of what has failed: writes are refused; 0: all is well */
     _Atomic bool wanted;                   /* `appendonly`, or an archive */
     _Atomic int fsync;                     /* enum config_fsync */
-    _Atomic uint32_t image_asked, image_done;      /* images; done: also those that failed */
-    _Atomic uint32_t image_round;                  /* grows when shards are to begin */
-    _Atomic int image_state;                       /* enum log_image_state */
-    _Atomic bool image_broken;                     /* a shard could not tell all */
-    _Atomic bool backs_up;                         /* `save-rdb` */
-    _Atomic enum log_extent extent;                /* set by the cluster thread */
-    _Atomic bool backs_up_extended;                /* `stream-export-extended` */
-    _Atomic int64_t idmp_duration_s, idmp_maxsize; /* `stream-idmp-*`, which that file records */
-    _Atomic uint64_t maxmemory_bytes;              /* sizes the buffers for that file and the archive */
-    _Atomic bool backup_runs, backup_ends;         /* ends: it shall give up */
-    _Atomic(struct backup_job *) backup_job;       /* that shard 0 has yet to take (persist/shard/backup.h) */
-    struct inbox inbox;                            /* of images: chunks */
-    _Atomic bool stop, lasts;                      /* lasts: the run goes on until then, whoever needs it */
-    _Atomic bool has_base;                         /* the run has an image */
-    _Atomic uint32_t rest_asked, rest_begun;       /* log_rest: odd, it shall; the same, it does */
-    _Atomic(char *) moves_to;                      /* `dir` has changed: malloc'ed */
+    _Atomic uint32_t image_asked, image_done;           /* images; done: also those that failed */
+    _Atomic uint64_t optional_images, cancelled_images; /* ranges of such numbers (cancel.h) */
+    _Atomic uint32_t image_round;                       /* grows when shards are to begin */
+    _Atomic int image_state;                            /* enum log_image_state */
+    _Atomic bool image_broken;                          /* a shard could not tell all */
+    _Atomic bool backs_up;                              /* `save-rdb` */
+    _Atomic enum log_extent extent;                     /* set by the cluster thread */
+    _Atomic bool backs_up_extended;                     /* `stream-export-extended` */
+    _Atomic int64_t idmp_duration_s, idmp_maxsize;      /* `stream-idmp-*`, which that file records */
+    _Atomic uint64_t maxmemory_bytes;                   /* sizes the buffers for that file and the archive */
+    _Atomic bool backup_runs, backup_ends;              /* ends: it shall give up */
+    _Atomic(struct backup_job *) backup_job; /* that shard 0 has yet to take (persist/shard/backup.h) */
+    struct inbox inbox;                      /* of images: chunks */
+    _Atomic bool stop, lasts;                /* lasts: the run goes on until then, whoever needs it */
+    _Atomic bool has_base;                   /* the run has an image */
+    _Atomic uint32_t rest_asked, rest_begun; /* log_rest: odd, it shall; the same, it does */
+    _Atomic(char *) moves_to;                /* `dir` has changed: malloc'ed */
     _Atomic uint64_t view[NOTICE_WORDS(struct log_view)];
     _Atomic uint64_t kept_from; /* segments from this one on stay for a reader, while their run does */
     _Atomic bool has_ended;

@@ -178,7 +178,9 @@ const char *users_refuse(struct shard *shard, const struct session *s, const str
     size_t at;
     /* The client's own node has checked it, and may have turned an EVALSHA into EVAL. */
     if (s->flags & SESSION_PROXY && command->route == COMMAND_ROUTE_SCRIPT) return NULL;
-    const bool follows_select = place == USERS_AT_TOP && s->multi.selects && !s->multi.running;
+    /* The conditions of EXEC come before any queued SELECT. */
+    const bool follows_select = place == USERS_AT_TOP && s->multi.selects && !s->multi.running &&
+                                !(command->flags & COMMAND_RUNS_QUEUE);
     const struct acl_scope scope = users_scope(shard, follows_select ? s->multi.db : s->db);
     enum acl_verdict verdict = acl_check(s->user, scope, command, argv, (size_t)argc, &at);
     if (LIKELY(verdict == ACL_ALLOWED)) return NULL;

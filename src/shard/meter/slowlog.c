@@ -73,7 +73,7 @@ static void trim(struct slowlog *log, uint64_t max)
 static struct slice first_key(const struct command_context *ctx)
 {
     struct command_keys keys = {0};
-    if (command_arity_fits(ctx->command, (size_t)ctx->argc))
+    if (command_accepts(ctx->command, ctx->argv, (size_t)ctx->argc))
         command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
     struct slice key = keys.range_count && keys.range[0].count ? ctx->argv[keys.range[0].first] : SLICE("");
     return (struct slice){key.ptr, key.len < ARG_LEN_MAX ? key.len : ARG_LEN_MAX};

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "base/mutant.h"
+#include "command/missing.h"
 
 /* With cluster-enabled, commands on the whole keyspace cover this node's part, as in Redis Cluster. */
 static bool is_served(const struct shard *shard, const struct command *command, const struct slice *argv,
@@ -55,12 +56,21 @@ static bool holds_keys(const struct shard *shard, const struct command *command,
     return command->route != COMMAND_ROUTE_SCATTER && bitmap_covers(eval->session->held, used);
 }
 
+static const char *reason_if_unknown(struct slice name, char text[USERS_REASON_MAX])
+{
+    static const char unknown[] = "ERR Unknown Redis command called from script";
+    const char *feature = command_missing_feature(name);
+    if (!feature) return unknown;
+    snprintf(text, USERS_REASON_MAX, "%s " COMMAND_MISSING_FORMAT, unknown, feature);
+    return text;
+}
+
 static const char *reason_to_refuse(struct shard *shard, const struct command *command,
                                     const struct slice *argv, int argc, char text[USERS_REASON_MAX])
 {
     struct eval *eval = shard->eval;
-    if (!command) return "ERR Unknown Redis command called from script";
-    if (!command_arity_fits(command, (size_t)argc))
+    if (!command) return reason_if_unknown(argv[0], text);
+    if (!command_accepts(command, argv, (size_t)argc))
         return "ERR Wrong number of args calling Redis command from script";
     bool may_debug = command->flags & COMMAND_PROTECTED && atomic_load(&shard->node->scripts_may_debug);
     if (command->flags & COMMAND_NOSCRIPT && !may_debug)
@@ -188,7 +198,7 @@ enum script_may eval_may_call(void *context, const struct slice *argv, int argc)
         *command = command_resolve_renamed(&shard->config, argv, (size_t)argc, &container);
     size_t at;
     if (!command) return SCRIPT_NO_COMMAND;
-    if (!command_arity_fits(command, (size_t)argc)) return SCRIPT_WRONG_ARITY;
+    if (!command_accepts(command, argv, (size_t)argc)) return SCRIPT_WRONG_ARITY;
     if (!(session->flags & SESSION_RESTRICTED)) return SCRIPT_MAY;
     const struct acl_scope scope = users_scope(shard, session->db);
     return acl_check(session->user, scope, command, argv, (size_t)argc, &at) == ACL_ALLOWED ? SCRIPT_MAY

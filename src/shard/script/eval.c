@@ -216,6 +216,7 @@ static void end(struct shard *shard, size_t reply_start, uint32_t errors)
     if (eval->confined.script) script_cache_touch(&shard->node->scripts, eval->confined.script);
     eval->confined = (struct eval_confined){0};
     if (!MUTANT(script_selects_on)) session->db = eval->db;
+    if (UNLIKELY(session->script_fieldsets.bytes != 0)) fieldsets_clear(&session->script_fieldsets);
     eval->session = NULL;
     pubsub_send(shard); /* what has been published weighs nothing on the partitions */
     if (bitmap_is_empty(&session->held))

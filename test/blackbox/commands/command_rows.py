@@ -2,8 +2,9 @@
 
 
 def redis_args(args):
-    """Without those that only Valkey has."""
-    return [dict(arg, args=redis_args(arg['args'])) if 'args' in arg else arg for arg in args if not arg.get('valkey')]
+    """Without those that only Valkey has, or only a release that is newer than the peers."""
+    return [dict(arg, args=redis_args(arg['args'])) if 'args' in arg else arg for arg in args
+            if not arg.get('valkey') and not arg.get('unconfirmed')]
 
 
 def peer_of(row):
@@ -19,9 +20,9 @@ def peer_of(row):
 
 
 def rows_of(groups):
-    """But those that Redis does not have, or only as a module."""
+    """But those that no peer has, or only as a module."""
     for _, rows in groups:
         for top in rows:
-            if not top.is_own and top.group not in ('json', 'bloom'):
+            if not top.is_own and top.group not in ('json', 'bloom') and not top.data.get('unconfirmed'):
                 yield top
                 yield from (sub for sub in top.subs if not sub.is_own)

@@ -146,7 +146,8 @@ class TableFacts(unittest.TestCase):
 
     def test_arguments_of_valkey(self):
         def tokens(args, keys, only_marked):
-            return {token for arg in args for marked in [not only_marked or arg.get('valkey')]
+            return {token for arg in args if not arg.get('unconfirmed')
+                    for marked in [not only_marked or arg.get('valkey')]
                     for token in [marked and arg.get(keys[0]), *tokens(arg.get(keys[1], []), keys, not marked)]
                     if token}
         with peers['valkey9'].conn() as conn:
@@ -155,12 +156,16 @@ class TableFacts(unittest.TestCase):
                 if has_valkey_args(row):
                     doc, = conn('COMMAND', 'DOCS', name).values()
                     self.assertEqual({token.encode() for token in tokens(row.args, ('token', 'args'), True)} -
-                                     tokens(doc[b'arguments'], (b'token', b'arguments'), False), set(), name)
+                                     tokens(doc.get(b'arguments', []), (b'token', b'arguments'), False), set(), name)
 
     def test_same_commands(self):
         self.assertGreater(len(self.rows), 350)
         self.assertEqual(sorted(self.rows), sorted(self.infos))
         self.assertEqual(self.names['redis8'] - set(self.all_rows), set())
+
+    def test_no_peer_has_an_unconfirmed_command(self):
+        marked = {row.name for _, rows in gen_commands.read_table() for row in rows if row.data.get('unconfirmed')}
+        self.assertEqual(marked & set().union(*self.names.values()), set())
 
     def test_info(self):
         def names(bits, order):

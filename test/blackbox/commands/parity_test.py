@@ -127,9 +127,9 @@ def docs(t):
                  spell(g.get(b'arguments', []), left_out))
                 for g in arguments or [] if g[b'name'].decode() not in left_out]
 
-    def only_in_valkey(args):
-        return {arg['name'] for arg in args if arg.get('valkey')}.union(
-            *(only_in_valkey(arg.get('args', [])) for arg in args))
+    def not_in_peer(args):
+        return {arg['name'] for arg in args if arg.get('valkey') or arg.get('unconfirmed')}.union(
+            *(not_in_peer(arg.get('args', [])) for arg in args))
 
     real, b = {'redis8': reference().conn(), 'redis88': newer_reference('redis88').conn()}, t.server.conn()
     for c in b, *real.values():
@@ -141,7 +141,7 @@ def docs(t):
         if not x or not y:
             continue
         x, y = list(x.values())[0], list(y.values())[0]
-        theirs, ours = spell(x.get(b'arguments')), spell(y.get(b'arguments'), only_in_valkey(rows[name].args))
+        theirs, ours = spell(x.get(b'arguments')), spell(y.get(b'arguments'), not_in_peer(rows[name].args))
         if theirs != ours:
             problems.append('%s: arguments\n    redis %r\n    here  %r' % (name, theirs, ours))
         for field in (b'since', b'group'):

@@ -275,6 +275,10 @@ static void test_every_allocation(void **state)
         {"ZADD k", "sm", 300, 10, "ZUNIONSTORE to 1 k", NULL, 0, 0, 0, "SADD to x"},
         {"RPUSH k", "v", 300, 100, "SORT k ALPHA STORE to", NULL, 0, 0, 0, "SADD to x"},
         {"RPUSH k", "v", 3, 10, "LMOVE k to LEFT LEFT", NULL, 0, 0, 0, "RPUSH to x"},
+        {"RPUSH k", "v", 300, 100, "LMOVEM k to LEFT LEFT COUNT 200 OBO", NULL, 0, 0, 0, "RPUSH to x"},
+        {"RPUSH k", "v", 300, 1000, "LMOVEM k k LEFT RIGHT COUNT 300 BULK", NULL, 0, 0, 0, NULL},
+        {"ZADD k", "sm", 300, 10, "ZMOVE k to MAX COUNT 200", NULL, 0, 0, 0, NULL},
+        {"ZADD k", "sm", 30, 3, "ZMOVEMEMBER k to MEMBERS 2 m003 m004", NULL, 0, 0, 0, "ZADD to 1 x"},
         {"SADD k", "m", 30, 3, "SMOVE k to m003", NULL, 0, 0, 0, "SADD to x y"},
         {NULL, NULL, 0, 0, "BITFIELD b SET u8 0 1 SET u8 4000 2 SET u16 90000 3", NULL, 0, 0, 0, "SET b 12"},
     };
