@@ -307,6 +307,8 @@ SLOW = [
     busy('sim-tape', 15, 'test/sim/tape_replay.py --seeds 5 --first-seed 12', needs=SIMULATOR),
     busy('trace-page', 45, 'test/sim/trace_page_test.py firstsight failure escapes odd', needs=PACKAGES + SIMULATOR,
          covers=('sim/trace/page/', 'test/sim/node/')),
+    # models
+    busy('json-merge-model', 10, 'test/models/json_merge.py', covers=('test/models/',)),
     # spin
     busy('spin', 120, 'test/spin/run.py', needs=PACKAGES, covers=('test/spin/',)),
     # tcl
