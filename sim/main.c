@@ -73,7 +73,7 @@ static const char usage[] =
     "  --commands N         minimum number of commands to complete (default 10000)\n"
     "  --workload LIST      comma-separated command families: string, bit, key, hash, list, set, zset,\n"
     "                       stream, expire, server, flush, register, append, node, connection, litmus,\n"
-    "                       pubsub, script, bank, jobs, count, cause, merge, newer, references\n"
+    "                       pubsub, script, bank, jobs, count, cause, merge, newer, references, json, bloom\n"
     "  --skew NAME          key distribution: uniform, zipf, sequential or hot-set\n"
     "  --theme NAME         workload profile: none, reshard, crowd, memory, litmus or calm\n"
     "\n"

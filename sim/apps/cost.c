@@ -16,6 +16,7 @@
 #include "sim/apps/reset.h"
 
 #define ELEMENTS           10000
+#define FIRST_MEMBERS      300
 #define BATCH              100
 #define COMMAND_ELEMENTS   1000
 #define ITERATION_ELEMENTS 5000
@@ -26,15 +27,18 @@
 /* By the setting `large`. An element's name stands between `before` and `after`. */
 static const struct large_kind {
     const char *add, *before, *after;
-    const char *remove, *remove_before;
+    const char *remove, *remove_before, *remove_after;
 } kinds[] = {{0},
-             {"HSET", "", "1", "HDEL", ""},
-             {"SADD", "", "", "SREM", ""},
-             {"ZADD", "1", "", "ZREM", ""},
-             {"ZINCRBY", "1", "", "ZREM", ""},
-             {"RPUSH", "", "", "LSET", "0"},
-             {"HSET", "", "1", "HDEL", ""}};
-enum { LARGE_EXPIRING = 6 };
+             {"HSET", "", " 1", "HDEL", "", ""},
+             {"SADD", "", "", "SREM", "", ""},
+             {"ZADD", "1 ", "", "ZREM", "", ""},
+             {"ZINCRBY", "1 ", "", "ZREM", "", ""},
+             {"RPUSH", "", "", "LSET", "0 ", ""},
+             {"HSET", "", " 1", "HDEL", "", ""},
+             {"JSON.SET", "$.m", " 1", "JSON.DEL", "$.m", ""},
+             {"JSON.ARRAPPEND", "$ \"", "\"", "JSON.SET", "$[5000] \"", "\""},
+             {"BF.INSERT", "CAPACITY 100000 ITEMS ", "", "BF.EXISTS", "", ""}};
+enum { LARGE_EXPIRING = 6, LARGE_OBJECT, LARGE_ARRAY };
 
 struct cost {
     struct app app;
@@ -125,14 +129,27 @@ static uint64_t element_name(int number)
     return prng_mix(&(uint64_t){(uint64_t)number});
 }
 
+/* A small object has no index, and each command scans it. So this one is never small. */
+static void create_document(struct run *run)
+{
+    struct cost *cost = cost_of(run);
+    char members[FIRST_MEMBERS * 16];
+    if (run->plan.settings.large == LARGE_ARRAY) app_say(&cost->app, "JSON.SET %s $ []", cost->key);
+    if (run->plan.settings.large != LARGE_OBJECT) return;
+    for (size_t i = 0, len = 0; i < FIRST_MEMBERS; i++)
+        len += (size_t)snprintf(members + len, sizeof members - len, ",\"%zu\":1", i);
+    app_say(&cost->app, "JSON.SET %s $ {%s}", cost->key, members + 1);
+}
+
 static void build(struct run *run)
 {
     struct cost *cost = cost_of(run);
     const struct large_kind *kind = &kinds[run->plan.settings.large];
     struct process *process = apps_draw_node(run);
     for (int first = 0; first < ELEMENTS && app_open(&cost->app, process, NULL); first += BATCH) {
+        if (!first) create_document(run);
         for (int i = first; i < first + BATCH; i++)
-            app_say(&cost->app, "%s %s %s %" PRIx64 " %s", kind->add, cost->key, kind->before,
+            app_say(&cost->app, "%s %s %s%" PRIx64 "%s", kind->add, cost->key, kind->before,
                     element_name(i), kind->after);
         app_await(&cost->app);
     }
@@ -145,9 +162,10 @@ static void change(struct run *run)
     const uint64_t name = element_name(draw_between(&run->workload, 0, ELEMENTS));
     if (!app_open(&cost->app, apps_draw_node(run), NULL)) return;
     if (draw_one_in(&run->workload, 3))
-        app_call(&cost->app, "%s %s %s %" PRIx64, kind->remove, cost->key, kind->remove_before, name);
+        app_call(&cost->app, "%s %s %s%" PRIx64 "%s", kind->remove, cost->key, kind->remove_before, name,
+                 kind->remove_after);
     else
-        app_call(&cost->app, "%s %s %s %" PRIx64 " %s", kind->add, cost->key, kind->before, name,
+        app_call(&cost->app, "%s %s %s%" PRIx64 "%s", kind->add, cost->key, kind->before, name,
                  kind->after);
 }
 

@@ -8,7 +8,9 @@
 #include "sim/nemesis/nemesis.h"
 #include "sim/nemesis/sites.h"
 
-#define KEYS       20
+#define CORE_KEYS  20
+#define ADDED_KEYS 4 /* with each of the settings `json` and `bloom` */
+#define MODULE     7 /* the RDB type of these */
 #define ELEMENTS   4 /* of a collection; and the value of a counter */
 #define FILE_NAME  "backup.rdb"
 #define SETTLES_MS 60000
@@ -16,7 +18,7 @@
 #define OUTAGE_MS  15000
 #define LOOK_MS    100
 
-/* Key number N has the type N % 5. A command is a word, the key, and the rest; # is an element's number. */
+/* Core key N has the type N % 5. A command is a word, the key, and the rest; # is an element's number. */
 static const struct type {
     char rdb_type;
     const char *add, *added, *remove, *removed, *count;
@@ -25,10 +27,13 @@ static const struct type {
     {2, "SADD", "e#", "SREM", "e#", "SCARD"},   {3, "ZADD", "1 e#", "ZREM", "e#", "ZCARD"},
     {4, "HSET", "e# 1", "HDEL", "e#", "HLEN"},
 };
+static const struct type document = {MODULE, "JSON.ARRAPPEND", "$ #", "JSON.DEL", "$[?(@==#)]", "JSON.ARRLEN"};
+static const struct type filter = {MODULE, "BF.ADD", "e#", NULL, NULL, "BF.MEXISTS"};
 
 struct repeats {
     struct prng prng;
-    int counts[KEYS]; /* of elements, by what clients were told */
+    int counts[CORE_KEYS + 2 * ADDED_KEYS]; /* of elements, by what clients were told */
+    struct buffer dumps[2 * ADDED_KEYS];    /* the added keys' values, as in an RDB file */
     char options[RUN_NODES_MAX][64];
     bool aims;              /* at the next node that writes or deletes one of the keys as an ordinary key */
     struct process *victim; /* that node */
@@ -46,9 +51,15 @@ const char *repeats_options(const struct process *process)
 
 /* ---- the keys ---- */
 
-static const struct type *type_of(int key)
+static int key_count(const struct run *run)
 {
-    return &types[key % (int)ARRAY_LEN(types)];
+    return CORE_KEYS + ADDED_KEYS * (run->plan.settings.json + run->plan.settings.bloom);
+}
+
+static const struct type *type_of(const struct run *run, int key)
+{
+    if (key < CORE_KEYS) return &types[key % (int)ARRAY_LEN(types)];
+    return run->plan.settings.json && key < CORE_KEYS + ADDED_KEYS ? &document : &filter;
 }
 
 static void change(struct process *process, const char *command, int key, const char *rest, int element)
@@ -59,22 +70,40 @@ static void change(struct process *process, const char *command, int key, const 
     app_demand(process, "%s r:%d %s", command, key, text);
 }
 
+static void build_key(struct process *process, int key)
+{
+    const struct type *type = type_of(process->run, key);
+    if (type == &document) app_demand(process, "JSON.SET r:%d $ []", key);
+    for (int element = 0; element < ELEMENTS; element++) change(process, type->add, key, type->added, element);
+}
+
+static int count_elements(struct process *process, int key)
+{
+    const struct type *type = type_of(process->run, key);
+    const struct answer *answer =
+        app_demand(process, "%s r:%d %s", type->count, key, type == &filter ? "e0 e1 e2 e3" : "");
+    int count = 0;
+    for (size_t i = 0; i < answer->count; i++) count += (int)answer->numbers[i];
+    return count;
+}
+
 static void fill_counts(struct run *run)
 {
-    for (int key = 0; key < KEYS; key++) repeats_of(run)->counts[key] = ELEMENTS;
+    for (int key = 0; key < key_count(run); key++) repeats_of(run)->counts[key] = ELEMENTS;
 }
 
 /* The commands can be sent again after an error. */
 static void remove_some(struct process *process)
 {
-    struct repeats *own = repeats_of(process->run);
-    for (int key = 0; key < KEYS; key++) {
+    const struct run *run = process->run;
+    struct repeats *own = repeats_of(run);
+    for (int key = 0; key < key_count(run); key++) {
         const int action = own->counts[key] > 1 ? draw_between(&own->prng, 0, 3) : -1;
         if (action == 0) {
             app_demand(process, "DEL r:%d", key);
             own->counts[key] = 0;
-        } else if (action == 1) {
-            change(process, type_of(key)->remove, key, type_of(key)->removed, --own->counts[key]);
+        } else if (action == 1 && type_of(run, key)->remove) {
+            change(process, type_of(run, key)->remove, key, type_of(run, key)->removed, --own->counts[key]);
         }
     }
 }
@@ -83,15 +112,14 @@ static void await_counts(struct run *run, const char *when)
 {
     int waited_ms = 0;
     FOR_RUNNING(process, run) {
-        for (int key = 0; key < KEYS; key++) {
+        for (int key = 0; key < key_count(run); key++) {
             const int wanted = repeats_of(run)->counts[key];
             int count;
             run->result.counts.checked[ORACLE_ONCE]++;
-            while ((count = (int)app_demand(process, "%s r:%d", type_of(key)->count, key)->numbers[0]) !=
-                   wanted) {
+            while ((count = count_elements(process, key)) != wanted) {
                 if ((waited_ms += LOOK_MS) > SETTLES_MS / 3)
                     run_abort(run, ORACLE_ONCE, "%s, node %d answers %s r:%d with %d, not %d", when,
-                              process->id, type_of(key)->count, key, count, wanted);
+                              process->id, type_of(run, key)->count, key, count, wanted);
                 run_wait(run, LOOK_MS);
             }
         }
@@ -148,14 +176,33 @@ static void write_name(struct buffer *out, const char *prefix, int number)
     buffer_append(out, text, (size_t)len);
 }
 
+static void dump_added_keys(struct run *run)
+{
+    for (int key = CORE_KEYS; key < key_count(run); key++) {
+        struct process *process = apps_draw_node(run);
+        build_key(process, key);
+        const struct slice reply = app_demand(process, "DUMP r:%d", key)->text;
+        const char *type = memchr(reply.ptr, MODULE, reply.len);
+        const char *end = reply.ptr + reply.len - 12; /* before the version, the checksum and CRLF */
+        CHECK(type && type < end);
+        buffer_append(&repeats_of(run)->dumps[key - CORE_KEYS], type + 1, (size_t)(end - type - 1));
+    }
+}
+
 static void write_file(struct process *process)
 {
+    const struct run *run = process->run;
     struct buffer file = {0};
     BUFFER_APPEND_LITERAL(&file, "REDIS0009\xfe\0");
-    for (int key = 0; key < KEYS; key++) {
-        const char rdb_type = type_of(key)->rdb_type;
+    for (int key = 0; key < key_count(run); key++) {
+        const char rdb_type = type_of(run, key)->rdb_type;
         buffer_append(&file, &rdb_type, 1);
         write_name(&file, "r:", key);
+        if (rdb_type == MODULE) {
+            const struct buffer *dump = &repeats_of(run)->dumps[key - CORE_KEYS];
+            buffer_append(&file, dump->begin, buffer_len(dump));
+            continue;
+        }
         if (rdb_type)
             buffer_append(&file, &(char){ELEMENTS}, 1);
         else
@@ -220,6 +267,7 @@ static void import_together(struct run *run)
 static void play_imports(struct run *run)
 {
     struct process *last = NULL;
+    dump_added_keys(run);
     import_together(run);
     if (!is_redundant(run)) return;
     FOR_RUNNING(process, run) last = is_witness(process) ? last : process;
@@ -230,13 +278,13 @@ static void play_imports(struct run *run)
     if (s->home) home_await(run);
     remove_some(last);
     int left = 0;
-    for (int key = 0; key < KEYS; key++) left += repeats_of(run)->counts[key];
+    for (int key = 0; key < key_count(run); key++) left += repeats_of(run)->counts[key];
     check(run, "after removals");
     replace_disk(last, true, "");
     if (!left) fill_counts(run);
     check(run, "after one node has imported the file again");
     if (s->home) home_await(run);
-    for (int key = 0; key < KEYS; key++) app_demand(last, "DEL r:%d", key);
+    for (int key = 0; key < key_count(run); key++) app_demand(last, "DEL r:%d", key);
     memset(repeats_of(run)->counts, 0, sizeof repeats_of(run)->counts);
     check(run, "after all keys were deleted");
     replace_disk(last, true, "");
@@ -309,11 +357,7 @@ static void play_move(struct run *run, bool enters)
 
 static void play_moves(struct run *run)
 {
-    for (int key = 0; key < KEYS; key++) {
-        struct process *process = apps_draw_node(run);
-        for (int element = 0; element < ELEMENTS; element++)
-            change(process, type_of(key)->add, key, type_of(key)->added, element);
-    }
+    for (int key = 0; key < key_count(run); key++) build_key(apps_draw_node(run), key);
     fill_counts(run);
     check(run, "before a move");
     play_move(run, true);

@@ -53,12 +53,29 @@ static const char *marker_name(const struct run *run, int number, char name[32])
     return name;
 }
 
+/* The documents and filters have a suffix to the name. */
+static void write_markers(struct process *process, const char *name)
+{
+    app_demand(process, "INCRBY %s 7", name);
+    if (process->run->plan.settings.bloom) app_demand(process, "BF.ADD %s.filter item", name);
+    if (!process->run->plan.settings.json) return;
+    app_demand(process, "JSON.SET %s.json $ {\"n\":3}", name);
+    app_demand(process, "JSON.NUMINCRBY %s.json .n 4", name);
+}
+
+static bool has_markers(struct process *process, const char *name)
+{
+    const struct settings *s = &process->run->plan.settings;
+    return app_demand(process, "GET %s", name)->numbers[0] == 7 &&
+           (!s->json || app_demand(process, "JSON.GET %s.json .n", name)->numbers[0] == 7) &&
+           (!s->bloom || app_demand(process, "BF.EXISTS %s.filter item", name)->numbers[0]);
+}
+
 void restore_check(struct run *run)
 {
     char name[32];
     if (run_exempts(run, EXEMPT_FENCED, !await_archiving(run))) return;
-    for (int i = 0; i <= SHARED_TAGS; i++)
-        app_demand(apps_draw_node(run), "INCRBY %s 7", marker_name(run, i, name));
+    for (int i = 0; i <= SHARED_TAGS; i++) write_markers(apps_draw_node(run), marker_name(run, i, name));
     run_wait(run, SHIPS_MS);
     run_note(run, "restore");
     /* The promises of the other checkers end with the disks. */
@@ -73,7 +90,7 @@ void restore_check(struct run *run)
         struct process *process = apps_draw_node(run);
         marker_name(run, i, name);
         run->result.counts.checked[ORACLE_ARCHIVE]++;
-        for (int ms = 0; app_demand(process, "GET %s", name)->numbers[0] != 7; ms += LOOK_MS) {
+        for (int ms = 0; !has_markers(process, name); ms += LOOK_MS) {
             if (ms > SHIPS_MS)
                 run_abort(run, ORACLE_ARCHIVE, "after the restore, %s is wrong on node %d", name,
                           process->id);

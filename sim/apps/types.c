@@ -102,10 +102,10 @@ static void send_command(struct app *app, const struct unit_command *command, co
     value_arena_reset(arena);
 }
 
-static void on_tick(struct run *run)
+static void send_batch(struct run *run, uint32_t families)
 {
     struct types *types = types_of(run);
-    if (!run->has_load || !draw_one_in(&run->workload, 8)) return;
+    types->workload.families = families;
     const int home = run->plan.settings.home;
     const bool is_home = home == HOME_ALL || (home && !draw_one_in(&run->workload, 3));
     struct process *process = apps_draw_node(run);
@@ -125,6 +125,16 @@ static void on_tick(struct run *run)
             if (is_confined(&types->unit.commands[i]))
                 send_command(app, &types->unit.commands[i], prefix);
     }
+}
+
+static void on_tick(struct run *run)
+{
+    const struct settings *s = &run->plan.settings;
+    const uint32_t added = (s->json ? FAMILY_JSON : 0) | (s->bloom ? FAMILY_BLOOM : 0);
+    if (!run->has_load) return;
+    if (s->types && draw_one_in(&run->workload, 8)) send_batch(run, FAMILIES);
+    if (!added || !draw_one_in(&run->workload, 12)) return;
+    for (int i = 0; i < 3; i++) send_batch(run, added); /* at once, so that they conflict without a fault */
 }
 
 /* ---- the model ---- */
@@ -178,7 +188,7 @@ static struct model *model_for(const struct process *process, struct slice key)
 void types_end_operation(const struct process *process, uint64_t index)
 {
     struct home_place place;
-    if (!process->run->plan.settings.types || !home_place_of(process, &place)) return;
+    if (!types_of(process->run) || !home_place_of(process, &place)) return;
     struct model_version *newest = find_version(types_of(process->run), place.term, UINT64_MAX);
     if (newest && newest->index == UNDER_WAY && index < UNDER_WAY) newest->index = index;
 }
@@ -227,18 +237,18 @@ static void on_step(struct process *process, int actor)
 static void set_up(struct run *run)
 {
     types_of(run)->workload = (struct workload){.seed = prng_next(&run->workload),
-                                                .families = FAMILIES,
                                                 .keys_per_type = 2,
                                                 .value_len_max = 200,
                                                 .transaction_percent = 10,
                                                 .short_ttl_percent = 30,
                                                 .deadline_round_ms = 1,
+                                                .has_narrow_json = run->plan.settings.large,
                                                 .tags = 1};
 }
 
 static bool applies(const struct plan *plan)
 {
-    return plan->settings.types;
+    return plan->settings.types || plan->settings.json || plan->settings.bloom;
 }
 
 const struct checker types_checker = {.applies = applies,

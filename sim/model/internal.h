@@ -22,7 +22,17 @@ struct scan_watches;
 
 /* ---------------------------------------------------------------- values */
 
-enum model_type { MODEL_STRING, MODEL_LIST, MODEL_SET, MODEL_ZSET, MODEL_HASH, MODEL_STREAM, MODEL_TYPES };
+enum model_type {
+    MODEL_STRING,
+    MODEL_LIST,
+    MODEL_SET,
+    MODEL_ZSET,
+    MODEL_HASH,
+    MODEL_STREAM,
+    MODEL_JSON,
+    MODEL_BLOOM,
+    MODEL_TYPES
+};
 
 /* Every value begins with this. */
 struct model_object {
@@ -47,6 +57,14 @@ struct slice bytes_copy(struct slice from);
 void bytes_free(struct slice bytes);
 /* memcmp, then the shorter one first. */
 int bytes_compare(struct slice a, struct slice b);
+
+/* A JSON document or a Bloom filter. A change replaces it. */
+struct model_blob {
+    struct model_object head;
+    struct slice bytes; /* owned */
+};
+
+struct model_object *model_blob_create(enum model_type type, struct slice bytes);
 
 struct model_string {
     struct model_object head;
@@ -363,6 +381,8 @@ extern const struct model_row model_rows_key[];
 extern const struct model_row model_rows_expire[];
 extern const struct model_row model_rows_hash[];
 extern const struct model_row model_rows_hash_expire[];
+extern const struct model_row model_rows_json[];
+extern const struct model_row model_rows_bloom[];
 extern const struct model_row model_rows_scan[];
 extern const struct model_row model_rows_server[];
 

@@ -12,7 +12,7 @@ static const struct model_row *const families[] = {
     model_rows_list,       model_rows_set,          model_rows_set_algebra, model_rows_zset,
     model_rows_zset_range, model_rows_zset_combine, model_rows_stream,      model_rows_stream_group,
     model_rows_sort,       model_rows_hash,         model_rows_hash_expire, model_rows_scan,
-    model_rows_server,     model_rows_stream_newer,
+    model_rows_server,     model_rows_stream_newer, model_rows_json,        model_rows_bloom,
 };
 
 /* ---------------------------------------------------------------- life */

@@ -22,6 +22,8 @@
 #include "base/slice.h"
 #include "sim/model/value.h"
 
+#define MODEL_FILTER_ITEMS 500 /* the items of Bloom filters are the numbers below this */
+
 struct model;
 
 struct model_options {

@@ -21,6 +21,15 @@ static struct client *operator_of(struct run *run, const struct process *process
     return NULL;
 }
 
+static void audit_filter(struct client *client, struct slice key)
+{
+    struct slice argv[2 + MODEL_FILTER_ITEMS] = {SLICE("BF.MEXISTS"), key};
+    char items[MODEL_FILTER_ITEMS][12];
+    for (int i = 0; i < MODEL_FILTER_ITEMS; i++)
+        argv[2 + i] = (struct slice){items[i], (size_t)snprintf(items[i], sizeof items[i], "%d", i)};
+    client_send(client, argv, ARRAY_LEN(argv));
+}
+
 static void audit_key(struct client *client, const struct model_key *key)
 {
     static const struct {
@@ -32,6 +41,7 @@ static void audit_key(struct client *client, const struct model_key *key)
                  {"set", {SLICE("SMEMBERS"), {0}}, 2},
                  {"zset", {SLICE("ZRANGE"), {0}, SLICE("0"), SLICE("-1"), SLICE("WITHSCORES")}, 5},
                  {"hash", {SLICE("HGETALL"), {0}}, 2},
+                 {"ReJSON-RL", {SLICE("JSON.GET"), {0}}, 2},
                  {"stream", {SLICE("XRANGE"), {0}, SLICE("-"), SLICE("+")}, 4}};
     for (size_t i = 0; i < ARRAY_LEN(reads); i++) {
         if (strcmp(reads[i].type, key->type) != 0) continue;
@@ -40,6 +50,7 @@ static void audit_key(struct client *client, const struct model_key *key)
         argv[1] = key->key;
         client_send(client, argv, reads[i].count);
     }
+    if (!strcmp(key->type, "MBbloom--")) audit_filter(client, key->key);
     client_send(client, (struct slice[]){SLICE("PEXPIRETIME"), key->key}, 2);
     client_send(client, (struct slice[]){SLICE("OBJECT"), SLICE("ENCODING"), key->key}, 3);
     client_send(client, (struct slice[]){SLICE("MEMORY"), SLICE("USAGE"), key->key}, 3);

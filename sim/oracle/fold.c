@@ -603,6 +603,7 @@ static void apply_limits(struct folding *f)
         write_ref write = f->all[i];
         const int64_t expiry_ms = expiry_ms_of(write);
         is_concurrent |= i > f->first && are_concurrent(write, f->all[i - 1]);
+        if (write->is_opaque) key->open |= FOLD_BIT(OPAQUE);
         f->has_sum |= write->act == FOLD_ADD;
         f->has_ttl |= expiry_ms != INT64_MAX;
         f->has_field_ttl |= write->field_expires_at_ms != 0;

@@ -62,6 +62,7 @@ struct fold_write {
     bool begins;                 /* its node had no such key */
     bool sets_ttl;               /* to expires_at_ms */
     bool is_of_field;
+    bool is_opaque;     /* to a JSON document or Bloom filter, whose value the fold does not know */
     bool has_regressed; /* its node had lost changes that an earlier start had, and had not got them back */
 };
 

@@ -8,7 +8,9 @@
 
 #include "cluster/cluster.h"
 #include "crdt/partition/internal.h"
+#include "json/document/node.h"
 #include "shard/inspect.h"
+#include "store/type/type.h"
 #include "types/hash.h"
 #include "types/list.h"
 #include "types/set.h"
@@ -249,6 +251,27 @@ static bool is_behind(struct crdt *crdt, const struct entry *entry)
     return k.note.is_behind;
 }
 
+static void put_piece(void *text, struct slice piece)
+{
+    put(text, piece.ptr, piece.len);
+}
+
+static void read_opaque(struct holdings *h, const struct entry *entry)
+{
+    const bool is_document = item_type(entry->item) == ITEM_JSON;
+    uint8_t digest[SHA1_BYTES] = {0};
+    if (!begin_key(h, entry->key.name, item_deadline(entry->item),
+                   is_document ? " is the document " : " is a filter with the digest "))
+        return;
+    if (is_document) {
+        json_node_stream(json_node_root(&entry->value), put_piece, &h->text);
+    } else {
+        entry_type(entry)->digest(digest, entry);
+        put(&h->text, digest, sizeof digest);
+    }
+    end_key(h);
+}
+
 static void read_entry(void *context, struct entry *entry)
 {
     static const enum fold_type types[ITEM_TYPE_COUNT] = {
@@ -259,6 +282,10 @@ static void read_entry(void *context, struct entry *entry)
     char scratch[NUMBER_LONG_DOUBLE_MAX];
     if (is_behind(h->crdt, entry)) {
         add_valueless_key(h, entry->key.name, FOLD_BIT(BEHIND), 0);
+        return;
+    }
+    if (type == ITEM_JSON || type == ITEM_BLOOM) {
+        read_opaque(h, entry);
         return;
     }
     if (!begin_key(h, entry->key.name, item_deadline(entry->item), type_words[types[type]])) return;

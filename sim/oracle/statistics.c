@@ -14,7 +14,9 @@ void statistics_count(struct statistics *statistics, const struct command_contex
     statistics->calls[id]++;
     if (ctx->reply->failed) statistics->reset = true; /* was it an error? It did not fit */
     const char *reply = ctx->reply->begin + reply_start;
-    if (reply_len(ctx->reply) > reply_start && (*reply == '-' || *reply == '!')) statistics->failed[id]++;
+    const size_t len = reply_len(ctx->reply) - reply_start;
+    const bool refuses_item = !strncmp(ctx->command->name, "bf.", 3) && len && memmem(reply, len, "\n-", 2);
+    if (len && (*reply == '-' || *reply == '!' || refuses_item)) statistics->failed[id]++;
 }
 
 /* Behind "\nNAME" and `separator`; NULL: there is no such line. */

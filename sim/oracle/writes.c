@@ -19,6 +19,11 @@ static const enum fold_type fold_types[ITEM_TYPE_COUNT] = {
     [ITEM_STRING] = FOLD_STRING, [ITEM_HASH] = FOLD_HASH, [ITEM_SET] = FOLD_SET,
     [ITEM_ZSET] = FOLD_ZSET,     [ITEM_LIST] = FOLD_LIST, [ITEM_STREAM] = FOLD_STREAM};
 
+static bool is_opaque(enum item_type type)
+{
+    return type == ITEM_JSON || type == ITEM_BLOOM;
+}
+
 struct writes *writes_create(void)
 {
     struct writes *writes = calloc(1, sizeof *writes);
@@ -172,6 +177,7 @@ static void add_from_change(struct process *process, unsigned partition, const s
     write.db = change->db;
     write.key = change->key;
     write.type = fold_types[change->type];
+    write.is_opaque = is_opaque(change->type);
     write.clears = change->scope == CHANGE_KEY || change->scope == CHANGE_DB;
     write.act = change->scope == CHANGE_DB ? FOLD_FLUSH : FOLD_TOUCH;
     if (entry && (entry->kind == CELL_VALUE || entry->kind == CELL_ELEMENT)) {
@@ -382,7 +388,7 @@ void writes_take_record(struct process *process, const struct record *record, ui
     if (!writes->waiting_count) return;
     struct fold_write write = writes->waiting[writes->waiting_first++];
     if (writes->waiting_first == writes->waiting_count) writes->waiting_first = writes->waiting_count = 0;
-    CHECK(!writes->waiting_count || record->op == RECORD_LIST_INSERT);
+    CHECK(!writes->waiting_count || record->op == RECORD_LIST_INSERT || is_opaque(item_type(entry->item)));
     write.db = db;
     write.key = record->key;
     if (record->op == RECORD_KEY_DELETE || record->op == RECORD_KEY_STORE) {
@@ -391,6 +397,7 @@ void writes_take_record(struct process *process, const struct record *record, ui
             write.act = FOLD_DELETE;
     } else {
         write.type = fold_types[item_type(entry->item)];
+        write.is_opaque = is_opaque(item_type(entry->item));
         read_record(&write, record, entry);
     }
     char digits[NUMBER_LONG_DOUBLE_MAX];
@@ -406,4 +413,5 @@ void writes_take_record(struct process *process, const struct record *record, ui
         record->op == RECORD_IDMP_LIMITS)
         add_stream_head(process, record, entry, &write);
     add(process, record->partition, &write);
+    if (write.is_opaque) writes_take_record(process, record, db); /* one edit can make several changes */
 }

@@ -639,7 +639,8 @@ static void draw_cluster(struct plan *plan, const struct plan_options *options)
     if (prng_below(&merge, 100) < 65) w->families |= FAMILY_MERGE;
     if (options->families) w->families = options->families;
     w->families &= FAMILY_COUNT | FAMILY_MERGE | FAMILY_STRING | FAMILY_KEY | FAMILY_HASH | FAMILY_LIST | FAMILY_SET | FAMILY_ZSET |
-                   FAMILY_EXPIRE | FAMILY_FLUSH | FAMILY_BIT | FAMILY_STREAM | FAMILY_NEWER | FAMILY_REFERENCES;
+                   FAMILY_EXPIRE | FAMILY_FLUSH | FAMILY_BIT | FAMILY_STREAM | FAMILY_NEWER | FAMILY_REFERENCES |
+                   FAMILY_JSON | FAMILY_BLOOM;
     struct prng memory;
     plan_stream(&memory, plan, "cluster, memory");
     const struct process_fault_kind *edge = &process_fault_kinds[FAULT_MEMORY_EDGE];

@@ -101,7 +101,7 @@ void rounds_play_script(struct run *run)
 void rounds_play(struct run *run)
 {
     const struct settings *s = &run->plan.settings;
-    if (!s->cold || s->home || s->types || s->tracking || s->large) {
+    if (!s->cold || s->home || s->types || s->json || s->bloom || s->tracking || s->large) {
         rounds_await_nodes(run);
         CHECKERS_CALL(run, set_up, run);
     }

@@ -7,6 +7,7 @@
  * pattern  $j stream ID $w bitfield type $e TTL in s  $E in ms  $A deadline in s  $B in ms [ a b ]    perhaps
  * ( a | b | c ) one of them         { a b }   one to four times
  *   $y key of a HyperLogLog  $U length $O byte offset
+ *   $D $N key of a document, of a filter  $Jk JSON of the kind k  $Tk a path to it  $Wk one that may descend (json.h)
  *   $c text of a script  $C its SHA1  $P number of keys, and its program (program.h)
  *   #{ a b }   a count from 1 to 3, then the group so many times   &{ a b }   up to 300 times
  * A word of several characters of $ stands for one argument only when it is alone: "$v" but not "x$v".
@@ -22,7 +23,7 @@ const char *const workload_family_names[] = {"string", "bit",    "key",        "
                                              "zset",   "stream", "expire",     "server", "flush", "register",
                                              "append", "node",   "connection", "litmus", "pubsub",
                                              "script", "bank", "jobs", "count", "cause", "merge", "newer",
-                                             "references", NULL};
+                                             "references", "json", "bloom", NULL};
 
 const struct workload_template workload_templates[] = {
     {FAMILY_STRING, 6, "GET $s"},
@@ -349,6 +350,39 @@ const struct workload_template workload_templates[] = {
     {FAMILY_REFERENCES, 1, "( COPY orders orders2 | COPY orders2 orders | COPY payments payments2 | COPY payments2 payments ) REPLACE"},
     {FAMILY_REFERENCES, 12, "XADD payments MAXLEN 9 ( IDMP ( p | q ) $u | IDMPAUTO r ) * f $u"},
     {FAMILY_REFERENCES, 1, "XCFGSET payments ( IDMP-DURATION ( 1 | 100 ) | IDMP-MAXSIZE ( 2 | 5 ) )"},
+
+    {FAMILY_JSON, 8, "JSON.SET $D $Tr $Jo NX"},
+    {FAMILY_JSON, 2, "JSON.SET $D $Tr ( $Jo | $Jo | $Jo | $Jv | $Jx ) [ XX ]"},
+    {FAMILY_JSON, 10, "JSON.SET $D ( $Tn $Jn | $Ts $Js | $Tb $Jb | $Ta $Ja | $To $Jo | $Tv $Jv ) [ ( NX | XX ) ]"},
+    {FAMILY_JSON, 2, "JSON.MSET { $D ( $Tr $Jo | $Tn $Jn | $Ta $Ja | $Tv $Jv ) }"},
+    {FAMILY_JSON, 4, "JSON.MERGE $D ( $To $Jo | $Tv $Jv )"},
+    {FAMILY_JSON, 8, "JSON.GET $D [ $Wv ]"},
+    {FAMILY_JSON, 1, "JSON.MGET { $D } $Wv"},
+    {FAMILY_JSON, 4, "JSON.DEL $D $Tv"},
+    {FAMILY_JSON, 2, "JSON.CLEAR $D $Tv"},
+    {FAMILY_JSON, 8, "JSON.NUMINCRBY $D $Wn $Jn"},
+    {FAMILY_JSON, 1, "JSON.NUMMULTBY $D $Wn ( 2 | -1 )"},
+    {FAMILY_JSON, 2, "JSON.TOGGLE $D $Wb"},
+    {FAMILY_JSON, 5, "JSON.STRAPPEND $D $Ws $Js"},
+    {FAMILY_JSON, 6, "JSON.ARRAPPEND $D $Ta { $Jv }"},
+    {FAMILY_JSON, 1, "JSON.ARRAPPEND $D $Wa $Jn"},
+    {FAMILY_JSON, 5, "JSON.ARRINSERT $D $Ta ( 0 | 1 | -1 | $i ) { $Jv }"},
+    {FAMILY_JSON, 3, "JSON.ARRPOP $D $Ta [ $i ]"},
+    {FAMILY_JSON, 2, "JSON.ARRTRIM $D $Ta ( 1 -2 | $i $i )"},
+    {FAMILY_JSON, 3, "( JSON.ARRLEN $D $Wa | JSON.STRLEN $D $Ws | JSON.OBJLEN $D $Wo | JSON.OBJKEYS $D $Wo )"},
+    {FAMILY_JSON, 3, "( DEL $D | UNLINK $D | JSON.DEL $D $Tr | RENAME $D $D | COPY $D $D REPLACE )"},
+    {FAMILY_JSON, 2, "( PEXPIRE $D $E | PERSIST $D | PTTL $D | TYPE $D | DUMP $D )"},
+    {FAMILY_JSON, 1, "( SET $D $v PX $a | HSET $D $f $v | RPUSH $D $v | INCR $D | MOVE $D $d )"},
+
+    {FAMILY_BLOOM, 3, "BF.RESERVE $N ( 0.01 | 0.0001 ) ( 2 | 10 | 20000 ) [ ( EXPANSION ( 1 | 4 ) | NONSCALING ) ]"},
+    {FAMILY_BLOOM, 8, "BF.ADD $N $U"},
+    {FAMILY_BLOOM, 4, "BF.MADD $N ( { $U } | { $U } | { $U } | &{ $U } )"},
+    {FAMILY_BLOOM, 3, "BF.INSERT $N ( CAPACITY 3 | NOCREATE ) ITEMS { $U }"},
+    {FAMILY_BLOOM, 3, "BF.EXISTS $N $U"},
+    {FAMILY_BLOOM, 3, "BF.MEXISTS $N { $U $U }"},
+    {FAMILY_BLOOM, 3, "( DEL $N | UNLINK $N | RENAME $N $N | COPY $N $N REPLACE )"},
+    {FAMILY_BLOOM, 2, "( PEXPIRE $N $E | PERSIST $N | PTTL $N | TYPE $N | DUMP $N )"},
+    {FAMILY_BLOOM, 1, "( SET $N $v PX $a | SADD $N $m | INCR $N | BF.ADD $D $U | MOVE $N $d )"},
 };
 const int workload_template_count = ARRAY_LEN(workload_templates);
 

@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "base/number.h"
 #include "sim/format.h"
+#include "sim/workload/json.h"
 #include "sim/workload/program.h"
 
 #define DATABASES 4 /* of 16: keys shall meet */
@@ -340,6 +341,18 @@ static void put_variable(struct draw *d, char what)
     }
 }
 
+/* `word` is $J, $T or $W, and a kind. */
+static void put_json(struct draw *d, const char *word)
+{
+    struct buffer text = {0};
+    if (word[1] == 'J')
+        workload_json_value(&d->prng, word[2], d->workload->has_narrow_json, &text);
+    else
+        workload_json_path(&d->prng, word[2], word[1] == 'W', &text);
+    put(d, text.begin, buffer_len(&text));
+    buffer_free(&text);
+}
+
 /* ---- templates ---- */
 
 /* `word` is $1 or $2 and the key's type. */
@@ -414,6 +427,8 @@ static void expand(struct draw *d, const char *at, const char *end)
         else if (*word == '@')
             put_f(d, "{%s%d}%.*s", d->workload->tags ? "tag" : "story", d->story_tag, (int)(at - word - 1),
                   word + 1);
+        else if (*word == '$' && strchr("JTW", word[1]))
+            put_json(d, word);
         else if (*word == '$')
             put_variable(d, word[1]);
         else

@@ -40,7 +40,9 @@ enum workload_family {
     FAMILY_CAUSE = 1 << 21,  /* changes that follow from others: there, too */
     FAMILY_MERGE = 1 << 22,  /* for clusters, as the model lacks them: HyperLogLogs, places; and what merges with care */
     FAMILY_NEWER = 1 << 23,  /* what Redis 8.0 lacks; only by --workload, so that seeds and tapes stay as they are */
-    FAMILY_REFERENCES = 1 << 24 /* the same for streams, on keys of their own */
+    FAMILY_REFERENCES = 1 << 24, /* the same for streams, on keys of their own */
+    FAMILY_JSON = 1 << 25,       /* these two, too, only by --workload, or by the settings of their names */
+    FAMILY_BLOOM = 1 << 26
 };
 #define BANK_ACCOUNTS 8
 #define COUNT_SUMS    4 /* of each type */
@@ -58,6 +60,7 @@ struct workload {
     bool far_deadlines;      /* TTLs of more than an hour only */
     int tags;                /* 0, or the keys' {tags}: all stand in so many partitions */
     int deadline_round_ms;   /* absolute deadlines are multiples of it */
+    bool has_narrow_json;    /* no path has hundreds of matches, whose work the oracle `cost` would count */
     bool has_readers;        /* some clients do little but read */
     int set_ints_max, list_entries_max; /* stories build sets and lists of about so many; 0: 128 */
     int texts;               /* of scripts */

@@ -30,6 +30,8 @@ KINDS = [
     ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 8, 100),
     ('--workload references,expire --commands 2000 --minutes 0.2', 4, 60),
     ('--workload references --cluster --commands 1000 --minutes 0.1', 10, 200),
+    ('--workload json,bloom --commands 2000 --minutes 0.2', 6, 100),
+    ('--workload json,bloom --cluster --commands 1000 --minutes 0.1', 10, 200),
     ('--mixed', 40, 1000), ('--mixed --twice', 3, 20), ('--mixed --full', 1, 20),
     ('--spread', 20, 300), ('--spread --twice', 2, 5), ('--spread --full', 1, 10),
     ('--home', 30, 500), ('--home --twice', 2, 5), ('--home --full', 1, 10),

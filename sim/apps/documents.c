@@ -1,0 +1,492 @@
+/* JSON documents and Bloom filters on ordinary keys, whose every write is accounted for.
+ *
+ * As in the ledger (placement/ledger.c), a write has a unique ID, and its dot is noted where it runs. A
+ * partition's vector then says what a node has to show. The oracle `loss` demands the dots themselves.
+ *
+ *     {"id":7,"n":19,"o":{"m8":true},"a":[12,11],"s":"13,14,","pad":[]}
+ *
+ * The oracles:
+ *  - `document`: a node shows the newest document that it has seen created. That has exactly the increments,
+ *    members, elements and pieces that went into this one and were not removed. Any two of them have one order
+ *    everywhere, in which an appended one stands behind all that its node had seen.
+ *  - `filter`: a node that has seen an item added finds it, even if several nodes have created the filter.
+ *  - `once`: an acknowledged addition has run, and none runs twice.
+ *
+ * An evicted key may be absent or start afresh; after a fault it has the ledger's exemption, and counts there.
+ * Deletions of keys, TTLs and home keys are left to types.c. */
+#include "sim/apps/placement/placement.h"
+
+#include <inttypes.h>
+#include <strings.h>
+
+#include "command/command.h"
+#include "crdt/partition/internal.h"
+#include "json/document/node.h"
+
+#define KEYS       2 /* of each type */
+#define WRITES_MAX 4096
+#define BATCH_MAX  5
+#define PAD_MAX    1500 /* elements; so many make it a large key */
+#define ASKED_MAX  64   /* items in one read */
+
+enum write_kind { CREATION, INCREMENT, MEMBER, ELEMENT, PIECE, REMOVAL, ITEM };
+
+/* How the part of a document begins that shows each kind of write. The last only ends the one before it. */
+static const char *const part_names[] = {"\"id\":", "\"n\":", "\"o\":", "\"a\":", "\"s\":", "\"pad\":"};
+
+struct tracked_key {
+    char name[32];
+    int tag;
+    uint32_t first_id; /* earlier writes went to a key that has been reset */
+};
+
+struct write {
+    const struct tracked_key *key;
+    enum write_kind kind;
+    bool has_run, has_effect;
+    bool is_inserted, is_evicted;
+    int start;         /* whose time in `seen` is its dot */
+    uint64_t origin;   /* of that dot */
+    struct seen *seen; /* by its node, just after it */
+    uint32_t document; /* the creation that it went into */
+    uint32_t removed;  /* an ID; 0: all members in `seen` */
+    uint8_t precedes[WRITES_MAX / 8];
+};
+
+struct document_client {
+    struct app app;
+    uint32_t ids[BATCH_MAX]; /* of the batch's additions; 0 for other commands */
+    int count;
+};
+
+struct documents {
+    struct prng prng;
+    struct document_client clients[RUN_NODES_MAX];
+    struct tracked_key keys[2 * KEYS]; /* documents, and then filters */
+    /* ID 0 is none. Clients stop at half, since a removal gets its ID only when it runs. */
+    struct write writes[WRITES_MAX];
+    uint32_t last_id;
+    struct buffer text;
+};
+
+/* A key on a node that has its partition locked. */
+struct look {
+    struct process *process;
+    struct documents *all;
+    struct tracked_key *key;
+    struct seen seen;
+    const char *text; /* of a document; empty if it is absent */
+    uint32_t document;
+};
+
+static struct documents *documents_of(const struct run *run)
+{
+    return run->states[CHECKER_DOCUMENTS];
+}
+
+static struct slice name_of(const struct tracked_key *key)
+{
+    return (struct slice){key->name, strlen(key->name)};
+}
+
+static struct tracked_key *find_key(struct documents *all, struct slice name)
+{
+    for (struct tracked_key *key = all->keys; key < all->keys + ARRAY_LEN(all->keys); key++)
+        if (key->first_id && slice_equal(name, name_of(key))) return key;
+    return NULL;
+}
+
+static bool is_filter(const struct documents *all, const struct tracked_key *key)
+{
+    return key >= all->keys + KEYS;
+}
+
+static void begin_key(struct run *run, struct tracked_key *key)
+{
+    struct documents *all = documents_of(run);
+    key->tag = run->plan.settings.ledger + (int)(key - all->keys) % SHARED_TAGS;
+    key->first_id = all->last_id + 1;
+    snprintf(key->name, sizeof key->name, "{%s}%s%" PRId64, apps_tag(run, key->tag),
+             is_filter(all, key) ? "filter" : "document", (run_now_us(run) - run->start_us) / 1000);
+}
+
+static uint32_t new_write(struct documents *all, const struct tracked_key *key, enum write_kind kind)
+{
+    CHECK(all->last_id + 1 < WRITES_MAX);
+    all->writes[++all->last_id] = (struct write){.key = key, .kind = kind};
+    return all->last_id;
+}
+
+/* Takes the next run of digits off the text. 0: there is none. */
+static uint32_t take_number(struct slice *text)
+{
+    uint32_t number = 0;
+    for (; text->len; text->ptr++, text->len--) {
+        const bool is_digit = *text->ptr >= '0' && *text->ptr <= '9';
+        if (number && !is_digit) break;
+        if (is_digit) number = number * 10 + (uint32_t)(*text->ptr - '0');
+    }
+    return number;
+}
+
+static uint32_t first_number(struct slice text)
+{
+    return take_number(&text);
+}
+
+/* ---- what a key has to show ---- */
+
+static uint64_t time_of(const struct write *write)
+{
+    return write->seen->times[write->start];
+}
+
+static bool has_seen(const struct seen *seen, const struct write *write)
+{
+    return write->has_effect && time_of(write) <= seen->times[write->start];
+}
+
+static void fail(const struct look *look, const char *what, uint32_t number)
+{
+    run_fail(look->process->run, is_filter(look->all, look->key) ? ORACLE_FILTER : ORACLE_DOCUMENT, NULL,
+             "on node %d, %s %s %u\n  %.600s", look->process->id, look->key->name, what, number, look->text);
+}
+
+static struct slice part_of(const struct look *look, enum write_kind kind)
+{
+    const char *begin = strstr(look->text, part_names[kind]);
+    const char *end = begin ? strstr(begin, part_names[kind + 1]) : NULL;
+    return end ? (struct slice){begin, (size_t)(end - begin)} : SLICE("");
+}
+
+static uint32_t find_newest_creation(const struct look *look)
+{
+    const struct write *writes = look->all->writes;
+    uint32_t newest = 0;
+    for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
+        const struct write *write = &writes[id];
+        if (write->key != look->key || write->kind != CREATION || !has_seen(&look->seen, write)) continue;
+        const uint64_t time = newest ? time_of(&writes[newest]) : 0;
+        if (time_of(write) == time ? write->origin > writes[newest].origin : time_of(write) > time)
+            newest = id;
+    }
+    return newest;
+}
+
+static void find_live(const struct look *look, bool is_live[WRITES_MAX])
+{
+    const struct write *writes = look->all->writes;
+    for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
+        const struct write *write = &writes[id];
+        if (write->document != look->document || !has_seen(&look->seen, write)) continue;
+        is_live[id] = write->kind != REMOVAL && write->kind != CREATION;
+        if (write->kind != REMOVAL) continue;
+        is_live[write->removed] = false;
+        for (uint32_t other = 1; !write->removed && other < id; other++)
+            if (writes[other].kind == MEMBER && has_seen(write->seen, &writes[other])) is_live[other] = false;
+    }
+}
+
+/* Takes what the part shows out of `is_live`. */
+static void check_sequence(const struct look *look, enum write_kind kind, bool is_live[WRITES_MAX])
+{
+    struct write *writes = look->all->writes;
+    struct slice rest = part_of(look, kind);
+    if (!rest.len) fail(look, "lacks its part", kind);
+    for (uint32_t id; (id = take_number(&rest));) {
+        if (id >= WRITES_MAX || !is_live[id] || writes[id].kind != kind) {
+            fail(look, "should not have", id);
+            return;
+        }
+        is_live[id] = false;
+        struct slice behind = rest;
+        for (uint32_t later; (later = take_number(&behind)) && later < WRITES_MAX;) {
+            const bool is_too_early = !writes[id].is_inserted && has_seen(writes[id].seen, &writes[later]);
+            if (is_too_early || writes[later].precedes[id / 8] >> id % 8 & 1) fail(look, "misplaces", id);
+            writes[id].precedes[later / 8] |= (uint8_t)(1U << later % 8);
+        }
+    }
+}
+
+static void check_document(const struct look *look)
+{
+    struct run *run = look->process->run;
+    const uint32_t newest = find_newest_creation(look);
+    bool is_live[WRITES_MAX] = {0};
+    uint32_t sum = 0;
+    if (run_exempts(run, EXEMPT_LEDGER_EVICTED, apps_is_evicted_apart(run, 0, name_of(look->key)))) return;
+    run->result.counts.checked[ORACLE_DOCUMENT]++;
+    if (look->document != newest && !look->all->writes[newest].is_evicted)
+        fail(look, "should be document", newest);
+    if (!*look->text) return;
+    find_live(look, is_live);
+    for (enum write_kind kind = MEMBER; kind <= PIECE; kind++) check_sequence(look, kind, is_live);
+    for (uint32_t id = 1; id <= look->all->last_id; id++) {
+        if (is_live[id] && look->all->writes[id].kind != INCREMENT) fail(look, "lacks", id);
+        if (is_live[id]) sum += id;
+    }
+    if (first_number(part_of(look, INCREMENT)) != sum) fail(look, "should have the sum", sum);
+}
+
+/* The addition of a false positive has no dot. So an item is owed by those that have all that its node had. */
+static void check_filter(const struct look *look, const struct executed *x)
+{
+    struct run *run = look->process->run;
+    if (run_exempts(run, EXEMPT_LEDGER_EVICTED, apps_is_evicted_apart(run, 0, name_of(look->key)))) return;
+    const struct answer answer = answer_parse(x->reply);
+    CHECK(answer.count == (size_t)x->argc - 2);
+    for (size_t i = 0; i < answer.count; i++) {
+        const uint32_t id = first_number(x->argv[2 + i]);
+        const struct write *write = &look->all->writes[id];
+        if (!write->has_effect || write->is_evicted || !seen_covers(&look->seen, write->seen)) continue;
+        run->result.counts.checked[ORACLE_FILTER]++;
+        if (!answer.numbers[i]) fail(look, "has forgotten", id);
+    }
+    free(answer.numbers);
+}
+
+/* ---- what the nodes execute ---- */
+
+static void read_document(struct look *look)
+{
+    struct partition *partition =
+        look->process->node->partitions[tag_at(look->process->run, look->key->tag)->partition];
+    const struct slice name = name_of(look->key);
+    struct buffer *text = &look->all->text;
+    struct entry entry;
+    if (!entry_find(&entry, partition, &(struct key){.name = name, .hash = key_hash(partition->env, name)}))
+        return;
+    buffer_clear(text);
+    json_node_write(json_node_root(&entry.value), text);
+    buffer_append(text, "", 1);
+    look->text = text->begin;
+    look->document = first_number(part_of(look, CREATION));
+}
+
+static struct write *note_write(const struct look *look, uint32_t id, bool has_effect)
+{
+    struct run *run = look->process->run;
+    const struct crdt *crdt = process_crdt(look->process, tag_at(run, look->key->tag)->partition);
+    struct write *write = &look->all->writes[id];
+    CHECK(id && id <= look->all->last_id);
+    run->result.counts.checked[ORACLE_ONCE]++;
+    if (write->has_run)
+        run_fail(run, ORACLE_ONCE, NULL, "node %d executes write %u to %s again", look->process->id, id,
+                 look->key->name);
+    write->has_run = true;
+    write->has_effect = has_effect;
+    write->start = copies_writer(look->process, look->key->tag);
+    write->origin = crdt->origins->ids[crdt->self];
+    write->document = look->document;
+    write->seen = malloc(sizeof *write->seen);
+    CHECK(write->seen);
+    *write->seen = look->seen;
+    NOTE_TAG(run, look->key->tag, "  node %d makes write %u to %s", look->process->id, id, look->key->name);
+    return write;
+}
+
+static bool is_command(const struct executed *x, const char *name)
+{
+    return !strncasecmp(x->ctx->command->name, name, strlen(name));
+}
+
+static void note_document_command(const struct look *look, const struct executed *x)
+{
+    const bool pops = is_command(x, "JSON.ARRPOP");
+    if (pops || is_command(x, "JSON.DEL") || is_command(x, "JSON.CLEAR")) {
+        const struct answer answer = answer_parse(x->reply);
+        if (answer.numbers[0])
+            note_write(look, new_write(look->all, look->key, REMOVAL), true)->removed =
+                pops ? (uint32_t)answer.numbers[0] : first_number(x->argv[2]);
+        free(answer.numbers);
+    } else if (!is_command(x, "JSON.GET")) {
+        uint32_t id = 0;
+        for (int i = x->argc - 1; !id; i--) id = first_number(x->argv[i]);
+        note_write(look, id, !slice_begins(x->reply, "$-1"))->is_inserted = is_command(x, "JSON.ARRINSERT");
+    }
+}
+
+static void on_command(struct process *process, const struct executed *x)
+{
+    struct documents *all = documents_of(process->run);
+    struct tracked_key *key = x->argc > 1 ? find_key(all, x->argv[1]) : NULL;
+    if (!key || !x->reply.len || x->reply.ptr[0] == '-') return;
+    struct look look = {.process = process, .all = all, .key = key, .text = ""};
+    copies_read(process, key->tag, &look.seen);
+    if (is_command(x, "SET")) begin_key(process->run, key); /* reset.c */
+    if (is_command(x, "BF.MEXISTS")) check_filter(&look, x);
+    if (is_command(x, "BF.ADD") || is_command(x, "BF.INSERT"))
+        note_write(&look, first_number(x->argv[x->argc - 1]), !memchr(x->reply.ptr, '-', x->reply.len));
+    if (!is_command(x, "JSON.")) return;
+    read_document(&look);
+    note_document_command(&look, x);
+    check_document(&look);
+}
+
+static void on_eviction(struct process *process, unsigned partition, int db, struct slice name)
+{
+    struct documents *all = documents_of(process->run);
+    const struct tracked_key *key = find_key(all, name);
+    for (uint32_t id = 1; key && id <= all->last_id; id++)
+        all->writes[id].is_evicted |= all->writes[id].key == key && all->writes[id].has_run;
+}
+
+/* ---- the clients. A function that sends a command returns the ID of its addition, or 0. ---- */
+
+static uint32_t create_document(struct run *run, struct app *app, const struct tracked_key *key)
+{
+    struct documents *all = documents_of(run);
+    const uint32_t id = new_write(all, key, CREATION);
+    /* With `large`, no command may visit many elements. */
+    const size_t count = !run->plan.settings.large && draw_one_in(&all->prng, 4) ? PAD_MAX : 0;
+    char pad[5 * PAD_MAX + 1] = "";
+    for (size_t i = 0; i < count; i++) strcpy(pad + 5 * i, "null,");
+    app_call(app, "JSON.SET %s $ {\"id\":%u,\"n\":0,\"o\":{},\"a\":[],\"s\":\"\",\"pad\":[%snull]} %s",
+             key->name, id, pad, draw_one_in(&all->prng, 8) ? "" : "NX");
+    return id;
+}
+
+static uint32_t add_to_document(struct documents *all, struct app *app, const struct tracked_key *key)
+{
+    static const struct {
+        enum write_kind kind;
+        const char *command, *before, *after; /* the ID */
+    } forms[] = {{INCREMENT, "NUMINCRBY", "$.n ", ""}, {INCREMENT, "NUMINCRBY", ".n ", ""},
+                 {MEMBER, "SET", "$.o.m", " true"},    {MEMBER, "MERGE", "$.o {\"m", "\":{\"x\":[true]}}"},
+                 {ELEMENT, "ARRAPPEND", "$.a ", ""},   {ELEMENT, "ARRAPPEND", ".a ", ""},
+                 {ELEMENT, "ARRINSERT", "$.a 0 ", ""}, {ELEMENT, "ARRINSERT", "$.a 2 ", ""},
+                 {PIECE, "STRAPPEND", "$.s \"", ",\""}};
+    const size_t form = prng_below(&all->prng, ARRAY_LEN(forms));
+    const uint32_t id = new_write(all, key, forms[form].kind);
+    app_call(app, "JSON.%s %s %s%u%s", forms[form].command, key->name, forms[form].before, id,
+             forms[form].after);
+    return id;
+}
+
+static void remove_from_document(struct documents *all, struct app *app, const struct tracked_key *key)
+{
+    uint32_t id = all->last_id + 1 - (uint32_t)draw_length(&all->prng, (int)all->last_id + 1);
+    while (id && all->writes[id].key != key) id--;
+    if (all->writes[id].kind == MEMBER)
+        app_call(app, "JSON.DEL %s $.o.m%u", key->name, id);
+    else if (all->writes[id].kind == ELEMENT)
+        app_call(app, "JSON.DEL %s $.a[?(@==%u)]", key->name, id);
+    else if (draw_one_in(&all->prng, 5))
+        app_call(app, "JSON.CLEAR %s $.o", key->name);
+    else
+        app_call(app, "JSON.ARRPOP %s $.a %d", key->name, draw_between(&all->prng, -2, 1));
+}
+
+/* Asks for the items from `id` downwards. Returns the ID with which to go on. */
+static uint32_t ask_filter(const struct documents *all, struct app *app, const struct tracked_key *key,
+                           uint32_t id)
+{
+    struct slice argv[3 + ASKED_MAX] = {SLICE("BF.MEXISTS"), name_of(key), SLICE("0")};
+    char items[ASKED_MAX][12];
+    int count = 0;
+    for (; id >= key->first_id && count < ASKED_MAX; id--) {
+        if (all->writes[id].key != key) continue;
+        argv[3 + count] =
+            (struct slice){items[count], (size_t)snprintf(items[count], sizeof *items, "%u", id)};
+        count++;
+    }
+    app_send(app, argv, 3 + count);
+    return id;
+}
+
+/* Filters are small, so that they grow, and nodes create them in different shapes. */
+static uint32_t add_to_filter(struct documents *all, struct app *app, const struct tracked_key *key)
+{
+    const uint32_t id = new_write(all, key, ITEM);
+    if (draw_one_in(&all->prng, 4))
+        app_call(app, "BF.ADD %s %u", key->name, id);
+    else
+        app_call(app, "BF.INSERT %s CAPACITY %d ERROR 0.001 ITEMS %u", key->name,
+                 draw_one_in(&all->prng, 8) ? 20000 : 4 << draw_between(&all->prng, 0, 1), id);
+    return id;
+}
+
+static uint32_t send_command(struct run *run, struct app *app, const struct tracked_key *key)
+{
+    struct documents *all = documents_of(run);
+    const int dice = all->last_id < WRITES_MAX / 2 ? draw_between(&all->prng, 1, 100) : 100;
+    if (dice <= 70 && is_filter(all, key)) return add_to_filter(all, app, key);
+    if (dice <= 10) return create_document(run, app, key);
+    if (dice <= 70) return add_to_document(all, app, key);
+    if (is_filter(all, key))
+        ask_filter(all, app, key, all->last_id);
+    else if (dice <= 92)
+        remove_from_document(all, app, key);
+    else
+        app_call(app, "JSON.GET %s $.n", key->name);
+    return 0;
+}
+
+static void hear(struct app *app, const struct answer *answer)
+{
+    const struct document_client *client = OWNER_OF(app, struct document_client, app);
+    struct run *run = app->process->run;
+    const uint32_t id = answer && !answer->is_error ? client->ids[client->count - 1 - app->pending] : 0;
+    if (id && !documents_of(run)->writes[id].has_run)
+        run_fail(run, ORACLE_ONCE, NULL, "node %d acknowledges write %u to %s, which has not run",
+                 app->process->id, id, documents_of(run)->writes[id].key->name);
+}
+
+/* Several nodes use one key at the same moment, so their writes are concurrent even without a fault. */
+static void on_tick(struct run *run)
+{
+    struct documents *all = documents_of(run);
+    if (!run->has_load) return;
+    const struct tracked_key *key = &all->keys[prng_below(&all->prng, ARRAY_LEN(all->keys))];
+    if (!key->first_id || !draw_one_in(&all->prng, 5)) return;
+    for (int batches = draw_between(&all->prng, 1, 3); batches; batches--) {
+        struct process *process = apps_draw_node(run);
+        struct document_client *client = &all->clients[process->index];
+        if (!app_open(&client->app, process, hear)) continue;
+        client->count = draw_between(&all->prng, 1, BATCH_MAX);
+        for (int i = 0; i < client->count; i++) client->ids[i] = send_command(run, &client->app, key);
+    }
+}
+
+/* ---- the checker ---- */
+
+static void set_up(struct run *run)
+{
+    struct documents *all = documents_of(run);
+    plan_stream(&all->prng, &run->plan, "documents and filters");
+    for (struct tracked_key *key = all->keys; key < all->keys + ARRAY_LEN(all->keys); key++)
+        if (is_filter(all, key) ? run->plan.settings.bloom : run->plan.settings.json) begin_key(run, key);
+}
+
+/* These reads are checked where they run. */
+static void at_rest(struct run *run)
+{
+    struct documents *all = documents_of(run);
+    FOR_RUNNING(process, run) {
+        struct app *app = &all->clients[process->index].app;
+        for (const struct tracked_key *key = all->keys; key < all->keys + ARRAY_LEN(all->keys); key++) {
+            if (!key->first_id || !(tag_at(run, key->tag)->holders & process_bit(process))) continue;
+            app->redirect = NULL;
+            if (!is_filter(all, key)) {
+                app_demand(process, "JSON.GET %s $.n", key->name);
+            } else if (app_open(app, process, NULL)) {
+                for (uint32_t id = all->last_id; id >= key->first_id;) id = ask_filter(all, app, key, id);
+                app_await(app);
+            }
+        }
+    }
+}
+
+static bool applies(const struct plan *plan)
+{
+    return (plan->settings.json || plan->settings.bloom) && plan->is_cluster &&
+           plan->settings.home != HOME_ALL;
+}
+
+const struct checker documents_checker = {.applies = applies,
+                                          .state_bytes = sizeof(struct documents),
+                                          .on_command = on_command,
+                                          .on_eviction = on_eviction,
+                                          .on_tick = on_tick,
+                                          .set_up = set_up,
+                                          .at_rest = at_rest};
