@@ -13,6 +13,10 @@
 #include "types/peek.h"
 #define TAG_CHUNKED   1u
 #define TAG_QUICKLIST 2u
+/* A large list of list_insert_bare(), which is searched and edited everywhere rather than at its ends. Its
+ * chunks keep little spare room, and stop growing at a count, since a search walks through one. */
+#define TAG_DENSE   4u
+#define DENSE_COUNT 48u
 #define SMALL_AGAIN                                                                                          \
     (VALUE_PACKED_MAX / 4) /* bytes of entries at which the only chunk becomes the small form again */
 #define TIDY_BELOW (CHUNK_MAX / 4)
@@ -297,6 +301,10 @@ static bool chunk_fits(struct large *large, struct slab *slab, struct list_path 
     if (chunk_spare(chunk) >= need) return true;
     if (chunk->cap == CHUNK_MAX || CHUNK_HEAD + chunk_used(chunk) + need > CHUNK_MAX) return false;
     uint32_t wanted = CHUNK_HEAD + chunk_used(chunk) + need, cap = chunk->cap * 2u;
+    if (UNLIKELY(large->tag & TAG_DENSE)) {
+        if (chunk->count >= DENSE_COUNT) return false;
+        cap = wanted + (path->index == chunk->count ? chunk->cap / 2u : chunk->cap / 16u);
+    }
     if (cap < wanted) cap = wanted;
     if (cap > CHUNK_MAX) cap = CHUNK_MAX;
     slab_handle grown = chunk_regrow(slab, path->chunk, cap, path->index == 0);
@@ -362,6 +370,35 @@ static bool chunk_found(struct large *large, struct slab *slab, const struct lis
     return true;
 }
 
+static void chunk_tighten(struct large *large, struct slab *slab, struct list_path *path, uint32_t need)
+{
+    const struct chunk *chunk = chunk_at(slab, path->chunk);
+    const uint32_t cap = CHUNK_HEAD + chunk_used(chunk) + need;
+    const slab_handle tight = cap < chunk->cap ? chunk_regrow(slab, path->chunk, cap, false) : 0;
+    if (tight) list_tree_move(&large->tree, slab, path, tight);
+}
+
+/* Unless it fits where it belongs, the element ends a chunk, so that a run of insertions fills its chunks. */
+static bool dense_insert(struct large *large, struct slab *slab, uint32_t index, struct slice element,
+                         const struct slice *meta)
+{
+    const uint32_t need = (uint32_t)entry_size_with(element.len, meta);
+    struct list_path path;
+    list_tree_seek(&large->tree, slab, index - 1, &path);
+    path.index++;
+    bool fits = chunk_fits(large, slab, &path, need);
+    if (!fits && path.index < chunk_at(slab, path.chunk)->count) {
+        if (!chunk_split(large, slab, &path, 0)) return false;
+        list_tree_seek(&large->tree, slab, index - 1, &path);
+        path.index++;
+        chunk_tighten(large, slab, &path, need);
+        fits = chunk_fits(large, slab, &path, need);
+    }
+    if (!fits) return chunk_found(large, slab, &path, true, element, meta);
+    chunk_put_counted(large, slab, &path, element, meta);
+    return true;
+}
+
 static bool large_insert(struct large *large, struct slab *slab, uint32_t index, struct slice element,
                          const struct slice *meta)
 {
@@ -370,6 +407,8 @@ static bool large_insert(struct large *large, struct slab *slab, uint32_t index,
     if (large->tree.root == 0) return chunk_found(large, slab, &path, true, element, meta);
     size_t need = entry_size_with(element.len, meta);
     bool small = need <= CHUNK_ENTRY_MAX;
+    if (UNLIKELY(large->tag & TAG_DENSE) && small && index > 0)
+        return dense_insert(large, slab, index, element, meta);
     list_tree_seek(&large->tree, slab, index, &path);
     if (small && chunk_fits(large, slab, &path, (uint32_t)need)) {
         chunk_put_counted(large, slab, &path, element, meta);
@@ -514,6 +553,7 @@ int list_insert(struct value *list, uint32_t index, struct slice element)
 
 int list_insert_bare(struct value *list, uint32_t index, struct slice element)
 {
+    if (is_chunked(list)) list->bytes[0] |= TAG_DENSE;
     return insert_with(list, index, element, list->slab->has_meta ? &SLICE("") : NULL);
 }
 
@@ -729,7 +769,7 @@ int list_copy_some(const struct value *list, struct value *copy, uint32_t *curso
     struct list_iter iter;
     struct slice element;
     struct large large = large_read(copy);
-    large.tag |= list->bytes[0] & TAG_QUICKLIST;
+    large.tag |= list->bytes[0] & (TAG_QUICKLIST | TAG_DENSE);
     list_iter_seek(list, *cursor, &iter);
     for (; result == VALUE_OK && list_iter_next(&iter, &element); value_work_done(work, 1)) {
         struct slice meta = UNLIKELY(iter.has_meta) ? meta_after(element) : (struct slice){0};

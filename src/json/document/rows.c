@@ -8,6 +8,9 @@ enum { FLAG_ROLE = 7, FLAG_DOT = 8, FLAG_INNER = 16, FLAG_PART = 32 };
 #define PLACE_SHIFT 6
 #define PLACE_LONG  3U /* its length follows */
 
+#define FIRST_GROUPS 2U
+#define FIRST_ROWS   6U
+
 /* ---- places ---- */
 
 static int compare_numbers(uint64_t number, uint64_t other)
@@ -87,27 +90,38 @@ static inline uint64_t take_varint(const uint8_t **at)
     }
 }
 
-struct json_row json_row_decode(struct slice bytes, uint32_t index)
+static inline __attribute__((always_inline)) struct json_row decode(struct slice bytes, uint32_t index)
 {
     const uint8_t *at = (const uint8_t *)bytes.ptr;
     const unsigned flags = *at++;
-    struct json_row row = {.role = flags & FLAG_ROLE, .index = index, .is_part = flags & FLAG_PART};
-    row.group = take_varint(&at);
-    row.place.len = flags >> PLACE_SHIFT == PLACE_LONG ? *at++ : flags >> PLACE_SHIFT;
-    row.place.ptr = (const char *)at;
-    at += row.place.len;
+    const uint64_t group = take_varint(&at);
+    const size_t place_len = flags >> PLACE_SHIFT == PLACE_LONG ? *at++ : flags >> PLACE_SHIFT;
+    const char *place = (const char *)at;
+    uint64_t dot = 0;
+    at += place_len;
     if (flags & FLAG_DOT) {
-        memcpy(&row.dot, at, sizeof row.dot);
-        at += sizeof row.dot;
+        memcpy(&dot, at, sizeof dot);
+        at += sizeof dot;
     }
-    if (flags & FLAG_INNER) row.inner = take_varint(&at);
-    row.text = (struct slice){(const char *)at, bytes.len - (size_t)((const char *)at - bytes.ptr)};
-    return row;
+    const uint64_t inner = flags & FLAG_INNER ? take_varint(&at) : 0;
+    return (struct json_row){.role = flags & FLAG_ROLE,
+                             .index = index,
+                             .group = group,
+                             .inner = inner,
+                             .place = {place, place_len},
+                             .text = {(const char *)at, bytes.len - (size_t)((const char *)at - bytes.ptr)},
+                             .dot = dot,
+                             .is_part = flags & FLAG_PART};
+}
+
+struct json_row json_row_decode(struct slice bytes, uint32_t index)
+{
+    return decode(bytes, index);
 }
 
 struct json_row json_row_at(const struct value *document, uint32_t index)
 {
-    if (index < list_count(document)) return json_row_decode(list_get(document, index), index);
+    if (index < list_count(document)) return decode(list_get(document, index), index);
     return (struct json_row){
         .role = ROW_LOST, .index = index, .group = UINT64_MAX, .place = SLICE(""), .text = SLICE("null")};
 }
@@ -145,7 +159,10 @@ struct probe {
 static bool is_before_key(void *context, struct slice bytes)
 {
     const struct probe *probe = context;
-    const struct json_row row = json_row_decode(bytes, 0);
+    const uint8_t *at = (const uint8_t *)bytes.ptr + 1;
+    const int order = compare_sections(bytes.ptr[0] & FLAG_ROLE, take_varint(&at), probe->key);
+    if (order) return order < 0;
+    const struct json_row row = decode(bytes, 0);
     return json_row_compare(probe->origins, &row, probe->key) < 0;
 }
 
@@ -156,24 +173,37 @@ static bool is_before_section(void *context, struct slice bytes)
     return compare_sections(bytes.ptr[0] & FLAG_ROLE, take_varint(&at), probe->key) < probe->below;
 }
 
+/* Every path begins with the first groups, so their first rows are tried before any search. */
+static inline __attribute__((always_inline)) uint32_t search(const struct value *document,
+                                                             list_is_before *is_before, struct probe *probe)
+{
+    if (probe->key->role <= ROW_SHOWN && probe->key->group <= FIRST_GROUPS) {
+        struct list_iter iter;
+        struct slice bytes;
+        list_iter_seek(document, 0, &iter);
+        for (uint32_t index = 0; index < FIRST_ROWS; index++)
+            if (!list_iter_next(&iter, &bytes) || !is_before(probe, bytes)) return index;
+    }
+    return list_search(document, is_before, probe);
+}
+
 uint32_t json_rows_seek(const struct value *document, const struct origins *origins,
                         const struct json_row *key)
 {
-    return list_search(document, is_before_key, &(struct probe){.origins = origins, .key = key});
+    return search(document, is_before_key, &(struct probe){.origins = origins, .key = key});
 }
 
 uint32_t json_rows_first(const struct value *document, enum json_role role, uint64_t group)
 {
     const struct json_row key = {.role = role, .group = group};
-    return list_search(document, is_before_section, &(struct probe){.key = &key});
+    return search(document, is_before_section, &(struct probe){.key = &key});
 }
 
 struct json_span json_rows_span(const struct value *document, enum json_role role, uint64_t group)
 {
     const struct json_row key = {.role = role, .group = group};
-    return (struct json_span){
-        json_rows_first(document, role, group),
-        list_search(document, is_before_section, &(struct probe){.key = &key, .below = 1})};
+    return (struct json_span){json_rows_first(document, role, group),
+                              search(document, is_before_section, &(struct probe){.key = &key, .below = 1})};
 }
 
 /* Its text is | parts | [ seed ] |. */
@@ -203,7 +233,7 @@ static bool scan_for_member(const struct value *document, struct slice name, con
     struct slice bytes;
     uint32_t index = json_rows_seek(document, NULL, key);
     for (list_iter_seek(document, index, &iter); list_iter_next(&iter, &bytes); index++) {
-        *found = json_row_decode(bytes, index);
+        *found = decode(bytes, index);
         if (found->role != key->role || found->group != key->group) break;
         if (key->place.len && json_place_compare(NULL, found->place, key->place) != 0) break;
         /* No name is the start of another, since each ends with its quote. */

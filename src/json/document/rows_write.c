@@ -211,7 +211,10 @@ void json_rows_remove(struct json_writer *w, uint32_t index, uint32_t count)
     const struct json_header header = json_rows_header(w->document, first.group);
     struct json_span rest = {index + 1, index + count};
     CHECK(count == 1 || first.role == ROW_SHOWN);
-    for (uint32_t i = 0; header.is_indexed && i < count; i++)
+    const struct json_span indexed =
+        header.is_indexed ? json_rows_span(w->document, ROW_INDEX, first.group) : (struct json_span){0};
+    if (indexed.end - indexed.first == count) remove_span(w, indexed);
+    for (uint32_t i = 0; indexed.end - indexed.first > count && i < count; i++)
         unindex_member(w, &header, json_row_at(w->document, index + i));
     while (rest.first < rest.end) remove_group(w, take_opened(w->document, &rest));
     list_remove(w->document, index - (header.is_indexed && first.role == ROW_LOST), count);

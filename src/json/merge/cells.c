@@ -16,7 +16,8 @@ bool json_find_write(const struct nested *n, uint64_t group, struct json_step st
     static const enum json_role roles[] = {ROW_SHOWN, ROW_STUB, ROW_LOST};
     for (size_t i = 0; i < ARRAY_LEN(roles); i++) {
         const struct json_row key = {.role = roles[i], .group = group, .place = step.place, .dot = step.dot};
-        if (key.role == ROW_STUB && step.dot) continue;
+        if ((key.role == ROW_STUB && step.dot) || (key.role == ROW_LOST && !json_has_losers(n->value)))
+            continue;
         *row = json_row_at(n->value, json_rows_seek(n->value, n->k->crdt->origins, &key));
         if (json_row_compare(n->k->crdt->origins, row, &key) == 0) return true;
     }

@@ -47,7 +47,10 @@ static uint32_t index_of(const struct site *site, const struct json_row *row)
 static bool enter(struct site *site, const struct nested *n, struct slice name)
 {
     struct json_row row;
-    *site = (struct site){.n = n, .w = json_writer_of(n), .name = name, .kind = JSON_NULL, .emits = n->emits};
+    const struct crdt *crdt = n->k->crdt;
+    const bool is_unheard = name.len && crdt->is_replaying && !crdt->partition->env->record_sink;
+    *site = (struct site){
+        .n = n, .w = json_writer_of(n), .name = name, .kind = JSON_NULL, .emits = n->emits && !is_unheard};
     for (struct reader reader = reader_of(name); reader_has_more(&reader) && !site->w.failed; site->steps++) {
         struct json_step step = json_step_read(&reader);
         row = (struct json_row){.role = ROW_SHOWN, .group = site->group};
@@ -251,15 +254,18 @@ static bool replace_in_place(struct site *site, const struct slot *slot, struct 
     return true;
 }
 
-/* With `seen` it replaces the rivals that this covers. False: its parent is missing. */
-static bool put_write(const struct nested *n, struct slice name, const struct cell_entry *entry,
-                      const struct vector *seen)
+enum put_result { PUT_DONE, PUT_NO_PARENT, PUT_EXISTS };
+
+/* With `seen` it replaces the rivals that this covers. */
+static enum put_result put_write(const struct nested *n, struct slice name, const struct cell_entry *entry,
+                                 const struct vector *seen)
 {
     const struct json_name parts = json_name_read(name);
     struct site site;
     struct json_row row;
     const bool has_parent = enter(&site, n, parts.container) && fits(&site, parts.last, entry->value);
-    if (has_parent && !json_find_write(n, site.group, parts.last, &row)) {
+    const bool is_new = has_parent && !json_find_write(n, site.group, parts.last, &row);
+    if (is_new) {
         const struct slot slot = look_at_slot(&site, json_text_split(entry->value).name, parts.last.place);
         if (!seen || !replace_in_place(&site, &slot, parts.last, entry->value, seen)) {
             if (seen && (parts.last.dot || slot.name.len)) retire_seen(&site, &slot, seen);
@@ -271,7 +277,7 @@ static bool put_write(const struct nested *n, struct slice name, const struct ce
         emit_slot(&site, &slot, entry);
     }
     leave(&site);
-    return has_parent;
+    return is_new ? PUT_DONE : has_parent ? PUT_EXISTS : PUT_NO_PARENT;
 }
 
 /* Retires one write, which is no stub. */
@@ -304,6 +310,22 @@ static void remove_members(struct site *site, enum json_role role, const struct 
         else
             kept++;
     }
+}
+
+/* The usual case, in one step: all members were seen, and no loser can take the place of one. */
+static bool remove_all_members(struct site *site, const struct vector *seen)
+{
+    const struct json_span lost = json_rows_span(site->n->value, ROW_LOST, site->group);
+    const struct json_span shown = json_rows_span(site->n->value, ROW_SHOWN, site->group);
+    if (lost.end > lost.first || shown.end - shown.first < 2) return false;
+    for (uint32_t at = shown.first; at < shown.end; at++) {
+        const struct json_row row = json_row_at(site->n->value, at);
+        if (!vector_covers(seen, dot_of(site, &row))) return false;
+        name_cell(site, &row);
+    }
+    json_rows_remove(&site->w, shown.first, shown.end - shown.first);
+    emit(site, 0, (struct json_edit){JSON_REMOVE, .count = shown.end - shown.first});
+    return true;
 }
 
 struct element_range {
@@ -386,9 +408,11 @@ bool json_cell_put(const struct nested *n, struct slice name, const struct cell 
 {
     struct buffer path = {0};
     struct cell mine;
+    const enum put_result result = cell->count ? put_write(n, name, &cell->entries[0], NULL) : PUT_EXISTS;
+    if (result != PUT_EXISTS) return result == PUT_DONE;
     cell_init(&mine, cell->origins);
     json_cell_get(n, name, &mine);
-    if (mine.count == 0) return cell->count == 0 || put_write(n, name, &cell->entries[0], NULL);
+    if (mine.count == 0) return true;
     if (cell->count == 0) {
         erase(n, name, false);
     } else {
@@ -425,7 +449,7 @@ void json_change_apply(const struct nested *n, const struct change *change, cons
         emit_slot(&site, &slot, NULL);
     } else if (is_there) {
         remove_members(&site, ROW_LOST, their_seen);
-        remove_members(&site, ROW_SHOWN, their_seen);
+        if (!remove_all_members(&site, their_seen)) remove_members(&site, ROW_SHOWN, their_seen);
     }
     leave(&site);
 }

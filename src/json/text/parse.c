@@ -326,6 +326,7 @@ HOT const char *parse_name(struct parser *parser, const char *start)
 {
     const size_t offset = buffer_len(parser->out) + (size_t)(start - parser->pending);
     const char *at = parse_string(parser, start);
+    if (UNLIKELY(!parser->hash_capacity)) return at; /* repeated names are not looked for */
     if (!at || (parser->hash_count == parser->hash_capacity && !grow_hashes(parser))) return NULL;
     struct slice name = {start, (size_t)(at - start)};
     if (UNLIKELY(parser->pending > start)) { /* it was respelled */
@@ -430,11 +431,23 @@ bool json_parse(struct slice input, struct buffer *scratch, struct json_parsed *
     return false;
 }
 
+/* Needs no memory if it is true. */
+static bool is_canonical_but_for_repeats(struct slice text, unsigned depth_max)
+{
+    struct buffer scratch = {0};
+    struct parser parser = {
+        .pending = text.ptr, .end = text.ptr + text.len, .out = &scratch, .hashes = &(uint64_t){0}};
+    const char *at = parse_value(&parser, text.ptr, peek(&parser, text.ptr));
+    buffer_free(&scratch);
+    return at == parser.end && parser.pending == text.ptr && parser.deepest <= depth_max;
+}
+
 bool json_is_canonical(struct slice text, unsigned depth_max)
 {
     struct buffer scratch = {0};
     struct json_parsed parsed;
     const bool is_same = json_parse(text, &scratch, &parsed) && parsed.text.ptr == text.ptr;
     buffer_free(&scratch);
+    if (scratch.failed) return is_canonical_but_for_repeats(text, depth_max);
     return is_same && parsed.text.len == text.len && parsed.depth <= depth_max;
 }

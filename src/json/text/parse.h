@@ -14,7 +14,8 @@ struct json_parsed {
 
 /* `scratch` must be empty. False: see `error`, or there is no memory and `scratch` has failed. */
 bool json_parse(struct slice input, struct buffer *scratch, struct json_parsed *parsed);
-/* For text from a file or a peer. False also without memory. */
+/* For text from a file or a peer. Without memory it overlooks repeated names, so that sound text is never
+ * called damaged. */
 bool json_is_canonical(struct slice text, unsigned depth_max);
 
 /* Appends the canonical string of these bytes, with its quotes. False: they are not UTF-8. */
