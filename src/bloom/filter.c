@@ -3,8 +3,6 @@
 
 #include <math.h>
 
-#include "base/check.h"
-
 #define BLOCK        ((uint64_t)LIMIT(bloom_block))
 #define BLOCK_WEIGHT (1 + LIMIT(bloom_block) / 256)
 
@@ -138,29 +136,45 @@ static inline const char *byte_at(const struct slab *slab, const struct bloom_la
     return LIKELY(block) ? (const char *)slab_ptr(slab, block) + offset % BLOCK : zeros;
 }
 
-bool bloom_layer_has(const struct slab *slab, const struct bloom_layer *layer, struct bloom_hash hash)
+static inline unsigned test_bit(const struct slab *slab, const struct bloom_layer *layer,
+                                struct bloom_hash hash, uint32_t i)
 {
-    /* Half of the bits are set, so a branch after each could not be predicted. */
-    unsigned all = 1;
-    for (uint32_t i = 0; i < layer->shape.hashes; i++) {
-        const uint64_t bit = bloom_bit_of(layer, hash, i);
-        all &= (uint8_t)*byte_at(slab, layer, bit / 8) >> bit % 8;
-        if (!(all | (i < 2))) return false;
-    }
-    return all;
+    const uint64_t bit = bloom_bit_of(layer, hash, i);
+    return (uint8_t)*byte_at(slab, layer, bit / 8) >> bit % 8 & 1U;
 }
 
-bool bloom_layer_set(struct slab *slab, struct bloom_layer *restrict layer, struct bloom_hash hash)
+bool bloom_layer_has(const struct slab *slab, const struct bloom_layer *layer, struct bloom_hash hash)
+{
+    uint32_t i = 0;
+    /* Half of the bits are set, so a branch after each could not be predicted. */
+    for (; i + 4 <= layer->shape.hashes; i += 4)
+        if (!(test_bit(slab, layer, hash, i) & test_bit(slab, layer, hash, i + 1) &
+              test_bit(slab, layer, hash, i + 2) & test_bit(slab, layer, hash, i + 3)))
+            return false;
+    while (i < layer->shape.hashes && test_bit(slab, layer, hash, i)) i++;
+    return i == layer->shape.hashes;
+}
+
+bool bloom_layer_set(struct slab *slab, struct bloom_layer *layer, struct bloom_hash hash)
 {
     for (uint32_t i = 0; UNLIKELY(layer->absent_blocks) && i < layer->shape.hashes; i++)
         if (!need_block(slab, layer, bloom_bit_of(layer, hash, i) / 8 / BLOCK)) return false;
-    const slab_handle *blocks = blocks_of(slab, layer);
-    for (uint32_t i = 0; i < layer->shape.hashes; i++) {
+    /* All addresses come first, since a load may have to wait for the address of each earlier store. */
+    uint64_t bits[BLOOM_HASHES_MAX]; /* counted from the slab's base */
+    const uint32_t count = layer->shape.hashes;
+    uint8_t *base = slab->base;
+    uint64_t added = 0;
+    for (uint32_t i = 0; i < count; i++) {
         const uint64_t bit = bloom_bit_of(layer, hash, i);
-        uint8_t *byte = (uint8_t *)slab_ptr(slab, blocks[bit / 8 / BLOCK]) + bit / 8 % BLOCK;
-        layer->ones += !(*byte >> bit % 8 & 1);
-        *byte |= (uint8_t)(1U << bit % 8);
+        const uint8_t *block = slab_ptr(slab, blocks_of(slab, layer)[bit / 8 / BLOCK]);
+        bits[i] = (uint64_t)(block - base) * 8 + bit % (8 * BLOCK);
+        __builtin_prefetch(base + bits[i] / 8, 1);
     }
+    for (uint32_t i = 0; i < count; i++) {
+        added += !(base[bits[i] / 8] >> bits[i] % 8 & 1);
+        base[bits[i] / 8] |= (uint8_t)(1U << bits[i] % 8);
+    }
+    layer->ones += added;
     return true;
 }
 

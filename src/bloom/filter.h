@@ -11,6 +11,7 @@
 #ifndef WEFT_BLOOM_FILTER_H
 #define WEFT_BLOOM_FILTER_H
 
+#include "base/check.h"
 #include "bloom/shape.h"
 #include "types/value.h"
 
@@ -73,7 +74,7 @@ static inline uint64_t bloom_bit_of(const struct bloom_layer *layer, struct bloo
 {
     const uint64_t largest_prime = UINT64_MAX - 58;
     uint64_t word = hash.a + i * hash.b;
-    if (layer->shape.options & BLOOM_SIPHASH && i) word = i == 1 ? hash.b : word % largest_prime;
+    if (UNLIKELY(layer->shape.options & BLOOM_SIPHASH) && i) word = i == 1 ? hash.b : word % largest_prime;
     /* The remainder without a division: this quotient is at most 1 too small. */
     word -= (uint64_t)((__uint128_t)word * layer->reciprocal >> 64) * layer->modulus;
     return word < layer->modulus ? word : word - layer->modulus;

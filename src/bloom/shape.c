@@ -6,7 +6,6 @@
 #include "base/murmur.h"
 
 #define CAPACITY_MAX (UINT64_C(1) << 40)
-#define HASHES_MAX   1100 /* more than the least error needs */
 /* ln 2 and its square to 15 digits, since RedisBloom's sizes depend on that rounding. */
 #define SHORT_LN2         0.693147180559945
 #define SHORT_LN2_SQUARED 0.480453013918201
@@ -22,7 +21,7 @@ bool bloom_shape_is_valid(const struct bloom_shape *shape)
 {
     if (!shape->bytes || shape->bytes > BLOOM_LAYER_BYTES_MAX || !is_fraction(shape->error)) return false;
     if (!shape->capacity || shape->capacity > CAPACITY_MAX) return false;
-    if (!shape->hashes || shape->hashes > HASHES_MAX) return false;
+    if (!shape->hashes || shape->hashes > BLOOM_HASHES_MAX) return false;
     if ((shape->options & ~BLOOM_NONSCALING) == BLOOM_SIPHASH)
         return is_fraction(shape->tightening) && !shape->log2_bits;
     return (shape->options & ~(BLOOM_NONSCALING | BLOOM_UNROUNDED)) == BLOOM_MURMUR &&

@@ -10,6 +10,7 @@
 
 #define BLOOM_LAYER_BYTES_MAX (UINT64_C(1) << 31)
 #define BLOOM_ITEMS_MAX       (UINT64_C(1) << 48) /* of a layer */
+#define BLOOM_HASHES_MAX      1100                /* more than the least error needs */
 
 enum bloom_option {
     BLOOM_UNROUNDED = 1, /* these three have RedisBloom's values */
