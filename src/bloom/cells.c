@@ -69,8 +69,8 @@ void bloom_check_name(struct reader *reader, struct slice name)
 {
     struct reader within = reader_within(reader, name);
     const bool has_dot = read_dot(&within) && !within.failed;
-    const bool is_layer =
-        name.len == BLOOM_NAME_FIRST || (name.len == BLOOM_NAME_LAYER && bloom_name_read(name).id);
+    const bool is_layer = name.len == BLOOM_NAME_FIRST || name.len == BLOOM_NAME_COUNTS ||
+                          (name.len == BLOOM_NAME_LAYER && bloom_name_read(name).id);
     reader_require(reader,
                    has_dot && (is_layer || name.len == BLOOM_NAME_BLOCK || name.len == BLOOM_NAME_ITEM));
 }
@@ -122,6 +122,6 @@ bool bloom_join(struct slice name, struct cell *mine, const struct vector *my_se
     const struct slice old = mine->entries[0].value;
     if (slice_equal(old, theirs->entries[0].value)) return false;
     mine->entries[0].value =
-        (name.len <= BLOOM_NAME_LAYER ? join_summaries : join_bits)(mine, old, theirs->entries[0].value);
+        (name.len <= BLOOM_NAME_COUNTS ? join_summaries : join_bits)(mine, old, theirs->entries[0].value);
     return !slice_equal(old, mine->entries[0].value);
 }

@@ -6,6 +6,7 @@
  *     first layer    generation                       shape | base | counts    as any cell; then as below
  *     other layer    generation | ID                  the same                 the greater of each count
  *     block          generation | ID | number         its bytes, not all 0     OR
+ *     counts         generation | ID | a zero byte    that of the layer        as the layer
  *     item           generation | ID | its hash       nothing                  OR
  *
  * Invariants
@@ -15,8 +16,9 @@
  *     concurrently make the same layer, and layers that their arithmetic has made different are not ORed.
  *  B4 Layers are in order of capacity, ID and generation, so all nodes add to the same one.
  *
- * An item's cell is only a view of its bits, which no walk visits. With it, a snapshot or a repair follows an
- * add in a few bytes, and not in a block for each bit.
+ * The last two cells are only views, which no walk visits. Snapshots and repairs follow an add with them, in a
+ * few bytes. Sending its blocks again would cost kilobytes, and sending its layer again would make all the
+ * blocks wait in the side table for that last version of their parent.
  * Pure. Tests: test/unit/crdt/crdt_bloom_test.c. */
 #ifndef WEFT_BLOOM_CELLS_H
 #define WEFT_BLOOM_CELLS_H
@@ -33,7 +35,13 @@ struct __attribute__((packed)) bloom_name {
         struct bloom_hash hash;
     };
 };
-enum { BLOOM_NAME_FIRST = 8, BLOOM_NAME_LAYER = 12, BLOOM_NAME_BLOCK = 16, BLOOM_NAME_ITEM = 28 };
+enum {
+    BLOOM_NAME_FIRST = 8,
+    BLOOM_NAME_LAYER = 12,
+    BLOOM_NAME_COUNTS = 13,
+    BLOOM_NAME_BLOCK = 16,
+    BLOOM_NAME_ITEM = 28
+};
 
 static inline struct bloom_name bloom_name_read(struct slice bytes)
 {

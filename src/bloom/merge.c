@@ -48,7 +48,7 @@ static void get_cell(const struct nested *n, struct slice bytes, struct cell *ce
     struct cell_entry entry = {.kind = CELL_VALUE, .dot = name.generation, .value = SLICE("")};
     struct bloom_summary summary;
     if (!layer) return;
-    if (bytes.len <= BLOOM_NAME_LAYER) {
+    if (bytes.len <= BLOOM_NAME_COUNTS) {
         bloom_summary_of(n->value->slab, layer, &summary);
         entry.value = cell_keep(cell, bloom_summary_bytes(&summary));
     } else if (bytes.len == BLOOM_NAME_BLOCK) {
@@ -153,11 +153,8 @@ static bool put_payload(const struct nested *n, struct slice bytes, struct slice
     const struct bloom_name name = bloom_name_read(bytes);
     const bool is_layer = bytes.len <= BLOOM_NAME_LAYER;
     const struct bloom_layer *parent = find_layer(n->value, name.generation, is_layer ? 0 : name.id);
-    if (is_layer && (parent || !name.id)) {
-        put_layer(n, name, payload);
-        return true;
-    }
-    if (!parent) return false;
+    if (!parent && bytes.len != BLOOM_NAME_FIRST) return false;
+    if (bytes.len <= BLOOM_NAME_COUNTS) put_layer(n, name, payload);
     if (bytes.len == BLOOM_NAME_BLOCK && name.block * BLOCK + payload.len <= parent->shape.bytes)
         n->k->failed |= !bloom_mutate_or(target_of(n), index_of(n, parent), name.block * BLOCK, payload);
     for (uint32_t i = 0; bytes.len == BLOOM_NAME_ITEM && i < parent->shape.hashes; i++) {
@@ -199,6 +196,7 @@ static void name_item(const struct nested *n, const struct bloom_layer *layer, s
 {
     if (LIKELY(!n->k->names_cells)) return;
     struct bloom_name name = name_of(layer);
+    nested_name_cell(n, ITEM_BLOOM, bloom_name_bytes(&name, BLOOM_NAME_COUNTS));
     name.hash = bloom_hash_item(&layer->shape, item);
     nested_name_cell(n, ITEM_BLOOM, bloom_name_bytes(&name, BLOOM_NAME_ITEM));
 }
@@ -208,8 +206,8 @@ static void apply_change(const struct nested *n, const struct change *change, co
     struct reader op = reader_of(change->last);
     const struct bloom_name name = bloom_name_read(change->name);
     struct bloom_layer *layer = find_layer(n->value, name.generation, name.id);
-    nested_name_cell(n, ITEM_BLOOM, change->name);
     if (read_byte(&op) == OP_PUT) {
+        nested_name_cell(n, ITEM_BLOOM, change->name);
         put_payload(n, change->name, read_rest(&op));
     } else if (layer) {
         const unsigned node = dot_node(n->k->crdt->origins, change->dot);
@@ -237,7 +235,6 @@ static const char *event_of(const struct change *change, const struct cell_entry
 static void send_change(struct open_key *k, struct change *change)
 {
     if (k->failed) return;
-    nested_name_cell((struct nested[]){nested_of(k)}, ITEM_BLOOM, change->name);
     k->skips_cell = true;
     capture_change(k, change, NULL);
     k->skips_cell = false;
@@ -263,6 +260,7 @@ static bool send_cell(void *context, enum item_type type, struct slice name, str
         change.dot = crdt_next_dot(k->crdt);
         change.last = buffer_contents(op);
     }
+    if (cell->count) nested_name_cell((struct nested[]){nested_of(k)}, type, name);
     if (cell->count) send_change(k, &change);
     cell_free(cell);
     return false;
@@ -352,6 +350,11 @@ static bool verify(const struct nested *n)
     return true;
 }
 
+static struct slice root_of(struct slice name)
+{
+    return (struct slice){name.ptr, BLOOM_NAME_FIRST};
+}
+
 static void each_name_dot(struct slice name, name_dot_visit *visit, void *context)
 {
     visit(context, offsetof(struct bloom_name, generation));
@@ -369,6 +372,7 @@ static const struct nested_type nested = {
     .get = get_cell,
     .put = put_cell,
     .some = visit_some,
+    .root_of = root_of,
     .check_change = check_change,
     .apply = apply_change,
     .shortcut = make_add,

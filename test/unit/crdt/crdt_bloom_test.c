@@ -66,7 +66,11 @@ static void random_write(struct node *node)
     FOR_EACH_MEMBER(each) advance_clock(each, now_of(each) + (int64_t)draw(3));
     switch (draw(20)) {
     case 0 ... 1: random_removal(node); return;
-    case 2: run(node, "EXPIRE %c %d", key, 1000 + item); return;
+    case 2:
+        run(node, "EXPIRE %c %d", key, 1000 + item);
+        run(node, "BF.CARD %c", key);
+        if (answer.is_error) note_write(node, key, -1); /* a write to another type removes a hidden filter */
+        return;
     case 3: run(node, "BF.LOADCHUNK %c %d AB", key, 3 + item / 2); return;
     default: run(node, "BF.INSERT %c CAPACITY %s ITEMS %d", key, options[draw(ARRAY_LEN(options))], item);
     }
@@ -362,11 +366,41 @@ static void test_a_repair_of_a_large_filter_sends_few_blocks(void **state)
     for (int item = 0; item < 500; item++) run(SOURCE, "BF.ADD k %d", item);
     link_repair(RECEIVER, SOURCE);
     const size_t whole = link_bytes();
-    int item = 500;
-    run(SOURCE, "BF.ADD k %d", item++);
+    run(SOURCE, "BF.ADD k new");
     link_repair(RECEIVER, SOURCE);
     assert_true(link_bytes() < whole / 10);
     expect_equal_digests(RECEIVER, SOURCE);
+    link_end();
+}
+
+static void note_side_table(void *context, struct partition *partition, unsigned op, struct slice head,
+                            struct slice body)
+{
+    uint64_t *peak = context;
+    const uint64_t bytes = crdt_side_bytes(RECEIVER->crdt);
+    if (bytes > *peak) *peak = bytes;
+}
+
+/* Not while the filter is written, and not if the receiver has removed it. */
+static void test_repairs_keep_no_blocks_in_the_side_table(void **state)
+{
+    uint64_t peak = 0;
+    choose_block(LIMIT_MOST(bloom_block));
+    link_begin("a large filter is copied", 1, 2, 0, REPAIR_DIRTY_BYTES);
+    RECEIVER->shared->journal = note_side_table;
+    RECEIVER->shared->journal_context = &peak;
+    run(SOURCE, "BF.RESERVE k 0.01 3000000");
+    int item = 0;
+    while (item < 500) run(SOURCE, "BF.ADD k %d", item++);
+    for (link_open(RECEIVER, SOURCE); link_is_busy(); link_turn())
+        if (!pipe_has(&wire.to_receiver, MESSAGE_SUMMARY, 0)) run(SOURCE, "BF.ADD k %d", item++);
+    expect_done();
+    expect_equal_digests(RECEIVER, SOURCE);
+    assert_true(item > 600 && link_bytes() < 4300000);
+    run(RECEIVER, "DEL k");
+    link_repair(RECEIVER, SOURCE);
+    expect_reply(RECEIVER, "EXISTS k", "0");
+    assert_in_range(peak, 1, 500000);
     link_end();
 }
 
@@ -445,6 +479,7 @@ int main(void)
         world_test(test_an_expired_filter_begins_empty),
         world_test(test_items_that_were_counted_twice_do_not_fill_a_layer),
         link_test(test_a_repair_of_a_large_filter_sends_few_blocks),
+        link_test(test_repairs_keep_no_blocks_in_the_side_table),
         world_test(test_a_command_without_memory_changes_nothing),
         world_test(test_damaged_changes_are_refused_or_harmless),
     };

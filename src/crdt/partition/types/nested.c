@@ -35,8 +35,27 @@ static bool put_in_item(struct open_key *k, enum item_type type, struct slice na
     return is_put;
 }
 
+/* Only the slices of a repair are sure to be joined by the partition's own vector. */
+static bool is_in_removed_root(struct open_key *k, enum item_type type, struct slice name,
+                               const struct cell *cell)
+{
+    const struct nested_type *nested = cell_type_of(type)->nested;
+    const bool is_slice_of_repair = k->keeps_expiry;
+    struct shown shown;
+    struct cell root;
+    if (!is_slice_of_repair || !nested->root_of || !cell->count ||
+        !vector_covers(&k->crdt->seen, cell->entries[0].dot))
+        return false;
+    cell_init(&root, k->crdt->origins);
+    cells_get(k, type, nested->root_of(name), &root, &shown);
+    const bool is_removed = !root.count && !root.failed;
+    cell_free(&root);
+    return is_removed;
+}
+
 void nested_put(struct open_key *k, enum item_type type, struct slice name, const struct cell *cell)
 {
+    if (is_in_removed_root(k, type, name, cell)) return;
     cells_put_hidden(k, type, name, put_in_item(k, type, name, cell) ? NULL : cell);
 }
 

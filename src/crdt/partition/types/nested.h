@@ -29,6 +29,9 @@ struct nested_type {
      * there are more. It must not miss a cell that stays unchanged between the calls. */
     bool (*some)(const struct nested *n, struct key_cursor *cursor, uint64_t most, cells_visit *visit,
                  void *context);
+    /* Optional: the outermost cell around this one, for a type in which the two have one entry each, with the
+     * same dot. A repair then need not keep the contents of a removed one until the key is complete. */
+    struct slice (*root_of)(struct slice name);
 
     /* CHANGE_NESTED: `name` is a cell's, and `last` an operation in the type's own encoding. */
     void (*check_change)(struct reader *reader, const struct change *change); /* and localizes `last` */
