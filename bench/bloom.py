@@ -14,7 +14,8 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', 'test', 'support'))
-from cluster import Cluster, at_once, direct_members  # noqa: E402
+# mypy takes this for bench/cluster.py.
+from cluster import Cluster, at_once, direct_members  # type: ignore[attr-defined]  # noqa: E402
 from server import WEFT, Server  # noqa: E402
 
 

@@ -16,7 +16,7 @@
  *     concurrently make the same layer, and layers that their arithmetic has made different are not ORed.
  *  B4 Layers are in order of capacity, ID and generation, so all nodes add to the same one.
  *
- * The last two cells are only views, which no walk visits. Snapshots and repairs follow an add with them, in a
+ * The last two are only views, which no walk visits. Snapshots and repairs follow an add with them, in a
  * few bytes. Sending its blocks again would cost kilobytes, and sending its layer again would make all the
  * blocks wait in the side table for that last version of their parent.
  * Pure. Tests: test/unit/crdt/crdt_bloom_test.c. */

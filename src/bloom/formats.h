@@ -1,7 +1,7 @@
 /* Bloom filters as other servers store them: in RDB files, and in the header of BF.SCANDUMP.
  *
- * A filter is written in the format of its family (shape.h). One in which a merge has brought different hashes
- * together has a format of its own. Readers fill an empty value, which the caller frees after an error, and
+ * A filter is written in the format of its family (shape.h). One in which a merge has brought different
+ * hashes together has its own. Readers fill an empty value, which the caller frees after an error, and
  * return RDB_OK or why not. Tests: test/blackbox/commands/bloom_test.py. */
 #ifndef WEFT_BLOOM_FORMATS_H
 #define WEFT_BLOOM_FORMATS_H

@@ -258,7 +258,7 @@ struct config {
     bool databases_reduced; /* more than CONFIG_DATABASES_MAX were asked for */
     int64_t hz;             /* 1..500 */
     int64_t hash_max_listpack_entries, hash_max_listpack_value_bytes;
-    int64_t hll_sparse_max_bytes;   /* longer HyperLogLogs become dense */
+    int64_t hll_sparse_max_bytes; /* longer HyperLogLogs become dense */
     int64_t bf_initial_size, bf_expansion_factor;
     double bf_error_rate;
     int64_t list_max_listpack_size; /* > 0: entries; -1..-5: 4, 8, 16, 32, 64 KiB */

@@ -98,7 +98,7 @@ static void take_hidden(const struct nested *n, enum item_type type)
     for (size_t i = 0; sorted && i < hidden.count && !k->failed; i++, cell_free(&cell)) {
         cell_decode(&cell, sorted[i].bytes, NULL);
         const bool has_parent = cell_type_of(type)->nested->put(n, sorted[i].name, &cell);
-        if (MUTANT(json_keeps_orphans) && !has_parent) continue;
+        if (!has_parent && MUTANT(json_keeps_orphans)) continue;
         cells_put_hidden(k, type, sorted[i].name, NULL);
         crdt_count_cell(k->crdt);
     }
