@@ -236,7 +236,7 @@ void info_modules(const struct snapshot *s, struct buffer *out)
 {
     for (int code = 0; code < ITEM_TYPE_COUNT; code++) {
         const struct value_type *type = value_type_of(code);
-        if (type && type->module_name)
+        if (type->module_name)
             info_line(out, "module:name=%s,ver=%u,api=1,filters=0,usedby=[],using=[],options=[]",
                       type->module_name, type->module_version);
     }

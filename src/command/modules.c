@@ -9,7 +9,7 @@ void cmd_module_list(struct command_context *ctx)
     uint64_t count = 0;
     for (int code = 0; code < ITEM_TYPE_COUNT; code++) {
         const struct value_type *type = value_type_of(code);
-        if (!type || !type->module_name) continue;
+        if (!type->module_name) continue;
         reply_map(ctx->reply, 4);
         reply_bulk_text(ctx->reply, "name");
         reply_bulk_text(ctx->reply, type->module_name);

@@ -57,7 +57,7 @@ void cmd_touch(struct command_context *ctx)
 
 const char *command_type_name(enum item_type type)
 {
-    return value_type_of(type) ? value_type_of(type)->name : "";
+    return value_type_of(type)->name;
 }
 
 void cmd_type(struct command_context *ctx)

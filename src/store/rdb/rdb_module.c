@@ -12,7 +12,7 @@ static void find_format(struct rdb_module *module)
 {
     for (int code = 0; code < ITEM_TYPE_COUNT; code++) {
         const struct value_type *type = value_type_of(code);
-        for (size_t i = 0; type && i < ARRAY_LEN(type->formats); i++) {
+        for (size_t i = 0; i < ARRAY_LEN(type->formats); i++) {
             const struct module_format *format = &type->formats[i];
             if (!format->name || strcmp(format->name, module->name) != 0) continue;
             module->type = code;

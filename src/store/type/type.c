@@ -19,7 +19,7 @@ enum item_type record_op_type(enum record_op op)
 const struct record_row *record_row_of(enum record_op op)
 {
     const struct value_type *type = value_type_of(record_op_type(op));
-    return type && op < RECORD_OP_COUNT ? &type->rows[op] : &string_value_type.rows[0];
+    return op < RECORD_OP_COUNT ? &type->rows[op] : &string_value_type.rows[0];
 }
 
 bool value_type_is_available(const struct store_env *env, enum item_type type)

@@ -198,7 +198,7 @@ class Data:
             replies = c.pipeline([('JSON.GET', self.large), ('PEXPIRETIME', self.large), ('JSON.GET', self.small),
                                   ('BF.MEXISTS', self.filter, 'absent', *self.items)])
         return [value for _, value in replies] == [compact(self.value), FAR_MS, TEXT,
-                                                   [(':', 0)] + [(':', 1)] * len(self.items)]
+                                                   ((':', 0),) + ((':', 1),) * len(self.items)]
 
     def wait_in(self, *servers):
         for server in servers:

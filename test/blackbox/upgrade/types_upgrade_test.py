@@ -114,11 +114,12 @@ def a_node_with_such_data_joins_only_after_the_upgrade(t):
 @suite.test
 def the_old_release_refuses_their_files_and_keeps_them(t):
     for args in ALWAYS, ('--save', '3600 1'), (*ALWAYS, *member_args(1)), ('--save', '3600 1', *member_args(1)):
-        s = create(t.start(args))
+        s = t.start(args)
+        wait_until(lambda s=s: s.conn().call('SAVE')[0] == '+', 20, 'the first snapshot, without them')
+        create(s)
         s.kill() if '--appendonly' in args else end(s)
         new, s.binary = s.binary, released_server(OLD)
         status, said = run(s)
-        print(said[-500:])
         true(status == 1 and 'damaged' in said, said)
         s.binary = new
         true(has_both(s.start()), args)
