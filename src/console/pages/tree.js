@@ -26,11 +26,13 @@ async function load(read, key, path, most) {
     const found = memory <= most && (await all('JSON.GET'))[0]?.slice(1, -1);
     if (found) return parse(found);
     const [kind] = await all('JSON.TYPE');
-    if (kind !== 'object' && kind !== 'array') return { note: kind ? `a ${kind} of ${size(memory)}` : 'no longer exists' };
+    if (!kind) return { note: 'no longer exists' };
+    if (kind !== 'object' && kind !== 'array') return { note: `a ${kind} of ${size(memory)}` };
     const [count] = await all(kind === 'object' ? 'JSON.OBJLEN' : 'JSON.ARRLEN');
-    if (kind === 'object' && count > NAMES_MAX) return { note: `an object of ${whole(count)} members, too many to list` };
+    if (kind === 'object' && count > NAMES_MAX) return { note: `${whole(count)} members, too many to list` };
     return { brackets: kind === 'object' ? '{}' : '[]', count, async children(from, to) {
-        const names = kind === 'object' ? (await all('JSON.OBJKEYS')).slice(from, to).map((name) => JSON.stringify(name))
+        const names = kind === 'object'
+            ? (await all('JSON.OBJKEYS')).slice(from, to).map((name) => JSON.stringify(name))
             : Array.from({ length: to - from }, (_, i) => String(from + i));
         return Promise.all(names.map(async (name) => [name, await load(read, key, `${path}[${name}]`, VALUE_MAX / 8)]));
     } };
@@ -42,7 +44,7 @@ const failed = (error) => [h('li', note(error.message))];
 // Handlers find their elements through the event, since show() moves them to the elements that it keeps.
 async function items(node, from) {
     const to = Math.min(from + PAGE, node.count);
-    const more = async ({ currentTarget }) => currentTarget.parentNode.replaceWith(...await items(node, to).catch(failed));
+    const more = async ({ currentTarget: it }) => it.parentNode.replaceWith(...await items(node, to).catch(failed));
     return (await node.children(from, to)).map(([name, child]) => h('li', branch([h('b', token(name)), ': '], child)))
         .concat(to < node.count ? h('li', button('Show more', more, '.small')) : []);
 }
@@ -52,11 +54,13 @@ function branch(label, node, shown) {
     const onclick = async ({ currentTarget: { nextSibling: list } }) => {
         if (!list.firstChild) list.replaceChildren(...await items(node, 0).catch(failed));
     };
+    const length = counted(node.count, node.brackets === '{}' ? 'member' : 'element');
     return h('details', { open: Boolean(shown) },
-        h('summary', { onclick }, label, token(node.brackets), ' ', h('em', counted(node.count, node.brackets === '{}' ? 'member' : 'element'))), h('ul', shown));
+        h('summary', { onclick }, label, token(node.brackets), ' ', h('em', length)), h('ul', shown));
 }
 
 export async function tree(read, key) {
     const root = await load(read, key, '$', VALUE_MAX);
-    return h('.tree', { tabindex: 0, role: 'group', 'aria-label': 'Value' }, branch(null, root, root.count && await items(root, 0)));
+    return h('.tree', { tabindex: 0, role: 'group', 'aria-label': 'Value' },
+        branch(null, root, root.count && await items(root, 0)));
 }

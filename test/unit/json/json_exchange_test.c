@@ -219,7 +219,7 @@ int main(void)
                                        cmocka_unit_test(commands_repeat_the_edits),
                                        cmocka_unit_test(a_sliced_document_is_written_whole)};
     int failed = 0;
-    for (unsigned round = 0; round < LIMITS_ROUNDS && round < 2; round++) {
+    for (unsigned round = 0; round < (LIMITS_ROUNDS > 1 ? 2 : 1); round++) {
         limits_round(round, 1);
         origin = node_new(1, false);
         copy = node_new(2, false);
