@@ -224,6 +224,11 @@ static void apply_change(const struct nested *n, const struct change *change, co
     }
 }
 
+static bool needs_cell(const struct change *change, struct slice name)
+{
+    return name.len <= BLOOM_NAME_COUNTS;
+}
+
 static const char *event_of(const struct change *change, const struct cell_entry *own)
 {
     if (change->scope == CHANGE_KEY) return "bloom.reserve";
@@ -375,6 +380,7 @@ static const struct nested_type nested = {
     .root_of = root_of,
     .check_change = check_change,
     .apply = apply_change,
+    .needs = needs_cell,
     .shortcut = make_add,
     .verify = verify,
 };

@@ -43,6 +43,13 @@ uint64_t json_edit_cost(const struct value *document, const struct json_edit *ed
     return JSON_EDIT_COST_MIN + (is_split ? JSON_ROWS_GROWTH : 3) * edit->text.len + 3 * edit->name.len;
 }
 
+static struct slice place_after(struct slice last, struct position *room)
+{
+    if (json_place_is_ordinal(last)) return json_place_of_ordinal(json_place_ordinal(last) + 1, room);
+    position_at_end(room, POSITION_TAIL, position_dot(last) + dot_make(1, 0));
+    return position_name(room);
+}
+
 /* A member's place only has to lead from its index row to it, so one in the middle shares its neighbour's. */
 static void insert(struct json_writer *w, struct json_row row, const struct json_edit *edit)
 {
@@ -52,10 +59,8 @@ static void insert(struct json_writer *w, struct json_row row, const struct json
         const struct json_row after = json_row_at(w->document, row.index);
         if (before.role != ROW_SHOWN)
             row.place = json_place_of_ordinal(0, &place);
-        else if (after.role == ROW_SHOWN || !json_place_is_ordinal(before.place))
-            row.place = before.place;
         else
-            row.place = json_place_of_ordinal(json_place_ordinal(before.place) + 1, &place);
+            row.place = after.role == ROW_SHOWN ? before.place : place_after(before.place, &place);
     }
     json_rows_add(w, row, (struct json_item){edit->name, edit->text});
 }

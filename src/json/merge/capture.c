@@ -110,6 +110,7 @@ static bool publish(struct draft *d, size_t name_len)
                                              .value = {change.last.ptr + 1, change.last.len - 1}});
         change.cell = &cell;
         change.last.len = 1;
+        if (!d->group) change.scope = CHANGE_KEY; /* a new root must also reach a peer that has none */
     }
     /* The edit must happen exactly once, even if the key's other state runs out of memory. */
     send_change(d->k, &change);

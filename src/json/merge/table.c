@@ -37,6 +37,21 @@ static void check_change(struct reader *reader, const struct change *change)
     reader_require(reader, !operation.failed && operation.at == operation.end);
 }
 
+/* The writes at the places on its path, and all that is inside those at the last. A member's rivals may be at
+ * any place. */
+static bool needs_cell(const struct change *change, struct slice name)
+{
+    const bool sets_member = change->cell && json_text_split(change->cell->entries[0].value).name.len;
+    struct reader path = reader_of(sets_member ? json_name_read(change->name).container : change->name);
+    for (struct reader own = reader_of(name); reader_has_more(&own) && reader_has_more(&path);) {
+        const struct json_step step = json_step_read(&own);
+        const struct json_step wanted = json_step_read(&path);
+        if (!slice_equal(step.place, wanted.place)) return false;
+        if (step.dot != wanted.dot) return !reader_has_more(&own) || !reader_has_more(&path);
+    }
+    return true;
+}
+
 /* The name says which write it is, so two entries can differ only in their holes. */
 static bool join(struct slice name, struct cell *mine, const struct vector *my_seen,
                  const struct cell *theirs, const struct vector *their_seen, enum cell_scope scope)
@@ -70,6 +85,7 @@ static const struct nested_type nested = {
     .some = json_cells_some,
     .check_change = check_change,
     .apply = json_change_apply,
+    .needs = needs_cell,
     .edit = json_capture_edit,
     .has_losers = json_has_losers,
     .find_spent = json_find_spent,

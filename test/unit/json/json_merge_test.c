@@ -56,6 +56,7 @@ static const char *const stories[][4] = {
     {"[0.1]", "NUMINCRBY $[0] 0.2;NUMINCRBY $[0] 0.3", "", "[0.6000000000000001]"},
     {"[1000000.0]", "NUMINCRBY $[0] -1000000;NUMINCRBY $[0] 0.1", "NUMINCRBY $[0] 1", "[1.1]"},
     {"[1e300]", "NUMINCRBY $[0] -1e300;NUMINCRBY $[0] 1.5", "", "[1.5]"},
+    {"1e300", "NUMINCRBY $ -1e300;NUMINCRBY $ 1.5", "DEL $", "1.5"}, /* the second sets the root */
     {"[9223372036854775805]", "NUMINCRBY $[0] 1", "NUMINCRBY $[0] 1", "[9223372036854775807]"},
     {"[0]", "NUMINCRBY $[0] 1.5e308", "NUMINCRBY $[0] 1.5e308", "[1.7976931348623157e308]"},
 };
@@ -124,6 +125,8 @@ static void test_an_array_outlives_its_positions(void **state)
         world_begin("long positions", 1, 2, 0);
         world.skips_verify = true;
         run(A, "JSON.SET k $ %s", is_root ? "[]" : "[[]]");
+        deliver_all();
+        if (is_root) run(B, "DEL k"); /* which loses against the new root */
         for (int i = 0; i < COUNT; i++) run(A, "JSON.ARRINSERT k %s %d %d", is_root ? "$" : "$[0]", i / 2, i);
         assert_true(change_count(A) > 1 + COUNT);
         settle(false);
@@ -331,6 +334,33 @@ static void test_histories_follow_the_rules(void **state)
     play_seeds_from(play_history, DOCUMENT_SEEDS, 300);
 }
 
+/* C's newer string hides the value on B, until C deletes that string. */
+static void play_hidden(uint64_t seed)
+{
+    struct node *const third = &world.nodes[2];
+    world_begin("a hidden value takes changes", seed, MEMBERS, 0);
+    past_begin();
+    advance_clock(third, START_MS + 1000);
+    run(third, "MSET k text filter text");
+    deliver(B, third, UINT32_MAX);
+    for (int step = 0; step < 60; step++) {
+        random_command(A);
+        run(A, "BF.INSERT filter CAPACITY 8 ITEMS %d", step);
+        deliver(B, A, UINT32_MAX);
+        assert_string_equal(document_of(B), "text");
+    }
+    run(third, "DEL k filter");
+    deliver(B, third, UINT32_MAX);
+    assert_string_equal(document_of(B), document_of(A));
+    settle(false);
+    world_end();
+}
+
+static void test_hidden_values_take_changes(void **state)
+{
+    play_seeds_from(play_hidden, DOCUMENT_SEEDS, 60);
+}
+
 #ifdef WEFT_MUTANTS
 /* `mutant` may be NULL. */
 static bool histories_fail(const char *mutant, uint64_t count)
@@ -371,6 +401,7 @@ int main(void)
         world_test(test_history_costs_nothing_at_rest),
         world_test(test_an_array_outlives_its_positions),
         world_test(test_histories_follow_the_rules),
+        world_test(test_hidden_values_take_changes),
 #ifdef WEFT_MUTANTS
         world_test(test_histories_catch_each_mutant),
 #endif

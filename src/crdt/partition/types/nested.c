@@ -63,6 +63,7 @@ void nested_put(struct open_key *k, enum item_type type, struct slice name, cons
 
 struct gathering {
     enum item_type type;
+    const struct change *change;
     struct buffer cells;
     size_t count;
 };
@@ -70,8 +71,10 @@ struct gathering {
 static bool gather(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     struct gathering *gathering = context;
-    if (type == gathering->type) named_cell_write(type, name, cell, &gathering->cells);
-    gathering->count += type == gathering->type;
+    if (type != gathering->type) return false;
+    if (gathering->change && !cell_type_of(type)->nested->needs(gathering->change, name)) return false;
+    named_cell_write(type, name, cell, &gathering->cells);
+    gathering->count++;
     return false;
 }
 
@@ -82,11 +85,12 @@ static int compare_lengths(const void *first, const void *second)
     return a.len != b.len ? (a.len > b.len) - (a.len < b.len) : memcmp(a.ptr, b.ptr, a.len);
 }
 
-/* Moves the type's cells from the side table into the value, parents first. */
-static void take_hidden(const struct nested *n, enum item_type type)
+/* Moves the type's cells from the side table into the value, parents first: those that the change needs, or
+ * with NULL all. */
+static void take_hidden(const struct nested *n, enum item_type type, const struct change *change)
 {
     struct open_key *k = n->k;
-    struct gathering hidden = {.type = type};
+    struct gathering hidden = {.type = type, .change = change};
     struct cell cell;
     cell_init(&cell, k->crdt->origins);
     cells_each(k, CELLS_HIDDEN, gather, &hidden);
@@ -109,8 +113,16 @@ static void take_hidden(const struct nested *n, enum item_type type)
 static bool hide(void *context, enum item_type type, struct slice name, struct cell *cell)
 {
     struct open_key *k = context;
+    const struct vector nothing = {0};
+    struct cell left;
+    if (cell->count == 0 && !cell->failed) return false;
+    cell_init(&left, cell->origins);
+    cells_get_hidden(k, type, name, &left);
+    if (left.count && !cell->failed)
+        cell_type_of(type)->join(name, cell, &nothing, &left, &nothing, CELL_SCOPE_NONE);
     k->failed |= cell->failed;
     if (!k->failed) cells_put_hidden(k, type, name, cell);
+    cell_free(&left);
     cell_free(cell);
     return false;
 }
@@ -124,7 +136,7 @@ static void rebuild_hidden(struct open_key *k, enum item_type type, const struct
     build_begin(&build, k->crdt->partition, type, value_type_of(type)->empty_area, value_type_of(type)->free);
     const struct nested n = {.k = k, .value = &build.value};
     k->names_cells = false;
-    take_hidden(&n, type);
+    take_hidden(&n, type, change);
     if (change && !k->failed) nested->apply(&n, change, their_seen);
     if (!k->failed) CHECK(!nested->some(&n, &(struct key_cursor){0}, UINT64_MAX, hide, k));
     build_drop(&build);
@@ -135,7 +147,7 @@ void nested_refresh(struct open_key *k, enum item_type type)
     const struct nested n = nested_of(k);
     if (LIKELY(!k->note.entries[type]) || k->failed || k->store_leads) return;
     if (key_shows(k, type))
-        take_hidden(&n, type);
+        take_hidden(&n, type, NULL);
     else
         rebuild_hidden(k, type, NULL, NULL);
 }

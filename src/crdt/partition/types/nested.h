@@ -5,8 +5,8 @@
  * order. Once the key is complete, cells that still lack their parent are dropped. That is safe at once: a
  * node that has a cell has seen its parent's write, and a removed write never returns.
  *
- * While another type shows, each change builds a temporary value from the side table, so that a type needs
- * only one implementation of its rules.
+ * While another type shows, each change builds a temporary value from the cells that it needs, so that a type
+ * has only one implementation of its rules.
  *
  * Names are not empty, and a parent's is shorter. Threading: whoever holds the partition. */
 #ifndef WEFT_CRDT_PARTITION_TYPES_NESTED_H
@@ -36,6 +36,8 @@ struct nested_type {
     /* CHANGE_NESTED: `name` is a cell's, and `last` an operation in the type's own encoding. */
     void (*check_change)(struct reader *reader, const struct change *change); /* and localizes `last` */
     void (*apply)(const struct nested *n, const struct change *change, const struct vector *their_seen);
+    /* Must the value have this cell for `apply`? If not, cell_type.join adds what that writes to it. */
+    bool (*needs)(const struct change *change, struct slice name);
     /* Optional: carries out store_peers.edits by capture_change(). The key has valid metadata. The record
      * that follows is not captured. False: clients see no change yet, so the mutator has to make it. */
     bool (*edit)(struct open_key *k, const void *edit);
