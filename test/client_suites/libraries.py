@@ -1,6 +1,7 @@
 """How to obtain and start the test suites of client libraries. Their files stay in the cache of tools/peers.sh.
 
-Tests for Redis's modules, Sentinel, Redis Cluster's administration and TLS are left out: they need other servers.
+Tests for Sentinel, Redis Cluster's administration and TLS are left out: they need other servers. So are those for
+Redis's modules, except JSON and Bloom filters.
 """
 import dataclasses
 import glob
@@ -10,7 +11,9 @@ import shutil
 import subprocess
 
 import debian_archive
+import npm
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 RELEASE = 'forky'
 
 
@@ -21,6 +24,7 @@ class Suite:
     directory: str
     command: list
     has_replica: bool = False       # on port 6380
+    topology: str = None
 
 
 def _python():
@@ -29,22 +33,27 @@ def _python():
         conda = shutil.which('micromamba') or shutil.which('mamba') or shutil.which('conda')
         if not conda:
             raise debian_archive.Unavailable('pytest comes from conda-forge, which needs micromamba, mamba or conda')
-        packages = 'python=3.12 pytest pytest-asyncio pytest-timeout mock numpy pyjwt cryptography requests packaging'
+        packages = ('python=3.12 pytest pytest-asyncio pytest-timeout mock numpy '
+                    'pyjwt cryptography requests packaging ujson')
         subprocess.run([conda, 'create', '-y', '-q', '-p', os.path.join(into, 'env'), '--override-channels', '-c',
                         'conda-forge', *packages.split()], check=True)
 
-    return os.path.join(debian_archive.cached('pytest', fill), 'env', 'bin', 'python')
+    return os.path.join(debian_archive.cached('pytest-ujson', fill), 'env', 'bin', 'python')
+
+
+def _pytest(protocol, *words, has_replica=False):
+    source = debian_archive.cached(
+        'redis-py', lambda into: debian_archive.unpack_source(RELEASE, 'python-redis', '', into))
+    return Suite(source, [
+        _python(), '-B', '-m', 'pytest', '--protocol=%d' % protocol, '--junit-xml={junit}', '-q', '--tb=short',
+        '-p', 'no:cacheprovider', '--timeout=120', '--continue-on-collection-errors', *words], has_replica)
 
 
 def redis_py(protocol):
-    source = debian_archive.cached(
-        'redis-py', lambda into: debian_archive.unpack_source(RELEASE, 'python-redis', '', into))
     others = ('bloom', 'json', 'search', 'timeseries', 'vsets', 'sentinel', 'cluster', 'scenario')
-    return Suite(source, [
-        _python(), '-B', '-m', 'pytest', 'tests', '--protocol=%d' % protocol, '--junit-xml={junit}', '-q', '--tb=short',
-        '-p', 'no:cacheprovider', '--timeout=120', '--continue-on-collection-errors',
-        '-m', 'not onlycluster and not redismod and not ssl and not cp_integration',
-        *('--ignore-glob=*/test_%s*' % name for name in others)], has_replica=True)
+    return _pytest(
+        protocol, 'tests', '-m', 'not onlycluster and not redismod and not ssl and not cp_integration',
+        *('--ignore-glob=*/test_%s*' % name for name in others), has_replica=True)
 
 
 GO_PACKAGES = '''golang-1.??-go golang-1.??-src golang-github-cespare-xxhash-v2-dev
@@ -75,13 +84,48 @@ def _build_go_redis(into):
     shutil.rmtree(root)
 
 
-def go_redis():
+def _ginkgo(*words):
     """RE_CLUSTER keeps the suite from looking for its Sentinels and its cluster."""
     return Suite(debian_archive.cached('go-redis', _build_go_redis), [
-        'env', 'RE_CLUSTER=true', 'REDIS_VERSION={version}', './redis.test', '-test.v', '-test.run=^Test',
-        '-ginkgo.junit-report={junit}', '-ginkgo.seed=1', '-ginkgo.no-color',
-        '-ginkgo.label-filter=!(json || search || probabilistic || timeseries || vectorset)',
-        '-ginkgo.skip=ClusterClient|cluster races|Sentinel|Ring|RediSearch|FT.HYBRID'])
+        'env', 'RE_CLUSTER=true', 'REDIS_VERSION={version}', './redis.test', '-test.v',
+        '-ginkgo.junit-report={junit}', '-ginkgo.seed=1', '-ginkgo.no-color', *words])
+
+
+def go_redis():
+    return _ginkgo(
+        '-test.run=^Test', '-ginkgo.label-filter=!(json || search || probabilistic || timeseries || vectorset)',
+        '-ginkgo.skip=ClusterClient|cluster races|Sentinel|Ring|RediSearch|FT.HYBRID')
 
 
 SUITES = {'redis-py-resp2': lambda: redis_py(2), 'redis-py-resp3': lambda: redis_py(3), 'go-redis': go_redis}
+
+
+# ---- JSON and Bloom filters, for modules.py ----
+
+def redis_py_modules(protocol):
+    files = ['tests/%stest_%s.py' % (style, name) for style in ('', 'test_asyncio/') for name in ('json', 'bloom')]
+    return _pytest(protocol, *files, '--redis-mod-url=redis://localhost:6379', '-k', 'test_json or test_bf_')
+
+
+def node_redis_modules():
+    source = debian_archive.cached('node-redis', lambda into: debian_archive.unpack_source(
+        'trixie', 'node-redis', '4', into, kept=('packages/json/', 'packages/bloom/')))
+    runner = os.path.join(HERE, '..', '..', 'build', 'node-redis-suite')
+    npm.install(os.path.join(HERE, 'node'), runner)
+    return Suite(source, ['node', '--test-reporter=junit', '--test-reporter-destination={junit}',
+                          os.path.join(runner, 'specs.js'), 'packages/json/lib/commands',
+                          'packages/bloom/lib/commands/bloom'])
+
+
+def go_redis_modules():
+    return _ginkgo('-test.run=^TestGinkgoSuite$', '-ginkgo.label-filter=json || bloom')
+
+
+def is_module_test(name):
+    """Ginkgo also reports its hooks, and the tests that its filter has left out."""
+    return not name.startswith('go-redis [') or re.search(r'(\[|, )(json|bloom)[],]', name) is not None
+
+
+MODULE_SUITES = {'modules-redis-py-resp2': lambda: redis_py_modules(2),
+                 'modules-redis-py-resp3': lambda: redis_py_modules(3),
+                 'modules-node-redis': node_redis_modules, 'modules-go-redis': go_redis_modules}

@@ -26,12 +26,14 @@ sys.path[:0] = [os.path.dirname(HERE), os.path.join(os.path.dirname(HERE), 'supp
 import debian_archive  # noqa: E402
 import libraries  # noqa: E402
 import server as servers  # noqa: E402
+import topologies  # noqa: E402
 from harness import wait_until  # noqa: E402
 from verdict import FAILED, PASSED, SKIPPED, compare, read_differences  # noqa: E402
 
 PORT, REPLICA_PORT = 6379, 6380
 RUN_LIMIT_S = 3600
 REFERENCE = 'redis88'
+LOGS = os.path.join(servers.ROOT, 'build', 'test-logs', 'client-suites')
 
 
 def release_of(server):
@@ -43,7 +45,7 @@ def run_inside(binary, suite, stem):
     subprocess.run(['ip', 'link', 'set', 'lo', 'up'], check=True)
     words = ['--enable-protected-configs', 'yes', '--repl-diskless-sync-delay', '0']
     with contextlib.ExitStack() as stack:
-        server = stack.enter_context(servers.Server(binary, 2, words, port=PORT))
+        server = stack.enter_context(topologies.start(binary, suite.topology, 2, words, port=PORT))
         if suite.has_replica:
             replica = servers.Server(binary, 2, [*words, '--replicaof', '127.0.0.1', PORT], port=REPLICA_PORT)
             stack.enter_context(replica)
@@ -118,7 +120,7 @@ def main():
     parser.add_argument('--server', default=servers.WEFT)
     parser.add_argument('--name', help='of the other suite in differences.txt')
     parser.add_argument('--replica', action='store_true', help='the other suite needs a replica on port 6380')
-    parser.add_argument('--logs', default=os.path.join(servers.ROOT, 'build', 'test-logs', 'client-suites'))
+    parser.add_argument('--logs', default=LOGS)
     parser.add_argument('--reuse', action='store_true', help="take Redis's results from the last run's logs")
     parser.add_argument('--inside', help=argparse.SUPPRESS)
     options = parser.parse_args()

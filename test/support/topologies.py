@@ -18,9 +18,9 @@ MERGING = ('active-active', 'partitioned')
 class Node(servers.Server):
     """One of three nodes, which are started and stopped together. It is not the home. `peers` are the other two."""
 
-    def __init__(self, binary, shards=None, args=(), topology='consistent', **how):
+    def __init__(self, binary, shards=None, args=(), topology='consistent', port=None, **how):
         words = {node: [*member, '--topology', topology, *args] for node, member in direct_members(3).items()}
-        super().__init__(binary, shards, words[3], start=False, **how)
+        super().__init__(binary, shards, words[3], port, start=False, **how)
         self.peers = [servers.Server(binary, shards, words[node], start=False, **how) for node in (1, 2)]
         self.nodes = [*self.peers, self]
         at_once(servers.Server.start, self.nodes)
