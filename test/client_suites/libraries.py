@@ -108,6 +108,7 @@ def redis_py_modules(protocol):
 
 
 def node_redis_modules():
+    """From a stable release of Debian, because node/ fits version 4 only."""
     source = debian_archive.cached('node-redis', lambda into: debian_archive.unpack_source(
         'trixie', 'node-redis', '4', into, kept=('packages/json/', 'packages/bloom/')))
     runner = os.path.join(HERE, '..', '..', 'build', 'node-redis-suite')

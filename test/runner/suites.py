@@ -69,6 +69,8 @@ QUICK = [
     busy('bloom', 2, 'test/blackbox/commands/bloom_test.py --server {server} --shards 2', covers=('src/bloom/',)),
     busy('debug', 2, 'test/blackbox/commands/debug_test.py --server {server} --shards 2'),
     busy('hash-set', 5, 'test/blackbox/commands/hash_set_test.py --server {server} --shards 2'),
+    waiting('json', 8, 'test/blackbox/commands/json_test.py --server {server} --shards 2',
+            covers=('test/blackbox/commands/json_cases.txt',)),
     busy('newer-values', 1, 'test/blackbox/commands/newer_values_test.py --server {server} --shards 2'),
     busy('newest', 2, 'test/blackbox/commands/newest_test.py --server {server} --shards 2'),
     busy('server-commands-4', 10, 'test/blackbox/commands/server_commands_test.py --server {server} --shards 4'),
@@ -157,6 +159,10 @@ SLOW = [
             parts=4),
     waiting('backup', 135, 'test/blackbox/archive/backup_test.py --server {server} --shards 2', parts=4),
     waiting('s3', 35, 'test/blackbox/archive/s3_test.py --server {server} --shards 1', needs=PACKAGES + TOOLS),
+    # client_suites
+    busy('client-modules', 30, 'test/client_suites/modules.py --server {server}', needs=PACKAGES),
+    busy('client-modules-consistent', 50, 'test/client_suites/modules.py --server {server} --topology consistent',
+         needs=PACKAGES),
     # clients
     busy('acl-1', 6, 'test/blackbox/clients/acl_test.py --server {server} --shards 1'),
     busy('blocking-1', 4, 'test/blackbox/clients/blocking_test.py --server {server} --shards 1'),
