@@ -459,8 +459,8 @@ def write_dictionary(groups):
 # ---- the page ----
 
 DIFFERENCES = (
-    "Arrays and modules are left out, also the bundled ones: JSON, search, time series, Bloom filters and "
-    "the other probabilistic types, and vector sets.",
+    "weft loads no modules. JSON (docs/develop/json.md) and Bloom filters are built in; their *since* is the module's "
+    "version. Search, time series, the other probabilistic types, vector sets and arrays are left out.",
     "weft assigns slots by itself, so the commands that move or measure them are refused or unknown, such as CLUSTER "
     "SETSLOT, CLUSTER MIGRATION, CLUSTER SLOT-STATS and TRIMSLOTS. So are Valkey's CLUSTERSCAN and import mode.",
     "Redis 8.8's subkey notifications do not exist. Of later releases, weft has only "
@@ -482,7 +482,7 @@ DIFFERENCES = (
     "OBJECT ENCODING can differ where Redis's answer depends on a value's history.",
     "A sorted set score of `-0` is sometimes returned as `0`.",
     "On arm64, the last digits of INCRBYFLOAT can differ from those of Redis on x86-64.",
-    "ACL rules for modules are refused, and ACL CAT omits commands that weft does not have.",
+    "ACL rules for other modules are refused, and ACL CAT omits commands that weft does not have.",
     "Some INFO fields are constant (docs/reference/info.md), and some directives have no effect "
     "([configuration](configuration.md)).")
 
