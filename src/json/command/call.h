@@ -100,7 +100,7 @@ struct slice json_bytes_of(struct json_call *call, struct json_node string);
 void json_close_bulk(struct reply *reply, size_t header_at, size_t text_at);
 void json_reply_number(struct reply *reply, struct json_number number);
 
-/* A negative index counts from the end, and one out of range means the nearest element. 0 if there is none. */
+/* A negative index counts from the end, and one out of range means the nearest element, or else 0. */
 static inline uint32_t json_nearest_index(int64_t index, uint32_t count)
 {
     if (index < 0) index += count;

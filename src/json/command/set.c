@@ -119,7 +119,7 @@ static void write_value(struct json_call *call, const struct json_parsed *value,
     reply_ok(call->ctx->reply);
 }
 
-/* ---- FPHA: the type of a value's arrays of numbers. Numbers are stored as text, so it only limits them ---- */
+/* ---- FPHA: the type of arrays of numbers. Numbers are stored as text, so it only limits them ---- */
 
 static bool arrays_are_below(struct json_call *call, struct slice text, double limit)
 {
