@@ -133,6 +133,7 @@ static bool is_new_in_0_4(const struct forward_call *call)
     command_handler *const handler = call->command->handler;
     command_handler *const added[] = {cmd_lmovem, cmd_blmovem, cmd_sunioncard,  cmd_sdiffcard,
                                       cmd_zmove,  cmd_bzmove,  cmd_zmovemember, cmd_himport_set};
+    if (call->command->categories & (COMMAND_CATEGORY_JSON | COMMAND_CATEGORY_BLOOM)) return true;
     for (size_t i = 0; i < ARRAY_LEN(added); i++)
         if (handler == added[i]) return true;
     if (handler == cmd_xread || handler == cmd_xreadgroup) return has_stream_limit(call);

@@ -76,7 +76,8 @@ def they_are_refused_at_the_home_and_by_holders(t):
         wait_voters(cluster)
         c = cluster.nodes[new].conn()
         for key in 'h:k', *(key_on(cluster, node) for node in cluster.nodes):
-            refused(c, 'JSON.SET', key, '$', 1, reasons=(REFUSAL, b'unknown command'))
+            for words in ('JSON.SET', key, '$', 1), ('BF.ADD', key, 'a'):
+                refused(c, *words, reasons=(REFUSAL, b'needs an upgrade to 0.4.0'))
             equal(c('EXISTS', key), 0)
 
 
