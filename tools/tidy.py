@@ -47,14 +47,15 @@ PURE_HEADERS = set('''
 '''.split())
 PURE_SYMBOLS = set('''
     malloc calloc realloc free aligned_alloc malloc_trim
-    memchr memcmp memcpy memmem memmove memrchr memset rawmemchr
+    memchr memcmp memcpy memmem memmove mempcpy memrchr memset rawmemchr
     strcasecmp strcat strchr strchrnul strcmp strcpy strcspn strdup strlen strncasecmp strncat strncmp strncpy strndup
     strnlen strpbrk strrchr strspn strstr strtod strtol strtold strtoll strtoul strtoull strcasestr
     snprintf vsnprintf asprintf vasprintf sscanf
     qsort qsort_r bsearch abort tolower toupper strerror
     acos asin atan atan2 cbrt ceil cos exp exp2 expm1 fabs floor fmax fmin fmod frexp hypot ldexp llrint log log10 log1p
     log2 lround llround modf nearbyint pow powl rint round scalbn sin sincos sqrt tan trunc
-    fmodl floorl ceill roundl fabsl frexpl ldexpl
+    fmodl floorl ceill roundl fabsl frexpl ldexpl ilogb
+    __addtf3 __subtf3 __getf2 __gttf2 __letf2 __lttf2 __mempcpy_chk
     __ctype_b_loc __ctype_tolower_loc __ctype_toupper_loc __errno_location
     __stack_chk_fail __isoc99_sscanf __isoc23_sscanf __isoc23_strtol __isoc23_strtoll __isoc23_strtoul
     __isoc23_strtoull _GLOBAL_OFFSET_TABLE_ __cpu_model
