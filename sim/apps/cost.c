@@ -4,7 +4,8 @@
  *    beyond those that LRANGE returns.
  *  - Without faults, a node sends each peer at most SECOND_BYTES in a second with one command, or with none.
  *
- * The server counts the elements that it visits by marks whose names begin with "work." (base/mark.h). */
+ * The server counts the elements that it visits by marks whose names begin with "work." (base/mark.h). The
+ * steps of a search do not count, so the few rows that one in a document tries first are taken off. */
 #include "sim/workload/app.h"
 
 #include <inttypes.h>
@@ -45,6 +46,7 @@ struct cost {
     char key[24];
     const uint64_t *counters[16];
     int counter_count;
+    const uint64_t *search_steps;
     uint64_t at_step, at_command; /* the sum of the counters, at the start of this step; of this command */
     uint64_t of_iteration[RUN_NODES_MAX][PLAN_SHARDS_MAX];
     void (*host_point)(void *context, const struct shard *shard, enum node_point point);
@@ -61,7 +63,7 @@ static uint64_t work_done(const struct cost *cost)
 {
     uint64_t sum = 0;
     for (int i = 0; i < cost->counter_count; i++) sum += *cost->counters[i];
-    return sum;
+    return sum - (cost->search_steps ? *cost->search_steps : 0);
 }
 
 static bool before_step(struct process *process, int shard)
@@ -222,6 +224,7 @@ static void set_up(struct run *run)
     for (struct mark *const *at = mark_next(NULL); at; at = mark_next(at)) {
         CHECK(cost->counter_count < (int)ARRAY_LEN(cost->counters));
         if (!strncmp((*at)->name, "work.", 5)) cost->counters[cost->counter_count++] = &(*at)->count;
+        if (!strcmp((*at)->name, "json.search_step")) cost->search_steps = &(*at)->count;
     }
 #endif
     CHECK(cost->counter_count);

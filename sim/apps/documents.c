@@ -340,7 +340,7 @@ static uint32_t create_document(struct run *run, struct app *app, const struct t
     /* With `large`, no command may visit many elements. */
     const size_t count = !run->plan.settings.large && draw_one_in(&all->prng, 4) ? PAD_MAX : 0;
     char pad[5 * PAD_MAX + 1] = "";
-    for (size_t i = 0; i < count; i++) strcpy(pad + 5 * i, "null,");
+    for (size_t i = 0; i < count; i++) memcpy(pad + 5 * i, "null,", sizeof "null,");
     app_call(app, "JSON.SET %s $ {\"id\":%u,\"n\":0,\"o\":{},\"a\":[],\"s\":\"\",\"pad\":[%snull]} %s",
              key->name, id, pad, draw_one_in(&all->prng, 8) ? "" : "NX");
     return id;

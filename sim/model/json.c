@@ -29,7 +29,7 @@ static const struct value *close_document(const struct document *d, const struct
 }
 
 #define EACH_MATCH(match, d, path)                                                                           \
-    for (struct tree_match *match = tree_find((d)->c, (d)->root, path); match; match = match->next)
+    for (struct tree_match *(match) = tree_find((d)->c, (d)->root, path); match; (match) = (match)->next)
 
 static struct tree *arg_tree(struct model_context *c, size_t i)
 {

@@ -2,6 +2,7 @@
 #include "json/document/rows.h"
 
 #include "base/hash.h"
+#include "base/mark.h"
 #include "base/mutant.h"
 
 enum { FLAG_ROLE = 7, FLAG_DOT = 8, FLAG_INNER = 16, FLAG_PART = 32 };
@@ -181,8 +182,10 @@ static inline __attribute__((always_inline)) uint32_t search(const struct value 
         struct list_iter iter;
         struct slice bytes;
         list_iter_seek(document, 0, &iter);
-        for (uint32_t index = 0; index < FIRST_ROWS; index++)
+        for (uint32_t index = 0; index < FIRST_ROWS; index++) {
+            MARK("json.search_step");
             if (!list_iter_next(&iter, &bytes) || !is_before(probe, bytes)) return index;
+        }
     }
     return list_search(document, is_before, probe);
 }
