@@ -1,7 +1,9 @@
 /* JSON.DEL, JSON.FORGET and JSON.CLEAR. Tests: test/blackbox/commands/json_test.py. */
 #include "json/command/call.h"
 
-static bool empties_root(const struct json_call *call)
+/* As in Redis 8, a document goes with its last member or element. But where other nodes write too, that would
+ * discard what they are adding. */
+static bool removes_key(const struct json_call *call)
 {
     uint32_t removed = 0;
     for (size_t i = 0; i < call->settled; i++) {
@@ -9,7 +11,7 @@ static bool empties_root(const struct json_call *call)
         if (depth == 0) return true;
         removed += depth == 1;
     }
-    return removed && removed == json_node_count(call->root.node);
+    return removed && !partition_peers(call->entry.partition) && removed == json_node_count(call->root.node);
 }
 
 static size_t delete_matches(struct json_call *call)
@@ -23,7 +25,7 @@ static size_t delete_matches(struct json_call *call)
         json_plan(call, (struct json_planned){.edit = {JSON_REMOVE, match->location, .count = 1}});
     }
     const size_t count = json_plan_settle(call);
-    if (!call->error && empties_root(call)) {
+    if (!call->error && removes_key(call)) {
         json_plan_discard(call, 0);
         CHECK(mutate_key_delete(&call->entry, RECORD_DELETED) == VALUE_OK);
         json_announce(call);

@@ -68,10 +68,18 @@ def play(server, protocol, after_each=lambda c: None):
                     after_each(c)
 
 
+def emptied(server):
+    with server.conn() as c:
+        c('JSON.SET', 'emptied', '$', '{"a":1,"b":2}')
+        equal(c('JSON.DEL', 'emptied', '$.*'), 2)
+        return notation(c.call('JSON.GET', 'emptied'))
+
+
 @suite.test
 def replies_in_both_protocols(t):
     for protocol in 2, 3:
         play(t.server, protocol)
+    equal(emptied(t.server), 'nil')
 
 
 @suite.test
@@ -81,12 +89,14 @@ def a_member_replies_the_same_and_its_peer_follows(t):
             wanted = contents(c)
             wait_until(lambda: contents(peer) == wanted, 10, 'the peer has %r' % wanted, 0.002)
         play(cluster.nodes[1], 2, compare)
+        equal(emptied(cluster.nodes[1]), '{}')
 
 
 @suite.test
 def home_keys_reply_the_same(t):
     with topologies.start(t.options.server, 'consistent', t.options.shards) as node:
         play(node, 3)
+        equal(emptied(node), 'nil')
 
 
 @suite.test

@@ -65,6 +65,17 @@ static bool frees_fields(struct node *alone, int64_t now_ms)
     return alone->store->env.stats.expired_fields > before;
 }
 
+/* Only a node alone deletes a document with its last member. */
+static void delete_if_emptied(struct node *member)
+{
+    if (!word_is(line.argv[0], "JSON.DEL") || answer.is_error || word_is(answer.words[0], "0")) return;
+    line.argc = 2;
+    line.argv[0] = SLICE("JSON.GET");
+    run_line(member, &line);
+    line.argv[0] = SLICE("DEL");
+    if (word_is(answer.words[0], "{}")) run_noted(member, &line, line_text(&line));
+}
+
 static void take_turns(uint64_t seed)
 {
     world_begin("members take turns", seed, MEMBERS, 0);
@@ -82,6 +93,7 @@ static void take_turns(uint64_t seed)
         while (frees_fields(alone, now_of(member))) rest(2);
         generator.now_ms = now_of(member);
         run_on_both(member, alone, &generator);
+        delete_if_emptied(member);
         deliver_all();
         expect_same_keys(&world.nodes[draw(MEMBERS)], alone);
     }

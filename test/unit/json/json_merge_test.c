@@ -47,6 +47,7 @@ static const char *const stories[][4] = {
     {"{}", "SET $.l [];ARRAPPEND $.l 1", "SET $.l [];ARRAPPEND $.l 2", "{'l':[2]}"},
     {"[[1]]", "ARRAPPEND $[0] 2;SET $ [[2,2],{}]", "ARRAPPEND $ 3", "[[2,2],{}]"},
     {"{'a':1}", "SET $ {'b':2}", "DEL $", "{'b':2}"},
+    {"{'a':1}", "DEL $.a", "SET $.b 2", "{'b':2}"},
     {"{'a':1}", "DEL $", "SET $.b 2", ""},
     {"{'s':'a'}", "STRAPPEND $.s 'b'", "STRAPPEND $.s 'c'", "{'s':'abc'}"},
     {"{'a':{'x':1,'y':2}}", "MERGE $ {'a':{'x':null,'z':3}}", "MERGE $ {'a':{'y':4}}", "{'a':{'y':4,'z':3}}"},
@@ -191,7 +192,7 @@ struct target {
     struct node *node;
     struct knowledge known;
     struct written *parent, *value, *inside[SIBLINGS_MAX];
-    unsigned count, depth, siblings;
+    unsigned count, depth;
     char path[200], text[RANDOM_JSON_MAX];
 };
 
@@ -208,7 +209,6 @@ static void aim(struct target *t, struct node *node)
         char *end = t->path + strlen(t->path);
         t->parent = t->value;
         t->value = t->inside[index];
-        t->siblings = t->count;
         t->depth++;
         (void)(t->value->name ? snprintf(end, 8, ".%c", t->value->name) : snprintf(end, 16, "[%u]", index));
     }
@@ -270,7 +270,7 @@ static void random_command(struct node *node)
     const uint64_t dice = draw(t.depth || !t.value || !strchr("{[", t.value->kind) ? 12 : 40);
     if (!t.value || dice < 3 || t.value->kind == 'n') {
         set_value(&t, t.parent, t.value, "");
-    } else if (dice < 5 && !(t.depth == 1 && t.siblings == 1)) { /* which would delete the key too */
+    } else if (dice < 5) {
         remove_slot(t.parent, t.value, &t.known, perform(&t, "DEL", ""));
     } else if (dice == 5 && t.count) {
         const struct deed deed = perform(&t, "CLEAR", "");
