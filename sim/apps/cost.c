@@ -5,7 +5,8 @@
  *  - Without faults, a node sends each peer at most SECOND_BYTES in a second with one command, or with none.
  *
  * The server counts the elements that it visits by marks whose names begin with "work." (base/mark.h). The
- * steps of a search do not count, so the few rows that one in a document tries first are taken off. */
+ * steps of a search do not count, so those in a document are taken off: the few rows that are tried first, and
+ * the members of an object that is too small for an index. */
 #include "sim/workload/app.h"
 
 #include <inttypes.h>
@@ -46,7 +47,7 @@ struct cost {
     char key[24];
     const uint64_t *counters[16];
     int counter_count;
-    const uint64_t *search_steps;
+    bool is_search[16];
     uint64_t at_step, at_command; /* the sum of the counters, at the start of this step; of this command */
     uint64_t of_iteration[RUN_NODES_MAX][PLAN_SHARDS_MAX];
     void (*host_point)(void *context, const struct shard *shard, enum node_point point);
@@ -62,8 +63,9 @@ static struct cost *cost_of(const struct run *run)
 static uint64_t work_done(const struct cost *cost)
 {
     uint64_t sum = 0;
-    for (int i = 0; i < cost->counter_count; i++) sum += *cost->counters[i];
-    return sum - (cost->search_steps ? *cost->search_steps : 0);
+    for (int i = 0; i < cost->counter_count; i++)
+        sum += cost->is_search[i] ? -*cost->counters[i] : *cost->counters[i];
+    return sum;
 }
 
 static bool before_step(struct process *process, int shard)
@@ -223,8 +225,9 @@ static void set_up(struct run *run)
 #ifdef WEFT_SIM
     for (struct mark *const *at = mark_next(NULL); at; at = mark_next(at)) {
         CHECK(cost->counter_count < (int)ARRAY_LEN(cost->counters));
-        if (!strncmp((*at)->name, "work.", 5)) cost->counters[cost->counter_count++] = &(*at)->count;
-        if (!strcmp((*at)->name, "json.search_step")) cost->search_steps = &(*at)->count;
+        const bool is_search = !strncmp((*at)->name, "json.search_", 12);
+        cost->is_search[cost->counter_count] = is_search;
+        if (is_search || !strncmp((*at)->name, "work.", 5)) cost->counters[cost->counter_count++] = &(*at)->count;
     }
 #endif
     CHECK(cost->counter_count);

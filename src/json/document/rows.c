@@ -235,7 +235,9 @@ static bool scan_for_member(const struct value *document, struct slice name, con
     struct list_iter iter;
     struct slice bytes;
     uint32_t index = json_rows_seek(document, NULL, key);
+    const uint32_t first = index;
     for (list_iter_seek(document, index, &iter); list_iter_next(&iter, &bytes); index++) {
+        if (index - first < (uint32_t)LIMIT(json_members)) MARK("json.search_member");
         *found = decode(bytes, index);
         if (found->role != key->role || found->group != key->group) break;
         if (key->place.len && json_place_compare(NULL, found->place, key->place) != 0) break;
