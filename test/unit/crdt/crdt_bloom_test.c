@@ -3,16 +3,14 @@
  *  - A node that has seen an add finds its item, unless the key has a removal that the adder had not seen.
  *  - Nodes converge by changes alone, by repairs alone, and by repairs in parts during writes.
  *  - The key "u" is never removed, so its count is that of the adds that replied 1.
- *  - Snapshots that are written meanwhile, with dots or without, and the WAL load as the node is.
- *
- * MUTANT=name runs them with a mutant. */
+ *  - Snapshots that are written meanwhile, with dots or without, and the WAL load as the node is. */
 #include "crdt_files.h"
 #include "crdt_listener.h"
 #include "crdt_repair_link.h"
 
-#include "base/mutant.h"
 #include "store/replay/apply.h"
 #include "store/replay/image.h"
+#include "test/unit/support/mutant_run.h"
 
 #define STEPS 120
 
@@ -464,11 +462,17 @@ static void test_damaged_changes_are_refused_or_harmless(void **state)
     assert_true(refused > 0 && accepted > 0);
 }
 
+#ifdef WEFT_MUTANTS
+static void test_histories_catch_each_mutant(void **state)
+{
+    assert_false(seeds_fail(NULL, play_merges, 1, 5));
+    assert_true(seeds_fail("bloom_block_replaces", play_merges, 1, 90));
+    assert_true(seeds_fail("bloom_count_not_merged", play_merges, 1, 90));
+}
+#endif
+
 int main(void)
 {
-#ifdef WEFT_MUTANTS
-    if (getenv("MUTANT") && !mutant_choose(getenv("MUTANT"))) return 2;
-#endif
     const struct CMUnitTest tests[] = {
         world_test(test_nodes_converge_and_forget_nothing),
         link_test(test_repairs_in_parts_follow_writes),
@@ -482,6 +486,9 @@ int main(void)
         link_test(test_repairs_keep_no_blocks_in_the_side_table),
         world_test(test_a_command_without_memory_changes_nothing),
         world_test(test_damaged_changes_are_refused_or_harmless),
+#ifdef WEFT_MUTANTS
+        world_test(test_histories_catch_each_mutant),
+#endif
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

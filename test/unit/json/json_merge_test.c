@@ -3,12 +3,8 @@
  * it has seen, and its change records must have made the same document on a node alone. */
 #include "json_history.h"
 
-#include <sys/resource.h>
-#include <sys/wait.h>
-#include <unistd.h>
-
-#include "base/mutant.h"
 #include "json/mutate.h"
+#include "test/unit/support/mutant_run.h"
 
 #define A       (&world.nodes[0])
 #define B       (&world.nodes[1])
@@ -362,32 +358,14 @@ static void test_hidden_values_take_changes(void **state)
 }
 
 #ifdef WEFT_MUTANTS
-/* `mutant` may be NULL. */
-static bool histories_fail(const char *mutant, uint64_t count)
-{
-    int status = 0;
-    (void)fflush(NULL);
-    const pid_t child = fork();
-    if (child == 0) {
-        setrlimit(RLIMIT_CORE, &(struct rlimit){0});
-        setenv("CMOCKA_TEST_ABORT", "1", 1);
-        close(STDOUT_FILENO);
-        close(STDERR_FILENO);
-        if (mutant) mutant_choose(mutant);
-        for (uint64_t i = 1; i <= count; i++) play_history(DOCUMENT_SEEDS + i);
-        _exit(0);
-    }
-    assert_int_equal(waitpid(child, &status, 0), child);
-    return status != 0;
-}
-
 static void test_histories_catch_each_mutant(void **state)
 {
     int tried = 0;
-    assert_false(histories_fail(NULL, 5));
+    assert_false(seeds_fail(NULL, play_history, DOCUMENT_SEEDS + 1, 5));
     for (int i = 0; i < mutant_count(); i++) {
         if (strcmp(mutant_area(i), "json") != 0) continue;
-        if (!histories_fail(mutant_name(i), 300)) fail_msg("%s survives", mutant_name(i));
+        if (!seeds_fail(mutant_name(i), play_history, DOCUMENT_SEEDS + 1, 300))
+            fail_msg("%s survives", mutant_name(i));
         tried++;
     }
     assert_true(tried >= 12);
