@@ -123,7 +123,10 @@ static void refuse_module(struct command_context *ctx, struct slice payload)
 {
     char text[RDB_MODULE_TEXT_MAX];
     struct rdb_module module;
-    if (find_module(payload, &module))
+    const bool is_named = find_module(payload, &module);
+    if (is_named && module.format && module.type == ITEM_BLOOM && payload.ptr[0] == RDB_MODULE_2)
+        reply_error(ctx->reply, "ERR filters with a 32-bit hash are not supported");
+    else if (is_named)
         reply_errorf(ctx->reply, "ERR module values cannot be restored: weft cannot read this one, of %s",
                      rdb_module_describe(&module, text));
     else

@@ -43,7 +43,7 @@ struct load_snapshot {
     bool only_checks;
     bool says_aof;
     bool is_aof_base;  /* commands follow */
-    char text[160];    /* for `wrong` */
+    char text[176];    /* for `wrong` */
     const char *wrong; /* with a key */
     uint32_t count;    /* of the batch: all lie in the piece that is being taken */
     struct pending batch[BATCH];
@@ -59,12 +59,16 @@ static bool wants(void *context, struct slice name)
     return bitmap_has(&r->wanted, partition);
 }
 
-static const char *name_damaged(struct load_snapshot *r, const struct key *key)
+static const char *describe_refusal(struct load_snapshot *r, const struct key *key, int result)
 {
+    /* rdb_file.c has refused unknown modules and versions, which leaves one unsupported kind of value. */
+    const char *cause = result == RDB_UNSUPPORTED
+                            ? "a Bloom filter with a 32-bit hash, which weft does not support"
+                            : "damaged";
     struct slice name =
         shard_config(r->shard)->telemetry_keys ? key->name : SLICE("(hidden; set telemetry-keys yes)");
-    snprintf(r->text, sizeof r->text, "the value of key '%.*s' in database %u is damaged",
-             name.len < 64 ? (int)name.len : 64, name.ptr, key->db);
+    snprintf(r->text, sizeof r->text, "the value of key '%.*s' in database %u is %s",
+             name.len < 64 ? (int)name.len : 64, name.ptr, key->db, cause);
     for (char *c = r->text; *c; c++)
         if (*c < ' ' || *c > '~') *c = '?';
     return r->text;
@@ -90,7 +94,7 @@ static int put(struct load_snapshot *r, const struct pending *p)
         r->empty_keys++;
         result = RDB_OK;
     } else if (!r->wrong) {
-        r->wrong = result == RDB_NO_MEMORY ? "out of memory" : name_damaged(r, &p->key);
+        r->wrong = result == RDB_NO_MEMORY ? "out of memory" : describe_refusal(r, &p->key, result);
     }
     return result;
 }

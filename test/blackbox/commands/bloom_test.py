@@ -8,6 +8,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from archives import Bucket, shipped  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from samples import payload  # noqa: E402
 
@@ -214,6 +215,35 @@ def filters_survive_restarts_and_an_export(t):
     path = os.path.join(server.dir, 'out.rdb')
     subprocess.run(server.command() + ['--export', path], stdout=subprocess.DEVNULL, cwd=server.dir, check=True)
     true(dumps(t.start(['--import', path]).conn()) == wanted, 'the import')
+
+
+@suite.test
+def filters_are_restored_from_the_archive(t):
+    bucket = Bucket(t)
+    server = bucket.node()
+    fill(server.conn())
+    for item in 'after the first start', 'after a restore':
+        server.conn()('BF.ADD', 'large', item)
+        wanted = dumps(server.conn())
+        shipped(server)
+        server.kill()
+        server = bucket.node()
+        true(dumps(server.conn()) == wanted, item)
+
+
+@suite.test
+def an_import_names_a_filter_with_the_old_hash(t):
+    value = module_value(REDIS_ID, 1, 1, 1, 2, 10, 0.05, 5, BITS_PER_ITEM, 64, 0, REDIS_BITS, 1)
+    server = t.start(['--telemetry-keys', 'yes', '--save', ''])
+    refused(server.conn(), 'ERR filters with a 32-bit hash', 'RESTORE', 'old', 0, payload(value))
+    server.stop(keeps_dir=True)
+    path = os.path.join(server.dir, 'old.rdb')
+    with open(path, 'wb') as f:
+        f.write(b'REDIS0009' + value[:1] + b'\3old' + value[1:] + b'\xff' + bytes(8))
+    ended = subprocess.run(server.command() + ['--import', path], stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                           cwd=server.dir, timeout=60)
+    equal(ended.returncode, 1)
+    true(b"key 'old' in database 0 is a Bloom filter with a 32-bit hash" in ended.stdout, ended.stdout)
 
 
 @suite.test
