@@ -53,13 +53,19 @@ static bool resize_layers(struct value *filter, uint32_t room)
     return true;
 }
 
+struct bloom_layer bloom_layer_of_shape(const struct bloom_shape *shape)
+{
+    struct bloom_layer layer = {.shape = *shape};
+    layer.modulus = shape->log2_bits ? UINT64_C(1) << shape->log2_bits : shape->bytes * 8;
+    layer.reciprocal = UINT64_MAX / layer.modulus;
+    return layer;
+}
+
 struct bloom_layer *bloom_insert_layer(struct value *filter, uint32_t index, const struct bloom_shape *shape)
 {
     struct bloom_root *root = (struct bloom_root *)filter->bytes;
     CHECK(index <= root->count && bloom_shape_is_valid(shape));
-    struct bloom_layer fresh = {.shape = *shape};
-    fresh.modulus = shape->log2_bits ? UINT64_C(1) << shape->log2_bits : shape->bytes * 8;
-    fresh.reciprocal = UINT64_MAX / fresh.modulus;
+    struct bloom_layer fresh = bloom_layer_of_shape(shape);
     fresh.absent_blocks = block_count(&fresh);
     if (!reallocate(filter->slab, &fresh.directory, 0, directory_len(&fresh))) return NULL;
     if (root->count == root->room && !resize_layers(filter, root->room + root->room / 2 + 1)) {

@@ -56,6 +56,7 @@ static inline struct bloom_layer *bloom_last_layer(const struct value *filter)
     for (struct bloom_layer *each = bloom_layers(filter); each <= bloom_last_layer(filter); each++)
 /* NOLINTEND(bugprone-macro-parentheses) */
 
+struct bloom_layer bloom_layer_of_shape(const struct bloom_shape *shape); /* enough for bloom_bit_of() */
 struct bloom_layer *bloom_insert_layer(struct value *filter, uint32_t index, const struct bloom_shape *shape);
 void bloom_remove_layer(struct value *filter, uint32_t index);
 bool bloom_resize_counts(struct slab *slab, struct bloom_layer *layer,

@@ -197,19 +197,17 @@ bool bloom_write_header(const struct value *filter, struct buffer *out)
     return true;
 }
 
-static void write_bitmap(struct rdb_writer *w, const struct value *filter, const struct bloom_layer *layer,
-                         struct slice head)
+static void write_bitmap(struct rdb_writer *w, const struct bloom_source *source,
+                         const struct bloom_layer *layer, struct slice head)
 {
     rdb_module_write_string_head(w, head.len + layer->shape.bytes);
     rdb_write_bytes(w, head.ptr, head.len);
-    for (uint64_t at = 0; at < layer->shape.bytes; at += LIMIT(bloom_block)) {
-        const struct slice block = bloom_layer_read(filter->slab, layer, at);
-        rdb_write_bytes(w, block.ptr, block.len);
-    }
+    source->write_bits(source, layer, w);
 }
 
-static void write_redis(struct rdb_writer *w, const struct slice *name, const struct value *filter)
+static void write_redis(struct rdb_writer *w, const struct slice *name, const struct bloom_source *source)
 {
+    const struct value *filter = source->filter;
     rdb_module_write_begin(w, name, BLOOM_REDIS_TYPE, 4);
     rdb_module_write_unsigned(w, bloom_totals_of(filter).items);
     rdb_module_write_unsigned(w, bloom_layer_count(filter));
@@ -222,13 +220,14 @@ static void write_redis(struct rdb_writer *w, const struct slice *name, const st
         rdb_module_write_double(w, layer->shape.bits_per_item);
         rdb_module_write_unsigned(w, layer->shape.bytes * 8);
         rdb_module_write_unsigned(w, layer->shape.log2_bits);
-        write_bitmap(w, filter, layer, SLICE(""));
+        write_bitmap(w, source, layer, SLICE(""));
         rdb_module_write_unsigned(w, layer->items);
     }
 }
 
-static void write_valkey(struct rdb_writer *w, const struct slice *name, const struct value *filter)
+static void write_valkey(struct rdb_writer *w, const struct slice *name, const struct bloom_source *source)
 {
+    const struct value *filter = source->filter;
     const struct bloom_layer *last = bloom_last_layer(filter);
     rdb_module_write_begin(w, name, BLOOM_VALKEY_TYPE, 1);
     rdb_module_write_unsigned(w, bloom_layer_count(filter));
@@ -239,28 +238,44 @@ static void write_valkey(struct rdb_writer *w, const struct slice *name, const s
     BLOOM_EACH_LAYER(layer, filter) {
         struct valkey_layer head = {.version = 1, .bytes = layer->shape.bytes, .hashes = layer->shape.hashes};
         memcpy(head.seed, layer->shape.seed, sizeof head.seed);
-        write_bitmap(w, filter, layer, TELL_BYTES(head));
+        write_bitmap(w, source, layer, TELL_BYTES(head));
         rdb_module_write_unsigned(w, layer->shape.capacity);
     }
     rdb_module_write_unsigned(w, last->items);
 }
 
-static void write_mixed(struct rdb_writer *w, const struct slice *name, const struct value *filter)
+static void write_mixed(struct rdb_writer *w, const struct slice *name, const struct bloom_source *source)
 {
+    const struct value *filter = source->filter;
     rdb_module_write_begin(w, name, BLOOM_MIXED_TYPE, 1);
     rdb_module_write_unsigned(w, bloom_layer_count(filter));
     BLOOM_EACH_LAYER(layer, filter) {
-        write_bitmap(w, filter, layer, TELL_BYTES(layer->shape));
+        write_bitmap(w, source, layer, TELL_BYTES(layer->shape));
         rdb_module_write_unsigned(w, layer->items);
+    }
+}
+
+uint16_t bloom_write_rdb_from(struct rdb_writer *w, const struct slice *name,
+                              const struct bloom_source *source)
+{
+    switch (family_of(source->filter)) {
+    case BLOOM_MURMUR: write_redis(w, name, source); break;
+    case BLOOM_SIPHASH: write_valkey(w, name, source); break;
+    default: write_mixed(w, name, source); break;
+    }
+    return rdb_module_write_end(w);
+}
+
+static void write_blocks(const struct bloom_source *source, const struct bloom_layer *layer,
+                         struct rdb_writer *w)
+{
+    for (uint64_t at = 0; at < layer->shape.bytes; at += LIMIT(bloom_block)) {
+        const struct slice block = bloom_layer_read(source->filter->slab, layer, at);
+        rdb_write_bytes(w, block.ptr, block.len);
     }
 }
 
 uint16_t bloom_write_rdb(struct rdb_writer *w, const struct slice *name, const struct entry *entry)
 {
-    switch (family_of(&entry->value)) {
-    case BLOOM_MURMUR: write_redis(w, name, &entry->value); break;
-    case BLOOM_SIPHASH: write_valkey(w, name, &entry->value); break;
-    default: write_mixed(w, name, &entry->value); break;
-    }
-    return rdb_module_write_end(w);
+    return bloom_write_rdb_from(w, name, &(struct bloom_source){&entry->value, write_blocks});
 }

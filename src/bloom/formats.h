@@ -22,6 +22,15 @@ int bloom_read_mixed(struct rdb_reader *r, unsigned version, struct value *filte
                      const struct store_env *env);
 uint16_t bloom_write_rdb(struct rdb_writer *w, const struct slice *name, const struct entry *entry);
 
+/* A filter whose bits may be kept elsewhere. write_bits() writes the layer's shape.bytes bytes. */
+struct bloom_source {
+    const struct value *filter;
+    void (*write_bits)(const struct bloom_source *source, const struct bloom_layer *layer,
+                       struct rdb_writer *w);
+};
+uint16_t bloom_write_rdb_from(struct rdb_writer *w, const struct slice *name,
+                              const struct bloom_source *source);
+
 int bloom_read_header(struct slice bytes, uint64_t max_bytes, struct value *filter);
 bool bloom_write_header(const struct value *filter, struct buffer *out); /* false: it has another hash */
 

@@ -71,6 +71,13 @@ static void flush_all(struct slicer *slicer)
     slicer->unwritten_bytes = 0;
 }
 
+void slicer_note_appended(struct slicer *slicer, struct slicer_slice *slice, size_t len)
+{
+    slice->bytes += len;
+    slicer->unwritten_bytes += len;
+    if (slicer->unwritten_bytes > slicer->slice_bytes / 2) flush_all(slicer);
+}
+
 /* A slice is loaded as the key "" of partition 0, and may be empty between two of its records. */
 enum apply_result slicer_append(struct slicer *slicer, struct slicer_slice *slice,
                                 const struct record *record)
@@ -84,9 +91,7 @@ enum apply_result slicer_append(struct slicer *slicer, struct slicer_slice *slic
     if (!buffer_room(&slice->unwritten, record_size_max(&bare))) return APPLY_NO_MEMORY;
     const size_t len = record_encode(&bare, (uint8_t *)slice->unwritten.at);
     slice->unwritten.at += len;
-    slice->bytes += len;
-    slicer->unwritten_bytes += len;
-    if (slicer->unwritten_bytes > slicer->slice_bytes / 2) flush_all(slicer);
+    slicer_note_appended(slicer, slice, len);
     return APPLY_DONE;
 }
 
@@ -197,7 +202,7 @@ static enum apply_result route_stream(struct slicer *slicer, struct sliced *key,
 /* ITEM_STRING: the record is not about the inside of a collection that can be sliced. */
 static enum item_type type_of(enum record_op op)
 {
-    return record_op_type(op) <= ITEM_JSON ? record_op_type(op) : ITEM_STRING;
+    return record_op_type(op) <= ITEM_BLOOM ? record_op_type(op) : ITEM_STRING;
 }
 
 static enum apply_result route(struct slicer *slicer, struct sliced *key, const struct record *record)
@@ -205,6 +210,7 @@ static enum apply_result route(struct slicer *slicer, struct sliced *key, const 
     if (type_of(record->op) != key->type || !record_is_well_formed(record)) return APPLY_CORRUPT;
     if (key->type == ITEM_LIST) return route_list(slicer, key, *record);
     if (key->type == ITEM_STREAM) return route_stream(slicer, key, record);
+    if (key->type == ITEM_BLOOM) return slicer_route_bloom(slicer, key, record);
     while (key->slice_count < HASHED_SLICES)
         if (!slicer_insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
     const struct slice name = record->args[0];

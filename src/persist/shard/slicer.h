@@ -8,6 +8,7 @@
  *     list                     consecutive elements; indexes are relative to the slice
  *     stream                   ranges of IDs, and one more slice for groups and producers
  *     JSON document            consecutive children, on several levels (slicer_json.c)
+ *     Bloom filter             ranges of each layer's bits (slicer_bloom.c)
  *
  * slicer.c routes the records. slicer_write.c then loads one slice at a time, twice: RDB has counts in front.
  *
@@ -92,6 +93,12 @@ bool slicer_insert_slice(struct sliced *key, size_t index); /* false: no memory 
 void slicer_remove_slice(struct slicer *slicer, struct sliced *key, size_t index);
 enum apply_result slicer_append(struct slicer *slicer, struct slicer_slice *slice,
                                 const struct record *record);
+/* After `len` bytes were added to slice->unwritten. */
+void slicer_note_appended(struct slicer *slicer, struct slicer_slice *slice, size_t len);
+/* Passes on the slice's bytes in pieces, which never divide what was appended at once. */
+void slicer_read(struct slicer *slicer, const struct slicer_slice *slice,
+                 void (*take)(struct slicer *slicer, void *context, const char *bytes, size_t len),
+                 void *context);
 /* Returns the slice that has the element, and makes `index` relative to it. Behind the last element is a
  * place of the last slice. */
 size_t slicer_find_element(const struct sliced *key, int64_t *index);
@@ -104,5 +111,8 @@ enum apply_result slicer_move_json(struct slicer *slicer, struct sliced *key, co
 enum apply_result slicer_route_json(struct slicer *slicer, const struct partition *partition,
                                     struct sliced *key, const struct record *record);
 void slicer_write_json(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
+
+enum apply_result slicer_route_bloom(struct slicer *slicer, struct sliced *key, const struct record *record);
+void slicer_write_bloom(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
 
 #endif

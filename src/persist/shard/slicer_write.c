@@ -8,8 +8,9 @@
 #include "store/mutate/mutate_stream.h"
 #include "store/rdb/rdb_entry.h"
 
-static void apply_records(struct slicer *slicer, struct partition *partition, const char *bytes, size_t len)
+static void apply_records(struct slicer *slicer, void *context, const char *bytes, size_t len)
 {
+    struct partition *partition = context;
     struct applier applier;
     struct record record;
     for (size_t at = 0; at < len && !rdb_output_error(slicer->output);) {
@@ -26,7 +27,9 @@ static void apply_records(struct slicer *slicer, struct partition *partition, co
     while (partition_free_some(partition, UINT32_MAX)) continue;
 }
 
-static void apply_slice(struct slicer *slicer, struct partition *partition, const struct slicer_slice *slice)
+void slicer_read(struct slicer *slicer, const struct slicer_slice *slice,
+                 void (*take)(struct slicer *slicer, void *context, const char *bytes, size_t len),
+                 void *context)
 {
     struct rdb_output *output = slicer->output;
     struct slicer_extent extent;
@@ -37,12 +40,12 @@ static void apply_slice(struct slicer *slicer, struct partition *partition, cons
         const int64_t result =
             bytes ? blocking_read(output->io, slicer->file, bytes, extent.len, extent.at) : -ENOMEM;
         if (result == (int64_t)extent.len)
-            apply_records(slicer, partition, bytes, extent.len);
+            take(slicer, context, bytes, extent.len);
         else
             rdb_output_check(output, result < 0 ? result : -EIO);
         free(bytes);
     }
-    apply_records(slicer, partition, slice->unwritten.begin, buffer_len(&slice->unwritten));
+    take(slicer, context, slice->unwritten.begin, buffer_len(&slice->unwritten));
 }
 
 bool slicer_load(struct slicer *slicer, const struct partition *model, const struct slicer_slice *slice,
@@ -56,7 +59,7 @@ bool slicer_load(struct slicer *slicer, const struct partition *model, const str
     partition_hold(&out->partition, model->env);
     entry_find(&out->entry, &out->partition, &key);
     if (state && mutate_stream_set(&out->entry, state) != VALUE_OK) rdb_output_check(slicer->output, -ENOMEM);
-    apply_slice(slicer, &out->partition, slice);
+    slicer_read(slicer, slice, apply_records, &out->partition);
     entry_find(&out->entry, &out->partition, &key);
     if (!rdb_output_error(slicer->output)) return true;
     partition_destroy(&out->partition);
@@ -85,6 +88,10 @@ static bool write_key(struct slicer *slicer, const struct entry *stub, struct rd
     struct slicer_loaded groups;
     if (key->type == ITEM_JSON) {
         slicer_write_json(slicer, stub, file);
+        return true;
+    }
+    if (key->type == ITEM_BLOOM) {
+        slicer_write_bloom(slicer, stub, file);
         return true;
     }
     visit_slices(slicer, stub, &parts, NULL);

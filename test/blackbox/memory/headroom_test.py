@@ -278,6 +278,34 @@ def one_document_is_most_of_the_data(t):
     check_peak(server, 'a large document')
 
 
+def check_large_filter(t, server, backlog_mb=0):
+    """It takes nine tenths of maxmemory, and has bits in almost every block."""
+    with server.conn(timeout=300) as c:
+        c('BF.RESERVE', 'large', 0.01, int(0.9 * LIMIT_MB * MB * 8 / 11))
+        for first in range(0, LIMIT_MB * 500, 1000):
+            c('BF.MADD', 'large', *range(first, first + 1000))
+        true(c('MEMORY', 'USAGE', 'large') > 0.89 * LIMIT_MB * MB, 'the blocks are allocated')
+    for write_file in save, download:
+        check_file(t, server, write_file(server))
+        check_peak(server, 'a large filter, ' + write_file.__name__, backlog_mb)
+
+
+@suite.test
+def one_filter_is_most_of_the_data(t):
+    check_large_filter(t, t.start(['--maxmemory', LIMIT_MB * MB, *SAVES, '--repl-timeout', 600]))
+
+
+@suite.test
+def one_filter_is_most_of_a_members_data(t):
+    with Cluster(t, 2, ['--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '1mb', *SAVES], first=1) as cluster:
+        check_large_filter(t, cluster.nodes[1], backlog_mb=1)
+        want = digest(cluster.nodes[1])
+        cluster.add(2)
+        wait_until(lambda: digest(cluster.nodes[2]) == want, 300, 'the new member has the filter', 0.5)
+        for server in cluster.nodes.values():
+            check_peak(server, 'a repair of a large filter', backlog_mb=1)
+
+
 @suite.test
 def one_home_key_is_most_of_the_data(t):
     args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', *SAVES

@@ -5,6 +5,7 @@
 
 #include <unistd.h>
 
+#include "bloom/mutate.h"
 #include "persist/shard/rdb_output.h"
 #include "persist/shard/slicer.h"
 #include "store/rdb/rdb_entry.h"
@@ -20,12 +21,16 @@ struct run {
     size_t most_slices[ITEM_TYPE_COUNT];
 };
 
-/* So that lists and streams get many slices, and change across their borders. ? is a number. */
+/* So that lists, streams and filters get many slices, and change across their borders. ? is a number. */
 static void make_long_line(struct run *run)
 {
     static const char *const lines[] = {"RPUSH l ? ? ? ? ? ? ? ?",
                                         "LPUSH l ? ? ? ? ? ? ? ?",
                                         "LPOP l 5",
+                                        "BF.INSERT b CAPACITY 1 ERROR 0.0001 EXPANSION 1 ITEMS ?",
+                                        "BF.INSERT v SEED 0123456789abcdef0123456789abcdef ITEMS ?? ?? ??",
+                                        "BF.MADD f ?? ?? ?? ??",
+                                        "BF.LOADCHUNK f 1? ???",
                                         "RPOP l 5",
                                         "LSET l ? ?",
                                         "LINSERT l BEFORE ? ?",
@@ -37,7 +42,8 @@ static void make_long_line(struct run *run)
                                         "XGROUP CREATE x g 0",
                                         "XACK x g 0-? 0-1?",
                                         "XREADGROUP GROUP g c? COUNT 2 STREAMS x >"};
-    static const char *const rare[] = {"LTRIM l ? -?", "LTRIM l ? 2?", "XTRIM x MAXLEN ?", "SWAPDB 0 1"};
+    static const char *const rare[] = {"LTRIM l ? -?", "LTRIM l ? 2?", "XTRIM x MAXLEN ?", "SWAPDB 0 1",
+                                       "COPY f g REPLACE"};
     const bool is_rare = below(&run->generator, 200) == 0;
     const char *from = is_rare ? rare[below(&run->generator, ARRAY_LEN(rare))]
                                : lines[below(&run->generator, ARRAY_LEN(lines))];
@@ -46,6 +52,19 @@ static void make_long_line(struct run *run)
     for (; *from; from++)
         to += *from == '?' ? sprintf(to, "%d", (int)below(&run->generator, 100)) : sprintf(to, "%c", *from);
     line_split(&run->line, text);
+}
+
+/* What only a merge does to a filter. */
+static void change_layers(struct run *run)
+{
+    const struct key key = {.name = SLICE("f"), .hash = key_hash(&run->origin->env, SLICE("f"))};
+    struct entry entry;
+    if (!entry_find(&entry, run->origin->partitions[partition_of_key(key.name)], &key)) return;
+    const struct bloom_target to = bloom_target_of(&entry);
+    const struct bloom_shape shape = bloom_layers(to.filter)->shape;
+    assert_non_null(bloom_mutate_insert(to, (struct bloom_record){{3}, 0, BLOOM_MERGED}, &shape));
+    bloom_mutate_remove(to, 1);
+    bloom_mutate_count(to, 0, 7);
 }
 
 static void replay(struct run *run, uint64_t room_bytes)
@@ -121,6 +140,7 @@ static void run_seed(struct run *run, uint64_t seed)
         else
             random_line(&run->generator, &run->line, true);
         node_run(run->origin, &run->line);
+        if (i == 5000) change_layers(run);
     }
     node_expire_all(run->origin);
     replay(run, 100U << seed % 6);
@@ -146,7 +166,8 @@ static void test_random_commands(void **state)
     run->output.io = io_create(world, &error);
     run->slicer = (struct slicer){.output = &run->output, .memory = &slab_memory, .path = path};
     for (uint64_t seed = 1; seed <= 12; seed++) run_seed(run, seed);
-    static const enum item_type types[] = {ITEM_LIST, ITEM_SET, ITEM_ZSET, ITEM_HASH, ITEM_STREAM};
+    static const enum item_type types[] = {ITEM_LIST, ITEM_SET,    ITEM_ZSET,
+                                           ITEM_HASH, ITEM_STREAM, ITEM_BLOOM};
     for (size_t i = 0; i < ARRAY_LEN(types); i++) assert_true(run->most_slices[types[i]] > 10);
     assert_true(run->slicer.has_field_ttls);
     assert_int_equal(rmdir(directory), 0); /* the file has no name */
