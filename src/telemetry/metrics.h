@@ -7,7 +7,7 @@
  *     struct metric_series series = {0};
  *     while (metric_next(snapshot, id, &series)) …
  *
- * With 64 shards and every command in use there are fewer than 3,000 series, buckets included.
+ * With 64 shards there are fewer than 1,200 series, buckets included, and four for each command in use.
  * Tests: test/blackbox/telemetry/metrics_test.py. */
 #ifndef WEFT_TELEMETRY_METRICS_H
 #define WEFT_TELEMETRY_METRICS_H
