@@ -4,5 +4,5 @@
 bool command_extends_arity(const struct command *command, const struct slice *argv, size_t argc)
 {
     if (command->handler == cmd_move) return argc == 4 && slice_is_word(argv[3], "REPLACE");
-    return command->handler == cmd_exec && argc > 2 && exec_condition_kind(argv[1]) != EXEC_NO_CONDITION;
+    return slice_is_word(argv[0], "EXEC") && argc > 2 && exec_condition_kind(argv[1]) != EXEC_NO_CONDITION;
 }

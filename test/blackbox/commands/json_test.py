@@ -236,6 +236,9 @@ def acls_know_categories_and_keys(t):
     c = t.start().conn()
     c('ACL', 'SETUSER', 'reader', 'on', 'nopass', '~k*', '+@json', '-@write')
     c('ACL', 'SETUSER', 'writer', 'on', 'nopass', '~k*', '+json.mset')
+    c('ACL', 'SETUSER', 'blind', 'on', 'nopass', '%W~*', '+@json')
+    c('AUTH', 'blind', '')
+    fails(c.call('JSON.DEBUG', 'MEMORY', 'k', '$[?(@==2)]'), 'NOPERM')  # a filter would reveal values
     c('AUTH', 'writer', '')
     c('JSON.MSET', 'k', '$', DOCUMENT, 'k2', '$', 1)
     fails(c.call('JSON.MSET', 'k', '$', 1, 'other', '$', 1), 'NOPERM')
