@@ -143,6 +143,22 @@ def operating(t, reader, starting):
     true('maxmemory-policy' in reader.run(usage), 'the directives')
 
 
+@follows('docs/develop/json.md', 'JSON.SET')
+def json_documents(t, reader, session):
+    reader.start('weft-server')
+    reader.typed.update(session.commands)
+    lines = [line.partition('  # ') for line in session.commands]
+    said = reader.session([command.strip() for command, _, _ in lines], 'redis-cli')
+    equal(said.splitlines(), [shown or 'OK' for _, _, shown in lines])
+
+
+@follows('docs/develop/bloom.md', '> BF.RESERVE')
+def bloom_filters(t, reader, session):
+    reader.start('weft-server')
+    commands, shown = prompted(reader, session.commands, '> ')
+    equal(reader.session(commands, 'redis-cli').splitlines(), shown)
+
+
 @follows('docs/operate/eviction.md', 'maxmemory')
 def eviction(t, reader, directives):
     reader.write('weft.conf', reader.localize(directives.text))

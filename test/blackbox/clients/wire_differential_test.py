@@ -34,7 +34,10 @@ def command(r):
     if r.random() < 0.05:
         return [b'CLIENT', b'REPLY', r.choice([b'ON', b'OFF', b'SKIP', b'x'])]
     words = [name] + ([r.choice(SUBCOMMANDS[name])] if name in SUBCOMMANDS else [])
-    return words + [r.choice(WORDS) for _ in range(r.choice([0, 1, 1, 2, 2, 2, 3, 4, 5]))]
+    words += [r.choice(WORDS) for _ in range(r.choice([0, 1, 1, 2, 2, 2, 3, 4, 5]))]
+    if words[:2] == [b'EXEC', b'NX']:
+        words[1] = b'EX'    # weft has Valkey's EXEC NX, which Redis lacks
+    return words
 
 
 def quoted(word):

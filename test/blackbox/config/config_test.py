@@ -36,8 +36,9 @@ EXCUSED = {'repl-backlog-size', 'tls-cluster'}
 # What weft's errors list beyond Redis 8.0's. test/scripts/conditions.script compares these values with Redis 8.8.
 NEWER_VALUES = {'maxmemory-policy': [(b'volatile-ttl, ', b'volatile-lrm, '), (b'allkeys-random, ', b'allkeys-lrm, ')],
                 'notify-keyspace-events': [(b'KEtmdn', b'oc')]}
-# Directives of Redis 8.8 that take effect, with its defaults.
-NEWER_DEFAULTS = {'stream-idmp-duration': '100', 'stream-idmp-maxsize': '100'}
+# Directives of Redis 8.8 and its Bloom module that take effect, with their defaults.
+NEWER_DEFAULTS = {'stream-idmp-duration': '100', 'stream-idmp-maxsize': '100',
+                  'bf-error-rate': '0.01', 'bf-initial-size': '100', 'bf-expansion-factor': '2'}
 
 
 def real():

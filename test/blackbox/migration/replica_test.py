@@ -375,8 +375,8 @@ def again(node, puppet):
 @suite.test
 def what_cannot_be_played_halts(t):
     puppet, node, c = linked(t, args=['--client-query-buffer-limit', '1mb'])
-    for said, why in ((['JSON.SET k $ 1'], 'this command: JSON.SET'),
-                      (['MULTI', 'DEL k', 'BF.ADD f 1', 'EXEC'], 'BF.ADD'),
+    for said, why in ((['TS.ADD k 1 1'], 'this command: TS.ADD'),
+                      (['MULTI', 'DEL k', 'CF.ADD f 1', 'EXEC'], 'CF.ADD'),
                       (['LPUSH k 1'], 'LPUSH failed: WRONGTYPE'), (['SELECT 16'], 'out of range'),
                       (['SET k'], 'SET with this number of arguments'), (['MSETEX 2 k v'], 'MSETEX'),
                       (['MSETEX 1 k v a b c'], 'MSETEX'), (['SHUTDOWN'], 'SHUTDOWN'), (['CONFIG SET dir /'], 'CONFIG'),
