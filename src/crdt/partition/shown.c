@@ -99,6 +99,7 @@ bool shown_annotate(struct open_key *k, enum item_type type, struct slice name, 
         fits = !encoded->failed && buffer_len(encoded) <= META_MAX;
         if (fits) meta = buffer_contents(encoded);
     }
+    CHECK(meta.len == shown.meta.len || cell_type_of(type)->set_meta);
     if (meta.len == shown.meta.len)
         memcpy((char *)shown.meta.ptr, meta.ptr, meta.len);
     else

@@ -52,8 +52,8 @@ static inline const char *random_json_path(struct prng *prng)
 
 /* "$j" is a value, and "$q" a path. The keys are those of hashes and sets, so that the types meet. */
 static const char *const document_writes[] = {
-    "JSON.SET $H $ {\"a\":[1,{\"a\":2,\"b\":\"x\"},[3]],\"b\":{\"a\":[],\"b\":0.1,\"c\":true},\"c\":\"s\"} "
-    "NX",
+    ("JSON.SET $H $ {\"a\":[1,{\"a\":2,\"b\":\"x\"},[3]],\"b\":{\"a\":[],\"b\":0.1,\"c\":true},\"c\":\"s\"} "
+     "NX"),
     "JSON.SET $H $ {\"a\":[[1,2,3],[4],5,6,7,8,9,10,11,12,13,14,15,16,17,18],\"b\":{\"a\":7},\"d\":1} NX",
     "JSON.SET $H $ {\"a\":[0,[\"t\"]],\"b\":{},\"c\":5} ?NX",
     "JSON.SET $H $q $j",
