@@ -111,6 +111,24 @@ static void test_history_costs_nothing_at_rest(void **state)
     world_end();
 }
 
+/* As after a restore from the archive, A has an old state and knows of no other member. */
+static void test_increments_after_a_restore_replace_none(void **state)
+{
+    struct transfer old = {0};
+    world_begin("a restore", 1, 2, 0);
+    run_script(A, "SET $ [0];NUMINCRBY $[0] 1");
+    export_state(A, NULL, &old);
+    run_script(A, "NUMINCRBY $[0] 10");
+    deliver_all();
+    restart(A, &old);
+    crdt_set_members(A->crdt, UINT64_C(1) << A->id, 0);
+    run_script(A, "NUMINCRBY $[0] 100");
+    settle(true);
+    assert_string_equal(document_of(B), "[111]");
+    buffer_free(&old.messages);
+    world_end();
+}
+
 /* Each insertion goes between the two newest. */
 static void test_an_array_outlives_its_positions(void **state)
 {
@@ -376,6 +394,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         world_test(test_stories),
+        world_test(test_increments_after_a_restore_replace_none),
         world_test(test_history_costs_nothing_at_rest),
         world_test(test_an_array_outlives_its_positions),
         world_test(test_histories_follow_the_rules),
