@@ -159,17 +159,14 @@ static struct model *add_version(struct types *types, uint64_t term, uint64_t in
     return version.model;
 }
 
-/* False: the node is not the home. */
-static bool follow_term(const struct process *process, struct home_place *place)
+static void follow_term(const struct process *process, const struct home_place *place)
 {
     struct types *types = types_of(process->run);
-    if (!process->run->plan.settings.home || !home_place_of(process, place)) return false;
     if (types->generation != home_generation(process->run)) buffer_clear(&types->versions);
     types->generation = home_generation(process->run);
     if (!find_version(types, place->term, UINT64_MAX))
         model_loaded(
             add_version(types, place->term, 0, find_version(types, place->base_term, place->base_index)));
-    return true;
 }
 
 /* NULL: the key is none that the model follows. */
@@ -178,8 +175,9 @@ static struct model *model_for(const struct process *process, struct slice key)
     struct run *run = process->run;
     struct home_place place;
     if (!run->plan.settings.home || !slice_begins(key, home_prefix(run)) ||
-        !memmem(key.ptr, key.len, "types:", 6) || !follow_term(process, &place))
+        !memmem(key.ptr, key.len, "types:", 6) || !home_place_of(process, &place))
         return NULL;
+    follow_term(process, &place);
     const struct model_version *newest = find_version(types_of(run), place.term, UINT64_MAX);
     return newest->index == UNDER_WAY ? newest->model
                                       : add_version(types_of(run), place.term, UNDER_WAY, newest);
@@ -228,10 +226,13 @@ static void on_removal(struct process *process, const struct removal *r)
               model_remove(model, 0, r->key, r->is_eviction ? MODEL_EVICTED : MODEL_EXPIRED, r->now_ms));
 }
 
-/* A term in which no command runs is a link of the chain, too. */
+/* A term in which no command runs is a link of the chain, too. A shard that was stalled can begin and end it
+ * within one step. */
 static void on_step(struct process *process, int actor)
 {
-    if (actor == 0) follow_term(process, &(struct home_place){0});
+    struct home_place place;
+    if (actor == RUN_CLUSTER && process->run->plan.settings.home && home_ordered_place_of(process, &place))
+        follow_term(process, &place);
 }
 
 static void set_up(struct run *run)

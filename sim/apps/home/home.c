@@ -97,16 +97,24 @@ bool home_has_copied(const struct run *run, int64_t since_us)
 }
 
 /* The cluster thread learns of a term's first entry only after the shard's step that has made it. */
-bool home_place_of(const struct process *process, struct home_place *place)
+static bool find_place(const struct process *process, uint64_t term, struct home_place *place)
 {
     struct home_place *own = &watch_of(process->run)->places[process->index];
-    const struct home_store *store = store_of(process);
-    if (!store || !store->writer_term) return false;
-    if (own->term != store->writer_term)
-        *own =
-            (struct home_place){store->writer_term, newest_of(process)->term, newest_of(process)->index};
+    if (!term) return false;
+    if (own->term != term)
+        *own = (struct home_place){term, newest_of(process)->term, newest_of(process)->index};
     *place = *own;
     return true;
+}
+
+bool home_place_of(const struct process *process, struct home_place *place)
+{
+    return store_of(process) && find_place(process, store_of(process)->writer_term, place);
+}
+
+bool home_ordered_place_of(const struct process *process, struct home_place *place)
+{
+    return store_of(process) && find_place(process, process->node->cluster->home.leading_term, place);
 }
 
 static void check_lease(struct process *m)

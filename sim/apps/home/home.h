@@ -36,6 +36,8 @@ void home_await(struct run *run); /* until all nodes vote, and have the same ent
 /* Of each set of voters since then, and without the nodes that were destroyed at any time since then. */
 bool home_is_majority(const struct run *run, uint64_t nodes, int64_t since_us);
 bool home_place_of(const struct process *process, struct home_place *place); /* false: it does not write */
+/* The same as soon as the cluster thread has told the shards to begin the term. */
+bool home_ordered_place_of(const struct process *process, struct home_place *place);
 const char *home_prefix(const struct run *run);                              /* of this generation's keys */
 int home_generation(const struct run *run);
 bool home_is_lost(const struct run *run); /* this generation */
