@@ -234,7 +234,7 @@ struct cluster {
     _Atomic uint16_t reused_alias;
     struct cluster_check checks[ORIGIN_NODES];
     _Atomic uint64_t checking; /* node IDs */
-    _Atomic uint64_t members, silent, away;
+    _Atomic uint64_t members, silent, away, presumed;
     _Atomic uint32_t members_round;  /* rises after these three have changed */
     _Atomic uint32_t drop_round;     /* rises when batches that wait have to be dropped */
     _Atomic uint64_t first_exchange; /* receivers with a lower number are cancelled */

@@ -167,6 +167,8 @@ static void cluster_publish_members(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
     const uint64_t away = t->status->members & ~publish_heard_nodes(t) & ~node_id_bit(cluster->node);
+    atomic_store(&cluster->presumed, t->status->presumed);
+    atomic_store(&cluster->crdt.has_new_member_table, !t->status->is_returning);
     bool is_news = atomic_exchange(&cluster->members, t->status->members) != t->status->members;
     is_news |= atomic_exchange(&cluster->silent, t->status->silent) != t->status->silent;
     is_news |= atomic_exchange(&cluster->away, away) != away;
@@ -266,6 +268,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     /* A node of a partial cluster forwards what it lacks. */
     event.lacks_data = t->wholeness.awaited && !t->spread.is_partial;
     event.needed_links = t->spread.is_partial ? 0 : t->wholeness.awaited_if_unlinked;
+    event.writers = roster_writers(t);
     const struct membership_effects effects = membership_step(t->membership, &event);
     for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);
 }

@@ -174,6 +174,8 @@ struct roster {
     uint64_t stated;          /* in this round; may be CRDT_NO_ROSTER */
     uint64_t last;            /* that was stated */
     uint32_t disputed_rounds; /* in a row */
+    uint32_t writers_version; /* of the origins */
+    uint64_t writers;
 };
 
 /* The cluster thread's side of a struct cluster_check. */
@@ -367,6 +369,7 @@ void replog_step(struct cluster_thread *t); /* notes what has been applied, and 
 /* ---- stream/publish.c: this node's frames and reports ---- */
 void publish_changes(struct cluster_thread *t, bool is_urgent);
 void roster_begin_round(struct cluster_thread *t);
+uint64_t roster_writers(struct cluster_thread *t); /* the IDs of the nodes whose dots the data may contain */
 /* Do all members state the present roster, and have this node's partitions all that they have reported? */
 bool roster_is_settled(const struct cluster_thread *t);
 /* The partitions that have something to compact or to expire, so that they need every report. */

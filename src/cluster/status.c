@@ -138,6 +138,10 @@ static void publish_horizon(struct cluster_thread *t)
         horizon_ms = t->checks[node].confirmed_ms;
         holder = node;
     }
+    if (t->status->presumed) {
+        holder = (unsigned)__builtin_ctzll(t->status->presumed);
+        horizon_ms = t->checks[holder].confirmed_ms;
+    }
     atomic_store(&t->shared->horizon_ms, horizon_ms);
     atomic_store(&t->shared->horizon_holder, holder);
 }

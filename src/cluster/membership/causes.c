@@ -37,6 +37,9 @@ static const char *const texts[CAUSE_COUNT] = {
     [CAUSE_SILENT_MEMBER] =
         ("It confirms no changes, and their metadata has outgrown cluster-backlog-size, so "
          "compaction goes on without it. Bring it back, or use CLUSTER FORGET"),
+    [CAUSE_PRESUMED_MEMBER] =
+        ("It was a member before the restore, and may be a seed that has not answered, so compaction "
+         "waits for it. Start it, correct cluster-seeds, or use CLUSTER FORGET"),
 };
 
 const char *membership_cause_text(enum membership_cause cause)

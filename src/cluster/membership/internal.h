@@ -35,7 +35,7 @@ enum timeout_ms {
 #define LINKS_MAX     256
 #define RELAYS_MAX    128
 #define ROUTES_MAX    (LINKS_MAX + RELAYS_MAX)
-#define EFFECTS_MAX   (3 * LINKS_MAX + 2 * ROUTES_MAX + 2 * TARGETS_MAX + 2 * ORIGIN_NODES)
+#define EFFECTS_MAX   (3 * LINKS_MAX + 2 * ROUTES_MAX + 2 * TARGETS_MAX + 3 * ORIGIN_NODES)
 
 /* Somebody to dial. */
 struct target {
@@ -98,6 +98,8 @@ struct membership {
     uint64_t reused;       /* of ON_REUSE */
     unsigned lost_claims;  /* how often in a row another origin has overwritten its entry */
     uint64_t needed_links; /* this and `lacks_data` are those of the present event */
+    uint64_t writers;      /* the same */
+    uint64_t was_presumed; /* at the last report */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
     struct repair repair;
     unsigned repair_turn, anti_entropy_turn, keys_turn; /* the index of the link that was chosen last */

@@ -212,6 +212,9 @@ static void forget(struct membership *m, unsigned node)
 {
     if (node >= ORIGIN_NODES || (node == own_node(m) && !m->has_left)) return;
     struct member_entry *entry = &m->status.table.entries[node];
+    if (m->status.presumed & node_bit(node))
+        *entry =
+            (struct member_entry){.version = 1, .origin = origin_id(0, node), .factor = m->options.factor};
     if (!entry->version || entry->flags & MEMBER_IS_FORGOTTEN) return;
     entry->flags |= MEMBER_IS_FORGOTTEN;
     if (entry->version < MEMBER_VERSION_NOTES)
@@ -260,7 +263,10 @@ static void update_status(struct membership *m)
     status->has_other_seed = false;
     for (unsigned i = 0; i < m->options.seed_count; i++)
         status->has_other_seed |= m->targets[FIRST_SEED + i].origin != status->origin;
-    uint64_t members = m->has_repaired || alone ? nodes | status->linked | self : UINT64_MAX;
+    /* The archive has no member table. A node that only the data names may be the seed that is silent. */
+    const uint64_t known = nodes | status->linked | self;
+    status->presumed = status->has_all_seeds ? 0 : m->writers & ~known & ~status->forgotten;
+    uint64_t members = m->has_repaired || alone ? known | status->presumed : UINT64_MAX;
     for (unsigned node = 0; m->is_over_backlog && node < ORIGIN_NODES; node++)
         if (has_passed(m, m->confirmed_ms[node], SILENCE_MS)) silent |= node_bit(node) & members & ~self;
     if (members != status->members || silent != status->silent) emit(m, DO_SET_MEMBERS, NULL);
@@ -277,6 +283,11 @@ static void update_status(struct membership *m)
 
     if (m->now_ms < m->report_after_ms) return;
     m->report_after_ms = m->now_ms + HEARTBEAT_MS;
+    /* An origin can be heard of a moment before its node's entry. */
+    for (uint64_t left = status->presumed & m->was_presumed; left; left &= left - 1)
+        report(m, CAUSE_PRESUMED_MEMBER, (unsigned)__builtin_ctzll(left), NULL);
+    m->was_presumed = status->state == MEMBERSHIP_SERVING ? status->presumed : 0;
+    nodes |= status->presumed;
     if (silent && !(silent & nodes)) report(m, CAUSE_SILENT_MEMBER, 0, NULL);
     for (unsigned node = 1; node < ORIGIN_NODES; node++)
         if (silent & nodes & node_bit(node)) report(m, CAUSE_SILENT_MEMBER, node, NULL);
@@ -414,6 +425,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     m->effect_count = 0;
     m->lacks_data = event->lacks_data;
     m->needed_links = event->needed_links;
+    m->writers = event->writers;
     handle(m, event);
     if (m->status.state != MEMBERSHIP_LOADING) {
         links_expire(m);

@@ -96,6 +96,7 @@ enum membership_cause {
     CAUSE_WAITS_FOR_RESTORER,
     CAUSE_WAITS_FOR_UPGRADE,
     CAUSE_SILENT_MEMBER,
+    CAUSE_PRESUMED_MEMBER,
     CAUSE_TLS, /* the caller finds it, and reports it */
     CAUSE_COUNT,
 };
@@ -170,6 +171,7 @@ struct membership_event {
      * these. */
     bool lacks_data;
     uint64_t needed_links;
+    uint64_t writers; /* of every event: the node IDs of the origins that the data may contain */
     enum membership_state state;
     enum membership_cause cause;
     struct membership_hello hello;
@@ -218,6 +220,7 @@ struct membership_status {
     uint64_t origin;
     uint64_t linked, members, silent; /* a bit for each node ID; before the first repair all are `members` */
     uint64_t nodes, forgotten;        /* by the table */
+    uint64_t presumed;                /* `members` that only the data names, as after a restore */
     bool has_all_seeds;               /* each has sent its table, has left, or is this node */
     bool has_other_seed;              /* than this node; valid with `has_all_seeds` */
     bool drains;

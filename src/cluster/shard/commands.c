@@ -66,7 +66,11 @@ void cmd_cluster_meet(struct command_context *ctx)
 void cmd_cluster_forget(struct command_context *ctx)
 {
     struct cluster *cluster = cluster_of(ctx);
-    const unsigned node = cluster ? peers_arg_node(ctx, 2) : 0;
+    int64_t number;
+    if (!cluster) return;
+    const bool is_presumed = number_parse_i64(ctx->argv[2].ptr, ctx->argv[2].len, &number) && number > 0 &&
+                             number < ORIGIN_NODES && atomic_load(&cluster->presumed) >> number & 1;
+    const unsigned node = is_presumed ? (unsigned)number : peers_arg_node(ctx, 2);
     if (!node) return;
     if (node == cluster->node) {
         reply_error(ctx->reply, "ERR I tried hard but I can't forget myself...");

@@ -7,6 +7,7 @@
 
 #include "base/hash.h"
 #include "cluster/origins/reuse.h"
+#include "crdt/partition/derived.h"
 
 /* Two processes with one ID dispute the roster for as long as both run, and compaction must not wait for
  * that. Rounds are counted, not seconds, so that a process that was paused still waits afterwards. */
@@ -67,6 +68,19 @@ void roster_begin_round(struct cluster_thread *t)
             atomic_store(&node->reused[id],
                          t->reused[id] ? origins_intern(&node->origins, t->reused[id]) : 0);
     }
+}
+
+uint64_t roster_writers(struct cluster_thread *t)
+{
+    const struct origins *origins = &t->shared->crdt.origins;
+    struct roster *roster = &t->roster;
+    const uint32_t version = atomic_load(&origins->version);
+    if (version == roster->writers_version) return roster->writers;
+    for (struct origin_entry entry = {0}; origins_next_changed(origins, roster->writers_version, &entry);)
+        if (entry.is_kept && origin_node(entry.id) && !derived_is_origin(entry.id))
+            roster->writers |= node_id_bit(origin_node(entry.id));
+    roster->writers_version = version;
+    return roster->writers;
 }
 
 bool roster_is_settled(const struct cluster_thread *t)

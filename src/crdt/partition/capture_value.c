@@ -124,7 +124,7 @@ bool capture_may_continue(const struct crdt *crdt, uint64_t run, uint64_t dot)
 {
     unsigned self = dot_node(crdt->origins, crdt->node->self);
     if (dot_alias(dot) == crdt->self) return true;
-    if (dot_node(crdt->origins, run) != self) return false;
+    if (dot_node(crdt->origins, run) != self || atomic_load(&crdt->node->has_new_member_table)) return false;
     return !(crdt->members & ~(UINT64_C(1) << self) & ~atomic_load(&crdt->node->caught_up_with));
 }
 

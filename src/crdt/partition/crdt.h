@@ -36,6 +36,8 @@ struct crdt_node {
     /* A bit for each member of which all partitions have a report with the present roster. That includes
      * whatever this node's earlier starts had sent to that member alone. */
     _Atomic uint64_t caught_up_with;
+    /* It names no earlier start of this node, as after a restore, so it may lack their peers too. */
+    _Atomic bool has_new_member_table;
     /* By node ID: the ended origin that the member reuses, or 0. Set after a `roster` that includes it. */
     _Atomic uint16_t reused[ORIGIN_NODES];
     /* Takes a change that was made here. `seen` is its context (lattice/context.h); that differs

@@ -201,14 +201,15 @@ static bool append(struct open_key *k, const struct json_edit *edit)
     return add_at_end(&d, POSITION_TAIL, (struct json_item){.value = edit->text});
 }
 
-/* Not that of an earlier start, of which a peer may have a later total. */
 static bool find_own_sum(const struct draft *d, struct json_row *row)
 {
     for (uint32_t at = json_rows_first(d->w.document, ROW_SHOWN, d->group);; at++) {
         *row = json_row_at(d->w.document, at);
         if (row->role != ROW_SHOWN) return false;
         if (MUTANT(json_one_sum_for_all)) return true;
-        if (dot_alias(position_dot(row->place)) == dot_alias(d->dot)) return true;
+        if (capture_may_continue(d->k->crdt, position_dot(row->place),
+                                 json_write_dot(row->place, row->dot, 0)))
+            return true;
     }
 }
 

@@ -3,6 +3,7 @@
 to a point in time. archive_test.py has the usual life of a cluster's archive."""
 import os
 import re
+import shutil
 import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -120,6 +121,95 @@ def survivors_take_over_and_say_what_only_the_dead_writer_had(t):
         cluster.wait_equal()
         shipped_by(cluster)
         equal(archived_items(bucket), [b'first', b'second', b'third'])
+
+
+def increment(cluster, node, amount):
+    cluster.call(node, 'INCRBY', 'counter', amount)
+    cluster.call(node, 'JSON.NUMINCRBY', 'document', '$[0]', amount)
+
+
+def totals(s):
+    return [call(s, 'GET', 'counter'), call(s, 'JSON.GET', 'document')]
+
+
+def lose_all_but_the_last(t, bucket, size):
+    """Nodes 1 and `size` have each added 1, which the archive has, and 10, which only the last node's disk has."""
+    cluster = Cluster(t, size, args=HASTY, each=lambda node: bucket.args if node == 1 else ())
+    cluster.call(1, 'JSON.SET', 'document', '$', '[0]')
+    for amount in 1, 10:
+        cluster.wait_stable()
+        increment(cluster, 1, amount)
+        increment(cluster, size, amount)
+        cluster.call(size, 'INCRBY', 'deleted', amount)
+        cluster.wait_stable()
+        if amount == 1:
+            shipped(cluster.nodes[1])
+            cluster.nodes[1].stop(keeps_dir=True)
+            shutil.copytree(bucket.path, bucket.path + '.old')
+            cluster.nodes[1].start()
+            cluster.wait_linked()
+    survivor = cluster.nodes.pop(size)
+    survivor.stop(keeps_dir=True)
+    for node in range(1, size):
+        cluster.lose(node)
+    shutil.rmtree(bucket.path)
+    os.rename(bucket.path + '.old', bucket.path)
+    return cluster, survivor
+
+
+def restore_two_of_three(cluster):
+    """Leaves a deletion that node 3 has not seen."""
+    for node in 1, 2:
+        cluster.add(node)
+        cluster.wait_linked()
+    wait_until(lambda: cluster.call(2, 'DEL', 'deleted'), 60, 'node 2 has the restored data')
+    for node, s in cluster.nodes.items():
+        says(s, b'Node 3: It was a member before the restore')
+        equal(cluster.info(node)['cluster_horizon_held_by'], '3')
+
+
+@suite.test
+def a_restored_cluster_keeps_counters_exact_for_an_absent_member(t):
+    cluster, survivor = lose_all_but_the_last(t, Bucket(t, *LEASE), 3)
+    with cluster:
+        restore_two_of_three(cluster)
+        increment(cluster, 1, 100)
+        cluster.nodes[3] = survivor.start()
+        cluster.wait_linked()
+        cluster.wait_stable()
+        for s in cluster.nodes.values():
+            equal([*totals(s), call(s, 'GET', 'deleted')], [b'122', b'[122]', b'10'])
+
+
+@suite.test
+def a_restored_cluster_can_forget_an_absent_member(t):
+    cluster, _ = lose_all_but_the_last(t, Bucket(t, *LEASE), 3)
+    with cluster:
+        restore_two_of_three(cluster)
+        true(cluster.info(2)['cluster_unsettled_keys'] != '0', 'the deletion waits for node 3')
+        cluster.call(1, 'CLUSTER', 'FORGET', 3)
+        cluster.wait_stable()
+        cluster.restart()
+        cluster.wait_stable()
+        cluster.add(3)
+        cluster.wait_linked()
+        cluster.wait_stable()
+        equal(totals(cluster.nodes[3]), [b'2', b'[2]'])
+
+
+@suite.test
+def a_restored_node_without_other_seeds_replaces_no_increment(t):
+    cluster, survivor = lose_all_but_the_last(t, Bucket(t, *LEASE), 2)
+    with cluster:
+        cluster.first = [1]
+        cluster.add(1)
+        cluster.wait_joined()
+        cluster.wait_stable()
+        increment(cluster, 1, 100)
+        cluster.nodes[2] = survivor.start()
+        cluster.wait_linked()
+        cluster.wait_stable()
+        equal([totals(s) for s in cluster.nodes.values()], [[b'122', b'[122]']] * 2)
 
 
 @suite.test

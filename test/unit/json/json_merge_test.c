@@ -122,6 +122,7 @@ static void test_increments_after_a_restore_replace_none(void **state)
     deliver_all();
     restart(A, &old);
     crdt_set_members(A->crdt, UINT64_C(1) << A->id, 0);
+    A->shared->has_new_member_table = true;
     run_script(A, "NUMINCRBY $[0] 100");
     settle(true);
     assert_string_equal(document_of(B), "[111]");
