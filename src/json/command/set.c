@@ -3,6 +3,8 @@
 
 #include <math.h>
 
+#include "base/mutant.h"
+
 static void plan_write(struct json_call *call, struct json_edit edit, uint32_t reach)
 {
     json_plan(call, (struct json_planned){edit, .order = json_plan_count(call), .reach = reach});
@@ -107,6 +109,11 @@ bool json_plan_set(struct json_call *call, bool has_root, const struct json_pars
 static void write_value(struct json_call *call, const struct json_parsed *value, enum json_set_mode mode)
 {
     if (!json_arg_path(call, 2) || !json_open(call, 1)) return;
+    if (MUTANT(json_merge_sets_whole) && mode == JSON_AS_PATCH && call->entry.item) {
+        const struct slice old = json_text_of(call, json_node_root(&call->entry.value));
+        (void)json_mutate(&call->entry,
+                          &(struct json_edit){JSON_SET, .text = json_keep(call, old.ptr, old.len)});
+    }
     if (call->path.is_root && mode == JSON_ALWAYS) { /* needs no plan, and so no allocation */
         if (json_mutate(&call->entry, &(struct json_edit){JSON_SET, .text = value->text}) == VALUE_OK)
             json_announce(call);

@@ -4,6 +4,8 @@
 
 #include <math.h>
 
+#include "base/mutant.h"
+
 static void update(struct json_call *call, enum json_kind kind, json_action *action, const void *arguments)
 {
     static const char *const errors[] = {[JSON_BOOLEAN] = JSON_NO_PATH " or not a bool",
@@ -29,6 +31,7 @@ static void update(struct json_call *call, enum json_kind kind, json_action *act
 static void plan_scalar(struct json_call *call, enum json_verb verb, const struct json_match *match,
                         struct slice text)
 {
+    if (MUTANT(json_stops_at_first_match) && json_plan_count(call)) return;
     json_plan(call, (struct json_planned){.edit = {verb, match->location, .text = text}});
 }
 
@@ -80,7 +83,7 @@ static struct slice plan_number(struct json_call *call, const struct json_match 
     const struct json_number old = json_number_read(json_text_of(call, match->node));
     const size_t len = json_number_write(calculate(call, old, how->sign, how->operand), digits);
     const struct slice text = json_keep(call, digits, len);
-    plan_scalar(call, how->sign == '+' ? JSON_ADD : JSON_SET, match, text);
+    plan_scalar(call, how->sign == '+' || MUTANT(json_multiply_adds) ? JSON_ADD : JSON_SET, match, text);
     return text;
 }
 

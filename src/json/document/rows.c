@@ -59,6 +59,10 @@ int json_place_compare(const struct origins *origins, struct slice place, struct
     if (MUTANT(json_positions_without_origin) && place.len == POSITION_MIN && other.len == POSITION_MIN &&
         place.ptr[0] == POSITION_TAIL && other.ptr[0] == POSITION_TAIL)
         origins = NULL;
+    if (MUTANT(json_pieces_by_origin) && origins && place.len == POSITION_MIN && other.len == POSITION_MIN &&
+        place.ptr[0] == other.ptr[0] && dot_alias(position_dot(place)) != dot_alias(position_dot(other)))
+        return compare_numbers(dot_origin(origins, position_dot(place)),
+                               dot_origin(origins, position_dot(other)));
     if (origins)
         return position_compare(origins, json_place_position(place, &rooms[0]),
                                 json_place_position(other, &rooms[1]));

@@ -168,6 +168,7 @@ static bool insert(struct open_key *k, const struct json_edit *edit)
     if (position_between(&rooms[2], d.w.origins, json_place_position(before.place, &rooms[0]),
                          json_place_position(d.row.place, &rooms[1]), d.dot))
         return publish_write(&d, (struct json_step){position_name(&rooms[2]), 0}, item);
+    if (MUTANT(json_never_renews)) return add_at_end(&d, POSITION_TAIL, item);
     /* The position would be too long. Between ordinals none is. */
     return set_anew(k, (struct json_location){edit->location.indexes, edit->location.depth - 1}) &&
            insert(k, edit);
@@ -175,6 +176,8 @@ static bool insert(struct open_key *k, const struct json_edit *edit)
 
 static bool remove_items(struct open_key *k, const struct json_edit *edit)
 {
+    if (MUTANT(json_trim_sets_whole) && edit->count > 1)
+        set_anew(k, (struct json_location){edit->location.indexes, edit->location.depth - 1});
     struct draft d = begin(k, edit->location);
     const struct slice name = json_text_split(d.row.text).name;
     const size_t name_len = buffer_len(d.bytes);
@@ -193,14 +196,6 @@ static bool remove_items(struct open_key *k, const struct json_edit *edit)
     return publish(&d, name_len);
 }
 
-static bool append(struct open_key *k, const struct json_edit *edit)
-{
-    struct draft d = begin(k, edit->location);
-    open_row(&d);
-    d.write = JSON_OP_PIECE;
-    return add_at_end(&d, POSITION_TAIL, (struct json_item){.value = edit->text});
-}
-
 static bool find_own_sum(const struct draft *d, struct json_row *row)
 {
     for (uint32_t at = json_rows_first(d->w.document, ROW_SHOWN, d->group);; at++) {
@@ -211,6 +206,17 @@ static bool find_own_sum(const struct draft *d, struct json_row *row)
                                  json_write_dot(row->place, row->dot, 0)))
             return true;
     }
+}
+
+static bool append(struct open_key *k, const struct json_edit *edit)
+{
+    struct draft d = begin(k, edit->location);
+    open_row(&d);
+    d.write = JSON_OP_PIECE;
+    if (MUTANT(json_one_piece_for_each_origin) && find_own_sum(&d, &d.row))
+        return publish_write(&d, (struct json_step){d.row.place, d.dot},
+                             (struct json_item){.value = edit->text});
+    return add_at_end(&d, POSITION_TAIL, (struct json_item){.value = edit->text});
 }
 
 static struct json_sum total_of(const struct draft *d)
@@ -230,6 +236,7 @@ static bool add(struct open_key *k, const struct json_edit *edit)
     open_row(&d);
     const bool continues = find_own_sum(&d, &own);
     sum.amount += (continues ? json_sum_read(own.text).amount : 0) - total_of(&d).amount;
+    if (MUTANT(json_sum_forgets_float)) sum.is_real = false;
     const struct json_item item = {.value = json_sum_write(sum, bytes)};
     if (!(continues ? publish_write(&d, (struct json_step){own.place, d.dot}, item)
                     : add_at_end(&d, POSITION_TAIL, item)))

@@ -50,6 +50,7 @@ static const char *const stories[][4] = {
     {"[true,3]", "TOGGLE $[0];NUMMULTBY $[1] 2", "TOGGLE $[0];NUMMULTBY $[1] 3", "[false,9]"},
     {"[1,2,3,4]", "ARRINSERT $ 1 9", "ARRTRIM $ 3 3", "[9,4]"},
     {"[1,2]", "NUMINCRBY $[*] 10", "NUMINCRBY $[*] 0.5", "[11.5,12.5]"},
+    {"[1]", "NUMINCRBY $[0] 0.5;NUMINCRBY $[0] 0.5", "NUMINCRBY $[0] 1", "[3.0]"},
     {"[0.1]", "NUMINCRBY $[0] 0.2;NUMINCRBY $[0] 0.3", "", "[0.6000000000000001]"},
     {"[1000000.0]", "NUMINCRBY $[0] -1000000;NUMINCRBY $[0] 0.1", "NUMINCRBY $[0] 1", "[1.1]"},
     {"[1e300]", "NUMINCRBY $[0] -1e300;NUMINCRBY $[0] 1.5", "", "[1.5]"},
@@ -377,17 +378,29 @@ static void test_hidden_values_take_changes(void **state)
 }
 
 #ifdef WEFT_MUTANTS
-static void test_histories_catch_each_mutant(void **state)
+static void play_stories(uint64_t seed)
 {
+    test_stories(NULL);
+    test_an_array_outlives_its_positions(NULL);
+}
+
+/* Only a story can show that a command has chosen the wrong changes. */
+static void test_each_mutant_is_caught(void **state)
+{
+    static const char of_stories[] = "json_merge_sets_whole json_trim_sets_whole json_multiply_adds "
+                                     "json_never_renews json_sum_forgets_float";
     int tried = 0;
+    assert_false(seeds_fail(NULL, play_stories, 0, 1));
     assert_false(seeds_fail(NULL, play_history, DOCUMENT_SEEDS + 1, 5));
     for (int i = 0; i < mutant_count(); i++) {
         if (strcmp(mutant_area(i), "json") != 0) continue;
-        if (!seeds_fail(mutant_name(i), play_history, DOCUMENT_SEEDS + 1, 300))
+        if (strstr(of_stories, mutant_name(i))
+                ? !seeds_fail(mutant_name(i), play_stories, 0, 1)
+                : !seeds_fail(mutant_name(i), play_history, DOCUMENT_SEEDS + 1, 300))
             fail_msg("%s survives", mutant_name(i));
         tried++;
     }
-    assert_true(tried >= 12);
+    assert_true(tried >= 20);
 }
 #endif
 
@@ -401,7 +414,7 @@ int main(void)
         world_test(test_histories_follow_the_rules),
         world_test(test_hidden_values_take_changes),
 #ifdef WEFT_MUTANTS
-        world_test(test_histories_catch_each_mutant),
+        world_test(test_each_mutant_is_caught),
 #endif
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
