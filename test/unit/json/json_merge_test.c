@@ -388,7 +388,7 @@ static void play_stories(uint64_t seed)
 static void test_each_mutant_is_caught(void **state)
 {
     static const char of_stories[] = "json_merge_sets_whole json_trim_sets_whole json_multiply_adds "
-                                     "json_never_renews json_sum_forgets_float";
+                                     "json_never_renews json_sum_forgets_float json_stops_at_first_match";
     int tried = 0;
     assert_false(seeds_fail(NULL, play_stories, 0, 1));
     assert_false(seeds_fail(NULL, play_history, DOCUMENT_SEEDS + 1, 5));
