@@ -5,9 +5,9 @@
 #include <string.h>
 
 #define LITERALS_MAX 32
-#define OFFSET_MAX   8192
+#define OFFSET_MAX   LZF_WINDOW
 #define MATCH_MIN    3
-#define MATCH_MAX    264
+#define MATCH_MAX    LZF_MATCH_MAX
 #define TABLE_BITS   12
 
 struct step {
@@ -70,6 +70,34 @@ bool lzf_decompress(const uint8_t *in, size_t len, uint8_t *out, size_t out_len)
         done += step.length;
     }
     return done == out_len;
+}
+
+bool lzf_stream_take(struct lzf_stream *stream, const uint8_t *in, size_t len, uint8_t *out, size_t out_len)
+{
+    for (size_t at = 0; at < len;) {
+        uint8_t *to = out + stream->done;
+        struct step step;
+        if (stream->literals_left) {
+            const size_t count = stream->literals_left < len - at ? stream->literals_left : len - at;
+            memcpy(to, in + at, count);
+            at += count;
+            stream->done += count;
+            stream->literals_left -= count;
+            continue;
+        }
+        stream->control[stream->control_len++] = in[at++];
+        if (!read_step(stream->control, stream->control_len, &(size_t){0}, &step)) continue;
+        stream->control_len = 0;
+        if (step.offset > stream->done || out_len - stream->done < step.length) return false;
+        if (step.offset == 0) {
+            stream->literals_left = step.length;
+            continue;
+        }
+        const uint8_t *from = to - step.offset;
+        for (size_t i = 0; i < step.length; i++) to[i] = from[i];
+        stream->done += step.length;
+    }
+    return true;
 }
 
 static inline uint32_t hash3(const uint8_t *p)

@@ -4,6 +4,7 @@
 #include <float.h>
 #include <math.h>
 
+#include "io/heap.h"
 #include "store/replay/tell.h"
 
 /* RedisBloom's header is the first, and then the second for each layer. */
@@ -40,19 +41,36 @@ static unsigned family_of(const struct value *filter)
 
 /* ---- reading ---- */
 
-static int append(struct value *filter, const struct bloom_shape *shape, uint64_t items, struct slice bits)
+struct bitmap {
+    const char *ptr;
+    size_t len;
+    bool may_discard;
+};
+
+static bool fill_layer(struct bloom_target to, uint32_t layer, struct bitmap bits)
+{
+    const char *kept = bits.ptr;
+    for (size_t at = 0; at < bits.len; at += IO_HEAP_CHUNK) {
+        const struct slice piece = {bits.ptr + at,
+                                    bits.len - at < IO_HEAP_CHUNK ? bits.len - at : IO_HEAP_CHUNK};
+        if (!bloom_mutate_or(to, layer, at, piece)) return false;
+        if (bits.may_discard) kept = io_heap_discard(kept, piece.ptr + piece.len);
+    }
+    return true;
+}
+
+static int append(struct value *filter, const struct bloom_shape *shape, uint64_t items, struct bitmap bits)
 {
     const struct bloom_target to = {filter, NULL};
     const struct bloom_record head = {{items}, bloom_layer_count(filter), BLOOM_MERGED};
     if (!bloom_shape_is_valid(shape) || items > BLOOM_ITEMS_MAX || head.layer == BLOOM_LAYERS_MAX ||
         (head.layer && bloom_last_layer(filter)->shape.capacity > shape->capacity))
         return RDB_CORRUPT;
-    return bloom_mutate_insert(to, head, shape) && bloom_mutate_or(to, head.layer, 0, bits) ? RDB_OK
-                                                                                            : RDB_NO_MEMORY;
+    return bloom_mutate_insert(to, head, shape) && fill_layer(to, head.layer, bits) ? RDB_OK : RDB_NO_MEMORY;
 }
 
 static int append_redis(struct value *filter, struct redis_filter head, struct redis_layer layer,
-                        struct slice bits)
+                        struct bitmap bits)
 {
     const struct bloom_shape shape = {.bytes = layer.bytes,
                                       .capacity = layer.capacity,
@@ -77,7 +95,7 @@ int bloom_read_header(struct slice bytes, uint64_t max_bytes, struct value *filt
     if (bytes.len != sizeof head + head.layers * sizeof layer) return RDB_CORRUPT;
     for (size_t at = sizeof head; at < bytes.len; at += sizeof layer) {
         memcpy(&layer, bytes.ptr + at, sizeof layer);
-        TRY(append_redis(filter, head, layer, SLICE("")));
+        TRY(append_redis(filter, head, layer, (struct bitmap){0}));
         if (__builtin_sub_overflow(max_bytes, layer.bytes, &max_bytes)) return RDB_NO_MEMORY;
     }
     return bloom_totals_of(filter).items == head.items ? RDB_OK : RDB_CORRUPT;
@@ -105,14 +123,14 @@ static double next_double(struct fields *in)
 }
 
 /* Copies the string's first bytes to `head`, and returns the rest. */
-static struct slice next_bitmap(struct fields *in, void *head, size_t head_len)
+static struct bitmap next_bitmap(struct fields *in, void *head, size_t head_len)
 {
     struct slice bytes = SLICE("");
     if (in->result == RDB_OK) in->result = rdb_module_read_string(in->reader, &bytes);
     if (in->result == RDB_OK && bytes.len <= head_len) in->result = RDB_CORRUPT;
-    if (in->result != RDB_OK) return SLICE("");
+    if (in->result != RDB_OK) return (struct bitmap){0};
     if (head_len) memcpy(head, bytes.ptr, head_len);
-    return (struct slice){bytes.ptr + head_len, bytes.len - head_len};
+    return (struct bitmap){bytes.ptr + head_len, bytes.len - head_len, rdb_may_discard(in->reader, bytes)};
 }
 
 int bloom_read_redis(struct rdb_reader *r, unsigned version, struct value *filter,
@@ -130,7 +148,7 @@ int bloom_read_redis(struct rdb_reader *r, unsigned version, struct value *filte
         layer.bits_per_item = next_double(&in);
         layer.bits = next_unsigned(&in, 0, UINT64_MAX);
         layer.log2_bits = (uint8_t)next_unsigned(&in, 0, UINT8_MAX);
-        const struct slice bits = next_bitmap(&in, NULL, 0);
+        const struct bitmap bits = next_bitmap(&in, NULL, 0);
         layer.bytes = bits.len;
         layer.items = next_unsigned(&in, 0, UINT64_MAX);
         TRY(in.result);
@@ -151,7 +169,7 @@ int bloom_read_valkey(struct rdb_reader *r, unsigned version, struct value *filt
     next_unsigned(&in, 0, 1); /* whether the seed is random; each bitmap has it in any case */
     for (; left > 0; left--) {
         struct valkey_layer layer = {0};
-        const struct slice bits = next_bitmap(&in, &layer, sizeof layer);
+        const struct bitmap bits = next_bitmap(&in, &layer, sizeof layer);
         shape.capacity = next_unsigned(&in, 0, UINT64_MAX);
         const uint64_t items = left > 1 ? shape.capacity : next_unsigned(&in, 0, UINT64_MAX);
         TRY(in.result);
@@ -171,7 +189,7 @@ int bloom_read_mixed(struct rdb_reader *r, unsigned version, struct value *filte
     struct fields in = {r, RDB_OK};
     for (uint64_t left = next_unsigned(&in, 1, UINT32_MAX); left > 0; left--) {
         struct bloom_shape shape = {0};
-        const struct slice bits = next_bitmap(&in, &shape, sizeof shape);
+        const struct bitmap bits = next_bitmap(&in, &shape, sizeof shape);
         const uint64_t items = next_unsigned(&in, 0, UINT64_MAX);
         TRY(in.result);
         TRY(shape.bytes == bits.len ? append(filter, &shape, items, bits) : RDB_CORRUPT);

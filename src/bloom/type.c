@@ -137,6 +137,11 @@ static uint64_t count_items(const struct value *filter)
     return bloom_totals_of(filter).items;
 }
 
+static uint64_t count_bytes(const struct value *filter)
+{
+    return bloom_totals_of(filter).bytes;
+}
+
 static const char *encoding(const struct value *filter)
 {
     return "raw";
@@ -159,9 +164,10 @@ const struct value_type bloom_value_type = {
     .rows = rows,
     .tell = tell_filter,
     .rdb_write = bloom_write_rdb,
-    .formats = {{BLOOM_REDIS_TYPE, 1U << 2 | 1U << 3 | 1U << 4, bloom_read_redis},
-                {BLOOM_VALKEY_TYPE, 1U << 1, bloom_read_valkey},
-                {BLOOM_MIXED_TYPE, 1U << 1, bloom_read_mixed}},
+    .rdb_bytes = count_bytes,
+    .formats = {{BLOOM_REDIS_TYPE, 1U << 2 | 1U << 3 | 1U << 4, bloom_read_redis, .has_opaque_strings = true},
+                {BLOOM_VALKEY_TYPE, 1U << 1, bloom_read_valkey, .has_opaque_strings = true},
+                {BLOOM_MIXED_TYPE, 1U << 1, bloom_read_mixed, .has_opaque_strings = true}},
     .module_name = "bf",
     .module_version = 80400,
 };

@@ -1,11 +1,20 @@
-/* Settings of the C library's allocator, for the whole process. */
+/* Limits what the C library's allocator keeps resident. */
 #ifndef WEFT_IO_HEAP_H
 #define WEFT_IO_HEAP_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 /* Each thread's heap keeps free memory at its end, to save page faults. This limits that to a small share of
  * `maxmemory_bytes`, where 0 means no limit on memory. */
 void io_heap_fit(uint64_t maxmemory_bytes);
+
+#define IO_HEAP_CHUNK (64U << 10) /* a multiple of any page size */
+
+/* Returns the aligned chunks within this part of a malloc'ed block to the kernel. Its bytes may turn into
+ * zeros. The result is the `from` of a call that goes on behind it. */
+const char *io_heap_discard(const char *from, const char *to);
+/* Like memcpy(), but discards a long source on the way. */
+void io_heap_move(char *to, const char *from, size_t len);
 
 #endif

@@ -141,8 +141,7 @@ int json_mutate(struct entry *entry, const struct json_edit *edit)
         return VALUE_OK;
     }
     const bool is_reserved = entry->partition->reserved_next != NULL;
-    if (!is_reserved && json_mutate_reserve(entry, json_edit_cost(&entry->value, edit)) != VALUE_OK)
-        return VALUE_NO_MEMORY;
+    if (!is_reserved && json_mutate_reserve(entry, json_edit_cost(edit)) != VALUE_OK) return VALUE_NO_MEMORY;
     edit_inside(entry, *edit);
     if (!is_reserved) mutate_release(entry->partition->env);
     return VALUE_OK;

@@ -3,11 +3,21 @@
  * test/blackbox/commands/dump_test.py. */
 #include "command/command.h"
 #include "command/losses.h"
+#include "io/heap.h"
 #include "store/rdb/rdb_module.h"
 #include "store/usage.h"
 #include "store/rdb/rdb_entry.h"
 
 #include <stdlib.h>
+
+static void move_into_reply(struct reply *reply, const char *payload, size_t len)
+{
+    reply_header(reply, '$', len);
+    if (!reply_room(reply, len + 2)) return;
+    io_heap_move(reply->at, payload, len);
+    reply->at += len;
+    REPLY_RAW_LITERAL(reply, "\r\n");
+}
 
 void cmd_dump(struct command_context *ctx)
 {
@@ -21,7 +31,7 @@ void cmd_dump(struct command_context *ctx)
     if (payload == NULL)
         command_out_of_memory(ctx);
     else
-        reply_bulk(ctx->reply, payload, len);
+        move_into_reply(ctx->reply, payload, len);
     free(payload);
 }
 

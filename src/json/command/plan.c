@@ -145,7 +145,7 @@ static bool reserve(struct json_call *call)
     uint64_t bytes = 0;
     for (size_t i = 0; i < call->settled; i++) {
         struct entry *entry = entry_of(call, json_plan_at(call, i));
-        bytes += json_edit_cost(entry->item ? &entry->value : NULL, &json_plan_at(call, i)->edit);
+        bytes += json_edit_cost(&json_plan_at(call, i)->edit);
         if (!is_last_of_key(call, i)) continue;
         if (json_mutate_reserve(entry, bytes) != VALUE_OK) return json_fail_memory(call);
         bytes = 0;

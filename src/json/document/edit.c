@@ -11,6 +11,13 @@ int json_document_build(struct value *document, struct slice text, uint64_t hash
     return w.failed ? VALUE_NO_MEMORY : VALUE_OK;
 }
 
+int json_document_consume(struct value *document, struct slice text, uint64_t hash_seed)
+{
+    struct json_writer w = {.document = document, .hash_seed = hash_seed};
+    json_rows_consume(&w, text);
+    return w.failed ? VALUE_NO_MEMORY : VALUE_OK;
+}
+
 static bool is_new_name(struct json_node parent, struct slice name)
 {
     struct json_child child;
@@ -37,7 +44,7 @@ bool json_edit_is_valid(const struct value *document, const struct json_edit *ed
     return end <= json_node_count(node) && (edit->verb == JSON_REMOVE || is_new_name(node, edit->name));
 }
 
-uint64_t json_edit_cost(const struct value *document, const struct json_edit *edit)
+uint64_t json_edit_cost(const struct json_edit *edit)
 {
     const bool is_split = edit->verb != JSON_REMOVE && json_text_is_split(edit->text);
     return JSON_EDIT_COST_MIN + (is_split ? JSON_ROWS_GROWTH : 3) * edit->text.len + 3 * edit->name.len;

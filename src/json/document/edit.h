@@ -23,6 +23,8 @@ struct json_edit {
 
 /* Fills an area of LIST_EMPTY_AREA zeros. After VALUE_NO_MEMORY, list_free() frees what was built. */
 int json_document_build(struct value *document, struct slice text, uint64_t hash_seed);
+/* The same for malloc'ed text, which it destroys on the way to save memory. */
+int json_document_consume(struct value *document, struct slice text, uint64_t hash_seed);
 
 /* For an edit from a file or a peer: does it keep the rules above, and is its location there? `document` is
  * NULL for an absent key. */
@@ -30,7 +32,7 @@ bool json_edit_is_valid(const struct value *document, const struct json_edit *ed
 #define JSON_EDIT_COST_MIN 512U
 #define JSON_ROWS_GROWTH   12U /* rows take at most so many times the bytes of their text */
 /* The most that its own text allocates. json_mutate_reserve() adds what it may do to the other rows. */
-uint64_t json_edit_cost(const struct value *document, const struct json_edit *edit);
+uint64_t json_edit_cost(const struct json_edit *edit);
 /* Memory must have been reserved in the slab. */
 void json_edit_apply(struct value *document, const struct json_edit *edit, uint64_t hash_seed);
 

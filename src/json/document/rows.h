@@ -105,6 +105,8 @@ struct json_writer {
 /* Puts a row at its index, with the item in place of its text. The item may have holes and stubs, or be of
  * any length. Only its name and the place may point into the document. */
 void json_rows_add(struct json_writer *w, struct json_row row, struct json_item item);
+/* Fills an empty document from malloc'ed text, and discards that on the way (io/heap.h). */
+void json_rows_consume(struct json_writer *w, struct slice text);
 /* Gives a shown row another value, and the dot of `row`. */
 void json_rows_replace(struct json_writer *w, struct json_row row, struct slice value);
 void json_rows_extend_string(struct json_writer *w, uint32_t index, struct slice string);

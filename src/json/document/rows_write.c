@@ -1,6 +1,8 @@
 /* Adding, opening and removing rows, together with their groups and index rows. See rows.h. */
 #include "json/document/rows.h"
 
+#include "io/heap.h"
+
 #define STACK_BYTES (JSON_ROW_HEAD_MAX + LIMIT_MOST(json_text_bytes) + 256)
 
 enum placing { INSERT, REPLACE };
@@ -108,8 +110,10 @@ static uint64_t group_for(const struct json_writer *w, struct slice value)
     return json_text_is_split(value) || (may_have_holes && json_text_has_holes(value)) ? next_group(w) : 0;
 }
 
-/* Makes the inner group of a row that has just been stored. Neither argument points into the document. */
-static void fill_group(struct json_writer *w, const struct json_row *owner, struct slice value)
+/* Makes the inner group of a row that has just been stored. Neither argument points into the document.
+ * Unless `kept` is NULL, the text from there on is discarded once it is stored. */
+static void fill_group(struct json_writer *w, const struct json_row *owner, struct slice value,
+                       const char **kept)
 {
     const enum json_kind kind = json_text_kind(value);
     const bool has_places = kind == JSON_OBJECT || w->document->slab->has_meta;
@@ -136,7 +140,8 @@ static void fill_group(struct json_writer *w, const struct json_row *owner, stru
         if (has_places) row.place = json_place_of_ordinal(ordinal, &place);
         row.inner = group_for(w, item.value);
         store_item(w, INSERT, &row, item);
-        if (row.inner) fill_group(w, &row, item.value);
+        if (row.inner) fill_group(w, &row, item.value, kept);
+        if (kept) *kept = io_heap_discard(*kept, items.ptr);
     }
     if (kind == JSON_OBJECT && rows > LIMIT(json_members)) index_if_large(w, row.group);
 }
@@ -154,7 +159,15 @@ void json_rows_add(struct json_writer *w, struct json_row row, struct json_item 
         else
             index_if_large(w, row.group);
     }
-    if (row.inner) fill_group(w, &row, item.value);
+    if (row.inner) fill_group(w, &row, item.value, NULL);
+}
+
+void json_rows_consume(struct json_writer *w, struct slice text)
+{
+    const struct json_row root = {.role = ROW_SHOWN, .place = SLICE(""), .inner = group_for(w, text)};
+    const char *kept = text.ptr;
+    store_item(w, INSERT, &root, (struct json_item){.value = text});
+    if (root.inner) fill_group(w, &root, text, &kept);
 }
 
 uint64_t json_rows_open(struct json_writer *w, uint32_t index)
@@ -171,7 +184,7 @@ uint64_t json_rows_open(struct json_writer *w, uint32_t index)
     row.place = json_place_copy(row.place, &place);
     row.inner = next_group(w);
     store_item(w, REPLACE, &row, item);
-    fill_group(w, &row, value);
+    fill_group(w, &row, value, NULL);
     return row.inner;
 }
 
@@ -234,7 +247,7 @@ void json_rows_replace(struct json_writer *w, struct json_row row, struct slice 
     row.inner = group_for(w, value);
     row.is_part = false;
     store_item(w, REPLACE, &row, (struct json_item){json_text_split(row.text).name, value});
-    if (row.inner) fill_group(w, &row, value);
+    if (row.inner) fill_group(w, &row, value, NULL);
 }
 
 void json_rows_extend_string(struct json_writer *w, uint32_t index, struct slice string)

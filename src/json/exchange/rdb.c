@@ -33,8 +33,12 @@ int json_rdb_read(struct rdb_reader *reader, unsigned version, struct value *doc
     int result = read_text(reader, version, &converted, &text);
     if (result == RDB_OK && !json_parse(text, &scratch, &parsed))
         result = scratch.failed ? RDB_NO_MEMORY : RDB_CORRUPT;
-    if (result == RDB_OK && json_document_build(document, parsed.text, env->hash_seed) != VALUE_OK)
-        result = RDB_NO_MEMORY;
+    if (result == RDB_OK) {
+        const int built = rdb_may_discard(reader, text)
+                              ? json_document_consume(document, parsed.text, env->hash_seed)
+                              : json_document_build(document, parsed.text, env->hash_seed);
+        if (built != VALUE_OK) result = RDB_NO_MEMORY;
+    }
     buffer_free(&converted);
     buffer_free(&scratch);
     return result == RDB_OK && version == JSON_RDB_TEXT_AND_INDEX ? skip_search_index(reader) : result;

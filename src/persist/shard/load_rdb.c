@@ -25,7 +25,7 @@ struct pending {
     struct slice value;
     int64_t deadline_ms;
     uint8_t type;
-    bool has_metadata;
+    bool has_metadata, is_disposable;
 };
 
 struct load_snapshot {
@@ -76,12 +76,14 @@ static const char *describe_refusal(struct load_snapshot *r, const struct key *k
 
 static int put(struct load_snapshot *r, const struct pending *p)
 {
-    struct entry entry;
+    struct entry entry = {.partition = p->partition};
     int result = RDB_CORRUPT;
-    if (r->only_checks)
-        result = rdb_object_check_value(p->partition, p->type, p->value);
-    else if (entry_find(&entry, p->partition, &p->key))
+    if (!r->only_checks && entry_find(&entry, p->partition, &p->key))
         r->wrong = "the file contains a duplicate key";
+    else if (p->is_disposable)
+        result = rdb_object_consume(&entry, p->type, p->value, p->deadline_ms, r->only_checks);
+    else if (r->only_checks)
+        result = rdb_object_check_value(p->partition, p->type, p->value);
     else
         result = rdb_object_load(&entry, p->type, p->value, p->deadline_ms);
     if (r->only_checks && (result == RDB_OK || result == RDB_EMPTY)) {
@@ -128,7 +130,8 @@ static int take_key(void *context, const struct rdb_file_key *from)
         .value = from->value,
         .deadline_ms = from->deadline_ms == RDB_NO_DEADLINE ? ITEM_NO_DEADLINE : from->deadline_ms,
         .type = from->type,
-        .has_metadata = from->has_metadata};
+        .has_metadata = from->has_metadata,
+        .is_disposable = from->is_disposable};
     const bool may_have_subkeys = r->file.version <= SUBKEYS_RDB_VERSION && p->type != RDB_STRING;
     if (may_have_subkeys && !r->only_checks &&
         subkeys_follow_key(&r->subkeys, p->partition, &p->key) != RDB_OK) {
@@ -371,7 +374,7 @@ struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64
 {
     struct load_snapshot *r = create(shard, bytes, bitmap_all());
     if (!r) return NULL;
-    r->only_checks = !puts;
+    r->only_checks = r->file.only_validates = !puts;
     r->visitor.note = take_masters_note;
     r->visitor.library = take_masters_library;
     return r;

@@ -238,7 +238,7 @@ struct restoring {
     enum rdb_kind kind;
     uint64_t count_hint;
     int64_t deadline_ms;
-    bool begun;
+    bool begun, is_disposable;
     enum { RESTORE, RESTORE_EXACT, CHECK_ONLY } purpose;
     bool negative_zero; /* was seen */
 };
@@ -324,6 +324,7 @@ static int restore_module(struct restoring *r, struct rdb_reader *reader)
     if (!module.format) return RDB_UNSUPPORTED;
     begin_build(r, module.type);
     r->kind = RDB_KIND_MODULE;
+    reader->is_disposable = r->is_disposable;
     TRY(module.format->read(reader, module.version, &r->build->value, env));
     return rdb_module_read_end(reader);
 }
@@ -360,15 +361,16 @@ static int read_value(struct slice bytes, int type, const struct rdb_visitor *vi
     return result == RDB_OK && used != bytes.len ? RDB_CORRUPT : result;
 }
 
-static int restore(struct entry *entry, struct slice bytes, int type, int64_t deadline_ms, int purpose)
+static int restore_as(struct restoring r, struct slice bytes, int type)
 {
     struct build build;
-    struct restoring r = {.build = &build, .entry = entry, .deadline_ms = deadline_ms, .purpose = purpose};
+    struct entry *entry = r.entry;
+    r.build = &build;
     struct rdb_visitor visitor = {
         &r, restore_begin, restore_string, restore_element, restore_member, restore_field, restore_whole};
     int result = read_value(bytes, type, &visitor);
     if (!r.begun) return result;
-    if (purpose == CHECK_ONLY) {
+    if (r.purpose == CHECK_ONLY) {
         build_drop(&build);
         return result;
     }
@@ -379,10 +381,26 @@ static int restore(struct entry *entry, struct slice bytes, int type, int64_t de
     }
     if (result == RDB_OK) {
         settle(&r);
-        result = as_rdb_result(build_store_until(&build, entry, deadline_ms));
+        result = as_rdb_result(build_store_until(&build, entry, r.deadline_ms));
     }
     if (result != RDB_OK) build_drop(&build);
     return result;
+}
+
+static int restore(struct entry *entry, struct slice bytes, int type, int64_t deadline_ms, int purpose)
+{
+    return restore_as((struct restoring){.entry = entry, .deadline_ms = deadline_ms, .purpose = purpose},
+                      bytes, type);
+}
+
+int rdb_object_consume(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms,
+                       bool only_checks)
+{
+    const struct restoring r = {.entry = entry,
+                                .deadline_ms = deadline_ms,
+                                .is_disposable = true,
+                                .purpose = only_checks ? CHECK_ONLY : RESTORE};
+    return restore_as(r, value, type);
 }
 
 int rdb_object_restore(struct entry *entry, struct slice payload, int64_t deadline_ms)

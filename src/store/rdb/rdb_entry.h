@@ -52,6 +52,9 @@ int rdb_object_restore(struct entry *entry, struct slice payload, int64_t deadli
 int rdb_object_restore_exact(struct entry *entry, struct slice payload, int64_t deadline_ms);
 /* The same for a value out of a file (rdb_file.h): its type and what follows. */
 int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms);
+/* Loads or only checks a value that it may destroy (rdb_file_key.is_disposable). */
+int rdb_object_consume(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms,
+                       bool only_checks);
 /* What rdb_object_restore would say; the key stays as it is. */
 int rdb_object_check(struct entry *entry, struct slice payload);
 /* ... what rdb_object_load would, in this partition. */

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 #define VERSION_WITH_SUM 5
+#define KEPT_BUFFER_MAX  (4U << 20) /* a larger one is not reused for the next value */
 
 /* s: a string; l: a length; d: a double as text; m: a module's fields, up to their end mark; a digit: so many
  * bytes; (...): a count, and so often what is between them; t...): the same with the ID of a hash template,
@@ -85,7 +86,7 @@ __attribute__((format(printf, 3, 4))) static int fail(struct rdb_file *file, int
 
 /* ---- where an item ends ---- */
 
-enum { WHOLE = 1 }; /* beside RDB_OK: there is more to come; and errors */
+enum { WHOLE = 1, AT_LONG_STRING }; /* beside RDB_OK: there is more to come; and errors */
 
 static int measure_module_field(struct rdb_form *form, struct rdb_reader *r)
 {
@@ -151,6 +152,12 @@ static int measure_one(struct rdb_file *file, struct rdb_reader *r)
     }
 }
 
+static bool is_at_long_string(const struct rdb_file *file, struct rdb_reader ahead)
+{
+    struct rdb_long_string string;
+    return file->has_name && file->is_wanted && rdb_long_string_begin(&string, &ahead);
+}
+
 static int measure(struct rdb_file *file, struct rdb_reader *r)
 {
     struct rdb_form *form = &file->form;
@@ -164,6 +171,7 @@ static int measure(struct rdb_file *file, struct rdb_reader *r)
         r->at += form->skip;
         form->skip = 0;
         if (!*form->at) return WHOLE;
+        if (*form->at == 'm' && is_at_long_string(file, *r)) return AT_LONG_STRING;
         const char *at = form->at;
         const uint8_t *start = r->at;
         int result = measure_one(file, r);
@@ -178,7 +186,7 @@ static int measure(struct rdb_file *file, struct rdb_reader *r)
 
 /* ---- what is needed longer than its piece ---- */
 
-static int append(struct rdb_file *file, struct rdb_scratch *to, size_t at, const void *bytes, size_t len)
+static int reserve(struct rdb_file *file, struct rdb_scratch *to, size_t at, size_t len)
 {
     if (to->capacity - at < len) {
         size_t capacity = at + len > 2 * to->capacity ? at + len : 2 * to->capacity;
@@ -187,6 +195,12 @@ static int append(struct rdb_file *file, struct rdb_scratch *to, size_t at, cons
         to->bytes = grown;
         to->capacity = capacity;
     }
+    return RDB_OK;
+}
+
+static int append(struct rdb_file *file, struct rdb_scratch *to, size_t at, const void *bytes, size_t len)
+{
+    TRY(reserve(file, to, at, len));
     if (len) memcpy(to->bytes + at, bytes, len);
     return RDB_OK;
 }
@@ -208,6 +222,33 @@ static int keep_name(struct rdb_file *file)
     TRY(append(file, &file->name, 0, file->key.name.ptr, file->key.name.len));
     file->key.name.ptr = (const char *)file->name.bytes;
     return RDB_OK;
+}
+
+/* It is kept as an uncompressed string with a 32-bit length. */
+static int begin_long_string(struct rdb_file *file, struct rdb_reader *r)
+{
+    uint8_t head[6] = {RDB_TAG_STRING, 0x80};
+    CHECK(rdb_long_string_begin(&file->long_string, r));
+    file->long_string.keeps_only_head = file->only_validates && file->has_opaque_strings;
+    for (int i = 0; i < 4; i++) head[5 - i] = (uint8_t)(file->long_string.len >> 8 * i);
+    return keep(file, head, sizeof head);
+}
+
+/* True: it is complete. */
+static bool keep_long_string(struct rdb_file *file, struct rdb_reader *r)
+{
+    struct rdb_long_string *string = &file->long_string;
+    while (string->stored_left) {
+        if (!rdb_bytes_left(r) ||
+            reserve(file, &file->value, file->kept + string->written, RDB_LONG_STRING_STEP) != RDB_OK)
+            return false;
+        if (rdb_long_string_take(string, r, file->value.bytes + file->kept) != RDB_OK) {
+            fail(file, RDB_CORRUPT, "a compressed string is damaged");
+            return false;
+        }
+    }
+    file->kept += string->len;
+    return true;
 }
 
 /* ---- items ---- */
@@ -232,6 +273,7 @@ static int check_module(struct rdb_file *file, struct rdb_reader ahead)
     struct rdb_module module;
     if (rdb_module_read_id(&ahead, &module) != RDB_OK) return RDB_OK;
     if (module.format && file->key.type == RDB_MODULE_2) {
+        file->has_opaque_strings = module.format->has_opaque_strings;
         file->is_wanted = file->visitor->wants(file->visitor->context, file->key.name);
         return RDB_OK;
     }
@@ -321,6 +363,7 @@ static int end_value(struct rdb_file *file, struct rdb_reader *r)
     if (file->is_wanted) {
         file->key.value = (struct slice){(const char *)r->at, rdb_bytes_left(r)};
         file->key.in_place &= !file->kept;
+        file->key.is_disposable = file->kept >= RDB_LONG_STRING_MIN;
         TRY(expand_template(file));
         int result = file->visitor->key(file->visitor->context, &file->key);
         if (result != RDB_OK && file->result == RDB_OK)
@@ -414,9 +457,10 @@ static int begin_item(struct rdb_file *file, uint8_t item)
     return RDB_OK;
 }
 
-/* Up to the end of an item, or of the bytes: then false. */
+/* Up to the end of an item, or either end of a long string. False: the bytes end before that. */
 static bool take_item(struct rdb_file *file, struct rdb_reader *r)
 {
+    if (UNLIKELY(file->long_string.stored_left)) return keep_long_string(file, r);
     const uint8_t *from = r->at;
     const bool is_at_module_id = file->has_name && is_of_module(file) && *file->form.at == 'l';
     if (is_at_module_id && check_module(file, *r) != RDB_OK) return false;
@@ -427,8 +471,8 @@ static bool take_item(struct rdb_file *file, struct rdb_reader *r)
         return false;
     }
     if (measured != WHOLE) {
-        if (keep(file, from, len) == RDB_OK) keep_name(file);
-        return false;
+        if (keep(file, from, len) != RDB_OK || keep_name(file) != RDB_OK) return false;
+        return measured == AT_LONG_STRING && begin_long_string(file, r) == RDB_OK;
     }
     struct rdb_reader item = {.at = from, .end = r->at};
     if (file->kept) {
@@ -437,6 +481,10 @@ static bool take_item(struct rdb_file *file, struct rdb_reader *r)
         item.end = item.at + file->kept;
     }
     int result = end_item(file, &item);
+    if (UNLIKELY(file->kept > KEPT_BUFFER_MAX) && !file->inside) {
+        free(file->value.bytes);
+        file->value = (struct rdb_scratch){0};
+    }
     file->kept = 0;
     if (result != RDB_OK && file->result == RDB_OK)
         fail(file, result, "an entry of type %u is damaged", file->item);

@@ -19,7 +19,7 @@
 #ifndef WEFT_STORE_RDB_RDB_FILE_H
 #define WEFT_STORE_RDB_RDB_FILE_H
 
-#include "store/rdb/rdb_reader.h"
+#include "store/rdb/rdb_long_string.h"
 #include "store/rdb/rdb_template.h"
 
 /* Items that are no keys; lower ones are types (enum rdb_type). 246, libraries of a candidate of Redis 7.0,
@@ -52,7 +52,8 @@ struct rdb_file_key {
     uint8_t type; /* enum rdb_type */
     /* Name and value are in the piece that is being read, and valid as long as that is. */
     bool in_place;
-    bool has_metadata; /* of modules, which was skipped */
+    bool is_disposable; /* the visitor may destroy the value */
+    bool has_metadata;  /* of modules, which was skipped */
 };
 
 /* What returns a number returns RDB_OK, or a result that ends the reading. */
@@ -81,6 +82,9 @@ struct rdb_file {
     bool is_valkey, checks, ended;
     uint8_t item; /* that is being read, if `inside` */
     bool inside, has_name, is_wanted, lacks_template;
+    bool only_validates; /* set by the user: values need not keep the bytes that cannot be wrong */
+    bool has_opaque_strings;
+    struct rdb_long_string long_string;
     struct rdb_form form;
     struct rdb_file_key key;        /* the next one */
     struct rdb_scratch name, value; /* a name, or what was in earlier pieces of an item */

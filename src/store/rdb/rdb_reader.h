@@ -16,7 +16,8 @@ struct rdb_scratch {
 struct rdb_reader {
     const uint8_t *at, *end;
     const struct rdb_visitor *visitor;
-    bool whole; /* the value must end with the bytes */
+    bool whole;         /* the value must end with the bytes */
+    bool is_disposable; /* the bytes are malloc'ed, and nobody reads them again */
     struct rdb_scratch first, second;
 };
 
@@ -40,6 +41,12 @@ enum rdb_module_tag {
 static inline size_t rdb_bytes_left(const struct rdb_reader *r)
 {
     return (size_t)(r->end - r->at);
+}
+
+/* May the string that was just read be passed to io_heap_discard() as it is used? */
+static inline bool rdb_may_discard(const struct rdb_reader *r, struct slice string)
+{
+    return r->is_disposable || string.ptr == (const char *)r->first.bytes;
 }
 
 /* Of 1 to 8 bytes, least significant first. */

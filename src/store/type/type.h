@@ -49,6 +49,7 @@ struct module_format {
     /* Reads the fields, but not their end mark, into an empty area. After an error the caller frees it. */
     int (*read)(struct rdb_reader *reader, unsigned version, struct value *value,
                 const struct store_env *env);
+    bool has_opaque_strings; /* past the first 4 KiB of a string, any bytes are valid */
 };
 
 #define VALUE_NUMBER_OF_MODULES 5
@@ -78,6 +79,7 @@ struct value_type {
     /* Writes the type byte, the name unless it is NULL, and the value. Returns the first RDB version that has
      * this form. It is also the form of RECORD_KEY_STORE, so it must lose nothing. */
     uint16_t (*rdb_write)(struct rdb_writer *w, const struct slice *name, const struct entry *entry);
+    uint64_t (*rdb_bytes)(const struct value *value); /* about the length of that; NULL: `memory` */
     struct module_format formats[3];
     const char *module_name; /* for MODULE LIST; NULL: a core type */
     uint32_t module_version;
