@@ -22,6 +22,7 @@
 #include "session/relay.h"
 #include "session/sentinel_access.h"
 #include <stdio.h>
+#include "shard/headroom.h"
 #include "store/mutate/carry.h"
 #include "command/exec_conditions.h"
 #include "command/missing.h"
@@ -170,6 +171,11 @@ call_inline(struct shard *shard, const struct session *session, struct command_c
     uint32_t errors = ctx->reply->errors;
     size_t reply_start = reply_len(ctx->reply);
     const uint64_t dirty = shard->env.stats.dirty;
+    if (!is_fast && UNLIKELY(command->flags & COMMAND_COPIES) && !headroom_admit(ctx)) {
+        stats->rejected++;
+        meter_error(shard, ctx->reply);
+        return;
+    }
     if (UNLIKELY(shard->hooked.reserve) && command->flags & COMMAND_WRITE &&
         !hooks_reserve(shard, session, ctx)) {
         if (dispatch_is_served(shard, ctx->command, ctx->argv, ctx->argc))
@@ -581,7 +587,8 @@ run_on_partition(struct shard *shard, struct session *session, const struct requ
                  const struct slice *argv, uint16_t partition, bool is_fast)
 {
     struct partition *taken = shard->node->partitions[partition];
-    if (DETOUR(goes_on) && session->gathers_since_us) return run_on_several(shard, session, request, argv);
+    if (DETOUR(goes_on) && (session->gathers_since_us || session->carry))
+        return run_on_several(shard, session, request, argv);
     if (UNLIKELY(!take_one(shard, session, taken))) return WAIT;
     if (UNLIKELY(taken->follows != NULL) && needs_targets(shard, session, request->command, taken))
         return run_on_several(shard, session, request, argv);
@@ -592,6 +599,10 @@ run_on_partition(struct shard *shard, struct session *session, const struct requ
         ctx->key = request->key;
         ctx->key.db = session->db;
         ctx->partition = taken;
+    }
+    if (UNLIKELY(request->command->flags & COMMAND_COPIES) && headroom_needed_bytes(ctx)) {
+        take_leave(shard, taken);
+        return run_on_several(shard, session, request, argv); /* which can wait with the lock */
     }
     call_here_as(shard, session, is_fast);
     if (UNLIKELY(shard->env.has_effects)) return follow_up(shard, taken);
@@ -604,7 +615,8 @@ run_on_partition(struct shard *shard, struct session *session, const struct requ
 static enum verdict carry(struct shard *shard, struct session *session)
 {
     struct command_context *ctx = &shard->ctx;
-    if (!session->carry && ctx->command->flags & COMMAND_COPIES) session->carry = command_carry(ctx);
+    if (ctx->command->flags & COMMAND_COPIES && !headroom_prepare(ctx))
+        return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
     if (!session->carry) return DONE;
     meter_start(shard);
     bool done = carry_some(session->carry, LIMIT(carry_work));
@@ -676,7 +688,7 @@ static enum verdict run_on_several(struct shard *shard, struct session *session,
     call_here(shard, session);
     shard->ctx.window = NULL;
     shard->env.carry = NULL;
-    carry_end(&session->carry);
+    headroom_release(shard, session);
     bool waits = UNLIKELY(shard->env.has_effects) && wait_unit_ends(shard, &session->held);
     take_end(shard, session);
     return waits ? WAIT : DONE;
@@ -690,10 +702,15 @@ static __attribute__((noinline)) enum verdict run_migrate(struct shard *shard, s
     if (!session->migration) {
         struct bitmap256 wanted = {0};
         dispatch_partitions(shard, session, request->command, argv, (int)request->argc, &wanted);
-        if (!wait_take(shard, session, &wanted)) return WAIT;
+        if (!session->carry && !wait_take(shard, session, &wanted)) return WAIT;
         dispatch_context(shard, session, request->command, argv, (int)request->argc);
+        if (!headroom_prepare(&shard->ctx))
+            return wait_for(session, &shard->turn_waiters, SESSION_WAITS_TURN);
         shard->env.no_touch = dispatch_no_touch(session, request->command);
+        shard->env.carry = session->carry;
         migrate_begin(&shard->ctx);
+        shard->env.carry = NULL;
+        headroom_release(shard, session);
         if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
         take_end(shard, session);
         session->gathers_since_us = 0;

@@ -3,21 +3,12 @@
  * test/blackbox/commands/dump_test.py. */
 #include "command/command.h"
 #include "command/losses.h"
-#include "io/heap.h"
+#include "resp/reply_move.h"
 #include "store/rdb/rdb_module.h"
 #include "store/usage.h"
 #include "store/rdb/rdb_entry.h"
 
 #include <stdlib.h>
-
-static void move_into_reply(struct reply *reply, const char *payload, size_t len)
-{
-    reply_header(reply, '$', len);
-    if (!reply_room(reply, len + 2)) return;
-    io_heap_move(reply->at, payload, len);
-    reply->at += len;
-    REPLY_RAW_LITERAL(reply, "\r\n");
-}
 
 void cmd_dump(struct command_context *ctx)
 {
@@ -31,7 +22,7 @@ void cmd_dump(struct command_context *ctx)
     if (payload == NULL)
         command_out_of_memory(ctx);
     else
-        move_into_reply(ctx->reply, payload, len);
+        reply_bulk_moved(ctx->reply, payload, len);
     free(payload);
 }
 
@@ -118,22 +109,11 @@ static void refuse_type(struct command_context *ctx, struct slice payload)
                  rdb_unknown_type_hint(head.type, head.is_valkey));
 }
 
-/* False: the payload does not begin like a module's value. */
-static bool find_module(struct slice payload, struct rdb_module *module)
-{
-    struct rdb_dump_head head;
-    if (payload.len < RDB_FOOTER_SIZE || rdb_read_dump_head(payload.ptr, payload.len, &head) != RDB_OK)
-        return false;
-    const uint8_t *bytes = (const uint8_t *)payload.ptr;
-    struct rdb_reader reader = {.at = bytes + head.len, .end = bytes + payload.len - RDB_FOOTER_SIZE};
-    return head.type == RDB_MODULE_2 && rdb_module_read_id(&reader, module) == RDB_OK;
-}
-
 static void refuse_module(struct command_context *ctx, struct slice payload)
 {
     char text[RDB_MODULE_TEXT_MAX];
     struct rdb_module module;
-    const bool is_named = find_module(payload, &module);
+    const bool is_named = rdb_module_open_dump(payload, &module, &(struct rdb_reader){0});
     if (is_named && module.format && module.type == ITEM_BLOOM && payload.ptr[0] == RDB_MODULE_2)
         reply_error(ctx->reply, "ERR filters with a 32-bit hash are not supported");
     else if (is_named)
@@ -159,7 +139,9 @@ void cmd_restore(struct command_context *ctx)
     const int old_type = entry_type_before(&entry);
     struct rdb_dump_head head;
     struct rdb_module module;
-    if (find_module(payload, &module) && !command_may_create(ctx, module.type)) return;
+    if (rdb_module_open_dump(payload, &module, &(struct rdb_reader){0}) &&
+        !command_may_create(ctx, module.type))
+        return;
     switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
     case RDB_OK:
         if (!past && rdb_read_dump_head(payload.ptr, payload.len, &head) == RDB_OK && head.has_key_metadata)

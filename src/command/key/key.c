@@ -2,6 +2,7 @@
  * any type is the store's matter; here are arguments, order of checks and replies. TTLs: expire.c; iteration:
  * scan.c. Compared with a real Redis by test/differential. */
 #include "command/command.h"
+#include "command/key/footprint.h"
 #include "store/type/type.h"
 #include "store/usage.h"
 
@@ -196,19 +197,33 @@ static enum renamed rename_key(struct command_context *ctx, bool overwrite)
     return RENAME_FAILED;
 }
 
+bool command_find_copy_target(const struct command_context *ctx, struct copy_target *target)
+{
+    const struct command *command = ctx->command;
+    const bool renames = command->handler == cmd_rename || command->handler == cmd_renamenx;
+    const bool moves = command->handler == cmd_move;
+    if (!renames && !moves && command->handler != cmd_copy) return false;
+    *target = (struct copy_target){ctx->argv[moves ? 1 : 2], ctx->db,
+                                   moves ? ctx->argc > 3 : command->handler == cmd_rename};
+    if (renames) return true;
+    struct command_context silent = *ctx;
+    struct reply unheard;
+    reply_init(&unheard, 2);
+    silent.reply = &unheard;
+    const bool valid =
+        moves ? parse_db(&silent, 2, &target->db) : copy_arguments(&silent, &target->db, &target->replaces);
+    reply_free(&unheard);
+    return valid;
+}
+
 struct carry *command_carry(const struct command_context *ctx)
 {
     struct entry from, to;
-    struct command_context silent = *ctx;
-    struct reply unheard;
-    uint8_t db = ctx->db;
-    bool copies = ctx->command->handler == cmd_copy, replace = ctx->command->handler == cmd_rename;
-    reply_init(&unheard, 2);
-    silent.reply = &unheard;
-    bool valid = !copies || copy_arguments(&silent, &db, &replace);
-    reply_free(&unheard);
-    if (!valid || (command_open_in_db(&silent, ctx->argv[2], db, &to) && !replace)) return NULL;
-    if (!command_open(&silent, 1, &from) || (!copies && from.partition == to.partition)) return NULL;
+    struct copy_target target;
+    const bool copies = ctx->command->handler == cmd_copy;
+    if (ctx->command->handler == cmd_move || !command_find_copy_target(ctx, &target)) return NULL;
+    if (command_open_in_db(ctx, target.name, target.db, &to) && !target.replaces) return NULL;
+    if (!command_open(ctx, 1, &from) || (!copies && from.partition == to.partition)) return NULL;
     return carry_begin(&from, to.partition);
 }
 

@@ -22,7 +22,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "store/mutate/carry.h"
+#include "shard/headroom.h"
 
 #define DEAF_US     60000000    /* for so long a client that sends no more may leave its replies unread */
 #define HEAVY_BYTES (32u << 10) /* of a client's buffers: more than an idle one has */
@@ -314,7 +314,7 @@ void clients_close(struct shard *shard, struct session *s)
 static bool give_up_all(struct shard *shard, struct session *s)
 {
     struct bitmap256 wanted = {0};
-    carry_end(&s->carry);
+    headroom_release(shard, s);
     migrate_end(s);
     if (!wait_forget(shard, s)) return false;
     if (s->watch_count || s->subscribed.all.count) {

@@ -5,6 +5,8 @@
 
 #include "shard/execute.h"
 #include "shard/take.h"
+#include "resp/reply_move.h"
+#include "shard/headroom.h"
 #include "store/rdb/rdb_entry.h"
 
 #define DEFAULT_TIMEOUT_MS 1000
@@ -88,7 +90,7 @@ static bool write_restore(const struct command_context *ctx, const struct option
     reply_bulk_text(out, ctx->config->cluster_enabled ? "RESTORE-ASKING" : "RESTORE");
     reply_bulk_slice(out, key->key.name);
     reply_bulk_i64(out, ttl_ms);
-    reply_bulk(out, payload, len);
+    reply_bulk_moved(out, payload, len);
     if (options->replaces) reply_bulk_text(out, "REPLACE");
     free(payload);
     return !out->failed;
@@ -130,6 +132,7 @@ static void start(struct command_context *ctx, struct migration *migration)
         reply_error(ctx->reply, "TRYAGAIN The key has just moved to another node. Nothing was written");
         return;
     }
+    if (!headroom_admit(ctx)) return;
     struct migrate_request request = {.host = ctx->argv[ARG_HOST], .timeout_ms = options.timeout_ms};
     if (!number_parse_i64(ctx->argv[ARG_PORT].ptr, ctx->argv[ARG_PORT].len, &request.port)) request.port = 0;
     reply_init(&request.handshake, 2);

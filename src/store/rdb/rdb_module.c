@@ -32,6 +32,16 @@ int rdb_module_read_id(struct rdb_reader *r, struct rdb_module *module)
     return RDB_OK;
 }
 
+bool rdb_module_open_dump(struct slice payload, struct rdb_module *module, struct rdb_reader *fields)
+{
+    struct rdb_dump_head head;
+    if (payload.len < RDB_FOOTER_SIZE || rdb_read_dump_head(payload.ptr, payload.len, &head) != RDB_OK)
+        return false;
+    const uint8_t *bytes = (const uint8_t *)payload.ptr;
+    *fields = (struct rdb_reader){.at = bytes + head.len, .end = bytes + payload.len - RDB_FOOTER_SIZE};
+    return head.type == RDB_MODULE_2 && rdb_module_read_id(fields, module) == RDB_OK;
+}
+
 const char *rdb_module_describe(const struct rdb_module *module, char text[RDB_MODULE_TEXT_MAX])
 {
     if (module->type == ITEM_STRING)

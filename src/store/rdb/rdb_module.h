@@ -24,6 +24,9 @@ int rdb_module_read_double(struct rdb_reader *r, double *out);       /* it may b
 int rdb_module_read_string(struct rdb_reader *r, struct slice *out); /* valid until the next string */
 int rdb_module_read_end(struct rdb_reader *r);
 
+/* Reads up to the fields. False: the DUMP payload does not begin like a module's value. */
+bool rdb_module_open_dump(struct slice payload, struct rdb_module *module, struct rdb_reader *fields);
+
 /* "the module type 'TSDB-TYPE'", with the version if weft reads others. */
 #define RDB_MODULE_TEXT_MAX 64
 const char *rdb_module_describe(const struct rdb_module *module, char text[RDB_MODULE_TEXT_MAX]);

@@ -1,0 +1,105 @@
+/* See footprint.h. */
+#include "command/key/footprint.h"
+
+#include "store/keyspace.h"
+#include "store/rdb/rdb_long_string.h"
+#include "store/rdb/rdb_module.h"
+
+/* Neither deletes an expired key nor counts as an access. */
+static bool peek(const struct command_context *ctx, struct slice name, uint8_t db, struct entry *entry)
+{
+    const struct key key = {.name = name, .hash = key_hash(ctx->env, name), .db = db};
+    const bool was_paused = ctx->env->expiry_paused;
+    ctx->env->expiry_paused = true;
+    const bool exists =
+        entry_find(entry, keyspace_open(ctx->partitions, command_find_partition(ctx, name)), &key);
+    ctx->env->expiry_paused = was_paused;
+    return exists &&
+           (item_deadline(entry->item) == ITEM_NO_DEADLINE || item_deadline(entry->item) >= ctx->now_ms);
+}
+
+static uint64_t dump_bytes(const struct entry *entry)
+{
+    const struct value_type *type = entry_type(entry);
+    return (type->rdb_bytes ? type->rdb_bytes : type->memory)(&entry->value);
+}
+
+static struct footprint of_storing(const struct partition *to, enum item_type type, uint64_t bytes)
+{
+    /* To give a document its dots, a member serializes it and builds it again. */
+    const bool is_rebuilt = type == ITEM_JSON && to->slab.has_meta;
+    return (struct footprint){is_rebuilt ? 3 * bytes : bytes, bytes};
+}
+
+static struct footprint of_copy(const struct command_context *ctx, const struct entry *from)
+{
+    struct copy_target target;
+    struct entry to;
+    if (!command_find_copy_target(ctx, &target) ||
+        (peek(ctx, target.name, target.db, &to) && (!target.replaces || to.item == from->item)))
+        return (struct footprint){0};
+    struct footprint footprint = of_storing(to.partition, item_type(from->item), entry_memory(from));
+    const bool has_meta = from->partition->slab.has_meta;
+    if (has_meta != to.partition->slab.has_meta) footprint.allocated_bytes += dump_bytes(from);
+    if (ctx->command->handler != cmd_copy && from->partition == to.partition && !has_meta)
+        footprint.allocated_bytes = 0; /* mutate_key_rename() hands the value over */
+    return footprint;
+}
+
+/* The length of a module's fields once their long strings are decompressed. 0: they are damaged. */
+static uint64_t expanded_bytes(struct rdb_reader reader)
+{
+    uint64_t bytes = 0;
+    for (bool is_last = false; !is_last;) {
+        struct rdb_long_string string = {0};
+        const bool is_long = rdb_long_string_begin(&string, &reader);
+        if (!is_long && rdb_measure_module_field(&reader, &string.stored_left, &is_last) != RDB_OK) return 0;
+        if (string.stored_left > rdb_bytes_left(&reader) || string.len > string.stored_left * LZF_MATCH_MAX)
+            return 0;
+        reader.at += string.stored_left;
+        bytes += is_long ? string.len : string.stored_left;
+    }
+    return bytes;
+}
+
+static struct footprint of_restore(const struct command_context *ctx)
+{
+    struct rdb_reader fields;
+    struct rdb_module module;
+    struct entry to;
+    bool replaces = false;
+    if (!rdb_module_open_dump(ctx->argv[3], &module, &fields) || !module.format) return (struct footprint){0};
+    for (int i = 4; i < ctx->argc; i++) replaces |= command_arg_is(ctx, i, "REPLACE");
+    if (peek(ctx, ctx->argv[1], ctx->db, &to) && !replaces) return (struct footprint){0};
+    return of_storing(to.partition, module.type, expanded_bytes(fields));
+}
+
+static struct footprint of_dumps(const struct command_context *ctx)
+{
+    struct footprint footprint = {0};
+    struct command_keys keys;
+    struct entry entry;
+    command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++)
+        for (uint32_t i = 0; i < range->count; i++)
+            if (peek(ctx, ctx->argv[range->first + i * range->step], ctx->db, &entry) &&
+                entry_type(&entry)->module_name)
+                footprint.allocated_bytes += dump_bytes(&entry);
+    return footprint;
+}
+
+struct footprint command_footprint(const struct command_context *ctx)
+{
+    struct entry from;
+    if (ctx->command->categories & COMMAND_CATEGORY_JSON) {
+        uint64_t bytes = 0;
+        for (int i = 1; i < ctx->argc; i++) bytes += ctx->argv[i].len;
+        return (struct footprint){bytes + bytes / 8, bytes};
+    }
+    if (ctx->command->handler == cmd_restore) return of_restore(ctx);
+    const bool is_migrate = !(ctx->command->flags & COMMAND_COPIES);
+    if (is_migrate || ctx->command->handler == cmd_dump) return of_dumps(ctx);
+    if (!peek(ctx, ctx->argv[1], ctx->db, &from) || !entry_type(&from)->module_name)
+        return (struct footprint){0};
+    return of_copy(ctx, &from);
+}

@@ -1,0 +1,162 @@
+/* See headroom.h. */
+#include "shard/headroom.h"
+
+#include "command/key/footprint.h"
+#include "shard/internal.h"
+#include "shard/take.h"
+#include "store/mutate/carry.h"
+
+/* The bound is 20/16 of maxmemory and 32 MB. Data, unused parts of pages and the command may take 19/16 and
+ * 12 MB. Since defrag.c keeps the unused parts below 2/16 and 8 MB, there is always room for 1/16 and 4 MB. */
+#define CEILING_SIXTEENTHS 19
+#define CEILING_BYTES      (12 << 20)
+#define EXEMPT_BYTES       (4 << 20)
+#define STEP_SHARE         32      /* of maxmemory; less than the excess at which writers wait */
+#define STALL_US           2000000 /* without progress: locks or pins keep what seemed evictable */
+#define FREE_WORK          4096
+
+static int64_t exempt_bytes(const struct shard *shard)
+{
+    return (int64_t)(shard->config.maxmemory_bytes / 16) + EXEMPT_BYTES;
+}
+
+uint64_t headroom_needed_bytes(const struct command_context *ctx)
+{
+    const struct shard *shard = ctx->shard;
+    const uint64_t maxmemory = shard->config.maxmemory_bytes;
+    if (!maxmemory || maxmemory > INT64_MAX / 2 || ctx->obeys ||
+        shard->modes & (SHARD_LOADING | SHARD_MIRRORS))
+        return 0;
+    const struct footprint footprint = command_footprint(ctx);
+    unsigned buffers = (unsigned)__builtin_popcount(shard->open_sinks);
+    if (shard->node->cluster)
+        buffers += 1 + shard->config.appendonly; /* a member's frame and WAL have no sink */
+    const uint64_t bytes = footprint.allocated_bytes + buffers * footprint.recorded_bytes;
+    return bytes > (uint64_t)exempt_bytes(shard) ? bytes : 0;
+}
+
+/* How far the ceiling would be exceeded. */
+static int64_t missing_bytes(const struct shard *shard, int64_t needed)
+{
+    int64_t bytes = memory_excess(shard) + needed;
+    KEYSPACE_EACH(partition, shard->node->partitions) bytes += (int64_t)partition_unused_hint(partition);
+    return bytes - (int64_t)(shard->config.maxmemory_bytes / 16 * (CEILING_SIXTEENTHS - 16)) - CEILING_BYTES;
+}
+
+/* Returns free pages, and frees some of the deleted values. True: there are more of these. */
+static bool free_unused(struct shard *shard, const struct session *session)
+{
+    bool has_more = false;
+    KEYSPACE_EACH(partition, shard->node->partitions) {
+        const bool is_held = bitmap_has(&session->held, partition->id);
+        if (!is_held && !take_try(shard, partition)) {
+            has_more |= partition_has_pending(partition);
+            continue;
+        }
+        keyspace_open(shard->node->partitions, partition);
+        if (partition_has_pending(partition)) has_more |= partition_free_some(partition, FREE_WORK);
+        slab_trim(&partition->slab);
+        memory_account(shard, partition);
+        if (!is_held) take_leave(shard, partition);
+    }
+    return has_more;
+}
+
+/* An estimate, which takes the keys of a partition to be of one size. */
+static int64_t evictable_bytes(struct shard *shard, const struct session *session)
+{
+    const int policy = shard->config.maxmemory_policy;
+    uint64_t bytes = 0;
+    if (policy == CONFIG_POLICY_NOEVICTION) return 0;
+    KEYSPACE_EACH(partition, shard->node->partitions) {
+        const uint64_t keys = partition_count_hint(partition, false);
+        if (!keys || bitmap_has(&session->held, partition->id) || !take_try(shard, partition)) continue;
+        if (partition->may_evict)
+            bytes += partition_memory(partition) / keys *
+                     partition_count_hint(partition, !config_policy_evicts_any_key(policy));
+        take_leave(shard, partition);
+    }
+    return (int64_t)bytes;
+}
+
+/* Up to `wanted`, but so that used memory exceeds maxmemory by `excess` at most. */
+static void raise_claim(struct shard *shard, struct carry_claim *claim, int64_t wanted, int64_t excess)
+{
+    int64_t more = excess - memory_excess(shard);
+    if (more > wanted - claim->bytes) more = wanted - claim->bytes;
+    if (more <= 0) return;
+    claim->bytes += more;
+    memory_add_buffers(shard, more);
+}
+
+enum outcome { FITS, WAITS, FAILS };
+
+static enum outcome make_room(struct shard *shard, const struct session *session, struct carry_claim *claim)
+{
+    const int64_t unclaimed = claim->needed_bytes - claim->bytes;
+    const int64_t step = (int64_t)shard->config.maxmemory_bytes / STEP_SHARE;
+    const bool is_freeing = missing_bytes(shard, unclaimed) > 0 && free_unused(shard, session);
+    const int64_t missing = missing_bytes(shard, unclaimed);
+    if (missing <= 0) {
+        raise_claim(shard, claim, claim->needed_bytes, -step); /* others keep some room */
+        return FITS;
+    }
+    const int64_t excess = memory_excess(shard) + unclaimed;
+    if (missing < claim->least_missing_bytes || excess < claim->least_excess_bytes)
+        claim->progress_us = shard->now_monotonic_us;
+    if (missing < claim->least_missing_bytes) claim->least_missing_bytes = missing;
+    if (excess < claim->least_excess_bytes) claim->least_excess_bytes = excess;
+    if (shard->now_monotonic_us - claim->progress_us > STALL_US) return FAILS;
+    if (is_freeing) return WAITS;
+    /* Evicted keys leave gaps in their pages, so only the exempt part of the headroom is certain. */
+    const int64_t evictable = claim->bytes ? INT64_MAX : evictable_bytes(shard, session);
+    if (!evictable || evictable < excess - exempt_bytes(shard)) return FAILS;
+    raise_claim(shard, claim, claim->needed_bytes, step);
+    return WAITS;
+}
+
+bool headroom_prepare(const struct command_context *ctx)
+{
+    struct shard *shard = ctx->shard;
+    struct session *session = ctx->session;
+    if (!session->carry) {
+        const uint64_t needed = headroom_needed_bytes(ctx);
+        session->carry = needed ? carry_begin_empty() : command_carry(ctx);
+        if (!needed || !session->carry) return true;
+        clients_weigh(shard, session); /* its request may be as large as the value */
+        *carry_claim(session->carry) = (struct carry_claim){.needed_bytes = (int64_t)needed,
+                                                            .least_missing_bytes = INT64_MAX,
+                                                            .least_excess_bytes = INT64_MAX};
+    }
+    struct carry_claim *claim = carry_claim(session->carry);
+    if (!claim->needed_bytes) return true;
+    const enum outcome outcome = shard->config.maxmemory_bytes ? make_room(shard, session, claim) : FITS;
+    if (outcome == FAILS) headroom_release(shard, session); /* headroom_admit() replies */
+    if (outcome != FITS) return outcome == FAILS;
+    claim->needed_bytes = 0;
+    struct carry *copy = command_carry(ctx);
+    if (copy) {
+        *carry_claim(copy) = *claim;
+        carry_end(&session->carry);
+        session->carry = copy;
+    }
+    return true;
+}
+
+bool headroom_admit(struct command_context *ctx)
+{
+    const uint64_t needed = ctx->env->carry ? 0 : headroom_needed_bytes(ctx);
+    const int64_t missing = needed ? missing_bytes(ctx->shard, (int64_t)needed) : 0;
+    if (missing <= 0) return true;
+    reply_errorf(ctx->reply,
+                 "OOM '%s' needs %llu bytes for copies of the value, %lld more than 'maxmemory' allows",
+                 ctx->command->name, (unsigned long long)needed, (long long)missing);
+    return false;
+}
+
+void headroom_release(struct shard *shard, struct session *session)
+{
+    if (LIKELY(!session->carry)) return;
+    memory_add_buffers(shard, -carry_claim(session->carry)->bytes);
+    carry_end(&session->carry);
+}

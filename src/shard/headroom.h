@@ -1,0 +1,23 @@
+/* Keeps the process within its bound on memory while a command handles a large document or filter whole.
+ *
+ * Such a command (command/key/footprint.h) may use a part of the headroom above maxmemory. If it needs more,
+ * it waits with its partitions locked, so that its own keys stay, and *claims* memory step by step. A claim
+ * counts as used, so ordinary eviction frees it and other writers cannot take it. If eviction cannot free
+ * enough, the command is refused. In a transaction or script it cannot wait, and is refused at once.
+ *
+ * The claim is kept in session->carry. All functions but the last are for MIGRATE or a command with COMMAND_COPIES,
+ * whose partitions are locked. Tests: test/blackbox/memory/large_keys_test.py. */
+#ifndef WEFT_SHARD_HEADROOM_H
+#define WEFT_SHARD_HEADROOM_H
+
+#include "command/command.h"
+
+uint64_t headroom_needed_bytes(const struct command_context *ctx); /* 0: too few to matter */
+
+/* Sets session->carry if there is a claim, or a value to copy in steps. False: call it again in the next
+ * iteration. */
+bool headroom_prepare(const struct command_context *ctx);
+bool headroom_admit(struct command_context *ctx); /* just before the handler. False: it has replied */
+void headroom_release(struct shard *shard, struct session *session); /* ends session->carry, if any */
+
+#endif

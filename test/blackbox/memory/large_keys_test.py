@@ -1,0 +1,190 @@
+#!/usr/bin/python3
+"""The bound on memory holds while a large Bloom filter or JSON document is loaded, copied, dumped or written whole."""
+import os
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from harness import Suite, equal, true, wait_until  # noqa: E402
+from headroom_test import MB, NOISE, SAVES, check_peak, save  # noqa: E402
+from homes import homed, wait_home  # noqa: E402
+
+suite = Suite('large-keys')
+LIMIT_MB = 80
+LIMIT = ('--maxmemory', LIMIT_MB * MB)
+EVICTS = ('--maxmemory-policy', 'allkeys-lru')
+
+
+def make_filter(c, key, megabytes):
+    """It has bits in almost every block."""
+    c('BF.RESERVE', key, 0.01, megabytes * MB * 8 // 11)
+    for first in range(0, megabytes * 200, 200):
+        c('BF.MADD', key, *range(first, first + 200))
+
+
+def check_filter(c, key):
+    equal(list(c('BF.MEXISTS', key, *range(-200, 2000))), [0] * 200 + [1] * 2000)
+
+
+def make_text(megabytes):
+    lines = (b'"%s"' % NOISE[i:i + 125].hex().encode() for i in range(megabytes * 4096))
+    return b'{"log":{"lines":[%s]}}' % b','.join(lines)
+
+
+def fill(c, megabytes):
+    for first in range(0, megabytes * 256, 256):
+        equal(set(c.pipeline([('SET', i, NOISE[:4000]) for i in range(first, first + 256)])), {('+', b'OK')})
+
+
+def check_refused(c, *command):
+    kind, text = c.call(*command)
+    true(kind == '-' and b'OOM' in text and b'copies of the value' in text, '%s: %.100r' % (command[0], text))
+
+
+def check_loads(t, source, check, replica_mb):
+    imported = t.start([*LIMIT, '--import', save(source)])
+    check_peak(imported, 'an import', limit_mb=LIMIT_MB)
+    check(imported.conn(timeout=300))
+    imported.kill()
+    replica = t.start(LIMIT)
+    with replica.conn(timeout=300) as c:
+        fill(c, replica_mb)  # with data, it validates the snapshot before it loads it
+        c('REPLICAOF', '127.0.0.1', source.port)
+        wait_until(lambda: replica.info('replication')['master_link_status'] == 'up', 300, 'the full sync has ended')
+        check_peak(replica, 'a full sync', limit_mb=LIMIT_MB)
+        check(c)
+
+
+@suite.test
+def a_filter_is_loaded(t):
+    source = t.start([*SAVES, '--repl-timeout', 600])
+    make_filter(source.conn(timeout=300), 'large', 72)
+    check_loads(t, source, lambda c: check_filter(c, 'large'), replica_mb=60)
+
+
+@suite.test
+def a_document_is_loaded(t):
+    source, text = t.start([*SAVES, '--repl-timeout', 600]), make_text(68)
+    source.conn(timeout=300)('JSON.SET', 'large', '$', text)
+    check_loads(t, source, lambda c: true(c('JSON.GET', 'large') == text, 'the same text'), replica_mb=0)
+
+
+@suite.test
+def a_compressed_document_is_loaded(t):
+    """Redis compresses a module's strings. weft does that only to a plain string, whose bytes are used here."""
+    source, text = t.start([]), make_text(68)
+    c = source.conn(timeout=300)
+    c('SET', 'text', text)
+    c('JSON.SET', 'small', '$', '1')
+    module_id, string = c('DUMP', 'small')[1:10], c('DUMP', 'text')[1:-10]
+    true(len(string) < len(text) / 2, 'it is compressed')
+    path = os.path.join(source.dir, 'compressed.rdb')
+    with open(path, 'wb') as f:
+        f.write(b'REDIS0010\x07\x05large' + module_id + b'\x05' + string + b'\x00\xff' + bytes(8))
+    server = t.start([*LIMIT, '--import', path])
+    check_peak(server, 'an import', limit_mb=LIMIT_MB)
+    true(server.conn(timeout=300)('JSON.GET', 'large') == text, 'the same text')
+
+
+@suite.test
+def a_new_filter_replaces_the_old(t):
+    server = t.start(LIMIT)
+    c = server.conn(timeout=300)
+    c('BF.ADD', 'old', 'item')
+    for _ in range(2):
+        make_filter(c, 'new', 27)
+        equal(c('RENAME', 'new', 'old'), b'OK')
+    check_filter(c, 'old')
+    check_peak(server, 'RENAME', limit_mb=LIMIT_MB)
+
+
+@suite.test
+def a_command_that_cannot_fit_changes_nothing(t):
+    server = t.start(LIMIT)
+    c = server.conn(timeout=300)
+    make_filter(c, 'large', 66)
+    fill(c, 2)
+    for policy in 'noeviction', 'volatile-lru', 'allkeys-lru':
+        c('CONFIG', 'SET', 'maxmemory-policy', policy)
+        check_refused(c, 'RENAME', 'large', 'other')
+        check_refused(c, 'COPY', 'large', 'other')
+        check_refused(c, 'DUMP', 'large')
+        check_refused(c, 'MIGRATE', '127.0.0.1', server.port, 'large', 1, 1000)
+        check_refused(c, 'EVAL', "return redis.call('COPY', KEYS[1], KEYS[2])", 2, 'large', 'other')
+        equal((c('DBSIZE'), c('EXISTS', 'other')), (513, 0))
+    # These copy nothing.
+    equal((c('RENAMENX', 'large', 1), c('COPY', 'large', 1)), (0, 0))
+    equal((c('RENAME', 'large', '{large}2'), c('MOVE', '{large}2', 1)), (b'OK', 1))
+    c('SELECT', 1)
+    check_filter(c, '{large}2')
+    check_peak(server, 'refusals', limit_mb=LIMIT_MB)
+
+
+@suite.test
+def a_large_request_that_cannot_fit_is_refused(t):
+    server = t.start([*LIMIT, '--appendonly', 'yes'])
+    source = t.start([]).conn(timeout=300)
+    make_filter(source, 'large', 42)
+    for command in ('RESTORE', 'large', 0, source('DUMP', 'large')), ('JSON.SET', 'large', '$', make_text(42)):
+        with server.conn(timeout=300) as c:
+            check_refused(c, *command)
+            equal(c('DBSIZE'), 0)
+        wait_until(lambda: int(server.info()['used_memory']) < 10 * MB, 60, 'the request is freed')
+    check_peak(server, 'refusals', limit_mb=LIMIT_MB)
+
+
+@suite.test
+def the_core_types_are_not_refused(t):
+    c = t.start(['--maxmemory', '24mb']).conn(timeout=300)
+    c('RPUSH', 'list', *[NOISE[:MB]] * 23)
+    equal(c('RENAME', 'list', 'other'), b'OK')
+
+
+@suite.test
+def a_full_cache_evicts_first(t):
+    server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0])
+    c = server.conn(timeout=300)
+    make_filter(c, 'new', 26)  # it is the least recently used key
+    fill(c, 50)
+    equal(server.info()['evicted_keys'], '0')
+    equal(c('RENAME', 'new', 'old'), b'OK')
+    check_filter(c, 'old')
+    true(int(server.info()['evicted_keys']) > 0, 'it has evicted')
+    check_peak(server, 'RENAME in a full cache', limit_mb=LIMIT_MB)
+    c('FLUSHALL')
+    wait_until(lambda: int(server.info()['used_memory']) < 10 * MB, 60, 'the claim is released')
+
+
+@suite.test
+def dump_and_migrate_evict_first(t):
+    for command in 'DUMP', 'MIGRATE':
+        server, target = t.start([*LIMIT, *EVICTS]), t.start([])
+        c = server.conn(timeout=300)
+        make_filter(c, 'large', 36)
+        fill(c, 40)
+        if command == 'DUMP':
+            target.conn(timeout=300)('RESTORE', 'large', 0, c('DUMP', 'large'))
+        else:
+            equal(c('MIGRATE', '127.0.0.1', target.port, 'large', 0, 300000), b'OK')
+        check_filter(target.conn(), 'large')
+        check_peak(server, command + ' in a full cache', limit_mb=LIMIT_MB)
+
+
+@suite.test
+def members_count_the_copies_for_their_peers(t):
+    for prefix in '', 'h:':
+        with homed(t, 2, *LIMIT, '--cluster-backlog-size', '4mb') as cluster:
+            home = wait_home(cluster)
+            c, peer = (cluster.nodes[node].conn(timeout=300) for node in (3 - home, home))
+            make_filter(c, prefix + 'large', 34)
+            check_refused(c, 'RENAME', prefix + 'large', prefix + 'other')
+            check_refused(c, 'COPY', prefix + 'large', prefix + 'other')
+            make_filter(c, prefix + 'new', 12)
+            equal(c('RENAME', prefix + 'new', prefix + 'old'), b'OK')
+            wait_until(lambda: peer('EXISTS', prefix + 'old') and all(peer('BF.MEXISTS', prefix + 'old', *range(2000))),
+                       300, 'the peer has the filter')
+            for server in cluster.nodes.values():
+                check_peak(server, 'RENAME on a member', 4, LIMIT_MB)
+
+
+if __name__ == '__main__':
+    suite.main()
