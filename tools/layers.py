@@ -35,6 +35,7 @@ ROWS = (
     'persist/wal',
     'persist/archive',
     'persist/shard',
+    'json/export bloom/export',
     'replication/replica',
     'replication/primary',
     'cluster/membership',

@@ -6,5 +6,6 @@
 
 extern const struct value_type bloom_value_type;
 extern const struct cell_type bloom_cells;
+extern const struct slicer_type bloom_slicer;
 
 #endif

@@ -10,5 +10,6 @@
 
 extern const struct value_type json_value_type;
 extern const struct cell_type json_cells;
+extern const struct slicer_type json_slicer;
 
 #endif

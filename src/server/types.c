@@ -6,13 +6,13 @@
 
 const struct type_registration type_registry[ITEM_TYPE_COUNT] = {
     /* clang-format off */
-    [ITEM_STRING] = {&string_value_type, &string_cells},
-    [ITEM_LIST] = {&list_value_type, &list_cells},
-    [ITEM_SET] = {&set_value_type, &set_cells},
-    [ITEM_ZSET] = {&zset_value_type, &zset_cells},
-    [ITEM_HASH] = {&hash_value_type, &hash_cells},
-    [ITEM_STREAM] = {&stream_value_type, &stream_cells},
-    [ITEM_JSON] = {&json_value_type, &json_cells},
-    [ITEM_BLOOM] = {&bloom_value_type, &bloom_cells},
+    [ITEM_STRING] = {&string_value_type, &string_cells, NULL},
+    [ITEM_LIST] = {&list_value_type, &list_cells, NULL},
+    [ITEM_SET] = {&set_value_type, &set_cells, NULL},
+    [ITEM_ZSET] = {&zset_value_type, &zset_cells, NULL},
+    [ITEM_HASH] = {&hash_value_type, &hash_cells, NULL},
+    [ITEM_STREAM] = {&stream_value_type, &stream_cells, NULL},
+    [ITEM_JSON] = {&json_value_type, &json_cells, &json_slicer},
+    [ITEM_BLOOM] = {&bloom_value_type, &bloom_cells, &bloom_slicer},
     /* clang-format on */
 };

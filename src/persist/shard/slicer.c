@@ -5,7 +5,6 @@
 
 #include "base/number.h"
 #include "io/blocking.h"
-#include "json/mutate.h"
 #include "persist/shard/rdb_output.h"
 #include "store/internal.h"
 #include "store/mutate/mutate.h"
@@ -202,15 +201,18 @@ static enum apply_result route_stream(struct slicer *slicer, struct sliced *key,
 /* ITEM_STRING: the record is not about the inside of a collection that can be sliced. */
 static enum item_type type_of(enum record_op op)
 {
-    return record_op_type(op) <= ITEM_BLOOM ? record_op_type(op) : ITEM_STRING;
+    const enum item_type type = record_op_type(op);
+    return type <= ITEM_STREAM || type_registry[type].slicer ? type : ITEM_STRING;
 }
 
-static enum apply_result route(struct slicer *slicer, struct sliced *key, const struct record *record)
+static enum apply_result route(struct slicer *slicer, const struct partition *partition, struct sliced *key,
+                               const struct record *record)
 {
     if (type_of(record->op) != key->type || !record_is_well_formed(record)) return APPLY_CORRUPT;
     if (key->type == ITEM_LIST) return route_list(slicer, key, *record);
     if (key->type == ITEM_STREAM) return route_stream(slicer, key, record);
-    if (key->type == ITEM_BLOOM) return slicer_route_bloom(slicer, key, record);
+    const struct slicer_type *type = type_registry[key->type].slicer;
+    if (type) return type->route(slicer, partition, key, record);
     while (key->slice_count < HASHED_SLICES)
         if (!slicer_insert_slice(key, key->slice_count)) return APPLY_NO_MEMORY;
     const struct slice name = record->args[0];
@@ -230,7 +232,7 @@ static void move_element(void *context, struct entry *entry, enum record_op op, 
     struct record record = {.op = (uint8_t)op, .args_count = (uint8_t)args_count};
     if (moving->result != APPLY_DONE || type_of(op) == ITEM_STRING) return;
     memcpy(record.args, args, (size_t)args_count * sizeof *args);
-    moving->result = route(moving->slicer, moving->key, &record);
+    moving->result = route(moving->slicer, entry->partition, moving->key, &record);
 }
 
 static void open_file(struct slicer *slicer)
@@ -252,8 +254,9 @@ static enum apply_result move_to_disk(struct slicer *slicer, struct entry *entry
     const struct stub stub = {slicer->secret, slicer->key_count++};
     struct moving moving = {slicer, &keys[stub.index], APPLY_DONE};
     *moving.key = (struct sliced){.type = item_type(entry->item)};
-    if (moving.key->type == ITEM_JSON)
-        moving.result = slicer_move_json(slicer, moving.key, entry);
+    const struct slicer_type *type = type_registry[moving.key->type].slicer;
+    if (type && type->move)
+        moving.result = type->move(slicer, moving.key, entry);
     else
         tell_elements(entry, move_element, &moving);
     if (moving.result != APPLY_DONE) return moving.result;
@@ -273,16 +276,6 @@ struct sliced *slicer_find(const struct slicer *slicer, const struct entry *entr
     return stub.secret == slicer->secret && stub.index < slicer->key_count ? &slicer->keys[stub.index] : NULL;
 }
 
-/* A new root keeps the TTL, so the stub becomes some document that has it. */
-static enum apply_result drop_slices_of_document(struct entry *stub)
-{
-    const int64_t expiry_ms = item_deadline(stub->item);
-    int result = mutate_key_delete(stub, RECORD_OVERWRITTEN);
-    if (result == VALUE_OK)
-        result = json_mutate(stub, &(struct json_edit){.verb = JSON_SET, .text = SLICE("null")});
-    return apply_result_of(result == VALUE_OK ? mutate_key_expire(stub, expiry_ms) : result);
-}
-
 /* Sets *found if the record's key is sliced, which it may become here. */
 static enum apply_result find_or_slice(struct slicer *slicer, struct partition *partition,
                                        const struct record *record, struct sliced **found)
@@ -291,8 +284,9 @@ static enum apply_result find_or_slice(struct slicer *slicer, struct partition *
     struct entry entry;
     if (!partition_database_of(partition, record->keyspace, &key.db) || !entry_find(&entry, partition, &key))
         return APPLY_DONE;
-    const bool is_of_root = type_of(record->op) == ITEM_JSON && record->args_count && !record->args[0].len;
-    if (is_of_root) return slicer_find(slicer, &entry) ? drop_slices_of_document(&entry) : APPLY_DONE;
+    const struct slicer_type *type = type_registry[type_of(record->op)].slicer;
+    if (type && type->replaces_value && type->replaces_value(record))
+        return slicer_find(slicer, &entry) ? type->unslice(&entry) : APPLY_DONE;
     *found = slicer_find(slicer, &entry);
     if (item_type(entry.item) != type_of(record->op) || entry_memory(&entry) <= slicer->slice_bytes)
         return APPLY_DONE;
@@ -317,8 +311,7 @@ static enum apply_result divert(struct record_diverter *diverter, struct applier
     partition->env->expiry_paused = was_paused;
     if (result != APPLY_DONE) return result;
     if (!key) return record_apply(applier, partition, record);
-    result = type_of(record->op) == ITEM_JSON ? slicer_route_json(slicer, partition, key, record)
-                                              : route(slicer, key, record);
+    result = route(slicer, partition, key, record);
     if (result == APPLY_DONE) *applied = record->sequence;
     return result;
 }

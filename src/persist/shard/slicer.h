@@ -7,8 +7,8 @@
  *     hash, set, sorted set    by the hash of the field or member
  *     list                     consecutive elements; indexes are relative to the slice
  *     stream                   ranges of IDs, and one more slice for groups and producers
- *     JSON document            consecutive children, on several levels (slicer_json.c)
- *     Bloom filter             ranges of each layer's bits (slicer_bloom.c)
+ *     JSON document            consecutive children, on several levels (json/export/slicer.c)
+ *     Bloom filter             ranges of each layer's bits (bloom/export/slicer.c)
  *
  * slicer.c routes the records. slicer_write.c then loads one slice at a time, twice: RDB has counts in front.
  *
@@ -81,7 +81,7 @@ struct sliced *slicer_find(const struct slicer *slicer, const struct entry *entr
 struct rdb_file_writer;
 bool slicer_write(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
 
-/* ---- for the slicer's own files ---- */
+/* ---- for the slicer's own files, and the types ---- */
 
 /* One slice in a partition of its own. */
 struct slicer_loaded {
@@ -107,12 +107,16 @@ size_t slicer_find_element(const struct sliced *key, int64_t *index);
 bool slicer_load(struct slicer *slicer, const struct partition *model, const struct slicer_slice *slice,
                  const struct stream_state *state, struct slicer_loaded *out);
 
-enum apply_result slicer_move_json(struct slicer *slicer, struct sliced *key, const struct entry *entry);
-enum apply_result slicer_route_json(struct slicer *slicer, const struct partition *partition,
-                                    struct sliced *key, const struct record *record);
-void slicer_write_json(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
-
-enum apply_result slicer_route_bloom(struct slicer *slicer, struct sliced *key, const struct record *record);
-void slicer_write_bloom(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
+/* How a type outside the core is sliced; see server/types.c. One that has none is kept in memory. */
+struct slicer_type {
+    /* Slices a value that is in memory. NULL: the records of its snapshot are routed. */
+    enum apply_result (*move)(struct slicer *slicer, struct sliced *key, const struct entry *entry);
+    enum apply_result (*route)(struct slicer *slicer, const struct partition *partition, struct sliced *key,
+                               const struct record *record);
+    void (*write)(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file);
+    /* Both or neither: before a record that replaces the whole value, the stub becomes a value again. */
+    bool (*replaces_value)(const struct record *record);
+    enum apply_result (*unslice)(struct entry *stub);
+};
 
 #endif

@@ -7,6 +7,7 @@
 #include "persist/shard/slicer.h"
 #include "store/mutate/mutate_stream.h"
 #include "store/rdb/rdb_entry.h"
+#include "store/type/type.h"
 
 static void apply_records(struct slicer *slicer, void *context, const char *bytes, size_t len)
 {
@@ -86,12 +87,8 @@ static bool write_key(struct slicer *slicer, const struct entry *stub, struct rd
     const bool is_stream = key->type == ITEM_STREAM;
     struct rdb_parts parts = {.type = key->type, .earliest_ms = INT64_MAX};
     struct slicer_loaded groups;
-    if (key->type == ITEM_JSON) {
-        slicer_write_json(slicer, stub, file);
-        return true;
-    }
-    if (key->type == ITEM_BLOOM) {
-        slicer_write_bloom(slicer, stub, file);
+    if (type_registry[key->type].slicer) {
+        type_registry[key->type].slicer->write(slicer, stub, file);
         return true;
     }
     visit_slices(slicer, stub, &parts, NULL);

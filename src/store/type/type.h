@@ -12,6 +12,7 @@
 struct cell_type; /* how a type merges: crdt/ */
 struct rdb_reader;
 struct rdb_writer;
+struct slicer_type;
 struct tell_place;
 struct telling;
 
@@ -99,6 +100,7 @@ extern const struct value_type string_value_type, list_value_type, set_value_typ
 struct type_registration {
     const struct value_type *value;
     const struct cell_type *cell;
+    const struct slicer_type *slicer; /* persist/shard/slicer.h; NULL for the core types */
 };
 extern const struct type_registration type_registry[ITEM_TYPE_COUNT]; /* server/types.c */
 

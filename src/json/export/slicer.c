@@ -1,4 +1,4 @@
-/* Sliced JSON documents. See slicer.h.
+/* Sliced JSON documents. See persist/shard/slicer.h.
  *
  * A sliced container is a list of slices. Each is one child that is a sliced container itself, or a *run* of
  * children, whose records make a container of their own. A run that has grown is loaded and divided again. */
@@ -6,7 +6,9 @@
 
 #include "json/exchange/exchange.h"
 #include "json/mutate.h"
+#include "json/type.h"
 #include "persist/shard/slicer.h"
+#include "store/mutate/mutate.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/rdb/rdb_module.h"
 
@@ -145,8 +147,8 @@ static enum apply_result route(struct routing *r, struct sliced *container, stru
     return r->result;
 }
 
-enum apply_result slicer_route_json(struct slicer *slicer, const struct partition *partition,
-                                    struct sliced *key, const struct record *record)
+static enum apply_result slicer_route_json(struct slicer *slicer, const struct partition *partition,
+                                           struct sliced *key, const struct record *record)
 {
     uint32_t indexes[JSON_DEPTH_MAX];
     struct json_edit edit;
@@ -155,7 +157,8 @@ enum apply_result slicer_route_json(struct slicer *slicer, const struct partitio
     return route(&(struct routing){slicer, partition, APPLY_DONE}, key, edit);
 }
 
-enum apply_result slicer_move_json(struct slicer *slicer, struct sliced *key, const struct entry *entry)
+static enum apply_result slicer_move_json(struct slicer *slicer, struct sliced *key,
+                                          const struct entry *entry)
 {
     struct routing r = {slicer, entry->partition, APPLY_DONE};
     const struct json_node root = json_node_root(&entry->value);
@@ -195,7 +198,7 @@ static void stream(const struct routing *r, const struct sliced *container, json
     output(context, container->is_object ? SLICE("}") : SLICE("]"));
 }
 
-void slicer_write_json(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file)
+static void slicer_write_json(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file)
 {
     const struct routing r = {slicer, stub->partition, APPLY_DONE};
     const struct slice name = item_key(stub->item);
@@ -207,3 +210,26 @@ void slicer_write_json(struct slicer *slicer, const struct entry *stub, struct r
     stream(&r, slicer_find(slicer, stub), json_write_piece, &file->out);
     rdb_module_write_end(&file->out);
 }
+
+static bool is_of_root(const struct record *record)
+{
+    return record->args_count && !record->args[0].len;
+}
+
+/* A new root keeps the TTL, so the stub becomes some document that has it. */
+static enum apply_result drop_slices_of_document(struct entry *stub)
+{
+    const int64_t expiry_ms = item_deadline(stub->item);
+    int result = mutate_key_delete(stub, RECORD_OVERWRITTEN);
+    if (result == VALUE_OK)
+        result = json_mutate(stub, &(struct json_edit){.verb = JSON_SET, .text = SLICE("null")});
+    return apply_result_of(result == VALUE_OK ? mutate_key_expire(stub, expiry_ms) : result);
+}
+
+const struct slicer_type json_slicer = {
+    .move = slicer_move_json,
+    .route = slicer_route_json,
+    .write = slicer_write_json,
+    .replaces_value = is_of_root,
+    .unslice = drop_slices_of_document,
+};

@@ -1,4 +1,4 @@
-/* Sliced Bloom filters. See slicer.h.
+/* Sliced Bloom filters. See persist/shard/slicer.h.
  *
  * `groups` has the records that make the layers, without any bits. Each layer also has a slice, with its
  * shape as `name` and its items as `count`, whose inner slices are *ranges* of its bitmap. An item sets bits
@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "bloom/formats.h"
+#include "bloom/type.h"
 #include "persist/shard/rdb_output.h"
 #include "persist/shard/slicer.h"
 #include "store/rdb/rdb_entry.h"
@@ -71,7 +72,8 @@ static enum apply_result route_bytes(struct slicer *slicer, struct slicer_slice 
     return APPLY_DONE;
 }
 
-enum apply_result slicer_route_bloom(struct slicer *slicer, struct sliced *key, const struct record *record)
+static enum apply_result slicer_route_bloom(struct slicer *slicer, const struct partition *partition,
+                                            struct sliced *key, const struct record *record)
 {
     const struct bloom_record head = bloom_record_of(record);
     const struct slice body = record->args[1];
@@ -151,7 +153,7 @@ static void write_ranges(const struct bloom_source *source, const struct bloom_l
     free(bitmap);
 }
 
-void slicer_write_bloom(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file)
+static void slicer_write_bloom(struct slicer *slicer, const struct entry *stub, struct rdb_file_writer *file)
 {
     const struct sliced *key = slicer_find(slicer, stub);
     const struct slice name = item_key(stub->item);
@@ -165,3 +167,8 @@ void slicer_write_bloom(struct slicer *slicer, const struct entry *stub, struct 
     bloom_write_rdb_from(&file->out, &name, &writing.source);
     partition_destroy(&loaded.partition);
 }
+
+const struct slicer_type bloom_slicer = {
+    .route = slicer_route_bloom,
+    .write = slicer_write_bloom,
+};
