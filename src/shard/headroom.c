@@ -7,7 +7,7 @@
 #include "store/mutate/carry.h"
 
 /* The bound is 20/16 of maxmemory and 32 MB. Data, unused parts of pages and the command may take 19/16 and
- * 12 MB. Since defrag.c keeps the unused parts below 2/16 and 8 MB, there is always room for 1/16 and 4 MB. */
+ * 12 MB. Since defrag.c keeps the unused parts below 2/16 and 8 MB, 1/16 and 4 MB always fit. */
 #define CEILING_SIXTEENTHS 19
 #define CEILING_BYTES      (12 << 20)
 #define EXEMPT_BYTES       (4 << 20)
@@ -89,6 +89,22 @@ static void raise_claim(struct shard *shard, struct carry_claim *claim, int64_t 
     memory_add_buffers(shard, more);
 }
 
+/* A helper thread returns free pages, and the command would fill new ones faster. */
+static bool are_pages_returned(struct shard *shard, const struct session *session, struct carry_claim *claim)
+{
+    struct partition *const *partitions = shard->node->partitions;
+    for (; claim->returned < keyspace_count(partitions); claim->returned++) {
+        struct partition *partition = keyspace_at(partitions, claim->returned);
+        const bool is_held = bitmap_has(&session->held, partition->id);
+        if (!is_held && !take_try(shard, partition)) continue;
+        if (slab_is_returning_pages(&partition->slab)) slab_trim(&partition->slab);
+        const bool is_returning = slab_is_returning_pages(&partition->slab);
+        if (!is_held) take_leave(shard, partition);
+        if (is_returning) return shard->now_monotonic_us - claim->progress_us > STALL_US;
+    }
+    return true;
+}
+
 enum outcome { FITS, WAITS, FAILS };
 
 static enum outcome make_room(struct shard *shard, const struct session *session, struct carry_claim *claim)
@@ -99,6 +115,8 @@ static enum outcome make_room(struct shard *shard, const struct session *session
     const int64_t missing = missing_bytes(shard, unclaimed);
     if (missing <= 0) {
         raise_claim(shard, claim, claim->needed_bytes, -step); /* others keep some room */
+        claim->fits = true;
+        claim->progress_us = shard->now_monotonic_us;
         return FITS;
     }
     const int64_t excess = memory_excess(shard) + unclaimed;
@@ -130,9 +148,11 @@ bool headroom_prepare(const struct command_context *ctx)
     }
     struct carry_claim *claim = carry_claim(session->carry);
     if (!claim->needed_bytes) return true;
-    const enum outcome outcome = shard->config.maxmemory_bytes ? make_room(shard, session, claim) : FITS;
+    const enum outcome outcome =
+        shard->config.maxmemory_bytes && !claim->fits ? make_room(shard, session, claim) : FITS;
     if (outcome == FAILS) headroom_release(shard, session); /* headroom_admit() replies */
     if (outcome != FITS) return outcome == FAILS;
+    if (!are_pages_returned(shard, session, claim)) return false;
     claim->needed_bytes = 0;
     struct carry *copy = command_carry(ctx);
     if (copy) {

@@ -5,8 +5,8 @@
  * counts as used, so ordinary eviction frees it and other writers cannot take it. If eviction cannot free
  * enough, the command is refused. In a transaction or script it cannot wait, and is refused at once.
  *
- * The claim is kept in session->carry. All functions but the last are for MIGRATE or a command with COMMAND_COPIES,
- * whose partitions are locked. Tests: test/blackbox/memory/large_keys_test.py. */
+ * The claim is kept in session->carry. All functions but the last are for MIGRATE or a command with
+ * COMMAND_COPIES, whose partitions are locked. Tests: test/blackbox/memory/large_keys_test.py. */
 #ifndef WEFT_SHARD_HEADROOM_H
 #define WEFT_SHARD_HEADROOM_H
 

@@ -10,6 +10,7 @@
 
 #include "persist/wal/log.h"
 #include "persist/shard/load.h"
+#include "persist/shard/load_passes.h"
 #include "persist/shard/persist.h"
 #include "shard/script/libraries.h"
 #include "shard/take.h"
@@ -251,6 +252,16 @@ static void finish(struct replica_copy *c)
     replica_is_up(r);
 }
 
+/* All partitions are held. The pages of the old data go back to the kernel on another thread. */
+static bool awaits_pages(const struct replica_copy *c)
+{
+    struct shard *shard = c->replica->shard;
+    struct load_pass pass = {.end = PARTITION_COUNT,
+                             .awaits_pages = c->loaded == 0 && shard_config(shard)->maxmemory_bytes};
+    load_pass_return_pages(&pass, shard_node(shard));
+    return pass.awaits_pages;
+}
+
 /* All partitions are held. What is loaded is no event. */
 static enum replica_pace load(struct replica_copy *c)
 {
@@ -299,7 +310,7 @@ static enum replica_pace with_partitions(struct replica_copy *c)
     if (phase == KEEPS)
         pace = keep(c);
     else if (phase == LOADS)
-        pace = load(c);
+        pace = awaits_pages(c) ? REPLICA_POLLS : load(c);
     else
         is_cleared = clear(c);
     shard_env(shard)->expiry_paused = false;

@@ -28,6 +28,8 @@ struct carry_claim {
     int64_t needed_bytes; /* 0: it does not wait */
     int64_t least_missing_bytes, least_excess_bytes;
     int64_t progress_us; /* when one of these two last fell */
+    bool fits;
+    unsigned returned; /* since it fits, so many partitions have returned their free pages */
 };
 struct carry_claim *carry_claim(struct carry *carry);
 struct carry *carry_begin_empty(void); /* it has only a claim. NULL: no memory */

@@ -19,11 +19,11 @@ from cluster import Cluster, member_args  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, local_size, wait_home, wait_patterns, wait_voters  # noqa: E402
+from peaks import LIMIT_MB, check_peak, save  # noqa: E402
 from placement import holders, placed, wait_placed  # noqa: E402
 
 suite = Suite('headroom')
 MB = 1 << 20
-LIMIT_MB = int(os.environ.get('WEFT_HEADROOM_MB', '48'))
 CACHE = ('--maxmemory', LIMIT_MB * MB, '--maxmemory-policy', 'allkeys-lru')
 SAVES = ('--save-rdb', 'yes')
 FROM_FILES = b'Writing weft.rdb from the data files'
@@ -33,16 +33,6 @@ NOISE = random.Random(1).randbytes(32 * MB)
 LIBRARY = "#!lua name=one\nredis.register_function('one', function() return 1 end)"
 slow = suite.spread_test if 'WEFT_HEADROOM_MB' in os.environ else lambda function: None
 draws = random.Random(2)
-
-
-def check_peak(server, what, backlog_mb=0, limit_mb=LIMIT_MB):
-    with open('/proc/%d/status' % server.pid) as f:
-        peak_mb = next(int(line.split()[1]) for line in f if line.startswith('VmHWM')) / 1024
-    bound_mb = 1.25 * limit_mb + 32 + backlog_mb
-    text = '%s: a peak of %.0f MB, with %.0f allowed' % (what, peak_mb, bound_mb)
-    if 'WEFT_HEADROOM_MB' in os.environ:
-        print(text)
-    true(peak_mb <= bound_mb or server.is_sanitized(), text)
 
 
 def write(server, megabytes, prefix=''):
@@ -69,12 +59,6 @@ def under_writes(server, prefix=''):
         finally:
             is_over.set()
         writer.result()
-
-
-def save(server):
-    with server.conn(timeout=300) as c:
-        wait_until(lambda: c.call('SAVE')[0] == '+', 300, 'it saves')
-    return os.path.join(server.dir, 'weft-data', 'weft.rdb')
 
 
 def download(server):

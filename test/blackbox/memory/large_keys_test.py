@@ -1,14 +1,18 @@
 #!/usr/bin/python3
 """The bound on memory holds while a large Bloom filter or JSON document is loaded, copied, dumped or written whole."""
 import os
+import random
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from headroom_test import MB, NOISE, SAVES, check_peak, save  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
+from peaks import check_peak, save  # noqa: E402
 
 suite = Suite('large-keys')
+MB = 1 << 20
+NOISE = random.Random(1).randbytes(MB)
+SAVES = ('--save-rdb', 'yes')
 LIMIT_MB = 80
 LIMIT = ('--maxmemory', LIMIT_MB * MB)
 EVICTS = ('--maxmemory-policy', 'allkeys-lru')
