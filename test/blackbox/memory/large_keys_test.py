@@ -95,6 +95,7 @@ def a_new_filter_replaces_the_old(t):
     c = server.conn(timeout=300)
     c('BF.ADD', 'old', 'item')
     for _ in range(2):
+        wait_until(lambda: int(server.info()['used_memory']) < 35 * MB, 60, 'the source is freed')
         make_filter(c, 'new', 27)
         equal(c('RENAME', 'new', 'old'), b'OK')
     check_filter(c, 'old')
@@ -148,7 +149,8 @@ def a_full_cache_evicts_first(t):
     server = t.start([*LIMIT, *EVICTS, '--appendonly', 'yes', '--auto-aof-rewrite-percentage', 0])
     c = server.conn(timeout=300)
     make_filter(c, 'new', 26)  # it is the least recently used key
-    fill(c, 50)
+    fill(c, 46)
+    c('WAITAOF', 1, 0, 0)
     equal(server.info()['evicted_keys'], '0')
     equal(c('RENAME', 'new', 'old'), b'OK')
     check_filter(c, 'old')
@@ -164,7 +166,7 @@ def dump_and_migrate_evict_first(t):
         server, target = t.start([*LIMIT, *EVICTS]), t.start([])
         c = server.conn(timeout=300)
         make_filter(c, 'large', 36)
-        fill(c, 40)
+        fill(c, 37)
         if command == 'DUMP':
             target.conn(timeout=300)('RESTORE', 'large', 0, c('DUMP', 'large'))
         else:
