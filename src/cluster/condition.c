@@ -11,7 +11,9 @@
 #define BEHIND_US     500000 /* a report that takes longer to satisfy is not just ahead of its frames */
 
 struct condition_state {
-    bool names_primaries; /* cluster-enabled */
+    /* Peers or cluster clients choose nodes by their condition, or have done so. It stays set, because a
+     * forwarded command can outlast the reason for which it was forwarded. */
+    bool may_be_chosen;
     bool is_stalled;
     uint32_t iterations[LOG_LANES_MAX];
     uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
@@ -28,10 +30,11 @@ static uint8_t count_if(uint8_t ticks, bool goes_on)
     return goes_on ? (uint8_t)(ticks + (ticks < UINT8_MAX)) : 0;
 }
 
-/* Where nobody chooses between nodes, idle shards are left to sleep. */
+/* Idle shards are left to sleep unless a peer may wait for them. A starting peer waits for the settings. */
 static bool is_watched(const struct cluster_thread *t)
 {
-    return t->spread.is_partial || t->condition->names_primaries || atomic_load(&t->shared->home.is_used);
+    return t->condition->may_be_chosen || atomic_load(&t->shared->home.is_used) ||
+           !inbox_is_empty(&t->shared->transit.settings.inbox);
 }
 
 static bool has_worked(struct cluster_thread *t, unsigned shard)
@@ -62,6 +65,7 @@ static void watch_shards(struct cluster_thread *t)
     struct condition_state *own = t->condition;
     const struct vitals *vitals = &t->shared->vitals;
     const unsigned count = atomic_load(&vitals->shard_count);
+    own->may_be_chosen |= t->spread.is_partial;
     const bool watches = is_watched(t) && t->status->state != MEMBERSHIP_LOADING;
     uint64_t idle = 0, blocked = 0;
     own->busy_ticks = count_if(own->busy_ticks, watches && atomic_load(&vitals->has_busy_script));
@@ -210,6 +214,8 @@ static void take(struct cluster_link *link, struct reader *reader)
     link->peer_linked = read_word(reader);
     reader_require(reader, condition < CONDITION_COUNT);
     if (reader->failed) return;
+    /* Such a peer forwards its clients' commands even with the factor `all`. */
+    link->thread->condition->may_be_chosen |= condition == CONDITION_CANNOT_WRITE;
     link->peer_condition = (struct condition_notice){.trails = trailed, .condition = (uint8_t)condition};
     follow_newest_link(link->thread, link->log->node, NULL);
 }
@@ -236,7 +242,7 @@ static void link_closed(struct cluster_link *link)
 
 static bool start(struct cluster_thread *t, const struct config *config)
 {
-    t->condition->names_primaries = config->cluster_enabled;
+    t->condition->may_be_chosen = config->cluster_enabled;
     return true;
 }
 
