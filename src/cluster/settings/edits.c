@@ -321,7 +321,8 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
         const enum outcome outcome = decide(shard, settings, item, &reading, contact, &stays_open);
         if (outcome == EDIT_IS_IGNORED && !(flags & READING_IS_REPORTED)) report(settings, item, outcome);
         if (outcome == EDIT_IS_IGNORED) reading.flags |= READING_IS_REPORTED;
-        if (!stays_open && outcome <= EDIT_IS_IGNORED) reading.flags &= ~(unsigned)READING_IS_EDIT;
+        if (!stays_open && outcome <= EDIT_IS_IGNORED)
+            reading.flags = (reading.flags & ~(unsigned)READING_IS_EDIT) | READING_WAS_EDIT;
         const bool is_noted = reading.flags == flags || reading_put(settings, item, &reading);
         has_memory &= is_noted && outcome != EDIT_LACKS_MEMORY;
         has_edits |= reading.flags & READING_IS_EDIT || !is_noted;
@@ -332,6 +333,27 @@ static bool decide_all(struct shard *shard, struct settings *settings, enum cont
     settings->decided_id = settings->entries.last_id;
     settings->decided_contact = contact;
     return has_memory;
+}
+
+/* E8. The factor and the patterns are left out: the member table and the home log merge those. */
+bool edits_reopen(struct settings *settings, struct settings_item changed, const struct setting *own,
+                  const struct setting *joined)
+{
+    struct settings_item item = changed;
+    struct reading reading;
+    if (changed.kind == SETTINGS_OF_USER) item.kind = SETTINGS_USER;
+    if (changed.kind == SETTINGS_OF_DIRECTIVE && !settings_is_always_shared(item.name))
+        item.kind = SETTINGS_DIRECTIVE;
+    if (!reading_find(settings, item, &reading) || !(reading.flags & READING_WAS_EDIT)) return true;
+    const bool is_history = item.kind != changed.kind;
+    if (is_history && history_gains_before(own, joined, reading.edited_ms))
+        reading.flags |= READING_AWAITS_ENTRY;
+    else if (!is_history && reading.flags & READING_AWAITS_ENTRY)
+        reading.flags &= ~(unsigned)READING_AWAITS_ENTRY;
+    else
+        return true;
+    reading.flags |= READING_IS_EDIT;
+    return reading_put(settings, item, &reading) && readings_share(settings);
 }
 
 bool edits_decide_directives(struct settings *settings)

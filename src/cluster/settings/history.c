@@ -50,6 +50,13 @@ uint64_t history_newest_ms(const struct setting *history, enum history_fact firs
     return newest_ms;
 }
 
+bool history_gains_before(const struct setting *own, const struct setting *joined, uint64_t at_ms)
+{
+    for (struct credential_walk walk = setting_walk(own, joined); setting_walk_on(&walk);)
+        if (walk.counts[1] > walk.counts[0] && walk.counts[1] < at_ms) return true;
+    return false;
+}
+
 /* ---- joining ---- */
 
 static uint64_t time_of(const struct credential_walk *walk)

@@ -28,6 +28,8 @@ enum history_fact {
 void history_find(const struct setting *history, struct slice text, uint64_t times_ms[FACT_KINDS]);
 /* The newest time among the facts of the kinds from `first` up to, but without, `end`; or 0. */
 uint64_t history_newest_ms(const struct setting *history, enum history_fact first, enum history_fact end);
+/* Does `joined` have a fact from before `at_ms` that `own` lacks? If so, it has dropped no later one. */
+bool history_gains_before(const struct setting *own, const struct setting *joined, uint64_t at_ms);
 
 /* Appends the join to `out`. */
 void history_join(const struct setting *a, const struct setting *b, struct buffer *out);

@@ -194,7 +194,10 @@ enum reading_flag {
     READING_IS_EDIT = 1 << 3,          /* that is not final yet */
     READING_IGNORES_CHANNELS = 1 << 4,
     READING_IS_REPORTED = 1 << 5,
-    READING_IS_DECIDED = 1 << 6, /* a user's edit, at least once: it is in the entry */
+    READING_IS_DECIDED = 1 << 6,   /* a user's edit, at least once: it is in the entry */
+    READING_WAS_EDIT = 1 << 7,     /* it has been final, and is kept for E8 of rule.h */
+    READING_AWAITS_ENTRY = 1 << 8, /* a history has reopened it, and the entry may come later */
+    READING_HAS_EDIT = READING_IS_EDIT | READING_WAS_EDIT,
 };
 
 /* What this node's files say of an item. For a user the values are entries, and empty if it is absent. */
@@ -202,7 +205,7 @@ struct reading {
     unsigned flags;
     uint64_t read_ms;
     struct slice now;
-    /* With READING_IS_EDIT: the readings between which it changed. */
+    /* With READING_HAS_EDIT: the readings between which it changed. */
     uint64_t since_ms, edited_ms;
     struct slice was;
 };
@@ -230,6 +233,9 @@ void readings_copy_config(struct settings *settings, struct config *to); /* any 
 bool edits_decide_directives(struct settings *settings); /* before the node exists */
 bool edits_decide(struct shard *shard, struct settings *settings);
 void edits_step(struct shard *shard, struct settings *settings, bool is_tick); /* decides if there is news */
+/* Call it before a peer's entry of any kind changes this node's from `own` to `joined`. */
+bool edits_reopen(struct settings *settings, struct settings_item changed, const struct setting *own,
+                  const struct setting *joined);
 /* Appends the user's entry as an edit leaves it that this node keeps to itself. Nothing if there is none. */
 void edits_preview_user(const struct settings *settings, struct slice name, struct buffer *out);
 bool edits_release_user(struct settings *settings, struct slice name); /* such an edit, before a command */

@@ -17,7 +17,7 @@ static bool decode(struct slice bytes, struct reading *reading)
     *reading = (struct reading){.flags = (unsigned)read_varint(&reader), .was = SLICE("")};
     reading->read_ms = read_varint(&reader);
     reading->now = read_string(&reader);
-    if (!(reading->flags & READING_IS_EDIT)) return !reader.failed;
+    if (!(reading->flags & READING_HAS_EDIT)) return !reader.failed;
     reading->since_ms = read_varint(&reader);
     reading->edited_ms = read_varint(&reader);
     reading->was = read_string(&reader);
@@ -39,12 +39,12 @@ bool reading_put(struct settings *settings, struct settings_item item, const str
     write_varint(&bytes, reading->flags);
     write_varint(&bytes, reading->read_ms);
     write_string(&bytes, reading->now);
-    if (reading->flags & READING_IS_EDIT) {
+    if (reading->flags & READING_HAS_EDIT) {
         write_varint(&bytes, reading->since_ms);
         write_varint(&bytes, reading->edited_ms);
         write_string(&bytes, reading->was);
-        settings->has_edits = true;
     }
+    if (reading->flags & READING_IS_EDIT) settings->has_edits = true;
     settings->has_new_readings = true;
     return settings_table_put(&settings->readings, item, &bytes);
 }
@@ -117,7 +117,7 @@ bool readings_share(struct settings *settings)
 
 /* ---- a new reading ---- */
 
-/* `next` has the new flags and value. An edit that is not final stays, as long as its value does. */
+/* `next` has the new flags and value. An edit stays, as long as its value does. */
 static bool note(struct settings *settings, struct settings_item item, struct reading next, bool may_be_edit,
                  int64_t now_ms)
 {
@@ -130,7 +130,10 @@ static bool note(struct settings *settings, struct settings_item item, struct re
      * dated in the future, a clock is wrong, and the reading is ordered after that change instead. */
     if (next.read_ms <= settings->recalled_ms + 1 && now_ms > 0) next.read_ms = (uint64_t)now_ms;
     if (next.read_ms <= last.read_ms) next.read_ms = last.read_ms + 1;
-    if (is_same && last.flags & READING_IS_EDIT) {
+    if (is_same && last.flags & READING_HAS_EDIT) {
+        /* The next edit is compared with these. */
+        last.flags &= ~(unsigned)(READING_IS_DEFAULT | READING_HAS_ALL_CHANNELS);
+        last.flags |= next.flags & (READING_IS_DEFAULT | READING_HAS_ALL_CHANNELS);
         last.read_ms = next.read_ms;
         last.now = next.now;
         next = last;

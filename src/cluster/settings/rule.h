@@ -21,6 +21,8 @@
  *     decided.
  *  E7 The same edit of a user on several nodes counts once, with the time of its first reading. Any of them
  *     applies it, as the first may not have done so yet, unless the user has changed since.
+ *  E8 A final edit is decided again if its node hears of an earlier change after all. That comes from a node
+ *     that it did not know as a member, as after a restore, or when two clusters merge.
  *
  * A revocation cannot lose as in E1, so edits.c keeps a user's edit on its node while that hears no peer.
  *

@@ -233,5 +233,8 @@ bool settings_join(struct settings *settings, const struct script_source *theirs
         setting_join(&own, &other, &bytes);
     bytes.failed |= settings->reborn.failed;
     settings->reborn.failed = false;
+    struct setting joined;
+    if (!bytes.failed && setting_read(buffer_contents(&bytes), &joined) && !setting_equal(&own, &joined))
+        bytes.failed = !edits_reopen(settings, item, &own, &joined);
     return settings_put(settings, item, &bytes);
 }

@@ -379,6 +379,34 @@ def of_two_edits_on_both_sides_of_a_split_the_later_holds(t):
 
 
 @suite.test
+def an_edit_overrides_earlier_commands_that_only_an_unknown_member_has(t):
+    """Nodes 1 and 2 have lost their disks, so node 1 takes node 2 for the only other member."""
+    with Cluster(t, 3, SHARED, prepare=config_file('timeout 100\nuser app on >one +ping\n')) as cluster:
+        cluster.call(3, 'CONFIG', 'SET', 'timeout', 200)
+        cluster.call(3, 'ACL', 'SETUSER', 'app', 'resetpass', '>two')
+        flush(cluster)
+        split(cluster, 3)
+        for node in 1, 2:
+            wipe(cluster.nodes[node])
+        for node in 1, 2:
+            cluster.nodes[node].start()
+        cluster.call(1, 'ACL', 'SETUSER', 'other', 'on', '>word')      # stores what node 1 has read
+        wait_login(cluster, 'other', 'word', (1, 2))
+        edit(cluster.nodes[1], '100\nuser app on >one', '300\nuser app on >three')
+        cluster.nodes[1].restart()
+        wait_login(cluster, 'app', 'three', (1, 2))
+        cluster.call(2, 'ACL', 'SETUSER', 'app', '>later')
+        wait_login(cluster, 'app', 'later', (1, 2))
+        cluster.nodes[2].restart()      # node 1 decides again when it hears a peer, and it serves by now
+        cluster.nodes[1].restart()      # the final edit is stored
+        cluster.network.heal()
+        wait_login(cluster, 'app', 'two', ())
+        wait_value(cluster, 'timeout', b'300')
+        flush(cluster)
+        equal(logins(cluster, 'app', 'one', 'two', 'three', 'later'), [0, 0, 3, 3])
+
+
+@suite.test
 def an_edit_undoes_no_later_command_while_a_member_is_down(t):
     text = 'user gone on >word\nuser paused on >word\n'
     with Cluster(t, 3, [*SHARED, '--appendonly', 'yes'], prepare=config_file(text)) as cluster:
