@@ -11,10 +11,11 @@
  *    everywhere, in which an appended one stands behind all that its node had seen.
  *  - `filter`: a node that has seen an item added finds it, even if several nodes have created the filter.
  *  - `once`: an acknowledged addition has run, and none runs twice.
+ *  - `backup`: a file has the additions and removals that its node had when it began. Later ones may be in it.
  *
  * An evicted key may be absent or start afresh; after a fault it has the ledger's exemption, and counts there.
  * Deletions of keys, TTLs and home keys are left to types.c. */
-#include "sim/apps/placement/placement.h"
+#include "sim/apps/documents.h"
 
 #include <inttypes.h>
 #include <strings.h>
@@ -22,6 +23,8 @@
 #include "command/command.h"
 #include "crdt/partition/internal.h"
 #include "json/document/node.h"
+#include "sim/apps/backups/values.h"
+#include "sim/apps/placement/placement.h"
 
 #define KEYS       2 /* of each type */
 #define WRITES_MAX 4096
@@ -59,7 +62,15 @@ struct document_client {
     int count;
 };
 
+/* What a node's backup owes of one key. */
+struct owed_key {
+    char name[32]; /* "": nothing, or it has been checked */
+    bool is_local; /* it is owed only while the node holds everything, and so asks no other holder */
+    struct seen seen;
+};
+
 struct documents {
+    struct owed_key owed[RUN_NODES_MAX][2 * KEYS];
     struct prng prng;
     struct document_client clients[RUN_NODES_MAX];
     struct tracked_key keys[2 * KEYS]; /* documents, and then filters */
@@ -77,6 +88,7 @@ struct look {
     struct seen seen;
     const char *text; /* of a document; empty if it is absent */
     uint32_t document;
+    bool is_saved; /* in a backup instead, which began at `seen` */
 };
 
 static struct documents *documents_of(const struct run *run)
@@ -148,8 +160,10 @@ static bool has_seen(const struct seen *seen, const struct write *write)
 
 static void fail(const struct look *look, const char *what, uint32_t number)
 {
-    run_fail(look->process->run, is_filter(look->all, look->key) ? ORACLE_FILTER : ORACLE_DOCUMENT, NULL,
-             "on node %d, %s %s %u\n  %.600s", look->process->id, look->key->name, what, number, look->text);
+    const enum oracle oracle = is_filter(look->all, look->key) ? ORACLE_FILTER : ORACLE_DOCUMENT;
+    run_fail(look->process->run, look->is_saved ? ORACLE_BACKUP : oracle, NULL,
+             "%s node %d, %s %s %u\n  %.600s", look->is_saved ? "in the backup of" : "on", look->process->id,
+             look->key->name, what, number, look->text);
 }
 
 static struct slice part_of(const struct look *look, enum write_kind kind)
@@ -159,6 +173,11 @@ static struct slice part_of(const struct look *look, enum write_kind kind)
     return end ? (struct slice){begin, (size_t)(end - begin)} : SLICE("");
 }
 
+static bool is_newer(const struct write *write, const struct write *other)
+{
+    return time_of(write) == time_of(other) ? write->origin > other->origin : time_of(write) > time_of(other);
+}
+
 static uint32_t find_newest_creation(const struct look *look)
 {
     const struct write *writes = look->all->writes;
@@ -166,9 +185,7 @@ static uint32_t find_newest_creation(const struct look *look)
     for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
         const struct write *write = &writes[id];
         if (write->key != look->key || write->kind != CREATION || !has_seen(&look->seen, write)) continue;
-        const uint64_t time = newest ? time_of(&writes[newest]) : 0;
-        if (time_of(write) == time ? write->origin > writes[newest].origin : time_of(write) > time)
-            newest = id;
+        if (!newest || is_newer(write, &writes[newest])) newest = id;
     }
     return newest;
 }
@@ -229,6 +246,12 @@ static void check_document(const struct look *look)
 }
 
 /* The addition of a false positive has no dot. So an item is owed by those that have all that its node had. */
+static bool owes_item(const struct look *look, uint32_t id)
+{
+    const struct write *write = &look->all->writes[id];
+    return write->has_effect && !write->is_evicted && seen_covers(&look->seen, write->seen);
+}
+
 static void check_filter(const struct look *look, const struct executed *x)
 {
     struct run *run = look->process->run;
@@ -237,12 +260,119 @@ static void check_filter(const struct look *look, const struct executed *x)
     CHECK(answer.count == (size_t)x->argc - 2);
     for (size_t i = 0; i < answer.count; i++) {
         const uint32_t id = first_number(x->argv[2 + i]);
-        const struct write *write = &look->all->writes[id];
-        if (!write->has_effect || write->is_evicted || !seen_covers(&look->seen, write->seen)) continue;
+        if (!owes_item(look, id)) continue;
         run->result.counts.checked[ORACLE_FILTER]++;
         if (!answer.numbers[i]) fail(look, "has forgotten", id);
     }
     free(answer.numbers);
+}
+
+/* ---- backups ---- */
+
+static bool holds_everything(const struct process *process)
+{
+    return bitmap_covers(process_map(process)->served, bitmap_all());
+}
+
+void documents_begin_backup(struct process *process, bool is_at_rest)
+{
+    struct run *run = process->run;
+    struct documents *all = documents_of(run);
+    for (size_t i = 0; all && i < ARRAY_LEN(all->keys); i++) {
+        const struct tracked_key *key = &all->keys[i];
+        struct owed_key *owed = &all->owed[process->index][i];
+        const struct process *source = holds_everything(process) ? process : NULL;
+        FOR_RUNNING(holder, run) {
+            if (is_at_rest && tag_at(run, key->tag)->holders & process_bit(holder)) source = holder;
+        }
+        *owed = (struct owed_key){.is_local = !is_at_rest};
+        if (!source || !key->first_id) continue;
+        memcpy(owed->name, key->name, sizeof owed->name);
+        copies_read(source, key->tag, &owed->seen);
+    }
+}
+
+static void on_step(struct process *process, int actor)
+{
+    if (actor != RUN_CLUSTER) return;
+    struct owed_key *first = documents_of(process->run)->owed[process->index];
+    for (struct owed_key *owed = first; owed < first + 2 * KEYS; owed++)
+        if (owed->name[0] && owed->is_local && process_has_served(process) && !holds_everything(process))
+            owed->name[0] = 0;
+}
+
+static void check_saved_parts(const struct look *look)
+{
+    const struct write *writes = look->all->writes;
+    bool may_show[WRITES_MAX] = {0}, is_never_removed[WRITES_MAX] = {0};
+    struct look latest = *look;
+    uint32_t least = 0, most = 0;
+    memset(&latest.seen, 0xff, sizeof latest.seen);
+    find_live(&latest, is_never_removed);
+    find_live(look, may_show);
+    for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++)
+        may_show[id] |= writes[id].document == look->document && !has_seen(&look->seen, &writes[id]);
+    for (enum write_kind kind = MEMBER; kind <= PIECE; kind++) check_sequence(look, kind, may_show);
+    for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
+        if (!may_show[id] || !is_never_removed[id]) continue;
+        const bool is_owed = has_seen(&look->seen, &writes[id]);
+        if (is_owed && writes[id].kind != INCREMENT) fail(look, "lacks", id);
+        if (is_owed) least += id;
+        if (writes[id].kind == INCREMENT) most += id;
+    }
+    const uint32_t sum = first_number(part_of(look, INCREMENT));
+    if (sum < least) fail(look, "should have a sum of at least", least);
+    if (sum > most) fail(look, "should have a sum of at most", most);
+}
+
+static void check_saved_document(struct look *look, struct slice value)
+{
+    const struct write *writes = look->all->writes;
+    const uint32_t newest = find_newest_creation(look);
+    if (!newest || writes[newest].is_evicted) return;
+    look->text = saved_document_text(value, &look->all->text);
+    look->document = first_number(part_of(look, CREATION));
+    look->process->run->result.counts.checked[ORACLE_BACKUP]++;
+    const struct write *creation = &writes[look->document < WRITES_MAX ? look->document : 0];
+    if (creation->key != look->key || !creation->has_effect || is_newer(&writes[newest], creation))
+        fail(look, "should be at least as new as document", newest);
+    else
+        check_saved_parts(look);
+}
+
+static void check_saved_filter(const struct look *look, struct slice value)
+{
+    for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
+        if (look->all->writes[id].key != look->key || !owes_item(look, id)) continue;
+        char item[12];
+        const size_t len = (size_t)snprintf(item, sizeof item, "%u", id);
+        look->process->run->result.counts.checked[ORACLE_BACKUP]++;
+        if (!saved_filter_has(value, (struct slice){item, len})) fail(look, "has forgotten", id);
+    }
+}
+
+void documents_check_saved(struct process *process, struct slice name, struct slice value)
+{
+    struct run *run = process->run;
+    struct documents *all = documents_of(run);
+    struct tracked_key *key = all ? find_key(all, name) : NULL;
+    struct owed_key *owed = key ? &all->owed[process->index][key - all->keys] : NULL;
+    if (!owed || strcmp(owed->name, key->name) != 0) return;
+    owed->name[0] = 0;
+    if (run_exempts(run, EXEMPT_LEDGER_EVICTED, apps_is_evicted_apart(run, 0, name))) return;
+    struct look look = {
+        .process = process, .all = all, .key = key, .seen = owed->seen, .text = "", .is_saved = true};
+    if (is_filter(all, key))
+        check_saved_filter(&look, value);
+    else
+        check_saved_document(&look, value);
+}
+
+void documents_check_unsaved(struct process *process)
+{
+    const struct documents *all = documents_of(process->run);
+    for (size_t i = 0; all && i < ARRAY_LEN(all->keys); i++)
+        documents_check_saved(process, name_of(&all->keys[i]), SLICE(""));
 }
 
 /* ---- what the nodes execute ---- */
@@ -487,6 +617,7 @@ const struct checker documents_checker = {.applies = applies,
                                           .state_bytes = sizeof(struct documents),
                                           .on_command = on_command,
                                           .on_eviction = on_eviction,
+                                          .on_step = on_step,
                                           .on_tick = on_tick,
                                           .set_up = set_up,
                                           .at_rest = at_rest};

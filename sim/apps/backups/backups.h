@@ -6,7 +6,8 @@
  * The oracles, for a backup that has succeeded:
  *  - `backup`: the file parses, and has no key twice. It has the keys that had settled, and lacks those whose
  *    deletion had. It is of one moment: it has both keys of a transaction that ran on the node that it took them
- *    from, or neither. Also, at rest a backup succeeds, even over slow links.
+ *    from, or neither. Also, at rest a backup succeeds, even over slow links. Documents and filters are
+ *    judged by ../documents.c.
  *  - `backup-home`: one by SYNC has each write to a home key that was acknowledged before it began. */
 #ifndef WEFT_SIM_APPS_BACKUPS_BACKUPS_H
 #define WEFT_SIM_APPS_BACKUPS_BACKUPS_H

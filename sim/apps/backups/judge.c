@@ -6,6 +6,7 @@
 
 #include "base/hash.h"
 #include "persist/shard/export.h"
+#include "sim/apps/documents.h"
 #include "store/rdb/rdb_file.h"
 
 struct found_key {
@@ -14,6 +15,7 @@ struct found_key {
 };
 
 struct contents {
+    struct process *process;
     struct buffer keys; /* of struct found_key */
     bool is_share;
 };
@@ -49,7 +51,9 @@ static int take_key(void *context, const struct rdb_file_key *key)
     const int result = key->type == RDB_STRING
                            ? rdb_read_value(key->type, key->value.ptr, key->value.len, &visitor, &used)
                            : RDB_OK;
-    buffer_append(&((struct contents *)context)->keys, &found, sizeof found);
+    struct contents *contents = context;
+    buffer_append(&contents->keys, &found, sizeof found);
+    if (!key->db) documents_check_saved(contents->process, key->name, key->value);
     return result;
 }
 
@@ -149,7 +153,7 @@ static void check_pair(const struct backup *backup, const struct contents *conte
 void backup_judge(struct backup *backup, struct slice file)
 {
     struct run *run = backup->process->run;
-    struct contents contents = {0};
+    struct contents contents = {.process = backup->process};
     read_file(backup->process, file, &contents);
     run->result.counts.checked[ORACLE_BACKUP]++;
     if (contents.is_share && backup->state == BACKUP_SYNCS)
@@ -157,5 +161,6 @@ void backup_judge(struct backup *backup, struct slice file)
     const bool are_owed = backup_keys_are_owed(backup->process, backup->state == BACKUP_SAVES);
     for (int i = 0; i < backups_of(run)->key_count; i++) check_key(backup, &contents, i, are_owed);
     for (enum pair_kind kind = 0; kind < PAIR_KINDS; kind++) check_pair(backup, &contents, kind);
+    documents_check_unsaved(backup->process);
     buffer_free(&contents.keys);
 }

@@ -5,6 +5,7 @@
 
 #include "persist/shard/backup.h"
 #include "persist/wal/folder.h"
+#include "sim/apps/documents.h"
 #include "sim/apps/placement/placement.h"
 
 #define TICKS_APART 60
@@ -107,6 +108,7 @@ static void begin(struct process *process, bool may_save)
     backup->is_due = false;
     backup->began_us = run_now_us(run);
     backups_of(run)->count++;
+    documents_begin_backup(process, backups_of(run)->is_demanded);
     if (may_save && run->plan.settings.backups == BACKUPS_SAVE_RDB && process_stores(process) &&
         draw_one_in(&backups_of(run)->prng, 2) && app_open(&backup->app, process, hear_save)) {
         backup->state = BACKUP_SAVES;
