@@ -374,7 +374,7 @@ bool process_serves(const struct process *process)
 {
     const struct node *node = process->node;
     if (!process->up || atomic_load(&node->stop)) return false;
-    return node->cluster ? atomic_load(&node->cluster->serves) : !load_is_under_way(node);
+    return node->cluster ? cluster_takes_clients(node->cluster) : !load_is_under_way(node);
 }
 
 bool process_has_served(const struct process *process)

@@ -339,7 +339,7 @@ static inline int64_t cluster_time_us(const struct cluster *cluster, int64_t wal
 
 static inline bool cluster_takes_clients(const struct cluster *cluster)
 {
-    return atomic_load(&cluster->serves);
+    return atomic_load(&cluster->serves) && !atomic_load(&cluster->wholeness.joins_late);
 }
 
 static inline bool cluster_has_member(const struct cluster *cluster, unsigned node)

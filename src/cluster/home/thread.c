@@ -131,7 +131,7 @@ static struct lease_facts facts_of(struct cluster_thread *t)
                                 .has_all_seeds = status->has_all_seeds && status->state == MEMBERSHIP_SERVING,
                                 .wants_home = is_detached || atomic_load(&home->wants_home),
                                 .is_witness =
-                                    atomic_load(&home->is_witness) || !atomic_load(&t->shared->serves),
+                                    atomic_load(&home->is_witness) || !cluster_takes_clients(t->shared),
                                 .is_stopping = t->stop_us || atomic_load(&home->is_stopping)};
     /* Seeds that all lead back to this node cannot show that there is no home yet. */
     if (t->needs_other_seed && !status->has_other_seed) facts.has_all_seeds = false;

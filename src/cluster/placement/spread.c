@@ -356,7 +356,7 @@ void spread_take_report(struct cluster_thread *t, struct replog *log)
         if (!holding_takes_changes(state)) bitmap_add(&peer->ignored, p);
     }
     const struct bitmap256 begun =
-        bitmap_or(bitmap_without(was_unserved, peer->unserved), wholeness_take_report(log));
+        bitmap_or(bitmap_without(was_unserved, peer->unserved), wholeness_take_report(t, log));
     peer->verified = bitmap_without(peer->verified, begun);
     check->covered = bitmap_without(check->covered, begun);
     t->spread.is_due |= t->spread.is_partial || !bitmap_is_empty(&peer->unserved);

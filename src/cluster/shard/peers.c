@@ -321,7 +321,7 @@ static const char *refuse(const struct shard *shard, const struct session *sessi
     if (!service_needs_data(session, command)) return NULL;
     if (command->handler == cmd_cluster_meet)
         return NULL; /* it may be waiting for the node that this names */
-    if (peers_state(shard)->has_served)
+    if (peers_state(shard)->has_served && !peers_state(shard)->serves)
         return "LOADING This node is catching up with its cluster in causal order";
     return "LOADING This node is joining its cluster, and has not got all data yet";
 }
@@ -386,8 +386,12 @@ static void begin(struct shard *shard)
         if (serves && !own->has_served) shared_merge(&cluster->work, bitmap_all()); /* for their wheels */
         if (serves && !own->has_served && shard_index(shard) == 0) peers_want_counters(own);
         own->has_served |= serves;
-        service_set_gate(shard, &peers_service, !serves);
-        shard_set_mode(shard, SHARD_INCOMPLETE, !serves);
+    }
+    const bool takes_clients = serves && !atomic_load(&cluster->wholeness.joins_late);
+    if (UNLIKELY(takes_clients != own->takes_clients)) {
+        own->takes_clients = takes_clients;
+        service_set_gate(shard, &peers_service, !takes_clients);
+        shard_set_mode(shard, SHARD_INCOMPLETE, !takes_clients);
     }
     peers_defer_eviction(own);
     /* Until then its clock may be far off, and nothing must expire by that: see expire_now_ms(). */

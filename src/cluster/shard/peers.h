@@ -38,6 +38,7 @@ struct peers_shard {
     struct log_lane *lane;
     bool serves; /* as of this iteration */
     bool has_served;
+    bool takes_clients;        /* cluster_takes_clients() */
     struct placement_map *map; /* as of this iteration; a reference. Never NULL on a member */
     /* the operation that runs */
     struct bitmap256 changed;

@@ -10,6 +10,7 @@
 #include "store/partition.h"
 
 struct cluster_thread;
+struct vector_report;
 
 /* What a node says of the partitions that it has. */
 struct wholeness_notice {
@@ -31,7 +32,19 @@ struct wholeness_record {
     uint64_t creditors;        /* with bit 0 if it has met nobody since it started empty */
 };
 
+/* See late_join.c. */
+struct late_join {
+    enum { LATE_JOIN_UNDECIDED, LATE_JOIN_ALONE, LATE_JOIN_COMPARES, LATE_JOIN_COPIES, LATE_JOIN_OVER } stage;
+    bool is_founder;          /* it had never known another member, so it may be wrong to count as whole */
+    struct bitmap256 written; /* these may have data that only this node has */
+    struct bitmap256 peer_held, peer_filled; /* by the first report of a holder */
+    uint64_t round;                          /* this node's first report after that */
+    uint64_t creditors;                      /* during a step: of partitions that it serves without a copy */
+    uint64_t sources;                        /* those of them for which it refuses clients */
+};
+
 struct wholeness_state {
+    struct late_join late;
     /* partitions.c */
     struct wholeness_members members;
     struct bitmap256 copies; /* rule.h */
@@ -59,12 +72,21 @@ struct wholeness_state {
 
 /* ---- partitions.c: a step of placement calls the first three in this order ---- */
 void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *view);
-/* For each partition. True: this node must not begin to serve it. */
+/* For each partition. True: this node must not serve it. */
 bool wholeness_judge(struct cluster_thread *t, const struct spread_view *view, unsigned p);
 void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view, bool has_share);
 void wholeness_note_holding(struct cluster_thread *t, unsigned p, enum holding state); /* a new one */
 /* For a new report. Returns the partitions that have become whole there, so that it has more of them. */
-struct bitmap256 wholeness_take_report(struct replog *log);
+struct bitmap256 wholeness_take_report(struct cluster_thread *t, struct replog *log);
+bool wholeness_knows_nobody(const struct cluster_thread *t);                /* not even a former member */
+struct bitmap256 wholeness_find_filled(const struct vector_report *report); /* partitions ever written to */
+
+/* ---- late_join.c, for partitions.c ---- */
+void late_join_begin_step(struct cluster_thread *t);
+void late_join_take_report(struct cluster_thread *t, const struct replog *log);
+/* For each partition that is served and not whole. True: this node must stop serving it. */
+bool late_join_judge(struct cluster_thread *t, unsigned p, const struct wholeness_facts *facts);
+void late_join_end_step(struct cluster_thread *t, const struct spread_view *view);
 
 /* ---- stored.c ---- */
 void wholeness_load(struct cluster_thread *t, bool has_member_table); /* before the first step */

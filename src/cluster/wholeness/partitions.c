@@ -8,7 +8,7 @@
 /* Those that have been silent for a whole wait. */
 static uint64_t silent_creditors(const struct wholeness_state *own, unsigned p)
 {
-    return own->creditors[p] & (own->members.long_unheard | own->members.absent);
+    return own->creditors[p] & (own->members.long_unheard | own->members.absent) & ~own->late.sources;
 }
 
 static bool is_served(const struct cluster_thread *t, unsigned p)
@@ -16,12 +16,24 @@ static bool is_served(const struct cluster_thread *t, unsigned p)
     return t->spread.has_started && bitmap_has(&t->spread.serves, p);
 }
 
+struct bitmap256 wholeness_find_filled(const struct vector_report *report)
+{
+    struct bitmap256 filled = {0};
+    for (unsigned p = 0; p < PARTITION_COUNT; p++)
+        if (report->parts[p].seen.len) bitmap_add(&filled, p);
+    return filled;
+}
+
+bool wholeness_knows_nobody(const struct cluster_thread *t)
+{
+    return !((t->status->nodes | t->status->forgotten) & ~node_id_bit(t->shared->node));
+}
+
 /* Such a node cannot tell a new cluster from one that it is cut off from. */
 static bool has_met_nobody(const struct cluster_thread *t)
 {
-    const uint64_t known = t->status->nodes | t->status->forgotten;
-    return t->status->has_other_seed && !(known & ~node_id_bit(t->shared->node)) &&
-           !t->wholeness.has_foreign_data && !bitmap_covers(t->wholeness.copies, bitmap_all());
+    return t->status->has_other_seed && wholeness_knows_nobody(t) && !t->wholeness.has_foreign_data &&
+           !bitmap_covers(t->wholeness.copies, bitmap_all());
 }
 
 /* ---- a step ---- */
@@ -45,6 +57,7 @@ void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *vi
         if (t->heard_us[node] && t->heard_us[node] < since_us) members->long_unheard |= bit & ~view->heard;
     }
     t->wholeness.awaited = t->wholeness.awaited_if_unlinked = 0;
+    late_join_begin_step(t);
 }
 
 static struct wholeness_facts find_facts(const struct cluster_thread *t, const struct spread_view *view,
@@ -75,7 +88,7 @@ bool wholeness_judge(struct cluster_thread *t, const struct spread_view *view, u
     if (bitmap_has(&own->notice.whole, p) || !bitmap_has(&t->spread.takes, p)) return false;
     const struct wholeness_facts facts = find_facts(t, view, p);
     own->creditors[p] = wholeness_creditors(own->creditors[p], &own->members, &facts);
-    if (is_served(t, p)) return false;
+    if (is_served(t, p) && !late_join_judge(t, p, &facts)) return false;
     if (MUTANT(serves_before_copy)) return false;
     const uint64_t awaited = wholeness_awaited(own->creditors[p], &own->members, &facts);
     own->awaited |= awaited;
@@ -143,6 +156,7 @@ void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view
 {
     struct wholeness_shared *shared = &t->shared->wholeness;
     const bool is_lacking = update_notice(t) || !t->spread.has_started;
+    late_join_end_step(t, view);
     const struct wholeness_notice all = find_given_up(t, view);
     const uint64_t overdue = t->wholeness.awaited & t->wholeness.members.long_unheard;
     if (overdue)
@@ -170,9 +184,10 @@ void wholeness_end_step(struct cluster_thread *t, const struct spread_view *view
 
 /* ---- peers ---- */
 
-struct bitmap256 wholeness_take_report(struct replog *log)
+struct bitmap256 wholeness_take_report(struct cluster_thread *t, struct replog *log)
 {
     struct wholeness_peer *peer = &log->wholeness;
+    late_join_take_report(t, log);
     if (log->report->round < peer->round) return (struct bitmap256){0};
     const struct bitmap256 completed = bitmap_without(peer->notice.whole, peer->whole);
     peer->whole = peer->notice.whole;

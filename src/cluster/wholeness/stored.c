@@ -32,14 +32,6 @@ static bool find_path(const struct cluster_thread *t, char path[LOG_PATH_MAX])
     return true;
 }
 
-static struct bitmap256 find_filled(const struct cluster_thread *t)
-{
-    struct bitmap256 filled = {0};
-    for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        if (t->own->report->parts[p].seen.len) bitmap_add(&filled, p);
-    return filled;
-}
-
 /* 0 or -errno. */
 static int read_record(struct cluster_thread *t, const char *path, struct wholeness_record *record)
 {
@@ -58,7 +50,7 @@ static int read_record(struct cluster_thread *t, const char *path, struct wholen
 void wholeness_load(struct cluster_thread *t, bool has_member_table)
 {
     struct wholeness_state *own = &t->wholeness;
-    const struct bitmap256 filled = find_filled(t);
+    const struct bitmap256 filled = wholeness_find_filled(t->own->report);
     char path[LOG_PATH_MAX];
     const int error = find_path(t, path) ? read_record(t, path, &own->loaded) : -ENOENT;
     if (error && error != -ENOENT)
@@ -77,7 +69,8 @@ void wholeness_load(struct cluster_thread *t, bool has_member_table)
 void wholeness_update_record(struct cluster_thread *t)
 {
     struct wholeness_state *own = &t->wholeness;
-    struct wholeness_record next = {.empty = bitmap_without(own->copies, find_filled(t))};
+    struct wholeness_record next = {.empty =
+                                        bitmap_without(own->copies, wholeness_find_filled(t->own->report))};
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         /* Until a partition is served again, what the last start has given up still holds. */
         const bool was_served = (t->spread.has_started && bitmap_has(&t->spread.serves, p)) ||

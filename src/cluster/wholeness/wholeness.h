@@ -12,10 +12,11 @@
  *     GIVEN_UP    yes     served                fail      prefers another writer
  *
  * Readiness concerns the start: a node that has been ready stays so while partitions move to it, and through
- * a failover.
+ * a failover. The exception is a node that began to serve alone.
  *
  *     rule.h        whose data a partition lacks, and how long it waits for them
  *     partitions.c  applies that, and exchanges the states with peers
+ *     late_join.c   a node that began to serve alone, and then finds its cluster
  *     stored.c      what a restart has to remember
  *     home_keys.c   the state of the home keys
  *     queries.c     the functions of this header
@@ -41,6 +42,7 @@ struct wholeness_shared {
     _Atomic bool awaits_creditor;  /* that has reported data (rule.h) */
     _Atomic unsigned missing;      /* partitions that are given up, here or by all their holders in reach */
     _Atomic bool has_met_nobody;   /* it has started empty, and has reached none of its seeds */
+    _Atomic bool joins_late;       /* it has served alone, and now refuses clients while it copies */
     _Atomic bool has_had_share, has_had_home_keys; /* since its start, they have ceased to be LACKING */
 };
 

@@ -49,7 +49,9 @@ enum holding holding_next(enum holding state, const struct holding_facts *facts)
     switch (state) {
     case HOLDING_NONE: return facts->is_assigned || facts->has_data ? HOLDING_GAINS : state;
     case HOLDING_GAINS: return after_gains(facts);
-    case HOLDING_SERVES: return is_replaced(facts) ? HOLDING_SEALED : state;
+    case HOLDING_SERVES:
+        if (is_replaced(facts)) return HOLDING_SEALED;
+        return facts->lacks_data ? HOLDING_GAINS : state;
     case HOLDING_SEALED:
         if (facts->is_assigned) return HOLDING_GAINS;
         return facts->is_final ? HOLDING_FINAL : state;

@@ -10,6 +10,8 @@
  *        │                   │ all that are assigned have confirmed it
  *        └───────────────── DROPS
  *
+ * A node that began to serve alone goes back from SERVES to GAINS when it learns that it lacks data.
+ *
  * Nodes may disagree on who is assigned. That costs time, and never data:
  *
  *  H1 A node drops a partition only when another has confirmed its final vector. That node served the
