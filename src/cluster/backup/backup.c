@@ -233,6 +233,13 @@ static void take_question(struct shard *shard, unsigned node, const struct quest
 static void take_record(void *context, const struct record *record)
 {
     struct buffer *records = context;
+    struct record renamed;
+    if (MUTANT(backup_renames_modules) && record->op == RECORD_KEY_STORE && record->args[0].len &&
+        record->args[0].ptr[0] == RDB_MODULE_2 && record->key.len) {
+        renamed = *record;
+        renamed.key.len--;
+        record = &renamed;
+    }
     records->failed |= buffer_len(records) > LATE_BYTES;
     if (!records->failed && buffer_room(records, record_size_max(record)))
         records->at += record_encode(record, (uint8_t *)records->at);
