@@ -12,6 +12,7 @@ from archives import HASTY, Bucket, field, member, moment, refuses, says, shippe
 from cluster import Cluster, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
+from resp import plain  # noqa: E402
 import stored  # noqa: E402
 
 suite = Suite('archive in a cluster')
@@ -19,9 +20,16 @@ LEASE = ('--archive-lease', '300ms')
 
 
 def call(s, *words):
+    """With HASTY a node may serve before it meets its seed, and then answer LOADING again."""
+    reply = None
+
+    def has_run():
+        nonlocal reply
+        reply = c.call(*words)
+        return reply[0] != '-' or not reply[1].startswith(b'LOADING')
     with s.conn() as c:
-        wait_until(lambda: c.call('DBSIZE')[0] == ':', 60, 'it serves')
-        return c(*words)
+        wait_until(lambda: c.call('DBSIZE')[0] == ':' and has_run(), 60, 'it serves')
+    return plain(reply)
 
 
 def items(s):
