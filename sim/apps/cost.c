@@ -119,8 +119,12 @@ static void on_step(struct process *process, int actor)
     uint64_t *visited = &cost_of(run)->of_iteration[process->index][actor];
     *visited += work_done(cost_of(run)) - cost_of(run)->at_step;
     if (turn_is_open(process, actor)) return;
-    run->result.counts.checked[ORACLE_COST] += *visited && process_serves(process);
-    if (*visited > ITERATION_ELEMENTS && process_serves(process))
+    /* A node that joins late refuses clients, but repairs in slices like one that serves. */
+    const struct cluster *cluster = process->node->cluster;
+    const bool is_bounded =
+        process_serves(process) || (cluster && atomic_load(&cluster->wholeness.joins_late));
+    run->result.counts.checked[ORACLE_COST] += *visited && is_bounded;
+    if (*visited > ITERATION_ELEMENTS && is_bounded)
         run_fail(run, ORACLE_COST, NULL, "one iteration of node %d visits %" PRIu64 " elements", process->id,
                  *visited);
     *visited = 0;

@@ -1,7 +1,8 @@
 /* The oracle `serves` for causal nodes: a node that has served goes on serving, whatever happens to its
  * links.
  *
- * docs/develop/causal.md makes an exception for a large repair on a node whose disk fails. */
+ * docs/develop/causal.md makes an exception for a large repair on a node whose disk fails. A node that
+ * began to serve alone stops for its first copy (docs/operate/replication.md). */
 #include "sim/apps/placement/placement.h"
 
 #define PERIOD_US 100000
@@ -23,6 +24,7 @@ static void on_tick(struct run *run)
     if (!run->has_load || run_now_us(run) < serving->next_us) return;
     serving->next_us = run_now_us(run) + PERIOD_US;
     FOR_RUNNING(process, run) {
+        if (atomic_load(&process->node->cluster->wholeness.joins_late)) continue;
         const enum causal_reason reason = cluster_inspect(process->node->cluster).causal->reason;
         if (!process_has_served(process) || (!process_serves(process) && is_exempt(process, reason)))
             continue;
