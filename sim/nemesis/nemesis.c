@@ -174,7 +174,9 @@ void nemesis_stop(struct process *process, int down_ms)
 
 void nemesis_forget(struct process *process, const struct process *other)
 {
-    if (process == other || !(process_map(process)->members & process_bit(other))) return;
+    if (process == other) return;
+    const uint64_t awaited = process_map(process)->members | atomic_load(&process->node->cluster->presumed);
+    if (!(awaited & process_bit(other))) return;
     nemesis_of(process->run)->changed_us = run_now_us(process->run);
     ledger_note_forgetting(other);
     nemesis_command(process, "CLUSTER FORGET %d", other->id);
