@@ -24,6 +24,7 @@
 #define ITERATION_ELEMENTS 5000
 #define SPREAD_MS          1500
 #define SECOND_BYTES       40000
+#define COMPARED_MS        15000
 #define CALM_SECONDS       7 /* anti-entropy runs every five */
 
 /* By the setting `large`. An element's name stands between `before` and `after`. */
@@ -41,6 +42,7 @@ static const struct large_kind {
              {"JSON.ARRAPPEND", "$ \"", "\"", "JSON.SET", "$[5000] \"", "\""},
              {"BF.INSERT", "CAPACITY 100000 ITEMS ", "", "BF.EXISTS", "", ""}};
 enum { LARGE_EXPIRING = 6, LARGE_OBJECT, LARGE_ARRAY };
+enum { UNLINK_ON_SOURCE = 2 };
 
 struct cost {
     struct app app;
@@ -222,6 +224,15 @@ static bool has_no_repair(const struct run *run)
     return true;
 }
 
+static bool is_compared(const void *context)
+{
+    const struct run *run = context;
+    const struct cost *cost = cost_of(run);
+    const unsigned p = partition_of_key((struct slice){cost->key, strlen(cost->key)});
+    const struct cluster_partition *part = &cost->app.process->node->cluster->partitions[p];
+    return run->plan.settings.unlink == UNLINK_ON_SOURCE ? part->sources : part->receiver;
+}
+
 /* Before the faults, since a repair may send what they have kept from a node. */
 static void set_up(struct run *run)
 {
@@ -243,7 +254,9 @@ static void set_up(struct run *run)
     change(run);
     watch_second(run, "with a change of one element");
     if (run->plan.settings.large == LARGE_EXPIRING) watch_expiry(run);
-    if (draw_one_in(&run->workload, 2) || !app_open(&cost->app, cost->app.process, NULL)) return;
+    const bool is_aimed = run->plan.settings.unlink && run->plan.is_cluster;
+    if ((!is_aimed && draw_one_in(&run->workload, 2)) || !app_open(&cost->app, cost->app.process, NULL)) return;
+    if (is_aimed) run_await(run, COMPARED_MS, is_compared, run);
     app_say(&cost->app, "UNLINK %s", cost->key);
     watch_second(run, "with an UNLINK");
 }

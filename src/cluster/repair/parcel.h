@@ -41,6 +41,7 @@ struct parcel {
     uint32_t last_alias;        /* of `route`, when it arrived */
     enum parcel_kind kind;
     uint16_t partition;
+    bool is_optional; /* PARCEL_OPEN: it is for anti-entropy. PARCEL_ABORT: the source only declines that */
     size_t len;
     char bytes[];
 };

@@ -16,6 +16,7 @@
 #define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
 #define CACHE_US_PER_BYTE 50   /* 20 KB a second from each peer */
 #define WANTED_TRIES      8
+#define KIND_IS_OPTIONAL  0x80U
 #define REFRESH_US        5000000 /* of staged exchanges, well before their sources give up */
 
 /* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
@@ -140,7 +141,8 @@ static void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
 static void send_parcel(struct cluster_link *link, const struct parcel *parcel)
 {
     size_t begun = peer_message_begin(link, LINK_PARCEL);
-    write_byte(&link->out, parcel->kind);
+    const bool is_optional = parcel->is_optional && link->protocol >= PROTOCOL_0_4;
+    write_byte(&link->out, parcel->kind | (is_optional ? KIND_IS_OPTIONAL : 0));
     write_byte(&link->out, parcel->partition);
     write_varint(&link->out, parcel->exchange);
     buffer_append(&link->out, parcel->bytes, parcel->len);
@@ -150,7 +152,8 @@ static void send_parcel(struct cluster_link *link, const struct parcel *parcel)
 
 static void receive_parcel(struct cluster_link *link, struct reader *reader)
 {
-    const enum parcel_kind kind = read_byte(reader);
+    const uint8_t first = read_byte(reader);
+    const enum parcel_kind kind = first & ~KIND_IS_OPTIONAL;
     const uint16_t partition = read_byte(reader);
     const uint64_t exchange = read_varint(reader);
     const struct slice bytes = read_rest(reader);
@@ -162,6 +165,7 @@ static void receive_parcel(struct cluster_link *link, struct reader *reader)
         return;
     }
     parcel->last_alias = link->last_alias;
+    parcel->is_optional = first & KIND_IS_OPTIONAL;
     repair_pass_deliver(link->thread, parcel);
 }
 

@@ -126,10 +126,15 @@ static bool removes_briefly(const struct crdt *crdt, uint64_t cells)
     return cells > crdt->node->large_cells && crdt_sends_parts(crdt);
 }
 
+#define LARGE_VALUE_BYTES (32U << 10)
+
 static void stash_cells(struct open_key *k)
 {
     const bool may_leave = !k->note.is_stale && key_value_leaves_remains(k);
-    const bool is_kept = may_leave && removes_briefly(k->crdt, entry_count(k->entry)) && removed_expect(k);
+    const bool is_large = removes_briefly(k->crdt, entry_count(k->entry));
+    const bool is_kept = may_leave && is_large && removed_expect(k);
+    if (UNLIKELY(k->crdt->cell_followers))
+        k->crdt->large.removals += is_large || entry_memory(k->entry) > LARGE_VALUE_BYTES;
     begin_stash(k->crdt, k->entry, is_kept ? STASH_VALUE : STASH_CELLS, SLICE(""));
     if (may_leave && !is_kept) cells_each(k, CELLS_INLINE, keep_remains, k->crdt);
 }

@@ -204,6 +204,8 @@ uint64_t crdt_cells_in_vain(const struct crdt *crdt); /* of large keys, that the
 /* Has expiry or compaction changed a large key in the last seconds? Members do that at different moments, so
  * their digests differ meanwhile. */
 bool crdt_is_shrinking(const struct crdt *crdt);
+bool crdt_has_removed_value(const struct crdt *crdt);  /* large/removed.h */
+uint32_t crdt_large_removals(const struct crdt *crdt); /* by commands here, while a repair was under way */
 
 /* ---- for operators ---- */
 

@@ -87,6 +87,7 @@ struct large_sweep {
     struct key_cursor cursor; /* in the next one */
     uint64_t cells_in_vain;
     int64_t shrunk_ms; /* for crdt_is_shrinking() */
+    uint32_t removals; /* for crdt_large_removals() */
 };
 
 /* What the WAL has been told of passes of compaction (compaction/passes.h). */

@@ -1,6 +1,7 @@
 /* A partition's exchanges (exchange.h): the parcels between their ends, and the sources. */
 #include "cluster/repair/shard/exchange.h"
 
+#include "base/mutant.h"
 #include "cluster/membership/protocol.h"
 
 #define SILENCE_US 20000000 /* of the other end, while this one waits */
@@ -22,8 +23,10 @@ bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parc
                      struct slice bytes)
 {
     struct parcel *parcel = parcel_create(to->route, kind, to->partition, to->exchange, bytes);
-    if (parcel) exchange_post(own, parcel);
-    return parcel != NULL;
+    if (!parcel) return false;
+    parcel->is_optional = kind == PARCEL_OPEN && to->kind == PARCEL_COMPARE;
+    exchange_post(own, parcel);
+    return true;
 }
 
 void exchange_flush(struct peers_shard *own, struct cluster_exchange *exchange)
@@ -112,6 +115,7 @@ static void open_source(struct peers_shard *own, struct cluster_partition *part,
     }
     if (parcel->route->protocol >= PROTOCOL_0_4)
         repair_source_send_confirmed(exchange->source, parcel->route->node);
+    exchange->is_optional = parcel->is_optional;
     exchange->next = part->sources;
     part->sources = exchange;
     queue_input(own, exchange, parcel);
@@ -152,6 +156,18 @@ static enum peers_progress run_source(struct peers_shard *own, struct cluster_ex
     return PEERS_IDLE;
 }
 
+/* It would send the remains of a large key, of whose removal the receiver is about to hear. */
+static void decline(struct peers_shard *own, struct cluster_exchange *exchange)
+{
+    const struct parcel *first = exchange->first;
+    struct parcel *parcel =
+        parcel_create(first->route, PARCEL_ABORT, first->partition, first->exchange, SLICE(""));
+    if (!parcel) return;
+    parcel->is_optional = true;
+    exchange_post(own, parcel);
+    exchange->status = REPAIR_DONE;
+}
+
 static enum peers_progress run_sources(struct peers_shard *own, struct cluster_partition *part,
                                        int64_t until_us)
 {
@@ -159,6 +175,9 @@ static enum peers_progress run_sources(struct peers_shard *own, struct cluster_p
     for (struct cluster_exchange **at = &part->sources, *exchange; (exchange = *at);) {
         if (exchange->status < REPAIR_DONE && exchange_is_abandoned(own, exchange))
             exchange->status = REPAIR_FAILED;
+        if (exchange->status < REPAIR_DONE && exchange->is_optional && crdt_has_removed_value(part->crdt) &&
+            !MUTANT(compares_removed_value))
+            decline(own, exchange);
         const enum peers_progress its = run_source(own, exchange, until_us);
         exchange_flush(own, exchange);
         if (exchange->status < REPAIR_DONE) {
@@ -198,7 +217,10 @@ void peers_take_parcel(struct peers_shard *own, struct parcel *parcel)
         if (is_for_receiver) peers_receiver_feed(own, part, parcel);
         break;
     default:
-        if (is_for_receiver) peers_repair_give_up(own, parcel->partition, "the source has ended it");
+        if (is_for_receiver && parcel->is_optional)
+            peers_receiver_skip(own, part);
+        else if (is_for_receiver)
+            peers_repair_give_up(own, parcel->partition, "the source has ended it");
     }
     parcel_free(parcel);
 }

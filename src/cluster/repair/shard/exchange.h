@@ -21,6 +21,7 @@ struct cluster_exchange {
     /* a source's parcels that wait while the link is congested */
     struct letter *input, *input_last;
     size_t input_at;
+    bool is_optional; /* anti-entropy */
     /* a receiver's */
     bool has_opened, is_reported; /* the cluster thread knows that it is staged */
     bool stays_open;              /* repair_receiver_stay_open() */
@@ -28,6 +29,7 @@ struct cluster_exchange {
     struct spill spool;           /* its memory counts in cluster->staged_bytes */
     bool has_news;                /* the source has seen changes that this node has not */
     bool has_missing;             /* the source may lack keys, or this node by its eviction policy */
+    uint32_t large_removals;      /* crdt_large_removals() at its start */
     uint64_t joined_keys;         /* that have changed visibly */
 };
 
@@ -50,7 +52,8 @@ bool staging_is_intact(struct cluster_exchange *exchange, struct crdt *crdt); /*
 
 /* ---- receiver.c ---- */
 void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part,
-                         struct parcel *parcel); /* takes it */
+                         struct parcel *parcel);                                   /* takes it */
+void peers_receiver_skip(struct peers_shard *own, struct cluster_partition *part); /* without a failure */
 void peers_receiver_feed(struct peers_shard *own, struct cluster_partition *part,
                          const struct parcel *parcel);
 enum peers_progress peers_receiver_run(struct peers_shard *own, unsigned p, int64_t until_us);

@@ -4,6 +4,7 @@
  * that pauses, and the WAL's replay ignores a join without its end. */
 #include "cluster/repair/shard/exchange.h"
 
+#include "base/mutant.h"
 #include "crdt/partition/doubt/doubt.h"
 #include "crdt/partition/notices.h"
 
@@ -91,6 +92,7 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
     (exchange->stays_open ? repair_receiver_stay_open : repair_receiver_stop_before_join)(exchange->receiver);
     exchange->number = parcel->exchange;
     exchange->first = parcel;
+    exchange->large_removals = crdt_large_removals(part->crdt);
     part->receiver = exchange;
 }
 
@@ -131,6 +133,12 @@ static void end_receiver(struct peers_shard *own, struct cluster_partition *part
     exchange->first = NULL;
     exchange_destroy(exchange);
     part->receiver = NULL;
+}
+
+void peers_receiver_skip(struct peers_shard *own, struct cluster_partition *part)
+{
+    if (part->receiver->has_opened) exchange_answer(own, part->receiver->first, PARCEL_CANCEL, SLICE(""));
+    end_receiver(own, part, PARCEL_SKIPPED);
 }
 
 /* False: it has failed. */
@@ -253,6 +261,12 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
     if (exchange->first->kind == PARCEL_COMPARE && exchange->spool.bytes > COMPARED_MAX_BYTES &&
         crdt_has_missing(part->crdt)) {
         peers_repair_give_up(own, p, "eviction has made more of it differ than anti-entropy takes at once");
+        return PEERS_IDLE;
+    }
+    /* Anti-entropy would fetch all of a large key that was removed here meanwhile. */
+    if (exchange->first->kind == PARCEL_COMPARE && exchange->status < REPAIR_STAGED &&
+        exchange->large_removals != crdt_large_removals(part->crdt) && !MUTANT(fetches_removed_key)) {
+        peers_receiver_skip(own, part);
         return PEERS_IDLE;
     }
     const enum peers_progress progress = step_receiver(own, exchange, until_us);

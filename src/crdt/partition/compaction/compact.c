@@ -475,6 +475,16 @@ bool crdt_is_shrinking(const struct crdt *crdt)
     return crdt->removed || (age_ms > -SHRINK_MS && age_ms < SHRINK_MS);
 }
 
+bool crdt_has_removed_value(const struct crdt *crdt)
+{
+    return crdt->removed != NULL;
+}
+
+uint32_t crdt_large_removals(const struct crdt *crdt)
+{
+    return crdt->large.removals;
+}
+
 /* True: the pass has more. */
 static bool continue_pass(struct crdt *crdt, unsigned work)
 {
