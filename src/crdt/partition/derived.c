@@ -37,13 +37,21 @@ bool derived_is_seen(const struct crdt *crdt, uint64_t origin)
 
 /* ---- runs of keys ---- */
 
+void dumped_key_write_head(struct dumped_key key, struct buffer *keys)
+{
+    write_byte(keys, key.db);
+    write_string(keys, key.name);
+    write_word(keys, (uint64_t)key.expiry_ms);
+}
+
 void dumped_key_write(const struct entry *entry, enum dumped_form form, struct buffer *keys)
 {
     size_t len = 0;
     char *payload = form == DUMPED_NAME ? NULL : rdb_object_dump_as(entry, form == DUMPED_COMPRESSED, &len);
-    write_byte(keys, entry->key.db);
-    write_string(keys, entry->key.name);
-    write_word(keys, (uint64_t)item_deadline(entry->item));
+    dumped_key_write_head((struct dumped_key){.db = entry->key.db,
+                                              .name = entry->key.name,
+                                              .expiry_ms = item_deadline(entry->item)},
+                          keys);
     write_string(keys, payload ? (struct slice){payload, len} : SLICE(""));
     keys->failed |= !payload && form != DUMPED_NAME;
     free(payload);
@@ -110,6 +118,7 @@ struct slice derived_take(struct slice keys, size_t bytes)
 /* ---- dots ---- */
 
 struct derivation {
+    const struct derived_job *job;
     uint16_t alias;
     bool shares_dot;
     uint64_t seen_time;    /* of the origin, before the operation */
@@ -196,6 +205,12 @@ static bool give_dots(struct crdt *crdt, struct derivation *derivation, struct d
     return !k.failed;
 }
 
+static bool restore(const struct derived_job *job, struct entry *entry, struct dumped_key key)
+{
+    return (job->consumes ? rdb_object_consume_exact : rdb_object_restore_exact)(entry, key.payload,
+                                                                                 key.expiry_ms) == RDB_OK;
+}
+
 static bool write_key(struct crdt *crdt, struct derivation *derivation, struct dumped_key key)
 {
     struct buffer *written = &derivation->written;
@@ -205,8 +220,7 @@ static bool write_key(struct crdt *crdt, struct derivation *derivation, struct d
     write_byte(written, key.db);
     write_string(written, key.name);
     find_key(crdt, key, &entry);
-    return rdb_object_restore_exact(&entry, key.payload, key.expiry_ms) == RDB_OK &&
-           give_dots(crdt, derivation, key);
+    return restore(derivation->job, &entry, key) && give_dots(crdt, derivation, key);
 }
 
 /* ---- expiry times ---- */
@@ -292,7 +306,8 @@ static void commit(struct crdt *crdt, const struct derivation *derivation, uint6
     flush_index_note_any(&crdt->flush_index, &crdt->seen); /* the keys were noted before it covered them */
     crdt->has_context = false;
     crdt->has_seen_more = crdt->causes.is_forced = true;
-    log_as_repair(crdt, written);
+    /* Even without a WAL, the end of a repair counts as a change for the `save` rules. */
+    log_as_repair(crdt, derivation->job->is_unlogged ? SLICE("") : written);
     for (struct reader reader = reader_of(written); crdt->forgotten && next_written(&reader, &key);)
         restate_expiry(crdt, key);
 }
@@ -308,7 +323,7 @@ static void roll_back(struct crdt *crdt, const struct derivation *derivation)
 
 static bool write_derived(struct crdt *crdt, struct derived_job *job, uint16_t alias, struct slice keys)
 {
-    struct derivation derivation = {.alias = alias, .seen_time = vector_time(&crdt->seen, alias)};
+    struct derivation derivation = {.job = job, .alias = alias, .seen_time = vector_time(&crdt->seen, alias)};
     const struct applying before = crdt_enter(crdt);
     uint64_t end_time = 0;
     bool works = true;
@@ -340,8 +355,7 @@ static bool write_ordinary(struct crdt *crdt, struct derived_job *job, struct sl
         struct entry entry;
         if (stays(crdt, job, key) || has_expired(crdt, key.expiry_ms)) continue;
         find_key(crdt, key, &entry);
-        if (!crdt_reserve(crdt) || rdb_object_restore_exact(&entry, key.payload, key.expiry_ms) != RDB_OK)
-            return false;
+        if (!crdt_reserve(crdt) || !restore(job, &entry, key)) return false;
         job->written++;
     }
     return true;

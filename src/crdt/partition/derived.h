@@ -41,6 +41,7 @@ struct dumped_key {
 enum dumped_form { DUMPED_NAME, DUMPED_VALUE, DUMPED_COMPRESSED }; /* the first has an empty payload */
 
 void dumped_key_write(const struct entry *entry, enum dumped_form form, struct buffer *keys);
+void dumped_key_write_head(struct dumped_key key, struct buffer *keys); /* all but the payload */
 struct dumped_key dumped_key_read(struct reader *reader);
 
 void derived_sort(struct buffer *keys); /* by slot. Without memory it sets `failed` */
@@ -52,12 +53,14 @@ struct slice derived_take(struct slice keys, size_t bytes);
 struct derived_job {
     uint64_t origin;                      /* 0: the keys are ordinary writes of this node */
     bool replaces;                        /* a key that exists; otherwise that stays */
+    bool consumes;                        /* the keys are malloc'ed, and their payloads may be destroyed */
+    bool is_unlogged;                     /* the WAL takes no records now */
     uint64_t written, existing, repeated; /* keys; the last are those of D2 */
 };
 
 /* Writes sorted keys, which must be all that the source has in their slots, in one atomic operation. No
  * repair into the partition may be under way, and the caller must tell the peers that it has gained state.
- * False: no memory; the call may be repeated. */
+ * False: no memory; the call may be repeated, unless it consumes the keys. */
 bool derived_write(struct crdt *crdt, struct derived_job *job, struct slice keys);
 
 #endif

@@ -413,6 +413,13 @@ int rdb_object_restore_exact(struct entry *entry, struct slice payload, int64_t 
     return restore(entry, payload, AS_DUMPED, deadline_ms, RESTORE_EXACT);
 }
 
+int rdb_object_consume_exact(struct entry *entry, struct slice payload, int64_t deadline_ms)
+{
+    const struct restoring r = {
+        .entry = entry, .deadline_ms = deadline_ms, .is_disposable = true, .purpose = RESTORE_EXACT};
+    return restore_as(r, payload, AS_DUMPED);
+}
+
 int rdb_object_check(struct entry *entry, struct slice payload)
 {
     return restore(entry, payload, AS_DUMPED, ITEM_NO_DEADLINE, CHECK_ONLY);

@@ -50,6 +50,8 @@ int rdb_object_restore(struct entry *entry, struct slice payload, int64_t deadli
 /* The same for a payload that must not lose anything by the encoding it gets here (a listpack knows no -0.0,
  * so that Redis loses it by RESTORE): RECORD_KEY_STORE. */
 int rdb_object_restore_exact(struct entry *entry, struct slice payload, int64_t deadline_ms);
+/* The same for a malloc'ed payload, which it may destroy. */
+int rdb_object_consume_exact(struct entry *entry, struct slice payload, int64_t deadline_ms);
 /* The same for a value out of a file (rdb_file.h): its type and what follows. */
 int rdb_object_load(struct entry *entry, uint8_t type, struct slice value, int64_t deadline_ms);
 /* Loads or only checks a value that it may destroy (rdb_file_key.is_disposable). */

@@ -226,7 +226,7 @@ static int stash_partition(struct shard *shard, struct adopt_shard *own, struct 
     struct stash *stash = &adoption->work->stashes[partition->id];
     const struct history *history = &adoption->work->histories[partition->id];
     struct basis basis;
-    if (own->plan == PLAN_KEYS && stash_some_keys(partition, stash)) return 0;
+    if (own->plan == PLAN_KEYS && stash_some_keys(shard, partition, stash)) return 0;
     if (own->plan == PLAN_CHANGES && basis_decode(buffer_contents(&adoption->basis), &basis)) {
         stash_changes(shard, partition, history, &basis, stash, &own->counts);
         own->has_dropped |= history->dropped && !basis_covers(&basis, partition->id, history->dropped);
@@ -236,6 +236,7 @@ static int stash_partition(struct shard *shard, struct adopt_shard *own, struct 
         if (partition_seems_to_have(partition, (uint8_t)db) &&
             mutate_flush(partition, (uint8_t)db) != VALUE_OK)
             return -ENOMEM;
+    if (stash->has_spilled && stash_free_some(partition)) return 0;
     own->partition++;
     return 0;
 }
@@ -288,10 +289,8 @@ static int write_partition(struct shard *shard, struct adopt_shard *own, const s
     if (own->plan == PLAN_CHANGES && has_attempt(cluster, own, crdt, &newest_ms))
         stash->done = buffer_len(&stash->commands);
     if (stash->done < buffer_len(&stash->commands)) {
-        const bool works = own->plan == PLAN_CHANGES
-                               ? stash_write(shard, crdt, stash, SIZE_MAX, own->written_ms, &own->counts)
-                               : stash_write_keys(shard, crdt, stash, WRITE_BYTES, &own->job);
-        return works ? 0 : -ENOMEM;
+        if (own->plan != PLAN_CHANGES) return stash_write_keys(shard, crdt, stash, WRITE_BYTES, &own->job);
+        return stash_write(shard, crdt, stash, SIZE_MAX, own->written_ms, &own->counts) ? 0 : -ENOMEM;
     }
     if (own->plan == PLAN_KEYS) has_attempt(cluster, own, crdt, &own->written_ms);
     buffer_free(&stash->commands);
@@ -322,6 +321,7 @@ static int end_writing(struct shard *shard, struct adopt_shard *own)
     const int error = write_file(shard, BASIS_FILE, &adoption->basis);
     if (error) return error;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) history_free(&adoption->work->histories[p]);
+    spill_free(&adoption->work->large_values);
     if (own->plan == PLAN_KEYS)
         adopt_say(shard, CONFIG_LOG_NOTICE,
                   "Added %" PRIu64 " of this node's keys to the cluster, which had %" PRIu64
@@ -514,6 +514,7 @@ void adopt_close(struct cluster *cluster)
         history_free(&work->histories[p]);
         buffer_free(&work->stashes[p].commands);
     }
+    if (work) spill_free(&work->large_values);
     free(work);
 }
 

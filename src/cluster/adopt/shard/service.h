@@ -10,6 +10,7 @@
 #include "cluster/adopt/adoption.h"
 #include "cluster/adopt/basis.h"
 #include "crdt/partition/derived.h"
+#include "io/spill.h"
 #include "shard/service.h"
 
 #define HISTORY_WRITES 256 /* of a partition that a basis remembers */
@@ -38,12 +39,14 @@ struct stash {
     size_t done;            /* bytes */
     uint16_t db;            /* how far the keys have been read */
     uint64_t cursor;
+    bool has_spilled; /* some values are in `large_values` */
 };
 
 struct adoption_work {
     struct store_peers load_hooks;
     struct history histories[PARTITION_COUNT];
     struct stash stashes[PARTITION_COUNT];
+    struct spill large_values; /* keys.c */
 };
 
 /* ---- service.c; no partition ---- */
@@ -58,10 +61,11 @@ bool history_has_element(const struct record *record); /* as its first argument 
 void history_free(struct history *history);
 
 /* ---- keys.c ---- */
-bool stash_some_keys(struct partition *partition, struct stash *stash); /* true: more */
-/* Writes about `bytes` of them. False: no memory. */
-bool stash_write_keys(struct shard *shard, struct crdt *crdt, struct stash *stash, size_t bytes,
-                      struct derived_job *job);
+bool stash_some_keys(struct shard *shard, struct partition *partition, struct stash *stash); /* true: more */
+bool stash_free_some(struct partition *partition); /* after its flush. True: it still has pages to return */
+/* Writes about `bytes` of them. 0, or -errno, after which the stash is useless. */
+int stash_write_keys(struct shard *shard, struct crdt *crdt, struct stash *stash, size_t bytes,
+                     struct derived_job *job);
 
 /* ---- source.c; no partition ---- */
 /* The search for the origin under which the node writes the data that it has loaded. All zeros at first. */
