@@ -49,5 +49,6 @@ int rdb_long_string_take(struct rdb_long_string *string, struct rdb_reader *r, u
     r->at += len;
     string->stored_left -= len;
     discard_needless(string, (const char *)out);
+    if (!string->stored_left && string->lzf.control_len) return RDB_CORRUPT; /* it ends inside a match */
     return (string->stored_left == 0) == (string->written == string->len) ? RDB_OK : RDB_CORRUPT;
 }
