@@ -35,6 +35,7 @@
 #include "cluster/eviction/ranks.h"
 #include "cluster/eviction/sharing.h"
 #include "cluster/home/claims.h"
+#include "cluster/stream/arrivals.h"
 #include "cluster/stream/frame.h"
 #include "cluster/home/home.h"
 #include "cluster/hot/subscriptions.h"
@@ -198,11 +199,12 @@ struct cluster {
     _Atomic uint64_t forgets;                       /* node IDs */
     _Atomic uint64_t ack_waiters, position_waiters; /* shards with clients in WAIT; in SESSION WAIT */
     _Atomic uint64_t sync_waiters;                  /* ... in WAITAOF */
-    _Atomic int64_t backlog_limit;                  /* bytes */
-    _Atomic int64_t replica_max_lag_s;              /* min-replicas-max-lag */
-    _Atomic bool evicts;                            /* this node's policy may evict keys */
-    _Atomic bool is_logged;                         /* it has a WAL */
-    _Atomic bool is_stored;                         /* its data outlives the process */
+    struct arrivals arrivals;
+    _Atomic int64_t backlog_limit;     /* bytes */
+    _Atomic int64_t replica_max_lag_s; /* min-replicas-max-lag */
+    _Atomic bool evicts;               /* this node's policy may evict keys */
+    _Atomic bool is_logged;            /* it has a WAL */
+    _Atomic bool is_stored;            /* its data outlives the process */
     _Atomic(char *) table_path;        /* malloc'ed: where to save the member table from now on */
     _Atomic(struct secrets *) secrets; /* those to use from now on; or NULL */
     _Atomic bool has_sentinel_clients; /* some member has been asked for the master */

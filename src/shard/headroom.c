@@ -11,8 +11,9 @@
 #define CEILING_SIXTEENTHS 19
 #define CEILING_BYTES      (12 << 20)
 #define EXEMPT_BYTES       (4 << 20)
-#define STEP_SHARE         32      /* of maxmemory; less than the excess at which writers wait */
-#define STALL_US           2000000 /* without progress: locks or pins keep what seemed evictable */
+#define STEP_SHARE         32         /* of maxmemory; less than the excess at which writers wait */
+#define STALL_US           2000000    /* without progress: locks or pins keep what seemed evictable */
+#define LINK_BYTES         (8U << 20) /* that links and earlier frames may have left in the heap */
 #define FREE_WORK          4096
 
 static int64_t exempt_bytes(const struct shard *shard)
@@ -20,18 +21,25 @@ static int64_t exempt_bytes(const struct shard *shard)
     return (int64_t)(shard->config.maxmemory_bytes / 16) + EXEMPT_BYTES;
 }
 
+static bool is_bounded(const struct shard *shard)
+{
+    const uint64_t maxmemory = shard->config.maxmemory_bytes;
+    return maxmemory && maxmemory <= INT64_MAX / 2 && !(shard->modes & (SHARD_LOADING | SHARD_MIRRORS));
+}
+
+/* Those that get a copy of a write. A member's frame and WAL have no sink. */
+static unsigned count_buffers(const struct shard *shard)
+{
+    const unsigned sinks = (unsigned)__builtin_popcount(shard->open_sinks);
+    return shard->node->cluster ? sinks + 1 + shard->config.appendonly : sinks;
+}
+
 uint64_t headroom_needed_bytes(const struct command_context *ctx)
 {
     const struct shard *shard = ctx->shard;
-    const uint64_t maxmemory = shard->config.maxmemory_bytes;
-    if (!maxmemory || maxmemory > INT64_MAX / 2 || ctx->obeys ||
-        shard->modes & (SHARD_LOADING | SHARD_MIRRORS))
-        return 0;
+    if (!is_bounded(shard) || ctx->obeys) return 0;
     const struct footprint footprint = command_footprint(ctx);
-    unsigned buffers = (unsigned)__builtin_popcount(shard->open_sinks);
-    if (shard->node->cluster)
-        buffers += 1 + shard->config.appendonly; /* a member's frame and WAL have no sink */
-    const uint64_t bytes = footprint.allocated_bytes + buffers * footprint.recorded_bytes;
+    const uint64_t bytes = footprint.allocated_bytes + count_buffers(shard) * footprint.recorded_bytes;
     return bytes > (uint64_t)exempt_bytes(shard) ? bytes : 0;
 }
 
@@ -44,11 +52,11 @@ static int64_t missing_bytes(const struct shard *shard, int64_t needed)
 }
 
 /* Returns free pages, and frees some of the deleted values. True: there are more of these. */
-static bool free_unused(struct shard *shard, const struct session *session)
+static bool free_unused(struct shard *shard, const struct bitmap256 *held)
 {
     bool has_more = false;
     KEYSPACE_EACH(partition, shard->node->partitions) {
-        const bool is_held = bitmap_has(&session->held, partition->id);
+        const bool is_held = bitmap_has(held, partition->id);
         if (!is_held && !take_try(shard, partition)) {
             has_more |= partition_has_pending(partition);
             continue;
@@ -63,14 +71,14 @@ static bool free_unused(struct shard *shard, const struct session *session)
 }
 
 /* An estimate, which takes the keys of a partition to be of one size. */
-static int64_t evictable_bytes(struct shard *shard, const struct session *session)
+static int64_t evictable_bytes(struct shard *shard, const struct bitmap256 *held)
 {
     const int policy = shard->config.maxmemory_policy;
     uint64_t bytes = 0;
     if (policy == CONFIG_POLICY_NOEVICTION) return 0;
     KEYSPACE_EACH(partition, shard->node->partitions) {
         const uint64_t keys = partition_count_hint(partition, false);
-        if (!keys || bitmap_has(&session->held, partition->id) || !take_try(shard, partition)) continue;
+        if (!keys || bitmap_has(held, partition->id) || !take_try(shard, partition)) continue;
         if (partition->may_evict)
             bytes += partition_memory(partition) / keys *
                      partition_count_hint(partition, !config_policy_evicts_any_key(policy));
@@ -90,12 +98,12 @@ static void raise_claim(struct shard *shard, struct carry_claim *claim, int64_t 
 }
 
 /* A helper thread returns free pages, and the command would fill new ones faster. */
-static bool are_pages_returned(struct shard *shard, const struct session *session, struct carry_claim *claim)
+static bool are_pages_returned(struct shard *shard, const struct bitmap256 *held, struct carry_claim *claim)
 {
     struct partition *const *partitions = shard->node->partitions;
     for (; claim->returned < keyspace_count(partitions); claim->returned++) {
         struct partition *partition = keyspace_at(partitions, claim->returned);
-        const bool is_held = bitmap_has(&session->held, partition->id);
+        const bool is_held = bitmap_has(held, partition->id);
         if (!is_held && !take_try(shard, partition)) continue;
         if (slab_is_returning_pages(&partition->slab)) slab_trim(&partition->slab);
         const bool is_returning = slab_is_returning_pages(&partition->slab);
@@ -107,11 +115,11 @@ static bool are_pages_returned(struct shard *shard, const struct session *sessio
 
 enum outcome { FITS, WAITS, FAILS };
 
-static enum outcome make_room(struct shard *shard, const struct session *session, struct carry_claim *claim)
+static enum outcome make_room(struct shard *shard, const struct bitmap256 *held, struct carry_claim *claim)
 {
     const int64_t unclaimed = claim->needed_bytes - claim->bytes;
     const int64_t step = (int64_t)shard->config.maxmemory_bytes / STEP_SHARE;
-    const bool is_freeing = missing_bytes(shard, unclaimed) > 0 && free_unused(shard, session);
+    const bool is_freeing = missing_bytes(shard, unclaimed) > 0 && free_unused(shard, held);
     const int64_t missing = missing_bytes(shard, unclaimed);
     if (missing <= 0) {
         raise_claim(shard, claim, claim->needed_bytes, -step); /* others keep some room */
@@ -127,10 +135,16 @@ static enum outcome make_room(struct shard *shard, const struct session *session
     if (shard->now_monotonic_us - claim->progress_us > STALL_US) return FAILS;
     if (is_freeing) return WAITS;
     /* Evicted keys leave gaps in their pages, so only the exempt part of the headroom is certain. */
-    const int64_t evictable = claim->bytes ? INT64_MAX : evictable_bytes(shard, session);
+    const int64_t evictable = claim->bytes ? INT64_MAX : evictable_bytes(shard, held);
     if (!evictable || evictable < excess - exempt_bytes(shard)) return FAILS;
     raise_claim(shard, claim, claim->needed_bytes, step);
     return WAITS;
+}
+
+static struct carry_claim claim_for(uint64_t needed)
+{
+    return (struct carry_claim){
+        .needed_bytes = (int64_t)needed, .least_missing_bytes = INT64_MAX, .least_excess_bytes = INT64_MAX};
 }
 
 bool headroom_prepare(const struct command_context *ctx)
@@ -142,17 +156,15 @@ bool headroom_prepare(const struct command_context *ctx)
         session->carry = needed ? carry_begin_empty() : command_carry(ctx);
         if (!needed || !session->carry) return true;
         clients_weigh(shard, session); /* its request may be as large as the value */
-        *carry_claim(session->carry) = (struct carry_claim){.needed_bytes = (int64_t)needed,
-                                                            .least_missing_bytes = INT64_MAX,
-                                                            .least_excess_bytes = INT64_MAX};
+        *carry_claim(session->carry) = claim_for(needed);
     }
     struct carry_claim *claim = carry_claim(session->carry);
     if (!claim->needed_bytes) return true;
     const enum outcome outcome =
-        shard->config.maxmemory_bytes && !claim->fits ? make_room(shard, session, claim) : FITS;
+        shard->config.maxmemory_bytes && !claim->fits ? make_room(shard, &session->held, claim) : FITS;
     if (outcome == FAILS) headroom_release(shard, session); /* headroom_admit() replies */
     if (outcome != FITS) return outcome == FAILS;
-    if (!are_pages_returned(shard, session, claim)) return false;
+    if (!are_pages_returned(shard, &session->held, claim)) return false;
     claim->needed_bytes = 0;
     struct carry *copy = command_carry(ctx);
     if (copy) {
@@ -179,4 +191,25 @@ void headroom_release(struct shard *shard, struct session *session)
     if (LIKELY(!session->carry)) return;
     memory_add_buffers(shard, -carry_claim(session->carry)->bytes);
     carry_end(&session->carry);
+}
+
+void headroom_expect_frames(struct shard *shard, struct carry_claim *claim, uint64_t bytes)
+{
+    memory_add_buffers(shard, -claim->bytes);
+    const uint64_t margin = bytes / 4 < LINK_BYTES ? bytes / 4 : LINK_BYTES;
+    /* The value counts in place of the sink for peers, and a document is an eighth larger than its text. */
+    *claim = claim_for(count_buffers(shard) * bytes + bytes / 8 + margin);
+}
+
+bool headroom_prepare_frames(struct shard *shard, struct carry_claim *claim)
+{
+    const struct bitmap256 none = {0};
+    enum outcome outcome = FAILS;
+    if (claim->needed_bytes && is_bounded(shard))
+        outcome = claim->fits ? FITS : make_room(shard, &none, claim);
+    if (outcome == WAITS || (outcome == FITS && !are_pages_returned(shard, &none, claim))) return false;
+    /* A slow link must not cause OOM errors where the policy may run out of keys. */
+    if (outcome == FAILS || !config_policy_evicts_any_key(shard->config.maxmemory_policy))
+        headroom_expect_frames(shard, claim, 0);
+    return true;
 }

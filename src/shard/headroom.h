@@ -5,7 +5,7 @@
  * counts as used, so ordinary eviction frees it and other writers cannot take it. If eviction cannot free
  * enough, the command is refused. In a transaction or script it cannot wait, and is refused at once.
  *
- * The claim is kept in session->carry. All functions but the last are for MIGRATE or a command with
+ * The claim is kept in session->carry. The first three functions are for MIGRATE or a command with
  * COMMAND_COPIES, whose partitions are locked. Tests: test/blackbox/memory/large_keys_test.py. */
 #ifndef WEFT_SHARD_HEADROOM_H
 #define WEFT_SHARD_HEADROOM_H
@@ -19,5 +19,12 @@ uint64_t headroom_needed_bytes(const struct command_context *ctx); /* 0: too few
 bool headroom_prepare(const struct command_context *ctx);
 bool headroom_admit(struct command_context *ctx); /* just before the handler. False: it has replied */
 void headroom_release(struct shard *shard, struct session *session); /* ends session->carry, if any */
+
+/* The same for frames that peers are sending. The caller keeps the claim, which is all zeros at first. */
+struct carry_claim;
+/* Releases the claim, and begins one for frames of this length, which may be 0. */
+void headroom_expect_frames(struct shard *shard, struct carry_claim *claim, uint64_t bytes);
+/* False: call it again in the next iteration. True: there is room, or there will be none. */
+bool headroom_prepare_frames(struct shard *shard, struct carry_claim *claim);
 
 #endif

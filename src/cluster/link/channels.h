@@ -169,6 +169,7 @@ static inline bool link_reader_has_input(const struct link_reader *reader, struc
 enum link_read link_reader_next(struct link_reader *reader, bool is_open, struct slice *data,
                                 uint8_t **message);
 size_t link_reader_frame_bytes(const struct link_reader *reader); /* so much of a frame has arrived, or 0 */
+size_t link_reader_frame_len(const struct link_reader *reader);   /* the whole length of that frame, or 0 */
 size_t link_reader_memory_bytes(const struct link_reader *reader);
 void link_reader_free(struct link_reader *reader);
 

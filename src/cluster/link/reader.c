@@ -158,6 +158,17 @@ size_t link_reader_frame_bytes(const struct link_reader *reader)
            frame_bytes_in(&reader->channels[CHANNEL_STREAM]);
 }
 
+static size_t frame_len_in(const struct link_input *in)
+{
+    return frame_bytes_in(in) ? in->head.len : 0;
+}
+
+size_t link_reader_frame_len(const struct link_reader *reader)
+{
+    return frame_len_in(&reader->outer) + frame_len_in(&reader->inner) +
+           frame_len_in(&reader->channels[CHANNEL_STREAM]);
+}
+
 static size_t memory_of(const struct link_input *in)
 {
     return in->message ? in->head.len : 0;

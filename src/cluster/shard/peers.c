@@ -408,6 +408,7 @@ static void background(struct shard *shard)
     struct peers_shard *own = peers_state(shard);
     peers_share_use(own);
     peers_visit_some(shard);
+    if (shard_index(shard) == 0) peers_make_room(own);
     if (shard_index(shard) == 0) peers_sources_run(shard);
     if (UNLIKELY(own->cluster->is_causal) && shard_index(shard) == 0) peers_causal_run(own);
 }

@@ -15,6 +15,7 @@
 #include "shard/control.h"
 #include "shard/execute.h"
 #include "shard/sink.h"
+#include "store/mutate/carry.h"
 
 extern const struct service peers_service;
 
@@ -61,6 +62,9 @@ struct peers_shard {
     unsigned extra_cells; /* that small changes may still merge in a long slice, on top of that */
     int64_t until_us;
     enum peers_progress progress;
+    /* stream/shard/arrivals.c */
+    struct carry_claim arrival_claim;
+    uint32_t arrival_round;
     /* eviction/shard/partners.c */
     struct buffer used; /* names for the partners (eviction/sharing.h) */
     int64_t used_due_us;
@@ -134,6 +138,9 @@ void peers_allow_pauses(struct peers_shard *own, struct crdt *crdt); /* within p
 bool peers_run_slice(struct peers_shard *own, struct fiber **paused, void (*run)(void *own),
                      int64_t until_us);
 void peers_free_fibers(struct peers_shard *own);
+
+/* ---- stream/shard/arrivals.c ---- */
+void peers_make_room(struct peers_shard *own); /* on shard 0, after the visits of an iteration */
 
 /* ---- stream/shard/apply.c; the partition is held ---- */
 void peers_enqueue(struct cluster_partition *part, struct frame_batch *batch);

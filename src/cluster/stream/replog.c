@@ -289,7 +289,7 @@ static void steer_input(struct cluster_thread *t)
         cluster_visit(t, bitmap_all());
     }
     for (struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN) link_set_crowded(link, is_crowded);
+        if (link->state == LINK_OPEN) link_set_crowded(link, is_crowded || arrivals_holds(link));
 }
 
 void replog_step(struct cluster_thread *t)
@@ -302,6 +302,7 @@ void replog_step(struct cluster_thread *t)
     for (struct replog *log = t->all_logs; log; log = log->next)
         if (log->applied) trim(t, log);
     keep_bound(t);
+    arrivals_step(t);
     steer_input(t);
 }
 
