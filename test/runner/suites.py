@@ -271,7 +271,7 @@ SLOW = [
     # memory
     waiting('doubt', 50, 'test/blackbox/memory/doubt_test.py --server {server} --shards 2'),
     busy('headroom', 150, 'test/blackbox/memory/headroom_test.py --server {server} --shards 2', parts=3),
-    busy('large-keys', 15, 'test/blackbox/memory/large_keys_test.py --server {server} --shards 2'),
+    busy('large-keys', 22, 'test/blackbox/memory/large_keys_test.py --server {server} --shards 2'),
     busy('lazyfree', 15, 'test/blackbox/memory/lazyfree_test.py --server {server}'),
     busy('memory', 105, 'test/blackbox/memory/memory_test.py --server {server}', parts=2),
     waiting('restarted-cache', 60, 'test/blackbox/memory/restarted_cache_test.py --server {server} --shards 2'),

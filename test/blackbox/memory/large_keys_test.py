@@ -2,12 +2,15 @@
 """The bound on memory holds while a large Bloom filter or JSON document is loaded, copied, dumped or written whole."""
 import os
 import random
+import select
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import Cluster, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
 from peaks import check_peak, save  # noqa: E402
+from samples import refuses  # noqa: E402
 
 suite = Suite('large-keys')
 MB = 1 << 20
@@ -16,6 +19,7 @@ SAVES = ('--save-rdb', 'yes')
 LIMIT_MB = 80
 LIMIT = ('--maxmemory', LIMIT_MB * MB)
 EVICTS = ('--maxmemory-policy', 'allkeys-lru')
+MEMBER = (*LIMIT, '--cluster-backlog-size', '4mb', '--cluster-start-wait-ms', 500)
 
 
 def make_filter(c, key, megabytes):
@@ -87,6 +91,28 @@ def a_compressed_document_is_loaded(t):
     server = t.start([*LIMIT, '--import', path])
     check_peak(server, 'an import', limit_mb=LIMIT_MB)
     true(server.conn(timeout=300)('JSON.GET', 'large') == text, 'the same text')
+
+
+@suite.test
+def a_damaged_compressed_string_is_refused(t):
+    def write(stream, length, cut=None):
+        string = b'\xc3\x80' + len(stream).to_bytes(4, 'big') + b'\x80' + length.to_bytes(4, 'big') + stream
+        with open(path, 'wb') as f:
+            f.write((b'REDIS0010\x07\x05large' + module_id + b'\x05' + string + b'\x00\xff' + bytes(8))[:cut])
+        return path
+
+    source = t.start([])
+    source.conn()('JSON.SET', 'small', '$', '1')
+    module_id, path = source.conn()('DUMP', 'small')[1:10], os.path.join(source.dir, 'damaged.rdb')
+    match = b'\xe0\xff\x00'  # repeats the last byte 264 times
+    good, size = b'\x01"a' + match * 5000 + b'\x00"', 264 * 5000 + 3
+    equal(t.start(['--import', write(good, size)]).conn()('JSON.STRLEN', 'large'), size - 2)
+    for case in ((good, size - 1), (good, size + 1), (good, 500 * MB), (match + good, size + 264), (good[:-1], size),
+                 (good[:-3], size), (good + match, size), (good + match[:1], size), (good + match[:2], size)):
+        said = refuses(t, write(*case))
+        true('a compressed string is damaged' in said, said)
+    for cut in 30, 37, 7000, -11, -10:
+        refuses(t, write(good, size, cut))
 
 
 @suite.test
@@ -176,6 +202,34 @@ def dump_and_migrate_evict_first(t):
 
 
 @suite.test
+def a_client_that_leaves_releases_its_claim(t):
+    def is_claiming():
+        return int(server.info('memory')['used_memory']) > LIMIT_MB * MB
+
+    def leaves_while_it_waits(is_killed):
+        with server.conn(timeout=300) as waiter:
+            client_id = waiter('CLIENT', 'ID')
+            waiter.sock.sendall(b'DUMP large\r\n')
+            while not is_claiming():
+                if select.select([waiter.sock], [], [], 0.01)[0]:
+                    return False  # it has given up already
+            if is_killed:
+                equal(c('CLIENT', 'KILL', 'ID', client_id), 1)
+        return True
+
+    server = t.start([*LIMIT, *EVICTS])
+    c = server.conn(timeout=300)
+    make_filter(c, 'large', 37)
+    fill(c, 37)
+    c('CLIENT', 'PAUSE', 3600000, 'WRITE')  # stops eviction
+    for is_killed in True, False:
+        wait_until(lambda: leaves_while_it_waits(is_killed), 120, 'a client has left while it waited')
+        wait_until(lambda: not is_claiming(), 60, 'the claim is released')
+        check_filter(c, 'large')
+    equal(c('DBSIZE'), 37 * 256 + 1)
+
+
+@suite.test
 def members_count_the_copies_for_their_peers(t):
     for prefix in '', 'h:':
         with homed(t, 2, *LIMIT, '--cluster-backlog-size', '4mb') as cluster:
@@ -190,6 +244,51 @@ def members_count_the_copies_for_their_peers(t):
                        300, 'the peer has the filter')
             for server in cluster.nodes.values():
                 check_peak(server, 'RENAME on a member', 4, LIMIT_MB)
+
+
+def check_member_imports(t, source, check):
+    def check_member(server, what):
+        with server.conn(timeout=300) as c:
+            wait_until(lambda: c.call('DBSIZE')[1] == keys and server.info('keyspace').get('db0', '').startswith(
+                'keys=%d,' % keys), 300, 'it has all keys')
+            check_peak(server, what, 4, LIMIT_MB)
+            check(c)
+            equal((c('PEXPIRETIME', 'large'), c('GET', '{large}small')), (1 << 42, b'value'))
+
+    c = source.conn(timeout=300)
+    c('PEXPIREAT', 'large', 1 << 42)
+    c('SET', '{large}small', 'value')
+    fill(c, 8)
+    keys = c('DBSIZE')
+    first = start_member(t, 1, *MEMBER, '--appendonly', 'yes', '--import', save(source))
+    check_member(first, 'an import into a member')
+    check_member(start_member(t, 2, *MEMBER, seeds=[first.cluster_port]), 'its peer')
+
+
+@suite.test
+def a_member_imports_filters(t):
+    source, sizes = t.start(SAVES), {'large': 56, '{large}2': 10}
+    for key, megabytes in sizes.items():
+        make_filter(source.conn(timeout=300), key, megabytes)
+    check_member_imports(t, source, lambda c: [check_filter(c, key) for key in sizes])
+
+
+@suite.test
+def a_full_peer_evicts_before_a_large_value_arrives(t):
+    args = [*LIMIT, *EVICTS, '--cluster-backlog-size', '12mb']
+    with Cluster(t, 2, args, each=lambda node: ('--maxmemory', 0) if node == 1 else ()) as cluster:
+        c, peer = cluster.nodes[1].conn(timeout=300), cluster.nodes[2]
+        source = t.start([]).conn(timeout=300)
+        make_filter(source, 'large', 30)
+        with peer.conn(timeout=300) as writer:
+            fill(writer, 74)
+            equal(writer('WAIT', 1, 0), 1)
+        c('RESTORE', 'large', 0, source('DUMP', 'large'))
+        equal(c('WAIT', 1, 0), 1)
+        check_peak(peer, 'a peer with a full cache', 12, LIMIT_MB)
+        check_filter(peer.conn(timeout=300), 'large')
+        c('FLUSHALL')
+        wait_until(lambda: int(peer.info()['used_memory']) < 20 * MB, 60, 'the claim is released')
 
 
 if __name__ == '__main__':
