@@ -47,8 +47,10 @@ void json_rewrite(struct open_key *k)
 {
     struct buffer text = {0};
     const struct slice key = k->key.name;
-    json_node_write(json_node_root(&k->entry->value), &text);
-    k->failed |= text.failed || json_replace_document(k->entry, buffer_contents(&text)) != VALUE_OK;
+    if (!k->crdt->derivation) { /* which has just built them from a text, and sends no change */
+        json_node_write(json_node_root(&k->entry->value), &text);
+        k->failed |= text.failed || json_replace_document(k->entry, buffer_contents(&text)) != VALUE_OK;
+    }
     if (!k->failed) publish_root(k, CHANGE_CELLS, buffer_contents(&text));
     k->key.name = key; /* which is not the item's here */
     buffer_free(&text);

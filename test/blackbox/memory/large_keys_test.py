@@ -274,6 +274,13 @@ def a_member_imports_filters(t):
 
 
 @suite.test
+def a_member_imports_a_document(t):
+    source, text = t.start(SAVES), make_text(40)
+    source.conn(timeout=300)('JSON.SET', 'large', '$', text)
+    check_member_imports(t, source, lambda c: true(c('JSON.GET', 'large') == text, 'the same text'))
+
+
+@suite.test
 def a_full_peer_evicts_before_a_large_value_arrives(t):
     args = [*LIMIT, *EVICTS, '--cluster-backlog-size', '12mb']
     with Cluster(t, 2, args, each=lambda node: ('--maxmemory', 0) if node == 1 else ()) as cluster:
