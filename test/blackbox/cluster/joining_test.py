@@ -153,11 +153,28 @@ def a_node_that_served_alone_waits_for_its_source_until_the_grace_ends(t):
 @suite.test
 def of_two_nodes_that_served_alone_only_the_one_that_lacks_data_waits(t):
     with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
-        late = join_late(cluster, True)
+        cluster.network.isolate(2)
+        late = cluster.add(2, *QUICK)
+        cluster.wait_joined()
+        cluster.network.heal()
         wait_refusing(late)
-        talk(cluster.nodes[1].conn(), PROBES + 'GET own => 1', '{k0}')
+        talk(cluster.nodes[1].conn(), PROBES, '{k0}')
         finish_copy(cluster)
         true(JOINS_LATE not in cluster.nodes[1].log(), 'the other node has kept serving')
+
+
+@suite.test
+def two_nodes_that_both_wrote_alone_do_not_wait_for_each_other(t):
+    """Either may be the first to have caught up, since both repairs share the slow link."""
+    with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
+        late = join_late(cluster, True)
+        wait_said(late, b'Linked with node 1')
+        finish_copy(cluster)
+        equal(cluster.wait_equal()[b'own'][1], b'1')
+        cluster.wait_stable()
+        cluster.wait_joined()
+        talk(late.conn(), PROBES, '{k0}')
+        true(not all(JOINS_LATE in s.log() for s in cluster.nodes.values()), 'one node has kept serving')
 
 
 @suite.test
