@@ -20,6 +20,7 @@
 #include <inttypes.h>
 #include <strings.h>
 
+#include "bloom/filter.h"
 #include "command/command.h"
 #include "crdt/partition/internal.h"
 #include "json/document/node.h"
@@ -41,6 +42,7 @@ struct tracked_key {
     char name[32];
     int tag;
     uint32_t first_id; /* earlier writes went to a key that has been reset */
+    uint64_t evictors; /* a bit for each node */
 };
 
 struct write {
@@ -48,6 +50,7 @@ struct write {
     enum write_kind kind;
     bool has_run, has_effect;
     bool is_inserted, is_evicted;
+    bool starts_afresh; /* an item that has begun a new filter after its node had evicted one */
     int start;         /* whose time in `seen` is its dot */
     uint64_t origin;   /* of that dot */
     struct seen *seen; /* by its node, just after it */
@@ -118,6 +121,7 @@ static void begin_key(struct run *run, struct tracked_key *key)
     struct documents *all = documents_of(run);
     key->tag = run->plan.settings.ledger + (int)(key - all->keys) % SHARED_TAGS;
     key->first_id = all->last_id + 1;
+    key->evictors = 0;
     snprintf(key->name, sizeof key->name, "{%s}%s%" PRId64, apps_tag(run, key->tag),
              is_filter(all, key) ? "filter" : "document", (run_now_us(run) - run->start_us) / 1000);
 }
@@ -245,11 +249,35 @@ static void check_document(const struct look *look)
     if (first_number(part_of(look, INCREMENT)) != sum) fail(look, "should have the sum", sum);
 }
 
+/* Had `write` seen a fresh start that `other` had not? It may be one itself. */
+static bool knows_other_start(const struct look *look, const struct write *write, const struct write *other)
+{
+    for (uint32_t id = look->key->first_id; id <= look->all->last_id; id++) {
+        const struct write *start = &look->all->writes[id];
+        if (start->key != look->key || !start->starts_afresh) continue;
+        if (has_seen(write->seen, start) && !has_seen(other->seen, start)) return true;
+    }
+    return false;
+}
+
+/* It went into a filter that another node had evicted, and has replaced since. */
+static bool is_in_replaced_filter(const struct look *look, const struct write *write)
+{
+    for (uint32_t id = look->key->first_id; look->key->evictors && id <= look->all->last_id; id++) {
+        const struct write *start = &look->all->writes[id];
+        if (start->key != look->key || !start->starts_afresh || has_seen(write->seen, start)) continue;
+        if ((look->is_saved || has_seen(&look->seen, start)) && !knows_other_start(look, write, start))
+            return true;
+    }
+    return false;
+}
+
 /* The addition of a false positive has no dot. So an item is owed by those that have all that its node had. */
 static bool owes_item(const struct look *look, uint32_t id)
 {
     const struct write *write = &look->all->writes[id];
-    return write->has_effect && !write->is_evicted && seen_covers(&look->seen, write->seen);
+    return write->has_effect && !write->is_evicted && seen_covers(&look->seen, write->seen) &&
+           !is_in_replaced_filter(look, write);
 }
 
 static void check_filter(const struct look *look, const struct executed *x)
@@ -377,15 +405,19 @@ void documents_check_unsaved(struct process *process)
 
 /* ---- what the nodes execute ---- */
 
-static void read_document(struct look *look)
+static bool find_entry(const struct look *look, struct entry *entry)
 {
     struct partition *partition =
         look->process->node->partitions[tag_at(look->process->run, look->key->tag)->partition];
     const struct slice name = name_of(look->key);
+    return entry_find(entry, partition, &(struct key){.name = name, .hash = key_hash(partition->env, name)});
+}
+
+static void read_document(struct look *look)
+{
     struct buffer *text = &look->all->text;
     struct entry entry;
-    if (!entry_find(&entry, partition, &(struct key){.name = name, .hash = key_hash(partition->env, name)}))
-        return;
+    if (!find_entry(look, &entry)) return;
     buffer_clear(text);
     json_node_write(json_node_root(&entry.value), text);
     buffer_append(text, "", 1);
@@ -436,6 +468,15 @@ static void note_document_command(const struct look *look, const struct executed
     }
 }
 
+static void note_item(const struct look *look, const struct executed *x)
+{
+    struct write *write =
+        note_write(look, first_number(x->argv[x->argc - 1]), !memchr(x->reply.ptr, '-', x->reply.len));
+    struct entry entry;
+    write->starts_afresh = look->key->evictors & process_bit(look->process) && find_entry(look, &entry) &&
+                           bloom_layer_count(&entry.value) == 1 && bloom_layers(&entry.value)->items == 1;
+}
+
 static void on_command(struct process *process, const struct executed *x)
 {
     struct documents *all = documents_of(process->run);
@@ -445,8 +486,7 @@ static void on_command(struct process *process, const struct executed *x)
     copies_read(process, key->tag, &look.seen);
     if (is_command(x, "SET")) begin_key(process->run, key); /* reset.c */
     if (is_command(x, "BF.MEXISTS")) check_filter(&look, x);
-    if (is_command(x, "BF.ADD") || is_command(x, "BF.INSERT"))
-        note_write(&look, first_number(x->argv[x->argc - 1]), !memchr(x->reply.ptr, '-', x->reply.len));
+    if (is_command(x, "BF.ADD") || is_command(x, "BF.INSERT")) note_item(&look, x);
     if (!is_command(x, "JSON.")) return;
     read_document(&look);
     note_document_command(&look, x);
@@ -456,7 +496,8 @@ static void on_command(struct process *process, const struct executed *x)
 static void on_eviction(struct process *process, unsigned partition, int db, struct slice name)
 {
     struct documents *all = documents_of(process->run);
-    const struct tracked_key *key = find_key(all, name);
+    struct tracked_key *key = find_key(all, name);
+    if (key) key->evictors |= process_bit(process);
     for (uint32_t id = 1; key && id <= all->last_id; id++)
         all->writes[id].is_evicted |= all->writes[id].key == key && all->writes[id].has_run;
 }
