@@ -256,9 +256,11 @@ def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
 
         cluster.nodes[node].args += ['--cluster-start-wait-ms', '5000']
         cluster.nodes[node].restart()
+        cluster.wait_joined()
         wait_voters(cluster)
         cluster.network.isolate(node)
-        true('reaches no home' in back_up(cluster.nodes[node]), 'without a home it fails by name')
+        refusal = back_up(cluster.nodes[node])
+        true('reaches no home' in refusal, 'without a home it fails by name: %s' % refusal)
         wait_said(cluster.nodes[node], b'has reached no home')
 
 
