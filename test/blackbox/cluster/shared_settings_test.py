@@ -10,6 +10,7 @@ from cluster import QUICK, Cluster, at_once, config_file  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import OK, pairs  # noqa: E402
+from resp import ConnectionClosed  # noqa: E402
 from server import ServerFailed  # noqa: E402
 from shared_settings import ALL, SHARED, admitting, edit, split, wait_login, wait_value  # noqa: E402
 
@@ -166,6 +167,14 @@ def acl_load_holds_on_all(t):
             cluster.restart()
 
 
+def serves_admin(server):
+    try:
+        with server.conn() as c:
+            return c.call('AUTH', 'admin', 'a') == OK and c.call('DBSIZE')[0] == ':'
+    except (ConnectionClosed, ConnectionError):     # a starting node closes the clients of a user that loses a login
+        return False
+
+
 @suite.test
 def acl_load_does_not_bring_back_a_nodes_own_requirepass(t):
     for args, env, saves in ((['--requirepass', 'old'], {}, False), ([], {}, False),
@@ -180,6 +189,7 @@ def acl_load_does_not_bring_back_a_nodes_own_requirepass(t):
                 server.args += ['--aclfile', os.path.join(server.dir, 'users.acl'), *args]
                 server.env = env
                 server.restart()
+                wait_until(lambda: serves_admin(server), 60, 'it has applied its edited users')
             first, second = admins = [cluster.nodes[node].conn() for node in (1, 2)]
             for admin in admins:
                 admin('AUTH', 'admin', 'a')
