@@ -89,6 +89,18 @@ class CheckDocs(unittest.TestCase):
                                  ('text\n    ' + LONG, '125 columns [width]'),
                                  ('- a\n  - b\n\n    ' + LONG, '125 columns [width]')])
 
+    def test_pages_name_their_topologies(self):
+        page = 'docs/start/b.md'
+        for text in ('# B\n\nTopologies: all.\n', '<!-- Generated. -->\n# B\n\nTopologies: `single`.\n',
+                     '# B\n\nTopologies: `consistent`, `active-active`, `partitioned`. More text.\n'):
+            with self.subTest(text):
+                self.assertEqual(self.check({page: text}), [])
+        for text in ('', '# B\n\nText.\n\nTopologies: all.\n', '# B\n\nTopologies: `sharded`.\n',
+                     '# B\n\nTopologies: `single`, all.\n', '# B\n\nTopologies: .\n', 'Topologies: all.\n'):
+            with self.subTest(text):
+                self.assertEqual(self.check({page: text}),
+                                 [f'{page}:1: the first line below the title must name the topologies [topology]'])
+
     def test_ignored_files_do_not_exist(self):
         files = {**SOUND, '.gitignore': 'out\n', 'out/a.md': LONG, 'b.md': '[a](out/a.md)'}
         self.assertEqual(self.check(files, git=True), ['b.md:1: out/a.md does not exist [link]'])

@@ -7,6 +7,8 @@
                links with a scheme (https:) are not followed
     mention    every page that another text file names exists, as does every docs/ page that a page names in its text
     width      prose has at most 120 columns; tables, code blocks and lines that cannot be broken are exempt
+    topology   below its title, every page in a section of docs/ begins with "Topologies: all." or with a list, such
+               as "Topologies: `single`, `consistent`."
 
 In a git work tree the tracked files are checked, and the new ones that are not ignored. Elsewhere all files are.
 Test: test/check_docs_test.py.
@@ -28,6 +30,8 @@ NOT_SOURCE = {'.git', 'build', 'node_modules', '__pycache__'}
 PLANTED_FAULTS = 'test/check_docs_test.py'
 INSTALLED_ROOT = '/usr/share/doc/weft/'  # as the man pages name it
 
+TOPOLOGY = '`(?:single|consistent|active-active|partitioned)`'
+OPENING = re.compile(rf'(?:<!--.*-->\n+)?# .+\n\nTopologies: (?:all|{TOPOLOGY}(?:, {TOPOLOGY})*)\.\s')
 FENCE = re.compile(r'\s*(`{3,}(?!.*`)|~{3,})')
 LIST_ITEM = re.compile(r' *(?:[-*+]|\d+[.)]) +')
 HEADING = re.compile(r' {0,3}#{1,6} +(.*?)(?: +#+)? *$')
@@ -164,6 +168,11 @@ def check_width(page: str, lines: list[str]) -> Iterator[Fault]:
             yield Fault(page, number, f'{len(line)} columns', 'width')
 
 
+def check_topologies(page: str, text: str) -> Iterator[Fault]:
+    if re.match(r'docs/.+/', page) and not OPENING.match(text):
+        yield Fault(page, 1, 'the first line below the title must name the topologies', 'topology')
+
+
 def check(root: Path) -> list[Fault]:
     tree = Tree(root)
     faults: list[Fault] = []
@@ -175,7 +184,7 @@ def check(root: Path) -> list[Fault]:
             faults += check_mentions(tree, path, text)
         if path.endswith('.md'):
             lines = without_code_blocks(text)
-            faults += [*check_links(tree, path, lines), *check_width(path, lines)]
+            faults += [*check_links(tree, path, lines), *check_width(path, lines), *check_topologies(path, text)]
     return sorted(faults)
 
 

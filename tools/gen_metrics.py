@@ -217,7 +217,7 @@ def code(text):
 
 
 def metrics_page(sections):
-    out = ['<!-- %s. -->' % MADE, '# Metrics', '',
+    out = ['<!-- %s. -->' % MADE, '# Metrics', '', pages.FOR_ALL, '',
            pages.paragraph(pages.link_pages('''
                This page lists every metric and INFO field, with its name in each system. To set up the export, see
                docs/operate/monitoring.md. Some fields are constant: see docs/reference/info.md.''')), '',
@@ -254,7 +254,7 @@ def promql(alert, metrics):
 
 
 def runbook(alerts, metrics):
-    out = ['<!-- %s and views.json. -->' % MADE, '# Runbook', '',
+    out = ['<!-- %s and views.json. -->' % MADE, '# Runbook', '', pages.FOR_ALL, '',
            pages.paragraph('''
                This page explains each alert in [deploy/prometheus/alerts.yml](../../deploy/prometheus/alerts.yml) and
                what to do about it. For any alert, first run `redis-cli --raw DOCTOR` on the node (see

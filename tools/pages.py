@@ -3,6 +3,7 @@ import re
 import textwrap
 
 WIDTH = 120  # tools/check_docs.py checks it
+FOR_ALL = 'Topologies: all.'  # and this first line
 
 
 def paragraph(text: str, first_indent: str = '', indent: str = '') -> str:

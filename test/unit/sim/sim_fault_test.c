@@ -99,7 +99,7 @@ static void print_page(FILE *out)
 {
     fprintf(
         out,
-        "# Simulator faults\n\n"
+        "# Simulator faults\n\nTopologies: all.\n\n"
         "These are the faults that the simulator can inject, as defined in `sim/io/sim_fault.h`.\n"
         "[Testing](../internals/testing.md) explains how to run the simulator. This page is the output of\n"
         "`build/debug/test/unit/sim_fault_test page`, and that test fails if the two differ.\n\n"
