@@ -1,7 +1,7 @@
 /* The oracle `serves` for causal nodes: a node that has served goes on serving, whatever happens to its
  * links.
  *
- * docs/develop/causal.md makes an exception for a large repair on a node whose disk fails. A node that
+ * docs/reference/causal-limits.md makes an exception for a large repair on a node whose disk fails. A node that
  * began to serve alone stops for its first copy (docs/operate/replication.md). */
 #include "sim/apps/placement/placement.h"
 

@@ -464,7 +464,7 @@ static int64_t find_expiry_ms(const struct folding *f)
     return f->all[at - 1]->expires_at_ms;
 }
 
-/* ---- the limits of docs/operate/merge-limits.md ---- */
+/* ---- the limits of docs/reference/merge-limits.md ---- */
 
 /* The expiry time that the write gives to its key or field. INT64_MAX: none. */
 static int64_t expiry_ms_of(write_ref write)

@@ -267,7 +267,7 @@ bool peers_count_exactly(const struct process *process)
     return is_exact;
 }
 
-/* The exceptions of docs/develop/causal.md. The workload fits into a backlog of a megabyte. A node
+/* The exceptions of docs/reference/causal-limits.md. The workload fits into a backlog of a megabyte. A node
  * without persistence has no directory here. */
 static bool may_stop_serving(const struct process *process)
 {
@@ -281,7 +281,7 @@ static bool may_stop_serving(const struct process *process)
 }
 
 /* A causal node that catches up by partition may be left with a part of a repair
- * (docs/develop/causal.md). */
+ * (docs/reference/causal-limits.md). */
 static void note_broken_repair(const struct process *process, struct watch *watch)
 {
     struct peers *peers = process->run->peers;

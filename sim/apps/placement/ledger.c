@@ -276,7 +276,7 @@ static uint64_t sum_ids(const struct view *view, enum presence presence)
 
 /* The sum of the IDs that may or may not show.
  *
- * docs/operate/merge-limits.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has
+ * docs/reference/merge-limits.md: after CLUSTER FORGET, nodes compact a deletion that the forgotten member has
  * not seen.
  * Its running sum then brings deleted increments back. But no increment is lost, or counts twice. */
 static uint64_t sum_doubtful(const struct view *view)

@@ -4,7 +4,7 @@
  *  - `settles`: all nodes agree on the holders, which are as many and in as many zones as the factor asks.
  *    These serve the partition, nobody else has anything of it, and side tables and replication logs are empty.
  *  - `equal`: holders have the same vectors and digests, and valid metadata. After compaction without a
- *    member, digests may differ until anti-entropy has run (docs/operate/merge-limits.md), but contents may
+ *    member, digests may differ until anti-entropy has run (docs/reference/merge-limits.md), but contents may
  *    not. The same goes for the partitions outside the ledger, whose keys still expire.
  *  - `contents`: DBSIZE counts the keys that the holders have.
  *  - `loss`: they have every write of which a copy was left after each fault. */
