@@ -52,6 +52,8 @@ READERS = {
     'zset': lambda c, key: c('ZRANGE', key, 0, -1, 'WITHSCORES'),
     'hash': read_hash,
     'stream': read_stream,
+    'ReJSON-RL': lambda c, key: c('JSON.GET', key),
+    'MBbloom--': lambda c, key: c('DUMP', key),
 }
 
 

@@ -60,6 +60,7 @@ QUICK = [
     waiting('cluster-fold', 8, 'test/blackbox/cluster/cluster_fold_test.py --server {server} --shards 2'),
     waiting('cluster-large-join', 2, 'test/blackbox/cluster/cluster_large_join_test.py --server {server} --shards 2'),
     waiting('cluster-observe', 35, 'test/blackbox/cluster/cluster_observe_test.py --server {server} --shards 2'),
+    waiting('comparison', 4, 'test/blackbox/cluster/comparison_test.py --server {server} --shards 2'),
     waiting('member', 20, 'test/blackbox/cluster/member_test.py --server {server} --shards 2'),
     waiting('primaries', 9, 'test/blackbox/cluster/primaries_test.py --server {server} --shards 2'),
     waiting('sentinel', 30, 'test/blackbox/cluster/sentinel_test.py --server {server} --shards 2'),

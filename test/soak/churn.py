@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from typing import Any
 
 import resp
-from cluster import ACK_ONE, NodeThreads
+from cluster import NodeThreads
+from random_writes import ACK_ONE
 
 Command = tuple[object, ...]
 

@@ -7,9 +7,10 @@ import subprocess
 import tempfile
 import time
 
-from cluster import Cluster, random_write, start_member
+from cluster import Cluster, start_member
 from harness import true, wait_until
 from placement import wait_placed
+from random_writes import random_write
 import server as servers
 
 draws = random.Random(1)

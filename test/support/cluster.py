@@ -17,28 +17,15 @@ import random
 import time
 
 from harness import wait_until
+from keyspace import read_keyspace
+from random_writes import random_write
 from relay import Network
 import resp
-from resp import plain
 import server as servers
 
 QUICK = ['--cluster-start-wait-ms', 500]
 # Suites run side by side, and a member may dial a port that has passed to another suite. They must not merge.
 SECRET = 'shared-%d' % os.getpid()
-
-
-def groups_of(c, key):
-    """Name, how far, consumers and what is pending, of each consumer group; times may differ."""
-    reply = c.call('XINFO', 'STREAM', key, 'FULL', 'COUNT', 0)
-    if reply[0] == '-':
-        return None  # it has gone meanwhile
-    info = plain(reply)
-    groups = []
-    for group in dict(zip(info[::2], info[1::2]))[b'groups']:
-        group = dict(zip(group[::2], group[1::2]))
-        groups.append((group[b'name'], group[b'last-delivered-id'], sorted(x[1] for x in group[b'consumers']),
-                       [(entry, consumer, times) for entry, consumer, _, times in group[b'pending']]))
-    return groups
 
 
 def at_once(function, nodes):
@@ -189,27 +176,7 @@ class Cluster:
         return dict(x.split('=', 1) for x in self.info(node)['peer%d' % other].split(','))
 
     def contents(self, node):
-        """All keys with their values, and whether they have a deadline."""
-        read = {b'string': ('GET',), b'hash': ('HGETALL',), b'set': ('SMEMBERS',),
-                b'zset': ('ZRANGE', 0, -1, 'WITHSCORES'), b'list': ('LRANGE', 0, -1), b'stream': ('XRANGE', '-', '+')}
-        out = {}
-        with self.nodes[node].conn() as c:
-            keys = c('KEYS', '*')
-            kinds = [kind for _, kind in c.pipeline([('TYPE', key) for key in keys])]
-            ask = [(read[kind][0], key, *read[kind][1:]) for key, kind in zip(keys, kinds) if kind in read]
-            values = dict(zip((words[1] for words in ask), map(plain, c.pipeline(ask))))
-            deadlines = c.pipeline([('PEXPIRETIME', key) for key in keys])
-            groups = {key: groups_of(c, key) for key, kind in zip(keys, kinds) if kind == b'stream'}
-        for key, kind, (_, deadline) in zip(keys, kinds, deadlines):
-            value = values.get(key)
-            if kind == b'hash' and not value:
-                continue  # its fields are dead, which some may not know yet
-            if kind == b'hash' and value:
-                value = tuple(sorted(zip(value[::2], value[1::2])))
-            elif kind == b'set' and value:
-                value = tuple(sorted(value))
-            out[key] = (kind, value, deadline, groups.get(key))
-        return out
+        return read_keyspace(self.nodes[node])
 
     def wait_equal(self, seconds=60):
         """All nodes come to the same. Returns it."""
@@ -249,44 +216,6 @@ class Cluster:
         print('    node %d: %s\n%s' % (node, ' '.join(state), self.nodes[node].log_tail(20)), flush=True)
 
 
-ACK_ONE = """
-local pending = redis.pcall('XPENDING', KEYS[1], 'g', '-', '+', 1)
-return pending[1] and redis.call('XACK', KEYS[1], 'g', pending[1][1])"""
-
-
-def random_write(rng):
-    """A command."""
-    key = '%d' % rng.randrange(12)
-    member = 'm%d' % rng.randrange(5)
-    return rng.choice([
-        ('SET', 's' + key, rng.randrange(100)), ('SET', 's' + key, rng.randrange(100), 'EX', 1000), ('INCR', 's' + key),
-        ('APPEND', 's' + key, 7), ('SETRANGE', 's' + key, 3, member), ('SETBIT', 's' + key, rng.randrange(99), 1),
-        ('BITFIELD', 's' + key, 'INCRBY', 'u5', rng.randrange(99), 3),
-        ('PFADD', 'p' + key, member, rng.randrange(999)), ('PFMERGE', 'p' + key, 'p1', 'p2'), ('DEL', 'p' + key),
-        ('XADD', 'x' + key, '*', member, 1), ('XADD', 'x' + key, 'MAXLEN', 5, '*', member, 2), ('DEL', 'x' + key),
-        ('XADD', 'x' + key, '%d-*' % (2**42 + rng.randrange(99)), member, 3), ('XTRIM', 'x' + key, 'MAXLEN', 2),
-        ('XGROUP', 'CREATE', 'x' + key, 'g', rng.choice('0$'), 'MKSTREAM'), ('XGROUP', 'DESTROY', 'x' + key, 'g'),
-        ('XREADGROUP', 'GROUP', 'g', member, 'COUNT', 3, 'STREAMS', 'x' + key, '>'),
-        ('XREADGROUP', 'GROUP', 'g', member, 'NOACK', 'STREAMS', 'x' + key, '>'),
-        ('XAUTOCLAIM', 'x' + key, 'g', member, 0, 0, 'COUNT', 2), ('XGROUP', 'DELCONSUMER', 'x' + key, 'g', member),
-        ('EVAL', ACK_ONE, 1, 'x' + key),
-        ('COPY', 'x' + key, 'x1', 'REPLACE'), ('DEL', 's' + key),
-        ('HSET', 'h' + key, member, rng.randrange(100)), ('HDEL', 'h' + key, member),
-        ('HINCRBY', 'h' + key, member, 3), ('HEXPIRE', 'h' + key, 900, 'FIELDS', 1, member),
-        ('HPERSIST', 'h' + key, 'FIELDS', 1, member), ('HSETEX', 'h' + key, 'EX', 800, 'FIELDS', 1, member, 5),
-        ('SADD', 'S' + key, member), ('SREM', 'S' + key, member),
-        ('ZADD', 'z' + key, rng.randrange(9), member), ('ZINCRBY', 'z' + key, 2, member), ('ZREM', 'z' + key, member),
-        ('RPUSH', 'l' + key, member, 'x'), ('LPUSH', 'l' + key, member), ('LPOP', 'l' + key), ('RPOP', 'l' + key, 2),
-        ('LINSERT', 'l' + key, 'AFTER', 'x', member), ('LSET', 'l' + key, rng.randrange(-2, 3), member),
-        ('LTRIM', 'l' + key, 0, 30), ('LREM', 'l' + key, 1, 'x'),
-        ('LMOVE', 'l' + key, 'l%d' % rng.randrange(12), 'LEFT', 'RIGHT'),
-        ('SORT', 'S' + key, 'ALPHA', 'STORE', 'l' + key),
-        ('DEL', rng.choice('hSzl') + key), ('EXPIRE', rng.choice('shSzl') + key, 900),
-        ('PERSIST', rng.choice('shSzl') + key), ('RENAME', 's' + key, 's%d' % rng.randrange(12)),
-        ('SUNIONSTORE', 'S' + key, 'S1', 'S2'),
-    ])
-
-
 class NodeThreads:
     """During a `with` block, runs a subclass's _run(node) in a thread for each node. It loops while `running`."""
 
@@ -317,9 +246,9 @@ class Writers(NodeThreads):
     BATCH = 16
     PAUSE_S = 0.04  # between batches; wait() shortens it
 
-    def __init__(self, cluster, seed=1):
+    def __init__(self, cluster, seed=1, draw=random_write):
         super().__init__(cluster)
-        self.seed = seed
+        self.seed, self.draw = seed, draw
         self._written = dict.fromkeys(cluster.nodes, 0)
         self._wanted, self._counted = dict(self._written), dict(self._written)
 
@@ -339,7 +268,7 @@ class Writers(NodeThreads):
         rng = random.Random(self.seed * 100 + node)
         with self.cluster.nodes[node].conn() as c:
             while self.running:
-                batch = [words for _ in range(self.BATCH) for words in (random_write(rng), ('INCR', 'counter'))]
+                batch = [words for _ in range(self.BATCH) for words in (self.draw(rng), ('INCR', 'counter'))]
                 self._counted[node] += sum(kind == ':' for kind, _ in c.pipeline(batch)[1::2])
                 self._written[node] += self.BATCH
                 time.sleep(0.001 if self._written[node] < self._wanted[node] else self.PAUSE_S)

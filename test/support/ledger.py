@@ -14,8 +14,8 @@ import random
 import threading
 import time
 
-from cluster import random_write
 from harness import true, wait_until
+from random_writes import random_write
 import resp
 
 # How to add to a counter, by its key and field.

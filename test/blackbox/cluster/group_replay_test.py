@@ -5,8 +5,9 @@ import random
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import QUICK, Cluster, groups_of  # noqa: E402
+from cluster import QUICK, Cluster  # noqa: E402
 from harness import Suite, equal, reference, wait_until  # noqa: E402
+from keyspace import groups_of  # noqa: E402
 from queries import pairs  # noqa: E402
 
 suite = Suite('group replay')

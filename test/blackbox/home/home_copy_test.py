@@ -7,11 +7,12 @@ import random
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import end, number, random_write  # noqa: E402
+from cluster import end, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import (ALWAYS, homed, insist, local_size, others, start_again, wait_home, wait_said,  # noqa: E402
                    wait_voters)
 from queries import fails  # noqa: E402
+from random_writes import random_write  # noqa: E402
 import web  # noqa: E402
 
 suite = Suite('copies of home keys')

@@ -5,9 +5,10 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, groups_of  # noqa: E402
+from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import change, homed, insist, others, running, wait_home, wait_patterns, wait_voters  # noqa: E402
+from keyspace import groups_of  # noqa: E402
 from placement import wait_placed  # noqa: E402
 from queries import OK  # noqa: E402
 

@@ -8,12 +8,13 @@ import sys
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', '..', 'support'), os.path.join(HERE, '..', '..', 'released')]
 from archives import archived, field, lose_all, member, moment, new_bucket, says, shipped, shipped_by  # noqa: E402
-from cluster import Cluster, Writers, random_write  # noqa: E402
+from cluster import Cluster, Writers  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import history  # noqa: E402
 from homes import ALWAYS, homed, insist, others, start_again, wait_home, wait_voters  # noqa: E402
 from placement import wait_placed  # noqa: E402
 from queries import play  # noqa: E402
+from random_writes import random_write  # noqa: E402
 from record import save  # noqa: E402
 import server as servers  # noqa: E402
 from stored import contents  # noqa: E402

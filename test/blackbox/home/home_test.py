@@ -7,11 +7,11 @@ import signal
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import random_write  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
 from placement import key_on, wait_blocked, wait_placed  # noqa: E402
 from queries import OK, fails, scan  # noqa: E402
+from random_writes import random_write  # noqa: E402
 import resp  # noqa: E402
 
 suite = Suite('home keys')

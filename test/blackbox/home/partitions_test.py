@@ -9,10 +9,11 @@ import threading
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import archived, lose_all, new_bucket  # noqa: E402
-from cluster import number, random_write  # noqa: E402
+from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import ALWAYS, change, homed, insist, others, start_again, wait_home, wait_voters  # noqa: E402
 from queries import fails  # noqa: E402
+from random_writes import random_write  # noqa: E402
 from releases import end  # noqa: E402
 from placement import wait_placed  # noqa: E402
 

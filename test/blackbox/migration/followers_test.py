@@ -16,6 +16,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, '..', '..', 'support'))
 import cluster as clusters  # noqa: E402
 import masters  # noqa: E402
+from random_writes import ACK_ONE, random_core_write  # noqa: E402
 import resp  # noqa: E402
 from as_primary import catch_up, follower, same  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
@@ -96,7 +97,7 @@ class Churner(masters.Writer):
                 ('ZINCRBY', 'zset', r.random(), element), ('ZADD', 'zset', r.random() * 700, r.random()),
                 ('XADD', 'stream', 'MAXLEN', '~', LARGE, '*', 'a', element),
                 ('XREADGROUP', 'GROUP', 'g', g.int(0, 2), 'COUNT', 2, 'STREAMS', 'stream', r.choice('>>0')),
-                ('XAUTOCLAIM', 'stream', 'g', g.int(0, 2), 0, 0, 'COUNT', 2), ('EVAL', clusters.ACK_ONE, 1, 'stream'),
+                ('XAUTOCLAIM', 'stream', 'g', g.int(0, 2), 0, 0, 'COUNT', 2), ('EVAL', ACK_ONE, 1, 'stream'),
                 *(seldom if g.one_in(20) else [])]
 
 
@@ -311,7 +312,7 @@ def a_member_of_a_cluster_is_followed(t):
         followers = [follower(t, peer, master) for peer in ('redis8', 'valkey9')]
         catch_up(master, *followers)
         cluster.network.delay_s = 0.005
-        with clusters.Writers(cluster, SEED):
+        with clusters.Writers(cluster, SEED, random_core_write):
             conns = [node.conn() for node in cluster.nodes.values()]
             for i in range(COMMANDS // 20):
                 conns[i % 2]('XADD', 'shared', '*', 'n', i)
