@@ -147,23 +147,30 @@ void home_access_end(struct command_context *ctx, const struct home_access *acce
     ctx->uses_home = false;
     if (!ctx->waits)
         home_shown_raise(
-            shown, (struct home_shown){atomic_load(&store->newest_term), atomic_load(&store->newest_index)});
+            store, shown,
+            (struct home_shown){atomic_load(&store->newest_term), atomic_load(&store->newest_index)});
+}
+
+bool home_past_term_holds(const struct home_store *store, struct home_shown shown)
+{
+    return shown.term > atomic_load(&store->failed_term) && shown.index != UINT64_MAX;
 }
 
 struct home_shown home_shown_by_now(struct partition *const *partitions, struct home_shown shown)
 {
-    if (!shown.term) return shown;
-    const struct home_store *store = home_store_in(partitions);
-    shown.index = atomic_load(&store->newest_index);
-    if (atomic_load(&store->newest_term) != shown.term) shown.index = UINT64_MAX;
+    /* The index of a later term does no harm: a past term is judged as a whole. */
+    if (shown.term) shown.index = atomic_load(&home_store_in(partitions)->newest_index);
     return shown;
 }
 
-void home_shown_raise(struct home_shown *shown, struct home_shown more)
+void home_shown_raise(const struct home_store *store, struct home_shown *shown, struct home_shown more)
 {
-    if (!more.term) return;
-    if (shown->term && shown->term != more.term)
-        shown->index = UINT64_MAX; /* nobody can tell any more whether the older term has committed it */
-    else if (!shown->term || more.index > shown->index)
-        *shown = more;
+    DCHECK(more.term);
+    if (LIKELY(!shown->term || shown->term == more.term)) {
+        if (!shown->term || more.index > shown->index) *shown = more;
+        return;
+    }
+    const struct home_shown older = shown->term < more.term ? *shown : more;
+    if (more.term > shown->term) *shown = more;
+    if (!home_past_term_holds(store, older)) shown->index = UINT64_MAX;
 }

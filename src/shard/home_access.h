@@ -55,8 +55,11 @@ struct home_access {
 const char *home_access_begin(struct command_context *ctx, const struct session *session,
                               struct home_access *access);
 void home_access_end(struct command_context *ctx, const struct home_access *access, struct home_shown *shown);
+/* May a reply be sent that shows a term of this node, which has opened another one since? */
+bool home_past_term_holds(const struct home_store *store, struct home_shown shown);
 /* An operation gets its entry when it ends. This covers the one that has served a blocked client. */
 struct home_shown home_shown_by_now(struct partition *const *partitions, struct home_shown shown);
-void home_shown_raise(struct home_shown *shown, struct home_shown more);
+/* Makes *shown cover `more` too, which may be of another term. */
+void home_shown_raise(const struct home_store *store, struct home_shown *shown, struct home_shown more);
 
 #endif

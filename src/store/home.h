@@ -40,6 +40,9 @@ struct home_store {
     _Atomic uint64_t last_image_id;
     /* The entry with this node's newest operation. Read the index first. UINT64_MAX: one was lost. */
     _Atomic uint64_t newest_term, newest_index;
+    /* The highest past term of this node that ended with uncommitted entries, or after its lease. All that
+     * has run in its later past terms may be answered at any time. Set before the next term opens. */
+    _Atomic uint64_t failed_term;
 
     /* For the end of the home log, and for `images`, which changes only with HOME_PARTITION locked too. */
     _Alignas(64) struct io_mutex lock;

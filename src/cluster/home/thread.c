@@ -152,6 +152,20 @@ static void detach(struct cluster_thread *t)
 
 /* ---- the shards' writing ---- */
 
+/* Replies of this node's previous term may still be unsent. They stay valid if it ended with a handover. */
+static void retire_commit_term(struct cluster_thread *t)
+{
+    struct home_shared *home = &t->shared->home;
+    const uint64_t term = atomic_load(&home->commit_term);
+    const bool holds = t->home->writer == WRITER_CLOSED_IN_TIME &&
+                       atomic_load(&home->committed) >= atomic_load(&home->store->newest_index) &&
+                       term < t->home->status->term; /* another group's terms may be lower */
+    if (!holds && term > atomic_load(&home->store->failed_term))
+        atomic_store(&home->store->failed_term, term);
+    atomic_store(&home->commit_term, 0);
+    atomic_store(&home->committed, 0);
+}
+
 static void open_writer(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
@@ -164,10 +178,7 @@ static void open_writer(struct cluster_thread *t)
     DCHECK(!own->writer_term && home_of_term(status->term) == t->shared->node);
     DCHECK(disk_lets_speak(t));                      /* E5 */
     DCHECK(!atomic_load(&home->store->writer_term)); /* E2 */
-    if (atomic_load(&home->commit_term) != status->term) {
-        atomic_store(&home->commit_term, 0);
-        atomic_store(&home->committed, 0);
-    }
+    if (atomic_load(&home->commit_term) != status->term) retire_commit_term(t);
     own->writer = WRITER_CLOSED;
     atomic_store(&home->serves_until_us, status->serves_until_us);
     atomic_store(&home->commit_term, status->term);

@@ -1,13 +1,14 @@
 #!/usr/bin/python3
-"""A node that closes its clients although nothing has failed first answers what it has run."""
+"""Unless something has failed, a node answers what it has run: after a handover, and before it closes its clients."""
 import concurrent.futures
 import os
+import socket
 import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import ALWAYS, homed, insist, others, wait_voters  # noqa: E402
+from homes import ALWAYS, homed, insist, others, wait_home, wait_voters  # noqa: E402
 from placement import wait_awaited  # noqa: E402
 from queries import OK  # noqa: E402
 import resp  # noqa: E402
@@ -16,6 +17,8 @@ import server as servers  # noqa: E402
 suite = Suite('handover')
 
 CLIENTS = 8
+LARGE = b'x' * (16 << 20)
+BUFFERS_LARGE = ('--client-output-buffer-limit', 'normal 64mb 0 0')     # commands go on behind such a reply
 
 
 class Counter:
@@ -60,6 +63,64 @@ def stop(server):
     server.process.terminate()
     equal(server.process.wait(servers.PATIENCE_S), 0)
     server.kill()
+
+
+def move_home(cluster, is_wanted):
+    while not is_wanted(home := wait_voters(cluster)):
+        cluster.call(home, 'SENTINEL', 'FAILOVER', 'mymaster')
+        wait_home(cluster, but=home)
+
+
+def slow_readers(server):
+    """Two connections whose next replies stay in the server, behind one that is too large for their sockets."""
+    readers = server.conn(), server.conn()
+    for reader in readers:
+        reader.send([('ECHO', LARGE)])
+        reader.sock.recv(1, socket.MSG_PEEK)
+    return readers
+
+
+def increment(server, reader, key):
+    """Returns when the command has run, without its reply."""
+    def calls():
+        return server.info('commandstats').get('cmdstat_incr', '').split(',')[0]
+    before = calls()
+    reader.send([('INCR', key)])
+    wait_until(lambda: calls() != before, 60, 'INCR has run')
+
+
+@suite.spread_test
+def replies_survive_handovers_that_bring_the_home_back(t):
+    with homed(t, 3, *BUFFERS_LARGE) as cluster:
+        move_home(cluster, lambda home: home == 1)
+        server = cluster.nodes[1]
+        idle, active = slow_readers(server)
+        increment(server, idle, 'h:idle')
+        for _ in range(3):
+            increment(server, active, 'h:active')
+            move_home(cluster, lambda home: home != 1)
+            move_home(cluster, lambda home: home == 1)
+        equal([resp.plain(idle.read()) for _ in range(2)], [LARGE, 1])
+        equal([resp.plain(active.read()) for _ in range(4)], [LARGE, 1, 2, 3])
+
+
+@suite.test
+def an_undone_write_is_not_answered_when_its_home_comes_back(t):
+    with homed(t, 3, *BUFFERS_LARGE) as cluster:
+        move_home(cluster, lambda home: home == 1)
+        server = cluster.nodes[1]
+        readers = slow_readers(server)
+        with server.suspended():    # so that the commands run before its lease ends
+            for reader in readers:
+                reader.send([('INCR', 'h:undone')])
+            cluster.network.isolate(1)
+        wait_home(cluster, [2, 3], but=1)
+        cluster.network.close_cut_links()
+        cluster.network.heal()
+        move_home(cluster, lambda home: home == 1)
+        increment(server, readers[1], 'h:later')
+        equal(insist(server, 'MGET', 'h:undone', 'h:later'), [None, b'1'])
+        equal([(resp.plain(reader.read()) == LARGE, reader.at_end()) for reader in readers], [(True, True)] * 2)
 
 
 @suite.test

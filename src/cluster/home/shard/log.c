@@ -154,7 +154,7 @@ uint64_t home_operation_end(struct home_shard *own)
     if (UNLIKELY(host->ordered != NULL)) host->ordered(host->context, &changed, shown.index);
     struct session *session = dispatch_current_session(own->shard);
     if (!session) return shown.index;
-    home_shown_raise(&session->home_shown, shown);
+    home_shown_raise(own->store, &session->home_shown, shown);
     session->home_written = shown.index;
     if (has_messages) session->messages.entry = shown.index;
     session->messages.has_logged |= has_messages;

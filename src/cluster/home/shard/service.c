@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "persist/shard/persist.h"
+#include "shard/home_access.h"
 #include "shard/take.h"
 
 #define HANDOVER_US    500000 /* a node that stops waits so long for the next home */
@@ -94,8 +95,9 @@ static void flush_own_operations(struct shard *shard)
 /* ---- replies ---- */
 
 /* The guard of linearizability (E3). A reply needs its entry committed, or a failover could undo what it
- * shows, and the lease must still hold, or another home could have newer data. `commit_term` is read twice
- * because a new term resets the two values in between. */
+ * shows, and the lease must still hold, or another home could have newer data. `commit_term` is read last,
+ * because a new term resets the other values. A reply can outlast its term, as behind a slow reader's earlier
+ * replies or a command that was forwarded to the next home. */
 static enum service_reply judge(const struct home_shard *own, struct home_shown shown)
 {
     const struct home_shared *shared = own->shared;
@@ -103,11 +105,11 @@ static enum service_reply judge(const struct home_shard *own, struct home_shown 
     if (MUTANT(home_ignores_lease) && atomic_load(&shared->committed) >= shown.index)
         return SERVICE_REPLY_GOES;
     const bool may_come = atomic_load(&shared->leading_term) == shown.term && shown.index != UINT64_MAX;
-    const bool is_safe = atomic_load(&shared->commit_term) == shown.term &&
-                         atomic_load(&shared->committed) >= shown.index &&
-                         io_monotonic_us(shard_io(own->shard)) < atomic_load(&shared->serves_until_us) &&
-                         atomic_load(&shared->commit_term) == shown.term;
+    const bool is_safe = atomic_load(&shared->committed) >= shown.index &&
+                         io_monotonic_us(shard_io(own->shard)) < atomic_load(&shared->serves_until_us);
     DCHECK(home_of_term(shown.term) == shard_node(own->shard)->cluster->node); /* it has run here */
+    if (UNLIKELY(atomic_load(&shared->commit_term) != shown.term))
+        return home_past_term_holds(own->store, shown) ? SERVICE_REPLY_GOES : SERVICE_REPLY_IS_LOST;
     if (is_safe) return SERVICE_REPLY_GOES;
     return may_come ? SERVICE_REPLY_WAITS : SERVICE_REPLY_IS_LOST;
 }
