@@ -3,6 +3,8 @@
 
     test/run.py [--tier quick|slow|sanitize]...     the quick tier by default
     test/run.py NAME...                             the suites and unit tests whose names start so, of any tier
+    test/run.py SUITE:TEST... | DIRECTORY/...       one test of a suite; the suites in a directory
+    test/run.py --repeat 10 --jitter NAME...        to find races in a new test
     test/run.py --changed [--base COMMIT] [FILE...] those that belong to the changed files, or to these
     test/run.py --cut --server PATH                 a broad choice of short suites, for a packaged server
 
@@ -34,12 +36,14 @@ def parse_options():
     parser.add_argument('--server', help='test this server, and build none')
     parser.add_argument('--cpus', type=int, default=len(os.sched_getaffinity(0)), help='to fill; by default all')
     parser.add_argument('--jobs', type=int, default=schedule.MAX_JOBS, help='at most so many tests at a time')
+    parser.add_argument('--repeat', type=int, default=1, metavar='N', help='run each N times; every failure counts')
+    parser.add_argument('--jitter', action='store_true', help='pause the servers at random (support/jitter.py)')
     parser.add_argument('--strict', action='store_true', help='fail on a skip that is not in ' + skips.EXPECTED)
     parser.add_argument('--list', action='store_true', help='only print the names')
     parser.add_argument('names', nargs='*')
     options = parser.parse_args()
-    if options.cpus < 1 or options.jobs < 1:
-        parser.error('--cpus and --jobs must be at least 1')
+    if min(options.cpus, options.jobs, options.repeat) < 1:
+        parser.error('--cpus, --jobs and --repeat must be at least 1')
     if options.server and not os.access(options.server, os.X_OK):
         parser.error('--server: %s is not a program' % options.server)
     return options
@@ -65,6 +69,16 @@ def jobs_of_changes(options):
             if job.suite in wanted]
 
 
+def jobs_named(name, candidates):
+    if '/' in name:
+        path = os.path.relpath(name, jobs.ROOT)
+        return [job for job in candidates if any(word.startswith(path) for word in job.words)]
+    suite, _, test = name.partition(':')
+    if test:
+        return [jobs.of_test(job, test) for job in candidates if job.suite == suite and not job.is_unit]
+    return [job for job in candidates if job.name.startswith(name)]
+
+
 def choose_jobs(options):
     if options.changed:
         return jobs_of_changes(options)
@@ -77,8 +91,7 @@ def choose_jobs(options):
     others = [] if options.tier or options.cut else jobs.of_tier('sanitize', options.server)
     named = []
     for name in options.names:
-        found = [job for job in chosen if job.name.startswith(name)]
-        found = found or [job for job in others if job.name.startswith(name)]
+        found = jobs_named(name, chosen) or jobs_named(name, others)
         if not found:
             sys.exit('No suite or unit test has a name that starts with "%s". See test/run.py --list.' % name)
         named += found
@@ -132,10 +145,12 @@ def summarize(results, is_strict, seconds):
 
 def main():
     options = parse_options()
-    chosen = choose_jobs(options)
+    chosen = jobs.repeated(choose_jobs(options), options.repeat)
     if options.list:
         print('\n'.join(job.name for job in chosen))
         return 0
+    if options.jitter:
+        os.environ['WEFT_JITTER'] = '1'
     os.makedirs(LOGS, exist_ok=True)
     began = time.monotonic()
     if not all(job.is_unit for job in chosen):

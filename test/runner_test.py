@@ -5,14 +5,17 @@ import glob
 import io
 import os
 import pathlib
+import signal
 import subprocess
 import sys
 import tempfile
 import threading
 import unittest
+from unittest import mock
 
 import run
 from runner import builds, changes, jobs, programs, schedule, skips, suites
+from support import jitter
 
 ROOT = pathlib.Path(jobs.ROOT)
 TIMEOUT_S = 120
@@ -37,7 +40,7 @@ class Tiers(unittest.TestCase):
     def test_the_table_names_only_what_exists(self):
         names = [suite.name for suite in ALL]
         self.assertEqual(len(names), len(set(names)))
-        self.assertEqual((suites.ON_EPOLL | suites.CUT) - set(names), set())
+        self.assertEqual((suites.ON_EPOLL | suites.ON_RELEASE | suites.CUT) - set(names), set())
         for suite in ALL:
             self.assertTrue((ROOT / suite.program).is_file(), suite.program)
             for start in suite.covers:
@@ -53,6 +56,18 @@ class Tiers(unittest.TestCase):
         self.assertIn('build/sim/weft-server', targets)
         self.assertEqual({target for target in targets if not target.startswith('build/sim/')},
                          {'build/weft-sim', *builds.HELPERS})
+
+    def test_suites_of_clusters_run_with_dchecks(self):
+        for area in 'archive', 'cluster', 'home', 'placement', 'upgrade':
+            found = run.jobs_named(str(ROOT / 'test/blackbox' / area), jobs.of_tier('slow'))
+            self.assertEqual({job.needs[0] for job in found}, {'build/sim/weft-server'})
+
+    def test_one_test_of_a_suite_in_parts_is_repeated(self):
+        got = subprocess.run([sys.executable, ROOT / 'test/run.py', '--list', '--repeat', '2', 'home:one'],
+                             capture_output=True, text=True)
+        self.assertEqual(got.stdout.split(), ['home:one@1', 'home:one@2'])
+        self.assertEqual({job.words[-3:] for job in run.jobs_named('home:one', jobs.of_tier('quick'))},
+                         {('--shards', '2', 'one')})
 
     def test_servers_are_built_before_other_programs(self):
         names = [build.name for build in builds.plan(jobs.of_tier('quick') + jobs.of_tier('slow'))]
@@ -162,6 +177,27 @@ class Schedule(unittest.TestCase):
             todo = [job(str(n), waits=waits) for n in range(3 * at_once)]
             self.assertEqual(len(list(schedule.run_all([], todo, None, run_job, cpus))), len(todo))
             self.assertEqual(len(slots), at_once)
+
+
+class Jitter(unittest.TestCase):
+    def test_it_pauses_a_process_but_continues_none_that_the_test_has_stopped(self):
+        gaps = threading.Semaphore(0)
+
+        def sleep(seconds):
+            gaps.release()
+            threading.Event().wait(0.002)
+        self.enterContext(mock.patch.dict(os.environ, WEFT_JITTER='1'))
+        self.enterContext(mock.patch.object(jitter, 'time', mock.Mock(sleep=sleep)))
+        process = self.enterContext(jitter.Process(['sleep', str(TIMEOUT_S)]))
+        self.addCleanup(process.kill)
+        for event, code in (os.WSTOPPED, os.CLD_STOPPED), (os.WCONTINUED, os.CLD_CONTINUED):
+            self.assertEqual(os.waitid(os.P_PID, process.pid, event | os.WEXITED).si_code, code)
+        process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, process.pid, os.WSTOPPED)
+        gaps = threading.Semaphore(0)
+        for _ in range(10):
+            self.assertTrue(gaps.acquire(timeout=TIMEOUT_S))
+        self.assertIsNone(os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WCONTINUED | os.WNOHANG))
 
 
 class Changes(unittest.TestCase):

@@ -55,9 +55,25 @@ def of_suite(suite, mode, server=None, suffix='', swaps_io=False):
             for part in range(1, suite.parts + 1)]
 
 
+def of_test(job, test):
+    """One test of the job's suite. It is the same job for all parts."""
+    words = job.words[:job.words.index('--part')] if '--part' in job.words else job.words
+    return dataclasses.replace(job, name='%s:%s' % (job.suite, test), words=(*words, test))
+
+
+def repeated(chosen, times):
+    if times == 1:
+        return chosen
+    return [dataclasses.replace(job, name='%s@%d' % (job.name, run)) for run in range(1, times + 1) for job in chosen]
+
+
 def of_cut(server=None):
     return [job for suite in suites.QUICK + suites.SLOW if suite.name in suites.CUT
             for job in of_suite(suite, 'asan', server, '' if server else '-asan', swaps_io=True)]
+
+
+def _slow_mode(suite):
+    return 'release' if suite.name in suites.ON_RELEASE else 'sim'
 
 
 def of_tier(tier, server=None, mode=None):
@@ -66,7 +82,7 @@ def of_tier(tier, server=None, mode=None):
         units = [of_unit(name, mode or 'sim') for name in unit_sources()]
         return units + [job for suite in suites.QUICK for job in of_suite(suite, mode or 'sim', server)]
     if tier == 'slow':
-        return [job for suite in suites.SLOW for job in of_suite(suite, mode or 'release', server)]
+        return [job for suite in suites.SLOW for job in of_suite(suite, mode or _slow_mode(suite), server)]
     # The simulator's own unit tests are left out: they would need all of sim/ built once more.
     units = [of_unit(name, 'asan', '-asan') for name in unit_sources() if not name.startswith('unit-sim_')]
     return units + of_cut(server) + [job for suite in suites.RACES for job in of_suite(suite, 'race', server)]

@@ -1,7 +1,7 @@
 """The table of suites, by tier. Unit tests are not listed: all of them are in the quick tier.
 
     QUICK   `make test`: some of every area, on the build with DCHECKs. They need only the packages of `deps.sh test`.
-    SLOW    the rest of `make test-all`, on the release build.
+    SLOW    the rest of `make test-all`, on the same build, except for those of ON_RELEASE.
     RACES   `make sanitize`, which also runs those of CUT again.
 """
 import dataclasses
@@ -356,6 +356,14 @@ SLOW = [
 RACES = [
     busy('race', 90, 'test/blackbox/shards/race_test.py --server {server} --shards 4'),
 ]
+# These run on the release build, without DCHECKs.
+ON_RELEASE = {
+    # They measure memory or work.
+    'eviction-pace', 'headroom', 'large-keys', 'lazyfree', 'memory', 'small-start', 'tune-node',
+    # Another suite runs the same program with DCHECKs.
+    'acl-1', 'blocking-1', 'client-redis-py-active-active', 'client-redis-py-consistent', 'client-redis-py-partitioned',
+    'concurrency-1', 'differential-1', 'eval-1', 'events-1', 'followers-1', 'pubsub-1', 'server-commands-1',
+}
 # These run on epoll, which is what a container gets. The others use io_uring where the kernel allows it.
 ON_EPOLL = {
     'acl-1', 'apps', 'apps-sentinel', 'archive-cluster', 'blocking-4', 'client-benchmark', 'client-cluster',

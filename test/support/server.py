@@ -32,6 +32,7 @@ import threading
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+import jitter  # noqa: E402
 import resp  # noqa: E402
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -203,8 +204,8 @@ class Server:
         env = dict(os.environ, ASAN_OPTIONS='allocator_may_return_null=1:' + os.environ.get('ASAN_OPTIONS', ''))
         env.update(self.env or {})
         with open(self.log_path, 'ab') as log:
-            self.process = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stdout=log,
-                                            stderr=subprocess.STDOUT, cwd=self.dir, env=env)
+            self.process = jitter.Process(self.command(), stdin=subprocess.DEVNULL, stdout=log,
+                                          stderr=subprocess.STDOUT, cwd=self.dir, env=env)
         _running.add(self.process)
 
     def start(self):
@@ -312,17 +313,19 @@ class Server:
             if time.monotonic() > deadline:
                 raise ServerFailed('%s is still busy after %d s' % (self.binary, PATIENCE_S))
             time.sleep(0.001)
-            quiet = quiet + 1 if self.is_idle() else 0
+            with self.process.unpaused:
+                quiet = quiet + 1 if self.is_idle() else 0
 
     @contextlib.contextmanager
     def suspended(self):
         """Stops the process during the block: it finds all that was sent meanwhile at once."""
-        os.kill(self.pid, signal.SIGSTOP)
+        process = self.process
+        process.send_signal(signal.SIGSTOP)
         try:
             os.waitid(os.P_PID, self.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             yield
         finally:
-            os.kill(self.pid, signal.SIGCONT)
+            process.send_signal(signal.SIGCONT)
 
     def copy_data(self, folder, without=()):
         """Copies weft-data into `folder` as it is at one moment: a running server renames and removes files."""

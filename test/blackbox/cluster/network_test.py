@@ -118,13 +118,13 @@ class Faults:
     def suspend(self, nodes):
         for node in nodes:
             self.note('SIGSTOP %d' % node)
-            os.kill(self.cluster.nodes[node].pid, signal.SIGSTOP)
+            self.cluster.nodes[node].process.send_signal(signal.SIGSTOP)
             self.suspended[node] = time.monotonic()
 
     def resume(self, nodes):
         for node in nodes:
             self.note('SIGCONT %d' % node)
-            os.kill(self.cluster.nodes[node].pid, signal.SIGCONT)
+            self.cluster.nodes[node].process.send_signal(signal.SIGCONT)
             del self.suspended[node]
             if node in self.starting:
                 self.starting[node] = self.starting[node][0], time.monotonic()
@@ -236,7 +236,7 @@ class Faults:
         except BaseException:
             print('    the last faults:\n      ' + '\n      '.join(self.history), flush=True)
             for node in self.suspended:
-                os.kill(self.cluster.nodes[node].pid, signal.SIGCONT)
+                self.cluster.nodes[node].process.send_signal(signal.SIGCONT)
             raise
 
 

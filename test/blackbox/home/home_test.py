@@ -217,13 +217,13 @@ def a_paused_home_gives_no_stale_reply(t):
         rest = others(cluster, home)
         c = cluster.nodes[home].conn()
         c('SET', 'h:k', 'old')
-        os.kill(cluster.nodes[home].pid, signal.SIGSTOP)
+        cluster.nodes[home].process.send_signal(signal.SIGSTOP)
         try:
             wait_home(cluster, rest, but=home)
             equal(insist(cluster.nodes[rest[0]], 'SET', 'h:k', 'new'), b'OK')
             c.send([('GET', 'h:k')])
         finally:
-            os.kill(cluster.nodes[home].pid, signal.SIGCONT)
+            cluster.nodes[home].process.send_signal(signal.SIGCONT)
         try:
             reply = c.read()
         except resp.ConnectionClosed:

@@ -34,12 +34,12 @@ STREAM_COUNTS = (b'max-deleted-entry-id', b'entries-added', b'entries-read')    
 @contextlib.contextmanager
 def stopped(*servers):
     for server in servers:
-        os.kill(server.pid, signal.SIGSTOP)
+        server.process.send_signal(signal.SIGSTOP)
     try:
         yield
     finally:
         for server in servers:
-            os.kill(server.pid, signal.SIGCONT)
+            server.process.send_signal(signal.SIGCONT)
 
 
 def stats(master, *names):

@@ -258,7 +258,7 @@ def a_holder_dies(t):
         blocked.send([('BLPOP', dead, 0)])
         wait_blocked(cluster, 1)
         sent = number(cluster, 1, 'forwarded_commands')
-        os.kill(cluster.nodes[2].pid, signal.SIGSTOP)
+        cluster.nodes[2].process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, cluster.nodes[2].pid, os.WSTOPPED | os.WNOWAIT)
         c.send([('INCR', dead), ('INCR', alive), ('GET', dead)])
         wait_until(lambda: number(cluster, 1, 'forwarded_commands') == sent + 3, 10, 'the commands are under way')

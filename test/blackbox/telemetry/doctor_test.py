@@ -310,9 +310,9 @@ def starved_cpu(t):
 @incident
 def process_that_stood_still(t):
     s, _ = start(t)
-    os.kill(s.pid, signal.SIGSTOP)
+    s.process.send_signal(signal.SIGSTOP)
     time.sleep(3)
-    os.kill(s.pid, signal.SIGCONT)
+    s.process.send_signal(signal.SIGCONT)
     with s.conn() as c:
         wait_until(lambda: b'was frozen for about' in c('DOCTOR'), 10, 'it says so', pause_s=0.2)
 
