@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What the commands cost that run in one piece (docs/start/limits.md): the longest wait of another client of the same
+"""The cost of commands that run in one piece (docs/reference/blocking.md): the longest wait of another client of the same
 shard.
 
     bench/blocking.py [--elements 1000000] [--rounds 3]

@@ -346,7 +346,8 @@ def check_format(report):
 
 
 def check_fresh(report):
-    for tool in ('tools/gen_commands.py', 'tools/gen_config.py', 'tools/gen_metrics.py', 'tools/version.py'):
+    for tool in ('tools/gen_commands.py', 'tools/gen_config.py', 'tools/gen_metrics.py', 'tools/gen_thresholds.py',
+                 'tools/version.py'):
         out = run(sys.executable, tool, '--check')
         if out.returncode:
             report.faults += [line + ' [fresh]' for line in out.stdout.strip().split('\n')]

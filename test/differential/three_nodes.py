@@ -11,7 +11,7 @@ as soon as all effects of the last one have arrived. So nothing depends on timin
 catch up. Consecutive commands of a connection are one pipeline, up to `@flush`. `#id3` is connection 3's client ID.
 
 A sequence that fails is shrunk, printed and kept in regressions/three_nodes/, which every later run replays first.
-What may differ is in docs/operate/home-keys.md.
+What may differ is in docs/reference/home-rules.md.
 """
 import argparse
 import collections

@@ -87,7 +87,7 @@ def wait_for_upload(reader):
 
 @suite.test
 def every_quick_start_is_run_by_a_test(t):
-    for name in *LONG_TESTS, 'backup_test':
+    for name in *LONG_TESTS, 'backup_test', 'procedures_test':
         importlib.import_module(name)
     blocks = [x for page in manual.pages() for x in manual.quick_starts(page, manual.read(page))]
     equal(['%s:%d' % (x.page, x.line) for x in blocks if x not in manual.taken], [], 'blocks that no test runs')
@@ -185,7 +185,7 @@ def backup(t, reader, restore):
     equal(reader.ask(6379, 'GET', 'greeting'), b'hello')
 
 
-@follows('docs/operate/object-stores.md', 'weft-server --durable')
+@follows('docs/operate/object-stores.md', 'weft-server --topology')
 def archive_in_s3(t, reader, start):
     with MockStore(bucket='my-bucket') as store:
         reader.env.update(store.env, AWS_ENDPOINT_URL=store.endpoint)
@@ -294,20 +294,25 @@ def production(t, reader, secrets, configuration, check, backup):
 
 @follows('docs/operate/placement.md', 'redis-cli CONFIG SET')
 def placement(t, reader, story):
-    _, ports = start_cluster(reader)
+    def wait_copies(count):
+        wait_until(lambda: sum(int(reader.info(x)['cluster_partitions_held']) for x in ports) == count * 256, 30,
+                   'each partition has %d holders' % count)
+
+    _, ports = start_cluster(reader, '--' + manual.inline(story.page, 'topology'))
     reader.names = {'redis-cli': 'redis-cli -p %d' % ports[0]}
+    wait_copies(2)
     reader.ask(ports[0], 'SET', 'greeting', 'hello')
     set_factor, look = story.commands
     reader.run(set_factor)
-    wait_until(lambda: sum(int(reader.info(x)['cluster_partitions_held']) for x in ports) == 2 * 256, 30, 'they move')
+    wait_copies(3)
     wait_until(lambda: 'cluster_partitions_moving:0' in reader.run(look), 10, 'nothing moves any more')
     equal([reader.ask(x, 'GET', 'greeting') for x in ports], [b'hello'] * 3)
 
 
-@follows('docs/operate/home-keys.md', 'cluster-home-keys "lock')
+@follows('docs/operate/home-keys.md', 'topology')
 def home_keys(t, reader, setting):
     reader.typed.add(setting.text)
-    _, ports = start_cluster(reader, '--' + setting.text.strip())
+    _, ports = start_cluster(reader, ' '.join('--' + line for line in setting.commands))
     wait_until(lambda: all(reader.info(x)['cluster_home'] != '0' for x in ports), 30, 'a home is elected')
     equal([reader.ask(x, 'SET', 'lock:a', x, 'NX') for x in ports], [b'OK', None, None])
 

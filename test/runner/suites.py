@@ -242,6 +242,8 @@ SLOW = [
     busy('events-1', 8, 'test/differential/run.py --events --server {server} --shards 1 --commands 8000 --seed 77 '
          '--lenient-encodings'),
     # docs
+    waiting('procedures', 40, 'test/docs/procedures_test.py --server {server} --shards 1',
+            covers=('docs/operate/consistent.md',)),
     busy('quickstart', 10, 'test/docs/quickstart_test.py --server {server}', needs=PACKAGES, covers=('README.md',)),
     # home
     waiting('home-causal', 12, 'test/blackbox/home/home_causal_test.py --server {server} --shards 2'),

@@ -84,7 +84,7 @@ def follow(cluster, node, script):
 
 def restore_rdb_files(cluster, factor):
     for node in cluster.nodes:
-        follow(cluster, node, commands('operate/upgrades.md', 'Restore RDB files'))
+        follow(cluster, node, commands('operate/backup.md', 'Restore RDB files'))
     start_all(cluster)
     wait_placed(cluster, factor)
     for node in HOLDERS:
