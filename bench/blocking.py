@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The cost of commands that run in one piece (docs/reference/blocking.md): the longest wait of another client of the same
-shard.
+"""The cost of commands that run in one piece (docs/reference/blocking.md): the longest wait of another client of the
+same shard.
 
     bench/blocking.py [--elements 1000000] [--rounds 3]
 
