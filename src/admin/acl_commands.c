@@ -7,7 +7,6 @@
 
 #include "acl/file.h"
 #include "admin/config.h"
-#include "base/glob.h"
 #include "cluster/settings/settings.h"
 #include "config/config_text.h"
 #include "shard/control.h"
@@ -282,23 +281,6 @@ static bool set_user(struct shard *shard, const struct order *order, struct scat
     return is_set;
 }
 
-/* Users are shared, and a member of 0.3.0 cannot read one with such a rule. */
-static bool names_new_type(const struct command_context *ctx)
-{
-    static const char *const patterns[] = {"@json*", "@bloom*", "json.*", "bf.*"};
-    for (const struct slice *rule = ctx->argv + 3; rule < ctx->argv + ctx->argc; rule++) {
-        for (size_t at = 0; at < rule->len; at++) {
-            const bool begins_word = at == 0 || rule->ptr[at - 1] == ' ' || (at == 1 && *rule->ptr == '(');
-            if (!begins_word || (rule->ptr[at] != '+' && rule->ptr[at] != '-')) continue;
-            for (size_t i = 0; i < ARRAY_LEN(patterns); i++)
-                if (glob_match((struct slice){patterns[i], strlen(patterns[i])},
-                               (struct slice){rule->ptr + at + 1, rule->len - at - 1}, true))
-                    return true;
-        }
-    }
-    return false;
-}
-
 void cmd_acl_setuser(struct command_context *ctx)
 {
     uint16_t count;
@@ -307,7 +289,7 @@ void cmd_acl_setuser(struct command_context *ctx)
         if (is_done(ctx, parts)) reply_ok(ctx->reply);
     } else if (acl_file_has_blanks(ctx->argv[2])) {
         reply_error(ctx->reply, "ERR Usernames can't contain spaces or null characters");
-    } else if (!names_new_type(ctx) || command_may_create(ctx, ITEM_JSON)) {
+    } else {
         ask(ctx, set_user);
     }
 }

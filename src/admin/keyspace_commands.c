@@ -78,7 +78,7 @@ void cmd_swapdb(struct command_context *ctx)
         reply_error(ctx->reply, config_database_error(ctx->config, a > b ? a : b));
         return;
     }
-    if (!command_needs_no_merge(ctx, ctx->command)) { /* that may have changed since it was queued */
+    if (!command_needs_no_merge(ctx)) { /* that may have changed since it was queued */
         reply_error(ctx->reply, command_unmerged);
         return;
     }

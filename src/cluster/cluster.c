@@ -315,7 +315,6 @@ static void begin_shared(struct cluster *cluster, struct io *io, const struct co
     io_entropy(io, &chance, sizeof chance);
     crdt_node_init(&cluster->crdt, origin_id(chance, cluster->node));
     cluster->crdt.sends_parts = true;
-    atomic_init(&cluster->crdt.hooks.has_0_3_members, true); /* until the member table says otherwise */
     for (unsigned i = 0; i < LOG_LANES_MAX; i++) atomic_init(&cluster->shards[i].since_ms, INT64_MAX);
     atomic_init(&cluster->epochs.now, 1);
     atomic_init(&cluster->causal.joins, CAUSAL_MAY_JOIN);

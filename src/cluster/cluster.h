@@ -222,7 +222,6 @@ struct cluster {
     _Alignas(64) _Atomic int64_t floor_ms; /* no command sees an earlier time */
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
     _Atomic bool serves;
-    struct type_gate type_gate;
     _Atomic unsigned rules;         /* member_table_rules() */
     _Atomic unsigned good_replicas; /* the members that count for min-replicas-to-write */
     _Atomic bool is_eager;          /* wake the thread when a frame has been applied */

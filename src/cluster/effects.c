@@ -275,23 +275,10 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
 
 /* ---- events ---- */
 
-/* An older node may have linked just before the first key of a new type came. */
-static void exclude_older_nodes(struct cluster_thread *t)
-{
-    if (!atomic_load(&t->shared->type_gate.is_used) || t->status->table.rules >= PROTOCOL_0_4) return;
-    cluster_say(
-        t, CONFIG_LOG_NOTICE,
-        "The cluster has a JSON document or a Bloom filter. From now on it refuses nodes of weft 0.3.0");
-    cluster_tell(t, (struct membership_event){.kind = ON_NEW_TYPE});
-    for (struct cluster_link *link = t->links; link; link = link->next)
-        if (link->state == LINK_OPEN && link->protocol < PROTOCOL_0_4) link_fail(link, CAUSE_VERSION);
-}
-
 static void take_commands(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
     if (t->status->state == MEMBERSHIP_LOADING) return;
-    exclude_older_nodes(t);
     struct letter *letter = inbox_is_empty(&cluster->meetings) ? NULL : inbox_take(&cluster->meetings);
     for (struct letter *next; letter; letter = next) {
         struct cluster_meeting *meeting = OWNER_OF(letter, struct cluster_meeting, letter);

@@ -66,8 +66,6 @@ void status_publish_table(struct cluster_thread *t)
                                                                         : CLUSTER_MEMBER_JOINS);
     }
     atomic_store(&t->shared->protocol, member_table_protocol(&t->status->table));
-    atomic_store(&t->shared->crdt.hooks.has_0_3_members, atomic_load(&t->shared->protocol) < PROTOCOL_0_4);
-    atomic_store(&t->shared->type_gate.is_open, atomic_load(&t->shared->protocol) >= PROTOCOL_0_4);
     atomic_store(&t->shared->rules, member_table_rules(&t->status->table));
     atomic_store(&t->shared->id, t->status->table.cluster_id);
     atomic_store(&t->shared->state, (uint8_t)t->status->state);

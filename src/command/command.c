@@ -7,7 +7,6 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "store/mutate/mutate_hash.h"
-#include "store/type/type.h"
 
 /* ---- all keys ---- */
 
@@ -32,13 +31,10 @@ bool command_changes(const struct command_context *ctx, const struct partition *
     return partition->has_one_writer ? ctx->uses_home : command_sees(ctx, partition->id);
 }
 
-bool command_needs_no_merge(const struct command_context *ctx, const struct command *command)
+bool command_needs_no_merge(const struct command_context *ctx)
 {
     const struct home_keys *keys = ctx->home_keys;
-    if (!ctx->env->peers) return true;
-    if (!keys || !keys->has_all || keys->has_moving) return false;
-    return strcmp(command->full_name, "swapdb") != 0 ||
-           atomic_load(&home_store_in(ctx->partitions)->all_run_0_4);
+    return !ctx->env->peers || (keys && keys->has_all && !keys->has_moving);
 }
 
 /* ---- keys ---- */
@@ -141,23 +137,12 @@ static bool type_fits(struct command_context *ctx, const struct entry *entry, en
     return false;
 }
 
-bool command_may_create(struct command_context *ctx, enum item_type type)
-{
-    /* An import is checked as a whole, before its keys reach the cluster. */
-    if (ctx->obeys || value_type_is_available(ctx->env, type)) return true;
-    reply_error(ctx->reply,
-                "ERR JSON and Bloom filters need weft 0.4.0 on all members. Finish the upgrade, or "
-                "CLUSTER FORGET a member that will not return");
-    return false;
-}
-
 bool command_open_typed(struct command_context *ctx, int index, enum item_type type, struct entry *entry)
 {
     command_open(ctx, index, entry);
     if (UNLIKELY(partition_peers(entry->partition) != NULL) && type == ITEM_HASH && entry->item &&
         item_type(entry->item) == ITEM_HASH)
         mutate_hash_bury(entry);
-    if (!entry->item) return !value_type_is_new(type) || command_may_create(ctx, type);
     return type_fits(ctx, entry, type);
 }
 

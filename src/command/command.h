@@ -253,9 +253,7 @@ bool command_reads_all_keys(const struct command_context *ctx);
 /* The error for what does not merge yet between nodes that all take writes (COMMAND_UNMERGED). */
 extern const char command_unmerged[];
 /* For a command with that flag. It may run where all keys have one writer. */
-bool command_needs_no_merge(const struct command_context *ctx, const struct command *command);
-/* False: replied that some member lacks the type. command_open_typed() asks this for an absent key. */
-bool command_may_create(struct command_context *ctx, enum item_type type);
+bool command_needs_no_merge(const struct command_context *ctx);
 /* After a write that has changed nothing: it would have changed or removed its keys if they were not
  * evicted. */
 void command_miss_keys(const struct command_context *ctx);

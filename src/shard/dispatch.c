@@ -466,8 +466,7 @@ static inline const char *reason_by_command(const struct shard *shard, const str
     if (session->in_multi && command->flags & COMMAND_NO_MULTI)
         return "ERR Command not allowed inside a transaction";
     const char *reason = UNLIKELY(shard->gates) ? hooks_refuse(shard, session, command) : NULL;
-    if (UNLIKELY(command->flags & COMMAND_UNMERGED) && !reason &&
-        !command_needs_no_merge(&shard->ctx, command))
+    if (UNLIKELY(command->flags & COMMAND_UNMERGED) && !reason && !command_needs_no_merge(&shard->ctx))
         return command_unmerged;
     return reason;
 }

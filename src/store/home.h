@@ -35,7 +35,6 @@ struct home_store {
     /* Any thread may read these. The siblings become writable, or replicas, one at a time. */
     _Alignas(64) _Atomic uint64_t writer_term; /* in which some are writable; 0: none is */
     _Atomic bool is_open;                      /* those that the reader has locked are writable */
-    _Atomic bool all_run_0_4;                  /* so entries may have SWAPDB and messages */
     _Atomic bool has_images;
     _Atomic uint64_t last_image_id;
     /* The entry with this node's newest operation. Read the index first. UINT64_MAX: one was lost. */

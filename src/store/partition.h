@@ -66,7 +66,6 @@ struct store_peers {
     /* The key, or a field of it, is due: hides or frees it. The entry is no longer valid afterwards. */
     void (*frees_due)(void *context, const struct entry *entry);
     void *context;
-    _Atomic bool has_0_3_members; /* some member may run that release (store/mutate/mutate_group.h) */
     /* A write has found its key absent, and done nothing. True: other nodes may have it, and should remove
      * it. */
     bool (*invalidates)(void *context, struct entry *absent);
@@ -98,12 +97,6 @@ struct usage_decay {
     _Atomic int64_t counted_until_ms; /* uptime at which a counter was last written */
     _Atomic int64_t victim_used_ms;   /* about when the last evicted keys had been used; 0: unknown */
     int64_t period_began_ms;          /* of lfu-decay-time; 0: none has */
-};
-
-/* On a cluster member, about the types that the previous release lacks (cluster/membership/protocol.h). */
-struct type_gate {
-    _Atomic bool is_open; /* all members have them, so clients may create such keys */
-    _Atomic bool is_used; /* this process has stored such a key, wherever it came from */
 };
 
 /* What a holder brings along. One per actor; changes only between commands. */
@@ -164,7 +157,6 @@ struct store_env {
     const struct record *applied; /* the one that is being applied (apply.h), or NULL */
     struct partition *reserved;   /* whose slab has promised memory: mutate_reserve */
     struct carry *carry;          /* copied for the command that runs now, or NULL: store/mutate/carry.h */
-    struct type_gate *type_gate;  /* NULL: the node is no member */
 };
 
 struct keyspace {

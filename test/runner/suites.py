@@ -187,8 +187,7 @@ SLOW = [
     busy('wire-differential', 8, 'test/blackbox/clients/wire_differential_test.py --server {server} --shards 2'),
     # cluster
     waiting('cluster-2', 100, 'test/blackbox/cluster/cluster_test.py --server {server} --shards 2', parts=3),
-    waiting('newest-cluster', 20, 'test/blackbox/cluster/newest_cluster_test.py --server {server} --shards 2',
-            needs=LAST_RELEASE),
+    waiting('newest-cluster', 20, 'test/blackbox/cluster/newest_cluster_test.py --server {server} --shards 2'),
     waiting('cluster-clients', 35, 'test/blackbox/cluster/cluster_clients_test.py --server {server} --shards 2'),
     waiting('group-replay', 15, 'test/blackbox/cluster/group_replay_test.py --server {server} --shards 2'),
     waiting('handover', 30, 'test/blackbox/cluster/handover_test.py --server {server} --shards 2'),
@@ -345,8 +344,6 @@ SLOW = [
     # upgrade
     waiting('upgrade-full-stop', 70, 'test/blackbox/upgrade/full_stop_test.py --server {server} --shards 2', parts=2),
     waiting('upgrade-groups', 5, 'test/blackbox/upgrade/group_upgrade_test.py --server {server} --shards 2',
-            needs=LAST_RELEASE),
-    waiting('upgrade-types', 20, 'test/blackbox/upgrade/types_upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),
     waiting('upgrade-settings', 25, 'test/blackbox/upgrade/settings_upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),

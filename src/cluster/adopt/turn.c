@@ -228,9 +228,7 @@ bool adoption_has_waiting_peer(const struct cluster_thread *t)
 bool adoption_lets_serve(struct cluster_thread *t)
 {
     if (adoption_phase(t->shared) == ADOPTION_MEMBER) return true;
-    if (adoption_phase(t->shared) != ADOPTION_JOINS) return false;
-    status_publish_table(t); /* first: shard 0 asks whether all members know the types of its keys */
-    enter(t, ADOPTION_WRITES);
+    if (adoption_phase(t->shared) == ADOPTION_JOINS) enter(t, ADOPTION_WRITES);
     return false;
 }
 

@@ -16,7 +16,7 @@ struct ranks_state {
 
 static void send_letter(struct cluster_link *link, const struct ranks_letter *letter, struct slice body)
 {
-    CHECK(letter->kind != RANKS_TAKEN && link->protocol >= PROTOCOL_0_4);
+    CHECK(letter->kind != RANKS_TAKEN);
     const size_t begun = link_message_begin(&link->out, LINK_RANKS);
     write_byte(&link->out, letter->kind);
     write_byte(&link->out, letter->partition);
@@ -47,7 +47,7 @@ static void ask_partners(struct cluster_thread *t)
 {
     struct ranks_state *own = t->ranks;
     for (struct cluster_link *link = t->links; link && !t->stop_us; link = link->next) {
-        if (!eviction_is_shared(link) || link->protocol < PROTOCOL_0_4) continue;
+        if (!eviction_is_shared(link)) continue;
         const struct bitmap256 asked = bitmap_without(own->unasked, own->refused[link->log->node]);
         for (int p = bitmap_next(&asked, 0); p >= 0; p = bitmap_next(&asked, (unsigned)p + 1))
             ask(link, (unsigned)p, 0, 0);
@@ -110,8 +110,7 @@ static void take_message(struct cluster_link *link, struct reader *reader)
     head.cursor = read_varint(reader);
     const struct slice body = read_rest(reader);
     head.len = body.len;
-    reader_require(reader, head.kind <= RANKS_REFUSAL && db <= t->databases && body.len <= BODY_MAX &&
-                               link->protocol >= PROTOCOL_0_4);
+    reader_require(reader, head.kind <= RANKS_REFUSAL && db <= t->databases && body.len <= BODY_MAX);
     if (head.kind == RANKS_ASK) reader_require(reader, db < t->databases && body.len == sizeof(uint64_t));
     if (head.kind == RANKS_SLICE) reader_require(reader, body.len && (uint8_t)body.ptr[0] < t->databases);
     if (reader->failed || t->stop_us) return;

@@ -34,8 +34,7 @@ bool code_is_shared(struct forward_shard *own, struct forward_client *client)
  * outlived a home has no reason to send again what EVAL brought there, and a proxy's client may be one. */
 bool code_is_known_to(const struct forward_shard *own, const struct session *session, unsigned node)
 {
-    if (!home_has_everything(own->home_keys) || node != own->home || !forward_speaks_0_4(own, node))
-        return false;
+    if (!home_has_everything(own->home_keys) || node != own->home) return false;
     return !(session->flags & SESSION_PROXY) && session->created_us > own->home_since_us &&
            peers_sources_are_sent(own->shard);
 }

@@ -37,10 +37,10 @@
  *   For REPLY_PUBLISHED, without replies: the index of the entry with the request's last message
  * Either kind: 0 | RECORD_CAUSES | a session token, as the only record of its batch (causes.c)
  * writes: origin u64 | position | partitions, 32 bytes | index in the home log
- *   From protocol 11 on, the count has REPLY_HAS_DOTS, and after each of its writes: dots | that is all u8 */
+ *   In a reply, a count above 0 has REPLY_HAS_DOTS, and after each of its writes: dots | that is all u8 */
 
 #define REPLY_HAS_DOTS 0x80U
-#define RECORD_CAUSES  0xFFU /* PROTOCOL_0_4 */
+#define RECORD_CAUSES  0xFFU
 
 enum request_kind {
     REQUEST_RUN,
@@ -50,7 +50,6 @@ enum request_kind {
     REQUEST_UNBLOCK_ERROR,
     REQUEST_INVALIDATE,
     REQUEST_INVALIDATE_ALL,
-    /* From PROTOCOL_0_4 on: */
     REQUEST_SEARCH,
     REQUEST_ACCEPT, /* the answer to REPLY_OFFER */
     REQUEST_SYNC,
@@ -77,9 +76,8 @@ enum reply_state {
     REPLY_AGAIN,   /* the parked command has not run, and has to be routed again */
     REPLY_REFUSED, /* nothing has run */
     REPLY_LOST,    /* commands without a reply may have run */
-    /* From PROTOCOL_0_4 on: */
-    REPLY_WAITS, /* as REPLY_BLOCKED, and it pops nothing before the next REQUEST_ACCEPT */
-    REPLY_OFFER, /* as REPLY_WAITS, and there is something to pop */
+    REPLY_WAITS,   /* as REPLY_BLOCKED, and it pops nothing before the next REQUEST_ACCEPT */
+    REPLY_OFFER,   /* as REPLY_WAITS, and there is something to pop */
     REPLY_SYNC,
     REPLY_PUBLISHED,
 };
@@ -364,15 +362,10 @@ static inline uint64_t forward_link(const struct forward_shard *own, unsigned no
     return node == own->self ? own->own_link : atomic_load(&own->transit->links[node]);
 }
 
-static inline bool forward_speaks_0_4(const struct forward_shard *own, unsigned node)
-{
-    return node == own->self || atomic_load(&own->transit->protocols[node]) >= PROTOCOL_0_4;
-}
-
-/* There is a link to this other node, and it knows the records of PROTOCOL_0_4. */
+/* There is a link to this other node. */
 static inline bool forward_can_ask(const struct forward_shard *own, unsigned node)
 {
-    return node && node != own->self && forward_link(own, node) && forward_speaks_0_4(own, node);
+    return node && node != own->self && forward_link(own, node);
 }
 
 static inline int64_t forward_answer_us(const struct forward_shard *own, unsigned node)
@@ -567,8 +560,6 @@ bool transaction_take_replies(const struct forward_shard *own, struct forward_cl
 
 /* ---- request.c: RESP for the holders ---- */
 void request_write(struct reply *out, const struct forward_call *call);
-/* Does the command, or its transaction, have a command or option that 0.3.0 does not know? */
-bool request_needs_0_4(const struct session *session, const struct forward_call *call);
 /* A script or a transaction, to own->scratch. False: the script cache is locked. */
 bool request_prepare(struct forward_shard *own, const struct session *session,
                      const struct forward_call *call, unsigned node);

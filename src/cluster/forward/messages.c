@@ -45,8 +45,8 @@ void messages_follow_home(struct forward_shard *own)
  * local. */
 static bool shares_everything(const struct forward_shard *own, const struct session *session)
 {
-    return home_has_everything(own->home_keys) && home_logs_messages(&own->cluster->home) &&
-           !peers_redirects(session) && session->role != SESSION_OF_SENTINEL;
+    return home_has_everything(own->home_keys) && !peers_redirects(session) &&
+           session->role != SESSION_OF_SENTINEL;
 }
 
 /* Only the client's own node knows enough to change the way. */
@@ -270,7 +270,7 @@ static enum service_forward prepare(struct forward_shard *own, struct session *s
     const bool subscribes = (use & HOME_SUBSCRIBES || call->command->handler == cmd_client_tracking) &&
                             shares_everything(own, session);
     const bool publishes = may_publish(own, session, call->command, use);
-    session->messages.need_log = use & HOME_NEEDED && home_logs_messages(&own->cluster->home);
+    session->messages.need_log = use & HOME_NEEDED;
     if (use & HOME_PUBLISHES && !(use & HOME_NEEDED) && shares_everything(own, session) && expects_home(own))
         return forward_attach(own, session) ? forward_retry(own, session, FORWARD_LATER_US)
                                             : close_client(own, session);

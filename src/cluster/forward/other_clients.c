@@ -43,20 +43,13 @@ static uint64_t find_concerned(const struct session *session, const struct forwa
     return concerns_all ? UINT64_MAX : 0;
 }
 
-/* The client IDs of 0.3.0 are not unique, so its clients could be mistaken for others. */
-static bool can_ask(const struct forward_shard *own, unsigned node)
-{
-    return node != own->self && forward_link(own, node) &&
-           atomic_load(&own->transit->protocols[node]) >= PROTOCOL_0_4;
-}
-
 uint64_t other_clients_nodes(const struct forward_shard *own, const struct session *session,
                              const struct forward_call *call)
 {
     uint64_t nodes = 0;
     if (!own->cluster || session->flags & SESSION_PROXY || relay_answers(session)->were_asked) return 0;
     for (uint64_t left = find_concerned(session, call); left; left &= left - 1)
-        if (can_ask(own, forward_first(left))) nodes |= left & -left;
+        if (forward_can_ask(own, forward_first(left))) nodes |= left & -left;
     return nodes;
 }
 

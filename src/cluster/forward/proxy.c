@@ -89,7 +89,7 @@ static void write_replies(struct buffer *out, const struct reply *replies)
 static void report_messages(struct forward_shard *own, struct forward_client *client)
 {
     struct session_messages *messages = &client->session->messages;
-    if (LIKELY(!messages->entry) || !forward_speaks_0_4(own, client->proxy.source.node)) return;
+    if (LIKELY(!messages->entry)) return;
     struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, REPLY_PUBLISHED);
     if (out) write_varint(out, messages->entry);
     messages->entry = 0;

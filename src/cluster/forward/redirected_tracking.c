@@ -48,10 +48,7 @@ bool redirected_tracking_send(struct shard *shard, const struct tracking_message
     const struct forward_source to = {message->node, own->lane, forward_link(own, message->node),
                                       message->target, false};
     DCHECK(message->node != own->self);
-    /* A peer may have come back with an older release. */
-    if (!to.link || (message->link && message->link != to.link) ||
-        atomic_load(&own->transit->protocols[to.node]) < PROTOCOL_0_4)
-        return false;
+    if (!to.link || (message->link && message->link != to.link)) return false;
     if (atomic_load(&own->transit->unsent_bytes[to.node]) > UNSENT_MAX) {
         atomic_fetch_or(&own->transit->broken, forward_bit(to.node));
         own->wakes_cluster = true;

@@ -117,38 +117,6 @@ bool request_prepare(struct forward_shard *own, const struct session *session,
     return is_written;
 }
 
-/* ---- holders of 0.3.0 ---- */
-
-static bool has_stream_limit(const struct forward_call *call)
-{
-    for (int i = 1; i < call->argc && !slice_is_word(call->argv[i], "STREAMS"); i++) {
-        if (slice_is_word(call->argv[i], "MAXCOUNT") || slice_is_word(call->argv[i], "MAXSIZE")) return true;
-        if (slice_is_word(call->argv[i], "GROUP")) i += 2;
-    }
-    return false;
-}
-
-static bool is_new_in_0_4(const struct forward_call *call)
-{
-    command_handler *const handler = call->command->handler;
-    command_handler *const added[] = {cmd_lmovem, cmd_blmovem, cmd_sunioncard,  cmd_sdiffcard,
-                                      cmd_zmove,  cmd_bzmove,  cmd_zmovemember, cmd_himport_set};
-    if (call->command->categories & (COMMAND_CATEGORY_JSON | COMMAND_CATEGORY_BLOOM)) return true;
-    for (size_t i = 0; i < ARRAY_LEN(added); i++)
-        if (handler == added[i]) return true;
-    if (handler == cmd_xread || handler == cmd_xreadgroup) return has_stream_limit(call);
-    return command_extends_arity(call->command, call->argv, (size_t)call->argc);
-}
-
-bool request_needs_0_4(const struct session *session, const struct forward_call *call)
-{
-    for (uint32_t i = 0; session->in_multi && i < session->multi.count; i++) {
-        const struct session_queued *queued = &session->multi.items[i];
-        if (is_new_in_0_4(&(struct forward_call){queued->command, queued->argv, queued->argc})) return true;
-    }
-    return is_new_in_0_4(call);
-}
-
 /* ---- commands that are split by key ---- */
 
 void request_split(const struct forward_shard *own, struct forward_client *client,

@@ -202,25 +202,6 @@ static bool awaits_probe(struct forward_shard *own, struct forward_client *clien
     return false;
 }
 
-static bool is_too_old(const struct forward_shard *own, const struct session *session,
-                       const struct forward_call *call, const struct forward_plan *plan)
-{
-    return plan->kind == PLAN_WHOLE && plan->node != own->self && !forward_speaks_0_4(own, plan->node) &&
-           request_needs_0_4(session, call);
-}
-
-/* The holder would refuse it too, but as if the client had mistyped it. */
-static enum service_forward refuse_old_holder(struct forward_shard *own, struct session *session,
-                                              const struct forward_call *call, unsigned node)
-{
-    char error[200];
-    snprintf(
-        error, sizeof error,
-        "ERR Node %u has the keys, and needs an upgrade to 0.4.0 for this command or option. Nothing was run",
-        node);
-    return reject(own, session, call, error);
-}
-
 static enum service_forward send_away(struct forward_shard *own, struct forward_client *client,
                                       const struct forward_call *call, struct forward_plan *plan)
 {
@@ -229,8 +210,6 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
                              call->command->handler == cmd_himport_set;
     const enum service_forward obstacle = check_way(own, client, call, plan->nodes);
     if (obstacle != SERVICE_RUNS_HERE) return obstacle;
-    if (UNLIKELY(is_too_old(own, session, call, plan)))
-        return refuse_old_holder(own, session, call, plan->node);
     if (plan->parks && awaits_probe(own, client, plan->node))
         return forward_retry(own, session, FORWARD_SOON_US);
     if (is_prepared && !request_prepare(own, session, call, plan->node))

@@ -132,9 +132,9 @@ void survivors_write_kept(const struct forward_dots *dots, unsigned keeper, stru
 static unsigned choose_holder(const struct forward_shard *own, struct forward_dot dot, unsigned round)
 {
     const unsigned writer = origin_node(dot.origin);
-    if (forward_link(own, writer) && forward_speaks_0_4(own, writer) && !round--) return writer;
+    if (forward_link(own, writer) && !round--) return writer;
     for (uint64_t left = forward_holders(own, dot.partition) & ~forward_bit(writer); left; left &= left - 1)
-        if (forward_speaks_0_4(own, forward_first(left)) && !round--) return forward_first(left);
+        if (!round--) return forward_first(left);
     return 0;
 }
 

@@ -261,7 +261,7 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
                       reply_len(&stream->bytes) < FORWARD_RECORD_MAX;
     const bool is_linked = stream->link && stream->link == forward_link(own, node);
     const bool searches = client->window->searches;
-    if (!fits || !is_linked || (searches && !forward_speaks_0_4(own, node))) return REPLY_REFUSED;
+    if (!fits || !is_linked) return REPLY_REFUSED;
     if (client->window->redirect) return redirected_tracking_ask(own, &to, client->window->redirect);
     struct buffer *out = batch_add(own, LINK_REQUESTS, &to, searches ? REQUEST_SEARCH : REQUEST_RUN);
     if (!out) return REPLY_REFUSED;
@@ -384,10 +384,11 @@ static void take_summary(const struct forward_shard *own, struct forward_client 
     const struct slice grants = read_string(reader);
     reader_require(reader, db < shard_config(own->shard)->databases);
     const unsigned head = read_byte(reader);
+    reader_require(reader, !head || head & REPLY_HAS_DOTS);
     for (unsigned count = head & ~REPLY_HAS_DOTS; count; count--) {
         struct forward_writes writes = writes_decode(reader);
-        const struct slice dots = head & REPLY_HAS_DOTS ? survivors_read_dots(reader) : SLICE("");
-        writes.has_dots = head & REPLY_HAS_DOTS && read_byte(reader);
+        const struct slice dots = survivors_read_dots(reader);
+        writes.has_dots = read_byte(reader);
         if (client && !reader->failed && !writes_add(own, client, node, &writes, dots))
             clients_close(own->shard, client->session);
     }

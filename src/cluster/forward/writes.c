@@ -76,13 +76,13 @@ void writes_encode_all(const struct forward_shard *own, const struct forward_cli
     const struct session *session = client->session;
     const bool has_own = client->proxy.searches || ((session->told || session->home_written) &&
                                                     !(client->proxy.flags & REQUEST_COUNTS));
-    const bool with_dots = forward_speaks_0_4(own, client->proxy.source.node);
-    write_byte(out, (client->write_count + has_own) | (with_dots ? REPLY_HAS_DOTS : 0));
-    if (has_own) encode(writes_on(own, client, own->self), session->home_written, out);
-    if (has_own && with_dots) write_byte(out, survivors_write_own(own, client, out));
+    write_byte(out, (client->write_count + has_own) | REPLY_HAS_DOTS);
+    if (has_own) {
+        encode(writes_on(own, client, own->self), session->home_written, out);
+        write_byte(out, survivors_write_own(own, client, out));
+    }
     for (const struct forward_writes *w = client->writes; w < client->writes + client->write_count; w++) {
         encode(*w, 0, out);
-        if (!with_dots) continue;
         survivors_write_kept(&client->dots, origin_node(w->origin), out);
         write_byte(out, w->has_dots && !survivors_has_orphans(&client->dots));
     }

@@ -10,11 +10,11 @@ enum home_message {
     MESSAGE_FOLLOW,  /* term u64 | mark | [ { keyspace u8 | key }*, with their length ]: send what comes after
                         the mark. Keys ask for a patch */
     MESSAGE_CREDIT,  /* bytes: the follower has made room for so much of the request's answers */
-    MESSAGE_ENTRIES, /* the index that all members have | the committed one | from protocol 11 on, the
-                        newest one when the request came | { entry | its events }* */
+    MESSAGE_ENTRIES, /* the index that all members have | the committed one | the newest one when the
+                        request came | { entry | its events }* */
     MESSAGE_COPY_BEGIN,
     MESSAGE_COPY_PART, /* change records */
-    MESSAGE_COPY_END,  /* from protocol 11 on, the ring's `last_event` | its `last_message` | an entry */
+    MESSAGE_COPY_END,  /* the ring's `last_event` | its `last_message` | an entry */
     MESSAGE_HAND_OVER, /* a term in place of the request: its home should choose a successor */
     MESSAGE_DIVERGED,  /* mark: the home lacks the request's entry. This is its last one that may be shared */
     MESSAGE_PATCH_BEGIN, /* the parts and the end of a copy follow */

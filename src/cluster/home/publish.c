@@ -137,10 +137,6 @@ void home_publish_status(struct cluster_thread *t)
                           memory_order_relaxed);
     atomic_store(&home->announced, own->ring.announced);
     atomic_store_explicit(&home->last_message, own->ring.last_message, memory_order_relaxed);
-    /* 0.3.0 cannot undo a SWAPDB, and ignores the messages in entries. */
-    const bool all_run_0_4 = atomic_load(&t->shared->protocol) >= PROTOCOL_0_4;
-    if (all_run_0_4 != atomic_load(&home->store->all_run_0_4))
-        atomic_store(&home->store->all_run_0_4, all_run_0_4);
     publish_route(t);
     wholeness_step_home_keys(t);
 }

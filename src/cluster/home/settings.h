@@ -3,7 +3,7 @@
  *     settings   format u8 | group u64 | term u64 | index | patterns | next | agreed      texts have a length
  *
  * While keys move, `written.index` stays that of the entry that began the move, through all terms, and so
- * names it. It becomes HOME_MOVE_COPIED once all keys have been copied. A home of 0.3.0 does neither.
+ * names it. It becomes HOME_MOVE_COPIED once all keys have been copied. Files of 0.3.0 have neither.
  *
  * Pure. Tests: test/unit/cluster/home_settings_test.c. */
 #ifndef WEFT_CLUSTER_HOME_SETTINGS_H

@@ -94,7 +94,7 @@ static bool take_entries(struct cluster_link *link, struct reader *reader)
     if (reader->failed) return true;
     own->everywhere = read_varint(reader);
     own->source.committed = read_varint(reader);
-    const uint64_t first_newest = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : 0;
+    const uint64_t first_newest = read_varint(reader);
     if (!own->has_joined) own->ring.history = first_newest;
     own->has_joined = true;
     while (reader_has_more(reader)) {
@@ -160,8 +160,8 @@ static bool end_copy(struct cluster_link *link, struct reader *reader)
     struct home_shared *home = &t->shared->home;
     struct home_thread *own = t->home;
     struct home_source *source = &own->source;
-    const uint64_t last_event = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : UINT64_MAX;
-    const uint64_t last_message = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : 0;
+    const uint64_t last_event = read_varint(reader);
+    const uint64_t last_message = read_varint(reader);
     const struct slice bytes = read_rest(reader);
     struct home_entry entry = {0};
     reader_require(reader, source->state >= SOURCE_FILLS && home_entry_read(bytes, &entry) &&

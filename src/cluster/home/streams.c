@@ -211,7 +211,7 @@ static void send_part(struct cluster_link *link, struct home_stream *stream)
     const bool is_last = part->letter.kind == HOME_COPY_END;
     const size_t begun =
         home_message_begin(link, is_last ? MESSAGE_COPY_END : MESSAGE_COPY_PART, stream->request);
-    if (is_last && link->protocol >= PROTOCOL_0_4) {
+    if (is_last) {
         write_varint(&link->out, t->home->ring.last_event);
         write_varint(&link->out, t->home->ring.last_message);
     }
@@ -251,7 +251,7 @@ static void send_entries(struct cluster_link *link, struct home_stream *stream)
     stream->sent_us = link->thread->now_us;
     write_varint(&link->out, stream->sent_everywhere = own->everywhere);
     write_varint(&link->out, stream->sent_committed = own->status->committed);
-    if (link->protocol >= PROTOCOL_0_4) write_varint(&link->out, stream->first_newest);
+    write_varint(&link->out, stream->first_newest);
     while (stream->sent_index < own->ring.newest.index && buffer_len(&link->out) - begun < MESSAGE_BYTES) {
         const struct home_letter *entry = home_ring_at(&own->ring, ++stream->sent_index);
         write_string(&link->out, home_letter_bytes(entry));

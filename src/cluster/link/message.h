@@ -1,5 +1,5 @@
 /* The messages of a link (membership/protocol.h). Each has a head and a body. Numbers without a width are
- * varints. Protocol 10 lacks the fields in brackets.
+ * varints.
  *
  * A new kind needs a new protocol version, and a channel in channels.h unless it is short and may overtake
  * all others.
@@ -20,10 +20,10 @@ enum link_message {
     LINK_BLOCK = 32,     /* other messages, compressed (base/squeeze.h); they may go on in the next block */
     LINK_CLOCK,          /* a reading (clock.c) */
     LINK_GOSSIP,         /* state u8 | member table */
-    LINK_FOLLOW = 36,    /* alias | position | [received]: send the frames after it, and the reports */
+    LINK_FOLLOW = 36,    /* alias | position | received: send the frames after it, and the reports */
     LINK_UNFOLLOW,       /* alias */
     LINK_FRAME,          /* stream/frame.h */
-    LINK_GAP,            /* alias | position | [last message]: no frames up to it will come */
+    LINK_GAP,            /* alias | position | last message: no frames up to it will come */
     LINK_REPORT,         /* stream/vectors.h */
     LINK_ASK,            /* position: acknowledge the sender's frames up to it without delay */
     LINK_ACK,            /* position: the receiver's frames up to it are complete */
@@ -60,10 +60,9 @@ enum link_message {
     LINK_USED,
     LINK_ORIGINS, /* alias | dots may contain it u8 | origin u64, for each alias that is new or has changed */
     LINK_SECRETS, /* secrets.h */
-    LINK_SENTINEL, /* sentinel_ports.h */
-    LINK_SETTINGS, /* settings/settings.h */
-    LINK_BACKUP,   /* backup/backup.h */
-    /* From protocol 11 on: */
+    LINK_SENTINEL,  /* sentinel_ports.h */
+    LINK_SETTINGS,  /* settings/settings.h */
+    LINK_BACKUP,    /* backup/backup.h */
     LINK_WHOLENESS, /* wholeness/partitions.c */
     LINK_PUBLISHED, /* stream/missed.h */
     LINK_RANKS,     /* eviction/ranks.h */

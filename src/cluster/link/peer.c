@@ -5,7 +5,7 @@ void peer_open(struct cluster_link *link, uint64_t origin)
 {
     struct cluster_thread *t = link->thread;
     link->log = replog_of_origin(t, origin);
-    link->route = link->log ? parcel_route_create(link->id, origin_node(origin), link->protocol) : NULL;
+    link->route = link->log ? parcel_route_create(link->id, origin_node(origin)) : NULL;
     if (!link->route) {
         link_fail(link, CAUSE_NETWORK);
         return;

@@ -9,12 +9,12 @@
 
 #define REASON "it runs weft " WEFT_VERSION ", which has another replication protocol"
 #define TO_OLD_RELEASE                                                                                       \
-    REASON ". Upgrade through 0.3.0, or stop all nodes and start them with " WEFT_VERSION                    \
+    REASON ". Upgrade through 0.4.0, or stop all nodes and start them with " WEFT_VERSION                    \
            " (docs/operate/upgrades.md)"
 #define TO_OTHERS REASON " (docs/operate/upgrades.md)"
 
-/* A refusal has no field for its sender's version. Those of releases up to 0.3.0 begin like this, and 0.3.0
- * does not refuse this one. */
+/* A refusal has no field for its sender's version. Those of releases up to 0.3.0 begin like this, and those of
+ * later ones like REASON. */
 #define FROM_OLD_RELEASE "it runs a version "
 
 _Static_assert(sizeof TO_OLD_RELEASE <= LOGGED_MAX, "the advice is logged whole");

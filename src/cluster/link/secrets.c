@@ -43,20 +43,15 @@ static bool has_peer_proved(const struct cluster_link *link, struct slice key)
     return false;
 }
 
-/* The bytes of a secret that both ends of this link use. */
-static struct slice choose_key(const struct cluster_link *link, unsigned secret)
+static struct slice key_of(const struct cluster_link *link, unsigned secret)
 {
-    const struct slice given = link->thread->secrets->of[secret];
-    const struct slice trimmed = config_trim_secret(given);
-    if (link->protocol >= PROTOCOL_0_4 || trimmed.len == given.len) return trimmed;
-    /* 0.3.0 keeps a variable's line end, and most likely has the same variable as this node. */
-    return has_peer_proved(link, trimmed) ? trimmed : given;
+    return config_trim_secret(link->thread->secrets->of[secret]);
 }
 
 void secrets_write_proof(struct cluster_link *link, unsigned secret)
 {
     uint8_t proof[HMAC_BYTES];
-    prove(link, choose_key(link, secret), link->is_dialled, proof);
+    prove(link, key_of(link, secret), link->is_dialled, proof);
     buffer_append(&link->out, proof, sizeof proof);
 }
 
@@ -69,7 +64,7 @@ void secrets_write_proofs(struct cluster_link *link)
 static int find_common(const struct cluster_link *link)
 {
     for (unsigned secret = 0; secret < link->thread->secrets->count; secret++)
-        if (has_peer_proved(link, choose_key(link, secret))) return (int)secret;
+        if (has_peer_proved(link, key_of(link, secret))) return (int)secret;
     return -1;
 }
 

@@ -8,7 +8,7 @@
  *
  * So a rotation closes no link, and a node that has only a retired secret loses its links.
  *
- * Line ends after a secret are no part of the key, unless a peer of protocol 10 has them too.
+ * Line ends after a secret are no part of the key.
  *
  * Tests: test/blackbox/cluster/secret_rotation_test.py, test/blackbox/config/secret_line_ends_test.py. */
 #ifndef WEFT_CLUSTER_LINK_SECRETS_H

@@ -181,6 +181,15 @@ static void claim_entry(struct membership *m)
     m->generation++;
 }
 
+/* Peers of the previous release would relay this node's writes to still older nodes, which cannot merge them.
+ * It waits until it serves, so that a node which was upgraded too early cuts off no running member. */
+static void require_oldest_protocol(struct membership *m)
+{
+    if (m->status.state != MEMBERSHIP_SERVING || m->status.table.rules >= PROTOCOL_OLDEST) return;
+    m->status.table.rules = PROTOCOL_OLDEST;
+    m->generation++;
+}
+
 /* A node that has not heard from all its seeds may not know of an older member, and one that is alone may
  * yet be introduced to some. */
 static void start_new_rules(struct membership *m)
@@ -194,18 +203,11 @@ static void start_new_rules(struct membership *m)
     m->generation++;
 }
 
-static void require_protocol(struct membership *m, uint16_t protocol)
-{
-    if (m->status.table.rules < protocol) m->status.table.rules = protocol;
-    m->generation++;
-}
-
-/* Peers of 0.3.0 rely on the raised `rules` to refuse nodes of 0.2.0, which cannot merge a reused origin. */
 static void reuse(struct membership *m, uint64_t origin)
 {
     CHECK(origin_node(origin) == own_node(m));
     m->reused = origin;
-    require_protocol(m, PROTOCOL_0_3);
+    m->generation++;
 }
 
 static void forget(struct membership *m, unsigned node)
@@ -372,7 +374,6 @@ static void handle(struct membership *m, const struct membership_event *event)
     case ON_FACTOR: change_factor(m, (uint8_t)event->factor); break;
     case ON_DRAIN: m->status.drains = event->drains; break;
     case ON_REUSE: reuse(m, event->origin); break;
-    case ON_NEW_TYPE: require_protocol(m, PROTOCOL_0_4); break;
     case ON_LEAVE:
         m->has_left = true;
         forget(m, own_node(m));
@@ -430,6 +431,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     if (m->status.state != MEMBERSHIP_LOADING) {
         links_expire(m);
         advance_start(m);
+        require_oldest_protocol(m);
         routes_advance(m);
         propose_factor(m);
         if (!m->has_left) claim_entry(m);

@@ -137,7 +137,6 @@ enum membership_event_kind {
     ON_FACTOR,   /* factor: an operator sets the cluster's replication factor */
     ON_DRAIN,    /* drains */
     ON_REUSE,    /* origin: this process reuses it */
-    ON_NEW_TYPE, /* this node has a key of a type that came with PROTOCOL_0_4 */
     ON_LEAVE,    /* this node stops for good: it forgets itself */
     ON_RENUMBERED, /* origin: the answer to DO_RENUMBER */
     ON_ACCEPTED,   /* a connection has come in; without a DO_ADMIT in return, close it */

@@ -7,23 +7,19 @@
  *    table's `rules` have reached that version. That happens when all members speak it. It is never undone:
  *    `rules` are gossiped and saved, and a node with an older protocol is no longer linked.
  *
- * JSON documents and Bloom filters are a rule of PROTOCOL_0_4 that starts only with their first use, so that
- * other clusters can go back. Clients may create them while all known members speak it (struct type_gate),
- * and a node that stores one raises `rules`.
- *
- * Links reach back one release: PROTOCOL_OLDEST is the protocol of the previous one. */
+ * Links reach back one release: PROTOCOL_OLDEST is the protocol of the previous one. A node always applies
+ * its rules. So it raises `rules` to it when it serves, and peers of that release then apply them too. */
 #ifndef WEFT_CLUSTER_MEMBERSHIP_PROTOCOL_H
 #define WEFT_CLUSTER_MEMBERSHIP_PROTOCOL_H
 
 #include <stdint.h>
 
 enum {
-    PROTOCOL_0_3 = 10,
     PROTOCOL_0_4 = 11,
 
-    PROTOCOL_OLDEST = PROTOCOL_0_3,
+    PROTOCOL_OLDEST = PROTOCOL_0_4,
     PROTOCOL_NEWEST = PROTOCOL_0_4,
-    PROTOCOL_NEWEST_RULE = PROTOCOL_0_3,
+    PROTOCOL_NEWEST_RULE = PROTOCOL_0_4,
 };
 
 /* A version of weft as one number. */

@@ -255,14 +255,6 @@ unsigned member_table_protocol(const struct member_table *table)
     return least ? least : rules;
 }
 
-bool member_table_has_unknown_version(const struct member_table *table)
-{
-    if (table->rules >= PROTOCOL_0_3) return false;
-    for (uint64_t left = member_table_nodes(table); left; left &= left - 1)
-        if (table->entries[__builtin_ctzll(left)].protocol < PROTOCOL_0_3) return true;
-    return false;
-}
-
 unsigned member_table_free_id(const struct member_table *table, uint64_t random)
 {
     const unsigned ids = ORIGIN_NODES - 1;

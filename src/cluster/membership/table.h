@@ -93,9 +93,6 @@ static inline unsigned member_table_rules(const struct member_table *table)
 
 /* The newest protocol that all members are known to speak. */
 unsigned member_table_protocol(const struct member_table *table);
-/* True while a member that is not forgotten has not been seen to run 0.3.0 or later. Peers of 0.3.0 may still
- * be linked with it, and then keep to the rules of 0.2.0. */
-bool member_table_has_unknown_version(const struct member_table *table);
 size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX]);
 /* Joins an encoded table. If any part of it is invalid, nothing changes. */
 enum member_join member_table_join(struct member_table *table, struct slice encoded);

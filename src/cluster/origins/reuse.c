@@ -96,8 +96,7 @@ static bool has_claimed(const struct cluster_thread *t)
     return atomic_load(&t->shared->reused_alias) != 0;
 }
 
-/* Once a start has dots of its own, reuse saves nothing. It makes peers of 0.3.0 drop older members for good,
- * so it waits until there can be none. */
+/* Once a start has dots of its own, reuse saves nothing. */
 static bool is_wanted(const struct cluster_thread *t)
 {
     const struct cluster *cluster = t->shared;
@@ -105,8 +104,7 @@ static bool is_wanted(const struct cluster_thread *t)
     return has_claimed(t) ||
            (atomic_load(&cluster->crdt.origins.kept) >= cluster->origins_kept && t->reuse->pool >= POOL_MIN &&
             t->reuse->pool >= cluster->origins_kept / POOL_SHARE &&
-            adoption_phase(cluster) == ADOPTION_MEMBER &&
-            !member_table_has_unknown_version(&t->status->table));
+            adoption_phase(cluster) == ADOPTION_MEMBER);
 }
 
 static bool is_pending(const struct cluster_thread *t)
@@ -178,8 +176,7 @@ bool reuse_new_origin(struct cluster_thread *t)
     struct cluster *cluster = t->shared;
     uint64_t chance;
     if (shared_count(&cluster->reuses)) return false; /* a shard may be reading the last alias */
-    if (atomic_load(&cluster->crdt.origins.kept) >= KEPT_MAX ||
-        member_table_has_unknown_version(&t->status->table)) {
+    if (atomic_load(&cluster->crdt.origins.kept) >= KEPT_MAX) {
         cluster_complain(t, "This node cannot take partitions back that it had handed to nodes which are "
                             "unreachable. Start these, or restart this node");
         return false;

@@ -107,8 +107,7 @@ static void gather_ranges(struct cluster_thread *t, const struct contenders *con
     struct placement_partition *places = t->spread.draft.partitions;
     uint64_t assigned[PARTITION_COUNT];
     uint8_t primaries[PARTITION_COUNT];
-    /* All nodes must show the same slots, and peers of 0.3.0 go by the ranking in that case. */
-    if (!t->spread.shows_slots || member_table_has_unknown_version(&t->status->table)) return;
+    if (!t->spread.shows_slots) return;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) assigned[p] = places[p].assigned;
     primaries_choose(assigned, contenders->all, primaries);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {

@@ -15,7 +15,6 @@ struct parcel_route {
     _Atomic int64_t unsent_bytes; /* of parcels */
     uint64_t link;
     unsigned node;
-    uint16_t protocol;
     uint16_t aliases[ORIGINS_MAX]; /* the peer's to ours. Each is written once, before a parcel counts it */
 };
 
@@ -47,7 +46,7 @@ struct parcel {
 };
 
 /* NULL: no memory. */
-struct parcel_route *parcel_route_create(uint64_t link, unsigned node, uint16_t protocol);
+struct parcel_route *parcel_route_create(uint64_t link, unsigned node);
 struct parcel_route *parcel_route_retain(struct parcel_route *route);
 void parcel_route_release(struct parcel_route *route); /* may be NULL */
 

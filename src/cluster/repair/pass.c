@@ -141,8 +141,7 @@ static void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
 static void send_parcel(struct cluster_link *link, const struct parcel *parcel)
 {
     size_t begun = peer_message_begin(link, LINK_PARCEL);
-    const bool is_optional = parcel->is_optional && link->protocol >= PROTOCOL_0_4;
-    write_byte(&link->out, parcel->kind | (is_optional ? KIND_IS_OPTIONAL : 0));
+    write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0));
     write_byte(&link->out, parcel->partition);
     write_varint(&link->out, parcel->exchange);
     buffer_append(&link->out, parcel->bytes, parcel->len);

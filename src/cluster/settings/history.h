@@ -5,7 +5,7 @@
  *
  *     "#" | enum history_fact, 2 hex digits | the last 62 hex digits of the text's SHA-256
  *
- * with the times as their counts, so a member of 0.3.0 stores, joins and relays it correctly. A join keeps
+ * with the times as their counts, so it is stored, joined and relayed as any other entry. A join keeps
  * the newest HISTORY_FACTS_MAX facts. Pure. Tests: test/unit/cluster/settings_rule_test.c. */
 #ifndef WEFT_CLUSTER_SETTINGS_HISTORY_H
 #define WEFT_CLUSTER_SETTINGS_HISTORY_H

@@ -12,7 +12,7 @@
 #define SETTINGS_FACTOR   "cluster-replication-factor"
 #define SETTINGS_PATTERNS "cluster-home-keys"
 
-/* The first byte of an entry's name. 0.3.0 knows the first two, and stores and relays the others. */
+/* The first byte of an entry's name. A member stores and relays the kinds that it does not know. */
 enum settings_kind {
     SETTINGS_USER = 'u',
     SETTINGS_DIRECTIVE = 'c',

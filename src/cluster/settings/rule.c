@@ -86,7 +86,7 @@ static bool is_switch(struct slice credential)
     return slice_equal(credential, SLICE("on"));
 }
 
-/* Members of 0.3.0 note no history, but their counts have the time. */
+/* Entries that 0.3.0 has stored have no history, but their counts have the time. */
 static uint64_t find_ended_ms(const struct user_edit *user, struct slice text, uint64_t count)
 {
     uint64_t times_ms[FACT_KINDS];

@@ -340,7 +340,6 @@ static void start(struct shard *shard)
     peers_report_thread(own);
     atomic_fetch_or(&cluster->lanes_used, UINT64_C(1) << shard_index(shard));
     shard_env(shard)->peers = &cluster->crdt.hooks;
-    shard_env(shard)->type_gate = &cluster->type_gate;
     shard_env(shard)->replica = (uint16_t)(cluster->node * STREAM_ID_STARTS +
                                            cluster_origin(cluster) / ORIGIN_NODES % STREAM_ID_STARTS);
     service_set_active(shard, &peers_service, true);

@@ -20,19 +20,18 @@ static void send_position(struct cluster_link *link, enum link_message kind, con
     link_message_end(&link->out, begun);
 }
 
-/* For the messages whose last field came with protocol 11. */
 static void send_positions(struct cluster_link *link, enum link_message kind, const struct replog *log,
                            uint64_t position, uint64_t other)
 {
     const size_t begun = peer_message_begin(link, kind);
     write_alias(&link->out, log->alias);
     write_varint(&link->out, position);
-    if (link->protocol >= PROTOCOL_0_4) write_varint(&link->out, other);
+    write_varint(&link->out, other);
     link_message_end(&link->out, begun);
 }
 
 /* A report can make a position complete before its frame arrives. The peer then skips the frames between,
- * unless they have pub/sub messages. With protocol 10 it cannot be told that, and has to send all. */
+ * unless they have pub/sub messages. */
 void peer_follow(struct cluster_link *link, uint64_t origin, bool follows)
 {
     const struct replog *log = replog_of_origin(link->thread, origin);
@@ -40,7 +39,7 @@ void peer_follow(struct cluster_link *link, uint64_t origin, bool follows)
         link_fail(link, CAUSE_NETWORK);
         return;
     }
-    const bool skips = link->protocol >= PROTOCOL_0_4 && log->complete > log->received;
+    const bool skips = log->complete > log->received;
     /* A detour that becomes the route starts over, as this node may have ignored some of what it has sent. */
     if (!follows || log->causal.detour == link->id) send_position(link, LINK_UNFOLLOW, log, log->received);
     if (follows) send_positions(link, LINK_FOLLOW, log, skips ? log->complete : log->received, log->received);
@@ -202,7 +201,7 @@ static void take_follow(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
     const uint64_t position = read_varint(reader);
-    const uint64_t received = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : position;
+    const uint64_t received = read_varint(reader);
     reader_require(reader, received <= position);
     if (!log || reader->failed) return;
     struct link_follow *follow = find_follow(link, log);
@@ -236,7 +235,7 @@ static void take_gap(struct cluster_link *link, struct reader *reader)
 {
     struct replog *log = peer_read_log(link, reader);
     const uint64_t position = read_varint(reader);
-    const uint64_t last_message = link->protocol >= PROTOCOL_0_4 ? read_varint(reader) : position;
+    const uint64_t last_message = read_varint(reader);
     reader_require(reader, log != link->thread->own && last_message <= position);
     if (!log || reader->failed || position <= log->received) return;
     const bool lacks_nothing = position <= log->complete && last_message <= log->received;

@@ -71,7 +71,7 @@ void missed_history(struct cluster_thread *t, struct replog *log, uint64_t posit
 
 void missed_send_newest(struct cluster_link *link, const struct replog *log)
 {
-    if (link->protocol < PROTOCOL_0_4 || !log->messages.newest) return;
+    if (!log->messages.newest) return;
     const size_t begun = peer_message_begin(link, LINK_PUBLISHED);
     write_alias(&link->out, log->alias);
     write_varint(&link->out, log->messages.newest);

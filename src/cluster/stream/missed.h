@@ -5,7 +5,6 @@
  * subscribers, before any later message is delivered.
  *
  *     frames that the sender lacks or skips    LINK_GAP names the last message among them
- *     a gap without that (protocol 10)         counts as having messages
  *     frames that are history (follow.c),      their messages are known
  *       or that a causal node drops
  *     the last frames of an origin that        it has named its last message in LINK_PUBLISHED, which

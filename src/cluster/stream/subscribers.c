@@ -4,7 +4,7 @@
  *
  *     LINK_SUBSCRIBERS   alias | entry ...        entry:  kind u8 | count | name;  or RESTART
  *
- * From protocol 11 on, an origin ends a message with VERSION | version if the peer then has all its counts.
+ * An origin ends a message with VERSION | version if the peer then has all its counts.
  * The peer names that in its answers to syncs, by which a subscription is confirmed (forward/messages.c).
  *
  * A copy is dropped when its route ends, and hidden while a relay brings no news of its origin. */
@@ -51,7 +51,7 @@ void subscribers_send(struct cluster_link *link, struct link_follow *follow)
     write_alias(&link->out, follow->log->alias);
     const uint64_t version =
         counts_read(follow->subscribers, &(struct counts_reader){&writer, write_restart, write_entry});
-    if (version && link->protocol >= PROTOCOL_0_4) {
+    if (version) {
         write_byte(&link->out, VERSION);
         write_varint(&link->out, version);
     }

@@ -1,8 +1,7 @@
 /* Applies rule.h to each partition, and tells peers the result. See wholeness.h.
  *
  *     LINK_WHOLENESS   round | whole partitions, 32 bytes | given up ones, 32 bytes | their creditors u64
- *
- * Members of 0.3.0 send none, and count as whole wherever they serve. */
+ */
 #include "cluster/internal.h"
 
 /* Those that have been silent for a whole wait. */
@@ -199,7 +198,6 @@ static void fill(struct cluster_link *link)
     const struct wholeness_state *own = &link->thread->wholeness;
     if (LIKELY(!memcmp(&link->told_wholeness, &own->notice, sizeof own->notice))) return;
     link->told_wholeness = own->notice;
-    if (link->protocol < PROTOCOL_0_4) return;
     const size_t begun = link_message_begin(&link->out, LINK_WHOLENESS);
     write_varint(&link->out, own->notice_round);
     buffer_append(&link->out, &own->notice.whole, sizeof own->notice.whole);
@@ -227,7 +225,6 @@ static void take(struct cluster_link *link, struct reader *reader)
 static void link_opened(struct cluster_link *link)
 {
     link->told_wholeness.creditors = UINT64_MAX; /* no notice has that, so the first is always sent */
-    if (link->protocol < PROTOCOL_0_4) link->log->wholeness.notice.whole = bitmap_all();
 }
 
 /* Waits end with time, and a trouble has to be repeated. */

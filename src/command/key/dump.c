@@ -138,10 +138,6 @@ void cmd_restore(struct command_context *ctx)
     bool past = deadline_ms != ITEM_NO_DEADLINE && deadline_ms <= command_past_ms(ctx);
     const int old_type = entry_type_before(&entry);
     struct rdb_dump_head head;
-    struct rdb_module module;
-    if (rdb_module_open_dump(payload, &module, &(struct rdb_reader){0}) &&
-        !command_may_create(ctx, module.type))
-        return;
     switch (past ? restore_nothing(&entry, payload) : rdb_object_restore(&entry, payload, deadline_ms)) {
     case RDB_OK:
         if (!past && rdb_read_dump_head(payload.ptr, payload.len, &head) == RDB_OK && head.has_key_metadata)

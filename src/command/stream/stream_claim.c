@@ -27,13 +27,7 @@ static bool begin(struct command_context *ctx, struct claim *claim, uint64_t cou
 {
     uint64_t changes = ctx->env->stats.dirty;
     bool created;
-    uint64_t names = 1;
-    if (ctx->env->peers && claim->force) { /* what the group passes by is nobody's */
-        count += stream_count(&claim->entry.value);
-        names++;
-    }
-    if (mutate_reserve_pending(&claim->entry, names, ctx->argv[3].len + STREAM_NOBODY.len, count) !=
-        VALUE_OK) {
+    if (mutate_reserve_pending(&claim->entry, 1, ctx->argv[3].len, count) != VALUE_OK) {
         command_out_of_memory(ctx);
         return false;
     }
@@ -66,7 +60,6 @@ static bool take(struct command_context *ctx, struct claim *claim, struct stream
         deliveries = (uint64_t)claim->deliveries;
     else if (!claim->just_id)
         deliveries = stream_next_delivery(deliveries);
-    if (ctx->env->peers) mutate_group_reach(&claim->entry, claim->group, found->id);
     mutate_delivery_add(&claim->taken, found->id, claim->delivered_ms, deliveries);
     struct stream_consumer *consumer = claim->taken.consumer;
     if (!consumer->is_released)

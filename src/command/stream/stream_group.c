@@ -148,21 +148,6 @@ void cmd_xgroup_create(struct command_context *ctx)
     }
 }
 
-/* False: there is no memory. */
-static bool set_group(struct entry *entry, struct stream_group *group, struct stream_id id,
-                      int64_t entries_read)
-{
-    const struct value *stream = &entry->value;
-    if (LIKELY(!partition_peers(entry->partition))) {
-        mutate_group_set(entry, group, id, entries_read);
-        return true;
-    }
-    if (mutate_reserve_pending(entry, 1, STREAM_NOBODY.len, stream_count(stream)) != VALUE_OK) return false;
-    mutate_group_begin_anew(entry, group, within(stream, id));
-    mutate_release(entry->partition->env);
-    return true;
-}
-
 void cmd_xgroup_setid(struct command_context *ctx)
 {
     struct options options;
@@ -179,10 +164,10 @@ void cmd_xgroup_setid(struct command_context *ctx)
         id = stream_last_id(&entry.value);
     else if (!stream_id_or_end_arg(ctx, 4, &id))
         return;
-    if (!set_group(&entry, group, id, clamped_entries_read(ctx, &entry, options.entries_read))) {
-        command_out_of_memory(ctx);
-        return;
-    }
+    if (partition_peers(entry.partition))
+        mutate_group_begin_anew(&entry, group, within(&entry.value, id));
+    else
+        mutate_group_set(&entry, group, id, clamped_entries_read(ctx, &entry, options.entries_read));
     entry_notify(&entry, CONFIG_EVENT_STREAM, "xgroup-setid");
     reply_ok(ctx->reply);
 }

@@ -63,7 +63,7 @@ static bool parse_release(struct command_context *ctx, struct release *release)
     return true;
 }
 
-static void release_one(struct command_context *ctx, struct release *release, struct stream_id id)
+static void release_one(struct release *release, struct stream_id id)
 {
     const struct value *stream = &release->entry.value;
     const struct stream_pending *pending = stream_pending_find(stream, release->group, id);
@@ -78,7 +78,6 @@ static void release_one(struct command_context *ctx, struct release *release, st
     if (release->released++ == 0)
         CHECK(mutate_delivery_begin(&release->batch, &release->entry, release->group, STREAM_RELEASED,
                                     &created));
-    if (ctx->env->peers) mutate_group_reach(&release->entry, release->group, id);
     int64_t *number = &release->batch.consumer->active_ms;
     *number += *number < INT64_MAX;
     mutate_delivery_add(&release->batch, id, *number, deliveries);
@@ -90,16 +89,14 @@ void cmd_xnack(struct command_context *ctx)
     struct stream_id id;
     const uint64_t changes = ctx->env->stats.dirty;
     if (!stream_open_group(ctx, &release.entry, &release.group) || !parse_release(ctx, &release)) return;
-    uint64_t count = (uint64_t)(release.end - release.first);
-    if (ctx->env->peers && release.force) count += stream_count(&release.entry.value); /* for STREAM_NOBODY */
-    if (mutate_reserve_pending(&release.entry, 2, STREAM_RELEASED.len + STREAM_NOBODY.len, count) !=
-        VALUE_OK) {
+    const uint64_t count = (uint64_t)(release.end - release.first);
+    if (mutate_reserve_pending(&release.entry, 1, STREAM_RELEASED.len, count) != VALUE_OK) {
         command_out_of_memory(ctx);
         return;
     }
     for (int i = release.first; i < release.end; i++) {
         CHECK(stream_id_parse(ctx->argv[i], 0, &id, NULL));
-        release_one(ctx, &release, id);
+        release_one(&release, id);
     }
     if (release.released) mutate_batch_end(&release.batch);
     mutate_group_tidy(&release.entry, release.group);

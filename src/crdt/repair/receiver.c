@@ -448,7 +448,7 @@ static bool on_key(struct repair_receiver *receiver, struct reader *body)
     return true;
 }
 
-/* A source of 0.3.0 sends no vector, so only the seal is left. */
+/* A source that is no member, as when archives are merged, sends no vector. Only the seal is left then. */
 static bool read_confirmed(struct repair_receiver *receiver, struct reader *body)
 {
     const bool has_vector = (size_t)(body->end - body->at) > sizeof(uint64_t);

@@ -99,8 +99,7 @@ struct repair_source;
 
 /* A partition can have any number of them. NULL: no memory. */
 struct repair_source *repair_source_create(struct repair_tree *tree);
-/* Adds the vector of partition/compaction/confirmed.h to its summaries, for the node with the ID `receiver`.
- * Release 0.3.0 takes such a summary for malformed. */
+/* Adds the vector of partition/compaction/confirmed.h to its summaries, for the node ID `receiver`. */
 void repair_source_send_confirmed(struct repair_source *source, unsigned receiver);
 void repair_source_destroy(struct repair_source *source);
 enum repair_status repair_source_receive(struct repair_source *source, struct slice message,

@@ -13,7 +13,7 @@ struct json_block {
 };
 
 /* Errors that command.h words. */
-static const char no_memory[] = "memory", wrong_arity[] = "arity", replied[] = "replied";
+static const char no_memory[] = "memory", wrong_arity[] = "arity";
 
 void json_call_begin(struct json_call *call, struct command_context *ctx, int argc_max)
 {
@@ -33,7 +33,7 @@ void json_call_end(struct json_call *call)
             command_out_of_memory(call->ctx);
         else if (call->error == wrong_arity)
             command_error_arity(call->ctx);
-        else if (call->error != replied)
+        else
             reply_error(call->ctx->reply, call->error);
     }
     if (call->has_path) json_path_free(&call->path);
@@ -155,23 +155,13 @@ bool json_arg_int(struct json_call *call, int at, int64_t *number)
 
 /* ---- the document ---- */
 
-static bool may_create(struct json_call *call)
-{
-    DCHECK(reply_len(call->ctx->reply) == call->reply_start);
-    if (!(call->ctx->command->flags & COMMAND_DENYOOM) || command_may_create(call->ctx, ITEM_JSON))
-        return true;
-    call->reply_start = reply_len(call->ctx->reply);
-    return json_fail(call, replied);
-}
-
 bool json_open(struct json_call *call, int key_at)
 {
     const struct command_context *ctx = call->ctx;
     if (call->error) return false;
     call->key_at = key_at;
     const bool writes = ctx->command->flags & COMMAND_WRITE;
-    if (!(writes ? command_open : command_open_read)(ctx, key_at, &call->entry))
-        return !writes || may_create(call);
+    if (!(writes ? command_open : command_open_read)(ctx, key_at, &call->entry)) return true;
     if (item_type(call->entry.item) != ITEM_JSON)
         return json_fail(call, "WRONGTYPE Existing key has wrong Redis type");
     call->root = (struct json_match){.node = json_node_root(&call->entry.value)};

@@ -83,7 +83,7 @@ static const char *reason_to_refuse(struct shard *shard, const struct command *c
         if (reason) return reason;
     }
     if (command->flags & eval->forbidden) return "ERR Write commands are not allowed from read-only scripts.";
-    if (UNLIKELY(command->flags & COMMAND_UNMERGED) && !command_needs_no_merge(&shard->ctx, command))
+    if (UNLIKELY(command->flags & COMMAND_UNMERGED) && !command_needs_no_merge(&shard->ctx))
         return command_unmerged;
     if (UNLIKELY(shard->ctx.served != NULL) && !is_served(shard, command, argv, argc))
         return command_not_served;

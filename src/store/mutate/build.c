@@ -3,7 +3,6 @@
 
 #include "base/mutant.h"
 #include "store/internal.h"
-#include "store/type/type.h"
 #include "store/usage.h"
 #include "types/hash.h"
 
@@ -77,7 +76,6 @@ int build_store_until(struct build *build, struct entry *entry, int64_t deadline
     bool placed = entry->item ? replace_item(entry, build, file_ms)
                               : entry_insert(entry, build->type, ITEM_COLLECTION, build->value.len, file_ms);
     if (!placed) return VALUE_NO_MEMORY;
-    value_type_note_use(entry->partition->env, build->type);
     memcpy(entry->value.bytes, build->area, build->value.len);
     entry_count_timed_hash(entry, false);
     if (earliest_ms != INT64_MAX && !MUTANT(copy_field_ttl_on_key))

@@ -227,48 +227,6 @@ void mutate_groups_wake(struct entry *entry)
 
 /* ---- what a group lacks ---- */
 
-static void give_to_nobody(struct mutate_batch *late, struct entry *entry, struct stream_group *group,
-                           struct stream_id id)
-{
-    bool created;
-    if (!late->consumer) CHECK(mutate_delivery_begin(late, entry, group, STREAM_NOBODY, &created));
-    mutate_delivery_add(late, id, entry->partition->env->now_ms, 0);
-}
-
-static bool has_0_3_members(const struct entry *entry)
-{
-    const struct store_peers *peers = partition_peers(entry->partition);
-    return peers && atomic_load_explicit(&peers->has_0_3_members, memory_order_relaxed);
-}
-
-/* 0-0 if nothing is pending. */
-static struct stream_id highest_pending(const struct entry *entry, const struct stream_group *group)
-{
-    if (group->pending.count == 0) return (struct stream_id){0};
-    return stream_pending_id(stream_pending_at(&entry->value, &group->pending, group->pending.count - 1));
-}
-
-static void move_on(struct entry *entry, struct stream_group *group, struct stream_id id)
-{
-    struct stream_iter iter;
-    struct stream_entry each;
-    struct mutate_batch late;
-    if (stream_id_compare(id, group->last_id) <= 0) return;
-    late.consumer = NULL;
-    stream_iter_seek(&entry->value, group->last_id, true, &iter);
-    group->last_id = id; /* first, so that the records are of entries that it has passed */
-    while (stream_iter_next(&iter, &each) && stream_id_compare(each.id, id) < 0)
-        if (!stream_pending_find(&entry->value, group, each.id)) give_to_nobody(&late, entry, group, each.id);
-    if (late.consumer) mutate_batch_end(&late);
-}
-
-void mutate_group_reach(struct entry *entry, struct stream_group *group, struct stream_id id)
-{
-    /* Entries that are ahead already would be passed without a record. */
-    if (has_0_3_members(entry) && stream_id_compare(highest_pending(entry, group), group->last_id) <= 0)
-        move_on(entry, group, id);
-}
-
 void mutate_group_pass_pending(struct entry *entry, struct stream_group *group,
                                const struct stream_pending *pending)
 {
@@ -318,7 +276,6 @@ void mutate_group_begin_anew(struct entry *entry, struct stream_group *group, st
     entry_emit(entry, RECORD_GROUP_REMOVE, args, 1);
     if (nobody) stream_consumer_remove(stream, group, nobody);
     mutate_group_set(entry, group, last_id, STREAM_READ_UNKNOWN);
-    if (has_0_3_members(entry)) move_on(entry, group, highest_pending(entry, group));
     tell_consumers(entry, group, emit_told, NULL);
 }
 

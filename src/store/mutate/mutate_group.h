@@ -16,8 +16,7 @@ int mutate_group_create(struct entry *entry, struct slice name, struct stream_id
                         int64_t entries_read);
 void mutate_group_set(struct entry *entry, struct stream_group *group, struct stream_id last_id,
                       int64_t entries_read);
-/* The same beside peers, where a group begins anew: what is pending stays, and beside a member of 0.3.0 the
- * group moves on past it (mutate_group_reach). Memory is reserved for as many entries as the stream has. */
+/* The same beside peers, where a group begins anew: what is pending stays. */
 void mutate_group_begin_anew(struct entry *entry, struct stream_group *group, struct stream_id last_id);
 /* What is pending in it is freed later. */
 void mutate_group_remove(struct entry *entry, struct stream_group *group);
@@ -35,11 +34,6 @@ void mutate_groups_wake(struct entry *entry);
  * Such entries are pending for STREAM_NOBODY, a consumer that is there as long as it has any. So they are in
  * copies and files, and whoever reads by '>', or claims what others have left, gets them. */
 
-/* The entry is about to be claimed. As in Redis, an entry can be pending ahead of its group's last ID, and is
- * then delivered again. But a member of 0.3.0 that acknowledges such an entry makes its peers skip those
- * before it. So beside one, the group moves on to this entry, and those in between are nobody's: as many as
- * the stream has, at most. Memory is reserved. The caller's delivery tells how far the group is. */
-void mutate_group_reach(struct entry *entry, struct stream_group *group, struct stream_id id);
 /* The group has moved past an entry that stays pending as it is. */
 void mutate_group_pass_pending(struct entry *entry, struct stream_group *group,
                                const struct stream_pending *pending);

@@ -11,7 +11,6 @@
 #include "store/mutate/mutate_stream.h"
 #include "store/replay/tell.h"
 #include "store/in_use.h"
-#include "store/type/type.h"
 #include "store/usage.h"
 
 int mutate_key_delete(struct entry *entry, enum record_delete_reason reason)
@@ -240,7 +239,6 @@ int mutate_swap_databases(struct partition *partition, uint8_t a, uint8_t b)
 
 int entry_create_collection(struct entry *entry, enum item_type type, uint32_t area_len)
 {
-    value_type_note_use(entry->partition->env, type);
     if (!entry_insert(entry, type, ITEM_COLLECTION, area_len, ITEM_NO_DEADLINE)) return VALUE_NO_MEMORY;
     memset(entry->value.bytes, 0, area_len);
     return VALUE_OK;

@@ -89,26 +89,18 @@ static bool has_used_more(const struct value *stream)
     return !stream_last(stream, &last) || stream_id_compare(stream_last_id(stream), last.id) > 0;
 }
 
-/* No group is ahead of its stream. What is pending ahead of the group will be read anyway, so it goes beside
- * a member of 0.3.0 (mutate_group_reach). */
-static void share_group(struct value *stream, struct stream_group *group, bool has_0_3_members)
+/* No group is ahead of its stream. */
+static void share_group(struct value *stream, struct stream_group *group)
 {
     struct stream_id last = stream_last_id(stream);
     if (stream_id_compare(group->last_id, last) > 0) group->last_id = last;
-    struct stream_id next = group->last_id;
     group->entries_read = STREAM_READ_UNKNOWN;
-    if (!has_0_3_members || !stream_id_next(&next)) return;
-    uint32_t end = stream_pending_lower(stream, &group->pending, next);
-    while (group->pending.count > end)
-        stream_pending_remove(stream, group, stream_pending_at(stream, &group->pending, end));
 }
 
 void mutate_stream_share(struct entry *entry)
 {
     struct value *stream = &entry->value;
-    const bool has_0_3_members = atomic_load(&partition_peers(entry->partition)->has_0_3_members);
-    for (uint32_t i = 0; i < stream_group_count(stream); i++)
-        share_group(stream, stream_group_at(stream, i), has_0_3_members);
+    for (uint32_t i = 0; i < stream_group_count(stream); i++) share_group(stream, stream_group_at(stream, i));
 }
 
 bool mutate_stream_shares(const struct entry *entry, enum record_op op)

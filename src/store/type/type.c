@@ -22,11 +22,6 @@ const struct record_row *record_row_of(enum record_op op)
     return op < RECORD_OP_COUNT ? &type->rows[op] : &string_value_type.rows[0];
 }
 
-bool value_type_is_available(const struct store_env *env, enum item_type type)
-{
-    return !value_type_is_new(type) || !env->type_gate || atomic_load(&env->type_gate->is_open);
-}
-
 void value_digest_blend(uint8_t digest[SHA1_BYTES], const void *data, size_t len)
 {
     uint8_t hash[SHA1_BYTES];

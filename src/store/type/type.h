@@ -119,22 +119,6 @@ enum item_type record_op_type(enum record_op op);
 /* All zeros for an unknown op. */
 const struct record_row *record_row_of(enum record_op op);
 
-/* Does the previous release lack it? */
-static inline bool value_type_is_new(enum item_type type)
-{
-    return type > ITEM_STREAM;
-}
-
-/* False while a cluster member runs that release: clients must not create such a key then. */
-bool value_type_is_available(const struct store_env *env, enum item_type type);
-
-/* A key of this type is being created. */
-static inline void value_type_note_use(const struct store_env *env, enum item_type type)
-{
-    if (value_type_is_new(type) && env->type_gate && !atomic_load(&env->type_gate->is_used))
-        atomic_store(&env->type_gate->is_used, true);
-}
-
 /* ---- for the callbacks ---- */
 
 /* Two ways to add to a digest: mixing depends on the order of the pieces, and blending does not. */

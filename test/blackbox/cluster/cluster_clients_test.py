@@ -9,7 +9,6 @@ from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
 from placement import wait_blocked  # noqa: E402
 from queries import OK, Tracker, fails  # noqa: E402
-from releases import LAST, released_server  # noqa: E402
 import resp  # noqa: E402
 
 suite = Suite('cluster clients')
@@ -108,19 +107,6 @@ def a_node_that_does_not_answer_is_left_out(t):
         equal(listed(workers[0], 'NAME', 'worker'), ids(workers[:2]), 'it is paused')
         cluster.lose(3)
         equal(listed(workers[0], 'NAME', 'worker'), ids(workers[:2]), 'it is gone')
-
-
-@suite.test
-def a_member_of_the_last_release_is_left_out(t):
-    old = released_server(LAST)
-
-    def prepare(node, server):
-        if node == 3:
-            server.binary = old
-    with homed(t, 3, keys='*', each=lambda node: CONSISTENT[:2] if node < 3 else (), prepare=prepare) as cluster:
-        workers = [named(s) for s in cluster.nodes.values()]
-        equal(listed(workers[0], 'NAME', 'worker'), ids(workers[:2]))
-        equal(workers[0].call('CLIENT', 'TRACKING', 'ON', 'REDIRECT', 3), NO_TARGET)
 
 
 @suite.spread_test

@@ -4,12 +4,11 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-import releases  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, wait_until  # noqa: E402
 from homes import homed, others, wait_home, wait_said  # noqa: E402
 from newest import check_blocking, check_dialogues, talk  # noqa: E402
-from placement import copies_seen, key_on, placed, wait_placed  # noqa: E402
+from placement import key_on, placed  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
 
@@ -99,23 +98,6 @@ def a_replication_factor(t):
 def a_condition_redirects_a_cluster_client(t):
     with placed(t, 2, 1, '--cluster-enabled', 'yes') as cluster:
         talk(cluster.nodes[1].conn(), 'MULTI; EXEC NX @ => -MOVED', key_on(cluster, 2))
-
-
-@suite.test
-def a_holder_of_0_3_0_is_named(t):
-    def prepare(node, server):
-        if node == 2:
-            server.binary = old
-    old = releases.released_server('0.3.0')
-    with Cluster(t, 2, ['--cluster-replication-factor', 1], prepare=prepare) as cluster:
-        wait_placed(cluster, 1)
-        wait_until(lambda: copies_seen(cluster.nodes[1]) == 256, 60, 'it knows all holders')
-        c, far = cluster.nodes[1].conn(), key_on(cluster, 2)
-        for commands in ('BLMOVEM @a @b LEFT LEFT 0', 'HIMPORT PREPARE u f; HIMPORT SET @a u 1', 'MOVE @a 1 REPLACE',
-                         'MULTI; SET @a 1; EXEC XX @b', 'WATCH @a; MULTI; SET @a 1; ZMOVE @b @c MIN; EXEC',
-                         'XREAD MAXCOUNT 1 STREAMS @a 0'):
-            talk(c, commands + ' => -ERR Node 2 has the keys, and needs an upgrade to 0.4.0', far)
-        talk(c, 'INCR @a; MULTI; INCR @a; XREAD STREAMS @b 0; EXEC => [2 nil]', far)
 
 
 @suite.test

@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """A secret that ends in a newline, as `openssl rand -hex 16 > file` makes it, is the same in a file and in a variable.
-Release 0.3.0 keeps a variable's newline, and its nodes and clients must not be locked out."""
+An upgrade must not lock out the nodes and clients that have it."""
 import os
 import pathlib
 import sys
@@ -104,7 +104,7 @@ def an_upgrade_locks_out_nobody_who_has_the_newline(t):
         for s in cluster.nodes.values():
             wait_until(lambda: call(s, password, 'MGET', 'from:1', 'from:2') == [value] * 2, 60, 'it has both writes')
             true(b'another cluster-secret' not in s.log(), s.log())
-    old, password = releases.released_server('0.3.0'), PASSWORD + '\n'
+    old, password = releases.released_server(releases.LAST), PASSWORD + '\n'
     env = {'WEFT_CLUSTER_SECRET': SECRET + '\n', 'WEFT_REQUIREPASS': password}
     cluster = start_members(t, {'env': env, 'binary': old}, {'env': env, 'binary': old},
                             args=['--durable', '--cluster-shared-settings', 'yes'])
@@ -117,7 +117,7 @@ def an_upgrade_locks_out_nobody_who_has_the_newline(t):
 @suite.test
 def a_rotation_reaches_an_old_node_that_reads_a_file(t):
     cluster = start_members(
-        t, {'files': {'WEFT_CLUSTER_SECRET': SECRET + '\n'}, 'binary': releases.released_server('0.3.0')},
+        t, {'files': {'WEFT_CLUSTER_SECRET': SECRET + '\n'}, 'binary': releases.released_server(releases.LAST)},
         {'files': {'WEFT_CLUSTER_SECRET': NEW + '\n'}, 'env': {'WEFT_CLUSTER_SECRET_PREVIOUS': SECRET + '\n'}})
     cluster.wait_linked()
     cluster.call(2, 'SET', 'key', 'value')

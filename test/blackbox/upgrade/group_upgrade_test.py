@@ -18,7 +18,7 @@ def read_new(cluster, node):
 
 
 @suite.test
-def pending_entries_are_replayed_once_all_members_can(t):
+def pending_entries_are_replayed_by_both_releases(t):
     with Cluster(t, 2, QUICK, binary=released_server(LAST)) as cluster:
         replace(cluster.nodes[1], t.options.server)
         cluster.wait_linked()
@@ -31,7 +31,7 @@ def pending_entries_are_replayed_once_all_members_can(t):
         cluster.wait_equal()
         equal(cluster.call(2, 'XACK', 's', 'g', 5), 1)      # it must not make node 1 skip the first two
         cluster.wait_equal()
-        equal(read_new(cluster, 1), [1, 2])
+        equal(read_new(cluster, 1), [1, 2, 3, 4, 5])
         replace(cluster.nodes[2], t.options.server)
         cluster.wait_linked()
         cluster.wait_equal()

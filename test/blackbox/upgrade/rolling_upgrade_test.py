@@ -1,126 +1,30 @@
 #!/usr/bin/python3
 """Rolling upgrades of a cluster of the last release, with real processes of both versions: `make upgrade`."""
-import collections
-import contextlib
 import os
 import shutil
 import sys
-import threading
-import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
 import formats  # noqa: E402
-import resp  # noqa: E402
 import stored  # noqa: E402
 from archives import Bucket, archived  # noqa: E402
 from backups import go_back  # noqa: E402
 from cluster import QUICK, Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import change, homed, insist, wait_voters  # noqa: E402
+from old_member import REFUSAL, OldMember, greet  # noqa: E402
 from placement import wait_placed  # noqa: E402
-from queries import scan  # noqa: E402
+from queries import fails, scan  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
+from rolling_load import Load  # noqa: E402
+from server import free_port  # noqa: E402
 from slots import wait_agreed  # noqa: E402
 
 suite = Suite('rolling upgrade')
-LAST_PROTOCOL = '10'
+LAST_PROTOCOL = '11'
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 FACTOR = ['--cluster-replication-factor', 2]
-NOT_RUN = (b'LOADING', b'CLUSTERDOWN', b'TRYAGAIN')
-COUNTERS = 16
-TICKET = ('INCR', b'h:ticket')
-
-
-class Load:
-    """A client for each node. It sets new keys and increments counters, which most often lie on other nodes, and pushes
-    to a list and draws tickets among the home keys. It connects again when it is closed, and never repeats a write."""
-
-    def __init__(self, nodes):
-        self.nodes, self.is_running = nodes, True
-        self.acknowledged = {node: [] for node in nodes}
-        self.unknown, self.faults = [], []
-        self.tickets, self.highest, self.lock = [], 0, threading.Lock()
-        self.threads = [threading.Thread(target=self._run, args=(node,)) for node in nodes]
-
-    def _write(self, c, node, words):
-        highest = self.highest
-        try:
-            kind, text = c.call(*words)
-        except (OSError, resp.ConnectionClosed):
-            self.unknown.append(words)
-            raise
-        if kind != '-':
-            self.acknowledged[node].append(words)
-            if words == TICKET:
-                with self.lock:
-                    self.tickets.append((text, highest))
-                    self.highest = max(self.highest, text)
-        elif text.startswith(b'UNCERTAIN'):
-            self.unknown.append(words)
-        elif not text.startswith(NOT_RUN):
-            self.faults.append((words, text))
-
-    def _run(self, node):
-        number = 0
-        while self.is_running:
-            time.sleep(0.02)
-            with contextlib.suppress(OSError, resp.ConnectionClosed), self.nodes[node].conn() as c:
-                while self.is_running:
-                    number += 1
-                    item = b'%d:%d' % (node, number)
-                    for words in ('SET', item, item), ('INCR', b'n%d' % (number % COUNTERS)), ('RPUSH', 'h:list', item):
-                        self._write(c, node, words)
-                    self._write(c, node, TICKET)
-                    time.sleep(0.002)
-
-    def wait(self):
-        """Until every node has acknowledged more writes of each kind."""
-        def goes_on(node):
-            writes = self.acknowledged[node][before[node]:]
-            counts = collections.Counter((words[0], words == TICKET) for words in writes)
-            return len(counts) == 4 and min(counts.values()) >= 20
-        before = {node: len(writes) for node, writes in self.acknowledged.items()}
-        wait_until(lambda: all(map(goes_on, self.nodes)), 60, 'every node takes writes')
-
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self.is_running = False
-        for thread in self.threads:
-            thread.join()
-
-    def problems(self, server):
-        """What is wrong with the data that a client of this server sees."""
-        acknowledged = collections.Counter(words for writes in self.acknowledged.values() for words in writes)
-        possible = acknowledged + collections.Counter(self.unknown)
-        found = collections.Counter(('RPUSH', 'h:list', item) for item in insist(server, 'LRANGE', 'h:list', 0, -1))
-        asked = [words for words in possible if words[0] != 'RPUSH']
-        with server.conn() as c:
-            for words, (kind, value) in zip(asked, c.pipeline([('GET', words[1]) for words in asked])):
-                if kind != '-':
-                    found[words] = int(value or 0) if words[0] == 'INCR' else int(value == words[2])
-        return ([('lost', words) for words in acknowledged - found] +
-                [('refused or run twice', words) for words in found - possible])
-
-    def tickets_of_two_homes(self):
-        """Tickets that were drawn twice, or after a higher one had been acknowledged."""
-        counts = collections.Counter(ticket for ticket, _ in self.tickets)
-        return {ticket for ticket, highest_before in self.tickets if counts[ticket] > 1 or ticket <= highest_before}
-
-    def judge(self, servers):
-        equal(self.faults, [])
-        true(self.tickets, 'tickets were drawn')
-        equal(self.tickets_of_two_homes(), set())
-        for server in servers:
-            with contextlib.suppress(AssertionError):
-                wait_until(lambda server=server: not self.problems(server), 30, 'replication has caught up', 0.1)
-            equal(self.problems(server), [])
-        print('    %d acknowledged, %d with an unknown outcome' % (
-            sum(map(len, self.acknowledged.values())), len(self.unknown)))
 
 
 def roll(cluster, load, steps):
@@ -152,6 +56,44 @@ def a_roll_with_a_factor_home_keys_and_an_archive_loses_no_write(t):
             s.kill()
             shutil.rmtree(os.path.join(s.dir, 'weft-data'))
     load.judge([bucket.node('--archive-read-only', 'yes')])
+
+
+@suite.test
+def a_single_node_is_upgraded_and_goes_back(t):
+    s = t.start(['--topology', 'single'], binary=released_server(LAST))
+    with Load({1: s}) as load:
+        for binary in t.options.server, released_server(LAST), t.options.server:
+            load.wait()
+            replace(s, binary)
+        load.wait()
+    load.judge([s])
+    added = [next(words for words in load.acknowledged[1] if words[0] == name) for name in ('BF.ADD', 'JSON.ARRAPPEND')]
+    s.conn().pipeline([('DEL', added[0][1]), ('JSON.ARRPOP', added[1][1], '$', 0)])
+    equal({('lost', words) for words in added} - set(load.problems(s)), set(), 'the check would notice a loss')
+
+
+def roll_topology(t, topology):
+    """With its defaults. One node also goes back."""
+    old, new = released_server(LAST), t.options.server
+    with Cluster(t, 3, ['--topology', topology], binary=old) as cluster:
+        with Load(cluster.nodes, has_home=topology == 'consistent') as load:
+            roll(cluster, load, [(1, new), (2, new), (1, old), (3, new), (1, new)])
+        load.judge(cluster.nodes.values())
+
+
+@suite.test
+def a_consistent_cluster_rolls(t):
+    roll_topology(t, 'consistent')
+
+
+@suite.test
+def an_active_active_cluster_rolls(t):
+    roll_topology(t, 'active-active')
+
+
+@suite.test
+def a_partitioned_cluster_rolls(t):
+    roll_topology(t, 'partitioned')
 
 
 @suite.test
@@ -263,14 +205,9 @@ def go_back_alone(cluster, node, *features):
     equal(cluster.wait_equal(), data)
 
 
-def wait_new_formats(cluster):
-    wait_until(lambda: all(cluster.info(node)['cluster_protocol'] == '11' for node in cluster.nodes), 10, 'protocol 11')
-
-
 @suite.test
 def the_old_version_reads_parts(t):
     with Cluster(t, 3, DURABLE + QUICK + ['--save', '']) as cluster:
-        wait_new_formats(cluster)
         count_in_large_key(cluster, 1)
         cluster.wait_equal()
         cluster.call(3, 'SAVE')
@@ -324,7 +261,6 @@ def the_old_version_reads_what_was_dropped_without_a_member(t):
 @suite.test
 def the_old_version_reads_marks_of_removals(t):
     with Cluster(t, 3, QUICK + ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru']) as cluster:
-        wait_new_formats(cluster)
         cluster.nodes[1].conn().pipeline([('HSET', 'session%d' % i, 'user', i, 'cart', 1) for i in range(1000)])
         cluster.wait_equal()
         end(cluster.nodes[3])       # marks are kept until all members have seen the removals
@@ -418,10 +354,33 @@ def a_cluster_that_has_reused_origins_rolls_forward_and_back(t):
 def both_versions_show_the_same_slots_while_a_member_of_0_2_0_is_away(t):
     args = QUICK + ['--cluster-enabled', 'yes']
     with stored.restarted(t, 3, '0.2.0/stopped', args, first=2, binary=released_server(LAST)) as cluster:
-        before = wait_agreed(cluster)
+        wait_agreed(cluster)
         replace(cluster.nodes[2], t.options.server)
         cluster.wait_linked()
-        true(wait_agreed(cluster) == before, 'the slots stay where they were')
+        mixed = wait_agreed(cluster)
+        replace(cluster.nodes[1], t.options.server)
+        cluster.wait_linked()
+        true(wait_agreed(cluster) == mixed, 'the slots stay where they were')
+
+
+@suite.test
+def a_member_of_0_3_0_is_shut_out_only_once_a_new_node_serves(t):
+    """Until then, 0.4.0 links with that member, and refuses the types that it lacks."""
+    with stored.restarted(t, 3, '0.3.0/stopped', QUICK, first=2, binary=released_server('0.4.0')) as cluster:
+        early, port = cluster.nodes[2], free_port()
+        early.args += ['--cluster-seeds', '%s,127.0.0.1:%d' % (cluster.network.address(1), port)]
+        early.awaits_data = False
+        with OldMember('0.3.0', 3, port):
+            replace(early, t.options.server)
+            wait_until(lambda: b'does not serve while a member runs weft 0.3.0' in early.log(), 60, 'it says why')
+            wait_until(lambda: cluster.peer(1, 2)['version'] != '0.4.0', 60, 'node 1 has its member table')
+            fails(early.conn().call('JSON.SET', 'doc', '$', 1), 'LOADING')
+            equal(cluster.info(1)['cluster_protocol_required'], '10')
+        cluster.wait_linked()
+        equal(cluster.info(1)['cluster_protocol_required'], '11')
+        equal(greet('0.3.0', 3, cluster.links[1])[0], REFUSAL)
+        for node in cluster.nodes:
+            equal({insist(cluster.nodes[node], 'JSON.SET', 'doc%d:%d' % (node, i), '$', 1) for i in range(9)}, {b'OK'})
 
 
 @suite.test

@@ -303,7 +303,7 @@ static void an_edited_factor_is_reported_and_not_applied(void **state)
     assert_true(is_edit_after_start(2, 0));
 }
 
-/* A later version, which speaks protocol 13 and has a rule of protocol 12. */
+/* A later version, which speaks the third protocol after the oldest and has a rule of the second. */
 static void start_later_version(unsigned seed_count)
 {
     static const struct member_address seed = {.port = 7, .host = "seed"};
@@ -313,8 +313,8 @@ static void start_later_version(unsigned seed_count)
                                                        .databases = 16,
                                                        .seeds = &seed,
                                                        .seed_count = seed_count,
-                                                       .protocol = 13,
-                                                       .newest_rule = 12});
+                                                       .protocol = PROTOCOL_OLDEST + 3,
+                                                       .newest_rule = PROTOCOL_OLDEST + 2});
     STEP(.kind = ON_LOADED);
     assert_int_equal(membership_status(m)->state, MEMBERSHIP_SERVING);
 }
@@ -334,21 +334,21 @@ static void a_new_rule_starts_when_all_members_have_it_and_stays(void **state)
     assert_int_equal(member_table_rules(&membership_status(m)->table), PROTOCOL_OLDEST); /* alone */
     const uint64_t link = greet(0x202, 1);
     assert_int_equal(rules_after(link, 3, 0), PROTOCOL_OLDEST); /* of an unknown version, and not linked */
-    assert_int_equal(rules_after(link, 4, 11), PROTOCOL_OLDEST);
-    assert_int_equal(rules_after(link, 2, 13), PROTOCOL_OLDEST);
-    assert_int_equal(rules_after(link, 3, 13), 11);
+    assert_int_equal(rules_after(link, 4, PROTOCOL_OLDEST + 1), PROTOCOL_OLDEST);
+    assert_int_equal(rules_after(link, 2, PROTOCOL_OLDEST + 3), PROTOCOL_OLDEST);
+    assert_int_equal(rules_after(link, 3, PROTOCOL_OLDEST + 3), PROTOCOL_OLDEST + 1);
     assert_int_equal(count(DO_SAVE), 1);
     STEP(.kind = ON_FORGET, .node = 4);
-    assert_int_equal(member_table_rules(&membership_status(m)->table), 12);
-    assert_int_equal(member_table_protocol(&membership_status(m)->table), 13);
-    assert_int_equal(rules_after(link, 3, 0), 12);
+    assert_int_equal(member_table_rules(&membership_status(m)->table), PROTOCOL_OLDEST + 2);
+    assert_int_equal(member_table_protocol(&membership_status(m)->table), PROTOCOL_OLDEST + 3);
+    assert_int_equal(rules_after(link, 3, 0), PROTOCOL_OLDEST + 2);
 }
 
 static void a_new_rule_waits_for_a_seed_that_may_be_older(void **state)
 {
     start_later_version(1);
-    assert_int_equal(rules_after(greet(0x202, 1), 2, 13), PROTOCOL_OLDEST);
-    assert_int_equal(member_table_protocol(&membership_status(m)->table), 13);
+    assert_int_equal(rules_after(greet(0x202, 1), 2, PROTOCOL_OLDEST + 3), PROTOCOL_OLDEST);
+    assert_int_equal(member_table_protocol(&membership_status(m)->table), PROTOCOL_OLDEST + 3);
 }
 
 /* Starts with a saved table that names node 2, which refuses the first dial as a node of 0.2.0 does. */
@@ -386,6 +386,15 @@ static void the_start_wait_begins_when_the_last_old_member_stops(void **state)
     assert_true(serves_after(2200, CAUSE_NETWORK));
 }
 
+static void peers_are_told_to_refuse_old_members_only_once_the_node_serves(void **state)
+{
+    start_beside_old_member(false);
+    assert_false(serves_after(60000, CAUSE_OLD_RELEASE));
+    assert_int_equal(membership_status(m)->table.rules, 0);
+    assert_true(serves_after(6000, CAUSE_NETWORK));
+    assert_int_equal(membership_status(m)->table.rules, PROTOCOL_OLDEST);
+}
+
 static void a_forgotten_old_member_is_not_awaited(void **state)
 {
     start_beside_old_member(false);
@@ -401,7 +410,7 @@ static void repair_from_serving(uint64_t origin)
     STEP(.kind = ON_REPAIR_DONE, .link = link);
 }
 
-/* Node 3 runs 0.3.0, and links with both. */
+/* Node 3 runs the previous release, and links with both. */
 static void a_relay_does_not_let_a_node_serve_beside_an_old_member(void **state)
 {
     for (int waits_for_data = 0; waits_for_data <= 1; waits_for_data++) {
@@ -461,6 +470,7 @@ int main(void)
         TEST(a_new_rule_starts_when_all_members_have_it_and_stays),
         TEST(a_new_rule_waits_for_a_seed_that_may_be_older),
         TEST(the_start_wait_begins_when_the_last_old_member_stops),
+        TEST(peers_are_told_to_refuse_old_members_only_once_the_node_serves),
         TEST(a_forgotten_old_member_is_not_awaited),
         TEST(a_relay_does_not_let_a_node_serve_beside_an_old_member),
         TEST(an_upgraded_member_that_dials_first_ends_the_wait),

@@ -163,12 +163,7 @@ static void an_entry_from_an_older_file_does_not_erase_its_version(void **state)
     known.entries[2].release = 7;
     assert_int_equal(join_bytes(&known, len), MEMBER_TABLE_UNCHANGED);
     assert_int_equal(member_table_protocol(&stored), PROTOCOL_OLDEST);
-    assert_true(member_table_has_unknown_version(&stored));
-    struct member_table raised = stored;
-    raised.rules = PROTOCOL_0_3;
-    assert_false(member_table_has_unknown_version(&raised));
     stored = join(&stored, &known);
-    assert_false(member_table_has_unknown_version(&stored));
     assert_int_equal(member_table_protocol(&stored), PROTOCOL_NEWEST + 1);
 }
 

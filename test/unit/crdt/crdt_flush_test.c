@@ -287,11 +287,11 @@ static void test_a_copy_does_not_confirm_what_a_member_has_lost(void **state)
     expect_flush_to_keep_expiry_times();
 }
 
-static void test_a_copy_by_protocol_10_confirms_nothing(void **state)
+static void test_a_copy_without_the_vector_confirms_nothing(void **state)
 {
-    begin_outage("a copy from 0.3.0", false);
+    begin_outage("a copy without the confirmed vector", false);
     start_a_empty();
-    wire.is_protocol_10 = true;
+    wire.omits_confirmed = true;
     copy_b_to_a();
     expect_flush_to_keep_expiry_times();
 }
@@ -357,7 +357,7 @@ int main(void)
         link_test(test_a_copy_from_the_wal_leaves_stable_keys_unvisited),
         link_test(test_a_copied_write_survives_the_absent_members_flush),
         link_test(test_a_copy_does_not_confirm_what_a_member_has_lost),
-        link_test(test_a_copy_by_protocol_10_confirms_nothing),
+        link_test(test_a_copy_without_the_vector_confirms_nothing),
         cmocka_unit_test_teardown(test_an_absent_non_holder_leaves_stable_keys_unvisited, world_teardown),
         cmocka_unit_test_teardown(test_a_flush_goes_by_the_report_of_a_new_holder, world_teardown),
         cmocka_unit_test_teardown(test_a_node_that_is_still_copying_leaves_stable_keys_unvisited,

@@ -193,7 +193,7 @@ static void run_during_replay(struct node *node)
     }
 }
 
-/* Entries are often pending ahead of the group. In some runs, members of 0.3.0 come and go. */
+/* Entries are often pending ahead of the group. */
 static void replay_concurrently(uint64_t seed)
 {
     begin("three nodes replay concurrently", seed, 3, true);
@@ -203,7 +203,6 @@ static void replay_concurrently(uint64_t seed)
         struct node *node = &world.nodes[draw(3)];
         struct node *other = &world.nodes[(node - world.nodes + 1 + draw(2)) % 3];
         const uint64_t choice = draw(20);
-        atomic_store(&node->shared->hooks.has_0_3_members, seed % 3 == 0 && draw(2));
         if (choice < 13)
             run_during_replay(node);
         else if (choice < 19)

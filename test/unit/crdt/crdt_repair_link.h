@@ -27,7 +27,7 @@ static struct link {
     unsigned spool_calls, failing_spool_call; /* counted from 1; 0: none */
     struct slice last_read;                   /* from the spool */
     unsigned work;                            /* of a step */
-    bool is_protocol_10;
+    bool omits_confirmed;
     /* May replace a message on its way. False: it is lost. */
     bool (*tamper)(struct slice *message);
 } wire;
@@ -138,7 +138,7 @@ static inline void link_open(struct node *to, struct node *from)
     wire.from = from;
     wire.receiver = repair_receiver_create(wire.trees[to - world.nodes], &memory_spool);
     wire.source = repair_source_create(wire.trees[from - world.nodes]);
-    if (wire.source && !wire.is_protocol_10) repair_source_send_confirmed(wire.source, to->id);
+    if (wire.source && !wire.omits_confirmed) repair_source_send_confirmed(wire.source, to->id);
     wire.receiver_status = wire.receiver && wire.source ? REPAIR_WORKING : REPAIR_FAILED;
     wire.source_status = REPAIR_WAITING;
 }

@@ -32,7 +32,6 @@ struct adopt_shard {
     struct derived_job job;     /* PLAN_KEYS */
     struct source_search search;
     bool has_origin;
-    bool has_new_types; /* its data has keys that the previous release cannot read */
     struct buffer attempts;
     bool has_dropped, has_noted_attempt;
     uint32_t snapshot;
@@ -179,8 +178,6 @@ static void end_loading(struct shard *shard)
         enter(shard, ADOPTION_MEMBER);
         return;
     }
-    /* These keys are not the cluster's yet. */
-    own_state(shard)->has_new_types = atomic_exchange(&node->cluster->type_gate.is_used, false);
     if (first->is_member) {
         atomic_store(&adoption->data, ADOPTION_OLD);
         atomic_store(&adoption->rank_ms, rank_old_data(adoption->work));
@@ -402,11 +399,6 @@ static int work_some(struct shard *shard, struct adopt_shard *own, bool writes)
     own->has_more = shard_replication_waits(shard);
     if (own->has_more) return 0;
     if (own->plan == PLAN_NONE) make_plan(shard, own);
-    if (writes && own->plan == PLAN_KEYS && own->has_new_types &&
-        !atomic_load(&cluster_of(shard)->type_gate.is_open)) {
-        fail(shard, "it has JSON documents or Bloom filters, which need weft 0.4.0 on all members");
-        return 0;
-    }
     if (writes && !choose_origin(shard, own)) return 0;
     int error = writes ? note_attempt(shard, own) : 0;
     while (!error && own->partition < PARTITION_COUNT) {

@@ -23,20 +23,14 @@ void home_events_record(const struct entry *entry, uint32_t event_class, const c
                      &(struct home_event){kind, entry->key.db, {event, strlen(event)}, entry->key.name});
 }
 
-bool home_logs_messages(const struct home_shared *home)
-{
-    if (MUTANT(messages_bypass_home_log)) return false;
-    return atomic_load_explicit(&home->store->all_run_0_4, memory_order_relaxed);
-}
-
 bool home_events_defer_message(struct command_context *ctx, enum topic_kind kind)
 {
     struct home_shard *own = home_state(ctx->shard);
     const struct slice channel = ctx->argv[1];
     if (ctx->obeys || !ctx->session) return false;
+    if (MUTANT(messages_bypass_home_log)) return false;
     /* Routing does not know of a home key that a script has not declared. */
-    const bool follows_write = own->operation.is_open && home_logs_messages(own->shared);
-    if (!ctx->session->messages.need_log && !follows_write) return false;
+    if (!ctx->session->messages.need_log && !own->operation.is_open) return false;
     if (!own->operation.is_open && own->store->partitions[partition_of_key(channel)].is_replica) {
         reply_error(ctx->reply, "TRYAGAIN This node has just ceased to be the home. The command was not run");
         return true;

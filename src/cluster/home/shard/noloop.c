@@ -25,7 +25,7 @@ void home_noloop_note(struct home_shard *own, size_t offset)
     struct buffer *spans = &own->operation.noloop_spans;
     const struct span span = {tracking_silent_reader(own->shard), offset,
                               buffer_len(&own->operation.records) - offset};
-    if (LIKELY(!(span.reader >> TRACKING_NODE_SHIFT)) || !atomic_load(&own->store->all_run_0_4)) return;
+    if (LIKELY(!(span.reader >> TRACKING_NODE_SHIFT))) return;
     if (buffer_len(spans)) {
         struct span *last = (struct span *)(void *)spans->at - 1;
         if (last->reader == span.reader && last->offset + last->len == offset) {

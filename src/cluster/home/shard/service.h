@@ -110,7 +110,6 @@ void home_report_logged(struct home_shard *own); /* at the end of an iteration t
 
 /* ---- events.c ---- */
 void home_events_record(const struct entry *entry, uint32_t event_class, const char *event);
-bool home_logs_messages(const struct home_shared *home); /* all members deliver them; needs no lock */
 bool home_events_defer_message(struct command_context *ctx, enum topic_kind kind); /* service.defer_message */
 void home_events_mark_messages(const struct home_shard *own, struct buffer *events); /* HOME_HAS_MESSAGES */
 /* HOME_EVENTS. False: a lock is busy, and the next call goes on from there. */

@@ -2,7 +2,6 @@
 #include "cluster/repair/shard/exchange.h"
 
 #include "base/mutant.h"
-#include "cluster/membership/protocol.h"
 
 #define SILENCE_US 20000000 /* of the other end, while this one waits */
 
@@ -113,8 +112,7 @@ static void open_source(struct peers_shard *own, struct cluster_partition *part,
         parcel_free(parcel);
         return;
     }
-    if (parcel->route->protocol >= PROTOCOL_0_4)
-        repair_source_send_confirmed(exchange->source, parcel->route->node);
+    repair_source_send_confirmed(exchange->source, parcel->route->node);
     exchange->is_optional = parcel->is_optional;
     exchange->next = part->sources;
     part->sources = exchange;
