@@ -52,7 +52,7 @@ def main() -> None:
             servers = [stack.enter_context(Server(options.server, 1, args, start=False)) for args in nodes]
             at_once(Server.start, servers)
             if len(servers) > 1:
-                Cluster.of(*servers).wait_linked()
+                Cluster.of(*servers).settle()
             runs = [{name: measure(servers, *load, options.items) for name, load in loads.items()}
                     for _ in range(options.runs)]
         for name in loads:

@@ -123,7 +123,7 @@ def two_members(binary: str) -> Iterator[list[Server]]:
     nodes = [Server(binary, 1, words, start=False) for words in direct_members(2).values()]
     at_once(Server.start, nodes)
     with nodes[0], nodes[1]:
-        Cluster.of(*nodes).wait_linked()
+        Cluster.of(*nodes).settle()
         yield nodes
 
 

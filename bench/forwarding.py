@@ -11,27 +11,25 @@ new   how long it takes until a key that turns hot is answered by a copy, while 
 import argparse
 import concurrent.futures
 import contextlib
+import functools
 import re
 import statistics
 import time
+from types import SimpleNamespace
 from typing import Any, Iterator
 
 from cluster import Cluster, Conn, field  # type: ignore[attr-defined]  # mypy finds tools/cluster.py
+from settling import settle
 
 LOAD = ['--mix', 'get', '--pipeline', 16]
 SKEW_REQUESTS = 300000  # through each node
 
 
-def wait_placed(cluster: Any, copies: int) -> None:
-    while (sum(field(node, 'cluster_partitions_held') for node in cluster.nodes) != copies * 256 or
-           any(field(node, 'cluster_partitions_moving') for node in cluster.nodes)):
-        time.sleep(0.1)
-
-
 @contextlib.contextmanager
 def filled(size: int, factor: int, keys: int) -> Iterator[Any]:
     with Cluster(size, args=['--cluster-replication-factor', str(factor)]) as cluster:
-        wait_placed(cluster, factor)
+        settle({node.port: SimpleNamespace(conn=functools.partial(Conn, node.port)) for node in cluster.nodes},
+               copies=factor)
         cluster.nodes[0].load('--keys', keys, '--requests', 0, '--preload=string')
         cluster.wait_settled()
         yield cluster

@@ -33,7 +33,7 @@ def caches(options: argparse.Namespace, size: int, *args: str) -> Iterator[list[
         for member in members:
             stack.callback(member.stop)
         at_once(servers.Server.start, members)
-        Cluster.of(*members).wait_linked()
+        Cluster.of(*members).settle()
         yield [Cache(member) for member in members]
 
 

@@ -10,6 +10,7 @@
 #include "admin/config.h"
 #include "replication/replica/replica.h"
 #include "cluster/cluster.h"
+#include "cluster/settings/settings.h"
 #include "command/key/digest.h"
 #include "persist/shard/reload.h"
 #include "store/rdb/rdb_entry.h"
@@ -485,6 +486,11 @@ static void debug_client_eviction(struct command_context *ctx)
         reply_error(ctx->reply, "ERR weft does not sort clients into buckets. See tot-mem in CLIENT LIST");
 }
 
+static void debug_settings_pending(struct command_context *ctx)
+{
+    reply_integer(ctx->reply, settings_are_pending(ctx->shard));
+}
+
 /* ---- dispatch ---- */
 
 static const struct debug_row {
@@ -525,6 +531,8 @@ static const struct debug_row {
      " <0|1>|Disable (0) or enable (1) background expiry of keys."},
     {"set-disable-deny-scripts", 3, 3, debug_disable_deny_scripts,
      " <0|1>|Allow (1) or forbid (0) DEBUG in scripts."},
+    {"settings-pending", 2, 2, debug_settings_pending,
+     "|Return 1 while this cluster node has shared settings to store or apply."},
     {"sleep", 3, 3, debug_sleep, " <seconds>|Stop serving for the given time."},
     {"stringmatch-len", 4, 4, debug_stringmatch_len,
      " <pattern> <string>|Test whether the glob-style pattern matches the string."},

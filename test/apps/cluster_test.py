@@ -20,7 +20,6 @@ from run import install  # first: it adds test/support to the path
 
 from harness import Skip, equal, true, wait_until
 from homes import homed, insist, others, wait_home
-from placement import wait_placed
 import topologies
 
 suite = topologies.Suite('apps-cluster')
@@ -86,7 +85,7 @@ def three_nodes(t, presets):
     with homed(t, 3, *(['--topology', topology] if topology else []),
                keys='*' if topology == 'consistent' else 'h:* ' + presets) as cluster:
         if topology == 'partitioned':
-            wait_placed(cluster, 2)
+            cluster.settle(copies=2)
         yield cluster
 
 
@@ -129,7 +128,7 @@ def check_failover(t, library, fetches, *lists):
         cluster.nodes[home].kill()
         wait_home(cluster, others(cluster, home), but=home)
         cluster.nodes[home].start()
-        cluster.wait_linked()
+        cluster.settle()
         members.wait_produced()
         wait_empty(members, *lists)
 

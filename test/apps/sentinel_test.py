@@ -13,7 +13,7 @@ from unittest import mock
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
+from homes import homed, insist, others, wait_home  # noqa: E402
 from npm import install  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
@@ -81,7 +81,6 @@ def clients_follow_the_home(t):
             getattr(cluster.nodes.pop(old), end)()
             wait_followed(cluster, drivers, b'after a ' + end.encode(), old)
             cluster.add(old, port=ports[old])
-            wait_voters(cluster)
         old = wait_home(cluster)
         equal(cluster.nodes[old].conn()('SENTINEL', 'FAILOVER', 'mymaster'), b'OK')
         wait_followed(cluster, {'ioredis': drivers['ioredis']}, b'after +switch-master', old)

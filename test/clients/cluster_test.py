@@ -16,7 +16,6 @@ from harness import Suite, equal, true, wait_until  # noqa: E402
 import npm  # noqa: E402
 import redis  # noqa: E402
 import server as servers  # noqa: E402
-from placement import wait_placed  # noqa: E402
 from slots import slotted, wait_agreed  # noqa: E402
 
 KEYS = ['key%d' % i for i in range(60)]
@@ -196,7 +195,7 @@ def clients_follow_moved_partitions(t):
                 client('write', keys_of(client), 'before')
             cluster.call(3, 'CLUSTER', 'DRAIN')
             wait_until(lambda: cluster.info(3)['cluster_partitions_held'] == '0', 60, 'node 3 is drained')
-            wait_placed(cluster, 1)
+            cluster.settle(copies=1)
             before = redirects(cluster)
             for client in clients:
                 equal(client('read', keys_of(client)), ['before'] * len(KEYS), client.name)

@@ -30,7 +30,7 @@ import web  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed  # noqa: E402
-from placement import key_on, wait_placed  # noqa: E402
+from placement import key_on  # noqa: E402
 from slots import slotted, wait_agreed  # noqa: E402
 
 OUT = os.path.join(servers.ROOT, 'build', 'console-test')
@@ -143,7 +143,7 @@ def overview_of_a_cluster(t):
     zones, over = {1: 'a', 2: '<img>&amp;'}, threading.Event()
     with homed(t, 2, '--cluster-replication-factor', 1, '--cluster-grace-ms', 3600000, http=True,
                each=lambda node: ['--cluster-zone', zones[node]]) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         key, c = key_on(cluster, 2), cluster.nodes[1].conn()
         c('SET', key, 'hot')
         reader = threading.Thread(target=keep_reading)

@@ -16,8 +16,6 @@ import server as servers  # noqa: E402
 from archives import Bucket  # noqa: E402
 from cluster import QUICK, Cluster, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import wait_voters  # noqa: E402
-from placement import wait_placed  # noqa: E402
 
 suite = Suite('topologies')
 WITNESS = ('--cluster-witness', 'yes')
@@ -41,9 +39,9 @@ def started(t, column, *args):
         return
     options, copies = CLUSTERS[column]
     with Cluster(t, 3, [*QUICK, *args], each=lambda node: options[node - 1]) as cluster:
-        wait_placed(cluster, copies)
+        cluster.settle(copies=copies)
         if '--cluster-home-keys' in args:
-            wait_voters(cluster)
+            cluster.settle()
         yield [s for node, s in cluster.nodes.items() if options[node - 1] != WITNESS]
 
 

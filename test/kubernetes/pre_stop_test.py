@@ -9,9 +9,9 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 import server as servers  # noqa: E402
 from cluster import Cluster, Writers, number  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from mock_api import Api, statefulset  # noqa: E402
-from placement import KEYS, fill, local_keys, set_factor, wait_placed  # noqa: E402
+from placement import KEYS, fill, local_keys, set_factor  # noqa: E402
 
 PASSWORD = 'a "quoted" pass word'
 suite = Suite('the preStop hook')
@@ -46,12 +46,11 @@ class Pod:
 def pod_of_three(t, *args, factor=2):
     with contextlib.closing(Api()) as api, Cluster(t, 3, ['--cluster-start-wait-ms', 500, *args], first=2) as cluster:
         cluster.add(3, '--unixsocket', api.account + '/socket')
-        cluster.wait_linked()
         fill(cluster, 1)
         cluster.wait_equal()
         if factor:
             set_factor(cluster, 1, factor)
-            wait_placed(cluster, factor)
+            cluster.settle(copies=factor)
         yield Pod(t, cluster, api)
 
 
@@ -76,26 +75,23 @@ def only_a_pod_that_is_removed_drains(t):
 
 @suite.test
 def a_causal_pod_keeps_its_partitions_and_leaves(t):
-    def wait_for_voters(wanted):
-        wait_until(lambda: all(cluster.info(node)['cluster_home_voters'] == wanted for node in cluster.nodes), 60,
-                   'the voters are ' + wanted)
     with pod_of_three(t, '--consistency', 'causal', '--cluster-home-keys', 'lock:*', factor=None) as pod:
         cluster = pod.cluster
-        wait_for_voters('1,2,3')
+        wait_for(lambda: {cluster.info(node)['cluster_home_voters'] for node in cluster.nodes}, {'1,2,3'})
         for option in 'KEEP', 'CANCEL':
             cluster.call(3, 'CLUSTER', 'DRAIN', option)
         cluster.nodes[3].process.terminate()
         equal((cluster.nodes[3].process.wait(servers.PATIENCE_S), number(cluster, 1, 'peers')), (0, 2))
         cluster.nodes[3].kill()
         cluster.nodes[3].start()
-        cluster.wait_linked()
+        cluster.settle()
         with Writers(cluster) as writers:
             pod.expect(pod.begin(statefulset(2), WEFT_CONSISTENCY='causal'), 0, 'Node 3 is drained')
             writers.wait(20)
         equal(number(cluster, 3, 'partitions_held'), 256)
         data = cluster.wait_equal()
         cluster.nodes.pop(3).stop()
-        wait_for_voters('1,2')
+        wait_for(lambda: {cluster.info(node)['cluster_home_voters'] for node in cluster.nodes}, {'1,2'})
         equal([number(cluster, node, 'peers') for node in cluster.nodes], [1, 1])
         true(cluster.wait_equal() == data, 'the data is the same')
         true(all(b'Causal order needs' not in s.log() for s in cluster.nodes.values()), 'causal order is kept')

@@ -19,7 +19,7 @@ from harness import Suite, equal, true  # noqa: E402
 from installation import SERVICE, Clients, Installation  # noqa: E402
 from machine import Machine, fetch_programs  # noqa: E402
 from manifests import CHART, container_of, render, unpack_released_chart  # noqa: E402
-from placement import local_keys, wait_placed  # noqa: E402
+from placement import local_keys  # noqa: E402
 from release import Namespace, Release  # noqa: E402
 
 # Pods 4 and 5 differ, so some partitions have no other holder. Only a drain saves those when both are removed.
@@ -75,14 +75,14 @@ def partitioned_pods_scale_and_restart_under_load(t):
     with install(t, 'partitioned', 5) as weft, Clients(weft) as clients:
         with clients.during('three pods'):
             weft.wait_for_pods(3)
-            wait_placed(weft, 2)
+            weft.settle(copies=2)
             clients.wait([SERVICE, 1, 2, 3], 500)
         check_members(weft)
         check_permissions(weft)
 
         with clients.during('from three to five', pause_s=BUSY_S):
             weft.scale(5)
-            wait_placed(weft, 2)
+            weft.settle(copies=2)
         check_members(weft)
         held = numbers(weft, 'partitions_held')
         true(min(held.values()) > 50 and held[1] + held[4] <= 256 and held[2] + held[5] <= 256, held)
@@ -90,26 +90,26 @@ def partitioned_pods_scale_and_restart_under_load(t):
         with clients.during('from five to three', ending=(SERVICE, 4, 5), pause_s=BUSY_S):
             weft.scale(3)
             equal(numbers(weft, 'partitions_unserved'), {1: 0, 2: 0, 3: 0})
-            wait_placed(weft, 2)
+            weft.settle(copies=2)
         check_members(weft)
         check_shares_of_three(weft, clients)
 
         held = numbers(weft, 'partitions_held')
         with clients.during('a rolling restart', ending=(SERVICE, 1, 2, 3), errors=HOLDER_STOPS):
             weft.restart()
-            wait_placed(weft, 2)
+            weft.settle(copies=2)
         # Pod 3 restarts first. Had it stood in for another since, it would have dropped partitions.
         equal((numbers(weft, 'partitions_held'), numbers(weft, 'partitions_dropped')), (held, {1: 0, 2: 0, 3: 0}))
 
         with clients.during('to five again, over drained volumes'):
             weft.scale(5)
-            wait_placed(weft, 2)
+            weft.settle(copies=2)
         check_members(weft)
 
         with clients.during('to zero and back', ending=(SERVICE, *ZONES)), clients.paused():
             weft.scale(0)
             weft.scale(5)
-            wait_placed(weft, 2)
+            weft.settle(copies=2)
             equal(set(numbers(weft, 'partitions_dropped').values()), {0})
         equal(weft.failed_hooks(), [])
 
@@ -123,7 +123,7 @@ def three_nodes_restart_and_become_partitioned_under_load(t):
             weft.restart()
         with clients.during('a change of overlay', ending=weft.endpoints, errors=HOLDER_STOPS):
             weft.change_to('partitioned')
-            wait_placed(weft, 2)
+            weft.settle(copies=2)
         check_members(weft)
         check_shares_of_three(weft, clients)
         equal(weft.failed_hooks(), [])

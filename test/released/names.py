@@ -7,7 +7,6 @@ import stored  # noqa: F401 (it puts test/support on the path)
 import web
 from cluster import Cluster
 from harness import wait_until
-from homes import wait_voters
 
 
 @contextlib.contextmanager
@@ -37,8 +36,7 @@ def deployment_with_a_factor(t):
                 '--cluster-home-keys', 'home:*', '--cluster-zone', 'zone', '--availability-zone', 'zone']
         with Cluster(t, 3, args, first=2, http=True) as cluster:
             cluster.add(3, '--cluster-witness', 'yes')
-            cluster.wait_linked()
-            wait_voters(cluster)
+            cluster.settle()
             wait_until(lambda: all(s.info()['archive_state'] == 'shipping' for s in cluster.nodes.values()), 60,
                        'all shares are archived')
             for server in cluster.nodes.values():

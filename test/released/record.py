@@ -42,8 +42,8 @@ import server as servers
 from archives import archived
 from cluster import Cluster, config_file, number
 from harness import Suite, true, wait_until
-from homes import change, insist, wait_voters
-from placement import set_factor, wait_placed
+from homes import change, insist
+from placement import set_factor
 from queries import play
 from releases import end, server_of_commit
 
@@ -169,10 +169,10 @@ def cluster_with_a_factor(t):
                 set_factor(members, node, 1)
                 change(members, node, 'hash:*')
             members.rewrite()
-            wait_placed(members, 1)
+            members.settle(copies=1)
             set_factor(members, 2, 2)
             change(members, 2, 'hash:* stream:* only-on-*')
-            wait_placed(members, 2)
+            members.settle(copies=2)
             save(one)
             play(one, history.CHANGE_NEWER)
             for node, commands in history.APART.items():
@@ -215,8 +215,7 @@ def stopped_cluster(t):
         members.wait_equal()
         set_factor(members, 1, 2)
         change(members, 1, 'hash:* stream:* only-on-*')
-        wait_placed(members, 2)
-        wait_voters(members)
+        members.settle(copies=2)
         members.wait_stable()
         end(one)
         insist(two, 'EXISTS', 'hash:small')

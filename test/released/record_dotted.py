@@ -12,7 +12,6 @@ from archives import archived, new_bucket, new_cluster
 from cluster import Cluster
 from harness import Suite, wait_until
 from homes import homed, others, wait_home
-from placement import wait_placed
 from queries import play
 from record import DURABLE, pack, save, write_expected
 
@@ -48,7 +47,7 @@ def shares(t):
     """Two holders are archived while they cannot reach each other. A restore must give what they merge to later."""
     bucket = new_bucket(t, '--archive-interval', '300ms', '--archive-lease', '3s')
     with new_cluster(t, bucket, 2, 2, '--shards', 2) as members:
-        wait_placed(members, 2)
+        members.settle(copies=2)
         play(members.nodes[1], history.CREATE)
         members.wait_equal()
         play(members.nodes[2], history.CHANGE)
@@ -77,7 +76,7 @@ def home(t):
         play(leader, [('SET', 'ballast', 'x' * 100000)] * 10 + [('DEL', 'ballast')])
         follower.launch()
         wait_until(lambda: b'too old' in leader.log(), 60, 'it gets a copy')
-        members.wait_linked()
+        members.settle()
         members.wait_equal()
         play(leader, history.CHANGE)
         members.wait_equal()

@@ -137,7 +137,7 @@ def doubt_under_noeviction(t):
             wait_until(lambda s=s: int(s.info()['evicted_keys']) == len(pages), 30, 'they are freed')
             run(s, 'CONFIG SET maxmemory 0')
         cluster.network.heal()
-        cluster.wait_linked()
+        cluster.settle()
         cluster.wait_stable()
         record.write_expected('0.3.0/doubt.jsonl', stored.contents(cluster.nodes[1]))
         for node, s in cluster.nodes.items():

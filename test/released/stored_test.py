@@ -13,8 +13,6 @@ import stored
 import server as servers
 from cluster import member_args, restart_all
 from harness import Suite, equal, wait_until
-from homes import wait_patterns, wait_voters
-from placement import wait_placed
 from queries import OK
 from relay import Network
 
@@ -60,7 +58,7 @@ def split_network(links):
 
 def apart(t, prefix, *args, **how):
     """Two members that cannot reach each other yet."""
-    return restarted(t, 2, prefix, '--cluster-start-wait-ms', 0, *args, network=split_network, awaits_links=False,
+    return restarted(t, 2, prefix, '--cluster-start-wait-ms', 0, *args, network=split_network, settles=False,
                      **how)
 
 
@@ -235,11 +233,10 @@ def members_keep_their_factor_and_home_keys(t):
             for start in 'first', 'second':
                 if start == 'second':
                     restart_all(cluster, in_order=True)
-                wait_voters(cluster)
-                wait_placed(cluster, 2)
+                cluster.settle(copies=2)
                 for s in cluster.nodes.values():
                     stored.assert_holds(s, name)
-                wait_patterns(cluster, 'hash:* stream:* only-on-*')
+                cluster.settle(patterns='hash:* stream:* only-on-*')
                 equal([s.log().count(b'Changing cluster-home-keys') for s in cluster.nodes.values()], [0] * 3, start)
         t.stop_all()
 
@@ -266,7 +263,7 @@ def members_keep_and_merge_shared_users_and_settings(t):
             for node, s in cluster.nodes.items():
                 equal(stored.settings(s), stored.expected(f'{name}-{node}'))
             cluster.network.heal()
-            cluster.wait_linked()
+            cluster.settle()
             for start in 'first', 'second':
                 if start == 'second':
                     restart_all(cluster)
@@ -286,7 +283,7 @@ def large_keys_open_and_merge(t):
             for node, s in cluster.nodes.items():
                 stored.assert_holds(s, f'{name}-{node}')
             cluster.network.heal()
-            cluster.wait_linked()
+            cluster.settle()
             equal(cluster.wait_equal()[b'parts:board'][1], [b'player7', b'5'])
             for s in cluster.nodes.values():
                 stored.assert_holds(s, name + '-merged')
@@ -327,7 +324,7 @@ def the_evictions_of_a_cache_cost_a_full_member_nothing(t):
             for node, s in cluster.nodes.items():
                 stored.assert_holds(s, f'{name}-{node}')
             cluster.network.heal()
-            cluster.wait_linked()
+            cluster.settle()
             cluster.wait_stable()
             equal(cluster.call(2, 'GET', 'after-eviction'), b'1')
             equal([cluster.call(2, 'HGET', key, 'user').decode() for key in history.SESSIONS], history.SESSIONS)
@@ -345,7 +342,7 @@ def members_lose_the_doubt_that_they_stored_under_noeviction(t):
 
     with stored.restarted(t, 2, '0.3.0/doubt', ['--shards', 2, '--cluster-start-wait-ms', 0],
                           each=lambda node: DURABLE if node == 2 else (), network=split_network,
-                          awaits_links=False) as cluster:
+                          settles=False) as cluster:
         for node, s in cluster.nodes.items():
             stored.assert_holds(s, '0.3.0/doubt')
             equal(is_in_doubt(node), True)
@@ -353,17 +350,17 @@ def members_lose_the_doubt_that_they_stored_under_noeviction(t):
         wait_until(lambda: not any(map(is_in_doubt, cluster.nodes)), 60, 'the doubt ends')
         cluster.network.cut(1, 2)
         cluster.nodes[2].restart()
-        cluster.wait_joined()
+        cluster.settle(up_to='ready')
         equal(is_in_doubt(2), False, 'after a replay of the WAL')
         cluster.network.heal()
-        cluster.wait_linked()
+        cluster.settle()
         equal(sorted(cluster.wait_equal()), [b'{doubt}session', b'{doubt}user'])
         cluster.call(1, 'SAVE')
         equal(cluster.call(2, 'DEL', '{doubt}session', '{doubt}user'), 2)
         cluster.wait_stable()
         cluster.nodes[1].kill()
         cluster.nodes[1].start()
-        cluster.wait_linked()
+        cluster.settle()
         equal(cluster.wait_equal(), {})
 
 

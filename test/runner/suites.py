@@ -192,6 +192,7 @@ SLOW = [
     waiting('group-replay', 15, 'test/blackbox/cluster/group_replay_test.py --server {server} --shards 2'),
     waiting('handover', 30, 'test/blackbox/cluster/handover_test.py --server {server} --shards 2'),
     waiting('idle-consumers', 15, 'test/blackbox/cluster/idle_consumers_test.py --server {server} --shards 2'),
+    waiting('settling', 20, 'test/blackbox/cluster/settling_test.py --server {server} --shards 2'),
     waiting('min-replicas', 35, 'test/blackbox/cluster/min_replicas_test.py --server {server} --shards 2'),
     waiting('links', 65, 'test/blackbox/cluster/links_test.py --server {server} --shards 2', parts=2),
     waiting('member-files', 35, 'test/blackbox/cluster/member_files_test.py --server {server} --shards 2'),

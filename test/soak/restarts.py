@@ -39,7 +39,7 @@ def write_and_restart(cluster: Cluster, start: int) -> None:
 
 
 def check_data(cluster: Cluster, starts: int) -> None:
-    cluster.wait_linked()
+    cluster.settle()
     cluster.wait_equal()
     live = {b'key:%d' % start for start in range(max(1, starts - KEYS_LIVE + 1), starts + 1)}
     for node in cluster.nodes:
@@ -57,7 +57,7 @@ def run(cluster: Cluster, starts: int, backup: str) -> None:
         if start == min(BACKUP_AT, starts):
             shutil.copytree(server.dir, backup)
         server.start()
-        cluster.wait_joined()
+        cluster.settle(up_to='ready')
         if start % 250 and start != starts:
             continue
         origins = [number(cluster, node, 'origins') for node in (1, NODE)]
@@ -85,7 +85,7 @@ def main() -> None:
                    for args in direct_members(3).values()]
         at_once(Server.start, servers)
         cluster = Cluster.of(*servers)
-        cluster.wait_linked()
+        cluster.settle()
         run(cluster, options.starts, os.path.join(stack.enter_context(tempfile.TemporaryDirectory()), 'backup'))
     print(f'restarts: the cluster works after {options.starts} starts')
 

@@ -119,7 +119,7 @@ def main() -> int:
                    for args in direct_members(3).values()]
         at_once(Server.start, servers)
         cluster = Cluster.of(*servers)
-        cluster.wait_linked()
+        cluster.settle()
         samples = churn_and_sample(cluster, load, duration_s)
         faults = levels.faults(samples, list(cluster.nodes)) + data_faults(cluster, load)
         for fault in faults:

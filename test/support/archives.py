@@ -9,7 +9,6 @@ import time
 
 from cluster import Cluster, start_member
 from harness import true, wait_until
-from placement import wait_placed
 from random_writes import random_write
 import server as servers
 
@@ -173,7 +172,7 @@ def archived(cluster, nodes=None):
 
 def settle(cluster, factor):
     """Returns the data, once it is placed, equal on its holders, and archived."""
-    wait_placed(cluster, factor)
+    cluster.settle(copies=factor)
     data = cluster.wait_equal()
     archived(cluster)
     return data

@@ -8,10 +8,10 @@ import subprocess
 import sys
 import tempfile
 
-from cluster import QUICK, Cluster, at_once, config_file, end, heal
+from cluster import QUICK, Cluster, at_once, config_file, end
 from harness import Skip, equal, true, wait_until
-from homes import change, wait_patterns, wait_voters
-from placement import fill, set_factor, wait_placed
+from homes import change
+from placement import fill, set_factor
 from server import PATIENCE_S, ROOT
 
 sys.path.append(os.path.join(ROOT, 'test', 'docs'))
@@ -28,14 +28,13 @@ def filled(t, factor, *args):
     with Cluster(t, 4, [*QUICK, *args], first=3, prepare=config_file()) as cluster, \
             tempfile.TemporaryDirectory() as cluster.backup:
         cluster.add(WITNESS, '--cluster-witness', 'yes')
-        cluster.wait_linked()
         set_factor(cluster, 1, factor)
         change(cluster, 2, 'l1*')
-        wait_placed(cluster, factor)
+        cluster.settle(copies=factor)
         fill(cluster, 1)
         cluster.call(1, 'FUNCTION', 'LOAD', LIBRARY)
         cluster.data = cluster.wait_equal()
-        wait_voters(cluster)
+        cluster.settle()
         cluster.wait_stable()
         yield cluster
 
@@ -43,18 +42,16 @@ def filled(t, factor, *args):
 def stop_all(cluster):
     for s in cluster.nodes.values():
         end(s, True)
-    heal(cluster)
+    cluster.heal(settles=False)
 
 
 def start_all(cluster):
     at_once(lambda s: s.start(), cluster.nodes.values())
-    cluster.wait_linked()
+    cluster.settle()
 
 
 def expect_restored(cluster, factor):
-    wait_placed(cluster, factor)
-    wait_patterns(cluster, 'l1*')
-    wait_voters(cluster)
+    cluster.settle(copies=factor, patterns='l1*')
     wait_until(lambda: cluster.call(1, 'DBSIZE') == len(cluster.data), 60, 'each key is there once')
     true(cluster.wait_equal() == cluster.data, 'the data is the same')
     equal(cluster.call(2, 'FCALL', 'kept', 0), 7)
@@ -86,12 +83,11 @@ def restore_rdb_files(cluster, factor):
     for node in cluster.nodes:
         follow(cluster, node, commands('operate/backup.md', 'Restore RDB files'))
     start_all(cluster)
-    wait_placed(cluster, factor)
+    cluster.settle(copies=factor)
     for node in HOLDERS:
         equal(cluster.nodes[node].args[-2], '--import')
         del cluster.nodes[node].args[-2:]
         cluster.restart(node)
-        wait_voters(cluster)
     expect_restored(cluster, factor)
 
 

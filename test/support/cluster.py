@@ -7,8 +7,11 @@
             cluster.network.heal()
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
 
-homed() in homes.py, placed() in placement.py and slotted() in slots.py start a Cluster with one feature, and wait until
-that is ready. A test of how members start or meet uses start_member() or member_args().
+homed() in homes.py, placed() in placement.py and slotted() in slots.py start a Cluster with one feature. A test of how
+members start or meet uses start_member() or member_args().
+
+A Cluster settles (settling.py) when it starts, and in add(), restart() and heal(). A test of the time before that
+passes `settles=False`, or uses the methods of the server or the network itself.
 """
 import concurrent.futures
 import os
@@ -22,6 +25,7 @@ from random_writes import random_write
 from relay import Network
 import resp
 import server as servers
+import settling
 
 QUICK = ['--cluster-start-wait-ms', 500]
 # Suites run side by side, and a member may dial a port that has passed to another suite. They must not merge.
@@ -70,23 +74,23 @@ class Cluster:
     each(node)             returns further options of one node
     http                   gives each server an `http_port`
     prepare(node, server)  runs before a node's first start, for example to put files in its directory
-    awaits_links           False: waits only until the nodes serve
+    settles                False: waits only until the nodes serve
     """
 
     def __init__(self, t, size, args=(), first=None, network=Network, binary=None, *, env=None, each=lambda node: (),
-                 http=False, prepare=None, awaits_links=True):
+                 http=False, prepare=None, settles=True):
         self.t, self.args, self.binary = t, list(args), binary or t.options.server
         self.env, self.each, self.http, self.prepare = env, each, http, prepare
         self.links = {node: servers.free_port() for node in range(1, size + 1)}
         self.network = network(self.links)
         self.nodes = {}
         self.first = range(1, (first or size) + 1)
-        at_once(self.add, self.first)
+        at_once(lambda node: self.add(node, settles=False), self.first)
         self.nodes = dict(sorted(self.nodes.items()))   # they were added in the order in which they came up
-        if awaits_links:
-            self.wait_linked()
+        if settles:
+            self.settle()
         else:
-            self.wait_joined()
+            self.settle(up_to='ready')
 
     @classmethod
     def of(cls, *members):
@@ -95,7 +99,7 @@ class Cluster:
         cluster.nodes = dict(enumerate(members, 1))
         return cluster
 
-    def add(self, node, *args, start=True, **how):
+    def add(self, node, *args, start=True, settles=True, **how):
         seeds = map(self.network.address, sorted({*self.first, node}))
         place = self.network.place(node)
         s = self.t.start(**{'env': self.env, **place, **how}, binary=self.binary, start=False, args=[
@@ -108,6 +112,8 @@ class Cluster:
         if self.prepare:
             self.prepare(node, s)
         self.nodes[node] = s.start() if start else s
+        if start and settles and s.awaits_data:
+            self.settle()
         return s
 
     def lose(self, node):
@@ -118,7 +124,22 @@ class Cluster:
         """A rolling restart of these nodes, by default of all."""
         for node in nodes or self.nodes:
             self.nodes[node].restart()
-            self.wait_linked()
+            self.settle()
+
+    def heal(self, settles=True):
+        """Ends all cuts. What the network still holds of nodes that have ended is lost."""
+        ended = [node for node, server in self.nodes.items() if not server.alive()]
+        wait_until(lambda: not any(map(self.network.holds_bytes_of, ended)), 60, 'their connections are closed', 0.005)
+        self.network.heal()
+        if settles:
+            self.settle()
+
+    def settle(self, nodes=None, **how):
+        """Waits until the nodes are at rest, and returns the home, if any. settling.settle() has the options.
+
+        By default these are all that the test has not stopped, and no other may be a voter."""
+        chosen = nodes or [node for node, server in self.nodes.items() if getattr(server, 'process', True)]
+        return settling.settle({node: self.nodes[node] for node in chosen}, is_subset=bool(nodes), **how)
 
     def call(self, node, *words):
         with self.nodes[node].conn() as c:
@@ -127,22 +148,6 @@ class Cluster:
     def rewrite(self, *nodes):
         for node in nodes or self.nodes:
             self.call(node, 'CONFIG', 'REWRITE')
-
-    def wait_joined(self, seconds=60):
-        def serves(server):
-            kind, text = server.conn().call('DBSIZE')
-            return kind == ':' or text.startswith(b'CLUSTERDOWN') and b'home' in text
-        for node, s in sorted(self.nodes.items()):
-            wait_until(lambda s=s: serves(s), seconds, 'node %d serves' % node)
-
-    def wait_linked(self):
-        """All nodes serve, and each knows that of the others: the next fault meets a whole cluster."""
-        def sees_all(node):
-            info = self.info(node)
-            peers = [info.get('peer%d' % other, '') for other in self.nodes if other != node]
-            return all('state=serving' in peer and 'link=up' in peer for peer in peers)
-        self.wait_joined()
-        wait_until(lambda: all(map(sees_all, self.nodes)), 60, 'each node is linked with all others', 0.005)
 
     def wait_stable(self):
         """Every node knows that all have the changes made before this call, and has compacted their metadata."""
@@ -285,16 +290,9 @@ def end(server, in_order):
     server.kill()
 
 
-def heal(cluster):
-    """What the network still holds of nodes that have ended is lost."""
-    ended = [node for node, server in cluster.nodes.items() if not server.alive()]
-    wait_until(lambda: not any(map(cluster.network.holds_bytes_of, ended)), 60, 'their connections are closed', 0.005)
-    cluster.network.heal()
-
-
 def restart_all(cluster, in_order=False):
     for server in cluster.nodes.values():
         end(server, in_order)
-    heal(cluster)
+    cluster.heal(settles=False)
     at_once(lambda server: server.start(), cluster.nodes.values())
-    cluster.wait_linked()
+    cluster.settle()

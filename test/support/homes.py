@@ -7,7 +7,7 @@ import contextlib
 import os
 
 from cluster import Cluster, at_once
-from harness import equal, wait_until
+from harness import equal, true, wait_until
 from queries import OK
 import resp
 import server as servers
@@ -27,15 +27,6 @@ def wait_home(cluster, nodes=None, but=None):
     found = []
     wait_until(lambda: found.append(agreed()) or found[-1], 60, 'there is a home', 0.02)
     return found[-1]
-
-
-def wait_voters(cluster, nodes=None):
-    """These nodes are the voters and may all vote, so one of them may fail. Returns the home."""
-    nodes = nodes or running(cluster)
-    wanted = ('1', ','.join(map(str, nodes)))
-    wait_until(lambda: all((info['cluster_home_voter'], info['cluster_home_voters']) == wanted
-                           for info in map(cluster.info, nodes)), 60, 'nodes %r vote' % nodes, 0.02)
-    return wait_home(cluster, nodes)
 
 
 def others(cluster, home):
@@ -73,17 +64,11 @@ def wait_said(server, text):
 @contextlib.contextmanager
 def homed(t, size, *args, keys='h:*', **how):
     with Cluster(t, size, ['--cluster-home-keys', keys, '--cluster-start-wait-ms', 500, *args], **how) as cluster:
-        wait_voters(cluster)
+        true(cluster.info(1)['cluster_home_voters'], 'it has home keys')
         insist(cluster.nodes[1], 'EXISTS', 'h:')
         yield cluster
 
 
-def wait_patterns(cluster, text):
-    def are_in_force(info):
-        return (info['cluster_home_keys'], info['cluster_home_keys_moving']) == (text, '0')
-    wait_until(lambda: all(are_in_force(cluster.info(node)) for node in running(cluster)), 60, '%r is in force' % text)
-
-
 def change(cluster, node, text):
     equal(cluster.nodes[node].conn().call('CONFIG', 'SET', 'cluster-home-keys', text), OK)
-    wait_patterns(cluster, text)
+    cluster.settle(patterns=text)

@@ -1,4 +1,4 @@
-"""Clusters with a replication factor: which nodes hold a key, and waiting until partitions have moved."""
+"""Clusters with a replication factor: which nodes hold a key."""
 import contextlib
 
 from cluster import QUICK, Cluster, number
@@ -13,16 +13,6 @@ def local_keys(cluster, node):
     """DBSIZE counts the cluster's keys, and INFO the node's."""
     lines = cluster.call(node, 'INFO', 'keyspace').decode().split()
     return sum(int(line.split('=')[1].split(',')[0]) for line in lines if line.startswith('db'))
-
-
-def wait_placed(cluster, copies, nodes=None):
-    """Until the nodes hold so many copies of each partition, and nothing moves."""
-    def is_placed():
-        infos = [cluster.info(node) for node in nodes or cluster.nodes]
-        return (all(info['cluster_partitions_moving'] == info['cluster_partitions_unserved'] == '0' for info in infos)
-                and sum(int(info['cluster_partitions_held']) for info in infos) == copies * 256
-                and sum(int(info['cluster_partitions_served']) for info in infos) == copies * 256)
-    wait_until(is_placed, 60, 'each partition has %d holders' % copies, 0.05)
 
 
 def set_factor(cluster, node, factor):
@@ -40,7 +30,7 @@ def spread(cluster, factor):
     fill(cluster, 1)
     data = cluster.wait_equal()
     set_factor(cluster, 1, factor)
-    wait_placed(cluster, factor)
+    cluster.settle(copies=factor)
     return data
 
 
@@ -52,9 +42,7 @@ def copies_seen(server):
 @contextlib.contextmanager
 def placed(t, size, factor, *args):
     with Cluster(t, size, ['--cluster-replication-factor', factor, '--cluster-start-wait-ms', 500, *args]) as cluster:
-        wait_placed(cluster, factor)
-        wait_until(lambda: all(copies_seen(s) == factor * 256 for s in cluster.nodes.values()), 60,
-                   'each node knows all holders')
+        cluster.settle(copies=factor)
         yield cluster
 
 

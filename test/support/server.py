@@ -212,17 +212,19 @@ class Server:
         for attempt in range(5):
             if attempt:
                 self.port = free_port()
+            earlier_bytes = len(self.log())
             self.launch()
-            if self._wait_ready():
+            if self._wait_ready(earlier_bytes):
                 return self
         raise ServerFailed('no port to be had:\n' + self.log_tail())
 
-    def _wait_ready(self):
-        """True when it serves; False if the port was taken meanwhile."""
+    def _wait_ready(self, earlier_bytes):
+        """True when it serves; False if the port was taken meanwhile. The log's first bytes are of earlier runs."""
         deadline = time.monotonic() + self.timeout
         while time.monotonic() < deadline:
-            log = self.log()
-            if self.process.poll() is not None:
+            has_ended = self.process.poll() is not None
+            log = self.log()[earlier_bytes:]
+            if has_ended:
                 _running.discard(self.process)
                 if b'already in use' in log:
                     return False

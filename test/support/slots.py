@@ -4,7 +4,6 @@ import contextlib
 
 from cluster import Cluster
 from harness import wait_until
-from placement import wait_placed
 
 SLOTS = 16384
 
@@ -18,7 +17,7 @@ def slot_of(key):
 def slotted(t, size, factor, args=(), **how):
     with Cluster(t, size, ['--cluster-enabled', 'yes', '--cluster-replication-factor', factor,
                            '--cluster-start-wait-ms', 500, *args], **how) as cluster:
-        wait_placed(cluster, len(cluster.nodes) if factor == 'all' else factor)
+        cluster.settle(copies=len(cluster.nodes) if factor == 'all' else factor)
         yield cluster
 
 

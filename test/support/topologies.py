@@ -5,9 +5,9 @@
 
 A `topologies.Suite` takes `--topology NAME`, and its t.server is then such a node.
 """
-from cluster import at_once, direct_members
+from cluster import Cluster, at_once, direct_members
 import harness
-from harness import wait_until
+from harness import true, wait_until
 import server as servers
 
 NAMES = ('single', 'consistent', 'active-active', 'partitioned')
@@ -24,34 +24,19 @@ class Node(servers.Server):
         self.peers = [servers.Server(binary, shards, words[node], start=False, **how) for node in (1, 2)]
         self.nodes = [*self.peers, self]
         at_once(servers.Server.start, self.nodes)
-        wait_until(self._is_linked, 60, 'all nodes are linked', 0.05)
-        if topology == 'partitioned':
-            wait_until(self._is_placed, 60, 'each partition has two holders', 0.05)
+        cluster = Cluster.of(*self.nodes)
+        home = cluster.settle(copies=2 if topology == 'partitioned' else None)
         if topology == 'consistent' or '--cluster-home-keys' in args:
-            wait_until(self._follows, 60, 'another node is the home, and all vote', 0.05)
+            true(home, 'there is a home')
+        if home == 3:
+            wait_until(lambda: self._has_handed_over(cluster), 60, 'another node is the home', 0.05)
 
-    def _infos(self):
-        return [s.info('cluster') for s in self.nodes]
-
-    def _is_linked(self):
-        return all(sum('state=serving' in value and 'link=up' in value for value in info.values()) == 2
-                   for info in self._infos())
-
-    def _is_placed(self):
-        infos = self._infos()
-        return (all(info['cluster_partitions_moving'] == info['cluster_partitions_unserved'] == '0' for info in infos)
-                and sum(int(info['cluster_partitions_held']) for info in infos) == 2 * 256)
-
-    def _follows(self):
-        infos = self._infos()
-        if any((info['cluster_home_voter'], info['cluster_home_voters'], info['cluster_home_keys_moving']) !=
-               ('1', '1,2,3', '0') for info in infos):
-            return False
-        homes = {info['cluster_home'] for info in infos}
-        if homes == {'3'}:
-            with self.conn() as c:
-                c.call('SENTINEL', 'FAILOVER', 'mymaster')
-        return homes in ({'1'}, {'2'})
+    def _has_handed_over(self, cluster):
+        if cluster.settle() != 3:
+            return True
+        with self.conn() as c:
+            c.call('SENTINEL', 'FAILOVER', 'mymaster')
+        return False
 
     def home_first(self):
         home = self.nodes[int(self.info('cluster')['cluster_home']) - 1]

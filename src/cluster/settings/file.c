@@ -95,15 +95,32 @@ static int write_file(struct io *io, struct settings *settings)
     return error;
 }
 
+static bool needs_storing(const struct settings *settings)
+{
+    /* Without may_create_file: a node that waits beside an older release leaves its directory as it is. */
+    return settings->is_unstored && settings->path[0] && settings->entries.live.count &&
+           settings->may_create_file;
+}
+
+static void publish_pending(struct settings *settings)
+{
+    atomic_store(&settings->is_pending,
+                 needs_storing(settings) || settings->changes || settings->has_new_directives);
+}
+
+bool settings_are_pending(const struct shard *shard)
+{
+    return settings_of(shard) && atomic_load(&settings_of(shard)->is_pending);
+}
+
 void settings_store(struct shard *shard, struct settings *settings, bool at_once)
 {
     readings_take_written(settings, shard_now_us(shard) / 1000);
     readings_share(settings);
     settings->is_unstored |= settings->stored_id != settings->entries.last_id;
     settings->stored_id = settings->entries.last_id;
-    if (!settings->is_unstored || !settings->path[0] || !settings->entries.live.count) return;
-    /* A node that waits beside an older release leaves its directory as it is. */
-    if (!settings->may_create_file) return;
+    publish_pending(settings);
+    if (!needs_storing(settings)) return;
     const int64_t began_us = io_monotonic_us(shard_io(shard));
     if (began_us < settings->stores_after_us && !at_once) return;
     const int error = write_file(shard_io(shard), settings);
@@ -115,6 +132,7 @@ void settings_store(struct shard *shard, struct settings *settings, bool at_once
                      settings->path, strerror(-error));
     settings->is_unstored = settings->has_failed = error != 0;
     settings->stores_after_us = now_us + (error ? RETRY_US : PAUSE_PER_USE * (now_us - began_us));
+    publish_pending(settings);
 }
 
 /* ---- loading ---- */

@@ -104,6 +104,7 @@ struct settings {
     bool is_unstored, has_failed;
     bool may_create_file; /* it exists, the node has served, or a client has changed something */
     int64_t stores_after_us;
+    _Atomic bool is_pending; /* for settings_are_pending() */
     /* drift.c */
     struct buffer summary;
     uint64_t summary_version, summary_acl_stamp;

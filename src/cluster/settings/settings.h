@@ -41,6 +41,8 @@ void settings_close(struct settings *settings); /* may be NULL */
 /* ---- questions ---- */
 
 bool settings_are_shared(const struct shard *shard); /* any shard */
+/* Has this node yet to store or apply an entry? It may stay true until the next tick. Any shard. */
+bool settings_are_pending(const struct shard *shard);
 /* Has the user been changed on some member? Then this node's files may be outdated. */
 bool settings_has_user(const struct shard *shard, struct slice name);
 /* Like config_copy(), for what the node's files say. Any shard. */

@@ -155,7 +155,7 @@ def lose_all_but_the_last(t, bucket, size):
             cluster.nodes[1].stop(keeps_dir=True)
             shutil.copytree(bucket.path, bucket.path + '.old')
             cluster.nodes[1].start()
-            cluster.wait_linked()
+            cluster.settle()
     survivor = cluster.nodes.pop(size)
     survivor.stop(keeps_dir=True)
     for node in range(1, size):
@@ -168,8 +168,8 @@ def lose_all_but_the_last(t, bucket, size):
 def restore_two_of_three(cluster):
     """Leaves a deletion that node 3 has not seen."""
     for node in 1, 2:
-        cluster.add(node)
-        cluster.wait_linked()
+        cluster.add(node, settles=False)
+        cluster.settle()
     wait_until(lambda: cluster.call(2, 'DEL', 'deleted'), 60, 'node 2 has the restored data')
     for node, s in cluster.nodes.items():
         says(s, b'Node 3: It was a member before the restore')
@@ -183,7 +183,7 @@ def a_restored_cluster_keeps_counters_exact_for_an_absent_member(t):
         restore_two_of_three(cluster)
         increment(cluster, 1, 100)
         cluster.nodes[3] = survivor.start()
-        cluster.wait_linked()
+        cluster.settle()
         cluster.wait_stable()
         for s in cluster.nodes.values():
             equal([*totals(s), call(s, 'GET', 'deleted')], [b'122', b'[122]', b'10'])
@@ -200,7 +200,6 @@ def a_restored_cluster_can_forget_an_absent_member(t):
         cluster.restart()
         cluster.wait_stable()
         cluster.add(3)
-        cluster.wait_linked()
         cluster.wait_stable()
         equal(totals(cluster.nodes[3]), [b'2', b'[2]'])
 
@@ -211,11 +210,10 @@ def a_restored_node_without_other_seeds_replaces_no_increment(t):
     with cluster:
         cluster.first = [1]
         cluster.add(1)
-        cluster.wait_joined()
         cluster.wait_stable()
         increment(cluster, 1, 100)
         cluster.nodes[2] = survivor.start()
-        cluster.wait_linked()
+        cluster.settle()
         cluster.wait_stable()
         equal([totals(s) for s in cluster.nodes.values()], [[b'122', b'[122]']] * 2)
 
@@ -234,8 +232,8 @@ def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
         kept = cluster.nodes[3]
         for node in 1, 2, 3:
             cluster.lose(node)
-        at_once(lambda node: cluster.add(node, '--restore-at', time), (1, 2))
-        cluster.wait_linked()
+        at_once(lambda node: cluster.add(node, '--restore-at', time, settles=False), (1, 2))
+        cluster.settle()
         shipped_by(cluster)
 
         def stays_out():
@@ -252,12 +250,11 @@ def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
         os.truncate(kept.log_path, 0)
         for node in 1, 2:   # the timeline outlives the loss of all disks
             cluster.nodes.pop(node)
-        at_once(cluster.add, (1, 2))
-        cluster.wait_linked()
+        at_once(lambda node: cluster.add(node, settles=False), (1, 2))
+        cluster.settle()
         stays_out()
         kept.kill()
         cluster.add(3)
-        cluster.wait_linked()
         equal(items(cluster.nodes[3]), [b'first'])
 
 
@@ -314,8 +311,9 @@ def a_cluster_restores_an_archive_of_the_first_release(t):
         shipped_by(cluster)
         for node in 1, 2:
             cluster.lose(node)
-        at_once(cluster.add, (1, 2))   # these restore what the first two have archived
-        cluster.wait_linked()
+        # these restore what the first two have archived
+        at_once(lambda node: cluster.add(node, settles=False), (1, 2))
+        cluster.settle()
         for s in cluster.nodes.values():
             stored.assert_holds(s, '0.1.0/cluster-archive')
 

@@ -18,7 +18,7 @@ from archives import (archived, contents, field, flip, lose_all, member, moment,
 from cluster import Cluster, Writers, at_once, end, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
-from placement import local_keys, set_factor, wait_placed  # noqa: E402
+from placement import local_keys, set_factor  # noqa: E402
 
 KEYS = 600
 ROUNDS = int(os.environ.get('WEFT_SHARES_ROUNDS', '1'))
@@ -54,7 +54,7 @@ def meet(one, two):
     wait_until(lambda: one.conn().call('CLUSTER', 'MEET', '127.0.0.1', two.port, two.cluster_port)[0] == '+', 60,
                'it has loaded, and takes the command')
     members = Cluster.of(one, two)
-    members.wait_linked()
+    members.settle()
     return members
 
 
@@ -87,7 +87,7 @@ def read_manifest(path, form, offset):
 def smaller_and_larger_clusters_restore_what_no_node_held(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 4, 2) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         fill(cluster)
         data = settle(cluster, 2)
         true(all(local_keys(cluster, node) < KEYS for node in cluster.nodes), 'no node has all keys')
@@ -111,7 +111,7 @@ def smaller_and_larger_clusters_restore_what_no_node_held(t):
 def no_restorer_serves_before_it_is_linked_with_the_others(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 3, 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         data = settle(cluster, 1)
         lose_all(cluster)
@@ -145,14 +145,14 @@ def empty_nodes_of_another_cluster_leave_a_live_archive_alone(t):
 def a_forgotten_node_does_not_undo_later_deletions(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 2, 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         data = settle(cluster, 1)
         before = [moment(s) for s in cluster.nodes.values()][-1]
         cluster.lose(2)
         wait_until(lambda: 'link=down' in cluster.info(1)['peer2'], 60, 'node 1 has noticed')
         cluster.call(1, 'CLUSTER', 'FORGET', 2)
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         cluster.call(1, 'FLUSHALL')
         archived(cluster)
         wait_until(lambda: read_manifest(bucket.objects('manifest')[-1], '<Q', LEFT_AT) == 0b100, 60,
@@ -168,7 +168,7 @@ def a_forgotten_node_does_not_undo_later_deletions(t):
 def a_restorer_that_has_uploaded_nothing_keeps_the_old_state_in_force(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 2, 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         data = settle(cluster, 1)
         lose_all(cluster)
@@ -177,7 +177,7 @@ def a_restorer_that_has_uploaded_nothing_keeps_the_old_state_in_force(t):
     two.kill()
     wait_until(lambda: 'link=down' in one.info('cluster')['peer2'], 60, 'node 1 has noticed')
     one.conn()('CLUSTER', 'FORGET', 2)
-    wait_placed(Cluster.of(one), 1)
+    Cluster.of(one).settle(copies=1)
     manifest = int(bucket.objects('manifest')[-1][-15:])
     wait_until(lambda: int(bucket.objects('manifest')[-1][-15:]) > manifest + 10, 60, 'node 1 goes on')
     true(b'has the shares of all members' not in one.log(), 'the restore is not complete')
@@ -189,7 +189,7 @@ def a_restorer_that_has_uploaded_nothing_keeps_the_old_state_in_force(t):
 def a_restore_joins_what_the_holders_had_not_exchanged(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 2, 2) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         with Writers(cluster) as writers:
             writers.wait(100)
         cluster.call(1, 'MSET', 'removed', 1, 'kept', 1)
@@ -206,7 +206,7 @@ def a_restore_joins_what_the_holders_had_not_exchanged(t):
         s = bucket.node('--archive-read-only', 'yes')
         equal(s.conn()('MGET', 'removed', 'kept', 'counter'), [None, b'1', b'%d' % (writers.sum + more_writers.sum)])
         equal(set(s.conn()('SMEMBERS', 'members')), {b'old', b'of 1', b'of 2'})
-        cluster.network.heal()
+        cluster.heal()
         equal(contents(s), cluster.wait_equal(), 'the members come to the same')
 
 
@@ -214,18 +214,17 @@ def a_restore_joins_what_the_holders_had_not_exchanged(t):
 def an_empty_node_restores_the_only_copy_of_its_partitions(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 3, 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         data = settle(cluster, 1)
         cluster.lose(2)
         cluster.add(2)
-        cluster.wait_linked()
         equal(settle(cluster, 1), data)
         fill(cluster)
         data = settle(cluster, 1)
         cluster.nodes[2].kill()
         cluster.nodes[2].start()
-        cluster.wait_linked()
+        cluster.settle()
         fill(cluster, 'later:')
         true(data.items() < settle(cluster, 1).items(), 'it has its data after a restart, and archives again')
         equal(restored_alone(bucket), cluster.wait_equal())
@@ -235,19 +234,19 @@ def an_empty_node_restores_the_only_copy_of_its_partitions(t):
 def members_that_only_seemed_dead_follow_a_restore(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 3, 1, first=2) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         settle(cluster, 1)
         paused = list(cluster.nodes.values())
         for s in paused:
             s.process.send_signal(signal.SIGSTOP)
         try:
-            true(b'The archive is restored by node 3' in cluster.add(3).log(), 'it finds the archive deserted')
+            true(b'The archive is restored by node 3' in cluster.add(3, settles=False).log(),
+                 'it finds the archive deserted')
         finally:
             for s in paused:
                 s.process.send_signal(signal.SIGCONT)
-        cluster.wait_linked()
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         data = settle(cluster, 1)
         wait_until(lambda: all(shares(bucket, node)[1:] for node in (1, 2)), 60, 'they write the new generation')
@@ -261,7 +260,7 @@ def members_that_only_seemed_dead_follow_a_restore(t):
 def a_partition_is_dropped_only_when_another_share_has_it(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 2, 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         data = settle(cluster, 1)
         keys = local_keys(cluster, 1)
@@ -290,7 +289,6 @@ def the_writer_of_a_whole_archive_can_be_drained(t):
         fill(cluster)
         archived(cluster)
         cluster.add(2)
-        cluster.wait_linked()
         cluster.call(1, 'CLUSTER', 'DRAIN')
         wait_until(lambda: number(cluster, 1, 'partitions_held') == 0, 60, 'it is drained')
         cluster.call(1, 'SET', 'later', 1)
@@ -306,7 +304,7 @@ def the_archive_follows_the_factor_there_and_back(t):
         fill(cluster)
         cluster.wait_equal()
         set_factor(cluster, 1, 1)
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster, 'shared:')
         data = settle(cluster, 1)
         for s in cluster.nodes.values():
@@ -316,9 +314,9 @@ def the_archive_follows_the_factor_there_and_back(t):
         for s in cluster.nodes.values():
             s.args += ['--archive-keep-images', '1']
         at_once(lambda node: cluster.nodes[node].start(), cluster.nodes)
-        cluster.wait_linked()
+        cluster.settle()
         set_factor(cluster, 1, 'all')
-        wait_placed(cluster, 3)
+        cluster.settle(copies=3)
         fill(cluster, 'whole:')
         data = cluster.wait_equal()
         wait_until(lambda: not bucket.objects('members') and not glob.glob(bucket.path + '/shares/*/*/*'), 60,
@@ -334,7 +332,7 @@ def the_archive_follows_the_factor_there_and_back(t):
 def a_cluster_of_another_size_goes_back_in_time(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 3, 2) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         fill(cluster)
         data = settle(cluster, 2)
         before = [moment(s) for s in cluster.nodes.values()][-1]
@@ -360,15 +358,13 @@ def a_cluster_goes_back_to_before_it_had_a_factor(t):
         fill(cluster)
         archived(cluster)
         cluster.add(2)
-        cluster.wait_linked()
         set_factor(cluster, 1, 1)
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster, 'later:')
         settle(cluster, 1)
         lose_all(cluster)
     with new_cluster(t, bucket, 2, 1, '--restore-at', before, first=1) as cluster:
         cluster.add(2, '--archive-lease', '8s')  # no pause of node 1 may look as if the archive were deserted
-        cluster.wait_linked()
         equal(settle(cluster, 1), data)
         lose_all(cluster)
     equal(restored_alone(bucket), data)
@@ -381,8 +377,7 @@ def shares_work_in_an_s3_bucket(t):
                 '--cluster-replication-factor', 1]
         one = member(t, 1, *args, env=store.env)
         cluster = Cluster.of(one, member(t, 2, *args, seeds=[one], env=store.env))
-        cluster.wait_linked()
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         data = contents(one)
         archived(cluster)
@@ -428,7 +423,7 @@ def a_member_without_an_archive_is_named(t):
 def damage_and_old_disks_are_named(t):
     bucket = new_bucket(t)
     with new_cluster(t, bucket, 2, 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster)
         settle(cluster, 1)
         old = t.start(args=bucket.args, start=False)
@@ -462,7 +457,7 @@ def disturb(cluster, rng):
     node = rng.choice(sorted(cluster.nodes))
     kind = rng.choice(('add', 'drain', 'factor', 'restart', 'replace'))
     if kind == 'add' and len(cluster.links) not in cluster.nodes:
-        cluster.add(len(cluster.links))
+        cluster.add(len(cluster.links), settles=False)
     elif kind == 'drain':
         cluster.nodes[node].conn().call('CLUSTER', 'DRAIN')
     elif kind == 'factor':
@@ -472,7 +467,7 @@ def disturb(cluster, rng):
         cluster.nodes[node].start()
     elif kind == 'replace':
         cluster.lose(node)
-        cluster.add(node)
+        cluster.add(node, settles=False)
     return '%s %d' % (kind, node)
 
 
@@ -483,7 +478,7 @@ def nothing_archived_is_lost_with_a_cluster_in_the_middle_of_moves(t):
         size = rng.randint(2, 4)
         factor = rng.randint(1, min(2, size))
         with new_cluster(t, bucket, size + 1, factor, first=size) as cluster:
-            wait_placed(cluster, factor)
+            cluster.settle(copies=factor)
             equal(cluster.wait_equal(), data, 'round %d' % round_)
             fill(cluster)
             fill(cluster, '%d:' % (round_ % 3))

@@ -603,7 +603,6 @@ def one_member_archives_and_a_cluster_is_restored(t):
         count += work(cluster)
         shipped_by(cluster)
         cluster.add(first)
-        cluster.wait_linked()
         equal(field(cluster.nodes[first], 'restored_bytes'), '0', 'it copies from those who live')
         count += work(cluster)
         want = cluster.wait_equal()
@@ -611,8 +610,8 @@ def one_member_archives_and_a_cluster_is_restored(t):
         shipped_by(cluster)
         for node in 1, 2, 3:
             cluster.lose(node)
-        at_once(cluster.add, (1, 2, 3))
-        cluster.wait_joined()
+        at_once(lambda node: cluster.add(node, settles=False), (1, 2, 3))
+        cluster.settle()
         equal(cluster.wait_equal(), want)
         count += work(cluster)
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % count)
@@ -633,8 +632,9 @@ def members_that_have_their_disks_and_one_that_restores(t):
         for s in cluster.nodes.values():
             s.kill()
         bucket.come_back()
-        at_once(lambda node: cluster.add(node) if node == wiped else cluster.nodes[node].start(), (1, 2, 3))
-        cluster.wait_joined()
+        at_once(lambda node: cluster.add(node, settles=False) if node == wiped else cluster.nodes[node].start(),
+                (1, 2, 3))
+        cluster.settle()
         true(int(field(cluster.nodes[wiped], 'restored_bytes')) > 0, 'it has restored')
         count += work(cluster)
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % count)
@@ -652,7 +652,7 @@ def a_member_that_is_cut_off_loses_the_lease(t):
         second = cluster.nodes[writer_of(cluster)]
         write(second)
         equal(shipped(second), bucket.digest())
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         second.stop()
         cluster.nodes = {node: s for node, s in cluster.nodes.items() if s is not second}

@@ -15,8 +15,8 @@ from backups import (HOLDERS, WITNESS, commands, expect_restored, filled, follow
                      restore_rdb_files, start_all, stop_all)
 from cluster import QUICK, Cluster, end, number  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
-from homes import start_again, wait_said, wait_voters  # noqa: E402
-from placement import fill, local_keys, set_factor, wait_placed  # noqa: E402
+from homes import start_again, wait_said  # noqa: E402
+from placement import fill, local_keys, set_factor  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
 
 WARNING, MARK = b"only one node's share", b'weft-share'
@@ -83,7 +83,7 @@ def files_of_a_share_say_so(t):
 def a_save_without_persistence_says_so(t):
     with Cluster(t, 2, [*QUICK, '--save', '']) as cluster:
         set_factor(cluster, 1, 1)
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster, 1)
         cluster.call(1, 'SAVE')
         expect_export(cluster.nodes[1], True, '--dir', cluster.nodes[1].dir)
@@ -92,7 +92,7 @@ def a_save_without_persistence_says_so(t):
 @suite.test
 def redis_loads_a_share(t):
     with Cluster(t, 2, [*QUICK, '--cluster-replication-factor', 1]) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster, 1)
         file = save_rdb(cluster.nodes[1])
         true(MARK in file.read_bytes(), 'it is marked')
@@ -105,7 +105,7 @@ def files_with_all_keys_do_not(t):
     """Beside a witness, and after the cluster has had a smaller factor."""
     with filled(t, 1) as cluster:
         set_factor(cluster, 1, 3)
-        wait_placed(cluster, 3)
+        cluster.settle(copies=3)
         one = cluster.nodes[1]
         file = save_rdb(one)
         true(MARK not in file.read_bytes() and WARNING not in one.log(), 'save-rdb')
@@ -119,7 +119,7 @@ def files_with_all_keys_do_not(t):
 @suite.test
 def a_share_stays_one_until_the_rest_has_arrived(t):
     with Cluster(t, 2, [*QUICK, '--durable', '--cluster-replication-factor', 1]) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster, 1)
         one = cluster.nodes[1]
         cluster.nodes[2].kill()
@@ -137,7 +137,7 @@ def an_archive_gives_all_keys_or_says_so(t):
         archived(cluster)
         one = cluster.nodes[1]
         one.restart(without_data=True)  # it restores only its own share
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         stop_all(cluster)
         expect_export(one, True, *one.command()[1:])
 
@@ -169,8 +169,7 @@ def directories_are_backed_up_and_restored(t):
             end(s, True)
             follow(cluster, node, commands('operate/backup.md', 'Back up the directories'))
             s.start()
-            cluster.wait_linked()
-            wait_voters(cluster)
+            cluster.settle()
         spoil(cluster)
         stop_all(cluster)
         for node in cluster.nodes:
@@ -192,7 +191,7 @@ def rdb_files_are_backed_up_and_restored(t):
 @suite.test
 def a_cut_off_member_waits_with_its_share(t):
     with Cluster(t, 3, [*QUICK, '--cluster-replication-factor', 2, '--save', '3600 1']) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         lists = ['list:%d' % i for i in range(50)]
         cluster.nodes[1].conn().pipeline([('RPUSH', key, 'a', 'b') for key in lists])
         cluster.wait_equal()
@@ -205,9 +204,8 @@ def a_cut_off_member_waits_with_its_share(t):
         cluster.network.isolate(3)
         start_again(*files)
         wait_said(cluster.nodes[3], b'adds it only when all its seeds answer')
-        cluster.network.heal()
-        cluster.wait_linked()
-        wait_placed(cluster, 2)
+        cluster.heal()
+        cluster.settle(copies=2)
         for node, s in cluster.nodes.items():
             equal([cluster.call(node, 'LRANGE', key, 0, -1) for key in lists], [[b'a', b'b']] * len(lists))
             true(b'linked with none of its seeds' not in s.log(), 'no node warns while the others wait for it')

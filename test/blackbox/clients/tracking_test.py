@@ -222,7 +222,6 @@ def forwarded_reads_are_invalidated(t):
 @suite.test
 def a_node_that_gives_up_partitions_invalidates_them(t):
     with Cluster(t, 2) as cluster:
-        cluster.wait_joined()
         keys = ['k%d' % i for i in range(100)]
         reader, broadcast = Tracker(cluster.nodes[1]), Tracker(cluster.nodes[1], 'BCAST')
         reader('MGET', *keys)

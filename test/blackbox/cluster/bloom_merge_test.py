@@ -5,10 +5,10 @@ import shutil
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, at_once, end, heal, restart_all  # noqa: E402
+from cluster import Cluster, at_once, end, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import ALWAYS, change, homed, insist, others, wait_voters  # noqa: E402
-from placement import set_factor, wait_placed  # noqa: E402
+from homes import ALWAYS, change, homed, insist, others  # noqa: E402
+from placement import set_factor  # noqa: E402
 
 suite = Suite('bloom-merge')
 FAST = ('--cluster-start-wait-ms', 500)
@@ -35,7 +35,6 @@ def bits(c, key):
 
 def split_and_heal(t, needs_repair):
     with Cluster(t, 3, FAST + ALWAYS + ('--cluster-backlog-size', '1mb')) as cluster:
-        cluster.wait_linked()
         cluster.call(1, 'BF.RESERVE', 'scaled', 0.001, 50)
         cluster.call(1, 'BF.RESERVE', 'large', 0.01, 1000000)
         replica = t.start(['--replicaof', '127.0.0.1', cluster.nodes[1].port])
@@ -50,7 +49,7 @@ def split_and_heal(t, needs_repair):
                 counts[key] += sum(cluster.call(node, 'BF.MADD', key, *items(node)))
         if needs_repair:
             cluster.overflow_backlog(2)
-        heal(cluster)
+        cluster.heal(settles=False)
         for key in counts:
             wait_merged(cluster, key, items(1, 2, 3))
         equal(cluster.call(1, 'BF.INFO', 'scaled', 'FILTERS'), [3], 'layers of one number are ORed')
@@ -92,7 +91,7 @@ def a_home_key_calls_each_item_new_once_and_moves(t):
         for patterns in 'other:*', 'h:*':
             change(cluster, 1, patterns)
             wait_merged(cluster, 'h:f', range(500))
-        home = wait_voters(cluster)
+        home = cluster.settle()
         survivor = cluster.nodes[others(cluster, home)[0]]
         cluster.lose(home)
         equal(insist(survivor, 'DUMP', 'h:f'), dump)
@@ -102,12 +101,12 @@ def a_home_key_calls_each_item_new_once_and_moves(t):
 def filters_follow_a_replication_factor(t):
     keys = ['f%d' % n for n in range(12)]
     with Cluster(t, 3, FAST + ('--cluster-replication-factor', 1)) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         for node in cluster.nodes:
             for key in keys:
                 cluster.call(node, 'BF.MADD', key, *items(node))
         set_factor(cluster, 1, 2)
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         for key in keys:
             wait_merged(cluster, key, items(1, 2, 3))
 
@@ -125,7 +124,7 @@ def nodes_that_import_one_file_hold_one_generation(t):
             server.args += ['--import', os.path.join(model.dir, 'weft-data', 'weft.rdb')]
             server.start()
             count += sum(cluster.call(node, 'BF.MADD', 'f', *items(node)))
-        heal(cluster)
+        cluster.heal()
         wait_merged(cluster, 'f', items(0, 1, 2))
         equal([cluster.call(1, 'BF.CARD', 'f'), cluster.call(1, 'BF.INFO', 'f', 'FILTERS')], [count, [3]])
 

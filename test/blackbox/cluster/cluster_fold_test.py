@@ -70,7 +70,7 @@ def check_mismatch(t, consistency):
                    PATIENCE_S, 'a repair has brought it')
 
         one.conn()('INCR', '{t}new')
-        cluster.network.heal()
+        cluster.heal()
         equal({key: entry[1] for key, entry in cluster.wait_equal().items()},
               {b'{t}old': b'1', b'{t}new': b'2', b'elsewhere': b'1', b'{t}starts': b'%d' % ENDED_ORIGINS})
         equal([cluster.info(node)['cluster_refused_changes'] for node in cluster.nodes], ['0'] * 3)

@@ -45,7 +45,6 @@ def pubsub_counts_the_subscribers_of_all_nodes(t):
                      subscribe(two, 'SUBSCRIBE', 'a'), subscribe(two, 'SSUBSCRIBE', 'a', 's'),
                      subscribe(one, 'PSUBSCRIBE', 'x*'), subscribe(two, 'PSUBSCRIBE', 'x*', 'y*')]
         cluster.add(3)
-        cluster.wait_linked()
 
         def view(c):
             return [c('PUBSUB', 'NUMSUB', 'a', 'b', 's')[1::2], c('PUBSUB', 'SHARDNUMSUB', 'a', 'b')[1::2],

@@ -67,7 +67,7 @@ def a_queue_between_nodes(t):
                 if i % 3:
                     equal([c('LPOP', 'jobs'), third('LPOP', 'jobs')], [b'%d' % taken, b'%d' % -taken])
                     taken += 1
-            cluster.network.heal()
+            cluster.heal()
             left = cluster.wait_equal()[b'jobs'][1]
             equal(sorted(map(int, left)), sorted([*range(-899, -599), *range(600, 900)]))
             wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] == '0', 10, 'nothing is remembered')
@@ -108,7 +108,7 @@ def what_two_nodes_count_apart_a_redis_reads(t):
             cluster.network.isolate(2)
             for c, name in (one, 'a'), (two, 'b'):
                 c.pipeline([('PFADD', few, *['%s%d' % (name, i + j) for j in range(20)]) for i in range(0, many, 20)])
-            cluster.network.heal()
+            cluster.heal()
             value = cluster.wait_equal()[few.encode()][1]
             redis('SET', few, value)
             redis('DEL', 'all')
@@ -131,7 +131,7 @@ def streams_merge(t):
         gone = given['x'][0], given['x'][-1]
         equal([one('XDEL', 'x', gone[0]), two('XDEL', 'x', gone[1])], [1, 1])
         equal(two('XTRIM', 'ahead', 'MAXLEN', 300), 1)  # what it has seen
-        cluster.network.heal()
+        cluster.heal()
         both = cluster.wait_equal()
         equal([entry[0] for entry in both[b'x'][1]], sorted(set(given['x']) - set(gone), key=stream_id))
         equal([entry[0] for entry in both[b'ahead'][1]], sorted(set(given['ahead']), key=stream_id))
@@ -164,7 +164,7 @@ def consumer_groups_merge(t):
         first, second = read(one, 'a'), read(two, 'b')
         equal([first, second], [old[7:] + given[::2], old[7:] + given[1::2]])
         equal(two('XACK', 'x', 'g', *second), 23)
-        cluster.network.heal()
+        cluster.heal()
         groups = cluster.wait_equal()[b'x'][3]
         equal([(entry, who) for entry, who, _ in groups[0][3]],  # those that node 2 has not acknowledged
               [(entry, b'a') for entry in old[:4]] + [(entry, b'b') for entry in old[4:7]] +
@@ -174,14 +174,13 @@ def consumer_groups_merge(t):
         time.sleep(0.005)
         newer = one('XADD', 'x', '*', 'n', 1)
         equal(read(one, 'a'), [newer])
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         with t.start().conn() as alone:     # what nobody has got goes where the stream goes
             equal(alone('RESTORE', 'x', 0, two('DUMP', 'x')), b'OK')
             equal([read(alone, 'c', 'NOACK'), read(alone, 'c', 'NOACK')], [[late], []])
         equal(read(two, 'b'), [late])
         cluster.add(3)
-        cluster.wait_joined()
         cluster.wait_equal()
         equal(read(cluster.nodes[3].conn(), 'c'), [])
         equal(cluster.nodes[3].conn()('XACK', 'x', 'g', late, newer), 2)
@@ -228,9 +227,8 @@ def a_newcomer_joins_under_load(t):
             c.pipeline([('SET', 'old%d' % i, 'x' * 50) for i in range(20000)])
         with Writers(cluster) as writers:
             writers.wait(300)
-            cluster.add(3)
+            cluster.add(3, settles=False)
             cluster.add(4)
-            cluster.wait_joined()
         equal(cluster.wait_equal()[b'counter'][1], b'%d' % writers.sum)
 
 
@@ -247,7 +245,7 @@ def who_joins_does_not_wait_for_the_dead(t):
                 one('INCR', 'n')
             cluster.nodes[2].kill()
             cluster.nodes[2].start()
-            cluster.add(4)
+            cluster.add(4, settles=False)
             for node in 2, 4:
                 wait_until(lambda n=node: cluster.nodes[n].conn().call('INCR', 'n')[0] == ':', 20, 'it has joined')
             cluster.network.heal()
@@ -324,7 +322,7 @@ def a_killed_node_returns(t):
             c('DEL', 'deleted')
             c('SET', 'new', 1)
         cluster.nodes[2].start()
-        cluster.wait_joined()
+        cluster.settle()
         equal(sorted(cluster.wait_equal()), [b'new'])
 
 
@@ -351,7 +349,7 @@ def a_killed_node_gives_back_what_it_has_logged(t):
         cluster.nodes[3].kill()
         cluster.network.heal()
         cluster.nodes[3].start()
-        cluster.wait_joined()
+        cluster.settle()
         wanted = {b'n': b'21', b'both': b'one', b'mine': b'2', b'f': b'1.5',
                   b'h': ((b'a', b'3'), (b'b', b'3'), (b'c', b'1')), b's': (b'x',),
                   b'x': [[b'%d-%d' % (i, i), [b'f', b'%d' % i]] for i in (1, 2, 3)]}
@@ -388,7 +386,7 @@ def both_sides_change(t, meet_again):
                   b'window': b'1',
                   b'jobs': [b'old', b'theirs', b'ours'], b'x': [[b'2-2', [b'f', b'2']], [b'3-3', [b'f', b'3']]]}
         wait_until(lambda: {k: v[1] for k, v in cluster.wait_equal().items()} == wanted, 20, 'all has returned')
-        cluster.wait_joined()
+        cluster.settle()
         equal([key for key, value in cluster.wait_equal().items() if value[2] > 0], [b'rate'])
         ttl, _, flushed = map(plain, cluster.nodes[1].conn().pipeline([
             ('HTTL', 'h', 'FIELDS', 1, 'stays'), ('SELECT', 1), ('MGET', 'flushed', 'unseen')]))
@@ -439,7 +437,7 @@ def too_much_metadata_is_compacted_without_the_silent_member(t):
             wait_until(lambda: int(cluster.info(node)['cluster_unsettled_bytes']) < 1 << 20, 40, 'it compacts')
             equal(cluster.info(node)['cluster_peers'], '3')
         cluster.nodes[4].conn()('INCR', 'n')
-        cluster.network.heal()
+        cluster.heal()
         equal({key: value[1] for key, value in cluster.wait_equal().items()}, {b'n': b'4'})
 
 
@@ -503,7 +501,7 @@ def all_lose_their_power(t):
             for node in cluster.nodes:
                 cluster.nodes[node].kill()
             at_once(lambda node: cluster.nodes[node].start(), cluster.nodes)
-            cluster.wait_linked()
+            cluster.settle()
             with contextlib.suppress(AssertionError):   # the comparison below shows what differs
                 wait_until(lambda: values(cluster.wait_equal()) == values(before), 30, 'all has returned')
             equal(values(cluster.wait_equal()), values(before))
@@ -526,7 +524,6 @@ def a_server_with_data_joins(t):
             with cluster.nodes[1].conn() as c:
                 c('SET', 'both', 'theirs')
             cluster.add(2, '--dir', data, '--cluster-join', join)
-            cluster.wait_joined()
             wanted = {b'both': b'theirs'}
             if join == 'merge':
                 wanted.update({b'own': b'1', b'h': ((b'a', b'1'),), b'list': [b'a', b'b'],
@@ -759,7 +756,7 @@ def what_differs_is_named_and_mended(t):
             equal(cluster.nodes[node].conn()('DEBUG', 'LOSE', key), b'OK')
         status, text = compare()
         true(status == 1 and 'k7' in text and '3 differ' in text, text)
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         cluster.wait_stable()
         equal(len(cluster.contents(3)), 1002)
@@ -855,7 +852,6 @@ def greetings_that_end_leave_room_for_others(t):
                 s.sendall(hello())
                 true(s.recv(1), 'nobody is greeted after ' + name)
         cluster.add(2)
-        cluster.wait_joined()
 
 
 @suite.test
@@ -915,7 +911,7 @@ def people_see_the_nodes(t):
             wait_until(lambda: cluster.info(2)['cluster_peers'] == '1', 5, 'all have forgotten it')
             cluster.network.heal()
             wait_until(lambda: cluster.info(2)['cluster_peers'] == '2', 20, 'it is a member again')
-        cluster.wait_joined()
+        cluster.settle()
         equal(list(cluster.wait_equal()), [b'k'])
 
 

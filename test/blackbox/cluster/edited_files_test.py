@@ -73,7 +73,7 @@ def a_file_that_repeats_an_earlier_command_undoes_no_later_one(t):
             edit(cluster.nodes[node], '100', '200')
             cluster.nodes[node].start()
         equal(cluster.call(3, 'CONFIG', 'GET', 'timeout')[1], b'200', 'alone, it goes by its file')
-        cluster.network.heal()
+        cluster.heal()
         flush(cluster)
         equal(values(cluster, 'timeout'), [b'300'] * 4)
         true(b'The configured timeout is outdated' in cluster.nodes[3].log(), cluster.nodes[3].log_tail())
@@ -92,7 +92,7 @@ def a_file_that_repeats_a_command_behind_a_split_is_taken_back(t):
         cluster.nodes[2].restart()
         wait_login(cluster, 'app', 'three', ())
         wait_value(cluster, 'timeout', b'200')
-        cluster.network.heal()
+        cluster.heal()
         wait_value(cluster, 'timeout', b'300')
         wait_login(cluster, 'app', 'three')
         equal([cluster.call(node, 'ACL', 'LIST')[0].split()[-2:] for node in cluster.nodes], [[b'+ping', b'+set']] * 3)
@@ -109,7 +109,7 @@ def an_edit_overrides_an_earlier_command_that_its_node_has_missed(t):
         edit(cluster.nodes[2], '100', '300')
         cluster.nodes[2].start()
         cluster.nodes[2].restart()      # the undecided edit is stored
-        cluster.network.heal()
+        cluster.heal()
         wait_value(cluster, 'timeout', b'300')
 
 
@@ -128,8 +128,7 @@ def a_command_overrides_the_earlier_edit_of_a_node_that_has_lost_its_disk(t):
         server.start()
         time.sleep(0.005)       # concurrent changes are ordered by their milliseconds
         cluster.call(1, 'CONFIG', 'SET', 'timeout', 300)
-        cluster.network.heal()
-        cluster.wait_linked()
+        cluster.heal()
         flush(cluster)
         equal(values(cluster, 'timeout'), [b'300'] * 2)
 
@@ -161,7 +160,7 @@ def one_node_rolls_back_an_edit_with_which_all_have_started(t):
         for server in cluster.nodes.values():
             edit(server, '100\nuser app on >one', '200\nuser app on >two')
             server.start()
-        cluster.network.heal()
+        cluster.heal()
         flush(cluster)
         edit(cluster.nodes[1], '200\nuser app on >two', '100\nuser app on >one')
         cluster.restart(1)
@@ -227,7 +226,7 @@ def the_directives_of_one_command_apply_together(t):
                 for node in away:
                     split(cluster, node)
                 cluster.call(1, 'CONFIG', 'SET', *words)
-                cluster.network.heal()
+                cluster.heal()
                 flush(cluster, 1)
         equal([s.info()['evicted_keys'] for s in cluster.nodes.values()], ['0'] * 3)
 
@@ -327,7 +326,7 @@ def a_late_load_on_a_node_that_is_cut_off_undoes_nothing(t):
             time.sleep(0.005)   # concurrent changes are ordered by their milliseconds
             write_users(cluster.nodes[node], **users)
             cluster.call(node, 'ACL', 'LOAD')
-        cluster.network.heal()
+        cluster.heal()
         flush(cluster)
         equal(logins(cluster, 'app', 'one', 'two', 'three') + logins(cluster, 'kept', 'word'), [0, 0, 2, 2])
 
@@ -344,7 +343,7 @@ def an_outdated_password_on_a_node_that_starts_alone_locks_nobody_out(t):
         cluster.nodes[2].start()
         wait_login(cluster, 'app', 'old', {1})
         equal(admitting(cluster, 'app', 'new'), {2})
-        cluster.network.heal()
+        cluster.heal()
         wait_login(cluster, 'app', 'new', ())
         wait_login(cluster, 'app', 'old')
 
@@ -357,7 +356,7 @@ def two_edits_on_a_node_that_is_cut_off_both_count(t):
         for old, new in ('old', 'new'), ('new', 'new +get'):
             edit(cluster.nodes[2], old, new)
             cluster.nodes[2].restart()
-        cluster.network.heal()
+        cluster.heal()
         wait_login(cluster, 'app', 'new')
         equal(logins(cluster, 'app', 'old'), [0])
 
@@ -371,7 +370,7 @@ def of_two_edits_on_both_sides_of_a_split_the_later_holds(t):
                           (2, 'user app on >second\nuser both on >first >second\n'):
             pathlib.Path(cluster.nodes[node].config).write_text(text)
             cluster.nodes[node].restart()
-        cluster.network.heal()
+        cluster.heal()
         wait_login(cluster, 'app', 'second')
         wait_login(cluster, 'app', 'first', ())
         flush(cluster)
@@ -399,7 +398,7 @@ def an_edit_overrides_earlier_commands_that_only_an_unknown_member_has(t):
         wait_login(cluster, 'app', 'later', (1, 2))
         cluster.nodes[2].restart()      # node 1 decides again when it hears a peer, and it serves by now
         cluster.nodes[1].restart()      # the final edit is stored
-        cluster.network.heal()
+        cluster.heal()
         wait_login(cluster, 'app', 'two', ())
         wait_value(cluster, 'timeout', b'300')
         flush(cluster)

@@ -8,7 +8,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import ALWAYS, homed, insist, others, wait_home, wait_voters  # noqa: E402
+from homes import ALWAYS, homed, insist, others, wait_home  # noqa: E402
 from placement import wait_awaited  # noqa: E402
 from queries import OK  # noqa: E402
 import resp  # noqa: E402
@@ -66,7 +66,7 @@ def stop(server):
 
 
 def move_home(cluster, is_wanted):
-    while not is_wanted(home := wait_voters(cluster)):
+    while not is_wanted(home := cluster.settle()):
         cluster.call(home, 'SENTINEL', 'FAILOVER', 'mymaster')
         wait_home(cluster, but=home)
 
@@ -126,7 +126,7 @@ def an_undone_write_is_not_answered_when_its_home_comes_back(t):
 @suite.test
 def a_former_master_answers_before_it_closes(t):
     with homed(t, 3, keys='*', each=lambda node: ('--sentinel-port', servers.free_port())) as cluster:
-        home = cluster.nodes[wait_voters(cluster)]
+        home = cluster.nodes[cluster.settle()]
         worker = home.conn()
         worker('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster')
         worker.send([('BLPOP', 'jobs', 0)])
@@ -139,7 +139,7 @@ def a_former_master_answers_before_it_closes(t):
 def a_member_that_stops_answers_before_it_closes(t):
     with homed(t, 3, *ALWAYS, keys='*') as cluster:
         for role in 'follower', 'home':
-            home = wait_voters(cluster)
+            home = cluster.settle()
             first, second = others(cluster, home)
             server = cluster.nodes[home if role == 'home' else first]
             worker = server.conn()

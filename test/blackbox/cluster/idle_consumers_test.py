@@ -6,7 +6,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, others, wait_home, wait_voters  # noqa: E402
+from homes import homed, others, wait_home  # noqa: E402
 from queries import OK, pairs  # noqa: E402
 
 suite = Suite('idle consumers')
@@ -29,7 +29,7 @@ def seen_s(c, key):
 @suite.test
 def polls_reach_the_other_nodes_once_a_second(t):
     with homed(t, 3) as cluster:
-        home = wait_voters(cluster)
+        home = cluster.settle()
         c, other = (cluster.nodes[node].conn() for node in others(cluster, home))
 
         def poll():

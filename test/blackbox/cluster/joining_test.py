@@ -11,7 +11,7 @@ from cluster import QUICK, Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
 from newest import check_blocking, check_dialogues, show, talk, words_of  # noqa: E402
-from placement import holders, key_on, placed, wait_placed  # noqa: E402
+from placement import holders, key_on, placed  # noqa: E402
 import web  # noqa: E402
 
 suite = Suite('joining')
@@ -74,7 +74,7 @@ def slow_to_copy(t, *args, has_seeds=False):
     with Cluster(t, 2, [*ARGS, *args], first=1, http=True) as cluster:
         if has_seeds:
             cluster.lose(1)
-            cluster.add(1, '--cluster-seeds', cluster.network.address(2))
+            cluster.add(1, '--cluster-seeds', cluster.network.address(2), settles=False)
         noise = random.Random(1)
         with cluster.nodes[1].conn() as c:
             c.pipeline([('MSET', '{k0}ballast%d' % i, noise.randbytes(10000), i % 20, 1) for i in range(1000)])
@@ -87,7 +87,7 @@ def slow_to_copy(t, *args, has_seeds=False):
 def join_late(cluster, has_seeds):
     """Node 2 takes a write alone, and then meets node 1."""
     cluster.network.isolate(2)
-    late = cluster.add(2, *QUICK, *([] if has_seeds else ['--cluster-seeds', '']))
+    late = cluster.add(2, *QUICK, *([] if has_seeds else ['--cluster-seeds', '']), settles=False)
     talk(late.conn(), 'INCR own => 1')
     cluster.network.heal()
     if not has_seeds:
@@ -99,7 +99,7 @@ def finish_copy(cluster):
     cluster.network.rates = {}
     cluster.network.heal()
     wait_until(lambda: is_ready(cluster.nodes[2]), 60, 'it is ready')
-    cluster.wait_joined()
+    cluster.settle(up_to='ready')
 
 
 def wait_refusing(server):
@@ -145,7 +145,7 @@ def a_node_that_served_alone_waits_for_its_source_until_the_grace_ends(t):
         wait_said(late, b'This node lacks data of node 1')
         check_refusals(late, 'LOADING', '{k0}')
         cluster.call(2, 'CONFIG', 'SET', 'cluster-grace-ms', 100)
-        cluster.wait_joined()
+        cluster.settle(up_to='ready')
         wait_said(late, b'KEYS ARE MISSING')
         talk(late.conn(), 'INCR own => 2')
 
@@ -154,8 +154,8 @@ def a_node_that_served_alone_waits_for_its_source_until_the_grace_ends(t):
 def of_two_nodes_that_served_alone_only_the_one_that_lacks_data_waits(t):
     with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
         cluster.network.isolate(2)
-        late = cluster.add(2, *QUICK)
-        cluster.wait_joined()
+        late = cluster.add(2, *QUICK, settles=False)
+        cluster.settle(up_to='ready')
         cluster.network.heal()
         wait_refusing(late)
         talk(cluster.nodes[1].conn(), PROBES, '{k0}')
@@ -172,7 +172,7 @@ def two_nodes_that_both_wrote_alone_do_not_wait_for_each_other(t):
         finish_copy(cluster)
         equal(cluster.wait_equal()[b'own'][1], b'1')
         cluster.wait_stable()
-        cluster.wait_joined()
+        cluster.settle(up_to='ready')
         talk(late.conn(), PROBES, '{k0}')
         true(not all(JOINS_LATE in s.log() for s in cluster.nodes.values()), 'one node has kept serving')
 
@@ -186,7 +186,7 @@ def with_a_factor_a_node_that_served_alone_forwards_commands_while_it_copies(t):
             talk(late.conn(), PROBES, '{k0}')
             equal(holders(cluster, '{k0}'), {1}, 'it is still copying')
             finish_copy(cluster)
-            wait_placed(cluster, factor)
+            cluster.settle(copies=factor)
             true(2 in holders(cluster, '{k0}'), 'the partition was meant for it')
             talk(late.conn(), 'JSON.GET {k0}document $.n => [2]\nBF.CARD {k0}filter => 2\nINCR own => 2')
         t.stop_all()
@@ -204,7 +204,7 @@ def a_node_that_is_cut_off_runs_commands_and_merges_them(t):
         check_dialogues(cluster.nodes[2], 'cut:')
         check_blocking(cluster.nodes[2], cluster.nodes[2], 'cut:')
         talk(one, 'JSON.NUMINCRBY document $.n 10; BF.ADD filter other')
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_stable()
         cluster.wait_equal()
         for c in one, two:
@@ -218,8 +218,7 @@ def check_cut_off(cluster, node, owner, prefix):
     cluster.network.close_cut_links()
     wait_until(lambda: show(server.conn().call('GET', prefix)).startswith('-CLUSTERDOWN'), 60, 'it has noticed')
     check_refusals(server, 'CLUSTERDOWN', prefix)
-    cluster.network.heal()
-    cluster.wait_linked()
+    cluster.heal()
     insist(server, 'SET', prefix, 1)
     talk(server.conn(), PROBES, prefix)
 

@@ -75,7 +75,6 @@ def one_wrong_clock_stops_nobody(t):
 def one_of_two_clocks_moves_nothing(t):
     with Cluster(t, 2, first=1, network=lambda links: Clocks(links, {2: 5})) as cluster:
         cluster.add(2)
-        cluster.wait_joined()
         equal(hours_ahead(cluster), {0})
         wait_until(lambda: round(int(cluster.info(2)['cluster_skew_ms']) / 1000 / HOUR) == 5, 20, 'INFO has the skew')
 
@@ -189,7 +188,7 @@ def a_member_meets_who_finds_no_seed(t):
         equal(c.call('CLUSTER', 'MEET', '127.0.0.1', 60000), ('-', b'ERR Invalid node address specified'))
         c('CLUSTER', 'MEET', '127.0.0.1', 1, 1)
         wait_until(lambda: 'MEET has reached nobody' in str(cluster.info(1)), 20, 'it says so')
-        threading.Thread(target=cluster.add,
+        threading.Thread(target=cluster.add, kwargs={'settles': False},
                          args=(2, '--cluster-seeds', '127.0.0.1:1', '--cluster-start-wait-ms', 600000)).start()
 
         def has_joined():
@@ -213,7 +212,7 @@ def why_tells_which_change_won_over_which(t):
         cluster.network.isolate(3)
         run(cluster, 3, 'SET k old', 'SET peace 1')
         run(cluster, 2, 'SET k new')
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         for node in cluster.nodes:
             wait_until(lambda: run(cluster, node, 'DEBUG WHY k')[0].endswith(b'settled'), 10, 'settled')
@@ -303,7 +302,7 @@ def count_in_a_new_life(cluster, node, times=1):
     """It starts without its data, and counts; a member has that."""
     cluster.nodes[node].kill()
     cluster.nodes[node].start()
-    cluster.wait_joined()
+    cluster.settle(up_to='ready')
     equal(run(cluster, node, 'INCRBY n %d' % times, 'WAIT 1 25000')[1], 1)
 
 
@@ -318,7 +317,7 @@ def who_was_away_hears_of_lives_that_have_ended(t):
         cluster.network.isolate(3)
         for _ in range(2):
             count_in_a_new_life(cluster, 2)
-        cluster.network.heal()
+        cluster.heal()
         wait_for_count(cluster, 2)
 
 
@@ -330,7 +329,7 @@ def two_starts_that_know_nothing_of_each_other_both_count(t):
         cluster.network.isolate(1)
         cluster.network.cuts -= {(2, 3), (3, 2)}
         count_in_a_new_life(cluster, 2, 10)     # node 3 knows nothing of the one before
-        cluster.network.heal()
+        cluster.heal()
         wait_for_count(cluster, 11)
 
 
@@ -340,7 +339,7 @@ def a_node_restarts_often_while_another_is_away(t):
         cluster.network.isolate(3)
         for _ in range(10):
             count_in_a_new_life(cluster, 2)
-        cluster.network.heal()
+        cluster.heal()
         wait_for_count(cluster, 10)
 
 

@@ -94,7 +94,7 @@ def edits_that_have_crossed_are_replayed_in_order(t):
             for node, s in cluster.nodes.items():
                 s.conn().pipeline([words for key in keys for words in (
                     ('APPEND', key, '%d.%d' % (node, i)), ('SETRANGE', key, i, node), ('APPEND', key, ','))])
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         for s in cluster.nodes.values():
             s.conn().pipeline([('SET', 'synced', 1), ('WAITAOF', 1, 0, 0), ('DEL', 'synced')])

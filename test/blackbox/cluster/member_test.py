@@ -101,7 +101,7 @@ def keys_and_fields_expire_once_while_a_peer_is_away(t):
             equal(one.call('DEBUG', 'OBJECT', key)[0], '-')
         equal([one('HDEL', 'hash', 'goes'), one('HSET', 'hash', 'goes', 2)], [0, 1])
         true(b'expired: kept' in one('DEBUG', 'WHY', 'key'), 'it is kept')
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         wait_until(lambda: one('DEBUG', 'WHY', 'key') == b'settled', 20, 'it is freed')
         one('SET', 'end', 1)
@@ -178,7 +178,7 @@ def shared_counters_and_groups_settle(t):
                 c(*words)
             c('XREADGROUP', 'GROUP', 'g', n, 'STREAMS', 'x', '>')
         wait_until(lambda: cluster.info(1)['cluster_unsettled_keys'] != '0', 20, 'the DEL is not stable')
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         cluster.wait_stable()
 

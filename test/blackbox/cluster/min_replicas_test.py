@@ -6,7 +6,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster  # noqa: E402
 from harness import Suite, equal, wait_until  # noqa: E402
-from homes import homed, others, wait_voters  # noqa: E402
+from homes import homed, others  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import OK  # noqa: E402
 
@@ -71,7 +71,7 @@ def a_witness_counts_only_if_all_keys_are_at_home(t):
 @suite.test
 def a_home_that_is_cut_off_refuses_as_a_primary_does(t):
     with homed(t, 3, '--min-replicas-to-write', 1, keys='*') as cluster:
-        home = wait_voters(cluster)
+        home = cluster.settle()
         for s in cluster.nodes.values():
             wait_good(s, 2)
         equal([write(s) for s in cluster.nodes.values()], [OK] * 3)

@@ -212,7 +212,7 @@ class Faults:
         self.clients.wait(self.cluster.nodes, 2)
         self.watch()
         with self.clients.paused():
-            self.cluster.wait_linked()
+            self.cluster.settle()
             for node, s in self.cluster.nodes.items():
                 with s.conn() as c:
                     others = len(self.cluster.nodes) - 1

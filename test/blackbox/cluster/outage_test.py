@@ -8,7 +8,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from as_primary import catch_up, follower, same  # noqa: E402
-from cluster import Cluster, Writers, end, heal, restart_all  # noqa: E402
+from cluster import Cluster, Writers, end, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 from steps import in_turn, run, values, wait_for  # noqa: E402
@@ -31,7 +31,7 @@ def begin_slow_repair(cluster, node):
     """Heals the network, and returns in the middle of the node's repair, which needs more than 100 KB."""
     cluster.network.rates = {(source, node): 50e3 for source in cluster.nodes}
     before = cluster.network.bytes_to(node)
-    heal(cluster)
+    cluster.heal(settles=False)
     wait_until(lambda: cluster.network.bytes_to(node) > before + 40e3, 20, 'the repair is under way')
 
 
@@ -45,9 +45,7 @@ def a_flush_keeps_nothing_of_old_keys_on_a_node_that_started_empty(t):
                 c.pipeline([('SET', 'old%d' % i, 1) for i in range(2000)])
             cluster.wait_stable()
             cluster.lose(3)
-            cluster.nodes[1].restart()
-            cluster.wait_linked()
-            wait_until(lambda: cluster.info(1)['cluster_partitions_moving'] == '0', 60, 'it has its partitions')
+            cluster.restart(1)
             equal(run(cluster, 1, 'DBSIZE'), [2000])
             run(cluster, 1, 'SET new 1', 'FLUSHALL')
             wait_for(cluster, {})
@@ -95,7 +93,7 @@ def survivors_go_on_though_only_one_has_the_last_writes_of_the_dead(t):
         cluster.network.cut(2, 3)
         equal(run(cluster, 3, 'SET k old', 'INCR n', 'WAIT 1 %d' % WAIT_MS)[2], 1)
         cluster.nodes[3].kill()
-        heal(cluster)
+        cluster.heal(settles=False)
         del cluster.nodes[3]
         equal(run(cluster, 1, 'SET k new', 'INCRBY n 10', 'WAIT 1 %d' % WAIT_MS)[2], 1)
         equal(run(cluster, 2, 'MGET k n'), [[b'new', b'11']])
@@ -159,7 +157,7 @@ def a_node_that_ends_during_its_repair_loses_no_write(t):
             end(cluster.nodes[2], in_order)
             fill(cluster, 1, 'missed', 1000, 300)
             cluster.overflow_backlog(1)
-            heal(cluster)
+            cluster.heal(settles=False)
             cluster.nodes[2].args += ['--cluster-start-wait-ms', str(WAIT_MS)]
             cluster.network.isolate(2)
             cluster.nodes[2].launch()
@@ -197,7 +195,7 @@ def sessions_that_the_other_side_renewed_outlive_a_split(t):
         cluster.overflow_backlog(1)
         wait_until(lambda: run(cluster, 1, 'KEYS *') == run(cluster, 2, 'KEYS *') == [[]], 30, 'they expire here')
         time.sleep(0.5)     # a chance to free them
-        heal(cluster)
+        cluster.heal(settles=False)
         cluster.nodes[3].start()
         wait_for(cluster, {b'expire': b'ada', b'getex': b'ada', b'persist': b'ada', b'count': b'11',
                            b'hash': ((b'seen', b'1'), (b'user', b'ada'))})

@@ -6,10 +6,9 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, at_once, end, heal  # noqa: E402
+from cluster import Cluster, at_once, end  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import ALWAYS, change, homed, insist, others, wait_patterns, wait_voters  # noqa: E402
-from placement import wait_placed  # noqa: E402
+from homes import ALWAYS, change, homed, insist, others  # noqa: E402
 
 suite = Suite('repeats')
 FAST = ('--cluster-start-wait-ms', 500)
@@ -58,7 +57,7 @@ def make_model(t):
 
 
 def wait_contents(cluster, wanted):
-    cluster.wait_linked()
+    cluster.settle()
     cluster.wait_stable()
     wait_until(lambda: cluster.call(1, 'DBSIZE') == len(wanted), 60, 'there are %d keys' % len(wanted))
     got = cluster.wait_equal()
@@ -89,9 +88,9 @@ def import_apart(t, *args):
             true(contents(cluster.nodes[node]) == before, 'a node alone has the file')
         edit(cluster.nodes[1])
         start_with(cluster.nodes[3], '--import', path)
-        heal(cluster)
+        cluster.heal(settles=False)
         if '--cluster-replication-factor' in args:
-            wait_placed(cluster, 2)
+            cluster.settle(copies=2)
         wait_contents(cluster, after)
 
 
@@ -123,7 +122,7 @@ def a_late_import_keeps_what_expired_in_the_file_but_was_renewed(t):
         wanted = contents(cluster.nodes[1])
         start_with(cluster.nodes[2], '--import', path)
         equal([cluster.call(2, 'GET', 'text'), cluster.call(2, 'HKEYS', 'hash')], [None, [b'b']])
-        heal(cluster)
+        cluster.heal()
         wait_contents(cluster, wanted)
 
 
@@ -141,8 +140,7 @@ def an_import_beyond_maxmemory_deletes_no_key_of_a_peer(t):
         start_with(cluster.nodes[2], '--import', path, '--maxmemory', '16mb', '--maxmemory-policy', 'allkeys-lru')
         wait_until(lambda: cluster.call(2, 'DBSIZE') < 2000, 60, 'it evicts')
         cluster.call(2, 'SET', 'last', 1)
-        heal(cluster)
-        cluster.wait_linked()
+        cluster.heal()
         cluster.wait_stable()
         equal(cluster.call(1, 'EXISTS', *range(3000)), 3000)
 
@@ -152,14 +150,14 @@ def import_again(t, *args):
     with Cluster(t, 3, ALWAYS + args + ('--cluster-start-wait-ms', 60000)) as cluster:
         for step, wanted in ((None, before), (edit, after), (lambda s: insist(s, 'FLUSHALL'), before)):
             if args:
-                wait_voters(cluster)
+                cluster.settle()
             if step:
                 step(cluster.nodes[1])
             cluster.wait_stable()
             end(cluster.nodes[3], True)
             start_with(cluster.nodes[3], '--import', path)
             if args:
-                wait_voters(cluster)
+                cluster.settle()
                 wait_until(lambda w=wanted: insist(cluster.nodes[1], 'DBSIZE') == len(w) == int(
                     cluster.nodes[1].conn()('EXISTS', *w)), 60, 'the home has the keys')
             wait_contents(cluster, wanted)
@@ -200,11 +198,11 @@ def crash_in_move(t, old, new):
     """The home writes or deletes the ordinary keys, and crashes before any other node has that."""
     before, after = make_model(t)[1:]
     with homed(t, 3, *ALWAYS, keys=old) as cluster:
-        home = wait_voters(cluster)
+        home = cluster.settle()
         fill(cluster.nodes[home])
         cluster.nodes[home].conn().pipeline([('SET', key, 'x') for key in BALLAST])
         cluster.wait_stable()
-        home = wait_voters(cluster)
+        home = cluster.settle()
         survivor = cluster.nodes[others(cluster, home)[0]]
 
         def is_over():
@@ -217,13 +215,13 @@ def crash_in_move(t, old, new):
         cluster.network.isolate(home)
         wait_until(lambda: cluster.info(home)['cluster_home'] != str(home), 60, 'the home steps down')
         cluster.nodes[home].kill()
-        wait_patterns(cluster, new)
+        cluster.settle(patterns=new)
         insist(survivor, 'DEL', *BALLAST)
         wait_until(lambda: contents(survivor) == before, 60, 'the others have finished the move')
         edit(survivor)
-        heal(cluster)
+        cluster.heal(settles=False)
         cluster.nodes[home].start()
-        wait_voters(cluster)
+        cluster.settle()
         wait_contents(cluster, after)
 
 
@@ -254,7 +252,7 @@ def keys_that_leave_do_not_get_the_ttls_of_their_past(t):
             if is_restarted:
                 at_once(lambda server: end(server, False), cluster.nodes.values())
                 at_once(lambda server: server.start(), cluster.nodes.values())
-            cluster.wait_linked()
+            cluster.settle()
             cluster.wait_stable()
             for node in cluster.nodes:
                 equal([insist(cluster.nodes[node], *words) for words in (

@@ -9,7 +9,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import Cluster, at_once, end, heal, restart_all  # noqa: E402
+from cluster import Cluster, at_once, end, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from steps import in_turn, run, values, wait_for  # noqa: E402
 
@@ -152,7 +152,7 @@ def both_sides_change(t, meet_again):
 
 def kill_and_start(cluster):
     cluster.nodes[3].kill()
-    heal(cluster)
+    cluster.heal(settles=False)
     cluster.nodes[3].start()
 
 
@@ -251,7 +251,7 @@ def random_changes_end_as_they_would_merge(t):
 
 def two_meet_first(cluster):
     cluster.nodes[3].kill()
-    heal(cluster)
+    cluster.heal(settles=False)
     for node in 1, 2:
         run(cluster, node, 'SELECT 2', 'SET met 1', 'WAIT 1 25000')
 
@@ -340,7 +340,7 @@ def an_increment_on_what_another_has_set_returns_once(t):
         wait_until(lambda: run(cluster, 4, 'ZSCORE z m') == [b'11'], 10, 'and again')
         for node in 4, 5:
             cluster.nodes[node].kill()
-        heal(cluster)
+        cluster.heal(settles=False)
         at_once(lambda node: cluster.nodes[node].start(), (4, 5))
         wait_for(cluster, {b'n': b'11', b'h': ((b'f', b'11'),), b'z': [b'm', b'11']})
 

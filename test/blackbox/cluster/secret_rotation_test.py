@@ -42,7 +42,6 @@ def links_open_at_each_step_of_a_rolling_restart(t):
     with Cluster(t, 2, QUICK, first=1) as cluster:
         cluster.call(1, 'SET', 'a', 1)
         cluster.add(2, '--cluster-secret', NEW, '--cluster-secret-previous', SECRET)
-        cluster.wait_linked()
         for node, previous in (1, None), (1, SECRET), (2, ''), (1, None), (1, ''):
             if previous is not None:
                 cluster.nodes[node].args += ['--cluster-secret', NEW, '--cluster-secret-previous', previous]
@@ -66,7 +65,7 @@ def a_node_with_only_the_retired_secret_is_shut_out(t):
         wait_until(lambda: b'another cluster-secret' in cluster.nodes[3].log(), 30, 'node 3 says why')
         equal(cluster.peer(1, 2)['link'], 'up')
         cluster.call(3, 'CONFIG', 'SET', 'cluster-secret', NEW)
-        cluster.wait_linked()
+        cluster.settle()
 
 
 if __name__ == '__main__':

@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, wait_until  # noqa: E402
-from homes import ALWAYS, homed, others, wait_home, wait_voters  # noqa: E402
+from homes import ALWAYS, homed, others, wait_home  # noqa: E402
 from queries import info, pairs  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
@@ -42,7 +42,7 @@ def a_node_that_is_cut_off_names_the_last_master(t):
     """Lettuce asks only the first Sentinel that it reaches. redis-py goes on to the next because of the flags."""
     ports = Ports()
     with homed(t, 3, keys='*', each=ports) as cluster:
-        home = wait_voters(cluster)
+        home = cluster.settle()
         node, third = others(cluster, home)
         port = cluster.nodes[home].port
         sentinel, replica = resp.Conn(ports[node]), resp.Conn(ports[node] + 1)
@@ -68,7 +68,7 @@ def no_node_sends_clients_to_a_master_in_its_own_minority(t):
     """Sidekiq and Jedis take the first address that they get, and ask the next Sentinel only after a null."""
     ports = Ports()
     with homed(t, 5, keys='*', each=ports) as cluster:
-        old = wait_voters(cluster)
+        old = cluster.settle()
         beside, *majority = others(cluster, old)
         sentinels = [resp.Conn(ports[node]) for node in (old, beside)]
         for node in old, beside:
@@ -91,7 +91,7 @@ def the_first_master_after_a_full_restart_is_announced(t):
     ports = Ports()
     with homed(t, 3, *ALWAYS, keys='*', each=ports) as cluster:
         for asks in True, False:
-            first, second = others(cluster, wait_voters(cluster))
+            first, second = others(cluster, cluster.settle())
             for server in cluster.nodes.values():
                 server.kill()
             cluster.nodes[first].start()

@@ -8,7 +8,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 import certificates  # noqa: E402
 from cluster import QUICK, Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, wait_voters  # noqa: E402
+from homes import homed  # noqa: E402
 from queries import OK, info, pairs  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
@@ -131,7 +131,7 @@ def a_deposed_or_cut_off_home_closes_its_clients(t):
     ports = Ports()
     with homed(t, 3, keys='*', each=ports) as cluster:
         for cuts in False, True:
-            home = wait_voters(cluster)
+            home = cluster.settle()
             sentinel = resp.Conn(ports[home])
             wait_until(lambda: sentinel(*ADDRESS) == [b'127.0.0.1', b'%d' % cluster.nodes[home].port], 30, 'named')
             clients = [cluster.nodes[home].conn() for _ in range(4)]
@@ -151,7 +151,7 @@ def no_client_is_closed_while_nobody_has_asked_for_the_master(t):
         client = cluster.nodes[2].conn()
         wait_until(lambda: cluster.peer(2, 1)['link'] == 'down', 30, 'node 2 is the master')
         cluster.nodes[1].start()
-        cluster.wait_linked()
+        cluster.settle()
         time.sleep(4)       # longer than a former master waits
         equal(client('PING'), b'PONG')
 
@@ -159,7 +159,7 @@ def no_client_is_closed_while_nobody_has_asked_for_the_master(t):
 @suite.test
 def a_cut_off_home_closes_its_clients_once_any_member_has_sentinel_clients(t):
     with homed(t, 3, keys='*') as cluster:
-        home = wait_voters(cluster)
+        home = cluster.settle()
         other = home % 3 + 1
         cluster.call(other, *ADDRESS)
         cluster.call(other, 'SET', 'a', 1)      # it follows the news on their link

@@ -11,7 +11,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
+from homes import homed, insist, others, wait_home  # noqa: E402
 from queries import OK, pairs  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
@@ -96,7 +96,7 @@ def replies_have_the_shape_of_a_real_sentinel(t):
 def any_node_starts_a_failover_and_all_announce_it(t):
     with homed(t, 3) as cluster:
         for asks_home in False, True:
-            old = wait_voters(cluster)
+            old = cluster.settle()
             listeners = [server.conn() for server in cluster.nodes.values()]
             for c in listeners:
                 equal(c(*ADDRESS), address(cluster.nodes[old]))
@@ -147,7 +147,7 @@ def failovers_in_a_row_give_clients_no_error(t):
         until = time.monotonic() + 6
         try:
             while time.monotonic() < until:
-                old = wait_voters(cluster)
+                old = cluster.settle()
                 equal(code_of(cluster.nodes[old].conn(), 'FAILOVER'), b'OK')
                 wait_home(cluster, but=old)
         finally:
@@ -200,7 +200,7 @@ def a_tls_client_gets_tls_ports(t):
             ports = {node: servers.free_port() for node in (2, 3)}
             for node, port in ports.items():
                 cluster.add(node, '--tls-port', port, '--cluster-announce-hostname', 'node%d.example' % node)
-            cluster.wait_linked()
+            cluster.settle()
             plain, secure = cluster.nodes[2].conn(), resp.Conn(ports[2])
             context = ssl.create_default_context(cafile=folder + '/ca.crt')
             secure.sock = context.wrap_socket(secure.sock, server_hostname='127.0.0.1')

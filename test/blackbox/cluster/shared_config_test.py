@@ -9,8 +9,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, config_file, number, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import change, insist, wait_patterns, wait_voters  # noqa: E402
-from placement import set_factor, wait_placed  # noqa: E402
+from homes import change, insist  # noqa: E402
+from placement import set_factor  # noqa: E402
 
 FACTOR, PATTERNS = 'cluster-replication-factor', 'cluster-home-keys'
 WAL, VOLATILE = [*QUICK, '--appendonly', 'yes'], [*QUICK, '--save', '']
@@ -58,7 +58,6 @@ def roll(cluster):
     """Returns once the home has acted on what the members were started with."""
     for node in cluster.nodes:
         cluster.restart(node)
-        wait_voters(cluster)
     for node in cluster.nodes:
         insist(cluster.nodes[node], 'SET', 'both:probe', node)
 
@@ -75,7 +74,7 @@ def a_rewritten_factor_is_no_edit(t):
             true(f'\n{FACTOR} 2\n' in file_of(cluster, 3).read_text(), 'the value in force, which was set elsewhere')
             expect_factor_after_restart(cluster, 2)
             true(b"takes the cluster's factor" in cluster.nodes[1].log(), 'the unused value is logged')
-            wait_placed(cluster, 2)
+            cluster.settle(copies=2)
         t.stop_all()
 
 
@@ -111,8 +110,7 @@ def options_and_variables_count_only_when_they_change(t):
 def an_edit_that_repeats_an_earlier_command_undoes_no_later_one(t):
     for args in WAL, VOLATILE:
         with configured(t, 3, args, f'{FACTOR} 3\n{PATTERNS} both:* a:*\n') as cluster:
-            wait_patterns(cluster, 'both:* a:*')
-            wait_voters(cluster)
+            cluster.settle(patterns='both:* a:*')
             for factor, patterns in (1, 'both:* b:*'), (2, 'both:* c:*'):
                 change_factor(cluster, 1, factor)
                 change(cluster, 2, patterns)
@@ -131,7 +129,6 @@ def a_new_node_takes_the_clusters_factor(t):
     with configured(t, 3, VOLATILE, first=2) as cluster:
         change_factor(cluster, 1, 1)
         cluster.add(3, '--' + FACTOR, 2)
-        cluster.wait_linked()
         equal(settings(cluster, FACTOR), ['1'] * 3)
 
 
@@ -143,18 +140,18 @@ def rewritten_files_configure_a_cluster_that_has_stored_nothing(t):
         cluster.rewrite()
         restart_all(cluster, in_order=True)
         wait_factor(cluster, 2)
-        wait_patterns(cluster, 'h:* @bullmq')
+        cluster.settle(patterns='h:* @bullmq')
 
 
 @suite.test
 def a_causal_node_restarts_with_its_rewritten_file(t):
     with configured(t, 2, WAL, first=1) as cluster:
         cluster.add(2, '--consistency', 'causal')
-        cluster.wait_linked()
         set_factor(cluster, 1, 1)
         wait_until(lambda: number(cluster, 2, 'replication_factor') == 1, 60, 'node 2 knows the factor')
         cluster.rewrite(2)
-        cluster.restart(2)
+        cluster.nodes[2].restart()
+        cluster.settle(up_to='linked')      # node 1 counts the partitions that a causal node keeps as moving
         equal(settings(cluster, FACTOR), ['1', 'all'])
 
 
@@ -162,8 +159,7 @@ def a_causal_node_restarts_with_its_rewritten_file(t):
 def rewritten_patterns_are_no_edit(t):
     for args in WAL, VOLATILE:
         with configured(t, 3, args, PATTERNS + ' both:* a:*\n') as cluster:
-            wait_patterns(cluster, 'both:* a:*')
-            wait_voters(cluster)
+            cluster.settle(patterns='both:* a:*')
             change(cluster, 1, 'both:* b:*')
             equal(settings(cluster, PATTERNS), ['both:* b:*'] * 3)
             cluster.rewrite()
@@ -177,14 +173,14 @@ def rewritten_patterns_are_no_edit(t):
 @suite.test
 def rewritten_patterns_can_be_edited_back(t):
     with configured(t, 3, WAL, PATTERNS + ' both:* a:*\n') as cluster:
-        wait_patterns(cluster, 'both:* a:*')
+        cluster.settle(patterns='both:* a:*')
         change(cluster, 1, 'both:* b:*')
         cluster.rewrite()
         roll(cluster)
         for node in cluster.nodes:
             edit(cluster, node, PATTERNS, 'both:* a:*')
         restart_all(cluster, in_order=True)
-        wait_patterns(cluster, 'both:* a:*')
+        cluster.settle(patterns='both:* a:*')
 
 
 if __name__ == '__main__':

@@ -10,7 +10,6 @@ from cluster import QUICK, Cluster, at_once, config_file  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import OK, pairs  # noqa: E402
-from resp import ConnectionClosed  # noqa: E402
 from server import ServerFailed  # noqa: E402
 from shared_settings import ALL, SHARED, admitting, edit, split, wait_login, wait_value  # noqa: E402
 
@@ -21,7 +20,7 @@ def crash_all(cluster):
     for server in cluster.nodes.values():
         server.kill()
     at_once(lambda server: server.start(), cluster.nodes.values())
-    cluster.wait_linked()
+    cluster.settle()
 
 
 def drift(cluster, node):
@@ -41,7 +40,8 @@ def changes_reach_a_member_that_was_away_and_outlast_a_crash(t):
         cluster.nodes[3].start()
         stored = pathlib.Path(cluster.nodes[3].dir, 'weft-data', 'settings')
         words = hashlib.sha256(b'clear-text').hexdigest().encode(), b'104857600'
-        wait_until(lambda: stored.exists() and all(word in stored.read_bytes() for word in words), 30, 'it has stored')
+        cluster.settle()
+        true(all(word in stored.read_bytes() for word in words), 'it has stored')
         for _ in range(2):
             wait_login(cluster, 'app', 'clear-text')
             wait_login(cluster, 'leaver', 'old', ())
@@ -74,7 +74,7 @@ def revocations_beat_later_edits_on_the_other_side_of_a_split(t):
         cluster.call(1, 'ACL', 'SETUSER', 'rotated', '<first')
         for name in 'deleted', 'disabled', 'rotated', 'reborn':
             cluster.call(3, 'ACL', 'SETUSER', name, 'on', '>third', '-del')
-        cluster.network.heal()
+        cluster.heal()
         wait_login(cluster, 'rotated', 'third')
         wait_login(cluster, 'reborn', 'other')
         for name, password in (('deleted', 'first'), ('deleted', 'third'), ('disabled', 'third'), ('rotated', 'first'),
@@ -167,14 +167,6 @@ def acl_load_holds_on_all(t):
             cluster.restart()
 
 
-def serves_admin(server):
-    try:
-        with server.conn() as c:
-            return c.call('AUTH', 'admin', 'a') == OK and c.call('DBSIZE')[0] == ':'
-    except (ConnectionClosed, ConnectionError):     # a starting node closes the clients of a user that loses a login
-        return False
-
-
 @suite.test
 def acl_load_does_not_bring_back_a_nodes_own_requirepass(t):
     for args, env, saves in ((['--requirepass', 'old'], {}, False), ([], {}, False),
@@ -189,7 +181,7 @@ def acl_load_does_not_bring_back_a_nodes_own_requirepass(t):
                 server.args += ['--aclfile', os.path.join(server.dir, 'users.acl'), *args]
                 server.env = env
                 server.restart()
-                wait_until(lambda: serves_admin(server), 60, 'it has applied its edited users')
+                cluster.settle(login=('admin', 'a'))
             first, second = admins = [cluster.nodes[node].conn() for node in (1, 2)]
             for admin in admins:
                 admin('AUTH', 'admin', 'a')
@@ -236,7 +228,8 @@ def a_damaged_file_stops_the_start(t):
         cluster.call(1, 'ACL', 'SETUSER', 'app', 'on', '>pw')
         server = cluster.nodes[1]
         path = pathlib.Path(server.dir, 'weft-data', 'settings')
-        wait_until(lambda: path.exists() and b'app' in path.read_bytes(), 30, 'it is stored')
+        cluster.settle()
+        true(b'app' in path.read_bytes(), 'it is stored')
         server.kill()
         path.write_bytes(path.read_bytes().replace(b'app', b'apq'))
         try:

@@ -12,7 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
-from placement import copies_seen, key_on, wait_placed  # noqa: E402
+from placement import key_on  # noqa: E402
 from queries import OK  # noqa: E402
 from relay import Network  # noqa: E402
 from resp import encode, plain  # noqa: E402
@@ -61,8 +61,7 @@ def the_home_keeps_its_lease_while_a_large_entry_is_on_its_way(t):
 def forwarded_command_passes_large_frames(t, compression):
     args = ['--cluster-replication-factor', 2, '--cluster-start-wait-ms', 500, '--cluster-compression', compression]
     with Cluster(t, 3, args, network=ShallowNetwork) as cluster, cluster.nodes[1].conn() as c:
-        wait_placed(cluster, 2)
-        wait_until(lambda: all(copies_seen(s) == 2 * 256 for s in cluster.nodes.values()), 60, 'the maps agree')
+        cluster.settle(copies=2)
         large, far = {node: key_on(cluster, 1, node) for node in (2, 3)}, key_on(cluster, 2, 3)
         slow_down(cluster, 1, 3e5)      # the values would take 40 s
         for key in large.values():
@@ -89,8 +88,7 @@ def a_forwarded_command_passes_large_frames_on_compressed_links(t):
 def forwarded_commands_pass_large_requests_and_replies(t):
     with Cluster(t, 3, ['--cluster-replication-factor', 1], network=ShallowNetwork) as cluster, \
             contextlib.ExitStack() as stack:
-        wait_placed(cluster, 1)
-        wait_until(lambda: all(copies_seen(s) == 256 for s in cluster.nodes.values()), 60, 'the maps agree')
+        cluster.settle(copies=1)
         small, *clients = (stack.enter_context(cluster.nodes[1].conn()) for _ in range(4))
         key = key_on(cluster, 2)
         counter = '{%s}n' % key

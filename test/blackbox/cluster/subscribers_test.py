@@ -158,8 +158,7 @@ def a_restart_of_a_peer_disconnects_nobody(t):
                 except ConnectionRefusedError:
                     return False
             wait_until(publishes, 60, 'node 1 takes a message')
-            cluster.network.heal()
-            cluster.wait_linked()
+            cluster.heal()
             cluster.call(1, 'PUBLISH', 'news', 'after')
             equal(hear_until(subscriber, b'after'), [b'while it starts', b'after'])
 
@@ -176,8 +175,7 @@ def a_node_that_starts_alone_disconnects_for_messages_since_its_start(t):
             subscriber = subscribe(cluster, 2)
             if expected == CLOSED:
                 cluster.call(1, 'PUBLISH', 'news', 'before its link')
-            cluster.network.heal()
-            cluster.wait_linked()
+            cluster.heal()
             cluster.wait_stable()
             cluster.call(1, 'PUBLISH', 'news', 'after')
             equal(hear_until(subscriber, b'after'), [expected])

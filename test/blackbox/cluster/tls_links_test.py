@@ -102,7 +102,7 @@ def replaced_files_reach_links_and_a_failure_is_named_until_then(t):
         true('dead-member' not in found and UNTRUSTED in found['link-tls'], found)
         true(one.log().count(b'TLS failed') <= 6, 'each attempt is logged')
         equal(two.conn().call('CONFIG', 'SET', 'tls-cert-file', live + '/node.crt'), OK)
-        cluster.wait_linked()
+        cluster.settle()
         wait_until(lambda: not any(troubles(s) or 'link-tls' in findings(s) for s in (one, two)), 20, 'it clears', 0.5)
 
 
@@ -123,7 +123,7 @@ def bad_files_leave_links_working(t):
             true(b'Unable to update TLS' in one.conn().call('CONFIG', 'SET', *words)[1], words)
             wait_until(lambda cause=cause: cause.encode() in one.log(), 10, cause)
         break_links(cluster)
-        cluster.wait_linked()
+        cluster.settle()
         true(b'TLS failed' not in one.log() + cluster.nodes[2].log(), 'a part of a bad change is in force')
 
 
@@ -141,7 +141,7 @@ def protocols_and_ciphers_reach_links(t):
         for s in cluster.nodes.values():
             wait_named(s, "accepts none of this node's ciphers")
         one('CONFIG', 'SET', 'tls-ciphersuites', '')
-        cluster.wait_linked()
+        cluster.settle()
 
 
 @suite.test

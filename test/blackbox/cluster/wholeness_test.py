@@ -9,10 +9,10 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, field, writer_of  # noqa: E402
-from cluster import QUICK, Cluster, end, heal, number, start_member  # noqa: E402
+from cluster import QUICK, Cluster, end, number, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_said, wait_voters  # noqa: E402
-from placement import DURABLE, key_on, local_keys, placed, set_factor, wait_placed  # noqa: E402
+from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
+from placement import DURABLE, key_on, local_keys, placed, set_factor  # noqa: E402
 from queries import fails  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
@@ -80,7 +80,7 @@ def a_node_that_loses_its_links_while_it_copies_is_not_ready(t):
     for size, factor in (2, 'all'), (3, 2):
         args = [*QUICK, '--save', '', '--cluster-replication-factor', factor]
         with Cluster(t, size, args, http=True) as cluster:
-            wait_placed(cluster, 2)
+            cluster.settle(copies=2)
             fill(cluster, 1)
             cluster.wait_stable()
             share, s = local_keys(cluster, 1), cluster.nodes[1]
@@ -116,7 +116,7 @@ def an_outdated_copy_waits_from_its_last_contact(t):
         cut_at = time.monotonic()
         cluster.network.isolate(1)
         cluster.network.close_cut_links()
-        cluster.wait_joined()
+        cluster.settle(up_to='ready')
         true(time.monotonic() - cut_at > 2.5, 'it has waited again')
         wait_said(s, MISSING)
 
@@ -164,7 +164,7 @@ def a_partition_that_was_about_to_move_waits_for_its_holder(t):
                 cluster.nodes[1].restart()
             wait_said(cluster.nodes[1], WAITS)
             fails(cluster.nodes[1].conn().call('EXISTS', keys[0]), 'CLUSTERDOWN')
-        heal(cluster)
+        cluster.heal(settles=False)
         cluster.nodes[2].start()
         equal([insist(cluster.nodes[1], 'STRLEN', key) for key in keys], [2000000] * 3)
 
@@ -174,7 +174,7 @@ def an_intact_disk_with_empty_partitions_waits_for_nobody(t):
     for factor in 'all', 1:
         args = [*DURABLE, '--cluster-replication-factor', factor, '--cluster-grace-ms', 600000]
         with Cluster(t, 2, args, http=True) as cluster:
-            wait_placed(cluster, 1 if factor == 1 else 2)
+            cluster.settle(copies=1 if factor == 1 else 2)
             key, s = key_on(cluster, 1) if factor == 1 else 'k', cluster.nodes[1]
             cluster.lose(2)
             s.restart()
@@ -201,19 +201,19 @@ def a_dead_holder_is_replaced_by_a_node_that_has_handed_it_writes(t):
         key = key_on(cluster, 2)
         for value in 1, 100:    # the second time, it hands over writes of the origin that it took the first time
             set_factor(cluster, 1, 'all')
-            wait_placed(cluster, 2)
+            cluster.settle(copies=2)
             write(value)
             set_factor(cluster, 1, 1)
-            wait_placed(cluster, 1)
+            cluster.settle(copies=1)
             end(cluster.nodes[2], in_order=False)
             set_grace(cluster, 100, [1])
-            wait_placed(cluster, 1, nodes=[1])
+            cluster.settle([1], copies=1)
             write(10 * value)
             set_grace(cluster, 600000, [1])
             cluster.nodes[2].start()
-            cluster.wait_linked()
+            cluster.settle()
             if value == 100:
-                wait_placed(cluster, 1)
+                cluster.settle(copies=1)
         equal(sorted(cluster.call(2, 'HKEYS', key + 'hash')), [b'1', b'10', b'100', b'1000'])
         equal(cluster.call(2, 'GET', key + 'counter'), b'1111')
 
@@ -226,7 +226,7 @@ def after_a_restore_with_home_keys_ready_means_that_commands_work(t):
     with open(path, 'wb') as backup:
         backup.write(back_up(source))
     with Cluster(t, 3, ['--cluster-home-keys', '*'], each=lambda node: ('--import', path) * (node == 1), http=True,
-                 awaits_links=False) as cluster:
+                 settles=False) as cluster:
         for node, s in cluster.nodes.items():
             wait_until(lambda: is_ready(s), 120, 'node %d is ready' % node, 0.002)
             equal((number(cluster, node, 'home_keys_moving'), cluster.call(node, 'LLEN', 'list:1')), (0, 3))
@@ -255,9 +255,7 @@ def a_backup_has_every_home_write_that_was_acknowledged_before_it(t):
         cluster.network.delay_s = 0
 
         cluster.nodes[node].args += ['--cluster-start-wait-ms', '5000']
-        cluster.nodes[node].restart()
-        cluster.wait_joined()
-        wait_voters(cluster)
+        cluster.restart(node)
         cluster.network.isolate(node)
         refusal = back_up(cluster.nodes[node])
         true('reaches no home' in refusal, 'without a home it fails by name: %s' % refusal)

@@ -56,7 +56,7 @@ def concurrent_commands_merge(t):
         wait_until(lambda: int(two('TIME')[0]) * 1000 >= time_ms, 10, 'the other node writes later')
         equal(run(two, f'SET lock two IFEQ free; DELEX unseen IFNE y; MSETEX 2 b 2 c 2 NX PXAT {FAR_MS + 1};'
                   'SET kept new IFEQ old'), [b'OK', 0, 1, b'OK'])
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         equal(values_and_ttls(one),
               {b'hits': (b'10', FAR_MS), b'over': (b'4', -1), b'real': (b'4.5', -1), b'huge': (b'0.3', -1),

@@ -358,10 +358,8 @@ def members_merge_it(t):
         equal(run(two, 'XACKDEL s g IDS 1 2'), [1])
         cluster.network.heal()
         cluster.add(3)
-        cluster.wait_linked()
         cluster.wait_equal()
-        cluster.nodes[1].restart()
-        cluster.wait_linked()
+        cluster.restart(1)
         newest = max(both, key=lambda text: [int(part) for part in text.split(b'-')])
         for node in cluster.nodes.values():
             c = node.conn()

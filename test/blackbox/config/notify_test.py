@@ -10,7 +10,6 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement import wait_placed  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('notifications to systemd')
@@ -210,7 +209,7 @@ def a_member_that_takes_clients_is_not_ready_without_its_partitions(t):
         m.server.launch()
     for m in first, second:
         m.until('READY')
-    wait_placed(Cluster.of(first.server, second.server), 1)
+    Cluster.of(first.server, second.server).settle(copies=1)
     second.server.kill()
     third.server.launch()
     wait_until(lambda: b'This node lacks data of node 2' in third.server.log(), 60, 'it waits')

@@ -53,7 +53,7 @@ def members_link_whatever_follows_their_secret(t):
                             {'env': {'WEFT_CLUSTER_SECRET': SECRET + '\r\n'}},
                             {'files': {'WEFT_CLUSTER_SECRET': NEW + '\n'},
                              'env': {'WEFT_CLUSTER_SECRET_PREVIOUS': SECRET + '\n'}})
-    cluster.wait_linked()
+    cluster.settle()
     for s in cluster.nodes.values():
         true(b'another cluster-secret' not in s.log() and b'counts as part of it' not in s.log(), s.log())
 
@@ -119,7 +119,7 @@ def a_rotation_reaches_an_old_node_that_reads_a_file(t):
     cluster = start_members(
         t, {'files': {'WEFT_CLUSTER_SECRET': SECRET + '\n'}, 'binary': releases.released_server(releases.LAST)},
         {'files': {'WEFT_CLUSTER_SECRET': NEW + '\n'}, 'env': {'WEFT_CLUSTER_SECRET_PREVIOUS': SECRET + '\n'}})
-    cluster.wait_linked()
+    cluster.settle()
     cluster.call(2, 'SET', 'key', 'value')
     wait_until(lambda: cluster.call(1, 'GET', 'key') == b'value', 60, 'the old node has the write')
 

@@ -8,7 +8,7 @@ import tempfile
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, config_file, member_args  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import change, insist, wait_patterns, wait_said, wait_voters  # noqa: E402
+from homes import change, insist, wait_said  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('the topology directive')
@@ -104,8 +104,7 @@ def rewrite_writes_what_differs_from_the_topology(t):
         return [line for line in pathlib.Path(s.config).read_text().splitlines() if line.split(' ')[0] in STOCK]
 
     with Cluster(t, 3, prepare=config_file('topology consistent\n')) as cluster:
-        wait_voters(cluster)
-        wait_patterns(cluster, '*')
+        cluster.settle(patterns='*')
         s = cluster.nodes[1]
         equal(written(s), [])
         cluster.call(1, 'CONFIG', 'SET', 'appendfsync', 'everysec')
@@ -123,7 +122,7 @@ def a_topology_can_replace_its_directives_node_by_node(t):
     """That is no edit, so a change at run time is not taken back."""
     directives = {'WEFT_' + name.upper().replace('-', '_'): value for name, value in CONSISTENT.items()}
     with Cluster(t, 3, env=directives) as cluster:
-        wait_voters(cluster)
+        cluster.settle(patterns='*')
         insist(cluster.nodes[1], 'SET', 'k', 'v')
         cluster.call(1, 'CONFIG', 'SET', 'appendfsync', 'no')
         changed = {**CONSISTENT, 'appendfsync': 'no'}
@@ -131,7 +130,6 @@ def a_topology_can_replace_its_directives_node_by_node(t):
             wait_until(lambda: settings(s) == changed, 10, 'it has the change')
             s.env = {'WEFT_TOPOLOGY': 'consistent'}
             cluster.restart(node)
-            wait_voters(cluster)
             equal(insist(s, 'GET', 'k'), b'v')
             equal([settings(other) for other in cluster.nodes.values()], [changed] * 3)
 

@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
+from homes import homed, insist, others, wait_home  # noqa: E402
 from placement import wait_blocked  # noqa: E402
 from resp import plain  # noqa: E402
 
@@ -31,7 +31,7 @@ def a_new_home_has_the_causes_of_its_keys(t):
     """The writer's changes reach the next home only through the first one, and so after the entries."""
     with homed(t, 3, '--consistency', 'causal') as cluster:
         for turn in range(2):
-            home = wait_voters(cluster)
+            home = cluster.settle()
             rest = others(cluster, home)
             cluster.network.cut(*rest)
             for node in rest:

@@ -6,9 +6,9 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
+from homes import homed, insist, others, wait_home  # noqa: E402
 import resp  # noqa: E402
-from placement import key_on, wait_awaited, wait_placed  # noqa: E402
+from placement import key_on, wait_awaited  # noqa: E402
 from queries import FLUSH, OK, Tracker, fails  # noqa: E402
 
 suite = Suite('home clients')
@@ -41,7 +41,7 @@ def roles(cluster):
 
 def hand_over(cluster):
     """Returns the next home."""
-    home = wait_voters(cluster)
+    home = cluster.settle()
     cluster.nodes[home].conn()('SENTINEL', 'FAILOVER', 'mymaster')
     return wait_home(cluster, but=home)
 
@@ -67,7 +67,6 @@ def each_node_publishes_the_events_of_one_server(t):
 @suite.test
 def a_replica_publishes_events_between_the_entries_that_it_catches_up_on(t):
     with homed(t, 3) as cluster:
-        wait_voters(cluster)
         home, replica, _ = (cluster.nodes[node] for node in roles(cluster))
         listener, c = listen(replica, 'E$'), home.conn()
         keys = [b'h:%d' % i for i in range(500)]
@@ -102,8 +101,7 @@ def a_change_that_is_undone_has_no_event(t):
             fails(c.call('SET', 'h:undone', 1), 'CLUSTERDOWN')  # on a slow machine its lease has ended before
         wait_home(cluster, rest, but=home)
         cluster.network.close_cut_links()
-        cluster.network.heal()
-        wait_voters(cluster)
+        cluster.heal()
         # A write that reached a node only with its patch would have no event there, and close the subscriber.
         wait_until(lambda: len({cluster.call(node, 'DEBUG', 'DIGEST') for node in cluster.nodes}) == 1, 60,
                    'the write is undone')
@@ -159,7 +157,7 @@ def wait_concerns_the_write_of_a_client_that_has_been_idle(t):
 @suite.test
 def wait_counts_all_nodes_for_home_keys_and_holders_for_others(t):
     with homed(t, 3, '--cluster-replication-factor', 2) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         home, near, away = roles(cluster)
         for node in home, near:
             c = cluster.nodes[node].conn()

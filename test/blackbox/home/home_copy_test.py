@@ -9,8 +9,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import end, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import (ALWAYS, homed, insist, local_size, others, start_again, wait_home, wait_said,  # noqa: E402
-                   wait_voters)
+from homes import ALWAYS, homed, insist, local_size, others, start_again, wait_home, wait_said  # noqa: E402
 from queries import fails  # noqa: E402
 from random_writes import random_write  # noqa: E402
 import web  # noqa: E402
@@ -39,7 +38,7 @@ def taken(cluster, node):
 
 def diverge(cluster, tail, rng):
     """The home runs these commands while it is cut off, and the next home runs others. Returns the first home."""
-    old = wait_voters(cluster)
+    old = cluster.settle()
     index = number(cluster, old, 'home_index')
     c = cluster.nodes[old].conn()
     cluster.network.isolate(old)
@@ -75,8 +74,7 @@ def a_deposed_home_fetches_only_the_keys_that_it_has_changed(t):
             equal(taken(cluster, old), [before[0] + 1, before[1]])
             true(cluster.network.bytes_to(old) - bytes_before < 15 * VALUE_BYTES, 'most keys have not travelled')
             equal(insist(cluster.nodes[old], 'GET', 'unanswered'), None)
-        cluster.nodes[old].restart()
-        wait_voters(cluster)
+        cluster.restart(old)
         wait_same(cluster)
         equal(taken(cluster, old), [0, 0])
 
@@ -125,7 +123,7 @@ def a_follower_keeps_its_keys_and_its_vote_until_its_copy_is_whole(t):
             wait_until(lambda: s.info()['cluster_home_voter'] == '1', 60, 'it may vote')
         equal(staged_files(s), [])
         cluster.network.rates.clear()
-        cluster.network.heal()
+        cluster.heal()
         wait_same(cluster)
         equal((taken(cluster, node), staged_files(s)), ([0, 1], []))
 

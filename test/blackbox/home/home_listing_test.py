@@ -8,7 +8,6 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home  # noqa: E402
-from placement import wait_placed  # noqa: E402
 from queries import scan  # noqa: E402
 from resp import plain  # noqa: E402
 
@@ -60,7 +59,7 @@ def a_replica_is_read_once_it_is_current(t):
 @suite.test
 def one_holder_lists_the_home_keys(t):
     with homed(t, 3, '--cluster-replication-factor', 1, keys='*') as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         check_listings(cluster)
 
 

@@ -7,7 +7,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from as_replica import follow, wait_for  # noqa: E402
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
+from homes import homed, insist, others, wait_home  # noqa: E402
 from resp import ConnectionClosed, plain  # noqa: E402
 
 suite = Suite('home-messages', spread=True)
@@ -37,7 +37,7 @@ def announce(text):
 
 
 def roles(cluster):
-    home = wait_voters(cluster)
+    home = cluster.settle()
     return [home, *others(cluster, home)]
 
 
@@ -93,7 +93,7 @@ def every_home_counts_all_subscribers(t):
         unmatched, sharded = subscribe(servers[1], 'PSUBSCRIBE', 'x*'), subscribe(servers[2], 'SSUBSCRIBE')
         for has_moved in False, True:
             if has_moved:
-                home = wait_voters(cluster)
+                home = cluster.settle()
                 cluster.call(home, 'SENTINEL', 'FAILOVER', 'mymaster')
                 wait_home(cluster, but=home)
             for c in (s.conn() for s in servers):
@@ -132,8 +132,7 @@ def a_message_is_undone_with_its_transaction(t):
         c.close()
         wait_home(cluster, followers, but=home)
         cluster.network.close_cut_links()
-        cluster.network.heal()
-        wait_voters(cluster)
+        cluster.heal()
         equal(insist(cluster.nodes[home], 'EXISTS', 'h:result'), 0)
         insist(cluster.nodes[home], 'EVAL', "redis.call('SET', 'cause', 1) " + ANNOUNCE, 1, 'h:result', 'last')
         for listener, server in zip(listeners, cluster.nodes.values()):
@@ -149,9 +148,7 @@ def a_node_that_is_cut_off_serves_its_own_clients_and_catches_up(t):
         listener = subscribe(cluster.nodes[away])
         equal((c('PUBLISH', 'news', 'apart'), hear_until(listener, b'apart')), (1, [b'apart']))
         insist(cluster.nodes[home], 'PUBLISH', 'news', 'missed')
-        cluster.network.heal()
-        cluster.wait_linked()
-        wait_voters(cluster)
+        cluster.heal()
         wait_until(lambda: cluster.call(home, 'PUBSUB', 'NUMSUB', 'news')[1] == 2, 60, 'the home counts it')
         equal(c('PUBLISH', 'news', 'back'), 2)
         equal(hear_until(listener, b'back'), [b'missed', b'back'])

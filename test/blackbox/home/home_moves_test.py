@@ -7,9 +7,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import change, homed, insist, others, running, wait_home, wait_patterns, wait_voters  # noqa: E402
+from homes import change, homed, insist, others, running, wait_home  # noqa: E402
 from keyspace import groups_of  # noqa: E402
-from placement import wait_placed  # noqa: E402
 from queries import OK  # noqa: E402
 
 suite = Suite('home moves')
@@ -70,7 +69,7 @@ def read_types(c):
 @suite.test
 def all_types_enter_and_leave_a_cluster_that_had_no_patterns(t):
     with Cluster(t, 3, FAST + FACTOR_2) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         c = cluster.nodes[1].conn()
         fill_types(c)
         before = read_types(c)
@@ -128,7 +127,7 @@ def changes_under_load_keep_exact_totals(t):
 @suite.test
 def changes_under_load_keep_exact_totals_with_a_factor(t):
     with homed(t, 3, *FACTOR_2) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         change_under_load(cluster)
 
 
@@ -143,7 +142,7 @@ def kill_home_in_move(t, old, new):
             equal(cluster.nodes[asker].conn().call('CONFIG', 'SET', 'cluster-home-keys', new), OK)
             wait_logged(cluster, 'to "%s"' % new)
             cluster.nodes[home].kill()
-        wait_patterns(cluster, new)
+        cluster.settle(running(cluster), patterns=new)
         wait_size(cluster, 300)
         check_lists(cluster.nodes[slow], 300)
 
@@ -169,7 +168,7 @@ def a_change_needs_all_members(t):
         kind, text = c.call('CONFIG', 'SET', 'cluster-home-keys', 'm:*')
         true(kind == '-' and b'node %d is unreachable' % gone in text, text)
         equal(c('CONFIG', 'GET', 'cluster-home-keys')[1], b'h:*')
-        wait_patterns(cluster, 'h:*')
+        cluster.settle(running(cluster), patterns='h:*')
 
 
 @suite.test
@@ -184,7 +183,7 @@ def a_joiner_learns_the_patterns_and_its_keys_are_adopted(t):
         joiner = cluster.add(3, *WAL, start=False)
         alone.copy_data(joiner.dir)
         joiner.start()
-        cluster.wait_joined()
+        cluster.settle(up_to='ready')
         equal(cluster.info(3)['cluster_home_keys'], 'm:*')
         wait_until(lambda: insist(joiner, 'EXISTS', *('m:%d' % i for i in range(50))) == 50, 60, 'all are adopted')
         wait_logged(cluster, 'deleted 1 whose')
@@ -204,8 +203,8 @@ def writes_of_a_member_that_missed_a_change_are_adopted(t):
         wait_logged(cluster, 'to "m:*"')
         wait_until(lambda: cluster.info(home)['cluster_home_keys'] == 'm:*', 60, 'the change is complete')
         fill_lists(cluster.nodes[away].conn(), 30)
-        cluster.network.heal()
-        wait_patterns(cluster, 'm:*')
+        cluster.heal()
+        cluster.settle(patterns='m:*')
         wait_until(lambda: insist(cluster.nodes[home], 'EXISTS', *('m:%d' % i for i in range(30))) == 30, 60,
                    'all are adopted')
         wait_size(cluster, 30)
@@ -217,14 +216,14 @@ def the_keys_of_a_group_that_was_founded_apart_are_kept(t):
     with homed(t, 3, keys='m:*', first=2) as cluster:
         cluster.nodes[1].conn()('SET', 'm:both', 'winner')
         cluster.first = [3]
-        loser = cluster.add(3, '--cluster-home-keys', 'm:* own:*')
-        cluster.wait_joined()
+        loser = cluster.add(3, '--cluster-home-keys', 'm:* own:*', settles=False)
+        cluster.settle(up_to='ready')
         insist(loser, 'MSET', 'm:both', 'loser', 'own:key', 'kept')
         fill_lists(loser.conn(), 30)
         loser.conn()('CLUSTER', 'MEET', *cluster.network.address(1).split(':')[:1], cluster.nodes[1].port,
                      cluster.network.port(1))
         wait_logged(cluster, 'it has kept 32, and dropped 0')
-        wait_patterns(cluster, 'm:*')
+        cluster.settle(patterns='m:*')
         wait_until(lambda: insist(loser, 'EXISTS', *('m:%d' % i for i in range(30))) == 30, 60, 'all are adopted')
         wait_size(cluster, 32)
         check_lists(cluster.nodes[2], 30)
@@ -254,8 +253,8 @@ def founding_takes_the_keys_that_exist(t):
         fill_lists(cluster.nodes[1].conn(), 100)
         wait_size(cluster, 100)
         cluster.nodes[2].args += ['--cluster-home-keys', 'm:*']
-        cluster.nodes[2].restart()
-        wait_patterns(cluster, 'm:*')
+        cluster.restart(2)
+        cluster.settle(patterns='m:*')
         wait_logged(cluster, '100 keys became home keys')
         wait_size(cluster, 100)
         check_lists(cluster.nodes[3], 100)
@@ -265,16 +264,14 @@ def founding_takes_the_keys_that_exist(t):
 def an_edited_value_takes_effect_when_all_members_are_there(t):
     def restart(node, *args):
         cluster.nodes[node].args += args
-        cluster.nodes[node].restart()
-        cluster.wait_linked()
-        wait_voters(cluster)
+        cluster.restart(node)
 
     with homed(t, 3) as cluster:
         fill_lists(cluster.nodes[1].conn(), 20)
         change(cluster, 1, 'm:*')
         for node in (1, 2, 3):
             restart(node)
-        wait_patterns(cluster, 'm:*')
+        cluster.settle(patterns='m:*')
         wait_logged(cluster, "differs from the cluster's")
         cluster.nodes[3].kill()
         cluster.nodes[1].args += ['--cluster-home-keys', 'e:*']
@@ -283,7 +280,7 @@ def an_edited_value_takes_effect_when_all_members_are_there(t):
         insist(cluster.nodes[1], 'DEL', 'm:probe')
         equal([cluster.call(node, 'CONFIG', 'GET', 'cluster-home-keys')[1] for node in (1, 2)], [b'm:*'] * 2)
         cluster.nodes[3].start()
-        wait_patterns(cluster, 'e:*')
+        cluster.settle(patterns='e:*')
         wait_size(cluster, 20)
         check_lists(cluster.nodes[1], 20)
 

@@ -6,7 +6,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, others, wait_home, wait_voters  # noqa: E402
+from homes import homed, others, wait_home  # noqa: E402
 from server import free_port  # noqa: E402
 import web  # noqa: E402
 
@@ -15,7 +15,7 @@ suite = Suite('home-observe')
 
 def add_with_http(cluster, node, *args):
     port = free_port()
-    server = cluster.add(node, '--http-port', port, *args)
+    server = cluster.add(node, '--http-port', port, *args, settles=False)
     server.http_port = port
     return server
 
@@ -61,10 +61,10 @@ def a_restarted_member_is_ready_once_it_may_vote(t):
         server = add_with_http(cluster, 3, '--cluster-start-wait-ms', 600000)
         wait_until(lambda: readiness(server) == b'The node cannot vote for a home yet.', 60, 'it waits')
         wait_until(lambda: metric(server, 'weft_cluster_home_missing') == 1, 60, 'the home is missing')
-        cluster.add(2)
+        cluster.add(2, settles=False)
         wait_until(lambda: readiness(server) == b'OK', 60, 'it is ready')
         equal(cluster.info(3)['cluster_home_voter'], '1')
-        wait_voters(cluster)
+        cluster.settle()
         wait_until(lambda: metric(server, 'weft_cluster_home_missing') == 0, 60, 'the home is back')
 
 

@@ -10,7 +10,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, QUICK, end, number, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import ALWAYS, change, homed, insist, others, start_again, wait_home, wait_said, wait_voters  # noqa: E402
+from homes import ALWAYS, change, homed, insist, others, start_again, wait_home, wait_said  # noqa: E402
 from queries import fails  # noqa: E402
 import resp  # noqa: E402
 
@@ -37,7 +37,7 @@ def total(cluster, field):
 def after_a_crash_of_all_any_majority_has_each_write(t):
     with homed(t, 3, *ALWAYS) as cluster:
         for dead in cluster.nodes:
-            home = cluster.nodes[wait_voters(cluster)]
+            home = cluster.nodes[cluster.settle()]
             before = int(insist(home, 'INCR', 'h:n'))
             with concurrent.futures.ThreadPoolExecutor() as pool:
                 counter = pool.submit(count_until_killed, home)
@@ -91,7 +91,7 @@ def going_on_after_the_crash_of_a_majority_is_reported(t):
         for s in cluster.nodes.values():
             s.kill()
         start_again(*cluster.nodes.values())
-        home = cluster.nodes[wait_voters(cluster)]
+        home = cluster.nodes[cluster.settle()]
         equal(insist(home, 'GET', 'h:k'), b'synced')
         equal((total(cluster, 'copies_taken'), total(cluster, 'losses')), (0, 1))
         wait_said(home, b'acknowledged writes to home keys may be lost')
@@ -111,7 +111,7 @@ def an_old_copy_of_a_disk_does_not_vote(t):
 
         def has_handed_over():
             """Just after a member's restart, the home may win the next term itself."""
-            if wait_voters(cluster) != home:
+            if cluster.settle() != home:
                 return True
             cluster.nodes[home].conn().call('SENTINEL', 'FAILOVER', 'mymaster')
         wait_until(has_handed_over, 60, 'all have followed another home', 3)
@@ -131,7 +131,7 @@ def an_old_copy_of_a_disk_does_not_vote(t):
 
 
 def replace_home(cluster, harm):
-    home = wait_voters(cluster)
+    home = cluster.settle()
     rest = others(cluster, home)
     insist(cluster.nodes[home], 'SET', 'h:k', home)
     harm(cluster.nodes[home])
@@ -175,7 +175,7 @@ def restart_cut_off(cluster, node):
 def a_node_without_persistence_remembers_the_patterns(t):
     with Cluster(t, 3, [*QUICK, *DISKLESS]) as cluster:
         change(cluster, 1, 'h:*')
-        wait_voters(cluster)
+        cluster.settle()
         equal(insist(cluster.nodes[3], 'SET', 'h:lock', 'first', 'NX'), b'OK')
         s = restart_cut_off(cluster, 3)
         fails(s.conn().call('SET', 'h:lock', 'second', 'NX'), 'CLUSTERDOWN')
@@ -188,7 +188,7 @@ def the_only_seed_is_warned_and_founds_no_second_group(t):
     with homed(t, 3, *DISKLESS, first=1) as cluster:
         for node in 2, 3:
             cluster.add(node)
-        wait_voters(cluster)
+        cluster.settle()
         wait_said(cluster.nodes[1], b'Add another member to cluster-seeds')
         true(b'Add another member' not in cluster.nodes[2].log(), 'only the seed is warned')
         equal(insist(cluster.nodes[2], 'SET', 'h:lock', 'first', 'NX'), b'OK')
@@ -205,9 +205,9 @@ def a_node_that_can_store_nothing_says_what_it_needs(t):
     second = start_member(t, 2, *QUICK, *DISKLESS, seeds=[first.cluster_port], start=False)
     os.symlink('/nonexistent/directory', second.dir + '/weft-data')
     cluster = Cluster.of(first, second.start())
-    cluster.wait_linked()
+    cluster.settle()
     change(cluster, 1, 'h:*')
-    wait_voters(cluster)
+    cluster.settle()
     wait_said(second, b'put cluster-home-keys into its configuration')
     equal(insist(second, 'INCR', 'h:n'), 1)
 
@@ -221,7 +221,7 @@ def a_damaged_file_costs_only_the_vote(t):
         os.truncate(s.dir + '/weft-data/home', 30)
         start_again(s)
         wait_said(s, b'weft-data/home: it is damaged')
-        wait_voters(cluster)
+        cluster.settle()
         equal(insist(s, 'GET', 'h:k'), b'1')
 
 

@@ -8,8 +8,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, local_size, others, wait_home, wait_voters  # noqa: E402
-from placement import holders, wait_awaited, wait_blocked, wait_placed  # noqa: E402
+from homes import homed, insist, local_size, others, wait_home  # noqa: E402
+from placement import holders, wait_awaited, wait_blocked  # noqa: E402
 from queries import OK, fails  # noqa: E402
 import resp  # noqa: E402
 import web  # noqa: E402
@@ -24,14 +24,13 @@ LAST_PARTITION_KEY = 'k176'
 @suite.test
 def a_holder_that_lists_home_keys_waits_for_the_clients_writes(t):
     with homed(t, 3, '--cluster-replication-factor', 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         lister, = holders(cluster, LAST_PARTITION_KEY)
-        while (home := wait_voters(cluster)) == lister:
+        while (home := cluster.settle()) == lister:
             cluster.nodes[home].stop(keeps_dir=True)
             wait_home(cluster, but=home)
             cluster.nodes[home].start()
-            cluster.wait_linked()
-            wait_placed(cluster, 1)
+            cluster.settle(copies=1)
         entry, = set(cluster.nodes) - {home, lister}
         insist(cluster.nodes[entry], 'DBSIZE')
         with cluster.nodes[entry].conn() as c:
@@ -106,7 +105,7 @@ def a_pop_whose_reply_is_lost_is_not_repeated(t):
 
 
 def hand_over(cluster):
-    old = wait_voters(cluster)
+    old = cluster.settle()
     equal(cluster.call(old, 'SENTINEL', 'FAILOVER', 'mymaster'), b'OK')
     return wait_home(cluster, but=old)
 
@@ -118,7 +117,7 @@ def pops_follow_a_home_that_hands_over_or_stops(t):
         poppers = block_all(cluster, first)
         second = hand_over(cluster)
         wait_awaited(cluster, second, len(POPS))
-        wait_voters(cluster)
+        cluster.settle()
         cluster.nodes.pop(second).stop()
         third = wait_home(cluster, but=second)
         cluster.nodes[third].conn().pipeline(TWO_EACH)
@@ -241,7 +240,7 @@ def wait_unhealthy(cluster, node, cause):
 def a_follower_that_is_cut_from_the_home_is_unhealthy(t):
     """The home reaches no holder of the follower's partitions, but no key needs one."""
     with homed(t, 3, '--cluster-replication-factor', 1, keys='*', http=True) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         home = wait_home(cluster)
         cut, other = others(cluster, home)
         wait_healthy(cluster, [1, 2, 3])
@@ -268,7 +267,7 @@ def nodes_without_a_majority_are_unhealthy(t):
 @suite.test
 def a_node_that_is_cut_from_a_holder_is_unhealthy(t):
     with Cluster(t, 3, ['--cluster-replication-factor', 1, '--cluster-start-wait-ms', 500], http=True) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         wait_healthy(cluster, [1, 2, 3])
         cluster.network.cut(1, 2)
         cluster.network.close_cut_links()

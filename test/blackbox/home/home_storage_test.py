@@ -11,8 +11,7 @@ from archives import archived, field, lose_all, member, moment, new_bucket, says
 from cluster import Cluster, Writers  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import history  # noqa: E402
-from homes import ALWAYS, homed, insist, others, start_again, wait_home, wait_voters  # noqa: E402
-from placement import wait_placed  # noqa: E402
+from homes import ALWAYS, homed, insist, others, start_again, wait_home  # noqa: E402
 from queries import play  # noqa: E402
 from random_writes import random_write  # noqa: E402
 from record import save  # noqa: E402
@@ -37,7 +36,7 @@ def kill_and_start(cluster):
     for s in cluster.nodes.values():
         s.kill()
     start_again(*cluster.nodes.values())
-    return cluster.nodes[wait_voters(cluster)]
+    return cluster.nodes[cluster.settle()]
 
 
 def wait_contents(server, wanted):
@@ -78,8 +77,7 @@ def a_snapshot_follows_writes_and_a_restart_needs_no_copy(t):
             writers.wait(50)
         wanted = contents(cluster.nodes[home])
         cluster.wait_equal()
-        cluster.nodes[node].restart()
-        wait_voters(cluster)
+        cluster.restart(node)
         equal(cluster.info(node)['cluster_home_copies_taken'], '0')
         for s in cluster.nodes.values():
             s.conn()('WAITAOF', 1, 0, 0)
@@ -173,7 +171,7 @@ def the_last_member_goes_on_once_the_others_are_forgotten(t):
         wait_until(lambda: s.info()['cluster_home'] == '0', 60, 'it has no home')
         for node in gone:
             wait_until(lambda: s.conn().call('CLUSTER', 'FORGET', node)[0] == '+', 60, 'it is forgotten')
-        equal(wait_voters(cluster), last)
+        equal(cluster.settle(), last)
         equal(insist(s, 'LRANGE', 'h:jobs', 0, -1), [b'1', b'2'])
 
 
@@ -182,7 +180,7 @@ def restore_into(t, bucket, nodes, wanted, *args):
         return ['--cluster-node-id', nodes[node - 1]]
 
     flags = [*bucket.args, '--cluster-start-wait-ms', 500, '--cluster-home-keys', SOME, *args]
-    with Cluster(t, len(nodes), flags, each=renumbered, awaits_links=False) as cluster:
+    with Cluster(t, len(nodes), flags, each=renumbered, settles=False) as cluster:
         voters = ','.join(map(str, nodes))
         wait_until(lambda: all(s.info()['cluster_home_voters'] == voters for s in cluster.nodes.values()), 60,
                    'the new members are the voters')
@@ -216,7 +214,7 @@ def shares_are_restored_onto_other_members(t):
     bucket = new_bucket(t)
     factor = ('--cluster-replication-factor', 1)
     with homed(t, 3, *bucket.args, *factor, keys=SOME) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         late = others(cluster, wait_home(cluster))[0]
         cluster.nodes[1].conn()('SET', 'h:deleted', 1)
         write_at_random(cluster.nodes[1], 1)
@@ -235,7 +233,7 @@ def a_share_with_a_copy_in_its_wal_is_restored(t):
     bucket = new_bucket(t)
     factor = ('--cluster-replication-factor', 1)
     with homed(t, 3, *bucket.args, *factor, '--cluster-backlog-size', '1mb', keys=SOME) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         home = cluster.nodes[wait_home(cluster)]
         late = cluster.nodes[others(cluster, wait_home(cluster))[0]]
         insist(home, 'SET', 'h:deleted', 1)

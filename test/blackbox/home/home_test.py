@@ -8,8 +8,8 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home, wait_voters  # noqa: E402
-from placement import key_on, wait_blocked, wait_placed  # noqa: E402
+from homes import homed, insist, others, wait_home  # noqa: E402
+from placement import key_on, wait_blocked  # noqa: E402
 from queries import OK, fails, scan  # noqa: E402
 from random_writes import random_write  # noqa: E402
 import resp  # noqa: E402
@@ -158,7 +158,7 @@ def a_killed_home_loses_nothing(t):
         equal((resp.plain(popper.read()), c('LLEN', 'h:jobs')), ([b'h:jobs', b'job'], 0), 'a waiting pop follows')
         equal(resp.plain(watcher.pipeline([('MULTI',), ('INCR', 'h:n'), ('EXEC',)])[-1]), None)
         cluster.nodes[home].start()
-        cluster.nodes[wait_voters(cluster)].kill()
+        cluster.nodes[cluster.settle()].kill()
         equal(insist(cluster.nodes[home], 'GET', 'h:n'), b'500')
 
 
@@ -166,7 +166,7 @@ def a_killed_home_loses_nothing(t):
 def a_rolling_restart_gives_clients_no_error(t):
     with homed(t, 3) as cluster:
         for turn in range(3):
-            home = wait_voters(cluster)
+            home = cluster.settle()
             if turn == 0:
                 cluster.nodes[home].conn()('CONFIG', 'SET', 'save', '')     # this one returns without data
             c, stops = cluster.nodes[others(cluster, home)[0]].conn(), []
@@ -204,8 +204,7 @@ def a_home_that_is_cut_off_answers_nothing_and_forgets_its_last_writes(t):
         c = cluster.nodes[home].conn()
         equal((c.call('SET', 'plain', 1), c('GET', 'plain')), (OK, b'1'))
         wait_home(cluster, rest, but=home)
-        cluster.network.heal()
-        wait_voters(cluster)
+        cluster.heal()
         equal(c('MGET', 'h:kept', 'h:lost'), [b'acknowledged', None])
         wait_same_digest(cluster, cluster.nodes)
 
@@ -248,7 +247,7 @@ def a_follower_resumes_or_takes_a_copy_under_load(t):
             wait_until(lambda: c.pipeline([random_write(rng) for _ in range(more * 20 + 1)]) and
                        cluster.nodes[away].conn()('DEBUG', 'DIGEST-VALUE', 'b8') == c('DEBUG', 'DIGEST-VALUE', 'b8'),
                        60, 'it is back', 0.01)
-            wait_voters(cluster)
+            cluster.settle()
             wait_same_digest(cluster, cluster.nodes)
             equal(min(copies(cluster, away) - before, 1), more)
 
@@ -259,18 +258,18 @@ def voters_follow_the_members(t):
         cluster.nodes[1].conn()('SET', 'h:k', 'first')
         for node in 3, 4:
             cluster.add(node)
-        wait_voters(cluster)
+        cluster.settle()
         for node in 1, 2:
             cluster.nodes[node].kill()
             cluster.nodes[3].conn()('CLUSTER', 'FORGET', node)
-            wait_voters(cluster)
+            cluster.settle()
         equal(insist(cluster.nodes[4], 'GET', 'h:k'), b'first')
 
 
 @suite.test
 def home_keys_are_on_every_node_whatever_the_factor(t):
     with homed(t, 3, '--cluster-replication-factor', 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         home = wait_home(cluster)
         first, second = others(cluster, home)
         c = cluster.nodes[first].conn()
@@ -289,7 +288,7 @@ def home_keys_are_on_every_node_whatever_the_factor(t):
 @suite.test
 def cluster_clients_are_not_redirected_for_home_keys(t):
     with homed(t, 3, '--cluster-enabled', 'yes', '--cluster-replication-factor', 1) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         equal([s.conn()('INCR', 'h:n') for s in cluster.nodes.values()], [1, 2, 3])
         wait_until(lambda: sum(s.conn()('DBSIZE') for s in cluster.nodes.values()) == 1, 30, 'one node counts it')
         c = cluster.nodes[others(cluster, wait_home(cluster))[0]].conn()

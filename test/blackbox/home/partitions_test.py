@@ -11,11 +11,10 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from archives import archived, lose_all, new_bucket  # noqa: E402
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import ALWAYS, change, homed, insist, others, start_again, wait_home, wait_voters  # noqa: E402
+from homes import ALWAYS, change, homed, insist, others, start_again, wait_home  # noqa: E402
 from queries import fails  # noqa: E402
 from random_writes import random_write  # noqa: E402
 from releases import end  # noqa: E402
-from placement import wait_placed  # noqa: E402
 
 suite = Suite('partitions of home keys')
 
@@ -69,7 +68,7 @@ def snapshots_and_copies_follow_writes_on_all_shards(t):
             try:
                 start_again(cluster.nodes[away])
                 wait_until(lambda: number(cluster, away, 'home_copies_taken'), 60, 'it has taken a copy')
-                wait_voters(cluster)
+                cluster.settle()
                 for node in cluster.nodes:
                     cluster.call(node, 'SAVE')
             finally:
@@ -100,7 +99,7 @@ def swapdb_is_an_entry_of_the_log(t):
         cluster.nodes[home].kill()
         equal(insist(second, 'GET', 'catalogue'), b'green')
         start_again(cluster.nodes[home])
-        wait_voters(cluster)
+        cluster.settle()
         change(cluster, home, 'h:*')
         equal([insist(s, 'GET', 'catalogue') for s in cluster.nodes.values()], [b'green'] * 3, 'as an ordinary key')
         fails(first.conn().call('SWAPDB', 0, 1), 'ERR', 'not supported')
@@ -150,7 +149,7 @@ def a_backup_and_a_start_after_a_copy_need_the_memory_once(t):
         cluster.call(node, 'SAVE')
         end(follower)
         start_again(follower)
-        wait_voters(cluster)
+        cluster.settle()
         usual = peak_mb(follower)
         with socket.create_connection(('127.0.0.1', follower.port), 120) as s, s.makefile('rb') as answer:
             s.sendall(b'SYNC\r\n')
@@ -174,7 +173,7 @@ def a_backup_and_a_start_after_a_copy_need_the_memory_once(t):
 def shares_are_joined_with_one_state_of_the_home_keys(t):
     bucket = new_bucket(t)
     with homed(t, 3, *bucket.args, '--cluster-replication-factor', 1, keys='*') as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster.nodes[wait_home(cluster)], 'a')
         wait_same(cluster)
         usual = min(map(peak_mb, cluster.nodes.values()))

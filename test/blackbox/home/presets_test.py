@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 import server as servers  # noqa: E402
 from cluster import Cluster, config_file  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
-from homes import homed, insist, wait_patterns, wait_voters  # noqa: E402
+from homes import homed, insist  # noqa: E402
 
 suite = Suite('presets of home keys')
 JOBS = 60
@@ -152,16 +152,15 @@ def members_and_rewritten_files_get_the_patterns_of_a_preset(t):
     def prepare(node, server):
         config_file('' if node == 3 else 'cluster-home-keys "@rq @asynq"\n')(node, server)
     with Cluster(t, 3, ['--cluster-start-wait-ms', 500], prepare=prepare) as cluster:
-        wait_voters(cluster)
-        wait_patterns(cluster, '@rq asynq:*')
+        cluster.settle(patterns='@rq asynq:*')
         check_locks('asynq:{default}:unique:')
         cluster.call(1, 'CONFIG', 'SET', 'cluster-home-keys', '@asynq @resque=shop')
-        wait_patterns(cluster, 'asynq:* shop:*')
+        cluster.settle(patterns='asynq:* shop:*')
         check_locks('shop:lock:')
         cluster.rewrite(2)
         true('@asynq' not in pathlib.Path(cluster.nodes[2].config).read_text(), 'the file has the patterns')
         cluster.restart(2)
-        wait_patterns(cluster, 'asynq:* shop:*')
+        cluster.settle(patterns='asynq:* shop:*')
 
 
 @suite.test

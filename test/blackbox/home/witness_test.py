@@ -7,7 +7,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import insist, wait_home, wait_voters  # noqa: E402
+from homes import insist, wait_home  # noqa: E402
 from queries import OK  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -16,12 +16,9 @@ KEYS = ['key%d' % i for i in range(200)]
 suite = Suite('witness')
 
 
-def wait_placed(cluster, witness):
-    def is_placed(node):
-        info = cluster.info(node)
-        return ([info['cluster_partitions_' + what] for what in ('served', 'moving', 'unserved')] ==
-                ['0' if node == witness else '256', '0', '0'])
-    wait_until(lambda: all(map(is_placed, cluster.nodes)), 60, 'all but the witness serve everything')
+def expect_placed(cluster, witness):
+    cluster.settle(copies=len(cluster.nodes) - 1)
+    equal(cluster.info(witness)['cluster_partitions_served'], '0')
 
 
 @contextlib.contextmanager
@@ -30,14 +27,8 @@ def witnessed(t, size, *args):
     with Cluster(t, size, ['--cluster-home-keys', 'h:*', '--cluster-start-wait-ms', 500, *args],
                  first=size - 1) as cluster:
         cluster.add(size, '--cluster-witness', 'yes')
-        wait_voters(cluster)
-        wait_placed(cluster, size)
+        expect_placed(cluster, size)
         yield cluster
-
-
-def wait_data_home(cluster, nodes, witness):
-    """A witness may be elected, and then hands over."""
-    wait_until(lambda: wait_home(cluster, nodes) in set(nodes) - {witness}, 60, 'a data node is the home')
 
 
 @suite.test
@@ -86,14 +77,12 @@ def either_site_can_be_lost(t):
                 for b in (*kept, 5):
                     cluster.network.cut(a, b)
             cluster.network.close_cut_links()
-            wait_data_home(cluster, [*kept, 5], 5)
+            true(cluster.settle([*kept, 5], up_to='home') not in (None, 5), 'a data node is the home')
             equal(insist(cluster.nodes[kept[0]], 'GET', 'h:a'), value)
             wait_until(lambda: cluster.info(lost[0])['cluster_home'] == '0', 60, 'the lost site has no home')
             for node in lost[0], kept[0]:
                 equal(cluster.nodes[node].conn().pipeline([('SET', key, node) for key in KEYS]), [OK] * len(KEYS))
-            cluster.network.heal()
-            cluster.wait_linked()
-            wait_voters(cluster)
+            cluster.heal()
 
 
 @suite.test
@@ -105,25 +94,24 @@ def it_stays_a_member_until_it_is_drained(t):
         equal(insist(cluster.nodes[1], 'SET', 'h:a', 'kept'), b'OK')
         equal(cluster.info(1)['cluster_home_voters'], '1,2,3')
         cluster.add(3, '--cluster-witness', 'yes')
-        wait_voters(cluster)
-        wait_placed(cluster, 3)
+        expect_placed(cluster, 3)
         equal(cluster.nodes[3].conn()('CLUSTER', 'DRAIN'), b'OK')
         wait_until(lambda: b'draining' in cluster.nodes[1].conn()('CLUSTER', 'PLACEMENT')[2], 60, 'it drains')
         cluster.nodes.pop(3).stop()
-        wait_voters(cluster)
+        cluster.settle()
 
 
 @suite.test
 def a_witness_has_what_only_the_lost_home_had(t):
     with witnessed(t, 3) as cluster:
-        wait_data_home(cluster, [1, 2, 3], 3)
+        true(cluster.settle([1, 2, 3], up_to='home') not in (None, 3), 'a data node is the home')
         home = wait_home(cluster)
         cluster.network.isolate(3 - home)
         cluster.network.close_cut_links()
         equal(insist(cluster.nodes[home], 'SET', 'h:a', 'kept'), b'OK')
         cluster.nodes.pop(home).kill()
         cluster.network.heal()
-        wait_data_home(cluster, [3 - home, 3], 3)
+        true(cluster.settle([3 - home, 3], up_to='home') not in (None, 3), 'a data node is the home')
         equal(insist(cluster.nodes[3 - home], 'GET', 'h:a'), b'kept')
 
 

@@ -28,8 +28,7 @@ def split(cluster):
 
 
 def heal(cluster):
-    cluster.network.heal()
-    cluster.wait_linked()
+    cluster.heal()
     cluster.wait_stable()
 
 
@@ -69,7 +68,7 @@ def deleted_keys_do_not_return_from_a_snapshot(t):
             cluster.wait_stable()
             two.kill()
             two.start()
-            cluster.wait_linked()
+            cluster.settle()
             equal(cluster.wait_equal(), {}, policy)
         t.stop_all()
 

@@ -137,8 +137,8 @@ def a_node_copies_more_than_fits(t):
     with Cluster(t, 2, [*ARGS, '--maxmemory-policy', 'allkeys-lru'], first=1) as cluster:
         for prefix in 'ab':
             fill(cluster.nodes[1], prefix)
-        cluster.add(2, '--maxmemory', LIMIT)
-        cluster.wait_joined(120)
+        cluster.add(2, '--maxmemory', LIMIT, settles=False)
+        cluster.settle(up_to='ready', seconds=120)
         wait_for_room(cluster.nodes[2])
         info = cluster.nodes[2].info('stats')
         evicted, iterations = int(info['evicted_keys']), int(info['eventloop_cycles'])

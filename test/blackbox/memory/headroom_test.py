@@ -18,9 +18,9 @@ from archives import Bucket, digest, shipped  # noqa: E402
 from cluster import Cluster, member_args  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, local_size, wait_home, wait_patterns, wait_voters  # noqa: E402
+from homes import homed, local_size, wait_home  # noqa: E402
 from peaks import LIMIT_MB, check_peak, save  # noqa: E402
-from placement import holders, placed, wait_placed  # noqa: E402
+from placement import holders, placed  # noqa: E402
 
 suite = Suite('headroom')
 MB = 1 << 20
@@ -284,7 +284,7 @@ def one_filter_is_most_of_a_members_data(t):
     with Cluster(t, 2, ['--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '1mb', *SAVES], first=1) as cluster:
         check_large_filter(t, cluster.nodes[1], backlog_mb=1)
         want = digest(cluster.nodes[1])
-        cluster.add(2)
+        cluster.add(2, settles=False)
         wait_until(lambda: digest(cluster.nodes[2]) == want, 300, 'the new member has the filter', 0.5)
         for server in cluster.nodes.values():
             check_peak(server, 'a repair of a large filter', backlog_mb=1)
@@ -395,7 +395,7 @@ def keys_leave_the_home_of_a_nearly_full_cache(t):
             if home_dies:
                 wait_until(has_begun, 300, 'some keys have left', 0.001)
                 cluster.nodes.pop(home).kill()
-            wait_patterns(cluster, 'h:*')
+            cluster.settle(patterns='h:*')
             for server in cluster.nodes.values():
                 equal(server.info()['evicted_keys'], '0')
                 wait_until(lambda: digest(server) == want, 60, 'it has all keys', 0.5)
@@ -411,7 +411,7 @@ def few_keys_leave_a_full_home_in_one_wave(t):
         write(cluster.nodes[home], 0.5, 'leaves:')
         repairs = cluster.repairs(3 - home)
         cluster.call(home, 'CONFIG', 'SET', 'cluster-home-keys', 'h:*')
-        wait_patterns(cluster, 'h:*')
+        cluster.settle(patterns='h:*')
         repairs = cluster.repairs(3 - home) - repairs
         true(0 < repairs < 10, '%d repairs' % repairs)
 
@@ -470,7 +470,6 @@ def replicas_are_dropped_when_a_members_disk_stalls(t):
     args = '--maxmemory', LIMIT_MB * MB, '--cluster-backlog-size', '4mb', '--repl-timeout', 600
     with Cluster(t, 2, args, first=1) as cluster:
         cluster.add(2, '--dir', disk.path, *disk.args, env=disk.env)
-        cluster.wait_linked()
         server = cluster.nodes[2]
         replica = follow(t, server)
         with replica.suspended(), disk.stalled(spares_small_files=True):
@@ -504,7 +503,6 @@ def check_stalled_member(t, what, *more, ballast_mb=0):
         source = cluster.nodes[wait_home(cluster) if '--cluster-home-keys' in more else 1]
         write(source, ballast_mb, 'ballast')
         cluster.add(3, '--appendonly', 'yes', '--dir', disk.path, *disk.args, env=disk.env)
-        cluster.wait_linked()
         equal(source.conn()('SET', 'first', 1), b'OK')
         wait_until(lambda: local_size(cluster.nodes[3]) == local_size(source), 60, 'it has the keys')
         check_stalled_wal(source, cluster.nodes[3], disk, what, backlog_mb=4)
@@ -617,7 +615,7 @@ def check_members(cluster, what):
 def is_copied_replaced_and_replayed(t, command, *args):
     with Cluster(t, 2, [*MEMBER, '--appendonly', 'yes', *args], first=1) as cluster:
         fill(cluster.nodes[1], command)
-        server = cluster.add(2)
+        server = cluster.add(2, settles=False)
         wait_repaired(cluster, 2, 1)
         check_members(cluster, 'a new disk')
         with cluster.nodes[2].conn(timeout=300) as c:
@@ -637,7 +635,7 @@ def is_copied_replaced_and_replayed(t, command, *args):
         server.process.kill()
         server.process.wait()
         server.start()
-        cluster.wait_joined(300)
+        cluster.settle(up_to='ready', seconds=300)
         equal(digest(server), want)
         check_members(cluster, 'a replay')
 
@@ -695,7 +693,7 @@ def a_large_repair_waits_for_the_wal(t):
         # With this backlog the keys are staged in memory, so only the WAL needs the disk.
         server = cluster.add(2, '--appendonly', 'yes', '--cluster-backlog-size', 8 * MEMBER_MB * MB,
                              '--dir', disk.path, *disk.args, env=disk.env)
-        cluster.wait_linked()
+        cluster.settle()
         cluster.network.isolate(2)
         cluster.network.close_cut_links()
         write(cluster.nodes[1], MEMBER_MB / 2, '{tag}')
@@ -715,7 +713,7 @@ def a_partition_with_all_data_gets_a_new_holder(t):
         cluster.lose(lost)
         wait_until(lambda: cluster.peer(source, lost)['link'] != 'up', 60, 'it has lost the link')
         cluster.call(source, 'CLUSTER', 'FORGET', lost)
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         equal({local_size(server) for server in cluster.nodes.values()}, {MEMBER_VALUES + 1})
         check_members(cluster, 'a new holder')
 
@@ -723,12 +721,12 @@ def a_partition_with_all_data_gets_a_new_holder(t):
 @suite.test
 def home_keys_of_one_tag_are_copied(t):
     with Cluster(t, 3, [*MEMBER, '--topology', 'consistent']) as cluster:
-        home = wait_voters(cluster)
+        home = cluster.settle()
         fill(cluster.nodes[home], strings)
         cluster.lose(home % 3 + 1)
-        server = cluster.add(home % 3 + 1)
+        server = cluster.add(home % 3 + 1, settles=False)
         wait_until(lambda: local_size(server) == MEMBER_VALUES + 1, 300, 'it has all keys', 0.1)
-        wait_voters(cluster)
+        cluster.settle()
         check_members(cluster, 'a copy of the home keys')
 
 

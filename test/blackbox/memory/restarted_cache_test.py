@@ -7,7 +7,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement import placed, wait_placed  # noqa: E402
+from placement import placed  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('restarted cache')
@@ -62,9 +62,9 @@ def check_restarts(t, policy, factor):
         with placed(t, 3, factor, *cache(policy)) if factor else Cluster(t, 2, cache(policy)) as cluster:
             fill(cluster)
             cluster.nodes[2].restart(without_data)
-            cluster.wait_linked()
+            cluster.settle()
             if factor:
-                wait_placed(cluster, factor)
+                cluster.settle(copies=factor)
             check_own_victims(cluster, 2)
         t.stop_all()
 
@@ -99,7 +99,7 @@ def keys_that_were_written_during_its_absence_are_ranked_too(t):
             c.pipeline([('SET', next(PAGES), PAGE) for _ in range(500)])
             pages = set(c('KEYS', 'page:*'))
         cluster.nodes[2].start()
-        cluster.wait_linked()
+        cluster.settle()
         cluster.wait_stable()
         equal(set(cluster.call(1, 'KEYS', 'page:*')) - pages, set(), 'evicted pages that the start has brought back')
         check_own_victims(cluster, 2)

@@ -9,7 +9,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import Bucket, digest, shipped  # noqa: E402
-from cluster import Cluster, heal, member_args, restart_all  # noqa: E402
+from cluster import Cluster, member_args, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, wait_home  # noqa: E402
 
@@ -251,7 +251,7 @@ def what_a_cut_off_member_evicts_is_not_deleted(t):
             send(large, [('DEL', 'h:%d' % i) for i in deleted])
             repairs = cluster.repairs(2)
             cluster.overflow_backlog(1)
-            heal(cluster)
+            cluster.heal(settles=False)
             wait_until(lambda: cluster.repairs(2) > repairs and not deleted & values(small).keys(), 120, 'a repair')
             cluster.wait_stable()
             equal(differences(values(large), {i: d for i, d in before.items() if i not in deleted}), [])

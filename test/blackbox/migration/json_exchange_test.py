@@ -16,8 +16,8 @@ from archives import Bucket, digest, shipped  # noqa: E402
 from as_replica import wait_for  # noqa: E402
 from cluster import Cluster, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import ALWAYS, change, homed, insist, others, wait_voters  # noqa: E402
-from placement import placed, set_factor, wait_placed  # noqa: E402
+from homes import ALWAYS, change, homed, insist, others  # noqa: E402
+from placement import placed, set_factor  # noqa: E402
 from queries import scan  # noqa: E402
 from samples import payload, refuses  # noqa: E402
 
@@ -274,7 +274,7 @@ def members_pass_them_to_replicas_and_keep_them(t):
 @suite.test
 def they_move_to_the_home_and_back(t):
     with homed(t, 3, *ALWAYS) as cluster:
-        home = wait_voters(cluster)
+        home = cluster.settle()
         server = cluster.nodes[others(cluster, home)[0]]
         data = Data(server.conn(), 'm:')
         for patterns in 'h:* m:*', 'h:*', 'm:*':
@@ -296,7 +296,7 @@ def they_follow_the_replication_factor(t):
         for server in cluster.nodes.values():
             data.edit(server.conn())
         set_factor(cluster, 1, 3)
-        wait_placed(cluster, 3)
+        cluster.settle(copies=3)
         data.wait_in(*cluster.nodes.values())
 
 

@@ -189,7 +189,7 @@ def active_replicas_become_members(t):
     ports = [servers.free_port() for _ in range(2)]
     first = in_its_directory(start_member(t, 1, port=ports[0], seeds=ports[:1], start=False)).start()
     second = start_member(t, 2, '--cluster-start-wait-ms', 60000, port=ports[1], seeds=ports)
-    Cluster.of(first, second).wait_linked()
+    Cluster.of(first, second).settle()
     equal((data_of(first), data_of(second)), (WANTED, WANTED))
 
 

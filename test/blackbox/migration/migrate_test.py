@@ -253,7 +253,7 @@ def in_a_cluster_the_deletion_merges_with_unseen_writes(t):
         cluster.network.isolate(2)
         two.pipeline([['SADD', 'set', 'new'], ['SET', 'string', 'new']])
         equal(one.call(*migrate(target, '', 'KEYS', 'gone', 'set', 'string')), OK)
-        cluster.network.heal()
+        cluster.heal()
         cluster.wait_equal()
         equal((two('EXISTS', 'gone'), one('SMEMBERS', 'set'), one('GET', 'string')), (0, [b'new'], b'new'))
         equal(target.conn()('SMEMBERS', 'set'), [b'old'])

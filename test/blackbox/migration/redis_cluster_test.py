@@ -11,7 +11,6 @@ import server as servers  # noqa: E402
 from as_replica import wait_for  # noqa: E402
 from cluster import Cluster, at_once, direct_members  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement import wait_placed  # noqa: E402
 from releases import end  # noqa: E402
 from samples import FAR_MS, code, contents  # noqa: E402
 
@@ -97,7 +96,7 @@ def switch(shards, replicas, *args):
         os.truncate(replica.log_path, 0)
     at_once(servers.Server.start, replicas)
     cluster = Cluster.of(*replicas)
-    cluster.wait_linked()
+    cluster.settle()
     return cluster
 
 
@@ -113,7 +112,7 @@ def migrate(t, copies, *args):
     replicas = replicate_under_load(t, shards)
     wanted = all_keys(shards)
     cluster = switch(shards, replicas, *args)
-    wait_placed(cluster, copies)
+    cluster.settle(copies=copies)
     wait_until(lambda: sum(cluster.call(node, 'DBSIZE') for node in cluster.nodes) == len(wanted), 30, 'all keys')
     cluster.wait_stable()
     got = all_keys(replicas)

@@ -27,7 +27,7 @@ def on_disks(cluster):
         s.args += ['--dir', disk.path, *disk.args]
         s.env = disk.env
         s.restart()
-        cluster.wait_linked()
+        cluster.settle()
         s.conn()('WAITAOF', 1, 0, 0)
     yield disks
     at_once(lambda s: s.kill(), cluster.nodes.values())
@@ -176,7 +176,7 @@ def writes_that_a_restart_of_their_holder_has_lost_are_not_confirmed(t):
         for c in clients:
             c('SET', keys[1], 'not synced')
         cluster.nodes[2].restart(without_data=True)
-        cluster.wait_linked()
+        cluster.settle()
         wait_until(lambda: clients[0].call('GET', keys[1])[0] != '-', 30, 'node 2 serves again')
         for c, key in zip(clients, keys):
             c('SET', key, 'after the restart')

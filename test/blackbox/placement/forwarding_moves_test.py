@@ -10,7 +10,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement import holders, key_on, placed, wait_placed  # noqa: E402
+from placement import holders, key_on, placed  # noqa: E402
 from queries import OK, fails  # noqa: E402
 from relay import Network, message  # noqa: E402
 
@@ -65,7 +65,7 @@ class HoldingNetwork(Network):
 def a_command_follows_its_partition_for_a_limited_number_of_hops(t):
     args = ['--cluster-replication-factor', 1, '--cluster-compression', 'no', '--cluster-start-wait-ms', 500]
     with Cluster(t, 2, args, network=HoldingNetwork) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         network, key = cluster.network, key_on(cluster, 2)
         network.holds = True
         clients = [cluster.nodes[1].conn() for _ in range(3)]

@@ -14,7 +14,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from placement import (TOUCH_UNDECLARED, holders, key_on, local_keys, placed, set_factor, wait_awaited,  # noqa: E402
-                       wait_blocked, wait_placed)
+                       wait_blocked)
 from queries import OK, fails, scan  # noqa: E402
 from resp import encode, plain  # noqa: E402
 
@@ -345,11 +345,11 @@ def partitions_move_under_clients(t):
                 equal(watcher.pipeline([('MULTI',), ('SET', moving + 'w', 1), ('EXEC',)])[2], ('*', None))
                 cluster.nodes[2].conn()('CLUSTER', 'DRAIN', 'CANCEL')
                 set_factor(cluster, 1, 'all')
-                wait_placed(cluster, 3)
+                cluster.settle(copies=3)
                 replica.send([('SYNC',)])
                 wait_until(lambda: cluster.nodes[1].info('replication')['connected_slaves'] == '1', 10, 'a replica')
                 set_factor(cluster, 1, 2)
-                wait_placed(cluster, 2)
+                cluster.settle(copies=2)
                 equal(cluster.nodes[1].info('replication')['connected_slaves'], '0')
             finally:
                 is_running = False
@@ -365,7 +365,7 @@ def a_forwarded_write_is_durable_when_it_is_answered(t):
         equal(c.pipeline([('INCR', far)] * 100)[-1], (':', 100))
         cluster.nodes[2].kill()
         cluster.nodes[2].start()
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         equal(c('GET', far), b'100')
 
 

@@ -7,7 +7,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement import heat, key_on, placed, set_factor, wait_placed  # noqa: E402
+from placement import heat, key_on, placed, set_factor  # noqa: E402
 from queries import fails, info  # noqa: E402
 from resp import plain  # noqa: E402
 
@@ -112,7 +112,7 @@ def a_copy_follows_other_nodes_and_expiry(t):
         heat(cluster, c, 'GET', key)
         cluster.nodes[replicas(c)[0][b'holder']].conn()('CLUSTER', 'DRAIN')
         set_factor(cluster, 1, 1)
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         equal(c.pipeline([('SET', key, 'new'), ('GET', key)])[1], ('$', b'new'))
         equal(c('GET', key), b'new')
 

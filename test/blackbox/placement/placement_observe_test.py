@@ -7,7 +7,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, end, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement import DURABLE, KEYS, fill, holders, local_keys, placed, spread, wait_placed  # noqa: E402
+from placement import DURABLE, KEYS, fill, holders, local_keys, placed, spread  # noqa: E402
 from queries import fails, findings  # noqa: E402
 from server import free_port  # noqa: E402
 import web  # noqa: E402
@@ -36,7 +36,7 @@ def a_node_is_ready_once_it_has_its_share(t):
         cluster.network.cut(2, 3)
         http_port = free_port()
         new = cluster.add(3, '--http-port', http_port, '--cluster-seeds', cluster.network.address(1),
-                          '--cluster-start-wait-ms', 600000)
+                          '--cluster-start-wait-ms', 600000, settles=False)
         new.http_port = http_port
         wait_until(lambda: new.conn().call('PING')[0] == '+' and number(cluster, 3, 'partitions_served'), 60,
                    'it serves what it has got from node 1', 0.05)
@@ -60,7 +60,7 @@ def no_keys_are_missing_while_one_holder_is_left(t):
         end(cluster.nodes[3], in_order=False)
         for node in 1, 2:
             cluster.call(node, 'CONFIG', 'SET', 'cluster-grace-ms', 1000)
-        wait_placed(cluster, 2, nodes=(1, 2))
+        cluster.settle((1, 2), copies=2)
         for node in 1, 2:
             equal((local_keys(cluster, node), number(cluster, node, 'partitions_missing')), (KEYS, 0))
             true(b'KEYS ARE MISSING' not in cluster.nodes[node].log(), 'there is no false alarm')
@@ -92,7 +92,7 @@ def keys_are_missing_also_if_their_holder_was_away_since_the_start(t):
         end(cluster.nodes[1], in_order=True)
         cluster.nodes[1].start()
         cluster.call(1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
-        wait_placed(cluster, 1, nodes=[1])
+        cluster.settle([1], copies=1)
         equal(number(cluster, 1, 'partitions_missing'), held)
         cluster.nodes[2].start()
         wait_until(lambda: number(cluster, 1, 'partitions_missing') == 0, 60, 'the holder is back')
@@ -103,7 +103,7 @@ def a_stop_that_loses_the_only_copy_is_logged(t):
     with placed(t, 3, 2, '--save', '') as cluster:
         true(b'may be lost' not in stop_and_read_log(cluster, 3), 'each partition has another holder')
         cluster.call(1, 'CONFIG', 'SET', 'cluster-replication-factor', 1)
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         held = number(cluster, 2, 'partitions_held')
         log = stop_and_read_log(cluster, 2)
         true(b'serves %d of its partitions, so their keys may be lost' % held in log, log)

@@ -9,7 +9,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, end, number, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement import DURABLE, KEYS, fill, local_keys, set_factor, spread, wait_placed  # noqa: E402
+from placement import DURABLE, KEYS, fill, local_keys, set_factor, spread  # noqa: E402
 from server import free_port  # noqa: E402
 
 suite = Suite('placement')
@@ -18,7 +18,7 @@ suite = Suite('placement')
 def expect_whole(cluster, data):
     """All nodes take all partitions again, which shows what the holders had."""
     set_factor(cluster, min(cluster.nodes), 'all')
-    wait_placed(cluster, len(cluster.nodes))
+    cluster.settle(copies=len(cluster.nodes))
     true(cluster.wait_equal() == data, 'the data is the same')
 
 
@@ -43,8 +43,7 @@ def a_new_node_takes_its_share_and_a_drained_one_leaves(t):
         data = spread(cluster, 2)
         dropped = total(cluster, 'partitions_dropped')
         cluster.add(4)
-        cluster.wait_linked()
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         equal(total(cluster, 'partitions_dropped') - dropped, number(cluster, 4, 'partitions_held'))
         equal(sum(local_keys(cluster, node) for node in cluster.nodes), 2 * KEYS)
 
@@ -54,7 +53,7 @@ def a_new_node_takes_its_share_and_a_drained_one_leaves(t):
         equal((local_keys(cluster, 2), number(cluster, 2, 'draining')), (0, 1))
         cluster.nodes.pop(2).stop()
         wait_members(cluster, 1, 3)
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         expect_whole(cluster, data)
 
 
@@ -64,11 +63,11 @@ def a_drain_can_be_cancelled_and_needs_another_node(t):
         fill(cluster, 1)
         data = cluster.wait_equal()
         cluster.call(1, 'CLUSTER', 'DRAIN')
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         true('No other node' in error_of(cluster, 2, 'CLUSTER', 'DRAIN'), 'the last node is not drained')
         true('syntax' in error_of(cluster, 1, 'CLUSTER', 'DRAIN', 'NOW'), 'an unknown option is refused')
         cluster.call(1, 'CLUSTER', 'DRAIN', 'CANCEL')
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         true(cluster.wait_equal() == data, 'the data is the same')
 
 
@@ -78,21 +77,19 @@ def a_restart_moves_nothing_and_a_long_absence_does(t):
         data = spread(cluster, 2)
         held = {node: number(cluster, node, 'partitions_held') for node in cluster.nodes}
         repaired = [number(cluster, node, 'repaired_keys') for node in (1, 2)]
-        cluster.nodes[3].restart()
-        cluster.wait_linked()
-        wait_placed(cluster, 2)
+        cluster.restart(3)
+        cluster.settle(copies=2)
         equal({node: number(cluster, node, 'partitions_held') for node in cluster.nodes}, held)
         equal([number(cluster, node, 'repaired_keys') for node in (1, 2, 3)], [*repaired, 0])
 
         for node in 1, 2:
             cluster.call(node, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
         end(cluster.nodes[3], in_order=False)
-        wait_placed(cluster, 2, nodes=(1, 2))
+        cluster.settle((1, 2), copies=2)
         equal([local_keys(cluster, node) for node in (1, 2)], [KEYS, KEYS])
         true(b'other nodes take its partitions' in cluster.nodes[1].log(), 'it is logged')
         cluster.nodes[3].start()
-        cluster.wait_linked()
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         expect_whole(cluster, data)
 
 
@@ -102,7 +99,7 @@ def partitions_that_are_served_without_their_data_are_reported(t):
         return any('KEYS ARE MISSING' in text and 'node 2' in text for text in cluster.info(1).values())
 
     with Cluster(t, 2, [*DURABLE, '--cluster-replication-factor', 1, '--cluster-grace-ms', 200]) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster, 1)
         filled = time.monotonic()
         wait_until(lambda: number(cluster, 1, 'horizon_age_ms') < (time.monotonic() - filled) * 1000, 30, 'a report')
@@ -111,8 +108,7 @@ def partitions_that_are_served_without_their_data_are_reported(t):
         wait_until(says_so, 30, 'INFO says that keys are missing')
         true(cluster.call(1, 'DBSIZE') < KEYS and b'KEYS ARE MISSING' in cluster.nodes[1].log(), 'so does the log')
         cluster.nodes[2].start()
-        cluster.wait_linked()
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         equal(cluster.call(1, 'DBSIZE'), KEYS)
 
 
@@ -126,7 +122,7 @@ def a_moved_partition_outlives_a_crash_of_all_nodes(t):
             wait_until(lambda: number(cluster, 1, 'partitions_held') == 0, 30, 'node 1 is drained')
             cluster.call(1, 'SAVE')
             restart_all(cluster)
-            wait_placed(cluster, 1)
+            cluster.settle(copies=1)
             equal(number(cluster, 2, 'replication_factor'), 1)
             expect_whole(cluster, data)
 
@@ -135,8 +131,7 @@ def a_moved_partition_outlives_a_crash_of_all_nodes(t):
 def copies_go_to_different_zones(t):
     with Cluster(t, 3, [*QUICK, '--cluster-replication-factor', 2, '--cluster-zone', 'east'], first=2) as cluster:
         cluster.add(3, '--cluster-zone', 'west')
-        cluster.wait_linked()
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         equal((number(cluster, 3, 'partitions_served'), cluster.info(3)['cluster_zone']), (256, 'west'))
 
 
@@ -150,8 +145,7 @@ def a_standalone_server_adds_only_the_keys_that_the_cluster_lacks(t):
             c('CONFIG', 'SET', 'save-rdb', 'yes')
             c('SAVE')
         cluster.add(3, '--import', os.path.join(alone.dir, 'weft-data', 'weft.rdb'))
-        cluster.wait_linked()
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         expect_whole(cluster, {**data, **{b'own%d' % i: (b'string', b'%d' % i, -1, None) for i in range(100)}})
 
 
@@ -177,7 +171,7 @@ def the_factor_changes_on_a_running_cluster(t):
         data = cluster.wait_equal()
         for node, factor in (2, 2), (3, 1), (4, 3), (1, 1):
             set_factor(cluster, node, factor)
-            wait_placed(cluster, factor)
+            cluster.settle(copies=factor)
             equal(sum(local_keys(cluster, n) for n in cluster.nodes), factor * KEYS)
             equal({number(cluster, n, 'replication_factor') for n in cluster.nodes}, {factor})
         expect_whole(cluster, data)

@@ -31,8 +31,7 @@ def a_node_that_is_no_holder_relays_changes_of_any_size(t):
             wait_read(cluster, reader, key, value)
         equal(cluster.peer(2, 3)['link'], 'down')
         true(b'Replicating with node 3 through node 1' in cluster.nodes[2].log(), 'it names the relay')
-        cluster.network.heal()
-        cluster.wait_linked()
+        cluster.heal()
         cluster.call(2, 'SET', key, 'direct')
         wait_read(cluster, 3, key, b'direct')
 

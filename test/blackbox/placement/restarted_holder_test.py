@@ -4,9 +4,8 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import heal  # noqa: E402
 from harness import Suite, equal, wait_until  # noqa: E402
-from placement import copies_seen, key_on, placed, wait_placed  # noqa: E402
+from placement import copies_seen, key_on, placed  # noqa: E402
 
 suite = Suite('restarted holder')
 ALWAYS = ['--appendonly', 'yes', '--appendfsync', 'always']
@@ -23,13 +22,6 @@ def write(cluster, c, key, value):
     return (2, 3) if writes_run(cluster, 2) != before else (3, 2)
 
 
-def wait_whole(cluster, factor=2):
-    cluster.wait_linked()
-    wait_placed(cluster, factor)
-    wait_until(lambda: all(copies_seen(s) == factor * 256 for s in cluster.nodes.values()), 60,
-               'each node knows all holders')
-
-
 def cut_off(cluster, node):
     cluster.network.isolate(node)
     cluster.network.close_cut_links()
@@ -40,9 +32,9 @@ def cut_off(cluster, node):
 def crash(cluster, node):
     """What it has not sent is lost."""
     cluster.nodes[node].kill()
-    heal(cluster)
+    cluster.heal(settles=False)
     cluster.nodes[node].start()
-    wait_whole(cluster)
+    cluster.settle(copies=2)
 
 
 @suite.test
@@ -54,7 +46,7 @@ def replicated_writes_count_after_any_number_of_restarts(t):
         busy('SET', key + 'busy', 'old')
         for node in writer, other, writer:
             cluster.restart(node)
-            wait_whole(cluster)
+            cluster.settle(copies=2)
             equal([c('WAIT', 1, 0), c('WAITAOF', 1, 1, 0), c('WAIT', 2, 50)], [1, [1, 1], 1])
             busy('SET', key + 'busy', 'new')
             busy('SET', near, 'new')
@@ -82,7 +74,7 @@ def a_lost_write_never_counts(t):
         survivor('SET', key + 'kept', 'old')
         cluster.network.heal()
         equal(survivor('WAIT', 1, 0), 1)
-        wait_whole(cluster)
+        cluster.settle(copies=2)
         cut_off(cluster, 3)
         c('SET', key, 'lost')
         crash(cluster, 2)
@@ -102,7 +94,7 @@ def writes_count_where_their_partition_has_moved(t):
         wait_until(lambda: cluster.info(writer)['cluster_partitions_held'] == '0', 60, 'it is drained', 0.05)
         cluster.nodes.pop(writer).stop()
         wait_until(lambda: 'peer%d' % writer not in cluster.info(1), 60, 'it has left')
-        wait_whole(cluster)
+        cluster.settle(copies=2)
         equal([c('WAIT', 1, 0), c('WAITAOF', 1, 1, 0), c('WAIT', 2, 50)], [1, [1, 1], 1])
 
 

@@ -11,7 +11,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import QUICK, Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import insist  # noqa: E402
-from placement import KEYS, fill, key_on, placed, set_factor, wait_placed  # noqa: E402
+from placement import KEYS, fill, key_on, placed, set_factor  # noqa: E402
 from server import ServerFailed  # noqa: E402
 
 suite = Suite('whole backup')
@@ -38,7 +38,7 @@ def any_member_gives_all_keys_and_each_imports_a_share(t):
         return ['--cluster-witness', 'yes'] * (node == 4)
     args = [*QUICK, '--cluster-replication-factor', 1, '--cluster-home-keys', 'h:*']
     with Cluster(t, 4, args, each=witness) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         fill(cluster, 1)
         insist(cluster.nodes[1], 'RPUSH', 'h:jobs', 'a', 'b')
         timed = key_on(cluster, 3)
@@ -55,7 +55,7 @@ def any_member_gives_all_keys_and_each_imports_a_share(t):
         true(server.conn()('HTTL', timed, 'FIELDS', 1, 'f')[0] > 0, 'the field has its TTL')
         true(b'share' not in server.log(), 'the file is whole')
     with Cluster(t, 3, args, each=lambda node: ('--import', paths[1], '--import-share', '%d/3' % node)) as cluster:
-        wait_placed(cluster, 1)
+        cluster.settle(copies=1)
         wait_until(lambda: cluster.nodes[1].conn().call('LLEN', 'h:jobs') == (':', 2), 60, 'the home keys are there')
         equal((cluster.contents(2), cluster.call(3, 'FCALL', 'f', 0)), (data, 1))
         for node in cluster.nodes:
@@ -83,7 +83,7 @@ def a_backup_under_writes_and_moves_lacks_no_key(t):
 def a_node_that_holds_everything_gives_one_moment_beside_a_witness(t):
     names = ['turn:%d' % i for i in range(200)]
     with Cluster(t, 3, QUICK, each=lambda node: ['--cluster-witness', 'yes'] * (node == 3)) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         c = cluster.nodes[1].conn()
         c.pipeline([('SET', 'kept:%d' % i, 'x' * 200) for i in range(10 * KEYS)] + [('SET', key, 0) for key in names])
         with ThreadPoolExecutor(1) as pool:
@@ -157,13 +157,13 @@ def a_backup_fails_while_partitions_are_served_without_their_keys(t):
         for server in holders:
             server.stop(keeps_dir=True)
         for _ in range(2):
-            wait_placed(cluster, 2)
+            cluster.settle(copies=2)
             for server in cluster.nodes.values():
                 true('holders of some partitions are away' in back_up(server), 'it is refused')
             cluster.call(1, 'MSET', *(word for i in range(2000) for word in ('new:%d' % i, 1)))
             cluster.restart(2)
         cluster.nodes[3] = holders[0].start()
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         wait_until(lambda: not any(number(cluster, node, 'partitions_missing') for node in cluster.nodes), 60,
                    'one holder is enough')
         wait_until(lambda: os.path.exists(back_up(cluster.nodes[1])), 60, 'a backup succeeds', 0.2)

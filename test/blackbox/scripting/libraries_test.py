@@ -206,7 +206,6 @@ def members_converge_after_a_split_and_a_restart(t):
         result = dict(both=3, first=1, revived=2, unseen=1)
         wait_all([one, two, replica], **result)
         three = cluster.add(3)
-        cluster.wait_joined()
         wait_all([three], **result)
         for node in cluster.nodes.values():
             node.kill()
@@ -235,7 +234,7 @@ def members_share_loaded_scripts(t):
             wait_until(lambda: all(call(two, 'SCRIPT', 'EXISTS', *names, *many)), 60, 'the scripts have arrived')
             equal([call(two, 'EVALSHA', name, 0) for name in names], [7, 8])
             two.restart()
-            cluster.wait_linked()
+            cluster.settle()
         wait_until(lambda: all(call(two, 'SCRIPT', 'EXISTS', *many)), 60, 'the scripts have arrived')
         call(two, 'SCRIPT', 'FLUSH')
         later = call(two, 'SCRIPT', 'LOAD', 'return 9')

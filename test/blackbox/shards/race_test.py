@@ -238,7 +238,7 @@ def everything_in_a_cluster(t):
         crowd.add('reshard', lambda c, stop: reshard(c, Limited(stop, 8 * SECONDS)), rounds=8 * SECONDS)
         crowd.add('shake', shake)
         crowd.run(SECONDS)
-        cluster.wait_joined(120)
+        cluster.settle(up_to='ready', seconds=120)
 
 
 SWAP = "local v = redis.pcall('GET', KEYS[1]) redis.call('SET', KEYS[1], 'x') return redis.call('DEL', %s)"

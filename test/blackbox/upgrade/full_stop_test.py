@@ -12,8 +12,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 import stored  # noqa: E402
 from cluster import QUICK, at_once, restart_all  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
-from homes import insist, wait_patterns, wait_voters  # noqa: E402
-from placement import wait_placed  # noqa: E402
+from homes import insist  # noqa: E402
 from queries import fails, run  # noqa: E402
 from releases import end  # noqa: E402
 from workloads import (CAUSAL, DURABLE, SMALL_CACHE, Load, archive_args, judge_archive, log_in, overfill,  # noqa: E402
@@ -114,7 +113,7 @@ def without_one(t, size, name, args):
 
 def add_last(cluster):
     cluster.add(len(cluster.nodes) + 1)
-    cluster.wait_linked()
+    cluster.settle()
 
 
 @suite.test
@@ -148,9 +147,7 @@ def a_member_with_writes_of_its_own_comes_late(t):
 
 def check_whole(cluster, name):
     """Each member serves all the data, with the factor and the home keys that the files have."""
-    wait_voters(cluster)
-    wait_placed(cluster, 2)
-    wait_patterns(cluster, PATTERNS)
+    cluster.settle(copies=2, patterns=PATTERNS)
     cluster.wait_equal()
     for s in cluster.nodes.values():
         stored.assert_holds(s, name)
@@ -180,8 +177,7 @@ def check_late_holder(t, name, args):
             counters.append('only-on-majority')
             equal(run(one, 'INCR only-on-majority'), [1])
         add_last(cluster)
-        wait_voters(cluster)
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         cluster.wait_equal()
         equal(run(cluster.nodes[3], *('GETDEL ' + key for key in counters)), [b'1'] * len(counters))
         check_whole(cluster, name)

@@ -21,7 +21,7 @@ def read_new(cluster, node):
 def pending_entries_are_replayed_by_both_releases(t):
     with Cluster(t, 2, QUICK, binary=released_server(LAST)) as cluster:
         replace(cluster.nodes[1], t.options.server)
-        cluster.wait_linked()
+        cluster.settle()
         cluster.call(1, 'XGROUP', 'CREATE', 's', 'g', 0, 'MKSTREAM')
         for n in range(1, 6):
             cluster.call(1, 'XADD', 's', n, 'f', 'v')
@@ -33,7 +33,7 @@ def pending_entries_are_replayed_by_both_releases(t):
         cluster.wait_equal()
         equal(read_new(cluster, 1), [1, 2, 3, 4, 5])
         replace(cluster.nodes[2], t.options.server)
-        cluster.wait_linked()
+        cluster.settle()
         cluster.wait_equal()
         cluster.call(1, 'XGROUP', 'SETID', 's', 'g', 0)
         cluster.wait_equal()

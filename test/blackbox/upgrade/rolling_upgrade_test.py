@@ -12,9 +12,8 @@ from archives import Bucket, archived  # noqa: E402
 from backups import go_back  # noqa: E402
 from cluster import QUICK, Cluster, Writers, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import change, homed, insist, wait_voters  # noqa: E402
+from homes import change, homed, insist  # noqa: E402
 from old_member import REFUSAL, OldMember, greet  # noqa: E402
-from placement import wait_placed  # noqa: E402
 from queries import fails, scan  # noqa: E402
 from releases import LAST, begin, end, released_server, replace  # noqa: E402
 from rolling_load import Load  # noqa: E402
@@ -32,9 +31,7 @@ def roll(cluster, load, steps):
     for node, binary in steps:
         load.wait()
         replace(cluster.nodes[node], binary)
-        cluster.wait_linked()
-        wait_placed(cluster, 2)
-        wait_voters(cluster)
+        cluster.settle(copies=2)
     load.wait()
 
 
@@ -43,7 +40,7 @@ def a_roll_with_a_factor_home_keys_and_an_archive_loses_no_write(t):
     old, new = released_server(LAST), t.options.server
     bucket = Bucket(t)
     with homed(t, 3, *FACTOR, *DURABLE, *bucket.args, binary=old) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         with Load(cluster.nodes) as load:
             roll(cluster, load, [(1, new), (2, new), (1, old), (3, new), (1, new)])
         load.judge(cluster.nodes.values())
@@ -100,13 +97,11 @@ def a_partitioned_cluster_rolls(t):
 def members_of_both_releases_list_each_key_once(t):
     keys = sorted(b'%s%d' % (prefix, i) for prefix in (b'h:', b'k') for i in range(1000))
     with homed(t, 3, *FACTOR, binary=released_server(LAST)) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         cluster.nodes[1].conn().pipeline([('SET', key, 1) for key in keys])
         for node in 1, 2:
             replace(cluster.nodes[node], t.options.server)
-            cluster.wait_linked()
-            wait_placed(cluster, 2)
-            wait_voters(cluster)
+            cluster.settle(copies=2)
             for c in (s.conn() for s in cluster.nodes.values()):
                 wait_until(lambda c=c: c('DBSIZE') == len(keys), 10, 'DBSIZE counts each key once')
                 equal(sorted(c('KEYS', '*')), keys)
@@ -117,7 +112,7 @@ def members_of_both_releases_list_each_key_once(t):
 def a_cluster_with_default_persistence_rolls_forward_and_back(t):
     old, new = released_server(LAST), t.options.server
     with homed(t, 3, *FACTOR, binary=old) as cluster:
-        wait_placed(cluster, 2)
+        cluster.settle(copies=2)
         with Load(cluster.nodes) as load:
             roll(cluster, load, [(node, binary) for binary in (new, old) for node in (3, 2, 1)])
         load.judge(cluster.nodes.values())
@@ -139,9 +134,9 @@ def exports_take_a_cluster_with_a_factor_back(t):
 def the_last_release_takes_and_loads_keys_that_a_new_home_has_moved(t):
     old = released_server(LAST)
     with homed(t, 3, *DURABLE, keys='h:* m:*') as cluster:
-        home = wait_voters(cluster)
+        home = cluster.settle()
         replace(cluster.nodes[home % 3 + 1], old)
-        home = wait_voters(cluster)
+        home = cluster.settle()
         for words in ('RPUSH', 'm:list', 'a', 'b'), ('HSET', 'm:hash', 'a', 1, 'b', 2), ('XADD', 'm:log', '*', 'a', 1):
             cluster.call(home, *words)
         before = cluster.wait_equal()
@@ -150,7 +145,7 @@ def the_last_release_takes_and_loads_keys_that_a_new_home_has_moved(t):
         for s in cluster.nodes.values():
             s.kill()
         at_once(lambda s: begin(s, old), cluster.nodes.values())
-        wait_voters(cluster)
+        cluster.settle()
         equal(cluster.wait_equal(), before)
 
 
@@ -158,7 +153,7 @@ def the_last_release_takes_and_loads_keys_that_a_new_home_has_moved(t):
 def both_versions_merge_all_types_alike(t):
     with Cluster(t, 3, binary=released_server(LAST)) as cluster:
         replace(cluster.nodes[2], t.options.server)
-        cluster.wait_linked()
+        cluster.settle()
         with Writers(cluster) as writers:
             writers.wait(200)
             cluster.network.cut(1, 3)       # the new node relays between the old ones
@@ -178,7 +173,7 @@ def a_large_key_is_removed_and_repaired_across_versions(t):
     with Cluster(t, 3, DURABLE + ['--cluster-backlog-size', '1mb'], binary=released_server(LAST)) as cluster:
         for node in 1, 2, 3:
             replace(cluster.nodes[node], t.options.server)
-            cluster.wait_linked()
+            cluster.settle()
             count_in_large_key(cluster, 3)
             cluster.wait_equal()
             cluster.network.isolate(3)
@@ -201,7 +196,7 @@ def go_back_alone(cluster, node, *features):
     begin(s, released_server(LAST))
     equal(cluster.contents(node), data)
     cluster.network.heal()
-    cluster.wait_linked()
+    cluster.settle()
     equal(cluster.wait_equal(), data)
 
 
@@ -253,7 +248,7 @@ def the_old_version_reads_what_was_dropped_without_a_member(t):
         c('EVAL', "for i = 1, 30000 do redis.call('SET', i, 1) redis.call('DEL', i) end", 0)
         wait_until(lambda: int(cluster.info(1)['cluster_unsettled_keys']) < 20000, 60, 'it compacts alone', 0.1)
         cluster.network.heal()
-        cluster.wait_linked()
+        cluster.settle()
         go_back_alone(cluster, 1, 'placeholder', 'outcome', 'fold', 'flush')
         equal(cluster.call(1, 'DBSIZE'), 2 * len(kept))
 
@@ -271,7 +266,7 @@ def the_old_version_reads_marks_of_removals(t):
         replace(cluster.nodes[2], released_server(LAST))
         cluster.nodes[3] = away
         begin(away, released_server(LAST))
-        cluster.wait_linked()
+        cluster.settle()
         equal(cluster.wait_equal(), data)
         equal((len(data), cluster.call(3, 'HGETALL', 'session7')), (1000, [b'user', b'7']))
 
@@ -282,7 +277,7 @@ def full_caches_of_both_versions_work_together(t):
                  binary=released_server(LAST)) as cluster:
         for node in 1, 2:
             replace(cluster.nodes[node], t.options.server)
-        cluster.wait_linked()
+        cluster.settle()
         wait_until(lambda: cluster.info(1)['cluster_eviction_partners'] == '2', 10, 'all nodes share evictions')
         clients = [s.conn() for s in cluster.nodes.values()]
         for i in range(120):
@@ -299,7 +294,7 @@ def full_caches_of_both_versions_work_together(t):
 def causal_nodes_of_both_versions_converge_after_a_silent_link(t):
     with Cluster(t, 3, ['--consistency', 'causal'], binary=released_server(LAST)) as cluster:
         replace(cluster.nodes[2], t.options.server)
-        cluster.wait_linked()
+        cluster.settle()
         wait_until(lambda: cluster.nodes[2].conn().call('DBSIZE')[0] != '-', 60, 'the new node serves')
         cluster.network.cut(1, 2)
         for node in 1, 2, 3:
@@ -319,7 +314,7 @@ def members_of_both_versions_show_and_acknowledge_each_other(t):
     with Cluster(t, 3, DURABLE, binary=released_server(LAST)) as cluster:
         for node in 1, 2:
             replace(cluster.nodes[node], t.options.server)
-        cluster.wait_linked()
+        cluster.settle()
         version = cluster.nodes[1].info()['weft_version']
         shows(1, {2: version, 3: LAST}, LAST_PROTOCOL)
         c = cluster.nodes[1].conn()
@@ -343,7 +338,7 @@ def a_cluster_that_has_reused_origins_rolls_forward_and_back(t):
         count = int(cluster.call(1, 'GET', '{starts}:count'))
         for node, binary in (2, t.options.server), (1, t.options.server), (2, old), (1, old):
             replace(cluster.nodes[node], binary)
-            cluster.wait_linked()
+            cluster.settle()
             cluster.call(node, 'INCR', '{starts}:count')
             count += 1
             equal(cluster.wait_equal()[b'{starts}:count'][1], b'%d' % count)
@@ -356,10 +351,10 @@ def both_versions_show_the_same_slots_while_a_member_of_0_2_0_is_away(t):
     with stored.restarted(t, 3, '0.2.0/stopped', args, first=2, binary=released_server(LAST)) as cluster:
         wait_agreed(cluster)
         replace(cluster.nodes[2], t.options.server)
-        cluster.wait_linked()
+        cluster.settle()
         mixed = wait_agreed(cluster)
         replace(cluster.nodes[1], t.options.server)
-        cluster.wait_linked()
+        cluster.settle()
         true(wait_agreed(cluster) == mixed, 'the slots stay where they were')
 
 
@@ -376,7 +371,7 @@ def a_member_of_0_3_0_is_shut_out_only_once_a_new_node_serves(t):
             wait_until(lambda: cluster.peer(1, 2)['version'] != '0.4.0', 60, 'node 1 has its member table')
             fails(early.conn().call('JSON.SET', 'doc', '$', 1), 'LOADING')
             equal(cluster.info(1)['cluster_protocol_required'], '10')
-        cluster.wait_linked()
+        cluster.settle()
         equal(cluster.info(1)['cluster_protocol_required'], '11')
         equal(greet('0.3.0', 3, cluster.links[1])[0], REFUSAL)
         for node in cluster.nodes:

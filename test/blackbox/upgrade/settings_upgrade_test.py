@@ -7,7 +7,6 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, config_file  # noqa: E402
 from harness import Suite, equal  # noqa: E402
-from homes import wait_patterns, wait_voters  # noqa: E402
 from releases import LAST, released_server, replace  # noqa: E402
 from shared_settings import SHARED, admitting, edit, values, wait_login, wait_value  # noqa: E402
 
@@ -61,15 +60,14 @@ def a_factor_and_patterns_that_are_edited_with_the_upgrade_count(t):
     text = 'cluster-replication-factor 3\ncluster-home-keys a:*\n'
     with Cluster(t, 3, [*QUICK, '--appendonly', 'yes'], binary=released_server(LAST),
                  prepare=config_file(text)) as cluster:
-        wait_voters(cluster)
-        wait_patterns(cluster, 'a:*')
+        cluster.settle(patterns='a:*')
         cluster.nodes[3].restart()      # which stores what it was started with
-        cluster.wait_linked()
+        cluster.settle()
         edit(cluster.nodes[3], 'factor 3', 'factor 2')
         edit(cluster.nodes[3], 'a:*', 'b:*')
         replace(cluster.nodes[3], t.options.server)
         wait_value(cluster, 'cluster-replication-factor', b'2')
-        wait_patterns(cluster, 'b:*')
+        cluster.settle(patterns='b:*')
 
 
 if __name__ == '__main__':

@@ -28,7 +28,7 @@ def roll(t, args, order):
             for node, binary in order:
                 load.wait()
                 replace(cluster.nodes[node], binary)
-                cluster.wait_linked()
+                cluster.settle()
             load.wait()
         load.judge()
         return load
