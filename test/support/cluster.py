@@ -88,7 +88,7 @@ class Cluster:
         at_once(lambda node: self.add(node, settles=False), self.first)
         self.nodes = dict(sorted(self.nodes.items()))   # they were added in the order in which they came up
         if settles:
-            self.settle()
+            self.settle(self._started())
         else:
             self.settle(up_to='ready')
 
@@ -113,7 +113,7 @@ class Cluster:
             self.prepare(node, s)
         self.nodes[node] = s.start() if start else s
         if start and settles and s.awaits_data:
-            self.settle()
+            self.settle(self._started())
         return s
 
     def lose(self, node):
@@ -124,7 +124,7 @@ class Cluster:
         """A rolling restart of these nodes, by default of all."""
         for node in nodes or self.nodes:
             self.nodes[node].restart()
-            self.settle()
+            self.settle(self._started())
 
     def heal(self, settles=True):
         """Ends all cuts. What the network still holds of nodes that have ended is lost."""
@@ -132,14 +132,18 @@ class Cluster:
         wait_until(lambda: not any(map(self.network.holds_bytes_of, ended)), 60, 'their connections are closed', 0.005)
         self.network.heal()
         if settles:
-            self.settle()
+            self.settle(self._started())
 
     def settle(self, nodes=None, **how):
         """Waits until the nodes are at rest, and returns the home, if any. settling.settle() has the options.
 
         By default these are all that the test has not stopped, and no other may be a voter."""
-        chosen = nodes or [node for node, server in self.nodes.items() if getattr(server, 'process', True)]
-        return settling.settle({node: self.nodes[node] for node in chosen}, is_subset=bool(nodes), **how)
+        chosen = {node: self.nodes[node] for node in nodes or self._started()}
+        return settling.settle(chosen, is_subset=bool(nodes), **how)
+
+    def _started(self):
+        """A server that has crashed is among them, and so is a pod, which has no process here."""
+        return [node for node, server in self.nodes.items() if getattr(server, 'process', True)]
 
     def call(self, node, *words):
         with self.nodes[node].conn() as c:

@@ -127,7 +127,7 @@ class Check:
         by_id = {m.field('node_id'): m for m in self.members}
         voters = set(by_id)
         if self.is_subset:
-            voters.update(filter(None, self.first.field('home_voters').split(',')))
+            voters.update(x for x in self.first.field('home_voters').split(',') if 'peer' + x in self.first.info)
         if 2 * len(by_id) <= len(voters) and self.patterns is None:
             return      # a minority cannot elect one
         home = self.first.field('home')
@@ -177,7 +177,7 @@ class Check:
 def settle(servers, *, is_subset=False, up_to='settings', copies=None, patterns=None, login=(), seconds=60):
     """Returns the ID of the home, or None. `servers` maps names to anything with a conn().
 
-    is_subset         other members are down or cut off, and may remain voters
+    is_subset         other members are down or cut off, and may be voters too
     up_to             the last of CONDITIONS to wait for
     copies, patterns  also requires so many copies of each partition on these nodes, or this cluster-home-keys
     login             the arguments of AUTH

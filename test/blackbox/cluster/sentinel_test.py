@@ -147,7 +147,7 @@ def failovers_in_a_row_give_clients_no_error(t):
         until = time.monotonic() + 6
         try:
             while time.monotonic() < until:
-                old = cluster.settle()
+                old = wait_home(cluster)    # the next failover comes before the cluster has settled
                 equal(code_of(cluster.nodes[old].conn(), 'FAILOVER'), b'OK')
                 wait_home(cluster, but=old)
         finally:

@@ -211,7 +211,7 @@ def a_dead_holder_is_replaced_by_a_node_that_has_handed_it_writes(t):
             write(10 * value)
             set_grace(cluster, 600000, [1])
             cluster.nodes[2].start()
-            cluster.settle()
+            cluster.settle(up_to='linked')
             if value == 100:
                 cluster.settle(copies=1)
         equal(sorted(cluster.call(2, 'HKEYS', key + 'hash')), [b'1', b'10', b'100', b'1000'])

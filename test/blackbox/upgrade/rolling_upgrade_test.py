@@ -351,10 +351,10 @@ def both_versions_show_the_same_slots_while_a_member_of_0_2_0_is_away(t):
     with stored.restarted(t, 3, '0.2.0/stopped', args, first=2, binary=released_server(LAST)) as cluster:
         wait_agreed(cluster)
         replace(cluster.nodes[2], t.options.server)
-        cluster.settle()
+        cluster.settle([1, 2])
         mixed = wait_agreed(cluster)
         replace(cluster.nodes[1], t.options.server)
-        cluster.settle()
+        cluster.settle([1, 2])
         true(wait_agreed(cluster) == mixed, 'the slots stay where they were')
 
 
@@ -371,7 +371,7 @@ def a_member_of_0_3_0_is_shut_out_only_once_a_new_node_serves(t):
             wait_until(lambda: cluster.peer(1, 2)['version'] != '0.4.0', 60, 'node 1 has its member table')
             fails(early.conn().call('JSON.SET', 'doc', '$', 1), 'LOADING')
             equal(cluster.info(1)['cluster_protocol_required'], '10')
-        cluster.settle()
+        cluster.settle([1, 2])
         equal(cluster.info(1)['cluster_protocol_required'], '11')
         equal(greet('0.3.0', 3, cluster.links[1])[0], REFUSAL)
         for node in cluster.nodes:
