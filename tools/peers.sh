@@ -3,15 +3,18 @@
 #
 #   tools/peers.sh redis8|valkey9|redis7     prints the path of that server's start script; exit 1 and a
 #                                            sentence on stderr if it is not to be had
+#   tools/peers.sh valkey8                   the same for Debian 13's Valkey, whose valkey.conf is tested
+#   tools/peers.sh valkey9-debian            the same for Debian forky's, which matches the source of its Tcl suite
 #   tools/peers.sh redis88                   the same for Redis 8.8, which comes from conda-forge (see kubernetes)
 #   tools/peers.sh redis|valkey              the same for conda-forge's newest; without a conda program, Debian's
-#   tools/peers.sh victoria-metrics          the same for a program of Debian forky that tests talk to (PROGRAMS)
+#   tools/peers.sh victoria-metrics          the same for a program of Debian 13 that tests talk to (PROGRAMS)
 #   tools/peers.sh qemu-user                 prints the folder that has qemu-aarch64 and qemu-x86_64
 #   tools/peers.sh containerd                prints a root with containerd, runc, the CNI plugins and busybox, and
 #                                            writes <cache>/bin/nft
 #   tools/peers.sh kubernetes                prints the directory that has Kubernetes, etcd and CoreDNS. They come
 #                                            from conda-forge, through micromamba, mamba or conda
 #   tools/peers.sh helm                      prints the path of Helm, which comes from there too
+#   tools/peers.sh pytest                    prints the path of a Python from there, for the tests of redis-py
 #   tools/peers.sh sysroot-arm64|-amd64      prints a root with the libraries that weft is built against, for that
 #                                            architecture and this machine's release of Debian
 #   tools/peers.sh                           the three servers, one "name path" line each (those to be had)
@@ -28,14 +31,17 @@
 #   <cache>/<peer>/root                  the unpacked packages (etc/redis/redis.conf is Debian's stock file)
 #
 # Where from: redis7 is Debian 12's (or, without a mirror, an installed redis-server 7.0), redis8 is Debian 13's
-# (trixie), valkey9 Debian forky's, else sid's. Delete <cache>/<peer> to fetch a newer build.
-# Test: `tools/peers.sh check` pings each one that is to be had.
+# (trixie). valkey9 is conda-forge's; without a conda program it is Debian forky's, else sid's. Whatever CI uses comes
+# from a stable release of Debian, or has an exact version. Delete <cache>/<peer> to fetch a newer build.
+# Tests: test/sources_test.py. `tools/peers.sh check` pings each one that is to be had.
 
 set -eu
 
 cache=${WEFT_PEERS:-${HOME:-/root}/.cache/weft-peers}
 bin=$cache/bin
 PROGRAMS="victoria-metrics prometheus-redis-exporter kubectl" # each is the name of its package, too
+CONDA_OPENSSL=openssl==3.6.5
+conda=$(command -v micromamba || command -v mamba || command -v conda || :)
 
 say() { printf 'peers.sh: %s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
@@ -198,11 +204,16 @@ runs() {
 
 # Provides one peer; its path on stdout.
 provide() {
+    if [ "$1" = valkey9 ] && [ -n "$conda" ]; then
+        from_conda valkey-9.1.0 "Valkey 9.1" valkey-server==9.1.0 $CONDA_OPENSSL && echo "$top/bin/valkey-server"
+        return
+    fi
     case $1 in
         redis7) want=7.0 ;;
         redis8) want=8.0 ;;
+        valkey8) want=8.1 ;;
         valkey9) want=9. ;;
-        *) die "unknown peer '$1' (redis7, redis8 and valkey9 are known)" ;;
+        *) die "unknown peer '$1' (redis7, redis8, valkey8 and valkey9 are known)" ;;
     esac
     mkdir -p "$bin" || die "cannot write to $cache"
     (
@@ -214,6 +225,7 @@ provide() {
                     unpack redis7 $want redis bookworm bookworm-security || use_installed redis7 $want redis || exit 1
                     ;;
                 redis8) unpack redis8 $want redis trixie trixie-security || exit 1 ;;
+                valkey8) unpack valkey8 $want valkey trixie trixie-security || exit 1 ;;
                 valkey9) unpack valkey9 $want valkey forky || unpack valkey9 $want valkey sid || exit 1 ;;
             esac
             runs "$1" $want || die "$1 was unpacked but does not run: $("$bin/$1-server" --version 2>&1 | tail -n 1)"
@@ -227,13 +239,10 @@ provide_program() {
     mkdir -p "$bin" || die "cannot write to $cache"
     (
         flock 9
-        [ ! -x "$bin/$1" ] || exit 0
-        for suite in forky sid; do
-            prepare "$1" $suite && download "$top" "$1" && write_wrapper "$bin/$1" "$top/root" "$1" "$1" && exit 0
-        done
-        exit 1
+        [ ! -x "$cache/$1-trixie/$1" ] || exit 0
+        prepare "$1-trixie" trixie && download "$top" "$1" && write_wrapper "$top/$1" "$top/root" "$1" "$1"
     ) 9>"$cache/$1.lock" || return 1
-    echo "$bin/$1"
+    echo "$cache/$1-trixie/$1"
 }
 
 # Provides the libraries of tools/deps.sh for the architecture $1; the path of their root on stdout.
@@ -284,8 +293,7 @@ from_conda() {
     (
         flock 9
         [ ! -e "$top/done" ] || exit 0
-        conda=$(command -v micromamba || command -v mamba || command -v conda) ||
-            die "$what comes from conda-forge, and none of micromamba, mamba and conda is in PATH"
+        [ -n "$conda" ] || die "$what comes from conda-forge, and none of micromamba, mamba and conda is in PATH"
         rm -rf "$top"
         "$conda" create -y -q -p "$top" --override-channels -c conda-forge "$@" >&2 ||
             die "cannot install $what from conda-forge"
@@ -302,33 +310,42 @@ provide_kubernetes() {
 
 # Debian has no Helm.
 provide_helm() {
-    from_conda helm-4 "Helm 4" kubernetes-helm=4 && echo "$top/bin/helm"
+    from_conda helm-4.2.0 "Helm 4" kubernetes-helm==4.2.0 && echo "$top/bin/helm"
 }
 
 # Debian has no Redis after 8.0.
 provide_redis88() {
-    from_conda redis-8.8 "Redis 8.8" redis-server=8.8 && echo "$top/bin/redis-server"
+    from_conda redis-8.8.0 "Redis 8.8" redis-server==8.8.0 $CONDA_OPENSSL && echo "$top/bin/redis-server"
+}
+
+# Debian 12's pytest-asyncio is too old for redis-py. The third and later lines are dependencies of the first two.
+provide_pytest() {
+    from_conda pytest-9.1.1 pytest python==3.12.15 pytest==9.1.1 pytest-asyncio==1.4.0 pytest-timeout==2.4.0 \
+        mock==5.2.0 numpy==2.5.4 pyjwt==2.15.1 cryptography==50.0.2 requests==2.34.2 packaging==26.3 ujson==6.0.0 \
+        pluggy==1.7.0 iniconfig==2.3.1 pygments==2.21.0 typing_extensions==4.16.0 cffi==2.1.1 urllib3==2.8.0 \
+        idna==3.20 charset-normalizer==3.5.2 $CONDA_OPENSSL && echo "$top/bin/python"
 }
 
 # provide_newest <redis|valkey> <Debian's peer>
 provide_newest() {
     from_conda "$1-newest" "The newest $1" "$1-server" && echo "$top/bin/$1-server" && return
     say "taking Debian's instead"
+    conda=
     provide "$2"
 }
 
-# Starts one peer on a socket of its own, asks it for a PING and its version, stops it.
+# Starts the peer $1, whose server is $2, on a socket of its own, asks it for a PING and its version, stops it.
 check() {
     dir=$(mktemp -d)
-    "$bin/$1-server" --port 0 --unixsocket "$dir/s" --save '' --dir "$dir" >"$dir/log" 2>&1 &
+    "$2" --port 0 --unixsocket "$dir/s" --save '' --dir "$dir" >"$dir/log" 2>&1 &
     pid=$!
     tries=0
     until [ -S "$dir/s" ] || [ $tries -ge 50 ]; do
         sleep 0.1
         tries=$((tries + 1))
     done
-    answer=$("$bin/$1-cli" -s "$dir/s" ping 2>&1) || :
-    version=$("$bin/$1-cli" -s "$dir/s" info server 2>&1 | tr -d '\r' |
+    answer=$("${2%server}cli" -s "$dir/s" ping 2>&1) || :
+    version=$("${2%server}cli" -s "$dir/s" info server 2>&1 | tr -d '\r' |
         sed -n 's/^\(redis\|valkey\)_version:\(.*\)/\2/p' | tail -n 1)
     kill $pid 2>/dev/null || :
     wait $pid 2>/dev/null || :
@@ -338,12 +355,12 @@ check() {
 }
 
 if [ $# -gt 1 ]; then
-    die "usage: tools/peers.sh [redis|redis7|redis8|redis88|valkey|valkey9|check|sysroot-ARCH|qemu-user|" \
-        "containerd|kubernetes|helm|one of: $PROGRAMS]"
+    die "usage: tools/peers.sh [redis|redis7|redis8|redis88|valkey|valkey8|valkey9|check|sysroot-ARCH|qemu-user|" \
+        "valkey9-debian|containerd|kubernetes|helm|pytest|one of: $PROGRAMS]"
 elif [ "${1-}" = check ]; then
     failed=0
     for name in redis7 redis8 valkey9; do
-        provide $name >/dev/null && { check $name || failed=1; }
+        path=$(provide $name) && { check $name "$path" || failed=1; }
     done
     exit $failed
 elif [ "${1-}" = sysroot-amd64 ] || [ "${1-}" = sysroot-arm64 ]; then
@@ -352,6 +369,11 @@ elif [ "${1-}" = redis ]; then
     provide_newest redis redis8
 elif [ "${1-}" = valkey ]; then
     provide_newest valkey valkey9
+elif [ "${1-}" = valkey9-debian ]; then
+    conda=
+    provide valkey9
+elif [ "${1-}" = pytest ]; then
+    provide_pytest
 elif [ "${1-}" = qemu-user ]; then
     provide_qemu
 elif [ "${1-}" = containerd ] || [ "${1-}" = kubernetes ] || [ "${1-}" = helm ] || [ "${1-}" = redis88 ]; then

@@ -14,7 +14,8 @@ import debian_archive
 import npm
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-RELEASE = 'forky'
+STABLE = 'trixie'
+TESTING = 'forky'   # its versions change, so CI must not use it
 
 
 @dataclasses.dataclass
@@ -28,22 +29,16 @@ class Suite:
 
 
 def _python():
-    """Debian 12's pytest-asyncio is too old for redis-py."""
-    def fill(into):
-        conda = shutil.which('micromamba') or shutil.which('mamba') or shutil.which('conda')
-        if not conda:
-            raise debian_archive.Unavailable('pytest comes from conda-forge, which needs micromamba, mamba or conda')
-        packages = ('python=3.12 pytest pytest-asyncio pytest-timeout mock numpy '
-                    'pyjwt cryptography requests packaging ujson')
-        subprocess.run([conda, 'create', '-y', '-q', '-p', os.path.join(into, 'env'), '--override-channels', '-c',
-                        'conda-forge', *packages.split()], check=True)
-
-    return os.path.join(debian_archive.cached('pytest-ujson', fill), 'env', 'bin', 'python')
+    done = subprocess.run([os.path.join(HERE, '..', '..', 'tools', 'peers.sh'), 'pytest'], capture_output=True,
+                          text=True)
+    if done.returncode:
+        raise debian_archive.Unavailable(done.stderr.strip())
+    return done.stdout.strip()
 
 
-def _pytest(protocol, *words, has_replica=False):
+def _pytest(release, protocol, *words, has_replica=False):
     source = debian_archive.cached(
-        'redis-py', lambda into: debian_archive.unpack_source(RELEASE, 'python-redis', '', into))
+        'redis-py-' + release, lambda into: debian_archive.unpack_source(release, 'python-redis', '', into))
     return Suite(source, [
         _python(), '-B', '-m', 'pytest', '--protocol=%d' % protocol, '--junit-xml={junit}', '-q', '--tb=short',
         '-p', 'no:cacheprovider', '--timeout=120', '--continue-on-collection-errors', *words], has_replica)
@@ -52,7 +47,7 @@ def _pytest(protocol, *words, has_replica=False):
 def redis_py(protocol):
     others = ('bloom', 'json', 'search', 'timeseries', 'vsets', 'sentinel', 'cluster', 'scenario')
     return _pytest(
-        protocol, 'tests', '-m', 'not onlycluster and not redismod and not ssl and not cp_integration',
+        TESTING, protocol, 'tests', '-m', 'not onlycluster and not redismod and not ssl and not cp_integration',
         *('--ignore-glob=*/test_%s*' % name for name in others), has_replica=True)
 
 
@@ -65,9 +60,9 @@ GO_PACKAGES = '''golang-1.??-go golang-1.??-src golang-github-cespare-xxhash-v2-
 
 def _build_go_redis(into):
     root = os.path.join(into, 'root')
-    debian_archive.unpack_packages(RELEASE, GO_PACKAGES, root)
+    debian_archive.unpack_packages(TESTING, GO_PACKAGES, root)
     source = os.path.join(root, 'usr/share/gocode/src/github.com/redis/go-redis/v9')
-    debian_archive.unpack_source(RELEASE, 'golang-github-redis-go-redis', '9', source)
+    debian_archive.unpack_source(TESTING, 'golang-github-redis-go-redis', '9', source)
     # The tests import a fork of Ginkgo and Gomega, and Debian has the originals.
     for path in glob.glob(os.path.join(source, '*_test.go')):
         with open(path, encoding='utf-8') as f:
@@ -104,13 +99,13 @@ SUITES = {'redis-py-resp2': lambda: redis_py(2), 'redis-py-resp3': lambda: redis
 
 def redis_py_modules(protocol):
     files = ['tests/%stest_%s.py' % (style, name) for style in ('', 'test_asyncio/') for name in ('json', 'bloom')]
-    return _pytest(protocol, *files, '--redis-mod-url=redis://localhost:6379', '-k', 'test_json or test_bf_')
+    return _pytest(STABLE, protocol, *files, '--redis-mod-url=redis://localhost:6379', '-k', 'test_json or test_bf_')
 
 
 def node_redis_modules():
     """From a stable release of Debian, because node/ fits version 4 only."""
     source = debian_archive.cached('node-redis', lambda into: debian_archive.unpack_source(
-        'trixie', 'node-redis', '4', into, kept=('packages/json/', 'packages/bloom/')))
+        STABLE, 'node-redis', '4', into, kept=('packages/json/', 'packages/bloom/')))
     runner = os.path.join(HERE, '..', '..', 'build', 'node-redis-suite')
     npm.install(os.path.join(HERE, 'node'), runner)
     return Suite(source, ['node', '--test-reporter=junit', '--test-reporter-destination={junit}',
@@ -129,4 +124,6 @@ def is_module_test(name):
 
 MODULE_SUITES = {'modules-redis-py-resp2': lambda: redis_py_modules(2),
                  'modules-redis-py-resp3': lambda: redis_py_modules(3),
-                 'modules-node-redis': node_redis_modules, 'modules-go-redis': go_redis_modules}
+                 'modules-node-redis': node_redis_modules}
+# No stable release of Debian has go-redis 9, so run.py runs these, outside CI.
+TESTING_MODULE_SUITES = {'modules-go-redis': go_redis_modules}

@@ -3,6 +3,7 @@
 
 No Redis with these modules can be installed, so every test must pass, unless differences.txt lists it. That includes
 tests that the suite skips. As in run.py, each run has a network namespace with nothing but loopback.
+Without names, it runs the suites that come from a stable release of Debian.
 """
 import argparse
 import os
@@ -13,34 +14,21 @@ import debian_archive
 import libraries
 import server as servers
 import topologies
-from verdict import PASSED, compare, read_differences
-
-
-def check(name, options):
-    suite = libraries.MODULE_SUITES[name]()
-    suite.topology = options.topology
-    stem = os.path.join(run.LOGS, '%s-%s' % (name, options.topology or 'default'))
-    results = run.run(os.path.abspath(options.server), suite, stem)
-    wanted = {test: (PASSED, '') for test in results if libraries.is_module_test(test)}
-    verdict = compare(wanted, results, read_differences(name))
-    for problem in verdict.problems:
-        print('  FAILED %s: %s' % (name, problem))
-    print('%s: weft passes %d of %d tests; %d are listed differences' % (
-        name, verdict.passed, verdict.total, verdict.listed), flush=True)
-    return verdict.passed, len(verdict.problems)
 
 
 def main():
+    suites = libraries.MODULE_SUITES | libraries.TESTING_MODULE_SUITES
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument('names', nargs='*', metavar='SUITE', help=', '.join(libraries.MODULE_SUITES))
+    parser.add_argument('names', nargs='*', metavar='SUITE', help=', '.join(suites))
     parser.add_argument('--server', default=servers.WEFT)
     topologies.add_option(parser)
     options = parser.parse_args()
-    if not set(options.names) <= set(libraries.MODULE_SUITES):
-        parser.error('the suites are ' + ', '.join(libraries.MODULE_SUITES))
+    if not set(options.names) <= set(suites):
+        parser.error('the suites are ' + ', '.join(suites))
     os.makedirs(run.LOGS, exist_ok=True)
     try:
-        counts = [check(name, options) for name in options.names or libraries.MODULE_SUITES]
+        counts = [run.check_modules(name, suites[name](), options.server, options.topology, run.LOGS)
+                  for name in options.names or libraries.MODULE_SUITES]
     except debian_archive.Unavailable as error:
         sys.exit(str(error))
     passed, failed = map(sum, zip(*counts))

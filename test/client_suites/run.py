@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Runs client libraries' own test suites against weft and against Redis 8.8.
 
-    run.py [SUITE ...]                          those of libraries.py
+    run.py [SUITE ...]                          those of libraries.py; by default also go-redis's of modules.py
     run.py --name NAME [--replica] -- COMMAND   any other suite: COMMAND runs in the current directory, finds its server
                                                 on port 6379, and writes JUnit XML to {junit}
 
@@ -114,6 +114,20 @@ def check(name, suite, reference, releases, options):
     return verdict.passed, len(verdict.problems)
 
 
+def check_modules(name, suite, server, topology, logs):
+    """Like check(), for the tests of JSON.* and BF.*, which have no Redis to compare with."""
+    suite.topology = topology
+    stem = os.path.join(os.path.abspath(logs), '%s-%s' % (name, topology or 'default'))
+    results = run(os.path.abspath(server), suite, stem)
+    wanted = {test: (PASSED, '') for test in results if libraries.is_module_test(test)}
+    verdict = compare(wanted, results, read_differences(name))
+    for problem in verdict.problems:
+        print('  FAILED %s: %s' % (name, problem))
+    print('%s: weft passes %d of %d tests; %d are listed differences' % (
+        name, verdict.passed, verdict.total, verdict.listed), flush=True)
+    return verdict.passed, len(verdict.problems)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('words', nargs='*', metavar='SUITE', help=', '.join(libraries.SUITES))
@@ -140,10 +154,13 @@ def main():
     try:
         suites = ({options.name: libraries.Suite(os.getcwd(), options.words, options.replica)} if options.name else
                   {name: libraries.SUITES[name]() for name in options.words or libraries.SUITES})
+        modules = {} if options.words else {name: make() for name, make in libraries.TESTING_MODULE_SUITES.items()}
     except debian_archive.Unavailable as error:
         sys.exit(str(error))
     os.makedirs(options.logs, exist_ok=True)
     counts = [check(name, suite, reference, releases, options) for name, suite in suites.items()]
+    counts += [check_modules(name, suite, options.server, topology, options.logs)
+               for name, suite in modules.items() for topology in (None, 'consistent')]
     passed, failed = map(sum, zip(*counts))
     print('%d passed, %d failed' % (passed, failed))
     return 1 if failed else 0

@@ -143,6 +143,7 @@ QUICK = [
     busy('check-docs', 4, 'test/counted.py test/check_docs_test.py', covers=('tools/check_docs.py',)),
     busy('containers', 1, 'test/counted.py test/containers_test.py'),
     busy('deps', 1, 'test/counted.py test/deps_test.py'),
+    busy('sources', 1, 'test/counted.py test/sources_test.py', covers=('tools/peers.sh', 'test/client_suites/')),
     busy('runner', 3, 'test/counted.py test/runner_test.py',
          covers=('test/run.py', 'test/runner/', 'test/expected_skips.txt')),
     # upgrade

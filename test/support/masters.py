@@ -53,6 +53,7 @@ HSETEX <h> [NX|XX] [FNX|FXX] [EX <ex>|KEEPTTL] FIELDS 1 <m> <v>
 SCRIPT = b"redis.call('rpush', KEYS[1], redis.call('time')[2]) return redis.call('incrbyfloat', KEYS[2], math.random())"
 NO_WRITES = ('@dumpcross @reload ASKING CLIENT CLUSTER COMMAND HELLO MEMORY READONLY READWRITE RESET ROLE FLUSHALL '
              'FLUSHDB SWAPDB KEYS SCAN WATCH').split()
+BLOCKING = (b'BL', b'BR', b'BZ', b'XREAD', b'WAIT')     # how their names start
 
 
 class Writer(threading.Thread):
@@ -64,6 +65,7 @@ class Writer(threading.Thread):
         super().__init__(daemon=True)
         self.conn, self.dice, self.language = server.conn(), commands.Draw(seed), commands.Language(without=NO_WRITES)
         self.said, self.wanted, self.runs, self.error = 0, 0, True, None
+        self.is_valkey = server.version.startswith('Valkey')
         self.start()
 
     def batch(self, suffix):
@@ -76,11 +78,17 @@ class Writer(threading.Thread):
         said = ([w for w in words if w != b'@soon'] for _, words in steps)
         return [[w + suffix if w and w in commands.ALL_KEYS else w for w in words] for words in said if words]
 
+    def send(self, batch):
+        """Valkey 9.1.0 may leave the rest of a pipeline unanswered after a command that has blocked."""
+        ends = [i + 1 for i, words in enumerate(batch) if self.is_valkey and words[0].upper().startswith(BLOCKING)]
+        for start, end in zip([0, *ends], [*ends, len(batch)]):
+            self.conn.pipeline(batch[start:end])
+
     def run(self):
         try:
             while self.runs:
                 batch = self.batch(b':%d' % self.said) + [[b'DISCARD']]
-                self.conn.pipeline(batch)
+                self.send(batch)
                 self.said += len(batch)
                 if self.said >= self.wanted:
                     time.sleep(len(batch) / 4000)

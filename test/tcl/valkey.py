@@ -126,7 +126,7 @@ def main():
     names = ['unit/' + name for name in options.units.split(',')] if options.units else UNITS
     if not set(names) <= set(UNITS):
         sys.exit('unknown units: ' + ', '.join(sorted(set(names) - set(UNITS))))
-    valkey = servers.find_peer('valkey9')
+    valkey = servers.find_peer('valkey9-debian')
     if not valkey or not shutil.which('tclsh'):
         sys.exit('this needs tclsh, and Valkey 9.1 from tools/peers.sh')
     try:

@@ -95,17 +95,26 @@ def a_replica_redirects_the_writes_of_clients_that_ask_for_it(t):
     equal(c.call('SET', 'k', 1), OK)
 
 
-@suite.test
-def database_rules_decide_like_valkey(t):
-    ours, theirs = (server.conn() for server in both(t))
+def decisions(c):
+    """{question: reply} for each of RULES and COMMANDS."""
+    found = {}
     for rule in RULES:
         words = re.findall(r'\(.*\)|\S+', rule)
-        steps = [['ACL', 'SETUSER', 'ada', 'reset', 'on', '~*', '&*', '+@all', *words]]
+        found[rule] = c.call('ACL', 'SETUSER', 'ada', 'reset', 'on', '~*', '&*', '+@all', *words)
+        found[rule + ': ACL LIST'] = '$', c('ACL', 'LIST')[0].replace(b' sanitize-payload', b'')
         for db in (0, 1):
-            steps.append(['SELECT', db])
-            steps += [['ACL', 'DRYRUN', 'ada', *line.split()] for line in re.split(r'[|\n]', COMMANDS)]
-        equal([row for row in zip(steps, ours.pipeline(steps), theirs.pipeline(steps)) if row[1] != row[2]], [], rule)
-        equal(ours('ACL', 'LIST')[0].replace(b' sanitize-payload', b''), theirs('ACL', 'LIST')[0], rule)
+            c('SELECT', db)
+            for line in re.split(r'[|\n]', COMMANDS):
+                found['%s, in %d: %s' % (rule, db, line)] = c.call('ACL', 'DRYRUN', 'ada', *line.split())
+    return {question: kind + text.decode() for question, (kind, text) in found.items()}
+
+
+@suite.test
+def database_rules_decide_like_valkey(t):
+    ours, theirs = (decisions(server.conn()) for server in both(t))
+    with open(os.path.join(os.path.dirname(os.path.abspath(__file__)), 'valkey_corrections.txt')) as f:
+        theirs.update(line.rstrip('\n').split('\t') for line in f if not line.startswith('#'))
+    equal([(question, ours[question], reply) for question, reply in theirs.items() if ours[question] != reply], [])
 
 
 @suite.test

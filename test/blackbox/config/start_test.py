@@ -23,6 +23,8 @@ suite = Suite('start and stop')
 def stock_confs():
     """Debian's own redis.conf of 7.0 (installed) and of 8.0, and its valkey.conf (beside the servers that
     tools/peers.sh unpacked)."""
+    for peer in 'redis8', 'valkey8':
+        servers.find_peer(peer)
     found = ['/etc/redis/redis.conf']
     cache = os.environ.get('WEFT_PEERS') or os.path.join(os.path.expanduser('~'), '.cache', 'weft-peers')
     found += glob.glob(os.path.join(cache, 'redis*', 'root', 'etc', 'redis', 'redis.conf'))
