@@ -363,7 +363,8 @@ static void on_probe(struct s3 *s, int slot, const struct http_answer *answer)
 {
     enum bucket_fence *fence = &s->bucket.stats.fence;
     if (!answer->error && answer->status == 412) *fence = BUCKET_FENCE_HOLDS;
-    if (!answer->error && answer->status == 200 && *fence == BUCKET_FENCE_UNTRIED)
+    if (!answer->error && answer->status == 200 && !s3_hints_late_error(answer) &&
+        *fence == BUCKET_FENCE_UNTRIED)
         *fence = BUCKET_FENCE_MISSING;
     bucket_end(&s->bucket, slot, BUCKET_DONE);
 }
@@ -460,8 +461,10 @@ static void on_answer(struct s3 *s, int slot, struct http_answer *answer)
     if (s->tries[slot].step == PROBE) return on_probe(s, slot, answer);
     if (answer->error) return on_error(s, slot, answer);
     if (s->speaks == SPEAKS_S3 && s3_hints_google(answer)) s->speaks = SPEAKS_GOOGLE;
-    if (answer->status >= 300)
+    const bool is_late_error = verb != BUCKET_GET && s3_hints_late_error(answer);
+    if (answer->status >= 300 || is_late_error)
         aws_xml((struct slice){answer->body, answer->body_len}, "Code", code, sizeof code);
+    if (is_late_error) return on_refusal(s, slot, answer, code);
     bool is_known = s->tries[slot].step != ASK ? on_look(s, slot, answer, code)
                     : verb == BUCKET_PUT       ? on_put(s, slot, answer, code)
                     : verb == BUCKET_GET       ? on_get(s, slot, answer, code)

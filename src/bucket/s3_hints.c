@@ -57,6 +57,12 @@ bool s3_hints_google(const struct http_answer *answer)
     return http_field(answer, "x-guploader-uploadid") || http_field(answer, "x-goog-generation");
 }
 
+/* A store may send its status before it knows the outcome. Names in a listing have their "<" escaped. */
+bool s3_hints_late_error(const struct http_answer *answer)
+{
+    return answer->status < 300 && (strstr(answer->body, "<Error>") || strstr(answer->body, "<Error "));
+}
+
 bool s3_hints_delete_marker(const struct http_answer *answer)
 {
     const char *marker = http_field(answer, "x-amz-delete-marker");

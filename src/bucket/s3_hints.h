@@ -15,6 +15,9 @@ bool s3_hints_region(const struct http_answer *answer, const char *code, char re
 bool s3_hints_checksum(const struct http_answer *answer, const char *code, enum checksum_kind *kind);
 /* True if the response comes from Google Cloud Storage, under whatever host name it was reached. */
 bool s3_hints_google(const struct http_answer *answer);
+/* True if a response has a successful status and an error document. Not for a GET of an object, whose body
+ * may be anything. */
+bool s3_hints_late_error(const struct http_answer *answer);
 /* True if a DELETE has only hidden the object, because the bucket is versioned. */
 bool s3_hints_delete_marker(const struct http_answer *answer);
 

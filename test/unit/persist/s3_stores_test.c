@@ -157,6 +157,48 @@ static void delete_markers_are_counted(void **state)
     user_destroy(u);
 }
 
+/* ---- errors in a 200 ---- */
+
+#define LATE_ERROR "<?xml version=\"1.0\"?>\n <Error><Code>InternalError</Code></Error>"
+
+static void an_error_in_a_200_is_retried(void **state)
+{
+    const struct bucket_request requests[] = {
+        put, {BUCKET_DELETE, .name = "n"}, {BUCKET_LIST, "", .limit = 1}};
+    for (size_t i = 0; i < ARRAY_LEN(requests); i++) {
+        struct user *u = USER("", VARIABLES);
+        web_answer(u->web, 200, "", "<Error xmlns=\"x\"><Co");
+        web_answer(u->web, 200, "", LATE_ERROR);
+        web_answer(u->web, 200, "",
+                   requests[i].verb == BUCKET_LIST ? "<IsTruncated>false</IsTruncated></ListBucketResult>"
+                                                   : "");
+        assert_int_equal(user_ask(u, requests[i]), BUCKET_DONE);
+        assert_int_equal(bucket_stats(u->bucket)->failures, 2);
+        assert_has(bucket_stats(u->bucket)->error, "HTTP 200 InternalError");
+        user_destroy(u);
+    }
+}
+
+static void an_error_in_a_200_says_nothing_about_the_fence(void **state)
+{
+    struct user *u = USER("", VARIABLES);
+    web_answer(u->web, 404, "", NO_KEY);
+    web_answer(u->web, 200, "", "");
+    web_answer(u->web, 200, "", LATE_ERROR);
+    assert_int_equal(user_ask(u, create), BUCKET_DONE);
+    assert_int_equal(bucket_stats(u->bucket)->fence, BUCKET_FENCE_UNTRIED);
+    user_destroy(u);
+}
+
+static void an_object_may_look_like_an_error(void **state)
+{
+    struct user *u = USER("", VARIABLES);
+    web_answer(u->web, 200, "", LATE_ERROR);
+    assert_int_equal(user_ask(u, (struct bucket_request){BUCKET_GET, "n", .limit = 100}), BUCKET_DONE);
+    assert_string_equal((char *)u->request.data, LATE_ERROR);
+    user_destroy(u);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -168,6 +210,9 @@ int main(void)
         cmocka_unit_test(the_host_follows_the_region),
         cmocka_unit_test(puts_get_the_checksum_that_is_asked_for),
         cmocka_unit_test(delete_markers_are_counted),
+        cmocka_unit_test(an_error_in_a_200_is_retried),
+        cmocka_unit_test(an_error_in_a_200_says_nothing_about_the_fence),
+        cmocka_unit_test(an_object_may_look_like_an_error),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
