@@ -6,7 +6,6 @@
 #include "base/check.h"
 #include "io/hmac.h"
 
-#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -110,7 +109,7 @@ int64_t aws_now_s(const struct aws *aws)
     return io_realtime_us(aws->io) / 1000000 + aws->clock_error_s;
 }
 
-/* ---- XML and JSON, as far as these services write them ---- */
+/* ---- XML, as far as these services write it ---- */
 
 /* `*text` becomes what is behind the first such mark. */
 static bool skip_past(struct slice *text, const char *before, const char *name, const char *behind)
@@ -152,36 +151,6 @@ bool aws_xml(struct slice text, const char *tag, char *value, size_t room)
         at += len;
     }
     found &= at == within.len;
-    value[found ? used : 0] = 0;
-    return found;
-}
-
-/* Of escapes only those that stand for ASCII characters without being letters: \" \\ \/ \u00XX. */
-bool aws_json(struct slice text, const char *name, char *value, size_t room)
-{
-    size_t used = 0;
-    value[0] = 0;
-    if (!skip_past(&text, "\"", name, "\"")) return false;
-    const char *at = text.ptr, *end = at + text.len;
-    for (const char *mark = ":\""; *mark; mark++) {
-        while (at < end && isspace((uint8_t)*at)) at++;
-        if (at == end || *at++ != *mark) return false;
-    }
-    while (at < end && *at && *at != '"' && used + 1 < room) {
-        if (*at != '\\') {
-            value[used++] = *at++;
-        } else if (end - at >= 2 && at[1] && strchr("\"\\/", at[1])) {
-            value[used++] = at[1];
-            at += 2;
-        } else if (end - at >= 6 && memcmp(at, "\\u00", 4) == 0 &&
-                   http_unescape((char[]){'%', at[4], at[5]}, 3, value + used, 2)) {
-            used++;
-            at += 6;
-        } else {
-            break;
-        }
-    }
-    bool found = at < end && *at == '"';
     value[found ? used : 0] = 0;
     return found;
 }

@@ -34,10 +34,8 @@ int64_t aws_now_s(const struct aws *aws);
 
 /* What stands between the first <tag> and </tag>; `*text` becomes what is behind. False: there is none. */
 bool aws_xml_next(struct slice *text, const char *tag, struct slice *within);
-/* The same as a string, and the string that a flat JSON object has under a name. False, and "": there is
- * none, or it does not fit. */
+/* The same as a string. False, and "": there is none, or it does not fit. */
 bool aws_xml(struct slice text, const char *tag, char *value, size_t room);
-bool aws_json(struct slice text, const char *name, char *value, size_t room);
 
 struct aws_keys {
     char id[256], secret[256];

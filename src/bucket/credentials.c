@@ -5,6 +5,7 @@
 #include "config/config_encoding.h"
 
 #include <errno.h>
+#include <jansson.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -217,18 +218,33 @@ static void fetch(struct credentials *c)
 
 /* ---- answers ---- */
 
+/* `value` becomes "" if the member is missing, is not a string, or does not fit. */
+static void copy_member(const json_t *object, const char *name, char *value, size_t room)
+{
+    const char *text = json_string_value(json_object_get(object, name));
+    snprintf(value, room, "%s", text && strlen(text) < room ? text : "");
+}
+
 /* Their life is measured by the clock of who gives them out, if he tells it. */
 static void take_keys(struct credentials *c, const struct http_answer *answer)
 {
-    bool is_xml = c->step == CREDENTIALS_STS;
-    bool (*find)(struct slice, const char *, char *, size_t) = is_xml ? aws_xml : aws_json;
     struct slice body = {answer->body, answer->body_len};
     struct aws_keys keys;
     char end[64];
-    find(body, "AccessKeyId", keys.id, sizeof keys.id);
-    find(body, "SecretAccessKey", keys.secret, sizeof keys.secret);
-    find(body, is_xml ? "SessionToken" : "Token", keys.token, sizeof keys.token);
-    find(body, "Expiration", end, sizeof end);
+    if (c->step == CREDENTIALS_STS) {
+        aws_xml(body, "AccessKeyId", keys.id, sizeof keys.id);
+        aws_xml(body, "SecretAccessKey", keys.secret, sizeof keys.secret);
+        aws_xml(body, "SessionToken", keys.token, sizeof keys.token);
+        aws_xml(body, "Expiration", end, sizeof end);
+    } else {
+        json_t *object = json_loadb(body.ptr, body.len, 0, NULL);
+        if (!object) return fail(c, false, "the response from %s is not valid JSON", sources[c->step]);
+        copy_member(object, "AccessKeyId", keys.id, sizeof keys.id);
+        copy_member(object, "SecretAccessKey", keys.secret, sizeof keys.secret);
+        copy_member(object, "Token", keys.token, sizeof keys.token);
+        copy_member(object, "Expiration", end, sizeof end);
+        json_decref(object);
+    }
     int64_t now_s = http_date_s(http_field(answer, "date"));
     adopt(c, &keys, http_date_s(end) - (now_s >= 0 ? now_s : aws_now_s(c->aws)), sources[c->step]);
 }

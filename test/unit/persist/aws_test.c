@@ -38,7 +38,7 @@ static void published_signatures(void **state)
                      "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7");
 }
 
-static void values_in_xml_and_json(void **state)
+static void values_in_xml(void **state)
 {
     char value[8];
     assert_true(aws_xml(SLICE("<KeyCount>1</KeyCount><Key>a&amp;&lt;&x</Key>"), "Key", value, sizeof value));
@@ -46,13 +46,6 @@ static void values_in_xml_and_json(void **state)
     assert_false(aws_xml(SLICE("<Key>12345678</Key>"), "Key", value, sizeof value) || value[0]);
     assert_false(aws_xml(SLICE("</Key><Key>a</Ke"), "Key", value, sizeof value));
     assert_false(aws_xml(SLICE("<Key>a\0b</Key>"), "Key", value, sizeof value));
-    assert_true(
-        aws_json(SLICE("{\"SToken\":\"x\",\n \"Token\" : \"a\\/b\\u003d\"}"), "Token", value, sizeof value));
-    assert_string_equal(value, "a/b=");
-    assert_false(aws_json(SLICE("{\"Token\": \"12345678\"}"), "Token", value, sizeof value) || value[0]);
-    assert_false(aws_json(SLICE("{\"Token\": \"a\\n\"}"), "Token", value, sizeof value));
-    assert_false(aws_json(SLICE("{\"Token\": 1}"), "Token", value, sizeof value));
-    assert_false(aws_json(SLICE("{\"Token\": \"a\\"), "Token", value, sizeof value));
 }
 
 /* ---- addresses ---- */
@@ -168,6 +161,27 @@ static void keys_of_a_web_identity(void **state)
     assert_has(again->request, "WebIdentityToken=hush2");
     assert_has(bucket_stats(u->bucket)->error, "STS returned HTTP 403 AccessDenied");
     user_destroy(u);
+}
+
+static void keys_are_parsed_as_json(void **state)
+{
+    char too_long[300];
+    snprintf(too_long, sizeof too_long, "\"%0256d\"}", 0);
+    const char *const bad_ids[] = {too_long, "\"a\\n\"}", "\"a\\u0000b\"}", "1}", "\"a\\", "\"a\""};
+    for (size_t i = 0; i < ARRAY_LEN(bad_ids); i++) {
+        struct user *u = USER(
+            "", "AWS_CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1:", "AWS_EC2_METADATA_DISABLED=true");
+        char bad[400];
+        snprintf(bad, sizeof bad, "{\"SecretAccessKey\":\"hush\",\"AccessKeyId\":%s", bad_ids[i]);
+        web_answer(u->web, 200, NOON, bad);
+        web_answer(u->web, 200, NOON,
+                   "{\"Type\":\"Token\",\"Old\":{\"AccessKeyId\":\"NO\"},\"SToken\":\"x\",\n"
+                   " \"Token\" : \"a\\/b\\u003d\",\"AccessKeyId\":\"ID\",\"SecretAccessKey\":\"hush\"}");
+        const char *seen = user_get(u);
+        assert_has(seen, "Credential=ID/");
+        assert_has(seen, "x-amz-security-token: a/b=\r\n");
+        user_destroy(u);
+    }
 }
 
 /* They live 100 s by a clock that is years from ours. Requests come to the server in any order. */
@@ -344,7 +358,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(published_signatures),
-        cmocka_unit_test(values_in_xml_and_json),
+        cmocka_unit_test(values_in_xml),
+        cmocka_unit_test(keys_are_parsed_as_json),
         cmocka_unit_test(addresses),
         cmocka_unit_test(keys_of_variables),
         cmocka_unit_test(keys_of_a_profile),
