@@ -32,7 +32,8 @@ struct http_request {
 
 struct http_answer {
     /* 0, or -errno: of the connection; -ETIMEDOUT; -ECANCELED; -EKEYREJECTED: the server's certificate;
-     * -EBADMSG: it was not HTTP; -EFBIG: the body is above the limit. Then only the next two count. */
+     * -EBADMSG: it was not HTTP; -EFBIG: the body is above the limit. Then only the next three count,
+     * and the fields if `status` is 200 or more. */
     int error;
     const char *why; /* the error in words */
     bool was_sent;   /* the server may have got the request */

@@ -8,6 +8,7 @@
  *
  * With delta temporality a request is never replaced. It is repeated byte for byte, so that a receiver which
  * already has it can tell; if it is refused for good, its increases go into the next one (deltas.h).
+ * Tests: test/blackbox/telemetry/otlp_answers_test.py.
  */
 #include "telemetry/export/push_internal.h"
 
@@ -32,7 +33,9 @@
 #define TOLD_PAUSE_S   300 /* at most */
 #define ANSWER_BYTES   65536
 #define HEADERS_BYTES  4096
-#define NOTABLE_US     1000000 /* between two lines about slow commands */
+#define NOTABLE_US     1000000  /* between two lines about slow commands */
+#define WARNING_US     60000000 /* between two lines with a receiver's warning */
+#define QUOTED_BYTES   200      /* of a receiver's message */
 
 struct batch {
     struct buffer bytes;
@@ -47,7 +50,7 @@ struct channel {
     struct batch gathered, body;
     bool is_out;
     bool may_have_arrived; /* `body`, by a try whose outcome is unknown */
-    int64_t pause_us, again_us;
+    int64_t pause_us, again_us, warns_at_us;
 };
 
 struct otlp {
@@ -307,6 +310,20 @@ static void pause_channel(struct push *push, struct channel *c, const char *told
                   (int64_t)prng_below(&push->otlp->prng, (uint64_t)c->pause_us / 2);
 }
 
+static int quoted_len(struct slice text)
+{
+    return (int)(text.len < QUOTED_BYTES ? text.len : QUOTED_BYTES);
+}
+
+static void report_warning(struct push *push, enum push_way way, struct slice warning)
+{
+    struct channel *c = &push->otlp->channels[way];
+    if (push->now_us < c->warns_at_us) return;
+    c->warns_at_us = push->now_us + WARNING_US;
+    push_say(push, CONFIG_LOG_WARNING, "The receiver at otlp-endpoint accepted %s with a warning: %.*s",
+             signals[way].path, quoted_len(warning), warning.ptr);
+}
+
 static void take_success(struct push *push, enum push_way way, const struct http_answer *answer)
 {
     struct channel *c = &push->otlp->channels[way];
@@ -315,36 +332,65 @@ static void take_success(struct push *push, enum push_way way, const struct http
     uint64_t rejected = otlp_read_rejected((struct slice){answer->body, answer->body_len}, &said);
     if (rejected > c->body.count) rejected = c->body.count;
     if (rejected) {
-        snprintf(why, sizeof why, "the receiver rejected part of the data (%.*s)",
-                 (int)(said.len < 200 ? said.len : 200), said.ptr);
+        snprintf(why, sizeof why, "the receiver rejected part of the data (%.*s)", quoted_len(said),
+                 said.ptr);
         push_failed(push, way, why);
         push_dropped(push, way, rejected);
         push->ways[way].counts[PUSH_SENT] += c->body.count - rejected;
     } else {
         push_sent(push, way, c->body.count);
+        if (said.len) report_warning(push, way, said);
     }
     empty(&c->body);
     c->pause_us = 0;
 }
 
+/* The protocol asks for a Status, but proxies and some receivers answer in plain text. */
+static struct slice reason_of(const struct http_answer *answer)
+{
+    if (answer->error) return (struct slice){answer->why, strlen(answer->why)};
+    const char *type = http_field(answer, "content-type");
+    if (type && strncasecmp(type, "text/plain", strlen("text/plain")) == 0)
+        return (struct slice){answer->body, strcspn(answer->body, "\r\n")};
+    return otlp_read_status((struct slice){answer->body, answer->body_len});
+}
+
+static void report_refusal(struct push *push, enum push_way way, const struct http_answer *answer)
+{
+    char why[560];
+    struct http_text text = HTTP_TEXT(why);
+    const struct slice reason = reason_of(answer);
+    http_print(&text, "HTTP %d from %.200s/v1/%s", answer->status, push->otlp->url.path, signals[way].path);
+    if (reason.len) http_print(&text, ": %.*s", quoted_len(reason), reason.ptr);
+    if (answer->status == 404 || answer->status == 405)
+        http_print(&text, " (check the path; if the receiver does not accept %s, set %s=none)",
+                   signals[way].path, signals[way].variable);
+    push_failed(push, way, why);
+}
+
+/* A status counts even if the body was cut short. A response that is too large or malformed would be so again. */
+static bool is_retryable(const struct http_answer *answer)
+{
+    const int status = answer->status;
+    if (answer->error == -EFBIG || answer->error == -EBADMSG) return false;
+    return status < 200 || status == 429 || (status >= 502 && status <= 504);
+}
+
 static void take_answer(struct push *push, enum push_way way, const struct http_answer *answer)
 {
     struct channel *c = &push->otlp->channels[way];
-    int status = answer->status;
-    char why[384];
+    const int status = answer->status;
+    const bool is_refusal = status >= 300;
     c->is_out = false;
-    if (!answer->error && status / 100 == 2) return take_success(push, way, answer);
-    bool is_later = status == 429 || (status >= 502 && status <= 504);
-    struct http_text text = HTTP_TEXT(why);
-    http_print(&text, "HTTP %d from %.200s/v1/%s", status, push->otlp->url.path, signals[way].path);
-    if (status == 400 || status == 404 || status == 405)
-        http_print(&text, " (check the path; if the receiver does not accept %s, set %s=none)",
-                   signals[way].path, signals[way].variable);
-    push_failed(push, way, answer->error ? answer->why : why);
-    pause_channel(push, c, answer->error ? NULL : http_field(answer, "retry-after"));
-    c->may_have_arrived |= answer->error ? answer->was_sent : status == 502 || status == 504;
-    bool is_accepted = answer->error == -EFBIG && status / 100 == 2; /* only its answer is too long */
-    if ((!answer->error && !is_later) || (is_accepted && has_deltas(push, way))) give_up_body(push, way);
+    if (is_refusal)
+        report_refusal(push, way, answer);
+    else if (answer->error)
+        push_failed(push, way, answer->why);
+    else
+        return take_success(push, way, answer);
+    pause_channel(push, c, is_refusal ? http_field(answer, "retry-after") : NULL);
+    c->may_have_arrived |= is_refusal ? status == 502 || status == 504 : answer->was_sent;
+    if (!is_retryable(answer)) give_up_body(push, way);
 }
 
 /* When it has something to do again. */

@@ -21,7 +21,7 @@ enum { ROW_NAME = 1, ROW_HELP, ROW_GAUGE = 5, ROW_SUM = 7, ROW_HISTOGRAM = 9 };
 enum { DATA_POINT = 1, DATA_TEMPORALITY, DATA_IS_MONOTONIC, DELTA = 1, CUMULATIVE = 2 };
 enum { POINT_START = 2, POINT_TIME, POINT_VALUE, POINT_PAIR = 7 };
 enum { BINS_COUNT = 4, BINS_SUM, BINS_COUNTS, BINS_BOUNDS, BINS_PAIR = 9 };
-enum { ANSWER_PARTIAL = 1, PARTIAL_REJECTED = 1, PARTIAL_MESSAGE = 2 };
+enum { ANSWER_PARTIAL = 1, PARTIAL_REJECTED = 1, PARTIAL_MESSAGE = 2, REFUSAL_MESSAGE = 2 };
 
 #define PAIR_BYTES 32 /* beside its texts, at most */
 #define ITEM_BYTES 128
@@ -369,4 +369,11 @@ uint64_t otlp_read_rejected(struct slice body, struct slice *why)
     find(body, ANSWER_PARTIAL, BYTES, &partial);
     find(partial, PARTIAL_MESSAGE, BYTES, why);
     return find(partial, PARTIAL_REJECTED, VARINT, &none);
+}
+
+struct slice otlp_read_status(struct slice body)
+{
+    struct slice message;
+    find(body, REFUSAL_MESSAGE, BYTES, &message);
+    return message;
 }

@@ -65,5 +65,7 @@ void otlp_write_span(struct buffer *out, const struct span *span, int64_t clock_
 void otlp_write_line(struct buffer *out, const struct span *line, int64_t clock_us);
 /* Of a good answer's body: how many items were refused nevertheless, and perhaps why. */
 uint64_t otlp_read_rejected(struct slice body, struct slice *why);
+/* The message of a google.rpc.Status, which is the body of a refusal. Empty if it has none. */
+struct slice otlp_read_status(struct slice body);
 
 #endif
