@@ -3,7 +3,7 @@
 #   docker build -t weft .      compiles in the first stage; needs nothing but Docker 23 or later
 #   make image                  compiles on this machine, and uses only the last stage; needs no registry
 
-FROM --platform=$BUILDPLATFORM docker.io/library/debian:12 AS compiler
+FROM --platform=$BUILDPLATFORM docker.io/library/debian:13 AS compiler
 WORKDIR /weft
 COPY tools/deps.sh tools/
 RUN tools/deps.sh build

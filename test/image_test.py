@@ -120,7 +120,9 @@ def what_is_inside(t):
         equal([n for n, f in files.items() if f.mode & 0o111 and '.so' not in n], ['usr/bin/weft-server'])
         equal([n for n, f in files.items() if f.mode & 0o6022 or f.uid], [], 'what its user could change or gain')
         packages = {os.path.basename(n) for n in files if n.startswith('var/lib/dpkg/status.d/')}
-        true({'libc6', 'libssl3', 'liblua5.1-0-dev'} <= packages, packages)
+        true({'libc6', 'libssl3', 'liblua5.1-0-dev'} <= {p.removesuffix('t64') for p in packages}, packages)
+        is_debian_12 = archive.extractfile('etc/debian_version').read().startswith(b'12.')
+        equal(any(p.startswith('libllhttp') for p in packages), not is_debian_12, 'llhttp')
         equal({n.split('/')[3] for n in files if n.endswith('/copyright')}, packages)
         equal(config['Labels']['org.opencontainers.image.licenses'], 'MIT')
         for path in 'LICENSE', 'README.md', 'docs/reference/configuration.md':

@@ -108,5 +108,9 @@ for arch in ${*:-$native}; do
     triplet=$machine-linux-gnu root=build/image/$arch/root
     compile
     make_root
+    if readelf -d "$program" | grep -q libhttp_parser; then
+        echo "image.sh: warning: this image has http-parser, which is unmaintained. For one with llhttp, use" \
+            "'docker build -t weft .', or install libllhttp-dev (Debian 13 or later) and build again" >&2
+    fi
     [ -n "$only_root" ] || make_image
 done
