@@ -15,6 +15,7 @@
 #include "cluster/cluster.h"
 #include "persist/wal/log.h"
 #include "persist/wal/recover.h"
+#include "server/address_limit.h"
 #include "server/health.h"
 #include "server/import.h"
 #include "server/notify.h"
@@ -260,21 +261,12 @@ static size_t partition_limit(void)
     return limit;
 }
 
-/* What a limit on address space must leave: all that is reserved, and as much as the machine has for the
- * rest, so that memory runs out before it. Says what to do if it does not. */
 static bool has_address_space(size_t limit, bool is_member)
 {
-    size_t partition =
-        limit + limit / 64 + (1u << 30); /* with its page headers and what is kept in reserve */
-    size_t partitions = is_member ? KEYSPACE_PARTITIONS_MAX : PARTITION_COUNT;
-    int64_t got = io_address_space(), wanted = (int64_t)(partitions * partition) + io_memory_total();
-    if (got >= wanted) return true;
-    server_log(CONFIG_LOG_WARNING,
-               "The address space of this process is limited to %lld kB, and weft needs %lld kB: it reserves "
-               "address space for each partition, which uses no memory. Remove the limit with `ulimit -v "
-               "unlimited` in the shell, or LimitAS=infinity in a systemd unit",
-               (long long)(got >> 10), (long long)(wanted >> 10));
-    return false;
+    char advice[ADDRESS_LIMIT_ADVICE_MAX];
+    const bool is_enough = address_limit_check(limit, is_member, advice);
+    if (advice[0]) server_log(CONFIG_LOG_WARNING, "%s", advice);
+    return is_enough;
 }
 
 static void describe_process(const struct server *server, struct node *node)

@@ -148,7 +148,7 @@ static struct node *fail(const struct node_host *host, const char *reason)
 struct node *start_node(const struct node_host *host, struct config *config, struct io *first,
                         size_t partition_limit)
 {
-    static const char lack[] = "Not enough memory, file descriptors or address space to start this many "
+    static const char lack[] = "Not enough memory or file descriptors to start this many "
                                "shards. Raise the limits, or lower `shards`";
     uint64_t seed;
     io_entropy(first, &seed, sizeof seed);

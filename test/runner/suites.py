@@ -103,6 +103,7 @@ QUICK = [
     # maelstrom
     busy('maelstrom-cluster', 15, 'test/maelstrom/cluster.py --short --bin {maelstrom} --checker {history}'),
     # memory
+    busy('address-space', 3, 'test/blackbox/memory/address_space_test.py --server {server} --shards 2'),
     busy('eviction', 5, 'test/blackbox/memory/eviction_test.py --server {server} --shards 2'),
     busy('expiry', 4, 'test/blackbox/memory/expiry_test.py --server {server}'),
     # migration
@@ -330,6 +331,7 @@ SLOW = [
     # telemetry
     busy('export', 70, 'test/blackbox/telemetry/export_test.py --server {server} --shards 2', needs=PACKAGES),
     busy('metrics', 15, 'test/blackbox/telemetry/metrics_test.py --server {server} --shards 2', needs=PACKAGES),
+    waiting('otlp-answers', 25, 'test/blackbox/telemetry/otlp_answers_test.py --server {server} --shards 1'),
     waiting('otlp-delta', 10, 'test/blackbox/telemetry/otlp_delta_test.py --server {server} --shards 2',
             needs=PACKAGES),
     busy('prometheus', 20, 'test/blackbox/telemetry/prometheus_test.py --server {server} --shards 2', needs=PACKAGES),

@@ -12,17 +12,20 @@
  * Producers make no system call, not even to wake the helper: it looks every millisecond while there is
  * something to do, less and less often up to NAP_MAX_MS while there is not.
  *
- * Without the helper (simulator, unit tests) pages go back at once. Tests: test/unit/io/io_process_test.c. */
+ * Without the helper (simulator, unit tests) pages go back at once. Tests: test/unit/io/io_process_test.c,
+ * test/blackbox/memory/address_space_test.py. */
 #include "io/world.h"
 #include "base/check.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <semaphore.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 
 #define JOBS       4096u      /* a power of two */
 #define PIECE      (4u << 20) /* bytes in one system call: others that map memory wait for it */
@@ -48,13 +51,24 @@ static struct {
 } helper;
 
 /* MAP_NORESERVE keeps a reservation out of the commit charge, except under vm.overcommit_memory = 2, where
- * every private writable mapping is charged in full. There the fallback is a memory file: its pages are
- * charged one by one, as they are touched (and touching one beyond the limit is a SIGBUS, so `maxmemory` must
- * fit into it). Whether the fallback is in use is a property of the machine, hence this global; it decides
- * how pages are given back. */
-static atomic_bool memory_files;
+ * every private writable mapping is charged in full, as it is against `ulimit -d`. There reservations are
+ * memory files: their pages are charged one by one, as they are touched (and touching one beyond the commit
+ * limit is a SIGBUS, so `maxmemory` must fit into it). That is a property of the machine, hence this global;
+ * it also decides how pages are given back. It never leaves FILES. */
+static _Atomic enum backing { UNDECIDED, PRIVATE, FILES } backing;
 
 /* ---- system calls ---- */
+
+static bool are_private_mappings_charged(void)
+{
+    struct rlimit data;
+    char mode;
+    if (getrlimit(RLIMIT_DATA, &data) == 0 && data.rlim_cur != RLIM_INFINITY) return true;
+    int fd = open("/proc/sys/vm/overcommit_memory", O_RDONLY | O_CLOEXEC);
+    bool is_strict = fd >= 0 && read(fd, &mode, 1) == 1 && mode == '2';
+    if (fd >= 0) close(fd);
+    return is_strict;
+}
 
 static void *reserve_file(size_t len)
 {
@@ -64,24 +78,38 @@ static void *reserve_file(size_t len)
         p = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (fd >= 0) close(fd);
     if (p == MAP_FAILED) return NULL;
-    atomic_store(&memory_files, true);
+    atomic_store(&backing, FILES);
+    return p;
+}
+
+static void *reserve_private(size_t len)
+{
+    int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
+    void *p = mmap(NULL, len, PROT_READ | PROT_WRITE, flags, -1, 0);
+    if (p == MAP_FAILED) return NULL;
+    madvise(p, len,
+            MADV_NOHUGEPAGE); /* a touched byte shall cost a page, not two megabytes: see io_memory_huge() */
     return p;
 }
 
 void *io_memory_reserve(size_t len)
 {
-    int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
-    void *p = mmap(NULL, len, PROT_READ | PROT_WRITE, flags, -1, 0);
-    if (p == MAP_FAILED) return reserve_file(len);
-    madvise(p, len,
-            MADV_NOHUGEPAGE); /* a touched byte shall cost a page, not two megabytes: see io_memory_huge() */
+    enum backing seen = atomic_load(&backing);
+    if (seen == UNDECIDED)
+        atomic_compare_exchange_strong(&backing, &seen, are_private_mappings_charged() ? FILES : PRIVATE);
+    const bool prefers_file = atomic_load(&backing) == FILES;
+    void *p = prefers_file ? reserve_file(len) : reserve_private(len);
+    /* `ulimit -f` may refuse a file, and a sandbox may hide the overcommit mode. */
+    if (!p) p = prefers_file ? reserve_private(len) : reserve_file(len);
+    /* A core dump into a pipe has no holes and no size limit: it would be terabytes of zeros. */
+    if (p) madvise(p, len, MADV_DONTDUMP);
     return p;
 }
 
 static void give_back(void *ptr, size_t len)
 {
     /* A hole in the file; private memory of the same process answers EINVAL. */
-    if (atomic_load_explicit(&memory_files, memory_order_relaxed) && madvise(ptr, len, MADV_REMOVE) == 0)
+    if (atomic_load_explicit(&backing, memory_order_relaxed) == FILES && madvise(ptr, len, MADV_REMOVE) == 0)
         return;
     CHECK(madvise(ptr, len, MADV_DONTNEED) == 0);
 }
