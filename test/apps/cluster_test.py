@@ -18,7 +18,7 @@ import time
 
 from run import install  # first: it adds test/support to the path
 
-from harness import Skip, equal, true, wait_until
+from harness import Skip, equal, true, wait_for, wait_until
 from homes import homed, insist, others, wait_home
 import topologies
 
@@ -104,16 +104,11 @@ def running(t, library, **env):
             members.kill()
 
 
-def wait_empty(members, *lists):
-    with members.cluster.nodes[1].conn() as c:
-        wait_until(lambda: not c('EXISTS', *lists), PATIENCE_S, 'the queue is empty', 0.05)
-
-
 def check_once(t, library, *lists):
     with running(t, library) as members:
         members.wait_produced()
         wait_until(lambda: len(members.runs()) == JOBS, PATIENCE_S, 'all jobs have run', 0.1)
-        wait_empty(members, *lists)
+        wait_for(lambda: members.cluster.call(1, 'EXISTS', *lists), 0, 'queues with jobs', PATIENCE_S, 0.05)
         equal(members.runs(), collections.Counter(range(JOBS)))
         true(len({port for what, port in members.lines() if what != 'ready'}) > 1, 'several nodes have run jobs')
         true(not any(b'same job or lock' in s.log() for s in members.cluster.nodes.values()), 'the preset is complete')
@@ -130,7 +125,7 @@ def check_failover(t, library, fetches, *lists):
         cluster.nodes[home].start()
         cluster.settle()
         members.wait_produced()
-        wait_empty(members, *lists)
+        wait_for(lambda: members.cluster.call(1, 'EXISTS', *lists), 0, 'queues with jobs', PATIENCE_S, 0.05)
 
         def lost():
             return set(range(JOBS)) - members.reserved() - set(members.runs())

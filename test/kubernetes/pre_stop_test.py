@@ -9,7 +9,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 import server as servers  # noqa: E402
 from cluster import Cluster, Writers, number  # noqa: E402
-from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_until  # noqa: E402
 from mock_api import Api, statefulset  # noqa: E402
 from placement import KEYS, fill, local_keys, set_factor  # noqa: E402
 
@@ -77,7 +77,7 @@ def only_a_pod_that_is_removed_drains(t):
 def a_causal_pod_keeps_its_partitions_and_leaves(t):
     with pod_of_three(t, '--consistency', 'causal', '--cluster-home-keys', 'lock:*', factor=None) as pod:
         cluster = pod.cluster
-        wait_for(lambda: {cluster.info(node)['cluster_home_voters'] for node in cluster.nodes}, {'1,2,3'})
+        true(cluster.settle(up_to='home'), 'the running nodes are the voters')
         for option in 'KEEP', 'CANCEL':
             cluster.call(3, 'CLUSTER', 'DRAIN', option)
         cluster.nodes[3].process.terminate()
@@ -91,7 +91,7 @@ def a_causal_pod_keeps_its_partitions_and_leaves(t):
         equal(number(cluster, 3, 'partitions_held'), 256)
         data = cluster.wait_equal()
         cluster.nodes.pop(3).stop()
-        wait_for(lambda: {cluster.info(node)['cluster_home_voters'] for node in cluster.nodes}, {'1,2'})
+        true(cluster.settle(up_to='home'), 'the running nodes are the voters')
         equal([number(cluster, node, 'peers') for node in cluster.nodes], [1, 1])
         true(cluster.wait_equal() == data, 'the data is the same')
         true(all(b'Causal order needs' not in s.log() for s in cluster.nodes.values()), 'causal order is kept')

@@ -1,27 +1,10 @@
 """For tests in which weft is the replica of a real server."""
 import time
 
-from harness import equal, true, wait_until
+from harness import equal, true
 import masters
 
 DATABASES = (0, 1, 2, 5, 10)
-
-
-def wait_for(node, **fields):
-    """Until INFO has these fields; returns all."""
-    seen = {}
-
-    def has_them():
-        seen.clear()
-        seen.update(node.info('default'))
-        return all(str(value) in seen.get(name, '') if name == 'master_link_error' else seen.get(name) == str(value)
-                   for name, value in fields.items())
-    try:
-        wait_until(has_them, 20, repr(fields), 0.005)
-    except AssertionError as e:
-        raise AssertionError('%s; it has %r\n%s' % (e, {k: v for k, v in seen.items() if 'master' in k},
-                                                    node.log_tail(8))) from None
-    return seen
 
 
 def follow(node, master):

@@ -19,7 +19,7 @@ import pathlib
 import random
 import time
 
-from harness import wait_until
+from harness import all_same, wait_for, wait_until
 from keyspace import read_keyspace
 from random_writes import random_write
 from relay import Network
@@ -206,6 +206,10 @@ class Cluster:
                     print('    differs: %r: %.1500r' % (key, values), flush=True)
             raise
         return self.last[0]
+
+    def wait_same_digest(self):
+        """Like wait_equal(), for the nodes' own copies of home keys, whose reads would go to the home."""
+        return wait_for(lambda: [self.call(node, 'DEBUG', 'DIGEST') for node in self.nodes], all_same, 'digests')[0]
 
     def __enter__(self):
         return self

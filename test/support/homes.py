@@ -7,7 +7,7 @@ import contextlib
 import os
 
 from cluster import Cluster, at_once
-from harness import equal, true, wait_until
+from harness import all_same, equal, true, wait_for, wait_until
 from queries import OK
 import resp
 import server as servers
@@ -20,13 +20,9 @@ def running(cluster):
 
 
 def wait_home(cluster, nodes=None, but=None):
-    """These nodes, by default all that run, agree on a home. Returns it."""
-    def agreed():
-        homes = {int(cluster.info(node)['cluster_home']) for node in nodes or running(cluster)}
-        return len(homes) == 1 and homes.isdisjoint({0, but}) and homes.pop()
-    found = []
-    wait_until(lambda: found.append(agreed()) or found[-1], 60, 'there is a home', 0.02)
-    return found[-1]
+    """These nodes, by default all that run, agree on a home. Returns it, before the cluster has settled."""
+    return wait_for(lambda: [int(cluster.info(node)['cluster_home']) for node in nodes or running(cluster)],
+                    lambda homes: all_same(homes) and homes[0] not in (0, but), 'the homes that the nodes name')[0]
 
 
 def others(cluster, home):

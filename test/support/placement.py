@@ -59,16 +59,6 @@ def key_on(cluster, *nodes, prefix='k'):
     return next(key for key in ('{%s%d}' % (prefix, i) for i in range(999)) if holders(cluster, key) == set(nodes))
 
 
-def wait_blocked(cluster, node, count=1):
-    wait_until(lambda: int(cluster.nodes[node].info('clients')['blocked_clients']) == count, 10,
-               'node %d has %d blocked clients' % (node, count), 0.005)
-
-
-def wait_awaited(cluster, holder, count):
-    wait_until(lambda: int(cluster.nodes[holder].info('clients')['total_blocking_keys']) == count, 10,
-               'clients wait for %d keys of node %d' % (count, holder), 0.005)
-
-
 def heat(cluster, c, *words, unless=None):
     """Reads through node 1 until a copy answers, or the reply is `unless`. Returns that reply."""
     reply = None

@@ -1,5 +1,5 @@
 """Commands that many suites send, and ways to read and check the replies."""
-from harness import equal, true
+from harness import equal, true, wait_for
 from resp import plain
 
 OK = ('+', b'OK')
@@ -28,6 +28,22 @@ def pairs(flat):
 
 def info(c, section='everything'):
     return dict(x.split(':', 1) for x in c('INFO', section).decode().splitlines() if ':' in x)
+
+
+def wait_info(server, **fields):
+    """Until INFO has these values, and returns all fields. For a field named *_error, a part of the text will do."""
+    wanted, seen = {name: str(value) for name, value in fields.items()}, {}
+
+    def read():
+        nonlocal seen
+        seen = server.info('default')
+        return {name: text if name.endswith('_error') and text in seen.get(name, '') else seen.get(name)
+                for name, text in wanted.items()}
+    try:
+        wait_for(read, wanted, 'INFO', pause_s=0.01)
+    except AssertionError as error:
+        raise AssertionError('%s\n%s' % (error, server.log_tail(8))) from None
+    return seen
 
 
 def fails(reply, code, text=''):

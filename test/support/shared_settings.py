@@ -2,7 +2,7 @@
 import pathlib
 
 from cluster import QUICK
-from harness import true, wait_until
+from harness import true, wait_for
 from queries import OK
 from resp import ConnectionClosed
 
@@ -22,15 +22,11 @@ def admitting(cluster, user, password):
 
 def wait_login(cluster, user, password, nodes=None):
     wanted = set(cluster.nodes if nodes is None else nodes)
-    wait_until(lambda: admitting(cluster, user, password) == wanted, 30, '%s admit %s' % (wanted, password))
+    wait_for(lambda: admitting(cluster, user, password), wanted, 'the nodes that admit ' + password)
 
 
 def values(cluster, name):
     return [cluster.call(node, 'CONFIG', 'GET', name)[1] for node in cluster.nodes]
-
-
-def wait_value(cluster, name, value):
-    wait_until(lambda: set(values(cluster, name)) == {value}, 30, 'all have %s %r' % (name, value))
 
 
 def edit(server, old, new):

@@ -4,7 +4,7 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 
 suite = Suite('counts of clients', spread=True)
 
@@ -32,10 +32,6 @@ def counts(c):
     return {name: int(fields[name + '_clients']) for name in NONE}
 
 
-def wait_counts(c, **wanted):
-    wait_until(lambda: counts(c) == {**NONE, **wanted}, 10, 'the counts are %r' % wanted)
-
-
 @suite.test
 def counts_follow_each_command_without_the_periodic_pass(t):
     s, (c, a, *idle) = crowded(t)
@@ -56,14 +52,14 @@ def counts_follow_each_command_without_the_periodic_pass(t):
         equal(counts(c), {**NONE, **wanted}, lines)
     for release in (('RPUSH', 'queue', 'x'), ('CLIENT', 'UNBLOCK', a('CLIENT', 'ID'))):
         a.send([('BLPOP', 'queue', 0)])
-        wait_counts(c, blocked=1)
+        wait_for(lambda: counts(c), dict(NONE, blocked=1))
         c(*release)
         a.read()
         equal(counts(c), NONE, release)
     c('CLIENT', 'PAUSE', 600000, 'WRITE')
     for conn in a, idle[0]:
         conn.send([('SET', 'k', 'v')])
-    wait_counts(c, blocked=2)
+    wait_for(lambda: counts(c), dict(NONE, blocked=2))
     c('CLIENT', 'UNPAUSE')
     for conn in a, idle[0]:
         conn.read()
@@ -83,10 +79,10 @@ def counts_move_and_end_with_their_clients(t):
         conn('WATCH', 'k')
     for shards in 3, 1, 2:
         c('CONFIG', 'SET', 'shards', shards)
-        wait_counts(c, blocked=7, pubsub=5, watching=3)
+        wait_for(lambda: counts(c), dict(NONE, blocked=7, pubsub=5, watching=3))
     for conn in blocked + subscribed + watching:
         conn.close()
-    wait_counts(c)
+    wait_for(lambda: counts(c), NONE)
     wait_until(lambda: int(info(c)['connected_clients']) == IDLE - 15, 10, 'they have gone')
 
 

@@ -10,7 +10,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import certificates  # noqa: E402
-from harness import Suite, equal, reference, true, wait_until  # noqa: E402
+from harness import Suite, equal, reference, true, wait_for, wait_until  # noqa: E402
 from homes import homed, wait_home  # noqa: E402
 from placement import heat, key_on, placed  # noqa: E402
 from resp import plain  # noqa: E402
@@ -159,11 +159,10 @@ def last_reply(c, count=1):
     return [plain(c.read()) for _ in range(count)][-1]
 
 
-def wait_unread(server, count):
-    """So many clients have a large reply that they have not read."""
+def unread(server):
+    """How many clients have a large reply that they have not read."""
     with server.conn() as c:
-        wait_until(lambda: len(re.findall(rb' omem=\d{7}', c('CLIENT', 'LIST'))) == count, 60,
-                   '%d clients have large replies' % count)
+        return len(re.findall(rb' omem=\d{7}', c('CLIENT', 'LIST')))
 
 
 def wait_released(server):
@@ -175,7 +174,7 @@ def readers_share(server, connect, key, write, lines, wanted):
     with server.conn() as c:
         c.pipeline([('SET', 'small:%d' % i, 'v') for i in range(50)] + [write])
         readers = [ask(connect(), *lines) for _ in range(16)]
-        wait_unread(server, len(readers))
+        wait_for(lambda: unread(server), len(readers))
         true(figure(server, 'mem_clients_normal') < len(LARGE), 'the replies to %r share the value' % lines)
         equal(c('DEL', key), 1)
         c('SET', key, bytes(len(LARGE)))
@@ -281,7 +280,7 @@ def a_value_outlasts_its_key(t):
                     [('CONFIG', 'SET', 'maxmemory', 1), ('CONFIG', 'SET', 'maxmemory', 0)]):
         c('SET', 'k', LARGE)
         reader = ask(s.conn(), ('GET', 'k'))
-        wait_unread(s, 1)
+        wait_for(lambda: unread(s), 1)
         for change in changes:
             c(*change)
         true(figure(s, 'mem_clients_normal') >= len(LARGE), 'the old value is counted after %r' % changes[0][0])
@@ -295,7 +294,7 @@ def readers_move_are_killed_and_see_the_shutdown(t):
     c = s.conn()
     c('SET', 'k', LARGE)
     readers = [ask(s.conn(), ('GET', 'k')) for _ in range(4)]
-    wait_unread(s, len(readers))
+    wait_for(lambda: unread(s), len(readers))
     c('DEL', 'k')
     c.send([('CONFIG', 'SET', 'shards', 1)])
     true(all(last_reply(reader) == LARGE for reader in readers), 'the value, while shards leave')
@@ -303,7 +302,7 @@ def readers_move_are_killed_and_see_the_shutdown(t):
     for end in (lambda: (c('CLIENT', 'KILL', 'TYPE', 'normal'), wait_released(s)), s.stop):
         c('SET', 'k', LARGE)
         with ask(s.conn(), ('GETDEL', 'k')):
-            wait_unread(s, 1)
+            wait_for(lambda: unread(s), 1)
             end()
 
 

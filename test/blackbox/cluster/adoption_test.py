@@ -13,7 +13,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 import stored  # noqa: E402
 import server as servers  # noqa: E402
 from cluster import at_once, start_member  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from queries import run  # noqa: E402
 from releases import end  # noqa: E402
 
@@ -52,10 +52,6 @@ def data_files(s):
             if name.endswith(('.image', '.log'))}
 
 
-def wait_for(s, command, wanted):
-    wait_until(lambda: run(s, command) == [wanted], 30, '%s gives %r' % (command, wanted))
-
-
 @suite.test
 def nodes_that_start_with_one_rdb_file_hold_it_once(t):
     nodes = members(t, 3, *DURABLE)
@@ -82,10 +78,10 @@ def a_server_adds_the_keys_that_its_cluster_lacks(t):
     start(second, '--cluster-seeds', '127.0.0.1:%d,127.0.0.1:%d' % (first.cluster_port, second.cluster_port))
     start(third, '--cluster-join', 'discard')
     for s in first, second, third:
-        wait_for(s, 'SCARD two', 2)
+        wait_for(lambda: run(s, 'SCARD two'), [2])
         equal(run(s, 'LRANGE both 0 -1', 'GET one', 'DBSIZE'), [[b'first'], b'1', 3])
     run(first, 'DEL two')
-    wait_for(second, 'EXISTS two', 0)
+    wait_for(lambda: run(second, 'EXISTS two'), [0])
     end(second)
     equal(run(start(second), 'DBSIZE'), [2], 'a restart does not add them again')
 
@@ -126,7 +122,7 @@ def a_former_member_that_comes_late_reapplies_its_own_changes_once(t):
     start(first, *HASTY)  # it still knows what its copy had covered
     start(late)
     equal([late.info('cluster')['cluster_%s_changes' % name] for name in ('returned', 'outdated')], ['5', '1'])
-    wait_for(first, 'GET only-on-2', b'b')
+    wait_for(lambda: run(first, 'GET only-on-2'), [b'b'])
     late.kill()
     for name in data_files(late):  # as if it had crashed before its first snapshot was complete
         os.remove(os.path.join(late.dir, 'weft-data', name))
@@ -135,7 +131,7 @@ def a_former_member_that_comes_late_reapplies_its_own_changes_once(t):
     late.kill()
     start(late)
     for s in first, late:
-        wait_for(s, 'GET string:int', b'%d' % (counter + 1000))
+        wait_for(lambda: run(s, 'GET string:int'), [b'%d' % (counter + 1000)])
         equal(run(s, 'EXISTS list:large string:medium', 'HGET hash:small from-2', 'LPOS list:small from-2 RANK 2'),
               [0, b'newer', None])
 

@@ -9,7 +9,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, NodeThreads  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('cluster_causal')
@@ -86,10 +86,6 @@ def heal(cluster):
     cluster.network.damage = 0
 
 
-def wait_repaired(cluster, nodes):
-    wait_until(lambda: all(cluster.info(node)['cluster_copies_taken'] != '0' for node in nodes), 60, 'a repair')
-
-
 @suite.test
 def nodes_serve_while_they_repair_from_each_other(t):
     for size in 2, 3:
@@ -101,7 +97,7 @@ def nodes_serve_while_they_repair_from_each_other(t):
                     overflow_backlog(cluster, node, 1)
                 heal(cluster)
                 witnesses.wait_seen()
-                wait_repaired(cluster, cluster.nodes)
+                wait_for(lambda: [cluster.repairs(node) for node in cluster.nodes], all, 'repairs')
             equal(set(witnesses.refused.values()), {0})
             equal(len(cluster.wait_equal()), 61 * size)
         t.stop_all()

@@ -7,8 +7,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import QUICK, Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
-from placement import wait_blocked  # noqa: E402
-from queries import OK, Tracker, fails  # noqa: E402
+from queries import OK, Tracker, fails, wait_info  # noqa: E402
 import resp  # noqa: E402
 
 suite = Suite('cluster clients')
@@ -78,7 +77,7 @@ def the_commands_cover_a_consistent_cluster(t):
 
         for node, w in enumerate(workers, 1):
             w.send([('BLPOP', 'jobs', 0)])
-            wait_blocked(cluster, node)
+            wait_info(cluster.nodes[node], blocked_clients=1)
             equal(c('CLIENT', 'UNBLOCK', w.id, 'ERROR'), 1)
             fails(w.read(), 'UNBLOCKED')
             equal(c('CLIENT', 'UNBLOCK', w.id), 0)

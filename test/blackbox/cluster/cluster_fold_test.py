@@ -5,17 +5,12 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
 
 suite = Suite('cluster_fold')
 ENDED_ORIGINS = 5   # more than CONTEXT_FOLD_MIN
-
-
-def wait_for(s, key, value):
-    with s.conn() as c:
-        wait_until(lambda: c.call('GET', key)[1] == value, PATIENCE_S, '%s arrives' % key)
 
 
 def restart_after_writes(cluster):
@@ -52,7 +47,7 @@ def check_mismatch(t, consistency):
 
         # Node 2 gets an origin that is older than the fold, and of which node 1 does not hear.
         cluster.network.cuts = {(2, 1), (1, 3), (3, 1)}
-        wait_for(two, '{t}old', b'1')
+        wait_for(lambda: two.conn().call('GET', '{t}old')[1], b'1')
         before = cluster.info(2)
         one.conn()('MSET', '{t}new', 1, 'elsewhere', 1)
         cluster.network.cuts = {(1, 3), (3, 1)}

@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, member_args  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
 
@@ -19,13 +19,6 @@ def subscribe(s, command, *names):
     for _ in names:
         c.read()
     return c
-
-
-def becomes(read, wanted):
-    try:
-        wait_until(lambda: read() == wanted, PATIENCE_S, '')
-    except AssertionError:
-        equal(read(), wanted)
 
 
 def causes(s):
@@ -52,16 +45,16 @@ def pubsub_counts_the_subscribers_of_all_nodes(t):
                     sorted(c('PUBSUB', 'SHARDCHANNELS'))]
         for s in cluster.nodes.values():
             c = s.conn()
-            becomes(lambda c=c: view(c),
-                    [[3, 1, 0], [1, 0], 2, [b'', b'__keyevent@0__:del', b'a', b'b'], [b'a', b'b'], [b'a', b's']])
+            wait_for(lambda c=c: view(c),
+                     [[3, 1, 0], [1, 0], 2, [b'', b'__keyevent@0__:del', b'a', b'b'], [b'a', b'b'], [b'a', b's']])
         equal(c('EVAL', "return redis.call('PUBSUB', 'NUMSUB', 'a')", 0), [b'a', 3])
         c.pipeline([('MULTI',), ('PUBSUB', 'NUMSUB', 'a'), ('PUBSUB', 'NUMPAT')])
         equal(c('EXEC'), [[b'a', 3], 2])
         listeners[0]('UNSUBSCRIBE', 'b')
         listeners[2].close()
-        becomes(lambda: c('PUBSUB', 'NUMSUB', 'a', 'b')[1::2], [2, 0])
+        wait_for(lambda: c('PUBSUB', 'NUMSUB', 'a', 'b')[1::2], [2, 0])
         two.kill()
-        becomes(lambda: view(c), [[1, 0, 0], [0, 0], 1, [b'a'], [b'a'], []])
+        wait_for(lambda: view(c), [[1, 0, 0], [0, 0], 1, [b'a'], [b'a'], []])
 
 
 @suite.test
@@ -74,10 +67,10 @@ def channels_beyond_the_limit_are_reported_and_counted_once_there_is_room(t):
         wait_until(lambda: b'more pub/sub channels' in c('INFO', 'cluster'), PATIENCE_S, 'it is reported')
         true(400000 < int(cluster.info(1)['cluster_pubsub_bytes']) <= 512 * 1024, cluster.info(1))
         c('CONFIG', 'SET', 'maxmemory', '32mb')
-        becomes(lambda: len(c('PUBSUB', 'CHANNELS')), len(names))
+        wait_for(lambda: len(c('PUBSUB', 'CHANNELS')), len(names))
         listener.close()
         for node in 1, 2:
-            becomes(lambda node=node: cluster.info(node)['cluster_pubsub_bytes'], '0')
+            wait_for(lambda node=node: cluster.info(node)['cluster_pubsub_bytes'], '0')
 
 
 @suite.test
@@ -85,28 +78,28 @@ def a_relayed_peer_and_a_node_that_is_cut_off(t):
     with Cluster(t, 3, http=True) as cluster:
         one, third = cluster.nodes[1], cluster.nodes[3]
         c = one.conn()
-        becomes(lambda: health(third), [200, 200, 200])
+        wait_for(lambda: health(third), [200, 200, 200])
         cluster.network.cut(1, 3)
         with subscribe(third, 'SUBSCRIBE', 'a'):
-            becomes(lambda: [cluster.peer(1, 3)[field] for field in ('link', 'relayed')], ['down', 'yes'])
-            becomes(lambda: c('PUBSUB', 'NUMSUB', 'a'), [b'a', 1])
+            wait_for(lambda: [cluster.peer(1, 3)[field] for field in ('link', 'relayed')], ['down', 'yes'])
+            wait_for(lambda: c('PUBSUB', 'NUMSUB', 'a'), [b'a', 1])
             equal(cluster.info(1)['cluster_relayed_peers'], '1')
             equal(health(third), [200, 200, 200])
             cluster.network.isolate(3)
-            becomes(lambda: health(third), [200, 200, 503])
+            wait_for(lambda: health(third), [200, 200, 503])
             true(b'cut off' in web.ask(third, '/health/cluster').body, 'the reason')
             equal(cluster.info(3)['cluster_health'], 'cut-off')
             equal(third.conn()('SET', 'k', 1), b'OK')
-            becomes(lambda: c('PUBSUB', 'NUMSUB', 'a'), [b'a', 0])
-            becomes(lambda: cluster.peer(1, 3)['relayed'], 'no')
+            wait_for(lambda: c('PUBSUB', 'NUMSUB', 'a'), [b'a', 0])
+            wait_for(lambda: cluster.peer(1, 3)['relayed'], 'no')
             wait_until(lambda: 'cut-off' in causes(third), PATIENCE_S, 'DOCTOR finds it', 0.2)
             true(int(cluster.peer(1, 3)['unheard_ms']) > 0, cluster.info(1))
             equal(cluster.peer(1, 3)['version'], one.info()['weft_version'], 'also of a member that is out of reach')
             equal([cluster.info(1)['cluster_protocol' + x] for x in ('', '_required')], ['11', '11'])
             equal(health(one), [200, 200, 200])
             cluster.network.heal()
-            becomes(lambda: health(third), [200, 200, 200])
-            becomes(lambda: c('PUBSUB', 'NUMSUB', 'a'), [b'a', 1])
+            wait_for(lambda: health(third), [200, 200, 200])
+            wait_for(lambda: c('PUBSUB', 'NUMSUB', 'a'), [b'a', 1])
         for line in b'Linked with node 1', b'Lost the link to node 1', b'is cut off', b'no longer cut off':
             wait_until(lambda line=line: line in third.log(), PATIENCE_S, line)
 
@@ -136,7 +129,7 @@ def memory_that_is_kept_for_a_dead_member_is_accounted_for(t):
         wait_until(lambda: add_tombstones() or 'silent-member' in causes(s), PATIENCE_S, 'DOCTOR finds it', 0.1)
         true(b'Node 2: It confirms no changes' in s.log(), 'the server log says so')
         c('CLUSTER', 'FORGET', 2)
-        becomes(lambda: [cluster.info(1)[x] for x in ('cluster_health', 'cluster_unsettled_keys')], ['ok', '0'])
+        wait_for(lambda: [cluster.info(1)[x] for x in ('cluster_health', 'cluster_unsettled_keys')], ['ok', '0'])
         wait_until(lambda: b'Node 2 is no longer a member' in s.log(), PATIENCE_S, 'the server log says so')
 
 
@@ -154,7 +147,7 @@ def two_processes_with_one_id(t):
 def more_troubles_than_info_shows_do_not_flood_the_log(t):
     seeds = [servers.free_port() for _ in range(30)]
     s = t.start([*member_args(1, seeds=seeds), '--cluster-start-wait-ms', 0])
-    becomes(lambda: s.info()['cluster_troubles'], '8')
+    wait_for(lambda: s.info()['cluster_troubles'], '8')
     wait_until(lambda: s.log().count(b'seed cannot be reached') >= 20, PATIENCE_S, 'the allowance is used')
     uptime_s = int(s.info()['uptime_in_seconds'])
     wait_until(lambda: int(s.info()['uptime_in_seconds']) > uptime_s + 2, PATIENCE_S, 'all seeds are tried again', 0.2)

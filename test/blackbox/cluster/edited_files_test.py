@@ -11,11 +11,11 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, config_file  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from queries import OK  # noqa: E402
 from releases import end  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
-from shared_settings import ALL, SHARED, admitting, edit, split, values, wait_login, wait_value  # noqa: E402
+from shared_settings import ALL, SHARED, admitting, edit, split, values, wait_login  # noqa: E402
 
 suite = Suite('edited files')
 probes = itertools.count(1)
@@ -26,7 +26,7 @@ def flush(cluster, *nodes):
     for node in nodes or cluster.nodes:
         probe = b'%d' % next(probes)
         cluster.call(node, 'CONFIG', 'SET', 'acllog-max-len', probe)
-        wait_value(cluster, 'acllog-max-len', probe)
+        wait_for(lambda: set(values(cluster, 'acllog-max-len')), {probe})
 
 
 def acl_path(server):
@@ -91,9 +91,9 @@ def a_file_that_repeats_a_command_behind_a_split_is_taken_back(t):
         edit(cluster.nodes[2], '100\nuser app on >one +ping', '200\nuser app on >two +ping +get')
         cluster.nodes[2].restart()
         wait_login(cluster, 'app', 'three', ())
-        wait_value(cluster, 'timeout', b'200')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'200'})
         cluster.heal()
-        wait_value(cluster, 'timeout', b'300')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'300'})
         wait_login(cluster, 'app', 'three')
         equal([cluster.call(node, 'ACL', 'LIST')[0].split()[-2:] for node in cluster.nodes], [[b'+ping', b'+set']] * 3)
         equal(logins(cluster, 'app', 'one'), [0])
@@ -110,7 +110,7 @@ def an_edit_overrides_an_earlier_command_that_its_node_has_missed(t):
         cluster.nodes[2].start()
         cluster.nodes[2].restart()      # the undecided edit is stored
         cluster.heal()
-        wait_value(cluster, 'timeout', b'300')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'300'})
 
 
 @suite.test
@@ -164,7 +164,7 @@ def one_node_rolls_back_an_edit_with_which_all_have_started(t):
         flush(cluster)
         edit(cluster.nodes[1], '200\nuser app on >two', '100\nuser app on >one')
         cluster.restart(1)
-        wait_value(cluster, 'timeout', b'100')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'100'})
         wait_login(cluster, 'app', 'one')
 
 
@@ -180,7 +180,7 @@ def a_node_without_its_disk_notices_an_edit(t):
         wipe(cluster.nodes[2])
         pathlib.Path(cluster.nodes[2].config).write_text('timeout 300\nuser app on >second\nuser added on >word\n')
         cluster.nodes[2].start()
-        wait_value(cluster, 'timeout', b'300')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'300'})
         wait_login(cluster, 'app', 'second')
         wait_login(cluster, 'added', 'word')
         equal(logins(cluster, 'app', 'first'), [0])
@@ -195,7 +195,7 @@ def a_directive_is_each_nodes_own_until_it_is_set_and_after_it_is_reset(t):
         flush(cluster)
         equal(values(cluster, 'timeout'), [b'100', b'102', b'100'])
         cluster.call(1, 'CONFIG', 'SET', 'timeout', 200, 'maxmemory', '1gb')
-        wait_value(cluster, 'timeout', b'200')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'200'})
         cluster.nodes[3].kill()
         equal(cluster.call(2, 'CONFIG', 'RESET', 'TIMEOUT', 'maxmemory'), b'OK')
         equal(cluster.call(2, 'CONFIG', 'GET', 'timeout')[1], b'102', 'at once')
@@ -206,7 +206,7 @@ def a_directive_is_each_nodes_own_until_it_is_set_and_after_it_is_reset(t):
             equal(values(cluster, 'timeout') + values(cluster, 'maxmemory'), [b'100', b'102', b'103'] + [b'0'] * 3)
             cluster.restart()
         cluster.call(3, 'CONFIG', 'SET', 'timeout', 300)
-        wait_value(cluster, 'timeout', b'300')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'300'})
         with cluster.nodes[1].conn() as c:
             for name in 'port', 'cluster-home-keys', 'requirepass', 'nonsense':
                 true(b"'%s' is not one of" % name.encode() in c.call('CONFIG', 'RESET', 'timeout', name)[1], name)
@@ -241,7 +241,7 @@ def a_command_that_a_node_refuses_blocks_no_other(t):
         cluster.call(1, 'CONFIG', 'SET', 'slowlog-max-len', 7)
         cluster.network.heal()
         for _ in range(2):
-            wait_value(cluster, 'slowlog-max-len', b'7')
+            wait_for(lambda: set(values(cluster, 'slowlog-max-len')), {b'7'})
             equal(values(cluster, 'maxclients') + values(cluster, 'timeout'), [b'2000', b'100', b'200', b'0'])
             cluster.restart(2)
 
@@ -400,7 +400,7 @@ def an_edit_overrides_earlier_commands_that_only_an_unknown_member_has(t):
         cluster.nodes[1].restart()      # the final edit is stored
         cluster.heal()
         wait_login(cluster, 'app', 'two', ())
-        wait_value(cluster, 'timeout', b'300')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'300'})
         flush(cluster)
         equal(logins(cluster, 'app', 'one', 'two', 'three', 'later'), [0, 0, 3, 3])
 

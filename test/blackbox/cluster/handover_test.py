@@ -9,8 +9,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import ALWAYS, homed, insist, others, wait_home  # noqa: E402
-from placement import wait_awaited  # noqa: E402
-from queries import OK  # noqa: E402
+from queries import OK, wait_info  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -144,7 +143,7 @@ def a_member_that_stops_answers_before_it_closes(t):
             server = cluster.nodes[home if role == 'home' else first]
             worker = server.conn()
             worker.send([('SET', 'before', 1), ('BLPOP', role, 0), ('SET', 'after', 1)])
-            wait_awaited(cluster, home, 1)
+            wait_info(cluster.nodes[home], total_blocking_keys=1)
             check_stored(cluster.nodes[second], count_until_closed(server, lambda: stop(server), role))
             equal((worker.read(), worker.at_end(), insist(cluster.nodes[second], 'EXISTS', 'after')), (OK, True, 0))
             if role == 'follower':

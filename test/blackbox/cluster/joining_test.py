@@ -8,7 +8,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
 from newest import check_blocking, check_dialogues, show, talk, words_of  # noqa: E402
 from placement import holders, key_on, placed  # noqa: E402
@@ -102,10 +102,6 @@ def finish_copy(cluster):
     cluster.settle(up_to='ready')
 
 
-def wait_refusing(server):
-    wait_until(lambda: show(server.conn().call('GET', 'own')).startswith('-LOADING'), 60, 'it refuses clients')
-
-
 @suite.test
 def a_new_node_refuses_commands_while_it_copies(t):
     with slow_to_copy(t) as cluster:
@@ -124,7 +120,7 @@ def a_node_that_served_alone_refuses_commands_while_it_copies(t):
     for has_seeds, args in (True, []), (False, []), (True, ['--consistency', 'causal']):
         with slow_to_copy(t, *args) as cluster:
             late = join_late(cluster, has_seeds)
-            wait_refusing(late)
+            wait_for(lambda: show(late.conn().call('GET', 'own'))[:8], '-LOADING')
             wait_said(late, JOINS_LATE)
             check_refusals(late, 'LOADING', '{k0}')
             equal((is_ready(late), cluster.info(2)['cluster_state']), (False, 'joining'))
@@ -139,7 +135,7 @@ def a_node_that_served_alone_refuses_commands_while_it_copies(t):
 def a_node_that_served_alone_waits_for_its_source_until_the_grace_ends(t):
     with slow_to_copy(t) as cluster:
         late = join_late(cluster, True)
-        wait_refusing(late)
+        wait_for(lambda: show(late.conn().call('GET', 'own'))[:8], '-LOADING')
         cluster.network.isolate(2)
         cluster.network.close_cut_links()
         wait_said(late, b'This node lacks data of node 1')
@@ -157,7 +153,7 @@ def of_two_nodes_that_served_alone_only_the_one_that_lacks_data_waits(t):
         late = cluster.add(2, *QUICK, settles=False)
         cluster.settle(up_to='ready')
         cluster.network.heal()
-        wait_refusing(late)
+        wait_for(lambda: show(late.conn().call('GET', 'own'))[:8], '-LOADING')
         talk(cluster.nodes[1].conn(), PROBES, '{k0}')
         finish_copy(cluster)
         true(JOINS_LATE not in cluster.nodes[1].log(), 'the other node has kept serving')

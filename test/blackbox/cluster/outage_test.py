@@ -9,9 +9,9 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from as_primary import catch_up, follower, same  # noqa: E402
 from cluster import Cluster, Writers, end, restart_all  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from resp import plain  # noqa: E402
-from steps import in_turn, run, values, wait_for  # noqa: E402
+from steps import in_turn, run, values  # noqa: E402
 
 SMALL = ['--cluster-backlog-size', '1mb', '--cluster-start-wait-ms', 300, '--cluster-compression', 'no']
 DURABLE = [*SMALL, '--appendonly', 'yes', '--appendfsync', 'always']
@@ -48,7 +48,7 @@ def a_flush_keeps_nothing_of_old_keys_on_a_node_that_started_empty(t):
             cluster.restart(1)
             equal(run(cluster, 1, 'DBSIZE'), [2000])
             run(cluster, 1, 'SET new 1', 'FLUSHALL')
-            wait_for(cluster, {})
+            wait_for(lambda: values(cluster), {})
             kept = int(cluster.info(1)['cluster_unsettled_keys'])
             true(kept <= 1, (size, kept))
 
@@ -115,7 +115,7 @@ def the_newest_write_wins_after_a_full_stop(t):
         in_turn(cluster, *[(pair[turn], ['SET k%d%d %s' % (*pair, value)])
                            for turn, value in enumerate(['older', 'newer']) for pair in pairs])
         restart_all(cluster, in_order=True)
-        wait_for(cluster, {b'k%d%d' % pair: b'newer' for pair in pairs})
+        wait_for(lambda: values(cluster), {b'k%d%d' % pair: b'newer' for pair in pairs})
 
 
 @suite.test
@@ -143,7 +143,7 @@ def a_site_that_restarts_while_it_is_cut_off_serves(t):
         cluster.nodes[2].restart()
         equal(run(cluster, 2, 'GET k', 'INCR n'), [b'1', 2])
         cluster.network.heal()
-        wait_for(cluster, {b'k': b'1', b'n': b'3'})
+        wait_for(lambda: values(cluster), {b'k': b'1', b'n': b'3'})
 
 
 @suite.test
@@ -168,9 +168,10 @@ def a_node_that_ends_during_its_repair_loses_no_write(t):
             end(cluster.nodes[2], in_order)
             cluster.network.rates = {}
             cluster.nodes[2].start()
-            wait_for(cluster, {b'n': b'%d' % sum(range(50)), **{b's%d' % i: b'1' for i in range(50)},
-                               **{b'h%d' % i: ((b'f', b'1'),) for i in range(50)},
-                               **{b'missed%d' % i: b'v' * 300 for i in range(1, 1001)}})
+            wait_for(lambda: values(cluster),
+                     {b'n': b'%d' % sum(range(50)), **{b's%d' % i: b'1' for i in range(50)},
+                      **{b'h%d' % i: ((b'f', b'1'),) for i in range(50)},
+                      **{b'missed%d' % i: b'v' * 300 for i in range(1, 1001)}})
             t.stop_all()
 
 
@@ -197,8 +198,9 @@ def sessions_that_the_other_side_renewed_outlive_a_split(t):
         time.sleep(0.5)     # a chance to free them
         cluster.heal(settles=False)
         cluster.nodes[3].start()
-        wait_for(cluster, {b'expire': b'ada', b'getex': b'ada', b'persist': b'ada', b'count': b'11',
-                           b'hash': ((b'seen', b'1'), (b'user', b'ada'))})
+        wait_for(lambda: values(cluster),
+                 {b'expire': b'ada', b'getex': b'ada', b'persist': b'ada', b'count': b'11',
+                  b'hash': ((b'seen', b'1'), (b'user', b'ada'))})
 
 
 @suite.test
@@ -369,7 +371,7 @@ def a_repair_wakes_blocked_clients(t):
         repair(cluster, 2, 1)
         equal({line: plain(c.read()) for line, c in conns.items()}, wanted)
         equal(plain(watcher.pipeline([('MULTI',), ('DEL', 'watched'), ('EXEC',)])[-1]), None)
-        wait_for(cluster, {b'to': [b'b'], b'x': entries, b'watched': b'1'})
+        wait_for(lambda: values(cluster), {b'to': [b'b'], b'x': entries, b'watched': b'1'})
 
 
 @suite.test

@@ -4,7 +4,7 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from queries import OK  # noqa: E402
 from resp import plain  # noqa: E402
 from slots import SLOTS, slot_of, slotted, wait_agreed  # noqa: E402
@@ -97,15 +97,13 @@ def only_earlier_clients_hear_of_a_slot_that_has_moved(t):
 @suite.test
 def each_primary_takes_the_same_change_of_functions(t):
     with slotted(t, 3, 'all') as cluster:
-        def wait_libraries(node, count):
-            wait_until(lambda: len(cluster.call(node, 'FUNCTION', 'LIST')) == count, 30, 'the change has arrived')
         for node in cluster.nodes:
-            wait_libraries(node, node > 1)
+            wait_for(lambda: len(cluster.call(node, 'FUNCTION', 'LIST')), int(node > 1), 'libraries')
             equal(cluster.call(node, 'FUNCTION', 'LOAD', LIBRARY % 1), b'lib')
         for code in LIBRARY % 1, LIBRARY % 2:
             equal(cluster.nodes[3].conn().call('FUNCTION', 'LOAD', code), ('-', b"ERR Library 'lib' already exists"))
         for node in cluster.nodes:
-            wait_libraries(node, node == 1)
+            wait_for(lambda: len(cluster.call(node, 'FUNCTION', 'LIST')), int(node == 1), 'libraries')
             equal([cluster.nodes[node].conn().call('FUNCTION', 'DELETE', 'lib') for _ in range(2)],
                   [OK, ('-', b'ERR Library not found')])
 

@@ -10,8 +10,8 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, at_once, end, restart_all  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
-from steps import in_turn, run, values, wait_for  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
+from steps import in_turn, run, values  # noqa: E402
 
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always', '--cluster-backlog-size', '1mb',
            '--cluster-start-wait-ms', 300, '--cluster-compression', 'no']
@@ -141,7 +141,7 @@ def both_sides_change(t, meet_again):
         cluster.network.isolate(3)
         in_turn(cluster, (1, EARLY), (3, APART), (1, LATE))
         meet_again(cluster)
-        wait_for(cluster, MERGED)
+        wait_for(lambda: values(cluster), MERGED)
         got = cluster.wait_equal()
         equal([key for key, value in got.items() if value[2] > 0], [b'older'])
         equal([(group[0], group[2], group[3]) for group in got[b'x'][3]], [(b'stays', [], [])])
@@ -342,7 +342,7 @@ def an_increment_on_what_another_has_set_returns_once(t):
             cluster.nodes[node].kill()
         cluster.heal(settles=False)
         at_once(lambda node: cluster.nodes[node].start(), (4, 5))
-        wait_for(cluster, {b'n': b'11', b'h': ((b'f', b'11'),), b'z': [b'm', b'11']})
+        wait_for(lambda: values(cluster), {b'n': b'11', b'h': ((b'f', b'11'),), b'z': [b'm', b'11']})
 
 
 @suite.test
@@ -354,7 +354,7 @@ def a_return_does_not_wait_for_the_dead(t):
         kill_and_start(cluster)
         wait_until(lambda: run(cluster, 1, 'GET n') == [b'1'], 30, 'it has returned')
         cluster.nodes[2].start()
-        wait_for(cluster, {b'n': b'1'})
+        wait_for(lambda: values(cluster), {b'n': b'1'})
 
 
 @suite.test

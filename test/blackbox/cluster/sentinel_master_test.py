@@ -6,7 +6,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, wait_until  # noqa: E402
 from homes import ALWAYS, homed, others, wait_home  # noqa: E402
-from queries import info, pairs  # noqa: E402
+from queries import info, pairs, wait_info  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -29,10 +29,6 @@ def address(server):
     return [b'127.0.0.1', b'%d' % server.port]
 
 
-def wait_homeless(cluster, node):
-    wait_until(lambda: cluster.info(node)['cluster_home'] == '0', 60, 'node %d knows of no home' % node)
-
-
 def next_master(listener):
     return resp.plain(listener.read())[2].split()[3:]
 
@@ -52,7 +48,7 @@ def a_node_that_is_cut_off_names_the_last_master(t):
             cluster.network.cut(node, peer)
             cluster.network.close_cut_links()
             wait_until(lambda: cluster.peer(node, peer)['link'] != 'up', 60, 'the link is down')
-            wait_homeless(cluster, node)
+            wait_info(cluster.nodes[node], cluster_home=0)
             wait_until(lambda: sentinel.call('SENTINEL', 'CKQUORUM', 'mymaster')[1].startswith(quorum), 60, 'it knows')
             for c in sentinel, cluster.nodes[node].conn():
                 equal(c(*ADDRESS), address(cluster.nodes[home]))

@@ -7,7 +7,7 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import certificates  # noqa: E402
 from cluster import QUICK, Cluster  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import homed  # noqa: E402
 from queries import OK, info, pairs  # noqa: E402
 import resp  # noqa: E402
@@ -30,11 +30,6 @@ class Ports(dict):
 
 def listed(c, what):
     return [pairs(row) for row in c('SENTINEL', what, 'mymaster')]
-
-
-def wait_ports(c, ports):
-    wait_until(lambda: {int(row[b'port']) for row in listed(c, 'SENTINELS')} == {ports[2], ports[3]}, 30,
-               'the other Sentinels are known')
 
 
 def events_until(c, channel):
@@ -87,7 +82,7 @@ def replicas_say_that_they_are(t):
     ports = Ports()
     with Cluster(t, 3, QUICK, each=ports) as cluster:
         c = resp.Conn(ports[1])
-        wait_ports(c, ports)
+        wait_for(lambda: {int(row[b'port']) for row in listed(c, 'SENTINELS')}, {ports[2], ports[3]})
         cluster.call(1, 'SET', 'a', 1)
         master = cluster.nodes[1].port
         for node, row in zip((2, 3), listed(c, 'REPLICAS')):
@@ -179,7 +174,7 @@ def addresses_fit_the_transport(t):
     with Cluster(t, 3, [*QUICK, *certificates.options(tls_sentinel='yes')],
                  each=lambda node: (*ports(node), '--tls-port', tls_ports[node])) as cluster:
         c = secure(ports[1])
-        wait_ports(c, ports)
+        wait_for(lambda: {int(row[b'port']) for row in listed(c, 'SENTINELS')}, {ports[2], ports[3]})
         equal(int(c(*ADDRESS)[1]), tls_ports[1])
         equal(secure(int(listed(c, 'REPLICAS')[0][b'port']))('ROLE')[:3], [b'slave', b'127.0.0.1', tls_ports[1]])
         equal([int(row[b'port']) for row in listed(cluster.nodes[1].conn(), 'SENTINELS')],

@@ -200,7 +200,6 @@ def a_tls_client_gets_tls_ports(t):
             ports = {node: servers.free_port() for node in (2, 3)}
             for node, port in ports.items():
                 cluster.add(node, '--tls-port', port, '--cluster-announce-hostname', 'node%d.example' % node)
-            cluster.settle()
             plain, secure = cluster.nodes[2].conn(), resp.Conn(ports[2])
             context = ssl.create_default_context(cafile=folder + '/ca.crt')
             secure.sock = context.wrap_socket(secure.sock, server_hostname='127.0.0.1')

@@ -7,11 +7,11 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, at_once, config_file  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import OK, pairs  # noqa: E402
 from server import ServerFailed  # noqa: E402
-from shared_settings import ALL, SHARED, admitting, edit, split, wait_login, wait_value  # noqa: E402
+from shared_settings import ALL, SHARED, admitting, edit, split, values, wait_login  # noqa: E402
 
 suite = Suite('shared settings')
 
@@ -45,8 +45,8 @@ def changes_reach_a_member_that_was_away_and_outlast_a_crash(t):
         for _ in range(2):
             wait_login(cluster, 'app', 'clear-text')
             wait_login(cluster, 'leaver', 'old', ())
-            wait_value(cluster, 'maxmemory', b'104857600')
-            wait_value(cluster, 'notify-keyspace-events', b'xE')
+            wait_for(lambda: set(values(cluster, 'maxmemory')), {b'104857600'})
+            wait_for(lambda: set(values(cluster, 'notify-keyspace-events')), {b'xE'})
             equal(len({tuple(cluster.call(node, 'ACL', 'LIST')) for node in cluster.nodes}), 1)
             equal(cluster.call(1, 'CONFIG', 'GET', 'spin-us')[1], b'0', 'it is a node\'s own')
             crash_all(cluster)
@@ -114,18 +114,18 @@ def an_edited_file_counts_and_a_rewritten_one_does_not(t):
     with Cluster(t, 2, SHARED, prepare=config_file('timeout 100\nuser app on >first\n')) as cluster:
         cluster.call(1, 'CONFIG', 'SET', 'timeout', 200)
         cluster.call(1, 'ACL', 'SETUSER', 'app', '+get')
-        wait_value(cluster, 'timeout', b'200')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'200'})
         wait_until(lambda: b'+get' in b''.join(cluster.call(2, 'ACL', 'LIST')), 30, 'node 2 has the edit')
         cluster.rewrite(2)
         cluster.call(1, 'CONFIG', 'SET', 'timeout', 300)
         cluster.call(1, 'ACL', 'DELUSER', 'app')
         cluster.restart(2, 1)
-        wait_value(cluster, 'timeout', b'300')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'300'})
         wait_login(cluster, 'app', 'first', ())
         edit(cluster.nodes[2], 'timeout 200', 'timeout 100')
         edit(cluster.nodes[1], '>first', '>first +set')
         cluster.restart(2, 1)
-        wait_value(cluster, 'timeout', b'100')
+        wait_for(lambda: set(values(cluster, 'timeout')), {b'100'})
         equal(admitting(cluster, 'app', 'first'), set(), 'a file does not bring a revoked password back')
         true(b"user 'app' is outdated" in cluster.nodes[1].log(), 'the log says so')
 

@@ -13,6 +13,7 @@ import threading
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from queries import wait_info  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('tls_links')
@@ -162,26 +163,19 @@ def both_ends_name_the_cause_when_a_node_cannot_join(t):
 
 # ---- replication, MIGRATE and HTTPS ----
 
-def wait_link(replica, text):
-    def says():
-        info = replica.info('replication')
-        return text in info.get('master_link_error', '') + ' link:' + info['master_link_status']
-    wait_until(says, 20, text, 0.1)
-
-
 @suite.test
 def a_replica_names_the_cause_and_survives_bad_files(t):
     primary, port = tls_server(t, NEW)
     live = install(OLD, new_directory())
     replica = t.start(['--replicaof', '127.0.0.1', port, '--tls-replication', 'no', *options(live)])
     c = replica.conn()
-    wait_link(replica, 'set tls-replication yes')
+    wait_info(replica, master_link_error='set tls-replication yes')
     c('CONFIG', 'SET', 'tls-replication', 'yes')
-    wait_link(replica, UNTRUSTED)
+    wait_info(replica, master_link_error=UNTRUSTED)
     shutil.copy(NEW + '/ca.crt', live)  # after a failure it reads the files without a command
-    wait_link(replica, DISTRUSTED)
+    wait_info(replica, master_link_error=DISTRUSTED)
     install(NEW, live)
-    wait_link(replica, 'link:up')
+    wait_info(replica, master_link_status='up')
     os.truncate(live + '/node.crt', 100)
     equal(primary.conn()('CLIENT', 'KILL', 'TYPE', 'replica'), 1)
     primary.conn()('SET', 'k', 'v')

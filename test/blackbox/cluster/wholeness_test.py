@@ -8,12 +8,13 @@ import sys
 import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from archives import Bucket, field, writer_of  # noqa: E402
+from archives import Bucket, writer_of  # noqa: E402
 from cluster import QUICK, Cluster, end, number, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
 from placement import DURABLE, key_on, local_keys, placed, set_factor  # noqa: E402
 from queries import fails  # noqa: E402
+from resp import ConnectionClosed  # noqa: E402
 import server as servers  # noqa: E402
 import web  # noqa: E402
 
@@ -289,10 +290,14 @@ def the_archive_shows_a_lag_and_changes_hands_while_its_writer_does_not_reach_th
         answered_ms = time.time() * 1000 + 1
 
         def is_archived():
-            newest_ms = int(cluster.nodes[writer].info('archive').get('archive_newest_time_ms', 0))
+            try:
+                infos = {node: s.info('archive') for node, s in cluster.nodes.items()}
+            except (ConnectionClosed, ConnectionError):     # a former master that is cut off closes its clients
+                return False
+            newest_ms = int(infos[writer].get('archive_newest_time_ms', 0))
             true(newest_ms <= answered_ms, 'the writer claims %d ms after the cut' % (newest_ms - written_ms))
-            return any(int(s.info('archive').get('archive_newest_time_ms', 0)) > answered_ms
-                       for s in cluster.nodes.values() if field(s, 'state') == 'shipping')
+            return any(int(x.get('archive_newest_time_ms', 0)) > answered_ms
+                       for x in infos.values() if x['archive_state'] == 'shipping')
         wait_until(is_archived, 120, 'another member has archived the write', 0.05)
         equal(bucket.node('--archive-read-only', 'yes').conn()('GET', 'h:late'), b'1')
 

@@ -98,8 +98,8 @@ def a_replica_logs_in_with_and_without_the_line_end(t):
 @suite.test
 def an_upgrade_locks_out_nobody_who_has_the_newline(t):
     def replicates(value):
+        cluster.settle(login=[password])
         for node, s in cluster.nodes.items():
-            wait_until(lambda: b'cluster_state:serving' in call(s, password, 'INFO', 'cluster'), 60, 'it serves')
             call(s, password, 'SET', 'from:%d' % node, value)
         for s in cluster.nodes.values():
             wait_until(lambda: call(s, password, 'MGET', 'from:1', 'from:2') == [value] * 2, 60, 'it has both writes')

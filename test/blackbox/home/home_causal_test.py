@@ -6,7 +6,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal  # noqa: E402
 from homes import homed, insist, others, wait_home  # noqa: E402
-from placement import wait_blocked  # noqa: E402
+from queries import wait_info  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('home-causal', spread=True)
@@ -21,7 +21,7 @@ def a_job_does_not_arrive_before_its_data(t):
         for job, (source, target) in enumerate([(first, second), (second, first), (first, home), (home, second)]):
             worker, pooled = cluster.nodes[target].conn(), cluster.nodes[target].conn()
             worker.send([('BRPOP', 'h:jobs', 0)])
-            wait_blocked(cluster, target)
+            wait_info(cluster.nodes[target], blocked_clients=1)
             cluster.nodes[source].conn().pipeline([('SET', 'job:%d' % job, 'data'), ('LPUSH', 'h:jobs', job)])
             equal((plain(worker.read())[1], pooled('GET', 'job:%d' % job)), (b'%d' % job, b'data'))
 

@@ -8,8 +8,8 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home  # noqa: E402
 import resp  # noqa: E402
-from placement import key_on, wait_awaited  # noqa: E402
-from queries import FLUSH, OK, Tracker, fails  # noqa: E402
+from placement import key_on  # noqa: E402
+from queries import FLUSH, OK, Tracker, fails, wait_info  # noqa: E402
 
 suite = Suite('home clients')
 
@@ -103,8 +103,7 @@ def a_change_that_is_undone_has_no_event(t):
         cluster.network.close_cut_links()
         cluster.heal()
         # A write that reached a node only with its patch would have no event there, and close the subscriber.
-        wait_until(lambda: len({cluster.call(node, 'DEBUG', 'DIGEST') for node in cluster.nodes}) == 1, 60,
-                   'the write is undone')
+        cluster.wait_same_digest()
         insist(cluster.nodes[near], 'SET', 'h:last', 1)
         equal([heard_until(listener, b'h:last') for listener in listeners], [[[b'__keyevent@0__:set', b'h:last']]] * 5)
 
@@ -291,7 +290,7 @@ def a_blocked_client_loses_its_permissions_at_once(t):
             worker = cluster.nodes[roles(cluster)[1]].conn()
             worker('AUTH', 'worker', 'word')
             worker.send([('BLPOP', 'h:jobs', 0)])
-            wait_awaited(cluster, roles(cluster)[0], 1)
+            wait_info(cluster.nodes[roles(cluster)[0]], total_blocking_keys=1)
             near('ACL', 'SETUSER', 'worker', 'resetkeys')
             near('RPUSH', 'h:jobs', 'secret')
             fails(worker.read(), 'NOPERM')

@@ -25,13 +25,6 @@ def fill(server, count, letter):
     server.conn().pipeline([('SET', 'h:%d' % i, letter * VALUE_BYTES) for i in range(count)])
 
 
-def wait_same(cluster):
-    def digest(s):
-        with s.conn() as c:
-            return c('DEBUG', 'DIGEST')
-    wait_until(lambda: len(set(map(digest, cluster.nodes.values()))) == 1, 60, 'all nodes have the same keys')
-
-
 def taken(cluster, node):
     return [number(cluster, node, 'home_%s_taken' % kind) for kind in ('patches', 'copies')]
 
@@ -58,7 +51,7 @@ def a_deposed_home_fetches_only_the_keys_that_it_has_changed(t):
         fill(home, 30, 'a')
         home.conn().pipeline([random_write(rng) for _ in range(500)] + [('RPUSH', 'large', *range(20000))])
         for restarts in False, True:
-            wait_same(cluster)
+            cluster.wait_same_digest()
             tail = [random_write(rng) for _ in range(40)] + [('LSET', 'large', 7, 'x'), ('SET', 'unanswered', 1)]
             old, new = diverge(cluster, tail, rng)
             if restarts:
@@ -70,12 +63,12 @@ def a_deposed_home_fetches_only_the_keys_that_it_has_changed(t):
             cluster.network.heal()
             wait_until(lambda: new.conn().pipeline([random_write(rng), ('RPOPLPUSH', 'large', 'large')]) and
                        taken(cluster, old) != before, 60, 'it is repaired', 0.005)
-            wait_same(cluster)
+            cluster.wait_same_digest()
             equal(taken(cluster, old), [before[0] + 1, before[1]])
             true(cluster.network.bytes_to(old) - bytes_before < 15 * VALUE_BYTES, 'most keys have not travelled')
             equal(insist(cluster.nodes[old], 'GET', 'unanswered'), None)
         cluster.restart(old)
-        wait_same(cluster)
+        cluster.wait_same_digest()
         equal(taken(cluster, old), [0, 0])
 
 
@@ -87,7 +80,7 @@ def an_uncommitted_flush_takes_a_copy(t):
         before = taken(cluster, old)
         cluster.network.heal()
         wait_until(lambda: taken(cluster, old) == [before[0], before[1] + 1], 60, 'it has a copy')
-        wait_same(cluster)
+        cluster.wait_same_digest()
         equal(insist(cluster.nodes[old], 'STRLEN', 'h:2'), VALUE_BYTES)
 
 
@@ -95,7 +88,7 @@ def fall_behind(cluster, node, count):
     """The node has ten keys, and the others get `count` new ones while it is down."""
     home = cluster.nodes[wait_home(cluster)]
     fill(home, 10, 'a')
-    wait_same(cluster)
+    cluster.wait_same_digest()
     end(cluster.nodes[node], in_order=True)
     fill(home, count, 'b')
 
@@ -124,7 +117,7 @@ def a_follower_keeps_its_keys_and_its_vote_until_its_copy_is_whole(t):
         equal(staged_files(s), [])
         cluster.network.rates.clear()
         cluster.heal()
-        wait_same(cluster)
+        cluster.wait_same_digest()
         equal((taken(cluster, node), staged_files(s)), ([0, 1], []))
 
 
@@ -142,7 +135,7 @@ def a_follower_that_lacks_a_write_says_so_to_its_writer(t):
         for words in ('KEYS', 'h:m*'), ('SCAN', 0), ('DBSIZE',):
             fails(c.call(*words), 'CLUSTERDOWN', 'has not received')
         cluster.network.rates.clear()
-        wait_same(cluster)
+        cluster.wait_same_digest()
         equal(c('KEYS', 'h:m*'), [b'h:mine'])
 
 
@@ -153,7 +146,7 @@ def a_follower_without_room_for_a_copy_says_so(t):
         node = others(cluster, home)[0]
         s = cluster.nodes[node]
         fill(cluster.nodes[home], 10, 'a')
-        wait_same(cluster)
+        cluster.wait_same_digest()
         os.rename(s.dir + '/weft-data', s.dir + '/away')
         os.symlink('/nonexistent/directory', s.dir + '/weft-data')
         s.conn()('CONFIG', 'SET', 'maxmemory', '6mb')
@@ -164,7 +157,7 @@ def a_follower_without_room_for_a_copy_says_so(t):
         wait_said(s, b'cannot take a copy of the home keys: maxmemory has no room')
         equal(local_size(s), 10)
         s.conn()('CONFIG', 'SET', 'maxmemory', 0)
-        wait_same(cluster)
+        cluster.wait_same_digest()
 
 
 @suite.test
@@ -174,7 +167,7 @@ def readiness_and_the_last_stop_wait_for_a_copy(t):
         node = others(cluster, home)[0]
         last, s = cluster.nodes[home], cluster.nodes[node]
         fill(last, 100, 'a')
-        wait_same(cluster)
+        cluster.wait_same_digest()
         cluster.network.rates[home, node] = 4e5
         s.kill()
         start_again(s)

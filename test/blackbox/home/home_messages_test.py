@@ -4,10 +4,11 @@ import os
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from as_replica import follow, wait_for  # noqa: E402
+from as_replica import follow  # noqa: E402
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home  # noqa: E402
+from queries import wait_info  # noqa: E402
 from resp import ConnectionClosed, plain  # noqa: E402
 
 suite = Suite('home-messages', spread=True)
@@ -111,7 +112,7 @@ def messages_are_in_order_with_events_and_reach_each_replica_once(t):
         replicas = [t.start(), t.start()]
         for replica, primary in zip(replicas, (home, near)):
             follow(replica, primary)
-            wait_for(replica, master_link_status='up')
+            wait_info(replica, master_link_status='up')
         listeners = [subscribe(replica) for replica in replicas]
         everything = subscribe(near, 'PSUBSCRIBE', '*')
         far.conn().pipeline([('SET', 'a', 1), *announce('one'), ('PUBLISH', 'news', 'two')])

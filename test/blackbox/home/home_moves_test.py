@@ -6,7 +6,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import change, homed, insist, others, running, wait_home  # noqa: E402
 from keyspace import groups_of  # noqa: E402
 from queries import OK  # noqa: E402
@@ -23,10 +23,9 @@ def wait_logged(cluster, text):
                'a log says %r' % text)
 
 
-def wait_size(cluster, size):
+def sizes(cluster):
     """A key that is both ordinary and at the home counts twice."""
-    wait_until(lambda: all(insist(cluster.nodes[node], 'DBSIZE') == size for node in running(cluster)), 60,
-               'there are %d keys' % size)
+    return {insist(cluster.nodes[node], 'DBSIZE') for node in running(cluster)}
 
 
 def fill_lists(c, count):
@@ -76,7 +75,7 @@ def all_types_enter_and_leave_a_cluster_that_had_no_patterns(t):
         for node, text, said in ((2, 'm:*', '14 keys became home keys, and 0'), (3, '', 'and 14 became ordinary')):
             change(cluster, node, text)
             wait_logged(cluster, said)
-            wait_size(cluster, 7)
+            wait_for(lambda: sizes(cluster), {7})
             for s in cluster.nodes.values():
                 true(read_types(s.conn()) == before, 'the values are the same under %r' % text)
 
@@ -115,7 +114,7 @@ def change_under_load(cluster):
     c = cluster.nodes[2].conn()
     equal(sum(int(c('GET', 'm:counter%d' % i)) for i in range(4)), sum(counts.values()))
     equal(sorted(c('LRANGE', 'm:list', 0, -1)), sorted(b'%d-%d' % (n, i) for n in counts for i in range(counts[n])))
-    wait_size(cluster, 5)
+    wait_for(lambda: sizes(cluster), {5})
 
 
 @suite.test
@@ -137,13 +136,13 @@ def kill_home_in_move(t, old, new):
         home = wait_home(cluster)
         asker, slow = others(cluster, home)
         fill_lists(cluster.nodes[asker].conn(), 300)
-        wait_size(cluster, 300)
+        wait_for(lambda: sizes(cluster), {300})
         with cluster.nodes[slow].suspended():
             equal(cluster.nodes[asker].conn().call('CONFIG', 'SET', 'cluster-home-keys', new), OK)
             wait_logged(cluster, 'to "%s"' % new)
             cluster.nodes[home].kill()
         cluster.settle(running(cluster), patterns=new)
-        wait_size(cluster, 300)
+        wait_for(lambda: sizes(cluster), {300})
         check_lists(cluster.nodes[slow], 300)
 
 
@@ -187,7 +186,7 @@ def a_joiner_learns_the_patterns_and_its_keys_are_adopted(t):
         equal(cluster.info(3)['cluster_home_keys'], 'm:*')
         wait_until(lambda: insist(joiner, 'EXISTS', *('m:%d' % i for i in range(50))) == 50, 60, 'all are adopted')
         wait_logged(cluster, 'deleted 1 whose')
-        wait_size(cluster, 51)
+        wait_for(lambda: sizes(cluster), {51})
         check_lists(cluster.nodes[2], 50)
         equal(joiner.conn()('GET', 'm:both'), b'home')
 
@@ -207,7 +206,7 @@ def writes_of_a_member_that_missed_a_change_are_adopted(t):
         cluster.settle(patterns='m:*')
         wait_until(lambda: insist(cluster.nodes[home], 'EXISTS', *('m:%d' % i for i in range(30))) == 30, 60,
                    'all are adopted')
-        wait_size(cluster, 30)
+        wait_for(lambda: sizes(cluster), {30})
         check_lists(cluster.nodes[away], 30)
 
 
@@ -225,7 +224,7 @@ def the_keys_of_a_group_that_was_founded_apart_are_kept(t):
         wait_logged(cluster, 'it has kept 32, and dropped 0')
         cluster.settle(patterns='m:*')
         wait_until(lambda: insist(loser, 'EXISTS', *('m:%d' % i for i in range(30))) == 30, 60, 'all are adopted')
-        wait_size(cluster, 32)
+        wait_for(lambda: sizes(cluster), {32})
         check_lists(cluster.nodes[2], 30)
         equal([insist(cluster.nodes[2], 'GET', key) for key in ('m:both', 'own:key')], [b'winner', b'kept'])
 
@@ -239,7 +238,7 @@ def a_redis_replica_keeps_the_keys_that_move(t):
             wait_until(lambda r=replica: r.conn().call('DBSIZE') == (':', 30), 60, 'the replica has the keys')
         for text in ('m:*', ''):
             change(cluster, 1, text)
-            wait_size(cluster, 30)
+            wait_for(lambda: sizes(cluster), {30})
             cluster.nodes[1].conn()('SET', 'last', text)
             for replica in replicas:
                 wait_until(lambda r=replica, x=text: r.conn()('GET', 'last') == x.encode(), 60, 'it has caught up')
@@ -251,12 +250,12 @@ def a_redis_replica_keeps_the_keys_that_move(t):
 def founding_takes_the_keys_that_exist(t):
     with Cluster(t, 3, FAST + WAL) as cluster:
         fill_lists(cluster.nodes[1].conn(), 100)
-        wait_size(cluster, 100)
+        wait_for(lambda: sizes(cluster), {100})
         cluster.nodes[2].args += ['--cluster-home-keys', 'm:*']
         cluster.restart(2)
         cluster.settle(patterns='m:*')
         wait_logged(cluster, '100 keys became home keys')
-        wait_size(cluster, 100)
+        wait_for(lambda: sizes(cluster), {100})
         check_lists(cluster.nodes[3], 100)
 
 
@@ -281,7 +280,7 @@ def an_edited_value_takes_effect_when_all_members_are_there(t):
         equal([cluster.call(node, 'CONFIG', 'GET', 'cluster-home-keys')[1] for node in (1, 2)], [b'm:*'] * 2)
         cluster.nodes[3].start()
         cluster.settle(patterns='e:*')
-        wait_size(cluster, 20)
+        wait_for(lambda: sizes(cluster), {20})
         check_lists(cluster.nodes[1], 20)
 
 

@@ -6,8 +6,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
-from placement import key_on, placed, wait_awaited, wait_blocked  # noqa: E402
-from queries import fails  # noqa: E402
+from placement import key_on, placed  # noqa: E402
+from queries import fails, wait_info  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('home-offers', spread=True)
@@ -20,7 +20,7 @@ def block(cluster, node, *commands):
     for words in commands:
         conns.append(cluster.nodes[node].conn())
         conns[-1].send([words])
-        wait_blocked(cluster, node, before + len(conns))
+        wait_info(cluster.nodes[node], blocked_clients=before + len(conns))
     return conns
 
 
@@ -76,22 +76,23 @@ def waiters_are_served_in_order(t):
         crowd = [cluster.nodes[first].conn() for _ in range(100)]
         for worker in crowd:
             worker.send([POPS[0]])
-        wait_blocked(cluster, first, 100)
+        wait_info(cluster.nodes[first], blocked_clients=100)
         for left in 99, 98:
             c('RPUSH', 'h:l', 'job')
-            wait_blocked(cluster, first, left)
+            wait_info(cluster.nodes[first], blocked_clients=left)
         c('RPUSH', 'h:l', *range(98))
-        wait_blocked(cluster, first, 0)
+        wait_info(cluster.nodes[first], blocked_clients=0)
         equal(c('LLEN', 'h:l'), 0)
 
         # An element that somebody else takes first, or whose client leaves, holds nobody up.
         leaver, both, last = block(cluster, first, ('BLPOP', 'h:l', 'h:own', 0), ('BLPOP', 'h:other', 'h:l', 0),
                                    POPS[0])
-        wait_awaited(cluster, home, 3)
+        wait_info(cluster.nodes[home], total_blocking_keys=3)
         equal(c.pipeline([('RPUSH', 'h:l', 'x'), ('DEL', 'h:l')])[0], (':', 1))
         leaver.close()
-        wait_blocked(cluster, first, 2)
-        wait_awaited(cluster, home, 2)  # until the home has heard of it, it may still pop for that client
+        wait_info(cluster.nodes[first], blocked_clients=2)
+        # Until the home has heard of it, it may still pop for that client.
+        wait_info(cluster.nodes[home], total_blocking_keys=2)
         c.pipeline([('MULTI',), ('RPUSH', 'h:other', 'a'), ('RPUSH', 'h:l', 'b'), ('EXEC',)])
         equal([plain(worker.read())[1] for worker in (both, last)], [b'a', b'b'])
 
@@ -125,7 +126,7 @@ def a_holder_makes_offers_too(t):
         equal(plain(local.read())[1], b'a')
         cluster.network.heal()
         wait_until(lambda: cluster.nodes[1].conn().call('EXISTS', key) == (':', 0), 60, 'the nodes are linked')
-        wait_awaited(cluster, 2, 1)
+        wait_info(cluster.nodes[2], total_blocking_keys=1)
         cluster.call(2, 'RPUSH', key, 'b')
         equal(plain(absent.read())[1], b'b')
 

@@ -188,7 +188,6 @@ def the_only_seed_is_warned_and_founds_no_second_group(t):
     with homed(t, 3, *DISKLESS, first=1) as cluster:
         for node in 2, 3:
             cluster.add(node)
-        cluster.settle()
         wait_said(cluster.nodes[1], b'Add another member to cluster-seeds')
         true(b'Add another member' not in cluster.nodes[2].log(), 'only the seed is warned')
         equal(insist(cluster.nodes[2], 'SET', 'h:lock', 'first', 'NX'), b'OK')

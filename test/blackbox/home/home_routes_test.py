@@ -7,10 +7,10 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, number  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import homed, insist, local_size, others, wait_home  # noqa: E402
-from placement import holders, wait_awaited, wait_blocked  # noqa: E402
-from queries import OK, fails  # noqa: E402
+from placement import holders  # noqa: E402
+from queries import OK, fails, wait_info  # noqa: E402
 import resp  # noqa: E402
 import web  # noqa: E402
 
@@ -60,7 +60,7 @@ def block_all(cluster, node):
     conns = [cluster.nodes[node].conn() for _ in POPS]
     for c, words in zip(conns, POPS):
         c.send([words])
-    wait_blocked(cluster, node, len(POPS))
+    wait_info(cluster.nodes[node], blocked_clients=len(POPS))
     return conns
 
 
@@ -87,13 +87,13 @@ def a_pop_whose_reply_is_lost_is_not_repeated(t):
         entry = others(cluster, home)[0]
         poppers, reader = block_all(cluster, entry), cluster.nodes[entry].conn()
         reader.send([('XREAD', 'BLOCK', 0, 'STREAMS', 'h:read', 0)])
-        wait_awaited(cluster, home, len(POPS) + 1)
+        wait_info(cluster.nodes[home], total_blocking_keys=len(POPS) + 1)
         cluster.network.cut(entry, home, both=False)
         cluster.nodes[home].conn().pipeline(TWO_EACH)
         cluster.call(home, 'SET', 'h:last', 1)
         wait_until(lambda: local_size(cluster.nodes[entry]) == len(POPS) + 1, 60, 'it has the entries after the offers')
         cluster.network.cuts = {(home, entry)}
-        wait_awaited(cluster, home, 1)
+        wait_info(cluster.nodes[home], total_blocking_keys=1)
         cluster.call(home, 'XADD', 'h:read', 1, 'f', 'a')
         cluster.network.cut(home, entry)
         cluster.network.close_cut_links()
@@ -116,7 +116,7 @@ def pops_follow_a_home_that_hands_over_or_stops(t):
         first = wait_home(cluster)
         poppers = block_all(cluster, first)
         second = hand_over(cluster)
-        wait_awaited(cluster, second, len(POPS))
+        wait_info(cluster.nodes[second], total_blocking_keys=len(POPS))
         cluster.settle()
         cluster.nodes.pop(second).stop()
         third = wait_home(cluster, but=second)
@@ -134,7 +134,7 @@ def clients_outlast_the_return_of_their_node_as_the_home(t):
         poppers, silent = block_all(cluster, first), cluster.nodes[first].conn()
         silent.send([('CLIENT', 'REPLY', 'OFF'), ('SET', 'h:silent', 1)])
         wait_until(lambda: cluster.call(first, 'EXISTS', 'h:silent'), 60, 'the silent client has written')
-        wait_awaited(cluster, hand_over(cluster), len(POPS))
+        wait_info(cluster.nodes[hand_over(cluster)], total_blocking_keys=len(POPS))
         equal(hand_over(cluster), first)
         cluster.nodes[first].conn().pipeline(TWO_EACH)
         equal([words for c, words in zip(poppers, POPS) if not resp.plain(c.read())], [])
@@ -227,10 +227,6 @@ def health(cluster, node):
     return answer.status, answer.body.decode().strip()
 
 
-def wait_healthy(cluster, nodes):
-    wait_until(lambda: all(health(cluster, node) == (200, 'OK') for node in nodes), 60, '%r are healthy' % nodes, 0.1)
-
-
 def wait_unhealthy(cluster, node, cause):
     wait_until(lambda: cause in health(cluster, node)[1], 60, 'node %d says %r' % (node, cause), 0.1)
     equal((health(cluster, node)[0], web.ask(cluster.nodes[node], '/health/ready').status), (503, 200))
@@ -243,16 +239,16 @@ def a_follower_that_is_cut_from_the_home_is_unhealthy(t):
         cluster.settle(copies=1)
         home = wait_home(cluster)
         cut, other = others(cluster, home)
-        wait_healthy(cluster, [1, 2, 3])
+        wait_for(lambda: {health(cluster, node) for node in (1, 2, 3)}, {(200, 'OK')}, pause_s=0.1)
         cluster.network.cut(home, cut)
         cluster.network.close_cut_links()
         cause = 'no link to node %d, which may be the home' % home
         wait_unhealthy(cluster, cut, cause)
         wait_until(lambda: cause in repr(cluster.call(cut, 'DOCTOR')), 60, 'DOCTOR names the cause', 0.2)
         true(number(cluster, home, 'partitions_unserved') > 0, 'the home lacks holders')
-        wait_healthy(cluster, [home, other])
+        wait_for(lambda: {health(cluster, node) for node in (home, other)}, {(200, 'OK')}, pause_s=0.1)
         cluster.network.heal()
-        wait_healthy(cluster, [cut])
+        wait_for(lambda: health(cluster, cut), (200, 'OK'), pause_s=0.1)
 
 
 @suite.test
@@ -268,13 +264,13 @@ def nodes_without_a_majority_are_unhealthy(t):
 def a_node_that_is_cut_from_a_holder_is_unhealthy(t):
     with Cluster(t, 3, ['--cluster-replication-factor', 1, '--cluster-start-wait-ms', 500], http=True) as cluster:
         cluster.settle(copies=1)
-        wait_healthy(cluster, [1, 2, 3])
+        wait_for(lambda: {health(cluster, node) for node in (1, 2, 3)}, {(200, 'OK')}, pause_s=0.1)
         cluster.network.cut(1, 2)
         cluster.network.close_cut_links()
         wait_unhealthy(cluster, 1, 'no holder of %d of 256 partitions' % number(cluster, 2, 'partitions_served'))
-        wait_healthy(cluster, [3])
+        wait_for(lambda: health(cluster, 3), (200, 'OK'), pause_s=0.1)
         cluster.network.heal()
-        wait_healthy(cluster, [1, 2])
+        wait_for(lambda: {health(cluster, node) for node in (1, 2)}, {(200, 'OK')}, pause_s=0.1)
 
 
 if __name__ == '__main__':

@@ -180,10 +180,10 @@ def restore_into(t, bucket, nodes, wanted, *args):
         return ['--cluster-node-id', nodes[node - 1]]
 
     flags = [*bucket.args, '--cluster-start-wait-ms', 500, '--cluster-home-keys', SOME, *args]
-    with Cluster(t, len(nodes), flags, each=renumbered, settles=False) as cluster:
+    with Cluster(t, len(nodes), flags, each=renumbered) as cluster:
         voters = ','.join(map(str, nodes))
-        wait_until(lambda: all(s.info()['cluster_home_voters'] == voters for s in cluster.nodes.values()), 60,
-                   'the new members are the voters')
+        cluster.settle()
+        equal({s.info()['cluster_home_voters'] for s in cluster.nodes.values()}, {voters})
         for s in cluster.nodes.values():
             wait_contents(s, wanted)
             true(b'invalid message' not in s.log(), s.log_tail())

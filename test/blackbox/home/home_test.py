@@ -9,8 +9,8 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, insist, others, wait_home  # noqa: E402
-from placement import key_on, wait_blocked  # noqa: E402
-from queries import OK, fails, scan  # noqa: E402
+from placement import key_on  # noqa: E402
+from queries import OK, fails, scan, wait_info  # noqa: E402
 from random_writes import random_write  # noqa: E402
 import resp  # noqa: E402
 
@@ -23,11 +23,6 @@ GET_UNDECLARED = "return redis.call('GET', ARGV[1])"
 def on_each(cluster, work, nodes=None):
     with concurrent.futures.ThreadPoolExecutor() as pool:
         return list(pool.map(lambda node: work(cluster.nodes[node].conn()), nodes or cluster.nodes))
-
-
-def wait_same_digest(cluster, nodes):
-    wait_until(lambda: len({cluster.nodes[node].conn()('DEBUG', 'DIGEST') for node in nodes}) == 1, 60,
-               'nodes %r have the same keys' % (nodes,))
 
 
 def copies(cluster, node):
@@ -54,7 +49,7 @@ def any_node_answers_like_one_server(t):
             equal(sorted(c('KEYS', '*')), sorted(alone('KEYS', '*')))
         for c in conns:
             c.pipeline([random_write(rng) for _ in range(1000)])
-        wait_same_digest(cluster, cluster.nodes)
+        cluster.wait_same_digest()
 
 
 @suite.spread_test
@@ -107,7 +102,7 @@ def values_move_between_home_keys_and_others(t):
                 equal(c('COPY', 'h:' + key, key), 1)
                 c('TYPE', key)
                 equal(c('DEBUG', 'DIGEST-VALUE', key), digest, key)
-            wait_same_digest(cluster, cluster.nodes)
+            cluster.wait_same_digest()
             c('FLUSHALL')
 
 
@@ -148,7 +143,7 @@ def a_killed_home_loses_nothing(t):
         blocked.send([('XREAD', 'BLOCK', 0, 'STREAMS', 'h:news', 0)])
         popper = cluster.nodes[second].conn()
         popper.send([('BLPOP', 'h:jobs', 0)])
-        wait_blocked(cluster, second, 2)
+        wait_info(cluster.nodes[second], blocked_clients=2)
         watcher('WATCH', 'h:n')
         equal(c.pipeline([('INCR', 'h:n')] * 500)[-1], (':', 500))
         cluster.nodes[home].kill()
@@ -193,7 +188,7 @@ def a_home_that_is_cut_off_answers_nothing_and_forgets_its_last_writes(t):
         c, blocked = cluster.nodes[home].conn(), cluster.nodes[home].conn()
         c('SET', 'h:kept', 'acknowledged')
         blocked.send([('BLPOP', 'h:jobs', 0)])
-        wait_blocked(cluster, home)
+        wait_info(cluster.nodes[home], blocked_clients=1)
         cluster.network.isolate(home)
         c.send([('DEL', 'h:kept'), ('SET', 'h:lost', 1)])
         try:
@@ -206,7 +201,7 @@ def a_home_that_is_cut_off_answers_nothing_and_forgets_its_last_writes(t):
         wait_home(cluster, rest, but=home)
         cluster.heal()
         equal(c('MGET', 'h:kept', 'h:lost'), [b'acknowledged', None])
-        wait_same_digest(cluster, cluster.nodes)
+        cluster.wait_same_digest()
 
 
 @suite.test
@@ -248,7 +243,7 @@ def a_follower_resumes_or_takes_a_copy_under_load(t):
                        cluster.nodes[away].conn()('DEBUG', 'DIGEST-VALUE', 'b8') == c('DEBUG', 'DIGEST-VALUE', 'b8'),
                        60, 'it is back', 0.01)
             cluster.settle()
-            wait_same_digest(cluster, cluster.nodes)
+            cluster.wait_same_digest()
             equal(min(copies(cluster, away) - before, 1), more)
 
 
@@ -258,7 +253,6 @@ def voters_follow_the_members(t):
         cluster.nodes[1].conn()('SET', 'h:k', 'first')
         for node in 3, 4:
             cluster.add(node)
-        cluster.settle()
         for node in 1, 2:
             cluster.nodes[node].kill()
             cluster.nodes[3].conn()('CLUSTER', 'FORGET', node)
@@ -309,7 +303,7 @@ def they_are_evicted_only_if_all_keys_are_home_keys(t):
             else:
                 fails(replies[-1], 'OOM')
                 equal(c('DBSIZE'), replies.count(OK))
-            wait_same_digest(cluster, cluster.nodes)
+            cluster.wait_same_digest()
 
 
 @suite.test

@@ -27,11 +27,6 @@ def digest(server):
         return c('DEBUG', 'DIGEST')
 
 
-def wait_same(cluster):
-    wait_until(lambda: len(set(map(digest, cluster.nodes.values()))) == 1, 60, 'all nodes have the same keys')
-    return digest(cluster.nodes[1])
-
-
 def peak_mb(server):
     with open('/proc/%d/status' % server.process.pid) as f:
         return next(int(line.split()[1]) for line in f if line.startswith('VmHWM')) // 1024
@@ -59,7 +54,7 @@ def snapshots_and_copies_follow_writes_on_all_shards(t):
         away = others(cluster, home)[0]
         c = cluster.nodes[home].conn()
         c.pipeline([('SELECT', 5), ('SWAPDB', 5, 6)])
-        wait_same(cluster)
+        cluster.wait_same_digest()
         end(cluster.nodes[away])
         c.pipeline([('SET', 'ballast%d' % i, 'b' * 2000) for i in range(2000)] + [('SWAPDB', 5, 7)])
         is_over = threading.Event()
@@ -75,7 +70,7 @@ def snapshots_and_copies_follow_writes_on_all_shards(t):
                 is_over.set()
             for writer in writers:
                 writer.result()
-        wanted = wait_same(cluster)
+        wanted = cluster.wait_same_digest()
         for s in cluster.nodes.values():
             with s.conn() as last:
                 last('CONFIG', 'SET', 'save', '')   # so that it starts from that snapshot and the WAL
@@ -120,7 +115,7 @@ def the_next_home_knows_which_keys_are_in_use(t):
         follower = cluster.nodes[others(cluster, home)[0]]
         c = cluster.nodes[home].conn()
         c.pipeline([('SET', key, 1) for key in [*hot, 'cold']] + [('WAIT', 2, 0)])
-        wait_same(cluster)
+        cluster.wait_same_digest()
 
         def knows():
             return idle_s(follower, 'cold') >= max(idle_s(follower, key) for key in hot) + 2
@@ -145,7 +140,7 @@ def a_backup_and_a_start_after_a_copy_need_the_memory_once(t):
         node = others(cluster, home)[0]
         follower = cluster.nodes[node]
         fill(cluster.nodes[home], 'a')
-        wait_same(cluster)
+        cluster.wait_same_digest()
         cluster.call(node, 'SAVE')
         end(follower)
         start_again(follower)
@@ -162,7 +157,7 @@ def a_backup_and_a_start_after_a_copy_need_the_memory_once(t):
         wait_until(lambda: number(cluster, node, 'home_copies_taken'), 60, 'it has taken a copy')
         # A start holds the end of the WAL in memory, as far as no later block says that it was synced.
         follower.conn().pipeline([('SET', 'last', 1), ('WAITAOF', 1, 0, 0), ('SET', 'last', 2)])
-        wanted = wait_same(cluster)
+        wanted = cluster.wait_same_digest()
         end(follower)
         start_again(follower)
         equal(digest(follower), wanted)
@@ -175,7 +170,7 @@ def shares_are_joined_with_one_state_of_the_home_keys(t):
     with homed(t, 3, *bucket.args, '--cluster-replication-factor', 1, keys='*') as cluster:
         cluster.settle(copies=1)
         fill(cluster.nodes[wait_home(cluster)], 'a')
-        wait_same(cluster)
+        cluster.wait_same_digest()
         usual = min(map(peak_mb, cluster.nodes.values()))
         archived(cluster)
         lose_all(cluster)

@@ -6,7 +6,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import homed, insist, local_size, others, wait_home  # noqa: E402
 
 suite = Suite('eviction-pace')
@@ -23,13 +23,13 @@ def counted_bytes(text):
     return used - uncounted
 
 
+def has_room(share):
+    return share < 1.02
+
+
 def fullness(server):
     with server.conn() as c:
         return counted_bytes(c('INFO', 'memory')) / LIMIT
-
-
-def wait_for_room(server):
-    wait_until(lambda: fullness(server) < 1.02, 120, 'eviction has caught up')
 
 
 def fill(server, prefix=''):
@@ -46,7 +46,7 @@ def write_everywhere(cluster, node, *words):
 
 def check_that_clients_wait(server, prefix=''):
     fill(server, prefix)
-    wait_for_room(server)
+    wait_for(lambda: fullness(server), has_room, seconds=120)
     with server.conn() as c:
         large, small, (_, info) = c.pipeline([('SETRANGE', prefix + 'large', LIMIT // 2, 'x'),
                                               ('SET', prefix + 'one', 1), ('INFO', 'memory')])
@@ -61,7 +61,7 @@ def check_that_merges_wait(cluster, writer, cache, prefix=''):
     write_everywhere(cluster, writer, 'SET', 'filled', 1)
     cluster.wait_stable()
     cluster.call(cache, 'CONFIG', 'SET', 'maxmemory', LIMIT)
-    wait_for_room(server)
+    wait_for(lambda: fullness(server), has_room, seconds=120)
     cluster.call(cache, 'CONFIG', 'RESETSTAT')
     for db, value in (1, 'x' * (LIMIT // 2)), (2, 'x'):
         with cluster.nodes[writer].conn() as c:
@@ -111,7 +111,7 @@ def writes_of_home_keys_wait_through_any_node(t):
         check_that_clients_wait(cluster.nodes[home])
         write_everywhere(cluster, home, 'DEL', 'large')
         fill(cluster.nodes[follower])
-        wait_for_room(cluster.nodes[home])
+        wait_for(lambda: fullness(cluster.nodes[home]), has_room, seconds=120)
         insist(cluster.nodes[follower], 'SETRANGE', 'large', LIMIT // 2, 'x')
         insist(cluster.nodes[follower], 'SET', 'one', 2)
         true(fullness(cluster.nodes[home]) < 1.2, 'the forwarded write has waited')
@@ -128,7 +128,7 @@ def writes_wait_on_nodes_that_are_cut_off(t):
         for node in cluster.nodes:
             write_everywhere(cluster, node, 'SET', 'healed', node)
         for server in cluster.nodes.values():
-            wait_for_room(server)
+            wait_for(lambda: fullness(server), has_room, seconds=120)
 
 
 @suite.test
@@ -139,7 +139,7 @@ def a_node_copies_more_than_fits(t):
             fill(cluster.nodes[1], prefix)
         cluster.add(2, '--maxmemory', LIMIT, settles=False)
         cluster.settle(up_to='ready', seconds=120)
-        wait_for_room(cluster.nodes[2])
+        wait_for(lambda: fullness(cluster.nodes[2]), has_room, seconds=120)
         info = cluster.nodes[2].info('stats')
         evicted, iterations = int(info['evicted_keys']), int(info['eventloop_cycles'])
         true(20000 < evicted < 2 * SLICE_KEYS * iterations, '%d keys in %d iterations' % (evicted, iterations))

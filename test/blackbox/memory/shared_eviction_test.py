@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, number  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, all_same, equal, true, wait_for, wait_until  # noqa: E402
 from placement import placed  # noqa: E402
 from resp import plain  # noqa: E402
 
@@ -22,9 +22,8 @@ def cache(policy='allkeys-lru'):
     return [*QUICK, '--maxmemory', '12mb', '--maxmemory-policy', policy, '--save', '']
 
 
-def wait_partners(cluster, counts):
-    wait_until(lambda: [number(cluster, node, 'eviction_partners') for node in cluster.nodes] == counts, 10,
-               'the nodes have %r partners' % counts)
+def partners(cluster):
+    return [number(cluster, node, 'eviction_partners') for node in cluster.nodes]
 
 
 def evicted(cluster, node):
@@ -59,11 +58,6 @@ def keys_of(cluster, node):
     return set(cluster.call(node, 'KEYS', '*'))
 
 
-def wait_same_keys(cluster):
-    wait_until(lambda: len({frozenset(keys_of(cluster, node)) for node in cluster.nodes}) == 1, 60,
-               'all nodes have the same keys', 0.1)
-
-
 def check_sessions_survive_a_job(cluster):
     sticky = cluster.nodes[1].conn()
     log_in(sticky)
@@ -79,16 +73,16 @@ def check_sessions_survive_a_job(cluster):
 def keys_that_one_node_reads_stay_on_all(t):
     for policy in 'allkeys-lru', 'volatile-lfu':
         with Cluster(t, 2, cache(policy)) as cluster:
-            wait_partners(cluster, [1, 1])
+            wait_for(lambda: partners(cluster), [1, 1])
             check_sessions_survive_a_job(cluster)
-            wait_same_keys(cluster)
+            wait_for(lambda: [frozenset(keys_of(cluster, node)) for node in cluster.nodes], all_same, pause_s=0.1)
         t.stop_all()
 
 
 @suite.test
 def a_restart_of_one_node_costs_no_key_in_use(t):
     with Cluster(t, 3, [*cache(), '--appendonly', 'yes']) as cluster:
-        wait_partners(cluster, [2, 2, 2])
+        wait_for(lambda: partners(cluster), [2, 2, 2])
         sticky = cluster.nodes[1].conn()
         log_in(sticky)
         churn(cluster, 2, 1, lambda: evicted(cluster, 1) > 3000)
@@ -115,7 +109,7 @@ def three_nodes_keep_about_as_many_keys_as_one(t):
     for size in 1, 3:
         with Cluster(t, size, [*cache('allkeys-random'), '--cluster-backlog-size', '1mb']) as cluster:
             churn(cluster, 1, 1, lambda: evicted(cluster, 1) > 2000)
-            wait_same_keys(cluster)
+            wait_for(lambda: [frozenset(keys_of(cluster, node)) for node in cluster.nodes], all_same, pause_s=0.1)
             counts[size] = cluster.call(1, 'DBSIZE')
             equal(sum(number(cluster, node, 'evictions_followed') for node in cluster.nodes) > 0, size > 1)
         t.stop_all()
@@ -125,7 +119,7 @@ def three_nodes_keep_about_as_many_keys_as_one(t):
 @suite.test
 def use_is_relayed_around_a_broken_link(t):
     with Cluster(t, 3, cache()) as cluster:
-        wait_partners(cluster, [2, 2, 2])
+        wait_for(lambda: partners(cluster), [2, 2, 2])
         sticky = cluster.nodes[1].conn()
         log_in(sticky)
         cluster.wait_stable()
@@ -161,7 +155,7 @@ def a_restart_during_a_split_destroys_nothing_that_the_other_side_uses(t):
     wal, snapshots = ['--appendonly', 'yes', '--appendfsync', 'always'], ['--save', '3600 1']
     for persistence in wal, snapshots:
         with Cluster(t, 2, [*cache(), *persistence]) as cluster:
-            wait_partners(cluster, [1, 1])
+            wait_for(lambda: partners(cluster), [1, 1])
             sticky = cluster.nodes[1].conn()
             log_in(sticky)
             sticky.pipeline([('HSET', key, 'user', 'ada', 'admin', 1) for key in ('removed', 'missed')])
@@ -199,11 +193,11 @@ REMOVALS = {
 @suite.test
 def a_limit_that_changes_node_by_node_leaves_no_key_split(t):
     with Cluster(t, 2, cache()) as cluster:
-        wait_partners(cluster, [1, 1])
+        wait_for(lambda: partners(cluster), [1, 1])
         time.sleep(4)       # a key is in use if its idle time is under half the age of the cache
         log_in(cluster.nodes[2].conn())
         cluster.call(2, 'CONFIG', 'SET', 'maxmemory', '64mb')
-        wait_partners(cluster, [0, 0])
+        wait_for(lambda: partners(cluster), [0, 0])
         churn(cluster, 1, 2, lambda: evicted(cluster, 1) > 1000)
         true(keys_of(cluster, 1) < keys_of(cluster, 2), 'node 1 has evicted alone')
         cluster.call(1, 'CONFIG', 'SET', 'maxmemory', '64mb')
@@ -219,7 +213,7 @@ def a_limit_that_changes_node_by_node_leaves_no_key_split(t):
 @suite.test
 def a_removal_on_a_node_that_has_evicted_the_key_reaches_the_others(t):
     with Cluster(t, 2, [*cache(), '--cluster-eviction', 'independent']) as cluster:
-        wait_partners(cluster, [0, 0])
+        wait_for(lambda: partners(cluster), [0, 0])
         one, two = cluster.nodes[1].conn(), cluster.nodes[2].conn()
         one.pipeline([(write[0], name, *write[1:]) for name, (write, _) in REMOVALS.items()])
         one('SET', 'renewed', 1, 'EX', 9999)
@@ -248,9 +242,9 @@ def a_miss_on_a_node_that_has_evicted_nothing_sends_nothing(t):
 @suite.test
 def only_members_with_like_settings_share_by_default(t):
     with Cluster(t, 3, cache()) as cluster:
-        wait_partners(cluster, [2, 2, 2])
+        wait_for(lambda: partners(cluster), [2, 2, 2])
         cluster.call(3, 'CONFIG', 'SET', 'maxmemory', '6mb')
-        wait_partners(cluster, [1, 1, 0])
+        wait_for(lambda: partners(cluster), [1, 1, 0])
         with cluster.nodes[1].conn() as c:
             while not evicted(cluster, 3):
                 fill(c)
@@ -258,9 +252,9 @@ def only_members_with_like_settings_share_by_default(t):
         equal([evicted(cluster, node) for node in (1, 2)], [0, 0])
         for node in cluster.nodes:
             cluster.call(node, 'CONFIG', 'SET', 'cluster-eviction', 'shared')
-        wait_partners(cluster, [2, 2, 2])
+        wait_for(lambda: partners(cluster), [2, 2, 2])
         cluster.call(1, 'CONFIG', 'SET', 'maxmemory-policy', 'noeviction')
-        wait_partners(cluster, [0, 1, 1])
+        wait_for(lambda: partners(cluster), [0, 1, 1])
         before = [evicted(cluster, node) for node in (1, 2)]    # they may have followed node 3 meanwhile
         churn(cluster, 2, 2, lambda: evicted(cluster, 2) > before[1])
         equal(evicted(cluster, 1), before[0])

@@ -17,8 +17,8 @@ sys.path.insert(0, os.path.join(HERE, '..', '..', 'support'))
 import masters  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
-from as_replica import wait_for  # noqa: E402
 from harness import Suite, equal, true  # noqa: E402
+from queries import wait_info  # noqa: E402
 from samples import contents, payload, refuses  # noqa: E402
 
 suite = Suite('import')
@@ -114,9 +114,9 @@ def replication_streams(t):
         c = node.conn()
         c('REPLICAOF', '127.0.0.1', puppet.port)
         puppet.offer(fixture(server, 'appendonlydir', '*.base.rdb'))
-        wait_for(node, master_link_status='up', aof_rewrite_in_progress=0)
+        wait_info(node, master_link_status='up', aof_rewrite_in_progress=0)
         puppet.send(commands)
-        wait_for(node, slave_repl_offset=1000 + len(commands))
+        wait_info(node, slave_repl_offset=1000 + len(commands))
         check(node, server)
         c('REPLICAOF', 'NO', 'ONE')
         equal(c('WAITAOF', 1, 0, 0), [1, 0])
@@ -237,7 +237,7 @@ def module_data_outside_of_values_is_skipped_with_a_warning(t):
     replica.conn().pipeline([('SET', 'old', 1), ('REPLICAOF', '127.0.0.1', puppet.port)])
     puppet.offer(data)
     puppet.send(encode('PING'))
-    wait_for(replica, slave_repl_offset=1000 + len(encode('PING')))
+    wait_info(replica, slave_repl_offset=1000 + len(encode('PING')))
     for node in (t.start(args=['--import', write(t, data), *naming]), replica):
         equal(node.conn()('MGET', 'k', 'j'), [b'v', b'w'])
         equal(node.log().count(b"as weft has no modules: 'ft_index0', 'scdtype00'\n"), 1, node.log_tail())

@@ -13,12 +13,11 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 import masters  # noqa: E402
 import resp  # noqa: E402
 from archives import Bucket, digest, shipped  # noqa: E402
-from as_replica import wait_for  # noqa: E402
 from cluster import Cluster, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import ALWAYS, change, homed, insist, others  # noqa: E402
 from placement import placed, set_factor  # noqa: E402
-from queries import scan  # noqa: E402
+from queries import scan, wait_info  # noqa: E402
 from samples import payload, refuses  # noqa: E402
 
 suite = Suite('JSON exchange')
@@ -135,7 +134,7 @@ def files_and_a_primary_bring_documents_and_commands(t):
     replica = t.start(['--replicaof', '127.0.0.1', puppet.port])
     puppet.offer(data)
     puppet.send(commands)
-    wait_for(replica, slave_repl_offset=1000 + len(commands))
+    wait_info(replica, slave_repl_offset=1000 + len(commands))
     for c in replica.conn(), t.start(['--import', write(t, data + commands)]).conn():
         for i, (_, text) in enumerate(forms):
             true(c('JSON.GET', 'k%02d' % i) == text, 'form %d' % i)

@@ -10,6 +10,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, reference, true, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
+from queries import wait_info  # noqa: E402
 from resp import PATIENCE_S  # noqa: E402
 from server import ROOT, find_peer, free_port, refusing_socket  # noqa: E402
 
@@ -30,10 +31,6 @@ def migrate(target, key, *options, db=0, timeout_ms=LONG_MS):
 
 def fails(reply, text):
     true(reply[0] == '-' and text.encode() in reply[1], 'wanted an error with %r, got %r' % (text, reply))
-
-
-def wait_clean(server):
-    wait_until(lambda: server.info('clients')['total_watched_keys'] == '0', 60, 'no key is watched any more')
 
 
 class Target(contextlib.ExitStack):
@@ -76,7 +73,7 @@ def every_type_goes_to_each_server(t):
         true(there.pipeline(READ) == wanted, 'the values differ on ' + target.version)
         true(0 < there('TTL', 'string') <= 5000 and there('TTL', 'list') == -1, 'TTLs travel')
         equal(c('EXISTS', *KEYS), 0)
-    wait_clean(t.server)
+    wait_info(t.server, total_watched_keys=0)
 
 
 @suite.test
@@ -123,7 +120,7 @@ def a_key_that_changes_on_its_way_stays(t):
             target.sock.sendall(b'+OK\r\n+OK\r\n')
             fails(c.read(), '1 of the keys changed')
             equal((c.read(), other('DUMP', key)), ((':', 0), wanted), change)
-    wait_clean(server)
+    wait_info(server, total_watched_keys=0)
 
 
 @suite.test
@@ -159,7 +156,7 @@ def a_failing_target_takes_only_what_it_has_accepted(t):
         for host, port in (('127.0.0.1', 'x'), ('127.0.0.1', 65536), (t.server.dir + '/s', 1)):
             fails(c.call('MIGRATE', host, port, 'a', 0, LONG_MS), 'IOERR error or timeout connecting')
     equal(c('GET', 'a'), b'1')
-    wait_clean(t.server)
+    wait_info(t.server, total_watched_keys=0)
 
 
 @suite.test
@@ -175,14 +172,14 @@ def an_interrupted_migration_deletes_nothing(t):
         admin('ACL', 'SETUSER', 'ada', '-migrate')
         target.sock.sendall(b'+OK\r\n')
         fails(c.read(), 'NOPERM')
-        wait_clean(server)
+        wait_info(server, total_watched_keys=0)
     with Target() as target:
         admin('ACL', 'SETUSER', 'ada', '+migrate')
         c.send([migrate(target, 'k')])
         target.receive()
         admin('CLIENT', 'KILL', 'USER', 'ada')
         equal(target.input.read(), b'', 'the link is closed')
-        wait_clean(server)
+        wait_info(server, total_watched_keys=0)
         equal(admin('GET', 'k'), b'v')
         admin.send([migrate(target, 'k')])
         target.receive()

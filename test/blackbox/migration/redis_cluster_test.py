@@ -8,9 +8,9 @@ import threading
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import masters  # noqa: E402
 import server as servers  # noqa: E402
-from as_replica import wait_for  # noqa: E402
 from cluster import Cluster, at_once, direct_members  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from queries import wait_info  # noqa: E402
 from releases import end  # noqa: E402
 from samples import FAR_MS, code, contents  # noqa: E402
 
@@ -72,7 +72,7 @@ def replicate_under_load(t, shards):
         try:
             replicas = [t.start(['--durable', '--replicaof', '127.0.0.1', s.port]) for s in shards]
             for replica in replicas:
-                wait_for(replica, master_link_status='up')
+                wait_info(replica, master_link_status='up')
             wanted = client.rounds + 20
             wait_until(lambda: client.rounds >= wanted or writer.done(), 30, 'more writes are streamed')
         finally:

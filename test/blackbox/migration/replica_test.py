@@ -15,8 +15,9 @@ import masters  # noqa: E402
 import resp  # noqa: E402
 import samples  # noqa: E402
 import server as servers  # noqa: E402
-from as_replica import DATABASES, Writer, catch_up, follow, settle, wait_for, without_idle  # noqa: E402
+from as_replica import DATABASES, Writer, catch_up, follow, settle, without_idle  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
+from queries import wait_info  # noqa: E402
 
 suite = Suite('replica')
 COMMANDS = int(os.environ.get('WEFT_MIGRATION_COMMANDS', '5000'))
@@ -76,18 +77,18 @@ def migrate(t, peer, diskless, own_keys):
     writer, line = Writer(master, SEED), masters.Line(master)
     writer.write(COMMANDS // 4)
     follow(node, line)
-    wait_for(node, master_link_status='up')
+    wait_info(node, master_link_status='up')
     breaks = max(2, COMMANDS // 20000)
     for i in range(breaks):
         line.left = r.randrange(1, 5000)
         node.conn()('CONFIG', 'SET', 'shards', r.randint(1, 4))
-        wait_for(node, master_partial_syncs=i + 1)
+        wait_info(node, master_partial_syncs=i + 1)
         writer.write(COMMANDS * 3 // 4 // breaks)
     writer.stop()
     rare_things(master.conn(), b':late')
     settle(master, node)
     equal(master.info('stats')['sync_partial_ok'], str(breaks))
-    state = wait_for(node, master_full_syncs=1, master_link_status='up', aof_rewrite_in_progress=0)
+    state = wait_info(node, master_full_syncs=1, master_link_status='up', aof_rewrite_in_progress=0)
     equal(state['master_replid'], master.info('replication')['master_replid'])
     equal(node.info('keyspace').keys(), master.info('keyspace').keys())
     wait_until(lambda: node.conn()('DBSIZE') == master.conn()('DBSIZE'), 5, 'as many keys, the dead included')
@@ -118,14 +119,14 @@ def the_source_dies_under_load(t):
     """What is here is a state in which it was, and has all that WAIT has confirmed."""
     master, node = masters.real(t, 'redis8'), t.start()
     follow(node, master)
-    wait_for(node, master_link_status='up')
+    wait_info(node, master_link_status='up')
     c = master.conn()
     unit = [('MULTI',), ('INCR', 'a'), ('RPUSH', 'b', 'x'), ('HINCRBY', 'c', 'f', 1), ('EXEC',)]
     c.pipeline(unit * 200)
     equal(c('WAIT', 1, 20000), 1)
     c.send(unit * 5000)
     master.kill()
-    wait_for(node, master_link_status='down')
+    wait_info(node, master_link_status='down')
     with node.conn() as c:
         equal(c('REPLICAOF', 'NO', 'ONE'), b'OK')
         count = int(c('GET', 'a'))
@@ -139,11 +140,11 @@ def away_for_too_long_and_another_master(t):
     master, node = masters.real(t, 'redis8', '--repl-backlog-size', 16384), t.start()
     second = masters.real(t, 'redis8', '--replicaof', '127.0.0.1', master.port, '--repl-backlog-size', 16384)
     c, line = master.conn(), masters.Line(second)
-    wait_for(second, master_link_status='up')
+    wait_info(second, master_link_status='up')
     c.pipeline([('SELECT', 5), ('SET', 'goes', 1)])
     catch_up(master, second)
     follow(node, line)
-    wait_for(node, master_link_status='up')
+    wait_info(node, master_link_status='up')
     c('SET', 'in five', 1)
     wait_until(lambda: node.info('keyspace').get('db5', '').startswith('keys=2'), 20, 'the key is in its database')
     line.held = True
@@ -153,14 +154,14 @@ def away_for_too_long_and_another_master(t):
     c('SET', 'trims the backlog', 'x' * 100000)
     catch_up(master, second)
     line.left, line.held = 0, False
-    wait_for(node, master_full_syncs=2, master_link_status='up')
+    wait_info(node, master_full_syncs=2, master_link_status='up')
     second.conn()('REPLICAOF', 'NO', 'ONE')
     follow(node, second)
-    wait_for(node, master_link_status='up', master_replid=second.info('replication')['master_replid'])
+    wait_info(node, master_link_status='up', master_replid=second.info('replication')['master_replid'])
     second.conn().pipeline([('SWAPDB', 5, 1), ('SET', 'new', 1), ('FLUSHDB',), ('SET', 'newer', 1)])
     catch_up(second, node)
     equal(same(second, node), 203)
-    wait_for(node, master_full_syncs=2)
+    wait_info(node, master_full_syncs=2)
 
 
 @suite.test
@@ -184,9 +185,9 @@ def passwords_tls_and_the_file(t):
                           (('masteruser', 'mover', 'masterauth', 'sesame 2'), 'WRONGPASS')):
         if change:
             n.pipeline([('CONFIG', 'SET', *change), ('REPLICAOF', 'NO', 'ONE'), ('REPLICAOF', '127.0.0.1', port)])
-        wait_for(node, master_link_error=error)
+        wait_info(node, master_link_error=error)
     n('CONFIG', 'SET', 'masterauth', 'sesame 1')
-    wait_for(node, master_link_status='up')
+    wait_info(node, master_link_status='up')
     equal(n('GET', 'k'), b'v')
     true(b'ip=far.example,port=7,' in c('INFO', 'replication'), 'it is announced')
     true(b'sesame' not in node.log() + n('INFO', 'everything'), 'the password shows')
@@ -204,7 +205,7 @@ def linked(t, keys=None, args=()):
     puppet = masters.Puppet()
     node = t.start(args=['--replicaof', '127.0.0.1', puppet.port, *args])
     puppet.offer(masters.snapshot(keys or {b'k': b'v'}))
-    wait_for(node, master_link_status='up')
+    wait_info(node, master_link_status='up')
     puppet.offset = 1000
     return puppet, node, node.conn()
 
@@ -221,7 +222,7 @@ def clients_of_a_replica(t):
     puppet, node = masters.Puppet(), t.start()
     c, popper, reader, listener, watcher = (node.conn() for _ in range(5))
     popper.send([('BLPOP', 'queue', 0)])
-    wait_for(node, blocked_clients=1)
+    wait_info(node, blocked_clients=1)
     c.pipeline([('MULTI',), ('SET', 'a', 1)])
     follow(node, puppet)
     true(popper.read()[1].startswith(b'UNBLOCKED'), 'who waits to take something goes on waiting')
@@ -233,7 +234,7 @@ def clients_of_a_replica(t):
     equal(c('EVAL', '#!lua flags=no-writes,allow-stale\nreturn 1', 0), 1)
     puppet.offer(masters.snapshot({b'k': b'v'}))
     puppet.offset = 1000
-    wait_for(node, role='slave', master_link_status='up', slave_repl_offset=1000, master_replid=puppet.ID.decode())
+    wait_info(node, role='slave', master_link_status='up', slave_repl_offset=1000, master_replid=puppet.ID.decode())
     equal(c('ROLE'), [b'slave', b'127.0.0.1', puppet.port, b'connected', 1000])
     true(b'replica' in c('HELLO'), 'HELLO')
     for words in (('SET', 'k', 1), ('FLUSHALL',), ('EVAL', '#!lua\nreturn 1', 0)):
@@ -242,12 +243,12 @@ def clients_of_a_replica(t):
     reader.send([('XREAD', 'BLOCK', 0, 'STREAMS', 's', 0)])
     listener('SUBSCRIBE', 'news')
     watcher.pipeline([('WATCH', 'k'), ('MULTI',)])
-    wait_for(node, blocked_clients=1)
+    wait_info(node, blocked_clients=1)
     play(puppet, 'PING', 'XADD s 1-1 a b', 'PUBLISH news hello', 'APPEND k w', 'SCRIPT LOAD whatever')
     equal(resp.plain(reader.read()), [[b's', [[b'1-1', [b'a', b'b']]]]])
     equal(resp.plain(listener.read()), [b'message', b'news', b'hello'])
     equal(watcher('EXEC'), None)
-    wait_for(node, master_functions_left_out=1)
+    wait_info(node, master_functions_left_out=1)
     true(b'functions' in node.log(), 'the log says what is left out')
     c('CONFIG', 'SET', 'replica-read-only', 'no')
     equal(c('APPEND', 'k', 'x'), 3)
@@ -337,9 +338,9 @@ def an_empty_node_shows_no_half(t):
         puppet.offer(data[:len(data) // 2], len(data))
         wait_until(lambda: int(node.info('persistence').get('loading_loaded_bytes', 0)) > len(data) // 3, 20, 'loads')
         true(node.conn().call('GET', 'key:1')[1].startswith(b'LOADING'), 'half of it is served')
-        wait_for(node, loading=1, master_sync_in_progress=1, master_sync_total_bytes=len(data))
+        wait_info(node, loading=1, master_sync_in_progress=1, master_sync_total_bytes=len(data))
         end()
-        wait_for(node, loading=0)
+        wait_info(node, loading=0)
         equal(node.conn()('DBSIZE'), 0)
 
 
@@ -357,7 +358,7 @@ def a_node_with_data_keeps_it_until_all_is_there(t):
     puppet.send(b'+FULLRESYNC %s 5\r\n$EOF:%s\r\n%s%s' % (puppet.ID, b'm' * 40, data, b'm' * 40))
     length = puppet.say('DEL key:7')
     puppet.hang_up()
-    wait_for(node, master_full_syncs=2, slave_repl_offset=5 + length)
+    wait_info(node, master_full_syncs=2, slave_repl_offset=5 + length)
     equal((c('DBSIZE'), c('GET', 'key:29999'), c('WAITAOF', 1, 0, 0)), (len(MANY) - 1, MANY[b'key:29999'], [1, 0]))
     equal([name for name in os.listdir(node.dir) if 'temp' in name], [])
     node.kill()
@@ -368,7 +369,7 @@ def a_node_with_data_keeps_it_until_all_is_there(t):
 
 def again(node, puppet):
     """After a halt only REPLICAOF makes it go on, and from the beginning."""
-    wait_for(node, master_link_halted=1, master_link_status='down')
+    wait_info(node, master_link_halted=1, master_link_status='down')
     follow(node, puppet)
 
 
@@ -387,12 +388,12 @@ def what_cannot_be_played_halts(t):
                       (['MULTI'] + ['SET k ' + 'x' * 1000] * 1000, 'query-buffer-limit')):
         offset = 1000 + puppet.say('BLPOP nothing 0', 'SET before 1')
         puppet.send(b''.join(resp.encode(resp.split(x)) for x in said + ['DEL k']) if isinstance(said, list) else said)
-        wait_for(node, master_link_error=why, slave_repl_offset=offset)
+        wait_info(node, master_link_error=why, slave_repl_offset=offset)
         true(why.encode() in node.log(), 'the log does not say it')
         equal(c('MGET', 'k', 'before'), [b'v', b'1'])
         again(node, puppet)
         puppet.offer(masters.snapshot({b'k': b'v'}))
-        wait_for(node, master_link_status='up')
+        wait_info(node, master_link_status='up')
 
 
 @suite.test
@@ -403,7 +404,7 @@ def a_database_that_there_is_not_matters_when_it_is_written_to(t):
         puppet.offer(masters.snapshot({}, b'\xfa\x0erepl-stream-db\x0299'))
         offset = 1000 + puppet.say('PING')
         length = puppet.say(first, 'SET k 2')
-        wait_for(node, master_link_halted=halted, slave_repl_offset=offset if halted else offset + length)
+        wait_info(node, master_link_halted=halted, slave_repl_offset=offset if halted else offset + length)
         equal(list(node.info('keyspace')), [] if halted else ['db1'])
         node.conn()('REPLICAOF', '127.0.0.1', puppet.port)
 
@@ -421,7 +422,7 @@ def a_bad_snapshot_costs_no_data(t):
                               (masters.snapshot({b'a': b'1'}, b'\xfe\x10'), None, '`databases`'),
                               (good[:9] + b'\x07\x01k\x81' + bytes(9) + good[9:], None, 'module')):
         puppet.offer(data, length)
-        wait_for(node, master_link_error=why)
+        wait_info(node, master_link_error=why)
         equal(c('KEYS', '*'), [b'k'])
         again(node, puppet)
 
@@ -444,10 +445,10 @@ def a_bad_greeting_is_tried_again(t):
         puppet.accept(until)
         puppet.send(answer)
         c('CONFIG', 'SET', 'repl-timeout', 1 if why == 'sent nothing' else 60)
-        wait_for(node, master_link_error=why, master_link_halted=0)
+        wait_info(node, master_link_error=why, master_link_halted=0)
     c('CONFIG', 'SET', 'repl-timeout', 60)
     puppet.offer(masters.snapshot({b'k': b'v'}))
-    wait_for(node, master_full_syncs=1)
+    wait_info(node, master_full_syncs=1)
     true(b'sesame' not in node.log(), 'the password shows')
 
 
@@ -474,7 +475,7 @@ def damaged_bytes(t):
         puppet.hang_up()
         wait_until(lambda: 'master_link_error' in node.info('replication'), 20, 'the link ends', 0.001)
         c('REPLICAOF', 'NO', 'ONE')
-        wait_for(node, loading=0)
+        wait_info(node, loading=0)
         c('DEBUG', 'DIGEST')
         c('FLUSHALL' if r.random() < 0.5 else 'DBSIZE')
 
@@ -497,7 +498,7 @@ def a_master_that_is_faster_waits(t):
     c('CLIENT', 'UNPAUSE')
     puppet.sock.settimeout(20)
     puppet.send(piece[sent % len(piece):])
-    wait_for(node, slave_repl_offset=1000 + (sent // len(piece) + 1) * len(piece))
+    wait_info(node, slave_repl_offset=1000 + (sent // len(piece) + 1) * len(piece))
     equal(int(c('GET', 'n')), (sent // len(piece) + 1) * 1000)
 
 

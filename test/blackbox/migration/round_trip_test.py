@@ -13,6 +13,7 @@ import as_replica  # noqa: E402
 import server as servers  # noqa: E402
 from harness import Skip, Suite, equal, true  # noqa: E402
 from masters import NO_WRITES, commands  # noqa: E402
+from queries import wait_info  # noqa: E402
 from resp import plain  # noqa: E402
 
 suite = Suite('migration from Redis 8.8 and back')
@@ -138,7 +139,7 @@ def migrate(source, target, sink, queues, seed):
     writer = Writer(source, seed, queues, sink)
     writer.write(COMMANDS // 3)
     as_replica.follow(target, source)
-    as_replica.wait_for(target, master_link_status='up')
+    wait_info(target, master_link_status='up')
     source.conn()('CONFIG', 'RESETSTAT')
     writer.write(COMMANDS * 2 // 3)
     writer.stop()
@@ -165,7 +166,7 @@ def start_redis(t):
 def a_gap_left_by_trimming_is_no_deletion(t):
     replica, node = start_redis(t), t.start()
     as_replica.follow(replica, node)
-    as_replica.wait_for(replica, master_link_status='up')
+    wait_info(replica, master_link_status='up')
     c = node.conn()
     for key, want in (('deleted', b'1-0'), ('untouched', b'0-1')):
         c.pipeline([('XADD', key, n, 'f', 'v') for n in range(1, 5)])

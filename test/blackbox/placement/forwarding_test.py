@@ -13,9 +13,8 @@ import time
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from placement import (TOUCH_UNDECLARED, holders, key_on, local_keys, placed, set_factor, wait_awaited,  # noqa: E402
-                       wait_blocked)
-from queries import OK, fails, scan  # noqa: E402
+from placement import TOUCH_UNDECLARED, holders, key_on, local_keys, placed, set_factor  # noqa: E402
+from queries import OK, fails, scan, wait_info  # noqa: E402
 from resp import encode, plain  # noqa: E402
 
 suite = Suite('forwarding')
@@ -195,11 +194,11 @@ def blocked_clients_and_connections(t):
         equal(c('BLPOP', far, 0.01), None)
         c.send([('GET', far), ('BLPOP', far, 0), ('PING',)])
         equal(c.read(), ('$', None))
-        wait_blocked(cluster, 1)
+        wait_info(cluster.nodes[1], blocked_clients=1)
         admin('RPUSH', far, 'x')
         equal([plain(c.read()), c.read()], [[far.encode(), b'x'], ('+', b'PONG')])
         c.send([('BLPOP', far, 0)])
-        wait_blocked(cluster, 1)
+        wait_info(cluster.nodes[1], blocked_clients=1)
         equal(admin('CLIENT', 'UNBLOCK', own_id, 'ERROR'), 1)
         fails(c.read(), 'UNBLOCKED')
 
@@ -207,14 +206,14 @@ def blocked_clients_and_connections(t):
             gone = cluster.nodes[1].conn()
             gone_id = gone('CLIENT', 'ID')
             gone.send([('BLPOP', far, 0)])
-            wait_blocked(cluster, 1)
-            wait_awaited(cluster, 2, 1)
+            wait_info(cluster.nodes[1], blocked_clients=1)
+            wait_info(cluster.nodes[2], total_blocking_keys=1)
             if end == 'kill':
                 admin('CLIENT', 'KILL', 'ID', gone_id)
             else:
                 gone.sock.shutdown(socket.SHUT_WR if end == 'half-close' else socket.SHUT_RDWR)
-            wait_blocked(cluster, 1, 0)
-            wait_awaited(cluster, 2, 0)  # another client's push may overtake the news
+            wait_info(cluster.nodes[1], blocked_clients=0)
+            wait_info(cluster.nodes[2], total_blocking_keys=0)  # another client's push may overtake the news
             equal(admin.pipeline([('RPUSH', far, end), ('LPOP', far)]), [(':', 1), ('$', end.encode())])
 
         c.send([('CLIENT', 'REPLY', 'OFF'), ('INCR', far), ('INCR', here), ('MGET', far, here),
@@ -241,7 +240,7 @@ def the_number_of_shards_changes_on_both_sides(t):
         for c in waiting:
             c.send([('BLPOP', far, 0)])
         for turn, (node, shards) in enumerate([(1, 3), (2, 3), (1, 1), (2, 1)]):
-            wait_blocked(cluster, 1, len(waiting))
+            wait_info(cluster.nodes[1], blocked_clients=len(waiting))
             busy.send([('INCR', far + 'n')] * 2000)
             cluster.nodes[node].conn()('CONFIG', 'SET', 'shards', shards)
             equal([busy.read()[1] for _ in range(2000)], list(range(turn * 2000 + 1, turn * 2000 + 2001)))
@@ -256,7 +255,7 @@ def a_holder_dies(t):
         c, blocked, watcher = (cluster.nodes[1].conn() for _ in range(3))
         watcher('WATCH', dead)
         blocked.send([('BLPOP', dead, 0)])
-        wait_blocked(cluster, 1)
+        wait_info(cluster.nodes[1], blocked_clients=1)
         sent = number(cluster, 1, 'forwarded_commands')
         cluster.nodes[2].process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, cluster.nodes[2].pid, os.WSTOPPED | os.WNOWAIT)
@@ -283,7 +282,7 @@ def a_blocked_client_outlasts_a_holder_that_stops(t):
         c('TYPE', key)
         holder = 2 if number(cluster, 2, 'forwards_served') else 3
         c.send([('BLPOP', key, 0)])
-        wait_blocked(cluster, 1)
+        wait_info(cluster.nodes[1], blocked_clients=1)
         cluster.nodes.pop(holder).stop()
         cluster.nodes[5 - holder].conn()('RPUSH', key, 'x')
         equal(plain(c.read()), [key.encode(), b'x'])
@@ -331,7 +330,7 @@ def partitions_move_under_clients(t):
         for c in waiting:
             c.send([('BLMOVE', moving, moving + 'to', 'LEFT', 'RIGHT', 0)])
         for node in 1, 2:
-            wait_blocked(cluster, node)
+            wait_info(cluster.nodes[node], blocked_clients=1)
         is_running = True
         with concurrent.futures.ThreadPoolExecutor() as pool:
             try:

@@ -6,7 +6,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, end, number  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from placement import DURABLE, KEYS, fill, holders, local_keys, placed, spread  # noqa: E402
 from queries import fails, findings  # noqa: E402
 from server import free_port  # noqa: E402
@@ -15,12 +15,10 @@ import web  # noqa: E402
 suite = Suite('observing placement')
 
 
-def wait_finding(cluster, node, cause, text):
-    def is_found():
-        with cluster.nodes[node].conn() as c:
-            return any((f['cause'], f['severity'], f['until']) == (cause, 'critical', 0) and text in f['summary']
-                       for f in findings(c))
-    wait_until(is_found, 60, 'DOCTOR finds %s with %r' % (cause, text), 0.2)
+def critical_summary(server, cause):
+    with server.conn() as c:
+        return '\n'.join(f['summary'] for f in findings(c)
+                         if (f['cause'], f['severity'], f['until']) == (cause, 'critical', 0))
 
 
 def stop_and_read_log(cluster, node):
@@ -75,9 +73,11 @@ def doctor_finds_partitions_without_a_holder_and_without_their_data(t):
         wait_until(lambda: number(cluster, 1, 'horizon_age_ms') < (time.monotonic() - filled) * 1000, 30, 'a report')
         held = number(cluster, 2, 'partitions_held')
         end(cluster.nodes[2], in_order=False)
-        wait_finding(cluster, 1, 'no-holder', 'no holder of %d partitions' % held)
+        wait_for(lambda: critical_summary(cluster.nodes[1], 'no-holder'),
+                 lambda text: 'no holder of %d partitions' % held in text, pause_s=0.2)
         cluster.call(1, 'CONFIG', 'SET', 'cluster-grace-ms', 200)
-        wait_finding(cluster, 1, 'missing-keys', 'serves %d partitions' % held)
+        wait_for(lambda: critical_summary(cluster.nodes[1], 'missing-keys'),
+                 lambda text: 'serves %d partitions' % held in text, pause_s=0.2)
         equal(number(cluster, 1, 'partitions_missing'), held)
         cluster.nodes[2].start()
         wait_until(lambda: number(cluster, 1, 'partitions_missing') == 0, 60, 'the holder is back')

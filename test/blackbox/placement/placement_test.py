@@ -10,6 +10,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import QUICK, Cluster, end, number, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from placement import DURABLE, KEYS, fill, local_keys, set_factor, spread  # noqa: E402
+from queries import wait_info  # noqa: E402
 from server import free_port  # noqa: E402
 
 suite = Suite('placement')
@@ -24,10 +25,6 @@ def expect_whole(cluster, data):
 
 def total(cluster, field):
     return sum(number(cluster, node, field) for node in cluster.nodes)
-
-
-def wait_members(cluster, node, count):
-    wait_until(lambda: number(cluster, node, 'peers') == count - 1, 30, 'node %d knows %d members' % (node, count))
 
 
 def error_of(cluster, node, *words):
@@ -52,7 +49,7 @@ def a_new_node_takes_its_share_and_a_drained_one_leaves(t):
         wait_until(lambda: number(cluster, 2, 'partitions_held') == 0, 30, 'node 2 is drained')
         equal((local_keys(cluster, 2), number(cluster, 2, 'draining')), (0, 1))
         cluster.nodes.pop(2).stop()
-        wait_members(cluster, 1, 3)
+        wait_info(cluster.nodes[1], cluster_peers=2)
         cluster.settle(copies=2)
         expect_whole(cluster, data)
 

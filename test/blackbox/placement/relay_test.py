@@ -5,7 +5,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Writers  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 
 suite = Suite('relay')
@@ -17,10 +17,6 @@ def break_link(cluster, a, b):
     wait_until(lambda: cluster.peer(a, b)['link'] == cluster.peer(b, a)['link'] == 'down', 60, 'the link is down')
 
 
-def wait_read(cluster, node, key, value):
-    wait_until(lambda: cluster.call(node, 'GET', key) == value, 60, 'node %d reads the last value' % node)
-
-
 @suite.test
 def a_node_that_is_no_holder_relays_changes_of_any_size(t):
     with placed(t, 3, 2) as cluster:
@@ -28,12 +24,12 @@ def a_node_that_is_no_holder_relays_changes_of_any_size(t):
         break_link(cluster, 2, 3)
         for writer, reader, value in (2, 3, b'small'), (3, 2, os.urandom(5 << 20)), (2, 3, None):
             cluster.call(writer, *(('SET', key, value) if value else ('DEL', key)))
-            wait_read(cluster, reader, key, value)
+            wait_for(lambda: cluster.call(reader, 'GET', key), value)
         equal(cluster.peer(2, 3)['link'], 'down')
         true(b'Replicating with node 3 through node 1' in cluster.nodes[2].log(), 'it names the relay')
         cluster.heal()
         cluster.call(2, 'SET', key, 'direct')
-        wait_read(cluster, 3, key, b'direct')
+        wait_for(lambda: cluster.call(3, 'GET', key), b'direct')
 
 
 @suite.test
@@ -57,7 +53,7 @@ def a_repair_passes_through_the_relay(t):
         cluster.nodes[2].conn().pipeline([('SET', key + 'ballast', os.urandom(100000))] * 30)
         repairs = cluster.repairs(3)
         cluster.network.cuts = {(2, 3), (3, 2)}
-        wait_read(cluster, 3, key, b'missed')
+        wait_for(lambda: cluster.call(3, 'GET', key), b'missed')
         wait_until(lambda: cluster.repairs(3) > repairs, 60, 'a repair')
 
 
@@ -67,10 +63,10 @@ def another_member_takes_over_from_a_relay_that_dies(t):
         key = key_on(cluster, 2, 3)
         break_link(cluster, 2, 3)
         cluster.call(2, 'SET', key, 1)
-        wait_read(cluster, 3, key, b'1')
+        wait_for(lambda: cluster.call(3, 'GET', key), b'1')
         cluster.lose(1 if b'node 3 through node 1' in cluster.nodes[2].log() else 4)
         cluster.call(2, 'SET', key, 2)
-        wait_read(cluster, 3, key, b'2')
+        wait_for(lambda: cluster.call(3, 'GET', key), b'2')
 
 
 @suite.test

@@ -8,12 +8,12 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import lose_all, moment, new_bucket, new_cluster, settle, shipped  # noqa: E402
-from as_replica import catch_up, follow, wait_for  # noqa: E402
+from as_replica import catch_up, follow  # noqa: E402
 from cluster import Cluster  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 import masters  # noqa: E402
 from placement import key_on, placed  # noqa: E402
-from queries import call, fails  # noqa: E402
+from queries import call, fails, wait_info  # noqa: E402
 from samples import code, load  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -74,7 +74,7 @@ def a_change_counts_for_save_rules_and_is_in_the_rdb_backup(t):
     s = t.start(['--save', '3600 1', '--save-rdb', 'yes'])
     load(s, a=1, b=1)
     call(s, 'FUNCTION', 'DELETE', 'b')
-    wait_for(s, rdb_changes_since_last_save=3)
+    wait_info(s, rdb_changes_since_last_save=3)
     call(s, 'SAVE')
     path = os.path.join(s.dir, 'weft-data', 'weft.rdb')
     wait_until(lambda: os.path.exists(path), 60, 'the RDB file is written')
@@ -88,7 +88,7 @@ def an_append_only_file_of_redis_is_imported(t):
     real = masters.real(t, 'redis8', '--appendonly', 'yes', '--appendfsync', 'always')
     load(real, a=1, b=1)
     call(real, 'BGREWRITEAOF')
-    wait_for(real, aof_rewrite_in_progress=0, aof_rewrite_scheduled=0)
+    wait_info(real, aof_rewrite_in_progress=0, aof_rewrite_scheduled=0)
     load(real, a=2, c=1)
     call(real, 'FUNCTION', 'DELETE', 'b')
     s = t.start(['--appendonly', 'yes'], start=False)
@@ -128,7 +128,7 @@ def redis_replication_carries_them_both_ways(t):
     call(primary, 'FUNCTION', 'DELETE', 'b')
     catch_up(primary, node)
     expect(node, a=1, c=1)
-    wait_for(node, master_functions_left_out=0)
+    wait_info(node, master_functions_left_out=0)
     with node.conn() as c:
         c('REPLICAOF', 'NO', 'ONE')
         equal(c('WAITAOF', 1, 0, 0), [1, 0])

@@ -6,9 +6,9 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, config_file  # noqa: E402
-from harness import Suite, equal  # noqa: E402
+from harness import Suite, equal, wait_for  # noqa: E402
 from releases import LAST, released_server, replace  # noqa: E402
-from shared_settings import SHARED, admitting, edit, values, wait_login, wait_value  # noqa: E402
+from shared_settings import SHARED, admitting, edit, values, wait_login  # noqa: E402
 
 suite = Suite('settings upgrade')
 
@@ -16,7 +16,7 @@ suite = Suite('settings upgrade')
 def pass_on(cluster, node, probe):
     """Returns once all have what this node has decided."""
     cluster.call(node, 'CONFIG', 'SET', 'acllog-max-len', probe)
-    wait_value(cluster, 'acllog-max-len', b'%d' % probe)
+    wait_for(lambda: set(values(cluster, 'acllog-max-len')), {b'%d' % probe})
 
 
 @suite.test
@@ -66,7 +66,7 @@ def a_factor_and_patterns_that_are_edited_with_the_upgrade_count(t):
         edit(cluster.nodes[3], 'factor 3', 'factor 2')
         edit(cluster.nodes[3], 'a:*', 'b:*')
         replace(cluster.nodes[3], t.options.server)
-        wait_value(cluster, 'cluster-replication-factor', b'2')
+        wait_for(lambda: set(values(cluster, 'cluster-replication-factor')), {b'2'})
         cluster.settle(patterns='b:*')
 
 
