@@ -10,6 +10,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from as_primary import catch_up, follower, same  # noqa: E402
 from cluster import Cluster, Writers, end, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
+from random_writes import random_core_write  # noqa: E402
 from resp import plain  # noqa: E402
 from steps import in_turn, run, values  # noqa: E402
 
@@ -342,7 +343,7 @@ def a_redis_replica_follows_a_member_through_a_repair(t):
         member = cluster.nodes[1]
         replica = follower(t, 'redis8', member)
         catch_up(member, replica)
-        with Writers(cluster) as writers:
+        with Writers(cluster, 1, random_core_write) as writers:
             writers.wait(300)
             cluster.network.isolate(1)
             writers.wait(600)

@@ -215,7 +215,7 @@ def crash_in_move(t, old, new):
         cluster.network.isolate(home)
         wait_until(lambda: cluster.info(home)['cluster_home'] != str(home), 60, 'the home steps down')
         cluster.nodes[home].kill()
-        cluster.settle(patterns=new)
+        cluster.settle(others(cluster, home), patterns=new)
         insist(survivor, 'DEL', *BALLAST)
         wait_until(lambda: contents(survivor) == before, 60, 'the others have finished the move')
         edit(survivor)
