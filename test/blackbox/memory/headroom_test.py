@@ -395,7 +395,7 @@ def keys_leave_the_home_of_a_nearly_full_cache(t):
             if home_dies:
                 wait_until(has_begun, 300, 'some keys have left', 0.001)
                 cluster.nodes.pop(home).kill()
-            cluster.settle(patterns='h:*')
+            cluster.settle(list(cluster.nodes), patterns='h:*')
             for server in cluster.nodes.values():
                 equal(server.info()['evicted_keys'], '0')
                 wait_until(lambda: digest(server) == want, 60, 'it has all keys', 0.5)
