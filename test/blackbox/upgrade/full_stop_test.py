@@ -107,8 +107,10 @@ def an_export_has_the_writes_from_before_and_after_the_upgrade(t):
 
 
 def without_one(t, size, name, args):
-    """All but the last member start."""
-    return stored.restarted(t, size, name, args + QUICK, first=size - 1)
+    """All but the last member start. Their files may not allow them to elect a home."""
+    cluster = stored.restarted(t, size, name, args + QUICK, first=size - 1, settles=False)
+    cluster.settle(up_to='linked')
+    return cluster
 
 
 def add_last(cluster):

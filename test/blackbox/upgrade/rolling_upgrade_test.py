@@ -348,13 +348,14 @@ def a_cluster_that_has_reused_origins_rolls_forward_and_back(t):
 @suite.test
 def both_versions_show_the_same_slots_while_a_member_of_0_2_0_is_away(t):
     args = QUICK + ['--cluster-enabled', 'yes']
-    with stored.restarted(t, 3, '0.2.0/stopped', args, first=2, binary=released_server(LAST)) as cluster:
+    with stored.restarted(t, 3, '0.2.0/stopped', args, first=2, binary=released_server(LAST), settles=False) as cluster:
+        cluster.settle(up_to='linked')      # these files allow no election without the third member
         wait_agreed(cluster)
         replace(cluster.nodes[2], t.options.server)
-        cluster.settle([1, 2])
+        cluster.settle(up_to='linked')
         mixed = wait_agreed(cluster)
         replace(cluster.nodes[1], t.options.server)
-        cluster.settle([1, 2])
+        cluster.settle(up_to='linked')
         true(wait_agreed(cluster) == mixed, 'the slots stay where they were')
 
 
