@@ -163,7 +163,8 @@ static void dismiss_if_due(struct shard *shard, struct events *own)
     struct node *node = shard_node(shard);
     const int64_t now_us = shard_monotonic_us(shard);
     if (!own->deposed_us || now_us < own->dismiss_us) return;
-    const bool is_cut_off = !own->scene.master;
+    /* It has heard of no successor. To know of no master right now is normal during any later election. */
+    const bool is_cut_off = own->master == own->scene.self;
     if ((shard_config(shard)->sentinel_port || is_cut_off) &&
         atomic_load(&node->cluster->has_sentinel_clients)) {
         atomic_fetch_add(&node->cluster->dismissals, 1);

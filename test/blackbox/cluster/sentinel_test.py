@@ -157,6 +157,22 @@ def failovers_in_a_row_give_clients_no_error(t):
 
 
 @suite.test
+def a_former_home_keeps_its_clients_during_a_later_election(t):
+    """A slow voter makes that election last beyond the 3 s after which a home that is cut off closes its clients."""
+    with homed(t, 3) as cluster:
+        old = wait_home(cluster)
+        c = cluster.nodes[old].conn()
+        equal(code_of(c, 'FAILOVER'), b'OK')
+        second = wait_home(cluster, but=old)
+        equal(c('INCR', 'h:n'), 1)
+        cluster.lose(second)
+        with cluster.nodes[others(cluster, old)[0]].suspended():
+            time.sleep(3.2)
+        wait_home(cluster, but=second)
+        equal(c('INCR', 'h:n'), 2)
+
+
+@suite.test
 def a_reply_that_is_lost_with_the_home_closes_the_connection(t):
     with homed(t, 3) as cluster:
         home = wait_home(cluster)
