@@ -54,6 +54,16 @@ static void a_handover_waits_for_no_timer(void **state)
     net_destroy(net);
 }
 
+static void a_home_does_not_take_its_place_back_from_a_slow_successor(void **state)
+{
+    struct net *net = founded(3);
+    net->nodes[1].facts.hands_over = true;
+    net->nodes[2].paused_until_us = net->now_us + 400 * MS;
+    net_run(net, 1000);
+    assert_in_range(net_home(net), 2, 3);
+    net_destroy(net);
+}
+
 /* Three nodes under `appendfsync always`. */
 static struct net *founded_on_disks(void)
 {
@@ -403,6 +413,7 @@ int main(void)
         cmocka_unit_test(a_group_is_founded_after_the_wait),
         cmocka_unit_test(a_killed_home_is_replaced_after_a_lease),
         cmocka_unit_test(a_handover_waits_for_no_timer),
+        cmocka_unit_test(a_home_does_not_take_its_place_back_from_a_slow_successor),
         cmocka_unit_test(the_last_follower_restarts_with_a_whole_log),
         cmocka_unit_test(the_last_follower_restarts_with_a_short_log),
         cmocka_unit_test(a_node_without_a_log_keeps_its_record_while_it_is_cut_off),

@@ -207,6 +207,8 @@ void lease_elect(struct lease *lease)
         if (could_win && !lease->could_win) lease->defers_until_us = lease->now_us + DEFER_US;
         lease->could_win = could_win;
         if (!could_win || (lease->now_us < lease->defers_until_us && hears_better_candidate(lease))) return;
+        /* Winning would undo its own handover. A successor that is only slow gets a whole campaign. */
+        if (lease->successor && lease->known & bit_of(lease->successor)) return;
         become_candidate(lease);
     }
     count_votes(lease);
