@@ -22,6 +22,9 @@ INTERPRETERS = {rb'\bpython3?\b': 'python', rb'\b(ba|da)?sh\b': 'shell', rb'\bno
 LIBRARIES = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'libraries.sh')
 C_FLAGS = ('-xc -std=gnu17 -Isrc -I. -Ibuild/gen -isystem /usr/include/fuse3 -D_GNU_SOURCE -DWEFT_DEBUG=1 '
            '-Wno-everything ' + subprocess.run([LIBRARIES, 'cflags'], stdout=subprocess.PIPE, text=True).stdout).split()
+# The static analyzer explores each function's paths until it has used up this budget. Its default, 225,000, takes five
+# times as long.
+SHORT_ANALYSIS = ['--extra-arg=' + word for word in ('-Xclang', '-analyzer-config', '-Xclang', 'max-nodes=20000')]
 CLANG_DIAGNOSTIC = re.compile(r'(.+?):\d+:\d+: (?:warning|error): ')
 
 
@@ -43,7 +46,7 @@ def language_of(path: str) -> str | None:
     return next((language for pattern, language in INTERPRETERS.items() if re.search(pattern, first)), None)
 
 
-def plan_jobs(files: dict[str, str]) -> list[Job]:
+def plan_jobs(files: dict[str, str], is_long: bool) -> list[Job]:
     """The linter runs for {path: language}."""
     def written_in(language: str) -> list[str]:
         return sorted(path for path in files if files[path] == language)
@@ -60,9 +63,10 @@ def plan_jobs(files: dict[str, str]) -> list[Job]:
         if written_in(language):
             jobs.append(Job(linter, command + written_in(language)))
     # A header is checked as a file of its own, so it has to include what it uses.
+    budget = [] if is_long else SHORT_ANALYSIS
     for path in written_in('c'):
         simulated = ['-DWEFT_SIM=1'] if path.startswith('sim/') else []
-        jobs.append(Job('clang-tidy', ['clang-tidy', '--quiet', path, '--', *C_FLAGS, *simulated]))
+        jobs.append(Job('clang-tidy', ['clang-tidy', '--quiet', *budget, path, '--', *C_FLAGS, *simulated]))
     return jobs
 
 
@@ -95,7 +99,7 @@ def run_job(job: Job, exempt: set[str]) -> str:
 
 def run_unless_clean(job: Job, exempt: set[str]) -> str:
     """run_job(), except for a C file that was clean before and has not changed since."""
-    verdict = verdicts.marker(job.command[2], job.command[4:], exempt) if job.linter == 'clang-tidy' else None
+    verdict = verdicts.marker(job.command, exempt) if job.linter == 'clang-tidy' else None
     if verdict and verdict.exists():
         return ''
     findings = run_job(job, exempt)
@@ -107,6 +111,7 @@ def run_unless_clean(job: Job, exempt: set[str]) -> str:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--release', default=released.RELEASE, help='the commit whose files are exempt')
+    parser.add_argument('--long', action='store_true', help="give clang-tidy's static analyzer its whole budget")
     parser.add_argument('files', nargs='*', help='check only these (default: all new files)')
     options = parser.parse_args()
     named = {os.path.relpath(path) for path in options.files}
@@ -124,7 +129,7 @@ def main() -> int:
     for path in sorted(named & exempt):
         print(f'lint: {path} is exempt: it was in commit {options.release}')
     files = {path: language for path in (named or new) - exempt if (language := language_of(path))}
-    jobs = plan_jobs(files)
+    jobs = plan_jobs(files, options.long)
     failed = set()
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
         for job, findings in zip(jobs, pool.map(lambda job: run_unless_clean(job, exempt), jobs)):

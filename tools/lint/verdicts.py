@@ -28,12 +28,13 @@ def _settings(directory: str) -> str:
     return _output('clang-tidy', '--version') + _output('clang-tidy', '--dump-config', any_file, '--')
 
 
-def marker(path: str, flags: list[str], exempt: set[str]) -> pathlib.Path | None:
-    """The file that exists if `path` is known to be clean. None if its inputs cannot be listed."""
+def marker(command: list[str], exempt: set[str]) -> pathlib.Path | None:
+    """The file that exists if `clang-tidy ... FILE -- FLAGS` finds nothing. None if its inputs cannot be listed."""
+    path, _, *flags = command[command.index('--') - 1:]
     try:
         rule = _output('cc', '-M', *flags, path)
         inputs = [(name, _digest(name)) for name in rule.replace('\\\n', ' ').split()[1:]]
-        key = repr((flags, _settings(os.path.dirname(path)), sorted(exempt), inputs))
+        key = repr((command, _settings(os.path.dirname(path)), sorted(exempt), inputs))
     except (OSError, subprocess.CalledProcessError):
         return None
     return DIRECTORY / hashlib.sha256(key.encode()).hexdigest()
