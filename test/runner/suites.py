@@ -317,6 +317,7 @@ SLOW = [
     # sim
     busy('model', 80, 'test/sim/model_test.py --seeds 3 --seed 1 --lies 8 --model-check {model}'),
     busy('sim', 585, 'test/sim/sim_test.py --jobs 1', parts=6, needs=SIMULATOR),
+    busy('sim-mutants', 90, 'test/sim/scenario_test.py --mutants', parts=2, needs=SIMULATOR, covers=('sim/',)),
     busy('sim-tape', 15, 'test/sim/tape_replay.py --seeds 5 --first-seed 12', needs=SIMULATOR),
     busy('trace-page', 45, 'test/sim/trace_page_test.py firstsight failure escapes odd', needs=PACKAGES + SIMULATOR,
          covers=('sim/trace/page/', 'test/sim/node/')),

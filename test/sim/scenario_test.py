@@ -124,6 +124,12 @@ def bad_scenarios_are_refused():
         assert status == 2 and error in output, (text, output)
 
 
+def mutant_checks():
+    for path in sorted(SCENARIOS.rglob('*.txt')):
+        for mutant in ' '.join(re.findall(r'^catches (.*)', path.read_text(), re.M)).split():
+            yield catches, path, mutant
+
+
 def checks():
     for path in sorted(SCENARIOS.rglob('*.txt')):
         if path.parent.name == 'survival':      # the cells of the table in docs/operate/home-recovery.md
@@ -131,8 +137,6 @@ def checks():
                 yield passes, path, '--set', 'log=' + log
         else:
             yield passes, path
-        for mutant in ' '.join(re.findall(r'^catches (.*)', path.read_text(), re.M)).split():
-            yield catches, path, mutant
     for check in (each_exemption_cites_a_section_of_the_manual,
                   exemptions_end_with_the_round_that_has_evicted_keys,
                   seeds_lose_the_home_while_a_durable_cluster_recovers,
@@ -145,7 +149,9 @@ def checks():
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument('--part', type=part_of, default=slice(None), metavar='K/N')
-    planned, failed = list(checks())[parser.parse_args().part], 0
+    parser.add_argument('--mutants', action='store_true', help='check that the scenarios catch their mutants instead')
+    options = parser.parse_args()
+    planned, failed = list(mutant_checks() if options.mutants else checks())[options.part], 0
     for check, *arguments in planned:
         name = ' '.join([check.__name__, *(getattr(argument, 'stem', argument) for argument in arguments)])
         try:

@@ -5,7 +5,7 @@
 
 Each seed is a whole run: nodes, clients and faults on virtual time (docs/internals/simulator.md). The seeds are always
 the same.
---full (`make sim`) plays more of each kind, and `make hunt` plays new ones.
+--full (`make sim`, `make test-long`) plays more of each kind, and `make hunt` plays new ones.
 """
 import argparse
 import concurrent.futures
@@ -20,23 +20,23 @@ from harness import part_of  # noqa: E402
 
 # Arguments, and how many seeds: by default, and with --full. --twice fails unless two runs have the same hash.
 KINDS = [
-    ('', 10, 60), ('--twice', 1, 3), ('--cluster', 2, 7), ('--cluster --commands 1000 --minutes 0.1', 40, 400),
-    ('--cluster --commands 1000 --minutes 0.1 --twice', 2, 10),
-    ('--archive', 24, 120), ('--archive --twice', 2, 5), ('--archive --cluster', 2, 4),
+    ('', 3, 60), ('--twice', 1, 3), ('--cluster', 1, 7), ('--cluster --commands 1000 --minutes 0.1', 10, 400),
+    ('--cluster --commands 1000 --minutes 0.1 --twice', 1, 10),
+    ('--archive', 6, 120), ('--archive --twice', 1, 5), ('--archive --cluster', 1, 4),
     ('--telemetry', 1, 6), ('--telemetry --theme reshard --twice', 1, 2), ('--telemetry --cluster', 1, 2),
-    ('--telemetry --archive', 4, 8), ('--spans --twice', 1, 4), ('--spans --cluster', 1, 2),
-    ('--tuned', 3, 10), ('--tuned --theme memory --minutes 1', 1, 3), ('--tuned --cluster', 1, 1),
-    ('--workload newer,string,bit,hash,zset,key,expire --minutes 1', 2, 20),
-    ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 8, 100),
-    ('--workload references,expire --commands 2000 --minutes 0.2', 4, 60),
-    ('--workload references --cluster --commands 1000 --minutes 0.1', 10, 200),
-    ('--workload json,bloom --commands 2000 --minutes 0.2', 6, 100),
-    ('--workload json,bloom --cluster --commands 1000 --minutes 0.1', 10, 200),
-    ('--mixed', 40, 1000), ('--mixed --twice', 3, 20), ('--mixed --full', 1, 20),
-    ('--spread', 20, 300), ('--spread --twice', 2, 5), ('--spread --full', 1, 10),
-    ('--home', 30, 500), ('--home --twice', 2, 5), ('--home --full', 1, 10),
-    ('--caching --nodes 1', 60, 1000), ('--caching --nodes 3', 30, 500), ('--caching --twice', 3, 10),
-    ('--memory --set backups=no', 2, 40),
+    ('--telemetry --archive', 1, 8), ('--spans --twice', 1, 4), ('--spans --cluster', 1, 2),
+    ('--tuned', 1, 10), ('--tuned --theme memory --minutes 1', 1, 3), ('--tuned --cluster', 1, 1),
+    ('--workload newer,string,bit,hash,zset,key,expire --minutes 1', 1, 20),
+    ('--workload newer,count,string,hash,zset --cluster --commands 1000 --minutes 0.1', 2, 100),
+    ('--workload references,expire --commands 2000 --minutes 0.2', 1, 60),
+    ('--workload references --cluster --commands 1000 --minutes 0.1', 3, 200),
+    ('--workload json,bloom --commands 2000 --minutes 0.2', 2, 100),
+    ('--workload json,bloom --cluster --commands 1000 --minutes 0.1', 3, 200),
+    ('--mixed', 10, 1000), ('--mixed --twice', 1, 20), ('--mixed --full', 1, 20),
+    ('--spread', 5, 300), ('--spread --twice', 1, 5), ('--spread --full', 1, 10),
+    ('--home', 8, 500), ('--home --twice', 1, 5), ('--home --full', 1, 10),
+    ('--caching --nodes 1', 15, 1000), ('--caching --nodes 3', 8, 500), ('--caching --twice', 1, 10),
+    ('--memory --set backups=no', 1, 40),
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
     ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
 ]
@@ -44,8 +44,8 @@ KINDS = [
 SCENARIO = ('--cluster --theme none --only cluster.plot --minutes 0.1 --commands 300 --workload count,string,hash,key '
             '--nodes 4 --shards 1 --clients 1 --log always --plot')
 SCENARIO_SEEDS = 1, 5
-SPREAD_SCENARIO_SEEDS = 3, 10
-SEEDS_IN_TWO_PROCESSES = 2, 12
+SPREAD_SCENARIO_SEEDS = 1, 10
+SEEDS_IN_TWO_PROCESSES = 1, 12
 
 
 def run(options, *words):
