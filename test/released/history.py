@@ -1,5 +1,6 @@
 """The commands that made the fixtures. Between them they write every type, in its small and its large encodings, and
 change it in every way that has a WAL record of its own. Only record.py uses them."""
+import json
 import shlex
 
 FAR_MS = 7258118400000  # the year 2200
@@ -156,6 +157,56 @@ CHANGE_NEWER = [load_library('replaced', 2), load_library('added', 3)] + script(
     XDELEX stream:newer DELREF IDS 1 7258118400000-3
 ''')
 
+# What release 0.3.0 lacks: JSON documents and Bloom filters. Containers of more than 4,096 bytes are split.
+LARGE_DOCUMENT = {'rows': [{'id': i, 'name': 'row'} for i in range(250)], 'text': 't' * 5000,
+                  'index': dict.fromkeys(numbered('a-member-with-a-long-name-', 150), 1)}
+CREATE_MODULES = [
+    ['JSON.SET', 'json:small', '$', json.dumps({'n': 1, 'f': 0.5, 's': 'caf\u00e9\n', 'list': [1, None, []], 'on': True,
+                                               'gone': 1, 'inner': {'a': 1}, 'cleared': [1]})],
+    ['JSON.SET', 'json:large', '$', json.dumps(LARGE_DOCUMENT)],
+    ['BF.INSERT', 'bloom:scaled', 'CAPACITY', 4, 'EXPANSION', 3, 'ITEMS', *numbered('item', 10)],
+] + script('''
+    JSON.MSET json:scalar $ 7 json:deleted $ []
+    PEXPIREAT json:scalar FAR
+    BF.MADD bloom:small item0 item1
+    PEXPIREAT bloom:small FAR
+    BF.RESERVE bloom:empty 0.1 10 NONSCALING
+    BF.INSERT bloom:large CAPACITY 100000 ITEMS item0 item1
+''')
+
+CHANGE_MODULES = [['BF.MADD', 'bloom:scaled', *numbered('item', 30)]] + script('''
+    JSON.SET json:small $.added '{"b":[2]}'
+    JSON.NUMINCRBY json:small $.n 41
+    JSON.NUMMULTBY json:small $.f 3
+    JSON.STRAPPEND json:small $.s '"more"'
+    JSON.ARRINSERT json:small $.list 1 '"inserted"'
+    JSON.ARRPOP json:small $.list 0
+    JSON.TOGGLE json:small $.on
+    JSON.DEL json:small $.gone
+    JSON.CLEAR json:small $.cleared
+    JSON.MERGE json:small $.inner '{"a":null,"c":3}'
+    JSON.SET json:large $.rows[200].name '"changed"'
+    JSON.ARRTRIM json:large $.rows 5 240
+    JSON.ARRAPPEND json:large $.rows 1 2
+    JSON.DEL json:deleted
+    BF.ADD bloom:large item2
+    BF.LOADCHUNK bloom:large 101 bits
+    COPY json:large {json:large}copy
+    COPY bloom:large {bloom:large}copy
+''')
+
+MODULES_APART = {node: script(f'''
+    JSON.NUMINCRBY json:small $.n {node}00
+    JSON.ARRAPPEND json:small $.list {node}
+    JSON.SET json:large $.index.from{node} {node}
+    BF.ADD bloom:small item1{node}
+    BF.ADD bloom:concurrent item{node}
+''') for node in (1, 2)}
+FILTER_PROBES = numbered('item', 40)
+
+# Enough changes in one partition that compaction records a pass.
+CHURN = [words for key in numbered('{churn}', 200) for words in (['SET', key, 1], ['DEL', key], ['INCR', '{churn}'])]
+
 # Not available in a cluster.
 CHANGE_ALONE = script('''
     SWAPDB 1 4
@@ -233,6 +284,22 @@ SETTINGS_APART = {
         CONFIG SET slowlog-max-len 77
     '''),
 }
+
+# Both members start with the first file. Member 2 restarts with the second, between the two groups of commands.
+UNEDITED_FILE = 'maxmemory 100mb\nslowlog-max-len 10\nuser app on >first >revoked\n'
+EDITED_FILE = 'maxmemory 200mb\nslowlog-max-len 20\nuser app on >second >revoked +get\n'
+BEFORE_EDIT = script('''
+    CONFIG SET maxmemory 150mb slowlog-max-len 15
+    ACL SETUSER app +set
+''')
+AFTER_EDIT = script('''
+    CONFIG SET slowlog-max-len 30 notify-keyspace-events Ex
+    CONFIG RESET notify-keyspace-events
+    ACL SETUSER app <revoked
+''')
+
+# Both members start with the first ACL file, and member 2 loads the second.
+ACL_FILES = {1: 'user app on >first\nuser leaver on >old\n', 2: 'user app on >second >revoked\n'}
 
 # A cache. Member 1 removes the field `cart` from some sessions, misses one in a write, and evicts them all.
 CACHE_ARGS = ['--maxmemory', '100mb', '--maxmemory-policy', 'allkeys-lru']

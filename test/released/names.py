@@ -1,9 +1,11 @@
 """Collects the public names that running servers show. Each is a line of names.txt: a kind, then the name."""
 import contextlib
+import functools
 import re
 import tempfile
 
 import stored  # noqa: F401 (it puts test/support on the path)
+import topologies
 import web
 from cluster import Cluster
 from harness import wait_until
@@ -20,7 +22,8 @@ def deployment(t):
             replica = web.start(t, '--replicaof', '127.0.0.1', member.port, shards=2)
             with member.conn() as c:
                 c.pipeline([('SET', 'string', 1, 'EX', 10000), ('GET', 'string'), ('INCR', 'string', 'extra'),
-                            ('HSET', 'hash', 'f', 1), ('SADD', 'set', 1), ('ZADD', 'zset', 1, 1), ('RPUSH', 'list', 1)])
+                            ('HSET', 'hash', 'f', 1), ('SADD', 'set', 1), ('ZADD', 'zset', 1, 1), ('RPUSH', 'list', 1),
+                            ('JSON.SET', 'json', '$', 1), ('BF.ADD', 'filter', 1)])
             wait_until(lambda: replica.info().get('master_link_status') == 'up', 30, 'the replica is connected')
             yield [member, cluster.nodes[2], replica]
             for server in (replica, *cluster.nodes.values()):
@@ -47,7 +50,18 @@ def deployment_with_a_factor(t):
                 server.kill()
 
 
-DEPLOYMENTS = deployment, deployment_with_a_factor
+@contextlib.contextmanager
+def deployment_of(topology, t):
+    args = ['--shards', 2, '--topology', topology]
+    with contextlib.ExitStack() as stack:
+        nodes = ([web.start(t, *args)] if topology == 'single' else
+                 list(stack.enter_context(Cluster(t, 3, args, http=True)).nodes.values()))
+        yield nodes
+        for server in nodes:
+            server.kill()
+
+
+DEPLOYMENTS = deployment, deployment_with_a_factor, *(functools.partial(deployment_of, x) for x in topologies.NAMES)
 
 
 def flags(help_text):

@@ -54,9 +54,13 @@ def info_fields_and_metrics(t):
         missing.difference_update(names.info_fields(nodes), names.metrics(nodes))
         return not missing
 
-    with names.deployment(t) as one, names.deployment_with_a_factor(t) as other, contextlib.suppress(AssertionError):
-        nodes = one + other
-        wait_until(all_were_seen, 30, 'all names', 0.3)  # metrics follow once a second
+    with contextlib.ExitStack() as stack:
+        nodes = []
+        for deployment in names.DEPLOYMENTS:
+            if not all_were_seen():
+                nodes += stack.enter_context(deployment(t))
+        with contextlib.suppress(AssertionError):
+            wait_until(all_were_seen, 30, 'all names', 0.3)  # metrics follow once a second
     equal(sorted(missing), [], 'missing')
 
 

@@ -18,6 +18,11 @@ Since 0.3.0:
     cache-N, mixed-cache-N                  a member that evicted and has marks of removals, beside another cache or a
                                             member without a limit
     reused-N                                two members that have reused origins
+Since 0.4.0, where the first three groups also have JSON documents and Bloom filters:
+    single, consistent-N, active-active-N,  each topology with its defaults, and all types in a snapshot and the WAL
+    partitioned-N
+    edited-N, acl-file-N                    two members, of which one has read an edited configuration or ACL file
+    compacted-N                             two members, of which the first has compacted with and without the other
 
 record_upgrade.py has added loaded-*, causal-N, full-cache-N and unequal-*: clusters of 0.1.0 that stopped under load,
 when full, or with unequal disks, and doubt-N: members of 0.3.0 that had reached maxmemory under noeviction. version-3/
@@ -39,16 +44,21 @@ import history
 import names
 import stored
 import server as servers
+import topologies
 from archives import archived
-from cluster import Cluster, config_file, number
+from cluster import Cluster, config_file
 from harness import Suite, true, wait_until
 from homes import change, insist
 from placement import set_factor
 from queries import play
 from releases import end, server_of_commit
+from shared_settings import SHARED, split, wait_login
 
 suite = Suite('record the fixtures of a release')
-CREATE, CHANGE = history.CREATE + history.CREATE_NEWER, history.CHANGE + history.CHANGE_NEWER
+CREATE = history.CREATE + history.CREATE_NEWER + history.CREATE_MODULES
+CHANGE = history.CHANGE + history.CHANGE_NEWER + history.CHANGE_MODULES
+TOPOLOGY_CREATE = history.CREATE_SMALL + history.CREATE_NEWER + history.CREATE_MODULES
+TOPOLOGY_CHANGE = history.CHANGE_NEWER + history.CHANGE_MODULES + history.APART[1]
 # A member's files have its peers' addresses. Nothing listens on this one, so a test finds its peers by its seeds.
 UNUSED_ADDRESS = ['--cluster-announce-ip', '127.0.2.1']
 DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
@@ -141,7 +151,7 @@ def cluster(t):
             pack(f'{t.options.release}/cluster-archive', directory, 'bucket')
             members.network.cut(1, 2)
             for node, s in members.nodes.items():
-                play(s, history.APART[node])
+                play(s, history.APART[node] + history.MODULES_APART[node])
                 write_expected(f'{t.options.release}/member-{node}.jsonl', stored.contents(s))
             time.sleep(1)
             for node, s in members.nodes.items():
@@ -163,7 +173,7 @@ def cluster_with_a_factor(t):
                    '--archive-interval', '200ms']
         with Cluster(t, 3, DURABLE + UNUSED_ADDRESS + archive + ['--shards', 2], prepare=config_file()) as members:
             one = members.nodes[1]
-            play(one, history.CREATE_SMALL + history.CREATE_NEWER + history.CHANGE)
+            play(one, history.CREATE_SMALL + history.CREATE_NEWER + history.CREATE_MODULES + history.CHANGE)
             members.wait_equal()
             for node, s in members.nodes.items():
                 set_factor(members, node, 1)
@@ -174,7 +184,7 @@ def cluster_with_a_factor(t):
             change(members, 2, 'hash:* stream:* only-on-*')
             members.settle(copies=2)
             save(one)
-            play(one, history.CHANGE_NEWER)
+            play(one, history.CHANGE_NEWER + history.CHANGE_MODULES)
             for node, commands in history.APART.items():
                 play(members.nodes[node], commands)
             members.wait_equal()
@@ -199,11 +209,6 @@ def pack_running(name, members, read=stored.contents):
     for node, s in members.nodes.items():
         with s.suspended():
             pack(f'{name}-{node}', s.dir, 'weft-data')
-
-
-def wait_new_formats(members):
-    wait_until(lambda: all(number(members, node, 'protocol') >= 10 for node in members.nodes), 10,
-               'each member knows the version of the other')
 
 
 @suite.test
@@ -249,7 +254,6 @@ def shared_settings(t):
 def large_keys(t):
     """Member 1 has parts in its snapshot and a short removal in its WAL. Member 2's WAL has a repair in parts."""
     with Cluster(t, 2, DURABLE + UNUSED_ADDRESS + ['--shards', 2, '--cluster-backlog-size', '1mb']) as members:
-        wait_new_formats(members)
         play(members.nodes[1], history.CREATE_IN_PARTS)
         members.wait_equal()
         for s in members.nodes.values():
@@ -283,7 +287,6 @@ def record_cache(t, name, evicting):
     with Cluster(t, 2, DURABLE + UNUSED_ADDRESS + ['--shards', 2],
                  each=lambda node: history.CACHE_ARGS if node in evicting else ()) as members:
         one = members.nodes[1]
-        wait_new_formats(members)
         play(one, [['HSET', key, 'user', key, 'cart', 1] for key in history.SESSIONS])
         play(one, [['PEXPIREAT', key, history.FAR_MS] for key in history.EVICTED_BEFORE_SAVE])
         members.wait_equal()
@@ -312,11 +315,10 @@ def cache_beside_a_full_member(t):
 
 @suite.test
 def reused_origins(t):
-    """Member 2 starts and writes until it has reused origins, which takes more than 512 starts."""
-    with Cluster(t, 2, UNUSED_ADDRESS + ['--shards', 2, '--appendonly', 'yes']) as members:
-        two, left = members.nodes[2], 3
-        while left:
-            left -= 'members 3' in formats.small_files(two.dir)
+    """Reuse begins only after 512 starts, so member 2 goes on starting from the files of 0.3.0, which had as many."""
+    with stored.restarted(t, 2, '0.3.0/reused', UNUSED_ADDRESS + ['--shards', 2, '--appendonly', 'yes']) as members:
+        two = members.nodes[2]
+        for _ in range(3):
             play(two, [['INCR', '{starts}:count'], ['RPUSH', '{starts}:list', 1], ['WAIT', 1, 0]])
             end(two)
             os.remove(two.log_path)
@@ -327,6 +329,101 @@ def reused_origins(t):
             save(s)
             end(s)
             pack(f'{t.options.release}/reused-{node}', s.dir, 'weft-data')
+
+
+def wait_written(server, *features):
+    wait_until(lambda: formats.features(server.dir) >= set(features), 60, 'its files have %s' % (features,), 0.2)
+
+
+@suite.test
+def single_topology(t):
+    s = t.start(['--topology', 'single'], shards=2)
+    play(s, TOPOLOGY_CREATE)
+    save(s)
+    play(s, TOPOLOGY_CHANGE)
+    write_expected(f'{t.options.release}/single.jsonl', stored.contents(s))
+    end(s)
+    pack(f'{t.options.release}/single', s.dir, 'weft-data')
+
+
+@suite.test
+def cluster_topologies(t):
+    """What a kill of all three members would leave."""
+    for topology in topologies.NAMES[1:]:
+        name = f'{t.options.release}/{topology}'
+        with Cluster(t, 3, UNUSED_ADDRESS + ['--shards', 2, '--topology', topology]) as members:
+            one, two, three = members.nodes.values()
+            play(one, TOPOLOGY_CREATE)
+            members.wait_stable()
+            for s in one, two:
+                save(s)
+            play(two, TOPOLOGY_CHANGE)
+            members.wait_stable()
+            write_expected(name + '.jsonl', stored.contents(two))
+            time.sleep(2)   # for the WAL, which no reply waits for
+            with one.suspended(), two.suspended(), three.suspended():
+                for node, s in members.nodes.items():
+                    pack(f'{name}-{node}', s.dir, 'weft-data')
+        t.stop_all()
+
+
+@suite.test
+def edited_files(t):
+    with Cluster(t, 3, UNUSED_ADDRESS + SHARED, prepare=config_file(history.UNEDITED_FILE)) as members:
+        play(members.nodes[2], history.BEFORE_EDIT)
+        members.settle()
+        pathlib.Path(members.nodes[2].config).write_text(history.EDITED_FILE)
+        split(members, 3)   # so that the edit is provisional, and keeps the values that it displaces
+        members.nodes[2].restart()
+        wait_login(members, 'app', 'second', (1, 2))
+        members.heal()
+        end(members.nodes.pop(3))   # it keeps no data, and so leaves
+        play(members.nodes[1], history.AFTER_EDIT)
+        wait_login(members, 'app', 'revoked', ())
+        pack_running(f'{t.options.release}/edited', members, stored.settings)
+
+
+@suite.test
+def acl_file(t):
+    with Cluster(t, 2, UNUSED_ADDRESS + SHARED,
+                 prepare=lambda node, s: stored.give_acl_file(s, history.ACL_FILES[1])) as members:
+        stored.give_acl_file(members.nodes[2], history.ACL_FILES[2])
+        play(members.nodes[2], [['ACL', 'LOAD'], ['ACL', 'SETUSER', 'app', '<revoked']])
+        wait_login(members, 'app', 'second')
+        wait_login(members, 'app', 'revoked', ())
+        pack_running(f'{t.options.release}/acl-file', members, stored.settings)
+
+
+@suite.test
+def compaction(t):
+    """Member 1 has every kind of remark in its WAL, and member 2 the confirmed vector in its snapshot."""
+    args = DURABLE + UNUSED_ADDRESS + ['--shards', 2, '--save', '', '--cluster-backlog-size', '1mb']
+    with Cluster(t, 2, args) as members, members.nodes[1].conn() as c:
+        one, kept = members.nodes[1], range(12)
+        c.pipeline([('SET', 'flushed', 1), ('FLUSHDB',), ('SET', 'page', 1)])
+        c.pipeline([words for i in kept for words in (
+            ('SET', f'long{i}', 'x' * 2000), ('HSET', f'hash{i}', 'stays', 1, 'expires', 1))])
+        for _ in range(3):
+            c.pipeline(history.CHURN)
+            members.wait_stable()
+        save(members.nodes[2])
+        members.network.cut(1, 2)
+        members.network.close_cut_links()
+        count = c('DBSIZE')
+        c('PEXPIRE', 'page', 1)
+        wait_until(lambda: c('DBSIZE') < count, 30, 'the page has expired')
+        c('CONFIG', 'SET', 'maxmemory', 1)
+        wait_written(one, 'placeholder')
+        c('CONFIG', 'SET', 'maxmemory', 0)
+        c.pipeline([words for i in kept for words in (
+            ('APPEND', f'long{i}', 'y'), ('HPEXPIRE', f'hash{i}', 1, 'FIELDS', 1, 'expires'))])
+        # The names of these deleted keys outgrow the backlog, so that it compacts without member 2.
+        c.pipeline([words for key in history.numbered('k' * 8000, 300) for words in (('SET', key, 1), ('DEL', key))])
+        wait_written(one, *formats.REMARKS.values())
+        pack_running(f'{t.options.release}/compacted', members)
+        members.network.heal()
+        members.wait_equal()
+        write_expected(f'{t.options.release}/compacted-merged.jsonl', stored.contents(one))
 
 
 def git(*words):

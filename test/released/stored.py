@@ -13,7 +13,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), 'support'))
 from cluster import Cluster  # noqa: E402
 from harness import equal  # noqa: E402
-from history import SETTINGS_DIRECTIVES  # noqa: E402
+from history import FILTER_PROBES, SETTINGS_DIRECTIVES  # noqa: E402
 
 RELEASES = sorted(os.path.dirname(path) for path in glob.glob('*/names.txt', root_dir=HERE))
 DATABASES = 16
@@ -45,6 +45,17 @@ def read_stream(c, key):
                      for group in groups]
 
 
+def read_filter(c, key):
+    """Its shape and count, a digit for each probe, and a digest of its bits. Its size in memory may change."""
+    shape = pick(c('BF.INFO', key), 'Capacity', 'Number of filters', 'Number of items inserted', 'Expansion rate')
+    bits = hashlib.sha256()
+    cursor, _ = c('BF.SCANDUMP', key, 0)
+    while cursor:
+        cursor, chunk = c('BF.SCANDUMP', key, cursor)
+        bits.update(chunk or b'')
+    return [*shape, ''.join(map(str, c('BF.MEXISTS', key, *FILTER_PROBES))), bits.hexdigest()[:16]]
+
+
 READERS = {
     'string': lambda c, key: c('GET', key),
     'list': lambda c, key: c('LRANGE', key, 0, -1),
@@ -53,7 +64,7 @@ READERS = {
     'hash': read_hash,
     'stream': read_stream,
     'ReJSON-RL': lambda c, key: c('JSON.GET', key),
-    'MBbloom--': lambda c, key: c('DUMP', key),
+    'MBbloom--': read_filter,
 }
 
 
@@ -105,6 +116,12 @@ def unpack(name, directory):
     with tarfile.open(os.path.join(HERE, name + '.tar.xz')) as archive:
         archive.extractall(directory)
     return directory
+
+
+def give_acl_file(server, text):
+    path = pathlib.Path(server.dir, 'users.acl')
+    path.write_text(text)
+    server.args += ['--aclfile', str(path)]
 
 
 def restarted(t, size, prefix, args, **how):

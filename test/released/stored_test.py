@@ -11,10 +11,12 @@ import formats
 import history
 import stored
 import server as servers
-from cluster import member_args, restart_all
+import topologies
+from cluster import Cluster, config_file, member_args, restart_all
 from harness import Suite, equal, wait_until
 from queries import OK
 from relay import Network
+from shared_settings import SHARED, admitting, edit, values, wait_login
 
 suite = Suite('data of releases')
 DURABLE = ['--appendonly', 'yes']
@@ -32,6 +34,19 @@ FEATURES = {
     '0.3.0/cache-1': {'marks of removals', 'eviction'},
     '0.3.0/mixed-cache-1': {'marks of removals', 'eviction', 'miss'},
     '0.3.0/doubt-2': {'eviction'},
+    '0.4.0/wal': set(formats.PLAIN_OPS.values()),
+    '0.4.0/member-2': {'json change', 'filter change'},
+    **{f'0.4.0/{name}-2': {'members 3', 'partitions 1', 'settings 1', 'json change', 'filter change'}
+       for name in topologies.MERGING},
+    '0.4.0/consistent-2': {'members 3', 'partitions 1', 'settings 1', 'home 1'},
+    '0.4.0/edited-2': {'settings 1', *formats.SETTINGS_KINDS.values()},
+    '0.4.0/acl-file-2': set(formats.ACL_FILE_KINDS.values()),
+    '0.4.0/compacted-1': set(formats.REMARKS.values()),
+    '0.4.0/compacted-2': {'confirmed state'},
+    '0.4.0/large-1': {'parts', 'short removal'},
+    '0.4.0/large-2': {'parts', 'repair in parts'},
+    '0.4.0/cache-1': {'marks of removals', 'eviction'},
+    '0.4.0/mixed-cache-1': {'marks of removals', 'eviction', 'miss'},
 }
 
 
@@ -242,6 +257,66 @@ def members_keep_their_factor_and_home_keys(t):
 
 
 @suite.test
+def each_topology_opens(t):
+    for fixture in stored.having('single'):
+        assert_keeps(start_on(t, fixture, ['--topology', 'single'], 3), fixture)
+    for topology in topologies.NAMES[1:]:
+        for name in clusters(topology):
+            with stored.restarted(t, 3, name, ['--shards', 2, '--topology', topology]) as cluster:
+                for s in cluster.nodes.values():
+                    stored.assert_holds(s, name)
+            t.stop_all()
+
+
+@suite.test
+def members_replay_their_compaction(t):
+    for name in clusters('compacted'):
+        with apart(t, name) as cluster:
+            for node, s in cluster.nodes.items():
+                stored.assert_holds(s, f'{name}-{node}')
+            cluster.network.heal()
+            cluster.wait_equal()
+            for s in cluster.nodes.values():
+                stored.assert_holds(s, name + '-merged')
+        t.stop_all()
+
+
+@suite.test
+def members_remember_what_their_files_said(t):
+    """So an unchanged line overrules nothing, and a line that is edited with the upgrade counts."""
+    def prepare(node, s):
+        stored.unpack(f'{name}-{node}', s.dir)
+        config_file(history.EDITED_FILE if node == 2 else history.UNEDITED_FILE)(node, s)
+        if node == 2:
+            edit(s, '>second', '>third')
+            edit(s, '200mb', '300mb')
+
+    for name in clusters('edited'):
+        with Cluster(t, 2, SHARED, first=1, prepare=prepare) as cluster:
+            equal(stored.settings(cluster.nodes[1]), stored.expected(name + '-1'))
+            cluster.add(2)
+            wait_login(cluster, 'app', 'third')
+            equal(values(cluster, 'maxmemory'), [b'%d' % (300 << 20)] * 2)
+            equal(values(cluster, 'slowlog-max-len'), [b'30'] * 2)
+            equal([admitting(cluster, 'app', word) for word in ('first', 'second', 'revoked')], [set()] * 3)
+        t.stop_all()
+
+
+@suite.test
+def unchanged_acl_files_undo_nothing(t):
+    def prepare(node, s):
+        stored.unpack(f'{name}-{node}', s.dir)
+        stored.give_acl_file(s, history.ACL_FILES[node])
+
+    for name in clusters('acl-file'):
+        with Cluster(t, 2, SHARED, prepare=prepare) as cluster:
+            for node, s in cluster.nodes.items():
+                equal(stored.settings(s), stored.expected(f'{name}-{node}'))
+            equal([admitting(cluster, 'app', word) for word in ('first', 'second', 'revoked')], [set(), {1, 2}, set()])
+        t.stop_all()
+
+
+@suite.test
 def fixtures_have_the_formats_of_their_release(t):
     def features(fixture):
         with tempfile.TemporaryDirectory() as directory:
@@ -370,7 +445,7 @@ def members_go_on_reusing_origins(t):
         with restarted(t, 2, name) as cluster:
             for s in cluster.nodes.values():
                 stored.assert_holds(s, name)
-                equal(s.info()['cluster_protocol_required'], '10')
+                equal(s.info()['cluster_protocol_required'], '11')
             count = cluster.call(1, 'LLEN', '{starts}:list')
             for added in 1, 2, 3:
                 equal(cluster.call(2, 'INCR', '{starts}:count'), count + added)

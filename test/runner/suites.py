@@ -304,7 +304,7 @@ SLOW = [
     waiting('whole-backup', 110, 'test/blackbox/placement/whole_backup_test.py --server {server} --shards 2', parts=3),
     # released
     busy('released-names', 4, 'test/released/names_test.py --server {server}', needs=TOOLS),
-    busy('released-stored', 60, 'test/released/stored_test.py --server {server}', parts=2,
+    busy('released-stored', 80, 'test/released/stored_test.py --server {server}', parts=2,
          covers=('test/released/0.', 'test/released/version-')),
     # scripting
     busy('confined-scripts', 9, 'test/blackbox/scripting/confined_scripts_test.py --server {server}'),
@@ -352,7 +352,7 @@ SLOW = [
             needs=LAST_RELEASE),
     waiting('upgrade-settings', 25, 'test/blackbox/upgrade/settings_upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),
-    waiting('upgrade-rolling', 140, 'test/blackbox/upgrade/rolling_upgrade_test.py --server {server} --shards 2',
+    waiting('upgrade-rolling', 180, 'test/blackbox/upgrade/rolling_upgrade_test.py --server {server} --shards 2',
             parts=4, needs=LAST_RELEASE),
     waiting('upgrade-workloads', 40, 'test/blackbox/upgrade/upgrade_test.py --server {server} --shards 2',
             needs=LAST_RELEASE),

@@ -26,12 +26,12 @@ DURABLE = ['--appendonly', 'yes', '--appendfsync', 'always']
 FACTOR = ['--cluster-replication-factor', 2]
 
 
-def roll(cluster, load, steps):
+def roll(cluster, load, steps, copies=2):
     """The steps of docs/operate/upgrades.md."""
     for node, binary in steps:
         load.wait()
         replace(cluster.nodes[node], binary)
-        cluster.settle(copies=2)
+        cluster.settle(copies=copies)
     load.wait()
 
 
@@ -69,28 +69,28 @@ def a_single_node_is_upgraded_and_goes_back(t):
     equal({('lost', words) for words in added} - set(load.problems(s)), set(), 'the check would notice a loss')
 
 
-def roll_topology(t, topology):
+def roll_topology(t, topology, copies):
     """With its defaults. One node also goes back."""
     old, new = released_server(LAST), t.options.server
     with Cluster(t, 3, ['--topology', topology], binary=old) as cluster:
         with Load(cluster.nodes, has_home=topology == 'consistent') as load:
-            roll(cluster, load, [(1, new), (2, new), (1, old), (3, new), (1, new)])
+            roll(cluster, load, [(1, new), (2, new), (1, old), (3, new), (1, new)], copies)
         load.judge(cluster.nodes.values())
 
 
 @suite.test
 def a_consistent_cluster_rolls(t):
-    roll_topology(t, 'consistent')
+    roll_topology(t, 'consistent', copies=3)
 
 
 @suite.test
 def an_active_active_cluster_rolls(t):
-    roll_topology(t, 'active-active')
+    roll_topology(t, 'active-active', copies=3)
 
 
 @suite.test
 def a_partitioned_cluster_rolls(t):
-    roll_topology(t, 'partitioned')
+    roll_topology(t, 'partitioned', copies=2)
 
 
 @suite.test

@@ -5,9 +5,14 @@ import pathlib
 import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
-from cluster import QUICK, Cluster, config_file  # noqa: E402
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'released'))
+import formats  # noqa: E402
+import history  # noqa: E402
+import stored  # noqa: E402
+from cluster import QUICK, Cluster, at_once, config_file  # noqa: E402
 from harness import Suite, equal, wait_for  # noqa: E402
-from releases import LAST, released_server, replace  # noqa: E402
+from relay import crc32c  # noqa: E402
+from releases import LAST, end, released_server, replace  # noqa: E402
 from shared_settings import SHARED, admitting, edit, values, wait_login  # noqa: E402
 
 suite = Suite('settings upgrade')
@@ -68,6 +73,38 @@ def a_factor_and_patterns_that_are_edited_with_the_upgrade_count(t):
         replace(cluster.nodes[3], t.options.server)
         wait_for(lambda: set(values(cluster, 'cluster-replication-factor')), {b'2'})
         cluster.settle(patterns='b:*')
+
+
+@suite.test
+def an_edit_counts_beside_the_stored_settings_of_0_3_0(t):
+    with stored.restarted(t, 2, '0.3.0/settings', [*history.SETTINGS_ARGS, '--save', ''],
+                          each=lambda node: ['--maxmemory', '300mb'] if node == 2 else []) as cluster:
+        pass_on(cluster, 2, 1)
+        equal(values(cluster, 'maxmemory') + values(cluster, 'slowlog-max-len'), [b'314572800'] * 2 + [b'77'] * 2)
+
+
+@suite.test
+def an_edited_factor_and_patterns_count_beside_the_files_of_0_3_0(t):
+    edited = ['--cluster-replication-factor', 3, '--cluster-home-keys', 'b:*']
+    with stored.restarted(t, 3, '0.3.0/stopped', [], each=lambda node: edited if node == 3 else []) as cluster:
+        cluster.settle(copies=3, patterns='b:*')
+
+
+@suite.test
+def an_edited_requirepass_counts_beside_settings_without_readings(t):
+    """0.3.0 stored only the entries of users and directives. No fixture of it has a requirepass."""
+    with Cluster(t, 2, SHARED, prepare=config_file()) as cluster:
+        cluster.call(1, 'CONFIG', 'SET', 'requirepass', 'first')
+        wait_login(cluster, 'default', 'wrong', ())
+        for s in cluster.nodes.values():
+            end(s)
+            path = pathlib.Path(s.dir, 'weft-data', 'settings')
+            data = b'\1' + b''.join(entry for kind, entry in formats.settings_entries(path) if kind in b'uc')
+            path.write_bytes(data + crc32c(data).to_bytes(4, 'little'))
+        pathlib.Path(cluster.nodes[2].config).write_text('requirepass second\n')
+        at_once(lambda s: s.start(), cluster.nodes.values())
+        wait_login(cluster, 'default', 'second')
+        wait_login(cluster, 'default', 'first', ())
 
 
 if __name__ == '__main__':
