@@ -18,9 +18,8 @@ FACTOR_2 = ('--cluster-replication-factor', 2)
 WAL = ('--appendonly', 'yes')
 
 
-def wait_logged(cluster, text):
-    wait_until(lambda: any(text.encode() in cluster.nodes[node].log() for node in running(cluster)), 60,
-               'a log says %r' % text)
+def logs(cluster):
+    return b''.join(cluster.nodes[node].log() for node in running(cluster)).decode(errors='replace')
 
 
 def sizes(cluster):
@@ -74,7 +73,7 @@ def all_types_enter_and_leave_a_cluster_that_had_no_patterns(t):
         before = read_types(c)
         for node, text, said in ((2, 'm:*', '14 keys became home keys, and 0'), (3, '', 'and 14 became ordinary')):
             change(cluster, node, text)
-            wait_logged(cluster, said)
+            wait_for(lambda: logs(cluster), lambda text: said in text)
             wait_for(lambda: sizes(cluster), {7})
             for s in cluster.nodes.values():
                 true(read_types(s.conn()) == before, 'the values are the same under %r' % text)
@@ -139,7 +138,7 @@ def kill_home_in_move(t, old, new):
         wait_for(lambda: sizes(cluster), {300})
         with cluster.nodes[slow].suspended():
             equal(cluster.nodes[asker].conn().call('CONFIG', 'SET', 'cluster-home-keys', new), OK)
-            wait_logged(cluster, 'to "%s"' % new)
+            wait_for(lambda: logs(cluster), lambda text: 'to "%s"' % new in text)
             cluster.nodes[home].kill()
         cluster.settle(running(cluster), patterns=new)
         wait_for(lambda: sizes(cluster), {300})
@@ -185,7 +184,7 @@ def a_joiner_learns_the_patterns_and_its_keys_are_adopted(t):
         cluster.settle(up_to='ready')
         equal(cluster.info(3)['cluster_home_keys'], 'm:*')
         wait_until(lambda: insist(joiner, 'EXISTS', *('m:%d' % i for i in range(50))) == 50, 60, 'all are adopted')
-        wait_logged(cluster, 'deleted 1 whose')
+        wait_for(lambda: logs(cluster), lambda text: 'deleted 1 whose' in text)
         wait_for(lambda: sizes(cluster), {51})
         check_lists(cluster.nodes[2], 50)
         equal(joiner.conn()('GET', 'm:both'), b'home')
@@ -199,7 +198,7 @@ def writes_of_a_member_that_missed_a_change_are_adopted(t):
         with cluster.nodes[away].suspended():
             cluster.network.isolate(away)
             equal(cluster.nodes[home].conn().call('CONFIG', 'SET', 'cluster-home-keys', 'm:*'), OK)
-        wait_logged(cluster, 'to "m:*"')
+        wait_for(lambda: logs(cluster), lambda text: 'to "m:*"' in text)
         wait_until(lambda: cluster.info(home)['cluster_home_keys'] == 'm:*', 60, 'the change is complete')
         fill_lists(cluster.nodes[away].conn(), 30)
         cluster.heal()
@@ -221,7 +220,7 @@ def the_keys_of_a_group_that_was_founded_apart_are_kept(t):
         fill_lists(loser.conn(), 30)
         loser.conn()('CLUSTER', 'MEET', *cluster.network.address(1).split(':')[:1], cluster.nodes[1].port,
                      cluster.network.port(1))
-        wait_logged(cluster, 'it has kept 32, and dropped 0')
+        wait_for(lambda: logs(cluster), lambda text: 'it has kept 32, and dropped 0' in text)
         cluster.settle(patterns='m:*')
         wait_until(lambda: insist(loser, 'EXISTS', *('m:%d' % i for i in range(30))) == 30, 60, 'all are adopted')
         wait_for(lambda: sizes(cluster), {32})
@@ -254,7 +253,7 @@ def founding_takes_the_keys_that_exist(t):
         cluster.nodes[2].args += ['--cluster-home-keys', 'm:*']
         cluster.restart(2)
         cluster.settle(patterns='m:*')
-        wait_logged(cluster, '100 keys became home keys')
+        wait_for(lambda: logs(cluster), lambda text: '100 keys became home keys' in text)
         wait_for(lambda: sizes(cluster), {100})
         check_lists(cluster.nodes[3], 100)
 
@@ -271,7 +270,7 @@ def an_edited_value_takes_effect_when_all_members_are_there(t):
         for node in (1, 2, 3):
             restart(node)
         cluster.settle(patterns='m:*')
-        wait_logged(cluster, "differs from the cluster's")
+        wait_for(lambda: logs(cluster), lambda text: "differs from the cluster's" in text)
         cluster.nodes[3].kill()
         cluster.nodes[1].args += ['--cluster-home-keys', 'e:*']
         cluster.nodes[1].restart()

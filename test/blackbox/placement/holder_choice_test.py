@@ -7,7 +7,7 @@ import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import QUICK, Cluster, number  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import OK, fails  # noqa: E402
 from resp import plain  # noqa: E402
@@ -21,11 +21,10 @@ LOGGED = ['--appendonly', 'yes']
 KEYS = ['k%d' % i for i in range(300)]
 
 
-def wait_condition(cluster, node, condition):
-    def is_known():
-        return (number(cluster, node, 'condition') == CONDITIONS.index(condition) and
-                all(cluster.peer(other, node)['condition'] == condition for other in cluster.nodes if other != node))
-    wait_until(is_known, 60, 'all know that node %d is %s' % (node, condition))
+def conditions(cluster, node):
+    """Its condition, according to itself and to each other node."""
+    return {CONDITIONS[number(cluster, node, 'condition')],
+            *(cluster.peer(other, node)['condition'] for other in cluster.nodes if other != node)}
 
 
 def limit_files(cluster, node, size):
@@ -38,7 +37,7 @@ def fill_disk(cluster, node):
     limit_files(cluster, node, 1)
     with cluster.nodes[node].conn() as c:
         c.pipeline([('SET', key, 0) for key in KEYS])
-    wait_condition(cluster, node, 'cannot-write')
+    wait_for(lambda: conditions(cluster, node), {'cannot-write'})
 
 
 def writes_all(c, value):
@@ -57,7 +56,7 @@ def a_full_disk_fails_no_write_through_any_node(t):
                 key = 'counter%d' % node
                 equal(plain(c.pipeline([('MULTI',), ('INCR', key), ('INCR', key), ('EXEC',)])[-1]), [1, 2])
             limit_files(cluster, 3, resource.RLIM_INFINITY)
-            wait_condition(cluster, 3, 'fit')
+            wait_for(lambda: conditions(cluster, 3), {'fit'})
             equal(cluster.wait_equal()[b'k0'][1], b'3')
         t.stop_all()
 
@@ -70,7 +69,7 @@ def with_full_copies_a_node_forwards_only_while_its_disk_is_full(t):
         wait_until(lambda: writes_all(c, 1), 10, 'it takes all writes')
         equal(web.ask(cluster.nodes[2], '/health/cluster').status, 200)
         limit_files(cluster, 2, resource.RLIM_INFINITY)
-        wait_condition(cluster, 2, 'fit')
+        wait_for(lambda: conditions(cluster, 2), {'fit'})
 
         def runs_them_itself():
             before = cluster.info(2)['cluster_forwarded_commands']
@@ -113,7 +112,7 @@ def a_holder_with_a_busy_script_gets_no_commands(t):
             wait_until(lambda: cluster.peer(1, busy)['condition'] == 'stalled', 60, 'it has stalled')
             wait_until(lambda: cluster.nodes[1].conn().call('SET', key, busy) == OK, 10, 'the other holder is used')
             cluster.call(busy, 'SCRIPT', 'KILL')
-            wait_condition(cluster, busy, 'fit')
+            wait_for(lambda: conditions(cluster, busy), {'fit'})
 
 
 @suite.test

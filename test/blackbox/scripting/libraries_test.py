@@ -10,7 +10,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from archives import lose_all, moment, new_bucket, new_cluster, settle, shipped  # noqa: E402
 from as_replica import catch_up, follow  # noqa: E402
 from cluster import Cluster  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 import masters  # noqa: E402
 from placement import key_on, placed  # noqa: E402
 from queries import call, fails, wait_info  # noqa: E402
@@ -28,9 +28,10 @@ def expect(server, **values):
     equal(codes(server), sorted(code(name, value) for name, value in values.items()))
 
 
-def wait_all(nodes, **values):
+def differing(nodes, **values):
+    """The libraries of the nodes that do not have just these."""
     wanted = sorted(code(name, value) for name, value in values.items())
-    wait_until(lambda: all(codes(node) == wanted for node in nodes), 60, 'all have %r' % values)
+    return [got for got in map(codes, nodes) if got != wanted]
 
 
 def crash(server):
@@ -38,9 +39,8 @@ def crash(server):
     return server.start()
 
 
-def wait_later(first, second):
-    time = [int(part) for part in call(first, 'TIME')]
-    wait_until(lambda: [int(part) for part in call(second, 'TIME')] > time, 10, 'the second writes later')
+def time_of(node):
+    return [int(part) for part in call(node, 'TIME')]
 
 
 def redis_from(t, path):
@@ -177,7 +177,7 @@ def the_shares_of_an_archive_restore_them(t):
     with new_cluster(t, bucket, 2, 1) as cluster:
         call(cluster.nodes[1], 'SET', 'k', 'v')
         load(cluster.nodes[1], a=1, b=1)
-        wait_all(cluster.nodes.values(), a=1, b=1)
+        wait_for(lambda: differing(cluster.nodes.values(), a=1, b=1), [])
         for node in cluster.nodes.values():
             call(node, 'SAVE')
         load(cluster.nodes[2], c=1)
@@ -193,20 +193,20 @@ def members_converge_after_a_split_and_a_restart(t):
         one, two = cluster.nodes.values()
         replica = masters.real(t, 'redis8', '--replicaof', '127.0.0.1', two.port)
         load(one, both=1, deleted=1, revived=1)
-        wait_all([two, replica], both=1, deleted=1, revived=1)
+        wait_for(lambda: differing([two, replica], both=1, deleted=1, revived=1), [])
         cluster.network.isolate(2)
         load(two, unseen=1)
-        wait_later(two, one)
+        wait_for(lambda: time_of(one), lambda now, then=time_of(two): now > then)
         call(one, 'FUNCTION', 'FLUSH')
         load(one, both=2, first=1)
-        wait_later(one, two)
+        wait_for(lambda: time_of(two), lambda now, then=time_of(one): now > then)
         load(two, both=3, revived=2)
         crash(one)
         cluster.network.heal()
         result = dict(both=3, first=1, revived=2, unseen=1)
-        wait_all([one, two, replica], **result)
+        wait_for(lambda: differing([one, two, replica], **result), [])
         three = cluster.add(3)
-        wait_all([three], **result)
+        wait_for(lambda: differing([three], **result), [])
         for node in cluster.nodes.values():
             node.kill()
         alone = t.start(start=False)
