@@ -19,11 +19,12 @@ from random_writes import ACK_ONE
 
 Command = tuple[object, ...]
 
-KINDS = ('string', 'counter', 'hll', 'hash', 'timed', 'set', 'zset', 'board', 'list', 'stream')
+KINDS = ('string', 'counter', 'hll', 'hash', 'timed', 'set', 'zset', 'board', 'list', 'stream', 'json', 'filter')
 EDITS_PER_LIFE = 30
 ELEMENTS = 50
+DOCUMENT = '{"n":0,"s":"","a":[],"o":{},"recent":{}}'
 TICK_S = 0.05
-EXPECTED_ERRORS = (b'LOADING', b'NOGROUP', b'BUSYGROUP')
+EXPECTED_ERRORS = (b'LOADING', b'NOGROUP', b'BUSYGROUP', b'EXECABORT')  # the last follows LOADING
 
 
 @dataclass(frozen=True)
@@ -37,6 +38,18 @@ class Load:
     def keys_per_kind(self) -> int:
         """Of the fixed keys, and of the passing ones."""
         return max(1, round(self.rate * self.life_s / EDITS_PER_LIFE / len(KINDS) / 2))
+
+
+def edit_document(rng: random.Random, key: str, known: str, new: str) -> list[Command]:
+    choices: list[list[Command]] = [
+        [('JSON.SET', key, f'$.o.{known}', f'{{"{new}":[1]}}')], [('JSON.DEL', key, f'$.o.{known}')],
+        [('JSON.MERGE', key, '$.recent', f'{{"{new}":1}}')], [('JSON.CLEAR', key, '$.recent')],
+        [('JSON.NUMINCRBY', key, '$.n', 1)],
+        [('JSON.STRAPPEND', key, '$.s', f'"{new}"')], [('JSON.SET', key, '$.s', '""')],
+        [('JSON.ARRINSERT', key, '$.a', 0, f'"{new}"', '{"n":1}'), ('JSON.ARRTRIM', key, '$.a', 0, ELEMENTS)],
+        [('JSON.ARRPOP', key, '$.a')]]
+    # An edit fails without a document, so that must not expire or be deleted in between.
+    return [('MULTI',), ('JSON.SET', key, '$', DOCUMENT, 'NX'), *rng.choice(choices), ('EXEC',)]
 
 
 def edit(rng: random.Random, kind: str, key: str, ttl_ms: int) -> list[Command]:
@@ -66,6 +79,10 @@ def edit(rng: random.Random, kind: str, key: str, ttl_ms: int) -> list[Command]:
         case 'list':
             choices = [[('LPUSH', key, value, known), ('LTRIM', key, 0, ELEMENTS)], [('RPOP', key)],
                        [('LREM', key, 1, known)]]
+        case 'json':
+            return edit_document(rng, key, known, new)
+        case 'filter':
+            choices = [[('BF.ADD', key, known)], [('BF.INSERT', key, 'CAPACITY', 8, 'ITEMS', rng.randrange(1000))]]
         case _:
             consumer = f'c{rng.randrange(3)}'
             choices = [[('XADD', key, 'MAXLEN', ELEMENTS, '*', 'f', value)],
@@ -119,6 +136,8 @@ class Churn(NodeThreads):
             next_s = time.monotonic() + count / rate
             commands = [command for _ in range(count) for command in next_commands(rng, self.load)]
             for command, (kind, reply) in zip(commands, conn.pipeline(commands)):
+                if command == ('EXEC',) and kind == '*':
+                    kind, reply = next((part for part in reply if part[0] == '-'), (kind, reply))
                 if kind != '-':
                     self.answered[node] += 1
                 elif not reply.startswith(EXPECTED_ERRORS):

@@ -16,7 +16,7 @@ from typing import Any, Callable
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), 'support'))
 import levels  # noqa: E402
-from churn import Churn, Load  # noqa: E402
+from churn import KINDS, Churn, Load  # noqa: E402
 from cluster import Cluster, at_once, direct_members  # noqa: E402
 from server import WEFT, Server, ServerFailed  # noqa: E402
 
@@ -99,7 +99,7 @@ def data_faults(cluster: Any, load: Load) -> list[str]:
     except AssertionError as error:
         return [str(error)]
     print(f'all nodes hold the same {len(keys)} keys')
-    return [] if keys else ['the nodes are empty']
+    return [f'no key of the kind {kind} is left' for kind in KINDS if not any(f':{kind}' in str(key) for key in keys)]
 
 
 def main() -> int:

@@ -2,8 +2,8 @@
 """Data races: a server built with ThreadSanitizer, and everything at once that makes its shards meet: commands on one
 key and on many, transactions, watches, eviction, expiry, a changing number of shards, settings, statistics, MONITOR,
 clients that come, go and are killed, and a stop in the middle of it. Further tests add scripts, client-side caching,
-forwarding, hot replicas and home keys, and go on until each has been used. Checked is that the server ends well,
-without a report.
+JSON documents, Bloom filters, forwarding, hot replicas and home keys, and go on until each has been used. Checked is
+that the server ends well, without a report.
 
 What is meant to race says so in the source (RACES in src/store/partition.c). `test/run.py race` builds that
 server; where ThreadSanitizer does not run, the suite says so. WEFT_RACE_S: least seconds of each test.
@@ -27,6 +27,7 @@ from crowd import Crowd, reshard  # noqa: E402
 from harness import Suite, equal, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
 from placement import key_on, placed  # noqa: E402
+from random_writes import random_filter_write, random_json_write  # noqa: E402
 from resp import ConnectionClosed  # noqa: E402
 
 SECONDS = float(os.environ.get('WEFT_RACE_S', '2'))
@@ -325,6 +326,78 @@ def scripts_and_caches(t):
     crowd.run(SECONDS / 2)
 
 
+# Beside the random writes: reads, a regular expression, an object with an index, and a filter of several blocks.
+DOCUMENTS_AND_FILTERS = [
+    'JSON.GET j# $..n', 'JSON.MGET j0 j1 j2 $.a', 'JSON.GET j# $.o[?(@=~"^[0-4]+")]', 'JSON.RESP j# $.a',
+    'JSON.SET j# $.o {%s}' % ','.join('"m%d":%d' % (i, i) for i in range(300)), 'DUMP j#', 'MEMORY USAGE j#',
+    'BF.MEXISTS b# 1 2 3', 'BF.INFO b#', 'BF.SCANDUMP b# 1', 'BF.INSERT b# CAPACITY 10000 ITEMS 1 2 3', 'DUMP b#',
+    'UNLINK j# b#', 'PEXPIRE j# 2', 'PEXPIRE b# 2',
+]
+
+
+def use_documents_and_filters(c, stop, seen):
+    """Counts in `seen` the commands that have had a result."""
+    n = 0
+    while not stop.is_set():
+        batch = [draw(random) for draw in [random_json_write, random_json_write, random_filter_write] * 4]
+        batch += [line.replace('#', random.choice('0123')).split() for line in random.sample(DOCUMENTS_AND_FILTERS, 4)]
+        if n % 4 == 3:
+            c.pipeline([['MULTI'], *batch, ['EXEC']])
+        else:
+            seen.update(command[0] for command, (kind, value) in zip(batch, c.pipeline(batch)) if value and kind != '-')
+        n += 1
+    return n
+
+
+def add_documents_and_filters(crowd, nodes, connect=on):
+    seen = collections.Counter()
+    for server in nodes:
+        crowd.add('documents and filters', connect(server, use_documents_and_filters), seen)
+    for name in 'JSON.SET', 'JSON.NUMINCRBY', 'JSON.GET', 'BF.INSERT', 'BF.INFO':
+        go_on_until(crowd, name, lambda name=name: seen[name], ROUNDS // 2)
+
+
+def save(c, stop):
+    n = 0
+    while not stop.wait(0.1):
+        n += c.call('SAVE')[0] == '+'
+    return n
+
+
+@suite.test
+def documents_and_filters(t):
+    """They also go to the WAL, snapshots, an RDB file and a replica."""
+    server = t.start(args=['--appendonly', 'yes', '--save-rdb', 'yes', '--io', 'epoll'])
+    crowd = Crowd(server, ROUNDS)
+    add_documents_and_filters(crowd, [server] * 3)
+    crowd.add('look', look)
+    crowd.add('save', save, rounds=2)
+    crowd.add('replica', be_replica, server, rounds=100)
+    crowd.add('reshard', reshard_a_while)
+    crowd.run(SECONDS / 2)
+
+
+@suite.test
+def documents_and_filters_merge(t):
+    """By replication and by a repair, while both nodes write to the same keys."""
+    args = ['--appendonly', 'yes', '--io', 'epoll', '--cluster-backlog-size', '1mb', '--maxmemory', 0]
+    with Cluster(t, 2, args) as cluster:
+        def split_and_repair(c, stop):
+            stop.event.wait(SECONDS / 4)
+            cluster.network.isolate(2)
+            cluster.overflow_backlog(2)
+            before = cluster.repairs(1)
+            cluster.network.heal()
+            wait_until(lambda: stop.event.is_set() or cluster.repairs(1) > before, 60, 'a repair', 0.1)
+            return 1
+        crowd = Crowd(cluster.nodes[1], ROUNDS)
+        add_documents_and_filters(crowd, [*cluster.nodes.values()] * 2)
+        crowd.add('save', save, rounds=2)
+        crowd.add('split', split_and_repair)
+        crowd.run(SECONDS / 2)
+        cluster.wait_equal()
+
+
 def read_hot_key(c, stop, key):
     n = 0
     while not stop.is_set():
@@ -358,6 +431,7 @@ def forwarding_and_hot_replicas(t):
         for body in (reshard_a_while, on(holder, reshard_a_while)):
             crowd.add('reshard', body)
         add_scripts_and_caches(crowd, ['invalidation', 'redirected invalidation'])      # such a node refuses BCAST
+        add_documents_and_filters(crowd, cluster.nodes.values())
         for node, field in (1, 'forwarded_commands'), (2, 'forwards_served'), (1, 'hot_replica_hits'):
             go_on_until(crowd, field, lambda node=node, field=field: number(cluster, node, field), 100)
         crowd.run(SECONDS / 2)
@@ -383,6 +457,7 @@ def home_keys_and_a_handover(t):
             crowd.add('work', reconnecting(cluster.nodes[node], work))
             crowd.add('reshard', on(cluster.nodes[node], reshard_a_while))
         add_scripts_and_caches(crowd, wrap=lambda body: reconnecting(crowd.server, body))
+        add_documents_and_filters(crowd, [cluster.nodes[home], crowd.server], reconnecting)
 
         def hand_over(c, stop):
             def has_moved():
