@@ -331,6 +331,14 @@ static void expect_losses(const struct step *s)
     if (losses != s->numbers[0]) run_fail(s->run, ORACLE_SURVIVAL, NULL, "%d losses are reported", losses);
 }
 
+static void expect_repairs(const struct step *s)
+{
+    if (!s->node->up || !s->node->node->cluster) return;
+    const int repairs = (int)atomic_load(&s->node->node->cluster->repairs_taken);
+    if (repairs != s->numbers[0])
+        run_fail(s->run, ORACLE_COST, NULL, "node %d has completed %d repairs", s->node->id, repairs);
+}
+
 /* ---- the table ---- */
 
 static const struct verb {
@@ -376,6 +384,7 @@ static const struct verb {
     {"expect", "NODES NUMBER COMMAND", expect, true, "its first reply that is no error is this number"},
     {"expect-no-home", "", expect_no_home, true, "no node has the lease"},
     {"expect-losses", "COUNT", expect_losses, true, "the sum of cluster_home_losses"},
+    {"expect-repairs", "NODES COUNT", expect_repairs, true, "cluster_copies_taken of each node"},
 };
 _Static_assert(ARRAY_LEN(verbs) <= SCRIPT_VERBS_MAX, "a counter for each");
 

@@ -4,6 +4,8 @@
  * causal.h. */
 #include "cluster/internal.h"
 
+#include "base/mutant.h"
+
 #define STALLED_US 200000 /* well before a repair would begin */
 #define DETOUR_US  10000000
 
@@ -28,6 +30,7 @@ bool causal_take_detour(struct cluster_link *link)
     uint16_t alias;
     uint64_t position;
     bool has_taken = false;
+    if (MUTANT(takes_no_detour)) return false;
     if (!causal_stages(t) || t->spread.is_partial || !check->report ||
         check->report->alias != link->log->alias ||
         t->now_us < check->progress_us + STALLED_US + 2 * link->trip_us)

@@ -143,7 +143,7 @@ def without_a_disk_nodes_take_turns_to_stop_serving(t):
 @suite.test
 def a_silent_link_is_bridged_without_a_repair(t):
     """A node rightly repairs if a busy machine holds up the relay for half a second, so that attempt shows nothing.
-    Without relays, every attempt repairs."""
+    Without relays, every attempt repairs. In virtual time none may: sim/scenarios/silent_link_is_bridged.txt."""
     def is_bridged():
         with Cluster(t, 3, CAUSAL) as cluster, Witnesses(cluster) as witnesses:
             witnesses.wait_seen()
