@@ -4,9 +4,8 @@
  *    beyond those that LRANGE returns.
  *  - Without faults, a node sends each peer at most SECOND_BYTES in a second with one command, or with none.
  *
- * The server counts the elements that it visits by marks whose names begin with "work." (base/mark.h). The
- * steps of a search do not count, so those in a document are taken off: the few rows that are tried first, and
- * the members of an object that is too small for an index. */
+ * The server counts the elements that it visits by marks whose names begin with "work." (base/mark.h).
+ * Searches in a document visit some too, which only an iteration is excused for (exemptions.def). */
 #include "sim/workload/app.h"
 
 #include <inttypes.h>
@@ -22,6 +21,7 @@
 #define BATCH              100
 #define COMMAND_ELEMENTS   1000
 #define ITERATION_ELEMENTS 5000
+#define REBUILD_MEMBERS    (UINT64_C(256) * 256) /* scanned while one object grows until it has an index */
 #define SPREAD_MS          1500
 #define SECOND_BYTES       40000
 #define COMPARED_MS        15000
@@ -44,14 +44,20 @@ static const struct large_kind {
 enum { LARGE_EXPIRING = 6, LARGE_OBJECT, LARGE_ARRAY };
 enum { UNLINK_ON_SOURCE = 2 };
 
+/* The last two are a part of the first. */
+enum work { WORK_ALL, WORK_FIRST_ROWS, WORK_MEMBER_SCANS, WORK_KINDS };
+static const char *const mark_prefixes[WORK_KINDS] = {"work.", "json.search_step", "json.search_member"};
+
 struct cost {
     struct app app;
     char key[24];
-    const uint64_t *counters[16];
+    struct work_counter {
+        enum work kind;
+        const uint64_t *count;
+    } counters[16];
     int counter_count;
-    bool is_search[16];
-    uint64_t at_step, at_command; /* the sum of the counters, at the start of this step; of this command */
-    uint64_t of_iteration[RUN_NODES_MAX][PLAN_SHARDS_MAX];
+    uint64_t at_step[WORK_KINDS], at_command; /* the work done at the start of this step; of this command */
+    uint64_t of_iteration[RUN_NODES_MAX][PLAN_SHARDS_MAX][WORK_KINDS];
     void (*host_point)(void *context, const struct shard *shard, enum node_point point);
 };
 
@@ -62,18 +68,19 @@ static struct cost *cost_of(const struct run *run)
 
 /* ---- work ---- */
 
-static uint64_t work_done(const struct cost *cost)
+static uint64_t work_done(const struct cost *cost, enum work kind)
 {
     uint64_t sum = 0;
     for (int i = 0; i < cost->counter_count; i++)
-        sum += cost->is_search[i] ? -*cost->counters[i] : *cost->counters[i];
+        if (cost->counters[i].kind == kind) sum += *cost->counters[i].count;
     return sum;
 }
 
 static bool before_step(struct process *process, int shard)
 {
     struct cost *cost = cost_of(process->run);
-    cost->at_step = cost->at_command = work_done(cost);
+    for (enum work kind = 0; kind < WORK_KINDS; kind++) cost->at_step[kind] = work_done(cost, kind);
+    cost->at_command = cost->at_step[WORK_ALL];
     return true;
 }
 
@@ -82,7 +89,7 @@ static void on_point(void *context, const struct shard *shard, enum node_point p
 {
     struct cost *cost = cost_of(((struct process *)context)->run);
     cost->host_point(context, shard, point);
-    if (point == NODE_TAKEN) cost->at_command = work_done(cost);
+    if (point == NODE_TAKEN) cost->at_command = work_done(cost, WORK_ALL);
 }
 
 static void on_launch(struct process *process, struct node_host *host)
@@ -102,10 +109,10 @@ static void on_command(struct process *process, const struct executed *x)
 {
     struct run *run = process->run;
     struct cost *cost = cost_of(run);
-    const uint64_t visited = work_done(cost) - cost->at_command;
+    const uint64_t visited = work_done(cost, WORK_ALL) - cost->at_command;
     const uint64_t requested = requested_elements(x);
     cost->at_command += visited;
-    cost->at_step += requested < visited ? requested : visited;
+    cost->at_step[WORK_ALL] += requested < visited ? requested : visited;
     if (reset_is_under_way(run)) return; /* replacing the whole key is no small change */
     if (x->argc < 2 || !slice_equal(x->argv[1], (struct slice){cost->key, strlen(cost->key)})) return;
     run->result.counts.checked[ORACLE_COST]++;
@@ -114,22 +121,34 @@ static void on_command(struct process *process, const struct executed *x)
                  x->argv[0].ptr, process->id, visited);
 }
 
+static bool is_too_much(struct run *run, const uint64_t work[WORK_KINDS])
+{
+    uint64_t allowed = ITERATION_ELEMENTS;
+    if (work[WORK_ALL] <= allowed) return false;
+    allowed += work[WORK_FIRST_ROWS];
+    if (run_exempts(run, EXEMPT_COST_FIRST_ROWS, work[WORK_ALL] <= allowed)) return false;
+    allowed += work[WORK_MEMBER_SCANS] < REBUILD_MEMBERS ? work[WORK_MEMBER_SCANS] : REBUILD_MEMBERS;
+    const bool is_copied = run->plan.settings.large == LARGE_OBJECT && run->plan.settings.home == HOME_ALL;
+    return !run_exempts(run, EXEMPT_COST_MEMBER_SCANS, is_copied && work[WORK_ALL] <= allowed);
+}
+
 static void on_step(struct process *process, int actor)
 {
     struct run *run = process->run;
     if (actor >= PLAN_SHARDS_MAX || reset_is_under_way(run)) return;
-    uint64_t *visited = &cost_of(run)->of_iteration[process->index][actor];
-    *visited += work_done(cost_of(run)) - cost_of(run)->at_step;
+    uint64_t *work = cost_of(run)->of_iteration[process->index][actor];
+    for (enum work kind = 0; kind < WORK_KINDS; kind++)
+        work[kind] += work_done(cost_of(run), kind) - cost_of(run)->at_step[kind];
     if (turn_is_open(process, actor)) return;
     /* A node that joins late refuses clients, but repairs in slices like one that serves. */
     const struct cluster *cluster = process->node->cluster;
     const bool is_bounded =
         process_serves(process) || (cluster && atomic_load(&cluster->wholeness.joins_late));
-    run->result.counts.checked[ORACLE_COST] += *visited && is_bounded;
-    if (*visited > ITERATION_ELEMENTS && is_bounded)
+    run->result.counts.checked[ORACLE_COST] += work[WORK_ALL] && is_bounded;
+    if (is_bounded && is_too_much(run, work))
         run_fail(run, ORACLE_COST, NULL, "one iteration of node %d visits %" PRIu64 " elements", process->id,
-                 *visited);
-    *visited = 0;
+                 work[WORK_ALL]);
+    memset(work, 0, WORK_KINDS * sizeof *work);
 }
 
 /* ---- commands ---- */
@@ -240,9 +259,9 @@ static void set_up(struct run *run)
 #ifdef WEFT_SIM
     for (struct mark *const *at = mark_next(NULL); at; at = mark_next(at)) {
         CHECK(cost->counter_count < (int)ARRAY_LEN(cost->counters));
-        const bool is_search = !strncmp((*at)->name, "json.search_", 12);
-        cost->is_search[cost->counter_count] = is_search;
-        if (is_search || !strncmp((*at)->name, "work.", 5)) cost->counters[cost->counter_count++] = &(*at)->count;
+        for (enum work kind = 0; kind < WORK_KINDS; kind++)
+            if (!strncmp((*at)->name, mark_prefixes[kind], strlen(mark_prefixes[kind])))
+                cost->counters[cost->counter_count++] = (struct work_counter){kind, &(*at)->count};
     }
 #endif
     CHECK(cost->counter_count);

@@ -237,7 +237,8 @@ static void check_document(const struct look *look)
     uint32_t sum = 0;
     if (run_exempts(run, EXEMPT_LEDGER_EVICTED, apps_is_evicted_apart(run, 0, name_of(look->key)))) return;
     run->result.counts.checked[ORACLE_DOCUMENT]++;
-    if (look->document != newest && !look->all->writes[newest].is_evicted)
+    if (look->document != newest &&
+        !run_exempts(run, EXEMPT_DOCUMENT_EVICTED, look->all->writes[newest].is_evicted))
         fail(look, "should be document", newest);
     if (!*look->text) return;
     find_live(look, is_live);
@@ -276,8 +277,15 @@ static bool is_in_replaced_filter(const struct look *look, const struct write *w
 static bool owes_item(const struct look *look, uint32_t id)
 {
     const struct write *write = &look->all->writes[id];
-    return write->has_effect && !write->is_evicted && seen_covers(&look->seen, write->seen) &&
-           !is_in_replaced_filter(look, write);
+    return write->has_effect && seen_covers(&look->seen, write->seen);
+}
+
+static bool may_lack_item(const struct look *look, uint32_t id)
+{
+    struct run *run = look->process->run;
+    const struct write *write = &look->all->writes[id];
+    return run_exempts(run, EXEMPT_FILTER_EVICTED, write->is_evicted) ||
+           run_exempts(run, EXEMPT_FILTER_REPLACED, is_in_replaced_filter(look, write));
 }
 
 static void check_filter(const struct look *look, const struct executed *x)
@@ -290,7 +298,7 @@ static void check_filter(const struct look *look, const struct executed *x)
         const uint32_t id = first_number(x->argv[2 + i]);
         if (!owes_item(look, id)) continue;
         run->result.counts.checked[ORACLE_FILTER]++;
-        if (!answer.numbers[i]) fail(look, "has forgotten", id);
+        if (!answer.numbers[i] && !may_lack_item(look, id)) fail(look, "has forgotten", id);
     }
     free(answer.numbers);
 }
@@ -357,7 +365,7 @@ static void check_saved_document(struct look *look, struct slice value)
 {
     const struct write *writes = look->all->writes;
     const uint32_t newest = find_newest_creation(look);
-    if (!newest || writes[newest].is_evicted) return;
+    if (!newest || run_exempts(look->process->run, EXEMPT_BACKUP_EVICTED, writes[newest].is_evicted)) return;
     look->text = saved_document_text(value, &look->all->text);
     look->document = first_number(part_of(look, CREATION));
     look->process->run->result.counts.checked[ORACLE_BACKUP]++;
@@ -375,7 +383,8 @@ static void check_saved_filter(const struct look *look, struct slice value)
         char item[12];
         const size_t len = (size_t)snprintf(item, sizeof item, "%u", id);
         look->process->run->result.counts.checked[ORACLE_BACKUP]++;
-        if (!saved_filter_has(value, (struct slice){item, len})) fail(look, "has forgotten", id);
+        if (!saved_filter_has(value, (struct slice){item, len}) && !may_lack_item(look, id))
+            fail(look, "has forgotten", id);
     }
 }
 

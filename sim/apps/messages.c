@@ -265,14 +265,17 @@ static bool is_owed(struct run *run, const struct sent_message *sent)
 {
     const struct process *from = &run->processes[sent->from];
     if (!sent->is_confirmed) return false;
-    return sent->is_logged ? !is_lost_with_log(run, sent) : from->up && from->life == sent->life;
+    if (sent->is_logged) return !is_lost_with_log(run, sent);
+    return !run_exempts(run, EXEMPT_PUBLISHER_ENDED, !from->up || from->life != sent->life);
 }
 
 static void check_none_missing(const struct subscriber *subscriber)
 {
     struct run *run = subscriber->app.process->run;
     for (uint64_t serial = messages_of(run)->count; serial > subscriber->owed_after; serial--)
-        if (is_owed(run, sent_at(run, serial)) && !await_message(subscriber, serial)) return;
+        if (!has_heard(subscriber, sent_at(run, serial)) && is_owed(run, sent_at(run, serial)) &&
+            !await_message(subscriber, serial))
+            return;
 }
 
 static void check_writes_survive(struct run *run)
@@ -286,7 +289,8 @@ static void check_writes_survive(struct run *run)
             continue;
         const uint64_t text = text_of(run, serial);
         const bool has_survived = app_demand(home_latest(run), "SISMEMBER %s %" PRIu64, key, text)->numbers[0];
-        if (apps_evictors(run, (struct slice){key, (size_t)len})) return;
+        if (run_exempts(run, EXEMPT_SURVIVAL_EVICTED, apps_evictors(run, (struct slice){key, (size_t)len})))
+            return;
         run->result.counts.checked[ORACLE_SURVIVAL]++;
         if (!has_survived)
             run_abort(run, ORACLE_SURVIVAL, "message %" PRIu64 " was delivered, but its write is undone", text);

@@ -29,12 +29,18 @@ struct probe {
     struct process *read_at;         /* NULL: a hot replica has answered, */
     struct process *last_read_at;    /* ... which came from this node */
     int64_t written_us;
+    struct probe_dot {
+        int start;
+        uint64_t time;
+    } ran_dot, written_dot;            /* of its last write to run; of `written` */
     int64_t evicted_us[RUN_NODES_MAX]; /* when each node has last evicted the key */
 };
 
 struct probes {
     struct probe all[RUN_NODES_MAX][KINDS];
     int64_t next_us, home_served_us;
+    struct seen writes[SHARED_TAGS]; /* to ordinary keys, one period ago */
+    int64_t lagged_us;               /* when a node last lacked some of those */
 };
 
 static struct probes *probes_of(const struct run *run)
@@ -60,31 +66,32 @@ static bool is_holder_in_reach(const struct probe *probe)
            placed(probe->holder)->copies[tag].state == HOLDING_SERVES;
 }
 
-/* The holder has handed the partition over since the write, and then a node's data was destroyed. */
+/* The holder has handed the partition over since the write, and faults have destroyed all its copies. */
 static bool is_lost_elsewhere(const struct probe *probe)
 {
     const struct run *run = probe->holder->run;
     const int tag = run->plan.settings.ledger + kind_of(run, probe);
-    const int64_t sealed_us = placed(probe->holder)->copies[tag].sealed_us;
-    for (int i = 0; i < placement_of(run)->start_count && sealed_us >= probe->written_us; i++)
-        if (placement_of(run)->starts[i].destroyed_us >= sealed_us) return true;
-    return false;
+    return placed(probe->holder)->copies[tag].sealed_us >= probe->written_us &&
+           probe->written_dot.time > tag_at(run, tag)->owed.times[probe->written_dot.start];
+}
+
+static bool was_evicted(const struct run *run, const struct probe *probe)
+{
+    return apps_is_evicted_apart(run, 0, (struct slice){probe->key, strlen(probe->key)}) ||
+           (probe->last_read_at && probe->evicted_us[probe->last_read_at->index] >= probe->written_us);
 }
 
 static void check_read(struct probe *probe, uint64_t shown)
 {
     struct run *run = probe->app.process->run;
-    if (!probe->written || !kind_of(run, probe) || !run->plan.is_cluster || !is_holder_in_reach(probe))
+    if (!probe->written || !kind_of(run, probe) || !run->plan.is_cluster) return;
+    const bool is_in_reach = is_holder_in_reach(probe);
+    run->result.counts.checked[ORACLE_MONOTONIC] += is_in_reach;
+    if (shown >= probe->written || run_exempts(run, EXEMPT_PROBE_AWAY, !is_in_reach) ||
+        run_exempts(run, EXEMPT_PROBE_EVICTED, !shown && was_evicted(run, probe)) ||
+        run_exempts(run, EXEMPT_PROBE_LOST, is_lost_elsewhere(probe)) ||
+        run_exempts(run, EXEMPT_PROBE_OVERWRITTEN, shown && probe->read_at == probe->holder))
         return;
-    const bool is_apart = apps_is_evicted_apart(run, 0, (struct slice){probe->key, strlen(probe->key)});
-    if (run_exempts(run, EXEMPT_PROBE_EVICTED, !shown && is_apart)) return;
-    run->result.counts.checked[ORACLE_MONOTONIC]++;
-    if (shown >= probe->written) return;
-    if (!shown && probe->last_read_at && probe->evicted_us[probe->last_read_at->index] >= probe->written_us)
-        return;
-    /* The last write wins by the clock, so an earlier one from another holder can replace it there. */
-    if (shown && probe->read_at == probe->holder) return;
-    if (run_exempts(run, EXEMPT_OWN_WRITE_LOST, is_lost_elsewhere(probe))) return;
     run_fail(run, ORACLE_MONOTONIC, NULL,
              "a client of node %d has written %" PRIu64 " to %s on node %d, and then reads %" PRIu64
              " from node %d",
@@ -117,6 +124,7 @@ static void hear(struct app *app, const struct answer *answer)
     if (!answer->is_error) {
         probe->written = probe->sent;
         probe->holder = probe->ran_at;
+        probe->written_dot = probe->ran_dot;
         probe->written_us = app->sent_us;
     }
     if (now_us > probe->succeeded_us + 3 * PERIOD_US) probe->steady_since_us = now_us;
@@ -136,7 +144,11 @@ static void on_command(struct process *process, const struct executed *x)
     struct probe *probe = x->argc < 2 ? NULL : find_probe(process->run, x->argv[1]);
     if (!probe) return;
     if (x->argc == 2) probe->read_at = probe->last_read_at = process;
-    if (x->argc == 3 && answer_number(x->argv[2]) == probe->sent) probe->ran_at = process;
+    if (x->argc != 3 || answer_number(x->argv[2]) != probe->sent) return;
+    probe->ran_at = process;
+    const int kind = kind_of(process->run, probe), tag = process->run->plan.settings.ledger + kind;
+    if (kind && process->run->plan.is_cluster)
+        probe->ran_dot = (struct probe_dot){copies_writer(process, tag), copies_own_time(process, tag)};
 }
 
 static void on_eviction(struct process *process, unsigned partition, int db, struct slice key)
@@ -164,37 +176,73 @@ static uint64_t find_majority(struct run *run, int64_t since_us)
     return 0;
 }
 
-/* No write can commit before a follower has the large values that precede it, or a copy if it needs one. Home
- * keys get at least a third of a link (cluster/link/channels.h). Under causal order a new home also needs the
- * ordinary keys that its peers have written. */
-static int64_t transfer_us(const struct run *run, int64_t since_us)
+static void note_lag(struct run *run)
+{
+    struct probes *probes = probes_of(run);
+    for (int i = 0; i < SHARED_TAGS; i++) {
+        const int tag = run->plan.settings.ledger + i;
+        FOR_RUNNING(process, run) {
+            if (!seen_covers(&placed(process)->copies[tag].live, &probes->writes[i]))
+                probes->lagged_us = run_now_us(run);
+        }
+        probes->writes[i] = tag_at(run, tag)->owed;
+    }
+}
+
+/* A channel gets at least a third of a link (cluster/link/channels.h). */
+static int64_t transfer_us(const struct run *run, int64_t kb)
+{
+    return kb * 3 * 1000000 / nemesis_of(run)->slowest_kbs;
+}
+
+static bool is_overdue(struct run *run, int64_t since_us)
+{
+    return probes_of(run)->home_served_us < since_us && find_majority(run, since_us);
+}
+
+/* No write can commit before a follower has the large values that precede it, or a copy if it needs one. Under
+ * causal order it also waits while nodes lack writes to ordinary keys. */
+static bool awaits_slow_link(struct run *run, int64_t since_us)
 {
     const struct nemesis *nemesis = nemesis_of(run);
-    if (!nemesis->slowest_kbs || !nemesis_was_slow(run, since_us)) return 0;
+    if (!nemesis->slowest_kbs || !nemesis_was_slow(run, since_us)) return false;
     const int64_t copy_kb = home_has_copied(run, since_us) ? run->plan.settings.ballast_kb : 0;
-    const int64_t causes_kb = run->plan.is_causal ? nemesis->ordinary_kb : 0;
-    return (nemesis->large_kb + copy_kb + causes_kb) * 3 * 1000000 / nemesis->slowest_kbs;
+    since_us -= transfer_us(run, nemesis->large_kb + copy_kb);
+    if (run_exempts(run, EXEMPT_MAJORITY_TRANSFER, !is_overdue(run, since_us))) return true;
+    return run_exempts(run, EXEMPT_MAJORITY_CAUSES,
+                       run->plan.is_causal && probes_of(run)->lagged_us > since_us &&
+                           !is_overdue(run, since_us - transfer_us(run, nemesis->ordinary_kb)));
 }
 
 static void check_majority(struct run *run, int64_t since_us)
 {
-    since_us -= transfer_us(run, since_us);
-    const uint64_t majority = home_is_lost(run) ? 0 : find_majority(run, since_us);
-    run->result.counts.checked[ORACLE_MAJORITY] += majority != 0;
-    if (majority && probes_of(run)->home_served_us < since_us)
+    const int64_t served_us = probes_of(run)->home_served_us;
+    const uint64_t majority = find_majority(run, since_us);
+    if (run->plan.is_causal) note_lag(run);
+    if (!majority || run_exempts(run, EXEMPT_MAJORITY_LOST, home_is_lost(run))) return;
+    run->result.counts.checked[ORACLE_MAJORITY]++;
+    if (served_us < since_us && !awaits_slow_link(run, since_us))
         run_fail(run, ORACLE_MAJORITY, NULL,
                  "no write to a home key has succeeded for %d s, though the nodes %#" PRIx64
                  " were sound and linked; the last home was node %d",
-                 (int)((run_now_us(run) - since_us) / 1000000), majority, home_latest(run)->id);
+                 (int)((run_now_us(run) - served_us) / 1000000), majority, home_latest(run)->id);
+}
+
+static bool may_seem_healthy(const struct process *process, int64_t since_us)
+{
+    struct run *run = process->run;
+    /* It cannot know of a new cut yet, and the probes may have missed the moment since the one before. */
+    const int64_t cut_at_us = condition_of(process)->cut_at_us;
+    const bool has_new_cut = cut_at_us && cut_at_us > run_now_us(run) - UNNOTICED_US;
+    return run_exempts(run, EXEMPT_HEALTH_NOISE, nemesis_of(run)->noise_until_us > since_us) ||
+           run_exempts(run, EXEMPT_HEALTH_NEW_CUT, has_new_cut);
 }
 
 static void check_health(const struct process *process, int kind, int64_t since_us)
 {
     struct run *run = process->run;
     const struct probe *probe = &probes_of(run)->all[process->index][kind];
-    if (nemesis_of(run)->noise_until_us > since_us) return; /* the client's own connection may be broken */
-    /* It cannot know of a new cut yet, and the probes may have missed the moment since the one before. */
-    if (condition_of(process)->cut_at_us > run_now_us(run) - UNNOTICED_US) return;
+    if (may_seem_healthy(process, since_us)) return;
     run->result.counts.checked[ORACLE_HEALTH]++;
     FOR_RUNNING(other, run) {
         const struct probe *theirs = &probes_of(run)->all[other->index][kind];

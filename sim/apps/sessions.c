@@ -67,7 +67,8 @@ static void check_changed(struct run *run, struct cache_entry *entry, bool is_th
                  BOUND_US / 1000000, entry->kind->change, entry->key, entry->job.process->id,
                  entry->reader.process->id);
     /* A node that evicts the key meanwhile may cause a miss. */
-    if (!is_there && !entry->kind->removes && entry->evictors == evictors(run, entry))
+    if (!is_there && !entry->kind->removes &&
+        !run_exempts(run, EXEMPT_ENTRY_EVICTED, entry->evictors != evictors(run, entry)))
         run_fail(run, ORACLE_INVALIDATION, NULL,
                  "%s %s through node %d has removed another field, which was in use on node %d",
                  entry->kind->change, entry->key, entry->job.process->id, entry->reader.process->id);

@@ -355,6 +355,7 @@ static void check_registers(struct run *run)
     if (count) linear_check(ops, count, LINEAR_STEPS_DEFAULT, result);
     run->result.counts.checked[ORACLE_LINEAR] += count;
     run->result.undecided += result->undecided;
+    run->result.counts.exempt[EXEMPT_UNDECIDED] += result->undecided;
     if (count && result->verdict == LINEAR_VIOLATION) {
         struct trace_place place = {.op = origin[result->op]->number, .client = -1, .node = -1, .shard = -1};
         run_fail(run, ORACLE_LINEAR, &place, "%s", result->text);

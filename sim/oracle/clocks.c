@@ -89,7 +89,7 @@ void clocks_look_at(struct process *process)
         if (lead_us > run->clock_lead_us) run->clock_lead_us = lead_us;
     }
     int64_t ahead_us = atomic_load(&process->node->cluster->floor_ms) * 1000 - now_us - run->clock_lead_us;
-    if (ahead_us > SLACK_US && !run->has_wrong_time)
+    if (ahead_us > SLACK_US && !run_exempts(run, EXEMPT_WRONG_TIME, run->has_wrong_time))
         run_fail(run, ORACLE_PEERS, NULL, "node %d follows a wrong clock: it is %" PRId64 " s ahead of all others",
                  process->index, ahead_us / SECOND_US);
 }

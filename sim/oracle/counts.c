@@ -156,7 +156,8 @@ void counts_check_sums(struct run *run)
     for (int type = 0; type < COUNT_TYPES; type++)
         for (int i = 0; i < COUNT_SUMS; i++) {
             int64_t sum = read_sum(&run->processes[0], type, i);
-            if (sum < least[type][i] || sum > most[type][i])
+            if (sum > most[type][i] ||
+                (sum < most[type][i] && !run_exempts(run, EXEMPT_INCREMENTS_LOST, sum >= least[type][i])))
                 run_fail(run, ORACLE_PEERS, NULL,
                          "counters that are %s: number %d stands at %" PRId64 ", clients have added %" PRId64
                          " to %" PRId64,

@@ -23,7 +23,7 @@
 
 #define FOLD_NO_TTL         INT64_MIN
 #define FOLD_BIT(exemption) (UINT64_C(1) << EXEMPT_FOLD_##exemption)
-_Static_assert(EXEMPTIONS <= 64, "a bit for each");
+_Static_assert(EXEMPT_FOLD_OPAQUE < 64, "a bit for each, up to the last of the fold");
 
 enum fold_type { FOLD_STRING, FOLD_HASH, FOLD_SET, FOLD_ZSET, FOLD_LIST, FOLD_STREAM, FOLD_TYPES };
 

@@ -517,12 +517,18 @@ static uint64_t limits_of(const struct holdings *folded, const struct holdings *
 }
 
 bool holding_differs(const struct holdings *ours, const struct holdings *theirs,
-                     const struct holdings *folded, uint64_t limits, char *what, size_t size)
+                     const struct holdings *folded, uint64_t limits, struct oracle_counts *counts, char *what,
+                     size_t size)
 {
     for (struct pairing p = {.ours = ours, .theirs = theirs}; next_pair(&p);) {
-        if ((p.a ? p.a->open : ours->may_lack) || (p.b ? p.b->open : theirs->may_lack) || is_equal(&p))
+        if (is_equal(&p)) continue;
+        uint64_t open = (p.a ? p.a->open : 0) | (p.b ? p.b->open : 0);
+        if ((!p.a && ours->may_lack) || (!p.b && theirs->may_lack)) open |= FOLD_BIT(EVICTED);
+        if (!open) open = limits & (p.a ? limits_of(folded, ours, p.a) : limits_of(folded, theirs, p.b));
+        if (open) {
+            counts->exempt[__builtin_ctzll(open)]++;
             continue;
-        if (limits & (p.a ? limits_of(folded, ours, p.a) : limits_of(folded, theirs, p.b))) continue;
+        }
         describe(ours, p.a, theirs, p.b, what, size);
         return true;
     }

@@ -28,6 +28,7 @@ bool holding_is_wrong(const struct holdings *node, const struct holdings *folded
 /* Compares two nodes, except in keys that have met one of these limits in `folded`, which may be NULL. Whether a
  * node that evicts may lack a key is left to holding_is_wrong(). */
 bool holding_differs(const struct holdings *ours, const struct holdings *theirs,
-                     const struct holdings *folded, uint64_t limits, char *what, size_t size);
+                     const struct holdings *folded, uint64_t limits, struct oracle_counts *counts, char *what,
+                     size_t size);
 
 #endif

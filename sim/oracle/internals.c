@@ -75,7 +75,7 @@ void process_check_eviction(struct process *process, struct slice key)
     bool had_need = turn && turn->may_evict;
     if (turn) turn->may_evict = false;
     if (had_need || process_may_evict(process)) return;
-    if (process->run->plan.is_cluster && process->failing)
+    if (run_exempts(process->run, EXEMPT_KEY_DROPPED, process->run->plan.is_cluster && process->failing))
         return; /* a member drops a key that it cannot keep whole */
     struct trace_place place = {.client = -1, .node = process->index, .shard = -1, .key = key};
     run_fail(process->run, ORACLE_MEMORY, &place,

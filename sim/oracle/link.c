@@ -390,7 +390,9 @@ static void judge_reply(struct run *run, struct link *link, struct op *op, const
 {
     struct process *process = link->process;
     if (run->plan.is_cluster) return; /* what others have changed may be here, or not yet */
-    if ((is_out_of_memory(reply) && process->memory_faults) || litmus_is_denied(op, reply)) return;
+    if (run_exempts(run, EXEMPT_MODEL_OOM, is_out_of_memory(reply) && process->memory_faults) ||
+        litmus_is_denied(op, reply))
+        return;
     struct model_call call = {.argc = (size_t)x->argc,
                               .argv = x->argv,
                               .db = x->db,

@@ -66,7 +66,8 @@ enum exemption {
     EXEMPTIONS
 };
 
-/* A look at a key counts once: as checked, or under the exemption that weakened or prevented the check. */
+/* A look at a key counts as checked, or under the exemption that weakened or prevented the check. A check that
+ * fails and is then excused may count as both. */
 struct oracle_counts {
     uint64_t checked[ORACLES], exempt[EXEMPTIONS];
 };

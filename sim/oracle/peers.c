@@ -126,7 +126,8 @@ static bool nodes_differ(const struct process *one, const struct process *other,
     const int64_t dead_ms = read_clocks(one->run)->wrong_ms;
     struct holdings *ours = holding_of_node(one, partition, dead_ms, true);
     struct holdings *theirs = holding_of_node(other, partition, dead_ms, true);
-    const bool differs = holding_differs(ours, theirs, folded, UINT64_MAX, what, size);
+    const bool differs =
+        holding_differs(ours, theirs, folded, UINT64_MAX, &one->run->result.counts, what, size);
     pay_and_free(one->run, ours);
     pay_and_free(one->run, theirs);
     return differs;
@@ -207,7 +208,7 @@ static void check_differing_keys(const struct process *process, struct watch *wa
     watch->differing_keys += found;
     struct holdings *folded =
         holding_of_fold(writes_fold(run, watch->repaired), &watch->version, read_clocks(run));
-    if (found > holding_count_limited(folded, UINT64_MAX, NULL))
+    if (!run_exempts(run, EXEMPT_REPAIRED_KEYS, found <= holding_count_limited(folded, UINT64_MAX, NULL)))
         run_fail(run, ORACLE_PEERS, NULL, "node %d has met %" PRIu64 " keys that differ in partition %u",
                  process->index, found, watch->repaired);
     holding_free(folded);
@@ -323,7 +324,9 @@ static void check_serving(struct process *process, struct watch *watch, int64_t 
     const struct cluster *cluster = process->node->cluster;
     const enum membership_state state = cluster_inspect(cluster).status->state;
     const bool serves = atomic_load(&cluster->serves);
-    if (watch->has_served && !serves && !may_stop_serving(process))
+    process->run->result.counts.checked[ORACLE_LIVENESS] += watch->has_served;
+    if (watch->has_served && !serves &&
+        !run_exempts(process->run, EXEMPT_CAUSAL_UNSTAGED, may_stop_serving(process)))
         run_fail(process->run, ORACLE_LIVENESS, NULL, "node %d has stopped serving", process->index);
     watch->has_served |= serves;
     if (serves) watch->waited_us = 0;
@@ -558,10 +561,12 @@ static void find_uncompacted(void *context, uint8_t db, struct slice key)
     const struct process *process = crdt->node->context;
     struct open_key k;
     key_open(&k, crdt, db, key);
-    if (!k.is_unsettled || k.note.is_behind || k.note.is_missing) return;
+    if (!k.is_unsettled ||
+        run_exempts(process->run, EXEMPT_UNCOMPACTED_EVICTED, k.note.is_behind || k.note.is_missing))
+        return;
     bool has_ttl = k.expiry.at_ms != EXPIRY_NONE;
     cells_each(&k, CELLS_ALL & ~CELLS_INLINE, find_ttl, &has_ttl);
-    if (!has_ttl)
+    if (!run_exempts(process->run, EXEMPT_UNCOMPACTED_TTL, has_ttl))
         (void)snprintf(search->what, search->size, "database %d, key %.*s: node %d does not compact it", db,
                        (int)key.len, key.ptr, process->index);
 }
@@ -604,9 +609,9 @@ void peers_outlast(struct run *run, void (*end_all)(struct run *run), int64_t mo
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         for (int i = 0; i < run->plan.nodes && !run->result.finding.found; i++) {
             struct holdings *after = holding_of_node(&run->processes[i], p, dead_ms, true);
-            if (holding_differs(before[p], after, folded[p], FOLD_BIT(SILENT) | FOLD_BIT(FORGOTTEN), what,
-                                sizeof what) ||
-                (holding_differs(before[p], after, NULL, 0, what, sizeof what) &&
+            if (holding_differs(before[p], after, folded[p], FOLD_BIT(SILENT) | FOLD_BIT(FORGOTTEN),
+                                &run->result.counts, what, sizeof what) ||
+                (holding_differs(before[p], after, NULL, 0, &(struct oracle_counts){0}, what, sizeof what) &&
                  differs_from_fold(&run->processes[i], p, folded[p], dead_ms, &run->result.counts, what,
                                    sizeof what)))
                 run_fail(run, ORACLE_PEERS, NULL, "before and after all disks were lost, %s", what);

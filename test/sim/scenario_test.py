@@ -49,7 +49,7 @@ def each_exemption_cites_a_section_of_the_manual():
     assert len(citations) == table.count('\nX(') > 0
     for page, anchor in citations:
         headings = re.findall(r'^#+ (.*)', (ROOT / 'docs' / page).read_text(), re.M)
-        assert anchor in [heading.lower().replace(' ', '-') for heading in headings], (page, anchor)
+        assert anchor in [heading.lower().replace(' ', '-').replace('/', '') for heading in headings], (page, anchor)
 
 
 def exemptions_end_with_the_round_that_has_evicted_keys():
@@ -65,6 +65,21 @@ def exemptions_end_with_the_round_that_has_evicted_keys():
     assert len(first) == 3, first
     for oracle, (checked, exempt) in first.items():
         assert 0 < exempt == both[oracle][1] and checked < both[oracle][0], (first, both)
+
+
+def rare_exemptions_apply_and_are_counted():
+    handover = ('options --plain --seed 1\nset nodes=2 factor=1 probes=yes log=always start_wait_ms=100 grace_ms=100\n'
+                'wait 11400\ndrain 1\nawait-move 1 5000\nwipe 2 0\nsay 1 CLUSTER DRAIN CANCEL\nwait 3000\n')
+    copy = 'options --plain --seed 1\nset large=object home=all backlog_kb=100\nwipe 3 100\nwait 3000\n'
+    late_join = (SCENARIOS / 'new_disk_serves_alone.txt').read_text().replace('\nset ', '\nset causal=yes ')
+    table = (ROOT / 'sim/oracle/exemptions.def').read_text()
+
+    def is_counted(name, text, seed):
+        status, output = play(text, '--seed', seed)
+        assert status == 0, output
+        return re.search(r'X\(%s, \w+, "(.*?)"' % name, table)[1] in output
+    for name, text in ('PROBE_LOST', handover), ('COST_MEMBER_SCANS', copy), ('LATE_JOIN', late_join):
+        assert any(is_counted(name, text, seed) for seed in range(1, SEEDS)), name
 
 
 def seeds_lose_the_home_while_a_durable_cluster_recovers():
@@ -138,7 +153,7 @@ def checks():
         else:
             yield passes, path
     for check in (each_exemption_cites_a_section_of_the_manual,
-                  exemptions_end_with_the_round_that_has_evicted_keys,
+                  exemptions_end_with_the_round_that_has_evicted_keys, rare_exemptions_apply_and_are_counted,
                   seeds_lose_the_home_while_a_durable_cluster_recovers,
                   all_pairs_of_features_are_drawn, a_seed_shrinks_into_a_scenario_that_fails,
                   a_trace_has_commands_and_faults_and_changes_nothing,

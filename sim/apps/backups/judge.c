@@ -111,9 +111,9 @@ static uint64_t value_of(const struct contents *contents, const char *name)
 
 /* ---- judging ---- */
 
-static bool was_evicted(const struct run *run, const char *name)
+static bool is_exempt_as_evicted(struct run *run, const char *name)
 {
-    return apps_evictors(run, (struct slice){name, strlen(name)});
+    return run_exempts(run, EXEMPT_BACKUP_EVICTED, apps_evictors(run, (struct slice){name, strlen(name)}));
 }
 
 static void check_key(const struct backup *backup, const struct contents *contents, int index, bool are_owed)
@@ -122,10 +122,11 @@ static void check_key(const struct backup *backup, const struct contents *conten
     const struct backup_key *key = &backups_of(run)->keys[index];
     const bool is_linear = key->is_home && backup->state == BACKUP_SYNCS;
     const enum oracle oracle = is_linear ? ORACLE_BACKUP_HOME : ORACLE_BACKUP;
-    if (key->is_retired || !(is_linear || (key->is_settled && are_owed))) return;
+    if (key->is_retired || !(is_linear || key->is_settled)) return;
+    if (run_exempts(run, EXEMPT_BACKUP_LOST, !is_linear && !are_owed)) return;
     const bool is_included = key->is_home || !contents->is_share;
     const bool must_exist = is_included && key->set_us < backup->began_us &&
-                            key->delete_sent_us == NEVER_US && !was_evicted(run, key->name);
+                            key->delete_sent_us == NEVER_US && !is_exempt_as_evicted(run, key->name);
     if (!must_exist && key->deleted_us >= backup->began_us) return;
     run->result.counts.checked[oracle]++;
     if (value_of(contents, key->name) != (must_exist ? (uint64_t)index + 1 : 0))
@@ -139,8 +140,8 @@ static void check_pair(const struct backup *backup, const struct contents *conte
 {
     struct run *run = backup->process->run;
     const struct backup_pair *pair = &backup->pairs[kind];
-    if (!pair->sent || __builtin_popcountll(pair->nodes) > 1 || was_evicted(run, pair->names[0]) ||
-        was_evicted(run, pair->names[1]))
+    if (!pair->sent || run_exempts(run, EXEMPT_BACKUP_SOURCES, __builtin_popcountll(pair->nodes) > 1) ||
+        is_exempt_as_evicted(run, pair->names[0]) || is_exempt_as_evicted(run, pair->names[1]))
         return;
     const uint64_t values[] = {value_of(contents, pair->names[0]), value_of(contents, pair->names[1])};
     run->result.counts.checked[ORACLE_BACKUP]++;

@@ -50,7 +50,7 @@ static void at_rest(struct run *run)
                                  apps_evictors(run, (struct slice){key, (size_t)len});
         if (run_exempts(run, EXEMPT_BALLAST_LOST, ballast_of(run)->is_lost)) continue;
         run->result.counts.checked[ORACLE_SURVIVAL]++;
-        missing += was_missing && !was_evicted;
+        missing += was_missing && !run_exempts(run, EXEMPT_SURVIVAL_EVICTED, was_evicted);
     }
     ballast_of(run)->is_lost = false;
     if (missing)

@@ -302,7 +302,8 @@ static void check_own_write(const struct process *m, int tag, uint64_t shown)
     run->result.counts.checked[ORACLE_OWN_WRITES]++;
     if (shown == written || (!shown && write->evictors)) return; /* the ledger checks where the miss was */
     if (shown && ledger_is_newer(run, (uint32_t)shown, written)) return;
-    if (placement_of(run)->is_strict || client_of(m)->read_at[tag] == write->start)
+    if (placement_of(run)->is_strict ||
+        !run_exempts(run, EXEMPT_OWN_WRITE_AWAY, client_of(m)->read_at[tag] != write->start))
         run_fail(run, ORACLE_OWN_WRITES, NULL,
                  "the client of node %d has written %u to {%s}, and then reads %" PRIu64, m->id, written,
                  tag_at(run, tag)->name, shown);
@@ -316,9 +317,10 @@ static void check_hot_read(const struct process *m, uint64_t shown)
     const int64_t since_us = run_now_us(run) - HOT_LEASE_US;
     const bool is_delayed = nemesis_of(run)->noise_until_us > since_us || nemesis_was_slow(run, since_us) ||
                             nemesis_has_ailed(run, AILS_STALL, since_us);
-    const int64_t bound_us = is_delayed ? HOT_LEASE_US : placement_of(run)->is_strict ? 0 : HOT_SILENCE_US;
+    const int64_t bound_us = placement_of(run)->is_strict ? 0 : HOT_SILENCE_US;
     run->result.counts.checked[ORACLE_HOT]++;
-    if (age_us > bound_us + DELAY_US)
+    if (age_us > bound_us + DELAY_US &&
+        !run_exempts(run, EXEMPT_HOT_DELAYED, is_delayed && age_us <= HOT_LEASE_US + DELAY_US))
         run_fail(run, ORACLE_HOT, NULL,
                  "node %d shows %" PRIu64 ", which no holder has had for %" PRId64 " ms", m->id, shown,
                  age_us / 1000);

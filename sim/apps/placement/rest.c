@@ -214,7 +214,7 @@ static void compare_key(void *context, uint8_t db, struct slice key)
         const uint64_t wanted = c->tag->holders & process_bit(m) ? digest : 0;
         if (!m->up || crdt_digest(process_crdt(m, c->tag->partition), db, key) == wanted) continue;
         c->differs = true;
-        if (!c->may_differ || !(c->tag->holders & process_bit(m)))
+        if (!run_exempts(c->run, EXEMPT_EQUAL_LATER, c->may_differ && c->tag->holders & process_bit(m)))
             run_fail(c->run, ORACLE_EQUAL, NULL, "nodes %d and %d differ in %.*s", holder->id, m->id,
                      (int)key.len, key.ptr);
     }

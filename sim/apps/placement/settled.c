@@ -137,7 +137,9 @@ static void hear(struct app *app, const struct answer *answer)
                      app->process->id, name.ptr, ANSWER_TEXT(answer));
         return;
     }
-    if (settled_of(run)->may_be_absent[key] || apps_evictors(run, name)) return;
+    if (run_exempts(run, EXEMPT_WHOLE_GIVEN_UP, !answer->numbers[0] && settled_of(run)->may_be_absent[key]) ||
+        run_exempts(run, EXEMPT_WHOLE_EVICTED, !answer->numbers[0] && apps_evictors(run, name)))
+        return;
     run->result.counts.checked[ORACLE_WHOLE]++;
     if (answer->numbers[0] != 1)
         run_fail(run, ORACLE_WHOLE, NULL,
