@@ -160,6 +160,21 @@ def of_two_nodes_that_served_alone_only_the_one_that_lacks_data_waits(t):
 
 
 @suite.test
+def of_two_nodes_that_wrote_alone_the_one_that_has_caught_up_serves(t):
+    """Once {k0} fills the slow link, the requests of node 1 wait behind it. So node 2 first has to copy over a hundred
+    small partitions, which takes many more round trips than node 1 needs for one."""
+    with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
+        noise = random.Random(2)
+        cluster.nodes[1].conn().pipeline([('SET', 'small%d' % i, noise.randbytes(500)) for i in range(1000)])
+        cluster.wait_stable()
+        late = join_late(cluster, True)
+        wait_refusing(late)
+        talk(cluster.nodes[1].conn(), PROBES + 'GET own => 1', '{k0}')
+        finish_copy(cluster)
+        true(JOINS_LATE not in cluster.nodes[1].log(), 'the other node has kept serving')
+
+
+@suite.test
 def two_nodes_that_both_wrote_alone_do_not_wait_for_each_other(t):
     """Either may be the first to have caught up, since both repairs share the slow link."""
     with slow_to_copy(t, *QUICK, has_seeds=True) as cluster:
