@@ -13,7 +13,9 @@ from random_writes import random_write
 import server as servers
 
 draws = random.Random(1)
+# Only for a node with absent seeds. If it serves before it meets a peer with data, it answers LOADING again.
 HASTY = ('--durable', '--cluster-start-wait-ms', 100)
+PATIENT = ('--durable', '--cluster-start-wait-ms', 600000)
 
 
 class Bucket:
@@ -142,7 +144,8 @@ def shipped_by(cluster):
 
 def member(t, node, *args, seeds=(), **how):
     """A durable member whose seeds are these running members."""
-    return start_member(t, node, *HASTY, *args, seeds=[seed.cluster_port for seed in seeds], **how)
+    return start_member(t, node, *(PATIENT if seeds else HASTY), *args,
+                        seeds=[seed.cluster_port for seed in seeds], **how)
 
 
 def says(s, words):

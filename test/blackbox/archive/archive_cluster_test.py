@@ -8,11 +8,11 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path[:0] = [os.path.join(HERE, '..', '..', 'support'), os.path.join(HERE, '..', '..', 'released')]
-from archives import HASTY, Bucket, field, member, moment, refuses, says, shipped, shipped_by, writer_of  # noqa: E402
+from archives import (HASTY, PATIENT, Bucket, field, member, moment, refuses, says, shipped, shipped_by,  # noqa: E402
+                      writer_of)
 from cluster import Cluster, at_once  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
-from resp import plain  # noqa: E402
 import stored  # noqa: E402
 
 suite = Suite('archive in a cluster')
@@ -20,16 +20,9 @@ LEASE = ('--archive-lease', '300ms')
 
 
 def call(s, *words):
-    """With HASTY a node may serve before it meets its seed, and then answer LOADING again."""
-    reply = None
-
-    def has_run():
-        nonlocal reply
-        reply = c.call(*words)
-        return reply[0] != '-' or not reply[1].startswith(b'LOADING')
     with s.conn() as c:
-        wait_until(lambda: c.call('DBSIZE')[0] == ':' and has_run(), 60, 'it serves')
-    return plain(reply)
+        wait_until(lambda: c.call('DBSIZE')[0] == ':', 60, 'it serves')
+        return c(*words)
 
 
 def items(s):
@@ -89,7 +82,7 @@ def an_old_disk_takes_over_when_it_is_told_to(t):
 @suite.test
 def a_member_that_was_cut_off_does_not_replace_what_the_others_wrote(t):
     bucket = Bucket(t, *LEASE)
-    with Cluster(t, 3, args=[*bucket.args, *HASTY]) as cluster:
+    with Cluster(t, 3, args=[*bucket.args, *PATIENT]) as cluster:
         shipped_by(cluster)
         alone = cluster.nodes.pop(3)
         cluster.network.isolate(3)
@@ -107,7 +100,7 @@ def a_member_that_was_cut_off_does_not_replace_what_the_others_wrote(t):
 @suite.test
 def survivors_take_over_and_say_what_only_the_dead_writer_had(t):
     bucket = Bucket(t, '--archive-lease', '1500ms')
-    with Cluster(t, 2, args=[*bucket.args, *HASTY]) as cluster:
+    with Cluster(t, 2, args=[*bucket.args, *PATIENT]) as cluster:
         first = writer_of(cluster)
         writer, survivor = cluster.nodes[first], cluster.nodes[3 - first]
         call(writer, 'RPUSH', 'list', 'first')
@@ -142,7 +135,7 @@ def totals(s):
 
 def lose_all_but_the_last(t, bucket, size):
     """Nodes 1 and `size` have each added 1, which the archive has, and 10, which only the last node's disk has."""
-    cluster = Cluster(t, size, args=HASTY, each=lambda node: bucket.args if node == 1 else ())
+    cluster = Cluster(t, size, args=PATIENT, each=lambda node: bucket.args if node == 1 else ())
     cluster.call(1, 'JSON.SET', 'document', '$', '[0]')
     for amount in 1, 10:
         cluster.wait_stable()
@@ -168,9 +161,10 @@ def lose_all_but_the_last(t, bucket, size):
 def restore_two_of_three(cluster):
     """Leaves a deletion that node 3 has not seen."""
     for node in 1, 2:
-        cluster.add(node, settles=False)
+        cluster.add(node, *HASTY, settles=False)
         cluster.settle()
-    wait_until(lambda: cluster.call(2, 'DEL', 'deleted'), 60, 'node 2 has the restored data')
+    wait_until(lambda: cluster.repairs(2), 60, 'node 2 has the restored data')
+    equal(call(cluster.nodes[2], 'DEL', 'deleted'), 1)
     for node, s in cluster.nodes.items():
         says(s, b'Node 3: It was a member before the restore')
         equal(cluster.info(node)['cluster_horizon_held_by'], '3')
@@ -209,7 +203,7 @@ def a_restored_node_without_other_seeds_replaces_no_increment(t):
     cluster, survivor = lose_all_but_the_last(t, Bucket(t, *LEASE), 2)
     with cluster:
         cluster.first = [1]
-        cluster.add(1)
+        cluster.add(1, *HASTY)
         cluster.wait_stable()
         increment(cluster, 1, 100)
         cluster.nodes[2] = survivor.start()
@@ -221,7 +215,7 @@ def a_restored_node_without_other_seeds_replaces_no_increment(t):
 @suite.test
 def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
     bucket = Bucket(t, *LEASE)
-    with Cluster(t, 3, args=[*bucket.args, *HASTY]) as cluster:
+    with Cluster(t, 3, args=[*bucket.args, *PATIENT]) as cluster:
         call(cluster.nodes[1], 'RPUSH', 'list', 'first')
         cluster.wait_equal()
         shipped_by(cluster)
@@ -230,9 +224,10 @@ def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
         cluster.wait_equal()
         shipped_by(cluster)
         kept = cluster.nodes[3]
+        kept.args += map(str, HASTY)
         for node in 1, 2, 3:
             cluster.lose(node)
-        at_once(lambda node: cluster.add(node, '--restore-at', time, settles=False), (1, 2))
+        at_once(lambda node: cluster.add(node, *HASTY, '--restore-at', time, settles=False), (1, 2))
         cluster.settle()
         shipped_by(cluster)
 
@@ -250,7 +245,7 @@ def a_cluster_goes_back_in_time_and_newer_data_stays_out(t):
         os.truncate(kept.log_path, 0)
         for node in 1, 2:   # the timeline outlives the loss of all disks
             cluster.nodes.pop(node)
-        at_once(lambda node: cluster.add(node, settles=False), (1, 2))
+        at_once(lambda node: cluster.add(node, *HASTY, settles=False), (1, 2))
         cluster.settle()
         stays_out()
         kept.kill()

@@ -279,6 +279,7 @@ def a_member_with_older_home_keys_leaves_the_archive_alone(t):
     wait_until(lambda: field(first, 'state') == 'shipping', 60, 'the first is the writer')
     shipped(first)
     first.stop()
+    old.args += ['--cluster-start-wait-ms', '100']      # its seed is down
     says(old.start(), b'OLDER DATA')
     equal(bucket.node('--archive-read-only', 'yes').conn()('GET', 'job'), b'1')
 
