@@ -168,7 +168,7 @@ def of_two_nodes_that_wrote_alone_the_one_that_has_caught_up_serves(t):
         cluster.nodes[1].conn().pipeline([('SET', 'small%d' % i, noise.randbytes(500)) for i in range(1000)])
         cluster.wait_stable()
         late = join_late(cluster, True)
-        wait_refusing(late)
+        wait_for(lambda: show(late.conn().call('GET', 'own'))[:8], '-LOADING')
         talk(cluster.nodes[1].conn(), PROBES + 'GET own => 1', '{k0}')
         finish_copy(cluster)
         true(JOINS_LATE not in cluster.nodes[1].log(), 'the other node has kept serving')
