@@ -10,7 +10,8 @@ sys.path.append(os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__f
 import manual  # noqa: E402
 import server as servers  # noqa: E402
 from cluster import at_once, end, member_args  # noqa: E402
-from harness import Suite, equal, wait_until  # noqa: E402
+from harness import Suite, equal, wait_for, wait_until  # noqa: E402
+from settling import settle  # noqa: E402
 
 CHECK_VOTERS = manual.block('docs/operate/consistent.md', 'redis-cli INFO').text
 DATA = {b'key:%d' % i: b'%d' % i for i in range(100)}
@@ -47,10 +48,9 @@ class Machines(dict):
             wait_until(lambda: set(subprocess.getoutput(command).split()) == wanted, 60, str(wanted), 0.2)
 
     def check_data(self, patterns='*'):
-        wanted = {'cluster_home_keys': patterns, 'cluster_home_keys_moving': '0', 'cluster_partitions_moving': '0'}
+        settle(self, patterns=patterns)
         for s in self.values():
-            wait_until(lambda: wanted.items() <= s.info('cluster').items(), 60, str(wanted), 0.1)
-            wait_size(s)
+            wait_for(lambda: s.conn().call('DBSIZE'), (':', len(DATA)))
         for s in self.values():
             equal(s.conn()('MGET', *DATA), list(DATA.values()))
 
@@ -67,10 +67,6 @@ class Machines(dict):
 
 def fill(s):
     wait_until(lambda: s.conn().call('MSET', *sum(DATA.items(), ())) == ('+', b'OK'), 60, 'it takes writes', 0.1)
-
-
-def wait_size(s):
-    wait_until(lambda: s.conn().call('DBSIZE') == (':', len(DATA)), 60, 'DBSIZE is complete', 0.1)
 
 
 @suite.test

@@ -13,6 +13,7 @@ import socket
 import subprocess
 import sys
 import time
+import types
 
 TESTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 sys.path += [os.path.join(TESTS, name) for name in ('', 'support', 'kubernetes', 'tcl', 'blackbox/archive')]
@@ -24,6 +25,7 @@ import suite as redis_source  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from mock_store import MockStore  # noqa: E402
 from reader import Reader, without_comment  # noqa: E402
+from settling import settle  # noqa: E402
 
 LONG_TESTS = 'newcomer', 'deb_test', 'api_test'  # make newcomer, make deb-test, make kubernetes
 suite = Suite('quick starts')
@@ -294,17 +296,14 @@ def production(t, reader, secrets, configuration, check, backup):
 
 @follows('docs/operate/placement.md', 'redis-cli CONFIG SET')
 def placement(t, reader, story):
-    def wait_copies(count):
-        wait_until(lambda: sum(int(reader.info(x)['cluster_partitions_held']) for x in ports) == count * 256, 30,
-                   'each partition has %d holders' % count)
-
     _, ports = start_cluster(reader, '--' + manual.inline(story.page, 'topology'))
     reader.names = {'redis-cli': 'redis-cli -p %d' % ports[0]}
-    wait_copies(2)
+    nodes = {x: types.SimpleNamespace(conn=functools.partial(resp.Conn, reader.ports.get(x, x))) for x in ports}
+    settle(nodes, copies=2)
     reader.ask(ports[0], 'SET', 'greeting', 'hello')
     set_factor, look = story.commands
     reader.run(set_factor)
-    wait_copies(3)
+    settle(nodes, copies=3)
     wait_until(lambda: 'cluster_partitions_moving:0' in reader.run(look), 10, 'nothing moves any more')
     equal([reader.ask(x, 'GET', 'greeting') for x in ports], [b'hello'] * 3)
 

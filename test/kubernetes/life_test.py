@@ -28,6 +28,7 @@ from harness import Suite, equal, true  # noqa: E402
 from manifests import container_of, find, render, size_of  # noqa: E402
 from play import NAMESPACE, Play  # noqa: E402
 from queries import OK  # noqa: E402
+from settling import settle  # noqa: E402
 
 IS_FULL = os.environ.get('WEFT_KUBERNETES') == 'full'
 FAST = 0.04
@@ -187,11 +188,6 @@ def three_nodes_live(t):
 @suite.test
 def removed_pods_no_longer_vote(t):
     """The manifests know nothing of these home keys."""
-    def wait_for_voters():
-        wanted = ','.join(map(str, sorted(play.pods)))
-        play.wait(lambda: all(pod.info('cluster').get('cluster_home_voters') == wanted for pod in play.pods.values()),
-                  60, 'the voters are ' + wanted)
-
     def call(*words):
         with play.pods[1].conn() as c:
             return c.call(*words)
@@ -199,9 +195,9 @@ def removed_pods_no_longer_vote(t):
         play.scale(5)
         is_whole(play)
         equal(call('CONFIG', 'SET', 'cluster-home-keys', 'lock:*'), OK)
-        wait_for_voters()
+        settle(play.pods, up_to='home', patterns='lock:*')
         play.scale(3)
-        wait_for_voters()
+        settle(play.pods, up_to='home', patterns='lock:*')
         play.pending.add(3)
         play.kill(3)
         play.wait(lambda: call('SET', 'lock:a', 1) == OK, 60, 'two pods are a majority')

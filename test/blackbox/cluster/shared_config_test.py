@@ -36,22 +36,21 @@ def settings(cluster, name):
     return [cluster.call(node, 'CONFIG', 'GET', name)[1].decode() for node in cluster.nodes]
 
 
-def wait_factor(cluster, factor):
-    wait_until(lambda: all(number(cluster, node, 'replication_factor') == factor for node in cluster.nodes), 60,
-               'the factor is %d' % factor)
-    equal(settings(cluster, FACTOR), [str(factor or 'all')] * len(cluster.nodes))
+def expect_factor(cluster, factor):
+    cluster.settle()
+    equal(settings(cluster, FACTOR), [str(factor)] * len(cluster.nodes))
 
 
 def change_factor(cluster, node, factor):
     set_factor(cluster, node, factor)
     equal(cluster.call(node, 'CONFIG', 'GET', FACTOR)[1], b'%d' % factor, 'at once')
-    wait_factor(cluster, factor)
+    expect_factor(cluster, factor)
 
 
 def expect_factor_after_restart(cluster, factor, *nodes):
     for node in nodes or cluster.nodes:
         cluster.restart(node)
-        wait_factor(cluster, 0 if factor == 'all' else factor)
+        expect_factor(cluster, factor)
 
 
 def roll(cluster):
@@ -139,7 +138,7 @@ def rewritten_files_configure_a_cluster_that_has_stored_nothing(t):
         change(cluster, 2, 'h:* @bullmq')
         cluster.rewrite()
         restart_all(cluster, in_order=True)
-        wait_factor(cluster, 2)
+        expect_factor(cluster, 2)
         cluster.settle(patterns='h:* @bullmq')
 
 
