@@ -9,7 +9,8 @@ import tempfile
 import unittest
 
 TOOLS = pathlib.Path(__file__).resolve().parent.parent / 'tools'
-OTHER_CHECKS = ('gen_commands.py', 'gen_config.py', 'gen_metrics.py', 'check_docs.py', 'version.py')
+OTHER_CHECKS = ('gen_commands.py', 'gen_config.py', 'gen_metrics.py', 'gen_thresholds.py', 'check_docs.py',
+                'version.py')
 SOUND = {
     'src/base/low.h': 'int low(void);',
     'src/base/low.c': '#include "base/low.h"\nint low(void) { return 1; }',

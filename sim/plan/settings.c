@@ -131,7 +131,7 @@ static bool parse_item(const struct setting *setting, const char *item, long ran
 static int first_value(const struct setting *setting, const char *items)
 {
     long range[2];
-    CHECK(parse_item(setting, items, range));
+    CHECK(items && parse_item(setting, items, range));
     return (int)range[0];
 }
 

@@ -344,6 +344,7 @@ void window_expire(struct forward_shard *own, struct forward_client *client)
     window_tell(own, client, REQUEST_CANCEL);
     client->window->has_expired = true;
     for (uint64_t left = client->window->awaited; left; left &= left - 1) {
+        DCHECK(client->window != NULL); /* only the end of the last stream frees it */
         struct reply *bytes = &client->window->streams[forward_first(left)]->bytes;
         reply_clear(bytes);
         reply_integer(bytes, 0);

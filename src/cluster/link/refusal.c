@@ -13,8 +13,8 @@
            " (docs/operate/upgrades.md)"
 #define TO_OTHERS REASON " (docs/operate/upgrades.md)"
 
-/* A refusal has no field for its sender's version. Those of releases up to 0.3.0 begin like this, and those of
- * later ones like REASON. */
+/* A refusal has no field for its sender's version. Those of releases up to 0.3.0 begin like this, and those
+ * of later ones like REASON. */
 #define FROM_OLD_RELEASE "it runs a version "
 
 _Static_assert(sizeof TO_OLD_RELEASE <= LOGGED_MAX, "the advice is logged whole");

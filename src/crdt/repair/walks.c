@@ -85,6 +85,7 @@ size_t key_walks_send(void *context, struct repair_key key, const struct cell_na
     struct key_walks *walks = context;
     struct reader reader = reader_of(buffer_contents(&walks->names));
     size_t sent = 0;
+    DCHECK(walks->names.begin || !walks->names.end);
     if (!cell) return send_whole(walks, key);
     if (MUTANT(changed_cell_is_not_sent)) return 0;
     if (buffer_len(&walks->names) > NAMES_BYTES || !repair_key_equal(repair_key_read(&reader), key))

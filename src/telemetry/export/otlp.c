@@ -368,7 +368,8 @@ static void report_refusal(struct push *push, enum push_way way, const struct ht
     push_failed(push, way, why);
 }
 
-/* A status counts even if the body was cut short. A response that is too large or malformed would be so again. */
+/* A status counts even if the body was cut short. A response that is too large or malformed would be so
+ * again. */
 static bool is_retryable(const struct http_answer *answer)
 {
     const int status = answer->status;
