@@ -51,9 +51,10 @@ CFLAGS.fuzz      := -O1 -g -Wno-missing-field-initializers -DWEFT_DEBUG=1 -fsani
     -fno-sanitize-recover=all
 # For the simulator, the unit tests and the server of the quick tests, which all share one libweft.a with DCHECKs.
 # -g1 records only line numbers, which saves a quarter of the build time. Use sim-O0 with a debugger.
-CFLAGS.sim       := -O2 -g1 -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
+# -O1 saves another quarter, and makes the simulator 7 % slower than -O2 does.
+CFLAGS.sim       := -O1 -g1 -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
 CFLAGS.sim-O0    := -O0 -g -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1 -DWEFT_MUTANTS=1
-CFLAGS.sim-clang := $(CFLAGS.sim)
+CFLAGS.sim-clang := -O2 $(filter -g% -D%,$(CFLAGS.sim))
 CFLAGS.coverage  := -O0 -g --coverage -Wno-format-truncation -DWEFT_DEBUG=1 -DWEFT_SIM=1
 
 # Added for test code, which takes longer to compile than to run. `make debug` builds the tests for a debugger.

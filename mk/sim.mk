@@ -2,7 +2,7 @@
 
 #= Simulate
 .PHONY: sim hunt sim-mixed spread sim-home sim-determinism coverage doctor trace-page mutants mutants-mechanical
-#: sim                 run the regression seeds, and more seeds of each kind than `make test`, from SEED
+#: sim                 run the regression seeds, and more seeds of each kind than `make test-all`, from SEED
 sim: build/weft-sim ; $(PY) test/sim/sim_test.py --full --first-seed $(SEED)
 
 #: hunt                look for failing seeds for MINUTES=10, from SEED
@@ -26,7 +26,7 @@ sim-home: build/weft-sim
 	build/weft-sim --home --seed $(SEED) --count $(COUNT) --jobs $(JOBS)
 	build/weft-sim --home --full --seed $(SEED) --count $$((($(COUNT) + 19) / 20)) --jobs $(JOBS)
 
-#: sim-determinism     check that COUNT=100 seeds give the same hashes twice, with gcc and clang, -O0 and -O2
+#: sim-determinism     check that COUNT=100 seeds give the same hashes twice, with gcc and clang, -O0 to -O2
 sim-determinism: COUNT ?= 100
 sim-determinism: deps-dev build/weft-sim
 	$(Q)$(MAKE) MODE=sim-O0 build/sim-O0/weft-sim

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The hash of a seed depends on the seed alone: two runs, gcc and clang, -O0 and -O2 must agree.
+"""The hash of a seed depends on the seed alone: two runs, gcc and clang, -O0 to -O2 must agree.
 
     test/sim/determinism.py [--first-seed 1] [--count 100] [--jobs 2]      `make sim-determinism` builds what it needs
 """
