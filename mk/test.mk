@@ -78,8 +78,11 @@ test-all: deps-test-all ; $(RUN_TESTS) --tier quick --tier slow
 #: sanitize            run the unit tests and some suites under ASan and UBSan, and the race suite under TSan
 sanitize: deps-test-all ; $(RUN_TESTS) --tier sanitize
 
-#: test-long           run the suites that `make test-all` shortens at full size, with random input from SEED
-test-long: deps-test-all build/weft-server build/weft-maelstrom build/history-check
+#: test-long           run the tests and checks that CI shortens at full size, with random input from SEED
+test-long: deps-test-all build/weft-server build/weft-maelstrom build/history-check build/weft-sim
+	WEFT_LONG=1 $(RUN_TESTS) --tier quick --tier sanitize unit-
+	$(PY) test/sim/sim_test.py --full --first-seed $(SEED)
+	$(PY) tools/lint/lint.py --long
 	WEFT_CONCURRENCY_S=3 WEFT_BLOCKING_S=4 WEFT_PUBSUB_S=2 WEFT_RACE_S=4 WEFT_EXPIRY_KEYS=1000000 \
 	WEFT_RESHARD_KEYS=1000000 WEFT_LAZYFREE_COUNT=2000000 WEFT_MEMORY_KEYS=120000 WEFT_BENCHMARK_REQUESTS=20000 \
 	WEFT_EVAL_COMMANDS=20000 WEFT_EVAL_SEED=$(SEED) WEFT_ACL_DECISIONS=100000 WEFT_ACL_SEED=$(SEED) \

@@ -9,6 +9,7 @@
 
 #include "base/number.h"
 #include "base/prng.h"
+#include "test/unit/support/runs.h"
 
 #include <inttypes.h>
 #include <math.h>
@@ -69,7 +70,7 @@ static void integers_round_trip(void **state)
 {
     struct prng g;
     prng_seed(&g, 7);
-    for (int i = 0; i < 300000; i++) {
+    for (int i = 0; i < test_runs(300000); i++) {
         uint64_t u = prng_next(&g) >> prng_below(&g, 64);
         if (i < 20) {
             u = 1;
@@ -155,7 +156,7 @@ static void simple_doubles_are_exact(void **state)
 {
     struct prng g;
     prng_seed(&g, 11);
-    for (int i = 0; i < 300000; i++) {
+    for (int i = 0; i < test_runs(300000); i++) {
         char text[64];
         int n = snprintf(text, sizeof text, "%s%" PRIu64 ".%0*" PRIu64, prng_below(&g, 2) ? "-" : "",
                          prng_next(&g) >> (10 + prng_below(&g, 50)), (int)(1 + prng_below(&g, 15)),
@@ -227,7 +228,7 @@ static void doubles_round_trip(void **state)
     struct prng g;
     prng_seed(&g, 13);
     int longer = 0, count = 0;
-    for (int i = 0; i < 400000; i++) {
+    for (int i = 0; i < test_runs(400000); i++) {
         uint64_t bits = prng_next(&g);
         double v;
         memcpy(&v, &bits, sizeof v);

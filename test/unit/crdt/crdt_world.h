@@ -16,6 +16,7 @@
 
 #include "crdt/lattice/context.h"
 #include "crdt/partition/notices.h"
+#include "test/unit/support/runs.h"
 
 #define TAG         "{t}" /* put before every key, so that one partition has them all */
 #define NODES_MAX   8
@@ -161,12 +162,12 @@ static inline uint64_t draw(uint64_t bound)
     return prng_below(&world.prng, bound);
 }
 
-/* Calls `play` with each seed that the environment asks for, or with `count` from `first` on. */
+/* Calls `play` with each seed that the environment asks for, or test_runs(count) from `first` on. */
 static inline void play_seeds_from(void (*play)(uint64_t seed), uint64_t first, uint64_t count)
 {
     const char *only = getenv("SEED"), *many = getenv("SEEDS"), *from = only ? only : getenv("FROM");
     if (from) first = strtoull(from, NULL, 10);
-    if (many) count = strtoull(many, NULL, 10);
+    count = many ? strtoull(many, NULL, 10) : (uint64_t)test_runs((int)count);
     for (uint64_t i = 0; i < (only ? 1 : count); i++) play(first + i);
     assert_true(only || world.batches > count); /* the histories were not empty */
 }

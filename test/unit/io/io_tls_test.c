@@ -1,6 +1,7 @@
 /* What is special of TLS connections, over every backend; that they keep the rules of io.h is in
  * io_conn_test.c. */
 #include "test/unit/support/io_suite.h"
+#include "test/unit/support/runs.h"
 #include "test/unit/support/tls_files.h"
 
 #include "sim/io/sim_fault.h"
@@ -165,7 +166,7 @@ static void spoilt_at_any_byte(void **state)
     suite_encrypt(s);
     converse(s, SPOIL_NOTHING, 0, 0, seen);
     assert_true(seen[0] > 200 && seen[1] > 500);
-    size_t step = s->simulated ? 3 : 23;
+    size_t step = s->simulated ? 3 : 4 * 23 / (size_t)test_runs(4);
     for (int way = 0; way < 2; way++)
         for (size_t at = 0; at < seen[way]; at += step)
             for (enum spoil spoil = SPOIL_CUT; spoil < SPOIL_KINDS; spoil++)

@@ -5,6 +5,7 @@
 #include "test/unit/support/store_node.h"
 
 #include "test/unit/support/drawn_limits.h"
+#include "test/unit/support/runs.h"
 #include "store/replay/apply.h"
 #include "store/mutate/carry.h"
 #include "store/replay/image.h"
@@ -292,7 +293,8 @@ static void test_everything(void **state)
 {
     for (unsigned round = 0; round < LIMITS_ROUNDS; round++) {
         limits_round(round, 1);
-        for (uint64_t seed = 1; seed <= (LIMITS_ROUNDS > 1 ? 2 : 5); seed++) run_seed(round * 100 + seed);
+        for (uint64_t seed = 1; seed <= (uint64_t)test_runs(LIMITS_ROUNDS > 1 ? 2 : 5); seed++)
+            run_seed(round * 100 + seed);
         if (round < 2) run_seed(DOCUMENT_SEEDS + 2 * round);
     }
     type_limits_choose(NULL);

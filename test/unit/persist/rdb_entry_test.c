@@ -10,6 +10,7 @@
 #include "base/crc.h"
 #include "base/hash.h"
 #include "test/unit/support/ordered_util.h"
+#include "test/unit/support/runs.h"
 #include "store/mutate/mutate_hash.h"
 #include "store/mutate/mutate_list.h"
 #include "store/mutate/mutate_set.h"
@@ -169,7 +170,7 @@ static void remake(struct entry *entry, const char *name)
 static void everything_moves(void **state)
 {
     open_partition((size_t)1 << 30);
-    for (int round = 0; round < 3000; round++) {
+    for (int round = 0; round < test_runs(3000); round++) {
         struct entry from, to;
         size_t len;
         remake(&from, "from");
@@ -213,7 +214,7 @@ static void damage(void **state)
     int refused = 0;
     /* What is changed is mostly bytes of strings, which nobody can refuse: more rounds where there are many.
      */
-    for (int round = 0; round < 4000 || (refused <= 500 && round < 40000); round++) {
+    for (int round = 0; round < test_runs(4000) || (refused <= 500 && round < 40000); round++) {
         struct entry from, to;
         size_t len;
         if (round % 20 == 0) remake(&from, "from");
