@@ -320,9 +320,12 @@ static void note_clock(struct run *run, int64_t now_ms)
     buffer_truncate(&locks->unexpired, kept * sizeof *ids);
 }
 
+/* After the wall clock has stepped back, keys expire by the cluster's `floor_ms`, which never does. */
 static void on_step(struct process *m, int actor)
 {
-    if (home_place_of(m, &(struct home_place){0})) note_clock(m->run, io_sim_realtime_us(m->world) / 1000);
+    if (!home_place_of(m, &(struct home_place){0})) return;
+    note_clock(m->run, io_sim_realtime_us(m->world) / 1000);
+    note_clock(m->run, atomic_load(&m->node->cluster->floor_ms));
 }
 
 static void on_command(struct process *m, const struct executed *x)
