@@ -59,8 +59,9 @@ static void a_home_does_not_take_its_place_back_from_a_slow_successor(void **sta
     struct net *net = founded(3);
     net->nodes[1].facts.hands_over = true;
     net->nodes[2].paused_until_us = net->now_us + 400 * MS;
+    net->nodes[3].facts.is_stopping = true; /* it votes, but does not campaign */
     net_run(net, 1000);
-    assert_in_range(net_home(net), 2, 3);
+    assert_int_equal(net_home(net), 2);
     net_destroy(net);
 }
 
