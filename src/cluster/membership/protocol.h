@@ -16,9 +16,10 @@
 
 enum {
     PROTOCOL_0_4 = 11,
+    PROTOCOL_0_5 = 12, /* docs/internals/link-protocol.md lists what it adds */
 
     PROTOCOL_OLDEST = PROTOCOL_0_4,
-    PROTOCOL_NEWEST = PROTOCOL_0_4,
+    PROTOCOL_NEWEST = PROTOCOL_0_5,
     PROTOCOL_NEWEST_RULE = PROTOCOL_0_4,
 };
 

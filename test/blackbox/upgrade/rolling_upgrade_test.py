@@ -326,7 +326,7 @@ def members_of_both_versions_show_and_acknowledge_each_other(t):
         replace(cluster.nodes[1], t.options.server)
         shows(1, {2: version, 3: LAST}, LAST_PROTOCOL)
         begin(cluster.nodes[3], t.options.server)
-        shows(1, {2: version, 3: version}, '11')
+        shows(1, {2: version, 3: version}, '12')
         equal(cluster.nodes[1].conn()('WAITAOF', 1, 2, 0), [1, 2])
 
 
