@@ -31,7 +31,7 @@ ROWS = (
     'session',
     'http',
     'bucket',
-    'shard shard/clients shard/pubsub shard/meter shard/migrate shard/script shard/tracking',
+    'shard shard/clients shard/dispatch shard/pubsub shard/meter shard/migrate shard/script shard/tracking',
     'persist/wal',
     'persist/archive',
     'persist/shard',
@@ -58,7 +58,8 @@ ROWS = (
 RANK = {directory: rank for rank, row in enumerate(ROWS) for directory in row.split()}
 # Headers that only their own top-level directory includes. The simulator and the tests use shard/inspect.h.
 PRIVATE = ('shard/internal.h', 'shard/hooks.h', 'shard/take_inline.h', 'shard/meter/trace.h', 'shard/pubsub/pubsub.h',
-           'shard/detours.h', 'shard/script/run.h', 'shard/tracking/internal.h')
+           'shard/dispatch/detours.h', 'shard/dispatch/stages.h', 'shard/dispatch/lock_inline.h',
+           'shard/dispatch/run_inline.h', 'shard/script/run.h', 'shard/tracking/internal.h')
 # Constant tables that server/ defines, and that any layer may read.
 REGISTRIES = ('type_registry',)
 C_FILES_MAX = 30  # in one directory

@@ -320,7 +320,7 @@ void cmd_config_set(struct command_context *ctx)
     else {
         /* A transaction holds partitions, which a reshard waits for: there it begins after EXEC. */
         if (parts[0].numbers[PART_RESHARDS] && !ctx->in_multi)
-            ctx->session->flags |= SESSION_RESHARDS; /* answered by dispatch.c when it is done */
+            ctx->session->flags |= SESSION_RESHARDS; /* answered by dispatch when it is done */
         else
             reply_ok(ctx->reply);
         return;

@@ -1,6 +1,6 @@
 /* DEBUG: for tests and for looking inside. Holds every partition (route "all"), so it sees a data set that
  * stands still. Switches that concern every shard are flags of the node. `enable-debug-command` decides who
- * may (dispatch.c). Tests: test/blackbox/commands/server_commands_test.py, Redis's own suite. */
+ * may (dispatch/check.c). Tests: test/blackbox/commands/server_commands_test.py, Redis's own suite. */
 #include "shard/control.h"
 
 #include <ctype.h>

@@ -127,6 +127,8 @@ static void transit_open(struct cluster_link *link)
     _Atomic uint64_t *chosen = &t->shared->transit.links[link->log->node];
     if (link->tunnel.id) return;
     const struct cluster_link *old = atomic_load(chosen) ? link_find(t, atomic_load(chosen)) : NULL;
+    if (!old || old->log != link->log)
+        atomic_store(&t->shared->transit.protocols[link->log->node], link->protocol);
     if (!old) {
         atomic_store(chosen, link->id);
         note_new_link(t);

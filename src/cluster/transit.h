@@ -58,13 +58,14 @@ struct transit {
     _Atomic uint64_t sent_commands, served_commands, failed_commands;
     /* Read in every iteration, and seldom written. */
     _Alignas(64) _Atomic uint32_t link_changes;
-    _Atomic uint32_t takers;               /* the first so many shards take requests */
-    _Atomic uint32_t clients;              /* that have forwarding state, without proxies */
-    _Atomic bool has_redirect_targets;     /* a peer has ever redirected invalidations to a client here */
-    _Atomic uint64_t links[ORIGIN_NODES];  /* 0: there is none */
-    _Atomic bool is_silent[ORIGIN_NODES];  /* an offer to it has lapsed, and it has accepted none since */
-    _Atomic int64_t ticked_us;             /* the cluster thread's last tick; monotonic */
-    _Atomic int64_t lacks_causes_until_us; /* monotonic: causal order holds up commands on home keys */
+    _Atomic uint32_t takers;                  /* the first so many shards take requests */
+    _Atomic uint32_t clients;                 /* that have forwarding state, without proxies */
+    _Atomic bool has_redirect_targets;        /* a peer has ever redirected invalidations to a client here */
+    _Atomic uint64_t links[ORIGIN_NODES];     /* 0: there is none */
+    _Atomic uint16_t protocols[ORIGIN_NODES]; /* of those links; stored before them */
+    _Atomic bool is_silent[ORIGIN_NODES];     /* an offer to it has lapsed, and it has accepted none since */
+    _Atomic int64_t ticked_us;                /* the cluster thread's last tick; monotonic */
+    _Atomic int64_t lacks_causes_until_us;    /* monotonic: causal order holds up commands on home keys */
     struct {
         _Alignas(64) struct inbox inbox;
     } shards[TRANSIT_LANES];

@@ -20,7 +20,7 @@ struct slice client_flags(const struct session *s, char text[CLIENT_FLAGS_MAX])
     if (s->flags & SESSION_FOLLOWER) text[n++] = 'S';
     if (s->flags & SESSION_LISTENS) text[n++] = 'P';
     if (s->in_multi) text[n++] = 'x';
-    if (session_is_blocked(s)) text[n++] = 'b';
+    if (session_wait_has(s, WAIT_IS_BLOCKED)) text[n++] = 'b';
     if (s->tracking_mode) text[n++] = 't';
     if (s->tracking.is_broken) text[n++] = 'R';
     if (s->tracking_mode & TRACKING_BCAST) text[n++] = 'B';
@@ -108,6 +108,7 @@ void client_describe_in_list(struct reply *out, const struct session *s, const s
     if (out->failed) return;
     reply_truncate(out, reply_len(out) - 1); /* the line end */
     put_number(out, " shard=", shard);
+    put_cstring(out, " wait=", wait_kinds[running ? SESSION_RUNNING : session_wait(s)].name);
     REPLY_RAW_LITERAL(out, "\n");
 }
 

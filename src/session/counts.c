@@ -7,7 +7,8 @@
 static unsigned states_of(const struct session *session)
 {
     if (!session->counts) return 0;
-    return 1u << SESSION_STATE_CONNECTED | (unsigned)session_is_blocked(session) << SESSION_STATE_BLOCKED |
+    return 1u << SESSION_STATE_CONNECTED |
+           (unsigned)session_wait_has(session, WAIT_IS_BLOCKED) << SESSION_STATE_BLOCKED |
            (unsigned)(session->watch_count > session->watch_void) << SESSION_STATE_WATCHING |
            (unsigned)(session->subscribed.all.count > 0) << SESSION_STATE_SUBSCRIBED;
 }

@@ -21,6 +21,7 @@ struct relay_calls {
     bool (*resume)(struct session *session);
     void (*unblock)(struct session *session, bool with_error); /* CLIENT UNBLOCK, while `is_blocked` */
     void (*interrupt)(struct session *session); /* SESSION_PARKED, and it has just been dismissed */
+    void (*depart)(struct session *session);    /* its client has closed its side of the connection */
     /* Its blocked pop could be served (shard/offers.h). It must only take note: locks may be held. */
     void (*offer)(struct session *session);
     void (*end)(struct session *session); /* the session is destroyed next */

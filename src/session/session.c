@@ -67,12 +67,6 @@ bool session_is_local(const struct session *s)
            strncmp(s->address, "[::1]", 5) == 0;
 }
 
-bool session_is_blocked(const struct session *s)
-{
-    return s->block == SESSION_WAITS_PAUSE || s->block == SESSION_WAITS_KEYS ||
-           (s->relay && s->relay->is_blocked);
-}
-
 /* ---- input ---- */
 
 #define TAIL_MIN         256

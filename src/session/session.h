@@ -27,22 +27,7 @@
 #include "session/counts.h"
 #include "session/fieldsets.h"
 #include "session/tracking.h"
-
-enum session_block {
-    SESSION_RUNNING,
-    SESSION_WAITS_PARTITION, /* somebody else holds one that it needs */
-    SESSION_WAITS_SCATTER,   /* other shards are asked */
-    SESSION_WAITS_OUTPUT,    /* the client has to read first */
-    SESSION_WAITS_PAUSE,     /* CLIENT PAUSE */
-    SESSION_WAITS_RESHARD,   /* its own CONFIG SET shards */
-    SESSION_WAITS_KEYS,      /* `waiter` */
-    SESSION_WAITS_SCRIPT,    /* its own script has run for long enough: others first */
-    SESSION_WAITS_TURN,      /* its command goes on in the next one (store/mutate/carry.h) */
-    SESSION_WAITS_LOG,       /* which has too much to write already; or for eviction to catch up */
-    SESSION_WAITS_MIGRATE,   /* for the target of its MIGRATE (shard/migrate/) */
-    SESSION_WAITS_FORWARD,   /* another node runs its command (cluster/forward/) */
-    SESSION_WAITS_GATE,      /* a service delays it until its gate opens */
-};
+#include "session/waits.h"
 
 enum session_flag {
     SESSION_AUTHENTICATED = 1 << 0,
@@ -59,7 +44,7 @@ enum session_flag {
     SESSION_READY = 1 << 11,        /* in its shard's ready list */
     SESSION_OUTPUT = 1 << 12,       /* in its shard's output list */
     SESSION_MOVING = 1 << 13,       /* on its way to another shard */
-    SESSION_PEER_END = 1 << 14,     /* the peer sends no more; close when its commands have run */
+    SESSION_PEER_END = 1 << 14,     /* the peer sends no more; see shard/clients/departure.c */
     SESSION_MONITOR_SOON = 1 << 15, /* MONITOR is not answered yet */
     SESSION_RESHARDS = 1 << 16,     /* its CONFIG SET shards is under way and not answered yet */
     SESSION_WAITED = 1 << 18,       /* the command at the head of its input has a waiter */
@@ -177,14 +162,14 @@ struct session {
     /* execution */
     uint32_t flags;
     uint8_t block; /* enum session_block */
+    uint8_t phase; /* enum session_phase */
     uint8_t db;
     bool in_multi;
     uint8_t resp;
     uint16_t waits_for;    /* a partition */
     uint8_t tracking_mode; /* enum tracking_mode */
     bool gathers_all;      /* its script waits for all partitions, and stays with that */
-    /* Monotonic: since when its unit is under way: it needs several partitions and has not got them yet, or
-     * its script stands still. 0: it is not. */
+    /* Monotonic: since when it has needed several partitions and has not got them all; or 0. */
     int64_t gathers_since_us;
     struct bitmap256 held;   /* partitions: more than one, or over more than one turn (shard/take.h) */
     struct bitmap256 also;   /* partitions that its command needs beyond those of its keys (wait.c) */
@@ -282,7 +267,11 @@ static inline bool session_is_quiet(const struct session *s)
            !s->subscribed.all.count;
 }
 
-bool session_is_blocked(const struct session *session); /* as CLIENT LIST and INFO show it */
+/* Has the command at the head of its input begun to run, here or elsewhere? */
+static inline bool session_has_begun(const struct session *s)
+{
+    return s->phase >= SESSION_BEGUN;
+}
 
 /* ---- input ---- */
 /* Copies what is not executed yet into the tail. False: no memory. */

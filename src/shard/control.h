@@ -34,6 +34,8 @@ void clients_close(struct shard *shard, struct session *session);
  * that have run or are running, here or on another node. A command that blocks ends without a reply, unless
  * it has been served. This may be called again, but not by the session's own command. */
 void clients_dismiss(struct shard *shard, struct session *session);
+/* The client has closed its side of the connection. Not during the session's own command. */
+void clients_note_departure(struct shard *shard, struct session *session);
 void clients_move(struct shard *shard, struct session *session, uint16_t target);
 /* CLIENT UNBLOCK. False: the client is not blocked, or is being served. */
 bool wait_unblock(struct shard *shard, struct session *session, bool with_error);
@@ -101,6 +103,7 @@ struct shard_stats {
     uint64_t evict_cycles, over_limit_us, expire_cycles, expire_us, expire_cut;
     uint64_t output_limit_closed, query_limit_closed, evicted_clients, flushed_keys;
     uint64_t full_syncs, partial_syncs, refused_partial_syncs, followed_bytes;
+    uint64_t abandoned_commands; /* clients/departure.c */
     uint64_t denied[ACL_VERDICTS];
 };
 

@@ -4,7 +4,7 @@
  * answered so far stands aside: nothing gets between the parts of one reply, and CLIENT REPLY SKIP can drop
  * it whole. The transaction's time stands still. A client that goes in between changes nothing: EXEC runs to
  * its end (exec_finish). */
-#include "shard/detours.h"
+#include "shard/dispatch/detours.h"
 #include "shard/home_access.h"
 #include "shard/hooks.h"
 #include "shard/pubsub/pubsub.h"

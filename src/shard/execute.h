@@ -41,6 +41,8 @@ bool dispatch_is_served(const struct shard *shard, const struct command *command
 /* For service.forward: answers the command with an error. An EXEC ends its transaction and its watches. */
 void dispatch_reject(struct shard *shard, struct session *session, const struct command *command,
                      const char *error);
+/* For service.forward: the error with which this node would refuse its part of the command, or NULL. */
+const char *dispatch_admission_error(struct shard *shard, const struct command *command);
 /* Adds a read of one key to the statistics, when a service has answered it from a copy. */
 void dispatch_count_read(struct shard *shard, const struct command *command, bool has_found_key);
 /* Waiting sessions are linked, the newest first; each knows who points to it, so that leaving costs

@@ -225,8 +225,10 @@ struct session *shard_take_list(struct session **list); /* empties it: the oldes
 /* ---- round.c ---- */
 void round_run_all(struct shard *shard); /* until no session is ready */
 
-/* ---- dispatch.c ---- */
+/* ---- dispatch/ ---- */
 void dispatch_requests(struct shard *shard); /* those of the round */
+/* Answers the command at the head of the session's input, which does not run. */
+void dispatch_reply_error(struct shard *shard, struct session *session, const char *error);
 /* Runs ctx's handler for `session` with statistics; reply, key and partition are set. */
 void dispatch_call(struct shard *shard, const struct session *session, struct command_context *ctx);
 /* Is its use of keys kept from eviction's eyes? TOUCH itself is not. */
@@ -250,8 +252,6 @@ void wait_offered(struct letter *letter);
 void wait_interrupt(struct shard *shard, struct session *session);
 /* It is closed. False: it waits for a partition first. */
 bool wait_forget(struct shard *shard, struct session *session);
-/* It waits, and not in SAVE: for a client that is a slow command, and what was sent behind it runs. */
-bool wait_ends_with_client(const struct session *session);
 
 /* How many partitions, siblings included, a SCAN with these locks may walk from its cursor on. */
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv);
@@ -384,8 +384,7 @@ void clients_flush_output(struct shard *shard);
 void clients_release_if_done(struct shard *shard, struct session *session);
 void clients_cron(struct shard *shard);
 void clients_stop_waiting(struct shard *shard, struct session *session); /* it is about to close or move */
-/* dismissal.c. Has the command at the head of the session's input begun to run, here or on another node? */
-bool dismissal_awaits_command(const struct shard *shard, const struct session *session);
+void departure_check(struct shard *shard, struct session *session); /* SESSION_PEER_END: it may wait now */
 void dismissal_step(struct shard *shard, struct session *session); /* SESSION_DISMISSED: closes it when due */
 void clients_weigh(struct shard *shard, struct session *session);  /* brings client_bytes up to date for it */
 void clients_take_session(struct shard *shard, struct session *session, io_socket socket);

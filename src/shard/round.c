@@ -192,9 +192,7 @@ static bool parse_session(struct shard *shard, struct round *round, struct sessi
 static void settle(struct shard *shard, struct session *session)
 {
     if (session->flags & SESSION_READY && !session->block) return; /* still at the head with more input */
-    /* Who has ended its side and waits is served no more, and what it sent besides does not run. */
-    if (UNLIKELY(session->flags & SESSION_PEER_END) && wait_ends_with_client(session))
-        clients_close(shard, session);
+    if (UNLIKELY(session->flags & SESSION_PEER_END)) departure_check(shard, session);
     if (!session_keep_input(session)) clients_close(shard, session);
     if (UNLIKELY(session->flags & SESSION_CONSOLE)) console_settle(shard, session);
     if (UNLIKELY(session->moving_socket != IO_SOCKET_NONE))

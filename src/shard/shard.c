@@ -146,7 +146,7 @@ void shard_want_output(struct shard *shard, struct session *session)
 void shard_wait_in(struct session **list, struct session *session, enum session_block why)
 {
     session->block = (uint8_t)why;
-    if (why == SESSION_WAITS_PAUSE) session_recount(session);
+    if (wait_kinds[why].properties & WAIT_IS_BLOCKED) session_recount(session);
     session->wait_next = *list;
     session->wait_link = list;
     if (*list) (*list)->wait_link = &session->wait_next;

@@ -205,10 +205,9 @@ void take_all_free(struct shard *shard, struct session *session)
             hold(shard, session, p);
 }
 
-bool take_gathers(const struct shard *shard, const struct session *session)
+void take_revoke(struct shard *shard, struct session *session)
 {
-    return session->gathers_since_us && session != shard->executing && !session->scatter && !session->carry &&
-           !session->multi.running && !eval_is_under_way(shard, session);
+    if (session->gathers_since_us && session != shard->executing) take_give_up(shard, session);
 }
 
 bool take_has_held(const struct shard *shard)
@@ -219,6 +218,7 @@ bool take_has_held(const struct shard *shard)
 void take_give_up(struct shard *shard, struct session *session)
 {
     session->gathers_since_us = 0;
+    if (session->phase == SESSION_ADMITTED) session->phase = SESSION_NEW;
     take_end(shard, session);
 }
 

@@ -52,9 +52,9 @@ void take_wake(struct shard *shard);
 bool take_several(struct shard *shard, struct session *session, const struct bitmap256 *wanted);
 /* Adds every partition that is free now to those that the session holds. It does not wait (T1). */
 void take_all_free(struct shard *shard, struct session *session);
-/* Has its command waited for partitions, and not begun yet? */
-bool take_gathers(const struct shard *shard, const struct session *session);
-/* ... then it has to be let in again. */
+/* What a command was admitted by has changed. If it is still collecting its locks, take_give_up(). */
+void take_revoke(struct shard *shard, struct session *session);
+/* Releases the locks that it has collected. Its command then passes all stages again. */
 void take_give_up(struct shard *shard, struct session *session);
 bool take_has_held(const struct shard *shard); /* does an operation keep partitions across iterations? */
 /* Gives back all that the session holds, but for what take_keep keeps. */

@@ -582,9 +582,3 @@ void wait_restart(struct shard *shard, struct session *session)
     session->waiter->restarts = true;
     if (give_up(session->waiter) == GIVEN_UP && session->block == SESSION_WAITS_KEYS) wake(shard, session);
 }
-
-bool wait_ends_with_client(const struct session *session)
-{
-    if (session->relay && session->relay->is_blocked) return true;
-    return session->block == SESSION_WAITS_KEYS && !session->waiter->wants.image;
-}

@@ -91,6 +91,7 @@ QUICK = [
     busy('events-4', 7, 'test/differential/run.py --events --server {server} --shards 4 --commands 8000 --seed 78 '
          '--lenient-encodings'),
     # docs
+    busy('docs-waits', 1, 'test/counted.py test/docs/waits_test.py', covers=('docs/develop/errors.md',)),
     waiting('topologies', 10, 'test/docs/topology_test.py --server {server} --shards 2'),
     # home
     waiting('claims', 20, 'test/blackbox/home/claims_test.py --server {server} --shards 2'),
@@ -120,6 +121,7 @@ QUICK = [
     busy('persistence', 30, 'test/blackbox/persistence/persistence_test.py --server {server} --shards 2'),
     # placement
     waiting('cluster-map', 1, 'test/blackbox/placement/cluster_map_test.py --server {server} --shards 2'),
+    waiting('departure', 12, 'test/blackbox/clients/departure_test.py --server {server} --shards 2'),
     waiting('forwarding', 40, 'test/blackbox/placement/forwarding_test.py --server {server} --shards 2'),
     waiting('forwarding-moves', 7, 'test/blackbox/placement/forwarding_moves_test.py --server {server} --shards 2'),
     waiting('hot-replicas', 10, 'test/blackbox/placement/hot_replicas_test.py --server {server} --shards 2'),

@@ -4,10 +4,8 @@
 #include "acl/file.h"
 #include "base/mutant.h"
 
-#define PATIENCE_US      3000000 /* holders change hands within a second or two */
-#define HOME_PATIENCE_US (2 * LEASE_US + 1000000)
-#define UNSTUCK_US       1000000 /* without a failure for so long, patience begins anew */
-#define FIRST_WINDOW     16      /* commands */
+#define UNSTUCK_US   1000000 /* without a failure for so long, patience begins anew */
+#define FIRST_WINDOW 16      /* commands */
 
 /* ---- life ---- */
 
@@ -27,6 +25,7 @@ static const struct relay_calls calls = {.runs_here = route_runs_here,
                                          .resume = window_resume,
                                          .unblock = unblock,
                                          .interrupt = interrupt,
+                                         .depart = window_tell_departure,
                                          .offer = offers_take_note,
                                          .end = forward_detach};
 
@@ -89,24 +88,29 @@ void forward_end_watch(struct forward_shard *own, struct forward_client *client)
 
 /* ---- waiting ---- */
 
-enum service_forward forward_retry(struct forward_shard *own, struct session *session, int64_t after_us)
+enum service_forward forward_retry(struct forward_shard *own, struct session *session, enum session_block why)
 {
-    forward_retry_in(own, after_us);
-    shard_wait_in(&own->retrying, session, SESSION_WAITS_FORWARD);
+    /* Elections and moves take long, and the end of a window wakes its session anyway. */
+    const bool is_long = why == SESSION_WAITS_HOME || why == SESSION_WAITS_HOLDER ||
+                         why == SESSION_WAITS_RESHARD || why == SESSION_WAITS_FORWARD;
+    forward_retry_in(own, is_long ? FORWARD_LATER_US : FORWARD_SOON_US);
+    shard_wait_in(&own->retrying, session, why);
     return SERVICE_FORWARD_WAITS;
 }
 
 /* A pipeline waits once, not once for each command. */
-bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client, bool needs_home)
+bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client, enum session_block why)
 {
+    DCHECK(wait_kinds[why].limit_us >
+           (why == SESSION_WAITS_HOME ? 2 * LEASE_US : 0)); /* an election fits in */
     const int64_t now_us = shard_monotonic_us(own->shard);
     const uint64_t home_changes = atomic_load(&own->cluster->home.changes);
     if (!client->stuck_last_us || now_us > client->stuck_last_us + UNSTUCK_US ||
-        (needs_home && home_changes != client->stuck_home_changes))
+        (why == SESSION_WAITS_HOME && home_changes != client->stuck_home_changes))
         client->stuck_since_us = now_us;
     client->stuck_home_changes = home_changes;
     client->stuck_last_us = now_us;
-    return now_us > client->stuck_since_us + (needs_home ? HOME_PATIENCE_US : PATIENCE_US);
+    return now_us > client->stuck_since_us + wait_kinds[why].limit_us;
 }
 
 /* ---- users: they may differ between nodes, so a request carries its user's name and rules ---- */

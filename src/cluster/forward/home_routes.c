@@ -2,7 +2,6 @@
 #include "cluster/forward/internal.h"
 
 #include "session/waiter.h"
-#include "shard/inspect.h"
 #include "shard/take.h"
 
 /* What the home decides for all clients if it has all keys. A Redis Cluster client sends these commands to
@@ -96,12 +95,11 @@ static bool has_moved(const struct forward_shard *own, const struct session *ses
 
 void home_routes_follow(struct forward_shard *own, struct session *session)
 {
-    if (take_gathers(own->shard, session)) take_give_up(own->shard, session);
+    take_revoke(own->shard, session);
     if (!own->home_keys) session->home_written = 0;
     /* A command that has blocked, or whose reply is off, has shown nothing that this change could undo. */
-    const bool has_begun = session->multi.running || session->carry || session->scatter ||
-                           session->migration || eval_is_under_way(own->shard, session);
-    if (!has_begun && !session_output_bytes(session)) session->home_shown = (struct home_shown){0};
+    const bool has_read = session->phase == SESSION_BEGUN || session->migration;
+    if (!has_read && !session_output_bytes(session)) session->home_shown = (struct home_shown){0};
     if (session->waiter && has_moved(own, session)) {
         forward_attach(own, session); /* to keep its timeout */
         wait_restart(own->shard, session);

@@ -56,6 +56,7 @@ enum request_kind {
     REQUEST_REDIRECT,
     REQUEST_REDIRECTED,
     REQUEST_RETURNED,
+    REQUEST_DEPARTED, /* the client has closed its side (shard/clients/departure.c); since PROTOCOL_0_5 */
 };
 
 enum request_flag {
@@ -368,6 +369,11 @@ static inline bool forward_can_ask(const struct forward_shard *own, unsigned nod
     return node && node != own->self && forward_link(own, node);
 }
 
+static inline bool forward_speaks(const struct forward_shard *own, unsigned node, unsigned protocol)
+{
+    return node == own->self || atomic_load(&own->transit->protocols[node]) >= protocol;
+}
+
 static inline int64_t forward_answer_us(const struct forward_shard *own, unsigned node)
 {
     return FORWARD_ANSWER_US + 4 * atomic_load(&own->cluster->nodes[node].trip_us);
@@ -396,9 +402,10 @@ struct forward_client *forward_attach(struct forward_shard *own,
                                       struct session *session); /* NULL: no memory */
 void forward_detach(struct session *session);
 /* Blocks the session, and has its command dispatched again after a while, or with the next map. */
-enum service_forward forward_retry(struct forward_shard *own, struct session *session, int64_t after_us);
-/* Its command has no holder now. True: that has lasted too long. */
-bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client, bool needs_home);
+enum service_forward forward_retry(struct forward_shard *own, struct session *session,
+                                   enum session_block why);
+/* Its command has to wait for a reason with a time limit. True: that limit has passed. */
+bool forward_is_stuck(const struct forward_shard *own, struct forward_client *client, enum session_block why);
 void forward_end_watch(struct forward_shard *own, struct forward_client *client); /* on another node */
 struct slice forward_rules(struct forward_client *client); /* of its user; ptr NULL: no memory */
 struct acl_user *forward_find_user(struct forward_shard *own, struct slice rules); /* borrowed; or NULL */
@@ -578,6 +585,7 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
 void window_check_links(struct forward_shard *own, struct forward_client *client);
 void window_expire(struct forward_shard *own, struct forward_client *client); /* at `expires_us` */
 void window_tell(struct forward_shard *own, const struct forward_client *client, enum request_kind kind);
+void window_tell_departure(struct session *session); /* relay_calls.depart */
 bool window_resume(struct session *session);
 void window_cancel(struct forward_shard *own, struct forward_client *client);
 

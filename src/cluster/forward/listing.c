@@ -7,8 +7,6 @@
  * Tests: test/blackbox/home/home_listing_test.py. */
 #include "cluster/forward/internal.h"
 
-#define BEHIND_US 3000000 /* so long a listing waits for entries */
-
 bool listing_hides_home(const struct forward_shard *own)
 {
     const struct home_shared *home = &own->cluster->home;
@@ -42,11 +40,10 @@ bool listing_find_commit(struct forward_shard *own, struct forward_client *clien
 
 enum listing_state listing_prepare(struct forward_shard *own, struct forward_client *client)
 {
-    /* The next home usually comes soon, and a SCAN should not miss keys meanwhile. */
-    if (shard_context(own->shard)->hides_home && !forward_is_stuck(own, client, true)) return LISTING_WAITS;
     if (!forward_can_ask(own, own->home)) return LISTING_MAY_RUN;
     if (!listing_find_commit(own, client)) return LISTING_WAITS;
     if (listing_has_applied(&own->cluster->home, client->listed_commit)) return LISTING_MAY_RUN;
-    const bool gives_up = shard_monotonic_us(own->shard) > client->listing.began_us + BEHIND_US;
+    const bool gives_up = shard_monotonic_us(own->shard) >
+                          client->listing.began_us + wait_kinds[SESSION_WAITS_CATCH_UP].limit_us;
     return gives_up ? LISTING_IS_BEHIND : LISTING_WAITS;
 }

@@ -146,7 +146,7 @@ static enum service_forward change_way(struct forward_shard *own, struct forward
     /* A node that has just found the home again may be about to link to the others. */
     const bool waits =
         is_strict && messages->need_log ? after_us < BEHIND_US : may_answer_yet(own, nodes, after_us);
-    if (nodes && waits) return forward_retry(own, session, FORWARD_SOON_US);
+    if (nodes && waits) return forward_retry(own, session, SESSION_WAITS_PEERS);
     if (nodes && is_strict) return close_client(own, session);
     if (messages->need_log)
         messages->has_streamed = false;
@@ -257,9 +257,11 @@ static enum service_forward prepare_message(struct forward_shard *own, struct fo
                                             unsigned use)
 {
     struct session *session = client->session;
-    if (!messages_subscriptions_are_known(own, client)) return forward_retry(own, session, FORWARD_SOON_US);
+    if (!messages_subscriptions_are_known(own, client))
+        return forward_retry(own, session, SESSION_WAITS_PEERS);
     if (!changes_way(own, session, use)) return SERVICE_RUNS_HERE;
-    if (client->window && !session->messages.need_log) return forward_retry(own, session, FORWARD_LATER_US);
+    if (client->window && !session->messages.need_log)
+        return forward_retry(own, session, SESSION_WAITS_FORWARD);
     return change_way(own, client);
 }
 
@@ -272,7 +274,7 @@ static enum service_forward prepare(struct forward_shard *own, struct session *s
     const bool publishes = may_publish(own, session, call->command, use);
     session->messages.need_log = use & HOME_NEEDED;
     if (use & HOME_PUBLISHES && !(use & HOME_NEEDED) && shares_everything(own, session) && expects_home(own))
-        return forward_attach(own, session) ? forward_retry(own, session, FORWARD_LATER_US)
+        return forward_attach(own, session) ? forward_retry(own, session, SESSION_WAITS_HOME)
                                             : close_client(own, session);
     if (!subscribes && !(publishes && (session->relay || changes_way(own, session, use))))
         return SERVICE_RUNS_HERE;
@@ -280,7 +282,7 @@ static enum service_forward prepare(struct forward_shard *own, struct session *s
     if (!client) return close_client(own, session);
     const enum service_forward result = publishes ? prepare_message(own, client, use) : SERVICE_RUNS_HERE;
     if (result != SERVICE_RUNS_HERE) return result;
-    if (subscribes && !has_caught_up(own, client)) return forward_retry(own, session, FORWARD_SOON_US);
+    if (subscribes && !has_caught_up(own, client)) return forward_retry(own, session, SESSION_WAITS_PEERS);
     return SERVICE_RUNS_HERE;
 }
 

@@ -77,8 +77,8 @@ enum service_forward other_clients_ask(struct forward_shard *own, struct forward
     struct session *session = client->session;
     DCHECK(!client->window && !client->relay.answers.were_asked && !(nodes & forward_bit(own->self)));
     if ((session->flags & (SESSION_MOVING | SESSION_MUTE)) == SESSION_MOVING)
-        return forward_retry(own, session, FORWARD_LATER_US); /* a session with a window cannot move */
-    if (is_any_congested(own, nodes)) return forward_retry(own, session, FORWARD_SOON_US); /* F4 */
+        return forward_retry(own, session, SESSION_WAITS_RESHARD); /* a session with a window cannot move */
+    if (is_any_congested(own, nodes)) return forward_retry(own, session, SESSION_WAITS_LINK); /* F4 */
     if (!window_open(own, client, nodes)) return SERVICE_FORWARD_DONE;
     struct forward_window *window = client->window;
     window->is_closed = true;

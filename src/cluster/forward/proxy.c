@@ -301,7 +301,7 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     }
     if (!own->proxies) own->proxies = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
     struct forward_client *client = own->proxies ? *find(own, source) : NULL;
-    reader_require(reader, kind <= REQUEST_ACCEPT);
+    reader_require(reader, kind <= REQUEST_ACCEPT || kind == REQUEST_DEPARTED);
     if (kind == REQUEST_ACCEPT) offers_take_acceptance(own, source->node, client);
     if (reader->failed || (!client && kind != REQUEST_RUN && kind != REQUEST_SEARCH)) return;
     switch (kind) {
@@ -309,6 +309,7 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     case REQUEST_SEARCH: run(own, source, client, kind == REQUEST_SEARCH, reader); break;
     case REQUEST_CANCEL: dismiss(own, client); break;
     case REQUEST_INTERRUPT: interrupt(own, client); break;
+    case REQUEST_DEPARTED: clients_note_departure(own->shard, client->session); break;
     case REQUEST_UNBLOCK:
     case REQUEST_UNBLOCK_ERROR:
         wait_unblock(own->shard, client->session, kind == REQUEST_UNBLOCK_ERROR);

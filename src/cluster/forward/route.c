@@ -12,8 +12,6 @@
 #define HOPS_MAX 8
 #define HOP_US   50000 /* while maps disagree, each further hop waits so much longer */
 
-#define LACKS_WRITES "has not received this connection's writes from the home"
-
 static enum service_forward await_window(struct session *session)
 {
     session->block = SESSION_WAITS_FORWARD;
@@ -43,16 +41,42 @@ static enum service_forward reject(struct forward_shard *own, struct session *se
     return SERVICE_FORWARD_DONE;
 }
 
+static enum service_forward give_up(struct forward_shard *own, struct session *session,
+                                    const struct forward_call *call, enum session_block why,
+                                    const char *cause)
+{
+    char error[200];
+    snprintf(error, sizeof error, "%s Node %u %s. The command was not run", wait_kinds[why].error, own->self,
+             cause);
+    own->failed++;
+    return reject(own, session, call, error);
+}
+
+static enum service_forward wait_until_limit(struct forward_shard *own, struct forward_client *client,
+                                             const struct forward_call *call, enum session_block why,
+                                             const char *cause)
+{
+    return forward_is_stuck(own, client, why) ? give_up(own, client->session, call, why, cause)
+                                              : forward_retry(own, client->session, why);
+}
+
+static enum session_block home_or_holder(const struct forward_shard *own, const struct session *session,
+                                         const struct forward_call *call)
+{
+    return home_routes_use(own, session, call) & HOME_NEEDED ? SESSION_WAITS_HOME : SESSION_WAITS_HOLDER;
+}
+
 static enum service_forward lack_holder(struct forward_shard *own, struct forward_client *client,
                                         const struct forward_call *call, const char *cause)
 {
-    char error[200];
-    const bool needs_home = home_routes_use(own, client->session, call) & HOME_NEEDED;
-    if (!forward_is_stuck(own, client, needs_home))
-        return forward_retry(own, client->session, FORWARD_LATER_US);
-    snprintf(error, sizeof error, "CLUSTERDOWN Node %u %s. The command was not run", own->self, cause);
-    own->failed++;
-    return reject(own, client->session, call, error);
+    return wait_until_limit(own, client, call, home_or_holder(own, client->session, call), cause);
+}
+
+static enum service_forward lack_writes(struct forward_shard *own, struct forward_client *client,
+                                        const struct forward_call *call)
+{
+    return wait_until_limit(own, client, call, SESSION_WAITS_CATCH_UP,
+                            "has not received this connection's writes from the home");
 }
 
 /* ---- watched keys ---- */
@@ -149,7 +173,7 @@ static enum service_forward check_way(struct forward_shard *own, struct forward_
     const bool has_enough = own->unsealed && own->unsealed_bytes > TRANSIT_CONGESTED_BYTES;
     if (client->window) nodes &= ~client->window->nodes;
     if (!client->window && (session->flags & (SESSION_MOVING | SESSION_MUTE)) == SESSION_MOVING)
-        return forward_retry(own, session, FORWARD_LATER_US); /* a session with a window cannot move */
+        return forward_retry(own, session, SESSION_WAITS_RESHARD); /* a session with a window cannot move */
     for (nodes &= ~forward_bit(own->self); nodes; nodes &= nodes - 1) {
         if (!forward_link(own, forward_first(nodes)))
             return lack_holder(own, client, call, "has no link to the holder of the keys");
@@ -157,10 +181,10 @@ static enum service_forward check_way(struct forward_shard *own, struct forward_
             return lack_holder(own, client, call, "and its peers disagree on who holds the keys");
         if (proxy->hops > 1 &&
             shard_monotonic_us(own->shard) < proxy->began_us + (int64_t)proxy->hops * HOP_US)
-            return forward_retry(own, session, FORWARD_LATER_US);
+            return forward_retry(own, session, home_or_holder(own, session, call));
         if (batch_is_congested(own, forward_first(nodes), false) || has_enough ||
             (batch_is_congested(own, forward_first(nodes), true) && is_large(call)))
-            return forward_retry(own, session, FORWARD_SOON_US);
+            return forward_retry(own, session, SESSION_WAITS_LINK);
     }
     return SERVICE_RUNS_HERE;
 }
@@ -208,12 +232,17 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     struct session *session = client->session;
     const bool is_prepared = session->in_multi || call->command->route == COMMAND_ROUTE_SCRIPT ||
                              call->command->handler == cmd_himport_set;
+    /* No node is to run its part of a write if this one will refuse its own. */
+    const bool is_shared =
+        plan->hole.writes && plan->kind != PLAN_WHOLE && plan->nodes & forward_bit(own->self);
+    const char *error = is_shared ? dispatch_admission_error(own->shard, call->command) : NULL;
+    if (error) return reject(own, session, call, error);
     const enum service_forward obstacle = check_way(own, client, call, plan->nodes);
     if (obstacle != SERVICE_RUNS_HERE) return obstacle;
     if (plan->parks && awaits_probe(own, client, plan->node))
-        return forward_retry(own, session, FORWARD_SOON_US);
+        return forward_retry(own, session, SESSION_WAITS_PEERS);
     if (is_prepared && !request_prepare(own, session, call, plan->node))
-        return forward_retry(own, session, FORWARD_SOON_US);
+        return forward_retry(own, session, SESSION_WAITS_TURN);
     if (!window_open(own, client, plan->nodes)) return SERVICE_FORWARD_DONE;
     if (plan->hole.writes) writes_note(own, client, plan);
     if (plan->home_use & HOME_NEEDED) client->window->home_node = (uint8_t)own->home;
@@ -270,17 +299,15 @@ static bool has_blocked(const struct forward_proxy *proxy)
 static enum service_forward check_listing(struct forward_shard *own, struct forward_client *client,
                                           const struct forward_call *call)
 {
-    char error[200];
+    /* The next home usually comes soon, and a SCAN should not miss keys meanwhile. */
+    if (shard_context(own->shard)->hides_home && !forward_is_stuck(own, client, SESSION_WAITS_HOME))
+        return forward_retry(own, client->session, SESSION_WAITS_HOME);
     const enum listing_state state = listing_prepare(own, client);
-    if (state == LISTING_WAITS) return forward_retry(own, client->session, FORWARD_SOON_US);
-    if (state == LISTING_MAY_RUN)
-        return home_routes_lacks_write(own, client->session) ? lack_holder(own, client, call, LACKS_WRITES)
-                                                             : SERVICE_RUNS_HERE;
-    snprintf(error, sizeof error,
-             "CLUSTERDOWN Node %u has not received the latest writes from the home. The command was not run",
-             own->self);
-    own->failed++;
-    return reject(own, client->session, call, error);
+    if (state == LISTING_WAITS) return forward_retry(own, client->session, SESSION_WAITS_CATCH_UP);
+    if (state == LISTING_IS_BEHIND)
+        return give_up(own, client->session, call, SESSION_WAITS_CATCH_UP,
+                       "has not received the latest writes from the home");
+    return home_routes_lacks_write(own, client->session) ? lack_writes(own, client, call) : SERVICE_RUNS_HERE;
 }
 
 /* For a command that has to do with home keys. SERVICE_RUNS_HERE: nothing stands in the way. */
@@ -289,11 +316,15 @@ static enum service_forward check_home(struct forward_shard *own, struct forward
 {
     if (!(use & HOME_NEEDED))
         return use & HOME_LISTED && is_here ? check_listing(own, client, call) : SERVICE_RUNS_HERE;
+    /* The request has outlasted both its home and its client, so it ends like any wait for a home. */
+    if (client->session->flags & SESSION_PROXY && client->session->flags & SESSION_PEER_END &&
+        own->home != own->self)
+        return forward_retry(own, client->session, SESSION_WAITS_HOME);
     if (!home_routes_is_congested(own) && !own->inheritance.number) return SERVICE_RUNS_HERE;
     if (client->window) return await_window(client->session);
     if (own->inheritance.number)
         return lack_holder(own, client, call, "is the new home, but may lack the causes of its keys");
-    return forward_retry(own, client->session, FORWARD_SOON_US);
+    return forward_retry(own, client->session, SESSION_WAITS_LINK);
 }
 
 static enum service_forward route_keyed(struct forward_shard *own, struct forward_client *client,
@@ -372,15 +403,16 @@ static enum service_forward route_keyless(struct forward_shard *own, struct forw
     if (asks_home && client->session->flags & SESSION_PROXY) return hand_back(client);
     if (asks_home || (handler == cmd_wait && client->write_count)) return writes_wait(own, client, call);
     if (handler == cmd_waitaof && !home_is_logged(own->shard))
-        return forward_retry(own, client->session, FORWARD_SOON_US);
+        return forward_retry(own, client->session, SESSION_WAITS_BACKLOG);
     if (handler == cmd_waitaof && home_routes_lacks_write(own, client->session))
-        return lack_holder(own, client, call, LACKS_WRITES);
+        return lack_writes(own, client, call);
     if (handler == cmd_waitaof && client->write_count) return writes_wait(own, client, call);
     /* INFO, SAVE and DEBUG see the connection's own writes. */
     const bool sees_keys =
         call->command->route == COMMAND_ROUTE_ALL || call->command->route == COMMAND_ROUTE_SCATTER;
-    if (sees_keys && home_routes_lacks_write(own, client->session) && !forward_is_stuck(own, client, false))
-        return forward_retry(own, client->session, FORWARD_SOON_US);
+    if (sees_keys && home_routes_lacks_write(own, client->session) &&
+        !forward_is_stuck(own, client, SESSION_WAITS_CATCH_UP))
+        return forward_retry(own, client->session, SESSION_WAITS_CATCH_UP);
     if (call->command->flags & COMMAND_ENDS_WATCH && (client->session->in_multi || !needs_multi)) {
         forward_end_watch(own, client);
         client->has_lost_watch = false;
@@ -452,7 +484,6 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     const enum service_forward result =
         uses_keys ? route_keyed(own, client, &call) : route_keyless(own, client, &call);
     if (result == SERVICE_FORWARD_WAITS) return result;
-    client->relay.is_restarted = false;
     client->probe.number = client->listing.number = client->listed_commit.term = 0;
     return result;
 }

@@ -17,7 +17,7 @@ static void follow_map(const struct forward_shard *own, struct session *session,
 {
     const struct bitmap256 *served = &own->map->served;
     const struct waiter *waiter = session->waiter;
-    if (is_new && take_gathers(own->shard, session)) take_give_up(own->shard, session);
+    if (is_new) take_revoke(own->shard, session);
     if (waiter && !dispatch_is_served(own->shard, waiter->command, waiter->argv, waiter->argc))
         wait_restart(own->shard, session);
     for (uint32_t i = 0; i < session->watch_count; i++)
@@ -53,8 +53,8 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
 {
     const int64_t since_write_us = shard_monotonic_us(own->shard) - client->wrote_us;
     return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
-           client->session->block == SESSION_WAITS_FORWARD || client->session->waiter ||
-           client->relay.is_restarted || client->relay.answers.were_asked || client->relay.holds_replies ||
+           client->session->block || client->session->waiter || client->relay.is_restarted ||
+           client->relay.answers.were_asked || client->relay.holds_replies ||
            (client->stuck_last_us && shard_monotonic_us(own->shard) < client->stuck_last_us + SWEEP_US) ||
            (client->tracked_links && client->session->tracking_mode) ||
            (client->write_count && since_write_us < KEEP_WRITES_US) ||

@@ -24,7 +24,7 @@ static enum service_forward send_to(struct forward_shard *own, struct forward_cl
                                     const struct forward_call *call, struct forward_hole hole, bool parks)
 {
     if ((client->session->flags & (SESSION_MOVING | SESSION_MUTE)) == SESSION_MOVING)
-        return forward_retry(own, client->session, FORWARD_LATER_US);
+        return forward_retry(own, client->session, SESSION_WAITS_RESHARD);
     if (!window_open(own, client, hole.nodes)) return SERVICE_FORWARD_DONE;
     for (uint64_t left = hole.nodes; left; left &= left - 1)
         request_write(&client->window->streams[forward_first(left)]->bytes, call);

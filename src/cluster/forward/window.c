@@ -147,7 +147,26 @@ void window_tell(struct forward_shard *own, const struct forward_client *client,
     }
 }
 
+void window_tell_departure(struct session *session)
+{
+    struct forward_shard *own = forward_state(session->shard);
+    const struct forward_client *client = forward_client_of(session);
+    if (MUTANT(departure_not_forwarded)) return;
+    for (uint64_t left = client->window ? client->window->awaited : 0; left; left &= left - 1) {
+        const struct forward_source to = address_of(own, client, forward_first(left));
+        if (forward_speaks(own, to.node, PROTOCOL_0_5)) batch_add(own, LINK_REQUESTS, &to, REQUEST_DEPARTED);
+    }
+}
+
 /* ---- the end ---- */
+
+/* A client that has left may have repeated a lost command elsewhere, with all that it had sent behind it. */
+static void end_if_abandoned(const struct forward_client *client)
+{
+    if (LIKELY(!(client->session->flags & SESSION_PEER_END))) return;
+    for (uint64_t left = client->window->nodes; left; left &= left - 1)
+        if (client->window->streams[forward_first(left)]->state == REPLY_LOST) session_end(client->session);
+}
 
 static void adapt_limit(struct forward_client *client)
 {
@@ -174,6 +193,7 @@ static void finish(struct forward_shard *own, struct forward_client *client)
     if (client->window->flags & REQUEST_COUNTS) void_copies(own, &client->window->partitions);
     if (!client->window->is_parked) {
         splice_replies(own, client);
+        end_if_abandoned(client);
         adapt_limit(client);
         destroy(own, client);
         shard_want_output(own->shard, session);
@@ -204,6 +224,11 @@ static bool is_handed_back(const struct forward_window *window)
     return repeats_lost_wait(window);
 }
 
+static enum session_block home_or_holder(const struct forward_window *window)
+{
+    return window->home_node ? SESSION_WAITS_HOME : SESSION_WAITS_HOLDER;
+}
+
 static void route_again(struct forward_shard *own, struct forward_client *client)
 {
     const struct forward_window *window = client->window;
@@ -211,7 +236,7 @@ static void route_again(struct forward_shard *own, struct forward_client *client
         atomic_fetch_add(&own->cluster->home.repeated_waits, 1);
     if (window->is_idle && repeats_lost_wait(window)) client->probe = syncs_begin(own);
     client->has_lost_watch |= window->is_split && window->watch_node; /* its EXEC has given them up */
-    forward_retry(own, client->session, FORWARD_LATER_US);
+    forward_retry(own, client->session, home_or_holder(window));
 }
 
 bool window_resume(struct session *session)
@@ -225,12 +250,13 @@ bool window_resume(struct session *session)
         return false;
     }
     client->relay.is_restarted =
-        is_handed_back(window) && !forward_is_stuck(own, client, window->home_node != 0);
+        is_handed_back(window) && !forward_is_stuck(own, client, home_or_holder(window));
     if (client->relay.is_restarted) {
         route_again(own, client);
     } else if (!window->is_split || !transaction_take_replies(own, client)) {
         client->relay.held_at = reply_len(&session->out);
         splice_replies(own, client);
+        end_if_abandoned(client);
         if (window->is_split) session_multi_reset(session);
     }
     destroy(own, client);
@@ -303,6 +329,7 @@ static void seal(struct forward_shard *own, struct forward_client *client)
         buffer_clear(&stream->hot);
     }
     client->relay.request_bytes = 0;
+    if (UNLIKELY(client->session->flags & SESSION_PEER_END)) window_tell_departure(client->session);
     if (!window->awaited) finish(own, client);
 }
 

@@ -302,7 +302,7 @@ static enum service_forward find_survivors(struct forward_shard *own, struct for
     if (dots->repeats_round) {
         dots->repeats_round = false;
         dots->round--;
-        return forward_retry(own, session, FORWARD_SOON_US);
+        return forward_retry(own, session, SESSION_WAITS_PEERS);
     }
     if (!client->has_orphans && survivors_search(own, client)) {
         if (session->flags & SESSION_CLOSING) return SERVICE_FORWARD_DONE;
@@ -324,7 +324,7 @@ enum service_forward writes_wait(struct forward_shard *own, struct forward_clien
 {
     struct session *session = client->session;
     if (session->flags & SESSION_MOVING && !(session->flags & SESSION_MUTE))
-        return forward_retry(own, session, FORWARD_LATER_US);
+        return forward_retry(own, session, SESSION_WAITS_RESHARD);
     const enum service_forward search = find_survivors(own, client);
     if (search != SERVICE_RUNS_HERE) return search;
     uint64_t nodes = session->told ? forward_bit(own->self) : 0;

@@ -288,8 +288,8 @@ struct session *clients_open_proxy(struct shard *shard, struct acl_user *user)
 void clients_stop_waiting(struct shard *shard, struct session *s)
 {
     wait_interrupt(shard, s);
-    if (s->block == SESSION_WAITS_PARTITION || take_gathers(shard, s)) /* it may need lower ones now (T1) */
-        take_give_up(shard, s);
+    if (s->block == SESSION_WAITS_PARTITION) take_give_up(shard, s); /* it may need lower ones now (T1) */
+    take_revoke(shard, s);
     shard_wait_end(s);
     s->block = SESSION_RUNNING;
     session_recount(s);
@@ -300,7 +300,7 @@ void clients_close(struct shard *shard, struct session *s)
     if (s->flags & SESSION_CLOSING) return;
     s->flags |= SESSION_CLOSING;
     forget_weight(shard, s); /* as good as free: writes need not wait for cron */
-    if (s->block != SESSION_WAITS_SCATTER && s->block != SESSION_WAITS_SCRIPT) clients_stop_waiting(shard, s);
+    if (!session_wait_has(s, WAIT_OUTLASTS_CLOSE)) clients_stop_waiting(shard, s);
     if (s->conn && !s->detaching && !(s->flags & SESSION_MUTE))
         io_close(s->conn); /* a detached one is discarded when its socket is in hand */
     if (s->flags & SESSION_PROXY) {
@@ -408,7 +408,8 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     /* A tail that is left then is half a command: the rest will not come. */
     bool idle = !s->block && !s->input && !(s->flags & SESSION_READY) && !s->detaching;
     if (UNLIKELY(s->flags & SESSION_OWED) && !(s->flags & SESSION_CLOSING)) return;
-    if (s->flags & SESSION_PEER_END && idle && !(s->flags & SESSION_CLOSING) && session_output_bytes(s) == 0)
+    if ((s->flags & (SESSION_PEER_END | SESSION_CLOSING | SESSION_PROXY)) == SESSION_PEER_END && idle &&
+        session_output_bytes(s) == 0)
         clients_close(shard, s);
     if (!(s->flags & SESSION_CLOSED) || !idle || s->flags & SESSION_OUTPUT || s == shard->executing) return;
     if (s->scatter && !scatter_is_answered(s->scatter)) return;
@@ -458,13 +459,11 @@ void clients_closed(struct shard *shard, struct session *s)
 static void mute(struct shard *shard, struct session *s)
 {
     if (s->flags & (SESSION_CLOSING | SESSION_MUTE)) return;
-    if (wait_ends_with_client(s)) {
-        clients_close(shard, s);
-        return;
-    }
+    clients_note_departure(shard, s);
+    if (s->flags & SESSION_CLOSING) return;
     MARK("clients.muted");
-    s->flags |= SESSION_MUTE | SESSION_PEER_END;
-    if (s->block == SESSION_WAITS_OUTPUT || s->block == SESSION_WAITS_RESHARD) {
+    s->flags |= SESSION_MUTE;
+    if (session_wait_has(s, WAIT_IS_FOR_CLIENT)) {
         shard_wait_end(s);
         shard_wake(shard, s);
     }
@@ -513,8 +512,7 @@ void clients_received(struct shard *shard, struct session *s, const struct io_co
         return;
     }
     if (completion->result == 0) {
-        s->flags |= SESSION_PEER_END;
-        if (wait_ends_with_client(s)) clients_close(shard, s);
+        clients_note_departure(shard, s);
         clients_release_if_done(shard, s);
         return;
     }
@@ -757,8 +755,7 @@ void clients_detach_if_quiet(struct shard *shard, struct session *s)
                     SESSION_MUTE | SESSION_OWED | SESSION_PARKED))
         return;
     if (s->detaching || s->scatter || s->migration || s->sending || s->input || reply_len(&s->out) ||
-        (s->block && s->block != SESSION_WAITS_RESHARD && s->block != SESSION_WAITS_KEYS &&
-         s->block != SESSION_WAITS_FORWARD))
+        !session_wait_has(s, WAIT_MAY_MOVE))
         return;
     if (!io_tls_is_quiet(s->conn)) return; /* cron tries again */
     clients_stop_waiting(shard, s);        /* goes on waiting where it arrives */

@@ -14,13 +14,6 @@
 #define READ_US         1000000 /* for it to read what has been sent */
 #define WARNED_EVERY_US 60000000
 
-bool dismissal_awaits_command(const struct shard *shard, const struct session *session)
-{
-    return session->flags & (SESSION_WAITED | SESSION_PARKED | SESSION_RESHARDS) || session->scatter ||
-           session->carry || session->migration || session->multi.running ||
-           eval_is_under_way(shard, session);
-}
-
 static bool is_overdue(const struct shard *shard, const struct session *session)
 {
     const int64_t now_us = shard->now_monotonic_us;
@@ -55,7 +48,7 @@ void dismissal_step(struct shard *shard, struct session *session)
     }
     if (session->flags & SESSION_CLOSE_AFTER_REPLY) return;
     wait_restart(shard, session);
-    if (dismissal_awaits_command(shard, session)) return;
+    if (session_has_begun(session)) return;
     if (session->detaching || (!(session->flags & SESSION_OWED) && !session_output_bytes(session))) {
         clients_close(shard, session);
         return;

@@ -247,12 +247,6 @@ static void follow_default(struct session *s, bool is_open)
         s->flags &= ~(uint32_t)(SESSION_AUTHENTICATED | SESSION_GUEST);
 }
 
-/* Its command has been let in, and waits for partitions: by the new rights it has to be let in again. */
-static void look_again(struct shard *shard, struct session *s)
-{
-    if (take_gathers(shard, s)) take_give_up(shard, s);
-}
-
 void users_hear(struct shard *shard)
 {
     struct acl *acl = atomic_exchange(&shard->node->doors[shard->index].acl, NULL);
@@ -272,7 +266,7 @@ void users_hear(struct shard *shard)
         if (s->multi.running || eval_is_under_way(shard, s)) {
             s->flags |= SESSION_BEHIND;
         } else if (follow(s, now)) {
-            look_again(shard, s);
+            take_revoke(shard, s);
         } else {
             MARK("users.closes");
             clients_close(shard, s);

@@ -194,6 +194,7 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
         .expire_us = s->expire_us,
         .expire_cut = s->expire_cut,
         .output_limit_closed = s->output_limit_closed,
+        .abandoned_commands = s->abandoned_commands,
         .query_limit_closed = s->query_limit_closed,
         .evicted_clients = s->evicted_clients,
         .flushed_keys = s->flushed_keys,

@@ -27,7 +27,7 @@ struct report_numbers {
     uint64_t busy_partitions, partition_waits;
     uint64_t turns, busy_us, command_us, cron_us;
     uint64_t evict_cycles, expire_cycles, expire_us, expire_cut;
-    uint64_t output_limit_closed, query_limit_closed, evicted_clients, flushed_keys;
+    uint64_t output_limit_closed, query_limit_closed, evicted_clients, flushed_keys, abandoned_commands;
     uint64_t full_syncs, partial_syncs, refused_partial_syncs, followed_bytes;               /* followers.h */
     uint64_t denied_logins, denied_commands, denied_keys, denied_channels, denied_databases; /* by users.c */
     uint64_t keyspace_hits, keyspace_misses, expired_keys, expired_fields, evicted_keys, dirty, lazyfreed;

@@ -301,7 +301,6 @@ static void suspend(struct shard *shard, struct session *session)
     shard->env.has_effects = false;
     if (UNLIKELY(shard->unsent != NULL)) pubsub_send(shard);
     session->block = eval->block;
-    session->gathers_since_us = shard->now_monotonic_us; /* it is not let in again */
     shard->script_waits = eval->block == SESSION_WAITS_SCRIPT;
 }
 

@@ -387,5 +387,24 @@ def a_script_whose_node_stops_is_uncertain_and_leaves_nothing(t):
         equal(cluster.call(5 - busy, 'GET', key), None)
 
 
+@suite.test
+def a_write_obeys_the_maxmemory_of_its_holder_alone(t):
+    with placed(t, 2, 1) as cluster:
+        full, roomy = key_on(cluster, 1), key_on(cluster, 2)
+        cluster.call(1, 'CONFIG', 'SET', 'maxmemory', 1)
+        for server in cluster.nodes.values():
+            c = server.conn()
+            equal(c.call('SET', roomy, 1), OK)
+            equal(c('EVAL', INCR_AND_READ, 1, roomy, 1)[0], b'2')
+            equal(plain(c.pipeline([('MULTI',), ('INCR', roomy), ('EXEC',)])[2]), [3])
+            fails(c.call('SET', full, 1), 'OOM')
+            fails(c.pipeline([('MULTI',), ('INCR', full), ('EXEC',)])[2], 'EXECABORT', 'OOM')
+        c = cluster.nodes[1].conn()
+        fails(c.call('MSET', roomy, 4, full, 4), 'OOM')
+        equal(c('MGET', roomy, full), [b'3', None], 'no part runs if this node refuses its own')
+        cluster.call(1, 'CONFIG', 'SET', 'maxmemory', 0)
+        equal(c.call('MSET', roomy, 4, full, 4), OK)
+
+
 if __name__ == '__main__':
     suite.main()

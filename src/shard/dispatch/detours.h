@@ -1,11 +1,11 @@
-/* The conditions under which a request needs more than its lock and its handler. Private to dispatch.c.
+/* The conditions under which a request needs more than its lock and its handler. Private to shard/.
  *
  * dispatch.c has one path for a request, which is compiled twice. The general copy tests each condition
  * where it matters, with DETOUR(). The fast copy is for a plain request (execute.h) for which none holds:
- * there DETOUR() is a constant. A test that does not use DETOUR() runs in both copies, so leaving a condition
- * out of this table costs only time. A plain command must not be able to change one of these conditions. */
-#ifndef WEFT_SHARD_DETOURS_H
-#define WEFT_SHARD_DETOURS_H
+ * there DETOUR() is a constant. It skips the stages before "lock", so whatever they test must be in this
+ * table, or in is_local(). A plain command must not be able to change one of these conditions. */
+#ifndef WEFT_SHARD_DISPATCH_DETOURS_H
+#define WEFT_SHARD_DISPATCH_DETOURS_H
 
 #include "shard/internal.h"
 
@@ -15,11 +15,11 @@
     X(has_flags,     (session->flags & ~(uint32_t)SESSION_NEUTRAL) != SESSION_AUTHENTICATED)                 \
     OR_ELSE                                                                                                  \
     X(is_blocked,    session->block)                                                                         \
+    X(has_phase,     session->phase)                                                                         \
     X(in_multi,      session->in_multi)                                                                      \
     X(is_tracking,   session->tracking_mode)                                                                 \
     X(is_traced,     shard->traces)                                                                          \
     OR_ELSE                                                                                                  \
-    X(goes_on,       session->gathers_since_us | (uintptr_t)session->scatter | (uintptr_t)session->carry)    \
     X(is_paused,     shard->pause_until_us)                                                                  \
     X(is_monitored,  shard->monitor_shards)                                                                  \
     X(fails_writes,  shard->misconf)                                                                         \

@@ -1,0 +1,22 @@
+/* See waits.h. */
+#include "session/waits.h"
+
+#include "session/relay.h"
+#include "session/waiter.h"
+
+const struct wait_kind wait_kinds[SESSION_WAIT_KINDS] = {
+    {.name = "none", .properties = WAIT_MAY_MOVE},
+#define WAIT(id, name, properties, limit_s, error) {name, properties, INT64_C(1000000) * (limit_s), error},
+#include "session/waits.def"
+#undef WAIT
+};
+
+enum session_block session_wait(const struct session *session)
+{
+    DCHECK(session->block < SESSION_WAIT_KINDS);
+    if (session->relay && session->relay->is_blocked) return SESSION_WAITS_KEYS;
+    if (session->block == SESSION_WAITS_KEYS && session->waiter->wants.image) return SESSION_WAITS_SNAPSHOT;
+    if (session->block) return session->block;
+    if (session->flags & SESSION_OWED) return SESSION_WAITS_FORWARD;
+    return session->flags & SESSION_OUTPUT && session->way.held_us ? SESSION_WAITS_COMMIT : SESSION_RUNNING;
+}

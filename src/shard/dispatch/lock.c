@@ -1,0 +1,237 @@
+/* The stage "lock": takes a command's partitions, has it run, and releases them. See stages.h. */
+#include "shard/dispatch/lock_inline.h"
+
+#include "base/mark.h"
+#include "base/mutant.h"
+#include "command/key_window.h"
+#include "shard/home_access.h"
+#include "shard/migrate/migrate.h"
+#include "store/mutate/carry.h"
+
+enum stage lock_end_with_effects(struct shard *shard, struct partition *taken)
+{
+    bool waits = wait_one_ends(shard, taken);
+    if (partition_is_cut(taken) && !MUTANT(cut_not_kept))
+        take_keep(shard, taken);
+    else
+        take_leave(shard, taken);
+    return waits ? STAGE_WAITS : STAGE_DONE;
+}
+
+bool lock_needs_targets(struct shard *shard, struct session *session, const struct command *command,
+                        struct partition *taken)
+{
+    const struct bitmap256 *targets = command->flags & COMMAND_WRITE ? follow_targets(taken->follows) : NULL;
+    if (!targets) return false;
+    session->also = *targets;
+    bitmap_add(&session->also, taken->id);
+    take_leave(shard, taken);
+    return true;
+}
+
+/* A large value that is to be copied comes to its new place in steps, and others are served in between; but
+ * the partitions stay held. */
+static enum stage carry(struct shard *shard, struct session *session)
+{
+    struct command_context *ctx = &shard->ctx;
+    if (ctx->command->flags & COMMAND_COPIES && !headroom_prepare(ctx))
+        return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+    if (!session->carry) return STAGE_DONE;
+    meter_start(shard);
+    bool done = carry_some(session->carry, LIMIT(carry_work));
+    meter_stop(shard, &shard->command_stats[ctx->command->id]);
+    if (done) return STAGE_DONE;
+    MARK("dispatch.carries");
+    if (UNLIKELY(shard->dirty_sinks)) sinks_commit(shard);
+    if (UNLIKELY(shard->env.has_effects))
+        wait_unit_ends(shard, &session->held); /* a target that had expired */
+    return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+}
+
+/* With its partitions locked. Routing knows the home as of the iteration's start, and it may have resigned
+ * since. */
+static inline bool has_missed_home(const struct shard *shard, const struct session *session,
+                                   const struct request *request, const struct slice *argv)
+{
+    if (LIKELY(!(shard->modes & SHARD_IS_HOME))) return false;
+    if (atomic_load(&home_store_in(shard->node->partitions)->is_open) || session->phase == SESSION_BEGUN)
+        return false;
+    if (session->messages.need_log) return true;
+    const struct home_keys *keys = shard->ctx.home_keys;
+    return home_use_of_request(keys, session, request->command, argv, (int)request->argc) &
+           (HOME_NEEDED | HOME_LISTED);
+}
+
+static enum stage route_again(struct shard *shard, struct session *session)
+{
+    if (shard->excludes) take_end_exclusive(shard, &(struct bitmap256){0});
+    take_give_up(shard, session);
+    return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+}
+
+enum stage lock_several(struct shard *shard, struct session *session, const struct request *request,
+                        const struct slice *argv)
+{
+    struct bitmap256 wanted = {0};
+    struct key_window window;
+    bool has_names =
+        request->command->route == COMMAND_ROUTE_KEYS || request->command->route == COMMAND_ROUTE_CHANNELS;
+    const bool has_window =
+        request->command->route == COMMAND_ROUTE_KEYS &&
+        key_window_open(&window, &shard->ctx, request->command, argv, request->argc, session->db);
+    if (!has_window || !key_window_partitions(&window, &wanted))
+        dispatch_partitions(shard, session, request->command, argv, (int)request->argc, &wanted);
+    wanted = bitmap_or(wanted, session->also);
+    if (request->command->flags & COMMAND_ENDS_WATCH) session_watch_partitions(session, &wanted);
+    int only = bitmap_only(&wanted);
+    bool copies = request->command->flags & COMMAND_COPIES;
+    const bool may_be_home =
+        shard->ctx.home_keys &&
+        home_use_of_call(shard->ctx.home_keys, request->command, argv, (int)request->argc) & HOME_NEEDED;
+    if (only >= 0 && has_names && !session->gathers_since_us && !copies && !may_be_home) {
+        shard->ctx.window = has_window ? &window : NULL;
+        const enum stage result = lock_one(shard, session, request, argv, (uint16_t)only, false);
+        shard->ctx.window = NULL;
+        return result;
+    }
+    bool changes = request->command->flags & COMMAND_WRITE;
+    if (!session->carry && /* which has them all */
+        !(changes ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
+        return STAGE_WAITS;
+    if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
+    dispatch_context(shard, session, request->command, argv, (int)request->argc);
+    if (carry(shard, session) == STAGE_WAITS) return STAGE_WAITS;
+    shard->env.carry = session->carry;
+    shard->ctx.window = has_window ? &window : NULL;
+    run_command(shard, session);
+    shard->ctx.window = NULL;
+    shard->env.carry = NULL;
+    headroom_release(shard, session);
+    bool waits = UNLIKELY(shard->env.has_effects) && wait_unit_ends(shard, &session->held);
+    take_end(shard, session);
+    return waits ? STAGE_WAITS : STAGE_DONE;
+}
+
+/* MIGRATE locks its keys twice, and is admitted again in between (migrate/migrate.h). */
+static __attribute__((noinline)) enum stage lock_for_migrate(struct shard *shard, struct session *session,
+                                                             const struct request *request,
+                                                             const struct slice *argv)
+{
+    if (!session->migration) {
+        struct bitmap256 wanted = {0};
+        dispatch_partitions(shard, session, request->command, argv, (int)request->argc, &wanted);
+        if (!session->carry && !wait_take(shard, session, &wanted)) return STAGE_WAITS;
+        dispatch_context(shard, session, request->command, argv, (int)request->argc);
+        if (!headroom_prepare(&shard->ctx))
+            return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
+        shard->env.no_touch = dispatch_no_touch(session, request->command);
+        shard->env.carry = session->carry;
+        migrate_begin(&shard->ctx);
+        shard->env.carry = NULL;
+        headroom_release(shard, session);
+        if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
+        take_end(shard, session);
+        session->gathers_since_us = 0;
+    }
+    if (migrate_is_sending(session)) {
+        session->block = SESSION_WAITS_MIGRATE;
+        return STAGE_WAITS;
+    }
+    if (lock_several(shard, session, request, argv) == STAGE_WAITS) return STAGE_WAITS;
+    migrate_end(session);
+    return STAGE_DONE;
+}
+
+/* Commands of the session itself. Some touch watched keys or run a transaction. */
+enum stage lock_for_session(struct shard *shard, struct session *session, const struct request *request,
+                            const struct slice *argv)
+{
+    bool runs_queue = stage_is_exec(request->command),
+         ends_watch = request->command->flags & COMMAND_ENDS_WATCH;
+    struct bitmap256 wanted = {0};
+    if (ends_watch && !(runs_queue && MUTANT(exec_watch_untaken))) session_watch_partitions(session, &wanted);
+    if (runs_queue && session->in_multi && !session->multi.dirty)
+        exec_partitions(shard, session, argv, (int)request->argc, &wanted);
+    /* An EXEC that goes on has them all; what its commands would need by now may be more (SELECT, SCAN). */
+    if (ends_watch && !session->multi.running && !wait_take(shard, session, &wanted)) return STAGE_WAITS;
+    if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
+    dispatch_context(shard, session, request->command, argv, (int)request->argc);
+    if (runs_queue && session->in_multi) {
+        if (!exec_run(shard, session, argv, (int)request->argc)) return STAGE_WAITS;
+    } else {
+        run_command(shard, session);
+    }
+    bool waits = UNLIKELY(shard->env.has_effects) && wait_unit_ends(shard, &session->held);
+    take_end(shard, session);
+    return waits ? STAGE_WAITS : STAGE_DONE;
+}
+
+static enum stage run_confined(struct shard *shard, struct session *session, const struct request *request,
+                               const struct slice *argv)
+{
+    const size_t before = reply_len(&session->out);
+    if (!eval_run(shard, session, request->command, argv, (int)request->argc, request)) return STAGE_WAITS;
+    answer_end(session, request->command, before, false);
+    if (UNLIKELY(shard->env.has_effects)) wait_unit_ends(shard, &session->held);
+    take_end(shard, session);
+    return STAGE_DONE;
+}
+
+static enum stage lock_for_script(struct shard *shard, struct session *session, const struct request *request,
+                                  const struct slice *argv)
+{
+    struct bitmap256 all = bitmap_all();
+    if (session->phase == SESSION_NEW) session->gathers_all = false;
+    const enum eval_locks locks = eval_lock_keys(shard, session, request, argv);
+    if (locks != EVAL_NEEDS_ALL)
+        return locks == EVAL_WAITS ? STAGE_WAITS : run_confined(shard, session, request, argv);
+    if (!session->gathers_all) take_give_up(shard, session);
+    session->gathers_all = true;
+    /* Then it marks them when it has to stand still. */
+    bool is_free = shard->alone ? !shard->holders && bitmap_is_empty(&shard->cuts)
+                                : bitmap_is_empty(&session->held) && take_all(shard);
+    if (!is_free && !take_several(shard, session, &all)) return STAGE_WAITS;
+    session->gathers_since_us = 0;
+    if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
+    clients_provide_buffer(shard, session);
+    size_t before = reply_len(&session->out);
+    if (!eval_run(shard, session, request->command, argv, (int)request->argc, request)) return STAGE_WAITS;
+    answer_end(session, request->command, before, false); /* before what its client hears of itself */
+    struct bitmap256 used = eval_touched(shard);
+    if (UNLIKELY(shard->env.has_effects)) {
+        used = all;
+        if (shard->excludes) take_use(shard, &used);
+        wait_unit_ends(shard, &all);
+        for (int p = 0; p < PARTITION_COUNT && bitmap_is_empty(&session->held);
+             p++) /* who waited has changed some */
+            take_account(shard, shard->node->partitions[p]);
+    }
+    if (UNLIKELY(shard->dirty_sinks)) sinks_commit(shard); /* a shard that is alone gives nothing back */
+    if (shard->excludes) take_end_exclusive(shard, &used);
+    take_end(shard, session);
+    return STAGE_DONE;
+}
+
+enum stage lock_request(struct shard *shard, struct session *session, const struct request *request,
+                        const struct slice *argv)
+{
+    const struct command *command = request->command;
+    switch ((enum command_route)command->route) {
+    case COMMAND_ROUTE_KEY:
+        if (UNLIKELY(!request->staged)) return lock_several(shard, session, request, argv);
+        return lock_one(shard, session, request, argv, request->partition, false);
+    case COMMAND_ROUTE_CHANNEL:
+        if (UNLIKELY(session->messages.need_log)) return lock_several(shard, session, request, argv);
+        return lock_one(shard, session, request, argv, partition_of_key(argv[1]), false);
+    case COMMAND_ROUTE_KEYS:
+        if (UNLIKELY(command->handler == cmd_migrate)) return lock_for_migrate(shard, session, request, argv);
+        return lock_several(shard, session, request, argv);
+    case COMMAND_ROUTE_SCAN:
+    case COMMAND_ROUTE_CHANNELS:
+    case COMMAND_ROUTE_ALL: return lock_several(shard, session, request, argv);
+    case COMMAND_ROUTE_SCATTER: return run_scatter(shard, session, request, argv);
+    case COMMAND_ROUTE_SCRIPT: return lock_for_script(shard, session, request, argv);
+    case COMMAND_ROUTE_SESSION: break;
+    }
+    return lock_for_session(shard, session, request, argv);
+}
