@@ -78,12 +78,34 @@ static void check_config_set(struct process *process, const struct session *sess
     }
 }
 
-/* What a command's answer tells of: the first key's partition. WATCH tells nothing. */
+static struct kept_change shown_by_read(const struct process *process, const struct command_context *ctx,
+                                        const struct command_keys *keys)
+{
+    const uint64_t durable = atomic_load(&process->node->log->durable);
+    struct kept_change newest = {0};
+    for (const struct command_key_range *range = keys->range; range < keys->range + keys->range_count;
+         range++) {
+        for (uint32_t k = 0; k < range->count; k++) {
+            const struct slice key = ctx->argv[range->first + k * range->step];
+            const struct kept_change change =
+                kept_newest_of_key(process->kept, partition_of_key(key), key, durable);
+            if (kept_epoch(process->kept, change) > kept_epoch(process->kept, newest)) newest = change;
+        }
+    }
+    return newest;
+}
+
+/* What a command's answer tells of: all keys of a plain read, or else the first key's partition. WATCH tells
+ * nothing. */
 static struct kept_change shown_by(const struct process *process, const struct command_context *ctx)
 {
     int key = ctx->command->key_first;
     if (!process->kept || key <= 0 || key >= ctx->argc || ctx->command->handler == cmd_watch)
         return (struct kept_change){0};
+    struct command_keys keys;
+    command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    if (ctx->command->flags & COMMAND_READONLY && !ctx->in_multi && !keys.unnamed && process->node->log)
+        return shown_by_read(process, ctx, &keys);
     return kept_newest(process->kept, PARTITION_OF_SLOT(key_slot(ctx->argv[key].ptr, ctx->argv[key].len)));
 }
 
@@ -200,7 +222,8 @@ static void on_record(struct process *process, const struct record *record)
     if (process->run->peers) peers_changed(process, record, (uint8_t)process_db_of(process, record));
     int64_t reason = RECORD_DELETED, now_ms = process->node->partitions[record->partition]->env->now_ms;
     struct kept_change change = {0}, *made = &process->made[process->run->turn->shard], before = *made;
-    if (process->kept) change = *made = kept_change(process->kept, record->partition);
+    const struct slice *key = record->op == RECORD_FLUSH || record->op == RECORD_SWAP ? NULL : &record->key;
+    if (process->kept) change = *made = kept_change(process->kept, record->partition, key);
     if (process->run->plan.demands_room) note_keys(process, record);
     if (record->op == RECORD_KEY_DELETE && record->args[0].len == sizeof reason) {
         memcpy(&reason, record->args[0].ptr, sizeof reason);

@@ -14,6 +14,7 @@
 #include "shard/take.h"
 #include "sim/oracle/units.h"
 #include "telemetry/recorder.h"
+#include "store/last_changes.h"
 
 /* Of heap, when there are no keys, and what clients take is left out: the fixed structures, and room for the rest. */
 #define HEAP_NODE  (135312 + PARTITION_COUNT * 16 * (int64_t)sizeof(struct keyspace))
@@ -288,6 +289,8 @@ void process_check_heap(struct process *process)
     }
     int64_t taken = process->heap.bytes - process->heap_before.bytes - clients - script_bytes(process);
     if (process->node->log) taken -= atomic_load(&process->node->log->epochs.bytes);
+    KEYSPACE_EACH(partition, process->node->partitions)
+        if (partition->last_changes) taken -= (int64_t)sizeof(struct last_changes);
     if (process->node->archive) taken -= HEAP_ARCHIVE + 8 * (int64_t)process->run->plan.archive.object_bytes;
     if (process->node->spans) taken -= (int64_t)process->node->spans->bytes + HEAP_REQUESTS;
     if (process->node->telemetry) taken -= recorder_bytes() + HEAP_TELEMETRY + shards * HEAP_SAMPLES;

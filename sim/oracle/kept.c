@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/hash.h"
 #include "sim/model/tape.h"
 #include "sim/model/value.h"
 
@@ -17,7 +18,9 @@ struct end {
 struct ends {
     struct end *items;
     size_t count, capacity;
-    uint64_t made; /* changes */
+    uint64_t made;  /* changes */
+    uint64_t *keys; /* of each change: the hash of its key, or 0 for all keys */
+    size_t key_capacity;
 };
 
 struct begin {
@@ -84,7 +87,10 @@ struct kept *kept_create(void)
 void kept_free(struct kept *kept)
 {
     if (!kept) return;
-    for (int p = 0; p < PARTITIONS; p++) free(kept->partitions[p].items);
+    for (int p = 0; p < PARTITIONS; p++) {
+        free(kept->partitions[p].items);
+        free(kept->partitions[p].keys);
+    }
     free_tape(kept->tape);
     free(kept->changes);
     free(kept->epochs);
@@ -94,14 +100,30 @@ void kept_free(struct kept *kept)
 
 /* ---- what happens ---- */
 
-struct kept_change kept_change(struct kept *kept, uint16_t partition)
+struct kept_change kept_change(struct kept *kept, uint16_t partition, const struct slice *key)
 {
-    return (struct kept_change){partition, ++kept->partitions[partition].made};
+    struct ends *ends = &kept->partitions[partition];
+    ends->keys = grown(ends->keys, ends->made, &ends->key_capacity, sizeof *ends->keys);
+    ends->keys[ends->made] = key ? hash_bytes(key->ptr, key->len, 0) : 0;
+    return (struct kept_change){partition, ++ends->made};
 }
 
 struct kept_change kept_newest(const struct kept *kept, uint16_t partition)
 {
     return (struct kept_change){partition, kept->partitions[partition].made};
+}
+
+struct kept_change kept_newest_of_key(const struct kept *kept, uint16_t partition, struct slice key,
+                                      uint64_t durable)
+{
+    const struct ends *ends = &kept->partitions[partition];
+    const uint64_t hash = hash_bytes(key.ptr, key.len, 0);
+    size_t count = ends->count;
+    while (count && ends->items[count - 1].epoch > durable) count--;
+    for (uint64_t number = ends->made; number > (count ? ends->items[count - 1].number : 0); number--)
+        if (!ends->keys[number - 1] || ends->keys[number - 1] == hash)
+            return (struct kept_change){partition, number};
+    return (struct kept_change){0};
 }
 
 void kept_ended(struct kept *kept, uint16_t partition, uint64_t epoch, int64_t now_us)

@@ -15,6 +15,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#include "base/slice.h"
+
 struct model;
 struct tape_record;
 struct kept;
@@ -27,10 +29,13 @@ struct kept_change {
 struct kept *kept_create(void);
 void kept_free(struct kept *kept);
 
-/* A partition changes. */
-struct kept_change kept_change(struct kept *kept, uint16_t partition);
+/* A partition changes. `key` NULL: in all its keys. */
+struct kept_change kept_change(struct kept *kept, uint16_t partition, const struct slice *key);
 /* The newest change of the partition up to now. */
 struct kept_change kept_newest(const struct kept *kept, uint16_t partition);
+/* The same for a key of this name in any database, unless that change is durable. */
+struct kept_change kept_newest_of_key(const struct kept *kept, uint16_t partition, struct slice key,
+                                      uint64_t durable);
 /* All its changes up to now belong to this epoch, or to earlier ones. */
 void kept_ended(struct kept *kept, uint16_t partition, uint64_t epoch, int64_t now_us);
 /* What the model was told of a change. record->session is the transaction or script that it is a part of; 0: none. */

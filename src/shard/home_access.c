@@ -4,6 +4,7 @@
 #include "command/exec_conditions.h"
 #include "shard/execute.h"
 #include "shard/service.h"
+#include "shard/shown.h"
 
 static unsigned use_of_key(const struct home_keys *keys, struct slice name)
 {
@@ -146,9 +147,8 @@ void home_access_end(struct command_context *ctx, const struct home_access *acce
     ctx->env->home_only_event_classes = 0;
     ctx->uses_home = false;
     if (!ctx->waits)
-        home_shown_raise(
-            store, shown,
-            (struct home_shown){atomic_load(&store->newest_term), atomic_load(&store->newest_index)});
+        home_shown_raise(store, shown,
+                         (struct home_shown){atomic_load(&store->newest_term), shown_home_index(ctx)});
 }
 
 bool home_past_term_holds(const struct home_store *store, struct home_shown shown)

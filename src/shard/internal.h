@@ -191,6 +191,8 @@ struct shard {
     struct session *gate_waiters;         /* service.delays */
     struct session *stalled_writers;      /* SHARD_STALLS_WRITES, or `memory_is_behind` */
     uint64_t shown;            /* SHARD_HOLDS_REPLIES: the newest epoch of the partitions unlocked so far */
+    bool has_noted_read;       /* ... which the running request does not show (shown.h) */
+    bool is_making_room;       /* it evicts before the running request */
     struct session *held_back; /* sessions whose replies wait for check_reply, linked by output_next */
     /* telemetry (meter.c) */
     struct command_stats *command_stats; /* by command id */

@@ -336,7 +336,11 @@ enum memory_room memory_make_room(struct shard *shard, uint16_t *busy)
 {
     int64_t backlog = atomic_load_explicit(&shard->node->budget.backlog_bytes, memory_order_relaxed);
     if (LIKELY(memory_excess(shard) <= backlog) || !may_evict(shard)) return MEMORY_ROOM;
+    const uint64_t shown = shard->shown; /* the reply of the request does not show the eviction */
+    shard->is_making_room = true;
     const enum memory_room room = evict(shard, backlog, busy);
+    shard->is_making_room = false;
+    shard->shown = shown;
     shard->memory_is_behind |= room == MEMORY_ROOM && falls_behind(shard);
     return room;
 }

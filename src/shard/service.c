@@ -105,7 +105,6 @@ void shard_set_mode(struct shard *shard, enum shard_mode mode, bool is_on)
         is_on = shard->write_stalls > 0;
     }
     shard->modes = (uint16_t)with_bits(shard->modes, mode, is_on);
-    if (mode == SHARD_HOLDS_REPLIES) shard->shown = 0;
     if (mode == SHARD_STALLS_WRITES && !is_on) shard_wake_list(shard, &shard->stalled_writers);
 }
 

@@ -39,6 +39,8 @@ struct home_store {
     _Atomic uint64_t last_image_id;
     /* The entry with this node's newest operation. Read the index first. UINT64_MAX: one was lost. */
     _Atomic uint64_t newest_term, newest_index;
+    /* The last entry with settings: the term's first, or a step of a move. It counts for all keys. */
+    _Atomic uint64_t settings_index;
     /* The highest past term of this node that ended with uncommitted entries, or after its lease. All that
      * has run in its later past terms may be answered at any time. Set before the next term opens. */
     _Atomic uint64_t failed_term;

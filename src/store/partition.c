@@ -55,6 +55,7 @@ bool partition_init(struct partition *partition, uint16_t id, uint16_t databases
 void partition_destroy(struct partition *partition)
 {
     follow_destroy(partition->follows);
+    free(partition->last_changes);
     slab_destroy(&partition->slab);
     if (partition->others) free(partition_others(partition));
 }

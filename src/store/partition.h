@@ -221,6 +221,8 @@ struct partition {
     struct partition *sibling; /* shares this one's ID and lock (keyspace.h); or NULL */
     _Atomic bool is_replica;   /* only another node's records change it, so expired keys are merely hidden */
     _Atomic bool may_evict;    /* read without the lock, it is a hint */
+
+    struct last_changes *last_changes; /* last_changes.h; or NULL */
 } __attribute__((aligned(64)));
 
 static inline struct keyspace *partition_keyspace_at(struct partition *partition, unsigned keyspace)

@@ -540,10 +540,8 @@ static bool find_key_of_change(struct slice change, struct slice *key)
     return true;
 }
 
-static bool find_key_of_eviction(struct reader *reader, struct slice *key)
+static bool find_key_of_eviction(uint8_t flags, struct reader *reader, struct slice *key)
 {
-    const uint8_t flags = read_byte(reader);
-    read_byte(reader);
     switch (remark_of(flags)) {
     case REMARK_OUTCOME:
         read_word(reader);
@@ -569,13 +567,37 @@ bool durable_find_key(enum dotted_op op, struct slice payload, struct slice *key
     case DOTTED_OWN_CHANGE:
     case DOTTED_PEER_CHANGE:
     case DOTTED_STRING: return find_key_of_change(skip_head(&reader, op), key);
-    case DOTTED_EVICTION: return find_key_of_eviction(&reader, key);
+    case DOTTED_EVICTION: {
+        const uint8_t flags = read_byte(&reader);
+        read_byte(&reader);
+        return find_key_of_eviction(flags, &reader, key);
+    }
     case DOTTED_KEY:
     case DOTTED_PART:
     case DOTTED_COMPACTION:
     case DOTTED_REPAIR_PART:
     case DOTTED_REPAIR_KEY: *key = key_message_of(payload).key; return true;
     default: return false;
+    }
+}
+
+enum durable_scope durable_find_scope(enum dotted_op op, struct slice head, struct slice body,
+                                      struct slice *key)
+{
+    if (!body.ptr) return DURABLE_ANY_KEY;
+    struct reader reader = reader_of(body);
+    switch (op) {
+    case DOTTED_OWN_CHANGE:
+    case DOTTED_PEER_CHANGE: return find_key_of_change(body, key) ? DURABLE_ONE_KEY : DURABLE_ANY_KEY;
+    case DOTTED_COMPACTION: *key = key_message_of(body).key; return DURABLE_ONE_KEY;
+    case DOTTED_EVICTION:
+        DCHECK(head.len == 2);
+        if (find_key_of_eviction((uint8_t)head.ptr[0], &reader, key)) return DURABLE_ONE_KEY;
+        return remark_of((uint8_t)head.ptr[0]) ? DURABLE_NO_KEY : DURABLE_ANY_KEY;
+    case DOTTED_HOME_ENTRY:
+    case DOTTED_HOME_RECORDS:
+    case DOTTED_HOME_CLEAR: return DURABLE_NO_KEY;
+    default: return DURABLE_ANY_KEY;
     }
 }
 

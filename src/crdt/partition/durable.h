@@ -52,6 +52,11 @@ bool durable_export_last_state(const struct crdt *crdt, struct buffer *out);
 /* Returns DOTTED_KEY or DOTTED_STRING. Sets `out->failed` for a key that has no dots yet. */
 enum dotted_op durable_export_key(struct crdt *crdt, uint8_t db, struct slice key, struct buffer *out);
 
+/* Which of the partition's keys a record can change, as it is given to the journal. */
+enum durable_scope { DURABLE_NO_KEY, DURABLE_ONE_KEY, DURABLE_ANY_KEY };
+enum durable_scope durable_find_scope(enum dotted_op op, struct slice head, struct slice body,
+                                      struct slice *key);
+
 /* ---- reading ---- */
 
 /* Where a payload first names its origins, before it is localized: a run of dots. May be empty. */

@@ -9,6 +9,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "config/config_text.h"
+#include "crdt/partition/durable.h"
 #include "persist/wal/failure.h"
 #include "persist/wal/save.h"
 #include "script/source_record.h"
@@ -19,6 +20,7 @@
 #include "shard/execute.h"
 #include "shard/sink.h"
 #include "shard/take.h"
+#include "store/last_changes.h"
 
 #define QUEUE_BYTES  (8u << 20)   /* on their way to the log: images wait above that */
 #define TURN_SLICES  16           /* of an image */
@@ -65,14 +67,36 @@ static void say(void *context, enum config_log level, const char *sentence)
 
 /* ---- records ---- */
 
+/* Before a change is added to `changed`: has it to be noted? Shards begin and cease to hold replies at
+ * different times, so each writer decides whether the partition has a table. */
+static inline bool prepare_last_changes(const struct persist_shard *own, struct partition *partition)
+{
+    if (LIKELY(!own->gates && !partition->last_changes)) return false;
+    if (!own->gates)
+        last_changes_stop(partition);
+    else if (!partition->last_changes && !bitmap_has(&own->changed, partition->id))
+        last_changes_start(partition, partition->epoch);
+    return partition->last_changes != NULL;
+}
+
 static bool take_record(struct shard *shard, void *state, const struct record *record)
 {
     struct persist_shard *own = state;
     struct node *node = own->node;
     log_lane_add(&node->log->epochs, own->lane, record);
+    struct partition *partition = node->partitions[record->partition];
+    if (prepare_last_changes(own, partition)) last_changes_note_record(partition, record);
     bitmap_add(&own->changed, record->partition);
-    own->wakes_log |= log_save_follow(node->log, node->saves, record);
+    if (log_save_follow(node->log, node->saves, record)) own->wakes_log = true;
     return true;
+}
+
+static void note_dotted(struct partition *partition, const struct dotted_record *record)
+{
+    struct slice key;
+    const enum durable_scope scope = durable_find_scope(record->op, record->head, record->body, &key);
+    if (scope == DURABLE_ONE_KEY) last_changes_note_key(partition, key);
+    if (scope == DURABLE_ANY_KEY) last_changes_note_all(partition);
 }
 
 /* What peers send may change only metadata, and `save` rules have to see that as a change, too. */
@@ -99,6 +123,7 @@ static void take_dotted(void *context, struct partition *partition, unsigned op,
     if (!own->follows) return;
     const struct journal_output output = {&node->crdt->origins, &node->log->epochs, &own->lane->open};
     struct dotted_record record = {.head = head, .body = body, .partition = partition->id, .op = (uint8_t)op};
+    if (prepare_last_changes(own, partition)) note_dotted(partition, &record);
     /* After a repair that broke off, the state is unfit to be kept, and nothing may be written upon it. */
     const bool is_torn = journal->is_repairing && (op == DOTTED_OWN_CHANGE || op == DOTTED_PEER_CHANGE);
     if (!body.ptr || is_torn || !journal_write(&journal->wal, &output, &record)) own->lane->lost = true;
@@ -148,12 +173,14 @@ static void commit(struct shard *shard, void *state)
     for (unsigned word = 0; word < 4; word++) {
         for (uint64_t bits = own->changed.words[word]; bits; bits &= bits - 1) {
             unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
-            node->partitions[p]->epoch = epoch;
+            struct partition *partition = node->partitions[p];
+            partition->epoch = epoch;
+            if (UNLIKELY(partition->last_changes != NULL)) last_changes_stamp(partition, epoch);
             if (UNLIKELY(node->host.logged != NULL))
                 node->host.logged(node->host.context, (uint16_t)p, epoch);
         }
-        own->changed.words[word] = 0;
     }
+    own->changed = (struct bitmap256){0};
 }
 
 static void suspend(struct shard *shard, void *state, struct session_unit *unit)

@@ -122,9 +122,9 @@ static void note_shown(struct shard *shard, struct session *session, const struc
 {
     if (waited || (command && command->route == COMMAND_ROUTE_SCRIPT))
         hooks_show_all(shard, session);
-    else if (shard->shown > session->shown)
+    else if (!shard->has_noted_read && shard->shown > session->shown)
         session->shown = shard->shown;
-    shard->shown = 0;
+    shard->has_noted_read = false;
 }
 
 /* May an invalidation have overtaken its reply? Those for a parked EXEC are held back instead. */
@@ -158,6 +158,7 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
         if (DETOUR(has_flags) && session->flags & SESSION_MUTE)
             reply_clear(&session->out); /* nobody hears it */
         shard->executing = session;
+        if (DETOUR(holds_replies)) shard->shown = 0;
         /* What holds partitions goes on: an EXEC that has waited for answers. */
         if (DETOUR(has_to_read) && bitmap_is_empty(&session->held) && !MUTANT(serves_the_deaf))
             session->block = SESSION_WAITS_OUTPUT;

@@ -4,6 +4,7 @@
 
 #include "shard/dispatch/stages.h"
 #include "shard/headroom.h"
+#include "shard/shown.h"
 
 void run_note_idle_write(const struct command_context *ctx); /* it has changed nothing */
 
@@ -100,6 +101,7 @@ __attribute__((always_inline)) static inline void run_command_as(struct shard *s
         run_handler(shard, session, ctx, true);
     else
         dispatch_call(shard, session, ctx);
+    if (DETOUR(holds_replies)) shown_note_read(ctx);
     if (DETOUR(is_monitored)) monitor_command(shard, session, ctx);
     if (DETOUR(has_flags))
         answer_end(session, ctx->command, before, ctx->waits);

@@ -6,6 +6,7 @@
 #include "shard/slice.h"
 #include "shard/tracking/tracking.h"
 #include "store/internal.h"
+#include "store/last_changes.h"
 
 #define BATCH     16  /* letters between two looks at the clock */
 #define RETRY_US  100 /* a lock is busy */
@@ -133,8 +134,13 @@ static bool sweep(struct home_shard *own, bool opens)
         struct partition *sibling = home_lock_sibling(own, (unsigned)id);
         if (!sibling) continue;
         sibling->is_replica = !opens;
-        if (opens) partition_look_at(sibling, partition_next_expiry_ms(sibling));
-        if (!opens) invalidate_caches(own, (unsigned)id); /* it may not hear of the next changes */
+        if (opens) {
+            last_changes_start(sibling, 0); /* `settings_index` covers earlier terms */
+            partition_look_at(sibling, partition_next_expiry_ms(sibling));
+        } else {
+            last_changes_stop(sibling);
+            invalidate_caches(own, (unsigned)id); /* it may not hear of the next changes */
+        }
         home_unlock_sibling(own, (unsigned)id);
         bitmap_drop(&own->unswept, (unsigned)id);
     }

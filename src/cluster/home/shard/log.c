@@ -3,7 +3,9 @@
 
 #include "persist/shard/persist.h"
 #include "shard/home_access.h"
+#include "shard/shown.h"
 #include "shard/take.h"
+#include "store/last_changes.h"
 
 #define ENTRY_BYTES      (16U << 10) /* an open entry is sealed with the operation that exceeds this */
 #define ENTRY_BYTES_MAX  (1U << 31)
@@ -90,6 +92,7 @@ void home_take_record(struct shard *shard, const struct record *record)
     if (is_replica && LIKELY(!atomic_load(&store->has_images))) return;
     struct home_operation *operation = is_replica ? NULL : home_operation(own);
     if (operation) bitmap_add(&operation->partitions, record->partition);
+    last_changes_note_record(&store->partitions[record->partition], record);
     if (UNLIKELY(home_record_is_of_all(record)) &&
         home_record_is_repeated(store, record, shard_env(shard)->changed->key.db))
         return;
@@ -149,10 +152,12 @@ uint64_t home_operation_end(struct home_shard *own)
     operation->is_open = operation->has_messages = false;
     operation->partitions = (struct bitmap256){0};
     own->owes_flush = true;
-    for (int p = bitmap_next(&changed, 0); p >= 0; p = bitmap_next(&changed, (unsigned)p + 1))
+    for (int p = bitmap_next(&changed, 0); p >= 0; p = bitmap_next(&changed, (unsigned)p + 1)) {
+        last_changes_stamp(&own->store->partitions[p], shown.index);
         memory_account(own->shard, &own->store->partitions[p]);
+    }
     if (UNLIKELY(host->ordered != NULL)) host->ordered(host->context, &changed, shown.index);
-    struct session *session = dispatch_current_session(own->shard);
+    struct session *session = shown_to(own->shard);
     if (!session) return shown.index;
     home_shown_raise(own->store, &session->home_shown, shown);
     session->home_written = shown.index;
@@ -303,6 +308,7 @@ void home_log_add_entry(struct home_shard *own, bool has_settings)
     DCHECK(!log->has_open_entry);
     open_entry(own, log);
     seal(own, log, has_settings);
+    if (has_settings) atomic_store(&own->store->settings_index, log->mark.index);
     home_log_unlock(own);
     home_log_flush(own);
 }

@@ -1,0 +1,64 @@
+/* See shown.h. */
+#include "shard/shown.h"
+
+#include "base/mutant.h"
+#include "shard/internal.h"
+#include "store/last_changes.h"
+
+struct positions {
+    uint64_t index; /* of the home keys */
+    uint64_t epoch; /* of the others */
+};
+
+static void add_key(const struct command_context *ctx, struct slice name, struct positions *newest)
+{
+    const struct partition *partition = command_find_partition(ctx, name);
+    DCHECK(ctx->partitions[partition->id]->env == ctx->env); /* P1 */
+    uint64_t position = last_changes_find(partition, key_hash(ctx->env, name));
+    if (partition_is_sibling(partition)) { /* its commit implies the sync that appendfsync asks for */
+        if (position > newest->index) newest->index = position;
+        return;
+    }
+    if (position > partition->epoch) position = partition->epoch;
+    if (position > newest->epoch) newest->epoch = position;
+}
+
+/* False: it is no plain read. */
+static bool find_last_changes(const struct command_context *ctx, struct positions *newest)
+{
+    const struct command *command = ctx->command;
+    struct command_keys keys;
+    /* A blocked client is served with the locks of the writer, which may not cover all its keys. */
+    if (!(command->flags & COMMAND_READONLY) || ctx->in_multi || ctx->in_script || ctx->resumes) return false;
+    if (command->route != COMMAND_ROUTE_KEY && command->route != COMMAND_ROUTE_KEYS) return false;
+    command_keys(command, ctx->argv, (size_t)ctx->argc, &keys);
+    if (keys.unnamed) return false;
+    for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++)
+        for (uint32_t k = 0; k < range->count; k++)
+            add_key(ctx, ctx->argv[range->first + k * range->step], newest);
+    return true;
+}
+
+uint64_t shown_home_index(const struct command_context *ctx)
+{
+    const struct home_store *store = home_store_in(ctx->partitions);
+    struct positions shown = {.index = atomic_load(&store->settings_index)};
+    const uint64_t newest = atomic_load(&store->newest_index);
+    if (newest == UINT64_MAX || !find_last_changes(ctx, &shown)) return newest;
+    return shown.index < newest ? shown.index : newest;
+}
+
+struct session *shown_to(const struct shard *shard)
+{
+    return shard->is_making_room ? NULL : shard->executing;
+}
+
+void shown_note_read(const struct command_context *ctx)
+{
+    struct positions shown = {.epoch = ctx->session->shown};
+    DCHECK(ctx->shard->modes & SHARD_HOLDS_REPLIES && !ctx->shard->has_noted_read);
+    if (ctx->shard->dirty_sinks || !find_last_changes(ctx, &shown)) return;
+    ctx->shard->has_noted_read = true;
+    if (MUTANT(reads_answer_at_once)) return;
+    ctx->session->shown = shown.epoch;
+}

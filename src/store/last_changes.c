@@ -1,0 +1,66 @@
+/* See last_changes.h. */
+#include "store/last_changes.h"
+
+#include <stdlib.h>
+
+#include "base/mutant.h"
+
+void last_changes_start(struct partition *partition, uint64_t position)
+{
+    DCHECK(!partition->last_changes);
+    partition->last_changes = calloc(1, sizeof *partition->last_changes);
+    last_changes_note_all(partition);
+    last_changes_stamp(partition, position);
+}
+
+void last_changes_stop(struct partition *partition)
+{
+    free(partition->last_changes);
+    partition->last_changes = NULL;
+}
+
+void last_changes_note_key(struct partition *partition, struct slice name)
+{
+    if (partition->last_changes)
+        partition->last_changes->open |= UINT64_C(1) << key_hash(partition->env, name) % LAST_CHANGES_SLOTS;
+}
+
+void last_changes_note_all(struct partition *partition)
+{
+    if (partition->last_changes) partition->last_changes->open = UINT64_MAX;
+}
+
+static bool mutant_skips(const struct partition *partition, const struct record *record)
+{
+    const bool deletes = record->op == RECORD_KEY_DELETE;
+    if (MUTANT(reads_uncommitted_write)) return partition->has_one_writer && !deletes;
+    if (MUTANT(reads_uncommitted_deletion)) return partition->has_one_writer && deletes;
+    if (MUTANT(reads_unsynced_write)) return !partition->has_one_writer && !deletes;
+    if (MUTANT(reads_unsynced_deletion)) return !partition->has_one_writer && deletes;
+    return false;
+}
+
+void last_changes_note_record(struct partition *partition, const struct record *record)
+{
+    DCHECK(record->partition_index == partition->index);
+    if (mutant_skips(partition, record)) return;
+    if (record->op == RECORD_FLUSH || record->op == RECORD_SWAP)
+        last_changes_note_all(partition);
+    else
+        last_changes_note_key(partition, record->key);
+}
+
+void last_changes_stamp(struct partition *partition, uint64_t position)
+{
+    struct last_changes *table = partition->last_changes;
+    for (; table && table->open; table->open &= table->open - 1) {
+        uint64_t *slot = &table->positions[__builtin_ctzll(table->open)];
+        if (position > *slot) *slot = position;
+    }
+}
+
+uint64_t last_changes_find(const struct partition *partition, uint64_t hash)
+{
+    const struct last_changes *table = partition->last_changes;
+    return table ? table->positions[hash % LAST_CHANGES_SLOTS] : UINT64_MAX;
+}
