@@ -33,7 +33,7 @@ static const struct preset presets[] = {
      "nodes=3-9 ledger=3-12 round_ms=60000"},
     {"home",
      UNDER_FAULTS "home=some locks=yes scripts=yes nodes=1,2,3,3,3,3,3,4,5,5 spares=0,0,0,1-2 round_ms=6000 "
-                  "gap_ms=300-3000 log=none,saves,everysec,always,always,always,no,mixed",
+                  "gap_ms=300-3000 log=none,saves,everysec,always,always,always,no,mixed reads=no,yes",
      "rounds=4 round_ms=15000"},
     {"caching",
      UNDER_FAULTS "tracking=yes flushes=yes scripts=yes cluster=yes,yes,no factor=0-2 rounds=4 reckless=no "
@@ -226,7 +226,7 @@ static void drop_refused(struct settings *settings, const struct plan_options *o
 /* Turns off what has nothing to work on, so that a plan shows only what it does. */
 static void drop_idle(struct settings *s)
 {
-    if (!s->home) s->patterns = s->locks = s->ballast_kb = 0;
+    if (!s->home) s->patterns = s->locks = s->reads = s->ballast_kb = 0;
     if (!s->cluster || s->home == HOME_ALL) s->ledger = s->settled = 0;
     if (s->flushes || s->cold) s->settled = 0;
     if (!s->ledger) s->hot = 0;
