@@ -1,13 +1,15 @@
 #!/usr/bin/python3
 """What home keys cost, on a cluster of local processes.
 
-    bench/home.py [--server PATH] [--rounds 5] [--jobs 10000] [failover] [bullmq] [instructions]
+    bench/home.py [--server PATH] [--rounds 5] [--jobs 10000] [failover] [bullmq] [reads] [instructions]
 
 failover      the longest wait of a client on another node when the home is killed, or stopped with SIGTERM
 bullmq        jobs a second through one node without a cluster, through the home of three, and through another node
+reads         the latency of a GET, alone and beside writers of other keys: home keys, and `appendfsync always`
 instructions  of a GET or SET without a home on a cluster member under callgrind, without and with patterns
 """
 import argparse
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -106,6 +108,34 @@ def bullmq(options: argparse.Namespace) -> None:
               % (name, rate, statistics.median(ratios), min(ratios), max(ratios), cpu_us), flush=True)
 
 
+def get_latency_us(reader: Any, writer: Any | None) -> tuple[float, float]:
+    """The p50 and p99 of one client's GETs. The writers have a fixed rate, so that the CPUs are not saturated."""
+    def load(server: Any, words: str) -> list[str]:
+        return [os.path.join(ROOT, 'build', 'weft-bench'), '--port', str(server.port), '--keys', '10000', '--quiet',
+                '--json', *words.split()]
+    subprocess.check_output(load(reader, '--prefix lock:r --preload --requests 0'))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        writes = writer and pool.submit(subprocess.check_output,
+                                        load(writer, '--prefix lock:w --mix set --open-rate 5000 --duration 2.5'))
+        output = subprocess.check_output(load(reader, '--prefix lock:r --connections 1 --warmup 0.3 --duration 2'))
+        if writes:
+            writes.result()
+    latency = json.loads(output)['latency_us']
+    return latency['p50'], latency['p99']
+
+
+def reads(options: argparse.Namespace) -> None:
+    def report(name: str, reader: Any, writer: Any) -> None:
+        rounds = [(*get_latency_us(reader, None), *get_latency_us(reader, writer)) for _ in range(options.rounds)]
+        print('%-18s GET alone: p50 %.0f us, p99 %.0f us; beside writers of other keys: p50 %.0f us, p99 %.0f us'
+              % (name, *map(statistics.median, zip(*rounds, strict=True))), flush=True)
+    with three_nodes(options.server) as (home, other, _):
+        report('the home of three', home, home)
+        report('another of three', other, home)
+    with Server(options.server, shards=1, args=['--appendonly', 'yes', '--appendfsync', 'always']) as single:
+        report('appendfsync always', single, single)
+
+
 def count_instructions(binary: str, patterns: str) -> float:
     """Of the shard's thread, for each command. The other threads' work depends on time, not on commands."""
     port = free_port()
@@ -136,7 +166,7 @@ def instructions(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (failover, bullmq, instructions)}
+    parts = {part.__name__: part for part in (failover, bullmq, reads, instructions)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--server', default=WEFT)
     parser.add_argument('--rounds', type=int, default=5)
