@@ -65,6 +65,7 @@ void forward_detach(struct session *session)
     acl_user_release(client->user);
     buffer_free(&client->rules);
     buffer_free(&client->grants);
+    buffer_free(&client->positions);
     buffer_free(&client->found_dots);
     buffer_free(&client->relay.dots);
     relay_forget_answers(&client->relay);

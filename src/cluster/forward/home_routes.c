@@ -100,10 +100,7 @@ void home_routes_follow(struct forward_shard *own, struct session *session)
     /* A command that has blocked, or whose reply is off, has shown nothing that this change could undo. */
     const bool has_read = session->phase == SESSION_BEGUN || session->migration;
     if (!has_read && !session_output_bytes(session)) session->home_shown = (struct home_shown){0};
-    if (session->waiter && has_moved(own, session)) {
-        forward_attach(own, session); /* to keep its timeout */
-        wait_restart(own->shard, session);
-    }
+    if (session->waiter && has_moved(own, session)) positions_restart_wait(own, session);
     for (uint32_t i = 0; own->has_new_home_keys && i < session->watch_count; i++) {
         struct session_watch *watch = &session->watches[i];
         if (home_keys_classify(own->home_keys, watch->name) !=

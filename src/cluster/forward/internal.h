@@ -35,6 +35,7 @@
  *   For REPLY_SYNC, without replies: the term u64 and the index of the sender's newest commit, if it is the
  *   home | the index up to which it has delivered messages | its version of the asker's subscriber counts
  *   For REPLY_PUBLISHED, without replies: the index of the entry with the request's last message
+ *   For REPLY_POSITIONS, without replies: timeout in us | a string of stream IDs, each ms u64 | seq u64
  * Either kind: 0 | RECORD_CAUSES | a session token, as the only record of its batch (causes.c)
  * writes: origin u64 | position | partitions, 32 bytes | index in the home log
  *   In a reply, a count above 0 has REPLY_HAS_DOTS, and after each of its writes: dots | that is all u8 */
@@ -81,6 +82,7 @@ enum reply_state {
     REPLY_OFFER,   /* as REPLY_WAITS, and there is something to pop */
     REPLY_SYNC,
     REPLY_PUBLISHED,
+    REPLY_POSITIONS, /* from PROTOCOL_0_5 on; precedes REPLY_BLOCKED or REPLY_AGAIN */
 };
 
 static inline bool reply_is_last(enum reply_state state)
@@ -155,7 +157,7 @@ struct forward_window {
     struct forward_client *next_unsealed;
     bool is_sealed, is_parked, is_interrupted;
     bool has_expired;
-    bool is_idle;   /* its parked pop is known to have taken nothing, and cannot until an offer is accepted */
+    bool is_idle;   /* its blocked command has taken nothing, and cannot unless an offer is accepted */
     bool is_split;  /* its parked EXEC has commands that run here afterwards */
     bool lists;     /* its KEYS, SCAN or DBSIZE has to wait for the client's writes to home keys */
     bool is_closed; /* it takes no more commands */
@@ -255,6 +257,8 @@ struct forward_client {
     /* listing.c and messages.c, for the command being routed */
     struct forward_round listing;
     struct home_shown listed_commit; /* the home's answer; term 0: none yet */
+    /* positions.c */
+    struct buffer positions; /* of struct stream_id: where its XREAD began to wait; or empty */
     /* code.c */
     struct forward_round code; /* that its replies wait for */
     /* messages.c */
@@ -564,6 +568,17 @@ bool transaction_needs_entry_node(const struct session *session, const struct se
 bool transaction_is_sent(const struct session *session, const struct session_queued *queued);
 /* All replies to a split EXEC have come. True: it has run there, and now has to run here. */
 bool transaction_take_replies(const struct forward_shard *own, struct forward_client *client);
+
+/* ---- positions.c ---- */
+void positions_restart_wait(struct forward_shard *own, struct session *session);       /* if it is blocked */
+void positions_report(struct forward_shard *own, const struct forward_client *client); /* of a proxy */
+void positions_take(const struct forward_shard *own, struct forward_client *client,
+                    struct reader *reader); /* `client` may be NULL */
+/* Its command has blocked. Is that a read, which another holder can take over? */
+bool positions_allow_repeat(const struct forward_shard *own, const struct forward_window *window);
+/* As request_write(), for a client that has `positions`. */
+void positions_write_request(const struct forward_client *client, struct reply *out,
+                             const struct forward_call *call);
 
 /* ---- request.c: RESP for the holders ---- */
 void request_write(struct reply *out, const struct forward_call *call);

@@ -248,6 +248,7 @@ void plan_make(const struct forward_shard *own, const struct forward_client *cli
     const struct command *command = call->command;
     *plan = (struct forward_plan){.hole.writes = may_write(command),
                                   .is_alone = command->flags & COMMAND_BLOCKING,
+                                  .needs_proxy = buffer_len(&client->positions) != 0,
                                   .parks = command->flags & COMMAND_BLOCKING};
     plan->home_use = home_routes_use(own, client->session, call);
     if (UNLIKELY(plan->home_use & HOME_NEEDED) && (!own->home || plan->home_use & HOME_MOVING)) {

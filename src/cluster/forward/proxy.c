@@ -99,6 +99,7 @@ static void send_reply(struct forward_shard *own, struct forward_client *client,
 {
     struct session *session = client->session;
     if (reply_is_last(state)) report_messages(own, client);
+    if (state == REPLY_BLOCKED || state == REPLY_AGAIN) positions_report(own, client);
     DCHECK(client->proxy.is_running); /* nothing follows the last reply to a request */
     DCHECK(state != REPLY_REFUSED);   /* F1: its commands may have run */
     struct buffer *out = batch_add(own, LINK_REPLIES, &client->proxy.source, state);
@@ -240,6 +241,7 @@ static void begin_request(const struct forward_shard *own, struct forward_client
     client->write_count = client->dots.count = 0; /* the entry node keeps them */
     buffer_clear(&client->relay.dots);
     buffer_clear(&client->found_dots);
+    buffer_clear(&client->positions);
 }
 
 /* `client`: the proxy that an earlier request has left, or NULL. */
@@ -281,11 +283,11 @@ static void run(struct forward_shard *own, const struct forward_source *source, 
 }
 
 /* The WAIT by which a client reads its own writes ends soon by itself. */
-static void interrupt(const struct forward_shard *own, struct forward_client *client)
+static void interrupt(struct forward_shard *own, struct forward_client *client)
 {
     if (client->session->awaited_nodes) return;
     client->proxy.is_interrupted = true;
-    wait_restart(own->shard, client->session);
+    positions_restart_wait(own, client->session);
 }
 
 void proxy_take_request(struct forward_shard *own, const struct forward_source *source,

@@ -250,6 +250,8 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
         client->window->lists = session->home_written && !plan->hole.writes;
     if (is_prepared)
         write_prepared(own, client, plan);
+    else if (plan->kind == PLAN_WHOLE && buffer_len(&client->positions))
+        positions_write_request(client, &client->window->streams[plan->node]->bytes, call);
     else if (plan->kind == PLAN_WHOLE)
         request_write(&client->window->streams[plan->node]->bytes, call);
     else if (plan->kind == PLAN_SPLIT)
@@ -478,7 +480,10 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     if (!client) return reject(own, session, &call, "OOM There is no memory to route the command");
     if (runs_at_once(own, client, &call)) return SERVICE_RUNS_HERE;
     if (client->window && !joins_window(client, command)) return await_window(session);
-    if (!client->relay.is_restarted) client->relay.timeout_us = 0;
+    if (!client->relay.is_restarted) {
+        client->relay.timeout_us = 0;
+        buffer_clear(&client->positions);
+    }
     check_watches(own, client, command);
     if (UNLIKELY(asked_nodes != 0)) return other_clients_ask(own, client, &call, asked_nodes);
     const enum service_forward result =

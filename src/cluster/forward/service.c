@@ -13,13 +13,13 @@
 /* ---- sweeps: a look at every session, after a change ---- */
 
 /* M1 of placement/rules/map.h, for what was admitted by an older map. */
-static void follow_map(const struct forward_shard *own, struct session *session, bool is_new)
+static void follow_map(struct forward_shard *own, struct session *session, bool is_new)
 {
     const struct bitmap256 *served = &own->map->served;
     const struct waiter *waiter = session->waiter;
     if (is_new) take_revoke(own->shard, session);
     if (waiter && !dispatch_is_served(own->shard, waiter->command, waiter->argv, waiter->argc))
-        wait_restart(own->shard, session);
+        positions_restart_wait(own, session);
     for (uint32_t i = 0; i < session->watch_count; i++)
         if (!partition_is_served(session->watches[i].partition, served))
             session->watches[i].token = UINT64_MAX;
@@ -68,8 +68,6 @@ static void sweep(struct forward_shard *own, bool has_new_map)
     own->sweep_us = shard_monotonic_us(own->shard) + SWEEP_US;
     for (struct session *session = shard_sessions(own->shard); session; session = session->all_next) {
         if (session->flags & SESSION_CLOSING) continue;
-        const bool is_blocked = session->waiter && !peers_redirects(session);
-        if (own->is_partial && is_blocked) forward_attach(own, session); /* to keep its timeout */
         if (own->is_partial) follow_map(own, session, has_new_map);
         if (own->has_new_home) home_routes_follow(own, session);
         redirected_tracking_check(own, session);

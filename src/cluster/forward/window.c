@@ -433,7 +433,7 @@ static void note_blocked(struct forward_shard *own, struct forward_client *clien
     client->relay.is_blocked = true;
     session_recount(session);
     if (session->flags & SESSION_PEER_END) clients_close(own->shard, session);
-    client->window->is_idle = state == REPLY_WAITS;
+    client->window->is_idle = state == REPLY_WAITS || positions_allow_repeat(own, client->window);
     client->relay.may_be_served = state == REPLY_OFFER;
     if (state == REPLY_OFFER && !(session->flags & SESSION_CLOSING)) window_tell(own, client, REQUEST_ACCEPT);
 }
@@ -453,6 +453,10 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     struct forward_client *client = find(own, source);
     if (state == REPLY_PUBLISHED) {
         take_published(client, reader);
+        return;
+    }
+    if (state == REPLY_POSITIONS) {
+        positions_take(own, client, reader);
         return;
     }
     const bool needs_offer = state == REPLY_WAITS || state == REPLY_OFFER;
