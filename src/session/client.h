@@ -4,8 +4,8 @@
 
 #include "session/session.h"
 
-/* A cluster member's client IDs are its count of connections times this, plus its node ID. So they are unique
- * in the cluster, rise on each node, and fit into 31 bits for the first 33 million connections. */
+/* A cluster member's client IDs rise by this from a random start, and their remainder is its node ID. So
+ * they are unique in the cluster, and fit into 31 bits for the first 33 million connections. */
 #define CLIENT_ID_NODES 64U
 
 /* The node that has a member's client. */

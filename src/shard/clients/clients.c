@@ -24,6 +24,8 @@
 
 #include "shard/headroom.h"
 
+#define FIRST_CLIENT_IDS                                                                                     \
+    (1U << 19)                  /* a member begins with any of so many; 33 million more fit into 31 bits */
 #define DEAF_US     60000000    /* for so long a client that sends no more may leave its replies unread */
 #define HEAVY_BYTES (32u << 10) /* of a client's buffers: more than an idle one has */
 #define TRIM_BYTES  (2U << 20)  /* of freed output may stay in a shard's heap, */
@@ -157,7 +159,9 @@ uint64_t clients_next_id(struct shard *shard)
 {
     const uint64_t node = (uint64_t)shard->config.cluster_node_id;
     DCHECK(shard->index == 0 && node < CLIENT_ID_NODES);
-    if (!shard->last_client_id) shard->last_client_id = node;
+    /* Clients of other nodes outlive this one's restart. An ID that they hold must not name a new client. */
+    if (node && !shard->last_client_id)
+        shard->last_client_id = node + shard->node->random_seed % FIRST_CLIENT_IDS * CLIENT_ID_NODES;
     shard->last_client_id += node ? CLIENT_ID_NODES : 1;
     return shard->last_client_id;
 }
