@@ -1,34 +1,13 @@
 /* The frame of SSCAN, HSCAN and ZSCAN. See scan_element.h. */
 #include "command/scan_element.h"
 
-#include <stdio.h>
-
 #include "base/glob.h"
 #include "base/mutant.h"
-#include "command/key/scan_cursor.h"
 
-bool element_scan_cursor(struct command_context *ctx, uint64_t *position)
-{
-    uint64_t cursor;
-    if (!command_parse_cursor(ctx->argv[2], &cursor)) {
-        reply_error(ctx->reply, "ERR invalid cursor");
-        return false;
-    }
-    *position = scan_cursor_position(cursor, SCAN_CURSOR_BITS);
-    return true;
-}
+static const struct scan_format format = {.position_bits = 18, .tag_bits = 19, .counter_bits = 9};
 
-bool element_scan_begin(struct command_context *ctx, bool present, uint64_t position,
-                        struct element_scan *scan)
+static bool parse_options(struct command_context *ctx, struct element_scan *scan)
 {
-    *scan = (struct element_scan){
-        .reply = ctx->reply, .start = reply_len(ctx->reply), .from = position, .count = 10};
-    if (!present) {
-        uint64_t next = 0;
-        if (MUTANT(scan_missing_key_cursor)) next = position;
-        element_scan_end(scan, next); /* Redis does not look at the options then */
-        return false;
-    }
     bool is_hash = strcmp(ctx->command->name, "hscan") == 0;
     for (int i = 3; i < ctx->argc; i += 2) {
         bool has_value = i + 1 < ctx->argc;
@@ -61,29 +40,44 @@ bool element_scan_begin(struct command_context *ctx, bool present, uint64_t posi
     return true;
 }
 
-bool element_scan_matches(const struct element_scan *scan, struct slice element)
+bool element_scan_begin(struct command_context *ctx, enum item_type type, struct entry *entry,
+                        struct element_scan *scan)
 {
-    return scan->pattern.ptr == NULL || glob_match(scan->pattern, element, false);
+    *scan = (struct element_scan){.reply = ctx->reply, .count = 10};
+    if (!command_parse_cursor(ctx->argv[2], &scan->number)) {
+        reply_error(ctx->reply, "ERR invalid cursor");
+        return false;
+    }
+    if (!command_open_read_typed(ctx, 1, type, entry)) return false;
+    scan->start = reply_len(ctx->reply);
+    if (entry->item) return parse_options(ctx, scan); /* Redis does not look at them otherwise */
+    uint64_t next = 0;
+    if (MUTANT(scan_missing_key_cursor)) next = scan->number;
+    scan_reply_prepend(scan->reply, scan->start, next, 0);
+    return false;
 }
 
-bool element_scan_wants_more(struct element_scan *scan, uint64_t position)
+bool element_scan_resume(struct command_context *ctx, const struct entry *entry, struct element_scan *scan)
 {
-    if (position == 0) return false;
-    if (!scan_cursor_advances(scan->from, position, SCAN_CURSOR_BITS)) return true;
+    if (!scan_cursor_read(&scan->cursor, ctx, format, scan->number, entry_count(entry))) return false;
+    if (scan->cursor.is_foreign) element_scan_end(scan);
+    return !scan->cursor.is_foreign;
+}
+
+bool element_scan_matches(struct element_scan *scan, struct slice element)
+{
+    scan->seen++;
+    return scan_cursor_includes(&scan->cursor, element) &&
+           (scan->pattern.ptr == NULL || glob_match(scan->pattern, element, false));
+}
+
+bool element_scan_wants_more(struct element_scan *scan)
+{
     uint64_t calls_max = scan->count > UINT64_MAX / 16 ? UINT64_MAX : scan->count * 10;
-    return scan->seen < scan->count && ++scan->calls < calls_max;
+    return scan_cursor_continues(&scan->cursor, scan->seen >= scan->count || ++scan->calls >= calls_max);
 }
 
-void element_scan_end(struct element_scan *scan, uint64_t position)
+void element_scan_end(const struct element_scan *scan)
 {
-    struct reply *reply = scan->reply;
-    char digits[NUMBER_I64_MAX + 1], head[64];
-    int digits_len = (int)number_format_u64(digits, scan_cursor_of(position, SCAN_CURSOR_BITS));
-    size_t head_len = (size_t)snprintf(head, sizeof head, "*2\r\n$%d\r\n%.*s\r\n*%llu\r\n", digits_len,
-                                       digits_len, digits, (unsigned long long)scan->shown);
-    size_t elements_len = reply_len(reply) - scan->start;
-    reply_raw(reply, head, head_len); /* makes room */
-    if (reply->failed) return;
-    memmove(reply->begin + scan->start + head_len, reply->begin + scan->start, elements_len);
-    memcpy(reply->begin + scan->start, head, head_len);
+    scan_reply_prepend(scan->reply, scan->start, scan_cursor_number(&scan->cursor), scan->shown);
 }

@@ -66,8 +66,7 @@ unsigned home_use_of_request(const struct home_keys *keys, const struct session 
     return use;
 }
 
-/* Placement does not apply to home keys. And with a set, SCAN's cursors name their node, so that a walk
- * misses no key when the home changes. */
+/* Placement does not apply to home keys. */
 const struct bitmap256 *home_visible(const struct command_context *ctx)
 {
     static const struct bitmap256 all = {{UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX}};

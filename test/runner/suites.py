@@ -192,6 +192,7 @@ SLOW = [
     # cluster
     waiting('cluster-2', 100, 'test/blackbox/cluster/cluster_test.py --server {server} --shards 2', parts=3),
     waiting('newest-cluster', 20, 'test/blackbox/cluster/newest_cluster_test.py --server {server} --shards 2'),
+    waiting('client-state', 12, 'test/blackbox/cluster/client_state_test.py --server {server} --shards 2'),
     waiting('cluster-clients', 35, 'test/blackbox/cluster/cluster_clients_test.py --server {server} --shards 2'),
     waiting('group-replay', 15, 'test/blackbox/cluster/group_replay_test.py --server {server} --shards 2'),
     waiting('handover', 30, 'test/blackbox/cluster/handover_test.py --server {server} --shards 2'),

@@ -313,35 +313,31 @@ struct field_scan {
 static void show_field(void *context, const struct hash_field *field)
 {
     struct field_scan *walk = context;
-    walk->scan.seen++;
-    if (hash_field_is_due(field, walk->now_ms) || !element_scan_matches(&walk->scan, field->field)) return;
+    if (!element_scan_matches(&walk->scan, field->field) || hash_field_is_due(field, walk->now_ms)) return;
     reply_bulk_slice(walk->scan.reply, field->field);
     if (!walk->scan.no_values) reply_bulk_slice(walk->scan.reply, field->value);
     walk->scan.shown += walk->scan.no_values ? 1 : 2;
 }
 
 /* A listpack is shown whole, whatever form it is kept in. */
-static uint64_t show_all(const struct value *hash, struct field_scan *walk)
+static void show_all(const struct value *hash, struct field_scan *walk)
 {
     struct hash_iter iter;
     struct hash_field field;
     for (hash_iter_begin(&iter, hash); hash_iter_next(&iter, &field);) show_field(walk, &field);
-    return 0;
 }
 
 void cmd_hscan(struct command_context *ctx)
 {
     struct entry entry;
     struct field_scan walk = {.now_ms = hash_now_ms(ctx)};
-    uint64_t position;
-    if (!element_scan_cursor(ctx, &position)) return;
-    if (!command_open_read_typed(ctx, 1, ITEM_HASH, &entry)) return;
-    if (!element_scan_begin(ctx, entry.item != NULL, position, &walk.scan)) return;
+    if (!element_scan_begin(ctx, ITEM_HASH, &entry, &walk.scan)) return;
     if (!hash_is_hashtable(&entry.value)) {
-        position = show_all(&entry.value, &walk);
+        show_all(&entry.value, &walk);
     } else {
-        do position = hash_scan(&entry.value, position, show_field, &walk);
-        while (element_scan_wants_more(&walk.scan, position));
+        if (!element_scan_resume(ctx, &entry, &walk.scan)) return;
+        do walk.scan.cursor.at = hash_scan(&entry.value, walk.scan.cursor.at, show_field, &walk);
+        while (element_scan_wants_more(&walk.scan));
     }
-    element_scan_end(&walk.scan, position);
+    element_scan_end(&walk.scan);
 }

@@ -1,34 +1,25 @@
 /* Going through the keys of a database: SCAN, KEYS, RANDOMKEY.
  *
- * A SCAN cursor (command/key/scan_cursor.h) names a partition, and a position in its table:
+ * A SCAN cursor names a partition, and has a cursor for its table (command/key/scan_cursor.h). So a change of
+ * node repeats only one table. On a cluster member the home keys come last, in the siblings of the partitions
+ * (store/keyspace.h), and count as part of the last partition:
  *
- *     45                                8 7         0
- *     | top 38 bits of the position      | partition |
- *
- * Each node has its own hash order. So where calls of one walk may reach different nodes (ctx->visible), a
- * position says whose it is, and any other node begins that partition again:
- *
- *     46    43                  29 28                     8 7         0
- *     | 1 | | node and hash seed | top 21 bits of position | partition |
- *
- * On a cluster member the home keys come last, as part of the last partition. There a position begins with a
- * bit that says whether it is in a sibling (store/keyspace.h), and then with that sibling's ID.
+ *      45  44                               8 7         0
+ *     | in the table                         | partition |
+ *     | 0 | in the table                     |    255    |
+ *     | 1 | sibling's ID | in its table      |    255    |
  *
  * The dispatcher reads the low byte and runs the command where that partition is. Compared with a real Redis
  * by test/differential; test/unit/command/command_scan_test.c.
  */
 #include "command/command.h"
 
-#include <stdio.h>
-
 #include "base/glob.h"
 #include "base/mutant.h"
 #include "command/key/scan_cursor.h"
 
-#define POSITION_BITS        (SCAN_CURSOR_BITS - 8)
-#define EXPIRE_STEPS         64
-#define SIGNED_POSITION_BITS 21U
-#define SIGNED_CURSOR        (UINT64_C(1) << SCAN_CURSOR_BITS) /* with its 44 bits, still below 10^14 */
+#define EXPIRE_STEPS 64
+#define INDEX_SHIFT  37 /* of a sibling's index in the keyspace, whose top bit is the 1 */
 
 struct scan_options {
     struct slice pattern; /* ptr NULL: any */
@@ -40,12 +31,15 @@ struct scan_walk {
     struct reply *reply;
     const struct scan_options *options;
     uint64_t seen, shown;
+    unsigned index; /* of the table, in the keyspace */
+    struct scan_cursor cursor;
 };
 
 static void show_key(void *context, struct entry *entry)
 {
     struct scan_walk *walk = context;
     const struct scan_options *options = walk->options;
+    if (!scan_cursor_includes(&walk->cursor, item_key(entry->item))) return;
     walk->seen++;
     if (options->type >= 0 && (int)item_type(entry->item) != options->type) return;
     if (options->pattern.ptr && !glob_match(options->pattern, item_key(entry->item), false)) return;
@@ -95,42 +89,31 @@ static void bury_dead(struct command_context *ctx, struct partition *partition)
         partition_expire(partition, EXPIRE_STEPS);
 }
 
-/* The bits of a signed cursor above its position. */
-static uint64_t signature(const struct store_env *env)
+static struct scan_format format_of(unsigned index)
 {
-    const uint64_t node = env->replica / 8 % 64;
-    const uint64_t seed = env->hash_seed * UINT64_C(0x9e3779b97f4a7c15) >> 55;
-    return SIGNED_CURSOR | (node << 9 | seed) << (SIGNED_POSITION_BITS + 8);
+    if (index >= PARTITION_COUNT)
+        return (struct scan_format){.position_bits = 10, .tag_bits = 13, .counter_bits = 6};
+    return (struct scan_format){
+        .position_bits = index == HOME_PARTITION ? 14 : 15, .tag_bits = 17, .counter_bits = 6};
 }
 
-static uint64_t position_of(const struct command_context *ctx, uint64_t cursor)
+/* Tables from index `end` on are not locked. False: it has replied with an error. */
+static bool begin_walk(struct command_context *ctx, uint64_t number, unsigned end, struct scan_walk *walk)
 {
-    if (ctx->visible) {
-        const bool is_own = (cursor ^ signature(ctx->env)) >> (SIGNED_POSITION_BITS + 8) == 0;
-        return is_own ? scan_cursor_position(cursor / PARTITION_COUNT, SIGNED_POSITION_BITS) : 0;
+    walk->index = number % PARTITION_COUNT;
+    if (number >> SCAN_CURSOR_BITS) number = 0;
+    if (walk->index == HOME_PARTITION && number >> INDEX_SHIFT >= PARTITION_COUNT) {
+        walk->index = (unsigned)(number >> INDEX_SHIFT);
+        number %= UINT64_C(1) << INDEX_SHIFT;
     }
-    if (ctx->env->peers && cursor & SIGNED_CURSOR) return 0;
-    return scan_cursor_position(cursor / PARTITION_COUNT, POSITION_BITS);
-}
-
-struct scan_place {
-    unsigned index; /* in the keyspace */
-    uint64_t at;
-};
-
-/* The position that a cursor has for a place. */
-static uint64_t folded(const struct command_context *ctx, struct scan_place place)
-{
-    if (place.index < HOME_PARTITION || keyspace_count(ctx->partitions) == PARTITION_COUNT) return place.at;
-    return place.index == HOME_PARTITION ? place.at >> 1 : (uint64_t)place.index << 55 | place.at >> 9;
-}
-
-static struct scan_place unfolded(const struct command_context *ctx, unsigned id, uint64_t position)
-{
-    if (id < HOME_PARTITION || keyspace_count(ctx->partitions) == PARTITION_COUNT)
-        return (struct scan_place){id, position};
-    if (position >> 63) return (struct scan_place){(unsigned)(position >> 55), position << 9};
-    return (struct scan_place){id, position << 1};
+    if (walk->index >= keyspace_count(ctx->partitions)) {
+        reply_error(ctx->reply, "ERR invalid cursor: it is from a node with home keys. Start again from 0");
+        return false;
+    }
+    struct partition *table = keyspace_at(ctx->partitions, walk->index);
+    return scan_cursor_read(&walk->cursor, ctx, format_of(walk->index),
+                            command_covers(ctx, table) ? number / PARTITION_COUNT : 0,
+                            walk->index < end ? partition_keys(table, ctx->db) : 0);
 }
 
 /* The first index from this one on that may have keys to show; keyspace_count() if there is none. */
@@ -142,48 +125,32 @@ static unsigned next_index(const struct command_context *ctx, unsigned index)
     return is_at_siblings && !home_store_has_keys(home_store_in(ctx->partitions), false) ? count : index;
 }
 
-/* Shows keys from `cursor` on until enough were seen; returns the next cursor. At most `limit` partitions are
- * entered: others are not held. */
-static uint64_t walk_from(struct command_context *ctx, uint64_t cursor, unsigned limit,
-                          struct scan_walk *walk)
+/* Shows keys until enough were seen, or up to the table with index `end`. */
+static void walk_tables(struct command_context *ctx, unsigned end, struct scan_walk *walk)
 {
-    const unsigned first = cursor & (PARTITION_COUNT - 1), count = keyspace_count(ctx->partitions);
-    const unsigned end = first + limit < count ? first + limit : count;
-    const unsigned bits = ctx->visible ? SIGNED_POSITION_BITS : POSITION_BITS;
-    const uint64_t from = position_of(ctx, cursor), wanted = (uint64_t)walk->options->count;
-    struct scan_place place = unfolded(ctx, first, from);
-    bool advanced = false;
-    uint64_t turns_left = wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + count; /* of empty buckets */
-    while (place.index < end && (!advanced || (walk->seen < wanted && --turns_left > 0))) {
-        struct partition *table = keyspace_at(ctx->partitions, place.index);
-        const bool is_visible = command_covers(ctx, table);
-        if (is_visible && place.index >= PARTITION_COUNT) keyspace_open(ctx->partitions, table);
-        if (is_visible) bury_dead(ctx, table);
-        place.at = is_visible ? partition_scan(table, ctx->db, place.at, show_key, walk) : 0;
-        place.index += place.at == 0;
-        advanced |= place.at == 0 || scan_cursor_advances(from, folded(ctx, place), bits);
+    struct scan_cursor *cursor = &walk->cursor;
+    const uint64_t wanted = (uint64_t)walk->options->count;
+    uint64_t turns_left = wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + end; /* of empty buckets */
+    for (bool has_enough = cursor->is_foreign; walk->index < end && !has_enough; walk->index += !cursor->at) {
+        struct partition *table = keyspace_at(ctx->partitions, walk->index);
+        if (!command_covers(ctx, table)) continue;
+        if (walk->index >= PARTITION_COUNT) keyspace_open(ctx->partitions, table);
+        cursor->format = format_of(walk->index);
+        do {
+            bury_dead(ctx, table);
+            cursor->at = partition_scan(table, ctx->db, cursor->at, show_key, walk);
+            has_enough = has_enough || walk->seen >= wanted || --turns_left == 0;
+        } while (scan_cursor_continues(cursor, has_enough));
     }
-    place.index = next_index(ctx, place.index);
-    if (place.index == (MUTANT(scan_ends_with_shard) ? end : count)) return 0;
-    const uint64_t position = folded(ctx, place);
-    cursor = scan_cursor_of(position, bits) * PARTITION_COUNT +
-             (place.index < HOME_PARTITION ? place.index : HOME_PARTITION);
-    return ctx->visible && position ? cursor | signature(ctx->env) : cursor;
 }
 
-/* The cursor and the count of keys come first in the reply but are known last: moves the keys, written from
- * `start` on, back and puts both in front. */
-static void put_before(struct reply *reply, size_t start, uint64_t cursor, uint64_t count)
+static uint64_t next_cursor(const struct command_context *ctx, unsigned end, const struct scan_walk *walk)
 {
-    char digits[NUMBER_I64_MAX + 1], head[64];
-    int digits_len = (int)number_format_u64(digits, cursor);
-    size_t head_len = (size_t)snprintf(head, sizeof head, "*2\r\n$%d\r\n%.*s\r\n*%llu\r\n", digits_len,
-                                       digits_len, digits, (unsigned long long)count);
-    size_t keys_len = reply_len(reply) - start;
-    reply_raw(reply, head, head_len); /* makes room */
-    if (reply->failed) return;
-    memmove(reply->begin + start + head_len, reply->begin + start, keys_len);
-    memcpy(reply->begin + start, head, head_len);
+    const unsigned index = next_index(ctx, walk->index);
+    if (index == (MUTANT(scan_ends_with_shard) ? end : keyspace_count(ctx->partitions))) return 0;
+    DCHECK(index == walk->index || !walk->cursor.at);
+    const uint64_t table = index < PARTITION_COUNT ? index : (uint64_t)index << INDEX_SHIFT | HOME_PARTITION;
+    return table | scan_cursor_number(&walk->cursor) * PARTITION_COUNT;
 }
 
 void cmd_scan(struct command_context *ctx)
@@ -197,8 +164,11 @@ void cmd_scan(struct command_context *ctx)
     if (!parse_scan_options(ctx, &options)) return;
     size_t start = reply_len(ctx->reply);
     struct scan_walk walk = {.reply = ctx->reply, .options = &options};
-    cursor = walk_from(ctx, cursor, ctx->scan_partitions, &walk);
-    put_before(ctx->reply, start, cursor, walk.shown);
+    unsigned end = cursor % PARTITION_COUNT + ctx->scan_partitions;
+    if (end > keyspace_count(ctx->partitions)) end = keyspace_count(ctx->partitions);
+    if (!begin_walk(ctx, cursor, end, &walk)) return;
+    walk_tables(ctx, end, &walk);
+    scan_reply_prepend(ctx->reply, start, next_cursor(ctx, end, &walk), walk.shown);
 }
 
 void cmd_keys(struct command_context *ctx)

@@ -109,34 +109,30 @@ void cmd_smembers(struct command_context *ctx)
 static void show_member(void *context, struct slice member)
 {
     struct element_scan *scan = context;
-    scan->seen++;
     if (!element_scan_matches(scan, member)) return;
     reply_bulk_slice(scan->reply, member);
     scan->shown++;
 }
 
 /* An intset or a listpack is shown whole, whatever form it is kept in. */
-static uint64_t show_all(const struct value *set, struct element_scan *scan)
+static void show_all(const struct value *set, struct element_scan *scan)
 {
     struct set_iter iter;
     struct slice member;
     for (set_iter_begin(&iter, set); set_iter_next(&iter, &member);) show_member(scan, member);
-    return 0;
 }
 
 void cmd_sscan(struct command_context *ctx)
 {
     struct entry entry;
     struct element_scan scan;
-    uint64_t position;
-    if (!element_scan_cursor(ctx, &position)) return;
-    if (!command_open_read_typed(ctx, 1, ITEM_SET, &entry)) return;
-    if (!element_scan_begin(ctx, entry.item != NULL, position, &scan)) return;
+    if (!element_scan_begin(ctx, ITEM_SET, &entry, &scan)) return;
     if (!set_is_hashtable(&entry.value)) {
-        position = show_all(&entry.value, &scan);
+        show_all(&entry.value, &scan);
     } else {
-        do position = set_scan(&entry.value, position, show_member, &scan);
-        while (element_scan_wants_more(&scan, position));
+        if (!element_scan_resume(ctx, &entry, &scan)) return;
+        do scan.cursor.at = set_scan(&entry.value, scan.cursor.at, show_member, &scan);
+        while (element_scan_wants_more(&scan));
     }
-    element_scan_end(&scan, position);
+    element_scan_end(&scan);
 }

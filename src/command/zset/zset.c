@@ -279,7 +279,6 @@ static void show_member(void *context, struct slice member, double score)
 {
     struct score_scan *walk = context;
     char text[64];
-    walk->scan.seen++;
     if (!element_scan_matches(&walk->scan, member)) return;
     reply_bulk_slice(walk->scan.reply, member);
     walk->scan.shown++;
@@ -292,31 +291,27 @@ static void show_member(void *context, struct slice member, double score)
 }
 
 /* A listpack is shown whole and in order, whatever form it is kept in. */
-static uint64_t show_all(const struct value *zset, struct score_scan *walk)
+static void show_all(const struct value *zset, struct score_scan *walk)
 {
     struct zset_iter iter;
     struct slice member;
     double score;
     for (zset_iter_seek(zset, 0, &iter); zset_iter_next(&iter, &member, &score);)
         show_member(walk, member, score);
-    return 0;
 }
 
 void cmd_zscan(struct command_context *ctx)
 {
     struct entry entry;
     struct score_scan walk = {.skiplist = false};
-    uint64_t position;
-    if (!element_scan_cursor(ctx, &position)) return;
-    if (!command_open_read_typed(ctx, 1, ITEM_ZSET, &entry)) return;
-    if (!element_scan_begin(ctx, entry.item != NULL, position, &walk.scan)) return;
+    if (!element_scan_begin(ctx, ITEM_ZSET, &entry, &walk.scan)) return;
     walk.skiplist = zset_is_skiplist(&entry.value);
     if (!walk.skiplist) {
-        position = show_all(&entry.value, &walk);
+        show_all(&entry.value, &walk);
     } else {
-        do {
-            position = zset_scan(&entry.value, position, show_member, &walk);
-        } while (element_scan_wants_more(&walk.scan, position));
+        if (!element_scan_resume(ctx, &entry, &walk.scan)) return;
+        do walk.scan.cursor.at = zset_scan(&entry.value, walk.scan.cursor.at, show_member, &walk);
+        while (element_scan_wants_more(&walk.scan));
     }
-    element_scan_end(&walk.scan, position);
+    element_scan_end(&walk.scan);
 }

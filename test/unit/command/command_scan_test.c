@@ -4,7 +4,6 @@
 #include "test/unit/support/store_node.h"
 
 #include "command/key/scan_cursor.h"
-#include "command/scan_element.h"
 
 #define KEYS_STAY 6000
 
@@ -137,21 +136,82 @@ static void what_stays_is_seen(void **state)
             if (!seen[i]) fail_msg("seed %llu: k%d was not seen", (unsigned long long)seed, i);
             twice += seen[i] > 1;
         }
-        assert_true(twice < KEYS_STAY / 100);
+        assert_int_equal(twice, 0);
         free(seen);
         teardown(f);
     }
 }
 
+static const struct scan_format format = {.position_bits = 18, .tag_bits = 19, .counter_bits = 9};
+
 /* A bucket ends just behind the position that a cursor stands for, and the element between them is all that
  * COUNT asks for. A call that stopped there would return the cursor that it was given. */
 static void a_call_gets_past_its_own_cursor(void **state)
 {
-    uint64_t from = scan_cursor_position(12345, SCAN_CURSOR_BITS);
-    struct element_scan scan = {.from = from, .count = 1, .seen = 1};
-    assert_true(element_scan_wants_more(&scan, from + 256));
-    assert_false(element_scan_wants_more(&scan, scan_cursor_position(12346, SCAN_CURSOR_BITS)));
-    assert_false(element_scan_wants_more(&scan, 0));
+    const uint64_t unit = UINT64_C(1) << (64 - format.position_bits);
+    struct scan_cursor cursor = {.format = format, .at = 12345 * unit + 256};
+    assert_true(scan_cursor_continues(&cursor, true));
+    cursor.at += unit;
+    assert_false(scan_cursor_continues(&cursor, true));
+    assert_int_equal(cursor.at, 12346 * unit);
+    cursor = (struct scan_cursor){.format = format, .at = UINT64_MAX - 255};
+    assert_true(scan_cursor_continues(&cursor, true));
+    cursor.at = 0;
+    assert_false(scan_cursor_continues(&cursor, true));
+    assert_int_equal(scan_cursor_number(&cursor), 0);
+}
+
+/* The keys share a table. The client stays with each node for `burst` calls. */
+static void a_scan_through_several_nodes_ends(void **state)
+{
+    static const unsigned bursts[] = {1, 2, 7, 40, 100, 100000};
+    struct fixture *nodes[] = {setup(11), setup(12), setup(13)};
+    char name[32];
+    for (int i = 0; i < 3 * KEYS_STAY; i++) {
+        snprintf(name, sizeof name, "k%d{tag}", i / 3);
+        put_key(nodes[i % 3], name);
+        nodes[i % 3]->ctx.scan_partitions = PARTITION_COUNT;
+    }
+    for (size_t b = 0; b < ARRAY_LEN(bursts); b++) {
+        unsigned seen[KEYS_STAY] = {0}, calls = 0;
+        uint64_t cursor = 0, shown = 0;
+        do {
+            cursor = scan_once(nodes[calls / bursts[b] % 3], cursor, (const char *[]){NULL}, seen, &shown);
+            assert_true(++calls < 3 * KEYS_STAY / COMMAND_SCAN_COUNT);
+        } while (cursor);
+        for (int i = 0; i < KEYS_STAY; i++) assert_true(seen[i]);
+        if (bursts[b] == 1) assert_true(shown < KEYS_STAY + 100);
+        if (bursts[b] > calls) assert_int_equal(shown, KEYS_STAY);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(nodes); i++) teardown(nodes[i]);
+}
+
+/* This cursor of 0.4.0 is near the end of partition 7, and its low bits look like a full counter. */
+static void a_scan_advances_beside_old_members(void **state)
+{
+    struct fixture *f = setup(14);
+    const struct command scan = {.route = COMMAND_ROUTE_SCAN};
+    const struct bitmap256 all = bitmap_all();
+    const uint64_t position = UINT64_C(3) << 44, old = position | 63 << 8 | 7;
+    uint64_t shown = 0;
+    f->ctx.command = &scan;
+    f->ctx.has_old_members = true;
+    assert_true(scan_once(f, old, (const char *[]){NULL}, NULL, &shown) > position);
+    f->ctx.visible = &all;
+    assert_int_equal(scan_once(f, old, (const char *[]){NULL}, NULL, &shown), 7);
+    teardown(f);
+}
+
+static void the_last_restart_is_bounded(void **state)
+{
+    struct fixture *f = setup(10);
+    struct scan_cursor cursor = {.format = format, .at = UINT64_C(1) << 63, .tag = 1, .counter = 511};
+    const uint64_t number = scan_cursor_number(&cursor);
+    assert_true(scan_cursor_read(&cursor, &f->ctx, format, number, SCAN_WHOLE_MAX));
+    assert_true(cursor.is_whole && !cursor.at);
+    assert_false(scan_cursor_read(&cursor, &f->ctx, format, number, SCAN_WHOLE_MAX + 1));
+    assert_memory_equal(f->node->reply.begin, "-ERR invalid cursor: ", 21);
+    teardown(f);
 }
 
 static uint64_t scan_all(struct fixture *f, const char *const *options)
@@ -197,6 +257,8 @@ static void bad_arguments(void **state)
         {{"SCAN", "-1"}, "-ERR invalid cursor\r\n"},
         {{"SCAN", "18446744073709551616"}, "-ERR invalid cursor\r\n"},
         {{"SCAN", "18446744073709551615"}, "*2\r\n$1\r\n0\r\n*0\r\n"},
+        {{"SCAN", "35184372089087"},
+         "-ERR invalid cursor: it is from a node with home keys. Start again from 0\r\n"},
         {{"SCAN", " +0255"}, "*2\r\n$1\r\n0\r\n*0\r\n"},
         {{"SCAN", "x", "COUNT", "0"}, "-ERR invalid cursor\r\n"},
         {{"SCAN", "0", "COUNT", "0"}, "-ERR syntax error\r\n"},
@@ -241,9 +303,14 @@ static void random_keys_are_even(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(what_stays_is_seen),   cmocka_unit_test(a_call_gets_past_its_own_cursor),
-        cmocka_unit_test(options_select),       cmocka_unit_test(bad_arguments),
+        cmocka_unit_test(what_stays_is_seen),
+        cmocka_unit_test(a_call_gets_past_its_own_cursor),
+        cmocka_unit_test(options_select),
+        cmocka_unit_test(bad_arguments),
         cmocka_unit_test(random_keys_are_even),
+        cmocka_unit_test(a_scan_through_several_nodes_ends),
+        cmocka_unit_test(the_last_restart_is_bounded),
+        cmocka_unit_test(a_scan_advances_beside_old_members),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
