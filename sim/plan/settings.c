@@ -33,7 +33,8 @@ static const struct preset presets[] = {
      "nodes=3-9 ledger=3-12 round_ms=60000"},
     {"home",
      UNDER_FAULTS "home=some locks=yes scripts=yes nodes=1,2,3,3,3,3,3,4,5,5 spares=0,0,0,1-2 round_ms=6000 "
-                  "gap_ms=300-3000 log=none,saves,everysec,always,always,always,no,mixed reads=no,yes",
+                  "gap_ms=300-3000 log=none,saves,everysec,always,always,always,no,mixed reads=no,yes "
+                  "scans=no,yes",
      "rounds=4 round_ms=15000"},
     {"caching",
      UNDER_FAULTS "tracking=yes flushes=yes scripts=yes cluster=yes,yes,no factor=0-2 rounds=4 reckless=no "
@@ -232,6 +233,7 @@ static void drop_idle(struct settings *s)
     if (!s->ledger) s->hot = 0;
     if (!s->users || s->cold) s->edits = 0;
     if (s->large) s->backups = 0; /* `cost` counts elements, and a backup's slices are measured in time */
+    if (s->large) s->scans = 0;   /* it would also count those that a scan visits */
     if (s->repeats == REPEATS_MOVE && s->home != HOME_SOME) s->repeats = REPEATS_NONE;
     if (s->repeats == REPEATS_IMPORT && (!s->cluster || s->archive)) s->repeats = REPEATS_NONE;
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
