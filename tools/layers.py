@@ -3,7 +3,8 @@ import os
 
 # Each has its code for the cluster thread at its top, and its code for the shards in shard/.
 CLUSTER_FEATURES = tuple('cluster/' + name
-                         for name in 'stream origins repair causal placement eviction home adopt wholeness'.split())
+                         for name in ('stream origins repair causal placement events eviction home adopt '
+                                      'wholeness').split())
 # A directory may use the directories of its own row and of the rows above it. Every directory with C files is listed.
 ROWS = (
     'base',

@@ -32,6 +32,7 @@
 
 #include "cluster/causal/causal.h"
 #include "cluster/condition.h"
+#include "cluster/events/events.h"
 #include "cluster/eviction/ranks.h"
 #include "cluster/eviction/sharing.h"
 #include "cluster/home/claims.h"
@@ -245,6 +246,7 @@ struct cluster {
     struct wholeness_shared wholeness;
     struct transit transit;
     struct claims claims;
+    struct events_shared events;
     struct eviction_shared eviction;
     struct ranks_shared ranks;
     struct home_shared home;

@@ -24,6 +24,7 @@
 /* The state of this node's copy of an origin's subscriber counts (stream/subscribers.c). */
 struct subscriber_copy {
     bool exists, is_partial;
+    bool is_whole;                               /* it has every entry since a RESTART */
     uint64_t refused_at_bytes, refused_at_limit; /* when it last left out a name */
 };
 
@@ -264,6 +265,8 @@ struct cluster_thread {
     struct clock_state *clock;
     struct condition_state *condition;
     struct eviction_state *eviction;
+    struct feeds_state *feeds;
+    struct listener_state *event_listener;
     struct home_thread *home;
     struct hot_state *hot;
     struct lag_state *lag;

@@ -27,6 +27,8 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &follow_protocol,
     &missed_protocol,
     &subscribers_protocol,
+    &event_feeds_protocol, /* after spread: it sees each partition that is no longer served */
+    &event_listener_protocol,
     &claims_protocol,
     &wal_sync_protocol,
     &tls_watch_protocol,

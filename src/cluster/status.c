@@ -37,7 +37,8 @@ uint64_t cluster_memory_bytes(const struct cluster *cluster)
     const int64_t staged = atomic_load(&cluster->staged_bytes) + atomic_load(&cluster->parcel_bytes);
     return atomic_load(&cluster->backlog_bytes) + atomic_load(&cluster->side_bytes) + (uint64_t)staged +
            atomic_load(&cluster->tree_bytes) + atomic_load(&cluster->link_bytes) +
-           counts_bytes(cluster->subscribers) + atomic_load(&cluster->home.ring_bytes);
+           counts_bytes(cluster->subscribers) + atomic_load(&cluster->home.ring_bytes) +
+           atomic_load(&cluster->events.queued_bytes) + atomic_load(&cluster->events.unpublished_bytes);
 }
 
 void status_publish_table(struct cluster_thread *t)

@@ -195,6 +195,7 @@ struct doctor_case {
     unsigned tls_failure_node; /* 0: the peer is no known member */
     unsigned unserved_partitions;
     bool has_factor;
+    bool has_local_events; /* keyspace events are on, without cluster-keyspace-events or cluster-enabled */
     struct doctor_claims claims;
     struct doctor_drift drift;
     int64_t homeless_since_us; /* it has home keys, and knows no home; 0: not so */
@@ -251,6 +252,7 @@ enum doctor_cause {
     DOCTOR_NEEDS_HOME,
     DOCTOR_FEW_VOTERS,
     DOCTOR_SETTINGS_DRIFT,
+    DOCTOR_PARTIAL_EVENTS,
     DOCTOR_ARCHIVE_UNFENCED,
     DOCTOR_CAUSES
 };

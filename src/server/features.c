@@ -2,6 +2,7 @@
 #include "server/features.h"
 
 #include "cluster/backup/backup.h"
+#include "cluster/events/shard/service.h"
 #include "cluster/forward/forward.h"
 #include "cluster/settings/settings.h"
 #include "cluster/sentinel/sentinel.h"
@@ -20,11 +21,7 @@
  * - Redirects and forwarding go by the placement map that the peers have taken, and by the home.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service,      &replica_service,
-    &persist_service,   &peers_service,
-    &adopt_service,     &home_service,
-    &redirect_service,  &forwarding_service,
-    &followers_service, &migrate_service,
-    &sentinel_service,  &settings_service,
-    &backup_service,    NULL,
+    &load_service,     &replica_service,  &persist_service,    &peers_service,          &adopt_service,
+    &home_service,     &redirect_service, &forwarding_service, &followers_service,      &migrate_service,
+    &sentinel_service, &settings_service, &backup_service,     &cluster_events_service, NULL,
 };

@@ -99,6 +99,12 @@ struct usage_decay {
     int64_t period_began_ms;          /* of lfu-decay-time; 0: none has */
 };
 
+struct keyspace_event {
+    uint32_t class; /* one of CONFIG_EVENT_* */
+    uint8_t db;
+    struct slice name, key; /* neither `ptr` is NULL */
+};
+
 /* What a holder brings along. One per actor; changes only between commands. */
 struct store_env {
     int64_t now_ms;     /* wall clock of this turn */
@@ -142,7 +148,7 @@ struct store_env {
     /* Keyspace events (event.h): the classes that are told, as in notify-keyspace-events; none while neither
      * K nor E is on. */
     uint32_t event_classes;
-    void (*notify)(struct store_env *env, const char *event, struct slice key, uint8_t db);
+    void (*notify)(struct store_env *env, const struct keyspace_event *event);
     uint32_t home_only_event_classes; /* those of `event_classes` that are on only for home keys */
     void (*notify_home)(const struct entry *entry, uint32_t event_class, const char *event); /* or NULL */
     /* For client-side caching: a key of a partition that `is_tracked` has changed, or with NULL any of them.

@@ -409,6 +409,8 @@ static void look_at_config(struct doctor_case *c, const struct config *config, b
     c->evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     c->evicts_any_key = config_policy_evicts_any_key(config->maxmemory_policy);
     c->logs = config->appendonly;
+    c->has_local_events =
+        notify_classes(config) && !config->cluster_keyspace_events && !config->cluster_enabled;
     c->syncs_always = config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS;
 }
 

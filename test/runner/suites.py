@@ -303,6 +303,7 @@ SLOW = [
     # placement
     waiting('holder-choice', 35, 'test/blackbox/placement/holder_choice_test.py --server {server} --shards 2'),
     waiting('placement', 65, 'test/blackbox/placement/placement_test.py --server {server} --shards 2', parts=2),
+    waiting('keyspace-events', 30, 'test/blackbox/placement/keyspace_events_test.py --server {server} --shards 2'),
     waiting('restarted-holder', 8, 'test/blackbox/placement/restarted_holder_test.py --server {server} --shards 2'),
     waiting('placement-observe', 20, 'test/blackbox/placement/placement_observe_test.py --server {server} --shards 2'),
     waiting('whole-backup', 110, 'test/blackbox/placement/whole_backup_test.py --server {server} --shards 2', parts=3),

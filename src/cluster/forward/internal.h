@@ -264,6 +264,8 @@ struct forward_client {
     /* messages.c */
     struct forward_subscriptions subscriptions;
     int64_t messages_wait_us; /* monotonic: since when the command being routed has waited there; or 0 */
+    /* service.c */
+    uint64_t events_version; /* that its replies wait for: E1 of cluster/events/events.h */
     /* session_tokens.c */
     uint64_t used_nodes;       /* that have answered its commands, also by a hot replica */
     bool has_waited_for_token; /* since its last read */

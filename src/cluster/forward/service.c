@@ -1,6 +1,7 @@
 /* The service: follows the map and the links, and sends and receives batches. See forward.h. */
 #include "cluster/forward/internal.h"
 
+#include "cluster/events/shard/service.h"
 #include "replication/primary/followers.h"
 #include "session/waiter.h"
 #include "shard/take.h"
@@ -251,13 +252,36 @@ static bool session_outlives_stop(const struct session *session)
     return forward_client_of(session)->proxy.is_running && now_us < own->stop_us + STOP_US;
 }
 
+static void subscriptions_changed(struct session *session)
+{
+    struct forward_shard *own = forward_state(session->shard);
+    messages_subscriptions_changed(session);
+    const uint64_t version = own->cluster ? cluster_events_note_subscription(own->cluster) : 0;
+    if (!version) return;
+    struct forward_client *client = forward_attach(own, session);
+    if (!client) {
+        session->out.failed = true; /* it must not be answered early */
+        return;
+    }
+    client->events_version = version;
+    client->relay.holds_replies = true;
+}
+
+static bool has_event_sources(struct forward_shard *own, const struct forward_client *client)
+{
+    if (atomic_load(&own->cluster->events.confirmed_version) >= client->events_version) return true;
+    forward_retry_in(own, FORWARD_SOON_US);
+    return false;
+}
+
 static enum service_reply check_reply(struct shard *shard, struct session *session)
 {
     struct forward_shard *own = forward_state(shard);
     struct forward_client *client = forward_client_of(session);
     if (LIKELY(!client || !client->relay.holds_replies)) return SERVICE_REPLY_GOES;
-    client->relay.holds_replies =
-        !code_is_shared(own, client) || !messages_subscriptions_are_known(own, client);
+    client->relay.holds_replies = !code_is_shared(own, client) ||
+                                  !messages_subscriptions_are_known(own, client) ||
+                                  !has_event_sources(own, client);
     own->holds_replies |= client->relay.holds_replies;
     return client->relay.holds_replies ? SERVICE_REPLY_WAITS : SERVICE_REPLY_GOES;
 }
@@ -277,7 +301,7 @@ const struct service forwarding_service = {
     .free_node = shared_values_free,
     .session_outlives_stop = session_outlives_stop,
     .sources_changed = code_changed,
-    .subscriptions_changed = messages_subscriptions_changed,
+    .subscriptions_changed = subscriptions_changed,
     .invalidate_remote = tracked_reads_invalidate,
     .redirect_remote = redirected_tracking_send,
     .due_us = due_us,

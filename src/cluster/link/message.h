@@ -60,12 +60,14 @@ enum link_message {
     LINK_USED,
     LINK_ORIGINS, /* alias | dots may contain it u8 | origin u64, for each alias that is new or has changed */
     LINK_SECRETS, /* secrets.h */
-    LINK_SENTINEL,  /* sentinel_ports.h */
-    LINK_SETTINGS,  /* settings/settings.h */
-    LINK_BACKUP,    /* backup/backup.h */
-    LINK_WHOLENESS, /* wholeness/partitions.c */
-    LINK_PUBLISHED, /* stream/missed.h */
-    LINK_RANKS,     /* eviction/ranks.h */
+    LINK_SENTINEL,   /* sentinel_ports.h */
+    LINK_SETTINGS,   /* settings/settings.h */
+    LINK_BACKUP,     /* backup/backup.h */
+    LINK_WHOLENESS,  /* wholeness/partitions.c */
+    LINK_PUBLISHED,  /* stream/missed.h */
+    LINK_RANKS,      /* eviction/ranks.h */
+    LINK_ASK_EVENTS, /* events/events.h; from protocol 12 */
+    LINK_EVENTS,
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -83,10 +83,13 @@ static void subscribers_take(struct cluster_link *link, struct reader *reader)
         const unsigned kind = read_byte(reader);
         if (kind == RESTART) {
             drop_copy(t, log);
+            log->subscribers.is_whole = true;
             continue;
         }
         if (kind == VERSION) {
-            atomic_store(&t->shared->nodes[log->node].subscribers_version, read_varint(reader));
+            const uint64_t version = read_varint(reader);
+            atomic_store(&t->shared->nodes[log->node].subscribers_version, version);
+            if (log->subscribers.is_whole) counts_set_version(counts, log->origin, version);
             continue;
         }
         const uint64_t count = read_varint(reader);
@@ -96,6 +99,7 @@ static void subscribers_take(struct cluster_link *link, struct reader *reader)
         log->subscribers.exists = true;
         if (counts_put(counts, log->origin, kind, name, count, limit_bytes(t))) continue;
         log->subscribers.is_partial = true;
+        log->subscribers.is_whole = false;
         log->subscribers.refused_at_bytes = counts_copied_bytes(counts);
         log->subscribers.refused_at_limit = limit_bytes(t);
     }

@@ -14,7 +14,8 @@ struct event {
 static void notify(const struct crdt *crdt, uint8_t db, struct slice key, struct event event)
 {
     struct store_env *env = crdt->partition->env;
-    if (env->event_classes & event.class) env->notify(env, event.name, key, db);
+    if (env->event_classes & event.class)
+        env->notify(env, &(struct keyspace_event){event.class, db, {event.name, strlen(event.name)}, key});
 }
 
 static struct event generic(const char *name)

@@ -8,6 +8,7 @@
 #include "base/glob.h"
 #include "base/hash.h"
 #include "io/mutex.h"
+#include "shard/pubsub/notify.h"
 
 #define SWEEP_ENTRIES  16384
 #define ENTRY_OVERHEAD 24 /* its share of the buckets, and the allocator's header */
@@ -30,6 +31,7 @@ struct count_list {
 struct count_table {
     struct count_table *next;
     uint64_t origin, bytes;
+    uint64_t version; /* of a copy; 0: it may lack names */
     struct chain entries[TOPIC_KINDS];
     struct count_list lists[LIST_KINDS];
     struct counts_cursor *cursors;
@@ -50,7 +52,8 @@ struct subscriber_counts {
     struct count_table own; /* the copies follow it */
     struct count_entry *garbage;
     _Atomic uint64_t bytes, copied_bytes;
-    _Atomic uint64_t version;
+    _Atomic uint64_t version, event_version;
+    _Atomic int64_t event_subscriptions;
     _Atomic bool has_news;
 };
 
@@ -223,6 +226,7 @@ static void drop_if_unused(struct subscriber_counts *counts, struct count_table 
 
 static void clear(struct subscriber_counts *counts, struct count_table *table)
 {
+    table->version = 0;
     if (!table->bytes) return;
     for (struct count_list *list = table->lists; list < table->lists + LIST_KINDS; list++) {
         if (!list->last) continue;
@@ -277,6 +281,10 @@ bool counts_add(struct subscriber_counts *counts, enum topic_kind kind, struct s
     const bool is_counted = entry || insert(counts, &counts->own, kind, name, 1);
     if (entry) update(counts, &counts->own, entry, entry->count + (uint32_t)change);
     if (is_counted) atomic_fetch_add(&counts->version, 1);
+    if (is_counted && notify_may_reach(kind, name)) {
+        atomic_fetch_add(&counts->event_subscriptions, change);
+        if (change > 0) atomic_store(&counts->event_version, counts_version(counts));
+    }
     io_mutex_unlock(&counts->mutex);
     atomic_store(&counts->has_news, true);
     return is_counted;
@@ -355,6 +363,31 @@ uint64_t counts_each_name(struct subscriber_counts *counts, enum topic_kind kind
     return names;
 }
 
+/* ---- keyspace events ---- */
+
+bool counts_have_event_subscribers(const struct subscriber_counts *counts)
+{
+    return atomic_load(&counts->event_subscriptions) > 0;
+}
+
+uint64_t counts_event_version(const struct subscriber_counts *counts)
+{
+    return atomic_load(&counts->event_version);
+}
+
+bool counts_may_receive(struct subscriber_counts *counts, uint64_t origin, uint64_t version,
+                        struct slice channel)
+{
+    const uint64_t hash = hash_name(counts, channel);
+    io_mutex_lock(&counts->mutex);
+    const struct count_table *table = find_table(counts, origin);
+    const struct count_entry *entry = table ? find_entry(table, TOPIC_CHANNEL, hash, channel) : NULL;
+    const bool may_receive = !table || table->version < version || (entry && entry->count) ||
+                             sum_matching(&table->entries[TOPIC_PATTERN], channel);
+    io_mutex_unlock(&counts->mutex);
+    return may_receive;
+}
+
 /* ---- copies ---- */
 
 bool counts_put(struct subscriber_counts *counts, uint64_t origin, enum topic_kind kind, struct slice name,
@@ -368,6 +401,7 @@ bool counts_put(struct subscriber_counts *counts, uint64_t origin, enum topic_ki
     const bool fits = table && counts_copied_bytes(counts) + entry_bytes(name.len) <= limit_bytes;
     const bool is_kept = entry || !count || (fits && insert(counts, table, kind, name, (uint32_t)count));
     if (entry) update(counts, table, entry, (uint32_t)count);
+    if (table && !is_kept) table->version = 0;
     if (table) drop_if_unused(counts, table);
     io_mutex_unlock(&counts->mutex);
     return is_kept;
@@ -376,6 +410,14 @@ bool counts_put(struct subscriber_counts *counts, uint64_t origin, enum topic_ki
 uint64_t counts_copied_bytes(const struct subscriber_counts *counts)
 {
     return atomic_load(&counts->copied_bytes);
+}
+
+void counts_set_version(struct subscriber_counts *counts, uint64_t origin, uint64_t version)
+{
+    io_mutex_lock(&counts->mutex);
+    struct count_table *table = find_table(counts, origin);
+    if (table) table->version = version;
+    io_mutex_unlock(&counts->mutex);
 }
 
 void counts_clear(struct subscriber_counts *counts, uint64_t origin)

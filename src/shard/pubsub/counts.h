@@ -42,12 +42,23 @@ uint64_t counts_receivers(struct subscriber_counts *counts, enum topic_kind kind
 uint64_t counts_each_name(struct subscriber_counts *counts, enum topic_kind kind,
                           void (*visit)(void *context, struct slice name), void *context);
 
+/* ---- keyspace events ---- */
+
+bool counts_have_event_subscribers(const struct subscriber_counts *counts); /* on this node */
+/* The counts_version() of the last subscription that may get such events. */
+uint64_t counts_event_version(const struct subscriber_counts *counts);
+/* False only if the origin's copy is whole, has reached `version`, and has no receiver for the channel. */
+bool counts_may_receive(struct subscriber_counts *counts, uint64_t origin, uint64_t version,
+                        struct slice channel);
+
 /* ---- copies of other origins' tables ---- */
 
 /* A count of 0 removes the name. False: it is left out, for `limit_bytes` or for lack of memory. */
 bool counts_put(struct subscriber_counts *counts, uint64_t origin, enum topic_kind kind, struct slice name,
                 uint64_t count, uint64_t limit_bytes);
 uint64_t counts_copied_bytes(const struct subscriber_counts *counts); /* what that limit applies to */
+/* The copy has all names of this counts_version() of its origin, until it is cleared or leaves one out. */
+void counts_set_version(struct subscriber_counts *counts, uint64_t origin, uint64_t version);
 void counts_clear(struct subscriber_counts *counts, uint64_t origin);
 void counts_hide(struct subscriber_counts *counts, uint64_t origin, bool is_hidden); /* from readers */
 void counts_sweep(struct subscriber_counts *counts); /* frees a slice of what has been cleared */

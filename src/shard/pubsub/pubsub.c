@@ -6,6 +6,7 @@
 #include "base/glob.h"
 #include "base/mark.h"
 #include "shard/pubsub/loss.h"
+#include "shard/pubsub/notify.h"
 #include "shard/pubsub/topic.h"
 #include "types/limits.h"
 
@@ -122,24 +123,13 @@ bool pubsub_lose_everywhere(struct node *node)
     return atomic_load(&node->listening_bytes) > 0;
 }
 
-/* Only the pattern's start is looked at, up to its first special character. */
-static bool may_match_events(struct slice pattern)
-{
-    static const char prefix[] = "__key";
-    for (size_t i = 0; i < sizeof prefix - 1; i++) {
-        if (i == pattern.len) return false;
-        if (pattern.ptr[i] != prefix[i]) return pattern.ptr[i] && strchr("*?[\\", pattern.ptr[i]);
-    }
-    return true;
-}
-
 static void address_events(const struct node *node, struct mailing *mailing)
 {
     const struct chain *chains[] = {&node->topics[TOPIC_EVERYWHERE], &node->patterns};
     for (size_t i = 0; i < ARRAY_LEN(chains); i++) {
         for (struct chain_node *at = chain_walk(chains[i], NULL); at; at = chain_walk(chains[i], at)) {
             const struct topic *topic = OWNER_OF(at, struct topic, node);
-            if (may_match_events(topic->name)) address(mailing, topic);
+            if (notify_may_reach(topic->kind, topic->name)) address(mailing, topic);
         }
     }
 }

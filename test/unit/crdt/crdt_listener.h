@@ -10,13 +10,14 @@
 
 static char heard[NODES_MAX][1000];
 
-static void hear(struct store_env *env, const char *event, struct slice key, uint8_t db)
+static void hear(struct store_env *env, const struct keyspace_event *event)
 {
+    const struct slice key = event->key;
     FOR_EACH_MEMBER(node) {
         char *text = heard[node - world.nodes];
         size_t len = strlen(text);
         if (env != &node->store->env) continue;
-        (void)snprintf(text + len, sizeof heard[0] - len, "%s%s:%.*s", len ? " " : "", event,
+        (void)snprintf(text + len, sizeof heard[0] - len, "%s%s:%.*s", len ? " " : "", event->name.ptr,
                        (int)(key.len - strlen(TAG)), key.ptr + strlen(TAG));
     }
 }

@@ -80,7 +80,7 @@ static void close_subscribers(struct home_shard *own, enum home_event_kind loss)
         if (pubsub_lose_everywhere(node))
             report_loss(node, "This node may have missed messages that were published through the home, and "
                               "disconnects its subscribers");
-    } else if (shard_env(own->shard)->event_classes && pubsub_lose_events(own->shard)) {
+    } else if (notify_classes(shard_config(own->shard)) && pubsub_lose_events(own->shard)) {
         report_loss(node,
                     "This node has missed keyspace events of home keys, and disconnects their subscribers");
     }
@@ -111,8 +111,8 @@ bool home_events_publish(struct home_shard *own, const struct home_letter *lette
         } else if (event.kind == HOME_LOST_MESSAGES || event.kind == HOME_LOST_EVENTS) {
             if (!(losses >> event.kind & 1)) close_subscribers(own, event.kind);
             losses |= UINT32_C(1) << event.kind;
-        } else if (event.kind < HOME_NOLOOP && env->event_classes >> event.kind & 1) {
-            env->notify(env, event.name.ptr, event.text, event.db);
+        } else if (event.kind < HOME_NOLOOP) {
+            notify_publish(env, &(struct keyspace_event){1U << event.kind, event.db, event.name, event.text});
         }
         own->published_bytes = letter->len - (size_t)(reader.end - reader.at);
     }

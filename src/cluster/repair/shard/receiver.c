@@ -5,6 +5,7 @@
 #include "cluster/repair/shard/exchange.h"
 
 #include "base/mutant.h"
+#include "cluster/events/shard/service.h"
 #include "crdt/partition/doubt/doubt.h"
 #include "crdt/partition/notices.h"
 
@@ -200,6 +201,7 @@ static void join(struct peers_shard *own, unsigned p)
         exchange->status = REPAIR_FAILED;
     if (exchange->status == REPAIR_STAGED) {
         exchange->has_news = has_news(part);
+        if (exchange->has_news) cluster_events_note_repair(own, p);
         exchange->has_missing = atomic_load(&own->cluster->evicts) && crdt_has_missing(part->crdt);
         exchange->status = repair_receiver_resume(exchange->receiver, &exchange->out);
         if (exchange->first->kind == PARCEL_COMPARE) crdt_repair_keep_evicted(part->crdt);
@@ -229,15 +231,16 @@ bool peers_repair_join(struct peers_shard *own, unsigned partition)
 }
 
 /* On a causal node, a join that brings no new change keeps the order as it is. Anti-entropy leaves any other
- * to the frames. */
+ * to the frames. So it does where a join would disconnect the subscribers of keyspace events. */
 static void run_staged(struct peers_shard *own, unsigned p)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
     const bool needs_order = own->cluster->is_causal && has_news(part);
+    const bool needs_events = atomic_load(&own->cluster->events.listeners[p]) && has_news(part);
     /* A handover that has begun meanwhile would drop these changes without their being confirmed. */
     const bool is_sealed = shared_has(&own->cluster->spread.ignored, p);
-    if (is_sealed || (needs_order && exchange->first->kind == PARCEL_COMPARE)) {
+    if (is_sealed || ((needs_order || needs_events) && exchange->first->kind == PARCEL_COMPARE)) {
         end_receiver(own, part, PARCEL_SKIPPED);
     } else if (needs_order && !peers_causal_may_join(own->cluster, exchange->first->route->node)) {
         if (!exchange->is_reported)
