@@ -78,6 +78,7 @@ cluster-grace-ms: 300000
 {{- end -}}
 {{- if eq .Values.mode "partitioned" -}}
   {{- $_ := set $set "cluster-replication-factor" .Values.replicationFactor -}}
+  {{- $_ = set $set "cluster-keyspace-events" "yes" -}}
 {{- end -}}
 {{- if .Values.sentinel.enabled -}}
   {{- $_ := set $set "sentinel-port" 26379 -}}
