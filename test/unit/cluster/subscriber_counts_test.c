@@ -159,11 +159,26 @@ static void a_reader_learns_the_version_with_the_last_change(void **state)
     counts_destroy(own);
 }
 
+static void only_a_whole_and_current_copy_rules_out_a_channel(void **state)
+{
+    struct subscriber_counts *counts = counts_create(2);
+    assert_true(counts_may_receive(counts, ORIGIN, 5, SLICE("other")));
+    assert_true(counts_put(counts, ORIGIN, TOPIC_PATTERN, SLICE("n*"), 1, UINT64_MAX));
+    counts_set_version(counts, ORIGIN, 5);
+    assert_true(counts_may_receive(counts, ORIGIN, 5, SLICE("news")));
+    assert_false(counts_may_receive(counts, ORIGIN, 5, SLICE("other")));
+    assert_true(counts_may_receive(counts, ORIGIN, 6, SLICE("other")));
+    assert_false(counts_put(counts, ORIGIN, TOPIC_CHANNEL, SLICE("other"), 1, 0));
+    assert_true(counts_may_receive(counts, ORIGIN, 5, SLICE("other")));
+    counts_destroy(counts);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(copies_follow_through_a_relay),
                                        cmocka_unit_test(nodes_add_up_and_a_name_counts_once),
                                        cmocka_unit_test(a_reader_learns_the_version_with_the_last_change),
+                                       cmocka_unit_test(only_a_whole_and_current_copy_rules_out_a_channel),
                                        cmocka_unit_test(a_million_channels_stay_within_the_bounds)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
