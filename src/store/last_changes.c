@@ -32,11 +32,11 @@ void last_changes_note_all(struct partition *partition)
 
 static bool mutant_skips(const struct partition *partition, const struct record *record)
 {
-    const bool deletes = record->op == RECORD_KEY_DELETE;
-    if (MUTANT(reads_uncommitted_write)) return partition->has_one_writer && !deletes;
-    if (MUTANT(reads_uncommitted_deletion)) return partition->has_one_writer && deletes;
-    if (MUTANT(reads_unsynced_write)) return !partition->has_one_writer && !deletes;
-    if (MUTANT(reads_unsynced_deletion)) return !partition->has_one_writer && deletes;
+    if (MUTANT(reads_uncommitted_write)) return partition->has_one_writer && record->op != RECORD_KEY_DELETE;
+    if (MUTANT(reads_uncommitted_deletion))
+        return partition->has_one_writer && record->op == RECORD_KEY_DELETE;
+    if (MUTANT(reads_unsynced_write)) return !partition->has_one_writer && record->op != RECORD_KEY_DELETE;
+    if (MUTANT(reads_unsynced_deletion)) return !partition->has_one_writer && record->op == RECORD_KEY_DELETE;
     return false;
 }
 
