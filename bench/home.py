@@ -110,25 +110,24 @@ def bullmq(options: argparse.Namespace) -> None:
 
 def get_latency_us(reader: Any, writer: Any | None) -> tuple[float, float]:
     """The p50 and p99 of one client's GETs. The writers have a fixed rate, so that the CPUs are not saturated."""
-    def load(server: Any, words: str) -> list[str]:
-        return [os.path.join(ROOT, 'build', 'weft-bench'), '--port', str(server.port), '--keys', '10000', '--quiet',
-                '--json', *words.split()]
-    subprocess.check_output(load(reader, '--prefix lock:r --preload --requests 0'))
+    def load(server: Any, words: str) -> bytes:
+        return subprocess.check_output([os.path.join(ROOT, 'build', 'weft-bench'), '--port', str(server.port),
+                                        '--keys', '10000', '--quiet', '--json', *words.split()])
+    load(reader, '--prefix lock:r --preload --requests 0')
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        writes = writer and pool.submit(subprocess.check_output,
-                                        load(writer, '--prefix lock:w --mix set --open-rate 5000 --duration 2.5'))
-        output = subprocess.check_output(load(reader, '--prefix lock:r --connections 1 --warmup 0.3 --duration 2'))
+        writes = writer and pool.submit(load, writer, '--prefix lock:w --mix set --open-rate 5000 --duration 2.5')
+        output = load(reader, '--prefix lock:r --connections 1 --warmup 0.3 --duration 2')
         if writes:
             writes.result()
-    latency = json.loads(output)['latency_us']
+    latency = json.loads(output)['run']['latency_us']
     return latency['p50'], latency['p99']
 
 
 def reads(options: argparse.Namespace) -> None:
     def report(name: str, reader: Any, writer: Any) -> None:
         rounds = [(*get_latency_us(reader, None), *get_latency_us(reader, writer)) for _ in range(options.rounds)]
-        print('%-18s GET alone: p50 %.0f us, p99 %.0f us; beside writers of other keys: p50 %.0f us, p99 %.0f us'
-              % (name, *map(statistics.median, zip(*rounds, strict=True))), flush=True)
+        row = '{:18} GET alone: p50 {:.0f} us, p99 {:.0f} us; beside writers: p50 {:.0f} us, p99 {:.0f} us'
+        print(row.format(name, *map(statistics.median, zip(*rounds, strict=True))), flush=True)
     with three_nodes(options.server) as (home, other, _):
         report('the home of three', home, home)
         report('another of three', other, home)
