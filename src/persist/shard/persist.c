@@ -170,6 +170,7 @@ static void commit(struct shard *shard, void *state)
     struct session *session = dispatch_current_session(shard);
     if (session) session->logged = epoch;
     own->last_epoch = epoch;
+#pragma GCC unroll 4
     for (unsigned word = 0; word < 4; word++) {
         for (uint64_t bits = own->changed.words[word]; bits; bits &= bits - 1) {
             unsigned p = word * 64 + (unsigned)__builtin_ctzll(bits);
