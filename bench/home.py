@@ -109,14 +109,14 @@ def bullmq(options: argparse.Namespace) -> None:
 
 
 def get_latency_us(reader: Any, writer: Any | None) -> tuple[float, float]:
-    """The p50 and p99 of one client's GETs. The writers have a fixed rate, so that the CPUs are not saturated."""
+    """The p50 and p99 of GETs. Rates are fixed: a closed loop would send most reads while no write is pending."""
     def load(server: Any, words: str) -> bytes:
         return subprocess.check_output([os.path.join(ROOT, 'build', 'weft-bench'), '--port', str(server.port),
                                         '--keys', '10000', '--quiet', '--json', *words.split()])
     load(reader, '--prefix lock:r --preload --requests 0')
     with concurrent.futures.ThreadPoolExecutor() as pool:
         writes = writer and pool.submit(load, writer, '--prefix lock:w --mix set --open-rate 5000 --duration 2.5')
-        output = load(reader, '--prefix lock:r --connections 1 --warmup 0.3 --duration 2')
+        output = load(reader, '--prefix lock:r --connections 10 --open-rate 1000 --warmup 0.3 --duration 2')
         if writes:
             writes.result()
     latency = json.loads(output)['run']['latency_us']
