@@ -271,7 +271,8 @@ struct cluster {
     _Atomic unsigned horizon_holder;
     _Atomic unsigned partitions_lacking; /* in the repair under way */
     _Atomic uint64_t merged_changes, refused_changes, dropped_batches;
-    _Atomic uint64_t message_losses; /* for which subscribers were closed */
+    _Atomic uint64_t message_losses;              /* for which subscribers or tracking clients were closed */
+    _Atomic uint64_t fence_index, fence_position; /* that shards ask for (stream/fences.h); 0: none */
     _Atomic uint64_t repairs_given, repairs_taken, repaired_keys;
     _Atomic uint64_t returned_changes, outdated_changes; /* of data from 0.1.0 */
     _Atomic uint64_t compared_partitions, differing_keys;

@@ -9,6 +9,7 @@
 #include "cluster/link/pace.h"
 #include "cluster/link/tunnel.h"
 #include "cluster/protocols.h"
+#include "cluster/stream/fences.h"
 #include "cluster/stream/missed.h"
 #include "cluster/stream/wal_sync.h"
 #include "cluster/wholeness/internal.h"
@@ -56,6 +57,7 @@ struct replog {
     bool has_ended;   /* as of the last tick; see origins/retire.c */
     bool is_unlisted; /* this node's reports leave it out */
     bool was_linked;  /* with this process */
+    struct fence fence;
     struct origin_messages messages;
     struct subscriber_copy subscribers;
     struct causal_origin causal;
@@ -141,6 +143,7 @@ struct cluster_link {
     struct link_follow *follows;
     unsigned follow_count, follow_turn;
     uint64_t told_published;              /* a version of stream/missed.c */
+    uint64_t told_fences;                 /* ... of stream/fences.c */
     uint64_t asked, ack_wanted, ack_sent; /* positions */
     int64_t acked_us, opened_us;
     uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
@@ -267,6 +270,7 @@ struct cluster_thread {
     struct eviction_state *eviction;
     struct feeds_state *feeds;
     struct listener_state *event_listener;
+    struct fences_state *fences;
     struct home_thread *home;
     struct hot_state *hot;
     struct lag_state *lag;
@@ -276,6 +280,7 @@ struct cluster_thread {
     struct ranks_state *ranks;
     struct retire_state *retire;
     struct reuse_state *reuse;
+    struct staleness_state *staleness;
     struct tls_watch *tls_watch;
     struct transit_state *transit;
     struct trouble_state *trouble;

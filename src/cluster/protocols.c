@@ -18,8 +18,10 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &causal_protocol,
     &repair_protocol,
     &aliases_protocol, /* the first to fill a link: other messages use the aliases */
+    &fences_protocol,  /* before all that may carry a pub/sub message */
     &home_view_protocol,
     &home_protocol, /* before transit: a reply then seldom has to wait for its entry */
+    &staleness_protocol,
     &hot_protocol,
     &transit_protocol,
     &eviction_protocol,

@@ -31,7 +31,7 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
 {
     if (!keys) return 0;
     if (UNLIKELY(command->flags & COMMAND_PUBSUB) && command->flags & COMMAND_SUBSCRIBER)
-        return home_has_everything(keys) ? HOME_SUBSCRIBES : 0;
+        return keys->has_all ? HOME_SUBSCRIBES : 0;
     switch ((enum command_route)command->route) {
     case COMMAND_ROUTE_KEY: return command->key_first < argc ? use_of_key(keys, argv[command->key_first]) : 0;
     case COMMAND_ROUTE_KEYS: return use_of_keys(keys, command, argv, argc);

@@ -235,6 +235,21 @@ struct forward_poll {
     int64_t next_us; /* monotonic: not before then */
 };
 
+/* ---- listeners.c ---- */
+
+enum listeners_cause {
+    LISTENERS_STALE,
+    LISTENERS_PARTIAL,
+    LISTENERS_UNLINKED,
+    LISTENERS_UNORDERED,
+    LISTENERS_CAUSES
+};
+
+struct forward_listeners {
+    int64_t flush_us, log_us[LISTENERS_CAUSES]; /* monotonic: the next one is not before then */
+    bool has_flushed;                           /* since the node became stale */
+};
+
 /* ---- a session, which may be a proxy too ---- */
 
 struct forward_client {
@@ -306,7 +321,9 @@ struct forward_shard {
     uint64_t home_term;
     int64_t home_since_us; /* monotonic: when that or the patterns last changed */
     bool has_new_home, has_new_home_keys;
-    int64_t homeless_since_us; /* monotonic: since when no home has been in reach; 0: one is */
+    bool reaches_home;
+    int64_t election_since_us; /* monotonic: since when it has had none, and one could be elected; or 0 */
+    struct forward_listeners listeners;
     struct forward_poll poll;
     bool holds_replies; /* of clients that have changed scripts, functions or subscriptions */
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
@@ -549,6 +566,11 @@ bool messages_subscriptions_are_known(struct forward_shard *own, struct forward_
 void messages_follow_home(struct forward_shard *own); /* in each iteration */
 void messages_poll(struct forward_shard *own);        /* on lane 0, at the end of each iteration */
 
+/* ---- listeners.c ---- */
+void listeners_log(struct forward_shard *own, enum listeners_cause cause); /* at a limited rate */
+void listeners_dismiss(struct forward_shard *own, struct session *session, enum listeners_cause cause);
+void listeners_tick(struct forward_shard *own);
+
 /* ---- causes.c ---- */
 bool causes_apply(const struct forward_shard *own);
 /* Appends the record that has to precede a batch to this node. False: it needs none. */
@@ -685,7 +707,7 @@ enum reply_state redirected_tracking_ask(struct forward_shard *own, const struct
 void redirected_tracking_take(struct forward_shard *own, const struct forward_source *source,
                               enum request_kind kind, struct reader *reader);
 bool redirected_tracking_send(struct shard *shard, const struct tracking_message *message);
-void redirected_tracking_check(const struct forward_shard *own, struct session *session); /* in a sweep */
+void redirected_tracking_check(struct forward_shard *own, struct session *session); /* in a sweep */
 
 /* ---- hot_reads.c ---- */
 /* A read for one other node. True: a copy has answered it. Else the plan's hole may have become a fetch. */
@@ -712,7 +734,7 @@ void tracked_reads_invalidate(struct shard *shard, unsigned node, uint64_t clien
                               const struct slice *key);
 void tracked_reads_follow_map(struct forward_shard *own);
 /* Closes a BCAST client that can read keys of whose changes this node does not hear. */
-void tracked_reads_end_broadcast(const struct forward_shard *own, struct session *session);
+void tracked_reads_end_broadcast(struct forward_shard *own, struct session *session);
 
 /* ---- proxy.c ---- */
 void proxy_take_request(struct forward_shard *own, const struct forward_source *source,

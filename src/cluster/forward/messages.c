@@ -5,9 +5,9 @@
  * message is, unless no home can be had. Then the following holds, and otherwise P1 as far as the members
  * answer in time:
  *
- *  P1 The two ways do not keep order with each other. So a connection changes its way only when all members
- *     have delivered its earlier messages. If that cannot be shown, it is closed, and its command does not
- *     run.
+ *  P1 The two ways do not keep order with each other. So a connection that changes its way waits until all
+ *     members have delivered its earlier messages. For those that may not have, the node sets a fence
+ *     (stream/fences.h). Where that cannot help, the connection is closed, and its command does not run.
  *  P2 A subscription changes only when this node has delivered all that the home had committed by then. So
  *     does CLIENT TRACKING, since the node's own copy of the keys causes invalidations too.
  *  P3 The change is confirmed when the other members count it, so any of them can answer PUBSUB, or be the
@@ -15,50 +15,55 @@
  *
  *     SUBSCRIBE ─▶ sync with the home ─▶ deliver up to its commit ─▶ run ─▶ sync with all ─▶ reply
  *
- * P2 and P3 give way on a node that has no home or is far behind, so that a subscriber never hangs.
+ * P2 and P3 give way if no home is elected or the node is far behind, so that a subscriber never hangs.
  *
- * Tests: test/blackbox/home/home_messages_test.py, sim/apps/messages.c. */
+ * Tests: test/blackbox/home/home_messages_test.py, test/blackbox/home/home_listeners_test.py,
+ * sim/apps/messages.c. */
 #include "cluster/forward/internal.h"
 
 #include "shard/pubsub/counts.h"
+#include "shard/pubsub/loss.h"
 
-#define ELECTION_US (2 * (int64_t)LEASE_US) /* so long messages wait for the next home */
+#define ELECTION_US (2 * (int64_t)LEASE_US) /* so long pub/sub waits for the next home */
 #define BEHIND_US   3000000                 /* ... and a command for a node that has to catch up */
 #define POLL_US     20000
 
 /* ---- the two ways ---- */
 
-static bool has_home(const struct forward_shard *own)
-{
-    return own->home && !own->homeless_since_us;
-}
-
+/* Followers lose their home at slightly different times, and hear from each other only then. */
 void messages_follow_home(struct forward_shard *own)
 {
-    if (LIKELY(!own->home_keys) || (own->home && forward_link(own, own->home)))
-        own->homeless_since_us = 0;
-    else if (!own->homeless_since_us)
-        own->homeless_since_us = shard_monotonic_us(own->shard);
+    const int64_t now_us = shard_monotonic_us(own->shard);
+    own->reaches_home = own->home && forward_link(own, own->home);
+    if (LIKELY(!own->home_keys) || own->reaches_home ||
+        (!atomic_load(&own->cluster->home.hears_majority) && now_us > own->home_since_us + FORWARD_ANSWER_US))
+        own->election_since_us = 0;
+    else if (!own->election_since_us)
+        own->election_since_us = now_us;
+}
+
+/* Also while keys move to the home, as they do after the first election: messages need no keys. */
+static bool logs_all_messages(const struct forward_shard *own)
+{
+    return own->home_keys && own->home_keys->has_all;
 }
 
 /* A Redis Cluster client expects each node to count its own subscribers, and a Sentinel's messages are
  * local. */
 static bool shares_everything(const struct forward_shard *own, const struct session *session)
 {
-    return home_has_everything(own->home_keys) && !peers_redirects(session) &&
-           session->role != SESSION_OF_SENTINEL;
+    return logs_all_messages(own) && !peers_redirects(session) && session->role != SESSION_OF_SENTINEL;
 }
 
 /* Only the client's own node knows enough to change the way. */
 bool messages_need_home(const struct forward_shard *own, const struct session *session)
 {
-    return shares_everything(own, session) && (has_home(own) || session->flags & SESSION_PROXY);
+    return shares_everything(own, session) && (own->reaches_home || session->flags & SESSION_PROXY);
 }
 
 static bool expects_home(const struct forward_shard *own)
 {
-    return atomic_load(&own->cluster->home.hears_majority) &&
-           shard_monotonic_us(own->shard) < own->homeless_since_us + ELECTION_US;
+    return own->election_since_us && shard_monotonic_us(own->shard) < own->election_since_us + ELECTION_US;
 }
 
 static bool is_other_member(const struct forward_shard *own, unsigned node)
@@ -102,7 +107,7 @@ void messages_poll(struct forward_shard *own)
     for (unsigned node = 1; last_message < poll->last_message && node < ORIGIN_NODES; node++)
         atomic_store(&own->cluster->nodes[node].delivered, 0); /* its indexes may be used again */
     poll->last_message = last_message;
-    poll->is_due = has_home(own) && home_has_everything(own->home_keys);
+    poll->is_due = own->reaches_home && logs_all_messages(own);
     if (!poll->is_due || shard_monotonic_us(own->shard) < poll->next_us) return;
     poll->next_us = shard_monotonic_us(own->shard) + POLL_US;
     poll->is_due = false;
@@ -127,11 +132,32 @@ static bool may_answer_yet(const struct forward_shard *own, uint64_t nodes, int6
     return false;
 }
 
+/* A node that has just found the home again may be about to link to the others. */
+static bool may_catch_up_yet(const struct forward_shard *own, uint64_t nodes, int64_t after_us)
+{
+    bool may_answer = shard_monotonic_us(own->shard) < own->home_since_us + BEHIND_US;
+    for (; nodes; nodes &= nodes - 1) may_answer |= forward_can_ask(own, forward_first(nodes));
+    return may_answer && after_us < BEHIND_US;
+}
+
 static enum service_forward close_client(struct forward_shard *own, struct session *session)
 {
     own->failed++;
     session_end(session);
     return SERVICE_FORWARD_DONE;
+}
+
+/* False: a member does not know fences, or this node itself lacks the client's messages. */
+static bool set_fence(const struct forward_shard *own, const struct session *session, uint64_t lacking_nodes)
+{
+    struct cluster *cluster = own->cluster;
+    if (lacking_nodes & forward_bit(own->self) || atomic_load(&cluster->protocol) < PROTOCOL_0_5)
+        return false;
+    _Atomic uint64_t *fence = session->messages.need_log ? &cluster->fence_position : &cluster->fence_index;
+    const uint64_t wanted = session->messages.need_log ? session->told : session->messages.entry;
+    for (uint64_t known = 0; known < wanted;)
+        if (atomic_compare_exchange_weak(fence, &known, wanted)) break;
+    return true;
 }
 
 /* P1, for a client with messages on the other way than its next one. */
@@ -143,11 +169,15 @@ static enum service_forward change_way(struct forward_shard *own, struct forward
     const uint64_t nodes =
         messages->need_log ? find_unacknowledged(own, session->told) : find_undelivered(own, messages->entry);
     const int64_t after_us = waited_us(own, client);
-    /* A node that has just found the home again may be about to link to the others. */
-    const bool waits =
-        is_strict && messages->need_log ? after_us < BEHIND_US : may_answer_yet(own, nodes, after_us);
+    const bool waits = is_strict && messages->need_log ? may_catch_up_yet(own, nodes, after_us)
+                                                       : may_answer_yet(own, nodes, after_us);
     if (nodes && waits) return forward_retry(own, session, SESSION_WAITS_PEERS);
-    if (nodes && is_strict) return close_client(own, session);
+    /* A member may acknowledge frames that it lacks, if they have nothing but messages. */
+    const bool is_fenced = is_strict && (nodes || messages->need_log) && set_fence(own, session, nodes);
+    if (nodes && is_strict && !is_fenced) {
+        listeners_log(own, LISTENERS_UNORDERED);
+        return close_client(own, session);
+    }
     if (messages->need_log)
         messages->has_streamed = false;
     else
@@ -170,7 +200,7 @@ static bool has_caught_up(struct forward_shard *own, struct forward_client *clie
     const struct session *session = client->session;
     struct forward_subscriptions *subscriptions = &client->subscriptions;
     if (client->window) return false;
-    if (!has_home(own)) return true;
+    if (!own->reaches_home) return true;
     if (!client->messages_wait_us) subscriptions->asked_bytes = session->bytes_in;
     if (waited_us(own, client) < BEHIND_US) {
         /* A client that keeps subscribing must not hold up its confirmations for ever. */
@@ -247,7 +277,7 @@ static bool may_publish(const struct forward_shard *own, const struct session *s
 static bool changes_way(const struct forward_shard *own, const struct session *session, unsigned use)
 {
     if (session->flags & SESSION_PROXY) return false;
-    if (session->messages.need_log) return session->messages.has_streamed && has_home(own);
+    if (session->messages.need_log) return session->messages.has_streamed && own->reaches_home;
     const struct forward_client *client = forward_client_of(session);
     const bool asks_home = client && client->window && client->window->home_node;
     return !(use & HOME_NEEDED) && (session->messages.entry || asks_home);
@@ -265,6 +295,24 @@ static enum service_forward prepare_message(struct forward_shard *own, struct fo
     return change_way(own, client);
 }
 
+/* Routing itself waits for the home of keys. A Sentinel client subscribes to learn the election's result. */
+static bool needs_election(const struct forward_call *call, unsigned use)
+{
+    if (use & HOME_NEEDED || (call->argc == 2 && slice_equal(call->argv[1], PUBSUB_SWITCH_CHANNEL)))
+        return false;
+    return use & (HOME_PUBLISHES | HOME_SUBSCRIBES);
+}
+
+/* Any other wait of the command begins anew with the next home. */
+static enum service_forward await_election(struct forward_shard *own, struct session *session)
+{
+    struct forward_client *client = forward_attach(own, session);
+    if (!client) return close_client(own, session);
+    client->messages_wait_us = 0;
+    client->listing.number = client->listed_commit.term = 0;
+    return forward_retry(own, session, SESSION_WAITS_HOME);
+}
+
 static enum service_forward prepare(struct forward_shard *own, struct session *session,
                                     const struct forward_call *call)
 {
@@ -273,9 +321,8 @@ static enum service_forward prepare(struct forward_shard *own, struct session *s
                             shares_everything(own, session);
     const bool publishes = may_publish(own, session, call->command, use);
     session->messages.need_log = use & HOME_NEEDED;
-    if (use & HOME_PUBLISHES && !(use & HOME_NEEDED) && shares_everything(own, session) && expects_home(own))
-        return forward_attach(own, session) ? forward_retry(own, session, SESSION_WAITS_HOME)
-                                            : close_client(own, session);
+    if (UNLIKELY(expects_home(own)) && shares_everything(own, session) && needs_election(call, use))
+        return await_election(own, session);
     if (!subscribes && !(publishes && (session->relay || changes_way(own, session, use))))
         return SERVICE_RUNS_HERE;
     struct forward_client *client = forward_attach(own, session);

@@ -93,8 +93,8 @@ void redirected_tracking_take(struct forward_shard *own, const struct forward_so
 
 /* ---- the target's node ---- */
 
-void redirected_tracking_check(const struct forward_shard *own, struct session *session)
+void redirected_tracking_check(struct forward_shard *own, struct session *session)
 {
     if (tracking_has_lost_tracker(own->shard, session, own->transit->links))
-        clients_dismiss(own->shard, session);
+        listeners_dismiss(own, session, LISTENERS_UNLINKED);
 }

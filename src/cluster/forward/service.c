@@ -198,6 +198,7 @@ static void tick(struct shard *shard)
         shard_monotonic_us(shard) >= own->sweep_us || atomic_load(&shard_node(shard)->resharding);
     own->sweeps |= own->is_engaged && is_due;
     hot_reads_tick(own);
+    listeners_tick(own);
     own->poll.is_due |= own->poll.last_message != 0; /* a member may have come back */
     shared_values_sweep(shard, own->lane);
     for (unsigned lane = shard_count_running(shard); own->lane == 0 && lane < TRANSIT_LANES; lane++) {

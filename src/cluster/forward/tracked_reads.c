@@ -106,10 +106,10 @@ void tracked_reads_follow_map(struct forward_shard *own)
     }
 }
 
-void tracked_reads_end_broadcast(const struct forward_shard *own, struct session *session)
+void tracked_reads_end_broadcast(struct forward_shard *own, struct session *session)
 {
     if (!(session->tracking_mode & TRACKING_BCAST) || forward_serves_all(own) || peers_redirects(session))
         return;
     tracking_invalidate(own->shard, session->id, NULL); /* for a REDIRECT target, which stays */
-    clients_dismiss(own->shard, session);
+    listeners_dismiss(own, session, LISTENERS_PARTIAL);
 }

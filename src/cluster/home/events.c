@@ -102,6 +102,7 @@ void events_step(struct cluster_thread *t)
     }
     if (ring->announced < committed && !has_messages && !atomic_load(&t->shared->home.wants_events))
         ring->announced = committed;
+    if (has_messages && fences_hold_log(t)) return;
     for (bool goes_on = true; goes_on && ring->announced < committed && outbox_has_room(t);)
         goes_on = post_some(t, committed);
 }

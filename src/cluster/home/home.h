@@ -190,6 +190,7 @@ struct home_shared {
     _Alignas(64) _Atomic uint64_t serving_term; /* of the home that takes commands; 0: none is known */
     _Atomic bool is_unheard;                    /* lease_status.is_unheard */
     _Atomic bool hears_majority;                /* of the voters, so they may elect a home */
+    _Atomic bool is_stale;                      /* staleness.c */
     _Atomic bool is_congested;                  /* too much is not committed */
     _Atomic bool delays_stop;                   /* another voter can take over from this node, and has not */
     _Atomic bool is_last_copy; /* it is the home, and no follower has caught up with it yet */

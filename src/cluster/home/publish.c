@@ -78,7 +78,9 @@ static void publish_route(struct cluster_thread *t)
             HOME_WINDOW_BYTES;
     const bool delays_stop = (home_is_leading(status) || has_not_left) &&
                              t->status->linked & (own->ring.newest.voters | own->streaming);
-    const uint64_t voters = own->ring.newest.voters;
+    /* A node without a log takes the members for the voters, once it can tell who they are. */
+    const uint64_t members = status->term || t->status->has_all_seeds ? t->status->nodes : 0;
+    const uint64_t voters = own->ring.newest.voters ? own->ring.newest.voters : members;
     /* Followers do not hear from each other for as long as they have a home. */
     const uint64_t heard = (status->term ? t->status->linked : status->heard) | node_id_bit(t->shared->node);
     const bool hears_majority = 2 * __builtin_popcountll(heard & voters) > __builtin_popcountll(voters);

@@ -68,6 +68,7 @@ enum link_message {
     LINK_RANKS,      /* eviction/ranks.h */
     LINK_ASK_EVENTS, /* events/events.h; from protocol 12 */
     LINK_EVENTS,
+    LINK_FENCE, /* stream/fences.h */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -7,11 +7,11 @@
 
 #include "shard/control.h"
 #include "shard/execute.h"
+#include "shard/pubsub/loss.h"
 #include "shard/take.h"
 
-#define SWITCH_CHANNEL "+switch-master"
-#define RETRY_US       1000
-#define ADDRESS_BYTES  (2 * MEMBER_ADDRESS_HOST_MAX + 32)
+#define RETRY_US      1000
+#define ADDRESS_BYTES (2 * MEMBER_ADDRESS_HOST_MAX + 32)
 
 /* Clients that have lost the old master are asking for the new one, and ioredis stops reconnecting for good
  * if the message arrives during that search. It asks at least once a second, so the message waits for
@@ -84,7 +84,7 @@ static void publish_at_sentinel(struct shard *shard, struct slice channel, struc
 /* False: the channel's partition is busy. */
 static bool publish_switch(struct shard *shard, const struct events *own)
 {
-    const struct slice channel = SLICE(SWITCH_CHANNEL);
+    const struct slice channel = PUBSUB_SWITCH_CHANNEL;
     const unsigned p = partition_of_key(channel);
     struct partition *partition = shard_node(shard)->partitions[p];
     struct bitmap256 held = {0};

@@ -6,6 +6,7 @@
  *
  *     frames that the sender lacks or skips    LINK_GAP names the last message among them
  *     frames that are history (follow.c),      their messages are known
+ *       that a fence bars (fences.h),
  *       or that a causal node drops
  *     the last frames of an origin that        it has named its last message in LINK_PUBLISHED, which
  *       is out of reach                          overtakes frames, or other peers do

@@ -103,7 +103,8 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
     log->received = frame->position;
     frame->made_us = t->now_us;
     note_names(t, log, frame);
-    frame->is_history = frame->position < log->messages_from || log->doubts_messages;
+    frame->is_history = frame->position < log->messages_from || log->doubts_messages ||
+                        fences_bar_frame(t, log, frame->position);
     if (frame->has_messages) missed_note_message(t, log, frame->position);
     if (frame->has_messages && frame->is_history) missed_messages(t, log, frame->position);
     log->messages.active_us = t->now_us;

@@ -2,7 +2,10 @@
 #ifndef WEFT_SHARD_PUBSUB_LOSS_H
 #define WEFT_SHARD_PUBSUB_LOSS_H
 
-#include <stdbool.h>
+#include "base/slice.h"
+
+/* Each node publishes on it for its own Sentinel clients, so they need no message of a peer. */
+#define PUBSUB_SWITCH_CHANNEL SLICE("+switch-master")
 
 struct node;
 struct shard;

@@ -254,12 +254,20 @@ void pubsub_show(struct shard *shard, struct letter *letter)
     put_away(shard, publication);
 }
 
+static bool is_sentinel_client(const struct session *session)
+{
+    return session->role == SESSION_OF_SENTINEL ||
+           (session->subscribed.all.count == 1 &&
+            topic_subscription(session, TOPIC_CHANNEL, PUBSUB_SWITCH_CHANNEL));
+}
+
 /* Messages are lost to it: no client may go on as if they were not. */
 static void close_listener(struct shard *shard, struct session *session, uint64_t losses)
 {
     if (!(session->flags & SESSION_LISTENS) || session->flags & SESSION_CLOSING) return;
-    if (session->role == SESSION_OF_SENTINEL && losses % PEER_LOSS == 0) return; /* its events are local */
-    shard->stats.output_limit_closed++;
+    const bool is_local = losses % PEER_LOSS != 0;
+    if (!is_local && is_sentinel_client(session)) return;
+    if (is_local) shard->stats.output_limit_closed++;
     clients_close(shard, session);
 }
 

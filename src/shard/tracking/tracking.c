@@ -182,6 +182,14 @@ void tracking_turn_off(struct shard *shard, struct session *session)
     session->tracking.has_caching = session->tracking.is_broken = false;
 }
 
+bool tracking_broadcasts_home_keys(const struct shard *shard, const struct session *session)
+{
+    const struct buffer *prefixes = &session->tracking.prefixes;
+    for (size_t i = 0; i < broadcast_prefix_count(prefixes); i++)
+        if (!home_spares_prefix(shard->ctx.home_keys, broadcast_prefixes(prefixes)[i]->name)) return true;
+    return false;
+}
+
 /* ---- the event loop ---- */
 
 void tracking_configure(struct shard *shard)

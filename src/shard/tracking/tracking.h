@@ -54,6 +54,8 @@ void tracking_begin_flush(struct shard *shard);
 void tracking_end_flush(struct shard *shard);
 
 void tracking_turn_off(struct shard *shard, struct session *session);
+/* Has this client of the shard a BCAST prefix that a home key may have? */
+bool tracking_broadcasts_home_keys(const struct shard *shard, const struct session *session);
 
 /* ---- REDIRECT between nodes. A link is a number that changes when messages may have been lost ---- */
 

@@ -229,6 +229,8 @@ def a_node_that_gives_up_partitions_invalidates_them(t):
         with contextlib.suppress(ConnectionClosed):
             while True:  # only null invalidations may come before the close; a read that times out fails
                 equal(plain(broadcast.conn.read()), [b'invalidate', FLUSH])
+        wait_until(lambda: b'disconnects clients that track' in cluster.nodes[1].log(), 60, 'that is logged')
+        equal(cluster.info(1)['cluster_message_losses'], '1')
         cluster.nodes[2].conn()('MSET', *(word for key in keys for word in (key, 1)))
         wait_until(lambda: reader('PING') and set(reader.heard) == set(keys), 30, 'all keys are invalidated')
 

@@ -136,6 +136,8 @@ def a_redirection_ends_with_its_link(t):
         cluster.network.isolate(1)
         cluster.network.close_cut_links()
         true(target.at_end(), 'it may have missed invalidations')
+        wait_until(lambda: b'disconnects their REDIRECT targets' in cluster.nodes[1].log(), 60, 'that is logged')
+        equal(cluster.info(1)['cluster_message_losses'], '1')
         wait_until(lambda: cluster.peer(2, 1)['link'] != 'up', 60, 'node 2 has lost the link too')
         cluster.network.heal()
         equal(bystander('PING'), [b'pong', b''])

@@ -7,45 +7,17 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from as_replica import follow  # noqa: E402
 from cluster import number  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
-from homes import homed, insist, others, wait_home  # noqa: E402
+from homes import homed, insist, wait_home  # noqa: E402
+from listeners import CLOSED, cut_off, hear_until, roles, subscribe  # noqa: E402
 from queries import wait_info  # noqa: E402
-from resp import ConnectionClosed, plain  # noqa: E402
+from resp import plain  # noqa: E402
 
 suite = Suite('home-messages', spread=True)
 ANNOUNCE = "redis.call('SET', KEYS[1], 1) return redis.call('PUBLISH', 'news', ARGV[1])"
-CLOSED = b'closed'
-
-
-def subscribe(server, command='SUBSCRIBE', name='news'):
-    c = server.conn()
-    c(command, name)
-    return c
-
-
-def hear_until(subscriber, last):
-    """The texts up to `last`, or up to CLOSED."""
-    heard = []
-    try:
-        while last not in heard[-1:]:
-            heard.append(plain(subscriber.read())[-1])
-    except (ConnectionClosed, ConnectionResetError):
-        heard.append(CLOSED)
-    return heard
 
 
 def announce(text):
     return [('MULTI',), ('PUBLISH', 'news', text), ('SET', 'h:result', text), ('EXEC',)]
-
-
-def roles(cluster):
-    home = cluster.settle()
-    return [home, *others(cluster, home)]
-
-
-def cut_off(cluster, node):
-    cluster.network.isolate(node)
-    cluster.network.close_cut_links()
-    wait_until(lambda: cluster.info(node)['cluster_home'] == '0', 60, 'node %d has no home' % node)
 
 
 def keeps_order(cluster):
@@ -154,19 +126,6 @@ def a_node_that_is_cut_off_serves_its_own_clients_and_catches_up(t):
         equal(c('PUBLISH', 'news', 'back'), 2)
         equal(hear_until(listener, b'back'), [b'missed', b'back'])
         equal(hear_until(at_home, b'back'), [b'missed', b'apart', b'back'])
-
-
-@suite.test
-def a_publisher_is_closed_rather_than_reordered(t):
-    with homed(t, 3, keys='*') as cluster:
-        home, near, away = roles(cluster)
-        cut_off(cluster, away)
-        c = cluster.nodes[near].conn()
-        c('PUBLISH', 'news', 'not everywhere')
-        cut_off(cluster, near)
-        c.send([('PUBLISH', 'news', 'would overtake')])
-        true(c.at_end(), 'it is closed')
-        equal(cluster.call(near, 'PUBLISH', 'news', 'anew'), 0)
 
 
 @suite.test
