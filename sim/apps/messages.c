@@ -4,6 +4,9 @@
  * it stays connected it misses none that was sent after its subscription was confirmed, and was itself confirmed.
  * Only the last messages of a process that has ended may never come, unless they went through the home.
  *
+ * If all keys are home keys, it gets a logged message within TOLD_US or is closed, even on a node that is cut
+ * off. A subscriber that came during a fault is owed that once the cluster has recovered.
+ *
  * With home keys, a message may be part of a transaction or script that adds its number to a set. If any
  * subscriber has got it, the set has that number in the end (oracle `survival`). If all keys are home keys, a
  * connection mixes such messages with plain ones. */
@@ -19,12 +22,15 @@
 #define NODE_BITS   6 /* a message is a serial number and its publisher's index */
 #define DELIVER_MS  1000
 #define CLOSES_MOST 3 /* at rest, for messages from before */
+#define TOLD_US     12000000
+#define CALM_US     5000000 /* without a fault, for the nodes to catch up */
 
 enum form { FORM_PLAIN, FORM_TRANSACTION, FORM_SCRIPT };
 
 struct sent_message {
     uint64_t connection; /* a number that no other one has */
     uint64_t heard_by;   /* the indexes of nodes */
+    int64_t answered_us; /* 0: not yet */
     uint32_t life;       /* of the publisher's process */
     int generation;      /* of the home keys */
     uint8_t from;
@@ -38,6 +44,7 @@ struct subscriber {
     struct app app;
     uint64_t last[RUN_NODES_MAX]; /* the highest serial number from each publisher */
     uint64_t owed_after;          /* a serial number; UINT64_MAX: its subscription is not confirmed yet */
+    uint64_t timely;              /* no message up to this one is overdue; UINT64_MAX: none can be yet */
 };
 
 struct publisher {
@@ -143,11 +150,38 @@ static void hear(struct app *app, const struct answer *answer)
     if (serial > subscriber->last[sent->from]) subscriber->last[sent->from] = serial;
 }
 
+static void check_told(struct process *process)
+{
+    struct run *run = process->run;
+    struct subscriber *subscriber = &messages_of(run)->subscribers[process->index];
+    const int64_t calm_us = run_now_us(run) - CALM_US;
+    if (!subscriber->app.caller || subscriber->owed_after == UINT64_MAX ||
+        !nemesis_is_sound(process, calm_us))
+        return;
+    if (subscriber->timely == UINT64_MAX && nemesis_is_in_contact(run, calm_us) &&
+        !nemesis_was_cut(run, calm_us) && home_find(run) && !home_is_copied(run))
+        subscriber->timely = messages_of(run)->count;
+    for (; subscriber->timely < messages_of(run)->count; subscriber->timely++) {
+        const struct sent_message *sent = sent_at(run, subscriber->timely + 1);
+        const struct publisher *publisher = &messages_of(run)->publishers[sent->from];
+        const bool is_pending =
+            sent->replies && publisher->app.caller && publisher->connection == sent->connection;
+        if (is_pending || sent->answered_us > run_now_us(run) - TOLD_US) return;
+        if (!sent->is_confirmed || !sent->is_logged || has_heard(subscriber, sent) ||
+            is_lost_with_log(run, sent))
+            continue;
+        run_fail(run, ORACLE_LISTEN, NULL,
+                 "a subscriber on node %d lacks message %" PRIu64 " for %d s, and is not told", process->id,
+                 text_of(run, subscriber->timely + 1), TOLD_US / 1000000);
+        return;
+    }
+}
+
 static void subscribe(struct process *process)
 {
     struct subscriber *subscriber = &messages_of(process->run)->subscribers[process->index];
     if (subscriber->app.caller || !app_open(&subscriber->app, process, hear)) return;
-    subscriber->owed_after = UINT64_MAX;
+    subscriber->owed_after = subscriber->timely = UINT64_MAX;
     app_say(&subscriber->app, "SUBSCRIBE news");
 }
 
@@ -177,6 +211,7 @@ static void confirm(struct app *app, const struct answer *answer)
     sent->has_failed |= answer->is_error;
     if (--sent->replies) return;
     sent->is_confirmed = !sent->has_failed;
+    sent->answered_us = run_now_us(app->process->run);
     publisher->unanswered++;
 }
 
@@ -210,6 +245,7 @@ static void on_tick(struct run *run)
     if (!run->has_load || !draw_one_in(&run->workload, 10)) return;
     struct process *process = apps_draw_node(run);
     struct publisher *publisher = &messages_of(run)->publishers[process->index];
+    if (run->plan.settings.home == HOME_ALL) check_told(process);
     subscribe(process);
     if (!publisher->app.caller) {
         publisher->connection = ++messages_of(run)->connections;

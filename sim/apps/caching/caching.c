@@ -2,16 +2,20 @@
  *
  * On a node outside a cluster, a change is invalidated before any client can see it. So whatever the auditor
  * has read, no cache may contradict it once its client has had the reply to a later PING. Broadcasts and
- * redirected invalidations get a moment more, and a cluster gets the time to repair and converge. */
+ * redirected invalidations get a moment more, and a cluster gets the time to repair and converge.
+ *
+ * If all keys are home keys, no client of a node that has been cut off for TOLD_US still caches any. */
 #include "sim/apps/caching/caching.h"
 
 #include <inttypes.h>
 
 #include "session/tracking.h"
+#include "sim/apps/home/home.h"
 #include "sim/apps/placement/placement.h"
 
 #define STANDALONE_MS 200
 #define CLUSTER_MS    60000
+#define TOLD_US       13000000
 
 static void await_replies(struct process *m)
 {
@@ -104,6 +108,32 @@ static void at_rest(struct run *run)
     audit(run);
 }
 
+static void check_cut_off(struct process *m)
+{
+    struct run *run = m->run;
+    struct caching_node *node = caching_node_of(m);
+    const int64_t now_us = run_now_us(run);
+    bool is_linked = false;
+    FOR_RUNNING(other, run) is_linked |= other != m && nemesis_are_linked(m, other, now_us);
+    node->is_cut_off = !is_linked && home_find(run) != m;
+    if (!node->is_cut_off) node->in_touch_us = now_us;
+    if (node->in_touch_us > now_us - TOLD_US || !nemesis_is_sound(m, now_us - TOLD_US)) return;
+    run->result.counts.checked[ORACLE_CACHE]++;
+    FOR_CACHING_CLIENTS(client, m) {
+        if (client->cache.keys)
+            run_fail(run, ORACLE_CACHE, NULL,
+                     "node %d has been cut off for %d s, and a client (mode %#x) is not told", m->id,
+                     TOLD_US / 1000000, client->mode);
+    }
+}
+
+static void on_tick(struct run *run)
+{
+    caching_tick(run);
+    if (run->plan.settings.home != HOME_ALL) return;
+    FOR_RUNNING(m, run) check_cut_off(m);
+}
+
 static void set_up(struct run *run)
 {
     caching_of(run)->tags = draw_between(&run->workload, 1, SHARED_TAGS);
@@ -116,6 +146,6 @@ static bool applies(const struct plan *plan)
 
 const struct checker caching_checker = {.applies = applies,
                                         .state_bytes = sizeof(struct caching),
-                                        .on_tick = caching_tick,
+                                        .on_tick = on_tick,
                                         .set_up = set_up,
                                         .at_rest = at_rest};

@@ -26,6 +26,8 @@ struct caching_client {
 struct caching_node {
     struct caching_client clients[CACHING_CLIENTS];
     struct caching_client auditor; /* it does not track, and its cache has what it has last read */
+    int64_t in_touch_us;           /* when it last was the home, or was linked to any node */
+    bool is_cut_off;               /* it is neither now, and all keys are home keys */
 };
 
 /* NOLINTBEGIN(bugprone-macro-parentheses): `c` is the name in a declaration */

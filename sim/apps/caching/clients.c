@@ -227,6 +227,8 @@ static void disconnect(struct caching_client *client)
 static void go_on(struct process *m, struct caching_client *client)
 {
     if (!m->run->has_load || m->run->healing || client->cache.count) return;
+    /* A command that fails may flush the cache, which would hide that an idle client is not told. */
+    if (caching_node_of(m)->is_cut_off && client->cache.keys && client != caching_node_of(m)->clients) return;
     if (!client->app.caller)
         draw_connection(m, client);
     else if (draw_one_in(&m->run->workload, 200))
