@@ -115,12 +115,11 @@ static __attribute__((noinline)) void suspend(struct shard *shard, const struct 
 
 /* ---- one request ---- */
 
-/* What it has answered may show, while answers wait for the log. Who was served by others or has run a
- * script has perhaps seen everything. */
-static void note_shown(struct shard *shard, struct session *session, const struct command *command,
-                       bool waited)
+/* What it has answered may show, while answers wait for the log. Who was served by others has perhaps
+ * seen everything. */
+static void note_shown(struct shard *shard, struct session *session, bool waited)
 {
-    if (waited || (command && command->route == COMMAND_ROUTE_SCRIPT))
+    if (waited)
         hooks_show_all(shard, session);
     else if (!shard->has_noted_read && shard->shown > session->shown)
         session->shown = shard->shown;
@@ -169,8 +168,7 @@ __attribute__((always_inline)) static inline void execute(struct shard *shard, s
                                        : begin(shard, session, request, argv);
         shard->executing = NULL;
         if (DETOUR(is_traced)) trace_after(shard, request, result == STAGE_DONE);
-        if (DETOUR(holds_replies))
-            note_shown(shard, session, request->command, flags_before & SESSION_WAITED);
+        if (DETOUR(holds_replies)) note_shown(shard, session, flags_before & SESSION_WAITED);
         if (DETOUR(is_tracking) && result == STAGE_DONE)
             tracking_after_command(shard, session, request->command, argv, (int)request->argc,
                                    is_late(request, flags_before));

@@ -230,7 +230,11 @@ enum stage lock_request(struct shard *shard, struct session *session, const stru
     case COMMAND_ROUTE_CHANNELS:
     case COMMAND_ROUTE_ALL: return lock_several(shard, session, request, argv);
     case COMMAND_ROUTE_SCATTER: return run_scatter(shard, session, request, argv);
-    case COMMAND_ROUTE_SCRIPT: return lock_for_script(shard, session, request, argv);
+    case COMMAND_ROUTE_SCRIPT: {
+        const enum stage result = lock_for_script(shard, session, request, argv);
+        hooks_show_all(shard, session); /* it may have read partitions without marking their locks */
+        return result;
+    }
     case COMMAND_ROUTE_SESSION: break;
     }
     return lock_for_session(shard, session, request, argv);
