@@ -227,6 +227,7 @@ struct cluster {
     _Atomic unsigned good_replicas; /* the members that count for min-replicas-to-write */
     _Atomic bool is_eager;          /* wake the thread when a frame has been applied */
     _Atomic uint64_t hung;          /* node IDs: they are linked, but have run no commands for five seconds */
+    _Atomic bool is_working;        /* CONDITION_IS_WORKING of this node */
     struct shared_bitmap work;      /* partitions that need a visit */
     struct shared_bitmap collect;   /* ... for this node's report */
     struct shared_bitmap compact;
@@ -279,7 +280,7 @@ struct cluster {
     _Atomic uint64_t tree_bytes, link_bytes; /* memory of Merkle trees; of links' buffers */
     _Atomic uint64_t sent_bytes, received_bytes;
     _Atomic int64_t homeless_since_us, fragile_since_us; /* monotonic; 0: it is not so (trouble.c) */
-    _Atomic int64_t unfit_home_since_us;                 /* likewise: the home has stalled or cannot write */
+    _Atomic int64_t unfit_home_since_us;                 /* likewise: the home hangs or cannot write */
     _Atomic int64_t holderless_since_us;                 /* likewise: keys have no holder in reach */
     _Atomic unsigned voters_in_reach;
     _Atomic unsigned cut_voter; /* it has no link to this one, but to a majority of the voters; or 0 */

@@ -1,6 +1,7 @@
 /* See condition.h. */
 #include "cluster/internal.h"
 
+#include "base/mutant.h"
 #include "cluster/origins/reuse.h"
 
 #define WAKE_TICKS    5 /* an idle shard is woken, so that it shows that it runs */
@@ -16,18 +17,19 @@ struct condition_state {
     bool may_be_chosen;
     bool is_stalled;
     uint32_t iterations[LOG_LANES_MAX];
-    uint8_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
-    uint8_t blocked_ticks; /* some shard has not run though it was woken, and none of these has worked */
+    uint32_t quiet_ticks[LOG_LANES_MAX], busy_ticks;
+    uint32_t blocked_ticks; /* some shard has not run though it was woken, and none of these has worked */
     int64_t cpu_us[LOG_LANES_MAX];
     int64_t link_changed_us[ORIGIN_NODES];
-    uint8_t stalled_ticks[ORIGIN_NODES]; /* of peers */
+    uint32_t stalled_ticks[ORIGIN_NODES]; /* of peers */
+    uint8_t flags[ORIGIN_NODES];          /* of peers */
 };
 
 /* ---- this node ---- */
 
-static uint8_t count_if(uint8_t ticks, bool goes_on)
+static uint32_t count_if(uint32_t ticks, bool goes_on)
 {
-    return goes_on ? (uint8_t)(ticks + (ticks < UINT8_MAX)) : 0;
+    return goes_on ? ticks + (ticks < UINT32_MAX) : 0;
 }
 
 /* Idle shards are left to sleep unless a peer may wait for them. A starting peer waits for the settings. */
@@ -46,17 +48,30 @@ static bool has_worked(struct cluster_thread *t, unsigned shard)
     return true;
 }
 
+/* The others may be waiting for the one that works. */
+static bool has_any_worked(struct cluster_thread *t, uint64_t shards)
+{
+    bool has_any = false;
+    for (; shards; shards &= shards - 1) has_any |= has_worked(t, (unsigned)__builtin_ctzll(shards));
+    return has_any;
+}
+
 /* Commands that peers have forwarded would wait for as long as the shard hangs. Closing the links fails them,
  * as if the whole process hung, and keeps them from running later. A long command may take its time. */
-static void fail_waiting_commands(struct cluster_thread *t, uint64_t blocked)
+static void fail_waiting_commands(struct cluster_thread *t)
 {
-    struct condition_state *own = t->condition;
-    bool hangs = blocked && !own->busy_ticks;
-    for (; blocked; blocked &= blocked - 1) hangs &= !has_worked(t, (unsigned)__builtin_ctzll(blocked));
-    own->blocked_ticks = count_if(own->blocked_ticks, hangs);
-    if (own->blocked_ticks < BLOCKED_TICKS) return;
-    own->blocked_ticks = 0;
-    atomic_store(&t->shared->transit.broken, UINT64_MAX);
+    const struct condition_state *own = t->condition;
+    if (own->blocked_ticks && own->blocked_ticks % BLOCKED_TICKS == 0 && !own->busy_ticks)
+        atomic_store(&t->shared->transit.broken, UINT64_MAX);
+}
+
+/* For a node that has run no commands for so many ticks. */
+static bool is_working(const struct cluster_thread *t, uint32_t ticks)
+{
+    if (MUTANT(work_counts_as_hang)) return false;
+    /* The first tick of a hang still finds the CPU time that was used before it. */
+    return t->condition->blocked_ticks + 1 < STALL_TICKS &&
+           (int64_t)ticks * MEMBERSHIP_TICK_MS < atomic_load(&t->shared->vitals.busy_limit_ms);
 }
 
 /* It counts ticks and not time, so a pause of the whole process is no stall. */
@@ -69,23 +84,44 @@ static void watch_shards(struct cluster_thread *t)
     const bool watches = is_watched(t) && t->status->state != MEMBERSHIP_LOADING;
     uint64_t idle = 0, blocked = 0;
     own->busy_ticks = count_if(own->busy_ticks, watches && atomic_load(&vitals->has_busy_script));
-    own->is_stalled = own->busy_ticks >= STALL_TICKS;
+    uint32_t longest = own->busy_ticks;
     for (unsigned i = 0; i < (count ? count : 1); i++) {
         const uint32_t iterations = atomic_load(&t->shared->shards[i].iterations);
         own->quiet_ticks[i] = count_if(own->quiet_ticks[i], watches && iterations == own->iterations[i]);
         own->iterations[i] = iterations;
         if (own->quiet_ticks[i] == WAKE_TICKS) idle |= UINT64_C(1) << i;
-        if (own->quiet_ticks[i] > WAKE_TICKS) blocked |= UINT64_C(1) << i;
-        own->is_stalled |= own->quiet_ticks[i] >= WAKE_TICKS + STALL_TICKS;
+        if (own->quiet_ticks[i] <= WAKE_TICKS) continue;
+        blocked |= UINT64_C(1) << i;
+        if (own->quiet_ticks[i] - WAKE_TICKS > longest) longest = own->quiet_ticks[i] - WAKE_TICKS;
     }
     if (idle) t->host.wake_shards(t->host.context, idle);
-    fail_waiting_commands(t, blocked);
+    own->blocked_ticks = count_if(own->blocked_ticks, blocked && !has_any_worked(t, blocked));
+    own->is_stalled = longest >= STALL_TICKS;
+    atomic_store(&t->shared->is_working, own->is_stalled && is_working(t, longest));
+    fail_waiting_commands(t);
 }
 
 enum node_condition condition_of_machine(const struct cluster_thread *t)
 {
     if (t->condition->is_stalled) return CONDITION_STALLED;
     return atomic_load(&t->shared->vitals.cannot_write) ? CONDITION_CANNOT_WRITE : CONDITION_FIT;
+}
+
+static uint8_t own_flags(const struct cluster *cluster)
+{
+    return (atomic_load(&cluster->is_working) ? CONDITION_IS_WORKING : 0) |
+           (atomic_load(&cluster->home.store->stuck_index) ? CONDITION_CANNOT_COMMIT : 0);
+}
+
+bool condition_has_flag(const struct cluster_thread *t, unsigned node, enum condition_flag flag)
+{
+    return (node == t->shared->node ? own_flags(t->shared) : t->condition->flags[node]) & flag;
+}
+
+bool condition_has_failed(const struct cluster_thread *t, unsigned node)
+{
+    return t->conditions.of[node] > CONDITION_CATCHING_UP &&
+           !condition_has_flag(t, node, CONDITION_IS_WORKING);
 }
 
 static bool trails(const struct cluster_thread *t, unsigned node)
@@ -151,7 +187,7 @@ static void find_hung_peers(struct cluster_thread *t)
     uint64_t hung = 0;
     for (uint64_t nodes = t->status->linked & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
-        uint8_t *ticks = &t->condition->stalled_ticks[node];
+        uint32_t *ticks = &t->condition->stalled_ticks[node];
         *ticks = count_if(*ticks, t->conditions.of[node] == CONDITION_STALLED);
         if (*ticks >= HUNG_TICKS) hung |= node_id_bit(node);
     }
@@ -183,14 +219,16 @@ static void fill(struct cluster_link *link)
     const struct condition_notice now = {.trails = t->conditions.trails[t->shared->node],
                                          .linked = t->status->linked,
                                          .condition = t->conditions.of[t->shared->node],
+                                         .flags = own_flags(t->shared),
                                          .exists = true};
     if (told->exists && told->condition == now.condition && told->trails == now.trails &&
-        told->linked == now.linked)
+        told->linked == now.linked && told->flags == now.flags)
         return;
     const size_t begun = link_message_begin(&link->out, LINK_CONDITION);
     write_byte(&link->out, now.condition);
     write_word(&link->out, now.trails);
     write_word(&link->out, now.linked);
+    if (link->protocol >= PROTOCOL_0_5) write_byte(&link->out, now.flags);
     link_message_end(&link->out, begun);
     *told = now;
 }
@@ -204,8 +242,9 @@ static void follow_newest_link(struct cluster_thread *t, unsigned node, const st
         if (link != closing && link->state == LINK_OPEN && link->log->node == node &&
             (!newest || link->opened_us > newest->opened_us))
             newest = link;
-    if (newest && node != t->shared->node)
-        set(t, node, newest->peer_condition.condition, newest->peer_condition.trails);
+    if (!newest || node == t->shared->node) return;
+    t->condition->flags[node] = newest->peer_condition.flags;
+    set(t, node, newest->peer_condition.condition, newest->peer_condition.trails);
 }
 
 static void take(struct cluster_link *link, struct reader *reader)
@@ -213,11 +252,13 @@ static void take(struct cluster_link *link, struct reader *reader)
     const unsigned condition = read_byte(reader);
     const uint64_t trailed = read_word(reader);
     link->peer_linked = read_word(reader);
+    const uint8_t flags = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
     reader_require(reader, condition < CONDITION_COUNT);
     if (reader->failed) return;
     /* Such a peer forwards its clients' commands even with the factor `all`. */
     link->thread->condition->may_be_chosen |= condition == CONDITION_CANNOT_WRITE;
-    link->peer_condition = (struct condition_notice){.trails = trailed, .condition = (uint8_t)condition};
+    link->peer_condition =
+        (struct condition_notice){.trails = trailed, .condition = (uint8_t)condition, .flags = flags};
     follow_newest_link(link->thread, link->log->node, NULL);
 }
 

@@ -168,8 +168,8 @@ static void watch_home(struct cluster_thread *t, const struct home_keys *keys)
     atomic_store(&cluster->voters_in_reach, (unsigned)voters_in_reach);
     atomic_store(&cluster->cut_voter, find_cut_voter(t, voters, in_reach));
     note_since(&cluster->homeless_since_us, is_needed && !has_home, t->now_us);
-    note_since(&cluster->unfit_home_since_us,
-               is_needed && has_home && t->conditions.of[home] > CONDITION_CATCHING_UP, t->now_us);
+    note_since(&cluster->unfit_home_since_us, is_needed && has_home && condition_has_failed(t, home),
+               t->now_us);
     note_since(&cluster->fragile_since_us, is_needed && has_home && is_fragile, t->now_us);
 }
 

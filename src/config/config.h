@@ -209,7 +209,7 @@ struct config {
     struct config_text appendfilename, appenddirname;
     int64_t cluster_node_id, cluster_port, cluster_announce_port, cluster_announce_bus_port,
         cluster_backlog_size, cluster_max_skew_ms, cluster_start_wait_ms, cluster_grace_ms,
-        cluster_hot_replicas_percent;
+        cluster_hot_replicas_percent, cluster_busy_limit_ms;
     int64_t cluster_replication_factor; /* 0: all */
     bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone, cluster_witness,
         cluster_forward_when_unfit, cluster_keyspace_events;

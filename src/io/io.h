@@ -69,7 +69,7 @@ struct io_slice {
 int64_t io_monotonic_us(struct io *io);
 int64_t
 io_thread_cpu_us(struct io *io); /* stands still while the calling thread does not run; a system call */
-/* The same for another thread, by its io_usage.thread_clock. 0 if it has ended, and in the simulator. */
+/* The same for another thread, by its io_usage.thread_clock. 0 if it has ended. */
 int64_t io_other_thread_cpu_us(struct io *io, int thread_clock);
 int64_t io_realtime_us(struct io *io);
 void io_entropy(struct io *io, void *buf, size_t len);

@@ -5,6 +5,7 @@
 #include "shard/execute.h"
 #include "shard/service.h"
 #include "shard/shown.h"
+#include "types/hash.h"
 
 static unsigned use_of_key(const struct home_keys *keys, struct slice name)
 {
@@ -114,6 +115,40 @@ static bool has_writable_siblings(const struct command_context *ctx, const struc
     return true;
 }
 
+/* The key itself, or one of its fields. */
+static bool has_expired(const struct command_context *ctx, int index)
+{
+    struct key key;
+    struct entry entry;
+    struct partition *partition = command_locate(ctx, index, &key);
+    const bool was_paused = ctx->env->expiry_paused;
+    ctx->env->expiry_paused = true;
+    const bool exists = partition->has_one_writer && entry_find(&entry, partition, &key);
+    ctx->env->expiry_paused = was_paused;
+    if (!exists) return false;
+    const int64_t expiry_ms = item_deadline(entry.item);
+    return (expiry_ms != ITEM_NO_DEADLINE && expiry_ms < ctx->now_ms) ||
+           (item_type(entry.item) == ITEM_HASH && hash_earliest_ms(&entry.value) < ctx->now_ms);
+}
+
+/* For a home that cannot commit. An expiry needs a commit too, or a later home with a slower clock could
+ * bring the key back. Routing refuses all but single reads; anything else has begun earlier, and must go
+ * on. */
+static bool read_needs_commit(const struct command_context *ctx)
+{
+    const uint64_t stuck_index = atomic_load(&home_store_in(ctx->partitions)->stuck_index);
+    if (LIKELY(!stuck_index) || !(ctx->command->flags & COMMAND_READONLY) || ctx->in_multi ||
+        ctx->in_script || ctx->resumes)
+        return false;
+    if (shown_home_index(ctx) > stuck_index) return true;
+    struct command_keys keys;
+    command_keys(ctx->command, ctx->argv, (size_t)ctx->argc, &keys);
+    for (const struct command_key_range *range = keys.range; range < keys.range + keys.range_count; range++)
+        for (uint32_t k = 0; k < range->count; k++)
+            if (has_expired(ctx, (int)(range->first + k * range->step))) return true;
+    return false;
+}
+
 const char *home_access_begin(struct command_context *ctx, const struct session *session,
                               struct home_access *access)
 {
@@ -126,6 +161,7 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
         (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};
     if (!access->is_open) return NULL;
     if (use & HOME_MOVING || !has_writable_siblings(ctx, session)) return refusal(ctx, use);
+    if (read_needs_commit(ctx)) return HOME_CANNOT_COMMIT;
     ctx->uses_home = true;
     ctx->env->home_only_event_classes = ~ctx->env->event_classes; /* other nodes may want them */
     ctx->env->event_classes = UINT32_MAX;

@@ -22,6 +22,10 @@ enum home_use {
 };
 #define HOME_NEEDED (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)
 
+#define HOME_CANNOT_COMMIT                                                                                   \
+    "CLUSTERDOWN The home cannot commit, as too many voters are down, hang or cannot write to disk. The "    \
+    "command was not run"
+
 /* SCRIPT and FUNCTION, without the subcommands that concern a running script. */
 static inline bool home_is_about_code(const struct command *command)
 {

@@ -471,6 +471,8 @@ void memory_decay_step(struct shard *shard)
 
 /* ---- expiry ---- */
 
+#define EXPIRE_RETRY_MS 1000
+
 static int64_t known_expiry_ms(const struct shard *shard, unsigned partition)
 {
     return __atomic_load_n(&shard->node->expiry_ms[partition], __ATOMIC_RELAXED);
@@ -498,6 +500,12 @@ void memory_tell_deadlines(struct shard *shard)
         look_not_later(shard, node_keeper(p, shard->shard_count), known_expiry_ms(shard, p));
 }
 
+/* A home that cannot commit keeps its expired keys, as removing them would grow its log without bound. */
+static bool defers_expiry(const struct partition *partition)
+{
+    return partition->has_one_writer && atomic_load(&home_store_of(partition)->stuck_index);
+}
+
 /* Until `until_us` at least once; returns the partition's next deadline. False: it is held. */
 static bool expire(struct shard *shard, unsigned p, int64_t until_us, bool *out_of_time)
 {
@@ -505,7 +513,7 @@ static bool expire(struct shard *shard, unsigned p, int64_t until_us, bool *out_
     if (!take_try(shard, partitions[p])) return false;
     KEYSPACE_EACH_IN(partition, partitions, p, p + 1) {
         /* Some at least in every turn, however long it has been: a busy shard expires, too. */
-        for (bool more = !partition->is_replica; more; more &= !*out_of_time) {
+        for (bool more = !partition->is_replica && !defers_expiry(partition); more; more &= !*out_of_time) {
             if (!MUTANT(expiry_starves) || until_us < shard->now_monotonic_us)
                 more = partition_expire(keyspace_open(partitions, partition), EXPIRE_STEPS);
             *out_of_time = io_monotonic_us(shard->io) >= until_us;
@@ -513,9 +521,11 @@ static bool expire(struct shard *shard, unsigned p, int64_t until_us, bool *out_
     }
     if (UNLIKELY(shard->env.has_effects)) wait_one_ends(shard, partitions[p]);
     int64_t next_ms = INT64_MAX;
-    KEYSPACE_EACH_IN(partition, partitions, p, p + 1)
-        if (!partition->is_replica && partition_next_expiry_ms(partition) < next_ms)
-            next_ms = partition_next_expiry_ms(partition);
+    KEYSPACE_EACH_IN(partition, partitions, p, p + 1) {
+        const int64_t due_ms = defers_expiry(partition) ? shard->env.now_ms + EXPIRE_RETRY_MS
+                                                        : partition_next_expiry_ms(partition);
+        if (!partition->is_replica && due_ms < next_ms) next_ms = due_ms;
+    }
     __atomic_store_n(&shard->node->expiry_ms[p], next_ms, __ATOMIC_RELAXED);
     take_leave(shard, partitions[p]);
     return true;

@@ -195,8 +195,12 @@ bool hooks_may_evict(const struct shard *shard, const struct partition *partitio
 enum service_reply hooks_check_reply(struct shard *shard, struct session *session)
 {
     enum service_reply verdict = SERVICE_REPLY_GOES;
-    for (unsigned left = shard->hooked.check_reply; left && verdict == SERVICE_REPLY_GOES; left &= left - 1)
-        verdict = hooks_first(shard, left)->check_reply(shard, session);
+    for (unsigned left = shard->hooked.check_reply; left && verdict != SERVICE_REPLY_IS_LOST;
+         left &= left - 1) {
+        /* A reply that one service has given up must not wait for another, whose disk may hang. */
+        const enum service_reply next = hooks_first(shard, left)->check_reply(shard, session);
+        if (next != SERVICE_REPLY_GOES) verdict = next;
+    }
     return verdict;
 }
 

@@ -44,6 +44,8 @@ struct home_store {
     /* The highest past term of this node that ended with uncommitted entries, or after its lease. All that
      * has run in its later past terms may be answered at any time. Set before the next term opens. */
     _Atomic uint64_t failed_term;
+    /* Not 0: this node is the home, and cannot commit the entries after this one (cluster/home/commits.c). */
+    _Atomic uint64_t stuck_index;
 
     /* For the end of the home log, and for `images`, which changes only with HOME_PARTITION locked too. */
     _Alignas(64) struct io_mutex lock;

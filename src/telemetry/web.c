@@ -145,6 +145,10 @@ static const char *why_keys_fail(const struct telemetry *t, char text[REASON_MAX
                  "The node cannot serve home keys: it knows no home, and reaches %u of %d voters.",
                  atomic_load(&cluster->voters_in_reach),
                  __builtin_popcountll(atomic_load(&cluster->home.voters)));
+    else if (atomic_load(&cluster->home.cannot_commit))
+        snprintf(text, REASON_MAX,
+                 "The node cannot write home keys: the home cannot commit, as too many voters are down, hang "
+                 "or cannot write to disk.");
     else if (outlasts_failover(t, atomic_load(&cluster->unfit_home_since_us)))
         snprintf(
             text, REASON_MAX,
@@ -184,7 +188,9 @@ static void serve_cluster(struct telemetry *t, struct http_call *call)
 
 static void serve_live(struct telemetry *t, struct http_call *call)
 {
-    tell_health(call, silence_us(t) > DEAD_US ? "A shard has not responded for a minute." : NULL);
+    const bool is_working = t->node->cluster && atomic_load(&t->node->cluster->is_working);
+    tell_health(call,
+                silence_us(t) > DEAD_US && !is_working ? "A shard has not responded for a minute." : NULL);
 }
 
 static void serve_probe(void *context, struct http_call *call)

@@ -255,6 +255,7 @@ SLOW = [
     waiting('home-copy', 60, 'test/blackbox/home/home_copy_test.py --server {server} --shards 2', parts=2),
     waiting('home-listeners', 70, 'test/blackbox/home/home_listeners_test.py --server {server} --shards 2', parts=2,
             needs=LAST_RELEASE),
+    waiting('home-faults', 60, 'test/blackbox/home/home_faults_test.py --server {server} --shards 2', parts=2),
     waiting('home-listing', 20, 'test/blackbox/home/home_listing_test.py --server {server} --shards 2'),
     waiting('home-messages', 25, 'test/blackbox/home/home_messages_test.py --server {server} --shards 2'),
     waiting('home-moves', 90, 'test/blackbox/home/home_moves_test.py --server {server} --shards 2', parts=3),

@@ -1,6 +1,7 @@
 /* What routing has to know of home keys, and what it does when the home or the patterns change. */
 #include "cluster/forward/internal.h"
 
+#include "persist/shard/persist.h"
 #include "session/waiter.h"
 #include "shard/take.h"
 
@@ -26,9 +27,28 @@ unsigned home_routes_use(const struct forward_shard *own, const struct session *
     return session->spares_home ? use & HOME_LISTED : use & ~(unsigned)HOME_ORDINARY;
 }
 
+bool home_routes_cannot_commit(const struct forward_shard *own)
+{
+    return own->home == own->self && atomic_load(&own->cluster->home.store->stuck_index);
+}
+
+const char *home_routes_refusal(const struct forward_shard *own, const struct forward_call *call)
+{
+    const struct command *command = call->command;
+    if (!(command->flags & COMMAND_READONLY) || command->flags & COMMAND_MAY_REPLICATE) {
+        const char *disk_error = persist_service.write_error(own->shard);
+        return disk_error ? disk_error : HOME_CANNOT_COMMIT;
+    }
+    struct command_keys keys;
+    command_keys(command, call->argv, (size_t)call->argc, &keys);
+    const bool has_keys = command->route == COMMAND_ROUTE_KEY || command->route == COMMAND_ROUTE_KEYS;
+    return has_keys && !keys.unnamed ? NULL : HOME_CANNOT_COMMIT;
+}
+
 bool home_routes_is_congested(const struct forward_shard *own)
 {
-    return own->home == own->self && atomic_load(&own->cluster->home.is_congested);
+    return own->home == own->self && atomic_load(&own->cluster->home.is_congested) &&
+           !home_routes_cannot_commit(own);
 }
 
 bool home_routes_sends_keyless(const struct forward_shard *own, unsigned use)
@@ -42,8 +62,8 @@ bool home_routes_is_local(const struct forward_shard *own, unsigned use)
 {
     if (!(use & (HOME_NEEDED | HOME_LISTED))) return !home_routes_sends_keyless(own, use);
     if (own->home != own->self) return false;
-    return !(use & HOME_NEEDED) ||
-           (!(use & HOME_MOVING) && !home_routes_is_congested(own) && !own->inheritance.number);
+    return !(use & HOME_NEEDED) || (!(use & HOME_MOVING) && !home_routes_is_congested(own) &&
+                                    !home_routes_cannot_commit(own) && !own->inheritance.number);
 }
 
 bool home_routes_has_far_write(const struct forward_shard *own, const struct session *session)

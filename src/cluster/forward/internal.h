@@ -519,6 +519,9 @@ unsigned home_routes_use(const struct forward_shard *own, const struct session *
 bool home_routes_sends_keyless(const struct forward_shard *own, unsigned use);
 /* For a session without forwarding state: may its command run here without a plan? */
 bool home_routes_is_local(const struct forward_shard *own, unsigned use);
+bool home_routes_cannot_commit(const struct forward_shard *own); /* and this node is the home */
+/* The error that such a home gives to a command on home keys. NULL: it depends on the keys. */
+const char *home_routes_refusal(const struct forward_shard *own, const struct forward_call *call);
 bool home_routes_is_congested(const struct forward_shard *own); /* commands on home keys have to wait */
 /* This node's replica lacks a change that the session has made through the home. */
 bool home_routes_lacks_write(const struct forward_shard *own, const struct session *session);

@@ -2,7 +2,7 @@
  *
  * A message is either *logged*, as an event of the home log (home/shard/events.c), or *streamed* in its
  * node's frames. It is logged if its transaction or script uses a home key. If all keys are home keys, any
- * message is, unless no home can be had. Then the following holds, and otherwise P1 as far as the members
+ * message is, unless no home can commit. Then the following holds, and otherwise P1 as far as the members
  * answer in time:
  *
  *  P1 The two ways do not keep order with each other. So a connection that changes its way waits until all
@@ -34,7 +34,8 @@
 void messages_follow_home(struct forward_shard *own)
 {
     const int64_t now_us = shard_monotonic_us(own->shard);
-    own->reaches_home = own->home && forward_link(own, own->home);
+    own->reaches_home =
+        own->home && forward_link(own, own->home) && !atomic_load(&own->cluster->home.cannot_commit);
     if (LIKELY(!own->home_keys) || own->reaches_home ||
         (!atomic_load(&own->cluster->home.hears_majority) && now_us > own->home_since_us + FORWARD_ANSWER_US))
         own->election_since_us = 0;

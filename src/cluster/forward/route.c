@@ -322,6 +322,9 @@ static enum service_forward check_home(struct forward_shard *own, struct forward
     if (client->session->flags & SESSION_PROXY && client->session->flags & SESSION_PEER_END &&
         own->home != own->self)
         return forward_retry(own, client->session, SESSION_WAITS_HOME);
+    const char *refusal = UNLIKELY(home_routes_cannot_commit(own)) ? home_routes_refusal(own, call) : NULL;
+    if (refusal)
+        return client->window ? await_window(client->session) : reject(own, client->session, call, refusal);
     if (!home_routes_is_congested(own) && !own->inheritance.number) return SERVICE_RUNS_HERE;
     if (client->window) return await_window(client->session);
     if (own->inheritance.number)

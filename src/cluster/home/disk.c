@@ -20,6 +20,7 @@
 #define ENTRIES_BYTES HOME_WINDOW_BYTES
 #define FILE_MAX      (2 * (size_t)ENTRIES_BYTES)
 #define RETRY_US      100000
+#define TEST_US       1000000
 #define UNUSABLE_US   5000000 /* until it tries again, if the node can do without the file */
 
 bool disk_path(const struct cluster_thread *t, const char *name, char path[LOG_PATH_MAX])
@@ -146,9 +147,10 @@ static int store_file(struct cluster_thread *t, const struct home_claim *claim, 
     return error;
 }
 
-/* A node that waits for syncs keeps its vote across a failure of its disk, and is silent meanwhile. Any other
- * goes on as one without a disk. */
-static void store(struct cluster_thread *t, const struct home_claim *claim, const char *path)
+/* A node that waits for syncs keeps its vote across a failure of its disk, and is silent meanwhile unless the
+ * old file `is_still_true`. Any other goes on as one without a disk. */
+static void store(struct cluster_thread *t, const struct home_claim *claim, const char *path,
+                  bool is_still_true)
 {
     struct home_disk *disk = &t->home->disk;
     disk->view_version = atomic_load(&t->shared->home.view.version);
@@ -160,10 +162,10 @@ static void store(struct cluster_thread *t, const struct home_claim *claim, cons
     } else if (!acks_wait_for_sync(t) && revoke_file(t, path)) {
         disk->claim.is_whole = false;
         disk->state = DISK_UNUSABLE;
-    } else {
+    } else if (!is_still_true) {
         disk->state = DISK_OUTDATED;
     }
-    disk->retry_us = t->now_us + (disk->state == DISK_OUTDATED ? RETRY_US : UNUSABLE_US);
+    disk->retry_us = t->now_us + (disk->state == DISK_UNUSABLE ? UNUSABLE_US : RETRY_US);
 }
 
 static bool would_be_whole(const struct cluster_thread *t)
@@ -172,13 +174,28 @@ static bool would_be_whole(const struct cluster_thread *t)
            (acks_wait_for_sync(t) || (t->stop_us && atomic_load(&t->shared->is_stored)));
 }
 
-static bool has_news(const struct cluster_thread *t)
+static bool has_news_beside_record(const struct cluster_thread *t)
 {
     const struct home_disk *disk = &t->home->disk;
-    return disk->record_version != t->home->status->record_version ||
-           disk->view_version != atomic_load(&t->shared->home.view.version) ||
+    return disk->view_version != atomic_load(&t->shared->home.view.version) ||
            disk->claim.is_whole != would_be_whole(t) || disk->has_stopped != (t->stop_us != 0) ||
            disk->moves != t->table_moves;
+}
+
+static bool has_news(const struct cluster_thread *t)
+{
+    return t->home->disk.record_version != t->home->status->record_version || has_news_beside_record(t);
+}
+
+/* It lacks at most the progress of peers, which is only a lower bound. So the restart of a peer does not
+ * silence a node whose disk is full. */
+static bool is_file_still_true(const struct cluster_thread *t)
+{
+    const struct lease_record *old = &t->home->disk.claim.record;
+    const struct lease_record *now = &t->home->status->record;
+    return t->home->disk.state == DISK_CURRENT && !has_news_beside_record(t) && old->group == now->group &&
+           old->voters == now->voters && old->promised == now->promised && old->followed == now->followed &&
+           old->is_trusted == now->is_trusted;
 }
 
 bool disk_lets_speak(const struct cluster_thread *t)
@@ -188,17 +205,17 @@ bool disk_lets_speak(const struct cluster_thread *t)
     return own->disk.state == DISK_CURRENT && !has_news(t);
 }
 
-void disk_step(struct cluster_thread *t)
+static void update_file(struct cluster_thread *t)
 {
     const struct home_thread *own = t->home;
     struct home_disk *disk = &t->home->disk;
-    if (disk->state == DISK_CURRENT ? !has_news(t) : t->now_us < disk->retry_us) return;
     if (!disk->path && !own->status->record.group && !atomic_load(&t->shared->home.view.version)) return;
     char path[LOG_PATH_MAX];
     if (!disk_path(t, HOME_FILE, path)) {
         disk->state = DISK_UNUSABLE;
         return;
     }
+    const bool is_still_true = is_file_still_true(t);
     struct home_claim claim = disk->claim;
     claim.record = own->status->record;
     /* A node that has just come to vote answers for all of its log, though it has not synced that yet. */
@@ -207,7 +224,29 @@ void disk_step(struct cluster_thread *t)
     claim.is_whole = would_be_whole(t);
     disk->record_version = own->status->record_version;
     disk->moves = t->table_moves;
-    store(t, &claim, path);
+    store(t, &claim, path, is_still_true);
+}
+
+void disk_step(struct cluster_thread *t)
+{
+    const struct home_disk *disk = &t->home->disk;
+    const bool has_failed = disk->state != DISK_CURRENT || disk->error;
+    if ((disk->state == DISK_CURRENT && has_news(t)) || (has_failed && t->now_us >= disk->retry_us))
+        update_file(t);
+}
+
+/* A working WAL proves nothing: it may be idle, or have room left in its segment. */
+void disk_test(struct cluster_thread *t)
+{
+    struct home_disk *disk = &t->home->disk;
+    if (LIKELY(!t->home->status->home_cannot_write)) {
+        disk->test_us = 0;
+        return;
+    }
+    if (t->now_us < disk->test_us || !acks_wait_for_sync(t) || atomic_load(&t->shared->vitals.cannot_write))
+        return;
+    disk->test_us = t->now_us + TEST_US;
+    update_file(t);
 }
 
 /* ---- the start ---- */
@@ -238,7 +277,7 @@ void home_disk_load(struct cluster_thread *t, uint64_t table_origin)
     disk->state = DISK_CURRENT;
     disk->moves = t->table_moves;
     stage_remove_files(t);
-    if (exists) store(t, &claim, path);
+    if (exists) store(t, &claim, path, false);
 }
 
 bool disk_is_whole(const struct cluster_thread *t)

@@ -1,18 +1,31 @@
 /* Whether this node could serve as the home, and what an operator should know about its vote. See home.h. */
 #include "cluster/home/internal.h"
 
-enum lease_health health_of(const struct cluster_thread *t)
+static bool cannot_store_vote(const struct cluster_thread *t)
 {
-    const enum node_condition condition = condition_of_machine(t);
-    if (condition == CONDITION_STALLED) return LEASE_STALLED;
-    return condition == CONDITION_CANNOT_WRITE ? LEASE_CANNOT_WRITE : LEASE_SOUND;
+    return acks_wait_for_sync(t) && (t->home->disk.error || atomic_load(&t->shared->vitals.has_failed_wal));
+}
+
+/* A node that works on a long command stays the home, but should not become it. */
+static enum lease_health health_of(const struct cluster_thread *t)
+{
+    const bool is_working_home = t->home->status->committed && atomic_load(&t->shared->is_working);
+    if (condition_of_machine(t) == CONDITION_STALLED && !is_working_home) return LEASE_STALLED;
+    return atomic_load(&t->shared->vitals.cannot_write) || cannot_store_vote(t) ? LEASE_CANNOT_WRITE
+                                                                                : LEASE_SOUND;
+}
+
+void health_add_facts(const struct cluster_thread *t, struct lease_facts *facts)
+{
+    facts->health = health_of(t);
+    facts->cannot_store_vote = facts->health == LEASE_CANNOT_WRITE && cannot_store_vote(t);
 }
 
 static void log_health(struct cluster_thread *t)
 {
     static const char *const causes[] = {
         [LEASE_CANNOT_WRITE] = "its disk does not take writes",
-        [LEASE_STALLED] = "a shard has run no commands for two seconds",
+        [LEASE_STALLED] = "a shard hangs or is busy. A home may be busy for cluster-busy-limit-ms",
     };
     const enum lease_health health = health_of(t);
     if (health == t->home->health.logged) return;
@@ -66,10 +79,22 @@ static void report_standing(struct cluster_thread *t)
                "them. If they are gone for good, delete " LOG_FOLDER "/" HOME_FILE " and restart it");
 }
 
+/* A home whose disk has failed is also stuck for the moment until it is replaced. */
+static void report_commits(struct cluster_thread *t)
+{
+    const bool is_stuck = atomic_load(&t->shared->home.store->stuck_index) != 0;
+    if (is_stuck && t->home->health.was_stuck)
+        cluster_complain(t, "This node is the home, but cannot commit, so it refuses writes to home keys. It "
+                            "needs its own disk and a majority of the voters: start those that are down, and "
+                            "check all disks");
+    t->home->health.was_stuck = is_stuck;
+}
+
 void health_tick(struct cluster_thread *t)
 {
     if (!t->home->lease || t->stop_us || !atomic_load(&t->shared->home.is_used)) return;
     log_health(t);
+    report_commits(t);
     check_setup(t);
     report_standing(t);
 }

@@ -192,6 +192,7 @@ struct home_shared {
     _Atomic bool hears_majority;                /* of the voters, so they may elect a home */
     _Atomic bool is_stale;                      /* staleness.c */
     _Atomic bool is_congested;                  /* too much is not committed */
+    _Atomic bool cannot_commit;                 /* the home of `serving_term` says so (commits.c) */
     _Atomic bool delays_stop;                   /* another voter can take over from this node, and has not */
     _Atomic bool is_last_copy; /* it is the home, and no follower has caught up with it yet */
     _Atomic uint32_t keys_version;

@@ -128,6 +128,7 @@ struct home_disk {
     char *path;       /* malloc'ed; where the file is */
     int error;        /* -errno of the last attempt */
     int64_t retry_us;
+    int64_t test_us;       /* when disk_test() is next due */
     struct buffer entries; /* that the file had, until the lease begins */
     struct home_logged pending, synced;
     struct home_mark held; /* acknowledged */
@@ -136,6 +137,13 @@ struct home_disk {
 struct home_health {
     enum lease_health logged;
     bool has_logged_old_disk, has_logged_seeds;
+    bool was_stuck; /* at the last tick */
+};
+
+/* At the home. */
+struct home_commits {
+    uint64_t index;   /* that is committed */
+    int64_t since_us; /* the next entry has waited since then */
 };
 
 struct home_thread {
@@ -160,6 +168,7 @@ struct home_thread {
     int64_t asks_after_us; /* it had no room for a copy */
     struct home_disk disk;
     struct home_health health;
+    struct home_commits commits;
 };
 
 static inline void home_letters_add(struct home_letters *letters, struct home_letter *letter)
@@ -232,14 +241,19 @@ bool disk_path(const struct cluster_thread *t, const char *name, char path[LOG_P
 bool disk_is_whole(const struct cluster_thread *t);   /* is the loaded log? */
 void disk_step(struct cluster_thread *t);             /* after each step of the lease */
 bool disk_lets_speak(const struct cluster_thread *t); /* E5 */
+/* Before a step of the lease: if the home's disk has failed, finds out whether a vote could be stored. */
+void disk_test(struct cluster_thread *t);
 
 /* ---- acks.c ---- */
 bool acks_wait_for_sync(const struct cluster_thread *t);
 void acks_add_facts(struct cluster_thread *t, struct lease_facts *facts); /* `held` and `stored` */
 
 /* ---- health.c ---- */
-enum lease_health health_of(const struct cluster_thread *t);
+void health_add_facts(const struct cluster_thread *t, struct lease_facts *facts);
 void health_tick(struct cluster_thread *t);
+
+/* ---- commits.c ---- */
+void commits_step(struct cluster_thread *t, const struct lease_facts *facts); /* after the lease's step */
 
 /* ---- publish.c: what other threads see ---- */
 void home_publish_commit(struct cluster_thread *t);                     /* after each step of the lease */

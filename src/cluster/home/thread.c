@@ -127,7 +127,6 @@ static struct lease_facts facts_of(struct cluster_thread *t)
                                 .linked = status->linked & ~self,
                                 .log = log,
                                 .writer_term = t->home->writer_term,
-                                .health = health_of(t),
                                 .has_all_seeds = status->has_all_seeds && status->state == MEMBERSHIP_SERVING,
                                 .wants_home = is_detached || atomic_load(&home->wants_home),
                                 .is_witness =
@@ -136,6 +135,8 @@ static struct lease_facts facts_of(struct cluster_thread *t)
     /* Seeds that all lead back to this node cannot show that there is no home yet. */
     if (t->needs_other_seed && !status->has_other_seed) facts.has_all_seeds = false;
     acks_add_facts(t, &facts);
+    if (facts.held == log.index) disk_test(t); /* a disk that owes a sync may hang */
+    health_add_facts(t, &facts);
     return facts;
 }
 
@@ -266,6 +267,7 @@ static void home_step(struct cluster_thread *t)
     if (facts.hands_over && !home_is_leading(own->status)) own->hand_over_term = own->status->serving_term;
     lease_step(own->lease, &facts);
     home_publish_commit(t);
+    commits_step(t, &facts);
     if (own->status->wants_detach) detach(t);
     disk_step(t);
     steer_writer(t);

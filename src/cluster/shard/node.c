@@ -125,6 +125,7 @@ void peers_configure(const struct node *node, const struct config *config)
     char path[LOG_PATH_MAX];
     atomic_store(&cluster->backlog_limit, backlog_limit(config));
     atomic_store(&cluster->replica_max_lag_s, config->min_replicas_max_lag_s);
+    atomic_store(&cluster->vitals.busy_limit_ms, config->cluster_busy_limit_ms);
     atomic_store(&cluster->evicts,
                  config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION);
     atomic_store(&cluster->eviction.limit_bytes, atomic_load(&cluster->evicts) ? config->maxmemory_bytes : 0);

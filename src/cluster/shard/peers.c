@@ -337,7 +337,6 @@ static void start(struct shard *shard)
     own->cluster = cluster;
     own->lane = &cluster->lanes[shard_index(shard)];
     peers_take_map(own);
-    peers_report_thread(own);
     atomic_fetch_or(&cluster->lanes_used, UINT64_C(1) << shard_index(shard));
     shard_env(shard)->peers = &cluster->crdt.hooks;
     shard_env(shard)->replica = (uint16_t)(cluster->node * STREAM_ID_STARTS +
@@ -374,6 +373,7 @@ static void begin(struct shard *shard)
 {
     struct peers_shard *own = peers_state(shard);
     struct cluster *cluster = own->cluster;
+    if (UNLIKELY(!own->has_reported_thread)) peers_report_thread(own);
     if (UNLIKELY(own->awaits_acks || own->awaits_positions)) peers_answer_waiters(own);
     own->since_ms = cluster_iteration_begins(cluster, shard_index(shard), suspended_since_ms(own));
     shard_env(shard)->floor_ms = own->since_ms;

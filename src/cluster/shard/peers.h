@@ -38,7 +38,7 @@ struct peers_shard {
     struct cluster *cluster;
     struct log_lane *lane;
     bool serves; /* as of this iteration */
-    bool has_served;
+    bool has_served, has_reported_thread;
     bool takes_clients;        /* cluster_takes_clients() */
     struct placement_map *map; /* as of this iteration; a reference. Never NULL on a member */
     /* the operation that runs */
@@ -120,8 +120,8 @@ void peers_set_factor(struct shard *shard, int64_t factor); /* CONFIG SET: for t
 const char *peers_find_stop_hazard(struct shard *shard);
 
 /* ---- vitals.c ---- */
-void peers_report_thread(const struct peers_shard *own); /* each shard, at its start */
-void peers_report_vitals(struct peers_shard *own);       /* on shard 0, at the end of an iteration */
+void peers_report_thread(struct peers_shard *own); /* in its first iteration: another thread starts it */
+void peers_report_vitals(struct peers_shard *own); /* on shard 0, at the end of an iteration */
 
 /* ---- visit.c ---- */
 void peers_visit_some(struct shard *shard);

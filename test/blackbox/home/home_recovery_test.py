@@ -146,7 +146,7 @@ def a_home_that_cannot_serve_is_replaced(t):
         resource.prlimit(s.pid, resource.RLIMIT_FSIZE, (1, resource.RLIM_INFINITY))
         s.conn().send([('SET', 'h:fails', 1)])
 
-    with homed(t, 3, *EVERYSEC, '--busy-reply-threshold', 100) as cluster:
+    with homed(t, 3, *EVERYSEC, '--busy-reply-threshold', 100, '--cluster-busy-limit-ms', 2500) as cluster:
         s = replace_home(cluster, fill_disk)
         wait_until(lambda: s.conn().call('SET', 'plain', 1)[0] == '+', 10, 'it forwards other writes')
         equal(insist(s, 'SET', 'h:k', 'through it'), b'OK')

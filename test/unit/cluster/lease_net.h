@@ -69,6 +69,7 @@ static inline const struct lease_facts *net_facts(struct net *net, unsigned id)
                            : ((uint64_t)net->now_us * 8 + id) << HOME_GROUP_RANDOM_BITS;
     if (!facts->log.voters) facts->log.group = 0;
     net_update_held(net, id);
+    facts->cannot_store_vote = node->syncs_always && facts->health == LEASE_CANNOT_WRITE;
     facts->linked = 0;
     EACH_NODE(other) facts->linked |= net->wires[id][other].is_open ? BIT(other) : 0;
     return facts;

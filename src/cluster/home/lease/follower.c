@@ -10,7 +10,7 @@ void lease_become_follower(struct lease *lease)
     status->role = LEASE_FOLLOWER;
     status->term = status->serving_term = status->voters = status->committed = 0;
     status->serves_until_us = status->home_log_us = 0;
-    status->is_unheard = false;
+    status->is_unheard = status->home_cannot_write = false;
     status->wants_writer = status->may_lack_entries = false;
     lease->campaign = 0;
     lease->has_target = false;
@@ -52,12 +52,15 @@ static void begin_to_follow(struct lease *lease, const struct peer *home)
     if (lease->standing == STANDING_LOST && lease->voted == term) lease_set_standing(lease, STANDING_TRUSTED);
 }
 
-/* A stalled home steps down if it sees that the others can elect a new one. It cannot see a voter that is cut
- * off from it, so a follower that hears such a voter decides in its place, and grants it no more. */
+/* An unsound home steps down if it sees that the others can elect a new one. It cannot see a voter that is
+ * cut off from it, so a follower that hears such a voter decides in its place, and grants it no more. A home
+ * that cannot write still answers reads, so only sound voters replace it. */
 static bool can_replace(const struct lease *lease, const struct peer *home)
 {
     if (MUTANT(follows_stalled_home)) return false;
-    if (home->said.more.health != LEASE_STALLED || !lease->status.may_vote) return false;
+    const uint64_t health = home->said.more.health;
+    if (health == LEASE_SOUND || !lease->status.may_vote) return false;
+    if (health == LEASE_CANNOT_WRITE && lease->facts.health != LEASE_SOUND) return false;
     if (lease->now_us < lease->vote_ends_us) return false; /* it would show that vote again */
     uint64_t voters = bit_of(lease->origin);
     bool has_unseen = false;
@@ -66,7 +69,7 @@ static bool can_replace(const struct lease *lease, const struct peer *home)
         const struct peer *peer = &lease->peers[node];
         /* Those that follow a home speak only to it. */
         const bool follows = peer->said.state.term == home->said.state.term;
-        if (!says(peer, NODE_MAY_VOTE) || peer->said.more.health == LEASE_STALLED ||
+        if (!says(peer, NODE_MAY_VOTE) || peer->said.more.health >= health ||
             !(follows || lease->heard & bit_of(node)))
             continue;
         voters |= bit_of(node);
@@ -124,6 +127,7 @@ void lease_follow(struct lease *lease)
     }
     lease->bound_until_us = home->heard_us + LEASE_US;
     status->is_unheard = lease->now_us >= home->echoed_us + LEASE_US;
+    status->home_cannot_write = home->said.more.health == LEASE_CANNOT_WRITE;
     status->serving_term = says(home, NODE_IS_SERVING) ? status->term : 0;
     if (says(home, NODE_HAS_LEASE) && home->said.log.term == status->term && home->echoed_us > 0) {
         status->home_log = home->said.log;

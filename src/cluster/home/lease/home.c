@@ -138,8 +138,23 @@ static bool should_resign(const struct lease *lease, uint64_t current)
     return facts->is_witness && possible_successors(lease, current, false);
 }
 
+/* Disks with the same data fill up together. If the election failed for that reason, nobody would answer
+ * reads. So these are the peers that have stored the whole log, and are sound after they have heard of the
+ * failure. */
+static uint64_t with_proven_disks(const struct lease *lease, uint64_t level)
+{
+    uint64_t proven = 0;
+    FOR_EACH_NODE(node, level) {
+        const struct peer *peer = &lease->peers[node];
+        if (peer->said.more.health == LEASE_SOUND && peer->said.more.held == lease->facts.log.index &&
+            peer->echoed_us > lease->could_write_us)
+            proven |= bit_of(node);
+    }
+    return proven;
+}
+
 /* A home that cannot serve steps down if the others can elect a sound one. It can vote for that only if its
- * shards run, and only for a node that has its whole log. */
+ * shards run and it can store the vote, and only for a node that has its whole log. */
 static bool can_be_replaced(const struct lease *lease)
 {
     const struct home_mark *log = &lease->facts.log;
@@ -151,8 +166,11 @@ static bool can_be_replaced(const struct lease *lease)
         others |= bit_of(node);
         if (is_in_term(lease, &peer->said.log) && peer->said.log.index == log->index) level |= bit_of(node);
     }
+    bool needs_proof = lease->facts.cannot_store_vote;
+    if (MUTANT(home_yields_to_full_disks)) needs_proof = false;
+    if (needs_proof) others = with_proven_disks(lease, level);
     if (is_majority(others, lease->status.voters)) return possible_successors(lease, others, true);
-    return lease->facts.health != LEASE_STALLED &&
+    return lease->facts.health != LEASE_STALLED && !needs_proof &&
            is_majority(others | bit_of(lease->origin), lease->status.voters) &&
            possible_successors(lease, level, true);
 }
@@ -183,6 +201,7 @@ void lease_lead(struct lease *lease)
         lease_become_follower(lease);
         return;
     }
+    if (lease->facts.health != LEASE_CANNOT_WRITE) lease->could_write_us = lease->now_us;
     uint64_t current = update_peers(lease);
     int64_t granted_us = granted_until_us(lease, is_in_term(lease, log) ? log->voters : status->voters);
     if (granted_us > status->serves_until_us) status->serves_until_us = granted_us;

@@ -124,6 +124,7 @@ struct lease {
     int64_t role_ends_us; /* of a campaign, a home without a first lease, or a handover */
     unsigned successor;
     int64_t successor_ends_us, handover_after_us;
+    int64_t could_write_us; /* its last step as the home without LEASE_CANNOT_WRITE */
 
     struct peer peers[ORIGIN_NODES];
 };

@@ -155,7 +155,7 @@ static bool are_same(const struct lease_facts *a, const struct lease_facts *b)
            a->members == b->members && a->forgotten == b->forgotten && a->linked == b->linked &&
            a->writer_term == b->writer_term && a->has_all_seeds == b->has_all_seeds &&
            a->wants_home == b->wants_home && a->is_witness == b->is_witness &&
-           a->is_stopping == b->is_stopping;
+           a->is_stopping == b->is_stopping && a->cannot_store_vote == b->cannot_store_vote;
 }
 
 void lease_step(struct lease *lease, const struct lease_facts *facts)

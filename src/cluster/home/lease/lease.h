@@ -56,6 +56,7 @@
 #define LEASE_US          2000000
 #define LEASE_MESSAGE_MAX 256 /* bytes */
 
+/* From best to worst. */
 enum lease_health {
     LEASE_SOUND,
     LEASE_CANNOT_WRITE, /* its disk has failed, so it refuses writes */
@@ -75,9 +76,10 @@ struct lease_facts {
     uint64_t stored;      /* the index that a restart would find, likewise. It is only passed on */
     uint64_t writer_term; /* in which shards of this node may still add entries; 0: none */
     enum lease_health health;
-    bool has_all_seeds; /* every seed is this node or is linked */
-    bool wants_home;    /* this node is configured with home keys */
-    bool is_witness;    /* it should not stay the home */
+    bool cannot_store_vote; /* with LEASE_CANNOT_WRITE: it would have to be silent in any other term */
+    bool has_all_seeds;     /* every seed is this node or is linked */
+    bool wants_home;        /* this node is configured with home keys */
+    bool is_witness;        /* it should not stay the home */
     bool is_stopping;
     bool hands_over; /* an operator has asked for another home. True for one step */
 };
@@ -115,8 +117,10 @@ struct lease_status {
     uint64_t term;         /* that this node leads, or whose entries it takes; 0: none now */
     uint64_t serving_term; /* of the home that takes commands, as far as this node knows; 0: none */
     bool is_unheard;       /* a follower: its home has not heard it for a lease */
-    bool may_vote;         /* its log has all that it has ever acknowledged */
-    bool is_current;       /* ... and it has caught up with a home since its start */
+    /* A follower: its home says so. Before it acknowledges the whole log, the caller tests its disk. */
+    bool home_cannot_write;
+    bool may_vote;   /* its log has all that it has ever acknowledged */
+    bool is_current; /* ... and it has caught up with a home since its start */
     /* A follower: an entry of `term` that its home had some time after `home_log_us`, while it had the
      * lease. */
     struct home_mark home_log;

@@ -111,6 +111,8 @@ static enum service_reply judge(const struct home_shard *own, struct home_shown 
     if (UNLIKELY(atomic_load(&shared->commit_term) != shown.term))
         return home_past_term_holds(own->store, shown) ? SERVICE_REPLY_GOES : SERVICE_REPLY_IS_LOST;
     if (is_safe) return SERVICE_REPLY_GOES;
+    const uint64_t stuck_index = atomic_load(&own->store->stuck_index);
+    if (UNLIKELY(stuck_index != 0) && shown.index > stuck_index) return SERVICE_REPLY_IS_LOST;
     return may_come ? SERVICE_REPLY_WAITS : SERVICE_REPLY_IS_LOST;
 }
 
