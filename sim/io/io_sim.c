@@ -373,6 +373,11 @@ void io_sim_spend(struct io *io, int64_t ran_us, int64_t waited_us)
     s->usage.thread_waited_us += waited_us;
 }
 
+void io_sim_compute(struct io *io, int64_t until_us)
+{
+    sim_of(io)->computes_until_us = until_us;
+}
+
 static void sim_wake(struct io *target)
 {
     sim_of(target)->woken = sim_of(target)->maybe_ready = true;
@@ -396,7 +401,14 @@ static void sim_entropy(struct io *io, void *buf, size_t len)
 
 static int64_t sim_thread_cpu_us(struct io *io, int thread_clock)
 {
-    return sim_of(io)->usage.thread_user_us;
+    const struct sim *sim = sim_of_io(sim_of(io));
+    if (!thread_clock) return sim_of(io)->usage.thread_user_us;
+    for (struct list *link = sim->ios.next; link != &sim->ios; link = link->next) {
+        const struct sim_io *other = OWNER_OF(link, struct sim_io, link);
+        if (other->usage.thread_clock == thread_clock)
+            return sim->now_us < other->computes_until_us ? sim->now_us : other->computes_until_us;
+    }
+    return 0;
 }
 static void sim_usage(struct io *io, unsigned parts, struct io_usage *out)
 {
@@ -485,6 +497,7 @@ static struct io *sim_io_create(struct io_world *world, int *error)
     s->deadline_us = INT64_MAX;
     s->deadline_place = SIZE_MAX;
     s->id = node->sim->io_ids++;
+    s->usage.thread_clock = (int)s->id + 1;
     s->maybe_ready = s->deadline_fired = true; /* its program has not had its first turn */
     sim_net_io_init(s);
     sim_file_io_init(s);

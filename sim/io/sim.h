@@ -136,13 +136,14 @@ struct sim_io {
     /* False: it is not ready, nobody need look closer. Whatever may make it ready sets this. */
     bool maybe_ready;
     bool woken, deadline_fired;
-    bool dead;             /* its node crashed: it waits to be destroyed */
-    int64_t look_cost_us;  /* of each io_monotonic_us() */
-    int64_t looked_us;     /* what they have cost in this turn */
-    struct io_usage usage; /* io_sim_spend() */
-    int64_t deadline_us;   /* of the last io_wait(), until it has fired; set by deadline_set() alone */
-    size_t deadline_place; /* in sim.deadlines; SIZE_MAX: in none */
-    uint64_t id;           /* of all ios of the world, in order of creation */
+    bool dead;                 /* its node crashed: it waits to be destroyed */
+    int64_t look_cost_us;      /* of each io_monotonic_us() */
+    int64_t looked_us;         /* what they have cost in this turn */
+    struct io_usage usage;     /* io_sim_spend() */
+    int64_t computes_until_us; /* io_sim_compute() */
+    int64_t deadline_us;       /* of the last io_wait(), until it has fired; set by deadline_set() alone */
+    size_t deadline_place;     /* in sim.deadlines; SIZE_MAX: in none */
+    uint64_t id;               /* of all ios of the world, in order of creation */
     struct list conns, readable, sending, done, done_lazy, acceptable;
     struct list files, files_flying, files_done; /* open ones; operations on their way; those that are done */
     struct sim_chunk *chunks;

@@ -527,6 +527,11 @@ void io_sim_disk_resize(struct io_world *node, int64_t bytes)
     sim_node_of(node)->disk_bytes = bytes;
 }
 
+void io_sim_disk_stall(struct io_world *node, int64_t until_us)
+{
+    sim_node_of(node)->disk_stalled_until_us = until_us;
+}
+
 void sim_disk_node_destroy(struct sim_node *node)
 {
     while (!list_empty(&node->name_changes))

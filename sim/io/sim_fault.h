@@ -263,6 +263,8 @@ void io_sim_disk_copy(struct io_world *to, struct io_world *from);
 /* What all files of the node may hold together; 1 TiB at first. Writes that need more fail with ENOSPC and
  * have written their beginning; what is there already may be written over. */
 void io_sim_disk_resize(struct io_world *node, int64_t bytes);
+/* Asynchronous operations that begin before then end only after it. */
+void io_sim_disk_stall(struct io_world *node, int64_t until_us);
 /* The bytes of a file for a test or an oracle: what would survive a power loss now at least
  * (durable), or what a program would read. malloc'ed; NULL: there is no such file. */
 uint8_t *io_sim_disk_peek(struct io_world *node, const char *path, bool durable, size_t *len);

@@ -35,6 +35,8 @@ void io_sim_look_cost(struct io *io, int64_t us);
 int64_t io_sim_turn_cost(struct io *io);
 /* The turn's clock goes on by both: its thread has run, and has waited for a CPU. io_usage() adds them up. */
 void io_sim_spend(struct io *io, int64_t ran_us, int64_t waited_us);
+/* Other threads see its CPU clock advance until then, and at no other time. */
+void io_sim_compute(struct io *io, int64_t until_us);
 bool io_sim_ready(struct io *io); /* has completions, a wake-up, or its io_wait deadline has passed */
 uint64_t io_sim_trace_hash(const struct io_world *world);
 void io_sim_trace_note(struct io_world *world, uint64_t word); /* the harness mixes its own events in */

@@ -2,6 +2,7 @@
  * line can be left out. See script.h. */
 #include "sim/nemesis/script.h"
 
+#include "shard/shard.h"
 #include "sim/apps/home/home.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/nemesis/nemesis.h"
@@ -220,6 +221,21 @@ static void stall(const struct step *s)
     s->node->starved_until_us[shard] = *until_us;
 }
 
+static void compute(const struct step *s)
+{
+    if (!s->node->up) return;
+    const int shard = s->numbers[0] % process_shards(s->node);
+    stall(s);
+    io_sim_compute(shard_io(s->node->node->shards[shard]), s->node->starved_until_us[shard]);
+}
+
+static void hang_disk(const struct step *s)
+{
+    int64_t *until_us = &condition_of(s->node)->until_us[AILS_DISK];
+    nemesis_prolong(s->run, until_us, s->numbers[0], true);
+    io_sim_disk_stall(s->node->world, *until_us);
+}
+
 static void fill_disk(const struct step *s)
 {
     if (!process_stores(s->node)) return;
@@ -317,6 +333,24 @@ static void expect(const struct step *s)
                  ANSWER_TEXT(answer));
 }
 
+static void expect_now(const struct step *s)
+{
+    const size_t len = strcspn(s->text, " ");
+    const char *command = s->text + len + strspn(s->text + len, " ");
+    const struct answer *answer = app_try(s->node, command);
+    if (answer->text.len < len || memcmp(answer->text.ptr, s->text, len) != 0)
+        run_fail(s->run, ORACLE_SERVES, NULL, "node %d answers %s with%s", s->node->id, command,
+                 ANSWER_TEXT(answer));
+}
+
+static void expect_failovers(const struct step *s)
+{
+    if (!s->node->up || !s->node->node->cluster) return;
+    const int changes = (int)atomic_load(&s->node->node->cluster->home.changes);
+    if (changes != s->numbers[0])
+        run_fail(s->run, ORACLE_SERVES, NULL, "node %d has seen %d failovers", s->node->id, changes);
+}
+
 static void expect_no_home(const struct step *s)
 {
     if (s->run->plan.settings.home && home_find(s->run))
@@ -370,6 +404,8 @@ static const struct verb {
     {"roll", "", roll, true, "restart one node after the other, trusting /health/ready"},
     {"pause", "NODES MS", pause_process, false, "suspend the process"},
     {"stall", "NODES SHARD MS", stall, false, "suspend one shard"},
+    {"compute", "NODES SHARD MS", compute, false, "the same, but it uses CPU time, as in a long command"},
+    {"disk-hang", "NODES MS", hang_disk, true, "let no write or sync of the WAL end"},
     {"disk-full", "NODES MS", fill_disk, true, "leave no space on the disk"},
     {"clock", "NODES +-MS", step_clock, true, "step the wall clock"},
     {"outage", "NODES MS", cut_from_store, true, "cut off the object store"},
@@ -382,6 +418,9 @@ static const struct verb {
     {"save", "NODES", save, true, "write a snapshot"},
     {"say", "NODES COMMAND", say, true, "send any command; _ stands for a blank in a word"},
     {"expect", "NODES NUMBER COMMAND", expect, true, "its first reply that is no error is this number"},
+    {"expect-now", "NODES COMMAND", expect_now, true,
+     "the first word, such as :1 or -OOM, begins the reply to the rest"},
+    {"expect-failovers", "NODES COUNT", expect_failovers, true, "cluster_home_changes of each node"},
     {"expect-no-home", "", expect_no_home, true, "no node has the lease"},
     {"expect-losses", "COUNT", expect_losses, true, "the sum of cluster_home_losses"},
     {"expect-repairs", "NODES COUNT", expect_repairs, true, "cluster_copies_taken of each node"},

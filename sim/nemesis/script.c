@@ -59,7 +59,7 @@ static const struct kind {
     {"fill", 0, {2, 0, 0}, "fill @ (150|300) $"},
     {"pause", 0, {2, 0, 0}, "pause @ $"},
     {"stall", 0, {2, 0, 0}, "stall @ (0|0|1|2) $"},
-    {"disk-full", 0, {2, 0, 0}, "disk-full @ $"},
+    {"disk-full", 0, {2, 0, 0}, "disk-full (@|@|&|all) $"},
     {"clock", 0, {1, 0, 0}, "clock @ (-|)<10000>"},
     {"outage", ARCHIVE, {2, 0, 0}, "outage (@|all) $"},
 };

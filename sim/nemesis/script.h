@@ -11,7 +11,7 @@
 #include "sim/plan/plan.h"
 
 #define SCRIPT_LINES_MAX 2048
-#define SCRIPT_VERBS_MAX 40
+#define SCRIPT_VERBS_MAX 48
 
 struct run;
 

@@ -218,6 +218,16 @@ static void keep_reply(struct app *app, const struct answer *answer)
     apps->reply = answer_parse((struct slice){apps->reply_bytes.begin, text.len});
 }
 
+const struct answer *app_try(struct process *process, const char *line)
+{
+    struct apps *apps = apps_of(process->run);
+    apps->auditor.redirect = NULL;
+    keep_reply(&apps->auditor, NULL);
+    if (app_open(&apps->auditor, process, keep_reply)) app_say(&apps->auditor, "%s", line);
+    app_await(&apps->auditor);
+    return &apps->reply;
+}
+
 static bool awaits_save(const struct run *run, const struct answer *reply)
 {
     const struct slice code = SLICE("-MISCONF");

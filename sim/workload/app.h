@@ -46,6 +46,7 @@ void app_await(struct app *app);
  * It retries after an error, and ends the run if that does not help. */
 const struct answer *app_demand(struct process *process, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+const struct answer *app_try(struct process *process, const char *line); /* the same, but only once */
 
 int apps_tag_count(const struct run *run);
 const char *apps_tag(const struct run *run, int tag); /* three digits */
