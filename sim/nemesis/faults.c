@@ -4,6 +4,7 @@
 
 #include "shard/shard.h"
 #include "sim/apps/home/home.h"
+#include "sim/apps/leavers.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/nemesis/nemesis.h"
 #include "sim/nemesis/sites.h"
@@ -306,6 +307,11 @@ static void say(const struct step *s)
     nemesis_command(s->node, "%s", s->text);
 }
 
+static void leave(const struct step *s)
+{
+    leavers_play(s->node, s->text);
+}
+
 static void drain(const struct step *s)
 {
     if (!s->node->up || !s->node->node->cluster || condition_of(s->node)->duty != DUTY_RUNS) return;
@@ -417,6 +423,7 @@ static const struct verb {
     {"forget", "NODES OTHERS", forget, true, "send CLUSTER FORGET for the others"},
     {"save", "NODES", save, true, "write a snapshot"},
     {"say", "NODES COMMAND", say, true, "send any command; _ stands for a blank in a word"},
+    {"leave", "NODES COMMAND", leave, true, "a client leaves in the wait that the first word names"},
     {"expect", "NODES NUMBER COMMAND", expect, true, "its first reply that is no error is this number"},
     {"expect-now", "NODES COMMAND", expect_now, true,
      "the first word, such as :1 or -OOM, begins the reply to the rest"},

@@ -9,6 +9,7 @@ const char *const oracle_names[ORACLES] = {
     "audit",    "limits",  "config",       "litmus",   "listen",   "eval",   "bank",       "durability",
     "peers",    "archive", "answer",       "contents", "once",     "served", "own-writes", "hot",
     "drop",     "loss",    "whole",        "restart",  "settles",  "equal",  "lease",      "serves",
+    "departure",
     "survival", "job",     "lock",         "cache",    "majority", "health", "monotonic",  "invalidation",
     "cost",     "login", "intent", "backup",       "backup-home", "document", "filter", "scan", "scenario"};
 

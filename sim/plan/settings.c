@@ -34,7 +34,7 @@ static const struct preset presets[] = {
     {"home",
      UNDER_FAULTS "home=some locks=yes scripts=yes nodes=1,2,3,3,3,3,3,4,5,5 spares=0,0,0,1-2 round_ms=6000 "
                   "gap_ms=300-3000 log=none,saves,everysec,always,always,always,no,mixed reads=no,yes "
-                  "scans=no,yes",
+                  "scans=no,yes leavers=no,yes",
      "rounds=4 round_ms=15000"},
     {"caching",
      UNDER_FAULTS "tracking=yes flushes=yes scripts=yes cluster=yes,yes,no factor=0-2 rounds=4 reckless=no "

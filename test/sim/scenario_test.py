@@ -88,6 +88,12 @@ def seeds_lose_the_home_while_a_durable_cluster_recovers():
     assert sum('ballast_kb' in seed and 'log=always' in seed and bool(re.search(fault, seed)) for seed in seeds) >= 3
 
 
+def a_client_leaves_in_every_kind_of_wait():
+    kinds = re.findall(r'^WAIT\(\w+, +"(.*?)"', (ROOT / 'src/session/waits.def').read_text(), re.M)
+    played = re.findall(r'^leave \S+ (\S+)', ''.join(path.read_text() for path in SCENARIOS.iterdir()), re.M)
+    assert kinds and set(played) == set(kinds), set(played) ^ set(kinds)
+
+
 def all_pairs_of_features_are_drawn():
     def reached(seeds):
         text = sim('--mixed', '--dry-run', '--quiet', '--seed', 1, '--count', seeds)[1]
@@ -154,7 +160,7 @@ def checks():
             yield passes, path
     for check in (each_exemption_cites_a_section_of_the_manual,
                   exemptions_end_with_the_round_that_has_evicted_keys, rare_exemptions_apply_and_are_counted,
-                  seeds_lose_the_home_while_a_durable_cluster_recovers,
+                  seeds_lose_the_home_while_a_durable_cluster_recovers, a_client_leaves_in_every_kind_of_wait,
                   all_pairs_of_features_are_drawn, a_seed_shrinks_into_a_scenario_that_fails,
                   a_trace_has_commands_and_faults_and_changes_nothing,
                   files_of_windows_editors_work, bad_scenarios_are_refused):
