@@ -226,6 +226,13 @@ static bool awaits_probe(struct forward_shard *own, struct forward_client *clien
     return false;
 }
 
+/* Every node stores the functions that the home loads. */
+static bool writes_here_too(const struct forward_shard *own, const struct forward_plan *plan)
+{
+    if (!plan->hole.writes) return false;
+    return plan->kind == PLAN_WHOLE ? plan->home_use & HOME_CODE : plan->nodes & forward_bit(own->self);
+}
+
 static enum service_forward send_away(struct forward_shard *own, struct forward_client *client,
                                       const struct forward_call *call, struct forward_plan *plan)
 {
@@ -233,9 +240,8 @@ static enum service_forward send_away(struct forward_shard *own, struct forward_
     const bool is_prepared = session->in_multi || call->command->route == COMMAND_ROUTE_SCRIPT ||
                              call->command->handler == cmd_himport_set;
     /* No node is to run its part of a write if this one will refuse its own. */
-    const bool is_shared =
-        plan->hole.writes && plan->kind != PLAN_WHOLE && plan->nodes & forward_bit(own->self);
-    const char *error = is_shared ? dispatch_admission_error(own->shard, call->command) : NULL;
+    const char *error =
+        writes_here_too(own, plan) ? dispatch_admission_error(own->shard, call->command) : NULL;
     if (error) return reject(own, session, call, error);
     const enum service_forward obstacle = check_way(own, client, call, plan->nodes);
     if (obstacle != SERVICE_RUNS_HERE) return obstacle;
