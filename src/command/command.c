@@ -164,7 +164,10 @@ bool command_wait(struct command_context *ctx, const struct command_wait *wait)
 
 bool command_holds(const struct command_context *ctx, int index)
 {
-    return !ctx->held || bitmap_has(ctx->held, command_find_partition(ctx, ctx->argv[index])->id);
+    if (!ctx->held) return true;
+    if (!bitmap_has(ctx->held, command_find_partition(ctx, ctx->argv[index])->id)) return false;
+    const struct follow_place *place = ctx->places ? &ctx->places[index - ctx->resumes->first] : NULL;
+    return !place || !place->previous || !*follow_reservation(place->key);
 }
 
 /* ---- arguments ---- */

@@ -91,6 +91,7 @@ struct command_context {
     /* The command runs again, for a client that waits: what it had said, and the partitions held now. */
     const struct command_wait *resumes;
     const struct bitmap256 *held;
+    const struct follow_place *places; /* those of a client that pops, one for each key; else NULL */
     struct command_stock *stock; /* not NULL: the XREADGROUP that runs again only counts, and waits on */
     bool has_old_members;        /* some run 0.4.0, whose cursors differ (command/key/scan_cursor.c) */
     uint16_t scan_partitions;    /* route "scan": how many, from the cursor's on, may be walked */
@@ -240,7 +241,8 @@ bool command_is_http(const struct slice *argv, size_t argc);
  * the handler returns without a reply; wait->state is not its own any more. False: it must not wait (MULTI, a
  * script), and is answered at once. */
 bool command_wait(struct command_context *ctx, const struct command_wait *wait);
-/* May the key at argv[index] be looked up? While a waiting client is served, only what may have changed. */
+/* May the key at argv[index] be looked up? While a waiting client is served, only what may have changed,
+ * and is not reserved for a client ahead of it. */
 bool command_holds(const struct command_context *ctx, int index);
 /* Seconds, with decimals, as milliseconds, rounded up. */
 bool command_arg_timeout(struct command_context *ctx, int index, int64_t *timeout_ms);

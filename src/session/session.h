@@ -149,6 +149,14 @@ struct session_messages {
     bool need_log;     /* routing has chosen the log for those of the request at hand */
 };
 
+/* Of a command that has found a key reserved for a blocked client (shard/offer_waits.c). */
+struct session_offer_wait {
+    uint32_t version; /* of the slot, when it began to wait */
+    uint16_t slot;
+    uint8_t count; /* of its waits so far */
+    bool only_reads;
+};
+
 struct scatter;
 struct session_relay;
 struct waiter;
@@ -212,6 +220,7 @@ struct session {
     uint32_t watch_void; /* the first so many count no more: given up, when their partitions are held again */
     struct session_subscribed subscribed;
     struct session_messages messages;
+    struct session_offer_wait offer_wait;
     struct fieldsets fieldsets, script_fieldsets; /* of the connection; of the script that it runs */
     struct session_tracking tracking;
     struct follower_wish *wish; /* what it has said by REPLCONF and PSYNC; malloc'ed, or NULL */

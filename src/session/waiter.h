@@ -68,7 +68,8 @@ struct waiter {
     struct home_shown home_shown; /* by the reply */
     int64_t took_us;              /* to serve it */
     uint64_t bytes;               /* of memory, without the reply */
-    struct bitmap256 partitions;  /* of its places */
+    struct bitmap256 partitions;  /* of its places, and `pinned` */
+    struct partition *pinned;     /* its target's, with follow_pin(); or NULL */
     uint32_t entered;             /* places that it still has */
     struct follow_place places[]; /* wants.count */
 };

@@ -99,6 +99,7 @@ struct shard_stats {
     uint64_t commands, connections, rejected_connections, bytes_in, bytes_out, reads, writes, errors;
     uint64_t threaded_reads, threaded_writes;  /* by shards other than the first */
     uint64_t busy_partitions, partition_waits; /* locks that were found taken; that made a session wait */
+    uint64_t offer_waits;
     uint64_t turns, busy_us, command_us, cron_us;
     uint64_t evict_cycles, over_limit_us, expire_cycles, expire_us, expire_cut;
     uint64_t output_limit_closed, query_limit_closed, evicted_clients, flushed_keys;

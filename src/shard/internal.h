@@ -194,6 +194,9 @@ struct shard {
     bool has_noted_read;       /* ... which the running request does not show (shown.h) */
     bool is_making_room;       /* it evicts before the running request */
     struct session *held_back; /* sessions whose replies wait for check_reply, linked by output_next */
+    /* offer_waits.c */
+    struct session *offer_waiters;
+    bool has_urgent_command;
     /* telemetry (meter.c) */
     struct command_stats *command_stats; /* by command id */
     struct error_stats errors;
@@ -250,6 +253,9 @@ bool wait_answer(struct shard *shard, struct session *session);
 void wait_step(struct shard *shard);                          /* whose time is over */
 void wait_served(struct shard *shard, struct letter *letter); /* another shard has done it */
 void wait_offered(struct letter *letter);
+/* So many more pushes wait for this reserved key, whose lock is held. Its next waiters get their offers now, so
+ * that those pushes do not take a round trip each. */
+void wait_offer_ahead(struct shard *shard, struct followed *key, uint64_t pushes);
 /* The session leaves this shard, or is closed: it is not blocked any more. */
 void wait_interrupt(struct shard *shard, struct session *session);
 /* It is closed. False: it waits for a partition first. */
@@ -257,6 +263,15 @@ bool wait_forget(struct shard *shard, struct session *session);
 
 /* How many partitions, siblings included, a SCAN with these locks may walk from its cursor on. */
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv);
+
+/* ---- offer_waits.c ---- */
+bool offer_waits_check(struct shard *shard, const struct request *request);
+/* For a request that has its locks. True: it waits, and those that its session held are released. */
+static inline bool offer_waits_delay(struct shard *shard, const struct request *request)
+{
+    return UNLIKELY(atomic_load(&shard->node->reservations) != NULL) && offer_waits_check(shard, request);
+}
+void offer_waits_step(struct shard *shard); /* at the end of an iteration */
 
 /* ---- script/ ---- */
 #define EVAL_FIRST_KEY 3 /* in its arguments */
@@ -271,6 +286,8 @@ bool eval_run(struct shard *shard, struct session *session, const struct command
 enum eval_locks { EVAL_HAS_KEYS, EVAL_WAITS, EVAL_NEEDS_ALL };
 enum eval_locks eval_lock_keys(struct shard *shard, struct session *session, const struct request *request,
                                const struct slice *argv);
+/* Is it proven to use only its declared keys? Any lock is held. */
+bool eval_uses_only_its_keys(struct shard *shard, const struct command *command, const struct slice *argv);
 const struct command *eval_command(const struct shard *shard); /* EVAL or its sister, while it runs */
 /* Partitions that the last script has used, if it has not stood still. */
 struct bitmap256 eval_touched(const struct shard *shard);

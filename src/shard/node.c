@@ -89,6 +89,7 @@ void node_destroy(struct node *node)
     for (int p = 0; p < PARTITION_COUNT; p++)
         if (node->partitions[p]) partition_destroy(node->partitions[p]);
     free(node->partition_array);
+    free(atomic_load(&node->reservations));
     tracking_destroy(node);
     script_cache_free(&node->scripts);
     functions_free(node);

@@ -220,8 +220,9 @@ struct node {
      * holder (shard/take.h). */
     _Alignas(64) _Atomic uint64_t exclusive;
     _Alignas(64) struct partition *partitions[PARTITION_COUNT];
-    struct partition *partition_array; /* where they stand, side by side */
-    const struct slab_memory *memory;  /* of which they are */
+    struct partition *partition_array;                /* where they stand, side by side */
+    const struct slab_memory *memory;                 /* of which they are */
+    _Atomic(struct reservation_table *) reservations; /* reservations.h; NULL: there has been none */
     struct shard *shards[SHARDS_MAX];
     struct ring *rings[SHARDS_MAX][SHARDS_MAX]; /* [from][to] */
     struct node_door doors[SHARDS_MAX];

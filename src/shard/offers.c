@@ -4,6 +4,39 @@
 #include "session/relay.h"
 #include "shard/internal.h"
 
+void offers_begin_walk(struct offer_walk *walk, struct followed *key, const struct bitmap256 *held)
+{
+    walk->key = key;
+    walk->held = held;
+    walk->reservation = *follow_reservation(key);
+    walk->keeps_element = false;
+    walk->count = 0;
+    *follow_reservation(key) = NULL;
+}
+
+static bool was_cut_short(const struct offer_walk *walk)
+{
+    for (unsigned i = 0; i < walk->count; i++)
+        if (walk->queues[i].ahead >= OFFERS_AHEAD_MAX) return true;
+    return false;
+}
+
+void offers_end_walk(struct shard *shard, struct offer_walk *walk, struct reservation **ended)
+{
+    struct reservation *reservation = walk->reservation;
+    if (LIKELY(!reservation)) return;
+    if (!walk->keeps_element) {
+        reservation->next_ended = *ended;
+        *ended = reservation;
+        return;
+    }
+    *follow_reservation(walk->key) = reservation;
+    if (reservation->covers_all_waiters || !was_cut_short(walk)) return;
+    reservation->covers_all_waiters = true; /* no client can block on a reserved key */
+    for (const struct follow_place *place = follow_places(walk->key); place; place = place->next)
+        reservation_cover(shard, reservation, place->owner, walk->held);
+}
+
 struct offer_queue *offers_find_queue(struct offer_walk *walk, const struct waiter *waiter)
 {
     const struct slice group = waiter->wants.group ? waiter->argv[waiter->wants.group] : SLICE("");
@@ -21,9 +54,9 @@ static void keep_queue(struct offer_walk *walk, const struct offer_queue *queue)
     if (queue == &walk->queues[walk->count] && walk->count < OFFERS_GROUPS) walk->count++;
 }
 
-static void make_offer(struct shard *shard, struct waiter *waiter)
+void offers_make(struct shard *shard, struct waiter *waiter)
 {
-    DCHECK(waiter->offer.is_silent && waiter->offer.state == OFFER_NONE);
+    if (!waiter->offer.is_silent || waiter->offer.state != OFFER_NONE) return;
     waiter->offer.state = OFFER_MADE;
     if (waiter->offer.shard == shard->index) {
         waiter->session->relay->calls->offer(waiter->session);
@@ -42,14 +75,17 @@ static bool is_late(const struct waiter_offer *offer)
 void offers_pass(struct shard *shard, struct offer_walk *walk, struct waiter *waiter, uint64_t stock)
 {
     struct offer_queue *queue = offers_find_queue(walk, waiter);
-    const bool needs_offer = waiter->offer.is_silent && waiter->offer.state == OFFER_NONE;
     const bool has_no_claim = is_late(&waiter->offer);
     DCHECK(!offers_allow_pop(queue, waiter));
     if (queue->ahead + (has_no_claim ? queue->late : 0) >= stock) return; /* O3 */
-    if (needs_offer) make_offer(shard, waiter);
+    offers_make(shard, waiter);
     queue->late += has_no_claim;
     queue->ahead += !has_no_claim;
     keep_queue(walk, queue);
+    if (has_no_claim) return;
+    walk->keeps_element = true;
+    if (!walk->reservation) walk->reservation = reservation_create(shard);
+    if (walk->reservation) reservation_cover(shard, walk->reservation, waiter, walk->held);
 }
 
 bool offers_review(struct shard *shard, struct waiter *waiter)

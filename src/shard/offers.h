@@ -12,16 +12,16 @@
  * Invariants
  *  O1 A waiter that needs offers takes something only in ACCEPTED.
  *  O2 No waiter takes an element before one that is ahead of it, unless that one's offer is *late*: it has
- *     lapsed, or its node is silent. Commands that do not block may take it at any time.
- *  O3 A key gets no new offer beyond its elements, apart from those that replace late ones.
+ *     lapsed, or its node is silent. Other commands wait as well (reservations.h).
+ *  O3 A key gets no new offer beyond its elements and the pushes that wait for it,
+ *     apart from those that replace late ones.
  *  O4 When an offer changes its state or ends, the waiters at its keys are walked again.
  *
  * Private to wait.c. Tests: test/blackbox/home/home_offers_test.py. */
 #ifndef WEFT_SHARD_OFFERS_H
 #define WEFT_SHARD_OFFERS_H
 
-#include "session/waiter.h"
-#include "shard/shard.h"
+#include "shard/reservations.h"
 
 #define OFFERS_AHEAD_MAX 64 /* each answer begins a walk, so this bounds its cost */
 #define OFFERS_GROUPS                                                                                        \
@@ -34,13 +34,21 @@ struct offer_queue {
     uint64_t late;      /* for which none is */
 };
 
-/* Only `count` has to be initialised. */
 struct offer_walk {
+    struct followed *key;
+    const struct bitmap256 *held;
+    struct reservation *reservation; /* the key's, which has none during its own walk; or NULL */
+    bool keeps_element;
     unsigned count;
     struct offer_queue queues[OFFERS_GROUPS + 1];
 };
 
-/* These two are for a waiter that the caller has claimed. */
+void offers_begin_walk(struct offer_walk *walk, struct followed *key, const struct bitmap256 *held);
+/* A reservation that the key no longer needs is added to the list `ended`. */
+void offers_end_walk(struct shard *shard, struct offer_walk *walk, struct reservation **ended);
+
+/* These three are for a waiter that the caller has claimed. */
+void offers_make(struct shard *shard, struct waiter *waiter); /* if it needs one, and has none */
 struct offer_queue *offers_find_queue(struct offer_walk *walk, const struct waiter *waiter);
 /* It cannot be served yet, and there are elements for `stock` waiters. Makes an offer if its turn has
  * come. */

@@ -435,6 +435,7 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
         shard->spins_until_us = shard->span.start_us + shard->config.spin_us;
     if (UNLIKELY(shard->reshard || shard->settles || shard->moving_asked)) reshard_step(shard);
     if (UNLIKELY(shard->gather.surplus)) gather_step(shard);
+    if (UNLIKELY(shard->offer_waiters || shard->has_urgent_command)) offer_waits_step(shard);
     if (!shard->alone) mail_publish(shard);
     HOOKS_CALL(shard, end, shard);
     return !stop_step(shard);

@@ -15,7 +15,8 @@
  * BLMOVE changes a second key. Who might wake such a client has to hold that key's partition as well, and
  * knows it before his first change (take_with_targets).
  *
- * A client of another node has to accept an offer before anything is popped for it (offers.h).
+ * A client of another node has to accept an offer before anything is popped for it (offers.h). Its keys are
+ * reserved meanwhile (reservations.h).
  */
 #include "shard/home_access.h"
 #include "shard/hooks.h"
@@ -77,14 +78,26 @@ static void leave_places(struct shard *shard, struct waiter *w)
         w->entered--;
     }
     CHECK(w->entered == 0);
+    if (w->pinned) follow_unpin(&w->pinned->follows);
+    w->pinned = NULL;
+}
+
+/* A command on one ordinary key looks for reservations only if its partition has `follows`. */
+static bool pin_target(const struct shard *shard, struct waiter *w, struct partition *target)
+{
+    if (!target || !shard->node->cluster || partition_is_sibling(target)) return true;
+    if (!follow_pin(&target->follows)) return false;
+    w->pinned = target;
+    bitmap_add(&w->partitions, target->id);
+    return true;
 }
 
 /* False: no memory; it has entered nowhere. */
 static bool enter_places(struct command_context *ctx, struct waiter *w)
 {
     w->uses_home = home_use_of_call(ctx->home_keys, w->command, w->argv, w->argc) & HOME_NEEDED;
-    const struct partition *target =
-        w->wants.target ? command_find_partition(ctx, w->argv[w->wants.target]) : NULL;
+    struct partition *target = w->wants.target ? command_find_partition(ctx, w->argv[w->wants.target]) : NULL;
+    if (!pin_target(ctx->shard, w, target)) return false;
     for (int i = 0; i < w->wants.count; i++) {
         struct key key = command_key(ctx, w->argv[w->wants.first + i]);
         struct partition *partition = command_partition(ctx, &key);
@@ -267,6 +280,7 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
     ctx.in_multi = ctx.waits = false;
     ctx.resumes = &w->wants;
     ctx.held = held;
+    ctx.places = w->command->flags & COMMAND_WRITE ? w->places : NULL;
     ctx.stock = stock;
     if (!dispatch_is_served(shard, w->command, w->argv, w->argc)) return false; /* its shard restarts it */
     if (w->command->flags & COMMAND_WRITE && !hooks_reserve(shard, NULL, &ctx)) {
@@ -307,11 +321,12 @@ static bool is_spoken_for(const struct offer_walk *walk, const struct waiter *w,
     return walk->queues[0].ahead >= OFFERS_AHEAD_MAX || walk->queues[0].ahead >= entry_count(entry);
 }
 
-static void serve_key(struct shard *shard, struct followed *followed, const struct bitmap256 *held)
+static void serve_key(struct shard *shard, struct followed *followed, const struct bitmap256 *held,
+                      struct reservation **ended)
 {
     struct offer_walk walk;
     struct key key;
-    walk.count = 0;
+    offers_begin_walk(&walk, followed, held);
     key.name = follow_name(followed, &key.hash, &key.db);
     struct partition *const *partitions = shard->node->partitions;
     struct partition *partition =
@@ -338,19 +353,35 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
             let_wait(shard, w);
         }
     }
+    offers_end_walk(shard, &walk, ended);
     follow_done(&partition->follows, followed);
+}
+
+void wait_offer_ahead(struct shard *shard, struct followed *key, uint64_t pushes)
+{
+    struct reservation *reservation = *follow_reservation(key);
+    const struct follow_place *place = follow_places(key);
+    reservation->waiting_pushes += pushes;
+    for (unsigned i = 0; place && i <= reservation->waiting_pushes && i < OFFERS_AHEAD_MAX;
+         i++, place = place->next) {
+        if (!claim(shard, place->owner)) continue;
+        offers_make(shard, place->owner);
+        let_wait(shard, place->owner);
+    }
 }
 
 bool wait_unit_ends(struct shard *shard, const struct bitmap256 *held)
 {
     struct command_context *ctx = &shard->ctx;
     struct followed *key;
+    struct reservation *ended = NULL;
     shard->env.has_effects = false;
     bool waits = ctx->waits && begin(shard, ctx);
     ctx->waits = false;
     if (shard->env.ready.first) meter_check_time(shard); /* a transaction's time stood still */
     while ((key = follow_next_ready(&shard->env.ready)) != NULL)
-        if (!MUTANT(serves_odd_changes) || shard->stats.commands & 1) serve_key(shard, key, held);
+        if (!MUTANT(serves_odd_changes) || shard->stats.commands & 1) serve_key(shard, key, held, &ended);
+    if (UNLIKELY(ended != NULL)) reservations_end(shard, ended);
     if (shard->unsent) pubsub_unit_ends(shard);
     shard->env.has_effects = false;
     return waits;
@@ -450,14 +481,18 @@ static bool leave(struct shard *shard, struct session *session)
     const bool may_have_written = shard->open_sinks && w->command->flags & COMMAND_WRITE;
     /* Nobody else touches it, and it is in no table. But while answers wait for the log, the unit that has
      * served it has to end first: who gets its partitions knows that. */
-    if (is_over(w) && !w->entered && !(shard->modes & SHARD_HOLDS_REPLIES) && !w->home_shown.term &&
-        !may_have_written)
+    if (is_over(w) && !w->entered && !w->pinned && !(shard->modes & SHARD_HOLDS_REPLIES) &&
+        !w->home_shown.term && !may_have_written)
         return true;
     struct bitmap256 wanted = w->partitions;
     if (may_have_written) dispatch_partitions(shard, session, w->command, w->argv, w->argc, &wanted);
     if (!(w->offer.is_silent ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
         return false;
+    const bool was_over = is_over(w);
     if (offers_review(shard, w)) wait_unit_ends(shard, &session->held);
+    /* If one key has served it, another that was walked earlier may still keep an element for it. */
+    if (!was_over && is_over(w) && w->entered && offers_review(shard, w))
+        wait_unit_ends(shard, &session->held);
     if (is_over(w) || session->flags & SESSION_CLOSING) leave_places(shard, w);
     return true;
 }

@@ -8,6 +8,7 @@
 struct followed {
     struct followed *next, *ready_next;
     struct follow_place *first, *last; /* of those who wait */
+    struct reservation *reservation;
     uint64_t hash, token, merges;
     uint32_t watchers, key_len, absences;
     uint16_t partition_index;
@@ -20,6 +21,7 @@ struct followed {
 struct follow_table {
     uint32_t count, capacity;                    /* capacity: a power of two */
     uint32_t watched, awaited, awaited_absences; /* keys with watchers, places, and absences */
+    uint32_t pins;
     uint64_t last_token;
     struct followed **buckets;
     struct bitmap256 targets;
@@ -76,7 +78,7 @@ static struct follow_table *create(void)
 /* The last key has gone: so does the table. */
 static void end_if_empty(struct follow_table **table)
 {
-    if ((*table)->count) return;
+    if ((*table)->count || (*table)->pins) return;
     DCHECK(!(*table)->watched && !(*table)->awaited && !(*table)->awaited_absences);
     follow_destroy(*table);
     *table = NULL;
@@ -106,6 +108,7 @@ static void close_key(struct follow_table **table, struct followed *key)
     if (key->watchers || key->first || key->is_ready || key->is_served) return;
     struct followed **link = find(*table, (struct slice){key->key, key->key_len}, key->hash, key->db);
     CHECK(*link == key);
+    DCHECK(!key->reservation);
     *link = key->next;
     free(key);
     (*table)->count--;
@@ -208,6 +211,32 @@ void follow_leave(struct follow_table **table, struct follow_place *place)
 const struct bitmap256 *follow_targets(const struct follow_table *table)
 {
     return table && !bitmap_is_empty(&table->targets) ? &table->targets : NULL;
+}
+
+struct followed *follow_find_awaited(const struct follow_table *table, uint64_t hash, int db)
+{
+    for (struct followed *f = table ? table->buckets[hash & (table->capacity - 1)] : NULL; f; f = f->next)
+        if (f->hash == hash && f->first && (f->db == db || db == FOLLOW_ANY_DB)) return f;
+    return NULL;
+}
+
+struct reservation **follow_reservation(struct followed *key)
+{
+    return &key->reservation;
+}
+
+bool follow_pin(struct follow_table **table)
+{
+    if (!*table) *table = create();
+    if (*table) (*table)->pins++;
+    return *table != NULL;
+}
+
+void follow_unpin(struct follow_table **table)
+{
+    DCHECK((*table)->pins > 0);
+    (*table)->pins--;
+    end_if_empty(table);
 }
 
 /* ---- ready keys ---- */
@@ -338,6 +367,7 @@ void follow_destroy(struct follow_table *table)
     for (uint32_t i = 0; i < table->capacity; i++) {
         for (struct followed *f = table->buckets[i], *next; f; f = next) {
             next = f->next;
+            free(f->reservation);
             free(f);
         }
     }

@@ -25,6 +25,7 @@
 
 struct follow_table;
 struct followed;
+struct reservation;
 
 /* ---- WATCH ---- */
 
@@ -63,6 +64,15 @@ void follow_count_awaited(const struct follow_table *table, uint64_t *keys, uint
 bool follow_awaits_absence(const struct followed *key);
 /* Partitions that serving those who wait here may take, beyond this one. NULL: none. */
 const struct bitmap256 *follow_targets(const struct follow_table *table);
+
+#define FOLLOW_ANY_DB (-1)
+/* A key with this hash that clients wait for, or NULL. `table` may be NULL. */
+struct followed *follow_find_awaited(const struct follow_table *table, uint64_t hash, int db);
+/* Where the key keeps its reservation (shard/reservations.h): one allocation, or NULL. */
+struct reservation **follow_reservation(struct followed *key);
+/* Keeps the table in existence until follow_unpin(). False: no memory. */
+bool follow_pin(struct follow_table **table);
+void follow_unpin(struct follow_table **table);
 
 /* Awaited keys that a unit has changed, the first one first, each once. Zeros: none. */
 struct follow_ready {

@@ -261,6 +261,7 @@ SLOW = [
     waiting('home-moves', 90, 'test/blackbox/home/home_moves_test.py --server {server} --shards 2', parts=3),
     waiting('home-observe', 20, 'test/blackbox/home/home_observe_test.py --server {server} --shards 2'),
     waiting('home-offers', 15, 'test/blackbox/home/home_offers_test.py --server {server} --shards 2'),
+    waiting('home-fairness', 15, 'test/blackbox/home/home_fairness_test.py --server {server} --shards 2'),
     waiting('home-partitions', 40, 'test/blackbox/home/partitions_test.py --server {server} --shards 2'),
     waiting('home-recovery', 60, 'test/blackbox/home/home_recovery_test.py --server {server} --shards 2', parts=2),
     waiting('home-routes', 35, 'test/blackbox/home/home_routes_test.py --server {server} --shards 2'),

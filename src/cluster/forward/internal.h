@@ -588,6 +588,8 @@ void offers_take_note(struct session *session); /* relay_calls.offer */
 enum reply_state offers_report(struct forward_shard *own, struct forward_client *client);
 void offers_take_acceptance(const struct forward_shard *own, unsigned node,
                             struct forward_client *client); /* the proxy, or NULL */
+/* On the entry node, if the client has left: the holder must still learn that this node is not silent. */
+void offers_answer_for_nobody(struct forward_shard *own, const struct forward_source *holder);
 void offers_check_time(struct forward_shard *own, struct forward_client *client);
 
 /* ---- transaction.c ---- */

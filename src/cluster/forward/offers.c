@@ -47,6 +47,12 @@ enum reply_state offers_report(struct forward_shard *own, struct forward_client 
     return client->session->waiter->offer.is_silent ? REPLY_WAITS : REPLY_BLOCKED;
 }
 
+void offers_answer_for_nobody(struct forward_shard *own, const struct forward_source *holder)
+{
+    const struct forward_source to = {.node = holder->node, .lane = own->lane, .link = holder->link};
+    batch_add(own, LINK_REQUESTS, &to, REQUEST_ACCEPT); /* no client has the ID 0 */
+}
+
 /* The command may have ended while the acceptance was on its way. */
 void offers_take_acceptance(const struct forward_shard *own, unsigned node, struct forward_client *client)
 {

@@ -464,6 +464,8 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     const int64_t timeout_us = needs_offer ? batch_read_timeout(own, reader) : 0;
     reader_require(reader, state <= REPLY_OFFER);
     if (reply_is_last(state)) take_summary(own, client, source->node, reader);
+    if (state == REPLY_OFFER && !reader->failed && (!client || client->session->flags & SESSION_CLOSING))
+        offers_answer_for_nobody(own, source);
     if (!client || reader->failed) return;
     add_bytes(own, client, source->node, bytes);
     if (timeout_us) client->relay.timeout_us = timeout_us;

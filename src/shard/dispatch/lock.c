@@ -99,6 +99,7 @@ enum stage lock_several(struct shard *shard, struct session *session, const stru
         !(changes ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
         return STAGE_WAITS;
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
+    if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (carry(shard, session) == STAGE_WAITS) return STAGE_WAITS;
     shard->env.carry = session->carry;
@@ -121,6 +122,7 @@ static __attribute__((noinline)) enum stage lock_for_migrate(struct shard *shard
         struct bitmap256 wanted = {0};
         dispatch_partitions(shard, session, request->command, argv, (int)request->argc, &wanted);
         if (!session->carry && !wait_take(shard, session, &wanted)) return STAGE_WAITS;
+        if (offer_waits_delay(shard, request)) return STAGE_WAITS;
         dispatch_context(shard, session, request->command, argv, (int)request->argc);
         if (!headroom_prepare(&shard->ctx))
             return stage_wait(session, &shard->turn_waiters, SESSION_WAITS_TURN);
@@ -155,6 +157,7 @@ enum stage lock_for_session(struct shard *shard, struct session *session, const 
     /* An EXEC that goes on has them all; what its commands would need by now may be more (SELECT, SCAN). */
     if (ends_watch && !session->multi.running && !wait_take(shard, session, &wanted)) return STAGE_WAITS;
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
+    if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     dispatch_context(shard, session, request->command, argv, (int)request->argc);
     if (runs_queue && session->in_multi) {
         if (!exec_run(shard, session, argv, (int)request->argc)) return STAGE_WAITS;
@@ -193,6 +196,7 @@ static enum stage lock_for_script(struct shard *shard, struct session *session, 
     if (!is_free && !take_several(shard, session, &all)) return STAGE_WAITS;
     session->gathers_since_us = 0;
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
+    if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     clients_provide_buffer(shard, session);
     size_t before = reply_len(&session->out);
     if (!eval_run(shard, session, request->command, argv, (int)request->argc, request)) return STAGE_WAITS;

@@ -21,8 +21,14 @@ __attribute__((always_inline)) static inline enum stage lock_one(struct shard *s
     if (DETOUR(has_phase) && (session->gathers_since_us || session->carry))
         return lock_several(shard, session, request, argv);
     if (UNLIKELY(!take_one(shard, session, taken))) return STAGE_WAITS;
-    if (UNLIKELY(taken->follows != NULL) && lock_needs_targets(shard, session, request->command, taken))
-        return lock_several(shard, session, request, argv);
+    if (UNLIKELY(taken->follows != NULL)) {
+        if (lock_needs_targets(shard, session, request->command, taken))
+            return lock_several(shard, session, request, argv);
+        if (offer_waits_delay(shard, request)) {
+            take_leave(shard, taken);
+            return STAGE_WAITS;
+        }
+    }
     run_fill_context(shard, session, request->command, argv, (int)request->argc);
     struct command_context *ctx = &shard->ctx;
     ctx->partition = NULL;

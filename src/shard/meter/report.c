@@ -185,6 +185,7 @@ static void copy_counters(const struct shard *shard, struct report_numbers *out)
         .errors = s->errors,
         .busy_partitions = s->busy_partitions,
         .partition_waits = s->partition_waits,
+        .offer_waits = s->offer_waits,
         .turns = s->turns,
         .busy_us = s->busy_us,
         .command_us = s->command_us,

@@ -24,7 +24,7 @@ struct report_numbers {
     /* counters since the start or CONFIG RESETSTAT */
     uint64_t commands, connections, rejected_connections, bytes_in, bytes_out, reads, writes, errors;
     uint64_t threaded_reads, threaded_writes; /* by other shards than the first */
-    uint64_t busy_partitions, partition_waits;
+    uint64_t busy_partitions, partition_waits, offer_waits;
     uint64_t turns, busy_us, command_us, cron_us;
     uint64_t evict_cycles, expire_cycles, expire_us, expire_cut;
     uint64_t output_limit_closed, query_limit_closed, evicted_clients, flushed_keys, abandoned_commands;

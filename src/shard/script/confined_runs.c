@@ -75,9 +75,16 @@ static void add_hint(struct eval *eval, struct slice script)
     set[0] = hint;
 }
 
+/* The proof also spares a script the wait for reservations of other keys (shard/offer_waits.c). */
+static bool needs_proof(const struct shard *shard, const struct slice *argv, int key_count)
+{
+    return atomic_load(&shard->node->reservations) ||
+           (may_confine(shard) && has_one_kind_of_keys(shard, argv, key_count));
+}
+
 void eval_note_script(const struct command_context *ctx, struct script *script, int key_count)
 {
-    if (!may_confine(ctx->shard) || !has_one_kind_of_keys(ctx->shard, ctx->argv, key_count)) return;
+    if (!needs_proof(ctx->shard, ctx->argv, key_count)) return;
     const struct slice code = {script->text + script->code_at, script->len - script->code_at};
     if (script->reach == SCRIPT_HAS_RUN) script->reach = (uint8_t)script_find_reach(code);
     if (script->reach == SCRIPT_IS_NEW) script->reach = SCRIPT_HAS_RUN;
@@ -87,7 +94,7 @@ void eval_note_script(const struct command_context *ctx, struct script *script, 
 
 void eval_note_function(const struct command_context *ctx, struct script_function *function, int key_count)
 {
-    if (!may_confine(ctx->shard) || !has_one_kind_of_keys(ctx->shard, ctx->argv, key_count)) return;
+    if (!needs_proof(ctx->shard, ctx->argv, key_count)) return;
     if (!functions_may_run_copies(ctx->shard->node)) return;
     if (function->reach == SCRIPT_IS_NEW) functions_find_reach(ctx->shard, function);
     if (is_confined(ctx->shard, function->reach, ctx->argv, key_count))
@@ -96,12 +103,27 @@ void eval_note_function(const struct command_context *ctx, struct script_functio
 
 /* ---- locking ---- */
 
-static bool confine_script(struct shard *shard, bool has_text, const struct slice *argv, int64_t key_count)
+static struct script *find_script(struct shard *shard, bool has_text, const struct slice *argv)
 {
     char name[SCRIPT_NAME_LEN];
     if (has_text) script_name(argv[1], name);
-    struct script *script =
-        script_cache_find(&shard->node->scripts, has_text ? (struct slice){name, sizeof name} : argv[1]);
+    return script_cache_find(&shard->node->scripts, has_text ? (struct slice){name, sizeof name} : argv[1]);
+}
+
+bool eval_uses_only_its_keys(struct shard *shard, const struct command *command, const struct slice *argv)
+{
+    if (shard->config.rename_count) return false;
+    if (command->handler == cmd_fcall) {
+        const struct script_function *function = functions_peek(shard->node, argv[1]);
+        return function && function->reach == SCRIPT_IS_CONFINED;
+    }
+    const struct script *script = find_script(shard, command->handler == cmd_eval, argv);
+    return script && script->reach == SCRIPT_IS_CONFINED;
+}
+
+static bool confine_script(struct shard *shard, bool has_text, const struct slice *argv, int64_t key_count)
+{
+    struct script *script = find_script(shard, has_text, argv);
     if (!script || !is_confined(shard, script->reach, argv, key_count)) return false;
     MARK("eval.confined");
     shard->eval->confined.script = script;
@@ -152,6 +174,7 @@ enum eval_locks eval_lock_keys(struct shard *shard, struct session *session, con
     if (!wait_take(shard, session, &partitions)) return EVAL_WAITS;
     if (is_at_home && !atomic_load(&home_store_in(shard->node->partitions)->is_open))
         return EVAL_NEEDS_ALL; /* it is then routed again */
+    if (offer_waits_delay(shard, request)) return EVAL_WAITS;
     if (request->command->handler == cmd_fcall
             ? confine_function(shard, argv, key_count)
             : confine_script(shard, request->command->handler == cmd_eval, argv, key_count))

@@ -84,11 +84,11 @@ def waiters_are_served_in_order(t):
         wait_info(cluster.nodes[first], blocked_clients=0)
         equal(c('LLEN', 'h:l'), 0)
 
-        # An element that somebody else takes first, or whose client leaves, holds nobody up.
+        # A client that leaves holds nobody up.
         leaver, both, last = block(cluster, first, ('BLPOP', 'h:l', 'h:own', 0), ('BLPOP', 'h:other', 'h:l', 0),
                                    POPS[0])
         wait_info(cluster.nodes[home], total_blocking_keys=3)
-        equal(c.pipeline([('RPUSH', 'h:l', 'x'), ('DEL', 'h:l')])[0], (':', 1))
+        c.pipeline([('MULTI',), ('RPUSH', 'h:l', 'x'), ('DEL', 'h:l'), ('EXEC',)])  # serves nobody
         leaver.close()
         wait_info(cluster.nodes[first], blocked_clients=2)
         # Until the home has heard of it, it may still pop for that client.

@@ -1,0 +1,95 @@
+/* See reservations.h. */
+#include "shard/reservations.h"
+
+#include <stdlib.h>
+
+#include "shard/internal.h"
+
+static struct reservation_table *open_table(struct node *node)
+{
+    struct reservation_table *table = atomic_load(&node->reservations);
+    if (table) return table;
+    struct reservation_table *fresh = calloc(1, sizeof *fresh);
+    if (atomic_compare_exchange_strong(&node->reservations, &table, fresh)) return fresh;
+    free(fresh);
+    return table;
+}
+
+struct reservation *reservation_create(struct shard *shard)
+{
+    struct reservation_table *table = open_table(shard->node);
+    struct reservation *reservation = table ? calloc(1, sizeof *reservation) : NULL;
+    if (reservation) atomic_fetch_add(&table->slots[RESERVATION_SLOT_ANY].count, 1);
+    return reservation;
+}
+
+static void cover_hash(const struct shard *shard, struct reservation *reservation, uint64_t hash)
+{
+    const unsigned slot = hash % RESERVATION_KEY_SLOTS;
+    const uint64_t bit = UINT64_C(1) << slot % 64;
+    if (reservation->slots[slot / 64] & bit) return;
+    reservation->slots[slot / 64] |= bit;
+    struct reservation_table *table = atomic_load(&shard->node->reservations);
+    atomic_fetch_add(&table->slots[slot].count, 1);
+}
+
+/* Returns its target, if that has waiters which the reservation has yet to cover. */
+static const struct followed *cover_waiter(struct shard *shard, struct reservation *reservation,
+                                           const struct waiter *waiter, const struct bitmap256 *held)
+{
+    for (int i = 0; i < waiter->wants.count; i++)
+        cover_hash(shard, reservation, key_hash(&shard->env, waiter->argv[waiter->wants.first + i]));
+    if (!waiter->wants.target || reservation->chain_len == RESERVATION_CHAIN_MAX) return NULL;
+    const struct slice name = waiter->argv[waiter->wants.target];
+    const uint64_t hash = key_hash(&shard->env, name);
+    const struct partition *partition = command_find_partition(&shard->ctx, name);
+    cover_hash(shard, reservation, hash);
+    const struct followed *target =
+        bitmap_has(held, partition->id) ? follow_find_awaited(partition->follows, hash, waiter->db) : NULL;
+    if (!target) return NULL;
+    for (unsigned i = 0; i < reservation->chain_len; i++)
+        if (reservation->chain[i] == hash) return NULL;
+    reservation->chain[reservation->chain_len++] = hash;
+    if (reservation->chain_len < RESERVATION_CHAIN_MAX) return target;
+    for (unsigned slot = 0; slot < RESERVATION_KEY_SLOTS; slot++) cover_hash(shard, reservation, slot);
+    return NULL;
+}
+
+void reservation_cover(struct shard *shard, struct reservation *reservation, const struct waiter *waiter,
+                       const struct bitmap256 *held)
+{
+    const struct followed *targets[RESERVATION_CHAIN_MAX];
+    targets[0] = cover_waiter(shard, reservation, waiter, held);
+    for (unsigned count = targets[0] != NULL; count;)
+        for (const struct follow_place *place = follow_places(targets[--count]); place; place = place->next) {
+            DCHECK(count < RESERVATION_CHAIN_MAX);
+            targets[count] = cover_waiter(shard, reservation, place->owner, held);
+            count += targets[count] != NULL;
+        }
+}
+
+void reservations_release_slot(struct shard *shard, unsigned slot)
+{
+    struct reservation_table *table = atomic_load(&shard->node->reservations);
+    const uint32_t count = atomic_fetch_sub(&table->slots[slot].count, 1);
+    DCHECK(count > 0);
+    /* Overlapping reservations may never leave a slot empty. Its commands become urgent by trying again. */
+    if (count > 1 && slot == RESERVATION_SLOT_URGENT) return;
+    atomic_fetch_add(&table->slots[slot].version, 1);
+    const uint64_t shards = atomic_exchange(&table->waiting_shards, 0);
+    for (uint64_t left = shards; left; left &= left - 1)
+        atomic_exchange(&shard->node->doors[__builtin_ctzll(left)].knocked, true);
+    shard->posted |= shards; /* they are woken when no lock is held (T2) */
+}
+
+void reservations_end(struct shard *shard, struct reservation *first)
+{
+    for (struct reservation *reservation = first, *next; reservation; reservation = next) {
+        next = reservation->next_ended;
+        for (unsigned word = 0; word < ARRAY_LEN(reservation->slots); word++)
+            for (uint64_t left = reservation->slots[word]; left; left &= left - 1)
+                reservations_release_slot(shard, word * 64 + (unsigned)__builtin_ctzll(left));
+        reservations_release_slot(shard, RESERVATION_SLOT_ANY);
+        free(reservation);
+    }
+}
