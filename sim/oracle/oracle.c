@@ -10,7 +10,7 @@ const char *const oracle_names[ORACLES] = {
     "peers",    "archive", "answer",       "contents", "once",     "served", "own-writes", "hot",
     "drop",     "loss",    "whole",        "restart",  "settles",  "equal",  "lease",      "serves",
     "departure",
-    "survival", "job",     "lock",         "cache",    "majority", "health", "monotonic",  "invalidation",
+    "survival", "job", "fair", "lock",         "cache",    "majority", "health", "monotonic",  "invalidation",
     "cost",     "login", "intent", "backup",       "backup-home", "document", "filter", "scan", "scenario"};
 
 static const struct {

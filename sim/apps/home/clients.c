@@ -12,13 +12,13 @@
 
 #define CLIENTS        2 /* of a node */
 #define BATCH_MAX      6
-#define BLOCKED_MS     300 /* a command whose client is gone may wait so long */
+#define BLOCKED_MS     100 /* a command whose client is gone may wait so long beyond its timeout */
 #define READ_TRIES     5
 #define CLOCK_SLACK_MS 2 /* a thread's clock runs ahead of the world's during an iteration */
 
 /* Commands are separated by semicolons. @ stands for the generation's prefix, & for an ordinary key, ? for
- * the operation's ID, ! for its `given`, $ for its lock, and ^ for a random number. The first of a kind is
- * plain. */
+ * the operation's ID, ! for its `given`, $ for its lock, ~ for a timeout, and ^ for a random number. The
+ * first of a kind is plain. */
 static const struct form {
     enum home_kind kind;
     int weight;
@@ -38,9 +38,9 @@ static const struct form {
     {OP_PUSH, 4, "LPUSH @queue ?"},
     {OP_PUSH, 1, "EVAL return_redis.call('LPUSH',KEYS[1],ARGV[1]) 1 @queue ?"},
     {OP_POP, 2, "RPOP @queue"},
-    {OP_POP, 1, "BRPOP @nothing @queue 0.2"},
+    {OP_POP, 1, "BRPOP @nothing @queue ~"},
     {OP_POP, 1, "EVAL return_redis.call('RPOP',KEYS[1]) 1 @queue"},
-    {OP_MOVE, 2, "BLMOVE @queue @active RIGHT LEFT 0.2"},
+    {OP_MOVE, 2, "BLMOVE @queue @active RIGHT LEFT ~"},
     {OP_LOCK, 4, "SET @lock$ ? NX PX ^"},
     {OP_FILL, 1, "SET @large$ #^"},
     {OP_READ_JOURNAL, 0, "LRANGE @journal 0 -1"},
@@ -102,6 +102,7 @@ static int expand(struct run *run, uint64_t id, char sign, char *out, size_t roo
     case '?': return snprintf(out, room, "%" PRIu64, id);
     case '!': return snprintf(out, room, "%" PRIu64, op->given);
     case '$': return snprintf(out, room, "%d", op->lock);
+    case '~': return snprintf(out, room, "%g", run->plan.settings.block_ms / 1000.0);
     case '^':
         return snprintf(out, room, "%d",
                         draw_length(prng, op->kind == OP_LOCK ? 6000 : locks_of(run)->fill_bytes));
@@ -370,7 +371,7 @@ static void at_rest(struct run *run)
 {
     static const enum home_kind reads[] = {OP_GET,          OP_COUNT,      OP_LENGTH,
                                            OP_READ_JOURNAL, OP_READ_QUEUE, OP_READ_ACTIVE};
-    run_wait(run, BLOCKED_MS);
+    run_wait(run, run->plan.settings.block_ms + BLOCKED_MS);
     FOR_RUNNING(m, run) ask_until_done(m, OP_APPEND);
     for (size_t i = 0; i < ARRAY_LEN(reads); i++) ask_until_done(apps_draw_node(run), reads[i]);
     const uint64_t missing = home_history_check(&locks_of(run)->history);
