@@ -1,10 +1,11 @@
 #!/usr/bin/python3
 """What home keys cost, on a cluster of local processes.
 
-    bench/home.py [--server PATH] [--rounds 5] [--jobs 10000] [failover] [bullmq] [reads] [instructions]
+    bench/home.py [--server PATH] [--rounds 5] [--jobs 10000] [failover] [bullmq] [idle] [reads] [instructions]
 
 failover      the longest wait of a client on another node when the home is killed, or stopped with SIGTERM
 bullmq        jobs a second through one node without a cluster, through the home of three, and through another node
+idle          the same for jobs that arrive one by one in four queues, whose workers keep blocking
 reads         the latency of a GET, alone and beside writers of other keys: home keys, and `appendfsync always`
 instructions  of a GET or SET without a home on a cluster member under callgrind, without and with patterns
 """
@@ -89,23 +90,29 @@ def failover(options: argparse.Namespace) -> None:
         print('%s: median %.0f ms, longest %.0f ms' % (how.name, statistics.median(waits), max(waits)), flush=True)
 
 
-def bullmq(options: argparse.Namespace) -> None:
+def bullmq(options: argparse.Namespace, script: str = 'bullmq.js') -> None:
     env = dict(os.environ, NODE_PATH=os.path.join(install('bullmq'), 'node_modules'))
 
     def measure(entry: Any, servers: list[Any]) -> tuple[float, float]:
         """Jobs a second, and the CPU time of all servers for a job in microseconds."""
-        program = ['node', os.path.join(ROOT, 'bench', 'bullmq.js'), str(entry.port), str(options.jobs)]
+        program = ['node', os.path.join(ROOT, 'bench', script), str(entry.port), str(options.jobs)]
         before_s = sum(s.cpu_s() for s in servers)
         took_s = sum(json.loads(subprocess.check_output(program, env=env)).values())
         return options.jobs / took_s, (sum(s.cpu_s() for s in servers) - before_s) * 1e6 / options.jobs
     with Server(options.server, shards=1) as single, three_nodes(options.server) as nodes:
         rounds = [[measure(single, [single]), measure(nodes[0], nodes), measure(nodes[1], nodes)]
                   for _ in range(options.rounds)]
+        waits = int(nodes[0].info('weft').get('offer_waits', 0))
     for i, name in enumerate(('one node', 'the home of three', 'another of three')):
         rate, cpu_us = map(statistics.median, zip(*(row[i] for row in rounds), strict=True))
         ratios = [row[i][0] / row[0][0] for row in rounds]
         print('%-18s %6.0f jobs/s added and done, %.2f x (rounds %.2f to %.2f), %.0f us of server CPU for a job'
               % (name, rate, statistics.median(ratios), min(ratios), max(ratios), cpu_us), flush=True)
+    print('%.3f waits for an offer for a job through another node' % (waits / options.rounds / options.jobs))
+
+
+def idle(options: argparse.Namespace) -> None:
+    bullmq(options, 'bullmq_idle.js')
 
 
 def get_latency_us(reader: Any, writer: Any | None) -> tuple[float, float]:
@@ -165,7 +172,7 @@ def instructions(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (failover, bullmq, reads, instructions)}
+    parts = {part.__name__: part for part in (failover, bullmq, idle, reads, instructions)}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--server', default=WEFT)
     parser.add_argument('--rounds', type=int, default=5)
