@@ -90,7 +90,7 @@ def seeds_lose_the_home_while_a_durable_cluster_recovers():
 
 def a_client_leaves_in_every_kind_of_wait():
     kinds = re.findall(r'^WAIT\(\w+, +"(.*?)"', (ROOT / 'src/session/waits.def').read_text(), re.M)
-    played = re.findall(r'^leave \S+ (\S+)', ''.join(path.read_text() for path in SCENARIOS.iterdir()), re.M)
+    played = re.findall(r'^leave \S+ (\S+)', ''.join(path.read_text() for path in SCENARIOS.glob('*.txt')), re.M)
     assert kinds and set(played) == set(kinds), set(played) ^ set(kinds)
 
 
