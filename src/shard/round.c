@@ -4,6 +4,7 @@
  * and TLB misses overlap. Tests: test/blackbox/clients/wire_test.py, the simulator. */
 #include "shard/clients/console.h"
 #include "shard/clients/direct_input.h"
+#include "shard/dispatch/detours.h"
 #include "shard/hooks.h"
 #include "shard/meter/trace.h"
 #include "store/prefetch.h"
@@ -131,9 +132,7 @@ static inline void stage(struct shard *shard, struct round *round, struct reques
         return;
     }
     stage_key(shard, round, request, name);
-    request->is_plain = has_one_key && command->status == COMMAND_SUPPORTED && command->handler &&
-                        command_arity_fits(command, request->argc) &&
-                        !(command->flags & (COMMAND_PROTECTED | COMMAND_UNMERGED));
+    request->is_plain = has_one_key && request_is_valid(request);
     if (UNLIKELY(command->categories & COLLECTIONS)) {
         add_value_lookup(round, request, argv);
     } else if (request->is_plain && at == 1) {

@@ -406,7 +406,7 @@ static bool finish_unit(struct shard *shard, struct session *s)
     return !runs_script || eval_finish(shard, s);
 }
 
-void clients_release_if_done(struct shard *shard, struct session *s)
+static __attribute__((noinline)) void release_if_done(struct shard *shard, struct session *s)
 {
     if (UNLIKELY(s->flags & SESSION_DISMISSED)) dismissal_step(shard, s);
     /* A tail that is left then is half a command: the rest will not come. */
@@ -436,6 +436,12 @@ void clients_release_if_done(struct shard *shard, struct session *s)
     if (UNLIKELY(shard->node->host.ended != NULL)) shard->node->host.ended(shard->node->host.context, s);
     session_destroy(s);
     if (counted) uncount(shard, is_of_sentinel);
+}
+
+void clients_release_if_done(struct shard *shard, struct session *s)
+{
+    if (UNLIKELY(s->flags & (SESSION_DISMISSED | SESSION_PEER_END | SESSION_CLOSED)))
+        release_if_done(shard, s);
 }
 
 static inline void end_sending(struct shard *shard, struct session *s)

@@ -146,14 +146,12 @@ enum stage check_request(struct shard *shard, struct session *session, const str
         refuse_unknown(shard, session, request, argv);
         return STAGE_DONE;
     }
-    const bool may_refuse =
-        !request->is_plain || detour_has_flags(shard, session) || session->in_multi || shard->key_gates;
-    const char *reason = may_refuse ? reason_to_refuse(shard, session, request, buf) : NULL;
+    const char *reason = reason_to_refuse(shard, session, request, buf);
     if (UNLIKELY(reason != NULL)) return answer_reject(shard, session, command, reason);
     if (UNLIKELY(shard->key_gates) && hooks_delay(shard, session, command))
         return stage_wait(session, &shard->gate_waiters, SESSION_WAITS_GATE);
     *flags = command->flags;
-    if (LIKELY(!session->in_multi && !shard->pause_until_us)) return STAGE_PASSED;
+    if (!session->in_multi && !shard->pause_until_us) return STAGE_PASSED;
     if (stage_is_exec(command)) *flags |= session->multi.any_flags;
     if (command->route == COMMAND_ROUTE_SCRIPT) {
         if (!eval_command_flags(shard, session, command, argv, flags)) return STAGE_WAITS;

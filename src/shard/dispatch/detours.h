@@ -50,4 +50,13 @@ static inline bool detours_apply(const struct shard *shard, const struct session
     return 0 DETOURS(DETOUR_OR, || 0);
 }
 
+/* Nothing in the command itself can refuse it. */
+static inline bool request_is_valid(const struct request *request)
+{
+    const struct command *command = request->command;
+    return command->status == COMMAND_SUPPORTED && command->handler &&
+           command_arity_fits(command, request->argc) &&
+           !(command->flags & (COMMAND_PROTECTED | COMMAND_UNMERGED | COMMAND_RUNS_QUEUE));
+}
+
 #endif

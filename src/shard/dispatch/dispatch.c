@@ -16,6 +16,16 @@
 
 /* ---- the stages ---- */
 
+/* These two spare most requests the call of a stage that would find nothing. */
+
+static inline bool may_fail_check(const struct shard *shard, const struct session *session,
+                                  const struct request *request)
+{
+    if (detour_has_flags(shard, session) || session->in_multi || shard->pause_until_us) return true;
+    if (request->is_plain) return shard->key_gates;
+    return shard->gates || !request->command || !request_is_valid(request);
+}
+
 static inline bool may_lack_resources(const struct shard *shard, const struct session *session)
 {
     return detour_fails_writes(shard, session) | detour_stalls_writes(shard, session) |
@@ -38,9 +48,14 @@ __attribute__((always_inline)) static inline enum stage
 begin(struct shard *shard, struct session *session, const struct request *request, const struct slice *argv)
 {
     uint32_t flags;
-    enum stage result = check_request(shard, session, request, argv, &flags);
-    if (UNLIKELY(result != STAGE_PASSED)) return result;
-    if (stage_is_queued(session, request->command)) return queue(shard, session, request, argv, flags);
+    enum stage result = STAGE_PASSED;
+    if (may_fail_check(shard, session, request)) {
+        result = check_request(shard, session, request, argv, &flags);
+        if (UNLIKELY(result != STAGE_PASSED)) return result;
+        if (stage_is_queued(session, request->command)) return queue(shard, session, request, argv, flags);
+    } else {
+        flags = request->command->flags;
+    }
     if (shard->gates || shard->node->cluster) result = route_request(shard, session, request, argv);
     if (result == STAGE_PASSED && UNLIKELY(may_lack_resources(shard, session)))
         result = admit_request(shard, session, request->command, flags);

@@ -29,6 +29,13 @@ bool lock_needs_targets(struct shard *shard, struct session *session, const stru
     return true;
 }
 
+static __attribute__((noinline)) enum stage lock_partition(struct shard *shard, struct session *session,
+                                                           const struct request *request,
+                                                           const struct slice *argv, uint16_t partition)
+{
+    return lock_one(shard, session, request, argv, partition, false);
+}
+
 /* A large value that is to be copied comes to its new place in steps, and others are served in between; but
  * the partitions stay held. */
 static enum stage carry(struct shard *shard, struct session *session)
@@ -90,7 +97,7 @@ enum stage lock_several(struct shard *shard, struct session *session, const stru
         home_use_of_call(shard->ctx.home_keys, request->command, argv, (int)request->argc) & HOME_NEEDED;
     if (only >= 0 && has_names && !session->gathers_since_us && !copies && !may_be_home) {
         shard->ctx.window = has_window ? &window : NULL;
-        const enum stage result = lock_one(shard, session, request, argv, (uint16_t)only, false);
+        const enum stage result = lock_partition(shard, session, request, argv, (uint16_t)only);
         shard->ctx.window = NULL;
         return result;
     }
@@ -180,8 +187,9 @@ static enum stage run_confined(struct shard *shard, struct session *session, con
     return STAGE_DONE;
 }
 
-static enum stage lock_for_script(struct shard *shard, struct session *session, const struct request *request,
-                                  const struct slice *argv)
+static __attribute__((noinline)) enum stage lock_for_script(struct shard *shard, struct session *session,
+                                                            const struct request *request,
+                                                            const struct slice *argv)
 {
     struct bitmap256 all = bitmap_all();
     if (session->phase == SESSION_NEW) session->gathers_all = false;
@@ -223,10 +231,10 @@ enum stage lock_request(struct shard *shard, struct session *session, const stru
     switch ((enum command_route)command->route) {
     case COMMAND_ROUTE_KEY:
         if (UNLIKELY(!request->staged)) return lock_several(shard, session, request, argv);
-        return lock_one(shard, session, request, argv, request->partition, false);
+        return lock_partition(shard, session, request, argv, request->partition);
     case COMMAND_ROUTE_CHANNEL:
         if (UNLIKELY(session->messages.need_log)) return lock_several(shard, session, request, argv);
-        return lock_one(shard, session, request, argv, partition_of_key(argv[1]), false);
+        return lock_partition(shard, session, request, argv, partition_of_key(argv[1]));
     case COMMAND_ROUTE_KEYS:
         if (UNLIKELY(command->handler == cmd_migrate)) return lock_for_migrate(shard, session, request, argv);
         return lock_several(shard, session, request, argv);
