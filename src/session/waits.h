@@ -1,6 +1,6 @@
 /* How far a waiting command has come, why it waits, and what follows from that. waits.def has the reasons.
  *
- *     NEW ──▶ ADMITTED ──▶ BEGUN ──▶ answered          A command may skip phases. Only dispatch sets them,
+ *     NEW ──▶ ADMITTED ──▶ BEGUN ──▶ answered          A command may skip phases. Dispatch sets them
  *      ▲ ◀── revoked ┘       │          ▲              when the command has to wait
  *      └──── restarted ── PENDING ──────┘              (shard/dispatch/dispatch.c). */
 #ifndef WEFT_SESSION_WAITS_H

@@ -155,7 +155,7 @@ void proxy_deliver(struct session *session)
     const enum reply_state state = next_state(own, client);
     if (state != REPLY_MORE || reply_len(&session->out)) send_reply(own, client, state);
     if (session->block == SESSION_WAITS_OUTPUT) shard_wake(own->shard, session);
-    if (session->flags & SESSION_CLOSE_AFTER_REPLY) clients_close(own->shard, session); /* a protocol error */
+    if (session->flags & SESSION_CLOSE_AFTER_REPLY) clients_close(own->shard, session);
     if (!proxy->is_running && !watches(client)) dismiss(own, client);
 }
 

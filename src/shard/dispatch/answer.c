@@ -17,7 +17,7 @@ static bool is_answered_by_push(const struct command *command)
 void answer_silence(struct session *session, const struct command *command, size_t before, bool waits)
 {
     if (answer_is_silenced(session) && !waits) {
-        /* A change of shards is answered later, or not (await_reshard). */
+        /* A change of shards is answered later, or not (run_await_reshard). */
         if (!(session->flags & SESSION_RESHARDS)) session->flags &= ~(uint32_t)SESSION_REPLY_SKIP;
         if (!is_answered_by_push(command)) reply_truncate(&session->out, before);
     }

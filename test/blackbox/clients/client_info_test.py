@@ -29,7 +29,7 @@ def only_client_list_has_a_field_that_redis_lacks(t):
         entry = c('ACL', 'LOG', 1)[0]
         equal(list(fields(entry[entry.index(b'client-info') + 1])), FIELDS)
         line = fields(c('CLIENT', 'LIST', 'ID', c('CLIENT', 'ID')))
-        equal(list(line), FIELDS + [b'shard'])
+        equal(list(line), FIELDS + [b'shard', b'wait'])
         equal(line[b'shard'], line[b'io-thread'])
 
 
