@@ -104,7 +104,7 @@ static bool enter_places(struct command_context *ctx, struct waiter *w)
         struct follow_place *place = &w->places[i];
         *place = (struct follow_place){.owner = w, .absence = w->wants.serves_absence};
         place->partition_index = partition->index;
-        place->target = !target || target == partition ? -1 : target->id;
+        place->target = !target || target->id == partition->id ? -1 : target->id;
         if (!follow_wait(&partition->follows, key.name, key.hash, key.db, place)) {
             leave_places(ctx->shard, w);
             return false;

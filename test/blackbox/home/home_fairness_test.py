@@ -160,5 +160,14 @@ def reads_go_on_while_a_pause_holds_the_pop(t):
         equal(plain(waiter.read())[1], b'x')
 
 
+@suite.test
+def a_move_may_wait_to_go_from_an_ordinary_key_to_a_home_key_with_its_tag(t):
+    with homed(t, 1) as cluster:
+        [waiter] = block(cluster.nodes[1], ('BLMOVE', '{t}a', 'h:{t}', 'LEFT', 'LEFT', 0))
+        c = cluster.nodes[1].conn()
+        equal((c('DEL', '{t}a', '{t}b'), c('RPUSH', '{t}a', 'x'), c('LLEN', 'h:{t}')), (0, 1, 1))
+        equal(waiter.read(), ('$', b'x'))
+
+
 if __name__ == '__main__':
     suite.main()
