@@ -37,6 +37,17 @@ void offers_end_walk(struct shard *shard, struct offer_walk *walk, struct reserv
         reservation_cover(shard, reservation, place->owner, walk->held);
 }
 
+bool offers_reserve_other_key(const struct offer_walk *walk, const struct waiter *waiter)
+{
+    for (const struct follow_place *place = waiter->places; place < waiter->places + waiter->wants.count;
+         place++) {
+        if (!bitmap_has(walk->held, place->partition_index % PARTITION_COUNT) || !place->key) continue;
+        const struct reservation *other = *follow_reservation(place->key);
+        if (other && (!walk->reservation || other->serial < walk->reservation->serial)) return true;
+    }
+    return false;
+}
+
 struct offer_queue *offers_find_queue(struct offer_walk *walk, const struct waiter *waiter)
 {
     const struct slice group = waiter->wants.group ? waiter->argv[waiter->wants.group] : SLICE("");

@@ -47,7 +47,9 @@ void offers_begin_walk(struct offer_walk *walk, struct followed *key, const stru
 /* A reservation that the key no longer needs is added to the list `ended`. */
 void offers_end_walk(struct shard *shard, struct offer_walk *walk, struct reservation **ended);
 
-/* These three are for a waiter that the caller has claimed. */
+/* These four are for a waiter that the caller has claimed. */
+/* Was another of its keys reserved before the one of this walk? If not it may pop from any, as in Redis. */
+bool offers_reserve_other_key(const struct offer_walk *walk, const struct waiter *waiter);
 void offers_make(struct shard *shard, struct waiter *waiter); /* if it needs one, and has none */
 struct offer_queue *offers_find_queue(struct offer_walk *walk, const struct waiter *waiter);
 /* It cannot be served yet, and there are elements for `stock` waiters. Makes an offer if its turn has

@@ -19,7 +19,9 @@ struct reservation *reservation_create(struct shard *shard)
 {
     struct reservation_table *table = open_table(shard->node);
     struct reservation *reservation = table ? calloc(1, sizeof *reservation) : NULL;
-    if (reservation) atomic_fetch_add(&table->slots[RESERVATION_SLOT_ANY].count, 1);
+    if (!reservation) return NULL;
+    reservation->serial = atomic_fetch_add(&table->last_serial, 1);
+    atomic_fetch_add(&table->slots[RESERVATION_SLOT_ANY].count, 1);
     return reservation;
 }
 

@@ -33,12 +33,14 @@ struct reservation_table {
         _Atomic uint32_t count;
         _Atomic uint32_t version; /* grows when those that wait for the slot should try again */
     } slots[RESERVATION_SLOTS];
+    _Atomic uint64_t last_serial;
     _Atomic uint64_t waiting_shards; /* to wake when a version grows; a bit each */
 };
 
 /* Under the lock of its key. */
 struct reservation {
     struct reservation *next_ended;
+    uint64_t serial;                            /* the order in which one server would have served the keys */
     uint64_t slots[RESERVATION_KEY_SLOTS / 64]; /* in which it is counted; a bit each */
     uint64_t chain[RESERVATION_CHAIN_MAX];      /* hashes of the targets whose waiters it covers */
     unsigned chain_len;

@@ -264,7 +264,7 @@ static bool is_allowed(struct shard *shard, struct waiter *w)
 }
 
 /* Runs the client's command. False: there is nothing for it yet. With `stock` it can only fail. */
-static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 *held,
+static bool serve(struct shard *shard, struct waiter *w, const struct offer_walk *walk,
                   struct command_stock *stock)
 {
     DCHECK(stock || !w->offer.is_silent || w->offer.state == OFFER_ACCEPTED); /* O1 */
@@ -279,8 +279,8 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
     ctx.session = NULL;
     ctx.in_multi = ctx.waits = false;
     ctx.resumes = &w->wants;
-    ctx.held = held;
-    ctx.places = w->command->flags & COMMAND_WRITE ? w->places : NULL;
+    ctx.held = walk->held;
+    ctx.places = w->command->flags & COMMAND_WRITE && offers_reserve_other_key(walk, w) ? w->places : NULL;
     ctx.stock = stock;
     if (!dispatch_is_served(shard, w->command, w->argv, w->argc)) return false; /* its shard restarts it */
     if (w->command->flags & COMMAND_WRITE && !hooks_reserve(shard, NULL, &ctx)) {
@@ -302,14 +302,14 @@ static bool serve(struct shard *shard, struct waiter *w, const struct bitmap256 
 
 /* Serves it, unless an offer stands in the way. `entry` is the key's. */
 static bool serve_in_turn(struct shard *shard, struct offer_walk *walk, struct waiter *w,
-                          const struct entry *entry, const struct bitmap256 *held)
+                          const struct entry *entry)
 {
     const struct offer_queue *queue = offers_find_queue(walk, w);
     if (!(w->command->flags & COMMAND_WRITE) || offers_allow_pop(queue, w))
-        return serve(shard, w, held, NULL);
+        return serve(shard, w, walk, NULL);
     if (queue->ahead >= OFFERS_AHEAD_MAX) return false;
     struct command_stock stock = {.most = queue->ahead + queue->late + 1};
-    if (w->wants.group && serve(shard, w, held, &stock)) return true;
+    if (w->wants.group && serve(shard, w, walk, &stock)) return true;
     offers_pass(shard, walk, w, w->wants.group ? stock.count : entry_count(entry));
     return false;
 }
@@ -344,7 +344,7 @@ static void serve_key(struct shard *shard, struct followed *followed, const stru
         if (w->wants.least && entry_count(&entry) < w->wants.least) continue;
         if (is_spoken_for(&walk, w, &entry)) break;
         if (!claim(shard, w)) continue;
-        if (serve_in_turn(shard, &walk, w, &entry, held)) {
+        if (serve_in_turn(shard, &walk, w, &entry)) {
             MARK("wait.served");
             follow_leave(&partition->follows, place);
             w->entered--;
