@@ -147,12 +147,22 @@ void window_tell(struct forward_shard *own, const struct forward_client *client,
     }
 }
 
+/* Such as MSET or FLUSHALL. Some of its parts may have run, so the others have to. */
+static bool has_split_write(const struct forward_window *window)
+{
+    const struct forward_hole *holes = (const struct forward_hole *)(void *)window->holes.begin;
+    for (size_t i = 0; i < hole_count(window); i++)
+        if (holes[i].writes && __builtin_popcountll(holes[i].nodes) > 1) return true;
+    return false;
+}
+
 void window_tell_departure(struct session *session)
 {
     struct forward_shard *own = forward_state(session->shard);
     const struct forward_client *client = forward_client_of(session);
     if (MUTANT(departure_not_forwarded)) return;
-    for (uint64_t left = client->window ? client->window->awaited : 0; left; left &= left - 1) {
+    if (!client->window || has_split_write(client->window)) return;
+    for (uint64_t left = client->window->awaited; left; left &= left - 1) {
         const struct forward_source to = address_of(own, client, forward_first(left));
         if (forward_speaks(own, to.node, PROTOCOL_0_5)) batch_add(own, LINK_REQUESTS, &to, REQUEST_DEPARTED);
     }

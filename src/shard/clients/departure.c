@@ -39,6 +39,13 @@ static bool has_blocked(const struct session *session)
                                                            session->relay && session->relay->is_restarted);
 }
 
+static bool ends_with_client(const struct session *session)
+{
+    /* On one server this command would be blocked behind the client that has the offer. */
+    if (session->block == SESSION_WAITS_OFFER) return session->last_command->flags & COMMAND_BLOCKING;
+    return session_wait_has(session, WAIT_ENDS_WITH_CLIENT);
+}
+
 void departure_check(struct shard *shard, struct session *session)
 {
     DCHECK(session->flags & SESSION_PEER_END && session != shard->executing);
@@ -46,7 +53,7 @@ void departure_check(struct shard *shard, struct session *session)
     if (!(session->flags & SESSION_PROXY) && has_blocked(session)) clients_close(shard, session);
     if (session->flags & (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY)) return;
     if (MUTANT(departed_command_runs)) return;
-    if (session->phase == SESSION_NEW && session_wait_has(session, WAIT_ENDS_WITH_CLIENT))
+    if (session->phase == SESSION_NEW && ends_with_client(session))
         abandon_command(shard, session, &wait_kinds[session_wait(session)]);
 }
 

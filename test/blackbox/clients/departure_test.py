@@ -139,6 +139,14 @@ def a_command_for_a_holder_ends_with_its_client(t):
         entry, far, near = cluster.nodes[1], key_on(cluster, 2), key_on(cluster, 1)
         leave_during_pause(entry, cluster.nodes[2], far, 'forward')
 
+        cluster.call(2, 'CLIENT', 'PAUSE', 600000, 'WRITE')
+        with waiting(entry, 'forward', ('MSET', near + 'm', 1, far + 'm', 1)) as c:
+            half_close(c)
+            entry.settle()
+            call(entry, 'EXISTS', far)      # a round trip behind any news of the departure
+            cluster.call(2, 'CLIENT', 'UNPAUSE')
+            equal(c.read(), OK, 'a write that has begun on one node ends on all')
+
         cluster.network.isolate(1)
         with waiting(entry, 'forward', ('LLEN', far)) as c:
             c.send([('SET', near, 'behind a lost command')])
@@ -169,6 +177,21 @@ def a_healthy_cluster_answers_a_client_that_has_finished_sending(t):
                     equal([reply for reply in replies if reply[0] == '-'], [])
                     equal((plain(replies[51]), plain(replies[-1])), ([key.encode()], [1]))
                     true(c.at_end(), 'it is closed')
+
+
+@suite.test
+def a_pop_behind_an_offer_ends_with_its_client(t):
+    with homed(t, 3) as cluster:
+        home = wait_home(cluster)
+        s, entry = cluster.nodes[home], cluster.nodes[others(cluster, home)[0]]
+        with waiting(entry, 'blocked', ('BLPOP', 'h:jobs', 0)) as worker, s.conn() as c:
+            with entry.suspended():
+                with s.suspended():
+                    c.send([('RPUSH', 'h:jobs', 'job'), ('BLPOP', 'h:jobs', 0)])
+                    half_close(c)
+                equal(c.read(), (':', 1))
+                true(c.at_end(), 'it is closed')
+            equal(plain(worker.read()), [b'h:jobs', b'job'])
 
 
 if __name__ == '__main__':
