@@ -114,6 +114,7 @@ struct cluster_link {
     bool is_paused;                /* the socket is not read */
     bool has_heard;
     uint32_t quiet_ticks; /* since bytes last arrived */
+    int64_t received_us;  /* monotonic: when they did */
     /* output */
     struct buffer out; /* whole messages of any channel, for the next send */
     struct buffer sending;
@@ -287,7 +288,7 @@ struct cluster_thread {
     struct tunnel_state *tunnels;
     struct wal_sync *sync;
     const struct message_handler *handlers[UINT8_MAX + 1]; /* by kind */
-    void (*fills[16])(struct cluster_link *link);          /* the `fill` hooks, in order; ends with NULL */
+    void (*fills[32])(struct cluster_link *link);          /* the `fill` hooks, in order; ends with NULL */
 };
 
 /* The deadline of a protocol that waits for something which does not wake the thread. */

@@ -216,6 +216,7 @@ struct forward_sync {
     uint64_t answered;        /* ... that it has answered, */
     struct home_shown commit; /* ... and with what */
     uint64_t subscribers_version;
+    struct forward_round after_silence; /* it began at transit.resumed_us */
 };
 
 /* ---- pub/sub (messages.c) ---- */
@@ -538,6 +539,8 @@ bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward
 /* All nodes that can be asked have answered. A slow one is not waited for beyond forward_answer_us(), unless
  * it is among `needed`, or it takes that one for a majority of the voters. */
 bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed);
+/* The proxy's request may have been held up by a cut, and its node has yet to show that its client waits. */
+bool syncs_doubts_request(struct forward_shard *own, const struct forward_proxy *proxy);
 void syncs_ask_again(struct forward_shard *own, unsigned node); /* unless an answer is on its way */
 void syncs_send(struct forward_shard *own);                     /* at the end of an iteration */
 void syncs_answer(struct forward_shard *own, const struct forward_source *source);

@@ -1,9 +1,10 @@
-/* Round trips that need no proxy. An answer to REQUEST_SYNC shows four things:
+/* Round trips that need no proxy. An answer to REQUEST_SYNC shows five things:
  *
  *  - The node has merged the scripts and functions that this one had before (shard/sources.c; for code.c).
  *  - If it is the home, how much it had committed when the request came (for listing.c).
  *  - Under causal order, this node has all that the other had shown by then (for causes.c).
  *  - Which messages it has delivered, and which of this node's subscriptions it knows (for messages.c).
+ *  - It has reported the clients that had left before (for route.c).
  *
  * Rounds are numbered for the whole node, and an answer also counts for all lower numbers. So a shard sends
  * at most one request to a node in an iteration, however many clients wait, and a client may change its
@@ -44,6 +45,18 @@ bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64
     }
     if (2 * __builtin_popcountll(answered & voters) <= __builtin_popcountll(voters)) needed |= voters;
     return !(awaited & needed);
+}
+
+bool syncs_doubts_request(struct forward_shard *own, const struct forward_proxy *proxy)
+{
+    const unsigned node = proxy->source.node;
+    const int64_t resumed_us = atomic_load(&own->transit->resumed_us[node]);
+    struct forward_round *round = &own->syncs[node].after_silence;
+    if (LIKELY(!resumed_us) || !forward_can_ask(own, node) ||
+        proxy->began_us > resumed_us + forward_answer_us(own, node))
+        return false;
+    if (round->began_us != resumed_us) *round = (struct forward_round){syncs_begin(own).number, resumed_us};
+    return !syncs_has_answered(own, node, *round);
 }
 
 void syncs_ask_again(struct forward_shard *own, unsigned node)

@@ -4,6 +4,7 @@ import os
 import socket
 import struct
 import sys
+import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 import server as servers  # noqa: E402
@@ -192,6 +193,23 @@ def a_pop_behind_an_offer_ends_with_its_client(t):
                 equal(c.read(), (':', 1))
                 true(c.at_end(), 'it is closed')
             equal(plain(worker.read()), [b'h:jobs', b'job'])
+
+
+@suite.test
+def a_command_that_a_short_cut_has_held_up_ends_with_its_client(t):
+    with placed(t, 2, 1) as cluster:
+        entry, key = cluster.nodes[1], key_on(cluster, 2)
+        patient, gone = entry.conn(), entry.conn()
+        cluster.network.isolate(1)
+        patient.send([('SET', key + 'patient', 1)])
+        gone.send([('SET', key, 'old')])
+        gone.close()
+        cluster.call(2, 'SET', key, 'new')
+        time.sleep(2)       # the fault: longer than a heartbeat's period, and shorter than a link's timeout
+        cluster.network.heal()
+        equal(patient.read(), OK)
+        wait_info(entry, connected_clients=2)
+        equal(cluster.call(2, 'GET', key), b'new')
 
 
 if __name__ == '__main__':
