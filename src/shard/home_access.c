@@ -118,14 +118,8 @@ static bool has_writable_siblings(const struct command_context *ctx, const struc
 /* The key itself, or one of its fields. */
 static bool has_expired(const struct command_context *ctx, int index)
 {
-    struct key key;
     struct entry entry;
-    struct partition *partition = command_locate(ctx, index, &key);
-    const bool was_paused = ctx->env->expiry_paused;
-    ctx->env->expiry_paused = true;
-    const bool exists = partition->has_one_writer && entry_find(&entry, partition, &key);
-    ctx->env->expiry_paused = was_paused;
-    if (!exists) return false;
+    if (!shown_peek_home_key(ctx, ctx->argv[index], &entry)) return false;
     const int64_t expiry_ms = item_deadline(entry.item);
     return (expiry_ms != ITEM_NO_DEADLINE && expiry_ms < ctx->now_ms) ||
            (item_type(entry.item) == ITEM_HASH && hash_earliest_ms(&entry.value) < ctx->now_ms);

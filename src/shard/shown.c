@@ -10,11 +10,26 @@ struct positions {
     uint64_t epoch; /* of the others */
 };
 
+bool shown_peek_home_key(const struct command_context *ctx, struct slice name, struct entry *entry)
+{
+    const struct key key = command_key(ctx, name);
+    struct partition *partition = command_partition(ctx, &key);
+    const bool was_paused = ctx->env->expiry_paused;
+    ctx->env->expiry_paused = true;
+    const bool exists = partition->has_one_writer && entry_find(entry, partition, &key);
+    ctx->env->expiry_paused = was_paused;
+    return exists;
+}
+
 static void add_key(const struct command_context *ctx, struct slice name, struct positions *newest)
 {
     const struct partition *partition = command_find_partition(ctx, name);
     DCHECK(ctx->partitions[partition->id]->env == ctx->env); /* P1 */
-    uint64_t position = last_changes_find(partition, key_hash(ctx->env, name));
+    /* The lookup pays only where a collision would cause an error, and not just a wait. */
+    const bool exists = partition_is_sibling(partition) &&
+                        UNLIKELY(atomic_load(&home_store_in(ctx->partitions)->stuck_index) != 0) &&
+                        shown_peek_home_key(ctx, name, &(struct entry){0});
+    uint64_t position = last_changes_find(partition, key_hash(ctx->env, name), !exists);
     if (partition_is_sibling(partition)) { /* its commit implies the sync that appendfsync asks for */
         if (position > newest->index) newest->index = position;
         return;

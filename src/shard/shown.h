@@ -14,6 +14,9 @@
  * a read makes one if it finds something expired. */
 uint64_t shown_home_index(const struct command_context *ctx);
 
+/* Looks a key up without expiring it. False: it is absent, or no home key. */
+bool shown_peek_home_key(const struct command_context *ctx, struct slice name, struct entry *entry);
+
 /* The session whose reply shows the running operation. NULL: it is background work, or an eviction. */
 struct session *shown_to(const struct shard *shard);
 

@@ -18,8 +18,11 @@
 #define LAST_CHANGES_SLOTS 64
 
 struct last_changes {
-    uint64_t open; /* a bit for each slot that the running operation has changed */
-    uint64_t positions[LAST_CHANGES_SLOTS];
+    /* Apart, so that the expiry of many keys says nothing about those that still exist. */
+    struct last_change_slots {
+        uint64_t open; /* a bit for each slot that the running operation has changed */
+        uint64_t positions[LAST_CHANGES_SLOTS];
+    } writes, deletions;
 };
 
 /* Gives a partition its table, in which all keys have changed at this position. */
@@ -33,6 +36,6 @@ void last_changes_note_record(struct partition *partition, const struct record *
 void last_changes_stamp(struct partition *partition, uint64_t position);
 
 /* No operation that has ended has changed the key after the result. UINT64_MAX without a table. */
-uint64_t last_changes_find(const struct partition *partition, uint64_t hash);
+uint64_t last_changes_find(const struct partition *partition, uint64_t hash, bool may_be_absent);
 
 #endif

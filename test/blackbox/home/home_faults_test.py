@@ -121,11 +121,14 @@ def three_full_disks_stop_writes_but_not_reads_or_messages(t):
         home = cluster.settle()
         s, first, second = servers = [cluster.nodes[node] for node in (home, *others(cluster, home))]
         equal(ask(s, 'MSET', CLEAN, 'old', 'dirty', 1), OK)
+        crowd = ['{crowd}%d' % i for i in range(1000)]
+        equal(ask(s, 'MSET', *(word for key in crowd for word in (key, 1))), OK)
         cluster.settle()
         for server in servers:
             limit_files(server, 1)
-        equal(ask(s, 'DEL', 'dirty'), None)
+        equal(ask(s, 'DEL', 'dirty', *crowd[100:]), None)
         wait_health(servers, 503, b'cannot commit')
+        equal(ask(first, 'EXISTS', *crowd[:100]), (':', 100), 'keys beside many uncommitted deletions')
         for server in servers:
             check_reads_only(server, 'MISCONF')
         subscriber = first.conn()
