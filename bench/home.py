@@ -90,7 +90,7 @@ def failover(options: argparse.Namespace) -> None:
         print('%s: median %.0f ms, longest %.0f ms' % (how.name, statistics.median(waits), max(waits)), flush=True)
 
 
-def bullmq(options: argparse.Namespace, script: str = 'bullmq.js') -> None:
+def run_jobs(options: argparse.Namespace, script: str) -> None:
     env = dict(os.environ, NODE_PATH=os.path.join(install('bullmq'), 'node_modules'))
 
     def measure(entry: Any, servers: list[Any]) -> tuple[float, float]:
@@ -111,8 +111,12 @@ def bullmq(options: argparse.Namespace, script: str = 'bullmq.js') -> None:
     print('%.3f waits for an offer for a job through another node' % (waits / options.rounds / options.jobs))
 
 
+def bullmq(options: argparse.Namespace) -> None:
+    run_jobs(options, 'bullmq.js')
+
+
 def idle(options: argparse.Namespace) -> None:
-    bullmq(options, 'bullmq_idle.js')
+    run_jobs(options, 'bullmq_idle.js')
 
 
 def get_latency_us(reader: Any, writer: Any | None) -> tuple[float, float]:

@@ -253,8 +253,8 @@ bool wait_answer(struct shard *shard, struct session *session);
 void wait_step(struct shard *shard);                          /* whose time is over */
 void wait_served(struct shard *shard, struct letter *letter); /* another shard has done it */
 void wait_offered(struct letter *letter);
-/* So many more pushes wait for this reserved key, whose lock is held. Its next waiters get their offers now, so
- * that those pushes do not take a round trip each. */
+/* So many more pushes wait for this reserved key, whose lock is held. Its next waiters get their offers now,
+ * so that those pushes do not take a round trip each. */
 void wait_offer_ahead(struct shard *shard, struct followed *key, uint64_t pushes);
 /* The session leaves this shard, or is closed: it is not blocked any more. */
 void wait_interrupt(struct shard *shard, struct session *session);

@@ -121,7 +121,7 @@ QUICK = [
     busy('persistence', 30, 'test/blackbox/persistence/persistence_test.py --server {server} --shards 2'),
     # placement
     waiting('cluster-map', 1, 'test/blackbox/placement/cluster_map_test.py --server {server} --shards 2'),
-    waiting('departure', 12, 'test/blackbox/clients/departure_test.py --server {server} --shards 2'),
+    waiting('departure', 17, 'test/blackbox/clients/departure_test.py --server {server} --shards 2'),
     waiting('forwarding', 40, 'test/blackbox/placement/forwarding_test.py --server {server} --shards 2'),
     waiting('forwarding-moves', 7, 'test/blackbox/placement/forwarding_moves_test.py --server {server} --shards 2'),
     waiting('hot-replicas', 10, 'test/blackbox/placement/hot_replicas_test.py --server {server} --shards 2'),
