@@ -27,12 +27,20 @@
 #define STORY_PAUSE_US 100000 /* and a little */
 #define FEW_KEYS       3      /* what partitions that others hold may have at the moment */
 
+/* The server has ended it, and a pause has fallen into its life. sim/apps/leavers.c checks such commands. */
+static bool has_left_in_pause(const struct process *process, const struct session *session)
+{
+    const int64_t until_us = atomic_load(&process->node->pause) >> 1;
+    return session->flags & SESSION_CLOSE_AFTER_REPLY && until_us && until_us >= session->created_us;
+}
+
 static void host_ended(void *context, const struct session *session)
 {
     struct process *process = context;
     struct heap *heap = heap_use(NULL);
     listen_ended(process, session->id);
-    if (session->flags & SESSION_PEER_END && !process->stop_asked_us && !process->run->stopping)
+    if (session->flags & SESSION_PEER_END && !process->stop_asked_us && !process->run->stopping &&
+        !run_exempts(process->run, EXEMPT_LEFT_IN_PAUSE, has_left_in_pause(process, session)))
         link_ended(context, session->id, session->address, session->bytes_in);
     heap_use(heap);
 }
