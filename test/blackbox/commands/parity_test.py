@@ -389,7 +389,7 @@ def client_list_fields(t):
         fields.append([f.split('=', 1)[0] for f in line.split(' ')])
         true(' db=3 ' in line and ' resp=2 ' in line and ' cmd=client|list ' in line, line)
         equal(c('CLIENT', 'INFO').decode().split(' ')[0].split('=')[0], 'id')
-    equal([f for f in fields[1] if f != 'shard'], fields[0])     # weft says where the client lives, at the end
+    equal([f for f in fields[1] if f not in ('shard', 'wait')], fields[0])     # weft's own, at the end
 
 
 # What a session remembers, as CLIENT LIST shows it.

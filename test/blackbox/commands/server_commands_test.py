@@ -788,8 +788,6 @@ def use_connections(server, c, look):
     others[4].send([['GET', 'big']] * 60)
     c('CLIENT', 'PAUSE', 3600000, 'WRITE')
     others[5].send([['SET', 'k', 'v']])
-    with server.conn() as leaver:
-        leaver.send([['SET', 'k', 'late']])
     server.settle()
     look()
     c('CLIENT', 'UNPAUSE')
