@@ -48,6 +48,7 @@ static const char usage[] =
     "  --home               a preset for home keys\n"
     "  --caching            a preset for client-side caching, on one node or three\n"
     "  --memory             a preset with many keys, which checks the peak memory of each node\n"
+    "  --lifecycle          a preset for what operators do to a whole cluster, in every topology\n"
     "  --plain              a preset with nothing on, for scenarios\n"
     "  --set NAME=VALUES    fix a setting, or give the choices for it, such as nodes=3,5-7; repeatable\n"
     "  --list               print the settings, and the verbs of scripts\n"
@@ -145,6 +146,7 @@ enum option_key {
     OPTION_COST,
     OPTION_CACHING,
     OPTION_MEMORY,
+    OPTION_LIFECYCLE,
     OPTION_HOME,
     OPTION_SCENARIO,
     OPTION_STOP_EARLY,
@@ -193,6 +195,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"cost", 0, 0, OPTION_COST},
                                              {"caching", 0, 0, OPTION_CACHING},
                                              {"memory", 0, 0, OPTION_MEMORY},
+                                             {"lifecycle", 0, 0, OPTION_LIFECYCLE},
                                              {"home", 0, 0, OPTION_HOME},
                                              {"scenario", 1, 0, OPTION_SCENARIO},
                                              {"stop-early", 0, 0, OPTION_STOP_EARLY},
@@ -355,6 +358,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_SPREAD: plan->preset = preset_find("spread"); break;
     case OPTION_CACHING: plan->preset = preset_find("caching"); break;
     case OPTION_MEMORY: plan->preset = preset_find("memory"); break;
+    case OPTION_LIFECYCLE: plan->preset = preset_find("lifecycle"); break;
     case OPTION_HOME: plan->preset = preset_find("home"); break;
     case OPTION_SET: add_setting(plan, "%s", optarg); break;
     case OPTION_LIST: print_list(); exit(0);
