@@ -5,6 +5,9 @@
 
 #define DOUBT_US 2000000 /* the peer's new proofs may be on their way */
 
+_Static_assert(sizeof(struct link_greeting) + sizeof((struct link_trust *)0)->proofs <= LINK_GREETING_MAX,
+               "a challenge fits");
+
 struct secrets *secrets_create(const struct config *config)
 {
     const struct config_text *texts[SECRETS_MAX] = {&config->cluster_secret,
@@ -26,12 +29,12 @@ struct secrets *secrets_create(const struct config *config)
 static void prove(const struct cluster_link *link, struct slice key, bool by_dialler,
                   uint8_t proof[HMAC_BYTES])
 {
-    const struct {
-        struct link_greeting dialler, acceptor;
-        uint8_t by_dialler;
-    } __attribute__((packed)) text = {link->is_dialled ? link->own : link->theirs,
-                                      link->is_dialled ? link->theirs : link->own, by_dialler};
-    hmac_make(key.ptr, key.len, &text, sizeof text, proof);
+    const size_t len = link_greeting_bytes(link->protocol);
+    uint8_t text[2 * sizeof(struct link_greeting) + 1];
+    memcpy(text, link->is_dialled ? &link->own : &link->theirs, len);
+    memcpy(text + len, link->is_dialled ? &link->theirs : &link->own, len);
+    text[2 * len] = by_dialler;
+    hmac_make(key.ptr, key.len, text, 2 * len + 1, proof);
 }
 
 static bool has_peer_proved(const struct cluster_link *link, struct slice key)

@@ -790,8 +790,8 @@ def troubles_are_told_once(t):
 
 
 def greeting(newest=999, oldest=1):
-    """Of node 9, with 16 databases."""
-    return struct.pack('<HHQ16sHHQH64s', newest, 9, 12345 << 6 | 9, b'nonce', oldest, 16, 1, 0, b'')
+    """Of node 9, with 16 databases. It is longer than that of any protocol."""
+    return struct.pack('<HHQ16sHHQH420s', newest, 9, 12345 << 6 | 9, b'nonce', oldest, 16, 1, 0, b'')
 
 
 def hello(newest=999, oldest=1, more=b''):
@@ -825,8 +825,8 @@ def greetings_that_end_leave_room_for_others(t):
     """Only 64 may be greeting at a time. Wherever one ends, its place is free again."""
     def prove(s, secret):
         s.sendall(hello())
-        theirs = next_message(s)[1][:len(greeting())]
-        s.sendall(message(3, hmac.digest(secret, greeting() + theirs + b'\1', 'sha256')))
+        theirs = next_message(s)[1][:-32]
+        s.sendall(message(3, hmac.digest(secret, greeting()[:len(theirs)] + theirs + b'\1', 'sha256')))
         return bool(s.recv(1))
 
     ways = {'silence': lambda s: None,
@@ -860,8 +860,8 @@ def a_link_that_ends_while_the_next_one_greets_is_lost_only_if_that_fails(t):
     def greet():
         s = socket.create_connection(('127.0.0.1', cluster.links[1]), servers.PATIENCE_S)
         s.sendall(hello())
-        theirs = next_message(s)[1][:len(greeting())]
-        return s, message(3, hmac.digest(SECRET.encode(), greeting() + theirs + b'\1', 'sha256'))
+        theirs = next_message(s)[1][:-32]
+        return s, message(3, hmac.digest(SECRET.encode(), greeting()[:len(theirs)] + theirs + b'\1', 'sha256'))
 
     def prove(s, proof):
         s.sendall(proof)
