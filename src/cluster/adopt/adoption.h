@@ -66,6 +66,9 @@ struct adoption {
     bool has_serving_peer; /* when its turn came */
     /* Partitions in which it has nothing to write, so that it need not copy them. Set before JOINS. */
     struct shared_bitmap unneeded;
+    /* Some keys that it has written may be ordinary keys with home names, which clients do not see until the
+     * home has adopted them. Until then the node is not ready, and keeps their partitions to watch them. */
+    _Atomic bool has_strays;
     /* Encoded, or empty. The cluster thread's in SURVEYS and MEMBER; else shard 0's. */
     struct buffer basis;
     struct adoption_work *work; /* the shards' */
@@ -79,7 +82,8 @@ static inline enum adoption_phase adoption_phase(const struct cluster *cluster)
 /* The partitions that the node must hold to add its data. */
 static inline struct bitmap256 adoption_needs(const struct cluster *cluster)
 {
-    if (adoption_phase(cluster) == ADOPTION_MEMBER) return (struct bitmap256){0};
+    if (adoption_phase(cluster) == ADOPTION_MEMBER && !atomic_load(&cluster->adoption->has_strays))
+        return (struct bitmap256){0};
     return bitmap_without(bitmap_all(), shared_load(&cluster->adoption->unneeded));
 }
 

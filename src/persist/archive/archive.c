@@ -282,7 +282,8 @@ static bool is_time_to_quit(struct archive *a)
 static void watch(struct archive *a)
 {
     a->watched_us = a->now_us;
-    if (a->has_data && a->now_us >= a->began_us + START_US) archive_decide(a, ARCHIVE_START_GOES_ON);
+    const bool needs_answer = !a->has_data || (import_needs_admission(a) && !a->settings.takes_over);
+    if (!needs_answer && a->now_us >= a->began_us + START_US) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (a->log) ship_watch(a->sharing.share ? a->sharing.share : a);
     complain(a);
     status_watch(front(a));

@@ -306,6 +306,7 @@ void regroup_recall(struct archive *a);
 void regroup_forget(struct archive *a);
 /* A member that has no lease shows that the archive is not deserted. One look, and perhaps one manifest. */
 bool regroup_show_life(struct archive *a);
+bool regroup_must_show_life(const struct archive *a);
 
 /* ---- status.c ---- */
 void status_begin_restore(struct archive *a);                        /* the report has its totals */
@@ -334,6 +335,15 @@ bool lead_read(struct archive *a, uint64_t number); /* a->stored becomes that ma
 /* Has the last writer run in this node's directory, which therefore has all that it archived (A3)? */
 bool lead_has_writers_directory(const struct archive *a);
 bool lead_start_empty(struct archive *a, enum archive_start start, enum config_log level, const char *why);
+/* A member: has nobody written since the last look, for so long that every other member would have? */
+bool lead_is_deserted(struct archive *a, bool *deserted);
+
+/* ---- import.c ---- */
+static inline bool import_needs_admission(const struct archive *a)
+{
+    return a->settings.imports && a->host.standing && !a->settings.is_read_only;
+}
+bool import_admit(struct archive *a); /* may make it the writer. False: a->why */
 
 /* ---- member.c ---- */
 #define MEMBER_NODES_TEXT 256
@@ -341,6 +351,7 @@ bool member_run(struct archive *a); /* stands by or ships, until the node stops.
 struct archive_standing member_standing(const struct archive *a); /* also for a child */
 bool member_pause(struct archive *a, int64_t pause_us);           /* false: the node stops */
 const char *member_write_nodes(uint64_t nodes, char text[MEMBER_NODES_TEXT]);
+void member_warn_of_replacement(struct archive *a, uint64_t lacking); /* node IDs; 0: unknown */
 /* A writer keeps its lease while it waits for them. NULL: a->why. */
 const struct member_vectors *member_read_vectors(struct archive *a, const struct archive_standing *standing);
 

@@ -307,8 +307,7 @@ bool lead_start_empty(struct archive *a, enum archive_start start, enum config_l
     return true;
 }
 
-/* A member: has nobody written since the last look, for so long that every other member would have? */
-static bool is_deserted(struct archive *a, bool *deserted)
+bool lead_is_deserted(struct archive *a, bool *deserted)
 {
     uint64_t number = a->stored.number;
     archive_say(a, CONFIG_LOG_NOTICE,
@@ -352,7 +351,7 @@ static bool fill_folder(struct archive *a)
         }
         if (has_nothing(a) && (is_member || a->settings.is_read_only)) break;
         if (!has_nothing(a) && !(is_member && is_restored_already(a)) && !restore_choose(a)) return false;
-        if (is_member && !is_deserted(a, &deserted)) return false;
+        if (is_member && !lead_is_deserted(a, &deserted)) return false;
         if (!deserted) return join_writer(a);
         if (!has_nothing(a) && !restore_choose(a)) return false;
         a->timeline = a->settings.restore_ms ? timeline_make(a->settings.restore_ms, a->stored.head.chain)
@@ -383,6 +382,7 @@ bool lead_run(struct archive *a)
     if (error && !a->tickets.count) return false;
     if (error) archive_warn(a); /* the disk is full, perhaps: the node serves all the same */
     if (!a->has_data && !fill_folder(a)) return false;
+    if (import_needs_admission(a) && !import_admit(a)) return false;
     if (a->settings.is_read_only || a->host.standing) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (a->settings.is_read_only) {
         if (a->has_data)

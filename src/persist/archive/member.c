@@ -138,8 +138,9 @@ static void explain_refusal(struct archive *a, enum relation relation, uint64_t 
 }
 
 /* Without a change after its snapshot, a chain is restored from the snapshot's time. */
-static void warn_of_replacement(struct archive *a, const struct manifest_image *last, uint64_t lacking)
+void member_warn_of_replacement(struct archive *a, uint64_t lacking)
 {
+    const struct manifest_image *last = manifest_last_image(&a->stored);
     char time[MOMENT_TEXT_MAX];
     char nodes[MEMBER_NODES_TEXT];
     int64_t end_ms = last->last ? last->until_ms : a->stored.head.end.time_ms;
@@ -209,8 +210,7 @@ static bool try_lease(struct archive *a, struct standby *standby, const struct a
     const bool has_claimed = lead_claim(a, false);
     if (!has_claimed && a->report.state != ARCHIVE_FENCED) return false;
     if (has_claimed && relation != RELATION_COVERS) {
-        if (a->stored.head.image_count)
-            warn_of_replacement(a, manifest_last_image(&a->stored), standby->lacking);
+        if (a->stored.head.image_count) member_warn_of_replacement(a, standby->lacking);
         a->next.generation = (struct manifest_generation){0};
     }
     archive_enter(a, ARCHIVE_STANDS_BY);
@@ -225,12 +225,12 @@ bool member_pause(struct archive *a, int64_t pause_us)
 }
 
 /* Empty members restore all shares if no new manifest appears. A member that is still loading its data
- * therefore writes one now and then. */
+ * therefore writes one now and then, and so does one whose data is to replace the archive's. */
 static bool wait_until_ready(struct archive *a, struct standby *standby)
 {
     const uint64_t number = a->stored.number;
     const bool is_due = !standby->has_looked ||
-                        (a->stored.generation.id && a->now_us >= a->looked_us + a->settings.lease_us / 4);
+                        (regroup_must_show_life(a) && a->now_us >= a->looked_us + a->settings.lease_us / 4);
     if (!is_due || !(a->has_data || archive_start(a) == ARCHIVE_START_RESTORED)) return true;
     standby->has_looked = true;
     if (!regroup_show_life(a)) return false;

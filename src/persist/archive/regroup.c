@@ -234,12 +234,17 @@ static bool try_to_commit(struct archive *a)
     return !a->quits;
 }
 
+bool regroup_must_show_life(const struct archive *a)
+{
+    return a->stored.generation.id || (a->settings.takes_over && a->stored.head.image_count);
+}
+
 bool regroup_show_life(struct archive *a)
 {
     const uint64_t number = a->stored.number;
     if (!lead_look(a)) return false;
     if (a->stored.number != number || !a->sharing.renewed_us) a->sharing.renewed_us = a->now_us;
-    if (!a->stored.generation.id || a->now_us < a->sharing.renewed_us + a->settings.lease_us) return true;
+    if (!regroup_must_show_life(a) || a->now_us < a->sharing.renewed_us + a->settings.lease_us) return true;
     manifest_copy(&a->next, &a->stored);
     a->sharing.renewed_us = a->now_us;
     return try_to_commit(a);

@@ -31,6 +31,7 @@ struct adopt_shard {
     struct stash_counts counts; /* PLAN_CHANGES */
     struct derived_job job;     /* PLAN_KEYS */
     struct source_search search;
+    struct stray_watch strays;
     bool has_origin;
     struct buffer attempts;
     bool has_dropped, has_noted_attempt;
@@ -340,6 +341,7 @@ static int end_writing(struct shard *shard, struct adopt_shard *own)
                   "Reapplied %" PRIu64 " changes that only this node had under 0.1.0, and skipped %" PRIu64,
                   own->counts.written, own->counts.skipped);
     }
+    atomic_store(&adoption->has_strays, own->plan == PLAN_KEYS && atomic_load(&cluster->home.is_used));
     persist_release(shard);
     if (is_stored(shard) && data != ADOPTION_EMPTY) {
         own->snapshot = log_ask_image(shard_node(shard)->log);
@@ -420,6 +422,13 @@ static void await_snapshot(struct shard *shard, const struct adopt_shard *own)
         enter(shard, ADOPTION_SPREADS);
 }
 
+static bool watches_strays(const struct shard *shard)
+{
+    const struct cluster *cluster = cluster_of(shard);
+    return shard_index(shard) == 0 && adoption_phase(cluster) == ADOPTION_MEMBER &&
+           atomic_load(&cluster->adoption->has_strays);
+}
+
 static void background(struct shard *shard)
 {
     struct adopt_shard *own = own_state(shard);
@@ -433,6 +442,8 @@ static void background(struct shard *shard)
     if (phase == ADOPTION_STASHES || phase == ADOPTION_WRITES)
         error = work_some(shard, own, phase == ADOPTION_WRITES);
     if (phase == ADOPTION_SAVES) await_snapshot(shard, own);
+    if (watches_strays(shard))
+        own->has_more = strays_watch_some(shard, &own->strays, io_monotonic_us(shard_io(shard)) + SLICE_US);
     if (error) fail(shard, strerror(-error));
 }
 
@@ -451,7 +462,7 @@ static void before_commands(struct shard *shard)
     shard_env(shard)->peers = is_plain ? NULL : &cluster->crdt.hooks;
     shard_env(shard)->expiry_paused = is_plain && atomic_load(&cluster->adoption->data) != ADOPTION_OLD;
     sink_set_open(shard, &adopt_service, false);
-    if (phase == ADOPTION_MEMBER) service_set_active(shard, &adopt_service, false);
+    if (phase == ADOPTION_MEMBER && !watches_strays(shard)) service_set_active(shard, &adopt_service, false);
 }
 
 static int64_t due_us(const struct shard *shard)
@@ -462,7 +473,7 @@ static int64_t due_us(const struct shard *shard)
     if (phase == ADOPTION_LOADING && !shard_index(shard) && !shard_has_mode(shard, SHARD_LOADING))
         return SERVICE_AT_ONCE;
     const bool polls = shard_index(shard) == 0 && phase > ADOPTION_SURVEYS && phase < ADOPTION_SPREADS;
-    return polls ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;
+    return polls || watches_strays(shard) ? shard_monotonic_us(shard) + POLL_US : INT64_MAX;
 }
 
 static bool take_record(struct shard *shard, void *state, const struct record *record)

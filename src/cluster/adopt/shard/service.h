@@ -77,6 +77,15 @@ struct source_search {
 };
 uint64_t source_find_origin(struct shard *shard, struct source_search *search); /* 0: ask again soon */
 
+/* ---- strays.c; no partition ---- */
+/* One pass over the ordinary keys, which stays at each stray until that is gone. All zeros at first. */
+struct stray_watch {
+    unsigned partition, db;
+    uint64_t cursor;
+};
+/* Clears adoption.has_strays at the end of the pass. True: it could go on at once. */
+bool strays_watch_some(struct shard *shard, struct stray_watch *watch, int64_t until_us);
+
 /* ---- stash.c ---- */
 struct stash_counts {
     uint64_t written, skipped;
