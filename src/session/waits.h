@@ -33,6 +33,8 @@ enum wait_property {
     WAIT_MAY_MOVE = 1 << 2,         /* the session may move to another shard, and waits again there */
     WAIT_IS_FOR_CLIENT = 1 << 3,    /* it needs the connection, so the command goes on if that is lost */
     WAIT_OUTLASTS_CLOSE = 1 << 4,   /* even a closed session has to wait for its end */
+    WAIT_ENDS_BLOCKING =
+        1 << 5, /* as the first, for blocking commands only: on one server they would be blocked */
 };
 
 struct wait_kind {

@@ -7,6 +7,7 @@ import unittest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SOURCE = (ROOT / 'src/session/waits.def').read_text()
 ERRORS, WAITS = (ROOT / 'docs/develop/errors.md').read_text().split('\n## Waits\n')
+ENDS = {'WAIT_ENDS_WITH_CLIENT': 'yes', 'WAIT_ENDS_BLOCKING': 'blocking commands'}
 ROWS = re.findall(r'^WAIT\(\w+, +"([\w-]+)", +([\w |]+), +(\d+), (?:NULL|"(\w+)")\)$', SOURCE, re.M)
 
 
@@ -15,10 +16,10 @@ class Waits(unittest.TestCase):
 
     def test_every_wait_is_described_with_its_end_and_limit(self):
         self.assertEqual(len(ROWS), SOURCE.count('\nWAIT('))
-        wanted = {name: ('yes' if 'WAIT_ENDS_WITH_CLIENT' in properties else 'no',
+        wanted = {name: (next((text for flag, text in ENDS.items() if flag in properties), 'no'),
                          '%s s, then `%s`' % (limit, error) if error else '')
                   for name, properties, limit, error in ROWS}
-        described = re.findall(r'^\| `([\w-]+)` \| [^|]+ \| (\w+) \| ?([^|]*) \|$', WAITS, re.M)
+        described = re.findall(r'^\| `([\w-]+)` \| [^|]+ \| ([\w ]+) \| ?([^|]*) \|$', WAITS, re.M)
         self.assertEqual({name: (ends, limit) for name, ends, limit in described}, wanted)
 
     def test_a_limit_has_an_error_that_promises_no_effect(self):

@@ -41,8 +41,7 @@ static bool has_blocked(const struct session *session)
 
 static bool ends_with_client(const struct session *session)
 {
-    /* On one server this command would be blocked behind the client that has the offer. */
-    if (session->block == SESSION_WAITS_OFFER) return session->last_command->flags & COMMAND_BLOCKING;
+    if (session_wait_has(session, WAIT_ENDS_BLOCKING)) return session->last_command->flags & COMMAND_BLOCKING;
     return session_wait_has(session, WAIT_ENDS_WITH_CLIENT);
 }
 
