@@ -10,6 +10,7 @@
 #define LEAVERS    4
 #define VISITS_MAX 8192
 #define GRACE_US   300000
+#define OVERDUE_US 600000 /* a shorter cut passes for a lost packet */
 #define CALM_US    10000000 /* links and the home may need so long after a fault */
 #define PAUSE_MS   900
 #define PLAY_TRIES 50
@@ -36,6 +37,7 @@ struct visit {
     const char *leaves_in;  /* the name of a wait, "" for any, or NULL */
     const char *fatal_wait; /* in which its node has seen it gone; or NULL */
     bool has_left_waiting, must_run, has_run;
+    bool has_other_waits; /* than that for the link to carry its one command */
 };
 
 struct leavers {
@@ -85,6 +87,7 @@ static struct visit *arrive(struct process *process, const char *prelude, const 
     if (!process->up || leavers->count == VISITS_MAX) return NULL;
     struct visit *visit = &leavers->visits[leavers->count];
     *visit = (struct visit){.process = process, .sent_us = run_now_us(run), .leaves_in = leaves_in};
+    visit->has_other_waits = *prelude != 0;
     visit->caller = caller_connect(process->app_io, process->index, 6379);
     snprintf(key, sizeof key, "%s{%s}leaver",
              run->plan.settings.home && draw_one_in(&run->workload, 2) ? "h:" : "",
@@ -161,7 +164,7 @@ static struct visit *find_visit(const struct process *process, const struct sess
     struct leavers *leavers = leavers_of(process->run);
     for (int i = leavers->count - 1; i >= 0 && leavers->visits[i].sent_us >= process->started_us; i--) {
         struct visit *visit = &leavers->visits[i];
-        if (visit->process != process) continue;
+        if (visit->process != process && session->id) continue;
         if (!visit->address[0] && visit->caller && visit->caller->conn && visit->caller->is_open)
             io_local_address(visit->caller->conn, visit->address);
         if (!strcmp(visit->address, session->address)) return visit;
@@ -176,14 +179,24 @@ static void on_step(struct process *process, int actor)
         return;
     for (const struct session *s = shard_sessions(process->node->shards[actor]); s; s = s->all_next) {
         const enum session_block kind = session_wait(s);
-        struct visit *visit = kind && s->id ? find_visit(process, s) : NULL;
+        struct visit *visit = kind ? find_visit(process, s) : NULL;
         if (!visit) continue;
+        visit->has_other_waits |= kind != SESSION_WAITS_FORWARD;
+        if (!s->id) continue; /* a proxy */
         const char *wait = wait_kinds[kind].name;
         if (s->flags & SESSION_PEER_END && ends_with_client(wait)) visit->fatal_wait = wait;
         if (!visit->caller || !visit->leaves_in || (*visit->leaves_in && visit->leaves_in != wait)) continue;
         visit->has_left_waiting = true;
         leave(visit);
     }
+}
+
+static bool may_be_delayed(const struct run *run, const struct visit *visit)
+{
+    const int64_t since_us = visit->sent_us - CALM_US;
+    if (!nemesis_had_only_cuts(run, since_us)) return true;
+    return nemesis_was_cut(run, since_us) &&
+           (visit->has_other_waits || run_now_us(run) < visit->left_us + OVERDUE_US + GRACE_US);
 }
 
 static void on_command(struct process *process, const struct executed *executed)
@@ -194,7 +207,6 @@ static void on_command(struct process *process, const struct executed *executed)
     const long number = strtol(value.ptr + strlen(TOKEN), NULL, 10);
     CHECK(number >= 0 && number < leavers_of(run)->count);
     struct visit *visit = &leavers_of(run)->visits[number];
-    const int64_t since_us = visit->sent_us - CALM_US;
     visit->has_run = true;
     run->result.counts.checked[ORACLE_DEPARTURE]++;
     if (visit->fatal_wait)
@@ -202,8 +214,7 @@ static void on_command(struct process *process, const struct executed *executed)
                  "token %ld is written, though its client left node %d in the wait '%s'", number,
                  visit->process->id, visit->fatal_wait);
     if (visit->caller || visit->must_run || run_now_us(run) < visit->left_us + GRACE_US) return;
-    if (!run_exempts(run, EXEMPT_DEPARTURE_DELAYED,
-                     !nemesis_is_in_contact(run, since_us) || nemesis_was_cut(run, since_us)))
+    if (!run_exempts(run, EXEMPT_DEPARTURE_DELAYED, may_be_delayed(run, visit)))
         run_fail(run, ORACLE_DEPARTURE, NULL, "node %d writes token %ld, %d ms after its client left node %d",
                  process->id, number, (int)((run_now_us(run) - visit->left_us) / 1000), visit->process->id);
 }

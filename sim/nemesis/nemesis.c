@@ -285,16 +285,23 @@ static bool has_path(const struct process *a, const struct process *b, int64_t s
     return false;
 }
 
+bool nemesis_had_only_cuts(const struct run *run, int64_t since_us)
+{
+    FOR_PROCESSES(process, run) {
+        if (!process_is_gone(process) && !nemesis_is_sound(process, since_us)) return false;
+    }
+    return nemesis_of(run)->changed_us <= since_us && !nemesis_was_slow(run, since_us);
+}
+
 bool nemesis_is_in_contact(const struct run *run, int64_t since_us)
 {
     FOR_PROCESSES(a, run) {
         if (process_is_gone(a)) continue;
-        if (!nemesis_is_sound(a, since_us)) return false;
         FOR_RUNNING(b, run) {
             if (!has_path(a, b, since_us)) return false;
         }
     }
-    return nemesis_of(run)->changed_us <= since_us && !nemesis_was_slow(run, since_us);
+    return nemesis_had_only_cuts(run, since_us);
 }
 
 /* ---- the checker ---- */

@@ -82,6 +82,7 @@ bool nemesis_is_sound(const struct process *process, int64_t since_us);
 bool nemesis_are_linked(const struct process *a, const struct process *b, int64_t since_us); /* not cut */
 bool nemesis_was_slow(const struct run *run, int64_t since_us);                              /* any link */
 bool nemesis_was_cut(const struct run *run, int64_t since_us);
+bool nemesis_had_only_cuts(const struct run *run, int64_t since_us); /* or no fault at all */
 bool nemesis_has_ailed(const struct run *run, enum ailment ailment, int64_t since_us); /* any node */
 /* All members were sound, no link was slow, nothing was changed, and any two were linked, at least through a
  * third. */

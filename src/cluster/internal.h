@@ -121,8 +121,9 @@ struct cluster_link {
     uint64_t crowded_at_bytes;     /* of that channel */
     bool is_paused;                /* the socket is not read */
     bool has_heard;
-    uint32_t quiet_ticks; /* since bytes last arrived */
-    int64_t received_us;  /* monotonic: when they did */
+    uint32_t quiet_ticks;      /* since bytes last arrived */
+    int64_t received_us;       /* monotonic: when they did */
+    int64_t overdue_before_ms; /* for the batches of transit.h */
     /* output */
     struct buffer out; /* whole messages of any channel, for the next send */
     struct buffer sending;

@@ -258,6 +258,7 @@ static void transit_receive(struct cluster_link *link, uint8_t *message, size_t 
     }
     *batch =
         (struct transit_batch){.node = link->log->node, .link = link->id, .message = message, .len = len};
+    batch->overdue_before_ms = link->overdue_before_ms;
     if (kind == LINK_SOURCES) {
         atomic_fetch_add(&transit->sources.unmerged_bytes, (int64_t)len);
         inbox_push(&transit->sources.inbox, &batch->letter);

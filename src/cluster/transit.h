@@ -28,6 +28,8 @@ struct transit_batch {
     uint8_t *message; /* malloc'ed: a whole message, with its head */
     size_t len;
     bool is_large;
+    /* By the sender's monotonic clock. If it was sent earlier, a silence of the link has held it up. */
+    int64_t overdue_before_ms;
 };
 
 /* Function libraries and scripts (shard/sources.c). */
@@ -63,7 +65,6 @@ struct transit {
     _Atomic bool has_redirect_targets;        /* a peer has ever redirected invalidations to a client here */
     _Atomic uint64_t links[ORIGIN_NODES];     /* 0: there is none */
     _Atomic uint16_t protocols[ORIGIN_NODES]; /* of those links; stored before them */
-    _Atomic int64_t resumed_us[ORIGIN_NODES]; /* monotonic: when a silence on that link last ended; or 0 */
     _Atomic bool is_silent[ORIGIN_NODES];     /* an offer to it has lapsed, and it has accepted none since */
     _Atomic int64_t ticked_us;                /* the cluster thread's last tick; monotonic */
     _Atomic int64_t lacks_causes_until_us;    /* monotonic: causal order holds up commands on home keys */

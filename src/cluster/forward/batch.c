@@ -24,6 +24,14 @@ static void begin_message(struct buffer *out, const struct forward_outbox *outbo
     write_byte(out, outbox->to.lane);
 }
 
+static void begin_batch(const struct forward_shard *own, struct forward_outbox *outbox)
+{
+    begin_message(&outbox->bytes, outbox);
+    if (!forward_speaks(own, outbox->to.node, PROTOCOL_0_5)) return;
+    write_varint(&outbox->bytes, (uint64_t)shard_monotonic_us(own->shard) / 1000);
+    write_byte(&outbox->bytes, RECORD_TIME);
+}
+
 /* They are taken after the batch's records, so they cover all that those show. False: no memory. */
 static bool send_causes(const struct forward_shard *own, const struct forward_outbox *outbox)
 {
@@ -72,11 +80,11 @@ struct buffer *batch_add(struct forward_shard *own, enum link_message kind, cons
         }
         *outbox = (struct forward_outbox){.next = own->outboxes, .kind = kind, .to = *to};
         own->outboxes = outbox;
-        begin_message(&outbox->bytes, outbox);
+        begin_batch(own, outbox);
     } else if (buffer_len(&outbox->bytes) >= BATCH_BYTES || outbox->to.is_large != to->is_large) {
         send_outbox(own, outbox);
         outbox->to.is_large = to->is_large;
-        begin_message(&outbox->bytes, outbox);
+        begin_batch(own, outbox);
     }
     write_varint(&outbox->bytes, to->id);
     write_byte(&outbox->bytes, first_byte);
@@ -130,12 +138,15 @@ static struct reader records_of(const struct transit_batch *batch)
                            .end = batch->message + batch->len};
 }
 
-static void take_record(struct forward_shard *own, const struct forward_source *source, bool is_request,
-                        struct reader *reader)
+static void take_record(struct forward_shard *own, const struct transit_batch *batch,
+                        const struct forward_source *source, struct reader *reader)
 {
+    const bool is_request = transit_batch_kind(batch) == LINK_REQUESTS;
     const unsigned kind = read_byte(reader);
     if (kind == RECORD_CAUSES)
         read_string(reader);
+    else if (kind == RECORD_TIME)
+        own->is_batch_overdue = (int64_t)source->id < batch->overdue_before_ms;
     else if (is_request && kind == REQUEST_SYNC)
         syncs_answer(own, source);
     else if (is_request)
@@ -156,9 +167,10 @@ static void take_batch(struct forward_shard *own, const struct transit_batch *ba
     if (has_requests && is_abandoned(own, batch)) return;
     if (batch->node == own->self && source.lane != own->lane) return; /* of a shard that has ended */
     if (batch->link == own->void_links[batch->node]) return;
+    own->is_batch_overdue = false;
     while (reader_has_more(&reader)) {
         source.id = read_varint(&reader);
-        take_record(own, &source, has_requests, &reader);
+        take_record(own, batch, &source, &reader);
     }
     if (reader.failed) break_link(own, batch->node);
 }

@@ -37,10 +37,12 @@
  *   For REPLY_PUBLISHED, without replies: the index of the entry with the request's last message
  *   For REPLY_POSITIONS, without replies: timeout in us | a string of stream IDs, each ms u64 | seq u64
  * Either kind: 0 | RECORD_CAUSES | a session token, as the only record of its batch (causes.c)
+ *   Since PROTOCOL_0_5 every other batch begins with: the sender's monotonic time in ms | RECORD_TIME
  * writes: origin u64 | position | partitions, 32 bytes | index in the home log
  *   In a reply, a count above 0 has REPLY_HAS_DOTS, and after each of its writes: dots | that is all u8 */
 
 #define REPLY_HAS_DOTS 0x80U
+#define RECORD_TIME    0xFEU
 #define RECORD_CAUSES  0xFFU
 
 enum request_kind {
@@ -157,14 +159,15 @@ struct forward_window {
     struct forward_client *next_unsealed;
     bool is_sealed, is_parked, is_interrupted;
     bool has_expired;
-    bool is_idle;   /* its blocked command has taken nothing, and cannot unless an offer is accepted */
-    bool is_split;  /* its parked EXEC has commands that run here afterwards */
-    bool lists;     /* its KEYS, SCAN or DBSIZE has to wait for the client's writes to home keys */
-    bool is_closed; /* it takes no more commands */
-    bool searches;  /* its requests are REQUEST_SEARCH */
-    bool selects;   /* its transaction may change the database */
-    bool tracks;    /* its reads are tracked for client-side caching */
-    uint8_t flags;  /* REQUEST_SPANS, REQUEST_COUNTS */
+    bool is_overdue; /* a silence of the link has held up a reply */
+    bool is_idle;    /* its blocked command has taken nothing, and cannot unless an offer is accepted */
+    bool is_split;   /* its parked EXEC has commands that run here afterwards */
+    bool lists;      /* its KEYS, SCAN or DBSIZE has to wait for the client's writes to home keys */
+    bool is_closed;  /* it takes no more commands */
+    bool searches;   /* its requests are REQUEST_SEARCH */
+    bool selects;    /* its transaction may change the database */
+    bool tracks;     /* its reads are tracked for client-side caching */
+    uint8_t flags;   /* REQUEST_SPANS, REQUEST_COUNTS */
     uint8_t watch_node;
     uint8_t home_node; /* to which its commands on home keys go; 0: it has none */
     uint64_t nodes, awaited;
@@ -184,6 +187,21 @@ struct forward_source {
     bool is_large; /* records to it go in large batches */
 };
 
+/* ---- round trips (syncs.c) ---- */
+
+/* A wait for the answers to a round. */
+struct forward_round {
+    uint64_t number; /* 0: there is none */
+    int64_t began_us;
+};
+
+struct forward_sync {
+    uint64_t link, asked;     /* the last round that was sent to a node, and on which link */
+    uint64_t answered;        /* ... that it has answered, */
+    struct home_shown commit; /* ... and with what */
+    uint64_t subscribers_version;
+};
+
 /* ---- the holder ---- */
 
 /* What the entry node knows of an offer. */
@@ -199,24 +217,9 @@ struct forward_proxy {
     uint8_t offer;         /* enum proxy_offer */
     int64_t offer_ends_us; /* monotonic: it lapses then, or its acceptance does. 0: never */
     int64_t began_us;
+    struct forward_round doubt; /* its request was overdue, and waits for this round; or number 0 */
     uint64_t earlier_position; /* covers what its client has written here before; 0: it has not needed that */
     struct bitmap256 partitions; /* REQUEST_SPANS */
-};
-
-/* ---- round trips (syncs.c) ---- */
-
-/* A wait for the answers to a round. */
-struct forward_round {
-    uint64_t number; /* 0: there is none */
-    int64_t began_us;
-};
-
-struct forward_sync {
-    uint64_t link, asked;     /* the last round that was sent to a node, and on which link */
-    uint64_t answered;        /* ... that it has answered, */
-    struct home_shown commit; /* ... and with what */
-    uint64_t subscribers_version;
-    struct forward_round after_silence; /* it began at transit.resumed_us */
 };
 
 /* ---- pub/sub (messages.c) ---- */
@@ -326,7 +329,8 @@ struct forward_shard {
     int64_t election_since_us; /* monotonic: since when it has had none, and one could be elected; or 0 */
     struct forward_listeners listeners;
     struct forward_poll poll;
-    bool holds_replies; /* of clients that have changed scripts, functions or subscriptions */
+    bool holds_replies;    /* of clients that have changed scripts, functions or subscriptions */
+    bool is_batch_overdue; /* the one being read: see transit_batch.overdue_before_ms */
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
     uint64_t map_version;
     uint64_t acl_stamp;        /* to notice that the users have changed */
@@ -539,8 +543,6 @@ bool syncs_has_answered(struct forward_shard *own, unsigned node, struct forward
 /* All nodes that can be asked have answered. A slow one is not waited for beyond forward_answer_us(), unless
  * it is among `needed`, or it takes that one for a majority of the voters. */
 bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64_t needed);
-/* The proxy's request may have been held up by a cut, and its node has yet to show that its client waits. */
-bool syncs_doubts_request(struct forward_shard *own, const struct forward_proxy *proxy);
 void syncs_ask_again(struct forward_shard *own, unsigned node); /* unless an answer is on its way */
 void syncs_send(struct forward_shard *own);                     /* at the end of an iteration */
 void syncs_answer(struct forward_shard *own, const struct forward_source *source);

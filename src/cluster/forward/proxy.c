@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "base/mutant.h"
 #include "shard/tracking/tracking.h"
 
 struct proxy_request {
@@ -233,6 +234,7 @@ static void begin_request(const struct forward_shard *own, struct forward_client
                                            .hops = request->hops,
                                            .began_us = shard_monotonic_us(own->shard),
                                            .partitions = request->partitions};
+    if (own->is_batch_overdue && !MUTANT(overdue_request_runs)) client->proxy.doubt = syncs_begin(own);
     client->relay.timeout_us = request->timeout_us;
     client->relay.is_restarted = true;
     client->relay.is_silent =

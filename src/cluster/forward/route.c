@@ -487,8 +487,9 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     struct forward_client *client = forward_attach(own, session);
     session->out.resp = session->resp;
     if (!client) return reject(own, session, &call, "OOM There is no memory to route the command");
-    if (session->flags & SESSION_PROXY && uses_keys && !(command->flags & COMMAND_READONLY) &&
-        syncs_doubts_request(own, &client->proxy))
+    /* The client of an overdue request may have left. Its node reports that before it answers a round. */
+    if (UNLIKELY(client->proxy.doubt.number != 0) && uses_keys &&
+        !syncs_has_answered(own, client->proxy.source.node, client->proxy.doubt))
         return lack_holder(own, client, &call, "gets no answer from the client's node");
     if (runs_at_once(own, client, &call)) return SERVICE_RUNS_HERE;
     if (client->window && !joins_window(client, command)) return await_window(session);

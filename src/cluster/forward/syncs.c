@@ -47,18 +47,6 @@ bool syncs_is_over(struct forward_shard *own, struct forward_round round, uint64
     return !(awaited & needed);
 }
 
-bool syncs_doubts_request(struct forward_shard *own, const struct forward_proxy *proxy)
-{
-    const unsigned node = proxy->source.node;
-    const int64_t resumed_us = atomic_load(&own->transit->resumed_us[node]);
-    struct forward_round *round = &own->syncs[node].after_silence;
-    if (LIKELY(!resumed_us) || !forward_can_ask(own, node) ||
-        proxy->began_us > resumed_us + forward_answer_us(own, node))
-        return false;
-    if (round->began_us != resumed_us) *round = (struct forward_round){syncs_begin(own).number, resumed_us};
-    return !syncs_has_answered(own, node, *round);
-}
-
 void syncs_ask_again(struct forward_shard *own, unsigned node)
 {
     const struct forward_sync *sync = &own->syncs[node];

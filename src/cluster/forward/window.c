@@ -147,21 +147,12 @@ void window_tell(struct forward_shard *own, const struct forward_client *client,
     }
 }
 
-/* Such as MSET or FLUSHALL. Some of its parts may have run, so the others have to. */
-static bool has_split_write(const struct forward_window *window)
-{
-    const struct forward_hole *holes = (const struct forward_hole *)(void *)window->holes.begin;
-    for (size_t i = 0; i < hole_count(window); i++)
-        if (holes[i].writes && __builtin_popcountll(holes[i].nodes) > 1) return true;
-    return false;
-}
-
 void window_tell_departure(struct session *session)
 {
     struct forward_shard *own = forward_state(session->shard);
     const struct forward_client *client = forward_client_of(session);
     if (MUTANT(departure_not_forwarded)) return;
-    if (!client->window || has_split_write(client->window)) return;
+    if (!client->window) return;
     for (uint64_t left = client->window->awaited; left; left &= left - 1) {
         const struct forward_source to = address_of(own, client, forward_first(left));
         if (forward_speaks(own, to.node, PROTOCOL_0_5)) batch_add(own, LINK_REQUESTS, &to, REQUEST_DEPARTED);
@@ -170,10 +161,11 @@ void window_tell_departure(struct session *session)
 
 /* ---- the end ---- */
 
-/* A client that has left may have repeated a lost command elsewhere, with all that it had sent behind it. */
+/* A client that has left may have repeated a lost or overdue command elsewhere, and all that followed it. */
 static void end_if_abandoned(const struct forward_client *client)
 {
     if (LIKELY(!(client->session->flags & SESSION_PEER_END))) return;
+    if (client->window->is_overdue) session_end(client->session);
     for (uint64_t left = client->window->nodes; left; left &= left - 1)
         if (client->window->streams[forward_first(left)]->state == REPLY_LOST) session_end(client->session);
 }
@@ -477,6 +469,7 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     if (state == REPLY_OFFER && !reader->failed && (!client || client->session->flags & SESSION_CLOSING))
         offers_answer_for_nobody(own, source);
     if (!client || reader->failed) return;
+    client->window->is_overdue |= own->is_batch_overdue;
     add_bytes(own, client, source->node, bytes);
     if (timeout_us) client->relay.timeout_us = timeout_us;
     if ((state == REPLY_BLOCKED || needs_offer) && client->window->is_parked)

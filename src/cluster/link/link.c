@@ -30,7 +30,7 @@
 #include "io/unsent.h"
 
 #define FAR_US        5000                        /* a round trip from which `auto` compresses */
-#define SILENCE_US    1500000                     /* a heartbeat has failed to come */
+#define SILENCE_US    500000                      /* longer than TCP needs to repeat a lost packet */
 #define QUIET_TICKS   (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
 #define KEPT_BYTES    (256U << 10)                /* of an output buffer between two sends */
 #define IN_FLIGHT_MAX (8U << 20)
@@ -476,8 +476,9 @@ void link_receive(struct cluster_link *link, struct slice data)
         check_tls(link, data);
     link->has_heard = true;
     link->quiet_ticks = 0;
-    if (UNLIKELY(link->thread->now_us > link->received_us + SILENCE_US) && transit_uses(link))
-        atomic_store(&link->thread->shared->transit.resumed_us[link->log->node], link->thread->now_us);
+    const int64_t before_us = link->thread->now_us - SILENCE_US - link->trip_us;
+    if (UNLIKELY(link->received_us < before_us) && link->has_reading)
+        link->overdue_before_ms = (before_us + link->ahead_us) / 1000;
     link->received_us = link->thread->now_us;
     if (link->conn)
         atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);

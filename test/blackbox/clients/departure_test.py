@@ -141,12 +141,11 @@ def a_command_for_a_holder_ends_with_its_client(t):
         leave_during_pause(entry, cluster.nodes[2], far, 'forward')
 
         cluster.call(2, 'CLIENT', 'PAUSE', 600000, 'WRITE')
-        with waiting(entry, 'forward', ('MSET', near + 'm', 1, far + 'm', 1)) as c:
+        with waiting(entry, 'forward', ('MSET', near + 'm', 1, far + 'm', 1), ('DEL', far)) as c:
             half_close(c)
-            entry.settle()
-            call(entry, 'EXISTS', far)      # a round trip behind any news of the departure
-            cluster.call(2, 'CLIENT', 'UNPAUSE')
-            equal(c.read(), OK, 'a write that has begun on one node ends on all')
+            fails(c.read(), 'UNCERTAIN')
+        cluster.call(2, 'CLIENT', 'UNPAUSE')
+        equal((call(entry, 'GET', far + 'm'), call(entry, 'LLEN', far)), (None, 2), 'no part of a write runs late')
 
         cluster.network.isolate(1)
         with waiting(entry, 'forward', ('LLEN', far)) as c:
@@ -199,13 +198,18 @@ def a_pop_behind_an_offer_ends_with_its_client(t):
 def a_command_that_a_short_cut_has_held_up_ends_with_its_client(t):
     with placed(t, 2, 1) as cluster:
         entry, key = cluster.nodes[1], key_on(cluster, 2)
-        patient, gone = entry.conn(), entry.conn()
+        cluster.call(2, 'CLIENT', 'PAUSE', 600000, 'WRITE')
+        answered = waiting(entry, 'forward', ('SET', key + 'first', 1), ('SELECT', 0), ('SET', key, 'after a reply'))
+        call(entry, 'EXISTS', key)      # a round trip behind that request
         cluster.network.isolate(1)
-        patient.send([('SET', key + 'patient', 1)])
-        gone.send([('SET', key, 'old')])
-        gone.close()
+        cluster.call(2, 'CLIENT', 'UNPAUSE')
+        answered.close()
+        patient = waiting(entry, 'forward', ('SET', key + 'patient', 1))
+        for commands in ([('SET', key, 'alone')], [('MSET', key_on(cluster, 1), 1, key, 'split')],
+                         [('GET', key), ('SELECT', 0), ('SET', key, 'after a read')]):
+            waiting(entry, 'forward', *commands).close()
         cluster.call(2, 'SET', key, 'new')
-        time.sleep(2)       # the fault: longer than a heartbeat's period, and shorter than a link's timeout
+        time.sleep(1)       # the fault: as long as the shortest usual timeout of clients
         cluster.network.heal()
         equal(patient.read(), OK)
         wait_info(entry, connected_clients=2)
