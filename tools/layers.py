@@ -49,6 +49,7 @@ ROWS = (
     'cluster/slots',
     'cluster/sentinel',
     'cluster/forward',
+    'load',
     'doctor',
     'console',
     'telemetry telemetry/export',

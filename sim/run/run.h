@@ -35,7 +35,7 @@
 #define RUN_ARCHIVE    (RUN_SHARDS_MAX + 2)
 #define RUN_TELEMETRY  (RUN_SHARDS_MAX + 3)
 #define RUN_HELPER     (RUN_SHARDS_MAX + 4) /* plus an enum node_helper */
-#define RUN_HELPERS    2
+#define RUN_HELPERS    3
 #define RUN_ACTORS_MAX (RUN_HELPER + RUN_HELPERS)
 #define RUN_HTTP_PORT  8379
 #define PROCESS_GONE   INT64_MAX /* as `restart_at_us`: it has no disk, and is not expected back */

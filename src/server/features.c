@@ -10,6 +10,7 @@
 #include "cluster/home/shard/service.h"
 #include "cluster/shard/peers.h"
 #include "cluster/slots/redirect.h"
+#include "load/loader.h"
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
 #include "replication/primary/followers.h"
@@ -19,9 +20,11 @@
 /* The order matters:
  * - -LOADING at start-up comes before any other refusal, and a failed disk before a lack of replicas.
  * - Redirects and forwarding go by the placement map that the peers have taken, and by the home.
+ * - A shard that has learned of a new home then looks at the load record which that home has.
  * - Records pass the sinks from last to first, so the WAL stores the timestamps that the cluster adds. */
 const struct service *const server_features[] = {
-    &load_service,     &replica_service,  &persist_service,    &peers_service,          &adopt_service,
-    &home_service,     &redirect_service, &forwarding_service, &followers_service,      &migrate_service,
-    &sentinel_service, &settings_service, &backup_service,     &cluster_events_service, NULL,
+    &load_service,      &replica_service,        &persist_service,  &peers_service,
+    &adopt_service,     &home_service,           &redirect_service, &forwarding_service,
+    &followers_service, &migrate_service,        &sentinel_service, &settings_service,
+    &backup_service,    &cluster_events_service, &loader_service,   NULL,
 };

@@ -145,7 +145,7 @@ static int host_thread_start(void *context, enum node_helper helper, struct io *
                              void *argument)
 {
     static const char *const names[] = {
-        [NODE_HELPER_SAVE_RDB] = "backup", [NODE_HELPER_SNAPSHOT] = "snapshot"};
+        [NODE_HELPER_SAVE_RDB] = "backup", [NODE_HELPER_SNAPSHOT] = "snapshot", [NODE_HELPER_LOAD] = "load"};
     struct io_thread **thread = &((struct server *)context)->helpers[helper];
     int error;
     if (*thread) io_thread_join(*thread);

@@ -45,6 +45,8 @@ unsigned home_use_of_call(const struct home_keys *keys, const struct command *co
         if (!(command->categories & COMMAND_CATEGORY_KEYSPACE)) return 0;
         if (!(command->flags & COMMAND_WRITE)) return HOME_LISTED | HOME_ORDINARY;
         return HOME_FLUSHED | HOME_ORDINARY | (keys->has_moving ? HOME_MOVING : 0);
+    case COMMAND_ROUTE_SCATTER:
+        return command->container && strcmp(command->container->name, "load") == 0 ? HOME_LOADS : 0;
     default:
         return command->handler == cmd_script_kill || command->handler == cmd_function_kill ? HOME_KILLS : 0;
     }

@@ -19,6 +19,7 @@ enum home_use {
     HOME_CODE = 1 << 6,       /* it reads or changes the scripts or functions, and all keys are home keys */
     HOME_PUBLISHES = 1 << 7,  /* PUBLISH or SPUBLISH */
     HOME_SUBSCRIBES = 1 << 8, /* it changes subscriptions, and all keys are home keys */
+    HOME_LOADS = 1 << 9,      /* LOAD, which the home runs */
 };
 #define HOME_NEEDED (HOME_NAMED | HOME_MOVING | HOME_FLUSHED)
 

@@ -17,6 +17,7 @@
 #include "base/ring.h"
 #include "config/config.h"
 #include "io/tls/tls_slot.h"
+#include "record/load_record.h"
 #include "script/cache.h"
 #include "script/sources.h"
 #include "store/keyspace.h"
@@ -64,7 +65,7 @@ enum node_point {
 };
 
 /* Threads beside the actors, which block on an io of their own. */
-enum node_helper { NODE_HELPER_SAVE_RDB, NODE_HELPER_SNAPSHOT, NODE_HELPERS };
+enum node_helper { NODE_HELPER_SAVE_RDB, NODE_HELPER_SNAPSHOT, NODE_HELPER_LOAD, NODE_HELPERS };
 
 /* How actors come to life and end: threads in production, scheduler entries in the simulator. */
 struct node_host {
@@ -211,6 +212,15 @@ struct node_loading {
     uint64_t evicted_keys;   /* shard 0's */
 };
 
+/* load_state.h */
+struct node_load {
+    struct load_record own;  /* in this node's files. It changes only with partition 0 locked */
+    struct load_record home; /* the last one in the home log */
+    bool is_held;            /* clients are kept out, although no record says so */
+    _Atomic uint32_t access; /* enum load_access, plus LOAD_ACCESSES for each change */
+    _Atomic uint32_t acknowledged[SHARDS_MAX];
+};
+
 struct node {
     struct node_host host;
     const struct service *const *services; /* service.h; ends with NULL */
@@ -310,6 +320,7 @@ struct node {
     _Atomic uint16_t sentinel_port, replica_port;
     _Atomic int64_t tls_expires_s;      /* when the certificate ends: seconds since 1970; 0: there is none */
     struct tls_slot tls[NODE_TLS_USES]; /* filled by clients/secure.c; empty where the use is off */
+    struct node_load load;
 };
 
 /* Allocates partitions; NULL without memory. `shards` rings are made by node_add_shard. */

@@ -11,6 +11,7 @@
 
 #include "base/buffer.h"
 #include "io/mutex.h"
+#include "record/load_record.h"
 #include "store/home_mark.h"
 #include "store/keyspace.h"
 
@@ -24,8 +25,9 @@ struct home_store {
 
     /* Under the lock of HOME_PARTITION. */
     struct home_mark mark;
-    struct buffer settings; /* of cluster/home/. They travel and are stored with the data */
-    bool is_switching;      /* from one whole state to another; no snapshot may end in between */
+    struct buffer settings;  /* of cluster/home/. They travel and are stored with the data */
+    struct load_record load; /* likewise */
+    bool is_switching;       /* from one whole state to another; no snapshot may end in between */
     /* Brings `mark` and the images up to all operations that have ended. NULL: there is no writer. */
     void (*flush)(struct store_env *env);
     /* What loading has found besides the keys (persist/wal/home_replay.h): */

@@ -6,6 +6,7 @@
 
 #include "io/usage.h"
 #include "persist/shard/load.h"
+#include "shard/load_state.h"
 #include "shard/pubsub/counts.h"
 #include "telemetry/telemetry.h"
 
@@ -67,11 +68,13 @@ static void take_disk(struct snapshot *s)
     bool loads_own = load_is_under_way(s->node), copies = s->replica.role & REPLICA_LOADS;
     persist_report(s->node, &s->saves);
     s->logs = s->saves.has_log && s->config->appendonly;
-    s->is_loading = loads_own || copies;
+    s->is_loading = loads_own || copies || load_state_is_closed(s->node);
     if (loads_own)
         take_own_load(s);
     else if (copies)
         take_masters_load(s);
+    else
+        s->load = (struct snapshot_load){.left_s = -1};
     if (!s->node->archive) return;
     archive_report(s->node->archive, &s->archive);
     if (s->monotonic_us > s->archive.covered_us) s->archive_lag_us = s->monotonic_us - s->archive.covered_us;

@@ -104,6 +104,8 @@ QUICK = [
     busy('kubernetes-spreading', 1, 'test/kubernetes/spreading_test.py --server {server}'),
     # maelstrom
     busy('maelstrom-cluster', 15, 'test/maelstrom/cluster.py --short --bin {maelstrom} --checker {history}'),
+    # load
+    waiting('load-single', 8, 'test/blackbox/load/single_test.py --server {server} --shards 2'),
     # memory
     busy('address-space', 3, 'test/blackbox/memory/address_space_test.py --server {server} --shards 2'),
     busy('eviction', 5, 'test/blackbox/memory/eviction_test.py --server {server} --shards 2'),
@@ -282,6 +284,8 @@ SLOW = [
     busy('maelstrom', 15, 'test/maelstrom/run.py --bin {maelstrom} --checker {history}', covers=('test/maelstrom/',)),
     busy('maelstrom-cluster-selftest', 2, 'test/maelstrom/cluster_selftest.py --bin {maelstrom} --checker {history}'),
     busy('maelstrom-selftest', 10, 'test/maelstrom/run.py --selftest --bin {maelstrom} --checker {history}'),
+    # load
+    waiting('load-home', 25, 'test/blackbox/load/home_test.py --server {server} --shards 2', needs=LAST_RELEASE),
     # memory
     waiting('doubt', 50, 'test/blackbox/memory/doubt_test.py --server {server} --shards 2'),
     busy('headroom', 150, 'test/blackbox/memory/headroom_test.py --server {server} --shards 2', parts=3),

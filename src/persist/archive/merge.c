@@ -33,6 +33,7 @@ struct merge {
     struct log_replay *replay;             /* into the last state */
     bool is_in_wal;
     struct script_sources libraries; /* of all states */
+    struct load_record load;         /* an open one of any state, or else the newest */
     struct home_survey last_survey;  /* of the last state */
     struct home_survey best_survey;  /* of the state with the newest home keys */
     int home_state;
@@ -103,8 +104,15 @@ static struct state *add_state(struct merge *merge)
     return state;
 }
 
+static void keep_load(struct load_record *kept, const struct load_record *load)
+{
+    if (!load_record_is_open(kept) && (load_record_is_open(load) || load->number > kept->number))
+        *kept = *load;
+}
+
 static void end_replay(struct merge *merge)
 {
+    if (merge->replay) keep_load(&merge->load, &merge->replay->load);
     if (merge->replay) log_replay_free(merge->replay);
     free(merge->replay);
     merge->replay = NULL;
@@ -410,7 +418,8 @@ bool merge_export(struct merge *merge, uint32_t run, struct buffer *out, bool *i
     if (merge->snapshot.failed || (home && !has_more && !home_snapshot_finish(home)))
         return lacks_memory(merge);
     if (!has_more && p == LOG_LIBRARY_PARTITION &&
-        !source_records_write(&merge->libraries, 0, &merge->epochs, &merge->chunks))
+        (!source_records_write(&merge->libraries, 0, &merge->epochs, &merge->chunks) ||
+         !load_record_write(&merge->load, &merge->epochs, &merge->chunks)))
         return lacks_memory(merge);
     for (const struct log_chunk *chunk = merge->chunks.first; chunk; chunk = chunk->next)
         append_to_snapshot(merge, run, LOG_BLOCK_IMAGE,

@@ -12,6 +12,7 @@
 #include "persist/shard/rdb_output.h"
 #include "persist/shard/scratch_store.h"
 #include "persist/shard/slicer.h"
+#include "shard/load_state.h"
 #include "shard/service.h"
 
 #define PASS_BYTES  (64u << 20)  /* of partitions that are in memory at once, at most */
@@ -174,6 +175,10 @@ static bool pass(struct backup *b, struct partition *memory, unsigned first, uns
         replay->subset = b->output.subset;
         if (first == LOG_LIBRARY_PARTITION && replay->subset.index == 0) replay->libraries = &libraries;
         good = load(b, replay) && log_replay_finish(replay, b->why);
+    }
+    if (good && replay->libraries && log_replay_load(replay)->phase == LOAD_BEGUN) {
+        snprintf(b->why, sizeof b->why, LOAD_INCOMPLETE);
+        good = false;
     }
     rdb_output_add_functions(&b->output, &libraries);
     script_sources_free(&libraries);

@@ -4,6 +4,7 @@
 #include "persist/shard/load.h"
 #include "persist/shard/rdb_output.h"
 #include "persist/wal/recover.h"
+#include "shard/load_state.h"
 #include "shard/take.h"
 
 #include <errno.h>
@@ -59,6 +60,15 @@ static void end_file(struct export *e)
     node_stop(node, error != 0);
 }
 
+static void refuse(struct export *e)
+{
+    struct node *node = shard_node(e->shard);
+    if (node->host.log)
+        node->host.log(node->host.context, CONFIG_LOG_WARNING, "Cannot export: " LOAD_INCOMPLETE);
+    e->state = EXPORT_IS_OVER;
+    node_stop(node, 1);
+}
+
 void export_step(struct export *e)
 {
     const struct node *node = shard_node(e->shard);
@@ -68,7 +78,7 @@ void export_step(struct export *e)
     else if (e->state == EXPORT_WRITES)
         write_some(e);
     else if (!load_is_under_way(node))
-        begin_file(e);
+        (load_state_is_closed(node) ? refuse : begin_file)(e);
     if (e->state == EXPORT_WRITES) io_wake(shard_io(e->shard)); /* nothing else would end its sleep */
 }
 

@@ -94,9 +94,19 @@ struct load_snapshot_facts {
     uint64_t keys; /* that were put in */
     int64_t db;    /* that the commands behind it begin in; there may be none such here */
     bool has_ended;
+    bool is_share; /* of a cluster's keys */
 };
 /* `puts`: else it is only checked. `bytes`: that are known to come, at least. NULL: no memory. */
 struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64_t bytes);
+/* Where the keys of a LOAD go. A key that occurs twice keeps its last value. */
+struct load_snapshot_place {
+    void *context;
+    struct partition *(*find)(void *context, unsigned id); /* one that the caller holds */
+    /* Not NULL: it is a trial, which stores no functions and logs nothing. This gets each stored key. */
+    void (*tried)(void *context, struct entry *entry, unsigned id);
+};
+struct load_snapshot *load_snapshot_begin_at(struct shard *shard, const struct load_snapshot_place *place,
+                                             uint64_t bytes);
 /* As load_format.take, but nothing is taken behind its end. All partitions are held. */
 bool load_snapshot_take(struct load_snapshot *snapshot, const void *bytes, size_t len, bool is_last,
                         size_t *taken, char why[LOAD_WHY_MAX]);

@@ -7,6 +7,7 @@
 #include "persist/shard/persist.h"
 #include "persist/wal/save.h"
 #include "shard/control.h"
+#include "shard/load_state.h"
 
 #define RESTORE_BYTES (64 << 20) /* for the objects that a restore fetches */
 
@@ -81,6 +82,23 @@ static bool look_ahead(struct reader *r, const uint8_t *bytes, size_t len, char 
     return r->large != NULL;
 }
 
+/* A standalone server keeps the record of a member's files as its own. A member drops that of a standalone
+ * server, whose loads are not its cluster's. */
+static bool adopt_load_records(const struct reader *r, char reason[LOG_REASON_MAX])
+{
+    struct node *node = shard_node(r->shard);
+    if (!r->replay.libraries) return true;
+    if (node->crdt && !r->replay.journal) {
+        snprintf(reason, LOG_REASON_MAX,
+                 LOAD_INCOMPLETE ". End it on the standalone server, before that becomes a member");
+        return !load_record_is_open(&r->replay.load);
+    }
+    node->load.own = node->crdt ? r->replay.load : *log_replay_load(&r->replay);
+    if (node->crdt) node->load.home = r->replay.home.load;
+    load_state_publish(r->shard);
+    return true;
+}
+
 static bool take(void *reader, const struct load_input *input, size_t *taken, char why[LOAD_WHY_MAX])
 {
     struct reader *r = reader;
@@ -102,7 +120,7 @@ static bool take(void *reader, const struct load_input *input, size_t *taken, ch
     const bool is_whole = !r->large && (input->file > 0 || r->replay.has_image);
     /* At the end of each file, so that an error names the right one. */
     if (is_whole && log_replay_flush(&r->replay, reason) &&
-        (!input->is_last_file || log_replay_finish(&r->replay, reason)))
+        (!input->is_last_file || (log_replay_finish(&r->replay, reason) && adopt_load_records(r, reason))))
         return true;
     snprintf(why, LOAD_WHY_MAX, "%.500s", reason);
     return false;

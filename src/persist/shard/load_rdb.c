@@ -24,6 +24,7 @@ struct pending {
     struct key key;
     struct slice value;
     int64_t deadline_ms;
+    uint16_t id; /* of the key's own partition */
     uint8_t type;
     bool has_metadata, is_disposable;
 };
@@ -32,16 +33,18 @@ struct load_snapshot {
     struct rdb_file file;
     struct rdb_file_visitor visitor;
     struct shard *shard;
-    struct bitmap256 wanted;     /* partitions */
-    bool takes_common;           /* it loads and logs what belongs to no partition */
-    struct partition *partition; /* of the last key */
+    struct bitmap256 wanted;          /* partitions */
+    bool takes_common;                /* it loads and logs what belongs to no partition */
+    struct partition *partition;      /* of the last key */
+    uint16_t id;                      /* likewise */
+    struct load_snapshot_place place; /* or zeros */
     uint64_t keys[PARTITION_COUNT], expired_keys[PARTITION_COUNT], empty_keys;
     uint64_t taken, bytes; /* ... of at least so many */
     int64_t stream_db;
     struct losses losses;
     struct subkeys subkeys;
     bool only_checks;
-    bool says_aof;
+    bool says_aof, is_share;
     bool is_aof_base;  /* commands follow */
     char text[176];    /* for `wrong` */
     const char *wrong; /* with a key */
@@ -50,11 +53,17 @@ struct load_snapshot {
     struct key_lookup lookups[BATCH];
 };
 
+static struct partition *find_partition(const struct load_snapshot *r, unsigned id)
+{
+    return r->place.find ? r->place.find(r->place.context, id) : shard_node(r->shard)->partitions[id];
+}
+
 static bool wants(void *context, struct slice name)
 {
     struct load_snapshot *r = context;
     uint16_t partition = partition_of_key(name);
-    r->partition = shard_node(r->shard)->partitions[partition];
+    r->id = partition;
+    r->partition = find_partition(r, partition);
     subkeys_forget_key(&r->subkeys);
     return bitmap_has(&r->wanted, partition);
 }
@@ -78,7 +87,7 @@ static int put(struct load_snapshot *r, const struct pending *p)
 {
     struct entry entry = {.partition = p->partition};
     int result = RDB_CORRUPT;
-    if (!r->only_checks && entry_find(&entry, p->partition, &p->key))
+    if (!r->only_checks && entry_find(&entry, p->partition, &p->key) && !r->place.find)
         r->wrong = "the file contains a duplicate key";
     else if (p->is_disposable)
         result = rdb_object_consume(&entry, p->type, p->value, p->deadline_ms, r->only_checks);
@@ -91,9 +100,10 @@ static int put(struct load_snapshot *r, const struct pending *p)
     } else if (result == RDB_OK) {
         (entry.item ? r->keys
                     : r->expired_keys)[p->partition->id]++; /* a hash may have lost all its fields */
-        if (p->has_metadata) losses_add(&r->losses, &p->key);
+        if (p->has_metadata && !r->place.tried) losses_add(&r->losses, &p->key);
+        if (r->place.tried && entry.item) r->place.tried(r->place.context, &entry, p->id);
     } else if (result == RDB_EMPTY) {
-        r->empty_keys++;
+        r->empty_keys += !r->place.tried;
         result = RDB_OK;
     } else if (!r->wrong) {
         r->wrong = result == RDB_NO_MEMORY ? "out of memory" : describe_refusal(r, &p->key, result);
@@ -104,7 +114,7 @@ static int put(struct load_snapshot *r, const struct pending *p)
 static int put_batch(struct load_snapshot *r)
 {
     int result = RDB_OK;
-    partition_prefetch_keys(r->lookups, r->count);
+    if (!r->place.tried) partition_prefetch_keys(r->lookups, r->count);
     for (uint32_t i = 0; i < r->count && result == RDB_OK; i++) result = put(r, &r->batch[i]);
     r->count = 0;
     return result;
@@ -113,7 +123,7 @@ static int put_batch(struct load_snapshot *r)
 static int take_key(void *context, const struct rdb_file_key *from)
 {
     struct load_snapshot *r = context;
-    const struct store_env *env = shard_env(r->shard);
+    const struct store_env *env = r->place.tried ? r->partition->env : shard_env(r->shard);
     if (!bitmap_has(&r->wanted, r->partition->id)) return RDB_OK; /* postponed in the middle of the key */
     if (from->db >= r->partition->databases) {
         r->wrong = "the file has keys in a database whose number is out of range. Raise `databases`";
@@ -129,6 +139,7 @@ static int take_key(void *context, const struct rdb_file_key *from)
         .key = {.name = from->name, .hash = key_hash(env, from->name), .db = (uint8_t)from->db},
         .value = from->value,
         .deadline_ms = from->deadline_ms == RDB_NO_DEADLINE ? ITEM_NO_DEADLINE : from->deadline_ms,
+        .id = r->id,
         .type = from->type,
         .has_metadata = from->has_metadata,
         .is_disposable = from->is_disposable};
@@ -154,7 +165,7 @@ static void take_sizes(void *context, uint64_t db, uint64_t keys)
     if (maxmemory && keys > maxmemory / KEY_BYTES_MIN) return; /* they cannot all stay */
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         if (bitmap_has(&r->wanted, p))
-            partition_reserve_keys(node->partitions[p], (uint8_t)db, (uint32_t)each);
+            partition_reserve_keys(find_partition(r, p), (uint8_t)db, (uint32_t)each);
 }
 
 static void warn_of_share(struct node *node)
@@ -231,7 +242,7 @@ static void end_tables(struct load_snapshot *r)
 {
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         if (!bitmap_has(&r->wanted, p)) continue;
-        struct partition *partition = shard_node(r->shard)->partitions[p];
+        struct partition *partition = find_partition(r, p);
         for (unsigned db = 0; db < partition->databases; db++)
             partition_reserve_keys(partition, (uint8_t)db, 0);
     }
@@ -357,6 +368,7 @@ static void take_masters_note(void *context, struct slice name, struct slice val
     struct load_snapshot *r = context;
     int64_t db;
     take_subkey_note(r, name, value);
+    r->is_share |= slice_equal(name, SLICE(EXPORT_SHARE_FIELD));
     if (slice_equal(name, SLICE("repl-stream-db")) && number_parse_i64(value.ptr, value.len, &db) && db > 0)
         r->stream_db = db;
 }
@@ -364,6 +376,7 @@ static void take_masters_note(void *context, struct slice name, struct slice val
 static int take_masters_library(void *context, struct slice code)
 {
     const struct load_snapshot *r = context;
+    if (r->place.tried) return RDB_OK;
     const uint64_t id = shard_node(r->shard)->functions.sources.last_id;
     const int result = r->only_checks ? RDB_OK : libraries_import(r->shard, code);
     libraries_changed(r->shard, SOURCE_LIBRARY, id);
@@ -380,7 +393,18 @@ struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64
     return r;
 }
 
+struct load_snapshot *load_snapshot_begin_at(struct shard *shard, const struct load_snapshot_place *place,
+                                             uint64_t bytes)
+{
+    struct load_snapshot *r = load_snapshot_begin(shard, true, bytes);
+    if (!r) return NULL;
+    r->place = *place;
+    r->wanted = bitmap_all();
+    r->takes_common = !place->tried;
+    return r;
+}
+
 struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *r)
 {
-    return (struct load_snapshot_facts){sum(r->keys), r->stream_db, r->file.ended};
+    return (struct load_snapshot_facts){sum(r->keys), r->stream_db, r->file.ended, r->is_share};
 }

@@ -18,6 +18,7 @@
 #include "persist/shard/load.h"
 #include "persist/shard/redis_files.h"
 #include "shard/execute.h"
+#include "shard/load_state.h"
 #include "shard/sink.h"
 #include "shard/take.h"
 #include "store/last_changes.h"
@@ -144,15 +145,34 @@ void persist_follow_images(struct shard *shard)
     if (node->log) own_state(shard)->wakes_log |= log_save_home_changes(node->log, node->saves);
 }
 
+/* After a record that belongs to no partition. */
+static void note_common_record(struct shard *shard, struct persist_shard *own, bool is_written)
+{
+    if (!is_written) own->lane->lost = true;
+    own->lane->is_open = true;
+    bitmap_add(&own->changed, LOG_LIBRARY_PARTITION);
+    sink_set_dirty(shard, &persist_service);
+}
+
 static void take_sources(struct shard *shard, enum source_kind kind, uint64_t id)
 {
     struct persist_shard *own = own_state(shard);
     if (kind != SOURCE_LIBRARY || !own->follows) return;
-    if (!source_records_write(&own->node->functions.sources, id, &own->node->log->epochs, &own->lane->open))
-        own->lane->lost = true;
-    own->lane->is_open = true;
-    bitmap_add(&own->changed, LOG_LIBRARY_PARTITION);
-    sink_set_dirty(shard, &persist_service);
+    struct node *node = own->node;
+    note_common_record(
+        shard, own, source_records_write(&node->functions.sources, id, &node->log->epochs, &own->lane->open));
+}
+
+void persist_write_load(struct shard *shard, struct load_record *record)
+{
+    struct persist_shard *own = own_state(shard);
+    struct node *node = own->node;
+    record->revision = node->load.own.revision + 1;
+    node->load.own = *record;
+    shard_env(shard)->stats.dirty++;
+    if (own->follows)
+        note_common_record(shard, own, load_record_write(record, &node->log->epochs, &own->lane->open));
+    load_state_publish(shard);
 }
 
 static void commit(struct shard *shard, void *state)
@@ -883,6 +903,7 @@ bool persist_open(struct node *node, const struct config *config, struct io *io,
         return false;
     }
     node->saves->libraries = &node->functions.sources;
+    node->saves->load = &node->load.own;
     persist_configure(node, config, false);
     return !config->archive_url.len || open_archive(node, config, standing, reason);
 }

@@ -103,6 +103,8 @@ struct bitmap256 persist_uncommitted(const struct shard *shard);
 
 /* For a service that encodes changes itself. It holds the partition, and has not committed the operation. */
 void persist_write_dotted(struct shard *shard, uint16_t partition, enum dotted_op op, struct slice payload);
+/* Shard 0, with partition 0 locked: gives it the next revision, and makes it node->load.own. */
+void persist_write_load(struct shard *shard, struct load_record *record);
 void persist_follow_images(struct shard *shard); /* a snapshot under way may have got more of the home keys */
 
 #define PERSIST_NO_STOP "ERR Errors trying to SHUTDOWN. Check logs."

@@ -8,6 +8,7 @@
 #include "persist/shard/load.h"
 #include "persist/shard/persist.h"
 #include "shard/control.h"
+#include "shard/load_state.h"
 #include "store/mutate/mutate.h"
 #include "store/rdb/rdb_entry.h"
 
@@ -168,6 +169,7 @@ bool reload_from_files(struct command_context *ctx, char reason[LOG_REASON_MAX])
     const struct node *node = shard_node(ctx->shard);
     if (!node->log) return fail(reason, "this node has no data directory");
     if (load_is_under_way(node)) return fail(reason, "the node is still loading its data");
+    if (load_state_access(node) != LOAD_ACCESS_ALL) return fail(reason, LOAD_INCOMPLETE);
     if (persist_logs(ctx->config) && !sync_wal(ctx->shard, node->log, reason)) return false;
     struct reload *r = aligned_alloc(_Alignof(struct reload), sizeof *r);
     if (!r) return fail(reason, "out of memory");

@@ -5,6 +5,8 @@
 
 #define BATCH_RECORDS 16 /* whose keys are prefetched together */
 
+enum { HAS_SETTINGS = 1, HAS_LOAD = 2 };
+
 void home_mark_write(struct buffer *out, const struct home_mark *mark)
 {
     write_word(out, mark->group);
@@ -28,16 +30,24 @@ struct home_mark home_mark_read(struct reader *reader)
 void home_entry_write_head(struct buffer *out, const struct home_entry *entry)
 {
     home_mark_write(out, &entry->mark);
-    write_byte(out, entry->settings.ptr != NULL);
+    write_byte(out, (entry->settings.ptr ? HAS_SETTINGS : 0) | (entry->load.revision ? HAS_LOAD : 0));
     if (entry->settings.ptr) write_string(out, entry->settings);
+    if (entry->load.revision && buffer_room(out, LOAD_RECORD_MAX))
+        out->at += load_record_encode(&entry->load, (uint8_t *)out->at);
 }
 
 bool home_entry_read(struct slice bytes, struct home_entry *entry)
 {
     struct reader reader = reader_of(bytes);
     *entry = (struct home_entry){.mark = home_mark_read(&reader)};
-    if (read_byte(&reader)) entry->settings = read_string(&reader);
+    const unsigned parts = read_byte(&reader);
+    if (parts & HAS_SETTINGS) entry->settings = read_string(&reader);
     entry->records = read_rest(&reader);
+    if (parts & HAS_LOAD) {
+        const size_t len = load_record_decode(entry->records.ptr, entry->records.len, &entry->load);
+        if (!len) return false;
+        entry->records = (struct slice){entry->records.ptr + len, entry->records.len - len};
+    }
     const struct home_mark *mark = &entry->mark;
     const bool is_whole = mark->group && home_of_term(mark->term) && mark->index;
     const bool is_empty = !(mark->group | mark->term | mark->index | mark->voters);
@@ -49,7 +59,7 @@ struct home_entry home_entry_of_state(const struct home_store *store)
 {
     const struct slice settings =
         buffer_len(&store->settings) ? buffer_contents(&store->settings) : SLICE("");
-    return (struct home_entry){.mark = store->mark, .settings = settings};
+    return (struct home_entry){.mark = store->mark, .settings = settings, .load = store->load};
 }
 
 bool home_entry_apply_head(struct home_store *store, const struct home_entry *entry)
@@ -59,6 +69,7 @@ bool home_entry_apply_head(struct home_store *store, const struct home_entry *en
         buffer_append(&store->settings, entry->settings.ptr, entry->settings.len);
         if (store->settings.failed) return false;
     }
+    if (home_entry_sets_load(entry)) store->load = entry->load;
     store->mark = entry->mark;
     return true;
 }

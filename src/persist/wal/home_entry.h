@@ -1,10 +1,12 @@
 /* An entry of the home log (cluster/home/home.h), as it travels between members and is stored in the WAL.
  *
- *     entry   mark | has settings u8 | [ settings, with their length ] | change records
+ *     entry   mark | parts u8 | [ 1: settings, with their length ] | [ 2: load record ] | change records
  *     mark    group u64 | term u64 | index | voters | voters' index        without a width: varints
  *
  * An entry has one or more whole operations. Its records all name HOME_PARTITION: a key's name says which
  * sibling has it, and a flush or swap is of all siblings.
+ *
+ * An entry with settings also has the load record (record/load_record.h), unless there has been no load.
  *
  * No I/O. Whoever applies records holds their partitions. Tests: test/blackbox/home/home_storage_test.py. */
 #ifndef WEFT_PERSIST_WAL_HOME_ENTRY_H
@@ -17,7 +19,8 @@
 
 struct home_entry {
     struct home_mark mark;
-    struct slice settings; /* ptr NULL: they are unchanged */
+    struct slice settings;   /* ptr NULL: they are unchanged */
+    struct load_record load; /* revision 0: it has none */
     struct slice records;
 };
 
@@ -28,7 +31,12 @@ bool home_entry_read(struct slice bytes, struct home_entry *entry); /* false: it
 /* The entry that ends a copy or a snapshot: the store's mark and settings, and no records. */
 struct home_entry home_entry_of_state(const struct home_store *store);
 
-/* Makes the entry's mark and settings the store's. False: no memory. */
+static inline bool home_entry_sets_load(const struct home_entry *entry)
+{
+    return entry->settings.ptr || entry->load.revision;
+}
+
+/* Makes the entry's mark, settings and load record the store's. False: no memory. */
 bool home_entry_apply_head(struct home_store *store, const struct home_entry *entry);
 
 /* ---- records ---- */

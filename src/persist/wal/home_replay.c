@@ -19,15 +19,17 @@ void home_scan_records(struct home_scan *scan, struct slice records)
     const uint8_t *end = at + records.len;
     struct dotted_record record;
     struct script_source library;
+    struct load_record load;
     while (at < end) {
         struct home_entry entry;
         const size_t len = dotted_decode(at, (size_t)(end - at), &record);
-        const size_t library_len = len ? 0 : source_record_decode(at, (size_t)(end - at), &library);
+        size_t other_len = len ? 0 : source_record_decode(at, (size_t)(end - at), &library);
+        if (!len && !other_len) other_len = load_record_decode(at, (size_t)(end - at), &load);
         const bool is_of_home = len && dotted_op_is_of_home(record.op);
         scan->has_home_records |= is_of_home;
         scan->has_others |= !is_of_home;
-        if (!len && !library_len) return; /* they are not a member's */
-        at += len + library_len;
+        if (!len && !other_len) return; /* they are not a member's */
+        at += len + other_len;
         if (!is_of_home || record.op != DOTTED_HOME_ENTRY || !home_entry_read(record.body, &entry)) continue;
         if (entry.mark.term && record.sequence > scan->end->sequence)
             *scan->end = (struct home_end){true, record.sequence};
@@ -140,6 +142,7 @@ static enum apply_result apply_entry(struct home_replay *replay, const struct ho
     enum apply_result result = replay->switching ? end_switch(replay, share) : APPLY_DONE;
     if (result == APPLY_DONE) result = home_records_apply(share, entry.records);
     replay->has_mark = entry.mark.term != 0;
+    if (home_entry_sets_load(&entry)) replay->load = entry.load;
     if (result != APPLY_DONE || !has_state(replay, share)) return result;
     if (record->body.len <= ENTRY_BYTES) keep_recent(share, record->body);
     return home_entry_apply_head(share->store, &entry) ? APPLY_DONE : APPLY_NO_MEMORY;

@@ -47,6 +47,7 @@ struct home_replay {
     bool has_mark; /* the keys are a whole state */
     enum home_switch switching;
     struct buffer switched;
+    struct load_record load;
 };
 
 /* The reader's ordinary partitions. */

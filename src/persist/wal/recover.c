@@ -568,6 +568,13 @@ static const char *apply_early(struct log_replay *replay)
 static const char *play_library(struct log_replay *replay, const uint8_t *records, uint64_t len, uint64_t *at)
 {
     struct script_source library;
+    struct load_record load;
+    const size_t load_len = load_record_decode(records + *at, len - *at, &load);
+    if (load_len) {
+        *at += load_len;
+        if (load.revision > replay->load.revision) replay->load = load;
+        return NULL;
+    }
     const size_t n = source_record_decode(records + *at, len - *at, &library);
     if (n == 0) return "a change record cannot be decoded";
     *at += n;

@@ -82,6 +82,7 @@ struct log_replay {
     struct bitmap256 skipped;         /* apart from these */
     struct key_subset subset;         /* of their keys */
     struct script_sources *libraries; /* NULL: they are not wanted */
+    struct load_record load;          /* the node's own; valid if `libraries` are wanted */
     /* WAL records may wait in a queue of their partition until log_replay_flush(). One that cannot be applied
      * then fails a later call than that of its block. */
     bool may_queue;
@@ -107,6 +108,11 @@ struct log_replay {
     size_t early_count, early_capacity, text_len, text_capacity;
     uint8_t *text; /* of these records */
 };
+
+static inline const struct load_record *log_replay_load(const struct log_replay *replay)
+{
+    return load_record_choose(&replay->load, &replay->home.load);
+}
 
 bool log_replay_reads(const struct log_replay *replay, unsigned partition); /* its part of a snapshot */
 /* Applies the next block. Returns its bytes; 0: more are needed; -1: damaged, `reason` says why. The

@@ -87,6 +87,8 @@ static bool finish(const struct log_saves *saves, struct log_save *save)
     if (save->home.stream) save->failed |= !home_snapshot_finish(&save->home);
     if (save->partition == LOG_LIBRARY_PARTITION && saves->libraries)
         save->failed |= !source_records_write(saves->libraries, 0, &save->log->epochs, &save->chunks);
+    if (save->partition == LOG_LIBRARY_PARTITION && saves->load)
+        save->failed |= !load_record_write(saves->load, &save->log->epochs, &save->chunks);
     if (save->failed) return false;
     const uint64_t *sequence =
         saves->crdt ? &saves->journals[save->partition].wal.sequence : &save->image.partition->sequence;

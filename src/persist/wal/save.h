@@ -6,6 +6,7 @@
 
 #include "crdt/journal/journal.h"
 #include "persist/wal/log.h"
+#include "record/load_record.h"
 #include "script/sources.h"
 #include "store/home.h"
 #include "store/replay/image.h"
@@ -17,6 +18,7 @@ struct log_saves {
     _Atomic uint32_t done[PARTITION_COUNT]; /* the last round that it is in; anybody may look */
     struct crdt_node *crdt;                 /* of a cluster member, whose files are dotted; else NULL */
     const struct script_sources *libraries; /* or NULL */
+    const struct load_record *load;         /* or NULL */
     struct log_journal {
         struct journal wal;
         bool is_repairing; /* between a repair's BEGIN and its END, where no snapshot may look */

@@ -14,6 +14,7 @@
 #include "persist/shard/load.h"
 #include "persist/wal/log.h"
 #include "replication/primary/followers_internal.h"
+#include "shard/load_state.h"
 #include "shard/take.h"
 #include "types/limits.h"
 
@@ -95,6 +96,7 @@ static bool can_save(struct shard *shard, const struct follower_copy *copy)
     snapshot_gate *gate = followers_state(shard)->gate;
     const struct bitmap256 served = served_partitions(shard);
     if (!gate || load_is_under_way(shard_node(shard)) || (replica_role(shard) & REPLICA_LOADS)) return false;
+    if (load_state_is_closed(shard_node(shard))) return false;
     if (memcmp(&served, &copy->served, sizeof served) != 0) return false;
     const enum snapshot_source source = gate(shard, &(struct snapshot_request){.is_backup = true}).source;
     return source == SNAPSHOT_OWN || source == SNAPSHOT_GATHERED;

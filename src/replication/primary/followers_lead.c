@@ -5,6 +5,7 @@
 
 #include "replication/primary/followers_internal.h"
 #include "replication/replica/replica.h"
+#include "shard/load_state.h"
 
 #define SECOND_US       1000000
 #define STOP_LOOK_US    5000
@@ -148,7 +149,7 @@ static void gather(struct shard *shard, struct followers *all)
     const struct backlog_limits limits = limits_of(shard);
     struct feed_piece piece;
     enum feed_loss loss = feed_order_gather(&all->order);
-    if (replica_role(shard) & REPLICA_LOADS) loss = FEED_REPLACED;
+    if (replica_role(shard) & REPLICA_LOADS || load_state_is_closed(shard_node(shard))) loss = FEED_REPLACED;
     while (!loss && feed_order_next(&all->order, all->backlog.end, &piece)) {
         if (!backlog_append(&all->backlog, &limits, piece.parts, FEED_PARTS)) loss = FEED_NO_MEMORY;
         if (!piece.is_quiet) all->changed = all->backlog.end;
@@ -464,6 +465,7 @@ static void serve(struct shard *shard, struct followers *all, struct follower *f
     struct session *session = f->session;
     const char *reason = reason_to_drop(shard, all, f);
     if (replica_role(shard) & REPLICA_LOADS) reason = "this node is loading a full sync from its own primary";
+    if (load_state_is_closed(shard_node(shard))) reason = "a LOAD is replacing this node's data";
     if (session->flags & ENDED) {
         followers_forget(session);
         clients_close(shard, session);

@@ -3,6 +3,7 @@
 
 #include "base/mutant.h"
 #include "persist/shard/persist.h"
+#include "shard/load_state.h"
 #include "shard/slice.h"
 #include "shard/tracking/tracking.h"
 #include "store/internal.h"
@@ -34,12 +35,19 @@ static bool apply_part(struct home_shard *own, struct slice records)
     return true;
 }
 
+void home_publish_load(struct home_shard *own)
+{
+    shard_node(own->shard)->load.home = own->store->load;
+    load_state_publish(own->shard);
+}
+
 static void log_entry(struct home_shard *own, const struct home_entry *entry, struct slice bytes)
 {
     own->store->is_switching = false;
     if (MUTANT(home_follower_skips_wal)) bytes.len -= entry->records.len;
     home_log_change(own, DOTTED_HOME_ENTRY, bytes);
     if (entry->settings.ptr) home_settings_changed(own);
+    if (home_entry_sets_load(entry)) home_publish_load(own);
 }
 
 static bool apply_entry(struct home_shard *own, const struct home_letter *letter)
@@ -226,6 +234,11 @@ static void take_letters(struct home_shard *own)
     own->last = letter;
 }
 
+static bool is_closing_for_load(const struct home_shard *own)
+{
+    return UNLIKELY(load_state_is_closed(shard_node(own->shard))) && !load_state_is_acknowledged(own->shard);
+}
+
 /* False: a lock is busy. */
 static bool carry_out_some(struct home_shard *own)
 {
@@ -239,7 +252,7 @@ static bool carry_out_some(struct home_shard *own)
         struct home_letter *letter = home_letter_of(own->first);
         const bool has_data = letter->letter.kind == HOME_ENTRY || letter->letter.kind == HOME_COPY_PART;
         if (has_data && shard_replication_waits(own->shard)) break;
-        is_free = carry_out(own, letter);
+        is_free = !(has_data && is_closing_for_load(own)) && carry_out(own, letter);
         if (!is_free) break;
         const bool looks = ++count % BATCH == 0 || letter->len > 4096;
         own->first = letter->letter.next;

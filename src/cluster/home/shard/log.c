@@ -31,6 +31,7 @@ static struct home_letter *make_entry(const struct home_shard *own, struct home_
 {
     struct home_entry entry = {.mark = log->mark};
     if (has_settings) entry.settings = home_entry_of_state(own->store).settings;
+    if (has_settings || log->has_load) entry.load = own->store->load;
     buffer_clear(&log->head);
     home_entry_write_head(&log->head, &entry);
     if (log->head.failed || log->records.failed || (has_settings && own->store->settings.failed) ||
@@ -59,7 +60,7 @@ static void seal(const struct home_shard *own, struct home_log *log, bool has_se
     struct home_letter *letter = log->is_broken ? NULL : make_entry(own, log, has_settings);
     empty(&log->records);
     empty(&log->events);
-    log->has_messages = false;
+    log->has_messages = log->has_load = false;
     if (!letter) {
         mark_broken(own, log);
         return;
@@ -311,6 +312,22 @@ void home_log_add_entry(struct home_shard *own, bool has_settings)
     if (has_settings) atomic_store(&own->store->settings_index, log->mark.index);
     home_log_unlock(own);
     home_log_flush(own);
+}
+
+void home_log_add_load(struct home_shard *own, struct load_record *record)
+{
+    struct home_store *store = own->store;
+    const bool is_new_phase = record->phase != store->load.phase;
+    record->revision = store->load.revision + 1;
+    home_log_lock(own);
+    store->load = *record;
+    own->shared->work->log.has_load = true;
+    home_log_unlock(own);
+    home_operation(own);
+    const uint64_t index = home_operation_end(own);
+    if (is_new_phase) atomic_store(&store->settings_index, index); /* every read shows it */
+    home_log_flush(own);
+    home_publish_load(own);
 }
 
 void home_log_break(struct home_shard *own)

@@ -37,6 +37,7 @@ struct home_log {
     struct home_mark mark; /* of the last entry that was sealed */
     bool has_open_entry;
     bool has_messages; /* that entry */
+    bool has_load;     /* the next entry carries the store's load record */
     bool is_broken;    /* an operation is missing, so no further entry may follow in this term */
     struct buffer records, events, head;
     struct buffer images; /* home_images_end_operation() */
@@ -64,6 +65,9 @@ void home_log_begin_term(struct home_shard *own, struct home_mark before_first);
 struct home_mark *home_log_lock(struct home_shard *own);
 void home_log_unlock(struct home_shard *own);
 void home_log_add_entry(struct home_shard *own, bool has_settings); /* without records; it flushes too */
+/* Shard 0: gives the record the next revision, and ends the running operation with it. If that has changed
+ * keys, all partitions are locked, so that both are in one entry. */
+void home_log_add_load(struct home_shard *own, struct load_record *record);
 void home_log_break(struct home_shard *own);
 void home_log_free(struct home_log *log);
 

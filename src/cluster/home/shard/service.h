@@ -93,7 +93,8 @@ bool home_lock_siblings(struct home_shard *own, struct bitmap256 wanted); /* all
 void home_unlock_siblings(struct home_shard *own, struct bitmap256 held);
 
 /* ---- apply.c ---- */
-void home_apply_some(struct home_shard *own); /* on shard 0 */
+void home_apply_some(struct home_shard *own);   /* on shard 0 */
+void home_publish_load(struct home_shard *own); /* the store's load record has changed; shard 0 */
 
 /* ---- copy.c; these need the lock ---- */
 void home_copy_begin(struct home_shard *own, const struct home_letter *order); /* also of a patch */

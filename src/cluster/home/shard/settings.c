@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "config/config_text.h"
+#include "shard/load_state.h"
 
 #define SHOWN(text) (int)((text).len < 150 ? (text).len : 150), (text).bytes
 
@@ -179,6 +180,7 @@ bool home_settings_choose(struct home_shard *own, struct home_settings *settings
     struct slice agreed = home_text_slice(&old->agreed);
     struct slice next;
     if (home_settings_are_moving(old)) return false;
+    if (old->written.term && load_state_access(shard_node(own->shard)) != LOAD_ACCESS_ALL) return false;
     if (!old->written.term) {
         const bool is_configured = find_configured(own, &agreed);
         next = agreed;
@@ -208,6 +210,10 @@ bool home_settings_allow(const struct node *node, struct slice text, char *error
     if (!cluster) return true;
     const bool is_moving = home_patterns(&cluster->home, &in_force, &next);
     if (home_text_is(&next, text)) return true;
+    if (load_state_access(node) != LOAD_ACCESS_ALL) {
+        snprintf(error, error_len, "a load has not ended; see LOAD STATUS");
+        return false;
+    }
     for (unsigned id = 1; id < ORIGIN_NODES; id++) {
         if (id == cluster->node || !cluster_has_member(cluster, id) ||
             atomic_load(&cluster->transit.links[id]))

@@ -1,0 +1,204 @@
+/* LOAD. Each subcommand runs on shard 0, with a copy of its arguments. See loader.h. */
+#include "load/loader.h"
+
+#include "base/number.h"
+
+#define ARGS_MAX      12
+#define PIECE_MAX     (16U << 20)
+#define STATUS_FIELDS 16
+#define SYNTAX_ERROR  "syntax error"
+#define NO_NUMBER     "value is not an integer or out of range"
+
+struct load_call;
+
+/* Returns why it is refused, or NULL. If it writes no reply, that is OK. */
+typedef const char *load_handler(struct loader *loader, const struct load_call *call, struct reply *reply);
+
+struct load_call {
+    load_handler *handler;
+    int argc;
+    struct slice argv[ARGS_MAX];
+    char bytes[];
+};
+
+/* ---- to shard 0 and back ---- */
+
+static void run(struct shard *shard, void *argument, struct scatter_part *part)
+{
+    const struct load_call *call = argument;
+    if (shard_index(shard) != 0) return;
+    struct loader *loader = loader_of(shard);
+    const char *why = loader ? call->handler(loader, call, &part->bytes) : "out of memory";
+    part->numbers[0] = why != NULL;
+    if (why)
+        reply_raw(&part->bytes, why, strlen(why) + 1);
+    else if (!reply_len(&part->bytes))
+        reply_ok(&part->bytes);
+}
+
+static void answer(struct command_context *ctx, const struct scatter_part *part)
+{
+    const char *bytes = part->bytes.begin;
+    if (part->bytes.failed)
+        command_out_of_memory(ctx);
+    else if (part->numbers[0])
+        reply_errorf(ctx->reply, "%s%s", loader_is_temporary(bytes) ? "" : "ERR ", bytes);
+    else
+        reply_raw(ctx->reply, bytes, reply_len(&part->bytes));
+}
+
+static void ask(struct command_context *ctx, load_handler *handler)
+{
+    size_t bytes = 0;
+    for (int i = 0; i < ctx->argc; i++) {
+        bytes += ctx->argv[i].len;
+        if (i < ARGS_MAX && ctx->argv[i].len <= PIECE_MAX) continue;
+        reply_error(ctx->reply,
+                    i < ARGS_MAX ? "ERR an argument of LOAD has at most 16 MiB" : "ERR " SYNTAX_ERROR);
+        return;
+    }
+    struct load_call *call = scatter_argument(ctx, sizeof *call + bytes);
+    if (!call) return;
+    call->handler = handler;
+    for (char *at = call->bytes; call->argc < ctx->argc; at += call->argv[call->argc++].len) {
+        const struct slice word = ctx->argv[call->argc];
+        call->argv[call->argc] = (struct slice){memcpy(at, word.ptr, word.len), word.len};
+    }
+    scatter_ask(ctx, run, call);
+}
+
+static void serve(struct command_context *ctx, load_handler *handler)
+{
+    uint16_t count;
+    const struct scatter_part *parts = scatter_parts(ctx, &count);
+    if (parts)
+        answer(ctx, &parts[0]);
+    else
+        ask(ctx, handler);
+}
+
+/* ---- the subcommands ---- */
+
+static bool parse_count(struct slice word, uint64_t *count)
+{
+    int64_t number;
+    if (!number_parse_i64(word.ptr, word.len, &number) || number < 0) return false;
+    *count = (uint64_t)number;
+    return true;
+}
+
+static const char *stage_source(struct loader *loader, const struct load_call *call)
+{
+    uint64_t bytes;
+    if (slice_is_word(call->argv[2], "upload") && call->argc == 4)
+        return parse_count(call->argv[3], &bytes) && bytes ? loader_stage_upload(loader, bytes) : NO_NUMBER;
+    return SYNTAX_ERROR;
+}
+
+static const char *stage(struct loader *loader, const struct load_call *call, struct reply *reply)
+{
+    const char *why = stage_source(loader, call);
+    if (!why) reply_integer(reply, (int64_t)loader->id);
+    return why;
+}
+
+static const char *data(struct loader *loader, const struct load_call *call, struct reply *reply)
+{
+    uint64_t id;
+    uint64_t offset;
+    if (!parse_count(call->argv[2], &id) || !parse_count(call->argv[3], &offset)) return NO_NUMBER;
+    const char *why = loader_upload(loader, id, offset, call->argv[4]);
+    if (!why) reply_integer(reply, (int64_t)loader->file.bytes);
+    return why;
+}
+
+static const char *start(struct loader *loader, const struct load_call *call, struct reply *reply)
+{
+    uint64_t id;
+    return parse_count(call->argv[2], &id) ? loader_start(loader, id) : NO_NUMBER;
+}
+
+static const char *abort_load(struct loader *loader, const struct load_call *call, struct reply *reply)
+{
+    return loader_abort(loader);
+}
+
+static const char *refuse_unless_following(struct loader *loader, const struct load_call *call,
+                                           struct reply *reply)
+{
+    return "no load is following a primary";
+}
+
+static void add_text(struct reply *reply, const char *name, const char *text)
+{
+    reply_bulk_text(reply, name);
+    reply_bulk_text(reply, text);
+}
+
+static void add_number(struct reply *reply, const char *name, int64_t number)
+{
+    reply_bulk_text(reply, name);
+    reply_integer(reply, number);
+}
+
+static const char *report(struct loader *loader, const struct load_call *call, struct reply *reply)
+{
+    static const char *const accesses[LOAD_ACCESSES] = {"all", "reads", "none"};
+    const struct loader_target *target = loader_find_target(loader->shard);
+    struct loader_status status;
+    if (shard_has_mode(loader->shard, SHARD_LOADING)) return LOADER_IS_STARTING;
+    loader_describe(loader, &status);
+    reply_map(reply, STATUS_FIELDS);
+    add_text(reply, "state", status.state);
+    add_number(reply, "id", (int64_t)status.id);
+    add_number(reply, "number", (int64_t)status.number);
+    add_number(reply, "node", (int64_t)status.node);
+    add_text(reply, "source", status.source);
+    add_number(reply, "bytes", (int64_t)status.bytes);
+    add_number(reply, "total_bytes", (int64_t)status.total_bytes);
+    add_number(reply, "keys", (int64_t)status.keys);
+    add_number(reply, "total_keys", (int64_t)status.total_keys);
+    add_text(reply, "replid", status.replid);
+    add_number(reply, "offset", status.offset);
+    add_number(reply, "durable_offset", status.durable_offset);
+    add_number(reply, "can_follow", target && target->can_follow);
+    add_text(reply, "access", accesses[load_state_access(shard_node(loader->shard))]);
+    add_text(reply, "waits_for", status.waits_for);
+    add_text(reply, "error", status.error);
+    return NULL;
+}
+
+void cmd_load_stage(struct command_context *ctx)
+{
+    serve(ctx, stage);
+}
+
+void cmd_load_data(struct command_context *ctx)
+{
+    serve(ctx, data);
+}
+
+void cmd_load_start(struct command_context *ctx)
+{
+    serve(ctx, start);
+}
+
+void cmd_load_abort(struct command_context *ctx)
+{
+    serve(ctx, abort_load);
+}
+
+void cmd_load_status(struct command_context *ctx)
+{
+    serve(ctx, report);
+}
+
+void cmd_load_finish(struct command_context *ctx)
+{
+    serve(ctx, refuse_unless_following);
+}
+
+void cmd_load_resume(struct command_context *ctx)
+{
+    serve(ctx, refuse_unless_following);
+}

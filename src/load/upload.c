@@ -1,0 +1,53 @@
+/* The source of LOAD STAGE UPLOAD: a client sends the file in pieces. See loader.h. */
+#include "load/loader.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+static enum loader_pace stage(struct loader *loader)
+{
+    loader->waits_for = "LOAD DATA";
+    return LOADER_SLEEPS;
+}
+
+static bool end(struct shard *shard, struct loader_source *source, bool is_last)
+{
+    free(source);
+    return true;
+}
+
+static const struct loader_source_calls upload_calls = {.stage = stage, .end = end};
+
+const char *loader_stage_upload(struct loader *loader, uint64_t bytes)
+{
+    const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
+    const uint64_t replaced_bytes = loader->file.scratch ? loader->file.bytes : 0;
+    if (free_bytes >= 0 && (uint64_t)free_bytes + replaced_bytes < bytes)
+        return loader_format(
+            loader, "the file does not fit into the data directory, which has %" PRId64 " bytes free",
+            free_bytes);
+    struct loader_source *source = malloc(sizeof *source);
+    if (!source) return "out of memory";
+    *source = (struct loader_source){.calls = &upload_calls, .name = "upload"};
+    const char *why = loader_stage(loader, source, false);
+    if (!why) loader->file.total_bytes = bytes;
+    return why;
+}
+
+const char *loader_upload(struct loader *loader, uint64_t id, uint64_t offset, struct slice bytes)
+{
+    const struct loader_file *file = &loader->file;
+    const char *why = loader_check_id(loader, id);
+    if (why) return why;
+    if (loader->machine.step != LOADER_STAGING || loader->source->calls != &upload_calls)
+        return "the load expects no more data";
+    if (offset != file->bytes) return loader_format(loader, "the next offset is %" PRIu64, file->bytes);
+    if (bytes.len > file->total_bytes - offset)
+        return "the data exceeds the size that LOAD STAGE has announced";
+    if (!loader_file_append(loader, bytes)) {
+        CHECK(loader_take(loader, LOADER_ON_FAILURE));
+        return loader->error;
+    }
+    if (file->bytes == file->total_bytes) CHECK(loader_take(loader, LOADER_ON_STEP_DONE));
+    return NULL;
+}

@@ -1,0 +1,113 @@
+#!/usr/bin/python3
+"""LOAD in a cluster whose keys are all home keys."""
+import os
+import subprocess
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from cluster import Cluster, end, restart_all  # noqa: E402
+from harness import Suite, equal, true, wait_for  # noqa: E402
+from homes import insist, local_size, others, wait_home  # noqa: E402
+from loads import (expect_closed, library, load, load_a_part, rdb_file, rdb_library, rdb_strings,  # noqa: E402
+                   rests_in, stage, status)
+from queries import fails, wait_info  # noqa: E402
+from releases import released_server  # noqa: E402
+from server import PATIENCE_S  # noqa: E402
+
+suite = Suite('load-home', spread=True)
+CONSISTENT = ['--topology', 'consistent', '--cluster-start-wait-ms', 500]
+SMALL = rdb_file(rdb_library('new') + rdb_strings(100) + b'\1\4list\2\1a\1b')
+
+
+def expect_small(cluster):
+    cluster.settle()
+    for s in cluster.nodes.values():
+        wait_info(s, loading='0')
+        equal((insist(s, 'LRANGE', 'list', 0, -1), insist(s, 'FCALL', 'new', 0)), ([b'a', b'b'], 7))
+        equal(local_size(s), 101)
+        wait_info(s, number_of_libraries='1')
+
+
+@suite.test
+def a_load_through_a_follower_needs_only_a_majority(t):
+    with Cluster(t, 3, CONSISTENT) as cluster:
+        home = wait_home(cluster)
+        entry, absent = others(cluster, home)
+        c, blocked = cluster.nodes[entry].conn(), cluster.nodes[entry].conn()
+        c.pipeline([('SET', 'old', 1), ('FUNCTION', 'LOAD', library('old'))])
+        blocked.send([('BLPOP', 'list', 0)])
+        wait_info(cluster.nodes[home], blocked_clients='1')
+        end(cluster.nodes[absent], True)
+        load(c, rdb_file(rdb_strings(300, bytes(10_000))))
+        fails(blocked.read(), 'LOADING')
+        done = load(c, SMALL)
+        equal((done['number'], done['node'], done['keys']), (2, home, 101))
+        cluster.nodes[absent].start()
+        expect_small(cluster)
+        for node in cluster.nodes:
+            cluster.call(node, 'SAVE')
+        restart_all(cluster)
+        expect_small(cluster)
+        equal(status(cluster.nodes[absent].conn()), done)
+
+
+@suite.test
+def neither_a_failover_nor_a_new_disk_nor_a_restart_serves_a_part(t):
+    with Cluster(t, 3, CONSISTENT) as cluster:
+        home = wait_home(cluster)
+        old = cluster.nodes[home]
+        held = load_a_part(old.conn())
+        old.kill()
+        c = cluster.nodes[wait_home(cluster, but=home)].conn()
+        equal(rests_in(c, 'interrupted')['id'], held['id'])
+        fails(c.call('CONFIG', 'SET', 'cluster-home-keys', 'h:*'), 'ERR', 'a load has not ended')
+        export = subprocess.run([*old.command(), '--export', 'out.rdb'], capture_output=True, timeout=PATIENCE_S,
+                                cwd=old.dir)
+        true(export.returncode == 1 and b'a LOAD has begun' in export.stdout + export.stderr, export)
+        cluster.add(home)
+        for s in cluster.nodes.values():
+            expect_closed(s)
+        restart_all(cluster)
+        for s in cluster.nodes.values():
+            expect_closed(s)
+        equal(load(cluster.nodes[home].conn(), SMALL)['number'], held['number'] + 1)
+        expect_small(cluster)
+
+
+@suite.test
+def a_home_that_is_cut_off_changes_nothing(t):
+    with Cluster(t, 3, CONSISTENT) as cluster:
+        home = wait_home(cluster)
+        c = cluster.nodes[home].conn()
+        load(c, SMALL)
+        load_id = stage(c, rdb_file(rdb_library('other')))
+        cluster.network.isolate(home)
+        c.call('LOAD', 'START', load_id)    # refused if it has lost its lease by now
+        wait_home(cluster, others(cluster, home), but=home)
+        cluster.network.close_cut_links()
+        cluster.heal()
+        expect_small(cluster)
+        fails(c.call('LOAD', 'START', load_id), 'ERR')
+
+        c = cluster.nodes[wait_home(cluster)].conn()
+        load_a_part(c)
+        c.pipeline([('LOAD', 'ABORT'), ('CLIENT', 'UNPAUSE')])
+        rests_in(c, 'none')
+        wait_for(lambda: [local_size(s) for s in cluster.nodes.values()], [0] * 3)
+        equal((c('SET', 'k', 1), c('FUNCTION', 'LIST')), (b'OK', []))
+
+
+@suite.test
+def a_member_of_the_previous_release_prevents_a_load(t):
+    def prepare(node, server):
+        if node == 1:
+            server.binary = released_server('0.4.0')
+    with Cluster(t, 3, CONSISTENT, prepare=prepare) as cluster:
+        fails(cluster.nodes[2].conn().call('LOAD STAGE UPLOAD 9'), 'ERR', '0.5.0')
+        end(cluster.nodes[1], True)
+        wait_home(cluster, but=1)
+        fails(cluster.nodes[2].conn().call('LOAD STAGE UPLOAD 9'), 'ERR', '0.5.0')
+
+
+if __name__ == '__main__':
+    suite.main()
