@@ -26,7 +26,8 @@ void doctor_loading(const struct doctor_case *c, struct doctor_finding *f)
                f->until_us ? "answered" : "has answered", TIME(e.sum[FIGURE_LENGTH_US]),
                f->until_us ? "had not" : "has not", loads ? "loaded its data yet" : "joined its cluster yet");
     f->advice = loads
-                    ? "INFO persistence shows the progress. A restart would start loading from the beginning."
+                    ? "INFO persistence shows the progress. A restart would start loading from the "
+                      "beginning. After LOAD START, see LOAD STATUS instead."
                     : "In INFO cluster, seeking means that the node waits for a peer, usually for no longer "
                       "than cluster-start-wait-ms; the trouble lines say why it waits longer. joining means "
                       "that it is catching up, and cluster_partitions_lacking shows the progress.";

@@ -1,5 +1,5 @@
-/* Reads the staged file as the load will, before anything changes. Each key is built in a private partition,
- * measured and deleted, so this takes no lock. See loader.h. */
+/* Reads the staged file as the load will, before anything changes. Values are built in a private partition,
+ * one at a time, so this takes no lock. See loader.h. */
 #include "load/loader.h"
 
 #include <stdlib.h>
@@ -7,7 +7,6 @@
 #include "command/home_keys.h"
 #include "persist/shard/export.h"
 #include "shard/execute.h"
-#include "store/mutate/mutate.h"
 
 #define SLICE_US  500 /* clients are still being served */
 #define FREE_WORK 1024
@@ -23,14 +22,12 @@ static struct partition *find_partition(void *context, unsigned id)
     return &loader->verifier->partition;
 }
 
-static void measure(void *context, struct entry *entry, unsigned id)
+static void measure(void *context, struct slice name, unsigned id, size_t bytes)
 {
     struct loader *loader = context;
-    const bool is_home =
-        home_keys_classify(shard_context(loader->shard)->home_keys, entry->key.name) == KEY_AT_HOME;
+    const bool is_home = home_keys_classify(shard_context(loader->shard)->home_keys, name) == KEY_AT_HOME;
     loader->facts.keys++;
-    loader->facts.memory_bytes[id + (is_home ? PARTITION_COUNT : 0)] += entry_memory(entry);
-    CHECK(mutate_key_delete(entry, RECORD_DELETED) == VALUE_OK);
+    loader->facts.memory_bytes[id + (is_home ? PARTITION_COUNT : 0)] += bytes;
 }
 
 static bool begin(struct loader *loader)

@@ -35,6 +35,11 @@ struct snapshot_verdict backup_gate(struct shard *shard, const struct snapshot_r
     bool holds_everything = bitmap_covers(map->served, bitmap_all());
     if (MUTANT(backup_is_torn) && map->is_partial && request->is_backup) holds_everything = false;
     if (!request->is_backup && !holds_everything) return refuse(FOLLOWER_ONLY_A_PART);
+    /* Only the end of a copy of the home keys says whether they are a part of a load. */
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    if (!request->is_backup &&
+        (cluster->home.store->is_switching || atomic_load(&cluster->wholeness.has_no_home_keys)))
+        return (struct snapshot_verdict){SNAPSHOT_DELAYED, NULL};
     /* A replica gets what the node lacks later, as changes. */
     if (!request->is_backup && request->is_resumable) return (struct snapshot_verdict){SNAPSHOT_OWN, NULL};
     return judge_backup(shard, request->asked_us, holds_everything ? SNAPSHOT_OWN : SNAPSHOT_GATHERED);

@@ -102,8 +102,8 @@ struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64
 struct load_snapshot_place {
     void *context;
     struct partition *(*find)(void *context, unsigned id); /* one that the caller holds */
-    /* Not NULL: it is a trial, which stores no functions and logs nothing. This gets each stored key. */
-    void (*tried)(void *context, struct entry *entry, unsigned id);
+    /* Not NULL: it is a trial, which keeps and logs nothing. This gets the memory that each key takes. */
+    void (*tried)(void *context, struct slice name, unsigned id, size_t bytes);
 };
 struct load_snapshot *load_snapshot_begin_at(struct shard *shard, const struct load_snapshot_place *place,
                                              uint64_t bytes);

@@ -8,6 +8,8 @@
 #include "persist/shard/losses.h"
 #include "persist/wal/recover.h"
 #include "shard/script/libraries.h"
+#include "store/internal.h"
+#include "store/mutate/mutate.h"
 #include "store/rdb/rdb_entry.h"
 #include "store/rdb/rdb_file.h"
 
@@ -18,6 +20,9 @@
 #define BATCH         16 /* keys that are looked up together, so that memory answers meanwhile */
 #define SIZES_MIN     64 /* keys of a partition that are worth to make room for */
 #define KEY_BYTES_MIN 24 /* in memory, with its share of the table */
+
+/* The first byte of a string: its length takes more bytes; it is a number, or compressed. */
+enum { LONGER_STRING = 0x40, ENCODED_STRING = 0xc0 };
 
 struct pending {
     struct partition *partition;
@@ -83,6 +88,25 @@ static const char *describe_refusal(struct load_snapshot *r, const struct key *k
     return r->text;
 }
 
+static void end_trial(const struct load_snapshot *r, struct entry *entry, unsigned id)
+{
+    r->place.tried(r->place.context, entry->key.name, id, entry_memory(entry));
+    CHECK(mutate_key_delete(entry, RECORD_DELETED) == VALUE_OK);
+}
+
+/* A string that is stored as it is cannot be damaged, so a trial need not build it. */
+static bool try_plain_string(const struct load_snapshot *r, const struct rdb_file_key *key)
+{
+    if (key->type != RDB_STRING || key->value.len > ITEM_INLINE_MAX ||
+        (uint8_t)key->value.ptr[0] >= ENCODED_STRING)
+        return false;
+    const size_t expiry_bytes = key->deadline_ms == RDB_NO_DEADLINE ? 0 : sizeof(struct item_expiry);
+    const size_t length_bytes = (uint8_t)key->value.ptr[0] < LONGER_STRING ? 1 : 2;
+    const size_t bytes = sizeof(struct item) + expiry_bytes + key->name.len + key->value.len - length_bytes;
+    r->place.tried(r->place.context, key->name, r->id, slab_rounded(bytes) + ENTRY_TABLE_SHARE);
+    return true;
+}
+
 static int put(struct load_snapshot *r, const struct pending *p)
 {
     struct entry entry = {.partition = p->partition};
@@ -101,7 +125,7 @@ static int put(struct load_snapshot *r, const struct pending *p)
         (entry.item ? r->keys
                     : r->expired_keys)[p->partition->id]++; /* a hash may have lost all its fields */
         if (p->has_metadata && !r->place.tried) losses_add(&r->losses, &p->key);
-        if (r->place.tried && entry.item) r->place.tried(r->place.context, &entry, p->id);
+        if (r->place.tried && entry.item) end_trial(r, &entry, p->id);
     } else if (result == RDB_EMPTY) {
         r->empty_keys += !r->place.tried;
         result = RDB_OK;
@@ -133,6 +157,7 @@ static int take_key(void *context, const struct rdb_file_key *from)
         r->expired_keys[r->partition->id]++;
         return RDB_OK;
     }
+    if (r->place.tried && try_plain_string(r, from)) return RDB_OK;
     struct pending *p = &r->batch[r->count];
     *p = (struct pending){
         .partition = r->partition,

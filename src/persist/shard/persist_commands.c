@@ -5,6 +5,7 @@
 #include "persist/shard/persist.h"
 #include "persist/wal/cancel.h"
 #include "shard/control.h"
+#include "shard/load_state.h"
 
 #include <stdio.h>
 
@@ -153,7 +154,8 @@ void persist_cron(struct shard *shard)
     /* While writes are refused, no rule may ever come due. */
     const bool blocks_writes = has_failed && config->save_count && config->stop_writes_on_bgsave_error;
     uint64_t changes = atomic_load(&log->report.changes) - atomic_load(&log->report.saved_changes);
-    if (blocks_writes || is_bloated(config, log))
+    /* A load writes each key once, so a snapshot in its middle would only have to be repeated. */
+    if (blocks_writes || (is_bloated(config, log) && !load_state_is_closed(shard_node(shard))))
         log_ask_image(log);
     else if (is_due(config, changes, now_s - persist_saved_s(shard_node(shard))))
         log_ask_optional_image(log);

@@ -7,7 +7,7 @@ import sys
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, end, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_for  # noqa: E402
-from homes import insist, local_size, others, wait_home  # noqa: E402
+from homes import insist, local_size, others, start_again, wait_home  # noqa: E402
 from loads import (expect_closed, library, load, load_a_part, rdb_file, rdb_library, rdb_strings,  # noqa: E402
                    rests_in, stage, status)
 from queries import fails, wait_info  # noqa: E402
@@ -36,7 +36,7 @@ def a_load_through_a_follower_needs_only_a_majority(t):
         c, blocked = cluster.nodes[entry].conn(), cluster.nodes[entry].conn()
         c.pipeline([('SET', 'old', 1), ('FUNCTION', 'LOAD', library('old'))])
         blocked.send([('BLPOP', 'list', 0)])
-        wait_info(cluster.nodes[home], blocked_clients='1')
+        wait_info(cluster.nodes[home], total_blocking_keys='1')
         end(cluster.nodes[absent], True)
         load(c, rdb_file(rdb_strings(300, bytes(10_000))))
         fails(blocked.read(), 'LOADING')
@@ -64,12 +64,15 @@ def neither_a_failover_nor_a_new_disk_nor_a_restart_serves_a_part(t):
         export = subprocess.run([*old.command(), '--export', 'out.rdb'], capture_output=True, timeout=PATIENCE_S,
                                 cwd=old.dir)
         true(export.returncode == 1 and b'a LOAD has begun' in export.stdout + export.stderr, export)
-        cluster.add(home)
+        wait_info(cluster.add(home, settles=False), cluster_home_voter='1', loading='1')
         for s in cluster.nodes.values():
             expect_closed(s)
-        restart_all(cluster)
+            s.kill()
+        start_again(*cluster.nodes.values())
+        home = wait_home(cluster)
         for s in cluster.nodes.values():
             expect_closed(s)
+        rests_in(cluster.nodes[home].conn(), 'interrupted')
         equal(load(cluster.nodes[home].conn(), SMALL)['number'], held['number'] + 1)
         expect_small(cluster)
 
@@ -95,6 +98,26 @@ def a_home_that_is_cut_off_changes_nothing(t):
         rests_in(c, 'none')
         wait_for(lambda: [local_size(s) for s in cluster.nodes.values()], [0] * 3)
         equal((c('SET', 'k', 1), c('FUNCTION', 'LIST')), (b'OK', []))
+
+
+@suite.test
+def a_member_that_has_missed_the_begin_passes_no_part_to_its_replica(t):
+    with Cluster(t, 3, [*CONSISTENT, '--cluster-backlog-size', '1mb']) as cluster:
+        home = wait_home(cluster)
+        late = others(cluster, home)[0]
+        c = cluster.nodes[home].conn()
+        c('SET', 'old', 1)
+        replica = t.start(['--replicaof', '127.0.0.1', cluster.nodes[late].port])
+        wait_for(lambda: local_size(replica), 1)
+        cluster.network.isolate(late)
+        cluster.network.close_cut_links()
+        load(c, rdb_file(rdb_strings(300, bytes(10_000))))
+        load_a_part(c)
+        cluster.network.heal()
+        wait_info(cluster.nodes[late], loading='1')
+        expect_closed(cluster.nodes[late])
+        wait_info(replica, master_link_status='down')
+        equal(insist(replica, 'KEYS', '*'), [b'old'])
 
 
 @suite.test

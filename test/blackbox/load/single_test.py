@@ -2,6 +2,7 @@
 """LOAD on a standalone server."""
 import os
 import pathlib
+import re
 import struct
 import subprocess
 import sys
@@ -14,7 +15,7 @@ from harness import Suite, equal, true, wait_for  # noqa: E402
 from homes import local_size, wait_said  # noqa: E402
 from loads import (expect_closed, library, load, load_a_part, rdb_file, rdb_library, rdb_string,  # noqa: E402
                    rdb_strings, rests_in, stage, status, upload)
-from queries import call, fails, wait_info  # noqa: E402
+from queries import call, fails, info, wait_info  # noqa: E402
 from resp import plain  # noqa: E402
 from server import PATIENCE_S, free_port  # noqa: E402
 
@@ -78,6 +79,20 @@ def a_bad_file_changes_nothing(t):
     fails(c.call('LOAD', 'START', load_id), 'ERR', 'maxmemory')
     c('LOAD', 'ABORT')
     equal((c('KEYS', '*'), c('FUNCTION', 'LIST'), rests_in(c, 'none')['number']), ([b'old'], [], 0))
+
+
+@suite.test
+def the_estimate_of_memory_is_close(t):
+    c = t.start().conn()
+    lists = b''.join(b'\1' + rdb_string(b'%d' % i) + b'\x08' + rdb_string(bytes(50)) * 8 for i in range(10_000))
+    for items in (rdb_strings(40_000, bytes(100)), lists):
+        load_id = stage(c, rdb_file(items))
+        c('CONFIG', 'SET', 'maxmemory', '2mb')
+        estimate = int(re.search(rb'about (\d+)', c.call('LOAD', 'START', load_id)[1])[1])
+        c.pipeline([('CONFIG', 'SET', 'maxmemory', 0), ('LOAD', 'START', load_id)])
+        rests_in(c, 'done')
+        used = int(info(c)['used_memory_dataset'])
+        true(0.85 * used < estimate < 1.15 * used, '%d is close to %d' % (estimate, used))
 
 
 @suite.test
