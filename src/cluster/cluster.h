@@ -58,6 +58,7 @@
 #include "store/replay/image.h"
 
 struct adoption;
+struct barrier_shared;
 struct cluster_exchange;
 struct cluster_thread;
 struct repair_tree;
@@ -181,6 +182,7 @@ struct cluster {
     struct cluster_partition partitions[PARTITION_COUNT];
     struct cluster_thread *thread;
     struct adoption *adoption;
+    struct barrier_shared *barrier;
     struct io *io; /* the thread's */
     unsigned node;
     bool is_causal;

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "base/mutant.h"
+#include "cluster/barrier/rule.h"
 #include "cluster/cluster.h"
 #include "cluster/link/channels.h"
 #include "cluster/link/pace.h"
@@ -81,6 +82,7 @@ struct link_greeting {
     uint8_t is_blank;   /* it has no data, and joins any timeline */
     uint64_t timeline;
     /* The rest is from protocol 12 on, and zero in the greeting of an older peer. */
+    struct barrier_greeting load;
 } __attribute__((packed));
 
 /* How much of a greeting a link of this protocol uses and proves. */
@@ -154,6 +156,7 @@ struct cluster_link {
     unsigned follow_count, follow_turn;
     uint64_t told_published;              /* a version of stream/missed.c */
     uint64_t told_fences;                 /* ... of stream/fences.c */
+    uint64_t told_barrier;                /* ... of barrier/thread.c */
     uint64_t asked, ack_wanted, ack_sent; /* positions */
     int64_t acked_us, opened_us;
     uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
@@ -273,6 +276,7 @@ struct cluster_thread {
     struct conditions conditions;
     /* The protocols' private state (protocols.h). */
     struct adoption_turn *adoption;
+    struct barrier_state *barrier;
     struct cache_turns *cache_turns;
     struct causal_order *causal;
     struct clock_state *clock;

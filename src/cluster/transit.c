@@ -278,10 +278,12 @@ static void transit_receive_mail(struct cluster_link *link, uint8_t *message, si
 {
     struct cluster_thread *t = link->thread;
     struct transit *transit = &t->shared->transit;
-    const bool is_backup = message[offsetof(struct message_head, kind)] == LINK_BACKUP;
-    struct transit_mail *mail = is_backup ? &transit->backups : &transit->settings;
+    const enum link_message kind = message[offsetof(struct message_head, kind)];
+    struct transit_mail *mail = kind == LINK_BACKUP      ? &transit->backups
+                                : kind == LINK_LOAD_KEYS ? &transit->load_keys
+                                                         : &transit->settings;
     const bool has_lane = len > sizeof(struct message_head);
-    const bool has_way_back = !is_backup || transit_uses(link); /* as in transit_receive() */
+    const bool has_way_back = kind == LINK_SETTINGS || transit_uses(link); /* as in transit_receive() */
     const bool is_taken =
         has_lane && has_way_back && !t->stop_us && atomic_load(&mail->bytes) < TRANSIT_UNMERGED_BYTES;
     struct transit_batch *batch = is_taken ? malloc(sizeof *batch) : NULL;
@@ -320,6 +322,7 @@ static void transit_free(struct cluster_thread *t)
     free_inbox(&transit->moves);
     free_inbox(&transit->settings.inbox);
     free_inbox(&transit->backups.inbox);
+    free_inbox(&transit->load_keys.inbox);
     free_inbox(&transit->outgoing);
     for (unsigned i = 0; i < TRANSIT_LANES; i++) free_inbox(&transit->shards[i].inbox);
     for (unsigned node = 0; node < ORIGIN_NODES; node++) drop_queues(t, node);
@@ -334,6 +337,7 @@ const struct cluster_protocol transit_protocol = {
                  {LINK_SOURCES, .take = transit_receive},
                  {LINK_MOVE, .take = transit_receive},
                  {LINK_SETTINGS, .take = transit_receive_mail},
+                 {LINK_LOAD_KEYS, .take = transit_receive_mail},
                  {LINK_BACKUP, .take = transit_receive_mail}},
     .destroy = transit_free,
     .tick = transit_tick,

@@ -73,7 +73,7 @@ struct transit {
     } shards[TRANSIT_LANES];
     struct transit_sources sources;
     struct inbox moves; /* LINK_MOVE, to shard 0 */
-    struct transit_mail settings, backups;
+    struct transit_mail settings, backups, load_keys;
 };
 
 /* The shard that runs the requests of one lane of a node. */

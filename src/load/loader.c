@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "cluster/cluster.h"
+#include "load/members/members.h"
 #include "replication/replica/replica.h"
 #include "shard/execute.h"
 #include "shard/home_access.h"
@@ -105,9 +106,10 @@ bool loader_take(struct loader *loader, enum loader_event event)
 
 const struct loader_target *loader_find_target(struct shard *shard)
 {
-    if (!shard_node(shard)->cluster || home_has_everything(shard_context(shard)->home_keys))
-        return &loader_local_target;
-    return NULL;
+    const struct node *node = shard_node(shard);
+    const bool has_one_writer = !node->cluster || home_has_everything(shard_context(shard)->home_keys);
+    /* Only the barrier can open a node that it has closed. */
+    return has_one_writer && !node->load.is_held ? &loader_local_target : &loader_members_target;
 }
 
 static const char *check(struct loader *loader, const struct loader_target *target)
@@ -121,7 +123,6 @@ static const char *check(struct loader *loader, const struct loader_target *targ
         return LOADER_TRY_AGAIN "this node is still joining its cluster";
     if (node->cluster && atomic_load(&node->cluster->protocol) < PROTOCOL_0_5)
         return "all members must run 0.5.0 or later. Upgrade the others, or remove them with CLUSTER FORGET";
-    if (!target) return "a load needs a standalone server, or a cluster whose keys are all home keys";
     if (target != loader_find_target(shard)) return "cluster-home-keys has changed";
     return target->check(loader);
 }
@@ -192,6 +193,8 @@ const char *loader_abort(struct loader *loader)
         loader->target = target;
         loader->id = record->id;
     }
+    const char *refusal = loader->target->abort ? loader->target->abort(loader) : NULL;
+    if (refusal) return refusal;
     if (!loader_take(loader, LOADER_ON_ABORT)) return "the load is complete, and can no longer be aborted";
     forget_progress(loader);
     return NULL;
@@ -217,6 +220,7 @@ static enum loader_pace run_step(struct loader *loader)
 
 static void background(struct shard *shard)
 {
+    if (shard_node(shard)->cluster && shard_index(shard) == 0) members_run(shard);
     struct loader *loader = loader_state(shard)->loader;
     if (!loader) return;
     struct loader_source *ending = loader->ending_sources;
@@ -252,8 +256,10 @@ static int64_t due_us(const struct shard *shard)
     const struct loader_shard *own = loader_state(shard);
     const struct loader *loader = own->loader;
     if (own->access != atomic_load(&shard_node(shard)->load.access)) return SERVICE_AT_ONCE;
-    if (!loader || (loader->pace == LOADER_SLEEPS && !loader->ending_sources)) return INT64_MAX;
-    return loader->pace == LOADER_WORKS ? SERVICE_AT_ONCE : shard_monotonic_us(shard) + POLL_US;
+    enum loader_pace pace = own->member ? members_pace(own->member) : LOADER_SLEEPS;
+    if (loader && loader->pace < pace) pace = loader->pace;
+    if (pace >= LOADER_SLEEPS && !(loader && loader->ending_sources)) return INT64_MAX;
+    return pace == LOADER_WORKS ? SERVICE_AT_ONCE : shard_monotonic_us(shard) + POLL_US;
 }
 
 static bool offer(struct loader_source *source, const struct io_completion *completion)
@@ -278,6 +284,7 @@ static bool delays_stop(const struct shard *shard)
 static void stop(struct shard *shard)
 {
     struct loader *loader = loader_state(shard)->loader;
+    members_stop(shard);
     if (!loader) return;
     end_step(loader);
     loader_file_close(loader);

@@ -70,6 +70,7 @@ struct loader_target {
     const char *(*check)(struct loader *loader);
     /* Why loader->facts do not fit, or NULL. Asked after the verification, and by LOAD START. */
     const char *(*check_room)(struct loader *loader);
+    const char *(*abort)(struct loader *loader); /* before LOAD ABORT: why it is refused. May be NULL */
     loader_step_run *steps[LOADER_STEPS]; /* from LOADER_CLOSING on, without LOADER_FOLLOWING; NULL: none */
 };
 
@@ -127,8 +128,8 @@ const char *loader_stage(struct loader *loader, struct loader_source *source, bo
 const char *loader_check_id(struct loader *loader, uint64_t id);
 const char *loader_start(struct loader *loader, uint64_t id);
 const char *loader_abort(struct loader *loader);
-const struct loader_target *loader_find_target(struct shard *shard); /* NULL: this topology has none */
-bool loader_take(struct loader *loader, enum loader_event event);    /* not from within a step */
+const struct loader_target *loader_find_target(struct shard *shard);
+bool loader_take(struct loader *loader, enum loader_event event); /* not from within a step */
 __attribute__((format(printf, 2, 3))) enum loader_pace loader_fail(struct loader *loader, const char *format,
                                                                    ...);
 /* The result is valid until the next call. */
@@ -180,13 +181,22 @@ bool loader_write_record(struct loader *loader, enum load_phase phase); /* alone
 struct loader_ticket loader_sync(struct loader *loader); /* all operations so far become durable soon */
 bool loader_is_durable(struct loader *loader, struct loader_ticket ticket); /* or `waits_for` says why not */
 
+/* ---- local.c: what other targets use too ---- */
+
+uint64_t loader_memory_limit(const struct shard *shard);              /* in bytes; 0: unknown */
+const char *loader_check_room(struct loader *loader, uint64_t bytes); /* for this node's part of the keys */
+/* Removes the functions and, if asked, the keys that this node alone writes. */
+enum loader_pace loader_flush(struct loader *loader, bool removes_keys);
+bool loader_has_old_data(const struct node *node); /* whose memory is not free yet */
+
 /* ---- gate.c: on every shard ---- */
 
 /* The service's state. */
 struct loader_shard {
-    struct loader *loader; /* shard 0's; NULL before its first use */
-    uint32_t access;       /* node_load.access, as of this iteration */
-    bool has_started;      /* the node has read its files */
+    struct loader *loader;        /* shard 0's; NULL before its first use */
+    struct loader_member *member; /* members/members.h */
+    uint32_t access;              /* node_load.access, as of this iteration */
+    bool has_started;             /* the node has read its files */
 };
 
 static inline struct loader_shard *loader_state(const struct shard *shard)

@@ -26,18 +26,22 @@ static const char *check(struct loader *loader)
     return term && term == loader->term ? NULL : "the node that had the file is no longer the home";
 }
 
-static const char *check_room(struct loader *loader)
+uint64_t loader_memory_limit(const struct shard *shard)
+{
+    const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
+    return maxmemory ? maxmemory : (uint64_t)shard_node(shard)->memory_total;
+}
+
+const char *loader_check_room(struct loader *loader, uint64_t bytes)
 {
     const struct node *node = shard_node(loader->shard);
     const struct config *config = shard_config(loader->shard);
-    const uint64_t limit = config->maxmemory_bytes ? config->maxmemory_bytes : (uint64_t)node->memory_total;
+    const uint64_t limit = loader_memory_limit(loader->shard);
     const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
-    uint64_t bytes = 0;
     for (unsigned index = 0; index < KEYSPACE_PARTITIONS_MAX; index++) {
         if (loader->facts.memory_bytes[index] > node->partitions[0]->limit_bytes)
             return loader_format(loader, "the keys of partition %u do not fit into its address space",
                                  index % PARTITION_COUNT);
-        bytes += loader->facts.memory_bytes[index];
     }
     if (limit && bytes > limit)
         return loader_format(loader,
@@ -49,6 +53,14 @@ static const char *check_room(struct loader *loader)
                              " bytes, and the data directory has %" PRId64 " free",
                              bytes, free_bytes);
     return NULL;
+}
+
+static const char *check_room(struct loader *loader)
+{
+    uint64_t bytes = 0;
+    for (unsigned index = 0; index < KEYSPACE_PARTITIONS_MAX; index++)
+        bytes += loader->facts.memory_bytes[index];
+    return loader_check_room(loader, bytes);
 }
 
 /* ---- the begin ---- */
@@ -78,14 +90,14 @@ static struct partition *find_partition(void *context, unsigned id)
     return partitions[id]->sibling ? keyspace_open(partitions, partitions[id]->sibling) : partitions[id];
 }
 
-static enum loader_pace flush(struct loader *loader)
+enum loader_pace loader_flush(struct loader *loader, bool removes_keys)
 {
     struct shard *shard = loader->shard;
     CHECK(load_state_is_closed(shard_node(shard))); /* M1 */
     if (MUTANT(load_skips_flush)) return LOADER_DONE;
     if (!loader_lock(loader)) return LOADER_POLLS;
     tracking_begin_flush(shard);
-    for (unsigned id = 0; id < PARTITION_COUNT; id++) {
+    for (unsigned id = 0; id < PARTITION_COUNT && removes_keys; id++) {
         struct partition *partition = find_partition(loader, id);
         for (unsigned db = 0; db < partition->databases; db++) mutate_flush(partition, (uint8_t)db);
     }
@@ -95,9 +107,14 @@ static enum loader_pace flush(struct loader *loader)
     return has_memory ? LOADER_DONE : loader_fail(loader, "out of memory");
 }
 
+static enum loader_pace flush(struct loader *loader)
+{
+    return loader_flush(loader, true);
+}
+
 /* ---- the keys ---- */
 
-static bool has_old_data(const struct node *node)
+bool loader_has_old_data(const struct node *node)
 {
     KEYSPACE_EACH(partition, node->partitions)
         if (partition_has_pending(partition)) return true;
@@ -128,7 +145,8 @@ static enum loader_pace apply(struct loader *loader)
     const struct load_snapshot_place place = {.context = loader, .find = find_partition};
     CHECK(load_state_is_closed(shard_node(loader->shard))); /* M1 */
     if (!loader->reader) {
-        if (has_old_data(shard_node(loader->shard))) return loader_wait(loader, "the memory of the old data");
+        if (loader_has_old_data(shard_node(loader->shard)))
+            return loader_wait(loader, "the memory of the old data");
         loader->reader = load_snapshot_begin_at(loader->shard, &place, loader->file.bytes);
         if (!loader->reader) return loader_fail(loader, "out of memory");
     }

@@ -2,6 +2,7 @@
 #include "load/loader.h"
 
 #include "cluster/home/shard/service.h"
+#include "load/members/members.h"
 
 static const char *const step_states[LOADER_STEPS] = {
     [LOADER_FAILED] = "failed",     [LOADER_STAGING] = "staging",   [LOADER_VERIFYING] = "verifying",
@@ -63,4 +64,5 @@ void loader_describe(const struct loader *loader, struct loader_status *status)
         describe_own(loader, status);
     else
         describe_record(loader, record, status);
+    if (members_state(loader->shard)) members_describe(loader, status);
 }

@@ -69,6 +69,7 @@ static inline enum link_channel link_channel_of(uint8_t kind)
         [LINK_RANKS] = CHANNEL_COMMANDS,
         [LINK_SETTINGS] = CHANNEL_COMMANDS,
         [LINK_EVENTS] = CHANNEL_COMMANDS,
+        [LINK_LOAD_KEYS] = CHANNEL_COMMANDS,
 
         [LINK_LARGE_REQUESTS] = CHANNEL_LARGE,
         [LINK_LARGE_REPLIES] = CHANNEL_LARGE,

@@ -26,6 +26,7 @@
 
 #include "base/span.h"
 #include "cluster/adopt/adoption.h"
+#include "cluster/barrier/barrier.h"
 #include "cluster/link/refusal.h"
 #include "io/unsent.h"
 
@@ -314,6 +315,7 @@ static void greet(struct cluster_link *link)
         snprintf(link->own.your_host, sizeof link->own.your_host, "%.54s", address + is_v6);
     }
     cluster_greet_timeline(link->thread, &link->own);
+    barrier_greet(link);
     size_t begun = link_message_begin(&link->out, link->is_dialled ? LINK_HELLO : LINK_CHALLENGE);
     buffer_append(&link->out, &link->own,
                   link->is_dialled ? sizeof link->own : link_greeting_bytes(link->protocol));
@@ -390,6 +392,7 @@ static void take_proof(struct cluster_link *link, struct slice given)
         send_more(link); /* even if the link is refused below: the peer is to see why */
     }
     if (!cluster_check_timeline(link)) return;
+    if (!barrier_check_greeting(link)) return;
     link_end_span(link, NULL);
     memcpy(address.host, theirs->your_host, sizeof theirs->your_host);
     cluster_tell(link->thread, (struct membership_event){

@@ -68,7 +68,9 @@ enum link_message {
     LINK_RANKS,      /* eviction/ranks.h */
     LINK_ASK_EVENTS, /* events/events.h; from protocol 12 */
     LINK_EVENTS,
-    LINK_FENCE, /* stream/fences.h */
+    LINK_FENCE,   /* stream/fences.h */
+    LINK_BARRIER, /* barrier/barrier.h */
+    LINK_LOAD_KEYS,
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -2,6 +2,7 @@
 #include "cluster/internal.h"
 
 #include "cluster/adopt/adoption.h"
+#include "cluster/barrier/barrier.h"
 #include "cluster/origins/reuse.h"
 
 #define STEP_GAP_US 10000
@@ -233,7 +234,7 @@ static bool step_partition(struct cluster_thread *t, const struct spread_view *v
     else
         own->caught_up_round = 0;
     if (must_not_write || (has_caught_up && facts.is_patient && reuse_is_near(t))) next = HOLDING_GAINS;
-    if (next != own->state) enter(t, p, next);
+    if (next != own->state && !barrier_holds_placement(t)) enter(t, p, next);
     counts->awaited += own->state != HOLDING_SERVES && facts.is_assigned;
 
     const uint64_t having = (facts.having & view->heard) | (own->state != HOLDING_NONE ? self : 0);

@@ -111,6 +111,8 @@ struct load_snapshot *load_snapshot_begin_at(struct shard *shard, const struct l
 bool load_snapshot_take(struct load_snapshot *snapshot, const void *bytes, size_t len, bool is_last,
                         size_t *taken, char why[LOAD_WHY_MAX]);
 struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *snapshot);
+/* For a caller that parses the file itself, and passes its items to this one's visitor. */
+const struct rdb_file *load_snapshot_file(const struct load_snapshot *snapshot);
 void load_snapshot_end(struct load_snapshot *snapshot); /* may be NULL */
 
 extern const struct load_format load_rdb, load_log, load_commands;

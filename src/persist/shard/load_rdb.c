@@ -433,3 +433,8 @@ struct load_snapshot_facts load_snapshot_facts(const struct load_snapshot *r)
 {
     return (struct load_snapshot_facts){sum(r->keys), r->stream_db, r->file.ended, r->is_share};
 }
+
+const struct rdb_file *load_snapshot_file(const struct load_snapshot *r)
+{
+    return &r->file;
+}
