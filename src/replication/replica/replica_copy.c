@@ -169,7 +169,7 @@ static enum replica_pace take_end_mark(struct replica_copy *c)
     if (c->has_mark && in.len < sizeof c->mark) return REPLICA_HUNGERS;
     if (c->has_mark ? memcmp(in.ptr, c->mark, sizeof c->mark) != 0 : c->arrived != c->length)
         return refuse(c, "its end does not match the length or end marker that the primary announced");
-    if (c->has_mark) r->in.at += sizeof c->mark;
+    if (c->has_mark) primary_link_consume(&r->link, sizeof c->mark);
     c->has_arrived = true;
     replica_set_state(r, REPLICA_PLAYS);
     return REPLICA_GOES_ON;
@@ -193,7 +193,7 @@ static enum replica_pace take_from_link(struct replica_copy *c)
         c->loaded += taken;
     }
     c->arrived += taken;
-    r->in.at += taken;
+    primary_link_consume(&r->link, taken);
     return taken ? REPLICA_GOES_ON : REPLICA_HUNGERS;
 }
 
@@ -241,14 +241,14 @@ static void finish(struct replica_copy *c)
                 "MASTER <-> REPLICA sync: Finished with success: %" PRIu64 " keys, %.1f MB, loaded in %.1f s",
                 facts.keys, (double)c->arrived / 1e6,
                 (double)(shard_monotonic_us(r->shard) - c->loads_us) / 1e6);
-    r->place = r->offered;
+    r->place = r->link.offered;
     r->player.lacks_db = facts.db >= shard_config(r->shard)->databases;
     r->session->db = r->player.lacks_db ? 0 : (uint8_t)facts.db;
     r->copies++;
     c->phase = ENDS;
     set_loading(c, false);
     if (r->state != REPLICA_PLAYS) return;
-    if (c->has_mark) r->stream_awaited_us = shard_monotonic_us(r->shard);
+    if (c->has_mark) r->link.stream_awaited_us = shard_monotonic_us(r->shard);
     replica_is_up(r);
 }
 
@@ -314,7 +314,7 @@ static enum replica_pace with_partitions(struct replica_copy *c)
     else
         is_cleared = clear(c);
     shard_env(shard)->expiry_paused = false;
-    if (pace == REPLICA_HUNGERS) c->hungered_at = c->replica->bytes_in;
+    if (pace == REPLICA_HUNGERS) c->hungered_at = c->replica->link.bytes_in;
     if (shard_env(shard)->has_effects) wait_unit_ends(shard, &all);
     take_end(shard, session);
     if (phase == PREPARES) {
@@ -359,7 +359,7 @@ enum replica_pace replica_copy_step(struct replica *r)
     }
     switch (c->phase) {
     case KEEPS: /* clients are served meanwhile, so it does not take all from them at each turn */
-        return r->bytes_in == c->hungered_at ? REPLICA_HUNGERS : with_partitions(c);
+        return r->link.bytes_in == c->hungered_at ? REPLICA_HUNGERS : with_partitions(c);
     case PREPARES: return may_begin(r) ? with_partitions(c) : REPLICA_POLLS;
     case LOADS: /* the old data makes room first */
         return c->loaded == 0 && shard_env(r->shard)->pending ? REPLICA_GOES_ON : with_partitions(c);

@@ -5,13 +5,14 @@
 #include "shard/control.h"
 #include "shard/execute.h"
 #include "persist/shard/player.h"
+#include "replication/replica/primary_link.h"
 #include "replication/replica/replica.h"
 
 #define REPLICA_SLICE_US 1000 /* of a turn */
 
 enum replica_state {
     REPLICA_RESTS,    /* until dial_us; for good, if there is no master */
-    REPLICA_CONNECTS, /* from here on there is a link, or what it has left in `in` */
+    REPLICA_CONNECTS, /* from here on there is a link, or what it has left in its input */
     REPLICA_GREETS,
     REPLICA_AWAITS_COPY,
     REPLICA_COPIES, /* the snapshot arrives */
@@ -27,29 +28,13 @@ enum replica_pace {
     REPLICA_WAITS,   /* for something that wakes the shard */
 };
 
-/* A place in a master's history. */
-struct replica_place {
-    char id[NODE_ID_LEN + 1]; /* "": none */
-    int64_t offset;           /* bytes of its stream */
-};
-
 struct replica {
     struct shard *shard;
     struct session *session; /* runs the master's commands, and waits for partitions; in no list of clients */
     enum replica_state state;
-    struct replica_place place;   /* of the data (R1) */
-    struct replica_place offered; /* of the snapshot that is under way */
-    struct replica_copy *copy;    /* NULL: none is */
-    /* the link */
-    struct io_conn *conn; /* until IO_CLOSED */
-    bool closes, is_paused, owes_word;
-    int lost; /* nothing more comes: errno */
-    uint8_t greeting;
-    struct {
-        char *bytes;
-        size_t at, end, capacity;
-    } in;
-    struct reply out; /* is being sent, unless empty */
+    struct replica_place place; /* of the data (R1) */
+    struct replica_copy *copy;  /* NULL: none is */
+    struct primary_link link;
     /* the stream */
     struct player player;
     struct {                   /* for the primary's WAITAOF; all zeros while the link is down */
@@ -58,16 +43,14 @@ struct replica {
         uint64_t epoch;
     } wal;
     /* monotonic */
-    int64_t due_us, dial_us, heard_us, hungry_us, spoken_us, down_us;
-    int64_t stream_awaited_us; /* since then the master may be waiting for an ACK; 0: it is not */
+    int64_t due_us, dial_us, down_us;
     char why[REPLICA_WHY_MAX];
-    const char *tls_failure; /* of the last connection; static. NULL: none */
-    uint64_t bytes_in, copies, resumes, left_out;
+    uint64_t copies, resumes, left_out;
 };
 
 static inline struct slice replica_input(const struct replica *r)
 {
-    return (struct slice){r->in.bytes ? r->in.bytes + r->in.at : "", r->in.end - r->in.at};
+    return primary_link_input(&r->link);
 }
 
 /* ---- replica.c ---- */

@@ -12,10 +12,10 @@ static enum replica_pace play_next(struct replica *r)
     uint64_t played_before = player->played_offset;
     size_t consumed;
     enum player_result result = player_step(player, replica_input(r), &consumed);
-    r->in.at += consumed;
+    primary_link_consume(&r->link, consumed);
     r->place.offset += (int64_t)(player->played_offset - played_before);
     if (UNLIKELY(player->wants_ack || player->functions_left_out)) {
-        r->owes_word |= player->wants_ack;
+        r->link.owes_ack |= player->wants_ack;
         replica_leave_out(r, player->functions_left_out);
         player->wants_ack = false;
         player->functions_left_out = 0;
@@ -39,7 +39,7 @@ enum replica_pace replica_stream_step(struct replica *r)
     struct shard *shard = r->shard;
     enum replica_pace pace = REPLICA_GOES_ON;
     if (replica_input(r).len == 0) return REPLICA_HUNGERS;
-    r->stream_awaited_us = 0;
+    r->link.stream_awaited_us = 0;
     if (has_to_wait(shard, r->session)) return REPLICA_WAITS;
     /* A command that has some of its locks goes on, so that readers are not held up. */
     if (shard_has_mode(shard, SHARD_STALLS_REPLICATION) && !r->session->gathers_since_us)
@@ -57,7 +57,6 @@ void replica_stream_cut(struct replica *r)
 {
     struct session *session = r->session;
     player_discard(&r->player);
-    r->stream_awaited_us = 0;
     if (!session) return;
     shard_wait_end(session);
     session->block = SESSION_RUNNING;
