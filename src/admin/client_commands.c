@@ -4,6 +4,7 @@
  * test/blackbox/commands/server_commands_test.py. */
 #include "admin/client_filter.h"
 #include "shard/control.h"
+#include "replication/replica/promotion.h"
 #include "replication/replica/replica.h"
 #include "session/relay.h"
 #include "shard/rows.h"
@@ -131,7 +132,7 @@ void cmd_client_kill(struct command_context *ctx)
     uint16_t count;
     const struct scatter_part *parts = scatter_parts(ctx, &count);
     if (!parts) {
-        ask_about_clients(ctx, kill_here);
+        if (!promotion_refuses(ctx)) ask_about_clients(ctx, kill_here);
         return;
     }
     int64_t killed = relay_answers(ctx->session)->count;

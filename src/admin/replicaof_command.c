@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "admin/config.h"
+#include "replication/replica/promotion.h"
 #include "replication/replica/replica.h"
 
 static void ask_to_follow(struct command_context *ctx)
@@ -12,6 +13,7 @@ static void ask_to_follow(struct command_context *ctx)
     char text[CONFIG_HOST_MAX + NUMBER_I64_MAX + 2] = "no one";
     int64_t port = 0;
     if (!ends && !command_arg_range(ctx, 2, 0, UINT16_MAX, &port, "ERR Invalid master port")) return;
+    if (!ends && promotion_refuses(ctx)) return;
     if (ends && !config->master_host[0]) {
         reply_ok(ctx->reply);
     } else if (shard_node(ctx->shard)->cluster) {
@@ -24,6 +26,7 @@ static void ask_to_follow(struct command_context *ctx)
         reply_status(ctx->reply, "OK Already connected to specified master");
     } else {
         if (!ends) (void)snprintf(text, sizeof text, "%.*s %d", (int)host.len, host.ptr, (int)port);
+        promotion_note_replicaof(ctx, ends);
         config_tell(ctx, "replicaof", text);
     }
 }

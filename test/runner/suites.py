@@ -117,6 +117,7 @@ QUICK = [
     busy('templates', 1, 'test/blackbox/migration/templates_test.py --server {server} --shards 3'),
     busy('keydb', 1, 'test/blackbox/migration/keydb_test.py --server {server} --shards 3'),
     busy('migrate', 3, 'test/blackbox/migration/migrate_test.py --server {server} --shards 2'),
+    busy('promotion', 1, 'test/blackbox/migration/promotion_test.py --server {server} --shards 2'),
     busy('replication-stream', 1, 'test/blackbox/migration/replication_stream_test.py --server {server} --shards 2'),
     # persistence
     busy('data-directory', 4, 'test/blackbox/persistence/data_directory_test.py --server {server} --shards 2'),

@@ -4,6 +4,7 @@
  * the word that it acts by: so shard 0 knows when nobody lets a command in any more by an older one. */
 #include "replication/replica/replica_internal.h"
 
+#include "replication/replica/promotion.h"
 #include "session/waiter.h"
 
 #include <stdarg.h>
@@ -154,6 +155,12 @@ bool replica_reply_role(struct command_context *ctx)
 
 /* ---- the service ---- */
 
+static void start(struct shard *shard)
+{
+    promotion_start(shard);
+    replica_configure(shard);
+}
+
 static bool delays_stop(const struct shard *shard)
 {
     return replica_state(shard)->link != NULL;
@@ -162,7 +169,7 @@ static bool delays_stop(const struct shard *shard)
 const struct service replica_service = {
     .state_bytes = sizeof(struct replica_shard),
     .report_bytes = sizeof(struct replica_report),
-    .start = replica_configure,
+    .start = start,
     .stop = replica_free,
     .delays_stop = delays_stop,
     .report = replica_report,
@@ -170,6 +177,7 @@ const struct service replica_service = {
     .begin = replica_look,
     .complete = replica_take_completion,
     .after_commands = replica_step,
+    .published = promotion_note_message,
     .refuse = replica_refuse,
     .refuse_flags = replica_refuse_flags,
 };

@@ -83,6 +83,8 @@ struct replica_shard {
     struct replica *link;                /* shard 0, while it has to do with a master */
     uint8_t role;                        /* enum replica_role */
     char redirect[CONFIG_HOST_MAX + 24]; /* the last -REDIRECT error */
+    /* All shards use those of shard 0 (promotion.h): */
+    _Atomic bool is_detached, has_refused_sentinel;
 };
 
 static inline struct replica_shard *replica_state(const struct shard *shard)
