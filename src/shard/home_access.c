@@ -148,7 +148,7 @@ static bool read_needs_commit(const struct command_context *ctx)
 const char *home_access_begin(struct command_context *ctx, const struct session *session,
                               struct home_access *access)
 {
-    unsigned use = ctx->obeys ? 0 : home_use_of_call(ctx->home_keys, ctx->command, ctx->argv, ctx->argc);
+    unsigned use = home_use_of_call(ctx->home_keys, ctx->command, ctx->argv, ctx->argc);
     if (session && session->in_multi && ctx->command->flags & COMMAND_UNQUEUED)
         use = 0; /* WATCH will refuse */
     if (session && session->spares_home && use & HOME_FLUSHED) use = 0;

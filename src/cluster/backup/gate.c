@@ -29,6 +29,12 @@ static struct snapshot_verdict judge_backup(struct shard *shard, int64_t asked_u
                                      NULL};
 }
 
+static bool is_member(const struct cluster *cluster, uint64_t origin)
+{
+    return origin == cluster_origin(cluster) ||
+           origin == atomic_load(&cluster->nodes[origin % ORIGIN_NODES].origin);
+}
+
 struct snapshot_verdict backup_gate(struct shard *shard, const struct snapshot_request *request)
 {
     const struct placement_map *map = peers_state(shard)->map;
@@ -40,7 +46,9 @@ struct snapshot_verdict backup_gate(struct shard *shard, const struct snapshot_r
     if (!request->is_backup &&
         (cluster->home.store->is_switching || atomic_load(&cluster->wholeness.has_no_home_keys)))
         return (struct snapshot_verdict){SNAPSHOT_DELAYED, NULL};
-    /* A replica gets what the node lacks later, as changes. */
-    if (!request->is_backup && request->is_resumable) return (struct snapshot_verdict){SNAPSHOT_OWN, NULL};
+    if (request->loader && is_member(cluster, request->loader)) return refuse(FOLLOWER_OWN_LOAD);
+    /* A replica gets what the node lacks later, as changes. A load may not wait for them. */
+    if (!request->is_backup && request->is_resumable && !request->loader)
+        return (struct snapshot_verdict){SNAPSHOT_OWN, NULL};
     return judge_backup(shard, request->asked_us, holds_everything ? SNAPSHOT_OWN : SNAPSHOT_GATHERED);
 }

@@ -109,9 +109,10 @@ static bool run(struct player *p, const struct player_command *c)
         reply_error(ctx->reply, "ERR DB index is out of range");
         return false;
     }
+    p->writes += (c->command->flags & COMMAND_WRITE) != 0;
     p->lacks_db &= c->command->handler != cmd_select;
     /* As inside EXEC, such a command neither blocks nor leaves work for after its reply. */
-    ctx->in_multi = p->source == PLAYER_FILE || p->queue_count > 0 || c->command->flags & COMMAND_BLOCKING;
+    ctx->in_multi = p->source != PLAYER_MASTER || p->queue_count > 0 || c->command->flags & COMMAND_BLOCKING;
     bool was_paused = shard_env(shard)->expiry_paused;
     ctx->obeys = shard_env(shard)->expiry_paused = true;
     if (p->source == PLAYER_FILE)
@@ -209,7 +210,7 @@ static enum player_result play(struct player *p, struct slice *argv, int argc)
 /* A master sends empty lines to show that it is alive; a file has annotations such as "#TS:1700000000". */
 static enum player_result skip_line(struct player *p, struct slice input, size_t *consumed)
 {
-    if (input.ptr[0] != (p->source == PLAYER_MASTER ? '\n' : '#'))
+    if (input.ptr[0] != (p->source == PLAYER_FILE ? '#' : '\n'))
         return fail(p, p->offset, "expected a command in RESP format");
     const char *end = memchr(input.ptr, '\n', input.len);
     if (!end)
@@ -221,7 +222,7 @@ static enum player_result skip_line(struct player *p, struct slice input, size_t
 
 static enum player_result parse_and_play(struct player *p, struct slice input, size_t *consumed)
 {
-    bool is_master = p->source == PLAYER_MASTER;
+    bool is_master = p->source != PLAYER_FILE;
     struct resp_limits limits = {.bulk_len_max = is_master ? INT64_MAX / 2 : RDB_STRING_MAX};
     size_t len = 0;
     resp_args_clear(&p->args);

@@ -28,6 +28,8 @@ enum player_source {
     /* The player locks partitions as a client does. A transaction is at most client-query-buffer-limit
      * long. */
     PLAYER_MASTER,
+    /* The same, but the caller has locked all partitions. */
+    PLAYER_LOAD,
 };
 
 enum player_result {
@@ -53,6 +55,7 @@ struct player {
     enum player_source source;
     uint64_t offset;             /* of the next byte of the input */
     uint64_t played_offset;      /* all before it has run; behind `offset` inside a transaction */
+    uint64_t writes;             /* commands that have run and may have changed data */
     uint64_t functions_left_out; /* SCRIPT commands, which Redis sent before 7.0 */
     bool wants_ack;              /* REPLCONF GETACK has come */
     bool lacks_db;               /* its database does not exist here, until the next SELECT */

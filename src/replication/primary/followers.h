@@ -24,6 +24,7 @@
 #ifndef WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
 #define WEFT_REPLICATION_PRIMARY_FOLLOWERS_H
 
+#include "replication/replica/primary_link.h"
 #include "shard/service.h"
 
 extern const struct service followers_service;
@@ -49,12 +50,14 @@ int64_t followers_count_good(const struct node *node, const struct config *confi
 const char *followers_write_error(const struct shard *shard); /* NOREPLICAS while they are too few; or NULL */
 
 /* ---- shard 0: whether and how a snapshot is made ---- */
-#define FOLLOWER_ONLY_A_PART "This node holds only a part of the cluster's data, so it cannot have a replica"
+#define FOLLOWER_ONLY_A_PART PRIMARY_ONLY_A_PART ", so it cannot have a replica"
+#define FOLLOWER_OWN_LOAD    "A server or cluster cannot load from itself"
 
 struct snapshot_request {
     bool is_backup;    /* no changes follow it */
     bool is_resumable; /* by PSYNC. redis-cli before 6.2 asks for its backups as an old replica does */
     int64_t asked_us;  /* monotonic */
+    uint64_t loader;   /* primary_target.loader */
 };
 enum snapshot_source {
     SNAPSHOT_OWN,      /* the node's partitions, at one moment */

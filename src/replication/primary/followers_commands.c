@@ -54,6 +54,15 @@ static void take_version(struct follower_wish *wish, struct slice version)
         wish->kind = major >= 9 ? FOLLOWER_VALKEY_9 : FOLLOWER_VALKEY_8;
 }
 
+static void take_loader(struct follower_wish *wish, struct slice capability)
+{
+    const struct slice head = SLICE(PRIMARY_LOADER);
+    uint64_t loader;
+    if (capability.len > head.len && memcmp(capability.ptr, head.ptr, head.len) == 0 &&
+        number_parse_u64(capability.ptr + head.len, capability.len - head.len, &loader))
+        wish->loader = loader;
+}
+
 /* False: the error was replied. */
 static bool take_option(struct command_context *ctx, struct follower_wish *wish, int at)
 {
@@ -67,6 +76,7 @@ static bool take_option(struct command_context *ctx, struct follower_wish *wish,
     } else if (slice_is_word(name, "capa")) {
         if (slice_is_word(value, "rdb-channel-repl")) wish->kind = FOLLOWER_REDIS_8;
         wish->is_weft |= slice_is_word(value, "weft");
+        take_loader(wish, value);
     } else if (slice_is_word(name, "version")) {
         take_version(wish, value);
     } else if (slice_is_word(name, "rdb-only")) {

@@ -42,7 +42,7 @@ static const struct follower *ask_gate(struct shard *shard, struct followers *al
     for (struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++) {
         if (!follower_is(f, FOLLOWER_WAITS)) continue;
         const struct snapshot_request request = {f->session->wish->only_snapshot, f->session->wish->counts,
-                                                 f->asked_us};
+                                                 f->asked_us, f->session->wish->loader};
         const struct snapshot_verdict verdict =
             gate ? gate(shard, &request) : (struct snapshot_verdict){SNAPSHOT_OWN, NULL};
         CHECK(request.is_backup || verdict.source != SNAPSHOT_GATHERED);

@@ -18,7 +18,8 @@ struct follower_wish {
     char host[FOLLOWER_HOST_MAX]; /* "": where it comes from */
     uint16_t port;
     enum { FOLLOWER_SILENT, FOLLOWER_REDIS_8, FOLLOWER_VALKEY_8, FOLLOWER_VALKEY_9 } kind;
-    bool is_weft; /* its `kind` is that of Valkey 9 */
+    bool is_weft;    /* its `kind` is that of Valkey 9 */
+    uint64_t loader; /* primary_target.loader */
     bool only_snapshot;
     bool counts;               /* PSYNC: it knows offsets, and says how far it is */
     bool has_acked;            /* ... and has done so */

@@ -274,6 +274,7 @@ static const char *reason_to_refuse(const struct shard *shard, const struct foll
     int64_t now_us = shard_monotonic_us(shard);
     bool was_timed =
         all->timed_us && now_us - all->timed_us < shard_config(shard)->repl_timeout_s * SECOND_US;
+    if (wish->loader == primary_loader_of(shard_node(shard))) return FOLLOWER_OWN_LOAD;
     if (now_us < all->refuses_until_us) return all->refusal;
     if (lacks_extended_streams(shard, wish)) return NO_EXTENDED_STREAMS;
     if (!followers_timed_version(shard, wish) && (was_timed || rdb_output_has_field_ttls(shard_node(shard))))

@@ -141,7 +141,8 @@ void primary_link_dial(struct primary_link *link, const struct primary_target *t
     struct tls_slot *tls = target->has_tls ? &shard_node(shard)->tls[NODE_TLS_OUTGOING] : NULL;
     int error = 0;
     DCHECK(!link->conn && !primary_link_input(link).len);
-    if (link->tls_failure) secure_reload_outgoing(shard); /* the files may have been renewed */
+    /* The files may have been renewed. A load asks for TLS without a directive that would have loaded them. */
+    if (tls && (link->tls_failure || target->loader)) secure_reload_outgoing(shard);
     link->tls_failure = NULL;
     link->conn = tls_slot_connect(tls, shard_io(shard), target->host, target->port, link, &error);
     link->is_connected = link->is_paused = link->has_asked = false;
@@ -356,7 +357,7 @@ bool primary_link_has_failed(struct primary_link *link, const struct primary_tar
         fail(link, "the primary closed the connection");
     else if (link->lost)
         fail(link, "%s",
-             link->lost == ENOKEY ? "TLS requires tls-ca-cert-file or tls-ca-cert-dir"
+             link->lost == ENOKEY ? "TLS requires tls-ca-cert-file or tls-ca-cert-dir, and valid files"
                                   : strerror(link->lost));
     else if (is_late)
         fail(link, "the primary sent nothing for %" PRId64 " s (repl-timeout)", timeout_s);

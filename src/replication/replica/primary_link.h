@@ -12,6 +12,8 @@
 #ifndef WEFT_REPLICATION_REPLICA_PRIMARY_LINK_H
 #define WEFT_REPLICATION_REPLICA_PRIMARY_LINK_H
 
+#include <stdlib.h>
+
 #include "shard/service.h"
 
 #define PRIMARY_REDIAL_US 1000000 /* from one attempt to the next */
@@ -39,6 +41,12 @@ struct primary_target {
     uint64_t loader;   /* not 0: for a load, which a weft primary refuses to its own cluster */
     bool takes_backup; /* a snapshot without a place will do, if the primary refuses PSYNC */
 };
+
+/* primary_target.loader of a standalone node. That of a cluster member is its origin. */
+static inline uint64_t primary_loader_of(const struct node *node)
+{
+    return strtoull(node->run_id + NODE_ID_LEN - 16, NULL, 16) | 1;
+}
 
 enum primary_news {
     PRIMARY_NEEDS_INPUT,

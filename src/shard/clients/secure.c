@@ -173,7 +173,6 @@ bool secure_configure(struct shard *shard, char *error, size_t error_len)
 void secure_reload_outgoing(struct shard *shard)
 {
     char reason[TLS_ERROR_MAX];
-    if (!is_needed(&shard->config, NODE_TLS_OUTGOING)) return;
     struct tls_context *context = load(shard, &shard->config, NODE_TLS_OUTGOING, reason);
     if (context) tls_slot_set(&shard->node->tls[NODE_TLS_OUTGOING], context);
 }
