@@ -49,7 +49,7 @@ ROWS = (
     'cluster/slots',
     'cluster/sentinel',
     'cluster/forward',
-    'load load/members',
+    'load load/members load/primary',
     'doctor',
     'console',
     'telemetry telemetry/export',

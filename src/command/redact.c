@@ -37,6 +37,10 @@ bool command_arg_is_secret(const struct command *command, const struct slice *ar
     if (command->handler == cmd_hello) return is_secret_of_hello(argv, argc, index);
     if (command->handler == cmd_migrate) return is_secret_of_migrate(argv, index);
     if (command->handler == cmd_load_data) return index == 4; /* keys and values, by the megabyte */
+    /* All that names a primary, since a mistyped command may have its password anywhere. */
+    if (command->handler == cmd_load_stage)
+        return index > 2 && (argc > 4 || slice_is_word(argv[2], "primary"));
+    if (command->handler == cmd_load_resume) return index >= 2;
     if (command->handler == cmd_config_set)
         return index >= 3 && index % 2 == 1 && config_is_sensitive(argv[index - 1]);
     bool is_acl = command->container && strcmp(command->container->name, "acl") == 0;

@@ -2,6 +2,7 @@
 #include "load/loader.h"
 
 #include "base/number.h"
+#include "load/primary/primary.h"
 
 #define ARGS_MAX      12
 #define PIECE_MAX     (16U << 20)
@@ -90,6 +91,8 @@ static bool parse_count(struct slice word, uint64_t *count)
 static const char *stage_source(struct loader *loader, const struct load_call *call)
 {
     uint64_t bytes;
+    if (slice_is_word(call->argv[2], "primary"))
+        return loader_stage_primary(loader, call->argv + 3, call->argc - 3);
     if (slice_is_word(call->argv[2], "upload") && call->argc == 4)
         return parse_count(call->argv[3], &bytes) && bytes ? loader_stage_upload(loader, bytes) : NO_NUMBER;
     return SYNTAX_ERROR;
@@ -123,10 +126,14 @@ static const char *abort_load(struct loader *loader, const struct load_call *cal
     return loader_abort(loader);
 }
 
-static const char *refuse_unless_following(struct loader *loader, const struct load_call *call,
-                                           struct reply *reply)
+static const char *finish(struct loader *loader, const struct load_call *call, struct reply *reply)
 {
-    return "no load is following a primary";
+    return loader_finish_primary(loader, call->argv + 2, call->argc - 2);
+}
+
+static const char *resume(struct loader *loader, const struct load_call *call, struct reply *reply)
+{
+    return loader_resume_primary(loader, call->argv + 2, call->argc - 2);
 }
 
 static void add_text(struct reply *reply, const char *name, const char *text)
@@ -195,10 +202,10 @@ void cmd_load_status(struct command_context *ctx)
 
 void cmd_load_finish(struct command_context *ctx)
 {
-    serve(ctx, refuse_unless_following);
+    serve(ctx, finish);
 }
 
 void cmd_load_resume(struct command_context *ctx)
 {
-    serve(ctx, refuse_unless_following);
+    serve(ctx, resume);
 }

@@ -8,6 +8,7 @@
 
 #include "cluster/cluster.h"
 #include "load/members/members.h"
+#include "load/primary/primary.h"
 #include "replication/replica/replica.h"
 #include "shard/execute.h"
 #include "shard/home_access.h"
@@ -49,6 +50,7 @@ static void log_step(const struct loader *loader, enum loader_step before)
     case LOADER_BEGINNING:
         what = empties ? "is being aborted, which removes all data" : "replaces all data now";
         break;
+    case LOADER_FOLLOWING: what = "follows its primary. Clients can only read"; break;
     case LOADER_FAILED: what = "has failed, and has changed nothing: "; break;
     case LOADER_INTERRUPTED: what = "is interrupted: "; break;
     default:
@@ -90,6 +92,7 @@ bool loader_take(struct loader *loader, enum loader_event event)
     const struct load_record *record = load_state_record(shard_node(loader->shard));
     const struct loader_machine *machine = &loader->machine;
     const enum loader_step before = machine->step;
+    if (before == LOADER_ENDING) loader_describe(loader, &loader->finished);
     if (!loader_machine_take(&loader->machine, event, load_record_is_open(record))) return false;
     if (event == LOADER_ON_ABORT && machine->step == before) return true;
     end_step(loader);
@@ -183,6 +186,26 @@ const char *loader_start(struct loader *loader, uint64_t id)
     return why;
 }
 
+const char *loader_check_resume(struct loader *loader)
+{
+    const struct loader_target *target = loader_find_target(loader->shard);
+    return target->can_follow ? check_stage(loader, target, true) : "this topology cannot follow a primary";
+}
+
+void loader_resume(struct loader *loader, struct loader_source *source)
+{
+    const struct node *node = shard_node(loader->shard);
+    const struct load_record *record = load_state_record(node);
+    CHECK(record->phase == LOAD_FOLLOWING && !loader->source);
+    forget_progress(loader);
+    loader->source = source;
+    loader->target = loader_find_target(loader->shard);
+    loader->id = record->id;
+    loader->facts.keys = loader->applied_keys = record->keys;
+    loader->term = node->cluster ? atomic_load(&node->cluster->home.store->writer_term) : 0;
+    CHECK(loader_take(loader, LOADER_ON_RESUME));
+}
+
 const char *loader_abort(struct loader *loader)
 {
     const struct load_record *record = load_state_record(shard_node(loader->shard));
@@ -202,6 +225,11 @@ const char *loader_abort(struct loader *loader)
 
 /* ---- steps ---- */
 
+static bool is_polled(const struct loader_source *source)
+{
+    return source && source->calls->poll;
+}
+
 static enum loader_pace run_step(struct loader *loader)
 {
     const enum loader_step step = loader->machine.step;
@@ -209,6 +237,7 @@ static enum loader_pace run_step(struct loader *loader)
     if (why)
         return loader_fail(loader, "%s", why + (loader_is_temporary(why) ? strlen(LOADER_TRY_AGAIN) : 0));
     loader->waits_for = NULL;
+    if (is_polled(loader->source) && !loader->source->calls->poll(loader)) return LOADER_FAILS;
     switch (step) {
     case LOADER_STAGING: return loader->source->calls->stage(loader);
     case LOADER_VERIFYING: return loader_verify(loader);
@@ -221,8 +250,10 @@ static enum loader_pace run_step(struct loader *loader)
 static void background(struct shard *shard)
 {
     if (shard_node(shard)->cluster && shard_index(shard) == 0) members_run(shard);
-    struct loader *loader = loader_state(shard)->loader;
+    const bool follows = load_state_access(shard_node(shard)) == LOAD_ACCESS_READS && shard_index(shard) == 0;
+    struct loader *loader = follows ? loader_of(shard) : loader_state(shard)->loader;
     if (!loader) return;
+    if (follows && !loader_machine_is_busy(&loader->machine)) loader_recover_primary(loader);
     struct loader_source *ending = loader->ending_sources;
     loader->ending_sources = NULL;
     for (struct loader_source *next; ending; ending = next) {
@@ -258,7 +289,8 @@ static int64_t due_us(const struct shard *shard)
     if (own->access != atomic_load(&shard_node(shard)->load.access)) return SERVICE_AT_ONCE;
     enum loader_pace pace = own->member ? members_pace(own->member) : LOADER_SLEEPS;
     if (loader && loader->pace < pace) pace = loader->pace;
-    if (pace >= LOADER_SLEEPS && !(loader && loader->ending_sources)) return INT64_MAX;
+    if (pace >= LOADER_SLEEPS && !(loader && loader->ending_sources))
+        return loader && is_polled(loader->source) ? loader->source->due_us : INT64_MAX;
     return pace == LOADER_WORKS ? SERVICE_AT_ONCE : shard_monotonic_us(shard) + POLL_US;
 }
 

@@ -16,6 +16,7 @@
 #include "persist/shard/load.h"
 #include "shard/load_state.h"
 
+#define LOADER_NAME_MAX      (CONFIG_HOST_MAX + 16)
 #define LOADER_TEXT_MAX      600
 #define LOADER_SLICE_US      2000
 #define LOADER_SLICE_WINDOWS 16          /* of the file, whatever the clock says */
@@ -38,7 +39,8 @@ typedef enum loader_pace loader_step_run(struct loader *loader);
 
 /* The reply to LOAD STATUS. No text is NULL. */
 struct loader_status {
-    const char *state, *source, *replid, *waits_for, *error;
+    const char *state, *waits_for, *error;
+    char source[LOADER_NAME_MAX], replid[NODE_ID_LEN + 1];
     uint64_t id, number, node, bytes, total_bytes, keys, total_keys;
     int64_t offset, durable_offset;
 };
@@ -48,6 +50,7 @@ struct loader_status {
 struct loader_source {
     const struct loader_source_calls *calls;
     const char *name;           /* for LOAD STATUS */
+    int64_t due_us;             /* monotonic: the next call of `poll`, at the latest */
     struct loader_source *next; /* of those that are ending */
 };
 
@@ -57,7 +60,8 @@ struct loader_source_calls {
      * `is_last`, the shard is being destroyed. */
     bool (*end)(struct shard *shard, struct loader_source *source, bool is_last);
     /* The rest may be NULL. */
-    loader_step_run *follow; /* for LOADER_FOLLOWING; it writes that record */
+    bool (*poll)(struct loader *loader); /* before the function of each step. False: after loader_fail() */
+    loader_step_run *follow;             /* for LOADER_FOLLOWING; it writes that record */
     bool (*complete)(struct loader_source *source, const struct io_completion *completion);
     void (*describe)(const struct loader *loader, struct loader_status *status);
 };
@@ -115,9 +119,11 @@ struct loader {
     uint32_t snapshot;
     uint64_t round;
     int64_t round_us;
-    const char *waits_for;       /* or NULL; reset before each call of a step */
-    char error[LOADER_TEXT_MAX]; /* of LOADER_FAILED and LOADER_INTERRUPTED */
-    char text[LOADER_TEXT_MAX];  /* loader_format() */
+    uint64_t warned_revision;      /* of a record that waits for an operator */
+    struct loader_status finished; /* of the last load that has come to its end here; without its pointers */
+    const char *waits_for;         /* or NULL; reset before each call of a step */
+    char error[LOADER_TEXT_MAX];   /* of LOADER_FAILED and LOADER_INTERRUPTED */
+    char text[LOADER_TEXT_MAX];    /* loader_format() */
 };
 
 /* ---- loader.c. Requests return NULL, or why they are refused ---- */
@@ -149,6 +155,9 @@ static inline bool loader_is_temporary(const char *refusal)
 
 /* ---- status.c ---- */
 
+/* An idle loader goes on from a record in the phase LOAD_FOLLOWING, if the first of these returns NULL. */
+const char *loader_check_resume(struct loader *loader);
+void loader_resume(struct loader *loader, struct loader_source *source);
 void loader_describe(const struct loader *loader, struct loader_status *status);
 
 /* ---- file.c. False: it has called loader_fail() ---- */

@@ -40,6 +40,7 @@ bool loader_machine_take(struct loader_machine *machine, enum loader_event event
     case LOADER_ON_STAGE_TO_FOLLOW:
         return step <= LOADER_STAGED && enter(machine, LOADER_STAGING, LOADER_TO_FOLLOW);
     case LOADER_ON_START: return step == LOADER_STAGED && enter(machine, LOADER_CLOSING, machine->goal);
+    case LOADER_ON_RESUME: return !is_busy && is_open && enter(machine, LOADER_FOLLOWING, LOADER_TO_FOLLOW);
     case LOADER_ON_ABORT: return take_abort(machine, is_open);
     case LOADER_ON_STEP_DONE:
         return is_busy && step != LOADER_STAGED && enter(machine, next_step(machine), machine->goal);

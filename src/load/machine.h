@@ -41,6 +41,7 @@ enum loader_event {
     LOADER_ON_STAGE,
     LOADER_ON_STAGE_TO_FOLLOW,
     LOADER_ON_START,
+    LOADER_ON_RESUME, /* back to FOLLOWING, from its record */
     LOADER_ON_ABORT,
     LOADER_ON_STEP_DONE,
     LOADER_ON_FAILURE,

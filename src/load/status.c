@@ -1,8 +1,11 @@
 /* What LOAD STATUS says: the loader's own load, or else what the node's record says. See loader.h. */
 #include "load/loader.h"
 
+#include <stdio.h>
+
 #include "cluster/home/shard/service.h"
 #include "load/members/members.h"
+#include "load/primary/primary.h"
 
 static const char *const step_states[LOADER_STEPS] = {
     [LOADER_FAILED] = "failed",     [LOADER_STAGING] = "staging",   [LOADER_VERIFYING] = "verifying",
@@ -25,7 +28,7 @@ static void describe_own(const struct loader *loader, struct loader_status *stat
     status->error = loader->error;
     if (loader->waits_for) status->waits_for = loader->waits_for;
     if (!loader->source) return;
-    status->source = loader->source->name;
+    snprintf(status->source, sizeof status->source, "%s", loader->source->name);
     if (loader->source->calls->describe) loader->source->calls->describe(loader, status);
 }
 
@@ -39,17 +42,25 @@ static void describe_record(const struct loader *loader, const struct load_recor
     status->node = record->node;
     status->total_keys = record->keys;
     status->keys = record->phase == LOAD_BEGUN ? 0 : record->keys;
+    if (record->id == loader->finished.id) {
+        memcpy(status->source, loader->finished.source, sizeof status->source);
+        memcpy(status->replid, loader->finished.replid, sizeof status->replid);
+        status->offset = loader->finished.offset;
+    }
+    loader_describe_primary(loader, status);
     /* Only the home knows whether the load goes on, and whether its end was committed. */
     if ((is_open || was_interrupted) && record == &shard_node(loader->shard)->load.home &&
         !home_newest_commit(loader->shard).term) {
-        status->state = is_open ? "applying" : "ending";
+        status->state = record->phase == LOAD_FOLLOWING ? "following" : is_open ? "applying" : "ending";
         status->waits_for = "a home, which needs a majority of the voters";
     } else if (is_open) {
         status->state = "interrupted";
         status->error = was_interrupted ? loader->error
                                         : "the node that applied it has stopped, or is no longer the home";
+        if (record->phase == LOAD_FOLLOWING) loader_explain_primary(loader, status, was_interrupted);
     } else if (record->phase == LOAD_ENDED) {
         status->state = "done";
+        status->durable_offset = status->offset;
         if (was_interrupted && !record->node) status->error = loader->error;
     }
 }
@@ -58,8 +69,7 @@ void loader_describe(const struct loader *loader, struct loader_status *status)
 {
     const struct load_record *record = load_state_record(shard_node(loader->shard));
     const bool has_failed = loader->machine.step == LOADER_FAILED && loader->revision == record->revision;
-    *status = (struct loader_status){
-        .state = "none", .source = "", .replid = "", .waits_for = "", .error = "", .number = record->number};
+    *status = (struct loader_status){.state = "none", .waits_for = "", .error = "", .number = record->number};
     if (has_failed || loader_machine_is_busy(&loader->machine))
         describe_own(loader, status);
     else

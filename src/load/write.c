@@ -62,6 +62,12 @@ bool loader_write_record(struct loader *loader, enum load_phase phase)
     const struct node *node = shard_node(shard);
     struct partition *partition = node->partitions[node->cluster ? HOME_PARTITION : LOG_LIBRARY_PARTITION];
     struct load_record record = loader_make_record(loader, phase);
+    const struct load_record *last = load_state_record(node);
+    if (phase == LOAD_ENDED &&
+        last->phase == LOAD_FOLLOWING) { /* LOAD STATUS still says where it has ended */
+        record.detail_len = last->detail_len;
+        memcpy(record.detail, last->detail, last->detail_len);
+    }
     loader->waits_for = shard_is_paused(shard) ? "the end of CLIENT PAUSE" : "running commands";
     if (shard_is_paused(shard) || !(take_try(shard, partition) || take_insist(shard, partition)))
         return false;

@@ -3,6 +3,7 @@ import time
 
 from harness import equal, true
 import masters
+import samples
 
 DATABASES = (0, 1, 2, 5, 10)
 
@@ -27,6 +28,31 @@ def without_idle(value):
     if not isinstance(value, list):
         return value
     return [without_idle(v) for v in value if not (isinstance(v, list) and v[2:] == [b'pel-count', 0, b'pending', []])]
+
+
+def see(c, key):
+    """A master does not tell any replica when a consumer was seen, nor always of one that got nothing, or how many
+    entries a group has read."""
+    kind, deadline, value = samples.content(c, key)
+    if kind == b'hash' and not value:   # its fields are dead, and not freed yet
+        return b'none', -2, None
+    if kind == b'stream':
+        value = without_idle(samples.without(value, (b'seen-time', b'active-time', b'lag', b'entries-read')))
+    return kind, deadline, value
+
+
+def same(master, node):
+    """Key by key; returns how many there are."""
+    theirs, ours, count = master.conn(), node.conn(), 0
+    for db in DATABASES:
+        theirs('SELECT', db)
+        ours('SELECT', db)
+        keys = set(theirs('KEYS', '*') + ours('KEYS', '*'))
+        for key in keys:
+            if see(ours, key) != see(theirs, key):  # or a deadline has come between the two looks
+                equal(see(ours, key), see(theirs, key), '%r in %d' % (key, db))
+        count += len(keys)
+    return count
 
 
 def settle(master, *nodes):

@@ -141,7 +141,7 @@ void primary_link_dial(struct primary_link *link, const struct primary_target *t
     struct tls_slot *tls = target->has_tls ? &shard_node(shard)->tls[NODE_TLS_OUTGOING] : NULL;
     int error = 0;
     DCHECK(!link->conn && !primary_link_input(link).len);
-    /* The files may have been renewed. A load asks for TLS without a directive that would have loaded them. */
+    /* The files may have been renewed. A load asks for TLS without the directive that loads them. */
     if (tls && (link->tls_failure || target->loader)) secure_reload_outgoing(shard);
     link->tls_failure = NULL;
     link->conn = tls_slot_connect(tls, shard_io(shard), target->host, target->port, link, &error);

@@ -15,7 +15,7 @@ import masters  # noqa: E402
 import resp  # noqa: E402
 import samples  # noqa: E402
 import server as servers  # noqa: E402
-from as_replica import DATABASES, Writer, catch_up, follow, settle, without_idle  # noqa: E402
+from as_replica import Writer, catch_up, follow, same, settle  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from queries import wait_info  # noqa: E402
 
@@ -23,31 +23,6 @@ suite = Suite('replica')
 COMMANDS = int(os.environ.get('WEFT_MIGRATION_COMMANDS', '5000'))
 SEED = int(os.environ.get('WEFT_MIGRATION_SEED', '1'))
 READONLY = ('-', b"READONLY You can't write against a read only replica.")
-
-
-def see(c, key):
-    """A master does not tell any replica when a consumer was seen, nor always of one that got nothing, or how many
-    entries a group has read."""
-    kind, deadline, value = samples.content(c, key)
-    if kind == b'hash' and not value:   # its fields are dead, and not freed yet
-        return b'none', -2, None
-    if kind == b'stream':
-        value = without_idle(samples.without(value, (b'seen-time', b'active-time', b'lag', b'entries-read')))
-    return kind, deadline, value
-
-
-def same(master, node):
-    """Key by key; returns how many there are."""
-    theirs, ours, count = master.conn(), node.conn(), 0
-    for db in DATABASES:
-        theirs('SELECT', db)
-        ours('SELECT', db)
-        keys = set(theirs('KEYS', '*') + ours('KEYS', '*'))
-        for key in keys:
-            if see(ours, key) != see(theirs, key):  # or a deadline has come between the two looks
-                equal(see(ours, key), see(theirs, key), '%r in %d' % (key, db))
-        count += len(keys)
-    return count
 
 
 # ---------------------------------------------------------------- real masters

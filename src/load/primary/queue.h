@@ -1,0 +1,37 @@
+/* A queue for the commands that a primary sends while its snapshot is verified and applied. Left unread, they
+ * would exceed the primary's client-output-buffer-limit.
+ *
+ *     push ─▶ scratch file, only while the reader lags ─▶ window ─▶ reader
+ *
+ * All zeros: empty. Memory: a megabyte, or the one command that the reader waits for.
+ * Tests: test/blackbox/load/primary_test.py. */
+#ifndef WEFT_LOAD_PRIMARY_QUEUE_H
+#define WEFT_LOAD_PRIMARY_QUEUE_H
+
+#include "base/buffer.h"
+#include "io/scratch.h"
+#include "shard/shard.h"
+
+struct follow_queue {
+    struct buffer window;
+    size_t at;       /* the reader has used so much of the window */
+    bool is_starved; /* ... and cannot use the rest until more has come. The reader sets both */
+    struct io_scratch *file;
+    uint64_t written, read; /* bytes of the file */
+    bool is_full;           /* it takes no more until it has been read */
+};
+
+/* False: there is no room now. The file grows up to repl-backlog-disk-size, or half the free space. */
+bool follow_queue_push(struct follow_queue *queue, struct shard *shard, const char *directory,
+                       struct slice bytes);
+/* Gives a starved reader more of the file, if there is any. False: no memory, or the file cannot be read. */
+bool follow_queue_refill(struct follow_queue *queue, struct shard *shard);
+void follow_queue_free(struct follow_queue *queue, struct shard *shard);
+
+static inline struct slice follow_queue_window(const struct follow_queue *queue)
+{
+    const size_t len = buffer_len(&queue->window) - queue->at;
+    return (struct slice){len ? queue->window.begin + queue->at : "", len};
+}
+
+#endif
