@@ -48,7 +48,9 @@ void used_queue_drain(struct used_queue *queue, void (*read)(void *context, stru
 static struct eviction_settings own_settings(const struct cluster_thread *t)
 {
     const struct eviction_shared *shared = &t->shared->eviction;
-    return (struct eviction_settings){atomic_load(&shared->limit_bytes), atomic_load(&shared->mode), true};
+    const uint64_t limit_bytes = atomic_load(&shared->limit_bytes);
+    return (struct eviction_settings){limit_bytes, atomic_load(&shared->mode), true,
+                                      eviction_has_room(atomic_load(&shared->used_bytes), limit_bytes)};
 }
 
 static bool accepts(struct eviction_settings own, struct eviction_settings other)
@@ -70,6 +72,7 @@ static void find_partners(struct cluster_thread *t)
 {
     const struct eviction_settings own = own_settings(t);
     uint64_t partners = 0;
+    uint64_t with_room = 0;
     bool all_evict = own.limit_bytes;
     for (uint64_t nodes = t->status->nodes & ~node_id_bit(t->shared->node); nodes; nodes &= nodes - 1) {
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
@@ -79,9 +82,11 @@ static void find_partners(struct cluster_thread *t)
             partners |= node_id_bit(node);
         else if (other.are_known)
             t->eviction->apart |= node_id_bit(node);
+        if (other.has_room) with_room |= node_id_bit(node);
         all_evict &= other.limit_bytes != 0;
     }
     reconcile(t, partners & t->eviction->apart);
+    atomic_store(&t->shared->eviction.with_room, with_room);
     atomic_store(&t->shared->eviction.partners, partners);
     atomic_store(&t->shared->crdt.shares_evictions, partners != 0);
     atomic_store(&t->shared->crdt.all_members_evict, all_evict);
@@ -91,12 +96,15 @@ static void tell_settings(struct cluster_link *link)
 {
     const struct eviction_settings own = own_settings(link->thread);
     const struct eviction_settings told = link->told_eviction;
-    if (told.are_known && told.limit_bytes == own.limit_bytes && told.mode == own.mode) return;
+    if (told.are_known && told.limit_bytes == own.limit_bytes && told.mode == own.mode &&
+        told.has_room == own.has_room)
+        return;
     find_partners(link->thread); /* before the peer does, which then begins a repair and sends notices */
     const size_t begun = link_message_begin(&link->out, LINK_EVICTION);
     write_byte(&link->out, own.mode);
     write_varint(&link->out, own.limit_bytes);
     write_word(&link->out, own.limit_bytes ? atomic_load(&link->thread->shared->eviction.hash_seed) : 0);
+    if (link->protocol >= PROTOCOL_0_5) write_byte(&link->out, own.has_room);
     link_message_end(&link->out, begun);
     link->told_eviction = own;
 }
@@ -106,6 +114,7 @@ static void take_settings(struct cluster_link *link, struct reader *reader)
     struct eviction_settings settings = {.mode = read_byte(reader), .are_known = true};
     settings.limit_bytes = read_varint(reader);
     const uint64_t hash_seed = read_word(reader);
+    settings.has_room = link->protocol >= PROTOCOL_0_5 && read_byte(reader);
     if (reader->failed) return;
     link->thread->eviction->hash_seeds[link->log->node] = hash_seed;
     link->thread->eviction->of[link->log->node] = settings;

@@ -12,7 +12,11 @@
  *    If the link to the receiver is broken, another peer passes the message on.
  *    Whatever exceeds a bound or meets a busy partition is dropped. That costs only hit rate.
  *
- *     LINK_EVICTION   enum config_eviction u8 | maxmemory, or 0 if it never evicts | hash seed u64
+ * While both partners have room, an eviction is *needless*: it dates from a lower maxmemory, or from data
+ * that has gone since. The other partner then keeps the key, and it returns to the first.
+ *
+ *     LINK_EVICTION   enum config_eviction u8 | maxmemory, or 0 if it never evicts | hash seed u64 |
+ *                     has room u8, from protocol 12
  *     LINK_USED       receiving node u8 | database u8 | { partition u8 | short hash u32 }*
  *
  * Tests: test/blackbox/memory/shared_eviction_test.py, the simulator. */
@@ -42,18 +46,24 @@ struct used_queue {
 struct eviction_settings {
     uint64_t limit_bytes; /* 0: it never evicts */
     uint8_t mode;         /* enum config_eviction */
-    bool are_known;
+    bool are_known, has_room;
 };
+
+static inline bool eviction_has_room(int64_t used_bytes, uint64_t limit_bytes)
+{
+    return used_bytes < (int64_t)(limit_bytes / 8 * 7);
+}
 
 struct eviction_shared {
     /* From shard 0. */
     _Atomic uint64_t limit_bytes, hash_seed;
+    _Atomic int64_t used_bytes;
     _Atomic uint8_t mode;
     /* From the shards. */
     struct used_queue outgoing;
     struct shared_bitmap wanted[ORIGIN_NODES]; /* partitions in which that node has kept keys */
     /* To the shards. */
-    _Atomic uint64_t partners; /* node IDs */
+    _Atomic uint64_t partners, with_room; /* node IDs */
     struct used_queue incoming;
     /* For INFO. */
     _Atomic uint64_t followed;

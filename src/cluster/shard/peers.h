@@ -173,6 +173,7 @@ bool peers_repair_awaits_wal(const struct peers_shard *own, const struct cluster
 void peers_share_use(struct peers_shard *own); /* in each iteration */
 void peers_note_use(struct shard *shard, unsigned partition, uint8_t db, struct slice key);
 bool peers_shares_evictions(const struct cluster *cluster, unsigned node);
+bool peers_evicted_needlessly(const struct peers_shard *own, unsigned node);
 /* The partition is held. */
 void peers_take_notice(struct peers_shard *own, const struct frame_batch *batch,
                        const struct frame_entry *entry);

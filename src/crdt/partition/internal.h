@@ -215,6 +215,7 @@ struct crdt {
     bool has_counted_slice;  /* as a conflict, of the key that a repair joins in slices */
     bool keeps_evicted;      /* crdt_repair_keep_evicted() */
     bool shares_with_source; /* crdt_repair_share_evictions() */
+    bool keeps_unused;       /* ... and its `are_needless` */
     bool follows_notice;
     struct buffer changed_cells; /* names, for stream_refresh() */
     struct buffer side_name, text, encoded, copy;

@@ -78,6 +78,7 @@ bool eviction_notice_read(struct slice bytes, unsigned databases, struct evictio
     notice->policy = read_byte(&reader);
     notice->rank = read_varint(&reader);
     notice->key = read_rest(&reader);
+    notice->is_needless = false;
     notice->kind = kind <= NOTICE_INVALIDATED ? kind : NOTICE_EVICTED;
     return !reader.failed && kind <= NOTICE_INVALIDATED && notice->db < databases;
 }
@@ -94,11 +95,12 @@ static bool may_evict(const struct open_key *k)
 
 /* True: it has told the others. This node's victims count too, since a peer that has just restarted takes all
  * its keys for recently used. */
-static bool keeps(struct open_key *k, uint64_t victim_rank)
+static bool keeps(struct open_key *k, uint64_t victim_rank, bool even_unused)
 {
     const struct store_env *env = k->crdt->partition->env;
     const uint64_t usual_rank = evict_usual_rank(env);
-    if (k->note.is_behind ||
+    if (k->note.is_behind) return false;
+    if (!even_unused &&
         !evict_is_in_use(k->entry->item, env, victim_rank > usual_rank ? victim_rank : usual_rank))
         return false;
     post(k, NOTICE_KEPT, 0, &(struct vector){0});
@@ -114,9 +116,10 @@ bool crdt_take_notice(struct crdt *crdt, const struct eviction_notice *notice, s
     key_open(&k, crdt, notice->db, notice->key);
     vector_read(&crdt->known, dots);
     const bool may_keep =
-        notice->kind == NOTICE_EVICTED && notice->policy == crdt->partition->env->config->maxmemory_policy;
+        notice->kind == NOTICE_EVICTED &&
+        (notice->is_needless || notice->policy == crdt->partition->env->config->maxmemory_policy);
     const bool evicts = notice->kind != NOTICE_KEPT && may_evict(&k) && concerns(&crdt->known, k.expiry) &&
-                        !(may_keep && keeps(&k, notice->rank));
+                        !(may_keep && keeps(&k, notice->rank, notice->is_needless));
     const bool is_wanted = notice->kind == NOTICE_KEPT && key_is_absent(&k);
     /* It may have passed the notice that it answers. */
     if (notice->kind == NOTICE_KEPT && k.entry->item) usage_touch(k.entry->item, crdt->partition->env);
@@ -130,10 +133,11 @@ bool crdt_take_notice(struct crdt *crdt, const struct eviction_notice *notice, s
 
 /* ---- repairs ---- */
 
-void crdt_repair_share_evictions(struct crdt *crdt)
+void crdt_repair_share_evictions(struct crdt *crdt, bool are_needless)
 {
     removals_narrow(crdt);
     crdt->shares_with_source = true;
+    crdt->keeps_unused = are_needless;
     crdt->keeps_evicted = false;
 }
 
@@ -178,7 +182,7 @@ static enum settlement settle_held(struct open_key *k, const struct key_message 
     if (!may_evict(k) || !evicted_any(&crdt->their_missing, k->key.db) || !concerns(&crdt->known, k->expiry))
         return SETTLE_BY_JOIN;
     if (!is_current(k, theirs)) return SETTLE_BY_JOIN;
-    if (crdt->shares_with_source) return keeps(k, 0) ? SETTLE_KEEP : SETTLE_EVICT;
+    if (crdt->shares_with_source) return keeps(k, 0, crdt->keeps_unused) ? SETTLE_KEEP : SETTLE_EVICT;
     return k->note.is_behind ? SETTLE_BY_JOIN : SETTLE_KEEP;
 }
 

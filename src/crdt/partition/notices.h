@@ -3,7 +3,7 @@
  * A node that evicts a key sends a *notice*. Notices have no dots and change no merge rule, since any cache
  * may evict any key at any time.
  *
- *     EVICTED      ─▶ the peer evicts it too, or answers KEPT if its clients use the key
+ *     EVICTED      ─▶ the peer evicts it too, or answers KEPT if its clients use the key or both have room
  *     KEPT         ─▶ a peer that lacks the key asks for a repair, which brings it back
  *     DROPPED      ─▶ the peer evicts it too. The key has lost something, so a repair could not bring it back
  *     INVALIDATED  ─▶ the same for every node that evicts: a command has missed the key
@@ -33,6 +33,7 @@ struct eviction_notice {
     uint8_t db, policy; /* the sender's maxmemory-policy, */
     uint64_t rank;      /* ... and the key's rank by that (store/evict.h) */
     struct slice key;
+    bool is_needless; /* not sent: the receiver finds that both nodes have room */
 };
 
 bool eviction_notice_read(struct slice bytes, unsigned databases,
@@ -44,6 +45,6 @@ bool crdt_take_notice(struct crdt *crdt, const struct eviction_notice *notice, s
                       bool passes_on);
 
 /* After crdt_repair_begin(), if this node shares evictions with the source. */
-void crdt_repair_share_evictions(struct crdt *crdt);
+void crdt_repair_share_evictions(struct crdt *crdt, bool are_needless);
 
 #endif

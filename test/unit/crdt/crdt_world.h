@@ -856,7 +856,7 @@ static void import_state(struct node *to, const struct transfer *transfer)
     translate(to, &transfer->aliases, &translation);
     struct slice summary = localize(&translation, CRDT_SUMMARY, next_message(transfer, &at));
     assert_true(crdt_repair_begin(to->crdt, summary));
-    if (transfer->is_shared) crdt_repair_share_evictions(to->crdt);
+    if (transfer->is_shared) crdt_repair_share_evictions(to->crdt, false);
     free_message(summary);
     for (struct slice key; (key = next_message(transfer, &at)).ptr;) {
         key = localize(&translation, CRDT_KEY, key);

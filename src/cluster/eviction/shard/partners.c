@@ -9,6 +9,11 @@
 #define USED_DELAY_US    20000
 #define GIVEN_US         5000000 /* so long after a repair from here, its receiver's notices may be older */
 
+static int64_t used_bytes(const struct shard *shard)
+{
+    return atomic_load_explicit(&shard_node(shard)->budget.used_bytes, memory_order_relaxed);
+}
+
 /* ---- use ---- */
 
 void peers_note_use(struct shard *shard, unsigned partition, uint8_t db, struct slice key)
@@ -62,6 +67,8 @@ void peers_share_use(struct peers_shard *own)
     struct store_env *env = shard_env(own->shard);
     const bool shares =
         atomic_load_explicit(&shared->partners, memory_order_relaxed) && usage_ranks(env->config);
+    if (env->config->maxmemory_bytes && shard_index(own->shard) == 0)
+        atomic_store_explicit(&shared->used_bytes, used_bytes(own->shard), memory_order_relaxed);
     env->share_use = shares ? share_use : NULL;
     if (shares) usage_set_period(env);
     if (buffer_len(&own->used)) send_use(own);
@@ -77,6 +84,12 @@ bool peers_shares_evictions(const struct cluster *cluster, unsigned node)
     return atomic_load(&cluster->eviction.partners) >> node & 1;
 }
 
+bool peers_evicted_needlessly(const struct peers_shard *own, unsigned node)
+{
+    return atomic_load(&own->cluster->eviction.with_room) >> node & 1 &&
+           eviction_has_room(used_bytes(own->shard), shard_config(own->shard)->maxmemory_bytes);
+}
+
 void peers_take_notice(struct peers_shard *own, const struct frame_batch *batch,
                        const struct frame_entry *entry)
 {
@@ -88,6 +101,7 @@ void peers_take_notice(struct peers_shard *own, const struct frame_batch *batch,
     struct eviction_notice notice;
     CHECK(eviction_notice_read(entry->bytes, PARTITION_DATABASES_MAX, &notice));
     if (notice.kind != NOTICE_INVALIDATED && !peers_shares_evictions(cluster, node)) return;
+    notice.is_needless = peers_evicted_needlessly(own, node);
     const bool has_given =
         part->sources || (part->gave_us && shard_monotonic_us(own->shard) < part->gave_us + GIVEN_US);
     if (crdt_take_notice(part->crdt, &notice, entry->seen, has_given))

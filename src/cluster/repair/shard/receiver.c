@@ -206,7 +206,8 @@ static void join(struct peers_shard *own, unsigned p)
         exchange->status = repair_receiver_resume(exchange->receiver, &exchange->out);
         if (exchange->first->kind == PARCEL_COMPARE) crdt_repair_keep_evicted(part->crdt);
         if (peers_shares_evictions(own->cluster, exchange->first->route->node))
-            crdt_repair_share_evictions(part->crdt);
+            crdt_repair_share_evictions(part->crdt,
+                                        peers_evicted_needlessly(own, exchange->first->route->node));
         exchange->has_missing |= crdt_repair_source_has_missing(part->crdt);
     }
     own->joined_keys = own->joined_hash = 0;
