@@ -122,7 +122,9 @@ static struct home_letter *create_begin(const struct home_thread *own)
     const bool is_patch = own->source.state == SOURCE_STAGES_PATCH;
     struct home_letter *letter =
         home_letter_create(is_patch ? HOME_PATCH_BEGIN : HOME_COPY_BEGIN, SLICE(""), SLICE(""));
-    if (letter) letter->mark.group = own->status->group;
+    if (letter)
+        letter->mark =
+            (struct home_mark){.group = own->status->group, .voters = own->status->home_log.voters};
     return letter;
 }
 

@@ -319,6 +319,31 @@ static void a_node_that_remembers_a_group_does_not_found_alone(void **state)
     net_destroy(net);
 }
 
+/* Nodes 1 and 2 have begun again with empty disks. Node 3 returns while they have a home, or restart. */
+static void a_log_without_a_majority_displaces_none_that_has_one(void **state)
+{
+    for (int restarts = 0; restarts < 2; restarts++) {
+        struct net *net = founded(3);
+        net_stop(net, 3);
+        FOR_EACH_NODE(id, FIRST(2)) {
+            net_kill(net, id);
+            net_lose_record(&net->nodes[id]);
+            net->nodes[id].facts.members = FIRST(2);
+            net_start(net, id, 0);
+        }
+        assert_true(net_settle(net, FIRST(2), 5000));
+        const uint64_t group = net->nodes[1].status->group;
+        FOR_EACH_NODE(id, restarts ? FIRST(2) : 0) net_stop(net, id);
+        FOR_EACH_NODE(id, FIRST(3)) {
+            net->nodes[id].facts.members = FIRST(3);
+            if (!net->nodes[id].lease) net_start(net, id, net->nodes[id].disk.log);
+        }
+        assert_true(net_settle(net, FIRST(3), 10000));
+        FOR_EACH_NODE(id, FIRST(3)) assert_int_equal(net->nodes[id].status->group, group);
+        net_destroy(net);
+    }
+}
+
 static void only_one_half_of_the_voters_founds_again(void **state)
 {
     struct net *net = founded(2);
@@ -428,6 +453,7 @@ int main(void)
         cmocka_unit_test(a_stalled_home_is_replaced_with_a_voter_that_it_does_not_reach),
         cmocka_unit_test(an_ailing_home_that_cannot_be_replaced_stays),
         cmocka_unit_test(a_node_that_remembers_a_group_does_not_found_alone),
+        cmocka_unit_test(a_log_without_a_majority_displaces_none_that_has_one),
         cmocka_unit_test(only_one_half_of_the_voters_founds_again),
         cmocka_unit_test(a_founder_reports_the_group_that_its_voters_remember),
         cmocka_unit_test(a_loss_by_an_added_voter_is_reported),

@@ -1,5 +1,6 @@
-/* Which group a node belongs to. Groups that were founded apart have unrelated logs. When they meet, the one
- * with more voters wins, or else the older one; but a node moves only to a group that can have a home. */
+/* Which group a node belongs to. Groups that were founded apart have unrelated logs. When they meet, one
+ * that has lost its majority loses. Otherwise the one with more voters wins, or else the older one. A node
+ * moves only to a group that can have a home. */
 #include "cluster/home/lease/internal.h"
 
 /* What this node hears of a group. */
@@ -26,8 +27,24 @@ static struct claim claim_of(const struct lease *lease, uint64_t group)
     return claim;
 }
 
-static bool outranks(const struct claim *a, const struct claim *b)
+/* Do so many of its voters lack its log that the others are no majority? Silence does not show that. But a
+ * silent voter of a group that was founded later has left this one. */
+static bool has_lost_majority(const struct lease *lease, const struct claim *claim, const struct claim *rival)
 {
+    const bool is_earlier =
+        claim->group < rival->group && !home_groups_are_related(claim->group, rival->group);
+    uint64_t holders = ~(lease->known | bit_of(lease->origin) | (is_earlier ? rival->log.voters : 0));
+    if (lease->facts.log.group == claim->group) holders |= bit_of(lease->origin);
+    FOR_EACH_NODE(node, lease->known) {
+        if (lease->peers[node].said.log.group == claim->group) holders |= bit_of(node);
+    }
+    return !claim->has_home && !is_majority(holders, claim->log.voters);
+}
+
+static bool outranks(const struct lease *lease, const struct claim *a, const struct claim *b)
+{
+    const bool has_lost = has_lost_majority(lease, a, b);
+    if (has_lost != has_lost_majority(lease, b, a)) return !has_lost;
     /* One continues the other, whose voters have come back. They must not undo what was written since. */
     if (home_groups_are_related(a->group, b->group) && !(a->has_home && b->has_home))
         return a->has_home != b->has_home ? a->has_home : home_mark_is_before(&b->log, &a->log);
@@ -62,7 +79,7 @@ static uint64_t best_group(const struct lease *lease)
             !may_return(lease, group, node))
             continue;
         bool is_hopeless = !ours.has_home && !is_majority(~lease->facts.forgotten, ours.log.voters);
-        if (is_hopeless || outranks(&theirs, &ours)) best = group;
+        if (is_hopeless || outranks(lease, &theirs, &ours)) best = group;
     }
     return best;
 }

@@ -69,13 +69,13 @@ static bool apply_entry(struct home_shard *own, const struct home_letter *letter
     return true;
 }
 
-static bool begin_copy(struct home_shard *own, uint64_t next_group)
+static bool begin_copy(struct home_shard *own, const struct home_mark *next)
 {
     const bool is_blank = home_store_is_blank(own->store);
     const struct bitmap256 changed = is_blank ? (struct bitmap256){0} : bitmap_all();
     const struct home_share share = all_siblings(own);
     if (!home_lock_siblings(own, changed)) return false;
-    if (!is_blank) home_orphans_keep(own, next_group);
+    if (!is_blank) home_orphans_keep(own, next);
     home_copy_cancel(own->shared->work, UINT64_MAX);
     own->shared->work->is_broken = false;
     own->store->is_switching = own->store->mark.term != 0;
@@ -207,7 +207,7 @@ static bool carry_out(struct home_shard *own, const struct home_letter *letter)
     struct home_work *work = own->shared->work;
     switch ((enum home_letter_kind)letter->letter.kind) {
     case HOME_ENTRY: return work->is_broken || apply_entry(own, letter);
-    case HOME_COPY_BEGIN: return begin_copy(own, letter->mark.group);
+    case HOME_COPY_BEGIN: return begin_copy(own, &letter->mark);
     case HOME_COPY_PART: return work->is_broken || apply_part(own, home_letter_bytes(letter));
     case HOME_COPY_END: return end_copy(own, letter);
     case HOME_OPEN: return open_term(own, letter->mark);

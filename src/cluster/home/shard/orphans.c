@@ -1,5 +1,5 @@
 /* When two groups that were founded apart meet (cluster/home/lease/lease.h), a copy replaces the home keys of
- * the losing one. Its last home writes them as ordinary keys, which the winner adopts if its patterns
+ * the losing one. One of its nodes writes them as ordinary keys, which the winner adopts if its patterns
  * match. */
 #include "cluster/home/shard/move.h"
 
@@ -7,12 +7,26 @@
 
 #include "store/rdb/rdb_entry.h"
 
-void home_orphans_keep(struct home_shard *own, uint64_t next_group)
+/* That is the last home. But an older group with as many voters loses only because most of them have lost
+ * their disks. If the last home is among those, the first of the others takes its place. */
+static bool is_only_source(const struct home_shard *own, const struct home_mark *next)
+{
+    const struct home_mark *mark = &own->store->mark;
+    const uint64_t self = node_id_bit(move_cluster(own)->node);
+    const uint64_t last_home = node_id_bit(home_of_term(mark->term));
+    if (!mark->voters || last_home == self) return true;
+    const uint64_t survivors = mark->voters & ~next->voters & move_nodes_in_reach(own);
+    return mark->group < next->group &&
+           __builtin_popcountll(mark->voters) >= __builtin_popcountll(next->voters) &&
+           next->voters & last_home && !(survivors & (self - 1));
+}
+
+void home_orphans_keep(struct home_shard *own, const struct home_mark *next)
 {
     const struct home_mark *mark = &own->store->mark;
     struct move_orphans *orphans = &moves_of(own)->orphans;
-    const bool is_only_source = !mark->voters || home_of_term(mark->term) == move_cluster(own)->node;
-    if (!mark->group || home_groups_are_related(mark->group, next_group) || !is_only_source) return;
+    if (!mark->group || home_groups_are_related(mark->group, next->group) || !is_only_source(own, next))
+        return;
     struct move_scan scan = {0};
     struct buffer batch = {0};
     for (bool has_more = true; has_more && !orphans->keys.failed; buffer_clear(&batch)) {

@@ -137,7 +137,8 @@ static inline void home_note_stray(struct shard *shard, struct cluster *cluster,
 }
 
 /* ---- orphans.c ---- */
-void home_orphans_keep(struct home_shard *own, uint64_t next_group); /* before a copy; all are locked */
+/* Before a copy, of which `next` has the group and its voters. All are locked. */
+void home_orphans_keep(struct home_shard *own, const struct home_mark *next);
 
 /* ---- settings.c ---- */
 void home_settings_close(struct home_work *work);
