@@ -320,6 +320,7 @@ static void home_take_lease(struct cluster_link *link, struct reader *reader)
     if (!follow_shards(t) || home_link_to(t, link->log->node) != link->id) return;
     const struct lease_facts facts = facts_of(t);
     reader_require(reader, lease_receive(t->home->lease, &facts, link->log->origin, message));
+    home_view_follow_members(t);
     home_publish_commit(t);
 }
 

@@ -8,7 +8,8 @@ static void publish(struct home_shared *home)
     struct home_view *view = &home->view;
     const struct home_settings *settings = &view->settings;
     const struct slice old_text = home_text_slice(&settings->patterns);
-    struct slice new_text = home_text_slice(settings->written.term ? &settings->next : &view->configured);
+    struct slice new_text =
+        settings->written.term ? home_text_slice(&settings->next) : home_view_configured(view);
     if (view->has_request && !home_settings_are_moving(settings)) new_text = home_text_slice(&view->request);
     const bool is_same = home_text_is(&view->old_text, old_text) && home_text_is(&view->new_text, new_text);
     const bool needs_keys = !is_same && (old_text.len || new_text.len);
@@ -115,6 +116,40 @@ bool home_patterns(struct home_shared *home, struct home_text *in_force, struct 
 }
 
 /* ---- links ---- */
+
+/* Witnesses do not count: they may have been left without the patterns. */
+static bool do_members_lack_patterns(const struct cluster_thread *t)
+{
+    uint64_t members = t->status->nodes;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++)
+        if (t->status->table.entries[node].flags & MEMBER_IS_WITNESS) members &= ~node_id_bit(node);
+    const uint64_t dormant = t->home->status->dormant & members;
+    return dormant && 2 * __builtin_popcountll(dormant) >= __builtin_popcountll(members);
+}
+
+/* A first home needs the votes of all members, so this comes before its election. A member's edit of the
+ * patterns follows as a request. */
+void home_view_follow_members(struct cluster_thread *t)
+{
+    struct home_shared *home = &t->shared->home;
+    struct home_view *view = &home->view;
+    if (LIKELY(!t->home->status->dormant) || !t->status->is_latecomer || !do_members_lack_patterns(t)) return;
+    io_mutex_lock(&view->lock);
+    const bool overrules =
+        home_view_configured(view).len && !view->settings.written.term && !view->has_request;
+    if (overrules) {
+        atomic_store(&view->is_overruled, true);
+        atomic_store(&home->wants_home, false);
+        publish(home);
+    }
+    io_mutex_unlock(&view->lock);
+    if (!overrules || t->stop_us) return;
+    cluster_say(
+        t, CONFIG_LOG_WARNING,
+        "This node is configured with home keys, but its cluster has none. Unless a member's file "
+        "has been edited, all keys stay ordinary ones. To change that, use CONFIG SET cluster-home-keys");
+    t->host.wake_shards(t->host.context, UINT64_MAX);
+}
 
 static void home_view_fill(struct cluster_link *link)
 {

@@ -51,6 +51,7 @@ static void load(struct membership *m, const struct membership_event *event)
     if (m->status.state != MEMBERSHIP_LOADING && m->status.state != MEMBERSHIP_WAITING) return;
     if (event->table.len && member_table_join(&m->status.table, event->table) == MEMBER_TABLE_INVALID)
         report(m, CAUSE_BAD_SAVED_TABLE, 0, NULL);
+    m->status.is_latecomer = m->status.table.cluster_id != 0;
     for (unsigned i = 0; i < m->options.seed_count; i++) m->targets[FIRST_SEED + i].reached_ms = m->now_ms;
     /* Replaying the WAL can fill the side table, and no member has had a chance to confirm anything yet. */
     for (unsigned node = 0; node < ORIGIN_NODES; node++) m->confirmed_ms[node] = m->now_ms;
@@ -92,6 +93,7 @@ static bool yields_to(const struct membership *m, const struct member_entry *riv
 
 static void hear_gossip(struct membership *m, struct link *link, const struct membership_event *event)
 {
+    const uint64_t cluster_id = m->status.table.cluster_id;
     bool has_state = event->state > MEMBERSHIP_LOADING && event->state <= MEMBERSHIP_SERVING;
     enum member_join result =
         has_state ? member_table_join(&m->status.table, event->table) : MEMBER_TABLE_INVALID;
@@ -100,6 +102,8 @@ static void hear_gossip(struct membership *m, struct link *link, const struct me
         return;
     }
     m->generation += result == MEMBER_TABLE_CHANGED;
+    m->status.is_latecomer |=
+        link->peer_state == MEMBERSHIP_LOADING && m->status.table.cluster_id != cluster_id;
     link->peer_state = event->state;
 }
 
@@ -114,20 +118,22 @@ static void change_factor(struct membership *m, uint8_t factor)
     m->generation++;
 }
 
-/* A configured factor counts here only if the cluster has none. So a restart does not undo a CONFIG SET, and
+/* A configured factor counts here only if the cluster is new. So a restart does not undo a CONFIG SET, and
  * a new node takes the cluster's factor. An edit comes as ON_FACTOR (cluster/settings/rule.h). */
 static void propose_factor(struct membership *m)
 {
     struct member_table *table = &m->status.table;
     const struct member_entry *known = &table->entries[own_node(m)];
+    bool counts = !table->cluster_id;
     if (known->version && known->origin != m->status.origin && !m->status.is_returning) {
+        counts |= known->factor != m->options.factor; /* a member's edit, which need not wait */
         m->status.is_returning = true;
         m->status.is_factor_edited =
             known->factor != m->options.factor &&
             !config_may_be_rewritten(m->options.factor_author, known->version < MEMBER_VERSION_NOTES);
         m->generation++;
     }
-    if (!m->options.factor || table->factor_version) return;
+    if (!counts || !m->options.factor || table->factor_version) return;
     table->factor_version = 1;
     table->factor = m->options.factor;
     m->generation++;
@@ -430,10 +436,10 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     handle(m, event);
     if (m->status.state != MEMBERSHIP_LOADING) {
         links_expire(m);
+        propose_factor(m);
         advance_start(m);
         require_oldest_protocol(m);
         routes_advance(m);
-        propose_factor(m);
         if (!m->has_left) claim_entry(m);
         links_dial(m);
         links_gossip(m);

@@ -38,7 +38,7 @@
  * Only a node writes its own entry of the member table, apart from FORGET, and it overwrites any other that
  * it finds there. So a forgotten node that returns is a member again. An entry names the origin that it has
  * overwritten: a process that finds itself named has a rival with the same node ID. Links and routes go by
- * origin, so both stay linked, and both report it.
+ * origin, so both stay linked unless the caller refuses one (link/admission.h), and both report it.
  *
  * Invariants, checked after each step:
  *  1. At most one link is open to an origin, and none to this node's own.
@@ -223,6 +223,7 @@ struct membership_status {
     bool has_all_seeds;               /* each has sent its table, has left, or is this node */
     bool has_other_seed;              /* than this node; valid with `has_all_seeds` */
     bool drains;
+    bool is_latecomer;     /* its cluster had begun to serve before this process met it */
     bool is_returning;     /* the table has named an earlier start of this node */
     bool is_factor_edited; /* since this node's last start */
     struct member_table table;

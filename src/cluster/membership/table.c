@@ -192,10 +192,19 @@ static bool are_entries_valid(struct reader reader, uint8_t format)
     return !reader.failed;
 }
 
-static bool join_factor(struct member_table *table, uint64_t version, uint8_t factor)
+static bool is_older_cluster(uint64_t id, uint64_t other)
+{
+    return id && (!other || id < other);
+}
+
+/* Up to version 1 a factor is only configured, and the older cluster keeps its own, even if that is none. */
+static bool join_factor(struct member_table *table, uint64_t cluster_id, uint64_t version, uint8_t factor)
 {
     const bool is_larger = table->factor && (!factor || factor > table->factor);
-    if (version < table->factor_version || (version == table->factor_version && !is_larger)) return false;
+    bool wins = version == table->factor_version ? is_larger : version > table->factor_version;
+    if (version <= 1 && table->factor_version <= 1 && cluster_id != table->cluster_id)
+        wins = is_older_cluster(cluster_id, table->cluster_id);
+    if (!wins) return false;
     table->factor_version = version;
     table->factor = factor;
     return true;
@@ -218,9 +227,11 @@ enum member_join member_table_join(struct member_table *table, struct slice enco
     reader_require(&reader, factor_version || (format != FORMAT_WITH_FACTOR && !factor));
     if (!are_entries_valid(reader, format)) return MEMBER_TABLE_INVALID;
 
-    bool has_changed = cluster_id && (!table->cluster_id || cluster_id < table->cluster_id);
-    if (has_changed) table->cluster_id = cluster_id;
-    has_changed |= join_factor(table, factor_version, factor);
+    bool has_changed = join_factor(table, cluster_id, factor_version, factor);
+    if (is_older_cluster(cluster_id, table->cluster_id)) {
+        table->cluster_id = cluster_id;
+        has_changed = true;
+    }
     has_changed |= rules > table->rules;
     if (rules > table->rules) table->rules = rules;
     while (reader_has_more(&reader)) {

@@ -67,7 +67,7 @@ struct member_entry {
 /* All zeros is an empty table. */
 struct member_table {
     uint64_t cluster_id;     /* for CLUSTER MYID and CLUSTER NODES; the lowest wins. 0: none yet */
-    uint64_t factor_version; /* the highest wins, and of equal ones the larger factor. 0: never set */
+    uint64_t factor_version; /* 0: never set; 1: as configured. See join_factor() */
     uint8_t factor;          /* the replication factor; 0: all */
     uint16_t rules;          /* see protocol.h; the highest wins. Read it with member_table_rules() */
     struct member_entry entries[ORIGIN_NODES];

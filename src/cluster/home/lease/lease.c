@@ -115,12 +115,16 @@ static void note_term(struct lease *lease, uint64_t term)
 static void update_heard(struct lease *lease)
 {
     lease->known &= lease->facts.linked;
-    lease->heard = lease->status.stalled = 0;
+    lease->heard = lease->status.stalled = lease->status.dormant = 0;
     FOR_EACH_NODE(node, lease->known) {
         if (lease->now_us < lease->peers[node].heard_us + SILENCE_US) lease->heard |= bit_of(node);
         if (lease->peers[node].said.more.health == LEASE_STALLED) lease->status.stalled |= bit_of(node);
     }
     lease->status.heard = lease->heard;
+    FOR_EACH_NODE(node, lease->status.group ? 0 : lease->heard) {
+        const struct peer *peer = &lease->peers[node];
+        if (!says(peer, NODE_WANTS_HOME) && !peer->said.state.group) lease->status.dormant |= bit_of(node);
+    }
 }
 
 static void advance(struct lease *lease, const struct lease_facts *facts)

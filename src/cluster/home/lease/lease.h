@@ -130,6 +130,7 @@ struct lease_status {
     bool awaits_voters;  /* it has no log, and founds no group before it meets the one that it remembers */
     uint64_t heard;      /* the linked peers whose messages are recent */
     uint64_t stalled;    /* the peers that say so */
+    uint64_t dormant;    /* while it has no group: those of `heard` that neither have nor want one */
     /* When the version changes, the caller stores the record or deletes the stored one. Until then it sends
      * no message and adds no entry. */
     struct lease_record record;

@@ -65,7 +65,7 @@ void home_settings_begin_term(struct home_shard *own)
         return;
     }
     if (!settings.written.term &&
-        !view->configured.len) { /* all logs are lost, but the patterns may not be */
+        !home_view_configured(view).len) { /* all logs are lost, but the patterns may not be */
         io_mutex_lock(&view->lock);
         settings = view->settings;
         io_mutex_unlock(&view->lock);
@@ -132,7 +132,7 @@ struct slice home_settings_proposal(const struct home_shard *own)
     const struct home_view *view = &own->shared->view;
     const struct home_settings *settings = &moves_of(own)->settings;
     const bool repeats = settings->written.term && atomic_load(&view->is_returning);
-    return home_text_slice(repeats ? &settings->agreed : &view->configured);
+    return repeats ? home_text_slice(&settings->agreed) : home_view_configured(view);
 }
 
 /* NULL: it has not reported to this home, or has lost its link since. */
@@ -168,7 +168,7 @@ static bool find_request(const struct home_shard *own, struct slice *value)
 
 static bool find_configured(const struct home_shard *own, struct slice *value)
 {
-    *value = home_text_slice(&own->shared->view.configured);
+    *value = home_view_configured(&own->shared->view);
     for (unsigned node = 1; node < ORIGIN_NODES && !value->len; node++)
         if (reporter(own, node)) *value = buffer_contents(&reporter(own, node)->configured);
     return value->len != 0;
