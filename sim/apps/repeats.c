@@ -292,6 +292,56 @@ static void play_imports(struct run *run)
     check(run, "after an import into the emptied cluster");
 }
 
+/* ---- an old disk ---- */
+
+static void maybe_crash_one(struct run *run)
+{
+    struct prng *prng = &repeats_of(run)->prng;
+    struct process *process = process_at(run, draw_between(prng, 1, run->plan.nodes));
+    const enum io_sim_crash how = draw_one_in(prng, 2) ? IO_SIM_KILL : IO_SIM_POWER_LOSS;
+    run_wait(run, draw_length(prng, 4000));
+    if (process->up && !draw_one_in(prng, 3))
+        nemesis_crash(process, how, how == IO_SIM_POWER_LOSS, draw_length(prng, 2000));
+}
+
+static void check_with_home(struct run *run, const char *when)
+{
+    rounds_await_nodes(run);
+    if (run->plan.settings.home) home_await(run);
+    check(run, when);
+}
+
+/* The old disk has the file's keys too, so a merge would double or revive them. */
+static void play_restore(struct run *run)
+{
+    struct process *old = apps_draw_node(run);
+    struct process *importer = NULL;
+    if (!is_redundant(run)) return;
+    dump_added_keys(run);
+    for (int key = 0; key < CORE_KEYS; key++) build_key(old, key);
+    fill_counts(run);
+    check(run, "before a restore");
+    nemesis_crash(old, IO_SIM_KILL, false, 0);
+    old->restart_at_us = PROCESS_GONE;
+    FOR_RUNNING(process, run) {
+        if (!importer) importer = process;
+        replace_disk(process, process == importer, "");
+    }
+    CHECK(importer);
+    maybe_crash_one(run);
+    check_with_home(run, "after a restore");
+    repeats_of(run)->options[importer->index][0] = '\0';
+    remove_some(importer);
+    check(run, "after removals");
+
+    run_note(run, "  node %d returns with its old disk", old->id);
+    old->restart_at_us = run_now_us(run) + (int64_t)draw_length(&repeats_of(run)->prng, 4000) * 1000;
+    maybe_crash_one(run);
+    run_wait(run, OUTAGE_MS);
+    replace_disk(old, false, "");
+    check_with_home(run, "after an old disk has returned");
+}
+
 /* ---- moves ---- */
 
 /* The node is cut off before its change can leave it. */
@@ -368,13 +418,15 @@ static void play_moves(struct run *run)
 
 void repeats_play(struct run *run)
 {
-    const bool imports = run->plan.settings.repeats == REPEATS_IMPORT;
+    const bool imports = run->plan.settings.repeats != REPEATS_MOVE;
     run_note(run, imports ? "imports" : "changes of the home patterns");
     plan_stream(&repeats_of(run)->prng, &run->plan, "repeated operations");
     memcpy(run->checkers, (const struct checker *[]){&apps_checker, &repeats_checker, &nemesis_checker, NULL},
            4 * sizeof *run->checkers);
     run->healing = false;
-    if (imports)
+    if (run->plan.settings.repeats == REPEATS_RESTORE)
+        play_restore(run);
+    else if (imports)
         play_imports(run);
     else
         play_moves(run);

@@ -2,7 +2,8 @@
  * after the last round, with faults of their own, and the other applications take no part.
  *
  * The oracle `once`: every node shows each key of the file or of the move with exactly its elements, less what
- * clients were told that they have removed. */
+ * clients were told that they have removed. That also holds after a restore from the file, when a member that
+ * has missed it returns with its old disk. */
 #ifndef WEFT_SIM_APPS_REPEATS_H
 #define WEFT_SIM_APPS_REPEATS_H
 

@@ -49,6 +49,7 @@ static const struct preset presets[] = {
     {"lifecycle",
      "cluster=yes,yes,yes,yes,yes,no nodes=3,3,3,3,2,4 spares=0,0,1 shards=1-2 factor=0,0,2 "
      "home=none,none,some,all,all causal=no,no,no,yes log=none,saves,everysec,everysec,always,always "
+     "repeats=none,none,restore "
      "archive=no,no,yes grace_ms=60000,0-4000 preempt=0,1-10 "
      "ledger=2 locks=yes round_ms=0,2000 faults=0-2 gap_ms=300-2000 longest_ms=4000",
      "rounds=2 round_ms=8000"},
@@ -242,6 +243,8 @@ static void drop_idle(struct settings *s)
     if (s->large) s->scans = 0;   /* it would also count those that a scan visits */
     if (s->repeats == REPEATS_MOVE && s->home != HOME_SOME) s->repeats = REPEATS_NONE;
     if (s->repeats == REPEATS_IMPORT && (!s->cluster || s->archive)) s->repeats = REPEATS_NONE;
+    if (s->repeats == REPEATS_RESTORE && (!s->cluster || s->archive || s->patterns))
+        s->repeats = REPEATS_NONE;
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;
     s->noise = s->cold = s->reckless = 0;

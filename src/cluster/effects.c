@@ -72,6 +72,7 @@ void cluster_load_table(struct cluster_thread *t)
         cluster_say(t, CONFIG_LOG_WARNING, "Cannot read %.300s: %s. Members will be learned from peers",
                     t->table_path, strerror(-error));
     wholeness_load(t, table != NULL);
+    admission_load(t);
     cluster_tell(t, (struct membership_event){.kind = ON_LOADED,
                                               .table = {table, table ? len : 0},
                                               .waited_ms = adoption_waited_ms(t),
@@ -104,7 +105,7 @@ void cluster_save_table(struct cluster_thread *t)
         return;
     if (!atomic_load(&t->shared->is_logged)) make_table_directory(t);
     size_t len = member_table_encode(&t->status->table, table);
-    t->has_unsaved_table = !cluster_save_timeline(t) || !wholeness_save(t) ||
+    t->has_unsaved_table = !cluster_save_timeline(t) || !wholeness_save(t) || !admission_save(t) ||
                            io_file_store_atomic(t->io, t->table_path, table, len) != 0;
     t->saves_after_us = t->now_us + (t->has_unsaved_table ? SAVE_RETRY_US : 0);
 }
@@ -115,6 +116,7 @@ static void report(struct cluster_thread *t, const struct membership_effect *eff
 {
     const char *text = membership_cause_text(effect->cause);
     const struct member_address *address = effect->address;
+    if (admission_is_stray(t)) return; /* it reports why it has no links */
     if (effect->cause == CAUSE_DUPLICATE_ID) t->duplicate_id_us = t->now_us;
     if (effect->node && address)
         cluster_complain(t, "Node %u at %.64s:%u: %s", effect->node, address->host, address->port, text);
@@ -244,9 +246,11 @@ static void act(struct cluster_thread *t, const struct membership_effect *effect
     struct cluster_link *link;
     switch (effect->kind) {
     case DO_DIAL:
-        if (!t->stop_us) link_dial(t, effect);
+        if (!t->stop_us && !admission_is_stray(t)) link_dial(t, effect);
         return;
-    case DO_ADMIT: link_admit(t, effect); return;
+    case DO_ADMIT:
+        if (!admission_is_stray(t)) link_admit(t, effect);
+        return;
     case DO_TUNNEL: link_begin_tunnel(t, effect); return;
     case DO_CANCEL_REPAIR: repair_pass_cancel(t); return;
     case DO_SERVE:
@@ -266,7 +270,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
 {
     event.now_ms = t->now_us / 1000;
     /* A node of a partial cluster forwards what it lacks. */
-    event.lacks_data = t->wholeness.awaited && !t->spread.is_partial;
+    event.lacks_data = (t->wholeness.awaited && !t->spread.is_partial) || admission_is_stray(t);
     event.needed_links = t->spread.is_partial ? 0 : t->wholeness.awaited_if_unlinked;
     event.writers = roster_writers(t);
     const struct membership_effects effects = membership_step(t->membership, &event);

@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "cluster/barrier/rule.h"
 #include "cluster/cluster.h"
+#include "cluster/link/admission.h"
 #include "cluster/link/channels.h"
 #include "cluster/link/pace.h"
 #include "cluster/link/tunnel.h"
@@ -68,7 +69,7 @@ struct replog {
 
 /* ---- links ---- */
 
-enum link_state { LINK_CONNECTING, LINK_GREETING, LINK_PROVING, LINK_OPEN, LINK_CLOSING };
+enum link_state { LINK_CONNECTING, LINK_GREETING, LINK_PROVING, LINK_VETTING, LINK_OPEN, LINK_CLOSING };
 
 /* The fields up to `databases` are the same in all versions. */
 struct link_greeting {
@@ -83,6 +84,7 @@ struct link_greeting {
     uint64_t timeline;
     /* The rest is from protocol 12 on, and zero in the greeting of an older peer. */
     struct barrier_greeting load;
+    struct admission_greeting admission;
 } __attribute__((packed));
 
 /* How much of a greeting a link of this protocol uses and proves. */
@@ -114,6 +116,7 @@ struct cluster_link {
     struct member_address address; /* that was dialled, or the host that has connected */
     struct link_greeting own, theirs;
     struct link_trust trust;
+    struct admission_link admission;
     uint16_t protocol; /* that both ends speak, once they have greeted each other */
     struct span *span; /* of its making, or of frames that are not acknowledged yet; or NULL */
     uint64_t traced_position;
@@ -275,6 +278,7 @@ struct cluster_thread {
     struct wholeness_state wholeness;
     struct conditions conditions;
     /* The protocols' private state (protocols.h). */
+    struct admission_state *admission;
     struct adoption_turn *adoption;
     struct barrier_state *barrier;
     struct cache_turns *cache_turns;
@@ -321,6 +325,8 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event);
 void cluster_serve(struct cluster_thread *t, bool is_first);
 void cluster_load_table(struct cluster_thread *t); /* ON_LOADED */
 void cluster_save_table(struct cluster_thread *t); /* if it is due */
+/* That of the member table, in LOG_PATH_MAX bytes. False: this node keeps no data. */
+bool cluster_find_directory(const struct cluster_thread *t, char *directory);
 /* Is it the origin of a member, or at the other end of a link? */
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
 
@@ -334,7 +340,9 @@ bool cluster_check_timeline(struct cluster_link *link); /* after the proof. Fals
 void link_dial(struct cluster_thread *t, const struct membership_effect *effect);
 void link_admit(struct cluster_thread *t, const struct membership_effect *effect);
 void link_begin_tunnel(struct cluster_thread *t, const struct membership_effect *effect);
+void link_introduce(struct cluster_link *link); /* to the membership, which opens or closes it */
 void link_receive(struct cluster_link *link, struct slice data);
+void link_read_input(struct cluster_link *link, struct slice data);          /* that was received earlier */
 struct cluster_link *link_find(const struct cluster_thread *t, uint64_t id); /* NULL: it is closed */
 void link_fail(struct cluster_link *link, enum membership_cause cause);      /* link_step_all() closes it */
 void link_close(struct cluster_link *link);

@@ -5,6 +5,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &clock_protocol,
     &adoption_protocol,
     &membership_protocol,
+    &admission_protocol,
     &status_protocol,
     &publish_protocol,
     &catch_up_protocol,

@@ -216,6 +216,7 @@ SLOW = [
     waiting('shared-config', 65, 'test/blackbox/cluster/shared_config_test.py --server {server} --shards 2', parts=2),
     waiting('joining', 60, 'test/blackbox/cluster/joining_test.py --server {server} --shards 2'),
     waiting('wholeness', 70, 'test/blackbox/cluster/wholeness_test.py --server {server} --shards 2', parts=2),
+    waiting('strays', 90, 'test/blackbox/cluster/strays_test.py --server {server} --shards 2'),
     waiting('repeats', 90, 'test/blackbox/cluster/repeats_test.py --server {server} --shards 2', parts=2),
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
     waiting('subscribers', 20, 'test/blackbox/cluster/subscribers_test.py --server {server} --shards 2'),

@@ -316,6 +316,7 @@ static void greet(struct cluster_link *link)
     }
     cluster_greet_timeline(link->thread, &link->own);
     barrier_greet(link);
+    admission_greet(link);
     size_t begun = link_message_begin(&link->out, link->is_dialled ? LINK_HELLO : LINK_CHALLENGE);
     buffer_append(&link->out, &link->own,
                   link->is_dialled ? sizeof link->own : link_greeting_bytes(link->protocol));
@@ -370,7 +371,6 @@ static bool is_spare(const struct cluster_link *link)
 
 static void take_proof(struct cluster_link *link, struct slice given)
 {
-    struct member_address address = {0};
     const struct link_greeting *theirs = &link->theirs;
     const int secret = secrets_take_proofs(link, given);
     if (secret < 0) {
@@ -392,7 +392,15 @@ static void take_proof(struct cluster_link *link, struct slice given)
         send_more(link); /* even if the link is refused below: the peer is to see why */
     }
     if (!cluster_check_timeline(link)) return;
+    if (!admission_check_disks(link)) return; /* first: an old disk may have had more loads */
     if (!barrier_check_greeting(link)) return;
+    if (admission_check_id(link)) link_introduce(link);
+}
+
+void link_introduce(struct cluster_link *link)
+{
+    struct member_address address = {0};
+    const struct link_greeting *theirs = &link->theirs;
     link_end_span(link, NULL);
     memcpy(address.host, theirs->your_host, sizeof theirs->your_host);
     cluster_tell(link->thread, (struct membership_event){
@@ -485,7 +493,16 @@ void link_receive(struct cluster_link *link, struct slice data)
     link->received_us = link->thread->now_us;
     if (link->conn)
         atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
+    link_read_input(link, data);
+}
+
+void link_read_input(struct cluster_link *link, struct slice data)
+{
     while (link_reader_has_input(&link->reader, data) && takes_input(link)) {
+        if (UNLIKELY(link->state == LINK_VETTING)) {
+            admission_keep_input(link, data);
+            return;
+        }
         uint8_t *message;
         const enum link_read result =
             link_reader_next(&link->reader, link->state == LINK_OPEN, &data, &message);

@@ -71,6 +71,7 @@ enum link_message {
     LINK_FENCE,   /* stream/fences.h */
     LINK_BARRIER, /* barrier/barrier.h */
     LINK_LOAD_KEYS,
+    LINK_ADMISSION, /* admission.h */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

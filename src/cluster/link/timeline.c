@@ -7,8 +7,7 @@
 #include "persist/archive/timeline.h"
 #include "persist/wal/folder.h"
 
-/* The one that the member table is in. False: this node keeps no data. */
-static bool find_directory(const struct cluster_thread *t, char directory[LOG_PATH_MAX])
+bool cluster_find_directory(const struct cluster_thread *t, char *directory)
 {
     if (!t->table_path || !atomic_load(&t->shared->is_stored)) return false;
     snprintf(directory, LOG_PATH_MAX, "%.*s", (int)(strrchr(t->table_path, '/') - t->table_path),
@@ -20,8 +19,9 @@ void cluster_load_timeline(struct cluster_thread *t)
 {
     char directory[LOG_PATH_MAX];
     uint64_t timeline = 0;
-    const int error =
-        find_directory(t, directory) ? word_file_load(t->io, directory, WORD_FILE_TIMELINE, &timeline) : 0;
+    const int error = cluster_find_directory(t, directory)
+                          ? word_file_load(t->io, directory, WORD_FILE_TIMELINE, &timeline)
+                          : 0;
     if (error)
         cluster_say(t, CONFIG_LOG_WARNING,
                     "Cannot read %.300s/timeline: %s. Members that were restored with restore-at will refuse "
@@ -34,7 +34,7 @@ bool cluster_save_timeline(struct cluster_thread *t)
 {
     char directory[LOG_PATH_MAX];
     const uint64_t timeline = atomic_load(&t->shared->timeline);
-    return !timeline || !find_directory(t, directory) ||
+    return !timeline || !cluster_find_directory(t, directory) ||
            word_file_store(t->io, directory, WORD_FILE_TIMELINE, timeline) == 0;
 }
 
