@@ -92,6 +92,7 @@ static void give_up_state(struct home_replay *replay, const struct home_share *s
     if (!has_state(replay, share)) return;
     store->mark = (struct home_mark){0};
     store->has_torn_switch = false;
+    if (clears) buffer_clear(&store->settings);
     buffer_clear(&store->recent[0]);
     buffer_clear(&store->recent[1]);
 }

@@ -80,6 +80,7 @@ static bool begin_copy(struct home_shard *own, const struct home_mark *next)
     own->shared->work->is_broken = false;
     own->store->is_switching = own->store->mark.term != 0;
     own->store->mark = (struct home_mark){0};
+    buffer_clear(&own->store->settings);
     if (!MUTANT(home_copy_keeps_old_keys)) home_share_clear(&share);
     home_log_change(own, DOTTED_HOME_CLEAR, SLICE(""));
     home_unlock_siblings(own, changed);
@@ -155,11 +156,30 @@ static bool sweep(struct home_shard *own, bool opens)
     return bitmap_is_empty(&own->unswept);
 }
 
+/* The settings come with the end of a copy. Keys without them are an arbitrary part of the data, perhaps with
+ * half a collection. A node is elected with these only when no member has a whole copy. */
+static bool drop_unfinished_copy(struct home_shard *own)
+{
+    const struct node_host *host = &shard_node(own->shard)->host;
+    const struct home_store *store = own->store;
+    if (store->mark.term || buffer_len(&store->settings) || store->settings.failed ||
+        home_store_is_blank(store))
+        return true;
+    if (!begin_copy(own, 0)) return false;
+    if (host->log)
+        host->log(
+            host->context, CONFIG_LOG_WARNING,
+            "All nodes that had the home keys are gone, and this node's copy is unfinished. It discards "
+            "that, and begins without home keys. Restore a backup");
+    return true;
+}
+
 static bool open_term(struct home_shard *own, struct home_mark mark)
 {
     struct home_work *work = own->shared->work;
     DCHECK(mark.term && mark.voters);
     if (bitmap_is_empty(&own->unswept)) {
+        if (mark.index == 1 && !drop_unfinished_copy(own)) return false;
         work->is_broken &= mark.index > 1; /* a founder begins with whatever it has */
         if (work->is_broken) return true;
         CHECK(mark.index == own->store->mark.index + 1 || mark.index == 1);
