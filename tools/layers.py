@@ -4,7 +4,7 @@ import os
 # Each has its code for the cluster thread at its top, and its code for the shards in shard/.
 CLUSTER_FEATURES = tuple('cluster/' + name
                          for name in ('stream origins repair causal placement events eviction home adopt '
-                                      'wholeness').split())
+                                      'wholeness departure').split())
 # A directory may use the directories of its own row and of the rows above it. Every directory with C files is listed.
 ROWS = (
     'base',

@@ -294,11 +294,23 @@ static void join(const struct step *s)
     }
 }
 
+static void begin_retirement(struct process *process, bool decides_alone)
+{
+    struct condition *c = condition_of(process);
+    if (!may_leave(process) || c->duty != DUTY_RUNS) return;
+    c->duty = DUTY_RETIRES;
+    c->decides_alone = decides_alone;
+    c->commands_at_us = 0;
+}
+
 static void retire(const struct step *s)
 {
-    if (!may_end(s->node, true) || !may_leave(s->node) || condition_of(s->node)->duty != DUTY_RUNS) return;
-    condition_of(s->node)->duty = DUTY_RETIRES;
-    condition_of(s->node)->commands_at_us = 0;
+    if (may_end(s->node, true)) begin_retirement(s->node, false);
+}
+
+static void remove_node(const struct step *s)
+{
+    if (s->node->up && may_start_more(s->run)) begin_retirement(s->node, true);
 }
 
 static void say(const struct step *s)
@@ -315,7 +327,7 @@ static void leave(const struct step *s)
 static void drain(const struct step *s)
 {
     if (!s->node->up || !s->node->node->cluster || condition_of(s->node)->duty != DUTY_RUNS) return;
-    const bool drains = atomic_load(&s->node->node->cluster->spread.drains);
+    const bool drains = atomic_load(&s->node->node->cluster->departure.mode) != DRAIN_NONE;
     say(&(struct step){s->run, s->node, .text = drains ? "CLUSTER DRAIN CANCEL" : "CLUSTER DRAIN"});
 }
 
@@ -419,6 +431,7 @@ static const struct verb {
     {"fill", "NODES KB/S MS", fill, true, "keep writing new keys; with eviction or `full`, 1 MB fits"},
     {"join", "", join, true, "start a spare node"},
     {"retire", "NODES", retire, true, "drain a node, and stop it for good"},
+    {"remove", "NODES", remove_node, true, "the same at any time, trusting SHUTDOWN SAFE"},
     {"drain", "NODES", drain, true, "begin or cancel CLUSTER DRAIN"},
     {"forget", "NODES OTHERS", forget, true, "send CLUSTER FORGET for the others"},
     {"save", "NODES", save, true, "write a snapshot"},

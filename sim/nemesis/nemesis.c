@@ -191,11 +191,25 @@ void nemesis_limit_memory(struct run *run, int64_t bytes)
 /* As docs/operate/placement.md says: drain it, wait until it holds nothing, and stop it. */
 static void go_on_retiring(struct process *process)
 {
-    const struct spread_shared *spread = &process->node->cluster->spread;
-    if (!atomic_load(&spread->drains))
-        nemesis_command(process, "CLUSTER DRAIN");
-    else if (!atomic_load(&spread->held))
+    const struct cluster *cluster = process->node->cluster;
+    if (atomic_load(&cluster->departure.mode) == DRAIN_NONE)
+        nemesis_command(process, "CLUSTER DRAIN%s", cluster->is_causal ? " KEEP" : "");
+    else if (condition_of(process)->decides_alone)
+        nemesis_command(process, "SHUTDOWN SAFE");
+    else if (!departure_count_held(cluster))
         nemesis_command(process, "SHUTDOWN");
+}
+
+/* Does the other node have to wait until this one cancels its drain? */
+static bool delays_retirement(const struct process *process, const struct process *other)
+{
+    const struct placement_map *map = process_map(process);
+    if (condition_of(other)->duty != DUTY_RETIRES || !other->up) return false;
+    if (!(map->members & ~map->draining & ~process_bit(other))) return true;
+    const struct departure_facts facts = departure_read_facts(other->node->cluster);
+    const enum departure_obstacle obstacle = departure_judge(&facts, DEPARTURE_LEAVE).obstacle;
+    return map->draining & process_bit(process) &&
+           (obstacle == OBSTACLE_EARLIER_DRAIN || obstacle == OBSTACLE_NO_TAKER);
 }
 
 static void repeat_commands(struct process *process)
@@ -208,11 +222,9 @@ static void repeat_commands(struct process *process)
     if (c->duty == DUTY_STOPS) nemesis_command(process, "SHUTDOWN");
     if (c->duty == DUTY_RETIRES) go_on_retiring(process);
     if (!run->plan.is_cluster) return;
-    const struct placement_map *map = process_map(process);
     FOR_PROCESSES(other, run) {
-        const bool is_refused = condition_of(other)->duty == DUTY_RETIRES &&
-                                !(map->members & ~map->draining & ~process_bit(other));
-        if (is_refused && c->duty == DUTY_RUNS) nemesis_command(process, "CLUSTER DRAIN CANCEL");
+        if (c->duty == DUTY_RUNS && delays_retirement(process, other))
+            nemesis_command(process, "CLUSTER DRAIN CANCEL");
         if (run->healing && process_is_gone(other)) nemesis_forget(process, other);
     }
 }

@@ -20,6 +20,7 @@ enum duty {
 
 struct condition {
     enum duty duty;
+    bool decides_alone; /* with DUTY_RETIRES: nobody has checked that the others can do without it */
     int64_t until_us[AILMENTS];
     int64_t cut_until_us[RUN_NODES_MAX], slow_until_us[RUN_NODES_MAX]; /* of what it sends, by index */
     int64_t cut_at_us; /* when the latest cut of one of its links began */

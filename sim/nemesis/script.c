@@ -269,6 +269,23 @@ static void add_aftershocks(struct drawing *d, const struct weights *weights)
         add_fault(d, weights, aim_at_recovery);
 }
 
+/* The operator waits for nothing: neither for new nodes to get the data, nor for earlier removals. */
+static void add_removals(struct drawing *d)
+{
+    add_lines(d, "rest");
+    if (draw_one_in(&d->prng, 2))
+        add_lines(d, "large-value % (200|500);wait 300;slow all all (200|400) 6000");
+    for (int steps = draw_between(&d->prng, 1, 3); steps; steps--) {
+        snprintf(d->victim, sizeof d->victim, "%d", draw_between(&d->prng, 1, d->plan->nodes));
+        add_lines(d, "(join|join|wipe % <500>|wait 1);wait <1500>;remove (@|@|home|all);wait <1500>");
+        if (draw_one_in(&d->prng, 4)) continue;
+        add_lines(d, draw_one_in(&d->prng, 2) ? "(kill|power|vanish|stop|pause) (@|%|home) $"
+                                              : "(cut|silence) (@|%|home) (%|all) $");
+        add_wait(d, draw_length(&d->prng, 4000));
+    }
+    add_wait(d, 2000);
+}
+
 void fault_script_draw(struct fault_script *script, const struct plan *plan,
                        const struct plan_options *options)
 {
@@ -290,4 +307,5 @@ void fault_script_draw(struct fault_script *script, const struct plan *plan,
         const int end_ms = (s->probes || s->sessions) && d.end_ms > s->round_ms ? d.end_ms : s->round_ms;
         if (end_ms > d.now_ms) add_wait(&d, end_ms - d.now_ms);
     }
+    if (s->removals && plan->nodes > 1) add_removals(&d);
 }

@@ -103,10 +103,14 @@ void cmd_lolwut(struct command_context *ctx)
 static bool check_safe_stop(struct shard *shard)
 {
     const struct node_host *host = &shard_node(shard)->host;
-    const char *hazard = peers_find_stop_hazard(shard);
-    char line[160];
-    if (!hazard) return true;
-    snprintf(line, sizeof line, "It is not safe to shut this node down: %s", hazard);
+    const struct cluster *cluster = shard_node(shard)->cluster;
+    if (!cluster) return true;
+    const struct departure_facts facts = departure_read_facts(cluster);
+    const struct departure_verdict verdict = departure_judge(&facts, DEPARTURE_STOP);
+    char reason[DEPARTURE_REASON_MAX], line[DEPARTURE_REASON_MAX + 64];
+    if (!verdict.obstacle) return true;
+    snprintf(line, sizeof line, "It is not safe to shut this node down: %s",
+             departure_explain(verdict, reason));
     if (host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
     return false;
 }

@@ -48,13 +48,9 @@ static void step(struct cluster_thread *t)
 
 static void begin_stop(struct cluster_thread *t)
 {
-    const struct placement_map *map = t->spread.map;
-    unsigned only_here = 0;
+    const unsigned only_here = departure_read_facts(t->shared).sole;
     t->stop_us = t->now_us;
-    if (!map->is_partial || atomic_load(&t->shared->is_stored)) return;
-    for (unsigned p = 0; p < PARTITION_COUNT; p++)
-        only_here += map->partitions[p].serving == node_id_bit(t->shared->node);
-    if (only_here)
+    if (only_here && t->spread.is_partial && !atomic_load(&t->shared->is_stored))
         cluster_say(t, CONFIG_LOG_WARNING,
                     "This node stops without persistence, and no other node in reach serves %u of its "
                     "partitions, so their keys may be lost. To keep them, run CLUSTER DRAIN before a stop",
@@ -81,12 +77,11 @@ static bool has_left(struct cluster_thread *t)
                 atomic_load(&t->shared->is_stored) ? "are replicated after the next start" : "are lost");
     }
     if (is_late) return true;
-    if (!is_acked && t->now_us < t->stop_us + LEAVE_US / 2) return false;
+    if ((!is_acked || departure_is_undecided(t)) && t->now_us < t->stop_us + LEAVE_US / 2) return false;
     const bool stays = atomic_load(&t->shared->is_stored) || atomic_load(&t->shared->home.is_witness);
-    /* Without a handover, its writes are safe only if the peers hold everything and have confirmed them. */
-    const bool leaves_whole =
-        atomic_load(&t->shared->spread.leaves_whole) && !t->status->table.factor && is_acked;
-    const bool leaves = !stays || spread_is_drained(t) || leaves_whole;
+    /* Without a handover, its last writes are safe only if the peers have confirmed them. */
+    const bool has_handed_over = t->status->drains || is_acked;
+    const bool leaves = !stays || (departure_has_drained(t) && has_handed_over);
     if (leaves && t->origins[t->shared->node] == t->own->origin) {
         cluster_tell(t, (struct membership_event){.kind = ON_LEAVE});
         for (struct cluster_link *link = t->links; link; link = link->next)

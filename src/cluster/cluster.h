@@ -32,6 +32,7 @@
 
 #include "cluster/causal/causal.h"
 #include "cluster/condition.h"
+#include "cluster/departure/departure.h"
 #include "cluster/events/events.h"
 #include "cluster/eviction/ranks.h"
 #include "cluster/eviction/sharing.h"
@@ -246,6 +247,7 @@ struct cluster {
     struct cluster_position positions[ORIGINS_MAX];
     struct causal_shared causal;
     struct spread_shared spread;
+    struct departure_shared departure;
     struct wholeness_shared wholeness;
     struct transit transit;
     struct claims claims;
@@ -305,6 +307,8 @@ struct cluster_host {
     bool (*close_subscribers)(void *context); /* false: there are none */
     void (*say)(void *context, enum config_log level, const char *sentence);
     void (*set_extent)(void *context, bool is_share); /* does this node lack some of the cluster's keys? */
+    int64_t (*used_bytes)(void *context);             /* that count towards maxmemory */
+    uint64_t (*partition_bytes)(void *context, unsigned partition); /* about now, and without home keys */
     /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */
     uint64_t (*ask_to_store)(void *context);
     enum cluster_storing (*look_at_storing)(void *context, uint64_t ticket);

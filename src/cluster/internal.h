@@ -167,6 +167,7 @@ struct cluster_link {
     uint32_t told_patterns; /* the version of home/view.h */
     struct wal_sync_link sync;
     struct condition_notice told_condition, peer_condition;
+    struct departure_notice told_departure, peer_departure;
     struct wholeness_notice told_wholeness;
     struct eviction_settings told_eviction;
     uint64_t told_sentinel_ports;
@@ -285,6 +286,7 @@ struct cluster_thread {
     struct causal_order *causal;
     struct clock_state *clock;
     struct condition_state *condition;
+    struct departure_state *departure;
     struct eviction_state *eviction;
     struct feeds_state *feeds;
     struct listener_state *event_listener;
@@ -439,7 +441,6 @@ bool spread_create(struct cluster_thread *t, const struct config *config); /* fa
 void spread_free(struct cluster_thread *t);
 void spread_decide(struct cluster_thread *t); /* at once */
 void spread_take_report(struct cluster_thread *t, struct replog *log);
-bool spread_is_drained(const struct cluster_thread *t);
 void spread_map_publish(struct cluster_thread *t, const struct spread_counts *counts); /* the draft */
 uint64_t spread_map_oldest(const struct cluster_thread *t); /* the oldest version that a shard may use */
 void handover_count_report(struct cluster_thread *t, struct replog *log, const struct report_check *check);

@@ -11,6 +11,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &catch_up_protocol,
     &condition_protocol,
     &wholeness_protocol,
+    &departure_protocol,
     &spread_protocol, /* acts on the reports that have just been made and checked */
     &barrier_protocol,
     &reuse_protocol,

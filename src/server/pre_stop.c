@@ -23,7 +23,8 @@ struct hook {
     struct config config;
     struct statefulset_pod pod;
     struct http_text report;
-    char replies[65536]; /* to the last command, with a NUL; INFO cluster with 62 peers fits */
+    char replies[4096]; /* to the last command, with a NUL */
+    char obstacle[256]; /* why the node may not leave, as it has last said */
 };
 
 /* ---- the server ---- */
@@ -79,7 +80,7 @@ static enum outcome call(struct hook *hook, const char *command)
     int error = password->len ? exchange(hook, request, 3) : exchange(hook, request + 2, 1);
     const char *reply = hook->replies;
     if (password->len && strncmp(reply, "+OK\r\n", 5) == 0) reply += 5;
-    if (!error && (reply[0] == '+' || reply[0] == '$')) return DONE;
+    if (!error && (reply[0] == '+' || reply[0] == '*')) return DONE;
     if (error == -ETIMEDOUT || is_temporary(reply)) return LATER;
     if (error) reply = strerror(-error);
     if (!reply[0]) reply = "the server closed the connection";
@@ -88,16 +89,28 @@ static enum outcome call(struct hook *hook, const char *command)
     return FAILED;
 }
 
+/* Copies a string of the map in the last reply; empty if there is none. */
+static void read_field(const struct hook *hook, const char *name, char *value, size_t room)
+{
+    char head[32];
+    const int len = snprintf(head, sizeof head, "\n%s\r\n$", name);
+    const char *at = strstr(hook->replies, head);
+    if (at) at = strchr(at + len, '\n');
+    at = at ? at + 1 : "";
+    snprintf(value, room, "%.*s", (int)strcspn(at, "\r"), at);
+}
+
 /* DONE: the server leaves the cluster when it stops. */
 static enum outcome advance_drain(struct hook *hook)
 {
-    /* Causal order needs every member to hold all partitions. */
-    if (hook->config.consistency == CONFIG_CONSISTENCY_CAUSAL) return call(hook, "CLUSTER DRAIN KEEP");
-    enum outcome outcome = call(hook, "INFO cluster");
+    char state[16];
+    const enum outcome outcome = call(hook, "CLUSTER DRAIN STATUS");
     if (outcome != DONE) return outcome;
-    if (strstr(hook->replies, "\ncluster_draining:1\r"))
-        return strstr(hook->replies, "\ncluster_partitions_held:0\r") ? DONE : LATER;
-    return call(hook, "CLUSTER DRAIN") == FAILED ? FAILED : LATER;
+    read_field(hook, "state", state, sizeof state);
+    read_field(hook, "why_not_leave", hook->obstacle, sizeof hook->obstacle);
+    if (strcmp(state, "none") != 0) return strcmp(state, "drained") == 0 ? DONE : LATER;
+    const bool keeps = strstr(hook->replies, "\nneeds_keep\r\n:1");
+    return call(hook, keeps ? "CLUSTER DRAIN KEEP" : "CLUSTER DRAIN") == FAILED ? FAILED : LATER;
 }
 
 /* ---- the decision ---- */
@@ -139,6 +152,7 @@ static bool drain_if_removed(struct hook *hook)
     }
     http_print(&hook->report, "%sNode %lld is %s\n", why.at, (long long)hook->pod.ordinal,
                outcome == DONE ? "drained" : "not drained, and its data stays on its volume");
+    if (hook->obstacle[0]) http_print(&hook->report, "It could not leave: %s\n", hook->obstacle);
     return outcome != FAILED && !why.len;
 }
 

@@ -104,7 +104,7 @@ def a_drain_that_cannot_finish_ends_when_all_pods_stop(t):
         hook = pod.begin(statefulset(2))
         wait_until(pod.is_draining, 0, 'it drains')
         pod.api.response = statefulset(0)
-        pod.expect(hook, 0, 'Node 3 is not drained')
+        pod.expect(hook, 0, 'Node 3 is not drained', 'It could not leave: node 1 ')
         true(not pod.is_draining(), 'the drain is cancelled')
         pod.cluster.network.heal()
 

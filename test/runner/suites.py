@@ -195,6 +195,7 @@ SLOW = [
     busy('wire-differential', 8, 'test/blackbox/clients/wire_differential_test.py --server {server} --shards 2'),
     # cluster
     waiting('cluster-2', 100, 'test/blackbox/cluster/cluster_test.py --server {server} --shards 2', parts=3),
+    waiting('drain', 30, 'test/blackbox/cluster/drain_test.py --server {server} --shards 2'),
     waiting('newest-cluster', 20, 'test/blackbox/cluster/newest_cluster_test.py --server {server} --shards 2'),
     waiting('client-state', 12, 'test/blackbox/cluster/client_state_test.py --server {server} --shards 2'),
     waiting('cluster-clients', 35, 'test/blackbox/cluster/cluster_clients_test.py --server {server} --shards 2'),

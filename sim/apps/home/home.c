@@ -252,7 +252,9 @@ static void on_process(struct process *m, enum process_event event)
     watch->needs_all_voters |= !is_quorum(run, voting_nodes(run));
     if (event == PROCESS_WIPED || !survives_end(m)) {
         watch->intact &= ~process_bit(m);
-        if (!watch->is_lost && !keeps_promise(run, watch->intact)) {
+        const struct condition *c = condition_of(m);
+        const bool has_agreed = c->duty == DUTY_RETIRES && c->decides_alone && !run->plan.settings.reckless;
+        if (!has_agreed && !watch->is_lost && !keeps_promise(run, watch->intact)) {
             run_note(run, "  a majority of the voters is destroyed");
             watch->is_lost = true;
         }

@@ -3,7 +3,7 @@
  * The promise is that a committed write survives the loss of any minority. So a node counts as *destroyed* only
  * if the nemesis has done that: by wiping its disk, by crashing it unless it has `appendfsync always`, or by
  * stopping it without a working disk. It stays so until it votes again, or until a rolling restart has seen it
- * ready. What a node throws away by itself is no excuse.
+ * ready. What a node throws away by itself is no excuse, and neither is a removal to which it has agreed.
  *
  * Applications name their keys "h:{tag}N:...", where N is a *generation*. Once a majority is destroyed, the keys
  * of that generation are exempt. The next one begins when the cluster has recovered, and with each round. */

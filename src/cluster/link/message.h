@@ -72,6 +72,7 @@ enum link_message {
     LINK_BARRIER, /* barrier/barrier.h */
     LINK_LOAD_KEYS,
     LINK_ADMISSION, /* admission.h */
+    LINK_DEPARTURE, /* departure/departure.h */
 };
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */

@@ -284,7 +284,7 @@ static bool step_whole(struct cluster_thread *t, const struct spread_view *view,
 static void take_wishes(struct cluster_thread *t)
 {
     struct spread_shared *shared = &t->shared->spread;
-    const bool drains = atomic_load(&shared->drains);
+    const bool drains = departure_hands_over(t);
     for (int factor; (factor = atomic_load(&shared->wanted_factor)) != SPREAD_NO_FACTOR;) {
         cluster_tell(t, (struct membership_event){.kind = ON_FACTOR, .factor = (unsigned)factor});
         atomic_store(&shared->table_factor, t->status->table.factor);
@@ -319,6 +319,7 @@ void spread_decide(struct cluster_thread *t)
     spread->draft.linked = view.linked | node_id_bit(t->shared->node);
     spread->draft.draining = view.draining;
     spread->draft.witnesses = view.witnesses;
+    departure_follow_placement(t, &view);
     spread_map_publish(t, &counts);
 }
 
@@ -361,11 +362,6 @@ void spread_take_report(struct cluster_thread *t, struct replog *log)
     peer->verified = bitmap_without(peer->verified, begun);
     check->covered = bitmap_without(check->covered, begun);
     t->spread.is_due |= t->spread.is_partial || !bitmap_is_empty(&peer->unserved);
-}
-
-bool spread_is_drained(const struct cluster_thread *t)
-{
-    return t->status->drains && !atomic_load(&t->shared->spread.held);
 }
 
 static int64_t due_us(const struct cluster_thread *t)

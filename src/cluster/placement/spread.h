@@ -25,8 +25,6 @@
 struct spread_shared {
     /* From the shards. */
     _Atomic int wanted_factor; /* CONFIG SET; SPREAD_NO_FACTOR once the cluster thread has taken it */
-    _Atomic bool drains;
-    _Atomic bool leaves_whole; /* CLUSTER DRAIN KEEP: it hands nothing over, but leaves when it stops */
     _Atomic int64_t grace_ms;
     /* To the shards. */
     _Atomic int table_factor;      /* for CONFIG GET; the map follows it a little later */

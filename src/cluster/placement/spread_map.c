@@ -161,8 +161,6 @@ static void say_changes(struct cluster_thread *t, const struct spread_counts *co
         cluster_say(t, CONFIG_LOG_NOTICE, "The cluster's replication factor is %u", factor);
     if (factor != atomic_load(&shared->factor) && !factor)
         cluster_say(t, CONFIG_LOG_NOTICE, "The cluster's replication factor is all");
-    if (t->status->drains && !counts->held && atomic_load(&shared->held))
-        cluster_say(t, CONFIG_LOG_NOTICE, "This node is drained. When it stops, it leaves the cluster");
     if (!unserved || !spread->has_started || !spread->unserved_since_us)
         spread->unserved_since_us = unserved && spread->has_started ? t->now_us : 0;
     else if (t->now_us > spread->unserved_since_us + UNSERVED_AFTER_US)

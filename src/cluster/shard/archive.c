@@ -56,7 +56,8 @@ struct archive_standing peers_standing(void *context)
     standing.timeline = atomic_load(&cluster->timeline);
     standing.held = bitmap_without(bitmap_all(), shared_load(&spread->released));
     standing.has_factor = atomic_load(&spread->factor) != 0;
-    standing.serves_all = atomic_load(&spread->served) == PARTITION_COUNT && !atomic_load(&spread->drains);
+    standing.serves_all = atomic_load(&spread->served) == PARTITION_COUNT &&
+                          atomic_load(&cluster->departure.mode) != DRAIN_HANDS_OVER;
     standing.members = standing.linked = UINT64_C(1) << cluster->node;
     for (unsigned member = 1; member < ORIGIN_NODES; member++) {
         const uint64_t bit = UINT64_C(1) << member;

@@ -65,6 +65,20 @@ static void set_extent(void *context, bool is_share)
     if (log && atomic_exchange(&log->extent, extent) != extent) log_wake(log);
 }
 
+static int64_t used_bytes(void *context)
+{
+    const struct node *node = context;
+    return atomic_load_explicit(&node->budget.used_bytes, memory_order_relaxed);
+}
+
+static uint64_t partition_bytes(void *context, unsigned partition)
+{
+    const struct node *node = context;
+    struct partition_tally tally;
+    partition_read_tally(node->partitions[partition], 0, &tally);
+    return tally.used_bytes;
+}
+
 static uint64_t sync_wal(void *context)
 {
     const struct node *node = context;
@@ -131,6 +145,8 @@ void peers_configure(const struct node *node, const struct config *config)
     atomic_store(&cluster->eviction.limit_bytes, atomic_load(&cluster->evicts) ? config->maxmemory_bytes : 0);
     atomic_store(&cluster->eviction.mode, (uint8_t)config->cluster_eviction);
     atomic_store(&cluster->eviction.hash_seed, node->hash_seed);
+    atomic_store(&cluster->departure.limit_bytes,
+                 atomic_load(&cluster->evicts) ? 0 : (int64_t)config->maxmemory_bytes);
     atomic_store(&cluster->spread.grace_ms, config->cluster_grace_ms);
     atomic_store(&cluster->claims.hides_from_log, config->hide_user_data_from_log);
     atomic_store(&cluster->is_logged, persist_logs(config));
@@ -186,6 +202,8 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .awaits_token = awaits_token,
                                 .say = say,
                                 .set_extent = set_extent,
+                                .used_bytes = used_bytes,
+                                .partition_bytes = partition_bytes,
                                 .sync_wal = sync_wal,
                                 .look_at_wal = look_at_wal,
                                 .wake_after_sync = wake_after_sync,

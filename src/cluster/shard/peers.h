@@ -115,10 +115,6 @@ void peers_take_map(struct peers_shard *own);               /* if there is a new
 void peers_return_map(struct peers_shard *own);             /* the shard ends */
 void peers_set_factor(struct shard *shard, int64_t factor); /* CONFIG SET: for the whole cluster */
 
-/* ---- safe_stop.c ---- */
-/* Why keys would become unavailable if this node stopped now, as a constant text; or NULL. */
-const char *peers_find_stop_hazard(struct shard *shard);
-
 /* ---- vitals.c ---- */
 void peers_report_thread(struct peers_shard *own); /* in its first iteration: another thread starts it */
 void peers_report_vitals(struct peers_shard *own); /* on shard 0, at the end of an iteration */

@@ -222,3 +222,22 @@ size_t lease_write(struct lease *lease, unsigned node, uint8_t out[LEASE_MESSAGE
     lease->asks &= ~bit_of(node);
     return lease_message_encode(&message, out);
 }
+
+void lease_report_to(struct lease *lease, unsigned node)
+{
+    if (!is_dormant(lease)) lease->status.send_to |= bit_of(node) & lease->facts.linked;
+}
+
+uint64_t lease_find_holders(const struct lease *lease, uint64_t index)
+{
+    const uint64_t term = lease->status.term;
+    uint64_t holders = 0;
+    /* Idle followers speak only to the home, so only there does silence mean anything. */
+    FOR_EACH_NODE(node, role_leads(lease->status.role) ? lease->heard : lease->known) {
+        const struct peer *peer = &lease->peers[node];
+        if (says(peer, NODE_MAY_VOTE) && !says(peer, NODE_IS_STOPPING) && peer->said.state.term == term &&
+            peer->said.log.term == term && peer->said.more.held >= index)
+            holders |= bit_of(node);
+    }
+    return holders;
+}

@@ -165,5 +165,8 @@ bool lease_receive(struct lease *lease, const struct lease_facts *facts, uint64_
 /* Writes the message for a node in `send_to`, as of the last step, and returns its length. A message that is
  * not written or is lost does no harm. */
 size_t lease_write(struct lease *lease, unsigned node, uint8_t out[LEASE_MESSAGE_MAX]);
+void lease_report_to(struct lease *lease, unsigned node); /* adds it to `send_to` */
+/* The linked peers that can store, may vote, and have acknowledged the present term's log up to `index`. */
+uint64_t lease_find_holders(const struct lease *lease, uint64_t index);
 
 #endif

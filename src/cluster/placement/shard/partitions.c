@@ -1,5 +1,5 @@
-/* The shards' part of placement (cluster/placement/spread.h): their map, dropping a partition, and CLUSTER
- * DRAIN. */
+/* The shards' part of placement (cluster/placement/spread.h): their map, dropping a partition, and the
+ * factor. */
 #include "cluster/shard/peers.h"
 
 #include "crdt/repair/repair.h"
@@ -54,42 +54,6 @@ enum peers_progress peers_drop(struct peers_shard *own, unsigned partition)
 }
 
 /* ---- commands ---- */
-
-/* Why the node cannot begin to drain, or NULL. */
-static const char *refuse_drain(const struct cluster *cluster, const struct placement_map *map, bool keeps)
-{
-    const uint64_t takers = map->linked & ~map->draining & ~map->witnesses & ~(UINT64_C(1) << cluster->node);
-    if (keeps && atomic_load(&cluster->spread.table_factor))
-        return "ERR KEEP needs cluster-replication-factor all: other nodes may lack this node's partitions";
-    if (!keeps && cluster->is_causal)
-        return "ERR A node with consistency causal holds all partitions, and cannot be drained. Use CLUSTER "
-               "DRAIN KEEP";
-    return takers ? NULL : "ERR No other node can take the partitions: all are unreachable or draining";
-}
-
-/* CLUSTER DRAIN [KEEP | CANCEL] */
-void cmd_cluster_drain(struct command_context *ctx)
-{
-    struct cluster *cluster = shard_node(ctx->shard)->cluster;
-    const bool drains = ctx->argc == 2;
-    const bool keeps = ctx->argc == 3 && command_arg_is(ctx, 2, "KEEP");
-    const bool cancels = ctx->argc == 3 && command_arg_is(ctx, 2, "CANCEL");
-    if (!cluster) {
-        reply_error(ctx->reply, "ERR This server is no member of a cluster: cluster-node-id is not set");
-        return;
-    }
-    const char *refusal = cancels ? NULL : refuse_drain(cluster, peers_state(ctx->shard)->map, keeps);
-    if (!drains && !keeps && !cancels) {
-        command_error_syntax(ctx);
-    } else if (refusal) {
-        reply_error(ctx->reply, refusal);
-    } else {
-        atomic_store(&cluster->spread.drains, drains);
-        atomic_store(&cluster->spread.leaves_whole, keeps);
-        peers_state(ctx->shard)->lane->wakes = true;
-        reply_ok(ctx->reply);
-    }
-}
 
 void peers_set_factor(struct shard *shard, int64_t factor)
 {
