@@ -38,6 +38,7 @@ struct tls_settings {
     bool prefer_server_ciphers, session_caching;
     bool checks_name;        /* a client: tells its host (SNI), which must be in the certificate */
     bool alerts_plain_peers; /* a server: answers plain text with an alert (io_tls_is_opening) */
+    bool trusts_itself;      /* the CAs must accept its own certificate, whatever the date */
     int64_t session_cache_size, session_cache_timeout_s;
 };
 

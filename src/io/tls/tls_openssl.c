@@ -489,6 +489,34 @@ static void configure_sessions(struct builder *b)
     SSL_CTX_set_timeout(b->ssl, (long)settings->session_cache_timeout_s);
 }
 
+/* As a peer with the same CAs would. Dates are left out, so an expiry or a wrong clock stops no start. */
+static bool verify_own_certificate(struct builder *b, const char *purpose)
+{
+    if (!b->settings->trusts_itself) return true;
+    if (!b->has_ca)
+        return refuse(b, "%.400s has no CA certificates under the names that `openssl rehash` gives",
+                      b->settings->ca_cert_dir);
+    STACK_OF(X509) *chain = NULL;
+    SSL_CTX_get0_chain_certs(b->ssl, (void *)&chain);
+    X509_STORE_CTX *check = X509_STORE_CTX_new();
+    int result = X509_V_ERR_OUT_OF_MEM;
+    if (check &&
+        X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(b->ssl), SSL_CTX_get0_certificate(b->ssl), chain) &&
+        X509_STORE_CTX_set_default(check, purpose)) {
+        X509_STORE_CTX_set_flags(check, X509_V_FLAG_NO_CHECK_TIME);
+        result = X509_verify_cert(check) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(check);
+    }
+    X509_STORE_CTX_free(check);
+    ERR_clear_error();
+    if (result == X509_V_OK) return true;
+    return refuse(
+        b, "This node's own CAs reject the certificate %.200s for cluster links: %s. %s",
+        b->settings->cert_file, X509_verify_cert_error_string(result),
+        result == X509_V_ERR_INVALID_PURPOSE
+            ? "Issue it for both serverAuth and clientAuth"
+            : "Add its CA to tls-ca-cert-file on all nodes first, and append intermediate CAs to it");
+}
+
 static bool configure(struct builder *b)
 {
     SSL_CTX_set_options(b->ssl, SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION | SSL_OP_SINGLE_DH_USE);
@@ -511,7 +539,8 @@ static bool configure_server(struct builder *b)
                          "is enabled!");
     SSL_CTX_set_verify(b->ssl, modes[settings->auth], NULL);
     configure_sessions(b);
-    return configure(b) && use_certificate(b) && use_key(b) && use_dh_params(b);
+    return configure(b) && use_certificate(b) && use_key(b) && use_dh_params(b) &&
+           verify_own_certificate(b, "ssl_server");
 }
 
 static bool configure_client(struct builder *b)
@@ -521,7 +550,8 @@ static bool configure_client(struct builder *b)
     CHECK(verifies || !settings->checks_name);
     SSL_CTX_set_verify(b->ssl, verifies ? SSL_VERIFY_PEER : SSL_VERIFY_NONE, NULL);
     SSL_CTX_set_session_cache_mode(b->ssl, SSL_SESS_CACHE_OFF);
-    return configure(b) && (!is_given(settings->cert_file) || (use_certificate(b) && use_key(b)));
+    return configure(b) && (!is_given(settings->cert_file) ||
+                            (use_certificate(b) && use_key(b) && verify_own_certificate(b, "ssl_client")));
 }
 
 static struct tls_context *context_create(struct io *io, const struct tls_settings *settings,

@@ -54,6 +54,7 @@ static struct tls_context *create(struct io *io, const struct config *config, en
                  use == NODE_TLS_PEERS ? "tls-cluster" : "tls-replication");
         return NULL;
     }
+    settings.trusts_itself = is_needed(config, NODE_TLS_PEERS);
     if (use == NODE_TLS_PEERS) {
         settings.auth = TLS_AUTH_YES; /* nodes know each other by their certificates, too */
         settings.alerts_plain_peers = true;

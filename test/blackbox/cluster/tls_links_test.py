@@ -3,6 +3,7 @@
 a failure is named with its cause."""
 import http.server
 import os
+import pathlib
 import shutil
 import ssl
 import subprocess
@@ -119,6 +120,10 @@ def bad_files_leave_links_working(t):
                 (['tls-ca-cert-file', ''], 'tls-cluster requires tls-ca-cert-file'),
                 (['tls-ca-cert-file', '', 'tls-ca-cert-dir', empty], 'has no CA certificates'),
                 ([*files(NEW), 'tls-client-cert-file', empty + '/client'], empty + '/client'),
+                (files(NEW)[:4], 'own CAs reject the certificate ' + NEW),
+                (files(NEW)[4:], 'own CAs reject the certificate ' + OLD),
+                (['tls-client-cert-file', NEW + '/expired.crt', 'tls-client-key-file', NEW + '/expired.key'],
+                 'expired.crt for cluster links'),
                 (['tls-protocols', 'TLSv9'], 'Invalid tls-protocols'),
                 (files(OLD, 'expired'), 'expired.crt has expired')):
             true(b'Unable to update TLS' in one.conn().call('CONFIG', 'SET', *words)[1], words)
@@ -126,6 +131,31 @@ def bad_files_leave_links_working(t):
         break_links(cluster)
         cluster.settle()
         true(b'TLS failed' not in one.log() + cluster.nodes[2].log(), 'a part of a bad change is in force')
+
+
+@suite.test
+def the_ca_changes_only_in_the_right_order(t):
+    live = install(OLD, new_directory())
+    trusted = pathlib.Path(live, 'ca.crt')
+    old_ca, new_ca = trusted.read_text(), pathlib.Path(NEW, 'ca.crt').read_text()
+    args, reload = ['--tls-cluster', 'yes', *options(live)], ['CONFIG', 'SET', *files(live)[:2]]
+    with Cluster(t, 2, args) as cluster:
+        install(NEW, live)
+        trusted.write_text(old_ca)
+        equal(cluster.nodes[1].conn().call(*reload)[0], '-')
+        t.start(['--tls-port', servers.free_port(), *args]).stop()  # it has no links
+        try:
+            start_member(t, 3, *args)
+            true(False, 'a member starts')
+        except servers.ServerFailed as error:
+            true('own CAs reject' in str(error), str(error))
+        for issuer, cas in (OLD, old_ca + new_ca), (NEW, old_ca + new_ca), (NEW, new_ca):
+            install(issuer, live)
+            trusted.write_text(cas)
+            for node in cluster.nodes:
+                cluster.call(node, *reload)
+        break_links(cluster)
+        cluster.settle()
 
 
 @suite.test
