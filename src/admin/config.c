@@ -17,6 +17,7 @@
 #include "base/mutant.h"
 #include "command/home_presets.h"
 #include "config/config_environment.h"
+#include "config/config_included.h"
 #include "config/config_text.h"
 
 #include <errno.h>
@@ -397,11 +398,33 @@ static bool needs_acl_save(struct shard *shard)
     return shard_config(shard)->aclfile.len && !users_file_declares_default(shard);
 }
 
-int shard_rewrite_config(struct shard *shard, bool force)
+/* Initializes `found` with what the included files say now. False: no memory. */
+static bool read_included_secrets(struct shard *shard, struct config *found)
 {
     const struct config *config = shard_config(shard);
-    const bool drops_password = has_replaced_password(shard);
-    const struct slice password = drops_password ? SLICE("") : config_text_slice(&config->requirepass);
+    bool has_memory = true;
+    config_copy(found, config);
+    memset(found->from_include, 0, sizeof found->from_include);
+    for (const char *at = config->included_files.ptr; *at && has_memory; at = strchr(at, '\n') + 1) {
+        char *path = strndup(at, strcspn(at, "\n"));
+        size_t len = 0;
+        int error = -ENOMEM;
+        char *text = path ? io_file_load(shard_io(shard), path, CONFIG_FILE_MAX, &len, &error) : NULL;
+        has_memory = text ? config_included_read(found, (struct slice){text, len}) : error != -ENOMEM;
+        free(text);
+        free(path);
+    }
+    return has_memory;
+}
+
+static int rewrite_config(struct shard *shard, const struct config *included, bool force)
+{
+    const struct config *config = shard_config(shard);
+    const bool is_replaced = has_replaced_password(shard);
+    struct slice password = config_text_slice(is_replaced ? &included->requirepass : &config->requirepass);
+    const bool drops_password =
+        is_replaced && !acl_user_has_password(acl_default(shard_acl(shard)), password);
+    if (drops_password) password = SLICE("");
     size_t len = 0;
     int error = drops_password && needs_acl_save(shard) ? shard_save_users(shard) : 0;
     if (error) return error;
@@ -426,15 +449,26 @@ int shard_rewrite_config(struct shard *shard, bool force)
     struct config in_force;
     char *fresh = NULL;
     if (shared_config_copy(&in_force, config, shard_node(shard)->cluster) &&
-        (!drops_password || config_force(&in_force, SLICE("requirepass"), password)))
+        (!is_replaced || config_force(&in_force, SLICE("requirepass"), password))) {
+        config_included_mark(&in_force, included);
         fresh = config_rewrite(&in_force, (struct slice){users.begin, buffer_len(&users)},
                                (struct slice){old ? old : "", len}, force, &fresh_len);
+    }
     buffer_free(&users);
     error = fresh ? io_file_store_atomic(shard_io(shard), config->file.ptr, fresh, fresh_len) : -ENOMEM;
     if (!error) settings_note_rewrite(shard, &in_force);
     config_free(&in_force);
     free(fresh);
     free(old);
+    return error;
+}
+
+int shard_rewrite_config(struct shard *shard, bool force)
+{
+    struct config included;
+    const int error =
+        read_included_secrets(shard, &included) ? rewrite_config(shard, &included, force) : -ENOMEM;
+    config_free(&included);
     return error;
 }
 

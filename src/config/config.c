@@ -49,6 +49,7 @@ static void each_text(struct config *config, void (*visit)(struct config_text *)
     visit(&config->file);
     visit(&config->users);
     visit(&config->included_users);
+    visit(&config->included_files);
     visit(&config->environment_users);
     visit(&config->overriding_users);
     for (size_t i = 0; i < config_row_count; i++) {
@@ -129,7 +130,7 @@ static int asked_find(const struct config *config, const struct config_row *row)
 static void asked_forget(struct config *config, const struct config_row *row)
 {
     int i = asked_find(config, row);
-    config->from_environment[row - config_rows] = false;
+    config->from_environment[row - config_rows] = config->from_include[row - config_rows] = false;
     if (i == config->asked_count) return;
     struct config_asked *last = &config->asked[--config->asked_count];
     config_text_share(&config->asked[i].value, &last->value);

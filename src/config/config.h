@@ -329,6 +329,8 @@ struct config {
     struct config_text environment_users;
     struct config_text overriding_users; /* likewise: all that a line of the file cannot change */
     uint8_t authors[CONFIG_ROWS_MAX];    /* enum config_author, of the values at the start */
+    bool from_include[CONFIG_ROWS_MAX];  /* config_included.h */
+    struct config_text included_files;   /* their paths, one a line */
 };
 
 void config_init(struct config *config); /* the defaults */

@@ -86,6 +86,8 @@ static bool load_file(struct load *load, const char *path)
     struct config_text place;
     config_text_init(&place);
     config_text_format(&place, "'%s'", path);
+    if (load->source == CONFIG_SOURCE_INCLUDE)
+        config_text_format(&load->config->included_files, "%s\n", path);
     load->depth++;
     bool loaded = load_text(load, (struct slice){bytes, len}, place.ptr);
     load->depth--;
@@ -155,6 +157,7 @@ static bool apply_file_row(struct load *load, const struct config_row *row, cons
     if (!strcmp(row->name, "include")) return load_include(load, words->items[1]);
     if (!strcmp(row->name, "rename-command")) return rename_add(load, words->items[1], words->items[2]);
     if (!strcmp(row->name, "user")) return config_users_declare(load, words->items + 1, count);
+    if (!strcmp(row->name, "loadmodule")) return config_module_load(load, words->items + 1, count);
     if (row->state == CONFIG_IDLE) {
         note_idle(load, row, false);
         return true;
@@ -243,6 +246,8 @@ static bool apply_value_row(struct load *load, const struct config_row *row, con
         set = set_words(load, row, words->items + 1, words->count - 1);
     }
     load->config->from_environment[row - config_rows] = load->in_environment;
+    load->config->from_include[row - config_rows] =
+        load->source == CONFIG_SOURCE_INCLUDE && row->flags & CONFIG_FLAG_SENSITIVE;
     load->config->authors[row - config_rows] = (uint8_t)find_author(load);
     load->is_given[row - config_rows] = true;
     if (set && row->state == CONFIG_IDLE) note_idle(load, row, config_row_is_default(load->config, row));
@@ -283,12 +288,15 @@ static bool apply_line(struct load *load, struct slice line)
         return false;
     }
     bool applied = true;
-    const struct config_row *row = words.count ? config_row_find(words.items[0]) : NULL;
+    const struct config_row *row = words.count ? config_row_find_in_file(words.items[0]) : NULL;
     if (row) {
         if (load->source == CONFIG_SOURCE_COMMAND_LINE && words.count > 1)
             warn_of_option_as_value(load, row, words.items[1]);
         applied = row->kind == CONFIG_KIND_FILE ? apply_file_row(load, row, &words)
                                                 : apply_value_row(load, row, &words);
+    } else if (words.count > 1 && config_module_owns(words.items[0])) {
+        config_load_warn(load, "%.*s has no effect here because it configures a module",
+                         (int)words.items[0].len, words.items[0].ptr);
     } else if (words.count) {
         bool of_module = memchr(words.items[0].ptr, '.', words.items[0].len) != NULL;
         REASON("%s", of_module ? "This is a module directive, and weft loads no modules"
@@ -364,7 +372,7 @@ static bool apply_lines(struct load *load, const struct config_row *row, struct 
 }
 
 /* Nothing in it is a quote or an escape, unless the directive takes several words. */
-static bool apply_value(struct load *load, const struct config_row *row, struct slice value)
+bool config_load_apply(struct load *load, const struct config_row *row, struct slice value)
 {
     struct slice items[] = {config_slice(row->name), value};
     struct config_words words = {.items = items, .count = ARRAY_LEN(items)};
@@ -377,7 +385,7 @@ bool config_load_set(struct load *load, const char *directive, struct slice valu
 {
     bool was_in_environment = load->in_environment;
     load->in_environment = true;
-    bool applied = apply_value(load, config_row_find(config_slice(directive)), value);
+    bool applied = config_load_apply(load, config_row_find(config_slice(directive)), value);
     load->in_environment = was_in_environment;
     return applied;
 }
@@ -405,7 +413,7 @@ static bool apply_secret_file(struct load *load, const struct config_row *row, s
     if (!why && !secret.len) why = "it is empty";
     /* The path is not told: it may be the secret itself, by mistake. */
     if (why) REASON("Cannot read the file named by this variable: %s", why);
-    bool applied = !why && apply_value(load, row, secret);
+    bool applied = !why && config_load_apply(load, row, secret);
     free(bytes);
     config_text_free(&text);
     config_text_free(&path);
@@ -420,13 +428,13 @@ static bool apply_variable(struct load *load, const struct config_variable *vari
     const struct config_row *row = variable->row;
     struct slice value = config_slice(variable->value);
     if (variable->names_file) return apply_secret_file(load, row, config_trim_line_ends(value));
-    if (row->flags & CONFIG_FLAG_SENSITIVE) return apply_value(load, row, value);
+    if (row->flags & CONFIG_FLAG_SENSITIVE) return config_load_apply(load, row, value);
     if (row->kind != CONFIG_KIND_STRING || value.ptr[value.len - 1] != '\n')
-        return apply_value(load, row, config_trim_line_ends(value));
+        return config_load_apply(load, row, config_trim_line_ends(value));
     config_load_warn(
         load, "%.*s ends with a line break, which counts as part of it. If that is a mistake, remove it",
         (int)variable->name.len, variable->name.ptr);
-    return apply_value(load, row, value);
+    return config_load_apply(load, row, value);
 }
 
 /* Is it the only one for its directive? Their order means nothing, so none could win. */

@@ -34,6 +34,8 @@ struct load {
 void config_load_warn(const struct load *load, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Sets a directive as a variable does. False: load->reason says why not. */
 bool config_load_set(struct load *load, const char *directive, struct slice value);
+/* Likewise, as a line of the present source does. */
+bool config_load_apply(struct load *load, const struct config_row *row, struct slice value);
 /* Puts load->reason into load->fatal, as the fault of a variable. Returns false. */
 bool config_load_fail_variable(struct load *load, struct slice name);
 
@@ -41,6 +43,14 @@ bool config_load_fail_variable(struct load *load, struct slice name);
 struct config_words;
 void config_hint_line(struct load *load, struct slice line, const struct config_words *words);
 void config_hint_value(struct load *load);
+
+/* ---- config_modules.c ---- */
+/* The words after `loadmodule`. False: load->reason says why not. */
+bool config_module_load(struct load *load, const struct slice *words, size_t count);
+const struct config_row *config_module_find_argument(struct slice name); /* of a Bloom module; or NULL */
+const struct config_row *
+config_row_find_in_file(struct slice name);      /* also by a Valkey module's name for it */
+bool config_module_owns(struct slice directive); /* one without a row that is ignored, and no error */
 
 /* ---- config_users.c ---- */
 /* Checks and remembers the words after `user`. False: load->reason says why not. */

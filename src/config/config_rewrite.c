@@ -5,8 +5,8 @@
  * (not the default), behind a marker. Places that were not taken become empty lines, runs of which shrink to
  * one. Comments, order, and lines that only files have (include, rename-command) stay, but for those of
  * users; a line that does not parse or names nothing known becomes a comment. What a variable has set is not
- * written, and its lines stay as they are. A user of an included file is written only if it has changed. A
- * shared directive gets a CONFIG_REWRITE_NOTE. The result is UTF-8 with LF.
+ * written, and its lines stay as they are. A user or secret of an included file is written only if it has
+ * changed. A shared directive gets a CONFIG_REWRITE_NOTE. The result is UTF-8 with LF.
  * Pure; time O(lines * directives' places). Tests: test/unit/config/config_rewrite_test.c.
  */
 #include "config/config.h"
@@ -34,6 +34,7 @@ struct rewrite {
     size_t searched;              /* so many lines have no place left for it */
     bool placed;                  /* a line of its has been */
     bool marked, force;
+    bool has_include;              /* among the lines so far */
     bool default_is_of_a_variable; /* it has a variable's password, and no rules of its own */
     bool no_memory;
 };
@@ -101,12 +102,16 @@ static void read_line(struct rewrite *rewrite, struct slice text)
     }
     struct config_words words;
     bool split = config_words_split(text, &words);
-    const struct config_row *row = split && words.count ? config_row_find(words.items[0]) : NULL;
+    const struct config_row *row = split && words.count ? config_row_find_in_file(words.items[0]) : NULL;
+    const bool is_known = row || (split && words.count > 1 && config_module_owns(words.items[0]));
+    rewrite->has_include |= row && !strcmp(row->name, "include");
     bool is_place = row && (row->kind != CONFIG_KIND_FILE || is_user(row)) &&
                     !rewrite->config->from_environment[row - config_rows];
+    /* A line in front of the includes hides no secret of theirs. */
+    if (is_place && rewrite->config->from_include[row - config_rows]) is_place = rewrite->has_include;
     if (is_place && is_user(row) && words.count > 1) is_place = !is_of_a_variable(rewrite, words.items[1]);
     rewrite->no_memory |= words.no_memory;
-    push(rewrite, row ? SLICE("") : SLICE("# ??? "), text, is_place ? row : NULL);
+    push(rewrite, is_known ? SLICE("") : SLICE("# ??? "), text, is_place ? row : NULL);
     if (split) config_words_free(&words);
 }
 
@@ -242,7 +247,7 @@ static void put_users(struct rewrite *rewrite, struct slice users)
 char *config_rewrite(const struct config *config, struct slice users, struct slice old_text, bool force,
                      size_t *len)
 {
-    struct rewrite rewrite = {.config = config, .force = force};
+    struct rewrite rewrite = {.config = config};
     rewrite.default_is_of_a_variable =
         config_is_from_variable(config, SLICE("requirepass")) && !has_default(users);
     struct config asked;
@@ -259,7 +264,11 @@ char *config_rewrite(const struct config *config, struct slice users, struct sli
         rewrite.searched = 0;
         rewrite.placed = false;
         const config_put_fn put_row = rewrite.row->flags & CONFIG_FLAG_SHARED ? put_shared : put;
-        if (!config->from_environment[i]) config_row_lines(&asked, rewrite.row, put_row, &rewrite);
+        /* An argument of `loadmodule` stays, so even a return to the default needs a line. */
+        rewrite.force = force || (config->authors[i] != CONFIG_BY_DEFAULT &&
+                                  config_module_find_argument(config_slice(rewrite.row->name)));
+        if (!config->from_environment[i] && !config->from_include[i])
+            config_row_lines(&asked, rewrite.row, put_row, &rewrite);
     }
     put_users(&rewrite, users);
     config_free(&asked);

@@ -14,6 +14,7 @@
 #include "command/command.h"
 #include "config/config_text.h"
 #include "http/server.h"
+#include "config/config_included.h"
 #include "io/world.h"
 #include "shard/clients/console.h"
 #include "server/line.h"
@@ -291,6 +292,7 @@ bool server_enter(struct server_process *process, struct config *config, struct 
     *process = (struct server_process){0};
     the_log.level = config->loglevel;
     char absolute[PATH_LEN_MAX];
+    if (io_current_directory(absolute, sizeof absolute) == 0) config_included_resolve(config, absolute);
     int error = enter_directory(config, absolute);
     if (error != 0) {
         server_log(CONFIG_LOG_WARNING, "Can't chdir to '%s': %s", config->dir.ptr, strerror(-error));

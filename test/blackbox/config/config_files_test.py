@@ -2,6 +2,7 @@
 """Configuration, ACL and secret files as people and other servers write them, and settings that ask for a password or
 for TLS: each works, or gets a message that names the cause. Encodings in detail: unit/config/config_encoding_test.c."""
 import os
+import pathlib
 import ssl
 import subprocess
 import sys
@@ -258,6 +259,61 @@ def seeds_with_other_separators(t):
     second = prepare(t, {}, *args, '--cluster-seeds', seeds, '--cluster-node-id', '2', '--cluster-port', str(other))
     first.launch()
     equal(second.start().conn().call('SET', 'k', 'v'), OK)
+
+
+@suite.test
+def bundled_modules_stop_no_start(t):
+    names = 'rejson redistimeseries rediscompat libjson libsearch libvalkey_bloom libvalkey_ldap'.split()
+    kept = [*('loadmodule /modules/%s.so' % name for name in names), 'loadmodule redisgears.so v8-plugin-path v8.so',
+            'loadmodule ./redisbloom.so INITIAL_SIZE 400 CF_MAX_EXPANSIONS 8', 'search-timeout 100',
+            'ts-compaction-policy ""', 'cf-bucket-size 4', 'json.max-path-limit 64', 'search.reader-threads 2']
+    rules = '-@search -@timeseries -@cuckoo -@cms -@topk -@tdigest +ft.search -ft.config|set -ts.add'
+    text = '\n'.join([*kept, 'bf.bloom-fp-rate 0.001', 'user app on >pw ~* +@all ' + rules])
+    s = prepare(t, {'weft.conf': text}, '--loadmodule', '/modules/redisearch.so', 'MAXSEARCHRESULTS', '10').start()
+    for phrase in b'not have time series', b'not have search', b'not have LDAP', b'search-timeout has no effect':
+        wait_until(lambda phrase=phrase: phrase in s.log(), 10, phrase)
+    for wanted in [b'400', b'0.001'], [b'100', b'0.01']:
+        c = s.conn()
+        equal(c('CONFIG', 'GET', 'bf-initial-size', 'bf-error-rate')[1::2], wanted)
+        true(rules.encode() in c('ACL', 'LIST')[0], 'the rules are kept')
+        for rule in '-@serach', '-json.sett', '-ft.a\nuser', '-ft.a)':
+            equal(c.call('ACL', 'SETUSER', 'app', rule)[0], '-', rule)
+        c('CONFIG', 'SET', 'bf-initial-size', 100, 'bf-error-rate', 0.01)
+        c('CONFIG', 'REWRITE')
+        equal(pathlib.Path(s.config).read_text().splitlines()[:len(kept)], kept)
+        s.restart()
+    for line, cause in (('loadmodule /modules/libredis_cell.so', 'loads no modules'), ('ldap.servers x', 'no modules'),
+                        ('loadmodule redisbloom.so INITIAL_SIZE many', 'integer')):
+        true(cause in refusal(prepare(t, {'weft.conf': line})), line)
+
+
+@suite.test
+def a_rewrite_leaves_included_secrets_where_they_are(t):
+    def secrets(word):
+        return 'requirepass {0}\nmasterauth {0}\ncluster-secret {0}\ncluster-secret-previous old-{0}\n'.format(word)
+
+    def rewrite(new=None):
+        if new:
+            c('CONFIG', 'SET', *secrets(new).split())
+        c('CONFIG', 'REWRITE')
+        return pathlib.Path(s.config).read_text()
+
+    s = prepare(t, {'weft.conf': 'include secrets.conf\ndir data\n', 'secrets.conf': secrets('word-1')})
+    os.mkdir(s.dir + '/data')
+    included = pathlib.Path(s.dir, 'secrets.conf')
+    c = s.start().conn()
+    c('AUTH', 'word-1')
+    clean = rewrite()
+    true('word-' not in clean and 'user default' not in clean, clean)
+    included.write_text(secrets('word-2'))
+    equal(rewrite(), clean, 'the edit is not in force yet')
+    equal(rewrite('word-2'), clean, 'a rotation')
+    equal(rewrite('word-3').count('word-3'), 4, 'no file has these')
+    included.write_text(secrets('word-3'))
+    equal(rewrite().split(), clean.split(), 'the copies go')
+    included.write_text(secrets('word-4'))
+    s.restart()
+    equal([s.conn().call('AUTH', word)[0] for word in ('word-3', 'word-4')], ['-', '+'])
 
 
 if __name__ == '__main__':
