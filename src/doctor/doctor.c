@@ -115,6 +115,7 @@ static const struct {
     [DOCTOR_NEEDS_HOME] = {"needs-home", doctor_needs_home},
     [DOCTOR_FEW_VOTERS] = {"few-voters", doctor_few_voters},
     [DOCTOR_SETTINGS_DRIFT] = {"settings-drift", doctor_settings_drift},
+    [DOCTOR_TOPOLOGY_CONFLICT] = {"topology-conflict", doctor_topology_conflict},
     [DOCTOR_PARTIAL_EVENTS] = {"partial-events", doctor_partial_events},
     [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},
 };

@@ -195,6 +195,8 @@ struct doctor_case {
     unsigned tls_failure_node; /* 0: the peer is no known member */
     unsigned unserved_partitions;
     bool has_factor;
+    bool is_consistent, is_active_active, is_partitioned; /* by `topology` */
+    bool has_all_at_home;                                 /* while keys move: as the topology has it */
     bool has_local_events; /* keyspace events are on, without cluster-keyspace-events or cluster-enabled */
     struct doctor_claims claims;
     struct doctor_drift drift;
@@ -252,6 +254,7 @@ enum doctor_cause {
     DOCTOR_NEEDS_HOME,
     DOCTOR_FEW_VOTERS,
     DOCTOR_SETTINGS_DRIFT,
+    DOCTOR_TOPOLOGY_CONFLICT,
     DOCTOR_PARTIAL_EVENTS,
     DOCTOR_ARCHIVE_UNFENCED,
     DOCTOR_CAUSES

@@ -59,6 +59,8 @@ doctor_rule doctor_duplicate_id, doctor_origin_limit, doctor_cut_off, doctor_dea
     doctor_partial_events;                                                          /* members.c */
 doctor_rule doctor_needs_home, doctor_no_home, doctor_few_voters, doctor_home_loss; /* home.c */
 
+doctor_rule doctor_topology_conflict; /* topology.c */
+
 /* bucket.c: appends a sentence that quotes the store's last error, if there is one to show. */
 void doctor_say_bucket_error(const struct doctor_case *c, struct doctor_finding *f);
 

@@ -336,7 +336,7 @@ static void look_at_peers(struct doctor_case *c, const struct cluster *cluster)
     c->voters = (unsigned)__builtin_popcountll(atomic_load(&cluster->home.voters));
     c->voters_in_reach = atomic_load(&cluster->voters_in_reach);
     c->cut_voter = atomic_load(&cluster->cut_voter);
-    c->has_factor = atomic_load(&cluster->spread.factor) != 0;
+    c->has_factor = atomic_load(&cluster->spread.table_factor) != 0;
     c->tls_failure = atomic_load(&cluster->tls_report.why);
     c->tls_failure_since_us = atomic_load(&cluster->tls_report.since_us);
     c->tls_failure_node = atomic_load(&cluster->tls_report.node);
@@ -409,9 +409,19 @@ static void look_at_config(struct doctor_case *c, const struct config *config, b
     c->evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
     c->evicts_any_key = config_policy_evicts_any_key(config->maxmemory_policy);
     c->logs = config->appendonly;
+    c->is_consistent = config->topology == CONFIG_TOPOLOGY_CONSISTENT;
+    c->is_active_active = config->topology == CONFIG_TOPOLOGY_ACTIVE_ACTIVE;
+    c->is_partitioned = config->topology == CONFIG_TOPOLOGY_PARTITIONED;
     c->has_local_events =
         notify_classes(config) && !config->cluster_keyspace_events && !config->cluster_enabled;
     c->syncs_always = config->appendonly && config->appendfsync == CONFIG_FSYNC_ALWAYS;
+}
+
+static void look_at_patterns(struct doctor_case *c, struct cluster *cluster)
+{
+    struct home_keys *keys = home_current_keys(&cluster->home);
+    c->has_all_at_home = keys && (keys->has_moving ? c->is_consistent : keys->has_all);
+    home_keys_release(keys);
 }
 
 static void look_at_node(struct doctor_case *c, const struct node *node, const struct replica_report *replica)
@@ -426,6 +436,7 @@ static void look_at_node(struct doctor_case *c, const struct node *node, const s
     if (!c->master_away_since_us) c->master_away_since_us = c->now_us;
     if (node->archive) look_at_archive(c, node->archive);
     if (node->cluster) look_at_peers(c, node->cluster);
+    if (node->cluster) look_at_patterns(c, node->cluster);
 }
 
 static void destroy(struct gathered *g)

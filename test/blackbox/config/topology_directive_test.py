@@ -7,8 +7,9 @@ import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from cluster import Cluster, config_file, member_args  # noqa: E402
-from harness import Suite, equal, true, wait_until  # noqa: E402
+from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
 from homes import change, insist, wait_said  # noqa: E402
+from queries import findings  # noqa: E402
 import server as servers  # noqa: E402
 
 suite = Suite('the topology directive')
@@ -132,6 +133,48 @@ def a_topology_can_replace_its_directives_node_by_node(t):
             cluster.restart(node)
             equal(insist(s, 'GET', 'k'), b'v')
             equal([settings(other) for other in cluster.nodes.values()], [changed] * 3)
+
+
+@suite.test
+def doctor_names_settings_that_contradict_it(t):
+    def conflict(server):
+        with server.conn() as c:
+            return ''.join(row['summary'] for row in findings(c) if row['cause'] == 'topology-conflict')
+
+    for name, factor in ('partitioned', 'all'), ('active-active', 2):
+        s = lone_member(t, '--topology', name)
+        insist(s, 'DBSIZE')
+        equal(conflict(s), '')
+        s.conn()('CONFIG', 'SET', 'cluster-replication-factor', factor)
+        wait_for(lambda s=s: conflict(s), lambda text: 'but cluster-replication-factor' in text)
+        s.kill()
+    with Cluster(t, 2, ['--topology', 'consistent']) as cluster:
+        other = cluster.nodes[2]
+        equal(conflict(other), '')
+        change(cluster, 1, '@bullmq')
+        wait_for(lambda: conflict(other), lambda text: 'cluster-home-keys is not *' in text)
+        change(cluster, 1, '*')
+        wait_for(lambda: conflict(other), '')
+        cluster.call(2, 'CONFIG', 'SET', 'appendfsync', 'everysec')
+        wait_for(lambda: conflict(other), lambda text: 'does not sync each write' in text)
+
+
+@suite.test
+def a_password_from_another_member_stays_in_its_included_file(t):
+    with tempfile.TemporaryDirectory(prefix='weft-test-') as directory:
+        secrets = pathlib.Path(directory, 'secrets.conf')
+        secrets.touch()
+        with Cluster(t, 2, ['--topology', 'active-active'], prepare=config_file('include %s\n' % secrets)) as cluster:
+            links = {node: s.conn() for node, s in cluster.nodes.items()}
+            equal([c('PING') for c in links.values()], [b'PONG'] * 2)
+            for node, word in (1, 'word-1'), (2, 'word-2'):
+                secrets.write_text('requirepass %s\n' % word)
+                links[node]('CONFIG', 'SET', 'requirepass', word)
+                other = links[3 - node]
+                wait_for(lambda other=other, word=word: other.call('AUTH', word)[0], '+')
+            links[1]('CONFIG', 'REWRITE')
+            text = pathlib.Path(cluster.nodes[1].config).read_text()
+            true('word-' not in text and 'user default' not in text, text)
 
 
 if __name__ == '__main__':
