@@ -4,6 +4,8 @@ MAINS := src/server/main.c src/maelstrom/main.c
 SRC   := $(filter-out $(MAINS),$(wildcard src/*/*.c src/*/*/*.c src/*/*/*/*.c)) $(TABLES)
 OBJ   := $(SRC:%.c=$(OUT)/%.o) $(OUT)/build/gen/console_files.o
 LIB   := $(OUT)/libweft.a
+# All that weft-admin needs of it, so that it builds without the server.
+BASE  := $(OUT)/libweft-base.a
 
 # All of sim/ except the main programs. Unit tests link it, or only its I/O backend, as a library.
 SIMOBJ := $(patsubst %.c,$(OUT)/%.o,$(filter-out %/main.c,$(wildcard sim/*.c sim/*/*.c sim/*/*/*.c)))
@@ -12,8 +14,8 @@ SIMIO  := $(OUT)/libweft-sim-io.a
 
 #= Build
 .PHONY: all debug asan tsan server FORCE
-#: all                 build the server, weft-bench, weft-tune, the simulator, the Maelstrom node and man pages
-all: build/weft-server build/weft-bench build/weft-tune build/weft-maelstrom build/weft-sim
+#: all                 build the server, weft-admin, weft-bench, weft-tune, the simulator, Maelstrom node and man pages
+all: build/weft-server build/weft-admin build/weft-bench build/weft-tune build/weft-maelstrom build/weft-sim
 #: debug asan tsan     build the server and the unit tests with assertions or a sanitizer, in build/<target>
 debug asan tsan: deps-test ; $(Q)$(MAKE) MODE=$@ server unit
 server: $(OUT)/weft-server
@@ -37,13 +39,16 @@ $(OUT)/%.o: %.c | deps $(TABLES)
 
 # An archive is written from scratch, so that it keeps no object whose source has gone.
 $(LIB): $(OBJ)
+$(BASE): $(filter $(OUT)/src/base/%,$(OBJ))
 $(SIMLIB): $(SIMOBJ)
 $(SIMIO): $(filter $(OUT)/sim/io/%,$(SIMOBJ))
-$(LIB) $(SIMLIB) $(SIMIO):
+$(LIB) $(BASE) $(SIMLIB) $(SIMIO):
 	$(call SHOW,AR)
 	$(Q)rm -f $@ && ar rcs $@ $^
 
 $(OUT)/weft-server: $(OUT)/src/server/main.o $(OUT)/build/gen/commit.o $(LIB)
+	$(call LINK)
+$(OUT)/weft-admin: $(patsubst %.c,$(OUT)/%.o,$(wildcard tools/admin/*.c tools/admin/*/*.c)) $(BASE)
 	$(call LINK)
 $(OUT)/weft-bench: $(patsubst %.c,$(OUT)/%.o,$(wildcard bench/*.c)) $(LIB)
 	$(call LINK)
@@ -56,7 +61,7 @@ $(OUT)/history-check: $(patsubst %.c,$(OUT)/%.o,$(wildcard sim/history/*.c)) $(L
 $(OUT)/model-check: $(patsubst %.c,$(OUT)/%.o,test/sim/model_check.c $(wildcard sim/model/*.c)) $(LIB)
 	$(call LINK)
 
-$(addprefix build/,weft-server weft-bench weft-tune weft-maelstrom history-check model-check): \
+$(addprefix build/,weft-server weft-admin weft-bench weft-tune weft-maelstrom history-check model-check): \
     build/%: build/release/%
 	$(call SHOW,LN)
 	$(Q)ln -sf release/$* $@

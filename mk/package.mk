@@ -9,6 +9,7 @@ all: $(MANUALS)
 # These pages include their program's --help.
 build/man/weft-compare.1: tools/compare
 build/man/weft-compare.1: PROGRAM = tools/compare
+build/man/weft-admin.1: build/weft-admin docs/reference/weft-admin.md
 build/man/weft-bench.1: build/weft-bench
 build/man/weft-tune.1: build/weft-tune
 build/man/%: PROGRAM = build/$(basename $*)

@@ -134,9 +134,10 @@ def the_sandbox_leaves_what_the_server_needs(work):
 def tools_and_manuals(work):
     sh('weft-bench --port 6380 --mix set --keys %d --preload --requests 0 --quiet' % KEYS)
     sh('weft-compare --help')
+    sh('weft-admin -p 6380 backup - >/dev/null')
     sh('weft-tune --help; test -e /usr/share/weft/profiles/cache.profile')
     for page, word in (('weft-server', 'SIGTERM'), ('weft.conf', 'maxmemory-policy'), ('weft-bench', '--pipeline'),
-                       ('weft-tune', '--profile'), ('weft-compare', '--cacert')):
+                       ('weft-tune', '--profile'), ('weft-compare', '--cacert'), ('weft-admin', '--sentinel')):
         true(word in sh('man ' + page), page)
 
 

@@ -117,7 +117,8 @@ def what_is_inside(t):
         archive = tarfile.open(fileobj=io.BytesIO(engine('export', name).stdout))
         engine('rm', '--volumes', name)
         files = {f.name: f for f in archive if f.isfile() and f.size}
-        equal([n for n, f in files.items() if f.mode & 0o111 and '.so' not in n], ['usr/bin/weft-server'])
+        equal({n for n, f in files.items() if f.mode & 0o111 and '.so' not in n},
+              {'usr/bin/weft-server', 'usr/bin/weft-admin'})
         equal([n for n, f in files.items() if f.mode & 0o6022 or f.uid], [], 'what its user could change or gain')
         packages = {os.path.basename(n) for n in files if n.startswith('var/lib/dpkg/status.d/')}
         true({'libc6', 'libssl3', 'liblua5.1-0-dev'} <= {p.removesuffix('t64') for p in packages}, packages)

@@ -81,6 +81,7 @@ class Install(unittest.TestCase):
             return {os.path.relpath(path, there + '/opt/weft'): os.stat(path).st_mode & 0o777 for path in paths}
         wanted = {'bin/weft-server': 0o755, 'bin/weft-bench': 0o755, 'bin/weft-tune': 0o755, 'share/weft/setup': 0o755,
                   'share/weft/weft.conf': 0o644, 'share/man/man1/weft-server.1': 0o644,
+                  'bin/weft-admin': 0o755, 'share/man/man1/weft-admin.1': 0o644,
                   'bin/weft-compare': 0o755, 'share/man/man1/weft-compare.1': 0o644,
                   'share/man/man5/weft.conf.5': 0o644, 'lib/systemd/system/weft.service': 0o644}
         self.assertEqual({name: files().get(name) for name in wanted}, wanted)
@@ -142,12 +143,13 @@ class Install(unittest.TestCase):
         with open(os.path.join(ROOT, 'src/config/directives.json')) as f:
             self.assertEqual(re.findall(r'^\.TP\n\\fB(\S+)\\fR', page('weft.conf.5'), re.M),
                              [row['name'] for row in json.load(f)])
-        for name in 'weft-bench', 'weft-tune', 'weft-compare':
+        for name in 'weft-admin', 'weft-bench', 'weft-tune', 'weft-compare':
             program = os.path.join(ROOT, 'tools/compare' if name == 'weft-compare' else 'build/' + name)
             options = re.findall(r'--[a-z-]+[a-z]', subprocess.check_output([program, '--help'], text=True,
                                                                             env=dict(os.environ, COLUMNS='200')))
             made = page(name + '.1', program)
             self.assertEqual([option for option in options if option not in made], [])
+            self.assertNotRegex(made, r'(?m)@PAGE|^#+ |\]\(')
 
     def test_help_names_every_target(self):
         text = ''

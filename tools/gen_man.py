@@ -6,6 +6,7 @@
     @VERSION@      weft's
     @DIRECTIVES@   all of src/config/directives.json
     @OPTIONS@      what the program's --help says of them
+    @PAGE path@    a Markdown page of the manual, from its first paragraph on
 
 Test: test/install_test.py.
 """
@@ -13,6 +14,7 @@ import os
 import re
 import subprocess
 import sys
+from collections.abc import Iterator
 
 import gen_config
 from version import version
@@ -58,9 +60,36 @@ def options(program):
             yield roff(' '.join(line.split()))
 
 
+def prose(text: str) -> str:
+    """Markdown's code and emphasis become bold, and links plain text."""
+    text = re.sub(r'\[(.*?)\]\(.*?\)', r'\1', ' '.join(text.split()))
+    parts = re.split(r'(\*\*.*?\*\*|`.*?`)', text)
+    return ''.join(r'\fB%s\fR' % roff(part.strip('*')) if i % 2 else roff(part) for i, part in enumerate(parts))
+
+
+def markdown(path: str) -> Iterator[str]:
+    """Converts headings, paragraphs, flat lists and indented code."""
+    with open(path, encoding='utf-8') as f:
+        _title, _topologies, *blocks = f.read().rstrip().split('\n\n')
+    for block in blocks:
+        if block.startswith(('|', '```')):
+            sys.exit(f'{path}: tables and fenced code cannot go into a man page')
+        if block.startswith('## '):
+            yield '.SH ' + roff(block[3:].upper())
+        elif block.startswith('### '):
+            yield '.SS ' + roff(block[4:])
+        elif block.startswith('    '):
+            yield '.IP\n.EX\n%s\n.EE' % '\n'.join(roff(line[4:]) for line in block.split('\n'))
+        elif items := re.findall(r'^(-|\d+\.) (.*(?:\n .*)*)', block, re.M):
+            yield from ('.IP %s 3\n%s' % (mark.replace('-', r'\(bu'), prose(text)) for mark, text in items)
+        else:
+            yield '.PP\n' + prose(block)
+
+
 def main():
     with open(sys.argv[1], encoding='utf-8') as f:
         page = f.read().replace('@VERSION@', version())
+    page = re.sub(r'@PAGE (\S+)@', lambda match: '\n'.join(markdown(match[1])), page)
     if '@DIRECTIVES@' in page:
         page = page.replace('@DIRECTIVES@', '\n'.join(directives()))
     if '@OPTIONS@' in page:

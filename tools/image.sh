@@ -15,20 +15,22 @@ version=$(/usr/bin/python3 tools/version.py)
 
 die() { echo "image.sh: $*" >&2; exit 1; }
 
-# Sets $program, and $system: the root that has its libraries, and dpkg's records of them.
+# Sets $program, $admin, and $system: the root that has their libraries, and dpkg's records of them.
 compile() {
     case ${MAKEFLAGS-} in *-j*) jobs= ;; *) jobs=-j${JOBS:-$(nproc)} ;; esac
     if [ "$arch" = "$native" ] && [ -n "${IMAGE_SERVER-}" ]; then
-        system='' program=$IMAGE_SERVER
+        system='' program=$IMAGE_SERVER admin=build/release/weft-admin
+        make $jobs "$admin" MODE=release
     elif [ "$arch" = "$native" ]; then
-        system='' program=build/optimized/weft-server
-        make $jobs optimized
+        system='' program=build/optimized/weft-server admin=build/release/weft-admin
+        make $jobs optimized "$admin"
     else
         tools/deps.sh "cross-$arch"
         system=$(WEFT_PEERS=$PWD/build/image tools/peers.sh "sysroot-$arch") program=build/$arch/weft-server
+        admin=build/$arch/weft-admin
         modules=$system/usr/lib/$triplet/pkgconfig:$system/usr/share/pkgconfig
         PKG_CONFIG_SYSROOT_DIR=$system PKG_CONFIG_LIBDIR=$modules \
-            make $jobs "$program" OUT="build/$arch" MACHINE="$machine" CC="$triplet-gcc" WERROR= \
+            make $jobs "$program" "$admin" OUT="build/$arch" MACHINE="$machine" CC="$triplet-gcc" WERROR= \
             EXTRA_CFLAGS="--sysroot=$system"
     fi
 }
@@ -63,8 +65,10 @@ make_root() {
     mkdir -p "$root/usr/bin" "$root/etc/ssl/certs" "$root/var/lib/dpkg/status.d"
     mkdir -m 1777 "$root/data" # for whichever user the container is given
     "$triplet-strip" --strip-debug -o "$root/usr/bin/weft-server" "$program"
-    chmod 755 "$root/usr/bin/weft-server"
+    "$triplet-strip" --strip-debug -o "$root/usr/bin/weft-admin" "$admin"
+    chmod 755 "$root/usr/bin/weft-server" "$root/usr/bin/weft-admin"
     add_libraries "$program"
+    add_libraries "$admin"
     loader=$(readelf -l "$program" | sed -n 's/.*interpreter: \(.*\)]/\1/p')
     mkdir -p "$root${loader%/*}"
     ln -sr "$root/lib/$triplet/${loader##*/}" "$root$loader"

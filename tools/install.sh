@@ -20,7 +20,8 @@ unit=$top/lib/systemd/system/weft.service
 
 # Runs `$1 MODE SOURCE PLACE` for each file.
 each_file() {
-    for file in "build/${SERVER_BUILD:-release}/weft-server" build/release/weft-bench build/weft-tune; do
+    for file in "build/${SERVER_BUILD:-release}/weft-server" build/release/weft-admin build/release/weft-bench \
+        build/weft-tune; do
         $1 755 "$file" "bin/${file##*/}"
     done
     $1 755 tools/compare bin/weft-compare
@@ -59,7 +60,7 @@ if [ "${1-}" = --manual ]; then
 fi
 each_file check
 each_file put
-echo "weft-server, weft-bench, weft-tune and weft-compare are in $top/bin."
+echo "weft-server, weft-admin, weft-bench, weft-tune and weft-compare are in $top/bin."
 if [ -z "$DESTDIR" ] && [ "$(id -u)" != 0 ]; then
     echo "Not running as root, so the systemd service was not installed."
     exit 0

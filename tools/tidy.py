@@ -256,7 +256,8 @@ def check_text(report):
     used = set()
     sources = files('src/**/*.[ch]')
     check_directories(report, sources)
-    for path in sources + files('sim/io/*.[ch]', 'test/unit/*/*.[ch]', 'test/fuzz/*.[ch]', 'bench/*.[ch]'):
+    for path in sources + files('sim/io/*.[ch]', 'test/unit/*/*.[ch]', 'test/fuzz/*.[ch]', 'bench/*.[ch]',
+                                'tools/**/*.[ch]'):
         lines = lines_of(path)
         check_lines(report, path, lines)
         check_functions(report, path, lines)
@@ -335,7 +336,8 @@ def check_objects(report):
 # ---- what other programs say ----
 
 def check_format(report):
-    sources = files('src/**/*.[ch]', 'sim/io/*.[ch]', 'bench/*.[ch]', 'test/unit/*/*.[ch]', 'test/fuzz/*.[ch]')
+    sources = files('src/**/*.[ch]', 'sim/io/*.[ch]', 'bench/*.[ch]', 'test/unit/*/*.[ch]', 'test/fuzz/*.[ch]',
+                    'tools/**/*.[ch]')
     try:
         out = run('clang-format', '--dry-run', *sources).stdout
     except FileNotFoundError:

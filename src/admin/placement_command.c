@@ -50,7 +50,7 @@ static void reply_node(struct reply *reply, const struct cluster *cluster, const
     char letters[PARTITION_COUNT];
     cluster_member_host(member, host);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) letters[p] = letter_of(&map->partitions[p], node);
-    reply_map(reply, 9);
+    reply_map(reply, 10);
     row_integer(reply, "id", node);
     reply_pair(reply, "zone", map->zones[node]);
     reply_pair(reply, "host", host);
@@ -60,6 +60,7 @@ static void reply_node(struct reply *reply, const struct cluster *cluster, const
     row_text(reply, "partitions", (struct slice){letters, sizeof letters});
     row_integer(reply, "home", home_of_term(atomic_load(&cluster->home.serving_term)) == node);
     row_integer(reply, "witness", map->witnesses >> node & 1);
+    row_integer(reply, "tls_port", atomic_load(&member->tls_port));
 }
 
 void cmd_cluster_placement(struct command_context *ctx)

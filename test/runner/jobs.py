@@ -11,7 +11,8 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 PY = '/usr/bin/python3' if os.path.exists('/usr/bin/python3') else sys.executable
 UNIT_SECONDS = 3
 # What a suite's command may name in braces.
-PROGRAMS = {'server': 'weft-server', 'maelstrom': 'weft-maelstrom', 'history': 'history-check', 'model': 'model-check'}
+PROGRAMS = {'server': 'weft-server', 'maelstrom': 'weft-maelstrom', 'admin': 'weft-admin',
+            'history': 'history-check', 'model': 'model-check'}
 
 
 @dataclasses.dataclass(frozen=True)

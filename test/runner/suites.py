@@ -30,6 +30,11 @@ TOOLS = ('build/weft-server', 'build/weft-bench', 'build/weft-tune')
 LAST_RELEASE = ('last-release',)
 
 QUICK = [
+    # admin
+    waiting('admin', 25, 'test/blackbox/admin/admin_test.py --server {server} --admin {admin} --shards 2',
+            covers=('tools/admin/',)),
+    waiting('admin-migrate', 40, 'test/blackbox/admin/admin_migrate_test.py --server {server} --admin {admin} '
+            '--shards 2', covers=('tools/admin/',)),
     # archive
     waiting('archive', 80, 'test/blackbox/archive/archive_test.py --server {server} --shards 2', parts=3),
     waiting('archive-cluster', 40, 'test/blackbox/archive/archive_cluster_test.py --server {server} --shards 2'),
@@ -357,7 +362,7 @@ SLOW = [
     busy('prometheus', 20, 'test/blackbox/telemetry/prometheus_test.py --server {server} --shards 2', needs=PACKAGES),
     # tools
     busy('bench', 20, 'test/counted.py test/bench_test.py', needs=TOOLS),
-    busy('install', 55, 'test/counted.py test/install_test.py', needs=TOOLS),
+    busy('install', 55, 'test/counted.py test/install_test.py', needs=(*TOOLS, 'build/weft-admin')),
     busy('layers', 7, 'test/counted.py test/layers_test.py', needs=PACKAGES,
          covers=('tools/layers.py', 'tools/tidy.py')),
     busy('lint', 10, 'test/counted.py test/lint_test.py', needs=PACKAGES, covers=('tools/lint/',)),

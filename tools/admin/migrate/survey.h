@@ -1,0 +1,11 @@
+/* Compares a source with the cluster that is to replace it. */
+#ifndef WEFT_TOOLS_ADMIN_MIGRATE_SURVEY_H
+#define WEFT_TOOLS_ADMIN_MIGRATE_SURVEY_H
+
+#include "tools/admin/cluster.h"
+
+/* Prints what the source uses that weft lacks, and the users and settings that differ. The former ends the
+ * run, unless --force is given. */
+void survey(struct client *source, const struct cluster *cluster);
+
+#endif

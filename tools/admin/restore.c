@@ -1,0 +1,125 @@
+/* weft-admin restore. The snapshot is verified before the question, so a dry run tests a backup. */
+#include <errno.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "tools/admin/cluster.h"
+#include "tools/admin/commands.h"
+#include "tools/admin/load.h"
+#include "tools/admin/options.h"
+#include "tools/admin/run.h"
+
+struct restore {
+    struct client *weft;
+    int64_t id;
+};
+
+static char piece[512 << 10]; /* below the lowest client-query-buffer-limit */
+
+/* An upload begins with its size, so a pipe is copied to a file. The image has no /tmp. */
+static FILE *spool(FILE *in)
+{
+    const char *directory = getenv("TMPDIR");
+    char path[4096];
+    if (!directory) directory = access("/var/tmp", W_OK) ? "." : "/var/tmp";
+    snprintf(path, sizeof path, "%s/weft-restore-XXXXXX", directory);
+    const int fd = mkstemp(path);
+    FILE *copy = fd < 0 ? NULL : fdopen(fd, "w+");
+    if (!copy) fail("cannot create a file in %s (%s); set TMPDIR", directory, strerror(errno));
+    unlink(path);
+    for (size_t len; (len = fread(piece, 1, sizeof piece, in)); fail_if_interrupted())
+        if (fwrite(piece, 1, len, copy) != len || fflush(copy))
+            fail("cannot write to %s (%s); set TMPDIR", directory, strerror(errno));
+    if (ferror(in)) fail("cannot read %s: %s", options.argument, strerror(errno));
+    rewind(copy);
+    return copy;
+}
+
+static void upload(struct restore *restore, const char *path)
+{
+    struct stat file;
+    FILE *in = options_names_pipe() ? stdin : fopen(path, "r");
+    if (in && fstat(fileno(in), &file) == 0 && !S_ISREG(file.st_mode)) in = spool(in);
+    if (!in || fstat(fileno(in), &file)) fail("cannot read %s: %s", path, strerror(errno));
+    if (!file.st_size) fail("%s is empty", path);
+    say("Uploading %s.", format_bytes(file.st_size));
+    restore->id = json_integer_value(
+        load_call(restore->weft, WORDS("LOAD", "STAGE", "UPLOAD", format("%ld", file.st_size))));
+    const size_t kept = pool_size();
+    for (int64_t offset = 0; offset < file.st_size; pool_truncate(kept)) {
+        fail_if_interrupted();
+        const ssize_t len = pread(fileno(in), piece, sizeof piece, offset);
+        if (len <= 0) fail("cannot read %s: %s", path, len ? strerror(errno) : "it has shrunk");
+        const json_t *staged = client_try(
+            restore->weft, WORDS("LOAD", "DATA", format("%ld", restore->id), format("%ld", offset)),
+            &(struct slice){piece, (size_t)len});
+        if (!staged) {
+            const char *error = client_error(restore->weft);
+            load_check(load_status(restore->weft), restore->id);
+            fail("%s", error);
+        }
+        offset = json_integer_value(staged);
+        progress("%s of %s", format_bytes(offset), format_bytes(file.st_size));
+    }
+    fclose(in);
+}
+
+static void discard(void *context)
+{
+    const struct restore *restore = context;
+    load_discard(restore->weft, restore->id);
+}
+
+/* It may be of another file, so this run cannot take its result for its own. */
+static void await_earlier_load(struct client *weft)
+{
+    POLL(polling) {
+        const json_t *load = load_status(weft);
+        if (has(load, "state", "following"))
+            fail("a migration is under way; complete it, or end it with migrate --abort");
+        if (!load_is_running(load)) return;
+        progress("waiting for an earlier load: %s", load_describe(load));
+    }
+}
+
+static void abort_restore(struct client *weft)
+{
+    const json_t *load = load_status(weft);
+    load_plan_abort(load);
+    if (!load_is_unfinished(load)) return;
+    confirm(true);
+    if (!load_abort(weft, number_at(load, "id"))) fail("too late: the load has completed");
+    say("Aborted.");
+}
+
+void admin_restore(void)
+{
+    struct cluster cluster;
+    if (!!options.argument + !!options.archive + options.abort != 1)
+        fail_usage("restore needs one of a file, --archive and --abort");
+    cluster_connect(&cluster);
+    struct restore restore = {cluster.entry, -1};
+    if (options.abort) {
+        abort_restore(restore.weft);
+        return;
+    }
+    await_earlier_load(restore.weft);
+    run_on_failure(discard, &restore);
+    if (options.archive)
+        restore.id =
+            json_integer_value(load_call(restore.weft, WORDS("LOAD", "STAGE", "ARCHIVE", options.archive)));
+    else
+        upload(&restore, options.argument);
+    const json_t *load = load_await(restore.weft, restore.id, "staged");
+    const int64_t keys = number_at(load, "total_keys");
+    put_number(run_result(), "keys", keys);
+    say("Verified the snapshot (%s).", text_at(load, "source"));
+    plan("DELETE %s. Users and settings stay.", cluster_describe_data(&cluster));
+    plan("Load the snapshot's %ld keys. Clients get LOADING meanwhile.", keys);
+    confirm(true);
+
+    load_call(restore.weft, WORDS("LOAD", "START", format("%ld", restore.id)));
+    load_await(restore.weft, restore.id, "done");
+    run_on_failure(NULL, NULL);
+    say("Restored %ld keys.", keys);
+}

@@ -1,0 +1,97 @@
+/* weft-admin rotate-secret.
+ *
+ * Each member goes from {old} through {new, old} to {new}. None takes the second step before all have taken
+ * the first, so any two always share a secret. The second needs --finish, because this program cannot see
+ * the options, variables or Kubernetes Secret with which a node will start next time. */
+#include <errno.h>
+#include <sys/random.h>
+
+#include "tools/admin/cluster.h"
+#include "tools/admin/commands.h"
+#include "tools/admin/new_file.h"
+#include "tools/admin/options.h"
+#include "tools/admin/run.h"
+
+#define SECRET_LEN_MIN 16
+#define SECRET_LEN_MAX 512
+
+/* NULL if the file does not exist. */
+static const char *read_secret(const char *path)
+{
+    char text[SECRET_LEN_MAX + 3];
+    FILE *in = fopen(path, "r");
+    if (!in && errno == ENOENT) return NULL;
+    size_t len = in ? fread(text, 1, sizeof text, in) : 0;
+    if (!in || ferror(in)) fail("cannot read %s: %s", path, strerror(errno));
+    fclose(in);
+    if (len && text[len - 1] == '\n') len--;
+    if (len && text[len - 1] == '\r') len--;
+    bool is_valid = len >= SECRET_LEN_MIN && len <= SECRET_LEN_MAX;
+    for (size_t i = 0; i < len; i++) is_valid &= text[i] > ' ' && text[i] <= '~';
+    if (!is_valid)
+        fail("%s must contain only the secret: %d to %d ASCII characters, without spaces", path,
+             SECRET_LEN_MIN, SECRET_LEN_MAX);
+    return format("%.*s", (int)len, text);
+}
+
+static const char *create_secret(const char *path)
+{
+    uint64_t bits[4];
+    struct new_file file;
+    if (getentropy(bits, sizeof bits)) fail("cannot get random bytes: %s", strerror(errno));
+    const char *secret = format("%016lx%016lx%016lx%016lx", bits[0], bits[1], bits[2], bits[3]);
+    new_file_begin(&file, path);
+    fprintf(file.out, "%s\n", secret);
+    new_file_commit(&file);
+    return secret;
+}
+
+/* A third secret would push out one that some member, or its configuration, still depends on. */
+static void refuse_other_rotation(const struct cluster *cluster, const char *secret)
+{
+    EACH_MEMBER(member, cluster) {
+        if (secret && same(client_config(member->client, "cluster-secret"), secret)) continue;
+        const char *previous = client_config(member->client, "cluster-secret-previous");
+        if (*previous && !(secret && same(previous, secret)))
+            fail("node %d is in the middle of another rotation; end that with its secret file and --finish",
+                 member->id);
+    }
+}
+
+static void set_on_all(const struct cluster *cluster, const char *directive, const char *value)
+{
+    EACH_MEMBER(member, cluster) {
+        struct client *client = member->client;
+        fail_if_interrupted();
+        if (!same(client_config(client, directive), value)) CALL(client, "CONFIG", "SET", directive, value);
+        say("Node %d %s.", member->id, *value ? "has the new secret" : "no longer accepts the old secret");
+        if (!TRY(client, "CONFIG", "REWRITE"))
+            warn("change %s in the configuration of node %d yourself (%s)", directive, member->id,
+                 client_error(client));
+    }
+}
+
+void admin_rotate_secret(void)
+{
+    const char *path = options.secret_file;
+    struct cluster cluster;
+    if (!path) fail_usage("rotate-secret needs --secret-file");
+    const char *secret = read_secret(path);
+    if (!secret && options.finish) fail("%s does not exist; run the command without --finish first", path);
+    cluster_connect(&cluster);
+    if (cluster.is_standalone) fail("%s is not a member of a cluster", cluster.entry->name);
+    cluster_require_all(&cluster);
+    refuse_other_rotation(&cluster, secret);
+    if (!secret) plan("Write a random secret to %s.", path);
+    plan("Give all %d members the secret in %s, and run CONFIG REWRITE on each.", cluster.count, path);
+    if (options.finish) plan("DROP the old secret. A node that restarts with only that one cannot rejoin.");
+    confirm(true);
+
+    set_on_all(&cluster, "cluster-secret", secret ? secret : create_secret(path));
+    if (options.finish) set_on_all(&cluster, "cluster-secret-previous", "");
+    json_object_set_new(run_result(), "finished", json_boolean(options.finish));
+    if (options.finish) return;
+    say("The old secret still works. Replace it in any included file, option, variable or Kubernetes "
+        "Secret.");
+    say("Then run this command again with --finish.");
+}
