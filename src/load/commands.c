@@ -168,7 +168,7 @@ static const char *report(struct loader *loader, const struct load_call *call, s
     add_text(reply, "replid", status.replid);
     add_number(reply, "offset", status.offset);
     add_number(reply, "durable_offset", status.durable_offset);
-    add_number(reply, "can_follow", target && target->can_follow);
+    add_number(reply, "can_follow", target->can_follow);
     add_text(reply, "access", accesses[load_state_access(shard_node(loader->shard))]);
     add_text(reply, "waits_for", status.waits_for);
     add_text(reply, "error", status.error);

@@ -190,10 +190,14 @@ bool loader_write_record(struct loader *loader, enum load_phase phase); /* alone
 struct loader_ticket loader_sync(struct loader *loader); /* all operations so far become durable soon */
 bool loader_is_durable(struct loader *loader, struct loader_ticket ticket); /* or `waits_for` says why not */
 
+/* ---- room.c ---- */
+
+uint64_t loader_memory_limit(const struct shard *shard); /* in bytes; 0: unknown */
+bool loader_ask_for_limits(struct loader *loader);    /* of the other members. False: this one is starting */
+const char *loader_check_room(struct loader *loader); /* as loader_target.check_room */
+
 /* ---- local.c: what other targets use too ---- */
 
-uint64_t loader_memory_limit(const struct shard *shard);              /* in bytes; 0: unknown */
-const char *loader_check_room(struct loader *loader, uint64_t bytes); /* for this node's part of the keys */
 /* Removes the functions and, if asked, the keys that this node alone writes. */
 enum loader_pace loader_flush(struct loader *loader, bool removes_keys);
 bool loader_has_old_data(const struct node *node); /* whose memory is not free yet */

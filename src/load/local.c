@@ -2,8 +2,6 @@
  * the records and the keys, so whatever prefix survives a fault says whether it is whole. See loader.h. */
 #include "load/loader.h"
 
-#include <inttypes.h>
-
 #include "base/mutant.h"
 #include "cluster/forward/internal.h"
 #include "persist/shard/persist.h"
@@ -24,43 +22,6 @@ static const char *check(struct loader *loader)
         return term ? NULL : LOADER_TRY_AGAIN "this node knows no home, which needs a majority of the voters";
     if (loader->machine.step <= LOADER_CLOSING) loader->term = term;
     return term && term == loader->term ? NULL : "the node that had the file is no longer the home";
-}
-
-uint64_t loader_memory_limit(const struct shard *shard)
-{
-    const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
-    return maxmemory ? maxmemory : (uint64_t)shard_node(shard)->memory_total;
-}
-
-const char *loader_check_room(struct loader *loader, uint64_t bytes)
-{
-    const struct node *node = shard_node(loader->shard);
-    const struct config *config = shard_config(loader->shard);
-    const uint64_t limit = loader_memory_limit(loader->shard);
-    const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
-    for (unsigned index = 0; index < KEYSPACE_PARTITIONS_MAX; index++) {
-        if (loader->facts.memory_bytes[index] > node->partitions[0]->limit_bytes)
-            return loader_format(loader, "the keys of partition %u do not fit into its address space",
-                                 index % PARTITION_COUNT);
-    }
-    if (limit && bytes > limit)
-        return loader_format(loader,
-                             "the data does not fit: it needs about %" PRIu64 " bytes, and %s is %" PRIu64,
-                             bytes, config->maxmemory_bytes ? "maxmemory" : "the machine's memory", limit);
-    if (persist_is_on(config) && free_bytes >= 0 && (uint64_t)free_bytes < bytes)
-        return loader_format(loader,
-                             "the data does not fit: it needs about %" PRIu64
-                             " bytes, and the data directory has %" PRId64 " free",
-                             bytes, free_bytes);
-    return NULL;
-}
-
-static const char *check_room(struct loader *loader)
-{
-    uint64_t bytes = 0;
-    for (unsigned index = 0; index < KEYSPACE_PARTITIONS_MAX; index++)
-        bytes += loader->facts.memory_bytes[index];
-    return loader_check_room(loader, bytes);
 }
 
 /* ---- the begin ---- */
@@ -207,7 +168,7 @@ static enum loader_pace end(struct loader *loader)
 const struct loader_target loader_local_target = {
     .can_follow = true,
     .check = check,
-    .check_room = check_room,
+    .check_room = loader_check_room,
     .steps = {[LOADER_BEGINNING] = begin,
               [LOADER_FLUSHING] = flush,
               [LOADER_APPLYING] = apply,

@@ -5,12 +5,8 @@
  *     FLUSHING   home keys and functions   ENDING     until all in reach are open */
 #include "load/members/members.h"
 
-#include <inttypes.h>
-
 #include "cluster/shard/peers.h"
 #include "persist/shard/persist.h"
-
-#define DOT_BYTES sizeof(uint64_t)
 
 static bool has_home_keys(struct shard *shard)
 {
@@ -23,25 +19,8 @@ static bool has_home_keys(struct shard *shard)
 static const char *check(struct loader *loader)
 {
     struct shard *shard = loader->shard;
-    struct loader_member *member = members_state(shard);
-    if (!member) return LOADER_IS_STARTING;
-    member->has_news |= !member->report.is_wanted; /* from now on the members state their memory limits */
-    member->report.is_wanted = true;
     if (has_home_keys(shard)) return loader_local_target.check(loader);
     return persist_service.write_error(shard) ? "this node cannot write to its disk. See DOCTOR" : NULL;
-}
-
-/* Every member has the home keys. */
-static uint64_t bytes_on(const struct loader *loader, unsigned node)
-{
-    const struct placement_map *map = peers_state(loader->shard)->map;
-    uint64_t bytes = 0;
-    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
-        if ((map->partitions[p].assigned | map->partitions[p].serving) & node_id_bit(node))
-            bytes += loader->facts.memory_bytes[p] + loader->facts.keys * DOT_BYTES / PARTITION_COUNT;
-        bytes += loader->facts.memory_bytes[PARTITION_COUNT + p];
-    }
-    return bytes;
 }
 
 static const char *check_room(struct loader *loader)
@@ -51,15 +30,7 @@ static const char *check_room(struct loader *loader)
     if (barrier_is_in_attempt(own) && barrier_coordinator(&own->attempt) != member->cluster->node)
         return loader_format(loader, "another load is running on node %u",
                              barrier_coordinator(&own->attempt));
-    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
-        const uint64_t limit = member->orders.limit_bytes[node];
-        if (limit && bytes_on(loader, node) > limit)
-            return loader_format(loader,
-                                 "the data does not fit: it needs about %" PRIu64
-                                 " bytes on node %u, whose maxmemory or memory is %" PRIu64,
-                                 bytes_on(loader, node), node, limit);
-    }
-    return loader_check_room(loader, bytes_on(loader, member->cluster->node));
+    return loader_check_room(loader);
 }
 
 static const char *abort_attempt(struct loader *loader)

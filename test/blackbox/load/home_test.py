@@ -9,7 +9,7 @@ from cluster import Cluster, end, restart_all  # noqa: E402
 from harness import Suite, equal, true, wait_for  # noqa: E402
 from homes import insist, local_size, others, start_again, wait_home  # noqa: E402
 from loads import (expect_closed, library, load, load_a_part, rdb_file, rdb_library, rdb_strings,  # noqa: E402
-                   rests_in, stage, status)
+                   rests_in, stage, status, upload)
 from queries import fails, wait_info  # noqa: E402
 from releases import released_server  # noqa: E402
 from server import PATIENCE_S  # noqa: E402
@@ -118,6 +118,19 @@ def a_member_that_has_missed_the_begin_passes_no_part_to_its_replica(t):
         expect_closed(cluster.nodes[late])
         wait_info(replica, master_link_status='down')
         equal(insist(replica, 'KEYS', '*'), [b'old'])
+
+
+@suite.test
+def the_data_has_to_fit_on_every_member(t):
+    with Cluster(t, 3, [*CONSISTENT, '--cluster-shared-settings', 'no']) as cluster:
+        small, entry = others(cluster, wait_home(cluster))
+        cluster.call(small, 'CONFIG', 'SET', 'maxmemory', '5mb')
+        c = cluster.nodes[entry].conn()
+        load(c, SMALL)
+        upload(c, rdb_file(rdb_strings(60, bytes(100_000))))
+        error = rests_in(c, 'failed')['error']
+        true('on node %d' % small in error, error)
+        equal(insist(cluster.nodes[wait_home(cluster)], 'DBSIZE'), 101)
 
 
 @suite.test

@@ -1,0 +1,81 @@
+/* Whether the verified data fits on this node, and on the members that are linked with it. See loader.h. */
+#include "load/loader.h"
+
+#include <inttypes.h>
+
+#include "cluster/shard/peers.h"
+#include "load/members/members.h"
+#include "persist/shard/persist.h"
+
+#define DOT_BYTES sizeof(uint64_t)
+
+uint64_t loader_memory_limit(const struct shard *shard)
+{
+    const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
+    return maxmemory ? maxmemory : (uint64_t)shard_node(shard)->memory_total;
+}
+
+static const char *check_own_room(struct loader *loader, uint64_t bytes)
+{
+    const struct node *node = shard_node(loader->shard);
+    const struct config *config = shard_config(loader->shard);
+    const uint64_t limit = loader_memory_limit(loader->shard);
+    const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
+    for (unsigned index = 0; index < KEYSPACE_PARTITIONS_MAX; index++) {
+        if (loader->facts.memory_bytes[index] > node->partitions[0]->limit_bytes)
+            return loader_format(loader, "the keys of partition %u do not fit into its address space",
+                                 index % PARTITION_COUNT);
+    }
+    if (limit && bytes > limit)
+        return loader_format(loader,
+                             "the data does not fit: it needs about %" PRIu64 " bytes, and %s is %" PRIu64,
+                             bytes, config->maxmemory_bytes ? "maxmemory" : "the machine's memory", limit);
+    if (persist_is_on(config) && free_bytes >= 0 && (uint64_t)free_bytes < bytes)
+        return loader_format(loader,
+                             "the data does not fit: it needs about %" PRIu64
+                             " bytes, and the data directory has %" PRId64 " free",
+                             bytes, free_bytes);
+    return NULL;
+}
+
+bool loader_ask_for_limits(struct loader *loader)
+{
+    struct loader_member *member = members_state(loader->shard);
+    if (!member) return false;
+    member->has_news |= !member->report.is_wanted;
+    member->report.is_wanted = true;
+    return true;
+}
+
+/* Every member has the home keys. */
+static uint64_t bytes_on(const struct loader *loader, unsigned node)
+{
+    const struct placement_map *map = peers_state(loader->shard)->map;
+    uint64_t bytes = 0;
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        if (loader->facts.memory_bytes[p] &&
+            (map->partitions[p].assigned | map->partitions[p].serving) & node_id_bit(node))
+            bytes += loader->facts.memory_bytes[p] + loader->facts.keys * DOT_BYTES / PARTITION_COUNT;
+        bytes += loader->facts.memory_bytes[PARTITION_COUNT + p];
+    }
+    return bytes;
+}
+
+const char *loader_check_room(struct loader *loader)
+{
+    const struct loader_member *member = members_state(loader->shard);
+    if (!member) {
+        uint64_t bytes = 0;
+        for (unsigned p = 0; p < PARTITION_COUNT; p++) bytes += loader->facts.memory_bytes[p];
+        return check_own_room(loader, bytes);
+    }
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const uint64_t limit = member->orders.limit_bytes[node];
+        if (limit && bytes_on(loader, node) > limit)
+            return loader_format(loader,
+                                 "the data does not fit: it needs about %" PRIu64
+                                 " bytes on node %u, whose maxmemory or memory is %" PRIu64,
+                                 bytes_on(loader, node), node, limit);
+    }
+    return check_own_room(loader, bytes_on(loader, member->cluster->node));
+}
