@@ -48,7 +48,7 @@ def a_load_through_a_follower_needs_only_a_majority(t):
             cluster.call(node, 'SAVE')
         restart_all(cluster)
         expect_small(cluster)
-        equal(status(cluster.nodes[absent].conn()), done)
+        equal(status(cluster.nodes[absent].conn()), {**done, 'source': ''})
 
 
 @suite.test

@@ -55,7 +55,7 @@ def all_types_replace_the_old_data_and_survive_a_crash(t):
         equal([load(c, data)['number'] for _ in range(2)], [1, 2])
         done = status(c)
         c = crash(s)
-        equal((c('DEBUG', 'DIGEST'), c('FCALL', 'new', 0), status(c)), (digest, 7, done))
+        equal((c('DEBUG', 'DIGEST'), c('FCALL', 'new', 0), status(c)), (digest, 7, {**done, 'source': ''}))
         fails(c.call('FCALL', 'old', 0), 'ERR', 'not found')
 
 
