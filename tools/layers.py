@@ -49,6 +49,7 @@ ROWS = (
     'cluster/slots',
     'cluster/sentinel',
     'cluster/forward',
+    'load/archive',
     'load load/members load/primary',
     'doctor',
     'console',

@@ -93,6 +93,8 @@ static const char *stage_source(struct loader *loader, const struct load_call *c
     uint64_t bytes;
     if (slice_is_word(call->argv[2], "primary"))
         return loader_stage_primary(loader, call->argv + 3, call->argc - 3);
+    if (slice_is_word(call->argv[2], "archive") && call->argc == 4)
+        return loader_stage_archive(loader, call->argv[3]);
     if (slice_is_word(call->argv[2], "upload") && call->argc == 4)
         return parse_count(call->argv[3], &bytes) && bytes ? loader_stage_upload(loader, bytes) : NO_NUMBER;
     return SYNTAX_ERROR;

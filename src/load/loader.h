@@ -174,6 +174,10 @@ void loader_file_close(struct loader *loader);
 const char *loader_stage_upload(struct loader *loader, uint64_t bytes);
 const char *loader_upload(struct loader *loader, uint64_t id, uint64_t offset, struct slice bytes);
 
+/* ---- archive_source.c ---- */
+
+const char *loader_stage_archive(struct loader *loader, struct slice time);
+
 /* ---- verify.c ---- */
 
 enum loader_pace loader_verify(struct loader *loader);

@@ -61,7 +61,7 @@ void archive_warn(struct archive *a)
 
 uint64_t archive_object_room(const struct archive *a)
 {
-    const uint64_t maxmemory = a->log ? atomic_load(&a->log->maxmemory_bytes) : 0;
+    const uint64_t maxmemory = a->log ? atomic_load(&a->log->maxmemory_bytes) : a->host.maxmemory_bytes;
     if (!maxmemory) return UINT64_MAX;
     return maxmemory / OBJECT_SHARE > OBJECT_MIN_BYTES ? maxmemory / OBJECT_SHARE : OBJECT_MIN_BYTES;
 }
@@ -211,15 +211,16 @@ void archive_give_up(struct archive *a)
 
 static void run_main(struct archive *a)
 {
-    bool is_good = a->log ? lead_run(a) : verify_run(a);
+    bool is_good = a->log ? lead_run(a) : a->host.end_state ? download_run(a) : verify_run(a);
     if (is_good) archive_decide(a, ARCHIVE_START_GOES_ON);
     if (is_good || a->quits) return;
     archive_give_up(a);
     if (archive_start(a) != ARCHIVE_START_WAITS) return;
     archive_say(a, CONFIG_LOG_WARNING, "Cannot %s the archive: %s",
-                !a->log       ? "verify"
-                : a->has_data ? "resume"
-                              : "restore from",
+                a->host.end_state ? "read"
+                : !a->log         ? "verify"
+                : a->has_data     ? "resume"
+                                  : "restore from",
                 a->why);
     archive_decide(a, ARCHIVE_START_REFUSED);
 }
@@ -406,6 +407,10 @@ static bool read_settings(struct archive *a, const struct config *config, char e
                  "Unix time in seconds");
         return false;
     }
+    if (a->host.end_state) { /* the flags of this node's start do not concern it */
+        s->restore_ms = a->host.download_ms;
+        s->repairs = false;
+    }
     if (s->restore_ms && a->has_data) {
         snprintf(error, ARCHIVE_SENTENCE_MAX,
                  "restore-at requires a node without data. Move %.500s away, or start without restore-at",
@@ -459,6 +464,11 @@ struct archive *archive_create(const struct archive_host *host, struct io *io, c
     if (log && !host->standing && !a->settings.is_read_only) atomic_store(&log->kept_from, 0);
     publish(a);
     return a;
+}
+
+const char *archive_refusal(const struct archive *archive)
+{
+    return archive->why;
 }
 
 struct io *archive_io(const struct archive *archive)

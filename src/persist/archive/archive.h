@@ -27,6 +27,7 @@
 #include "bucket/bucket.h"
 #include "config/config.h"
 #include "persist/archive/merge.h"
+#include "persist/archive/outline.h"
 #include "persist/archive/restored_files.h"
 #include "persist/wal/log.h"
 
@@ -75,17 +76,23 @@ struct archive_host {
     /* --verify-archive: whole blocks of the newest image, then of its log. False: a sentence. */
     bool (*play)(void *context, bool is_image, const uint8_t *blocks, size_t len,
                  char why[ARCHIVE_SENTENCE_MAX]);
+    /* Not NULL: it only plays the state at `download_ms` (0: the newest), or each share of that.
+     * This follows each. One that has not raised `sum->states` is to be dropped. */
+    void (*end_state)(void *context, const struct outline_sum *sum);
+    int64_t download_ms;
+    uint64_t maxmemory_bytes; /* if there is no WAL to tell */
 };
 
 struct archive;
 
 /* Before any actor runs. `found`: where the log ends that the node will load; NULL: it has no data.
- * `log` NULL: it only verifies the archive, and ends. NULL with a sentence: no memory, or a wrong setting. */
+ * `log` NULL: it only reads the archive, and ends. NULL with a sentence: no memory, or a wrong setting. */
 struct archive *archive_create(const struct archive_host *host, struct io *io, const struct config *config,
                                struct log *log, const struct log_place *found,
                                char error[ARCHIVE_SENTENCE_MAX]);
 /* It does not run, or never will again; its io is destroyed. */
 void archive_destroy(struct archive *archive);
+const char *archive_refusal(const struct archive *archive); /* it has ended with ARCHIVE_START_REFUSED */
 struct io *archive_io(const struct archive *archive);
 
 /* The actor's turn, in two halves as a shard's (shard/shard.h). False: it has ended. */

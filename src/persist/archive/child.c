@@ -25,6 +25,7 @@ void child_unequip(struct archive *a)
     for (int i = 0; i < ARCHIVE_WINDOW; i++) call_prepare(&a->fetch.calls[i], BUCKET_GET, "");
     ZSTD_freeDCtx(a->unpacker);
     merge_destroy(a->merge);
+    outline_destroy(a->outline);
     buffer_free(&a->exported);
     free(a->recent.bytes);
     free(a->object.bytes);

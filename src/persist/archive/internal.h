@@ -80,6 +80,7 @@ struct sweep_mark {
 struct survey {
     uint64_t found;      /* a bit for each that has a snapshot */
     uint64_t emptied;    /* ... that has a marker, and no manifest */
+    uint64_t removed;    /* ... whose node has left; set by survey_take_whole() */
     int64_t complete_ms; /* when the last of them got its first one */
     struct survey_entry {
         uint64_t manifest;
@@ -180,6 +181,8 @@ struct archive {
     uint64_t played;           /* their file's bytes from here on */
     struct merge *merge;       /* gets them in place of the host; NULL: none */
     struct buffer exported;    /* by that, and not written yet */
+    struct outline *outline;   /* also gets the blocks; NULL: none */
+    struct outline_sum outlines;
 
     /* ship.c */
     uint64_t covered_number;   /* the last block of the view that `coverage` is of; 0: there is none */
@@ -282,6 +285,8 @@ bool survey_take_whole(struct archive *a, uint64_t generation);
 /* Goes to a share, at its manifest in the survey. `image` is the snapshot for settings.restore_ms; NULL: the
  * share is younger. */
 bool survey_open(struct archive *a, struct share_id id, const struct manifest_image **image);
+/* Takes one ID off `nodes`. Those that have left the cluster come last. */
+unsigned survey_take_next(const struct survey *survey, uint64_t *nodes);
 bool survey_blame_share(struct archive *a); /* puts its share in front of a->why, and returns false */
 
 /* ---- generation.c: the root's. False: a->why ---- */
@@ -366,7 +371,7 @@ enum read_result read_image(struct archive *a, const struct manifest_image *imag
 enum read_result read_log(struct archive *a, const struct manifest_image *image, int64_t until_ms,
                           uint64_t enough, archive_sink *sink);
 
-/* ---- restore.c, verify.c: false, NULL: a->why ---- */
+/* ---- restore.c, download.c, verify.c: false, NULL: a->why ---- */
 const struct manifest_image *restore_choose(struct archive *a);
 bool restore_run(struct archive *a);
 /* The steps of a restore: an empty directory, its files, and the name of the snapshot, which ends it. */
@@ -379,6 +384,11 @@ void restore_abandon_file(struct archive *a); /* closes main.file, if it is open
 bool restore_commit(struct archive *a, struct log_name snapshot);
 void restore_add_to_total(const struct archive *a, const struct manifest_image *image,
                           struct archive_report *to);
+/* Around the reading of one state. The latter returns whether that counts (outline.h). */
+bool restore_begin_outline(struct archive *a);
+bool restore_end_outline(struct archive *a);
+bool restore_check_loads(struct archive *a); /* after all states */
+bool download_run(struct archive *a);
 bool verify_run(struct archive *a);
 archive_sink verify_play; /* whole blocks go to a->merge, or else to the host */
 

@@ -187,6 +187,18 @@ bool merge_play(struct merge *merge, bool is_snapshot, const uint8_t *blocks, si
     return true;
 }
 
+struct log_replay *merge_replay(const struct merge *merge)
+{
+    return merge->replay;
+}
+
+void merge_drop(struct merge *merge)
+{
+    merge->replay->load = (struct load_record){0};
+    end_replay(merge);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) free_partition(merge->states[merge->state_count - 1], p);
+}
+
 /* ---- joining ---- */
 
 struct exchange {
@@ -341,6 +353,23 @@ bool merge_end_home(struct merge *merge)
 }
 
 /* ---- the result ---- */
+
+struct partition *merge_result(const struct merge *merge, unsigned partition)
+{
+    return merge->result[partition]->partitions[partition];
+}
+
+uint64_t merge_memory_bytes(const struct merge *merge)
+{
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < merge->state_count; i++) {
+        const struct state *state = merge->states[i];
+        for (unsigned p = 0; p < PARTITION_COUNT; p++)
+            if (state->partitions[p])
+                bytes += state->partitions[p]->slab.held_bytes + crdt_side_bytes(state->node.partitions[p]);
+    }
+    return bytes;
+}
 
 uint64_t merge_count_keys(const struct merge *merge, unsigned partition)
 {

@@ -37,6 +37,9 @@ const char *merge_error(const struct merge *merge);
 bool merge_begin(struct merge *merge, struct bitmap256 wanted);
 /* Whole blocks of its snapshot, and then of its WAL. */
 bool merge_play(struct merge *merge, bool is_snapshot, const uint8_t *blocks, size_t len);
+/* In place of merge_play(), for a caller that skips blocks or keys. Valid until the next state begins. */
+struct log_replay *merge_replay(const struct merge *merge);
+void merge_drop(struct merge *merge); /* its keys and load record do not count after all */
 /* Joins one partition of that state into the result. */
 bool merge_join(struct merge *merge, unsigned partition);
 
@@ -45,7 +48,9 @@ int merge_home_state(const struct merge *merge);
 bool merge_begin_home(struct merge *merge);
 bool merge_end_home(struct merge *merge);
 
-uint64_t merge_count_keys(const struct merge *merge, unsigned partition); /* of the result */
+uint64_t merge_count_keys(const struct merge *merge, unsigned partition);      /* of the result */
+struct partition *merge_result(const struct merge *merge, unsigned partition); /* without the home keys */
+uint64_t merge_memory_bytes(const struct merge *merge); /* the same, and of all states */
 
 /* Appends the next blocks of the result's snapshot to `out`, and frees what they hold. The file's name has to
  * have this `run`, and the number 1. */

@@ -59,7 +59,7 @@ static bool open_share(struct archive *a, struct share_id id, const struct manif
     return read_recent(a) || survey_blame_share(a);
 }
 
-/* `sink` NULL: into files. */
+/* `sink` NULL: into files. The caller ends its outline. */
 static bool fetch_share(struct archive *a, struct share_id id, archive_sink *sink)
 {
     const struct manifest_image *image;
@@ -67,7 +67,7 @@ static bool fetch_share(struct archive *a, struct share_id id, archive_sink *sin
     if (!open_share(a, id, &image)) return false;
     a->root->sharing.snapshot =
         (struct log_name){.number = image->number, .run = image->run, .is_image = true};
-    if (!restore_fetch(a, image, sink)) return survey_blame_share(a);
+    if (!restore_begin_outline(a) || !restore_fetch(a, image, sink)) return survey_blame_share(a);
     archive_say(a, CONFIG_LOG_NOTICE, "Restored the share of node %u, whose WAL ends at %s", id.node,
                 moment_write(a->walk.whole.time_ms, time));
     return true;
@@ -108,10 +108,11 @@ static bool write_merged(struct archive *a)
 static bool fetch_home_keys(struct archive *a, const struct portion *portion)
 {
     const struct manifest_image *image;
+    const struct survey *survey = &a->root->sharing.survey;
     uint64_t nodes = portion->shares;
     if (merge_home_state(a->merge) < 0) return true;
-    for (int skipped = merge_home_state(a->merge); skipped; skipped--) nodes &= nodes - 1;
-    const struct share_id id = {portion->generation, (unsigned)__builtin_ctzll(nodes)};
+    for (int skipped = merge_home_state(a->merge); skipped; skipped--) survey_take_next(survey, &nodes);
+    const struct share_id id = {portion->generation, survey_take_next(survey, &nodes)};
     if (!open_share(a, id, &image)) return false;
     archive_say(a, CONFIG_LOG_NOTICE, "Restoring the home keys from the share of node %u", id.node);
     restore_add_to_total(a, image, &a->report);
@@ -124,17 +125,18 @@ static bool merge_shares(struct archive *a, const struct portion *portion)
 {
     a->merge = merge_create(&a->host.partitions, archive_time_ms(a));
     if (!a->merge) return archive_fail(a, "out of memory");
-    for (uint64_t nodes = portion->shares; nodes; nodes &= nodes - 1) {
-        const struct share_id id = {portion->generation, (unsigned)__builtin_ctzll(nodes)};
+    for (uint64_t nodes = portion->shares; nodes;) {
+        const struct share_id id = {portion->generation, survey_take_next(&a->root->sharing.survey, &nodes)};
         if (!merge_begin(a->merge, portion->own == node_bit(id.node) ? bitmap_all() : portion->first))
             return merge_fails(a);
         if (!fetch_share(a, id, verify_play)) return false;
+        if (!restore_end_outline(a)) merge_drop(a->merge);
         for (unsigned p = 0; p < PARTITION_COUNT; p++) {
             if (!merge_join(a->merge, p)) return merge_fails(a);
             if (!task_wait(&a->main, a->now_us)) return false; /* the root has manifests to write */
         }
     }
-    if (!fetch_home_keys(a, portion) || !write_merged(a)) return false;
+    if (!restore_check_loads(a) || !fetch_home_keys(a, portion) || !write_merged(a)) return false;
     merge_destroy(a->merge);
     a->merge = NULL;
     buffer_free(&a->exported);
@@ -161,7 +163,9 @@ static bool fetch_portion(struct archive *a, uint64_t generation, uint64_t resto
     if (!restore_clear(a)) return false;
     const bool needs_no_join = portion.shares && portion.shares == portion.own;
     const struct share_id own = {generation, needs_no_join ? (unsigned)__builtin_ctzll(portion.own) : 0};
-    return (needs_no_join ? fetch_share(a, own, NULL) : merge_shares(a, &portion)) && restore_end_file(a);
+    if (!needs_no_join) return merge_shares(a, &portion) && restore_end_file(a);
+    return fetch_share(a, own, NULL) && restore_end_outline(a) && restore_check_loads(a) &&
+           restore_end_file(a);
 }
 
 static bool fetch_everything(struct archive *a)

@@ -84,6 +84,7 @@ static bool write_bytes(struct archive *a, const struct walk *walk, uint64_t at,
                         size_t len)
 {
     if (!restore_write(a, walk->file, at, bytes, len)) return false;
+    if (a->outline && !verify_play(a, walk, at, bytes, len)) return false;
     /* What follows the last whole epoch may be overwritten, or never be completed. */
     if (walk->whole.segment != walk->file.number || walk->whole.bytes <= at) return true;
     if (!restored_files_extend(&a->root->restored, (struct restored_file){walk->file, walk->whole.bytes}))
@@ -111,6 +112,47 @@ static bool add_advice(struct archive *a, const char *advice)
     size_t len = strlen(a->why);
     snprintf(a->why + len, sizeof a->why - len, ". %s", advice);
     return false;
+}
+
+/* At a start, the newest state may be inside a load: the node then keeps clients out, as after a crash. */
+static bool needs_ended_load(const struct archive *a)
+{
+    return a->settings.restore_ms || a->host.end_state;
+}
+
+bool restore_begin_outline(struct archive *a)
+{
+    CHECK(!a->outline);
+    if (!needs_ended_load(a) && !a->merge) return true;
+    a->outline = outline_create();
+    return a->outline || archive_fail(a, "out of memory");
+}
+
+bool restore_end_outline(struct archive *a)
+{
+    const bool is_removed = a->root->sharing.survey.removed >> a->id.node & 1;
+    const bool counts = !a->outline || outline_add(&a->outlines, a->outline, is_removed);
+    outline_destroy(a->outline);
+    a->outline = NULL;
+    if (!counts)
+        archive_say(a, CONFIG_LOG_NOTICE, "Leaving out the share of node %u, which has left before a LOAD",
+                    a->id.node);
+    return counts;
+}
+
+bool restore_check_loads(struct archive *a)
+{
+    const struct outline_sum *sum = &a->outlines;
+    const bool is_in_load = sum->is_in_load || sum->is_home_in_load;
+    if (is_in_load && needs_ended_load(a))
+        return archive_fail(
+            a, "that state is inside a LOAD, so its data is incomplete. Choose a time before the "
+               "load began, or after it ended");
+    if (sum->is_mixed && !is_in_load)
+        return archive_fail(a,
+                            "some shares end before a LOAD and others after it, so the data is incomplete. "
+                            "Choose a time before the load began, or one that all members have archived");
+    return true;
 }
 
 bool restore_fetch(struct archive *a, const struct manifest_image *image, archive_sink *sink)
@@ -155,8 +197,9 @@ static bool is_in_gap(struct archive *a, const struct manifest_image *image)
     archive_fail(
         a,
         "the archive has a gap from %s until %s: either nothing changed, or the changes were not archived. "
-        "To restore the last state before the gap, pass the first of these times to `--restore-at`",
-        moment_write(image->until_ms, from), is_last ? "now" : moment_write(image[1].from_ms, to));
+        "To restore the last state before the gap, pass the first of these times to `%s`",
+        moment_write(image->until_ms, from), is_last ? "now" : moment_write(image[1].from_ms, to),
+        a->host.end_state ? "LOAD STAGE ARCHIVE" : "--restore-at");
     return true;
 }
 
@@ -199,7 +242,8 @@ bool restore_run(struct archive *a)
                 "Restoring from the archive: %.1f MB (%.1f MB to download), with the snapshot of %s",
                 (double)a->report.restore_bytes / 1e6, (double)a->report.download_bytes / 1e6,
                 moment_write(image.from_ms, text));
-    bool is_here = restore_clear(a) && restore_fetch(a, &image, NULL) && restore_end_file(a);
+    bool is_here = restore_clear(a) && restore_begin_outline(a) && restore_fetch(a, &image, NULL) &&
+                   restore_end_outline(a) && restore_check_loads(a) && restore_end_file(a);
     restore_abandon_file(a);
     if (!is_here ||
         !restore_commit(a, (struct log_name){.number = image.number, .run = image.run, .is_image = true}))

@@ -78,6 +78,7 @@ static bool check_whole(struct archive *a, struct survey *survey, uint64_t gener
     const uint64_t missing = (entry.needs & ~survey->found) | (a->settings.restore_ms ? survey->emptied : 0);
     struct bitmap256 held = {0};
     char nodes[MEMBER_NODES_TEXT];
+    survey->removed = entry.number;
     if (!a->settings.restore_ms) leave_out(a, survey, entry.number);
     if (!survey->found)
         return archive_fail(a, "all shares of the cluster's members were deleted from the bucket");
@@ -108,6 +109,14 @@ bool survey_take_whole(struct archive *a, uint64_t generation)
     }
     return archive_fail(a,
                         "the cluster that writes it keeps moving partitions. Try again when it has finished");
+}
+
+unsigned survey_take_next(const struct survey *survey, uint64_t *nodes)
+{
+    const uint64_t members = *nodes & ~survey->removed;
+    const unsigned node = (unsigned)__builtin_ctzll(members ? members : *nodes);
+    *nodes &= ~(UINT64_C(1) << node);
+    return node;
 }
 
 /* In a gap of its own, as while its node was down, a share has the last state before that. */

@@ -17,9 +17,13 @@ bool verify_play(struct archive *a, const struct walk *walk, uint64_t at, const 
     blocks->len += len;
     if (walk->whole.segment != walk->file.number || walk->whole.bytes == a->played) return true;
     size_t whole = (size_t)(walk->whole.bytes - a->played);
+    const char *error =
+        a->outline ? outline_play(a->outline, walk->file.is_image, blocks->bytes, whole) : NULL;
+    if (error) return archive_fail(a, "%.700s", error);
     if (a->merge && !merge_play(a->merge, walk->file.is_image, blocks->bytes, whole))
         return archive_fail(a, "%.700s", merge_error(a->merge));
-    if (!a->merge && !a->host.play(a->host.context, walk->file.is_image, blocks->bytes, whole, a->why))
+    if (!a->merge && a->host.play &&
+        !a->host.play(a->host.context, walk->file.is_image, blocks->bytes, whole, a->why))
         return false;
     memmove(blocks->bytes, blocks->bytes + whole, blocks->len - whole);
     a->played += whole;
@@ -31,9 +35,11 @@ static bool verify_image(struct archive *a, const struct manifest_image *image, 
     char from[MOMENT_TEXT_MAX], to[MOMENT_TEXT_MAX];
     bool goes_on = image != manifest_last_image(&a->stored) && image[1].chain == image->chain;
     uint64_t enough = goes_on ? image[1].needs : UINT64_MAX;
+    if (plays && !restore_begin_outline(a)) return false;
     if (read_image(a, image, plays ? verify_play : NULL) != READ_SOUND) return false;
     if (plays && read_log(a, image, a->settings.restore_ms, UINT64_MAX, verify_play) != READ_SOUND)
         return false;
+    if (plays && restore_end_outline(a) && !restore_check_loads(a)) return false;
     if ((!plays || a->walk.is_cut) && read_log(a, image, 0, enough, NULL) != READ_SOUND) return false;
     int64_t to_ms = goes_on ? image[1].from_ms : a->walk.whole.time_ms;
     archive_say(a, CONFIG_LOG_NOTICE, "Verified: a snapshot of %.1f MB and its WAL, from %s to %s",
@@ -96,8 +102,9 @@ static bool verify_shares(struct archive *a)
     uint64_t keys[PARTITION_COUNT] = {0};
     if (!sharing->plays) a->settings.restore_ms = 0;
     if (!survey_take_whole(a, sharing->generation)) return false;
-    for (uint64_t nodes = sharing->survey.found; nodes; nodes &= nodes - 1)
-        if (!verify_share(a, (struct share_id){sharing->generation, (unsigned)__builtin_ctzll(nodes)}, keys))
+    for (uint64_t nodes = sharing->survey.found; nodes;)
+        if (!verify_share(
+                a, (struct share_id){sharing->generation, survey_take_next(&sharing->survey, &nodes)}, keys))
             return false;
     for (unsigned p = 0; p < PARTITION_COUNT; p++) a->root->report.share_keys += keys[p];
     return true;

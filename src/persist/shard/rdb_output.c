@@ -73,8 +73,11 @@ void rdb_output_append_to(struct rdb_output *output, struct io_file *file, uint6
         output->unchecked_bytes = 0;
     }
     if (rdb_output_error(output)) return;
-    CHECK(file);
-    rdb_output_check(output, blocking_write(output->io, file, bytes, *end));
+    CHECK(file || output->scratch);
+    if (file)
+        rdb_output_check(output, blocking_write(output->io, file, bytes, *end));
+    else if (!output->scratch->append(output->scratch, bytes.ptr, bytes.len))
+        rdb_output_check(output, -EIO);
     *end += bytes.len;
 }
 

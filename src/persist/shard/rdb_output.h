@@ -15,6 +15,7 @@
 #ifndef WEFT_PERSIST_SHARD_RDB_OUTPUT_H
 #define WEFT_PERSIST_SHARD_RDB_OUTPUT_H
 
+#include "io/scratch.h"
 #include "shard/node.h"
 #include "store/rdb/rdb_file.h"
 #include "store/replay/subset.h"
@@ -26,9 +27,10 @@ struct rdb_output {
     uint64_t sync_bytes;   /* it syncs after so many; 0: it need not */
     const char *directory; /* on whose disk it leaves `spare_bytes` free; NULL: it may fill the disk */
     uint64_t spare_bytes;
-    struct partition *shadow; /* its keys are left out of later partitions; or NULL */
-    struct key_subset subset; /* other keys are left out too */
-    struct slicer *slicer;    /* has the large collections of the partitions (slicer.h); or NULL */
+    struct io_scratch *scratch; /* the destination, in place of a file; or NULL */
+    struct partition *shadow;   /* its keys are left out of later partitions; or NULL */
+    struct key_subset subset;   /* other keys are left out too */
+    struct slicer *slicer;      /* has the large collections of the partitions (slicer.h); or NULL */
     /* Results. */
     _Atomic int error; /* -errno */
     uint64_t keys, bytes;

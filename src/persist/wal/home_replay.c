@@ -42,13 +42,15 @@ bool home_scan_needs_earlier(const struct home_scan *scan)
     return !scan->end->is_known && (scan->has_home_records || !scan->has_others);
 }
 
-static enum apply_result note_in_survey(struct home_survey *survey, const struct dotted_record *record)
+static enum apply_result note_in_survey(struct home_replay *replay, const struct dotted_record *record)
 {
+    struct home_survey *survey = replay->survey;
     struct home_entry entry;
     survey->has_records = true;
     if (record->op != DOTTED_HOME_ENTRY) return APPLY_DONE;
     if (!home_entry_read(record->body, &entry)) return APPLY_CORRUPT;
     if (entry.mark.term) *survey = (struct home_survey){true, entry.mark, record->sequence};
+    if (entry.mark.term && home_entry_sets_load(&entry)) replay->load = entry.load;
     return APPLY_DONE;
 }
 
@@ -168,7 +170,7 @@ enum apply_result home_replay_apply(struct home_replay *replay, const struct hom
                                     const struct dotted_record *record)
 {
     if (record->partition != HOME_PARTITION) return APPLY_CORRUPT;
-    if (replay->survey) return note_in_survey(replay->survey, record);
+    if (replay->survey) return note_in_survey(replay, record);
     if (place->first == place->end) return APPLY_DONE;
     const struct partition *model = place->partitions[place->folds ? place->first : place->end - 1];
     if (model->sibling) replay->store = home_store_of(model->sibling);

@@ -36,7 +36,7 @@ struct home_survey {
 /* All zeros: a member reads them into its keyspace, and any other reader folds them. */
 struct home_replay {
     struct home_store *store;   /* the caller's, or the private one once there is a record */
-    struct home_survey *survey; /* not NULL: it only fills this in */
+    struct home_survey *survey; /* not NULL: it only fills in this and `load` */
     struct bitmap256 skipped;   /* siblings that it leaves alone */
     bool is_private, is_skipped;
     bool wants_only_keys; /* an earlier reader has loaded the mark and the settings */

@@ -19,6 +19,7 @@ from cluster import Cluster, member_args  # noqa: E402
 from disk import Disk  # noqa: E402
 from harness import Suite, equal, true, wait_until  # noqa: E402
 from homes import homed, local_size, wait_home  # noqa: E402
+from loads import rests_in  # noqa: E402
 from peaks import LIMIT_MB, check_peak, save  # noqa: E402
 from placement import holders, placed  # noqa: E402
 
@@ -736,6 +737,17 @@ def a_member_with_one_tag_sends_an_rdb_file(t):
         fill(cluster.nodes[1], strings)
         check_file(t, cluster.nodes[1], download(cluster.nodes[1]))
         check_members(cluster, 'redis-cli --rdb')
+
+
+@suite.test
+def a_full_node_stages_its_archive(t):
+    server = Bucket(t).node(*CACHE, *DEFAULT_INTERVAL)
+    write(server, LIMIT_MB * 0.8)
+    shipped(server)
+    with server.conn() as c:
+        c('LOAD', 'STAGE', 'ARCHIVE', 'latest')
+        equal(rests_in(c, 'staged')['total_keys'], c('DBSIZE'))
+    check_peak(server, 'staging the archive')
 
 
 if __name__ == '__main__':
