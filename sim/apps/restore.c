@@ -32,8 +32,7 @@ static bool lags(struct run *run)
     return false;
 }
 
-/* False: members lack writes that the archive has, and so refuse to go on with it. */
-static bool await_archiving(struct run *run)
+bool restore_await_archiving(struct run *run)
 {
     int nodes = 0;
     FOR_RUNNING(process, run) nodes++;
@@ -74,7 +73,7 @@ static bool has_markers(struct process *process, const char *name)
 void restore_check(struct run *run)
 {
     char name[32];
-    if (run_exempts(run, EXEMPT_FENCED, !await_archiving(run))) return;
+    if (run_exempts(run, EXEMPT_FENCED, !restore_await_archiving(run))) return;
     for (int i = 0; i <= SHARED_TAGS; i++) write_markers(apps_draw_node(run), marker_name(run, i, name));
     run_wait(run, SHIPS_MS);
     run_note(run, "restore");

@@ -5,8 +5,12 @@
 #ifndef WEFT_SIM_APPS_RESTORE_H
 #define WEFT_SIM_APPS_RESTORE_H
 
+#include <stdbool.h>
+
 struct run;
 
 void restore_check(struct run *run);
+/* False: members lack writes that the archive has, and so refuse to go on with it. */
+bool restore_await_archiving(struct run *run);
 
 #endif

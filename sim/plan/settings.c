@@ -47,6 +47,7 @@ static const struct preset presets[] = {
      "repeats=none,none,import,move pubsub=no,yes grace_ms=0-2000 round_ms=8000 faults=2-5 gap_ms=500-4000",
      "rounds=3"},
     {"lifecycle",
+     "loads=0,2-4,2-4 "
      "cluster=yes,yes,yes,yes,yes,no nodes=3,3,3,3,2,4 spares=0,0,1 shards=1-2 factor=0,0,2 "
      "home=none,none,some,all,all causal=no,no,no,yes log=none,saves,everysec,everysec,always,always "
      "repeats=none,none,restore "
@@ -246,6 +247,8 @@ static void drop_idle(struct settings *s)
     if (s->repeats == REPEATS_IMPORT && (!s->cluster || s->archive)) s->repeats = REPEATS_NONE;
     if (s->repeats == REPEATS_RESTORE && (!s->cluster || s->archive || s->patterns))
         s->repeats = REPEATS_NONE;
+    if (s->repeats) s->loads = 0;      /* their nodes would import at each start */
+    if (s->loads) s->grace_ms = 60000; /* after a shorter one, a node that is cut off serves without keys */
     if (s->nodes + s->spares > RUN_NODES_MAX) s->spares = 0;
     if (s->theme == ONLY_FAULTS) return;
     s->noise = s->cold = s->reckless = 0;

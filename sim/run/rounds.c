@@ -6,6 +6,7 @@
 #include "sim/run/run.h"
 
 #include "sim/apps/home/home.h"
+#include "sim/apps/loads/loads.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/apps/repeats.h"
 #include "sim/apps/restore.h"
@@ -116,5 +117,6 @@ void rounds_play(struct run *run)
         rounds_play_script(run);
     rounds_end(run);
     if (run->plan.settings.repeats) repeats_play(run);
+    if (run->plan.settings.loads) loads_play(run);
     if (run->plan.settings.archive) restore_check(run);
 }

@@ -39,7 +39,7 @@ QUICK = [
     waiting('archive', 80, 'test/blackbox/archive/archive_test.py --server {server} --shards 2', parts=3),
     waiting('archive-cluster', 40, 'test/blackbox/archive/archive_cluster_test.py --server {server} --shards 2'),
     waiting('archive-import', 20, 'test/blackbox/archive/archive_import_test.py --server {server} --shards 2'),
-    waiting('archive-load', 30, 'test/blackbox/archive/archive_load_test.py --server {server} --shards 2'),
+    waiting('archive-load', 45, 'test/blackbox/archive/archive_load_test.py --server {server} --shards 2'),
     waiting('cloud', 9, 'test/blackbox/archive/cloud_test.py --server {server} --shards 2'),
     # client_suites
     busy('client-suites-verdict', 1, 'test/client_suites/verdict_test.py --server {server}'),

@@ -37,6 +37,7 @@ KINDS = [
     ('--home', 8, 500), ('--home --twice', 1, 5), ('--home --full', 1, 10),
     ('--caching --nodes 1', 15, 1000), ('--caching --nodes 3', 8, 500), ('--caching --twice', 1, 10),
     ('--memory --set backups=no', 1, 40),
+    ('--lifecycle', 6, 300), ('--lifecycle --set loads=2 --set repeats=none --twice', 1, 5),
     # A share of these must be right, not each seed. `make doctor` plays a thousand of each.
     ('--doctor incident', 54, 54), ('--doctor healthy', 20, 101),
 ]
