@@ -8,6 +8,7 @@
 #include "crdt/partition/derived.h"
 #include "crdt/partition/early_eviction.h"
 #include "shard/execute.h"
+#include "shard/load_state.h"
 #include "shard/share.h"
 #include "store/evict.h"
 #include "store/mutate/mutate.h"
@@ -262,6 +263,7 @@ enum load_room load_pass_prepare(struct load_pass *pass, struct shard *shard, bo
     CHECK(shard_index(shard) == 0);
     if (!pass->evicts && pass->defragmented == 0) free_deleted(shard, 0, PARTITION_COUNT);
     may_evict &= config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    may_evict &= load_state_access(node) != LOAD_ACCESS_READS; /* the primary of a load may need any key */
     const struct bitmap256 unswept = bitmap_without(bitmap_all(), bitmap_or(postponed, pass->swept));
     if (may_evict && !bitmap_is_empty(&unswept)) {
         const unsigned id = (unsigned)bitmap_next(&unswept, 0);

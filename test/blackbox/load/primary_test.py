@@ -214,6 +214,16 @@ def only_the_primary_expires_and_evicts_until_the_exact_end(t):
 
 
 @suite.test
+def a_restart_above_maxmemory_evicts_nothing(t):
+    node = t.start(WAL)
+    puppet = follow_puppet(node.conn(), {b'%d' % i: b'v' * 20_000 for i in range(1000)})
+    node.args += ['--maxmemory', '2mb', '--maxmemory-policy', 'allkeys-random']
+    node.restart()
+    equal(node.conn()('DBSIZE'), 1000)
+    equal(puppet.accept(), [b'PSYNC', ID, b'1001'])
+
+
+@suite.test
 def a_command_that_fails_interrupts_the_load(t):
     c = t.start().conn()
     puppet = follow_puppet(c, {b'k': b'1'})
@@ -284,16 +294,22 @@ def bad_sources_change_nothing(t):
 
 
 @suite.test
-def a_snapshot_comes_from_a_partitioned_cluster(t):
+def a_snapshot_leaves_and_enters_a_partitioned_cluster(t):
     with Cluster(t, 2, ['--cluster-replication-factor', 1]) as cluster:
         cluster.settle(copies=1)
-        member, c = cluster.nodes[1], t.start().conn()
+        member, single = cluster.nodes[1], t.start()
+        c = single.conn()
         member.conn().pipeline([('SET', i, i) for i in range(100)])
         stage(c, member.port, 'FOLLOW')
         wait_error(c, 'failed', 'only a part')
         stage(c, member.port)
         equal(start(c, 'done')['source'], 'primary 127.0.0.1:%d' % member.port)
         equal([c('DBSIZE'), c('INCR', 7)], [100, 8])
+        c = member.conn()
+        fails(c.call('LOAD', 'STAGE', 'PRIMARY', '127.0.0.1', single.port, 'FOLLOW'), 'ERR', 'FOLLOW needs')
+        stage(c, single.port)
+        equal(start(c, 'done')['replid'], place_of(single)[0])
+        equal([c('DBSIZE'), c('INCR', 7)], [100, 9])
 
 
 if __name__ == '__main__':
