@@ -5,7 +5,7 @@
 #include "base/hash.h"
 
 #define EACH_NODE(node, nodes)                                                                               \
-    for (unsigned node = 1; (node) < ORIGIN_NODES; (node)++)                                                 \
+    for (unsigned(node) = 1; (node) < ORIGIN_NODES; (node)++)                                                \
         if ((nodes) >> (node)&1)
 
 static uint64_t bit(unsigned node)

@@ -1,7 +1,9 @@
 #!/usr/bin/python3
 """LOAD in clusters whose keys merge."""
 import os
+import shutil
 import sys
+import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from archives import lose_all, new_bucket, new_cluster, settle  # noqa: E402
@@ -118,6 +120,35 @@ def an_absent_member_blocks_the_start_and_must_return_empty_once_forgotten(t):
         third.restart(without_data=True)
         cluster.settle()
         expect_small(cluster)
+
+
+@suite.test
+def a_member_with_an_older_disk_serves_nothing_and_undoes_nothing(t):
+    with Cluster(t, 2, [*WAL, '--appendfsync', 'always']) as cluster, tempfile.TemporaryDirectory() as old:
+        second = cluster.nodes[2]
+        write_old(cluster, 2)
+        second.copy_data(old)
+        load(cluster.nodes[1].conn(), SMALL)
+        second.stop(keeps_dir=True)
+        shutil.rmtree(os.path.join(second.dir, 'weft-data'))
+        shutil.move(os.path.join(old, 'weft-data'), second.dir)
+        second.start()
+        wait_said(second, b"a LOAD has replaced the cluster's data")
+        expect_closed(second)
+        expect_small(cluster, [1])
+
+
+@suite.test
+def databases_and_ttls_reach_another_holder(t):
+    with placed(t, 2, 1) as cluster:
+        key, expiry_ms = key_on(cluster, 2).encode(), 4_000_000_000_000
+        field_ttl = b''.join(b'\xfa' + rdb_string(b'keydb-subexpire-' + name) + rdb_string(value)
+                             for name, value in ((b'key', b'f'), (b'when', b'%d' % (expiry_ms - 1))))
+        c = cluster.nodes[1].conn()
+        load(c, b'REDIS0009\xfe\3\xfc' + expiry_ms.to_bytes(8, 'little') + b'\4' + rdb_string(key) + b'\1\1f\1v' +
+             field_ttl + b'\xff' + bytes(8))
+        c('SELECT', 3)
+        equal((c('PEXPIRETIME', key), c('HPEXPIRETIME', key, 'FIELDS', 1, 'f')), (expiry_ms, [expiry_ms - 1]))
 
 
 @suite.test

@@ -13,7 +13,7 @@
 #define NODES             3
 #define NODE(id)          (UINT64_C(1) << (id))
 #define ALL               (NODE(NODES + 1) - 2)
-#define FOR_EACH_NODE(id) for (unsigned id = 1; (id) <= NODES; (id)++)
+#define FOR_EACH_NODE(id) for (unsigned(id) = 1; (id) <= NODES; (id)++)
 #define LOADS_MAX         12
 
 struct data {
