@@ -7,6 +7,7 @@ import sys
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
 from admin import Admin, Suite, Tap, call, setting  # noqa: E402
+from archives import Bucket, moment, shipped  # noqa: E402
 import certificates  # noqa: E402
 from cluster import SECRET, Cluster, config_file  # noqa: E402
 from harness import equal, true, wait_for  # noqa: E402
@@ -140,6 +141,50 @@ def a_restore_verifies_and_asks_first(t):
 
 
 @suite.test
+def it_restores_the_archive_at_a_time(t):
+    s = Bucket(t).node('--topology', 'single')
+    admin = Admin(t, '-p', s.port, 'restore', '--yes')
+    call(s, 'SET', 'key', 'right')
+    shipped(s)
+    before = moment(s)
+    call(s, 'MSET', 'key', 'wrong', 'later', 1)
+    shipped(s)
+    admin.refuses('time', '--archive', 'yesterday')
+    equal(admin('--archive', 'latest', '--dry-run')['keys'], 2)
+    equal(admin('--archive', before)['keys'], 1)
+    equal(call(s, 'MGET', 'key', 'later'), [b'right', None])
+
+
+@suite.test
+def all_commands_work_on_a_cluster_with_tls_and_users(t):
+    ports = {node: servers.free_port() for node in range(1, 5)}
+    config = config_file('user ada on >secret ~* &* +@all\nuser bob on >secret +info +cluster|placement +doctor\n')
+    with Cluster(t, 4, ['--topology', 'consistent'], prepare=config,
+                 each=lambda node: certificates.options(tls_port=ports[node])) as cluster:
+        home = cluster.settle()
+        entry = home % 4 + 1
+        s = cluster.nodes[entry]
+        admin = Admin(t, '-p', ports[entry], '--tls', *CA, *CERTIFICATE, '--user', 'ada', '-a', 'secret', '--yes')
+        saved, path, secret = fill(s), s.dir + '/backup.rdb', pathlib.Path(s.dir, 'secret')
+        equal([(m['address'], m['role']) for m in admin('status', '--user', 'bob', status=None)['members']],
+              [('127.0.0.1:%d' % ports[node], 'home' if node == home else 'voter') for node in ports])
+        for words in ('backup', path), ('restore', path), ('remove', home), ('rotate-secret', '--secret-file', secret):
+            admin.refuses('NOPERM', *words, '--user', 'bob')
+
+        admin('backup', path)
+        call(s, 'RPUSH', 'list:1', 'later')
+        admin('restore', path)
+        admin('rotate-secret', '--secret-file', secret)
+        equal({setting(node, 'cluster-secret') for node in cluster.nodes.values()}, {secret.read_text().strip()})
+        true(admin('remove', home, '-p', ports[home])['was_member'], 'the home removes itself')
+        equal(cluster.nodes[home].process.wait(servers.PATIENCE_S), 0)
+        cluster.lose(home)
+        cluster.settle()
+        equal(admin('remove', home)['was_member'], False)
+        equal(read_keyspace(s), saved)
+
+
+@suite.test
 def a_rotation_keeps_a_secret_in_common(t):
     with Cluster(t, 2, ['--topology', 'active-active'], prepare=config_file()) as cluster:
         def secrets():
@@ -164,6 +209,33 @@ def a_rotation_keeps_a_secret_in_common(t):
         true(new in text and SECRET not in text, text)
         cluster.lose(2)
         admin.refuses('start or remove node 2')
+
+
+@suite.test
+def a_removal_loses_no_keys_unless_forced(t):
+    with Cluster(t, 4, ['--topology', 'partitioned', '--appendonly', 'yes']) as cluster:
+        def lose(node):
+            cluster.lose(node)
+            for other in cluster.nodes:
+                wait_for(lambda other=other: call(cluster.nodes[other], 'CLUSTER', 'PLACEMENT')[node - 1],
+                         lambda row: b'unreachable' in row or b'dead' in row)
+        s = cluster.nodes[1]
+        admin, saved = Admin(t, '-p', s.port), fill(s)
+        cluster.wait_stable()
+        admin.refuses('--yes', 'remove', 4)
+        equal(cluster.info(4)['cluster_draining'], '0')
+        lose(4)
+        true(any(text.startswith('node 4: ') for text in admin('status', status=1)['problems']), 'status names it')
+        admin('remove', 4, '--yes')
+        cluster.settle()
+        equal(read_keyspace(s), saved)
+        lose(3)
+        lose(2)
+        wait_for(lambda: cluster.info(1)['cluster_partitions_unserved'], lambda count: count != '0')
+        admin.refuses('keys would be lost', 'remove', 3, '--yes')
+        admin.refuses('may not leave', 'remove', 1, '--yes')
+        admin('remove', 3, '--yes', '--force')
+        equal([member['id'] for member in status_of(admin)['members']], [1, 2])
 
 
 if __name__ == '__main__':
