@@ -58,17 +58,23 @@ static void refuse_other_rotation(const struct cluster *cluster, const char *sec
     }
 }
 
-static void set_on_all(const struct cluster *cluster, const char *directive, const char *value)
+/* Without CONFIG REWRITE, which would put both secrets into the main file, even if that includes another for
+ * them. A node that restarts with the old secret still links. */
+static void add_secret(const struct member *member, const char *secret)
 {
-    EACH_MEMBER(member, cluster) {
-        struct client *client = member->client;
-        fail_if_interrupted();
-        if (!same(client_config(client, directive), value)) CALL(client, "CONFIG", "SET", directive, value);
-        say("Node %d %s.", member->id, *value ? "has the new secret" : "no longer accepts the old secret");
-        if (!TRY(client, "CONFIG", "REWRITE"))
-            warn("change %s in the configuration of node %d yourself (%s)", directive, member->id,
-                 client_error(client));
-    }
+    fail_if_interrupted();
+    if (!same(client_config(member->client, "cluster-secret"), secret))
+        CALL(member->client, "CONFIG", "SET", "cluster-secret", secret);
+    say("Node %d has the new secret.", member->id);
+}
+
+static void drop_old_secret(const struct member *member)
+{
+    CALL(member->client, "CONFIG", "SET", "cluster-secret-previous", "");
+    say("Node %d no longer accepts the old secret.", member->id);
+    if (!TRY(member->client, "CONFIG", "REWRITE"))
+        warn("make sure that node %d starts with the new secret (%s)", member->id,
+             client_error(member->client));
 }
 
 void admin_rotate_secret(void)
@@ -83,15 +89,17 @@ void admin_rotate_secret(void)
     cluster_require_all(&cluster);
     refuse_other_rotation(&cluster, secret);
     if (!secret) plan("Write a random secret to %s.", path);
-    plan("Give all %d members the secret in %s, and run CONFIG REWRITE on each.", cluster.count, path);
-    if (options.finish) plan("DROP the old secret. A node that restarts with only that one cannot rejoin.");
+    plan("Give all %d members the secret in %s.", cluster.count, path);
+    if (options.finish)
+        plan("DROP the old secret, and run CONFIG REWRITE. A node that restarts with it cannot rejoin.");
     confirm(true);
 
-    set_on_all(&cluster, "cluster-secret", secret ? secret : create_secret(path));
-    if (options.finish) set_on_all(&cluster, "cluster-secret-previous", "");
+    if (!secret) secret = create_secret(path);
+    EACH_MEMBER(member, &cluster) add_secret(member, secret);
+    if (options.finish)
+        EACH_MEMBER(member, &cluster) drop_old_secret(member);
     json_object_set_new(run_result(), "finished", json_boolean(options.finish));
     if (options.finish) return;
-    say("The old secret still works. Replace it in any included file, option, variable or Kubernetes "
-        "Secret.");
+    say("The old secret still works. Replace it in each node's file, option, variable or Secret.");
     say("Then run this command again with --finish.");
 }
