@@ -1,8 +1,8 @@
 /* The fence, which makes a Redis or a weft node refuse writes with NOREPLICAS.
  *
  * It is a min-replicas-to-write that nobody can meet. Unlike a pause it does not run out, and unlike
- * REPLICAOF it keeps the server's role, replication ID and replicas. Its value tells a later run the stage, the
- * load that may have opened weft, and the operator's own minimum:
+ * REPLICAOF it keeps the server's role, replication ID and replicas. Its value tells a later run the stage,
+ * the load that may have opened weft, and the operator's own minimum:
  *
  *     stage * 1,000,000 + (load ID % 2,000,000) * 1,000 + minimum
  */
