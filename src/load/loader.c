@@ -139,6 +139,10 @@ static const char *check_stage(struct loader *loader, const struct loader_target
     for (const struct loader_source *at = loader->ending_sources; at; at = at->next) ending++;
     if (ending >= ENDING_SOURCES_MAX) return LOADER_TRY_AGAIN "earlier loads are still being cancelled";
     const char *why = check(loader, target);
+    /* The target may be about to change, as in a new cluster. An open load can always be superseded. */
+    const struct home_keys *keys = shard_context(loader->shard)->home_keys;
+    if (!why && keys && keys->has_moving && load_state_access(shard_node(loader->shard)) == LOAD_ACCESS_ALL)
+        return LOADER_TRY_AGAIN "a change of cluster-home-keys is not complete";
     if (why || !follows || target->can_follow) return why;
     return "FOLLOW needs a standalone server, or a cluster whose keys are all home keys";
 }

@@ -11,7 +11,7 @@ import masters  # noqa: E402
 import resp  # noqa: E402
 import samples  # noqa: E402
 import server as servers  # noqa: E402
-from cluster import Cluster  # noqa: E402
+from cluster import Cluster, direct_members  # noqa: E402
 from harness import Suite, equal, true, wait_for  # noqa: E402
 from homes import homed, insist, others, wait_home, wait_said  # noqa: E402
 from loads import library, rests_in, status  # noqa: E402
@@ -291,6 +291,17 @@ def bad_sources_change_nothing(t):
         puppet.hang_up()
     wait_error(c, 'failed', 'repl-backlog-size')
     equal(c('GET', 'k'), b'old')
+
+
+@suite.test
+def a_new_cluster_delays_a_load_until_all_keys_are_at_home(t):
+    primary = t.start()
+    members = [t.start([*args, '--topology', 'consistent'], awaits_data=False) for args in direct_members(3).values()]
+    with members[0].conn() as c:
+        reply = wait_for(lambda: c.call('LOAD', 'STAGE', 'PRIMARY', '127.0.0.1', primary.port, 'FOLLOW'),
+                         lambda reply: 'TRYAGAIN' not in repr(reply), pause_s=0.001)
+        equal(reply[0], ':', repr(reply))
+        start(c, 'following')
 
 
 @suite.test
