@@ -52,7 +52,9 @@ class Nodes:
         seeds = ','.join(map(self.network.address, self.links))
         folder = os.path.join(self.dir, str(node))
         member = ['--cluster-node-id', node, '--cluster-port', self.links[node], '--cluster-seeds', seeds,
-                  '--cluster-announce-bus-port', self.network.port(node), '--cluster-secret', 'known to all three']
+                  '--cluster-announce-bus-port', self.network.port(node), '--cluster-secret', 'known to all three',
+                  # A single node would wait for CLUSTER CREATE.
+                  *(['--cluster-name', 'demo'] if len(self.links) > 1 else []), '--cluster-start-wait-ms', 1000]
         words = ['--topology', self.topology, '--port', self.port + node - 1, '--dir', folder,
                  *(member if self.topology != 'single' else []), '--enable-debug-command', 'local', *self.args]
         with open(os.path.join(folder, 'log'), 'ab') as log:

@@ -42,7 +42,7 @@ ROWS = (
     'cluster/membership',
     'cluster/placement/rules',
     'cluster/home/lease',
-    ' '.join(('cluster', 'cluster/link', 'cluster/hot', 'cluster/barrier', *CLUSTER_FEATURES)),
+    ' '.join(('cluster', 'cluster/link', 'cluster/identity', 'cluster/hot', 'cluster/barrier', *CLUSTER_FEATURES)),
     ' '.join(directory + '/shard' for directory in ('cluster', *CLUSTER_FEATURES)),
     'cluster/settings',
     'cluster/backup',

@@ -83,12 +83,14 @@ void ward_start(struct ward *ward, uint64_t seed)
     static const struct checker processors = {.before_step = before_step, .on_step = on_step};
     static const char *const logs[] = {"saves", "everysec", "always"};
     const struct ward_plan *plan = &ward->plan;
-    char directives[128];
+    char directives[192];
     struct run_options options = {.plan = {.seed = seed, .preset = preset_find("plain"), .directives = directives},
                                   .verbose = ward->is_verbose,
                                   .context = ward};
-    snprintf(directives, sizeof directives, "--http-port 0 --save 3600_1000000 --archive-lease 10s --archive-interval %ds",
-             plan->archive_s ? plan->archive_s : 1);
+    snprintf(directives, sizeof directives,
+             "--http-port 0 --save 3600_1000000 --archive-lease 10s --archive-interval %ds %s",
+             plan->archive_s ? plan->archive_s : 1,
+             plan->nodes > 1 ? "--cluster-name ward --cluster-start-wait-ms 100" : "");
     snprintf(options.plan.settings, sizeof options.plan.settings, "cluster=%s nodes=%d shards=%d log=%s archive=%s",
              plan->nodes > 1 ? "yes" : "no", plan->nodes > 1 ? plan->nodes : 3, plan->shards, logs[plan->log],
              plan->archive_s ? "yes" : "no");

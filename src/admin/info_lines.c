@@ -111,6 +111,25 @@ void info_peers(const struct snapshot *s, struct buffer *out)
         if (cluster_trouble(s->node->cluster, i, trouble)) info_line(out, "trouble%d:%s", i, trouble);
 }
 
+static void cluster_id(struct buffer *out, const char *name, bool exists, uint64_t id)
+{
+    if (exists)
+        info_line(out, "%s:%016" PRIx64, name, id);
+    else
+        info_line(out, "%s:", name);
+}
+
+void info_identity(const struct snapshot *s, struct buffer *out)
+{
+    const struct cluster *cluster = s->node->cluster;
+    const bool is_member = atomic_load(&cluster->identity.stage) == FOUNDING_MEMBER;
+    const bool is_split = atomic_load(&cluster->identity.split_since_us) != 0;
+    char wait[IDENTITY_WAIT_TEXT];
+    cluster_id(out, "cluster_id", is_member, atomic_load(&cluster->timeline));
+    cluster_id(out, "cluster_other_id", is_split, atomic_load(&cluster->identity.other_id));
+    info_line(out, "cluster_waits_for:%s", identity_describe_wait(cluster, wait));
+}
+
 void info_home(const struct snapshot *s, struct buffer *out)
 {
     char voters[3 * ORIGIN_NODES] = "";

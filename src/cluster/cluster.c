@@ -148,12 +148,16 @@ int64_t cluster_lie_down(struct cluster *cluster)
 static void accept_link(struct cluster_thread *t, io_socket socket)
 {
     if (socket == IO_SOCKET_NONE) return;
-    if (t->status->state == MEMBERSHIP_LOADING && !t->stop_us) {
+    const bool is_early = t->status->state == MEMBERSHIP_LOADING && !t->stop_us;
+    if (is_early && !identity_admits_probe(t)) {
         adoption_accept(t, socket);
         return;
     }
     t->accepted = socket;
-    if (!t->stop_us) cluster_tell(t, (struct membership_event){.kind = ON_ACCEPTED});
+    if (is_early)
+        link_admit_probe(t);
+    else if (!t->stop_us)
+        cluster_tell(t, (struct membership_event){.kind = ON_ACCEPTED});
     if (t->accepted != IO_SOCKET_NONE) io_discard(t->io, t->accepted);
 }
 
@@ -197,6 +201,8 @@ static const char *check_config(struct cluster_thread *t, const struct config *c
     if (config->cluster_announce_ip.len >= MEMBER_ADDRESS_HOST_MAX) return "cluster-announce-ip is too long";
     if (config->cluster_backlog_size && config->cluster_backlog_size < BACKLOG_MIN)
         return "cluster-backlog-size must be at least 1mb, or 0 to choose it by maxmemory";
+    if (!identity_is_valid_name(config_text_slice(&config->cluster_name)))
+        return "cluster-name may have at most 63 letters, digits, dots, hyphens and underscores";
     if (!member_zone_is_valid(config_text_slice(&config->cluster_zone)))
         return "cluster-zone must have at most 63 ASCII characters, and no space, comma or equals sign";
     if (config->cluster_replication_factor && t->shared->is_causal)

@@ -41,6 +41,7 @@
 #include "cluster/stream/frame.h"
 #include "cluster/home/home.h"
 #include "cluster/hot/subscriptions.h"
+#include "cluster/identity/identity.h"
 #include "cluster/membership/membership.h"
 #include "cluster/repair/parcel.h"
 #include "cluster/sentinel_ports.h"
@@ -255,6 +256,7 @@ struct cluster {
     struct eviction_shared eviction;
     struct ranks_shared ranks;
     struct home_shared home;
+    struct identity_shared identity;
     struct hot_copies hot_copies;
     struct hot_subscribers hot_subscribers;
 

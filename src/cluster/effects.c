@@ -60,12 +60,27 @@ static void take_table_path(struct cluster_thread *t)
     t->table_path = path;
 }
 
+/* A table that cannot be read counts, since the node may have data of its cluster. */
+bool cluster_has_saved_membership(struct cluster_thread *t)
+{
+    struct member_table table = {0};
+    size_t len = 0;
+    int error = 0;
+    take_table_path(t);
+    if (!t->table_path || !atomic_load(&t->shared->is_stored)) return false;
+    char *bytes = io_file_load(t->io, t->table_path, MEMBER_TABLE_BYTES_MAX, &len, &error);
+    if (!bytes) return error != -ENOENT;
+    const bool is_valid = member_table_join(&table, (struct slice){bytes, len}) != MEMBER_TABLE_INVALID;
+    free(bytes);
+    return !is_valid || table.cluster_id || member_table_nodes(&table) & ~node_id_bit(t->shared->node);
+}
+
 void cluster_load_table(struct cluster_thread *t)
 {
     size_t len = 0;
     int error = 0;
     take_table_path(t);
-    cluster_load_timeline(t);
+    if (!t->shared->identity.name[0]) cluster_load_timeline(t); /* a named node has needed it earlier */
     const bool is_stored = t->table_path && atomic_load(&t->shared->is_stored);
     char *table = is_stored ? io_file_load(t->io, t->table_path, MEMBER_TABLE_BYTES_MAX, &len, &error) : NULL;
     if (is_stored && !table && error != -ENOENT)
@@ -159,6 +174,7 @@ void cluster_serve(struct cluster_thread *t, bool is_first)
     t->spread.owes_serve = adoption_phase(t->shared) == ADOPTION_JOINS &&
                            !bitmap_covers(t->spread.serves, adoption_needs(t->shared));
     if (t->spread.owes_serve || !adoption_lets_serve(t) || !reuse_lets_serve(t)) return;
+    CHECK(identity_has_reached(t, FOUNDING_MEMBER));
     if (is_first) say_serving(t);
     status_publish_table(t);
     atomic_store(&t->shared->serves, true);
@@ -271,6 +287,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.now_ms = t->now_us / 1000;
     /* A node of a partial cluster forwards what it lacks. */
     event.lacks_data = (t->wholeness.awaited && !t->spread.is_partial) || admission_is_stray(t);
+    event.lacks_data |= !identity_has_reached(t, FOUNDING_MEMBER);
     event.needed_links = t->spread.is_partial ? 0 : t->wholeness.awaited_if_unlinked;
     event.writers = roster_writers(t);
     const struct membership_effects effects = membership_step(t->membership, &event);

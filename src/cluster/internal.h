@@ -80,11 +80,12 @@ struct link_greeting {
     uint64_t link;
     uint16_t wanted;
     char your_host[55]; /* the address that the sender sees the receiver at */
-    uint8_t is_blank;   /* it has no data, and joins any timeline */
+    uint8_t is_blank;   /* it has never been a member, and joins any timeline */
     uint64_t timeline;
     /* The rest is from protocol 12 on, and zero in the greeting of an older peer. */
     struct barrier_greeting load;
     struct admission_greeting admission;
+    struct identity_greeting identity;
 } __attribute__((packed));
 
 /* How much of a greeting a link of this protocol uses and proves. */
@@ -109,7 +110,7 @@ struct cluster_link {
     struct cluster_thread *thread;
     struct io_conn *conn; /* NULL for a tunnel, or if it could not even be dialled */
     struct tunnel tunnel;
-    uint64_t id; /* membership's */
+    uint64_t id; /* membership's; 0: it is a probe (identity/identity.h) */
     enum link_state state;
     bool is_dialled, has_failed;
     enum membership_cause failure;
@@ -296,10 +297,12 @@ struct cluster_thread {
     struct lag_state *lag;
     struct good_replicas_state *good_replicas;
     struct missed_state *missed;
+    struct newcomer *newcomer;
     struct publish_state *publish;
     struct ranks_state *ranks;
     struct retire_state *retire;
     struct reuse_state *reuse;
+    struct split_state *split;
     struct staleness_state *staleness;
     struct tls_watch *tls_watch;
     struct transit_state *transit;
@@ -329,18 +332,22 @@ void cluster_load_table(struct cluster_thread *t); /* ON_LOADED */
 void cluster_save_table(struct cluster_thread *t); /* if it is due */
 /* That of the member table, in LOG_PATH_MAX bytes. False: this node keeps no data. */
 bool cluster_find_directory(const struct cluster_thread *t, char *directory);
+/* Before ON_LOADED: does the saved table show that this node has served, or has known another? */
+bool cluster_has_saved_membership(struct cluster_thread *t);
 /* Is it the origin of a member, or at the other end of a link? */
 bool cluster_is_current(const struct cluster_thread *t, const struct replog *log);
 
 /* ---- link/timeline.c ---- */
 void cluster_load_timeline(struct cluster_thread *t);
 bool cluster_save_timeline(struct cluster_thread *t); /* false: the file cannot be written */
-void cluster_greet_timeline(const struct cluster_thread *t, struct link_greeting *greeting);
-bool cluster_check_timeline(struct cluster_link *link); /* after the proof. False: the link has failed */
+/* Stores it, and ends all links. Returns 0, or -errno and changes nothing. */
+int cluster_change_timeline(struct cluster_thread *t, uint64_t timeline);
 
 /* ---- link/link.c ---- */
-void link_dial(struct cluster_thread *t, const struct membership_effect *effect);
+struct cluster_link *link_dial(struct cluster_thread *t, const struct membership_effect *effect);
 void link_admit(struct cluster_thread *t, const struct membership_effect *effect);
+struct cluster_link *link_probe(struct cluster_thread *t, const struct member_address *address); /* or NULL */
+void link_admit_probe(struct cluster_thread *t); /* `accepted` */
 void link_begin_tunnel(struct cluster_thread *t, const struct membership_effect *effect);
 void link_introduce(struct cluster_link *link); /* to the membership, which opens or closes it */
 void link_receive(struct cluster_link *link, struct slice data);

@@ -4,6 +4,8 @@
 const struct cluster_protocol *const cluster_protocols[] = {
     &clock_protocol,
     &adoption_protocol,
+    &newcomer_protocol, /* starts with the seeds of adoption */
+    &split_protocol,
     &membership_protocol,
     &admission_protocol,
     &status_protocol,

@@ -81,6 +81,7 @@ static const struct {
     [DOCTOR_STARVED_CPU] = {"starved-cpu", doctor_starved_cpu},
     [DOCTOR_ORIGIN_LIMIT] = {"origin-limit", doctor_origin_limit},
     [DOCTOR_LINK_TLS] = {"link-tls", doctor_link_tls},
+    [DOCTOR_SPLIT_CLUSTER] = {"split-cluster", doctor_split_cluster},
     [DOCTOR_DEAD_MEMBER] = {"dead-member", doctor_dead_member},
     [DOCTOR_MISSING_KEYS] = {"missing-keys", doctor_missing_keys},
     [DOCTOR_NO_HOLDER] = {"no-holder", doctor_no_holder},
@@ -118,6 +119,7 @@ static const struct {
     [DOCTOR_TOPOLOGY_CONFLICT] = {"topology-conflict", doctor_topology_conflict},
     [DOCTOR_PARTIAL_EVENTS] = {"partial-events", doctor_partial_events},
     [DOCTOR_ARCHIVE_UNFENCED] = {"archive-unfenced", doctor_archive_unfenced},
+    [DOCTOR_UNNAMED_CLUSTER] = {"unnamed-cluster", doctor_unnamed_cluster},
 };
 
 _Static_assert(DOCTOR_CAUSES <= 64, "`explains` has a bit for each");

@@ -332,6 +332,8 @@ static bool go_on(struct node *node, const struct config *config, char *error, s
     if (start == ARCHIVE_START_REFUSED) return false;
     if (start == ARCHIVE_START_JOINS || start == ARCHIVE_START_REJOINS)
         atomic_store(&node->cluster->waits_for_data, true);
+    if (node->cluster && (start == ARCHIVE_START_RESTORED || start == ARCHIVE_START_REJOINS))
+        atomic_store(&node->cluster->identity.is_restored, true);
     if (node->cluster) atomic_store(&node->cluster->restorers, archive_restorers(node->archive));
     if ((start == ARCHIVE_START_RESTORED || start == ARCHIVE_START_REJOINS) &&
         !persist_find_restored(node, config, reason)) {

@@ -424,6 +424,13 @@ static void look_at_patterns(struct doctor_case *c, struct cluster *cluster)
     home_keys_release(keys);
 }
 
+static void look_at_identity(struct doctor_case *c, const struct identity_shared *identity)
+{
+    c->is_unnamed = !identity->name[0] && c->peers;
+    c->is_newcomer = identity->name[0] && atomic_load(&identity->stage) != FOUNDING_MEMBER;
+    c->split_since_us = atomic_load(&identity->split_since_us);
+}
+
 static void look_at_node(struct doctor_case *c, const struct node *node, const struct replica_report *replica)
 {
     c->started_us = node->started_monotonic_us;
@@ -437,6 +444,7 @@ static void look_at_node(struct doctor_case *c, const struct node *node, const s
     if (node->archive) look_at_archive(c, node->archive);
     if (node->cluster) look_at_peers(c, node->cluster);
     if (node->cluster) look_at_patterns(c, node->cluster);
+    if (node->cluster) look_at_identity(c, &node->cluster->identity);
 }
 
 static void destroy(struct gathered *g)

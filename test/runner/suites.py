@@ -221,6 +221,7 @@ SLOW = [
     waiting('sentinel-port', 25, 'test/blackbox/cluster/sentinel_port_test.py --server {server} --shards 2'),
     waiting('edited-files', 70, 'test/blackbox/cluster/edited_files_test.py --server {server} --shards 2', parts=2),
     waiting('shared-config', 65, 'test/blackbox/cluster/shared_config_test.py --server {server} --shards 2', parts=2),
+    waiting('cluster-name', 30, 'test/blackbox/cluster/cluster_name_test.py --server {server} --shards 2'),
     waiting('joining', 60, 'test/blackbox/cluster/joining_test.py --server {server} --shards 2'),
     waiting('wholeness', 70, 'test/blackbox/cluster/wholeness_test.py --server {server} --shards 2', parts=2),
     waiting('strays', 90, 'test/blackbox/cluster/strays_test.py --server {server} --shards 2'),

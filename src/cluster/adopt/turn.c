@@ -201,6 +201,12 @@ static void advance(struct cluster_thread *t, enum adoption_phase phase)
     }
 }
 
+/* No member may wait for the keys of a node that may never be admitted. */
+static bool takes_part(const struct cluster_thread *t)
+{
+    return identity_has_reached(t, FOUNDING_AGREED);
+}
+
 static void adoption_step(struct cluster_thread *t)
 {
     struct cluster *cluster = t->shared;
@@ -208,8 +214,13 @@ static void adoption_step(struct cluster_thread *t)
     const enum adoption_phase phase = adoption_phase(cluster);
     if (phase != turn->phase) turn->since_us = t->now_us;
     turn->phase = phase;
-    survey_step(&turn->survey, phase != ADOPTION_LOADING && phase != ADOPTION_MEMBER && !t->stop_us);
+    survey_step(&turn->survey,
+                phase != ADOPTION_LOADING && phase != ADOPTION_MEMBER && !t->stop_us && takes_part(t));
     if (t->stop_us) return;
+    if (!identity_has_reached(t, FOUNDING_JOINING)) {
+        turn->since_us = t->now_us;
+        return;
+    }
     advance(t, phase);
     if (!atomic_load(&cluster->is_loaded) && adoption_phase(cluster) >= ADOPTION_JOINS)
         atomic_store(&cluster->is_loaded, true);
@@ -223,6 +234,11 @@ int64_t adoption_waited_ms(const struct cluster_thread *t)
 bool adoption_has_waiting_peer(const struct cluster_thread *t)
 {
     return find(t).has_waiter;
+}
+
+bool adoption_awaits_peer(const struct cluster_thread *t)
+{
+    return adoption_phase(t->shared) == ADOPTION_SURVEYS && find(t).ahead;
 }
 
 bool adoption_lets_serve(struct cluster_thread *t)
@@ -263,7 +279,7 @@ bool adoption_complete(struct cluster_thread *t, const struct io_completion *com
 
 bool adoption_answer(struct cluster_thread *t, struct slice hello, struct buffer *out)
 {
-    return survey_answer(&t->adoption->survey, hello, out);
+    return takes_part(t) && survey_answer(&t->adoption->survey, hello, out);
 }
 
 bool adoption_close(struct cluster_thread *t)

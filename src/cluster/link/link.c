@@ -53,6 +53,7 @@ static struct cluster_link *create(struct cluster_thread *t, const struct member
     if (!link) return NULL;
     link->thread = t;
     link->id = effect->link;
+    if (!link->id) link->opened_us = t->now_us; /* for a probe's time-out */
     link->own = (struct link_greeting){.version = PROTOCOL_NEWEST,
                                        .node = (uint16_t)origin_node(effect->hello.origin),
                                        .origin = effect->hello.origin,
@@ -66,23 +67,24 @@ static struct cluster_link *create(struct cluster_thread *t, const struct member
     return link;
 }
 
-void link_dial(struct cluster_thread *t, const struct membership_effect *effect)
+struct cluster_link *link_dial(struct cluster_thread *t, const struct membership_effect *effect)
 {
     const char *host = effect->address->host;
     const uint16_t port = effect->address->port;
     int error = 0;
     struct cluster_link *link = create(t, effect);
-    if (!link) return;
+    if (!link) return NULL;
     link->is_dialled = true;
     link->address = *effect->address;
     link->conn = tls_slot_connect(t->host.tls_out, t->io, host, port, link, &error);
     if (!link->conn) link_fail(link, CAUSE_NETWORK);
-    if (!spans_are_on(t->host.spans)) return;
+    if (!link->id || !spans_are_on(t->host.spans)) return link;
     link->span = span_begin(t->host.spans, SPAN_CLIENT, SLICE("peer.connect"), t->now_us, 256);
     if (link->span)
         span_text(link->span, SLICE("server.address"),
                   span_keep(link->span, (struct slice){host, strlen(host)}, true));
     span_number(link->span, SLICE("server.port"), port);
+    return link;
 }
 
 void link_admit(struct cluster_thread *t, const struct membership_effect *effect)
@@ -102,6 +104,17 @@ void link_admit(struct cluster_thread *t, const struct membership_effect *effect
         link_fail(link, CAUSE_NETWORK);
 }
 
+struct cluster_link *link_probe(struct cluster_thread *t, const struct member_address *address)
+{
+    return link_dial(t, &(struct membership_effect){.hello.origin = t->status->origin, .address = address});
+}
+
+void link_admit_probe(struct cluster_thread *t)
+{
+    link_admit(
+        t, &(struct membership_effect){.hello.origin = t->status->origin, .hello.databases = t->databases});
+}
+
 static void greet(struct cluster_link *link);
 
 void link_begin_tunnel(struct cluster_thread *t, const struct membership_effect *effect)
@@ -118,7 +131,7 @@ struct cluster_link *link_find(const struct cluster_thread *t, uint64_t id)
 {
     struct cluster_link *link = t->links;
     while (link && link->id != id) link = link->next;
-    return link && link->state != LINK_CLOSING ? link : NULL;
+    return id && link && link->state != LINK_CLOSING ? link : NULL;
 }
 
 void link_fail(struct cluster_link *link, enum membership_cause cause)
@@ -294,6 +307,7 @@ void link_step_all(struct cluster_thread *t)
     for (struct cluster_link *link = t->links; link; link = link->next)
         if (link->state != LINK_CLOSING && !link->tunnel.id) send_more(link);
     for (struct cluster_link *link = t->links, *next; link; link = next) {
+        if (link->has_failed && !link->id) link_close(link);
         if (link->has_failed && link->state != LINK_CLOSING)
             cluster_tell(
                 t, (struct membership_event){.kind = ON_CLOSED, .link = link->id, .cause = link->failure});
@@ -314,7 +328,7 @@ static void greet(struct cluster_link *link)
         port[-is_v6] = 0;
         snprintf(link->own.your_host, sizeof link->own.your_host, "%.54s", address + is_v6);
     }
-    cluster_greet_timeline(link->thread, &link->own);
+    identity_greet(link);
     barrier_greet(link);
     admission_greet(link);
     size_t begun = link_message_begin(&link->out, link->is_dialled ? LINK_HELLO : LINK_CHALLENGE);
@@ -362,7 +376,7 @@ static void take_hello(struct cluster_link *link, struct slice body)
  * that. So the side that has dialled hangs up before its proof, and the other never opens the link. */
 static bool is_spare(const struct cluster_link *link)
 {
-    if (!link->is_dialled) return false;
+    if (!link->is_dialled || !link->id) return false;
     for (const struct cluster_link *other = link->thread->links; other; other = other->next)
         if (other->state == LINK_OPEN && other->log->origin == link->theirs.origin && !other->tunnel.id)
             return true;
@@ -384,14 +398,14 @@ static void take_proof(struct cluster_link *link, struct slice given)
                                                              .origin = theirs->origin});
         return;
     }
-    if (link->is_dialled) {
+    if (link->is_dialled && link->id) { /* a probe only listens */
         size_t begun = link_message_begin(&link->out, LINK_PROOF);
         secrets_write_proof(link, (unsigned)secret);
         link_message_end(&link->out, begun);
         link->proved_us = link->thread->now_us;
         send_more(link); /* even if the link is refused below: the peer is to see why */
     }
-    if (!cluster_check_timeline(link)) return;
+    if (!identity_check(link)) return;
     if (!admission_check_disks(link)) return; /* first: an old disk may have had more loads */
     if (!barrier_check_greeting(link)) return;
     if (admission_check_id(link)) link_introduce(link);

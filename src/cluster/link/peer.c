@@ -17,6 +17,10 @@ void peer_open(struct cluster_link *link, uint64_t origin)
 
 void peer_close(struct cluster_link *link)
 {
+    if (!link->id) { /* a probe; to the other protocols, its ID means "no link" */
+        newcomer_protocol.link_closed(link);
+        return;
+    }
     PROTOCOLS_CALL(link_closed, link);
     if (link->route) atomic_store(&link->route->is_closed, true);
     if (link->route) cluster_visit(link->thread, bitmap_all()); /* its exchanges end */

@@ -1,5 +1,5 @@
-/* CLUSTER MEET and FORGET, and the names of nodes (names.h).
- * Tests: test/blackbox/cluster/cluster_test.py, links_test.py. */
+/* CLUSTER MEET, FORGET, CREATE and MERGE, and the names of nodes (names.h).
+ * Tests: test/blackbox/cluster/cluster_test.py, links_test.py, cluster_name_test.py. */
 #include "cluster/shard/names.h"
 
 #include <inttypes.h>
@@ -51,6 +51,12 @@ void cmd_cluster_meet(struct command_context *ctx)
         reply_error(ctx->reply, "ERR Invalid node address specified");
         return;
     }
+    if (cluster->identity.name[0] && atomic_load(&cluster->identity.stage) < FOUNDING_JOINING) {
+        reply_error(
+            ctx->reply,
+            "ERR This node is no member yet. Send CLUSTER MEET to a member, with this node's address");
+        return;
+    }
     struct cluster_meeting *meeting = calloc(1, sizeof *meeting);
     if (!meeting) {
         command_out_of_memory(ctx);
@@ -79,4 +85,49 @@ void cmd_cluster_forget(struct command_context *ctx)
     atomic_fetch_or(&cluster->forgets, UINT64_C(1) << node);
     cluster_wake(cluster);
     reply_ok(ctx->reply);
+}
+
+void cmd_cluster_create(struct command_context *ctx)
+{
+    struct cluster *cluster = cluster_of(ctx);
+    char why[IDENTITY_WAIT_TEXT];
+    if (!cluster) return;
+    const struct identity_wait wait = atomic_load(&cluster->identity.wait);
+    if (!cluster->identity.name[0]) {
+        reply_error(ctx->reply, "ERR This node has no cluster-name, so it serves without CLUSTER CREATE");
+    } else if (wait.reason == FOUNDING_WAITS_FOR_NOTHING) {
+        reply_error(ctx->reply, "ERR This node is a member of a cluster already");
+    } else if (wait.reason == FOUNDING_WAITS_FOR_LOADING) {
+        reply_errorf(ctx->reply, "LOADING %s", identity_describe_wait(cluster, why));
+    } else if (wait.reason == FOUNDING_WAITS_FOR_MEMBER || wait.reason == FOUNDING_CANNOT_STORE) {
+        reply_errorf(ctx->reply, "ERR %s", identity_describe_wait(cluster, why));
+    } else {
+        atomic_store(&cluster->identity.wants_creation, true);
+        cluster_wake(cluster);
+        reply_ok(ctx->reply);
+    }
+}
+
+/* CLUSTER MERGE id */
+void cmd_cluster_merge(struct command_context *ctx)
+{
+    struct cluster *cluster = cluster_of(ctx);
+    char text[2 * sizeof(uint64_t) + 1];
+    if (!cluster) return;
+    struct identity_shared *identity = &cluster->identity;
+    const bool is_split = atomic_load(&identity->split_since_us) != 0;
+    const uint64_t id = atomic_load(&identity->other_id);
+    snprintf(text, sizeof text, "%016" PRIx64, id);
+    if (atomic_load(&identity->stage) != FOUNDING_MEMBER) {
+        reply_error(ctx->reply, "ERR This node is no member of a cluster yet");
+    } else if (!is_split) {
+        reply_error(ctx->reply,
+                    "ERR This node reaches no cluster with another ID. Introduce one with CLUSTER MEET");
+    } else if (!slice_is_word(ctx->argv[2], text)) {
+        reply_errorf(ctx->reply, "ERR The other cluster in reach has the ID %s", text);
+    } else {
+        atomic_store(&identity->merge_id, id);
+        atomic_store(&identity->wants_merge, true);
+        reply_ok(ctx->reply);
+    }
 }

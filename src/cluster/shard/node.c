@@ -220,6 +220,8 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
         say(node, CONFIG_LOG_WARNING, "cluster-seeds" RUNS_ALONE);
     else if (!config->cluster_node_id && config->cluster_replication_factor)
         say(node, CONFIG_LOG_WARNING, "cluster-replication-factor" RUNS_ALONE);
+    else if (!config->cluster_node_id && config->cluster_name.len)
+        say(node, CONFIG_LOG_WARNING, "cluster-name" RUNS_ALONE);
     if (!config->cluster_node_id && config->cluster_witness) {
         snprintf(error, error_len, "cluster-witness needs a cluster-node-id");
         return false;

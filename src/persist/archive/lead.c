@@ -364,6 +364,8 @@ static bool fill_folder(struct archive *a)
         }
         if (a->report.state != ARCHIVE_FENCED) return false;
     }
+    /* It may have stored its cluster's ID before its first data. The cluster thread reports a bad file. */
+    if (has_nothing(a) && is_member) word_file_load(a->io, a->folder, WORD_FILE_TIMELINE, &a->timeline);
     if (has_nothing(a) && a->stored.head.chain)
         return lead_start_empty(a, ARCHIVE_START_GOES_ON, CONFIG_LOG_WARNING,
                                 "its first snapshot was never completely uploaded");

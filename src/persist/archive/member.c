@@ -125,7 +125,7 @@ static void explain_refusal(struct archive *a, enum relation relation, uint64_t 
                      "directory, which restores and merges them. %s",
                      moment_write(a->stored.head.changed_ms, time), member_write_nodes(lacking, nodes),
                      force);
-    else if (relation == RELATION_OTHER_TIMELINE && timeline)
+    else if (relation == RELATION_OTHER_TIMELINE && timeline_restore_ms(timeline))
         archive_fail(a,
                      "Not archiving: the archive's cluster was restored to %s with `--restore-at`, and this "
                      "member's data is not from that restore. Stop it and move %.300s away. %s",

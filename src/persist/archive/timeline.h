@@ -1,8 +1,9 @@
 /* Timelines keep a cluster that was restored to a point in time apart from members with the later data.
  *
  * Any two states merge, so one such member would bring back all that the restore has dropped. Each
- * `--restore-at` therefore starts a timeline, and only members of the same one link (cluster/link/timeline.c)
- * or write its archive (member.c). Timeline 0 is that of data which was never restored to a point in time.
+ * `--restore-at` therefore starts a timeline, and only members of the same one link (cluster/identity/)
+ * or write its archive (member.c). A cluster with a `cluster-name` also draws one when it is founded. Any
+ * other has timeline 0.
  *
  * A member keeps the ID in its data directory (word_file.h).
  * Tests: test/blackbox/archive/archive_cluster_test.py. */
@@ -12,6 +13,12 @@
 #include "persist/archive/word_file.h"
 
 #define TIMELINE_CHAIN_BITS 20
+#define TIMELINE_IS_DRAWN   (UINT64_C(1) << 63)
+
+static inline uint64_t timeline_draw(uint64_t random)
+{
+    return TIMELINE_IS_DRAWN | random << TIMELINE_CHAIN_BITS;
+}
 
 /* The number of the archive's newest chain tells two restores to the same time apart. */
 static inline uint64_t timeline_make(int64_t restore_ms, uint64_t chain)
@@ -19,9 +26,10 @@ static inline uint64_t timeline_make(int64_t restore_ms, uint64_t chain)
     return (uint64_t)restore_ms << TIMELINE_CHAIN_BITS | chain % (1U << TIMELINE_CHAIN_BITS);
 }
 
+/* 0: it has not begun with a restore. */
 static inline int64_t timeline_restore_ms(uint64_t timeline)
 {
-    return (int64_t)(timeline >> TIMELINE_CHAIN_BITS);
+    return timeline & TIMELINE_IS_DRAWN ? 0 : (int64_t)(timeline >> TIMELINE_CHAIN_BITS);
 }
 
 static inline bool timeline_is_later(uint64_t timeline, uint64_t other)

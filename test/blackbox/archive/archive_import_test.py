@@ -65,6 +65,11 @@ def they_do_not_restore_their_shares_either(t):
 
 
 @suite.test
+def named_members_found_their_cluster_again_around_the_import(t):
+    take_over(t, shipped_by, '--cluster-name', 'shop', '--cluster-start-wait-ms', 500)
+
+
+@suite.test
 def only_the_last_writer_needs_no_take_over(t):
     bucket, writer = spoilt_archive(t)
     before, backup = bucket.contents(), make_backup(t)

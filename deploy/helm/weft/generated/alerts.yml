@@ -202,6 +202,14 @@ groups:
         annotations:
           summary: "Two running processes have the same cluster-node-id."
           runbook: "docs/operate/runbook.md#weftduplicatenodeid"
+      - alert: WeftClusterSplit
+        expr: "weft_cluster_split == 1"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Nodes that dial each other belong to two clusters with different data."
+          runbook: "docs/operate/runbook.md#weftclustersplit"
       - alert: WeftOriginsNearLimit
         expr: "weft_cluster_origins >= 3500"
         for: 0m

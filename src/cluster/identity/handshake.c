@@ -1,0 +1,190 @@
+/* Decides by names and IDs whether a handshake becomes a link. See identity.h.
+ *
+ * CLUSTER MERGE changes one node's ID. Its greetings then name its former ID and members, which follow. */
+#include <inttypes.h>
+
+#include "base/moment.h"
+#include "cluster/internal.h"
+#include "persist/archive/timeline.h"
+
+#define ALARM_US 10000000 /* members dial each other more often, even forgotten ones */
+
+struct split_state {
+    int64_t heard_us; /* from a node with `other_id` */
+    uint64_t merged_id, merged_members;
+};
+
+/* ---- greetings ---- */
+
+/* Its report is a moment old, so it must not have received anything either. */
+static bool has_changes(const struct cluster_thread *t)
+{
+    if (!t->own->report || t->exchanges) return true;
+    for (const struct replog *log = t->all_logs; log; log = log->next)
+        if (log->received && log != t->own) return true;
+    const uint64_t messages = atomic_load(&t->shared->early_messages); /* they are no data */
+    if (t->own->received && (!messages || t->own->entries > messages)) return true;
+    const struct bitmap256 filled = wholeness_find_filled(t->own->report);
+    return !bitmap_is_empty(&filled);
+}
+
+/* It has never been a member, and takes any cluster's ID. Without a name a node serves after a timer, so
+ * only what it has stored can tell. */
+static bool is_blank(const struct cluster_thread *t)
+{
+    const struct home_shared *home = &t->shared->home;
+    if (t->shared->identity.name[0]) return newcomer_is_blank(t);
+    if (t->status->is_returning && !wholeness_knows_nobody(t)) return false;
+    if (atomic_load(&home->is_loaded) && (home->loaded.term || atomic_load(&home->voters))) return false;
+    return !atomic_load(&t->shared->timeline) && !has_changes(t);
+}
+
+void identity_greet(struct cluster_link *link)
+{
+    const struct cluster_thread *t = link->thread;
+    const struct founding_state own = newcomer_state(t);
+    link->own.timeline = atomic_load(&t->shared->timeline);
+    link->own.is_blank = is_blank(t);
+    link->own.identity = (struct identity_greeting){.founders = own.founders,
+                                                    .stage = own.stage,
+                                                    .flags = own.flags,
+                                                    .merged_id = t->split->merged_id,
+                                                    .merged_members = t->split->merged_members};
+    memcpy(link->own.identity.name, t->shared->identity.name, CLUSTER_NAME_MAX);
+}
+
+static bool is_valid(const struct identity_greeting *said)
+{
+    return identity_is_valid_name((struct slice){said->name, strnlen(said->name, CLUSTER_NAME_MAX)}) &&
+           said->stage <= FOUNDING_MEMBER;
+}
+
+/* A node without a name counts as a member, so that a running cluster can be named node by node. */
+static struct founding_state read_state(const struct link_greeting *greeting)
+{
+    const struct identity_greeting *said = &greeting->identity;
+    return (struct founding_state){.id = greeting->timeline,
+                                   .founders = said->founders,
+                                   .node = (uint8_t)origin_node(greeting->origin),
+                                   .stage = said->name[0] ? said->stage : FOUNDING_MEMBER,
+                                   .flags = said->name[0] ? said->flags : FOUNDING_IS_READY};
+}
+
+/* ---- another ID ---- */
+
+static bool take_id(struct cluster_thread *t, uint64_t id)
+{
+    const int error = cluster_change_timeline(t, id);
+    if (error) cluster_complain(t, "This node cannot store the cluster's ID in `dir`: %s", strerror(-error));
+    return !error;
+}
+
+static void join(struct cluster_thread *t, uint64_t id)
+{
+    char time[MOMENT_TEXT_MAX];
+    /* Until its home log is loaded, it may only seem to be blank. */
+    if (atomic_load(&t->shared->home.is_loaded) && take_id(t, id) && timeline_restore_ms(id))
+        cluster_say(t, CONFIG_LOG_NOTICE, "Joining a cluster that was restored to %s",
+                    moment_write(timeline_restore_ms(id), time));
+}
+
+static void merge(struct cluster_thread *t, uint64_t id)
+{
+    const uint64_t former = atomic_load(&t->shared->timeline);
+    if (id == former || !take_id(t, id)) return;
+    *t->split = (struct split_state){.merged_id = former, .merged_members = t->status->nodes};
+    atomic_store(&t->shared->identity.split_since_us, 0);
+    cluster_say(t, CONFIG_LOG_WARNING,
+                "Merging the cluster %016" PRIx64 " into %016" PRIx64 " (CLUSTER MERGE)", former, id);
+}
+
+static bool is_merged_by(const struct link_greeting *node, const struct link_greeting *peer)
+{
+    return peer->identity.merged_id == node->timeline &&
+           peer->identity.merged_members & node_id_bit(origin_node(node->origin));
+}
+
+static void raise_alarm(struct cluster_thread *t, unsigned node, uint64_t theirs)
+{
+    struct identity_shared *shared = &t->shared->identity;
+    const uint64_t own = atomic_load(&t->shared->timeline);
+    char time[MOMENT_TEXT_MAX];
+    if (!atomic_load(&shared->split_since_us)) {
+        atomic_store(&shared->other_id, theirs);
+        atomic_store(&shared->split_since_us, t->now_us);
+    }
+    if (theirs == atomic_load(&shared->other_id)) t->split->heard_us = t->now_us;
+    if (timeline_restore_ms(theirs) && (!timeline_restore_ms(own) || timeline_is_later(theirs, own)))
+        cluster_complain(t,
+                         "Node %u is not linked: it was restored to %s with restore-at, and this node's data "
+                         "would undo that. To join it, stop this node and empty its data directory",
+                         node, moment_write(timeline_restore_ms(theirs), time));
+    else if (timeline_restore_ms(own))
+        cluster_complain(t,
+                         "Node %u is not linked: this node was restored to %s with restore-at, and that "
+                         "node's data would undo it. Stop that node and empty its data directory",
+                         node, moment_write(timeline_restore_ms(own), time));
+    else
+        cluster_complain(
+            t,
+            "TWO CLUSTERS: node %u is not linked, because its cluster was founded separately. Stop "
+            "the nodes of one and empty their data directories, or run CLUSTER MERGE %016" PRIx64 " here",
+            node, theirs);
+}
+
+/* The peer is a member. If two merges contradict each other, the lower ID stays. */
+static void meet_other_id(struct cluster_link *link)
+{
+    struct cluster_thread *t = link->thread;
+    const struct link_greeting *own = &link->own;
+    const struct link_greeting *theirs = &link->theirs;
+    const bool peer_follows = is_merged_by(theirs, own);
+    if (newcomer_is_blank(t)) return; /* it has chosen another member, or cannot store the ID */
+    if (is_blank(t))
+        join(t, theirs->timeline);
+    else if (is_merged_by(own, theirs) && identity_has_reached(t, FOUNDING_MEMBER) &&
+             (!peer_follows || theirs->timeline < own->timeline))
+        merge(t, theirs->timeline);
+    else if (!theirs->is_blank && !peer_follows && admission_check_disks(link))
+        raise_alarm(t, theirs->node, theirs->timeline);
+}
+
+/* ---- the check ---- */
+
+/* It goes by the two greetings, so that both ends come to the same result. */
+static bool may_link(struct cluster_link *link)
+{
+    const char *own_name = link->own.identity.name;
+    const char *name = link->theirs.identity.name;
+    const struct founding_state own = read_state(&link->own);
+    const struct founding_state theirs = read_state(&link->theirs);
+    const bool has_other_name = *own_name && *name && strcmp(own_name, name) != 0;
+    newcomer_hear(link, has_other_name ? NULL : &theirs);
+    if (link->has_failed || !link->id || !link->theirs.link) return false;
+    if (has_other_name) {
+        cluster_complain(link->thread,
+                         "Node %u is not linked: its cluster-name is %s. Correct that, or cluster-seeds",
+                         theirs.node, name);
+        return false;
+    }
+    if (theirs.id != own.id && theirs.stage == FOUNDING_MEMBER) meet_other_id(link);
+    return theirs.id == own.id && founding_may_link(&own, &theirs);
+}
+
+bool identity_check(struct cluster_link *link)
+{
+    if (!is_valid(&link->theirs.identity))
+        link_fail(link, CAUSE_MALFORMED);
+    else if (!may_link(link))
+        link_fail(link, CAUSE_NETWORK);
+    return !link->has_failed;
+}
+
+static void tick(struct cluster_thread *t)
+{
+    struct identity_shared *shared = &t->shared->identity;
+    if (atomic_exchange(&shared->wants_merge, false)) merge(t, atomic_load(&shared->merge_id));
+    if (t->now_us > t->split->heard_us + ALARM_US) atomic_store(&shared->split_since_us, 0);
+}
+
+const struct cluster_protocol split_protocol = {PROTOCOL_STATE(split), .tick = tick};
