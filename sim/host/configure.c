@@ -7,6 +7,7 @@
 #include "server/start.h"
 #include "sim/apps/edits.h"
 #include "sim/apps/home/home.h"
+#include "sim/apps/lifecycle/foundings.h"
 #include "sim/apps/repeats.h"
 #include "sim/format.h"
 #include "sim/plan/tuning.h"
@@ -106,6 +107,7 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (s->archive)
         add(options, "--archive-url s3://bucket/weft?endpoint=http://store:9000 --archive-interval 1s "
                      "--archive-lease 3s");
+    if (s->foundings) add(options, "%s", foundings_options(process->run));
     if (process->run->options.plan.directives) add(options, "%s", process->run->options.plan.directives);
 }
 

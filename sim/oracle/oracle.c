@@ -9,7 +9,7 @@ const char *const oracle_names[ORACLES] = {
     "audit",    "limits",  "config",       "litmus",   "listen",   "eval",   "bank",       "durability",
     "peers",    "archive", "answer",       "contents", "once",     "served", "own-writes", "hot",
     "drop",     "loss",    "whole",        "restart",  "settles",  "equal",  "lease",      "serves",
-    "departure",
+    "departure", "founding",
     "survival", "job", "fair", "lock",         "cache",    "majority", "health", "monotonic",  "invalidation",
     "cost",     "login", "intent", "backup",       "backup-home", "document", "filter", "scan", "scenario"};
 

@@ -52,6 +52,7 @@ static const struct preset presets[] = {
      "home=none,none,some,all,all causal=no,no,no,yes log=none,saves,everysec,everysec,always,always "
      "repeats=none,none,restore "
      "removals=no,yes "
+     "foundings=no,yes "
      "archive=no,no,yes grace_ms=60000,0-4000 preempt=0,1-10 "
      "ledger=2 locks=yes round_ms=0,2000 faults=0-2 gap_ms=300-2000 longest_ms=4000",
      "rounds=2 round_ms=8000"},

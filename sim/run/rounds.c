@@ -6,6 +6,7 @@
 #include "sim/run/run.h"
 
 #include "sim/apps/home/home.h"
+#include "sim/apps/lifecycle/foundings.h"
 #include "sim/apps/loads/loads.h"
 #include "sim/apps/placement/placement.h"
 #include "sim/apps/repeats.h"
@@ -116,6 +117,7 @@ void rounds_play(struct run *run)
     else
         rounds_play_script(run);
     rounds_end(run);
+    if (run->plan.settings.foundings) foundings_play(run);
     if (run->plan.settings.repeats) repeats_play(run);
     if (run->plan.settings.loads) loads_play(run);
     if (run->plan.settings.archive) restore_check(run);
