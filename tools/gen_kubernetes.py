@@ -30,6 +30,7 @@ DROPPED = {
     'app.kubernetes.io/instance',  # there is no release
     'checksum/config',             # kustomize restarts the pods by a hash in the ConfigMap's name
     'resourceNames',               # kustomize would take `weft` there for the ConfigMap, and add that hash
+    'WEFT_CLUSTER_NAME',           # founding needs all seeds, and an existing overlay may run fewer pods
 }
 Object = dict[str, Any]
 

@@ -205,6 +205,16 @@ def the_secret_of_the_last_release_outlasts_an_upgrade_and_a_rendering(t):
 
 
 @suite.test
+def an_upgrade_keeps_the_cluster_name_or_its_absence(t):
+    with tempfile.TemporaryDirectory() as directory:
+        for label, chart, name in ('unnamed', unpack_released_chart(directory), None), ('named', CHART, 'weft'):
+            space = Namespace(label)
+            space.helm('install', 'weft', chart)
+            space.helm('upgrade', 'weft', CHART)
+            equal(space.all('configmaps')['weft']['data'].get('WEFT_CLUSTER_NAME'), name)
+
+
+@suite.test
 def the_secret_is_generated_in_a_namespace_that_helm_creates(t):
     space = Namespace('created', is_created=False)
     space.helm('install', 'weft', CHART, '--create-namespace')

@@ -150,6 +150,14 @@ def the_service_has_affinity_unless_it_is_turned_off(t):
 
 
 @suite.test
+def a_new_cluster_has_the_same_name_in_all_sites(t):
+    for objects in default(), everything(), render({}, 'weft-east'):
+        true(any(x.get('data', {}).get('WEFT_CLUSTER_NAME') == 'weft' for x in objects), 'it is named')
+    has(variables(render({'mode': 'single'})), WEFT_CLUSTER_NAME=None)
+    has(variables(render({'config': {'cluster-name': 'shop'}})), WEFT_CLUSTER_NAME='shop')
+
+
+@suite.test
 def beside_a_wal_snapshots_are_hourly(t):
     has(variables(default()), WEFT_SAVE='3600 1')
     for config, save in ({'appendonly': False}, None), ({'save-rdb': True}, None), ({'save': ''}, ''):

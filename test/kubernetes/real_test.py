@@ -281,6 +281,7 @@ def two_releases_are_sites_of_one_cluster_and_a_third_stays_apart(t):
         west = site('weft-west', 10, 'weft-east-1.sites.svc:17001')
         apart = Release(space, 'weft', [1], mode='single', resources=small,
                         tls={'secret': 'certificate', 'http': True})
+        east.create_cluster(1)
         for release, count in (east, 3), (west, 3), (apart, 1):
             release.wait_for_pods(count)
         wait_for_members({1, 2, 3, 11, 12, 13})

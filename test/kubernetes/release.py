@@ -122,6 +122,19 @@ class Release:
         self.space.kubectl('delete', 'pod', pod['metadata']['name'], '--grace-period=1', '--wait=false')
         self.wait_for_pods(len(self.pods), self.killed)
 
+    def create_cluster(self, n):
+        """Sends CLUSTER CREATE to a pod, as soon as that listens and has loaded its directory."""
+        def is_created():
+            pods = self.space.get('pods', '--field-selector', 'metadata.name=%s-%d' % (self.name, n))['items']
+            if not pods or 'podIP' not in pods[0]['status']:
+                return False
+            self.pods[n] = pods[0]
+            try:
+                return self.call(n, 'CLUSTER', 'CREATE') == b'OK'
+            except (OSError, resp.ConnectionClosed, resp.ReplyError):
+                return False
+        self.space.machine.wait(is_created, 'the cluster is created', 300)
+
     def secrets(self):
         data = self.space.get('secret', self._secret_name)['data']
         return {key: base64.b64decode(value).decode() for key, value in data.items()}

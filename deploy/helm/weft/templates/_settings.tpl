@@ -57,6 +57,19 @@ cluster-grace-ms: 300000
 {{- end }}
 {{- end -}}
 
+{{/*
+The cluster-name: a constant, since all sites need the same. An upgrade leaves a cluster without one as it is. A
+rendering cannot tell that, and names it, which keeps its ID.
+*/}}
+{{- define "weft.clusterName" -}}
+{{- $running := lookup "v1" "ConfigMap" .Release.Namespace (include "weft.name" .) | dig "data" dict -}}
+{{- if $running.WEFT_CLUSTER_SEEDS -}}
+  {{- get $running "WEFT_CLUSTER_NAME" -}}
+{{- else -}}
+weft
+{{- end -}}
+{{- end -}}
+
 {{/* The ConfigMap's data. */}}
 {{- define "weft.variables" -}}
 {{- $set := dict "topology" .Values.mode "maxmemory-policy" "noeviction" "http-port" 8379 -}}
@@ -74,6 +87,7 @@ cluster-grace-ms: 300000
   {{- $_ := set $set "cluster-port" 16379 -}}
   {{- $_ = set $set "cluster-seeds" (include "weft.seeds" .) -}}
   {{- $_ = set $set "cluster-start-wait-ms" 60000 -}}
+  {{- with include "weft.clusterName" . }}{{ $_ = set $set "cluster-name" . }}{{ end -}}
   {{- $_ = set $set "unixsocket" "/dev/shm/weft.sock" -}}{{/* for the preStop hook */}}
 {{- end -}}
 {{- if eq .Values.mode "partitioned" -}}
