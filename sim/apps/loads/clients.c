@@ -91,6 +91,9 @@ void loads_note_crash(struct run *run, bool is_of_majority)
         const bool is_at_home = s->home == HOME_ALL || (s->home && number % 2);
         own->writes[number].may_be_lost |= is_of_majority || !is_at_home;
     }
+    /* Under `save` rules alone, one writer serves a whole load before its snapshot, as it does any write. */
+    if (s->log != PLAN_SAVES || !is_of_majority || (s->cluster && s->home != HOME_ALL)) return;
+    while (own->reached > own->rested && !own->states[own->reached].is_done) own->reached--;
 }
 
 /* ---- at rest ---- */
@@ -173,6 +176,7 @@ void loads_check_at_rest(struct run *run)
             run_wait(run, LOOK_MS);
         }
     }
+    own->rested = own->reached;
     /* Nothing is under way, so the states that have not come never will. */
     own->state_count = verdict.last_state + 1;
     for (int state = own->reached; state < own->state_count; state++)

@@ -43,6 +43,7 @@ struct loads {
     } states[LOADS_STATES_MAX];
     int state_count;
     int reached; /* the data is in this state or a later one */
+    int rested;  /* the same, at the last check at rest */
 
     struct loads_write {
         int first_state, last_state; /* it has run in one of these, if at all */
