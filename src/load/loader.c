@@ -51,7 +51,7 @@ static void log_step(const struct loader *loader, enum loader_step before)
         what = empties ? "is being aborted, which removes all data" : "replaces all data now";
         break;
     case LOADER_FOLLOWING: what = "follows its primary. Clients can only read"; break;
-    case LOADER_FAILED: what = "has failed, and has changed nothing: "; break;
+    case LOADER_FAILED: what = empties ? "was not aborted: " : "has failed, and has changed nothing: "; break;
     case LOADER_INTERRUPTED: what = "is interrupted: "; break;
     default:
         if (before != LOADER_ENDING) return;

@@ -68,7 +68,9 @@ static void describe_record(const struct loader *loader, const struct load_recor
 void loader_describe(const struct loader *loader, struct loader_status *status)
 {
     const struct load_record *record = load_state_record(shard_node(loader->shard));
-    const bool has_failed = loader->machine.step == LOADER_FAILED && loader->revision == record->revision;
+    /* An abort that came too late has the ID of a load which is done. */
+    const bool has_failed = loader->machine.step == LOADER_FAILED &&
+                            loader->machine.goal != LOADER_TO_EMPTY && loader->revision == record->revision;
     *status = (struct loader_status){.state = "none", .waits_for = "", .error = "", .number = record->number};
     if (has_failed || loader_machine_is_busy(&loader->machine))
         describe_own(loader, status);
