@@ -25,7 +25,7 @@ from fresh_debian import ENGINE, ROOT, apt_settings, boot, run, true, unpack  # 
 # The commands are taken from the manual on import, so `make test` notices when a page no longer has them.
 GET_MAKE = manual.replace(manual.inline('README.md', 'apt-get update'), 'install', 'install -y')
 SESSION = manual.block('README.md', '$ redis-cli\n').text
-START_REPLICA = manual.block('docs/start/migration.md', 'weft-server').text.strip()
+START_REPLICA = manual.block('docs/reference/procedures.md', 'weft-server --port').text.strip()
 RECORD, TUNE = manual.block('docs/operate/tuning.md', 'weft-tune --record').commands
 BUILD_SOURCE, START_SERVICE = manual.block('docs/start/install.md', 'make &&').commands
 BUILD_DEB, *INSTALL_DEB = manual.block('docs/start/install.md', 'make deb').commands

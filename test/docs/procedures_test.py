@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Follows docs/operate/consistent.md on real nodes, and checks after each procedure that every node has all data."""
+"""Follows docs/reference/procedures.md on real nodes, and checks after each step that every node has all data."""
 import os
 import pathlib
 import shutil
@@ -13,7 +13,7 @@ from cluster import at_once, end, member_args  # noqa: E402
 from harness import Suite, equal, wait_for, wait_until  # noqa: E402
 from settling import settle  # noqa: E402
 
-CHECK_VOTERS = manual.block('docs/operate/consistent.md', 'redis-cli INFO').text
+CHECK_VOTERS = manual.block('docs/reference/procedures.md', 'redis-cli INFO').text
 DATA = {b'key:%d' % i: b'%d' % i for i in range(100)}
 suite = Suite('procedures')
 

@@ -89,7 +89,7 @@ def wait_for_upload(reader):
 
 @suite.test
 def every_quick_start_is_run_by_a_test(t):
-    for name in *LONG_TESTS, 'backup_test', 'procedures_test':
+    for name in *LONG_TESTS, 'backup_test', 'lifecycle_test':
         importlib.import_module(name)
     blocks = [x for page in manual.pages() for x in manual.quick_starts(page, manual.read(page))]
     equal(['%s:%d' % (x.page, x.line) for x in blocks if x not in manual.taken], [], 'blocks that no test runs')
@@ -169,14 +169,14 @@ def eviction(t, reader, directives):
     equal((int(info['maxmemory']), info['maxmemory_policy']), (4 << 30, 'allkeys-lfu'))
 
 
-@follows('docs/operate/backup.md', 'weft-server /etc/weft/weft.conf --import /backup/backup')
+@follows('docs/reference/procedures.md', 'weft-server /etc/weft/weft.conf --import /backup/backup')
 def backup(t, reader, restore):
     start, save = restore.commands
     reader.write('etc/weft/weft.conf', 'repl-diskless-sync-delay 0\n')
     plain = 'weft-server /etc/weft/weft.conf'
     server = reader.start(plain)
     reader.run('redis-cli SET greeting hello; mkdir backup; cd backup; %s; cd ..'
-               % manual.inline(restore.page, 'redis-cli --rdb'))
+               % manual.inline('docs/operate/backup.md', 'redis-cli --rdb'))
     reader.run('redis-cli SET greeting later')
     reader.stop(server)
     server = reader.start(start)
@@ -329,7 +329,7 @@ def consistency(t, reader, transcript):
     equal(reader.ask(ports[1], 'GET', 'cart:7'), b'book')
 
 
-@follows('docs/start/migration.md', 'weft-server', '$ redis-cli', 'old>')
+@follows('docs/reference/procedures.md', 'weft-server --port', '$ redis-cli', 'old>')
 def migration_in(t, reader, start, watch, switch):
     start_redis(t, reader, 6379)
     reader.names = {'old.example': '127.0.0.1'}

@@ -261,7 +261,9 @@ SLOW = [
          '--lenient-encodings'),
     # docs
     waiting('procedures', 40, 'test/docs/procedures_test.py --server {server} --shards 1',
-            covers=('docs/operate/consistent.md',)),
+            covers=('docs/reference/procedures.md',)),
+    waiting('lifecycle', 50, 'test/docs/lifecycle_test.py --server {server} --admin {admin} --shards 1',
+            covers=('docs/operate/lifecycle.md', 'tools/admin/')),
     busy('quickstart', 10, 'test/docs/quickstart_test.py --server {server}', needs=PACKAGES, covers=('README.md',)),
     # home
     waiting('home-causal', 12, 'test/blackbox/home/home_causal_test.py --server {server} --shards 2'),

@@ -81,7 +81,7 @@ def follow(cluster, node, script):
 
 def restore_rdb_files(cluster, factor):
     for node in cluster.nodes:
-        follow(cluster, node, commands('operate/backup.md', 'Restore RDB files'))
+        follow(cluster, node, commands('reference/procedures.md', 'Restore RDB files'))
     start_all(cluster)
     cluster.settle(copies=factor)
     for node in HOLDERS:

@@ -167,13 +167,13 @@ def directories_are_backed_up_and_restored(t):
     with filled(t, 1, '--durable') as cluster:
         for node, s in cluster.nodes.items():
             end(s, True)
-            follow(cluster, node, commands('operate/backup.md', 'Back up the directories'))
+            follow(cluster, node, commands('reference/procedures.md', 'Back up the directories'))
             s.start()
             cluster.settle()
         spoil(cluster)
         stop_all(cluster)
         for node in cluster.nodes:
-            follow(cluster, node, commands('operate/backup.md', 'Restore the directories'))
+            follow(cluster, node, commands('reference/procedures.md', 'Restore the directories'))
         start_all(cluster)
         expect_restored(cluster, 1)
 
@@ -182,7 +182,7 @@ def directories_are_backed_up_and_restored(t):
 def rdb_files_are_backed_up_and_restored(t):
     with filled(t, 2, '--save', '3600 1') as cluster:
         for node in HOLDERS:
-            follow(cluster, node, commands('operate/backup.md', 'Back up RDB files'))
+            follow(cluster, node, commands('reference/procedures.md', 'Back up RDB files'))
         spoil(cluster)
         stop_all(cluster)
         restore_rdb_files(cluster, 2)
