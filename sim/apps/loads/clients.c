@@ -93,7 +93,9 @@ void loads_note_crash(struct run *run, bool is_of_majority)
     }
     /* Under `save` rules alone, one writer serves a whole load before its snapshot, as it does any write. */
     if (s->log != PLAN_SAVES || !is_of_majority || (s->cluster && s->home != HOME_ALL)) return;
-    while (own->reached > own->rested && !own->states[own->reached].is_done) own->reached--;
+    while (own->reached > own->rested &&
+           run_exempts(run, EXEMPT_LOAD_UNSAVED, !own->states[own->reached].is_done))
+        own->reached--;
 }
 
 /* ---- at rest ---- */
