@@ -409,7 +409,7 @@ ON_EPOLL = {
 CUT = {
     'acl-4', 'archive-cluster', 'blocking-4', 'client-redis-py', 'cluster-1', 'config', 'differential-valkey9', 'dump',
     'eval-4', 'eviction', 'forwarding', 'functions', 'home-clients', 'home-copy', 'hot-replicas', 'http', 'import',
-    'bloom', 'json', 'json-exchange', 'newest', 'departure', 'home-fairness',
+    'bloom', 'json', 'json-exchange', 'newest', 'departure', 'home-fairness', 'load-members', 'load-primary',
     'large-values', 'member-files', 'pubsub-4', 'released-stored', 'round-trip', 'server-commands-4',
     'slow-links', 'sentinel-port', 'shared-settings', 'small-start', 'tls', 'tracking', 'whole-backup', 'wire',
 }
