@@ -5,6 +5,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
+#include "base/check.h"
 #include "base/prng.h"
 #include "cluster/membership/founding.h"
 
@@ -129,6 +130,7 @@ static void decide(struct world *w, unsigned index, bool can_store)
 /* One half of a probe, or a link. */
 static void step(struct world *w, bool fails)
 {
+    CHECK(w->count >= 2);
     const unsigned index = draw(w, w->count);
     const unsigned seed = (index + 1 + draw(w, w->count - 1)) % w->count;
     struct machine *m = &w->machines[index];
