@@ -165,7 +165,7 @@ static bool drop_unfinished_copy(struct home_shard *own)
     if (store->mark.term || buffer_len(&store->settings) || store->settings.failed ||
         home_store_is_blank(store))
         return true;
-    if (!begin_copy(own, 0)) return false;
+    if (!begin_copy(own, &(struct home_mark){0})) return false;
     if (host->log)
         host->log(
             host->context, CONFIG_LOG_WARNING,
