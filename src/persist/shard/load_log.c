@@ -93,6 +93,11 @@ static bool adopt_load_records(const struct reader *r, char reason[LOG_REASON_MA
                  LOAD_INCOMPLETE ". End it on the standalone server, before that becomes a member");
         return !load_record_is_open(&r->replay.load);
     }
+    /* A replica could not end the load, and a full sync would falsify the offset in its record. */
+    if (shard_config(r->shard)->master_host[0] && load_record_is_open(log_replay_load(&r->replay))) {
+        snprintf(reason, LOG_REASON_MAX, LOAD_INCOMPLETE ". Start without `replicaof`, and end it first");
+        return false;
+    }
     node->load.own = node->crdt ? r->replay.load : *log_replay_load(&r->replay);
     if (node->crdt) node->load.home = r->replay.home.load;
     load_state_publish(r->shard);

@@ -159,7 +159,8 @@ def an_interrupted_load_stays_closed_until_the_operator_acts(t):
         s = t.start(args)
         held = load_a_part(s.conn())
         end(s, args != SINGLE)
-        for more in (['--export', 'out.rdb'], ['--topology', 'custom', *member_args(1, free_port())]):
+        for more in (['--export', 'out.rdb'], ['--topology', 'custom', *member_args(1, free_port())],
+                     ['--replicaof', '127.0.0.1', free_port()]):
             code, said = run_once(s, *more)
             true(code == 1 and 'a LOAD has begun' in said, said)
         true(not os.path.exists(os.path.join(s.dir, 'out.rdb')), 'nothing is exported')
