@@ -6,6 +6,7 @@
 #include "store/rdb/rdb_file.h"
 
 #define WINDOW_BYTES (32U << 10) /* between two looks at the clock */
+#define CHECK_BYTES  (1U << 20)  /* ... and at the free space */
 
 const char *loader_directory(const struct loader *loader)
 {
@@ -17,13 +18,19 @@ bool loader_file_append(struct loader *loader, struct slice bytes)
 {
     struct loader_file *file = &loader->file;
     DCHECK(loader->machine.step == LOADER_STAGING);
+    const uint64_t end = file->bytes + bytes.len;
+    const char *why = end / CHECK_BYTES > file->bytes / CHECK_BYTES ? loader_check_disk(loader, end) : NULL;
+    if (why) {
+        loader_fail(loader, "%s", why);
+        return false;
+    }
     if (!file->scratch) file->scratch = io_scratch_open(shard_io(loader->shard), loader_directory(loader));
     if (!file->scratch || !file->scratch->append(file->scratch, bytes.ptr, bytes.len)) {
         loader_fail(loader,
                     "cannot stage the file in the data directory (`dir`), which may be full or read-only");
         return false;
     }
-    file->bytes += bytes.len;
+    file->bytes = end;
     return true;
 }
 

@@ -199,6 +199,8 @@ bool loader_is_durable(struct loader *loader, struct loader_ticket ticket); /* o
 uint64_t loader_memory_limit(const struct shard *shard); /* in bytes; 0: unknown */
 bool loader_ask_for_limits(struct loader *loader);    /* of the other members. False: this one is starting */
 const char *loader_check_room(struct loader *loader); /* as loader_target.check_room */
+/* Why a staged file of this size does not fit in place of the present one, or NULL. */
+const char *loader_check_disk(struct loader *loader, uint64_t file_bytes);
 
 /* ---- local.c: what other targets use too ---- */
 

@@ -4,15 +4,39 @@
 #include <inttypes.h>
 
 #include "cluster/shard/peers.h"
+#include "load/archive/job.h"
 #include "load/members/members.h"
 #include "persist/shard/persist.h"
 
-#define DOT_BYTES sizeof(uint64_t)
+#define DOT_BYTES    sizeof(uint64_t)
+#define EXCESS_SHARE 8 /* of maxmemory; a node is sized for twice this excess */
 
+/* A full cache can be above its limit when it is backed up, and the estimate is not exact. It evicts the
+ * excess after the load. */
 uint64_t loader_memory_limit(const struct shard *shard)
 {
-    const uint64_t maxmemory = shard_config(shard)->maxmemory_bytes;
-    return maxmemory ? maxmemory : (uint64_t)shard_node(shard)->memory_total;
+    const struct config *config = shard_config(shard);
+    const uint64_t maxmemory = config->maxmemory_bytes;
+    const uint64_t total = (uint64_t)shard_node(shard)->memory_total;
+    if (!maxmemory) return total;
+    const uint64_t excess = maxmemory / EXCESS_SHARE;
+    const bool evicts = config->maxmemory_policy != CONFIG_POLICY_NOEVICTION;
+    return evicts && excess < total && maxmemory < total - excess ? maxmemory + excess : maxmemory;
+}
+
+/* Clients are served meanwhile, and a full disk would stop their writes. */
+const char *loader_check_disk(struct loader *loader, uint64_t file_bytes)
+{
+    const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
+    if (free_bytes < 0) return NULL;
+    const uint64_t room = (uint64_t)free_bytes + (loader->file.scratch ? loader->file.bytes : 0);
+    uint64_t spare = file_bytes < ARCHIVE_JOB_SPARE_BYTES ? file_bytes : ARCHIVE_JOB_SPARE_BYTES;
+    if (!persist_is_on(shard_config(loader->shard))) spare = 0;
+    if (file_bytes + spare <= room) return NULL;
+    return loader_format(loader,
+                         "the file does not fit into the data directory: it needs at least %" PRIu64
+                         " bytes free, and there are %" PRIu64,
+                         file_bytes + spare, room);
 }
 
 static const char *check_own_room(struct loader *loader, uint64_t bytes)
@@ -27,9 +51,9 @@ static const char *check_own_room(struct loader *loader, uint64_t bytes)
                                  index % PARTITION_COUNT);
     }
     if (limit && bytes > limit)
-        return loader_format(loader,
-                             "the data does not fit: it needs about %" PRIu64 " bytes, and %s is %" PRIu64,
-                             bytes, config->maxmemory_bytes ? "maxmemory" : "the machine's memory", limit);
+        return loader_format(
+            loader, "the data does not fit: it needs about %" PRIu64 " bytes, and %s allows %" PRIu64, bytes,
+            config->maxmemory_bytes ? "maxmemory" : "the machine's memory", limit);
     if (persist_is_on(config) && free_bytes >= 0 && (uint64_t)free_bytes < bytes)
         return loader_format(loader,
                              "the data does not fit: it needs about %" PRIu64
@@ -74,7 +98,7 @@ const char *loader_check_room(struct loader *loader)
         if (limit && bytes_on(loader, node) > limit)
             return loader_format(loader,
                                  "the data does not fit: it needs about %" PRIu64
-                                 " bytes on node %u, whose maxmemory or memory is %" PRIu64,
+                                 " bytes on node %u, whose maxmemory or memory allows %" PRIu64,
                                  bytes_on(loader, node), node, limit);
     }
     return check_own_room(loader, bytes_on(loader, member->cluster->node));

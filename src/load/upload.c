@@ -20,16 +20,12 @@ static const struct loader_source_calls upload_calls = {.stage = stage, .end = e
 
 const char *loader_stage_upload(struct loader *loader, uint64_t bytes)
 {
-    const int64_t free_bytes = io_disk_free(shard_io(loader->shard), loader_directory(loader));
-    const uint64_t replaced_bytes = loader->file.scratch ? loader->file.bytes : 0;
-    if (free_bytes >= 0 && (uint64_t)free_bytes + replaced_bytes < bytes)
-        return loader_format(
-            loader, "the file does not fit into the data directory, which has %" PRId64 " bytes free",
-            free_bytes);
+    const char *why = loader_check_disk(loader, bytes);
+    if (why) return why;
     struct loader_source *source = malloc(sizeof *source);
     if (!source) return "out of memory";
     *source = (struct loader_source){.calls = &upload_calls, .name = "upload"};
-    const char *why = loader_stage(loader, source, false);
+    why = loader_stage(loader, source, false);
     if (!why) loader->file.total_bytes = bytes;
     return why;
 }

@@ -298,6 +298,7 @@ SLOW = [
     busy('maelstrom-selftest', 10, 'test/maelstrom/run.py --selftest --bin {maelstrom} --checker {history}'),
     # load
     waiting('load-members', 40, 'test/blackbox/load/members_test.py --server {server} --shards 2'),
+    waiting('load-room', 15, 'test/blackbox/load/room_test.py --server {server} --shards 2'),
     waiting('load-primary', 25, 'test/blackbox/load/primary_test.py --server {server} --shards 2'),
     waiting('load-home', 25, 'test/blackbox/load/home_test.py --server {server} --shards 2', needs=LAST_RELEASE),
     # memory
