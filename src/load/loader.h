@@ -85,7 +85,7 @@ extern const struct loader_target loader_local_target; /* a standalone server, o
 /* What the verification has found. */
 struct loader_facts {
     uint64_t keys;
-    uint64_t memory_bytes[KEYSPACE_PARTITIONS_MAX]; /* by index (store/keyspace.h); without dots */
+    uint64_t memory_bytes[KEYSPACE_PARTITIONS_MAX]; /* by index (store/keyspace.h) */
     int64_t stream_db;
 };
 

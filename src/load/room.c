@@ -8,7 +8,6 @@
 #include "load/members/members.h"
 #include "persist/shard/persist.h"
 
-#define DOT_BYTES    sizeof(uint64_t)
 #define EXCESS_SHARE 8 /* of maxmemory; a node is sized for twice this excess */
 
 /* A full cache can be above its limit when it is backed up, and the estimate is not exact. It evicts the
@@ -79,7 +78,7 @@ static uint64_t bytes_on(const struct loader *loader, unsigned node)
     for (unsigned p = 0; p < PARTITION_COUNT; p++) {
         if (loader->facts.memory_bytes[p] &&
             (map->partitions[p].assigned | map->partitions[p].serving) & node_id_bit(node))
-            bytes += loader->facts.memory_bytes[p] + loader->facts.keys * DOT_BYTES / PARTITION_COUNT;
+            bytes += loader->facts.memory_bytes[p];
         bytes += loader->facts.memory_bytes[PARTITION_COUNT + p];
     }
     return bytes;

@@ -10,6 +10,7 @@
 
 #define SLICE_US  500 /* clients are still being served */
 #define FREE_WORK 1024
+#define DOT_BYTES sizeof(uint64_t)
 
 struct loader_verifier {
     struct partition partition;
@@ -22,10 +23,11 @@ static struct partition *find_partition(void *context, unsigned id)
     return &loader->verifier->partition;
 }
 
-static void measure(void *context, struct slice name, unsigned id, size_t bytes)
+static void measure(void *context, struct slice name, unsigned id, size_t bytes, uint64_t dots)
 {
     struct loader *loader = context;
     const bool is_home = home_keys_classify(shard_context(loader->shard)->home_keys, name) == KEY_AT_HOME;
+    if (shard_node(loader->shard)->cluster && !is_home) bytes += dots * DOT_BYTES;
     loader->facts.keys++;
     loader->facts.memory_bytes[id + (is_home ? PARTITION_COUNT : 0)] += bytes;
 }

@@ -102,8 +102,9 @@ struct load_snapshot *load_snapshot_begin(struct shard *shard, bool puts, uint64
 struct load_snapshot_place {
     void *context;
     struct partition *(*find)(void *context, unsigned id); /* one that the caller holds */
-    /* Not NULL: it is a trial, which keeps and logs nothing. This gets the memory that each key takes. */
-    void (*tried)(void *context, struct slice name, unsigned id, size_t bytes);
+    /* Not NULL: it is a trial, which keeps and logs nothing. This gets the memory that each key takes,
+     * and the number of dots that it has besides where keys merge. */
+    void (*tried)(void *context, struct slice name, unsigned id, size_t bytes, uint64_t dots);
 };
 struct load_snapshot *load_snapshot_begin_at(struct shard *shard, const struct load_snapshot_place *place,
                                              uint64_t bytes);

@@ -90,7 +90,11 @@ static const char *describe_refusal(struct load_snapshot *r, const struct key *k
 
 static void end_trial(const struct load_snapshot *r, struct entry *entry, unsigned id)
 {
-    r->place.tried(r->place.context, entry->key.name, id, entry_memory(entry));
+    const enum item_type type = item_type(entry->item);
+    const bool has_elements = type == ITEM_LIST || type == ITEM_SET || type == ITEM_HASH ||
+                              type == ITEM_ZSET || type == ITEM_STREAM;
+    const uint64_t dots = has_elements ? entry_count(entry) : 1;
+    r->place.tried(r->place.context, entry->key.name, id, entry_memory(entry), dots);
     CHECK(mutate_key_delete(entry, RECORD_DELETED) == VALUE_OK);
 }
 
@@ -103,7 +107,7 @@ static bool try_plain_string(const struct load_snapshot *r, const struct rdb_fil
     const size_t expiry_bytes = key->deadline_ms == RDB_NO_DEADLINE ? 0 : sizeof(struct item_expiry);
     const size_t length_bytes = (uint8_t)key->value.ptr[0] < LONGER_STRING ? 1 : 2;
     const size_t bytes = sizeof(struct item) + expiry_bytes + key->name.len + key->value.len - length_bytes;
-    r->place.tried(r->place.context, key->name, r->id, slab_rounded(bytes) + ENTRY_TABLE_SHARE);
+    r->place.tried(r->place.context, key->name, r->id, slab_rounded(bytes) + ENTRY_TABLE_SHARE, 1);
     return true;
 }
 

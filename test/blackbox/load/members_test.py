@@ -152,6 +152,16 @@ def databases_and_ttls_reach_another_holder(t):
 
 
 @suite.test
+def empty_nodes_join_a_named_cluster_after_a_load(t):
+    with Cluster(t, 3, [*QUICK, '--cluster-name', 'loaded'], first=2) as cluster:
+        load(cluster.nodes[1].conn(), SMALL)
+        cluster.add(3)
+        cluster.nodes[1].restart(without_data=True)
+        cluster.settle()
+        equal(len(cluster.wait_equal()), SMALL_KEYS)
+
+
+@suite.test
 def a_node_that_starts_empty_and_alone_keeps_its_writes(t):
     with Cluster(t, 2, QUICK) as cluster:
         load(cluster.nodes[1].conn(), SMALL)

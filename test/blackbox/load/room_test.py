@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """LOAD at the limits of memory and disk."""
 import os
+import re
 import resource
 import subprocess
 import sys
@@ -33,6 +34,21 @@ def a_cache_takes_a_little_more_than_its_limit_and_evicts_that(t):
     for args in [], ['--topology', 'consistent']:
         with Cluster(t, 2, [*QUICK, *cache, *args]) as cluster:
             overfill(*cluster.nodes.values())
+
+
+@suite.test
+def the_estimate_includes_the_dots_of_elements(t):
+    with Cluster(t, 1, QUICK) as cluster:
+        c = cluster.nodes[1].conn()
+        for rdb_type, tail in (b'\1', b''), (b'\2', b''), (b'\4', b'\1v'), (b'\5', bytes(8)):
+            value = b'\x0a' + b''.join(rdb_string(b'm:%d' % i) + tail for i in range(10))
+            load_id = stage(c, rdb_file(b''.join(rdb_type + rdb_string(b'%d' % i) + value for i in range(500))))
+            c('CONFIG', 'SET', 'maxmemory', 1000)
+            estimate = int(re.search(rb'about (\d+)', c.call('LOAD', 'START', load_id)[1])[1])
+            c.pipeline([('CONFIG', 'SET', 'maxmemory', 0), ('LOAD', 'START', load_id)])
+            rests_in(c, 'done')
+            used = int(info(c)['used_memory_dataset'])
+            true(0.85 * used < estimate < 1.1 * used, '%d is close to %d' % (estimate, used))
 
 
 @suite.test
