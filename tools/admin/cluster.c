@@ -56,6 +56,13 @@ void cluster_require_all(const struct cluster *cluster)
     }
 }
 
+void cluster_require_none_lost(const struct cluster *cluster)
+{
+    EACH_MEMBER(member, cluster)
+        if (cluster_is_lost(member->state))
+            fail("node %d is %s; start or remove it first", member->id, member->state);
+}
+
 const char *cluster_describe_data(const struct cluster *cluster)
 {
     const int64_t keys = client_count_keys(cluster->entry);

@@ -32,6 +32,7 @@ void cluster_connect(struct cluster *cluster); /* contacts only the named node *
 const char *cluster_probe(const struct member *member);
 bool cluster_is_lost(const char *state); /* a member in that state is out of the cluster's reach */
 void cluster_require_all(const struct cluster *cluster);
+void cluster_require_none_lost(const struct cluster *cluster); /* contacts no other member */
 /* What a load would destroy, such as "all data of the 3 nodes of 10.0.0.1:6379 (12 keys on that node)". */
 const char *cluster_describe_data(const struct cluster *cluster);
 

@@ -95,10 +95,10 @@ static void await_removal(struct client *member, int id)
     POLL(polling) {
         const char *state = state_seen_by(member, id);
         if (!state) break;
-        if (cluster_is_lost(state) && !TRY(member, "CLUSTER", "FORGET", format("%d", id))) {
-            const char *error = client_error(member);
-            if (state_seen_by(member, id)) fail("%s", error);
-        }
+        /* CLUSTER PLACEMENT can still list a node that has just been forgotten. */
+        if (cluster_is_lost(state) && !TRY(member, "CLUSTER", "FORGET", format("%d", id)) &&
+            !client_got(member, "ERR Unknown node"))
+            fail("%s", client_error(member));
         if (is_overdue(polling.began_ms))
             fail("node %d is still a member (%s); if a supervisor restarts it, turn that off", id, state);
         progress("waiting for node %d to leave", id);

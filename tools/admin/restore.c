@@ -35,6 +35,18 @@ static FILE *spool(FILE *in)
     return copy;
 }
 
+/* Names the files that are most often mistaken for a snapshot. The server verifies the rest. */
+static void check_kind(FILE *in, const char *path)
+{
+    char head[8] = "";
+    if (pread(fileno(in), head, sizeof head - 1, 0) < 0) fail("cannot read %s: %s", path, strerror(errno));
+    if (starts_with(head, "\x1f\x8b")) fail("%s is compressed; unpack it with gunzip", path);
+    if (starts_with(head, "*") || starts_with(head, "file "))
+        fail("%s is an AOF, or part of one; convert that with weft-server --import and --export", path);
+    if (strstr(path, ".base.rdb"))
+        warn("%s is only the base of an AOF, and LACKS the writes since its last rewrite", path);
+}
+
 static void upload(struct restore *restore, const char *path)
 {
     struct stat file;
@@ -42,6 +54,7 @@ static void upload(struct restore *restore, const char *path)
     if (in && fstat(fileno(in), &file) == 0 && !S_ISREG(file.st_mode)) in = spool(in);
     if (!in || fstat(fileno(in), &file)) fail("cannot read %s: %s", path, strerror(errno));
     if (!file.st_size) fail("%s is empty", path);
+    check_kind(in, path);
     say("Uploading %s.", format_bytes(file.st_size));
     restore->id = json_integer_value(
         load_call(restore->weft, WORDS("LOAD", "STAGE", "UPLOAD", format("%ld", file.st_size))));
@@ -103,6 +116,8 @@ void admin_restore(void)
         abort_restore(restore.weft);
         return;
     }
+    /* The load would wait while clients write, and replace their data whenever that member returns. */
+    if (!number_at(load_status(restore.weft), "can_follow")) cluster_require_none_lost(&cluster);
     await_earlier_load(restore.weft);
     run_on_failure(discard, &restore);
     if (options.archive)

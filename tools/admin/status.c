@@ -89,7 +89,10 @@ static void examine_cluster(const struct cluster *cluster)
     if (!has(result, "topology", "")) say("Topology: %s", text_at(result, "topology"));
     if (json_object_size(load) && !has(load, "state", "none")) say("Last load: %s", load_describe(load));
     if (json_object_size(load) && !has(load, "access", "all"))
-        add_problem("writes are refused until the load has ended");
+        add_problem(has(load, "error", "") ? "writes are refused until the load has ended"
+                                           : format("writes are refused: %s", text_at(load, "error")));
+    else if (has(load, "state", "closing"))
+        add_problem("a load waits to REPLACE all data; restore --abort cancels it");
     if (fence_of_minimum(number_at(config, "min-replicas-to-write")) != FENCE_NONE)
         add_problem("writes are refused since migrate --back; migrate again, or reset min-replicas-to-write");
     if (!has(cluster->info, "cluster_waits_for", ""))

@@ -16,6 +16,7 @@ from admin import Admin, Suite, Tap, call, setting  # noqa: E402
 import certificates  # noqa: E402
 from cluster import Cluster, config_file  # noqa: E402
 from harness import equal, true, wait_for  # noqa: E402
+from loads import load_a_part  # noqa: E402
 import resp  # noqa: E402
 import server as servers  # noqa: E402
 
@@ -267,6 +268,10 @@ def a_source_that_restarts_empty_does_not_empty_weft(t):
     old.kill()
     os.remove(old.dir + '/dump.rdb')
     admin.refuses('--source-lost', old.start().address)
+    other = Admin(t, '-p', new.port, TMPDIR=new.dir)
+    wait_for(lambda: other('status', status=1)['problems'][0], lambda text: 'another history' in text)
+    other.refuses('data is unchanged', 'restore', '-', '--dry-run', stdin=b'no snapshot' * 9)
+    admin.refuses('--source-lost', old.address)
     admin('--source-lost')
     equal(call(new, 'INCR', 'key'), 2)
 
@@ -361,6 +366,39 @@ def merging_topologies_load_a_snapshot(t):
             wait_for(lambda: cluster.call(1, 'CLUSTER', 'PLACEMENT')[2], lambda row: b'unreachable' in row)
             admin.refuses('start or remove it first')
         t.stop_all()
+
+
+@suite.test
+def a_load_that_loses_a_member_can_be_repeated(t):
+    old = start_redis(t)
+    call(old, 'DEBUG', 'POPULATE', 30000)
+    with Cluster(t, 2, ['--topology', 'active-active', '--durable']) as cluster:
+        new = cluster.nodes[1]
+        tap = Tap(new)
+        admin = Admin(t, '-p', tap.port, 'migrate', '--yes', old.address)
+
+        def interrupt():
+            with new.conn() as c:
+                load_a_part(c)
+            cluster.nodes[2].kill()
+            wait_for(lambda: call(new, 'LOAD', 'STATUS'), lambda status: b'interrupted' in status)
+            call(new, 'CLIENT', 'UNPAUSE')
+        call(new, 'CLIENT', 'PAUSE', 1000000, 'WRITE')
+        tap.before(b'START', lambda: tap.before(b'STATUS', interrupt))
+        true('start or remove node 2' in admin.refuses('was interrupted')['undo_error'], 'it names the node')
+        cluster.nodes[2].launch()
+        wait_for(lambda: call(new, 'CLUSTER', 'PLACEMENT')[1], lambda row: b'serving' in row or b'joining' in row)
+        equal((write_error(old), write_error(new)), ('NOREPLICAS', 'LOADING'))
+        admin()
+        equal((call(new, 'DBSIZE'), write_error(new)), (30000, None))
+
+
+@suite.test
+def the_way_back_over_tls_needs_certificates_on_the_source(t):
+    old, new = start_redis(t), certificates.start(t)
+    admin = Admin(t, '-p', new.tls_port, '--tls', '--insecure', '--cert', certificates.path('ada.crt'),
+                  '--key', certificates.path('ada.key'))
+    admin.refuses('tls-cert-file', 'migrate', '--back', old.address, '--dry-run')
 
 
 @suite.test

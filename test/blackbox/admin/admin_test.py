@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """weft-admin: its connection options, and all commands but migrate."""
+import gzip
 import os
 import pathlib
 import signal
@@ -122,6 +123,11 @@ def a_restore_verifies_and_asks_first(t):
     admin.refuses('No such file', 'restore', s.dir + '/absent', '--yes')
     admin.refuses('is empty', 'restore', '-', '--yes')
     admin.refuses('data is unchanged', 'restore', '-', '--yes', stdin=snapshot[:-100])
+    admin.refuses('gunzip', 'restore', '-', '--yes', stdin=gzip.compress(snapshot[:100]))
+    admin.refuses('--import', 'restore', '-', '--yes', stdin=b'*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n')
+    base = path.with_name('appendonly.aof.1.base.rdb')
+    base.symlink_to(path)
+    true('base of an AOF' in admin('restore', base, '--dry-run')['warnings'][0], 'it warns')
     equal(admin('restore', path, '--dry-run', '--yes')['keys'], len(saved))
     equal(status_of(admin)['load']['state'], 'none')
     tap.before(b'DATA', lambda: admin.signal(signal.SIGKILL))
@@ -226,9 +232,13 @@ def a_removal_loses_no_keys_unless_forced(t):
         cluster.wait_stable()
         admin.refuses('--yes', 'remove', 4)
         equal(cluster.info(4)['cluster_draining'], '0')
+        snapshot = admin.run('backup', '-')[1]
         lose(4)
+        admin.refuses('start or remove it first', 'restore', '-', '--yes', stdin=snapshot)
         true(any(text.startswith('node 4: ') for text in admin('status', status=1)['problems']), 'status names it')
-        admin('remove', 4, '--yes')
+        tap = Tap(s)
+        tap.before(b'FORGET', lambda: call(s, 'CLUSTER', 'FORGET', 4))
+        admin('remove', 4, '--yes', '-p', tap.port)
         cluster.settle()
         equal(read_keyspace(s), saved)
         lose(3)

@@ -187,6 +187,9 @@ void migrate_back(const struct migration *m)
     struct endpoint weft = move.primary->announced;
     if (weft.socket) weft = endpoint_at(weft, weft.host, text_at(m->cluster.info, "tcp_port"));
     if (options.weft_address) endpoint_parse(&weft, options.weft_address, "--weft-address");
+    if (weft.uses_tls && !*client_config(source, "tls-cert-file"))
+        fail("%s needs TLS to replicate from weft; set its tls-cert-file, tls-key-file and tls-ca-cert-file",
+             source->name);
     move.primary_info = client_info(move.primary->client, "default");
     move.login = map_of_pairs(CALL(source, "CONFIG", "GET", "masteruser", "masterauth", "tls-replication"));
     if (!has(m->source_info, "role", "master"))

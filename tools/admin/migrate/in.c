@@ -37,6 +37,8 @@ static void give_back(void *context)
         say("%s stays fenced unless weft confirms that it has not opened.", m->source->name);
         read_source(m); /* or the abort could destroy the only copy */
         const json_t *load = load_status(m->weft);
+        /* An abort would wait for the missing member, and then open weft, empty, beside a fenced source. */
+        if (!move->follows && has(load, "state", "interrupted")) cluster_require_all(&m->cluster);
         if (number_at(load, "id") != move->id || has(load, "state", "ending") ||
             (!has(load, "state", "failed") && !load_abort(m->weft, move->id)))
             fail("weft may have opened; run the command again to complete the migration");
@@ -241,12 +243,11 @@ static void check(const struct move *move)
     if (options.no_switch && !move->follows)
         fail("--no-switch needs the topology single or consistent, where weft can follow");
     if (migration_may_have_opened(m))
-        fail(
-            "%s has been migrated, so weft may have newer writes. To start over, run migrate --abort --force",
-            m->source->name);
-    if (has(m->load, "access", "reads") && !continues && !load_is_staged(m->load) &&
-        !has(m->load, "state", "failed"))
-        fail("weft has the data of another source, or from before a restart of this one. Keep it with "
+        fail("%s has been migrated, so weft may have newer writes. To start over, run migrate --abort "
+             "--force %s",
+             m->source->name, migration_arguments(m));
+    if (has(m->load, "access", "reads") && !continues)
+        fail("weft's data may be of another source, or from before a restart of this one. Keep it with "
              "--source-lost, or drop it with --abort");
     if (load_is_running(m->load) && !(continues && move->follows))
         fail("another load is under way (%s); wait for it, or use --abort", load_describe(m->load));
@@ -255,9 +256,7 @@ static void check(const struct move *move)
     if (has(m->source_info, "config_file", ""))
         warn("%s has no configuration file to save the fence in; stop it after the switch", m->source->name);
     /* A snapshot's load would wait for that member, with the source closed. */
-    EACH_MEMBER(member, &m->cluster)
-        if (!move->follows && cluster_is_lost(member->state))
-            fail("node %d is %s; start or remove it first", member->id, member->state);
+    if (!move->follows) cluster_require_none_lost(&m->cluster);
     if (m->sentinels.count && !same(client_config(m->weft, "sentinel-master-name"), options.master_name))
         warn("Sentinel clients find weft only if its sentinel-master-name is '%s'", options.master_name);
     sentinels_check(&m->sentinels, m->source);

@@ -94,6 +94,7 @@ static void abort_migration(const struct migration *m)
     if (migration_may_have_opened(m) && !options.force)
         fail("weft may have newer writes than %s; keep them with --back, or give them up with --force",
              m->source->name);
+    if (!m->source) warn("no source is named, so one that is fenced goes on refusing writes");
     load_plan_abort(m->load);
     if (m->source)
         plan("Let %s accept writes%s.", m->source->name,
@@ -109,12 +110,13 @@ static void open_without_source(const struct migration *m)
 {
     if (!has(m->load, "access", "reads"))
         fail("weft does not follow a source (load: %s)", load_describe(m->load));
-    plan("Open weft with the writes of %s up to offset %ld. Later ones are LOST.", text_at(m->load, "source"),
-         number_at(m->load, "offset"));
+    plan("Open weft with the %ld keys that it has. Writes that have not arrived are LOST.",
+         client_count_keys(m->weft));
     warn("nothing is fenced: keep the source, its replicas and its Sentinels stopped");
     confirm(true);
     load_call(m->weft, WORDS("LOAD", "FINISH", "FORCE"));
-    load_await(m->weft, number_at(m->load, "id"), "done");
+    /* Until now, the status may have been that of a later load which failed. */
+    load_await(m->weft, number_at(load_status(m->weft), "id"), "done");
     say("weft accepts writes.");
 }
 
