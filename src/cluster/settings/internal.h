@@ -258,6 +258,8 @@ void settings_apply_directives(struct shard *shard, struct settings *settings); 
 uint64_t settings_heard_peers(const struct shard *shard, const struct settings *settings, uint64_t *midway);
 void settings_advance_start(struct shard *shard, struct settings *settings);
 void settings_end_start(struct shard *shard, struct settings *settings); /* if the directives are in force */
+const char *settings_refuse(const struct shard *shard, const struct session *session,
+                            const struct command *command);
 bool settings_delays(const struct shard *shard, const struct session *session, const struct command *command);
 
 /* ---- file.c ---- */

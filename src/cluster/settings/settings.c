@@ -186,5 +186,6 @@ const struct service settings_service = {
     .tick = tick,
     .end = end,
     .may_evict = may_evict,
+    .refuse = settings_refuse,
     .delays = settings_delays,
 };

@@ -197,11 +197,13 @@ void settings_end_start(struct shard *shard, struct settings *settings)
 
 /* ---- clients ---- */
 
-/* These show no data and change nothing. CLUSTER MEET can only link to a node that has the secret. */
+/* These show no data and change nothing. CLUSTER MEET can only link to a node that has the secret, and
+ * CLUSTER CREATE works only on a node that has no cluster to hear from. */
 static bool is_harmless(const struct session *session, const struct command *command)
 {
-    static const char *const prefixes[] = {"info",         "role",          "doctor",       "cluster|info",
-                                           "cluster|myid", "cluster|nodes", "cluster|meet", "sentinel"};
+    static const char *const prefixes[] = {"info",         "role",           "doctor",
+                                           "cluster|info", "cluster|myid",   "cluster|nodes",
+                                           "cluster|meet", "cluster|create", "sentinel"};
     if (strcmp(command->full_name, "sentinel|failover") == 0) return false;
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
         if (strncmp(command->full_name, prefixes[i], strlen(prefixes[i])) == 0) return true;
@@ -214,4 +216,13 @@ bool settings_delays(const struct shard *shard, const struct session *session, c
 {
     /* A proxy's client has logged in on another node. */
     return !(session->flags & SESSION_PROXY) && !is_harmless(session, command);
+}
+
+/* A node without a cluster may need an operator, who must not be left waiting. */
+const char *settings_refuse(const struct shard *shard, const struct session *session,
+                            const struct command *command)
+{
+    if (atomic_load(&shard_node(shard)->cluster->identity.stage) != FOUNDING_NEW) return NULL;
+    if (command->flags & COMMAND_SUBSCRIBER || !settings_delays(shard, session, command)) return NULL;
+    return "LOADING This node is not a member of a cluster yet. See cluster_waits_for in INFO cluster";
 }

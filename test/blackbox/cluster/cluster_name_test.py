@@ -139,6 +139,16 @@ def a_waiting_node_says_why_and_a_command_founds(t):
 
 
 @suite.test
+def a_waiting_node_answers_its_operator_in_each_topology(t):
+    for topology in 'consistent', 'active-active', 'partitioned':
+        with start(t, 1, '--topology', topology, seeds=[servers.free_port()]) as s:
+            waits(s, 'CLUSTER CREATE')
+            for words in ('CLUSTER', 'PLACEMENT'), ('LOAD', 'STATUS'), ('CONFIG', 'GET', 'port'):
+                true(b'cluster_waits_for' in call(s, *words), words)
+            equal(len(call(create(s), 'CLUSTER', 'PLACEMENT')), 1)
+
+
+@suite.test
 def a_bad_name_stops_the_start(t):
     for name in 'two words', 'x' * 64:
         s = start(t, 1, '--cluster-name', name, start=False)
