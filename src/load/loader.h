@@ -119,6 +119,7 @@ struct loader {
     uint32_t snapshot;
     uint64_t round;
     int64_t round_us;
+    int64_t gives_up_us;           /* monotonic: unless the members have begun to close by then */
     uint64_t warned_revision;      /* of a record that waits for an operator */
     struct loader_status finished; /* of the last load that has come to its end here; without its pointers */
     const char *waits_for;         /* or NULL; reset before each call of a step */

@@ -110,7 +110,8 @@ enum loader_pace members_write_received(struct loader *loader);
 void members_end_writing(struct loader_member *member);
 
 /* ---- status.c. Texts are valid until the next call ---- */
-const char *members_error(const struct loader *loader); /* why its last attempt has ended early */
+const char *members_find_wait(struct loader_member *member); /* NULL: the barrier does not wait */
+const char *members_error(const struct loader *loader);      /* why its last attempt has ended early */
 void members_describe(const struct loader *loader, struct loader_status *status);
 
 #endif

@@ -33,8 +33,7 @@ static const char *name_nodes(struct loader_member *member, uint64_t nodes, cons
     return member->text;
 }
 
-/* NULL: the barrier does not wait. */
-static const char *find_wait(struct loader_member *member)
+const char *members_find_wait(struct loader_member *member)
 {
     static const char *const reasons[BARRIER_OPENS + 1] = {
         [BARRIER_IDLE] = "to have all data in place, a direct link to every member, and a home if needed",
@@ -95,6 +94,6 @@ void members_describe(const struct loader *loader, struct loader_status *status)
             status->error = members_error(loader);
         return;
     }
-    const char *wait = find_wait(member);
+    const char *wait = members_find_wait(member);
     if (wait) status->waits_for = wait;
 }

@@ -8,6 +8,9 @@
 #include "cluster/shard/peers.h"
 #include "persist/shard/persist.h"
 
+/* Clients are served until the members close, so a load that began much later would remove their writes. */
+#define GATHERING_S 20
+
 static bool has_home_keys(struct shard *shard)
 {
     const struct home_keys *keys = shard_context(shard)->home_keys;
@@ -62,6 +65,7 @@ static void make_wish(struct loader *loader, struct loader_member *member)
                                  .source = empties ? 0 : loader->id,
                                  .keys = loader->facts.keys};
     member->has_news = true;
+    loader->gives_up_us = shard_monotonic_us(loader->shard) + GATHERING_S * INT64_C(1000000);
     loader->substep++;
 }
 
@@ -72,6 +76,10 @@ static enum loader_pace await_start(struct loader *loader, const struct barrier_
     } else if (barrier_is_in_attempt(own)) {
         const char *why = check_room(loader);
         if (why) return loader_fail(loader, "%s", why);
+    } else if (shard_monotonic_us(loader->shard) > loader->gives_up_us) {
+        const char *wait = members_find_wait(members_state(loader->shard));
+        return loader_fail(loader, "it has waited %d s for %s", GATHERING_S,
+                           wait ? wait : "the other members");
     }
     return await_members(loader);
 }

@@ -105,6 +105,12 @@ def an_absent_member_blocks_the_start_and_must_return_empty_once_forgotten(t):
             equal(wait_status(cluster.nodes[1], 'waits_for', 'node 3, out of reach')['state'], 'closing')
             write_old(cluster, 1)
         start_without_third()
+        wait_status(cluster.nodes[1], 'error', 'it has waited 20 s for node 3')
+        c('SET', 'later', 1)
+        cluster.heal()
+        equal(cluster.call(3, 'GET', 'later'), b'1', 'a load that has given up does not begin when the member returns')
+
+        start_without_third()
         cluster.network.heal()
         rests_in(c, 'done')
         expect_small(cluster)
