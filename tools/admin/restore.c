@@ -6,6 +6,7 @@
 #include "tools/admin/cluster.h"
 #include "tools/admin/commands.h"
 #include "tools/admin/load.h"
+#include "tools/admin/migrate/fence.h"
 #include "tools/admin/options.h"
 #include "tools/admin/run.h"
 
@@ -116,7 +117,6 @@ void admin_restore(void)
         abort_restore(restore.weft);
         return;
     }
-    /* The load would wait while clients write, and replace their data whenever that member returns. */
     if (!number_at(load_status(restore.weft), "can_follow")) cluster_require_none_lost(&cluster);
     await_earlier_load(restore.weft);
     run_on_failure(discard, &restore);
@@ -129,6 +129,8 @@ void admin_restore(void)
     const int64_t keys = number_at(load, "total_keys");
     put_number(run_result(), "keys", keys);
     say("Verified the snapshot (%s).", text_at(load, "source"));
+    if (TRY(restore.weft, "CONFIG", "GET", "port") && fence_read(restore.weft) != FENCE_NONE)
+        warn("migrate --back has fenced weft; lower min-replicas-to-write to let clients write again");
     plan("DELETE %s. Users and settings stay.", cluster_describe_data(&cluster));
     plan("Load the snapshot's %ld keys. Clients get LOADING meanwhile.", keys);
     confirm(true);

@@ -137,6 +137,9 @@ def from_three_sentinels_into_three_nodes_and_back(t):
             for writer in writers:
                 writer.check(old)
         equal(list(map(write_error, cluster.nodes.values())), ['NOREPLICAS'] * 3)
+        tool, path = Admin(t, '-p', cluster.nodes[1].port), os.path.join(old.dir, 'backup.rdb')
+        tool('backup', path)
+        true('fenced weft' in str(tool('restore', path, '--dry-run')['warnings']), 'a restore names the fence')
         equal(call(old, 'DBSIZE'), 5003)
         wait_watching(sentinels, old.port)
 
