@@ -2,6 +2,7 @@
 """Forwarded commands whose partition moves while they wait, or while they are on their way."""
 import collections
 import os
+import re
 import select
 import struct
 import sys
@@ -19,6 +20,11 @@ suite = Suite('forwarding during moves')
 HEAD_BYTES, LINK_REQUESTS = 13, 50  # src/cluster/link/message.h
 KIND_AT, HOPS_AT, REQUEST_RUN = 2, 5, 0  # in a batch whose first client has a small ID: src/cluster/forward/internal.h
 HOPS_MAX = 8
+
+
+def without_time(batch):
+    """Removes the RECORD_TIME that follows its lane."""
+    return batch[:1] + re.fullmatch(rb'.[\x80-\xff]*[\x00-\x7f]\xfe(.*)', batch, re.S)[1]
 
 
 class HoldingNetwork(Network):
@@ -49,12 +55,12 @@ class HoldingNetwork(Network):
 
     def _send_due(self, way):
         for kind, head, body in self._whole_messages(way):
-            is_command = self.holds and kind == LINK_REQUESTS and body[KIND_AT] == REQUEST_RUN
+            is_command = self.holds and kind == LINK_REQUESTS and without_time(body)[KIND_AT] == REQUEST_RUN
             if is_command and way.name == (1, 2):
-                self.held.append(body)
+                self.held.append(without_time(body))
                 continue
             if is_command:
-                self.hops.append(body[HOPS_AT])
+                self.hops.append(without_time(body)[HOPS_AT])
             way.target.sendall(head + body)
         while way.name == (1, 2) and self._released:
             way.target.sendall(self._released.popleft())
