@@ -12,7 +12,7 @@ import manual  # noqa: E402
 import server as servers  # noqa: E402
 from cluster import at_once  # noqa: E402
 from harness import equal, true, wait_for  # noqa: E402
-from procedures_test import DATA, Machines, fill  # noqa: E402
+from machines import DATA, Machines, fill  # noqa: E402
 from queries import call  # noqa: E402
 
 PAGE = 'docs/operate/lifecycle.md'
