@@ -8,6 +8,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from cluster import QUICK, Cluster, number  # noqa: E402
 from harness import Suite, equal, true, wait_for  # noqa: E402
 from homes import homed, insist, wait_said  # noqa: E402
+import loads  # noqa: E402
 from placement import local_keys, placed  # noqa: E402
 from queries import fails, pairs, play, wait_info  # noqa: E402
 
@@ -122,6 +123,25 @@ def the_others_need_room(t):
         cluster.call(1, 'CLUSTER', 'DRAIN')
         finish(cluster, 1)
         equal(local_keys(cluster, 2), KEYS)
+
+
+@suite.test
+def no_node_may_go_during_a_load(t):
+    for topology, how in ('consistent', ()), ('active-active', ('KEEP',)):
+        with Cluster(t, 3, ['--topology', topology, *QUICK]) as cluster:
+            node = cluster.settle() or 1
+            c = cluster.nodes[node].conn()
+            keys = loads.load_a_part(c)['total_keys']
+            for member, server in cluster.nodes.items():
+                wait_status(cluster, member, 'LOAD STATUS', may_stop=0, may_leave=0)
+                fails(server.conn().call('SHUTDOWN', 'SAFE'), 'ERR', 'SHUTDOWN')
+            c('CLUSTER', 'DRAIN', *how)
+            wait_status(cluster, node, 'LOAD STATUS', state='draining')
+            c('CLIENT', 'UNPAUSE')
+            loads.rests_in(c, 'done')
+            wait_status(cluster, node, state='drained', may_stop=1)
+            equal(c('DBSIZE'), keys)
+        t.stop_all()
 
 
 if __name__ == '__main__':
