@@ -43,6 +43,7 @@ struct barrier_orders {
 struct barrier_shared {
     _Atomic uint64_t report[NOTICE_WORDS(struct barrier_report)];
     _Atomic uint64_t orders[NOTICE_WORDS(struct barrier_orders)];
+    _Atomic bool forbids_merge; /* the cluster with identity_shared.other_id has another last load */
 };
 
 /* ---- the cluster thread ---- */

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "base/moment.h"
+#include "cluster/barrier/barrier.h"
 #include "cluster/internal.h"
 #include "persist/archive/timeline.h"
 
@@ -104,16 +105,24 @@ static bool is_merged_by(const struct link_greeting *node, const struct link_gre
            peer->identity.merged_members & node_id_bit(origin_node(node->origin));
 }
 
-static void raise_alarm(struct cluster_thread *t, unsigned node, uint64_t theirs)
+static void raise_alarm(const struct cluster_link *link)
 {
+    struct cluster_thread *t = link->thread;
+    const unsigned node = link->theirs.node;
+    const uint64_t theirs = link->theirs.timeline;
+    const struct barrier_record own_load = link->own.load.record, their_load = link->theirs.load.record;
     struct identity_shared *shared = &t->shared->identity;
     const uint64_t own = atomic_load(&t->shared->timeline);
     char time[MOMENT_TEXT_MAX];
-    if (!atomic_load(&shared->split_since_us)) {
+    const bool is_new = !atomic_load(&shared->split_since_us);
+    if (is_new || theirs == atomic_load(&shared->other_id)) {
+        atomic_store(&t->shared->barrier->forbids_merge, !barrier_may_link(&own_load, &their_load));
+        t->split->heard_us = t->now_us;
+    }
+    if (is_new) {
         atomic_store(&shared->other_id, theirs);
         atomic_store(&shared->split_since_us, t->now_us);
     }
-    if (theirs == atomic_load(&shared->other_id)) t->split->heard_us = t->now_us;
     if (timeline_restore_ms(theirs) && (!timeline_restore_ms(own) || timeline_is_later(theirs, own)))
         cluster_complain(t,
                          "Node %u is not linked: it was restored to %s with restore-at, and this node's data "
@@ -146,7 +155,7 @@ static void meet_other_id(struct cluster_link *link)
              (!peer_follows || theirs->timeline < own->timeline))
         merge(t, theirs->timeline);
     else if (!theirs->is_blank && !peer_follows && admission_check_disks(link))
-        raise_alarm(t, theirs->node, theirs->timeline);
+        raise_alarm(link);
 }
 
 /* ---- the check ---- */

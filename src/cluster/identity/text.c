@@ -55,6 +55,10 @@ const char *identity_describe_wait(const struct cluster *cluster, char text[IDEN
     const struct member_address *seed = &cluster->adoption->seeds[wait.seed];
     const bool is_refused = wait.reason == FOUNDING_SEED_IS_SILENT && wait.cause != CAUSE_NETWORK;
     const char *why = is_refused ? membership_cause_text(wait.cause) : waits[wait.reason].text;
+    if (wait.reason == FOUNDING_SEED_IS_SILENT && !is_refused &&
+        atomic_load(&cluster->adoption->data) == ADOPTION_PLAIN)
+        why = "It does not answer. Start it, but for a restore with an empty `dir`: its keys win over this "
+              "node's. " OR_CREATE;
     if (waits[wait.reason].is_about_seed)
         snprintf(text, IDENTITY_WAIT_TEXT, "Seed %.64s:%u: %s", seed->host, seed->port, why);
     else if (wait.reason == FOUNDING_CANNOT_STORE)

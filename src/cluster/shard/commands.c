@@ -5,6 +5,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cluster/barrier/barrier.h"
+
 #define BUS_OFFSET 10000 /* from the port of clients to that of links, as in Redis Cluster */
 
 void peers_write_id(const struct cluster *cluster, unsigned node, char id[PEERS_ID_LEN + 1])
@@ -125,6 +127,10 @@ void cmd_cluster_merge(struct command_context *ctx)
                     "ERR This node reaches no cluster with another ID. Introduce one with CLUSTER MEET");
     } else if (!slice_is_word(ctx->argv[2], text)) {
         reply_errorf(ctx->reply, "ERR The other cluster in reach has the ID %s", text);
+    } else if (atomic_load(&cluster->barrier->forbids_merge)) {
+        reply_error(ctx->reply,
+                    "ERR One of the clusters has had a LOAD, and refuses older data. Copy the keys "
+                    "that you need to one side, and empty the data directories of the other");
     } else {
         atomic_store(&identity->merge_id, id);
         atomic_store(&identity->wants_merge, true);

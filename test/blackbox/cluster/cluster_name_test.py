@@ -10,6 +10,7 @@ sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..'
 from archives import Bucket, says, shipped_by  # noqa: E402
 from cluster import Cluster, at_once, start_member  # noqa: E402
 from harness import Suite, equal, true, wait_for  # noqa: E402
+import loads  # noqa: E402
 from queries import findings  # noqa: E402
 import releases  # noqa: E402
 import server as servers  # noqa: E402
@@ -177,6 +178,26 @@ def two_clusters_raise_an_alarm_until_a_command_merges_them(t):
     wait_for(lambda: meet(first, other) and [call(s, 'SCARD', 'set') for s in (first, second, other)], [2] * 3)
     second.restart()
     equal((common_id(first, second, other), field(first, 'split')), (theirs, '0'))
+
+
+@suite.test
+def clusters_do_not_merge_after_a_load(t):
+    loaded, older = (create(start(t, node, '--topology', 'active-active')) for node in (1, 2))
+    call(older, 'SET', 'k', 'old')
+    loads.load(loaded.conn(), loads.rdb_file(loads.rdb_strings(1)))
+    for s in loaded, older:
+        wait_for(lambda s=s: meet(loaded, older) and field(s, 'split'), '1')
+        true(b'has had a LOAD' in call(s, 'CLUSTER', 'MERGE', field(s, 'other_id')), 'it is refused')
+    equal(call(older, 'GET', 'k'), b'old')
+
+
+@suite.test
+def an_importer_warns_of_a_silent_seeds_old_disk(t):
+    s = start(t, 1, seeds=[servers.free_port()], start=False)
+    path = pathlib.Path(s.dir, 'backup.rdb')
+    path.write_bytes(loads.rdb_file(loads.rdb_strings(1)))
+    s.args += ['--import', str(path)]
+    waits(s.start(), 'for a restore with an empty `dir`')
 
 
 @suite.test
