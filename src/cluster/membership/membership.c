@@ -120,13 +120,13 @@ static void change_factor(struct membership *m, uint8_t factor)
 
 /* A configured factor counts here only if the cluster is new. So a restart does not undo a CONFIG SET, and
  * a new node takes the cluster's factor. An edit comes as ON_FACTOR (cluster/settings/rule.h). */
-static void propose_factor(struct membership *m)
+static void propose_factor(struct membership *m, bool is_own_table)
 {
     struct member_table *table = &m->status.table;
     const struct member_entry *known = &table->entries[own_node(m)];
     bool counts = !table->cluster_id;
     if (known->version && known->origin != m->status.origin && !m->status.is_returning) {
-        counts |= known->factor != m->options.factor; /* a member's edit, which need not wait */
+        counts |= is_own_table && known->factor != m->options.factor; /* an edit, which need not wait */
         m->status.is_returning = true;
         m->status.is_factor_edited =
             known->factor != m->options.factor &&
@@ -436,7 +436,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     handle(m, event);
     if (m->status.state != MEMBERSHIP_LOADING) {
         links_expire(m);
-        propose_factor(m);
+        propose_factor(m, event->kind == ON_LOADED);
         advance_start(m);
         require_oldest_protocol(m);
         routes_advance(m);

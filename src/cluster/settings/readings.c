@@ -7,6 +7,8 @@
  * so a node that has lost its disk gets them back from a peer. */
 #include "cluster/settings/internal.h"
 
+#include "persist/shard/persist.h"
+
 static const struct settings_item other_users = {SETTINGS_USER, {"", 0}};
 
 /* ---- the table ---- */
@@ -172,6 +174,12 @@ static bool is_from_file(const struct config *config, const char *name)
     return config_author_of(config, name) != CONFIG_BY_OPERATOR;
 }
 
+/* A replaced disk joins as a new node does. Without persistence, every restart would look like that. */
+static bool takes_cluster_value(const struct settings *settings, const struct config *files, const char *name)
+{
+    return settings->recalled_ms && persist_is_on(files) && settings_is_always_shared(config_slice(name));
+}
+
 /* The values are those that were asked for, not what they come to on this machine. */
 static bool note_directives(struct settings *settings, bool are_written, int64_t now_ms)
 {
@@ -187,7 +195,8 @@ static bool note_directives(struct settings *settings, bool are_written, int64_t
         const struct reading next = {
             .flags = config_has_default(&asked, config_slice(name)) ? READING_IS_DEFAULT : 0,
             .now = config_text_slice(&value)};
-        const bool may_be_edit = !are_written && config_author_of(&files, name) != CONFIG_BY_REWRITE;
+        const bool may_be_edit = !are_written && config_author_of(&files, name) != CONFIG_BY_REWRITE &&
+                                 !takes_cluster_value(settings, &files, name);
         has_memory = note(settings, settings_directive(name), next, may_be_edit, now_ms);
         config_text_free(&value);
     }

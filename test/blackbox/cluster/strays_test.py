@@ -113,7 +113,12 @@ def a_new_node_takes_the_clusters_factor_and_patterns(t):
             for node, other in enumerate(sorted({*TOPOLOGIES} - {topology}), 3):
                 cluster.add(node, '--topology', other)
                 equal(in_force(), before)
-            cluster.restart(3, 4)
+            synced = cluster.call(1, 'CONFIG', 'GET', 'appendfsync')
+            cluster.nodes[2].args += ['--topology', other]      # a replaced disk, with a member's ID
+            cluster.nodes[2].restart(without_data=True)
+            cluster.settle()
+            cluster.restart(2, 3, 4)
+            equal(cluster.call(1, 'CONFIG', 'GET', 'appendfsync'), synced)
             equal(in_force(), before)
             wait_all(cluster, b'v')
             if topology == 'active-active':
