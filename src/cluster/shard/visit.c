@@ -253,16 +253,20 @@ static enum peers_progress lock_and_visit(struct peers_shard *own, unsigned p, i
     return was_paused ? PEERS_MORE : progress;
 }
 
-/* A lock must not be kept across a change of the shards, a stop, or for long. */
+/* A lock must not be kept across a stop, for long, or once its partition has gone to another shard. Other
+ * repairs go on during a change of the shards, which may be waiting for a client that needs them. */
 static void release_pins(struct peers_shard *own)
 {
     const struct node *node = shard_node(own->shard);
-    const bool must_end = atomic_load(&node->stop) || atomic_load(&node->resharding);
+    const bool stops = atomic_load(&node->stop);
+    const bool must_end = stops || atomic_load(&node->resharding);
+    const struct bitmap256 share = shard_share_ids(own->shard);
     for (int p = bitmap_next(&own->pinned, 0); p >= 0; p = bitmap_next(&own->pinned, (unsigned)p + 1)) {
         const struct cluster_partition *part = &own->cluster->partitions[p];
         if (must_end && part->paused) lock_and_visit(own, (unsigned)p, INT64_MAX);
         if (part->paused || !bitmap_has(&own->pinned, (unsigned)p)) continue;
-        if (!must_end && peers_repair_may_hold(own, part)) continue;
+        const bool may_stay = !must_end || (!stops && bitmap_has(&share, (unsigned)p));
+        if (may_stay && peers_repair_may_hold(own, part)) continue;
         peers_repair_give_up(own, (unsigned)p, "it has kept clients waiting for too long");
         take_unpin(own->shard, node->partitions[p]);
         bitmap_drop(&own->pinned, (unsigned)p);
