@@ -44,6 +44,7 @@ def a_flush_keeps_nothing_of_old_keys_on_a_node_that_started_empty(t):
         with Cluster(t, size, ['--save', '', '--cluster-start-wait-ms', 300, *args]) as cluster:
             with cluster.nodes[2].conn() as c:
                 c.pipeline([('SET', 'old%d' % i, 1) for i in range(2000)])
+                equal(c('WAIT', 2, WAIT_MS), 2)     # the horizon also moves with the report of a peer that lags
             cluster.wait_stable()
             cluster.lose(3)
             cluster.restart(1)
