@@ -38,6 +38,7 @@ static void set_detached(struct shard *shard, bool is_detached)
     struct io *io = shard_io(shard);
     if (atomic_exchange(&shared_state(shard)->is_detached, is_detached) == is_detached) return;
     atomic_store(&shared_state(shard)->has_refused_sentinel, false);
+    if (!shard_node(shard)->host.log_start) return; /* it has no files */
     if (!is_detached) {
         io_file_remove(io, MARKER);
         return;
@@ -54,7 +55,7 @@ static void set_detached(struct shard *shard, bool is_detached)
 void promotion_start(struct shard *shard)
 {
     if (shard_index(shard) != 0 || shard_node(shard)->cluster || shard_config(shard)->export_file.len ||
-        io_file_size(shard_io(shard), MARKER) < 0)
+        !shard_node(shard)->host.log_start || io_file_size(shard_io(shard), MARKER) < 0)
         return;
     atomic_store(&shared_state(shard)->is_detached, true);
     set_detached(shard, !shard_config(shard)->master_host[0]);
