@@ -43,7 +43,10 @@ struct barrier_state {
 void barrier_begin_task(struct cluster_thread *t);
 
 /* ---- links.c ---- */
-int64_t barrier_oldest_ms(const struct cluster_thread *t); /* as in struct barrier_greeting */
-void barrier_review_links(struct cluster_thread *t);       /* closes those that break B4 */
+struct barrier_times {
+    int64_t oldest_ms, newest_ms; /* in all version vectors; BARRIER_NO_DATA and 0 if they are empty */
+};
+struct barrier_times barrier_find_times(const struct cluster_thread *t);
+void barrier_review_links(struct cluster_thread *t); /* closes those that break B4 */
 
 #endif

@@ -1,30 +1,29 @@
 /* Keeps data from before a load out of the cluster: B4 of rule.h. */
 #include "cluster/barrier/internal.h"
 
-static int64_t oldest_in(const struct vector_report *report, int64_t oldest_ms)
+static void widen(struct barrier_times *times, const struct vector_report *report)
 {
     for (unsigned p = 0; report && p < PARTITION_COUNT; p++) {
         for (struct reader reader = reader_of(report->parts[p].seen); reader_has_more(&reader);) {
             const int64_t time_ms = dot_ms(read_dot(&reader));
-            if (time_ms < oldest_ms) oldest_ms = time_ms;
+            if (time_ms < times->oldest_ms) times->oldest_ms = time_ms;
+            if (time_ms > times->newest_ms) times->newest_ms = time_ms;
         }
     }
-    return oldest_ms;
 }
 
 /* This node's own report is a moment old, so what its peers have reported may be here by now. */
-int64_t barrier_oldest_ms(const struct cluster_thread *t)
+struct barrier_times barrier_find_times(const struct cluster_thread *t)
 {
-    int64_t oldest_ms = BARRIER_NO_DATA;
-    for (const struct replog *log = t->all_logs; log; log = log->next)
-        oldest_ms = oldest_in(log->report, oldest_ms);
-    return oldest_ms;
+    struct barrier_times times = {.oldest_ms = BARRIER_NO_DATA};
+    for (const struct replog *log = t->all_logs; log; log = log->next) widen(&times, log->report);
+    return times;
 }
 
 void barrier_greet(struct cluster_link *link)
 {
     const struct cluster_thread *t = link->thread;
-    link->own.load = (struct barrier_greeting){t->barrier->rule.own.record, barrier_oldest_ms(t)};
+    link->own.load = (struct barrier_greeting){t->barrier->rule.own.record, barrier_find_times(t).oldest_ms};
 }
 
 /* The record has to be in the WAL before any of the load's keys. So all links start again. */
@@ -67,7 +66,7 @@ bool barrier_check_greeting(struct cluster_link *link)
     if (is_settled && barrier_may_link(record, &theirs.record)) return true;
     link_fail(link, CAUSE_NETWORK);
     if (!is_settled) return false;
-    const struct barrier_greeting own = {*record, barrier_oldest_ms(t)};
+    const struct barrier_greeting own = {*record, barrier_find_times(t).oldest_ms};
     if (barrier_is_newcomer(t->shared->node, &own, &theirs.record)) {
         join(t, &theirs.record);
     } else if (!barrier_is_newcomer(link->theirs.node, &theirs, record)) {

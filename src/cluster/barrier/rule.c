@@ -143,6 +143,9 @@ static void advance_attempt(struct barrier *barrier, const struct barrier_facts 
     }
     if (leave_if_broken(barrier, facts)) return;
     barrier->awaited = find_behind(barrier, facts);
+    /* Clients wrote until all had closed, and a dot can be ahead of the coordinator's clock. */
+    if (own->step == BARRIER_VOTES && facts->newest_ms > own->attempt.time_ms)
+        own->attempt.time_ms = facts->newest_ms;
     if (!own->has_passed)
         own->has_passed = facts->has_worked && !find_needed(barrier, facts);
     else if (!barrier->awaited)

@@ -33,7 +33,7 @@ struct barrier_attempt {
     uint64_t number; /* higher than that of the last committed attempt */
     uint64_t source; /* the ID that LOAD STAGE has returned; 0: it removes a partial load */
     uint64_t keys;
-    int64_t time_ms;    /* when it began */
+    int64_t time_ms;    /* when it began. Once committed: no write that it replaces is later */
     uint64_t forgotten; /* the nodes that had left the cluster by then */
 };
 
@@ -109,6 +109,7 @@ struct barrier_facts {
     uint64_t placement; /* a digest of where keys live, on which the members must agree */
     bool is_ready;      /* it has its data, and no keys are moving */
     bool is_whole;      /* it has copied its part of the data since its start */
+    int64_t newest_ms;  /* the latest time in the version vectors that it knows, while it VOTES */
     uint64_t caught_up; /* it has all that these nodes had when they made their notices */
     bool is_covered;    /* ... and those of them with complete records hold all its partitions */
     bool has_worked;    /* the work of its step is done, and the record is durable */

@@ -178,6 +178,7 @@ static void decide(struct cluster_thread *t)
     wish.time_ms = atomic_load(&t->shared->floor_ms);
     wish.forgotten = t->status->forgotten;
     struct barrier_facts facts = {.wish = wish.id ? &wish : NULL};
+    if (own->step == BARRIER_VOTES) facts.newest_ms = barrier_find_times(t).newest_ms;
     look_at_peers(t, &facts);
     look_at_placement(t, &facts);
     look_at_work(t, &facts);
@@ -207,7 +208,7 @@ static void take_report(struct cluster_thread *t)
     state->orders.readings = state->report.readings;
     state->rule.own = (struct barrier_notice){.record = *record, .ticket = state->rule.own.ticket + 1};
     state->rule.own.is_copying =
-        record->committed.id && !record->is_partial && barrier_oldest_ms(t) == BARRIER_NO_DATA;
+        record->committed.id && !record->is_partial && barrier_find_times(t).oldest_ms == BARRIER_NO_DATA;
     barrier_begin_task(t);
     barrier_review_links(t);
 }

@@ -45,6 +45,7 @@ struct world {
     struct model_node nodes[NODES + 1];
     uint64_t random, members;
     unsigned writes, loads;
+    bool is_clock_behind;             /* the writes' times are later than the coordinator's */
     uint64_t keys[LOADS_MAX + 1];     /* by source */
     uint64_t replaced[LOADS_MAX + 1]; /* the writes that each must remove */
     uint64_t all_keys;
@@ -117,7 +118,8 @@ static void advance(struct world *w, unsigned id, enum barrier_cause failure)
                                   .has_worked = node->has_worked,
                                   .failure = failure,
                                   .wish = node->wish.id ? &node->wish : NULL};
-    node->wish.time_ms = w->writes;
+    node->wish.time_ms = w->is_clock_behind ? 0 : w->writes;
+    facts.newest_ms = node->data.seen ? 64 - __builtin_clzll(node->data.seen) : 0;
     FOR_EACH_NODE(peer) {
         const struct message *message = &node->received[peer];
         const struct data joined = join(node->data, message->data);
@@ -279,6 +281,18 @@ static void a_node_that_has_started_empty_keeps_its_later_writes(void **state)
     FOR_EACH_NODE(id) assert_int_equal(w.nodes[id].data.live, w.keys[1] | NODE(w.writes - 1));
 }
 
+static void a_disk_from_just_before_the_load_is_refused(void **state)
+{
+    struct world w;
+    create(&w, 4);
+    w.is_clock_behind = true;
+    start_load(&w, 1);
+    finish_load(&w);
+    restart(&w, 3, w.nodes[3].old_disk);
+    run(&w, 1000, ALL);
+    assert_true(w.refusals && !w.nodes[3].links);
+}
+
 static void the_others_reopen_if_the_coordinator_dies_before_the_vote(void **state)
 {
     struct world w;
@@ -360,6 +374,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_absent_member_blocks_the_start_and_is_refused_once_forgotten),
         cmocka_unit_test(a_node_that_has_started_empty_keeps_its_later_writes),
+        cmocka_unit_test(a_disk_from_just_before_the_load_is_refused),
         cmocka_unit_test(the_others_reopen_if_the_coordinator_dies_before_the_vote),
         cmocka_unit_test(a_node_that_joins_meanwhile_opens_only_with_all_keys),
         cmocka_unit_test(no_fault_shows_a_partial_load_or_prevents_the_next),
