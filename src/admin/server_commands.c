@@ -1,6 +1,5 @@
 /* Commands about the process: TIME, ROLE, LOLWUT, SHUTDOWN, CONFIG RESETSTAT, MEMORY PURGE. Tests:
  * test/blackbox/commands/server_commands_test.py. */
-#include "cluster/departure/shard/drain.h"
 #include "cluster/sentinel/sentinel.h"
 #include "replication/primary/followers.h"
 #include "cluster/shard/peers.h"
@@ -108,7 +107,7 @@ static bool check_safe_stop(struct shard *shard)
     if (!cluster) return true;
     const struct departure_facts facts = departure_read_facts(cluster);
     char reason[DEPARTURE_REASON_MAX], line[DEPARTURE_REASON_MAX + 64];
-    if (departure_may_go(shard_node(shard), &facts, DEPARTURE_STOP, reason)) return true;
+    if (departure_may_go(&facts, DEPARTURE_STOP, reason)) return true;
     snprintf(line, sizeof line, "It is not safe to shut this node down: %s", reason);
     if (host->log) host->log(host->context, CONFIG_LOG_WARNING, line);
     return false;

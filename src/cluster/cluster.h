@@ -310,6 +310,7 @@ struct cluster_host {
     void (*say)(void *context, enum config_log level, const char *sentence);
     void (*set_extent)(void *context, bool is_share); /* does this node lack some of the cluster's keys? */
     int64_t (*used_bytes)(void *context);             /* that count towards maxmemory */
+    bool (*is_loading)(void *context);                /* a LOAD keeps clients out. Any thread */
     uint64_t (*partition_bytes)(void *context, unsigned partition); /* about now, and without home keys */
     /* Makes all ended operations as durable as this node keeps anything. Returns a ticket to look at. */
     uint64_t (*ask_to_store)(void *context);

@@ -157,7 +157,9 @@ static void update(struct cluster_thread *t)
     struct peers peers = {0};
     own->is_due = false;
     if (!own->eligible) return;
-    own->facts = (struct departure_facts){.self = node_id_bit(t->shared->node), .mode = own->mode};
+    own->facts = (struct departure_facts){.self = node_id_bit(t->shared->node),
+                                          .mode = own->mode,
+                                          .is_loading = t->host.is_loading(t->host.context)};
     read_links(t, &own->facts, &peers);
     add_partitions(t, &own->facts, &peers);
     add_home_keys(t, &own->facts, &peers);
@@ -178,6 +180,7 @@ struct departure_facts departure_read_facts(const struct cluster *cluster)
     notice_read(cluster->departure.facts, &facts, sizeof facts);
     if (mode != facts.mode) facts.unanswered = mode == DRAIN_NONE ? 0 : facts.takers;
     facts.mode = mode;
+    facts.is_loading = cluster->thread->host.is_loading(cluster->thread->host.context);
     return facts;
 }
 

@@ -35,7 +35,7 @@ struct spread_view;
 
 /* ---- any thread ---- */
 
-/* At most a tick old, but with the present mode. */
+/* At most a tick old, but with the present mode and state of loading. */
 struct departure_facts departure_read_facts(const struct cluster *cluster);
 /* For cluster_partitions_held. Operators stop a node at 0, so an unfinished drain keeps it above that. */
 unsigned departure_count_held(const struct cluster *cluster);

@@ -54,8 +54,9 @@ struct departure_verdict departure_judge(const struct departure_facts *facts, en
     DCHECK(facts->sole <= facts->held && (facts->mode != DRAIN_NONE || !facts->unanswered));
     if (!facts->self) return blame(OBSTACLE_STARTING, 0);
     const bool leaves = kind == DEPARTURE_LEAVE || facts->mode != DRAIN_NONE;
-    const struct departure_verdict verdict = judge_partitions(facts, leaves);
-    return verdict.obstacle || !facts->has_home_keys ? verdict : judge_home_keys(facts, leaves);
+    struct departure_verdict verdict = judge_partitions(facts, leaves);
+    if (!verdict.obstacle && facts->has_home_keys) verdict = judge_home_keys(facts, leaves);
+    return !verdict.obstacle && facts->is_loading ? blame(OBSTACLE_LOAD, 0) : verdict; /* D4 */
 }
 
 const char *departure_explain(struct departure_verdict verdict, char text[DEPARTURE_REASON_MAX])
@@ -83,6 +84,7 @@ const char *departure_explain(struct departure_verdict verdict, char text[DEPART
         [OBSTACLE_NO_MAJORITY] = {"the other voters are no majority, which the home keys need", ": node ",
                                   " is unreachable or behind. Start it, or run CLUSTER FORGET if it is gone "
                                   "for good"},
+        [OBSTACLE_LOAD] = {"a load has not ended. See LOAD STATUS"},
     };
     const typeof(reasons[0]) *reason = &reasons[verdict.obstacle];
     if (verdict.number && reason->before_number)

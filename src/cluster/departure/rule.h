@@ -7,6 +7,7 @@
  *  D2 The other voters that have the home log are a majority: of all voters for a stop, and of those that
  *     remain for a removal. So they have every committed entry, and can commit more.
  *  D3 Both hold even if all nodes whose drains began earlier go at the same moment.
+ *  D4 No load is keeping clients out. A stop could interrupt it, and the whole cluster would stay closed.
  *
  * Sets of nodes are words with a bit for each node ID. Pure. Tests: test/unit/cluster/departure_test.c. */
 #ifndef WEFT_CLUSTER_DEPARTURE_RULE_H
@@ -30,6 +31,7 @@ struct departure_facts {
     enum drain_mode mode;
     uint64_t ahead;      /* their drains began earlier. Without a drain of its own: all that drain */
     uint64_t unanswered; /* linked peers that have not acknowledged its drain */
+    bool is_loading;     /* a load keeps clients out */
     /* Partitions: */
     unsigned held;
     unsigned sole;    /* of those, with no other current holder in reach that is not `ahead` */
@@ -56,6 +58,7 @@ enum departure_obstacle {
     OBSTACLE_COPYING,
     OBSTACLE_EARLIER_DRAIN,
     OBSTACLE_NO_MAJORITY,
+    OBSTACLE_LOAD,
 };
 
 struct departure_verdict {
@@ -68,5 +71,11 @@ struct departure_verdict {
 struct departure_verdict departure_judge(const struct departure_facts *facts, enum departure_kind kind);
 /* A clause about this node, with the remedy; empty without an obstacle. Returns `text`. */
 const char *departure_explain(struct departure_verdict verdict, char text[DEPARTURE_REASON_MAX]);
+
+static inline bool departure_may_go(const struct departure_facts *facts, enum departure_kind kind,
+                                    char reason[DEPARTURE_REASON_MAX])
+{
+    return !*departure_explain(departure_judge(facts, kind), reason);
+}
 
 #endif

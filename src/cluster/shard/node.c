@@ -8,6 +8,7 @@
 #include "config/config_text.h"
 #include "persist/shard/persist.h"
 #include "persist/wal/log.h"
+#include "shard/load_state.h"
 #include "shard/pubsub/loss.h"
 
 #define RUNS_ALONE                                                                                           \
@@ -63,6 +64,11 @@ static void set_extent(void *context, bool is_share)
     struct log *log = ((const struct node *)context)->log;
     const enum log_extent extent = is_share ? LOG_EXTENT_SHARE : LOG_EXTENT_WHOLE;
     if (log && atomic_exchange(&log->extent, extent) != extent) log_wake(log);
+}
+
+static bool is_loading(void *context)
+{
+    return load_state_is_closed(context);
 }
 
 static int64_t used_bytes(void *context)
@@ -203,6 +209,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
                                 .say = say,
                                 .set_extent = set_extent,
                                 .used_bytes = used_bytes,
+                                .is_loading = is_loading,
                                 .partition_bytes = partition_bytes,
                                 .sync_wal = sync_wal,
                                 .look_at_wal = look_at_wal,

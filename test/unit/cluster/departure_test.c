@@ -51,6 +51,15 @@ static void a_new_member_delays_only_removals_of_voters(void **state)
     EXPECT(facts, LEAVE, NONE);
 }
 
+static void no_node_goes_during_a_load(void **state)
+{
+    struct departure_facts facts = one_of(3);
+    facts.is_loading = true;
+    EXPECT(facts, STOP, LOAD);
+    facts.mode = DRAIN_HANDS_OVER;
+    EXPECT(facts, LEAVE, LOAD);
+}
+
 static void partitions_need_another_holder(void **state)
 {
     struct departure_facts facts = one_of(3);
@@ -117,6 +126,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_removal_counts_the_majority_after_it),
         cmocka_unit_test(a_new_member_delays_only_removals_of_voters),
+        cmocka_unit_test(no_node_goes_during_a_load),
         cmocka_unit_test(partitions_need_another_holder),
         cmocka_unit_test(concurrent_drains_leave_every_committed_entry),
         cmocka_unit_test(each_obstacle_has_a_reason_that_fits),

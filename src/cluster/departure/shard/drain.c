@@ -1,32 +1,18 @@
 /* CLUSTER DRAIN [KEEP | CANCEL | STATUS]. See departure.h. */
-#include "cluster/departure/shard/drain.h"
-
-#include <stdio.h>
-
 #include "cluster/shard/peers.h"
-#include "shard/load_state.h"
 #include "shard/rows.h"
-
-bool departure_may_go(const struct node *node, const struct departure_facts *facts, enum departure_kind kind,
-                      char reason[DEPARTURE_REASON_MAX])
-{
-    departure_explain(departure_judge(facts, kind), reason);
-    if (!reason[0] && load_state_is_closed(node))
-        snprintf(reason, DEPARTURE_REASON_MAX, "a load has not ended. See LOAD STATUS");
-    return !reason[0];
-}
 
 static void reply_text(struct reply *reply, const char *name, const char *text)
 {
     row_text(reply, name, (struct slice){text, strlen(text)});
 }
 
-static void reply_drain_status(struct reply *reply, const struct node *node)
+static void reply_drain_status(struct reply *reply, const struct cluster *cluster)
 {
-    const struct departure_facts facts = departure_read_facts(node->cluster);
+    const struct departure_facts facts = departure_read_facts(cluster);
     char why_not_stop[DEPARTURE_REASON_MAX], why_not_leave[DEPARTURE_REASON_MAX];
-    const bool may_stop = departure_may_go(node, &facts, DEPARTURE_STOP, why_not_stop);
-    const bool may_leave = departure_may_go(node, &facts, DEPARTURE_LEAVE, why_not_leave);
+    const bool may_stop = departure_may_go(&facts, DEPARTURE_STOP, why_not_stop);
+    const bool may_leave = departure_may_go(&facts, DEPARTURE_LEAVE, why_not_leave);
     const char *progress = may_leave ? "drained" : "draining";
     reply_map(reply, 7);
     reply_text(reply, "state", facts.mode == DRAIN_NONE ? "none" : progress);
@@ -35,7 +21,7 @@ static void reply_drain_status(struct reply *reply, const struct node *node)
     row_integer(reply, "may_leave", may_leave);
     reply_text(reply, "why_not_leave", why_not_leave);
     row_integer(reply, "partitions", facts.held);
-    row_integer(reply, "needs_keep", node->cluster->is_causal);
+    row_integer(reply, "needs_keep", cluster->is_causal);
 }
 
 static void set_mode(struct command_context *ctx, struct cluster *cluster, enum drain_mode mode)
@@ -77,7 +63,7 @@ void cmd_cluster_drain(struct command_context *ctx)
     else if (ctx->argc == 3 && command_arg_is(ctx, 2, "CANCEL"))
         set_mode(ctx, cluster, DRAIN_NONE);
     else if (ctx->argc == 3 && command_arg_is(ctx, 2, "STATUS"))
-        reply_drain_status(ctx->reply, shard_node(ctx->shard));
+        reply_drain_status(ctx->reply, cluster);
     else
         command_error_syntax(ctx);
 }
