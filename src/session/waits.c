@@ -24,3 +24,21 @@ enum session_block session_wait(const struct session *session)
     if (session->flags & SESSION_OWED) return SESSION_WAITS_FORWARD;
     return session->flags & SESSION_OUTPUT && session->way.held_us ? SESSION_WAITS_COMMIT : SESSION_RUNNING;
 }
+
+/* A command that has blocked stays blocked while it is on its way to another node. */
+static bool has_blocked(const struct session *session)
+{
+    if (session_wait(session) == SESSION_WAITS_KEYS) return true;
+    return session->block && session->phase == SESSION_NEW && session->relay && session->relay->is_restarted;
+}
+
+enum wait_fate session_wait_fate(const struct session *session)
+{
+    /* The entry node cancels a blocked proxy. Only it can tell its client's WAIT from its own. */
+    if (!(session->flags & SESSION_PROXY) && has_blocked(session)) return WAIT_FATE_CLOSES;
+    if (session->phase != SESSION_NEW) return WAIT_FATE_GOES_ON;
+    const bool ends = session_wait_has(session, WAIT_ENDS_BLOCKING)
+                          ? session->last_command->flags & COMMAND_BLOCKING
+                          : session_wait_has(session, WAIT_ENDS_WITH_CLIENT);
+    return ends ? WAIT_FATE_ABANDONS : WAIT_FATE_GOES_ON;
+}

@@ -55,4 +55,13 @@ static inline bool session_wait_has(const struct session *session, enum wait_pro
     return wait_kinds[session_wait(session)].properties & property;
 }
 
+/* What becomes of a waiting command whose client has closed its side of the connection. */
+enum wait_fate {
+    WAIT_FATE_GOES_ON,
+    WAIT_FATE_ABANDONS, /* it never runs. The client still gets the replies to its earlier commands */
+    WAIT_FATE_CLOSES,   /* it is blocked, and its client is closed at once, as in Redis */
+};
+
+enum wait_fate session_wait_fate(const struct session *session);
+
 #endif

@@ -32,28 +32,14 @@ static void abandon_command(struct shard *shard, struct session *session, const 
     shard_want_output(shard, session);
 }
 
-/* A command that has blocked still counts as blocked while it is on its way to another node. */
-static bool has_blocked(const struct session *session)
-{
-    return session_wait(session) == SESSION_WAITS_KEYS || (session->block && session->phase == SESSION_NEW &&
-                                                           session->relay && session->relay->is_restarted);
-}
-
-static bool ends_with_client(const struct session *session)
-{
-    if (session_wait_has(session, WAIT_ENDS_BLOCKING)) return session->last_command->flags & COMMAND_BLOCKING;
-    return session_wait_has(session, WAIT_ENDS_WITH_CLIENT);
-}
-
 void departure_check(struct shard *shard, struct session *session)
 {
     DCHECK(session->flags & SESSION_PEER_END && session != shard->executing);
-    /* The entry node cancels a blocked proxy. Only it can tell its client's WAIT from its own. */
-    if (!(session->flags & SESSION_PROXY) && has_blocked(session)) clients_close(shard, session);
+    const enum wait_fate fate = session_wait_fate(session);
+    if (fate == WAIT_FATE_CLOSES) clients_close(shard, session);
     if (session->flags & (SESSION_CLOSING | SESSION_CLOSE_AFTER_REPLY)) return;
     if (MUTANT(departed_command_runs)) return;
-    if (session->phase == SESSION_NEW && ends_with_client(session))
-        abandon_command(shard, session, &wait_kinds[session_wait(session)]);
+    if (fate == WAIT_FATE_ABANDONS) abandon_command(shard, session, &wait_kinds[session_wait(session)]);
 }
 
 void clients_note_departure(struct shard *shard, struct session *session)
