@@ -808,9 +808,8 @@ def use_keys(c, look):
     c('DEBUG', 'SET-ACTIVE-EXPIRE', 1)
     for i in range(0, 500000, 50000):
         c('SADD', 'set', *range(i, i + 50000))
-    c.send([['UNLINK', 'set'], ['INFO', 'everything']])
-    c.read()
-    look(c.read()[1])
+    # The transaction keeps the partition locked, so no other shard can free the set before INFO has counted it.
+    look(resp.plain(c.pipeline([['MULTI'], ['UNLINK', 'set'], ['INFO', 'everything'], ['EXEC']])[-1])[1])
     wait_until(lambda: int(fields(c, 'stats')['expired_keys']) >= 60000, 10, 'all keys have expired')
     c('CONFIG', 'SET', 'maxmemory', '3mb', 'maxmemory-policy', 'allkeys-random')
     for i in range(2000):
