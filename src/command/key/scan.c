@@ -1,8 +1,11 @@
 /* Going through the keys of a database: SCAN, KEYS, RANDOMKEY.
  *
  * A SCAN cursor names a partition, and has a cursor for its table (command/key/scan_cursor.h). So a change of
- * node repeats only one table. On a cluster member the home keys come last, in the siblings of the partitions
- * (store/keyspace.h), and count as part of the last partition:
+ * node repeats only one partition. On a cluster member each step also shows the same range of hashes in the
+ * partition's sibling (store/keyspace.h), so a key that enters or leaves the home is in one of the two.
+ *
+ * Members of 0.4.0 expect the home keys to come last, as part of the last partition. Beside them, the
+ * siblings have cursors of their own:
  *
  *      45  44                               8 7         0
  *     | in the table                         | partition |
@@ -31,7 +34,8 @@ struct scan_walk {
     struct reply *reply;
     const struct scan_options *options;
     uint64_t seen, shown;
-    unsigned index; /* of the table, in the keyspace */
+    unsigned index;    /* of the table, in the keyspace */
+    uint64_t step_end; /* hashes from here on belong to the next step; 0: none do */
     struct scan_cursor cursor;
 };
 
@@ -45,6 +49,14 @@ static void show_key(void *context, struct entry *entry)
     if (options->pattern.ptr && !glob_match(options->pattern, item_key(entry->item), false)) return;
     reply_bulk_slice(walk->reply, item_key(entry->item));
     walk->shown++;
+}
+
+static void show_key_of_step(void *context, struct entry *entry)
+{
+    const struct scan_walk *walk = context;
+    const struct slice name = item_key(entry->item);
+    if (!walk->step_end || hash_bytes(name.ptr, name.len, walk->cursor.hash_seed) < walk->step_end)
+        show_key(context, entry);
 }
 
 static int type_by_name(struct slice name)
@@ -97,12 +109,42 @@ static struct scan_format format_of(unsigned index)
         .position_bits = index == HOME_PARTITION ? 14 : 15, .tag_bits = 17, .counter_bits = 6};
 }
 
+static bool covers(const struct command_context *ctx, unsigned index)
+{
+    return command_covers(ctx, keyspace_at(ctx->partitions, index));
+}
+
+/* The sibling that is walked together with this table, or NULL. */
+static struct partition *companion_of(const struct command_context *ctx, unsigned index)
+{
+    if (index >= PARTITION_COUNT || ctx->has_old_members || ctx->hides_home) return NULL;
+    return ctx->partitions[index]->sibling;
+}
+
+static uint64_t count_keys(const struct command_context *ctx, unsigned index)
+{
+    struct partition *companion = companion_of(ctx, index);
+    return partition_keys(keyspace_at(ctx->partitions, index), ctx->db) +
+           (companion ? partition_keys(companion, ctx->db) : 0);
+}
+
+static bool names_sibling(uint64_t cursor)
+{
+    return cursor % PARTITION_COUNT == HOME_PARTITION && cursor >> INDEX_SHIFT >= PARTITION_COUNT &&
+           !(cursor >> SCAN_CURSOR_BITS);
+}
+
+bool scan_visits_siblings(const struct command_context *ctx, uint64_t cursor)
+{
+    return ctx->has_old_members || names_sibling(cursor);
+}
+
 /* Tables from index `end` on are not locked. False: it has replied with an error. */
 static bool begin_walk(struct command_context *ctx, uint64_t number, unsigned end, struct scan_walk *walk)
 {
     walk->index = number % PARTITION_COUNT;
     if (number >> SCAN_CURSOR_BITS) number = 0;
-    if (walk->index == HOME_PARTITION && number >> INDEX_SHIFT >= PARTITION_COUNT) {
+    if (names_sibling(number)) {
         walk->index = (unsigned)(number >> INDEX_SHIFT);
         number %= UINT64_C(1) << INDEX_SHIFT;
     }
@@ -110,19 +152,33 @@ static bool begin_walk(struct command_context *ctx, uint64_t number, unsigned en
         reply_error(ctx->reply, "ERR invalid cursor: it is from a node with home keys. Start again from 0");
         return false;
     }
-    struct partition *table = keyspace_at(ctx->partitions, walk->index);
     return scan_cursor_read(&walk->cursor, ctx, format_of(walk->index),
-                            command_covers(ctx, table) ? number / PARTITION_COUNT : 0,
-                            walk->index < end ? partition_keys(table, ctx->db) : 0);
+                            covers(ctx, walk->index) ? number / PARTITION_COUNT : 0,
+                            walk->index < end ? count_keys(ctx, walk->index) : 0);
 }
 
-/* The first index from this one on that may have keys to show; keyspace_count() if there is none. */
-static unsigned next_index(const struct command_context *ctx, unsigned index)
+/* The first index from this one on that may have keys to show; `count` if there is none. */
+static unsigned next_index(const struct command_context *ctx, unsigned index, unsigned count)
 {
-    const unsigned count = keyspace_count(ctx->partitions);
-    while (index < count && !command_covers(ctx, keyspace_at(ctx->partitions, index))) index++;
+    while (index < count && !covers(ctx, index)) index++;
     const bool is_at_siblings = index >= PARTITION_COUNT && index < count;
     return is_at_siblings && !home_store_has_keys(home_store_in(ctx->partitions), false) ? count : index;
+}
+
+/* Shows the keys of a bucket, and those with the same range of hashes in the other table, which may be NULL.
+ * The table with more keys has the narrower buckets. Returns the next position. */
+static uint64_t take_step(struct command_context *ctx, struct partition *table, struct partition *other,
+                          struct scan_walk *walk)
+{
+    uint64_t at = walk->cursor.at;
+    bury_dead(ctx, table);
+    if (other) bury_dead(ctx, other);
+    if (!other || !partition_keys(other, ctx->db)) return partition_scan(table, ctx->db, at, show_key, walk);
+    const bool is_larger = partition_keys(table, ctx->db) > partition_keys(other, ctx->db);
+    walk->step_end = partition_scan(is_larger ? table : other, ctx->db, at, show_key, walk);
+    do at = partition_scan(is_larger ? other : table, ctx->db, at, show_key_of_step, walk);
+    while (at && (!walk->step_end || at < walk->step_end));
+    return walk->step_end;
 }
 
 /* Shows keys until enough were seen, or up to the table with index `end`. */
@@ -132,22 +188,24 @@ static void walk_tables(struct command_context *ctx, unsigned end, struct scan_w
     const uint64_t wanted = (uint64_t)walk->options->count;
     uint64_t turns_left = wanted > UINT64_MAX / 16 ? UINT64_MAX : wanted * 10 + end; /* of empty buckets */
     for (bool has_enough = cursor->is_foreign; walk->index < end && !has_enough; walk->index += !cursor->at) {
-        struct partition *table = keyspace_at(ctx->partitions, walk->index);
-        if (!command_covers(ctx, table)) continue;
-        if (walk->index >= PARTITION_COUNT) keyspace_open(ctx->partitions, table);
+        if (!covers(ctx, walk->index)) continue;
+        struct partition *table = keyspace_open(ctx->partitions, keyspace_at(ctx->partitions, walk->index));
+        struct partition *companion = companion_of(ctx, walk->index);
+        if (companion) keyspace_open(ctx->partitions, companion);
         cursor->format = format_of(walk->index);
         do {
-            bury_dead(ctx, table);
-            cursor->at = partition_scan(table, ctx->db, cursor->at, show_key, walk);
+            cursor->at = take_step(ctx, table, companion, walk);
             has_enough = has_enough || walk->seen >= wanted || --turns_left == 0;
         } while (scan_cursor_continues(cursor, has_enough));
     }
 }
 
-static uint64_t next_cursor(const struct command_context *ctx, unsigned end, const struct scan_walk *walk)
+/* `count`: of the tables that have a cursor of their own. */
+static uint64_t next_cursor(const struct command_context *ctx, unsigned end, unsigned count,
+                            const struct scan_walk *walk)
 {
-    const unsigned index = next_index(ctx, walk->index);
-    if (index == (MUTANT(scan_ends_with_shard) ? end : keyspace_count(ctx->partitions))) return 0;
+    const unsigned index = next_index(ctx, walk->index, count);
+    if (index == (MUTANT(scan_ends_with_shard) ? end : count)) return 0;
     DCHECK(index == walk->index || !walk->cursor.at);
     const uint64_t table = index < PARTITION_COUNT ? index : (uint64_t)index << INDEX_SHIFT | HOME_PARTITION;
     return table | scan_cursor_number(&walk->cursor) * PARTITION_COUNT;
@@ -165,10 +223,12 @@ void cmd_scan(struct command_context *ctx)
     size_t start = reply_len(ctx->reply);
     struct scan_walk walk = {.reply = ctx->reply, .options = &options};
     unsigned end = cursor % PARTITION_COUNT + ctx->scan_partitions;
-    if (end > keyspace_count(ctx->partitions)) end = keyspace_count(ctx->partitions);
+    const unsigned count =
+        scan_visits_siblings(ctx, cursor) ? keyspace_count(ctx->partitions) : PARTITION_COUNT;
+    if (end > count) end = count;
     if (!begin_walk(ctx, cursor, end, &walk)) return;
     walk_tables(ctx, end, &walk);
-    scan_reply_prepend(ctx->reply, start, next_cursor(ctx, end, &walk), walk.shown);
+    scan_reply_prepend(ctx->reply, start, next_cursor(ctx, end, count, &walk), walk.shown);
 }
 
 void cmd_keys(struct command_context *ctx)

@@ -1,4 +1,5 @@
 /* The partitions that a command needs. */
+#include "command/key/scan_cursor.h"
 #include "shard/internal.h"
 #include "shard/pubsub/topic.h"
 
@@ -11,14 +12,16 @@ static void scan_partitions(const struct shard *shard, uint8_t db, const struct 
     command_parse_cursor(argv[1], &cursor); /* the handler refuses what is wrong here */
     for (int i = 2; i + 1 < argc; i += 2)
         if (slice_is_word(argv[i], "COUNT")) number_parse_i64(argv[i + 1].ptr, argv[i + 1].len, &count);
+    struct partition *const *partitions = shard->node->partitions;
+    const bool siblings_follow = partitions[0]->sibling && scan_visits_siblings(&shard->ctx, cursor);
     for (unsigned p = cursor & (PARTITION_COUNT - 1); p < PARTITION_COUNT; p++) {
         bitmap_add(out, p);
-        count -= (int64_t)partition_seems_to_have(shard->node->partitions[p], db);
+        count -= (int64_t)partition_seems_to_have(partitions[p], db);
+        if (partitions[p]->sibling && !siblings_follow)
+            count -= (int64_t)partition_seems_to_have(partitions[p]->sibling, db);
         if (count <= 0 && p != HOME_PARTITION) return;
     }
-    /* The home keys follow, and are under all locks. */
-    struct partition *const *partitions = shard->node->partitions;
-    if (partitions[0]->sibling && home_store_has_keys(home_store_in(partitions), false)) *out = bitmap_all();
+    if (siblings_follow && home_store_has_keys(home_store_in(partitions), false)) *out = bitmap_all();
 }
 
 uint16_t dispatch_scannable(const struct bitmap256 *held, const struct slice *argv)

@@ -33,8 +33,8 @@ def in_script(c):
 
 
 class Scan:
-    def __init__(self, words):
-        self.words, self.cursor, self.missing = words, 0, set(NAMES)
+    def __init__(self, words, names=NAMES):
+        self.words, self.cursor, self.missing = words, 0, set(names)
 
     def step(self, c):
         self.cursor, page = c(*self.words, self.cursor, 'COUNT', 50)
@@ -51,6 +51,14 @@ class Scan:
             if self.cursor != b'0':
                 self.step(c)
         equal((self.cursor, len(self.missing)), (b'0', 0), 'the cursor and the missed elements of ' + self.words[0])
+
+
+def scan_all(c):
+    cursor, keys = c('SCAN', 0)
+    while cursor != b'0':
+        cursor, page = c('SCAN', cursor)
+        keys += page
+    return keys
 
 
 def begin_scans(c):
@@ -133,6 +141,22 @@ def scans_through_an_active_active_pool(t):
         cluster.heal()
         change(cluster, 1, '{t}*')      # each node lists its own copy of the home keys
         Scan(('SCAN',)).finish(connect(cluster))
+
+
+@suite.test
+def keys_enter_and_leave_the_home_during_a_scan(t):
+    keys = [b'%s:%d' % (prefix, i) for prefix in (b'a', b'b', b'c', b'{t}a', b'{t}b') for i in range(200)]
+    for topology in 'consistent', 'active-active', 'partitioned':
+        with Cluster(t, 3, [*QUICK, '--topology', topology]) as cluster:
+            pool = connect(cluster)
+            pool[0].pipeline([('SET', key, 1) for key in keys])
+            cluster.wait_stable()
+            for patterns in '*a:*', '*b:*', '', '*':
+                scans = [Scan(('SCAN',), keys).to_the_middle(c) for c in pool]
+                change(cluster, 1, patterns)
+                finish_scans(scans, pool)
+                equal(sorted(scan_all(pool[1])), sorted(keys), 'one connection gets each key once')
+        t.stop_all()
 
 
 @suite.test
