@@ -120,7 +120,7 @@ static void watch_health(struct cluster_thread *t)
     const enum membership_health before = t->trouble->logged_health;
     const unsigned self = t->shared->node;
     if (health == before || t->stop_us) return;
-    if (health == MEMBERSHIP_CUT_OFF && before == MEMBERSHIP_STARTING && adoption_has_waiting_peer(t)) return;
+    if (health == MEMBERSHIP_CUT_OFF && before == MEMBERSHIP_STARTING && adoption_waiting_peers(t)) return;
     t->trouble->logged_health = health;
     if (health == MEMBERSHIP_CUT_OFF && !(member_table_nodes(&t->status->table) & ~node_id_bit(self)))
         cluster_notify(t, self, CONFIG_LOG_WARNING,

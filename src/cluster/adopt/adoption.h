@@ -91,9 +91,10 @@ static inline struct bitmap256 adoption_needs(const struct cluster *cluster)
 
 struct io_completion;
 
-int64_t adoption_waited_ms(const struct cluster_thread *t);     /* of cluster-start-wait-ms */
-bool adoption_has_waiting_peer(const struct cluster_thread *t); /* it links when its turn has come */
-bool adoption_awaits_peer(const struct cluster_thread *t);      /* whose turn comes before its own */
+int64_t adoption_waited_ms(const struct cluster_thread *t); /* of cluster-start-wait-ms */
+/* Node IDs. These have no data with dots, and link when their turn has come. */
+uint64_t adoption_waiting_peers(const struct cluster_thread *t);
+bool adoption_awaits_peer(const struct cluster_thread *t); /* whose turn comes before its own */
 /* The membership has caught up. False: the node does not serve yet. */
 bool adoption_lets_serve(struct cluster_thread *t);
 /* While the node has no links: takes an incoming connection, which may be a survey. */

@@ -21,7 +21,8 @@ struct adoption_turn {
 struct findings {
     unsigned nodes, answered, pending; /* this node counts as one that has answered */
     unsigned ahead;                    /* a node whose turn it is, or 0 */
-    bool has_member, has_serving, has_loader, has_waiter;
+    uint64_t waiters;                  /* a bit for each node that waits for its turn */
+    bool has_member, has_serving, has_loader;
 };
 
 static void count_seeds(const struct cluster_thread *t, struct findings *found)
@@ -48,7 +49,7 @@ static struct findings find(const struct cluster_thread *t)
         found.has_loader |= other->phase == ADOPTION_LOADING;
         found.has_member |= other->phase >= ADOPTION_JOINS;
         found.has_serving |= other->serves;
-        found.has_waiter |= other->phase == ADOPTION_SURVEYS;
+        if (other->phase == ADOPTION_SURVEYS) found.waiters |= node_id_bit(node);
         if (other->phase == ADOPTION_LOADING || other->phase == ADOPTION_MEMBER) continue;
         const bool is_newer =
             other->rank_ms > rank_ms || (other->rank_ms == rank_ms && node < t->shared->node);
@@ -180,7 +181,7 @@ static bool has_spread(const struct cluster_thread *t)
 {
     const uint64_t position = atomic_load(&t->shared->shards[0].position);
     /* Imported keys travel by repairs, which begin later than a client may look for them on a peer. */
-    const bool is_awaited = find(t).has_waiter || atomic_load(&t->shared->adoption->data) == ADOPTION_PLAIN;
+    const bool is_awaited = find(t).waiters || atomic_load(&t->shared->adoption->data) == ADOPTION_PLAIN;
     if (!is_awaited || t->now_us > t->adoption->since_us + SPREAD_US) return true;
     for (const struct cluster_link *link = t->links; link; link = link->next)
         if (link->state == LINK_OPEN && t->own->acked[link->log->node] < position) return false;
@@ -231,9 +232,9 @@ int64_t adoption_waited_ms(const struct cluster_thread *t)
     return t->adoption->waited_ms;
 }
 
-bool adoption_has_waiting_peer(const struct cluster_thread *t)
+uint64_t adoption_waiting_peers(const struct cluster_thread *t)
 {
-    return find(t).has_waiter;
+    return find(t).waiters;
 }
 
 bool adoption_awaits_peer(const struct cluster_thread *t)

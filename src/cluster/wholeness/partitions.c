@@ -4,6 +4,8 @@
  */
 #include "cluster/internal.h"
 
+#include "cluster/adopt/adoption.h"
+
 /* Those that have been silent for a whole wait. */
 static uint64_t silent_creditors(const struct wholeness_state *own, unsigned p)
 {
@@ -42,8 +44,10 @@ void wholeness_begin_step(struct cluster_thread *t, const struct spread_view *vi
     struct wholeness_members *members = &t->wholeness.members;
     const uint64_t others = view->members & ~node_id_bit(t->shared->node);
     const int64_t since_us = t->now_us - t->spread.patience_us;
+    /* A member with a new disk does not link before this node has added its data, so it cannot report. */
+    const uint64_t emptied = adoption_phase(t->shared) == ADOPTION_JOINS ? adoption_waiting_peers(t) : 0;
     *members = (struct wholeness_members){.is_partial = t->spread.is_partial,
-                                          .members = others & ~view->witnesses,
+                                          .members = others & ~view->witnesses & ~emptied,
                                           .linked = view->linked & others,
                                           .heard = view->heard,
                                           .absent = t->spread.absent};

@@ -24,7 +24,7 @@
 /* The same for all partitions. */
 struct wholeness_members {
     bool is_partial;   /* placement/spread.h */
-    uint64_t members;  /* without witnesses */
+    uint64_t members;  /* without those that are known to have no data, such as witnesses */
     uint64_t reported; /* this node has a report of their present process */
     uint64_t linked;
     uint64_t heard; /* linked, or heard through a relay */

@@ -69,6 +69,26 @@ def an_old_disk_is_refused_after_a_restore(t):
 
 
 @suite.test
+def an_import_beside_an_old_member_does_not_wait_for_the_emptied_one(t):
+    model = t.start(['--save-rdb', 'yes'])
+    model.conn().pipeline([*[('RPUSH', key, 'a') for key in KEYS], ('SAVE',)])
+    imports = '--import', os.path.join(model.dir, 'weft-data', 'weft.rdb')
+    for second in (), imports:
+        with Cluster(t, 3, ['--topology', 'partitioned', '--cluster-name', 'shop', '--cluster-start-wait-ms', 500,
+                            '--cluster-grace-ms', 3600000]) as cluster:
+            for server in cluster.nodes.values():
+                server.kill()
+            for node, args in (1, imports), (2, second):
+                wait_said(cluster.add(node, *args, awaits_data=False), b'It does not answer')
+            cluster.nodes[3].start()
+            cluster.settle()
+            for server in cluster.nodes.values():
+                wait_for(lambda s=server: {insist(s, 'LLEN', key) for key in KEYS}, {1})
+            for node in list(cluster.nodes):
+                cluster.lose(node)
+
+
+@suite.test
 def the_last_old_disk_adds_its_home_keys_and_replaces_none(t):
     with Cluster(t, 3, ['--topology', 'consistent', *PATIENT]) as cluster:
         follower = others(cluster, cluster.settle())[0]
