@@ -39,6 +39,7 @@ import server as servers  # noqa: E402
 
 CLOCK = b'@clock'
 CLOCK_PX = 1000000000
+HEADER = b'weft-tape 1\n'
 CHUNK = 12
 SEQUENCE = 150
 
@@ -176,7 +177,8 @@ def bulk(data):
 class Tape:
     def __init__(self, path):
         self.file = open(path, 'wb')
-        self.file.write(b'weft-tape 1\n')
+        self.file.write(HEADER)
+        self.resets = [len(HEADER)]     # offsets of the sequences, each of which begins with an empty server
         self.commands = 0
         self.replies = []       # (offset of the reply's length, words, reply, about), for lies
         self.execs = []         # (offset of the record, ran), of sessions that watched
@@ -195,7 +197,12 @@ class Tape:
 
     def reset(self):
         self.about = False
+        self.resets.append(self.file.tell())
         self.record(b'R')
+
+    def sequence_before(self, whole, offset):
+        """A tape with only the part of `whole` from the last reset up to `offset`."""
+        return HEADER + whole[max(reset for reset in self.resets if reset <= offset):offset]
 
     def watch(self, state, now, key):
         self.record(b'W', struct.pack('<IHq', state.session, state.db, now) + bulk(key))
@@ -280,10 +287,11 @@ class Driver:
         if self.chance.one_in(8):
             key = self.chance.pick(language.KEYS['x'])
             steps += [(0, [b'XADD', key, b'*', b'n', b'%d' % i]) for i in range(self.chance.pick([20, 99, 130, 250]))]
-        if self.chance.one_in(16):      # chance alone seldom brings XCLAIM to a group that exists
+        if self.chance.one_in(16):      # chance alone seldom brings these commands to a group that exists
             key = self.chance.pick(language.KEYS['x'])
             steps += [(0, line.replace(b'KEY', key).split(b'|')) for line in (
-                b'DEL|KEY', b'XADD|KEY|1-1|n|1', b'XGROUP|CREATE|KEY|g|0', b'XCLAIM|KEY|g|a|0|1-1|FORCE')]
+                b'DEL|KEY', b'XADD|KEY|1-1|n|1', b'XGROUP|CREATE|KEY|g|0', b'XCLAIM|KEY|g|a|0|1-1|FORCE',
+                b'XAUTOCLAIM|KEY|g|b|0|0', b'XREADGROUP|GROUP|g|b|STREAMS|KEY|0')]
         end = len(steps) + SEQUENCE
         while len(steps) < end:
             steps += self.step()
@@ -625,7 +633,7 @@ def tell_lies(model_check, path, tape, chance, count, known):
         # The record ends with the reply; its head is found from the end of the words.
         head = offset - record_size_before(words) - 5
         body = whole[head + 5:offset] + bulk(lie)
-        spoilt = whole[:head] + b'C' + struct.pack('<I', len(body)) + body
+        spoilt = tape.sequence_before(whole, head) + b'C' + struct.pack('<I', len(body)) + body
         with open(path + '.lie', 'wb') as f:
             f.write(spoilt)
         status, _ = play(model_check, path + '.lie')
@@ -724,7 +732,7 @@ def tell_exec_lies(model_check, path, tape, chance):
         offset = chance.pick(offsets)
         at = offset + 5 + 4
         with open(path + '.lie', 'wb') as f:
-            f.write(whole[:at] + struct.pack('<B', not ran) + whole[at + 1:at + 9])
+            f.write(tape.sequence_before(whole, at) + struct.pack('<B', not ran) + whole[at + 1:at + 9])
         status, _ = play(model_check, path + '.lie')
         if status != 1:
             believed.append('EXEC after WATCH at byte %d %s' % (offset, 'was refused' if ran else 'ran'))
@@ -770,7 +778,7 @@ def main():
         passed += count - len(failures)
         failed += len(failures)
         for failure in failures:
-            print('  ' + failure)
+            print('  FAILED ' + failure)
         for n in range(args.seed, args.seed + args.seeds):
             started = time.monotonic()
             tape = record(reference, path, n, args.commands, only, args.shards)
@@ -791,7 +799,7 @@ def main():
                     name, count = line[len('not modelled: '):].rsplit(' ', 1)
                     unknown[name] += int(count)
                 else:
-                    print('  ' + line)
+                    print('  %sseed %d: %s' % ('FAILED ' if status else '', n, line))
             if status == 0:
                 passed += 1
             else:
@@ -807,7 +815,7 @@ def main():
             passed += told - len(believed_too)
             failed += len(believed_too)
             for lie in believed + believed_too:
-                print('  believed: ' + lie)
+                print('  FAILED believed: ' + lie)
     print('judged: ' + ', '.join('%s %d' % (n, c) for n, c in sorted(used.items())))
     if unknown:
         print('not modelled: ' + ', '.join('%s %d' % (n, c) for n, c in sorted(unknown.items())))
@@ -815,7 +823,7 @@ def main():
     never = sorted(n for n in used if not succeeded[n] and '|' not in n
                    and n not in ('exec', 'object', 'multi', 'client', 'config', 'memory', 'command', 'xgroup'))
     if never and not only:
-        print('never succeeded: ' + ', '.join(never))
+        print('  FAILED never succeeded: ' + ', '.join(never))
         failed += len(never)
     print('%d passed, %d failed' % (passed, failed))
     return failed > 0
