@@ -135,6 +135,19 @@ def a_command_for_the_home_ends_with_its_client(t):
 
 
 @suite.test
+def a_slow_line_delays_a_departure_and_loses_no_reply(t):
+    with homed(t, 3) as cluster:
+        home = wait_home(cluster)
+        entry = cluster.nodes[others(cluster, home)[0]]
+        cluster.network.delay_s = 0.08
+        leave_during_pause(entry, cluster.nodes[home], 'h:jobs', 'forward')
+        with entry.conn() as c:
+            c.send([('RPUSH', 'h:jobs', 'last'), ('SELECT', 0), ('LLEN', 'h:jobs')])
+            half_close(c)
+            equal([c.read() for _ in range(3)], [(':', 3), OK, (':', 3)])
+
+
+@suite.test
 def a_command_for_a_holder_ends_with_its_client(t):
     with placed(t, 2, 1) as cluster:
         entry, far, near = cluster.nodes[1], key_on(cluster, 2), key_on(cluster, 1)

@@ -76,6 +76,10 @@ def an_import_beside_an_old_member_does_not_wait_for_the_emptied_one(t):
     for second in (), imports:
         with Cluster(t, 3, ['--topology', 'partitioned', '--cluster-name', 'shop', '--cluster-start-wait-ms', 500,
                             '--cluster-grace-ms', 3600000]) as cluster:
+            for i in range(30):     # without any keys, the old member would let the importer begin anew
+                cluster.call(3, 'SET', 'old%d' % i, 1)
+            cluster.wait_stable()
+            cluster.call(3, 'SAVE')
             for server in cluster.nodes.values():
                 server.kill()
             for node, args in (1, imports), (2, second):
