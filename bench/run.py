@@ -5,9 +5,10 @@
 
     PEERS     names of tools/peers.sh, programs in PATH or paths; "none". Default: "redis valkey", the newest ones
     SET       quick (default) or full: how much of each section
-    SECTIONS  of: lead speed memory shards scale growth idle types streams. Default: lead memory scale idle, and
-              all if full
+    SECTIONS  of: lead topologies speed memory shards scale growth idle types streams. Default: lead topologies
+              memory scale idle, and all if full
     LOADS     groups of lead, of: strings types 20KB 64KB 1MB 8MB cache bits hll shards light. Default: all
+    TOPOLOGIES, TRANSPORTS    of that section. Default: all four, and "tcp tls"
     ROUNDS    interleaved rounds per figure, of which the median counts [3]
     SECONDS   length of one slice [2]
     OLD       another weft-server, to be measured in lead and shards; and in scale, if a weft-bench stands beside it
@@ -15,6 +16,8 @@
 
 Sections:
     lead      CPU for a request and p99 beside the better peer, under the loads of bench/loads.py
+    topologies  CPU, requests/s and latency without a pipeline, on each topology with its defaults and on the first
+              peer with as many copies
     speed     server CPU ns per operation, requests/s, latency: GET and SET at P=1/16/64, 64 B, 512 B, 1 MB, uniform
               and Zipf
     memory    bytes per key and per element: growth of RSS and of used_memory over a filled server
@@ -42,6 +45,7 @@ import time
 
 import loads
 import servers
+import topologies as by_topology
 from servers import Server, Spec, weft_spec
 
 OUT = os.path.join(servers.ROOT, 'build', 'bench')
@@ -525,8 +529,22 @@ def streams(specs, peers):
     save('streams', results)
 
 
-SECTIONS = {f.__name__: f for f in (lead, speed, memory, shards, scale, growth, idle, types, streams)}
-QUICK = ['lead', 'memory', 'scale', 'idle']
+def topologies(specs, peers):
+    peer = next((spec for spec in specs if not spec.is_weft), None)
+    if not peer:
+        print('\n## Topologies: there is no peer to compare with')
+        return
+    results = {}
+    for title, figures in by_topology.measure(peer, ROUNDS, SLICE_S):
+        results[title] = figures
+        print_table('%s: CPU us of all servers for a request, or for an idle millisecond' % title,
+                    ['load', 'server', 'CPU', 'to peer', 'req/s', 'p50 us', 'p99'],
+                    by_topology.rows_of(figures, peer.name))
+    save('topologies', results)
+
+
+SECTIONS = {f.__name__: f for f in (lead, topologies, speed, memory, shards, scale, growth, idle, types, streams)}
+QUICK = ['lead', 'topologies', 'memory', 'scale', 'idle']
 
 
 def main():
