@@ -170,12 +170,14 @@ static void end_if_abandoned(const struct forward_client *client)
         if (client->window->streams[forward_first(left)]->state == REPLY_LOST) session_end(client->session);
 }
 
+/* A window's replies are buffered until the last has come. So a connection begins with a small one, and the
+ * first that is full shows how many commands fit. */
 static void adapt_limit(struct forward_client *client)
 {
     const uint64_t fitting =
         hole_count(client->window) * WINDOW_REPLY_BYTES / (client->relay.reply_bytes + 1);
-    uint64_t limit = client->window_limit;
-    if (hole_count(client->window) >= limit && limit < WINDOW_COMMANDS) limit *= 2;
+    const bool was_full = hole_count(client->window) >= client->window_limit;
+    const uint64_t limit = was_full ? WINDOW_COMMANDS : client->window_limit;
     client->window_limit = (uint32_t)(fitting < limit ? fitting + 1 : limit);
 }
 

@@ -231,6 +231,19 @@ def blocked_clients_and_connections(t):
         equal(admin.pipeline([('STRLEN', far), ('QUIT',)]), [(':', len(value)), OK])
 
 
+@suite.test
+def a_first_pipeline_is_sent_whole_after_a_few_small_replies(t):
+    with placed(t, 2, 1) as cluster:
+        far, before = key_on(cluster, 2), number(cluster, 1, 'forwarded_commands')
+        cluster.call(2, 'CLIENT', 'PAUSE', 600000, 'WRITE')
+        c = cluster.nodes[1].conn()
+        with cluster.nodes[1].suspended():
+            c.send([('GET', far)] * 16 + [('INCR', far)] * 100)
+        wait_until(lambda: number(cluster, 1, 'forwarded_commands') == before + 116, 60, 'all are forwarded')
+        cluster.call(2, 'CLIENT', 'UNPAUSE')
+        equal([plain(c.read()) for _ in range(116)], [None] * 16 + list(range(1, 101)))
+
+
 @suite.spread_test
 def the_number_of_shards_changes_on_both_sides(t):
     with placed(t, 2, 1) as cluster:
