@@ -172,18 +172,43 @@ static const char *why_keys_fail(const struct telemetry *t, char text[REASON_MAX
 }
 
 /* For a balancer that can send clients elsewhere. The node itself goes on serving. */
-static void serve_cluster(struct telemetry *t, struct http_call *call)
+static const char *why_unfit(const struct telemetry *t, char text[REASON_MAX])
 {
     const struct cluster *cluster = t->node->cluster;
-    const enum membership_health health = cluster ? atomic_load(&cluster->health) : MEMBERSHIP_HEALTHY;
     const char *trouble = why_unready(t);
+    if (trouble || !cluster) return trouble;
+    const enum membership_health health = atomic_load(&cluster->health);
+    if (health == MEMBERSHIP_STARTING) return "The node is joining its cluster.";
+    if (health == MEMBERSHIP_CUT_OFF) return "The node is cut off from all other members.";
+    if (health == MEMBERSHIP_FAR_BEHIND) return "The node is more than 10 seconds behind a peer.";
+    return why_keys_fail(t, text);
+}
+
+static void serve_cluster(struct telemetry *t, struct http_call *call)
+{
     char text[REASON_MAX];
-    if (!trouble && health == MEMBERSHIP_STARTING) trouble = "The node is joining its cluster.";
-    if (!trouble && health == MEMBERSHIP_CUT_OFF) trouble = "The node is cut off from all other members.";
-    if (!trouble && health == MEMBERSHIP_FAR_BEHIND)
-        trouble = "The node is more than 10 seconds behind a peer.";
-    if (!trouble && cluster) trouble = why_keys_fail(t, text);
-    tell_health(call, trouble);
+    tell_health(call, why_unfit(t, text));
+}
+
+/* Without home keys, no node has to forward commands to a home. */
+static const char *why_not_home(const struct telemetry *t, char text[REASON_MAX])
+{
+    struct cluster *cluster = t->node->cluster;
+    struct home_keys *keys = cluster ? home_current_keys(&cluster->home) : NULL;
+    if (!keys) return NULL;
+    home_keys_release(keys);
+    const unsigned home = home_of_term(atomic_load(&cluster->home.serving_term));
+    if (home == cluster->node) return NULL;
+    if (!home) return "The node knows no home.";
+    snprintf(text, REASON_MAX, "The home is node %u.", home);
+    return text;
+}
+
+static void serve_home(struct telemetry *t, struct http_call *call)
+{
+    char text[REASON_MAX];
+    const char *trouble = why_unfit(t, text);
+    tell_health(call, trouble ? trouble : why_not_home(t, text));
 }
 
 static void serve_live(struct telemetry *t, struct http_call *call)
@@ -198,8 +223,10 @@ static void serve_probe(void *context, struct http_call *call)
     if (strcmp(http_call_path(call), "/health/ready") == 0) return serve_ready(context, call);
     if (strcmp(http_call_path(call), "/health/live") == 0) return serve_live(context, call);
     if (strcmp(http_call_path(call), "/health/cluster") == 0) return serve_cluster(context, call);
-    http_say(call, 404, PRIVATE,
-             "Not found. This socket serves only /health/live, /health/ready and /health/cluster.");
+    if (strcmp(http_call_path(call), "/health/home") == 0) return serve_home(context, call);
+    http_say(
+        call, 404, PRIVATE,
+        "Not found. This socket serves only /health/live, /health/ready, /health/cluster and /health/home.");
 }
 
 /* The image asks for it, and not its user: so the server goes on without, and its health check fails. */
@@ -267,8 +294,9 @@ static void serve_file(struct telemetry *t, struct http_call *call)
     const char *path = http_call_path(call);
     const struct console_file *file = console_file_find((struct slice){path, strlen(path)});
     if (!file)
-        return http_say(call, 404, PRIVATE,
-                        "Not found. Try /, /metrics, /health/live, /health/ready or /health/cluster.");
+        return http_say(
+            call, 404, PRIVATE,
+            "Not found. Try /, /metrics, /health/live, /health/ready, /health/cluster or /health/home.");
     bool is_zipped = field_has(call, "accept-encoding", "gzip");
     char fields[1024];
     snprintf(fields, sizeof fields,
@@ -292,6 +320,7 @@ static void serve(void *context, struct http_call *call)
                   {"/health/live", HTTP_VERB_GET, false, serve_live},
                   {"/health/ready", HTTP_VERB_GET, false, serve_ready},
                   {"/health/cluster", HTTP_VERB_GET, false, serve_cluster},
+                  {"/health/home", HTTP_VERB_GET, false, serve_home},
                   {"/api/run", HTTP_VERB_POST, true, serve_commands},
                   {NULL, HTTP_VERB_GET, true, serve_file}};
     struct telemetry *t = context;

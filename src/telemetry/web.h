@@ -3,6 +3,7 @@
  *     GET  /metrics                      the last snapshot (prometheus.h)
  *     GET  /health/live, /health/ready   200, or 503 with the reason
  *     GET  /health/cluster               like /health/ready, and 503 if the node is cut off or far behind
+ *     GET  /health/home                  like /health/cluster, and 503 if another node is the home
  *     GET  /, and its files              the console
  *     POST /api/run                      commands, and their replies (shard/clients/console.h)
  *
