@@ -33,7 +33,8 @@ static const struct preset presets[] = {
      "nodes=3-9 ledger=3-12 round_ms=60000"},
     {"home",
      UNDER_FAULTS "home=some locks=yes scripts=yes nodes=1,2,3,3,3,3,3,4,5,5 spares=0,0,0,1-2 round_ms=6000 "
-                  "gap_ms=300-3000 log=none,saves,everysec,always,always,always,no,mixed reads=no,yes "
+                  "gap_ms=300-3000 log=none,saves,everysec,always,always,always,no,mixed "
+                  "reads=no,no,yes,replicas "
                   "scans=no,yes leavers=no,yes",
      "rounds=4 round_ms=15000"},
     {"caching",

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "base/glob.h"
+#include "base/hash.h"
 #include "command/home_presets.h"
 
 /* Removes the first word from *text, and returns it. Empty: there is none. */
@@ -92,6 +93,7 @@ struct home_keys *home_keys_create(struct slice old_text, struct slice new_text)
     old_text = copy_to(texts, old_text);
     new_text = copy_to(texts + old_text.len, new_text);
     keys->text = new_text;
+    keys->digest = hash_bytes(texts, old_text.len + new_text.len, old_text.len) | 1;
     atomic_init(&keys->references, 1);
     keys->has_moving = !slice_equal(old_text, new_text);
     add_text(keys, old_text, keys->has_moving ? KEY_LEAVES_HOME : KEY_AT_HOME);

@@ -31,6 +31,7 @@ struct home_keys {
     bool has_all;      /* every key is a home key */
     bool has_moving;   /* the old and the new text differ */
     struct slice text; /* the new one */
+    uint64_t digest;   /* of both texts; not 0 */
     unsigned count;
     struct home_pattern patterns[];
 };

@@ -212,7 +212,7 @@ struct config {
         cluster_hot_replicas_percent, cluster_busy_limit_ms;
     int64_t cluster_replication_factor; /* 0: all */
     bool cluster_upgrade_source, cluster_enabled, cluster_prefer_own_zone, cluster_witness,
-        cluster_forward_when_unfit, cluster_keyspace_events;
+        cluster_forward_when_unfit, cluster_keyspace_events, cluster_replica_reads;
     int64_t cluster_announce_tls_port;
     struct config_text cluster_announce_hostname;
     enum config_endpoint cluster_preferred_endpoint_type;

@@ -26,6 +26,7 @@ struct slice client_flags(const struct session *s, char text[CLIENT_FLAGS_MAX])
     if (s->tracking_mode & TRACKING_BCAST) text[n++] = 'B';
     for (size_t i = 0; i < sizeof letters / sizeof letters[0]; i++)
         if (s->flags & letters[i].flag) text[n++] = letters[i].letter;
+    if (s->is_readonly) text[n++] = 'r';
     if (!n) text[n++] = 'N';
     return (struct slice){text, n};
 }

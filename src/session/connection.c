@@ -52,6 +52,7 @@ void session_reset(struct command_context *ctx)
     fieldsets_clear(&s->fieldsets);
     s->flags &= ~(uint32_t)(SESSION_REPLY_OFF | SESSION_REPLY_SKIP_NEXT | SESSION_MONITOR | SESSION_NO_EVICT |
                             SESSION_NO_TOUCH);
+    s->is_readonly = false;
     session_greet(s);
     if (!MUTANT(reset_keeps_db)) s->db = 0;
     s->resp = ctx->reply->resp = 2;

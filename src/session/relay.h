@@ -42,6 +42,12 @@ struct relay_answers {
     struct buffer lines; /* of CLIENT LIST */
 };
 
+/* The entry of this node's copy of the home log that has to be committed before a reply is sent. */
+struct replica_shown {
+    uint64_t generation; /* as in struct home_replica */
+    uint64_t index;      /* 0: none */
+};
+
 struct session_relay {
     const struct relay_calls *calls;
     uint64_t request_bytes, reply_bytes; /* held for the session */
@@ -53,9 +59,11 @@ struct session_relay {
     /* SESSION_PROXY, or NULL: a blocked pop needs offers. The flag says that its node does not answer
      * them. */
     const _Atomic bool *is_silent;
-    bool holds_replies; /* its output has to pass service.check_reply */
-    bool is_restarted;  /* by wait_restart() */
-    bool is_blocked;    /* its parked command blocks on the other node */
+    struct replica_shown replica_shown;
+    uint64_t replica_generation; /* its command reads this one of the node's copy; 0: it does not */
+    bool holds_replies;          /* its output has to pass service.check_reply */
+    bool is_restarted;           /* by wait_restart() */
+    bool is_blocked;             /* its parked command blocks on the other node */
     bool may_be_served; /* that command is a pop which may be running there, so invalidations wait for it */
     bool ends_watch;    /* an EXEC was refused, so keys that it watches on another node count no more */
 };

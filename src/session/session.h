@@ -235,6 +235,7 @@ struct session {
     struct session_counts *counts;
     uint64_t id;
     bool follows_redirects;        /* CLIENT CAPA redirect */
+    bool is_readonly;              /* READONLY */
     bool ignores_slots;            /* it is no Redis Cluster client (cluster/slots/redirect.c) */
     int64_t moved_us;              /* monotonic: when it was last told that its slot map is outdated; or 0 */
     uint8_t role;                  /* enum session_role */
@@ -318,6 +319,11 @@ void session_watch_partitions(const struct session *session, struct bitmap256 *o
 void session_unwatch(struct session *session);
 /* True when a watched key has changed; their partitions are held. */
 bool session_watch_is_dirty(const struct session *session, struct partition *const *partitions);
+
+static inline bool session_asks_for_replica(const struct session *s)
+{
+    return s->is_readonly || s->role == SESSION_OF_REPLICA;
+}
 
 /* RESP2 cannot tell messages from replies: who listens may only change that, PING, QUIT and RESET. */
 static inline bool session_only_listens(const struct session *s)

@@ -2,6 +2,7 @@
 #include "shard/home_access.h"
 
 #include "command/exec_conditions.h"
+#include "session/relay.h"
 #include "shard/execute.h"
 #include "shard/service.h"
 #include "shard/shown.h"
@@ -145,6 +146,17 @@ static bool read_needs_commit(const struct command_context *ctx)
     return false;
 }
 
+static void hold_replica_reply(const struct command_context *ctx, struct session_relay *relay)
+{
+    const struct home_replica *replica = &home_store_in(ctx->partitions)->replica;
+    struct replica_shown *shown = &relay->replica_shown;
+    const uint64_t index = shown_replica_index(ctx);
+    if (LIKELY(index <= atomic_load(&replica->committed))) return;
+    if (!shown->index) shown->generation = relay->replica_generation;
+    if (index > shown->index) shown->index = index;
+    relay->holds_replies = true;
+}
+
 const char *home_access_begin(struct command_context *ctx, const struct session *session,
                               struct home_access *access)
 {
@@ -156,7 +168,11 @@ const char *home_access_begin(struct command_context *ctx, const struct session 
     *access =
         (struct home_access){.peers = ctx->env->peers, .now_ms = ctx->now_ms, .is_open = use & HOME_NEEDED};
     if (!access->is_open) return NULL;
-    if (use & HOME_MOVING || !has_writable_siblings(ctx, session)) return refusal(ctx, use);
+    access->is_replica_read = session && session->relay && session->relay->replica_generation;
+    if (access->is_replica_read)
+        hold_replica_reply(ctx, session->relay);
+    else if (use & HOME_MOVING || !has_writable_siblings(ctx, session))
+        return refusal(ctx, use);
     if (read_needs_commit(ctx)) return HOME_CANNOT_COMMIT;
     ctx->uses_home = true;
     ctx->env->home_only_event_classes = ~ctx->env->event_classes; /* other nodes may want them */
@@ -177,7 +193,7 @@ void home_access_end(struct command_context *ctx, const struct home_access *acce
     ctx->env->event_classes = ~ctx->env->home_only_event_classes;
     ctx->env->home_only_event_classes = 0;
     ctx->uses_home = false;
-    if (!ctx->waits)
+    if (!ctx->waits && !access->is_replica_read)
         home_shown_raise(store, shown,
                          (struct home_shown){atomic_load(&store->newest_term), shown_home_index(ctx)});
 }

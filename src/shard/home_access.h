@@ -50,10 +50,22 @@ const struct bitmap256 *home_visible(const struct command_context *ctx);
 /* Is every key that begins with `prefix` an ordinary key? It may say no although all are. */
 bool home_spares_prefix(const struct home_keys *keys, struct slice prefix);
 
+/* The generation of this node's copy of the home keys, or 0 if replica reads may not use that. The shard's
+ * patterns can be ahead of the copy's, or behind. */
+static inline uint64_t home_readable_generation(const struct command_context *ctx)
+{
+    const struct home_replica *replica = &home_store_in(ctx->partitions)->replica;
+    const uint64_t generation = atomic_load(&replica->generation); /* first: a switch changes it second */
+    const bool is_readable = ctx->home_keys && atomic_load(&replica->is_readable) &&
+                             atomic_load(&replica->patterns_digest) == ctx->home_keys->digest;
+    return is_readable ? generation : 0;
+}
+
 struct home_access {
     const struct store_peers *peers; /* of the environment, before */
     int64_t now_ms;                  /* likewise */
     bool is_open;
+    bool is_replica_read;
 };
 /* Before the handler, with its partitions held. Returns the error if the command must not run. Otherwise
  * home_access_end() follows, which raises *shown to what the reply shows. `session` may be NULL. */

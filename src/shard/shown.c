@@ -6,8 +6,9 @@
 #include "store/last_changes.h"
 
 struct positions {
-    uint64_t index; /* of the home keys */
-    uint64_t epoch; /* of the others */
+    uint64_t index;     /* of the home keys */
+    uint64_t epoch;     /* of the others */
+    bool is_of_replica; /* whose siblings get their tables at the first such read */
 };
 
 bool shown_peek_home_key(const struct command_context *ctx, struct slice name, struct entry *entry)
@@ -23,8 +24,10 @@ bool shown_peek_home_key(const struct command_context *ctx, struct slice name, s
 
 static void add_key(const struct command_context *ctx, struct slice name, struct positions *newest)
 {
-    const struct partition *partition = command_find_partition(ctx, name);
+    struct partition *partition = command_find_partition(ctx, name);
     DCHECK(ctx->partitions[partition->id]->env == ctx->env); /* P1 */
+    if (UNLIKELY(newest->is_of_replica) && !partition->last_changes)
+        last_changes_start(partition, atomic_load(&home_store_in(ctx->partitions)->replica.applied));
     /* The lookup pays only where a collision would cause an error, and not just a wait. */
     const bool exists = partition_is_sibling(partition) &&
                         UNLIKELY(atomic_load(&home_store_in(ctx->partitions)->stuck_index) != 0) &&
@@ -61,6 +64,15 @@ uint64_t shown_home_index(const struct command_context *ctx)
     const uint64_t newest = atomic_load(&store->newest_index);
     if (newest == UINT64_MAX || !find_last_changes(ctx, &shown)) return newest;
     return shown.index < newest ? shown.index : newest;
+}
+
+/* A table may still have the higher indexes of a log that a patch has cut back. */
+uint64_t shown_replica_index(const struct command_context *ctx)
+{
+    struct positions shown = {.is_of_replica = true};
+    const bool is_plain = find_last_changes(ctx, &shown);
+    const uint64_t applied = atomic_load(&home_store_in(ctx->partitions)->replica.applied);
+    return is_plain && shown.index < applied ? shown.index : applied;
 }
 
 struct session *shown_to(const struct shard *shard)

@@ -14,6 +14,9 @@
  * a read makes one if it finds something expired. */
 uint64_t shown_home_index(const struct command_context *ctx);
 
+/* The same for a plain read of home keys on a follower, by the entries that it has applied one by one. */
+uint64_t shown_replica_index(const struct command_context *ctx);
+
 /* Looks a key up without expiring it. False: it is absent, or no home key. */
 bool shown_peek_home_key(const struct command_context *ctx, struct slice name, struct entry *entry);
 

@@ -19,6 +19,17 @@
 
 struct home_image;
 
+/* For reads of a follower's copy (cluster/forward/replica_reads.c). Any thread may read it. */
+struct home_replica {
+    /* From the cluster thread. The first is cleared before anything but an entry changes a sibling. */
+    _Atomic bool is_readable;
+    _Atomic uint64_t generation; /* from 1; rises with each copy or patch. Within one, the log only grows */
+    _Atomic uint64_t committed;  /* an index of that log */
+    /* From shard 0, before it unlocks the siblings that it has changed. */
+    _Atomic uint64_t applied;         /* the index of the last entry */
+    _Atomic uint64_t patterns_digest; /* of the patterns as of that entry; 0: the keys are void */
+};
+
 struct home_store {
     struct partition partitions[PARTITION_COUNT];
     unsigned first, end; /* those that exist */
@@ -48,6 +59,8 @@ struct home_store {
     _Atomic uint64_t failed_term;
     /* Not 0: this node is the home, and cannot commit the entries after this one (cluster/home/commits.c). */
     _Atomic uint64_t stuck_index;
+
+    _Alignas(64) struct home_replica replica;
 
     /* For the end of the home log, and for `images`, which changes only with HOME_PARTITION locked too. */
     _Alignas(64) struct io_mutex lock;

@@ -284,6 +284,7 @@ SLOW = [
     waiting('home-storage', 130, 'test/blackbox/home/home_storage_test.py --server {server} --shards 2', parts=4),
     waiting('home-transactions', 5, 'test/blackbox/home/home_transactions_test.py --server {server} --shards 2'),
     waiting('read-waits', 15, 'test/blackbox/home/read_waits_test.py --server {server} --shards 2'),
+    waiting('replica-reads', 30, 'test/blackbox/home/replica_reads_test.py --server {server} --shards 2'),
     waiting('presets', 15, 'test/blackbox/home/presets_test.py --server {server} --shards 2'),
     # kubernetes
     busy('kubernetes-chart', 5, 'test/kubernetes/chart_test.py --server {server}', needs=PACKAGES,

@@ -136,6 +136,7 @@ static void on_command(struct process *m, const struct executed *x)
     const bool is_ours = x->argc > 1 && slice_begins(x->argv[1], "h:");
     const bool has_run =
         slice_begins(x->reply, ":") || slice_is_word(x->argv[0], "SET") || slice_is_word(x->argv[0], "GET");
+    if (x->ctx->command->flags & COMMAND_READONLY && x->ctx->session->is_readonly) return; /* reads.c */
     if (!is_ours || store_of(m)->writer_term || !has_run ||
         run_exempts(m->run, EXEMPT_LEASE_LOST, watch->is_lost))
         return;
@@ -287,7 +288,8 @@ void home_begin_generation(struct run *run)
     FOR_RUNNING(m, run) watch->founders |= watch->generation ? 0 : process_bit(m);
     watch->generation++;
     if (run->plan.settings.slots) /* the keys of a request need one slot */
-        snprintf(watch->prefix, sizeof watch->prefix, "h:{%s}%d:", apps_shared_tag(run, 0), watch->generation);
+        snprintf(watch->prefix, sizeof watch->prefix, "h:{%s}%d:", apps_shared_tag(run, 0),
+                 watch->generation);
     else
         snprintf(watch->prefix, sizeof watch->prefix, "h:%d:", watch->generation);
     watch->is_lost = watch->needs_all_voters = false;

@@ -7,7 +7,10 @@
  *
  * The oracle `linear`: no read finds a key in an earlier stage than a reply had shown before the read was
  * sent. That catches a stale read at once, and a read of an uncommitted change after a failover has undone
- * it. */
+ * it.
+ *
+ * With `reads=replicas`, each node also has a client that has sent READONLY. It may find an earlier stage,
+ * except of a key that it has set itself. What it finds counts as shown, so it must have been committed. */
 #include "sim/apps/home/home.h"
 
 #include <stdio.h>
@@ -37,6 +40,7 @@ struct flag_client {
 struct reads {
     struct buffer flags; /* of struct flag, in this generation */
     struct flag_client writers[RUN_NODES_MAX], readers[RUN_NODES_MAX][READERS];
+    struct flag_client replica_readers[RUN_NODES_MAX];
     int generation;
 };
 
@@ -63,6 +67,7 @@ static void follow_generation(struct run *run)
     for (int node = 0; node < run->plan.nodes; node++) {
         for (int i = 0; i < READERS; i++) app_close(&reads->readers[node][i].app);
         app_close(&reads->writers[node].app);
+        app_close(&reads->replica_readers[node].app);
         reads->writers[node].flag = 0;
     }
     reads->generation = home_generation(run);
@@ -94,15 +99,57 @@ static void hear_read(struct app *app, const struct answer *answer)
         check_read(app->process, reader->flag, reader->stage, answer->numbers[0] != 0);
 }
 
-static void send_read(struct process *m, struct flag_client *reader, int number)
+static void say_read(struct run *run, struct flag_client *reader)
 {
     static const char *const commands[] = {"GET", "MGET", "EXISTS", "STRLEN"};
+    app_say(&reader->app, "%s %sflag%d", commands[draw_between(&run->workload, 0, ARRAY_LEN(commands) - 1)],
+            home_prefix(run), reader->flag);
+}
+
+static void send_read(struct process *m, struct flag_client *reader, int number)
+{
     struct run *run = m->run;
     if (!number || !app_open(&reader->app, m, hear_read)) return;
     reader->flag = number;
     reader->stage = flag_at(run, number)->shown;
-    app_say(&reader->app, "%s %sflag%d", commands[draw_between(&run->workload, 0, ARRAY_LEN(commands) - 1)],
-            home_prefix(run), number);
+    say_read(run, reader);
+}
+
+static int add_flag(struct run *run)
+{
+    buffer_append(&reads_of(run)->flags, &(struct flag){0}, sizeof(struct flag));
+    return count_flags(run);
+}
+
+/* ---- readers of replicas. A batch is READONLY or a SET, and then a read ---- */
+
+static void hear_replica(struct app *app, const struct answer *answer)
+{
+    struct flag_client *reader = OWNER_OF(app, struct flag_client, app);
+    if (!answer || answer->is_error)
+        reader->stage = STAGE_UNSET; /* its SET may have failed, or the next connection knows nothing of it */
+    else if (!app->pending)
+        check_read(app->process, reader->flag, reader->stage, answer->numbers[0] != 0);
+}
+
+static void send_replica_read(struct process *m)
+{
+    struct run *run = m->run;
+    struct flag_client *reader = &reads_of(run)->replica_readers[m->index];
+    const int newest = reads_of(run)->writers[draw_between(&run->workload, 0, run->plan.nodes - 1)].flag;
+    if (!newest || !app_open(&reader->app, m, hear_replica)) return;
+    if (reader->stage == STAGE_SET && draw_one_in(&run->workload, 2)) {
+        app_say(&reader->app, "READONLY");        /* and its own key again */
+    } else if (draw_one_in(&run->workload, 40)) { /* seldom: a write holds it up during a fault */
+        reader->flag = add_flag(run);
+        reader->stage = STAGE_SET;
+        app_say(&reader->app, "SET %sflag%d 1", home_prefix(run), reader->flag);
+    } else {
+        reader->flag = newest;
+        reader->stage = STAGE_UNSET;
+        app_say(&reader->app, "READONLY");
+    }
+    say_read(run, reader);
 }
 
 /* ---- writers ---- */
@@ -115,7 +162,10 @@ static bool is_kept(int number)
 
 static void hear_write(struct app *app, const struct answer *answer)
 {
-    const struct flag_client *writer = OWNER_OF(app, struct flag_client, app);
+    struct flag_client *writer = OWNER_OF(app, struct flag_client, app);
+    /* A deletion would hide that a failover has undone a SET which a replica has shown. */
+    if ((!answer || answer->is_error) && app->process->run->plan.settings.reads == READS_REPLICAS)
+        writer->stage = STAGE_UNSET;
     if (!answer || answer->is_error) return;
     struct run *run = app->process->run;
     if (reads_of(run)->generation != home_generation(run)) return;
@@ -142,8 +192,7 @@ static void send_write(struct process *m)
         app_call(&writer->app, "DEL %sflag%d", home_prefix(run), writer->flag);
         return;
     }
-    buffer_append(&reads_of(run)->flags, &(struct flag){0}, sizeof(struct flag));
-    writer->flag = count_flags(run);
+    writer->flag = add_flag(run);
     writer->stage = STAGE_SET;
     app_call(&writer->app, "SET %sflag%d 1", home_prefix(run), writer->flag);
 }
@@ -166,6 +215,8 @@ static void on_tick(struct run *run)
     if (!run->has_load) return;
     FOR_RUNNING(m, run) {
         if (draw_one_in(&run->workload, 8)) send_write(m);
+        if (run->plan.settings.reads == READS_REPLICAS && draw_one_in(&run->workload, 2))
+            send_replica_read(m);
         if (!draw_one_in(&run->workload, 4)) continue;
         send_read(m, &reads->readers[m->index][READER_OF_OWN], reads->writers[m->index].flag);
         send_read(m, &reads->readers[m->index][READER_OF_ANY],

@@ -12,7 +12,7 @@
  *
  * Commands on home keys go to the home in the same way, whatever the map says (home_routes.c). Some commands
  * also wait for a round trip without a proxy (syncs.c): a listing of keys, and a change of scripts or of
- * subscriptions.
+ * subscriptions. A connection can ask to read this node's copy of them instead (replica_reads.c).
  *
  * A command that may block is *parked*: it has a window of its own and stays at the head of the client's
  * input. Its holder can then hand it back unexecuted, and it is routed again. A blocked pop runs only when

@@ -557,6 +557,12 @@ bool listing_find_commit(struct forward_shard *own, struct forward_client *clien
 bool listing_has_applied(const struct home_shared *home, struct home_shown commit); /* on a follower */
 bool listing_hides_home(const struct forward_shard *own); /* for command_context.hides_home */
 
+/* ---- replica_reads.c ---- */
+/* For a client that asks for a replica: the generation of the copy on which the command may run, or 0. */
+uint64_t replica_reads_find_copy(const struct forward_shard *own, const struct forward_client *client,
+                                 const struct forward_call *call);
+enum service_reply replica_reads_check_reply(struct forward_shard *own, struct forward_client *client);
+
 /* ---- code.c ---- */
 void code_changed(struct shard *shard, enum source_kind kind, uint64_t id);
 bool code_is_shared(struct forward_shard *own, struct forward_client *client); /* its last change */

@@ -491,7 +491,9 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     if (UNLIKELY(client->proxy.doubt.number != 0) && uses_keys &&
         !syncs_has_answered(own, client->proxy.source.node, client->proxy.doubt))
         return lack_holder(own, client, &call, "gets no answer from the client's node");
-    if (runs_at_once(own, client, &call)) return SERVICE_RUNS_HERE;
+    client->relay.replica_generation =
+        UNLIKELY(session_asks_for_replica(session)) ? replica_reads_find_copy(own, client, &call) : 0;
+    if (client->relay.replica_generation || runs_at_once(own, client, &call)) return SERVICE_RUNS_HERE;
     if (client->window && !joins_window(client, command)) return await_window(session);
     if (!client->relay.is_restarted) {
         client->relay.timeout_us = 0;

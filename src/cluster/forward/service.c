@@ -56,6 +56,7 @@ static bool is_needed(const struct forward_shard *own, const struct forward_clie
     return own->is_partial || client->window || client->watch.node || client->has_lost_watch ||
            client->session->block || client->session->waiter || client->relay.is_restarted ||
            client->relay.answers.were_asked || client->relay.holds_replies ||
+           client->relay.replica_generation ||
            (client->stuck_last_us && shard_monotonic_us(own->shard) < client->stuck_last_us + SWEEP_US) ||
            (client->tracked_links && client->session->tracking_mode) ||
            (client->write_count && since_write_us < KEEP_WRITES_US) ||
@@ -280,7 +281,9 @@ static enum service_reply check_reply(struct shard *shard, struct session *sessi
     struct forward_shard *own = forward_state(shard);
     struct forward_client *client = forward_client_of(session);
     if (LIKELY(!client || !client->relay.holds_replies)) return SERVICE_REPLY_GOES;
-    client->relay.holds_replies = !code_is_shared(own, client) ||
+    const enum service_reply of_replica = replica_reads_check_reply(own, client);
+    if (of_replica == SERVICE_REPLY_IS_LOST) return of_replica;
+    client->relay.holds_replies = of_replica == SERVICE_REPLY_WAITS || !code_is_shared(own, client) ||
                                   !messages_subscriptions_are_known(own, client) ||
                                   !has_event_sources(own, client);
     own->holds_replies |= client->relay.holds_replies;

@@ -12,8 +12,7 @@ bool events_pair_commits(const struct cluster_thread *t, unsigned home, unsigned
            __builtin_popcountll(voters);
 }
 
-/* As far as this node can tell. */
-static uint64_t committed_index(const struct cluster_thread *t)
+uint64_t home_committed_index(const struct cluster_thread *t)
 {
     const struct home_thread *own = t->home;
     const struct lease_status *status = own->status;
@@ -93,7 +92,7 @@ static bool post_some(struct cluster_thread *t, uint64_t last_index)
 void events_step(struct cluster_thread *t)
 {
     struct home_ring *ring = &t->home->ring;
-    const uint64_t committed = committed_index(t);
+    const uint64_t committed = home_committed_index(t);
     const bool has_messages = ring->last_message > ring->announced && ring->last_message > ring->loaded;
     DCHECK(committed <= ring->newest.index);  /* E6 */
     if (ring->announced < ring->base.index) { /* the ring's bound has taken them */

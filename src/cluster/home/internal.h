@@ -146,6 +146,13 @@ struct home_commits {
     int64_t since_us; /* the next entry has waited since then */
 };
 
+/* readable.c. */
+struct home_replica_progress {
+    enum { REPLICA_SWITCHES, REPLICA_APPLIES, REPLICA_IS_WHOLE } state;
+    uint64_t letters; /* that shard 0 has to carry out before the copy is whole */
+    uint64_t floor;
+};
+
 struct home_thread {
     struct lease *lease; /* NULL until the data is loaded */
     const struct lease_status *status;
@@ -169,6 +176,7 @@ struct home_thread {
     struct home_disk disk;
     struct home_health health;
     struct home_commits commits;
+    struct home_replica_progress replica;
 };
 
 static inline void home_letters_add(struct home_letters *letters, struct home_letter *letter)
@@ -255,6 +263,10 @@ void health_tick(struct cluster_thread *t);
 /* ---- commits.c ---- */
 void commits_step(struct cluster_thread *t, const struct lease_facts *facts); /* after the lease's step */
 
+/* ---- readable.c ---- */
+void readable_begin_switch(struct cluster_thread *t); /* before shard 0 gets the first letter of it */
+void readable_step(struct cluster_thread *t);         /* after the lease's step, and before a term opens */
+
 /* ---- publish.c: what other threads see ---- */
 void home_publish_commit(struct cluster_thread *t);                     /* after each step of the lease */
 void home_publish_followers(struct cluster_thread *t, uint64_t stored); /* this node's index */
@@ -263,6 +275,7 @@ void home_publish_status(struct cluster_thread *t);
 /* ---- events.c ---- */
 /* Is an entry committed as soon as these two have received it? */
 bool events_pair_commits(const struct cluster_thread *t, unsigned home, unsigned follower);
+uint64_t home_committed_index(const struct cluster_thread *t); /* as far as this node can tell */
 /* Entries are skipped: closes the subscribers of keyspace events, or all. */
 void events_lose(struct cluster_thread *t, bool has_messages);
 void events_step(struct cluster_thread *t); /* before the ring is trimmed */

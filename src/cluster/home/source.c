@@ -117,8 +117,10 @@ static bool take_entries(struct cluster_link *link, struct reader *reader)
     return true;
 }
 
-static struct home_letter *create_begin(const struct home_thread *own)
+static struct home_letter *begin_switch(struct cluster_thread *t)
 {
+    const struct home_thread *own = t->home;
+    readable_begin_switch(t);
     const bool is_patch = own->source.state == SOURCE_STAGES_PATCH;
     struct home_letter *letter =
         home_letter_create(is_patch ? HOME_PATCH_BEGIN : HOME_COPY_BEGIN, SLICE(""), SLICE(""));
@@ -136,7 +138,7 @@ static bool begin_copy(struct cluster_thread *t, bool is_patch, struct reader *r
     stage_drop(t);
     own->source.state = is_patch ? SOURCE_STAGES_PATCH : SOURCE_STAGES_COPY;
     if (is_patch || (own->ring.newest.term && !MUTANT(home_copy_erases_first))) return true;
-    struct home_letter *letter = create_begin(own);
+    struct home_letter *letter = begin_switch(t);
     if (!letter) return false;
     home_post(t, letter);
     home_ring_reset(&own->ring, (struct home_mark){0});
@@ -173,7 +175,7 @@ static bool end_copy(struct cluster_link *link, struct reader *reader)
     if (!end) return false;
     if (source->state == SOURCE_FILLS)
         home_post(t, end);
-    else if (!stage_post(t, create_begin(own), end))
+    else if (!stage_post(t, begin_switch(t), end))
         return false;
     atomic_fetch_add(source->state == SOURCE_STAGES_PATCH ? &home->patches_taken : &home->copies_taken, 1);
     /* A copy or patch has no events. */

@@ -98,6 +98,7 @@ static void restart_lease(struct cluster_thread *t, struct home_mark mark)
     if (ring->last_event > ring->announced && ring->last_event > ring->loaded)
         events_lose(t, ring->last_message > ring->announced && ring->last_message > ring->loaded);
     lease_restart(t->home->lease, t->now_us);
+    readable_begin_switch(t);
     t->home->everywhere = 0;
     home_ring_reset(&t->home->ring, mark);
 }
@@ -270,6 +271,7 @@ static void home_step(struct cluster_thread *t)
     commits_step(t, &facts);
     if (own->status->wants_detach) detach(t);
     disk_step(t);
+    readable_step(t);
     steer_writer(t);
     streams_step(t);
     source_step(t);

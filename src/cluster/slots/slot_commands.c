@@ -3,11 +3,28 @@
 
 #include "base/crc.h"
 
-/* ASKING, READONLY and READWRITE change nothing: every holder takes reads and writes, and a node serves a
- * partition only once it has all of it. */
-void cmd_cluster_connection_mode(struct command_context *ctx)
+/* It changes nothing: a node serves a partition only once it has all of it. */
+void cmd_asking(struct command_context *ctx)
 {
     if (topology_is_shown(ctx)) reply_ok(ctx->reply);
+}
+
+/* Every holder takes reads and writes, so this matters only for home keys (forward/replica_reads.c). */
+static void set_readonly(struct command_context *ctx, bool is_readonly)
+{
+    if (!ctx->config->cluster_replica_reads && !ctx->session->is_readonly && !topology_is_shown(ctx)) return;
+    if (!ctx->in_script) ctx->session->is_readonly = is_readonly;
+    reply_ok(ctx->reply);
+}
+
+void cmd_readonly(struct command_context *ctx)
+{
+    set_readonly(ctx, true);
+}
+
+void cmd_readwrite(struct command_context *ctx)
+{
+    set_readonly(ctx, false);
 }
 
 /* With a replication factor, this is how an operator finds a key in CLUSTER PLACEMENT. */

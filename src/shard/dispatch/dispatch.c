@@ -96,6 +96,7 @@ static inline void finish(struct session *session)
     session->messages.need_log = false;
     if (LIKELY(!session->relay)) return;
     session->relay->is_restarted = false;
+    session->relay->replica_generation = 0;
     if (session->relay->answers.were_asked) relay_forget_answers(session->relay);
 }
 

@@ -4,6 +4,7 @@
 #include "base/mark.h"
 #include "base/mutant.h"
 #include "command/key_window.h"
+#include "session/relay.h"
 #include "shard/home_access.h"
 #include "shard/migrate/migrate.h"
 #include "store/mutate/carry.h"
@@ -69,6 +70,14 @@ static inline bool has_missed_home(const struct shard *shard, const struct sessi
            (HOME_NEEDED | HOME_LISTED);
 }
 
+/* Likewise, a copy or patch may have begun. It cannot change a partition that is locked. */
+static inline bool has_missed_replica(const struct shard *shard, const struct session *session)
+{
+    const uint64_t generation = session->relay ? session->relay->replica_generation : 0;
+    return UNLIKELY(generation != 0) && session->phase != SESSION_BEGUN &&
+           generation != home_readable_generation(&shard->ctx);
+}
+
 static enum stage route_again(struct shard *shard, struct session *session)
 {
     if (shard->excludes) take_end_exclusive(shard, &(struct bitmap256){0});
@@ -105,6 +114,7 @@ enum stage lock_several(struct shard *shard, struct session *session, const stru
     if (!session->carry && /* which has them all */
         !(changes ? wait_take(shard, session, &wanted) : take_several(shard, session, &wanted)))
         return STAGE_WAITS;
+    if (may_be_home && has_missed_replica(shard, session)) return route_again(shard, session);
     if (has_missed_home(shard, session, request, argv)) return route_again(shard, session);
     if (offer_waits_delay(shard, request)) return STAGE_WAITS;
     dispatch_context(shard, session, request->command, argv, (int)request->argc);

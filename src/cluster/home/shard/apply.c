@@ -50,6 +50,14 @@ static void log_entry(struct home_shard *own, const struct home_entry *entry, st
     if (home_entry_sets_load(entry)) home_publish_load(own);
 }
 
+/* Only a sibling that has had replica reads has a table of its last changes. */
+static void stamp_changes(struct home_shard *own, const struct bitmap256 *changed, uint64_t index)
+{
+    atomic_store_explicit(&own->store->replica.applied, index, memory_order_release);
+    for (int id = bitmap_next(changed, 0); id >= 0; id = bitmap_next(changed, (unsigned)id + 1))
+        last_changes_stamp(&own->store->partitions[id], index);
+}
+
 static bool apply_entry(struct home_shard *own, const struct home_letter *letter)
 {
     const struct slice bytes = home_letter_bytes(letter);
@@ -65,6 +73,7 @@ static bool apply_entry(struct home_shard *own, const struct home_letter *letter
         log_entry(own, &entry, bytes);
     else
         home_break(own);
+    stamp_changes(own, &changed, own->store->mark.index);
     home_unlock_siblings(own, changed);
     return true;
 }
@@ -143,11 +152,11 @@ static bool sweep(struct home_shard *own, bool opens)
         struct partition *sibling = home_lock_sibling(own, (unsigned)id);
         if (!sibling) continue;
         sibling->is_replica = !opens;
+        last_changes_stop(sibling);
         if (opens) {
             last_changes_start(sibling, 0); /* `settings_index` covers earlier terms */
             partition_look_at(sibling, partition_next_expiry_ms(sibling));
         } else {
-            last_changes_stop(sibling);
             invalidate_caches(own, (unsigned)id); /* it may not hear of the next changes */
         }
         home_unlock_sibling(own, (unsigned)id);

@@ -90,10 +90,11 @@ void home_take_record(struct shard *shard, const struct record *record)
     struct home_shard *own = home_state(shard);
     struct home_store *store = own->store;
     const bool is_replica = store->partitions[record->partition].is_replica;
+    if (store->partitions[record->partition].last_changes)
+        last_changes_note_record(&store->partitions[record->partition], record);
     if (is_replica && LIKELY(!atomic_load(&store->has_images))) return;
     struct home_operation *operation = is_replica ? NULL : home_operation(own);
     if (operation) bitmap_add(&operation->partitions, record->partition);
-    last_changes_note_record(&store->partitions[record->partition], record);
     if (UNLIKELY(home_record_is_of_all(record)) &&
         home_record_is_repeated(store, record, shard_env(shard)->changed->key.db))
         return;

@@ -27,6 +27,7 @@ bool home_open(struct node *node, const struct config *config)
     home_report_start(node, config);
     if (!shared->store) return false;
     shared->store->flush = flush_for;
+    atomic_init(&shared->store->replica.generation, 1);
     for (unsigned p = 0; p < PARTITION_COUNT; p++)
         node->partitions[p]->sibling = &shared->store->partitions[p];
     return shared->work && home_settings_open(shared, config);
@@ -68,6 +69,7 @@ void home_break(struct home_shard *own)
     if (work->is_broken) return;
     work->is_broken = true;
     atomic_store(&own->store->is_open, false);
+    atomic_store(&own->store->replica.patterns_digest, 0);
     home_log_break(own);
     home_copy_cancel(work, UINT64_MAX);
     own->store->mark = (struct home_mark){0};
@@ -116,14 +118,21 @@ static enum service_reply judge(const struct home_shard *own, struct home_shown 
     return may_come ? SERVICE_REPLY_WAITS : SERVICE_REPLY_IS_LOST;
 }
 
+void home_await_commit(struct shard *shard)
+{
+    struct home_shard *own = home_state(shard);
+    if (own->holds_replies) return;
+    own->holds_replies = true;
+    atomic_fetch_or(&own->shared->reply_waiters, UINT64_C(1) << shard_index(shard));
+}
+
 static enum service_reply check_reply(struct shard *shard, struct session *session)
 {
     struct home_shard *own = home_state(shard);
     if (!session->home_shown.term) return SERVICE_REPLY_GOES;
     enum service_reply verdict = judge(own, session->home_shown);
     if (verdict == SERVICE_REPLY_WAITS && !own->holds_replies) {
-        own->holds_replies = true;
-        atomic_fetch_or(&own->shared->reply_waiters, UINT64_C(1) << shard_index(shard));
+        home_await_commit(shard);
         verdict = judge(own, session->home_shown); /* it may have missed the news */
     }
     if (verdict == SERVICE_REPLY_GOES) session->home_shown = (struct home_shown){0};

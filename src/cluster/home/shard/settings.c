@@ -115,6 +115,7 @@ void home_settings_changed(struct home_shard *own)
     }
     home_keys_release(moves->keys);
     moves->keys = keys;
+    atomic_store(&own->store->replica.patterns_digest, keys->digest);
     home_settings_allow_eviction(own);
     home_view_take_logged(own->shared, settings);
     compare_with_own(own);
