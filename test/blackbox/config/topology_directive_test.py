@@ -143,7 +143,7 @@ def doctor_names_settings_that_contradict_it(t):
 
     for name, factor in ('partitioned', 'all'), ('active-active', 2):
         s = lone_member(t, '--topology', name)
-        insist(s, 'DBSIZE')
+        wait_for(lambda s=s: s.conn().call('DBSIZE'), (':', 0), 'it has given up its seed')
         equal(conflict(s), '')
         s.conn()('CONFIG', 'SET', 'cluster-replication-factor', factor)
         wait_for(lambda s=s: conflict(s), lambda text: 'but cluster-replication-factor' in text)
