@@ -136,7 +136,8 @@ static void on_command(struct process *m, const struct executed *x)
     const bool is_ours = x->argc > 1 && slice_begins(x->argv[1], "h:");
     const bool has_run =
         slice_begins(x->reply, ":") || slice_is_word(x->argv[0], "SET") || slice_is_word(x->argv[0], "GET");
-    if (x->ctx->command->flags & COMMAND_READONLY && x->ctx->session->is_readonly) return; /* reads.c */
+    const struct session *session = x->ctx->session; /* NULL: a blocked command is served */
+    if (x->ctx->command->flags & COMMAND_READONLY && session && session->is_readonly) return; /* reads.c */
     if (!is_ours || store_of(m)->writer_term || !has_run ||
         run_exempts(m->run, EXEMPT_LEASE_LOST, watch->is_lost))
         return;
