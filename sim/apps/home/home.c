@@ -11,6 +11,7 @@
 #include "cluster/inspect.h"
 #include "command/key/digest.h"
 #include "persist/wal/log.h"
+#include "session/relay.h"
 #include "shard/shard.h"
 #include "sim/nemesis/nemesis.h"
 #include "store/home.h"
@@ -137,7 +138,7 @@ static void on_command(struct process *m, const struct executed *x)
     const bool has_run =
         slice_begins(x->reply, ":") || slice_is_word(x->argv[0], "SET") || slice_is_word(x->argv[0], "GET");
     const struct session *session = x->ctx->session; /* NULL: a blocked command is served */
-    if (x->ctx->command->flags & COMMAND_READONLY && session && session->is_readonly) return; /* reads.c */
+    if (session && session->relay && session->relay->replica_generation) return; /* reads.c checks it */
     if (!is_ours || store_of(m)->writer_term || !has_run ||
         run_exempts(m->run, EXEMPT_LEASE_LOST, watch->is_lost))
         return;
