@@ -24,6 +24,9 @@ struct io_ops {
 
     int (*wait)(struct io *io, int64_t deadline_us, struct io_completion *out, int max);
     void (*wake)(struct io *io);
+    /* For guests (loop.h), so only real backends have it. Each edge on `fd` ends the sleep, and sets
+     * `guest.has_edge`. -1: no more. If it fails, it clears `guest.watches`. */
+    void (*watch)(struct io *io, int fd);
 
     int (*listen_tcp)(struct io *io, const char *address, uint16_t port, int backlog, void *user,
                       struct io_listener **out);
@@ -79,6 +82,13 @@ struct io_ops {
     int64_t (*disk_free)(struct io *io, const char *path);
 };
 
+/* An io whose thread runs another one's loop (loop.h). */
+struct io_guest {
+    struct io_loop *of; /* NULL: it is no guest now */
+    bool asks, awaits_answer, watches, has_edge;
+    bool found_taken; /* at its last attempt, another thread was running the loop */
+};
+
 struct io {
     const struct io_ops *ops;
     struct io_world *world;
@@ -86,6 +96,9 @@ struct io {
     int (*wait)(struct io *io, int64_t deadline_us, struct io_completion *out, int max);
     struct tls_layer *tls; /* NULL: it never had one */
     size_t receive_bytes;  /* as asked for: a backend follows when a turn begins */
+    struct io_guest guest;
+    struct io_loop *loop; /* NULL: it is not shared */
+    struct wake *wake;    /* of a real backend */
 };
 
 struct io_conn {
@@ -121,10 +134,18 @@ struct io_world *io_uring_world_create(bool at_its_best, int *error);
 /* For tests: makes ios that receive one by one although (or not although) multishot would be safe here. */
 void io_uring_set_multishot(struct io_world *world, bool on);
 
+struct io *io_begin(struct io *io); /* completes what a backend has created; passes NULL on */
+
+/* os/loop.c */
+int loop_wait_as_guest(struct io *own, int64_t deadline_us, struct io_completion *out, int max);
+bool loop_take_events(struct io_loop *loop); /* false: there is no need to ask epoll */
+void loop_destroy(struct io_loop *loop);
+
 /* io_tls.c: sockets that speak TLS, and an io's layer for them. */
 bool tls_is_socket(io_socket socket);
 struct io_conn *tls_attach(struct io *io, io_socket socket, void *user);
 void tls_discard(struct io *io, io_socket socket);
+bool tls_has_work(const struct io *io);          /* its next io_wait() must not sleep */
 void tls_layer_destroy(struct tls_layer *layer); /* after its io: closes nothing, frees all */
 
 #endif

@@ -41,6 +41,7 @@ void io_stall(struct io *io, int64_t us)
 
 int io_wait(struct io *io, int64_t deadline_us, struct io_completion *out, int max)
 {
+    if (UNLIKELY(io->guest.of != NULL)) return loop_wait_as_guest(io, deadline_us, out, max);
     return io->wait(io, deadline_us, out, max);
 }
 void io_set_receive_bytes(struct io *io, size_t bytes)
@@ -259,7 +260,10 @@ void io_world_destroy(struct io_world *world)
 }
 struct io *io_create(struct io_world *world, int *error)
 {
-    struct io *io = world->ops->create(world, error);
+    return io_begin(world->ops->create(world, error));
+}
+struct io *io_begin(struct io *io)
+{
     if (io == NULL) return NULL;
     io->wait = io->ops->wait;
     io->receive_bytes = IO_RECEIVE_BYTES_FIRST;
@@ -268,6 +272,7 @@ struct io *io_create(struct io_world *world, int *error)
 void io_destroy(struct io *io)
 {
     struct tls_layer *tls = io->tls;
+    if (io->loop != NULL) loop_destroy(io->loop);
     io->ops->destroy(io);
     if (tls != NULL) tls_layer_destroy(tls);
 }

@@ -15,7 +15,7 @@
 #define EPOLL_HELPERS         4
 
 /* What `epoll_event.data.ptr` points to. */
-enum target_kind { TARGET_WAKE, TARGET_LISTENER, TARGET_CONN };
+enum target_kind { TARGET_WAKE, TARGET_WATCHED, TARGET_LISTENER, TARGET_CONN };
 struct target {
     enum target_kind kind;
 };
@@ -43,7 +43,9 @@ struct epoll_io {
         unsigned files;             /* that are open */
     } helpers[EPOLL_HELPERS];
     struct file_request *files_done; /* taken from a helper, not yet put out */
-    struct target wake_target;
+    struct target wake_target, watched_target;
+    int watched_fd;       /* -1: none */
+    bool has_more_events; /* than the last epoll_wait had room for */
     struct epoll_event events[EPOLL_EVENTS_MAX];
 };
 
@@ -76,6 +78,12 @@ static inline struct epoll_io *epoll_of(struct io *io)
 {
     return (struct epoll_io *)io;
 }
+
+/* io_epoll.c */
+struct io *epoll_create_io(struct io_world *world, int *error);
+/* The first half of an io_wait(), for a thread that then sleeps elsewhere until `epoll_fd` is readable.
+ * False: it must not sleep. */
+bool epoll_rest(struct epoll_io *e);
 
 /* epoll_conn.c. Those with `out` return the new count. */
 void epoll_note_conn(struct epoll_io *e, struct target *target, uint32_t events);

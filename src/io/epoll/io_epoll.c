@@ -36,6 +36,8 @@ static void note_events(struct epoll_io *e, int count)
             epoll_note_conn(e, t, e->events[i].events);
         else if (t->kind == TARGET_LISTENER)
             epoll_note_listener(e, t);
+        else if (t->kind == TARGET_WATCHED)
+            e->base.guest.has_edge = true;
     }
 }
 
@@ -77,6 +79,33 @@ static void poll_until(struct epoll_io *e, int64_t deadline_us, bool may_sleep)
     note_events(e, count);
 }
 
+/* A shared io never sleeps here, and its watcher knows whether there are events. */
+static void poll_shared(struct epoll_io *e)
+{
+    wake_take(&e->wake); /* first: whoever has seen an event wakes it afterwards */
+    if (!loop_take_events(e->base.loop) && !e->has_more_events) return;
+    const int count = poll_events(e, 0);
+    e->has_more_events = count < 0 || count == EPOLL_EVENTS_MAX;
+    note_events(e, count);
+}
+
+bool epoll_rest(struct epoll_io *e)
+{
+    epoll_send_all(e);
+    epoll_connect_known(e);
+    return !work_is_waiting(e) && !e->has_more_events && wake_may_sleep(&e->wake);
+}
+
+static void epoll_watch(struct io *io, int fd)
+{
+    struct epoll_io *e = epoll_of(io);
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data.ptr = &e->watched_target};
+    if (e->watched_fd >= 0) epoll_ctl(e->epoll_fd, EPOLL_CTL_DEL, e->watched_fd, NULL);
+    const bool is_added = fd >= 0 && epoll_ctl(e->epoll_fd, EPOLL_CTL_ADD, fd, &event) == 0;
+    e->watched_fd = is_added ? fd : -1;
+    io->guest.watches = is_added;
+}
+
 /* While nothing is in it. */
 static void resize_arena(struct epoll_io *e)
 {
@@ -101,7 +130,10 @@ static int epoll_turn(struct io *io, int64_t deadline_us, struct io_completion *
     epoll_send_all(e);
     epoll_connect_known(e);
     int n = epoll_put_done(e, &e->done, out, 0, max);
-    poll_until(e, deadline_us, n == 0 && !work_is_waiting(e));
+    if (UNLIKELY(io->loop != NULL))
+        poll_shared(e);
+    else
+        poll_until(e, deadline_us, n == 0 && !work_is_waiting(e));
     n = epoll_put_done(e, &e->done_lazy, out, n, max);
     n = epoll_put_done(e, &e->done, out, n, max);
     n = epoll_put_files(e, out, n, max);
@@ -164,6 +196,7 @@ static const struct io_ops epoll_ops = {
     .stall = epoll_stall,
     .wait = epoll_turn,
     .wake = epoll_wake,
+    .watch = epoll_watch,
     .listen_tcp = epoll_listen_tcp,
     .listen_unix = epoll_listen_unix,
     .unlisten = epoll_unlisten,
@@ -210,7 +243,7 @@ static const struct io_ops epoll_ops = {
     .disk_free = posix_disk_free,
 };
 
-static struct io *epoll_create_io(struct io_world *world, int *error)
+struct io *epoll_create_io(struct io_world *world, int *error)
 {
     struct epoll_io *e = calloc(1, sizeof(*e));
     *error = -ENOMEM;
@@ -218,7 +251,10 @@ static struct io *epoll_create_io(struct io_world *world, int *error)
     e->base.ops = &epoll_ops;
     e->base.world = world;
     e->accept_retry_us = INT64_MAX;
+    e->base.wake = &e->wake;
     e->wake_target.kind = TARGET_WAKE;
+    e->watched_target.kind = TARGET_WATCHED;
+    e->watched_fd = -1;
     struct list *lists[] = {&e->conns,     &e->listeners, &e->readable,   &e->sending,
                             &e->done_lazy, &e->done,      &e->acceptable, &e->asking};
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) list_init(lists[i]);

@@ -567,6 +567,11 @@ static bool is_deserted(const struct tls_layer *t)
     return list_empty(&t->conns) && list_empty(&t->handshakes);
 }
 
+bool tls_has_work(const struct io *io)
+{
+    return io->tls != NULL && (!list_empty(&io->tls->ready) || !list_empty(&io->tls->done));
+}
+
 static int tls_wait(struct io *io, int64_t deadline_us, struct io_completion *out, int max)
 {
     struct tls_layer *t = io->tls;
@@ -595,7 +600,7 @@ static int tls_wait(struct io *io, int64_t deadline_us, struct io_completion *ou
     n = put_done(t, out, n, max);
     n = work_for_a_slice(t, out, n, max);
     n = put_done(t, out, n, max);
-    if (!list_empty(&t->ready) || !list_empty(&t->done) || is_deserted(t)) io_wake(io);
+    if (tls_has_work(io) || is_deserted(t)) io_wake(io);
     return n;
 }
 

@@ -34,6 +34,32 @@ static void arm_wake(struct uring_io *u)
     u->wake_armed = true;
 }
 
+static void arm_watch(struct uring_io *u)
+{
+    if (u->watched_fd < 0 || u->watch_armed) return;
+    struct io_uring_sqe *sqe = uring_entry(u, IORING_OP_POLL_ADD, u->watched_fd, TAG_WATCH);
+    sqe->poll32_events = POLLIN;
+    sqe->len = IORING_POLL_ADD_MULTI;
+    u->watch_armed = true;
+}
+
+static void uring_watch(struct io *io, int fd)
+{
+    struct uring_io *u = uring_of(io);
+    u->watched_fd = fd;
+    if (fd < 0 && u->watch_armed) uring_cancel(u, &u->watch_cancellation, TAG_WATCH);
+    arm_watch(u);
+}
+
+static void on_watch(struct uring_io *u, const struct io_uring_cqe *cqe)
+{
+    if (cqe->res > 0 && u->watched_fd >= 0) u->base.guest.has_edge = u->woken = true;
+    if (cqe->flags & IORING_CQE_F_MORE) return;
+    u->watch_armed = false;
+    list_remove(&u->watch_cancellation.link);
+    arm_watch(u);
+}
+
 static void arm_first(struct uring_io *u, struct list *conns, int count)
 {
     while (!list_empty(conns) && count-- > 0) {
@@ -78,6 +104,7 @@ static int handle(struct uring_io *u, const struct io_uring_cqe *cqe, struct io_
     case TAG_CONNECT: uring_on_connect(u, object, cqe->res); return n;
     case TAG_ACCEPT: return uring_on_acceptable(u, out, n, max);
     case TAG_FILE: return uring_on_file(u, object, cqe->res, out, n);
+    case TAG_WATCH: on_watch(u, cqe); return n;
     case TAG_WAKE:
         u->woken = true;
         if (!(cqe->flags & IORING_CQE_F_MORE)) u->wake_armed = false;
@@ -178,6 +205,7 @@ static const struct io_ops uring_ops = {
     .stall = uring_stall,
     .wait = uring_turn,
     .wake = uring_wake,
+    .watch = uring_watch,
     .listen_tcp = uring_listen_tcp,
     .listen_unix = uring_listen_unix,
     .unlisten = uring_unlisten,
@@ -233,7 +261,9 @@ static struct io *uring_create(struct io_world *world, int *error)
     u->base.world = world;
     u->multishot = ((struct uring_world *)world)->multishot;
     u->accept_retry_us = INT64_MAX;
-    u->listeners_fd = -1;
+    u->base.wake = &u->wake;
+    u->listeners_fd = u->watched_fd = -1;
+    list_init(&u->watch_cancellation.link);
     struct list *lists[] = {&u->conns,   &u->listeners, &u->done,          &u->done_lazy,
                             &u->starved, &u->asking,    &u->cancellations, &u->resting};
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) list_init(lists[i]);

@@ -30,12 +30,19 @@ enum uring_tag {
     TAG_SEND,
     TAG_CONNECT,
     TAG_FILE,
+    TAG_WATCH, /* the poll of watched_fd; it has no object */
     TAG_MASK = 15
 };
 
 struct uring_world {
     struct io_world base;
     bool multishot; /* see uring_probe.c */
+};
+
+/* Linked from uring_cancel() until its owner unlinks it, at the operation's last completion. */
+struct uring_cancellation {
+    struct list link;
+    uint64_t user_data;
 };
 
 struct uring_io {
@@ -53,6 +60,9 @@ struct uring_io {
     bool accept_armed;       /* the ring polls it */
     int64_t cancel_again_us; /* when to repeat the cancellations, while there are any */
     struct list cancellations;
+    int watched_fd; /* -1: none */
+    bool watch_armed;
+    struct uring_cancellation watch_cancellation;
     struct list conns, listeners;
     struct list done;      /* conns with completions to put out */
     struct list done_lazy; /* conns whose only completion is that of io_send_lazy() */
@@ -79,12 +89,6 @@ struct uring_listener {
     struct posix_socket_file file; /* removed with the listener */
     int fd;
     uint16_t port;
-};
-
-/* Linked from uring_cancel() until its owner unlinks it, at the operation's last completion. */
-struct uring_cancellation {
-    struct list link;
-    uint64_t user_data;
 };
 
 struct uring_conn {
