@@ -131,6 +131,7 @@ void log_file_begin(struct log *log, struct log_file *file, log_then *then)
     file->made_as = file->name;
     file->made_as.is_new = true;
     bool is_spare = !file->name.is_image && log_spare_take(log, &file->made_as);
+    if (!file->name.is_image) log->spares.written_bytes = is_spare ? log->segment_bytes : 0;
     log_name_write(&file->made_as, log->folder, path);
     ask(log, file, then, opened);
     file->file =
@@ -165,7 +166,7 @@ void log_file_sync(struct log *log, struct log_file *file, log_then *then)
     io_file_sync(file->file, file);
 }
 
-void log_file_write_zeros(struct log *log, struct log_file *file, uint64_t len, log_then *then)
+void log_file_write_zeros(struct log *log, struct log_file *file, uint64_t at, uint64_t len, log_then *then)
 {
     static const uint8_t zeros[LOG_ZEROS_MAX / IO_FILE_SLICES_MAX];
     struct io_slice slices[IO_FILE_SLICES_MAX];
@@ -173,8 +174,7 @@ void log_file_write_zeros(struct log *log, struct log_file *file, uint64_t len, 
     for (uint64_t left = len; left; left -= slices[count++].len)
         slices[count] = (struct io_slice){zeros, left < sizeof zeros ? left : sizeof zeros};
     ask(log, file, then, end);
-    io_file_write(file->file, slices, count, file->bytes, file);
-    file->bytes += len;
+    io_file_write(file->file, slices, count, at, file);
 }
 
 static void closed(struct log *log, struct log_file *file, int64_t result)

@@ -18,9 +18,9 @@ void log_file_write(struct log *log, struct log_file *file, log_then *then);
 /* ... and syncs: io_file_store(). */
 void log_file_store(struct log *log, struct log_file *file, log_then *then);
 void log_file_sync(struct log *log, struct log_file *file, log_then *then);
-/* Appends so many zeros. */
-#define LOG_ZEROS_MAX (1u << 20)
-void log_file_write_zeros(struct log *log, struct log_file *file, uint64_t len, log_then *then);
+/* Behind its end, which stays where it is. */
+#define LOG_ZEROS_MAX (256u << 10)
+void log_file_write_zeros(struct log *log, struct log_file *file, uint64_t at, uint64_t len, log_then *then);
 /* From made_as to its name. */
 void log_file_rename(struct log *log, struct log_file *file, log_then *then);
 void log_file_close(struct log *log, struct log_file *file, log_then *then);
@@ -31,7 +31,7 @@ void log_clean(struct log *log);
 void log_clean_some(struct log *log);
 
 /* ---- spare.c ---- */
-void log_spare_step(struct log *log);   /* sees to it that there will be one */
+bool log_spare_extend(struct log *log); /* true: it has begun to write zeros into the segment */
 void log_spare_forget(struct log *log); /* all, unless they are wanted */
 bool log_spare_is(const struct log *log, const struct log_name *name);
 /* Takes one, to become a segment. False: there is none. */

@@ -10,6 +10,7 @@
 #include "base/check.h"
 #include "base/mutant.h"
 #include "base/span.h"
+#include "io/loop.h"
 #include "persist/wal/failure.h"
 #include "persist/wal/cancel.h"
 
@@ -56,9 +57,9 @@ void log_set_synced(struct log *log, uint64_t epoch)
                                   log->base.number,   log->place.image_bytes, log->segment_bytes};
     notice_write(log->view, &view, sizeof view);
     atomic_store(&log->durable, epoch);
-    struct io *waiter = atomic_exchange(&log->sync_waiter, NULL);
-    if (waiter) io_wake(waiter);
     log->host.changed(log->host.context);
+    struct io *waiter = atomic_exchange(&log->sync_waiter, NULL);
+    if (waiter) io_loop_help(waiter);
 }
 
 /* ---- failure ---- */
@@ -230,6 +231,7 @@ static bool take(struct log *log)
     log->take_us = sooner(sooner(log->now_us - since_us, IDLE_US) * TAKE_BYTES / bytes, TAKE_US);
     if (log->take_us < TAKE_MIN_US) log->take_us = TAKE_MIN_US;
     log->segment.chunks = units;
+    log->spares.last_write_bytes = (uint64_t)bytes;
     if (!log->unsynced_us) log->unsynced_us = since_us;
     return true;
 }
@@ -373,7 +375,7 @@ static void flow(struct log *log, bool looks)
             begin_sync(log, synced);
             return;
         }
-        if (gathers(log)) return;
+        if (log_spare_extend(log) || gathers(log)) return;
     }
     bool takes = looks || log->ended || syncs_at_once(log) || log->now_us >= log->taken_us + log->take_us;
     if (takes && take(log))
@@ -706,12 +708,11 @@ bool log_get_up(struct log *log, int64_t until_us)
     log_image_step(log);
     flow(log, false);
     log_clean_some(log);
-    log_spare_step(log);
     log_set_gates(log);
     note_resumed(log, rests);
-    const struct log_file *files[] = {&log->segment, &log->image, &log->trash.file, &log->spares.made};
+    const struct log_file *files[] = {&log->segment, &log->image, &log->trash.file};
     bool works = atomic_load(&log->image_state) == LOG_IMAGE_BACKED_UP;
-    for (int i = 0; i < 4; i++) works |= files[i]->then || files[i]->file;
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) works |= files[i]->then || files[i]->file;
     if (works || !atomic_load(&log->stop) || log->state != LOG_OFF) return true;
     atomic_store(&log->has_ended, true);
     log->host.changed(log->host.context);

@@ -118,8 +118,8 @@ struct log_trash {
 struct log_spares {
     struct log_name ready[LOG_SPARES_MAX];
     unsigned count;
-    struct log_file made; /* a file of zeros that will be one */
-    bool failed;          /* until the next segment begins */
+    uint64_t written_bytes; /* the current segment has been written up to here before */
+    uint64_t last_write_bytes;
 };
 
 struct log {

@@ -1,13 +1,13 @@
-/* Spares: segments that have been written before, so that a sync has less to do than on a file that grows
- * (a fifth to a half of its time, where the disk is fast). They are old segments that an image has made
- * superfluous, or, where there are none and answers wait for syncs, files of zeros. Such a file is written
- * while the segment before it is, twice as fast: who logs little has none. Until it is used a spare has the
- * name of a segment that is not finished. What it holds is no danger: recover.c knows a segment's own blocks.
+/* A sync has less to do in a file that does not grow: a tenth to a half less, where the disk is fast.
  *
- * None are kept while the disk is full, or without `appendonly`. */
+ * *Spares* are old segments that a snapshot has made superfluous, and that are written again. Until then a
+ * spare has the name of a segment that is not finished. None are kept while the disk is full, or without
+ * `appendonly`. A segment that is no spare gets zeros ahead of its end, while replies wait for small syncs.
+ *
+ * Neither is a danger: recover.c knows a segment's own blocks. */
 #include "persist/wal/internal.h"
 
-#define ROOM 8 /* segments that have to fit on the disk */
+#define SMALL_BYTES (16U << 10) /* of a write. Zeros would only double the work for larger ones */
 
 static bool wants(struct log *log)
 {
@@ -19,7 +19,7 @@ bool log_spare_is(const struct log *log, const struct log_name *name)
     const struct log_spares *spares = &log->spares;
     for (unsigned i = 0; i < spares->count; i++)
         if (log_name_same(&spares->ready[i], name)) return true;
-    return spares->made.file && log_name_same(&spares->made.name, name);
+    return false;
 }
 
 static void add(struct log *log, struct log_name name)
@@ -32,7 +32,6 @@ static void add(struct log *log, struct log_name name)
 bool log_spare_take(struct log *log, struct log_name *out)
 {
     struct log_spares *spares = &log->spares;
-    spares->failed = false;
     if (!spares->count) return false;
     *out = spares->ready[--spares->count];
     return true;
@@ -65,60 +64,26 @@ bool log_spare_keep(struct log *log, const struct log_name *name, uint64_t bytes
     return true;
 }
 
-/* ---- files of zeros ---- */
+/* ---- zeros ---- */
 
-static void made(struct log *log, int64_t result)
+/* Those that cannot be written are not missed, and a failure of the disk shows with the next sync. */
+static void wrote_zeros(struct log *log, int64_t result)
 {
-    struct log_file *file = &log->spares.made;
-    bool is_whole = !log->spares.failed && file->bytes >= log->segment_bytes;
-    (void)result; /* it is synced */
-    file->bytes = 0;
-    if (is_whole)
-        add(log, file->name);
-    else
-        log_clean(log);
+    if (result < 0) log->spares.written_bytes = UINT64_MAX;
 }
 
-static void went_on(struct log *log, int64_t result)
+bool log_spare_extend(struct log *log)
 {
-    log->spares.failed |= result < 0;
-}
-
-static void open_file(struct log *log, struct log_file *file)
-{
-    if (io_disk_free(log->io, log->folder) < (int64_t)(ROOM * log->segment_bytes)) {
-        log->spares.failed = true;
-        return;
-    }
-    file->name = log->segment.name;
-    file->name.before = UINT64_MAX; /* no other file's name */
-    file->name.is_new = true;
-    log_file_open(log, file, IO_FILE_WRITE | IO_FILE_CREATE | IO_FILE_TRUNCATE, went_on);
-}
-
-static void wrote(struct log *log, int64_t result)
-{
-    if (result < 0)
-        went_on(log, result);
-    else
-        log_file_sync(log, &log->spares.made, went_on);
-}
-
-void log_spare_step(struct log *log)
-{
+    struct log_file *file = &log->segment;
     struct log_spares *spares = &log->spares;
-    struct log_file *file = &spares->made;
-    if (file->then) return;
-    bool needed = log->state == LOG_ON && !spares->count && !spares->failed && wants(log) &&
-                  atomic_load(&log->fsync) == CONFIG_FSYNC_ALWAYS;
-    uint64_t left = file->bytes < log->segment_bytes ? log->segment_bytes - file->bytes : 0;
-    uint64_t next = left < LOG_ZEROS_MAX ? left : LOG_ZEROS_MAX;
-    if (file->file && (!needed || !left)) {
-        log_file_close(log, file, made);
-    } else if (needed && file->bytes + next <= 2 * log->segment.bytes) {
-        if (file->file)
-            log_file_write_zeros(log, file, next, wrote);
-        else
-            open_file(log, file);
-    }
+    const uint64_t from = spares->written_bytes > file->bytes ? spares->written_bytes : file->bytes;
+    if (atomic_load(&log->fsync) != CONFIG_FSYNC_ALWAYS || file->bytes < SMALL_BYTES ||
+        spares->last_write_bytes > SMALL_BYTES || from > file->bytes + SMALL_BYTES ||
+        from >= log->segment_bytes)
+        return false;
+    const uint64_t len =
+        log->segment_bytes - from < LOG_ZEROS_MAX ? log->segment_bytes - from : LOG_ZEROS_MAX;
+    spares->written_bytes = from + len;
+    log_file_write_zeros(log, file, from, len, wrote_zeros);
+    return true;
 }

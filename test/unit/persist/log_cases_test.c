@@ -626,25 +626,6 @@ static void test_a_short_life(void **state)
     destroy(&node);
 }
 
-/* Segments are made in advance only where there is room for more than that. */
-static void test_a_small_disk(void **state)
-{
-    for (int is_small = 0; is_small < 2; is_small++) {
-        struct node node = {.world = io_sim_world_create(1)};
-        if (is_small) io_sim_disk_resize(node.world, 1 << 20);
-        start(&node, CONFIG_FSYNC_ALWAYS);
-        node.log->segment_bytes = 128 << 10;
-        for (int i = 0; i < 2500; i++) {
-            change(&node);
-            run(&node, 500);
-        }
-        assert_int_equal(atomic_load(&node.log->error), 0);
-        assert_int_equal(node.log->spares.failed, is_small);
-        assert_int_equal(node.log->spares.count, !is_small);
-        destroy(&node);
-    }
-}
-
 /* ---- where, and for whom ---- */
 
 static void test_a_folder_elsewhere(void **state)
@@ -1009,41 +990,63 @@ static void test_a_failure_beside_a_snapshot(void **state)
     destroy(&node);
 }
 
-/* ---- segments that are made in advance ---- */
+/* ---- zeros ahead of a segment's end, and spares ---- */
+
+static uint64_t segment_file_bytes(struct node *node)
+{
+    char path[LOG_PATH_MAX];
+    log_name_write(&node->log->segment.name, node->log->folder, path);
+    return (uint64_t)io_file_size(node->log->io, path);
+}
+
+static void change_until(struct node *node, uint64_t segment_bytes)
+{
+    while (node->log->segment.bytes < segment_bytes) {
+        const uint64_t epoch = change_much(node, 1, 500);
+        RUN_UNTIL(node, atomic_load(&node->log->durable) >= epoch);
+    }
+}
+
+static void test_small_syncs_do_not_grow_the_segment(void **state)
+{
+    for (int is_always = 0; is_always < 2; is_always++) {
+        struct node node;
+        create(&node, is_always ? CONFIG_FSYNC_ALWAYS : CONFIG_FSYNC_EVERYSEC);
+        change_until(&node, 20000);
+        const uint64_t before = segment_file_bytes(&node);
+        change_until(&node, 40000);
+        assert_int_equal(segment_file_bytes(&node) == before, is_always);
+        const uint64_t epoch = change(&node);
+        RUN_UNTIL(&node, atomic_load(&node.log->durable) >= epoch);
+        crash(&node, IO_SIM_POWER_LOSS);
+        assert_true(look(&node, false));
+        assert_int_equal(node.found.cut_bytes, 0);
+        assert_true(node.found.place.epoch >= epoch);
+        begin(&node, CONFIG_FSYNC_ALWAYS);
+        assert_recovers(&node);
+        destroy(&node);
+    }
+}
+
+/* The disk has room for the changes, but not for the zeros. */
+static void test_a_small_disk(void **state)
+{
+    struct node node = {.world = io_sim_world_create(1)};
+    io_sim_disk_resize(node.world, 128 << 10);
+    start(&node, CONFIG_FSYNC_ALWAYS);
+    run(&node, SECOND_US);
+    change_until(&node, 64 << 10);
+    assert_int_equal(atomic_load(&node.log->error), 0);
+    assert_int_equal(node.log->spares.written_bytes, UINT64_MAX);
+    destroy(&node);
+}
 
 static void create_with_spares(struct node *node)
 {
     create(node, CONFIG_FSYNC_ALWAYS);
     node->log->segment_bytes = 128 << 10;
     uint64_t epoch = change_much(node, 1, 100000);
-    RUN_UNTIL(node, atomic_load(&node->log->durable) >= epoch && node->log->spares.made.file);
-}
-
-static void test_no_spares_on_a_bad_disk(void **state)
-{
-    struct node node;
-    create_with_spares(&node);
-    io_sim_fault_set(node.world, IO_SIM_DISK_WRITE_ERROR, 1000000);
-    run(&node, SECOND_US);
-    assert_true(node.log->spares.failed);
-    assert_int_equal(node.log->spares.count, 0);
-    assert_int_equal(atomic_load(&node.log->error), 0); /* the log itself is well */
-    io_sim_faults_freeze(node.world);
-    assert_recovers(&node);
-    destroy(&node);
-}
-
-static void test_enough_spares(void **state)
-{
-    struct node node;
-    create_with_spares(&node);
-    RUN_UNTIL(&node, node.log->spares.made.bytes >= node.log->segment_bytes);
-    node.log->spares.count = LOG_SPARES_MAX; /* old segments have come meanwhile */
-    run(&node, SECOND_US);
-    assert_int_equal(node.log->spares.count, LOG_SPARES_MAX);
-    assert_null(node.log->spares.made.file);
-    assert_recovers(&node);
-    destroy(&node);
+    RUN_UNTIL(node, atomic_load(&node->log->durable) >= epoch);
 }
 
 /* An old segment cannot become one: it stays for the next time. */
@@ -1127,8 +1130,7 @@ int main(void)
                                        cmocka_unit_test(test_one_error_fails_an_image),
                                        cmocka_unit_test(test_no_snapshots),
                                        cmocka_unit_test(test_a_failure_beside_a_snapshot),
-                                       cmocka_unit_test(test_no_spares_on_a_bad_disk),
-                                       cmocka_unit_test(test_enough_spares),
+                                       cmocka_unit_test(test_small_syncs_do_not_grow_the_segment),
                                        cmocka_unit_test(test_a_long_tail_is_written_again),
                                        cmocka_unit_test(test_a_tail_that_has_changed_ends_the_run),
                                        cmocka_unit_test(test_synced_pages_are_given_back),
