@@ -73,6 +73,8 @@ struct shard_hooked {
 
 #define SESSION_ID_CHAINS 2039 /* a prime, since a shard may get every n-th ID */
 
+#define SERVICE_SLOTS 128
+
 struct shard {
     struct node *node;
     struct io *io;
@@ -187,9 +189,13 @@ struct shard {
     bool traces;          /* the request that runs is traced (trace.h) */
     struct shard_hooked hooked;
     uint16_t state_offsets[SERVICES_MAX]; /* from the end of this struct */
-    const char *misconf;                  /* the first write_error; NULL: writes are accepted */
-    struct session *gate_waiters;         /* service.delays */
-    struct session *stalled_writers;      /* SHARD_STALLS_WRITES, or `memory_is_behind` */
+    struct service_slot {                 /* a cache for service_state() */
+        const struct service *service;
+        void *state;
+    } service_slots[SERVICE_SLOTS];
+    const char *misconf;             /* the first write_error; NULL: writes are accepted */
+    struct session *gate_waiters;    /* service.delays */
+    struct session *stalled_writers; /* SHARD_STALLS_WRITES, or `memory_is_behind` */
     uint64_t shown;            /* SHARD_HOLDS_REPLIES: the newest epoch of the partitions unlocked so far */
     bool has_noted_read;       /* ... which the running request does not show (shown.h) */
     bool is_making_room;       /* it evicts before the running request */

@@ -27,6 +27,11 @@ static uint16_t with_bits(uint16_t set, unsigned bits, bool are_set)
 
 /* ---- state ---- */
 
+static size_t slot_of(const struct service *service)
+{
+    return (uintptr_t)service / 256 % SERVICE_SLOTS; /* a service is larger, so neighbours do not collide */
+}
+
 size_t hooks_state_bytes(const struct node *node)
 {
     size_t bytes = 0;
@@ -43,6 +48,7 @@ void hooks_start(struct shard *shard)
         const struct service *service = shard->node->services[place];
         CHECK(place < SERVICES_MAX && state_at <= UINT16_MAX);
         shard->state_offsets[place] = (uint16_t)state_at;
+        shard->service_slots[slot_of(service)] = (struct service_slot){service, hooks_state(shard, place)};
         state_at += whole_words(service->state_bytes);
         report_bytes += service->report_bytes;
     }
@@ -53,7 +59,9 @@ void hooks_start(struct shard *shard)
 
 void *service_state(const struct shard *shard, const struct service *service)
 {
-    return hooks_state(shard, place_of(shard->node, service));
+    const struct service_slot *slot = &shard->service_slots[slot_of(service)];
+    return LIKELY(slot->service == service) ? slot->state
+                                            : hooks_state(shard, place_of(shard->node, service));
 }
 
 /* ---- switches ---- */
