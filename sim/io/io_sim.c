@@ -311,6 +311,7 @@ static int sim_turn(struct io *io, int64_t deadline_us, struct io_completion *ou
     CHECK(max > 0);
     free_chunks(s);
     if (s->dead) return 0;
+    const bool is_due = s->woken || s->deadline_fired;
     s->woken = s->deadline_fired = false;
     int n = sim_net_put_done(s, &s->done_lazy, out, 0, max); /* those of earlier turns: what is new waits */
     sim_net_send_all(s);
@@ -318,6 +319,9 @@ static int sim_turn(struct io *io, int64_t deadline_us, struct io_completion *ou
     n = sim_file_put_done(s, out, n, max);
     n = sim_net_accept_all(s, out, n, max);
     n = sim_net_receive_all(s, out, n, max);
+    /* A real wait that ends for any reason also reports the lazy sends that it has made. */
+    if (s->has_lazy_send && (n || is_due)) n = sim_net_put_done(s, &s->done_lazy, out, n, max);
+    s->has_lazy_send = false;
     for (int i = 0; i < n; i++) trace(s, &out[i]);
     deadline_set(s, deadline_us > sim_of_io(s)->now_us ? deadline_us : INT64_MAX);
     if (deadline_us <= sim_of_io(s)->now_us)

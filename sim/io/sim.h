@@ -136,6 +136,7 @@ struct sim_io {
     /* False: it is not ready, nobody need look closer. Whatever may make it ready sets this. */
     bool maybe_ready;
     bool woken, deadline_fired;
+    bool has_lazy_send;        /* since its last turn */
     bool dead;                 /* its node crashed: it waits to be destroyed */
     int64_t look_cost_us;      /* of each io_monotonic_us() */
     int64_t looked_us;         /* what they have cost in this turn */

@@ -338,6 +338,7 @@ void sim_send(struct io_conn *conn, const struct io_slice *slices, int count, bo
     struct sim_conn *c = sim_conn_of(conn);
     conn_begin_send(&c->state, slices, count, lazy);
     list_append(&sim_io_of(c)->sending, &c->state.out);
+    sim_io_of(c)->has_lazy_send |= lazy;
     sim_io_of(c)->maybe_ready = true;
 }
 

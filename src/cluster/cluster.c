@@ -10,7 +10,7 @@
 #include "cluster/link/seeds.h"
 #include "shard/pubsub/counts.h"
 
-#define ACTIVE_US    50000   /* it polls for so long after the last change; then shards have to wake it */
+#define SPARES_US    50000   /* so long after the last frame, the lanes keep their spare memory */
 #define LEAVE_US     2000000 /* a node that stops waits so long for its peers */
 #define SECRET_LEAST 16
 #define BACKLOG_MIN  (1 << 20)
@@ -34,14 +34,25 @@ void cluster_visit(struct cluster_thread *t, struct bitmap256 partitions)
 
 /* ---- one iteration ---- */
 
+static void prepare_steps(struct cluster_thread *t)
+{
+    atomic_store(&t->shared->epochs.asleep, false);
+    PROTOCOLS_CALL(prepare, t);
+    if (t->now_us < t->tick_us) return;
+    t->tick_us = t->now_us + (int64_t)MEMBERSHIP_TICK_MS * 1000;
+    PROTOCOLS_CALL(tick, t);
+}
+
 static void step(struct cluster_thread *t)
 {
-    PROTOCOLS_CALL(prepare, t);
-    if (t->now_us >= t->tick_us) {
-        t->tick_us = t->now_us + (int64_t)MEMBERSHIP_TICK_MS * 1000;
-        PROTOCOLS_CALL(tick, t);
-    }
-    PROTOCOLS_CALL(step, t);
+    _Atomic bool *is_woken = &t->shared->is_woken;
+    t->needs_steps |= atomic_load(is_woken) && atomic_exchange(is_woken, false);
+    t->is_short = !t->needs_steps && t->now_us < t->steps_due_us && !t->stop_us && !t->shared->is_causal;
+    if (!t->is_short) prepare_steps(t);
+    t->needs_steps = false;
+    const struct protocol_hooks *hooks = t->is_short ? &t->short_hooks : &t->all_hooks;
+    for (size_t i = 0; i < hooks->step_count; i++) hooks->steps[i](t);
+    t->needs_steps &= t->is_short;
 }
 
 /* ---- the stop ---- */
@@ -116,10 +127,13 @@ static int64_t next_poll_us(const struct cluster_thread *t)
 
 static int64_t next_look_us(const struct cluster_thread *t)
 {
-    int64_t until_us = t->cutting || t->now_us < t->active_us + ACTIVE_US ? next_poll_us(t) : t->tick_us;
+    const bool is_in_interval = t->now_us > t->cut_us && t->now_us < t->cut_us + t->interval_us;
+    int64_t until_us =
+        t->cutting || is_in_interval || t->now_us < t->polls_until_us ? next_poll_us(t) : t->tick_us;
     if (t->stop_us && t->now_us + SLOW_POLL_US < until_us) until_us = t->now_us + SLOW_POLL_US;
     FOR_PROTOCOLS(protocol) {
-        const int64_t due_us = protocol->due_us ? protocol->due_us(t) : INT64_MAX;
+        const int64_t due_us =
+            protocol->due_us && !protocol->carries_requests ? protocol->due_us(t) : INT64_MAX;
         if (due_us < until_us) until_us = due_us;
     }
     return until_us;
@@ -132,17 +146,28 @@ static bool has_applied_frame(const struct cluster_thread *t)
     return false;
 }
 
+/* After an iteration that was not short. */
+static int64_t plan_steps(struct cluster_thread *t)
+{
+    struct cluster *cluster = t->shared;
+    const int64_t until_us = next_look_us(t);
+    const uint64_t position = t->own->received;
+    if (until_us <= t->now_us + t->interval_us) return until_us;
+    atomic_store(&cluster->epochs.asleep, true); /* what shards have done before this is seen below */
+    publish_changes(t, true);
+    if (t->cutting || t->own->received != position || has_applied_frame(t)) return t->now_us;
+    if (t->now_us > t->cut_us + SPARES_US) log_epochs_free(&cluster->epochs);
+    return until_us;
+}
+
 int64_t cluster_lie_down(struct cluster *cluster)
 {
     struct cluster_thread *t = cluster->thread;
     if (t->is_over) return t->now_us + SLOW_POLL_US;
-    int64_t until_us = next_look_us(t);
-    if (until_us <= t->now_us + t->interval_us) return until_us;
-    atomic_store(&cluster->epochs.asleep, true); /* what shards have done before this is seen below */
-    publish_changes(t, true);
-    if (t->cutting || t->cut_us == t->now_us || has_applied_frame(t)) return t->now_us;
-    log_epochs_free(&cluster->epochs);
-    return until_us;
+    if (t->needs_steps) return t->now_us;
+    if (!t->is_short) t->steps_due_us = plan_steps(t);
+    const int64_t home_us = home_protocol.due_us(t);
+    return home_us < t->steps_due_us ? home_us : t->steps_due_us;
 }
 
 static void accept_link(struct cluster_thread *t, io_socket socket)
@@ -166,13 +191,15 @@ bool cluster_get_up(struct cluster *cluster, int64_t until_us)
     struct cluster_thread *t = cluster->thread;
     struct io_completion completions[64];
     int count = io_wait(t->io, until_us, completions, ARRAY_LEN(completions));
-    atomic_store(&cluster->epochs.asleep, false);
     t->now_us = io_monotonic_us(t->io);
-    if (!t->stop_us && atomic_load(&cluster->stop)) begin_stop(t);
+    if (!t->stop_us && atomic_load(&cluster->stop) && io_loop_may_block(t->io)) begin_stop(t);
+    if (t->stop_us || t->status->state == MEMBERSHIP_LOADING) io_loop_reserve(t->io); /* these use files */
     for (int i = 0; i < count; i++) {
-        if (completions[i].op == IO_ACCEPT)
-            accept_link(t, completions[i].socket);
-        else if (!adoption_complete(t, &completions[i]))
+        const bool is_accept = completions[i].op == IO_ACCEPT;
+        if (is_accept) accept_link(t, completions[i].socket);
+        if (is_accept || adoption_complete(t, &completions[i]))
+            t->needs_steps = true;
+        else
             link_complete(&completions[i]);
     }
     if (!t->is_over) step(t);
@@ -181,14 +208,31 @@ bool cluster_get_up(struct cluster *cluster, int64_t until_us)
     return adoption_close(t) || t->links != NULL;
 }
 
+static int64_t iterate(void *cluster, int64_t until_us)
+{
+    return cluster_get_up(cluster, until_us) ? cluster_lie_down(cluster) : IO_LOOP_ENDED;
+}
+
 void cluster_run(void *cluster)
 {
-    while (cluster_get_up(cluster, cluster_lie_down(cluster))) continue;
+    io_loop_run(((struct cluster *)cluster)->io, iterate, cluster);
+}
+
+static void want_steps(struct cluster *cluster)
+{
+    atomic_store(&cluster->is_woken, true);
+    atomic_store(&cluster->epochs.asleep, false);
+}
+
+void cluster_ask(struct cluster *cluster, struct io *shard_io)
+{
+    want_steps(cluster);
+    io_loop_notify(shard_io, cluster->io);
 }
 
 void cluster_wake(struct cluster *cluster)
 {
-    atomic_store(&cluster->epochs.asleep, false);
+    want_steps(cluster);
     io_wake(cluster->io);
 }
 

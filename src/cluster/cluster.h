@@ -54,6 +54,7 @@
 #include "crdt/partition/crdt.h"
 #include "cluster/link/secrets.h"
 #include "cluster/link/tls_watch.h"
+#include "io/loop.h"
 #include "io/tls/tls.h"
 #include "io/tls/tls_slot.h"
 #include "persist/archive/coverage.h"
@@ -221,6 +222,7 @@ struct cluster {
     _Atomic uint64_t restorers;  /* node IDs: they restore other parts of the archive than this node */
     _Atomic bool waits_for_data; /* it is empty, and its archive says that another member is not */
     _Atomic bool stop;
+    _Atomic bool is_woken; /* the next iteration must not be a short one (protocols.h) */
     struct vitals vitals;
 
     /* To the shards. */
@@ -331,6 +333,9 @@ int64_t cluster_lie_down(struct cluster *cluster);
 bool cluster_get_up(struct cluster *cluster, int64_t until_us);
 void cluster_run(void *cluster);
 void cluster_wake(struct cluster *cluster); /* any thread, while it holds no partition */
+/* The same from a shard's iteration. The shard may run the next one itself, before it sleeps (io/loop.h).
+ * For forwarded commands and the home log, io_loop_ask() is enough. */
+void cluster_ask(struct cluster *cluster, struct io *shard_io);
 
 /* ---- any thread ---- */
 

@@ -118,6 +118,7 @@ void cluster_save_table(struct cluster_thread *t)
     if (t->status->table.entries[t->shared->node].origin != t->status->origin &&
         !MUTANT(saved_table_names_earlier_start))
         return;
+    if (!io_loop_may_block(t->io)) return;
     if (!atomic_load(&t->shared->is_logged)) make_table_directory(t);
     size_t len = member_table_encode(&t->status->table, table);
     t->has_unsaved_table = !cluster_save_timeline(t) || !wholeness_save(t) || !admission_save(t) ||
@@ -247,7 +248,10 @@ static void act_on_link(struct cluster_thread *t, struct cluster_link *link,
     /* Its commands fail now. They must not arrive when the network is back, and undo later writes. */
     if (effect->kind == DO_CLOSE && effect->cause == CAUSE_TIMEOUT && is_open && link->conn)
         io_drop_unsent_at_close(link->conn);
-    if (effect->kind == DO_CLOSE) link_close(link);
+    if (effect->kind == DO_CLOSE) {
+        link->was_reset = effect->cause == CAUSE_NETWORK || effect->cause == CAUSE_DUPLICATE_LINK;
+        link_close(link);
+    }
     if (effect->kind == DO_OPEN) peer_open(link, effect->origin);
     if (effect->kind == DO_OPEN && link->state == LINK_OPEN) log_link_opened(t, link);
     if (!is_open) return; /* or it has failed to open, and is closed next */
@@ -284,6 +288,7 @@ static void act(struct cluster_thread *t, const struct membership_effect *effect
 
 void cluster_tell(struct cluster_thread *t, struct membership_event event)
 {
+    t->needs_steps = true;
     event.now_ms = t->now_us / 1000;
     /* A node of a partial cluster forwards what it lacks. */
     event.lacks_data = (t->wholeness.awaited && !t->spread.is_partial) || admission_is_stray(t);

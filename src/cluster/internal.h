@@ -113,6 +113,7 @@ struct cluster_link {
     uint64_t id; /* membership's; 0: it is a probe (identity/identity.h) */
     enum link_state state;
     bool is_dialled, has_failed;
+    bool was_reset; /* it is being closed, and not for anything that its peer has done or left undone */
     enum membership_cause failure;
     struct member_address address; /* that was dialled, or the host that has connected */
     struct link_greeting own, theirs;
@@ -138,7 +139,7 @@ struct cluster_link {
     struct link_queues queues;
     struct link_pace pace;
     int64_t out_parcel_bytes, sending_parcel_bytes;
-    bool is_sending;
+    bool is_sending, is_send_lazy;
     bool is_held;                          /* by the peer's LINK_HOLD */
     struct slice rest[IO_SEND_SLICES_MAX]; /* of what is being sent: not compressed yet */
     int rest_count;
@@ -232,7 +233,9 @@ struct cluster_thread {
     struct io *io;
     struct cluster_host host;
     int64_t now_us, tick_us, second_us; /* monotonic; the last two: when these are next due */
-    int64_t active_us;                  /* when changes were last made or received */
+    int64_t polls_until_us;             /* until then it looks for changes, and shards need not wake it */
+    int64_t steps_due_us;               /* of the next iteration that is not short (protocols.h) */
+    bool needs_steps, is_short;         /* the next must not be short; this one is */
     int64_t started_us, stop_us;
     bool is_over;
     /* settings */
@@ -306,11 +309,12 @@ struct cluster_thread {
     struct staleness_state *staleness;
     struct tls_watch *tls_watch;
     struct transit_state *transit;
+    struct transit_peers *transit_peers;
     struct trouble_state *trouble;
     struct tunnel_state *tunnels;
     struct wal_sync *sync;
     const struct message_handler *handlers[UINT8_MAX + 1]; /* by kind */
-    void (*fills[32])(struct cluster_link *link);          /* the `fill` hooks, in order; ends with NULL */
+    struct protocol_hooks all_hooks, short_hooks;
 };
 
 /* The deadline of a protocol that waits for something which does not wake the thread. */

@@ -29,6 +29,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &staleness_protocol,
     &hot_protocol,
     &transit_protocol,
+    &transit_out_protocol,
     &eviction_protocol,
     &ranks_protocol,
     &follow_protocol,
@@ -49,12 +50,18 @@ const struct cluster_protocol *const cluster_protocols[] = {
     NULL,
 };
 
+static void add_hooks(struct protocol_hooks *hooks, const struct cluster_protocol *protocol)
+{
+    CHECK(hooks->step_count < ARRAY_LEN(hooks->steps) && hooks->fill_count < ARRAY_LEN(hooks->fills));
+    if (protocol->step) hooks->steps[hooks->step_count++] = protocol->step;
+    if (protocol->fill) hooks->fills[hooks->fill_count++] = protocol->fill;
+}
+
 bool protocols_start(struct cluster_thread *t, const struct config *config)
 {
-    size_t fill_count = 0;
     FOR_PROTOCOLS(protocol) {
-        if (protocol->fill) t->fills[fill_count++] = protocol->fill;
-        CHECK(fill_count < ARRAY_LEN(t->fills));
+        add_hooks(&t->all_hooks, protocol);
+        if (protocol->carries_requests) add_hooks(&t->short_hooks, protocol);
         for (size_t i = 0; i < ARRAY_LEN(protocol->messages) && protocol->messages[i].kind; i++) {
             const struct message_handler *handler = &protocol->messages[i];
             CHECK(!t->handlers[handler->kind] && !handler->read != !handler->take);

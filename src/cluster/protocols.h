@@ -4,6 +4,10 @@
  *     received messages ─▶ prepare ─▶ tick, if one is due ─▶ step ─▶ due_us ─▶ sleep
  *                                                             └─▶ fill, for each link that can send
  *
+ * A *short* iteration has only the steps and fills of the protocols that carry requests. It is enough if no
+ * other deadline is due, and nothing has happened but forwarded commands, entries of the home log and their
+ * acknowledgements. Whatever else needs a step has to set `needs_steps`, call cluster_wake(), or be due.
+ *
  * Every hook is optional, and none may block. All but `start` and `destroy` run on the cluster thread. */
 #ifndef WEFT_CLUSTER_PROTOCOLS_H
 #define WEFT_CLUSTER_PROTOCOLS_H
@@ -26,6 +30,7 @@ struct message_handler {
 struct cluster_protocol {
     size_t state_offset, state_bytes; /* PROTOCOL_STATE() */
     struct message_handler messages[9];
+    bool carries_requests;
     bool (*start)(struct cluster_thread *t, const struct config *config); /* false: no memory */
     void (*destroy)(struct cluster_thread *t); /* even without `start`, but never without its state */
     void (*prepare)(struct cluster_thread *t);
@@ -35,6 +40,13 @@ struct cluster_protocol {
     void (*link_opened)(struct cluster_link *link);
     void (*link_closed)(struct cluster_link *link); /* also if it never opened */
     void (*fill)(struct cluster_link *link); /* appends what is due to the output; see link_has_room() */
+};
+
+/* The hooks of one kind of iteration, in order. */
+struct protocol_hooks {
+    size_t step_count, fill_count;
+    void (*steps[32])(struct cluster_thread *t);
+    void (*fills[32])(struct cluster_link *link);
 };
 
 /* Has zeroed state allocated for this pointer of struct cluster_thread. Only the protocol knows its type. */
@@ -50,7 +62,7 @@ extern const struct cluster_protocol barrier_protocol, clock_protocol, adoption_
     condition_protocol, tunnel_protocol, eviction_protocol, wholeness_protocol, missed_protocol,
     ranks_protocol, reuse_protocol, retire_protocol, secrets_protocol, sentinel_ports_protocol,
     event_feeds_protocol, event_listener_protocol, fences_protocol, staleness_protocol, departure_protocol,
-    admission_protocol, newcomer_protocol, split_protocol;
+    admission_protocol, newcomer_protocol, split_protocol, transit_out_protocol;
 extern const struct cluster_protocol *const cluster_protocols[]; /* ends with NULL */
 
 #define FOR_PROTOCOLS(p)                                                                                     \

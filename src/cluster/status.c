@@ -190,7 +190,7 @@ static void publish_memory(struct cluster_thread *t)
     for (const struct cluster_link *link = t->links; link; link = link->next)
         links += link_memory_bytes(link);
     atomic_store(&cluster->tree_bytes, trees);
-    atomic_store(&cluster->link_bytes, links);
+    atomic_store(&cluster->link_bytes, links + transit_kept_bytes(t));
     atomic_store(&cluster->side_bytes, bytes);
     atomic_store(&cluster->side_records, records);
     atomic_store(&cluster->crdt.is_short_of_room, bytes > (uint64_t)atomic_load(&cluster->backlog_limit) / 2);

@@ -2,9 +2,10 @@
  *
  *     shard ─▶ `outgoing` ─▶ cluster thread ─▶ link ─▶ cluster thread ─▶ a shard's inbox
  *
- * A batch names the link that it is for, and is dropped if that has closed, or if the node has linked again
- * after a restart. So between two shards, batches arrive in order and at most once, and `links` tells of
- * every loss. The exception is a *large* batch, which later batches may pass unless they are large too.
+ * Requests, replies and sources name their *session*, which outlives a short reset of the link (resume.h).
+ * Any other batch names its link. A batch is dropped if that has ended. So between two shards, batches arrive
+ * in order and at most once, and `sessions` and `links` tell of every loss. The exception is a *large* batch,
+ * which later batches may pass unless they are large too.
  *
  * The first byte of a batch is its *lane*: the index of the shard whose clients it concerns. */
 #ifndef WEFT_CLUSTER_TRANSIT_H
@@ -23,8 +24,8 @@
 
 struct transit_batch {
     struct letter letter;
-    unsigned node; /* at the other end */
-    uint64_t link;
+    unsigned node;    /* at the other end */
+    uint64_t link;    /* the ID of that, or of its session */
     uint8_t *message; /* malloc'ed: a whole message, with its head */
     size_t len;
     bool is_large;
@@ -55,15 +56,16 @@ struct transit {
     /* From the shards. */
     _Alignas(64) struct inbox outgoing;
     _Atomic int64_t unsent_bytes[ORIGIN_NODES], unsent_large_bytes[ORIGIN_NODES];
-    _Atomic uint64_t broken; /* node IDs: a batch was malformed or is lost, so the link has to close */
+    _Atomic uint64_t broken; /* node IDs: a batch was malformed or is lost, so the session has to end */
     _Atomic uint64_t last_client_id;
-    _Atomic uint64_t sent_commands, served_commands, failed_commands;
+    _Atomic uint64_t sent_commands, served_commands, failed_commands, resumptions;
     /* Read in every iteration, and seldom written. */
     _Alignas(64) _Atomic uint32_t link_changes;
-    _Atomic uint32_t takers;                  /* the first so many shards take requests */
-    _Atomic uint32_t clients;                 /* that have forwarding state, without proxies */
-    _Atomic bool has_redirect_targets;        /* a peer has ever redirected invalidations to a client here */
-    _Atomic uint64_t links[ORIGIN_NODES];     /* 0: there is none */
+    _Atomic uint32_t takers;              /* the first so many shards take requests */
+    _Atomic uint32_t clients;             /* that have forwarding state, without proxies */
+    _Atomic bool has_redirect_targets;    /* a peer has ever redirected invalidations to a client here */
+    _Atomic uint64_t links[ORIGIN_NODES]; /* 0: there is none */
+    _Atomic uint64_t sessions[ORIGIN_NODES], open_sessions[ORIGIN_NODES]; /* 0 also while it is suspended */
     _Atomic uint16_t protocols[ORIGIN_NODES]; /* of those links; stored before them */
     _Atomic bool is_silent[ORIGIN_NODES];     /* an offer to it has lapsed, and it has accepted none since */
     _Atomic int64_t ticked_us;                /* the cluster thread's last tick; monotonic */
@@ -100,6 +102,12 @@ static inline unsigned transit_batch_lane(const struct transit_batch *batch)
     return batch->message[sizeof(struct message_head)];
 }
 
+static inline _Atomic int64_t *transit_unsent_bytes(struct transit *transit,
+                                                    const struct transit_batch *batch)
+{
+    return &(batch->is_large ? transit->unsent_large_bytes : transit->unsent_bytes)[batch->node];
+}
+
 static inline void transit_batch_free(struct transit_batch *batch)
 {
     free(batch->message);
@@ -117,10 +125,16 @@ void transit_read_mail(struct transit *transit, struct transit_mail *mail,
                        void (*read)(void *context, const struct transit_batch *batch, struct reader *body),
                        void *context);
 
-/* ---- the cluster thread ---- */
+/* ---- the cluster thread (transit_out.c) ---- */
 
 struct cluster_link;
+struct cluster_thread;
 
 bool transit_uses(const struct cluster_link *link); /* of the links to its node */
+/* A batch of the session has come over such a link. Returns the session's ID, or 0 if it is too early. */
+uint64_t transit_count_batch(struct cluster_link *link, bool is_large, size_t len);
+void transit_note_use(struct cluster_thread *t); /* from now on, all shards are told of links that change */
+void transit_give_up(struct cluster_thread *t, unsigned node); /* its session, if that is suspended */
+size_t transit_kept_bytes(const struct cluster_thread *t);
 
 #endif

@@ -11,6 +11,7 @@
 #include "config/config_environment.h"
 #include "config/config_supervised.h"
 #include "config/config_text.h"
+#include "io/loop.h"
 #include "io/world.h"
 #include "cluster/cluster.h"
 #include "persist/wal/log.h"
@@ -47,6 +48,11 @@ struct server {
 static struct io *host_io_create(void *context, int *error)
 {
     return io_create(((struct server *)context)->world, error);
+}
+
+static struct io *host_shared_io_create(void *context, int *error)
+{
+    return io_create_shared(((struct server *)context)->world, error);
 }
 
 static void host_io_destroy(void *context, struct io *io)
@@ -454,6 +460,7 @@ static int run(const struct config_arguments *arguments, char *const *environmen
     struct node_host host = {.context = &server,
                              .measures_load = true,
                              .io_create = host_io_create,
+                             .shared_io_create = host_shared_io_create,
                              .io_destroy = host_io_destroy,
                              .actor_start = host_start,
                              .actor_join = host_join,

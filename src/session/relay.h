@@ -22,6 +22,7 @@ struct relay_calls {
     void (*unblock)(struct session *session, bool with_error); /* CLIENT UNBLOCK, while `is_blocked` */
     void (*interrupt)(struct session *session); /* SESSION_PARKED, and it has just been dismissed */
     void (*depart)(struct session *session);    /* its client has closed its side of the connection */
+    void (*drain)(struct session *session);     /* SESSION_OWED: all that may be sent has gone */
     /* Its blocked pop could be served (shard/offers.h). It must only take note: locks may be held. */
     void (*offer)(struct session *session);
     void (*end)(struct session *session); /* the session is destroyed next */

@@ -71,6 +71,7 @@ enum node_helper { NODE_HELPER_SAVE_RDB, NODE_HELPER_SNAPSHOT, NODE_HELPER_LOAD,
 struct node_host {
     void *context;
     struct io *(*io_create)(void *context, int *error);
+    struct io *(*shared_io_create)(void *context, int *error); /* io/loop.h. NULL: io_create is used */
     void (*io_destroy)(void *context, struct io *io);
     bool (*actor_start)(void *context, struct shard *shard);
     void (*actor_join)(void *context, struct shard *shard); /* after it stopped */

@@ -6,6 +6,7 @@
 
 #include "base/mark.h"
 #include "base/mutant.h"
+#include "io/loop.h"
 #include "store/usage.h"
 #include <stdio.h>
 
@@ -438,7 +439,9 @@ bool shard_get_up(struct shard *shard, int64_t until_us)
     if (UNLIKELY(shard->offer_waiters || shard->has_urgent_command)) offer_waits_step(shard);
     if (!shard->alone) mail_publish(shard);
     HOOKS_CALL(shard, end, shard);
-    return !stop_step(shard);
+    if (LIKELY(!stop_step(shard))) return true;
+    io_loop_leave(shard->io);
+    return false;
 }
 
 bool shard_turn(struct shard *shard, int64_t max_wait_us)

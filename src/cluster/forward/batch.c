@@ -105,7 +105,7 @@ void batch_send_all(struct forward_shard *own)
         send_outbox(own, outbox);
         free(outbox);
     }
-    if (own->wakes_cluster) cluster_wake(own->cluster);
+    if (own->wakes_cluster) io_loop_ask(shard_io(own->shard), own->cluster->io);
     own->wakes_cluster = false;
 }
 
@@ -129,7 +129,7 @@ static bool is_abandoned(struct forward_shard *own, const struct transit_batch *
         break_link(own, batch->node);
         return true;
     }
-    return batch->link != forward_link(own, batch->node);
+    return batch->link != forward_session(own, batch->node);
 }
 
 static struct reader records_of(const struct transit_batch *batch)
@@ -179,7 +179,7 @@ static void take_batch(struct forward_shard *own, const struct transit_batch *ba
 static bool has_to_wait(struct forward_shard *own, const struct transit_batch *batch)
 {
     if (LIKELY(!causes_are_missing(own, records_of(batch)))) return false;
-    if (batch->link == forward_link(own, batch->node)) return true;
+    if (batch->link == forward_session(own, batch->node)) return true;
     own->void_links[batch->node] = batch->link;
     return false;
 }

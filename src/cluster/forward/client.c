@@ -5,7 +5,7 @@
 #include "base/mutant.h"
 
 #define UNSTUCK_US   1000000 /* without a failure for so long, patience begins anew */
-#define FIRST_WINDOW 16      /* commands */
+#define FIRST_WINDOW 16      /* commands, for holders that cannot pause */
 
 /* ---- life ---- */
 
@@ -26,6 +26,7 @@ static const struct relay_calls calls = {.runs_here = route_runs_here,
                                          .unblock = unblock,
                                          .interrupt = interrupt,
                                          .depart = window_tell_departure,
+                                         .drain = window_drain,
                                          .offer = offers_take_note,
                                          .end = forward_detach};
 

@@ -25,10 +25,11 @@
  *  F2 Within a window, all commands on one partition go to one node, in order.
  *  F3 Before a client uses a partition on another node than the one it last wrote it on, it waits, for a
  *     limited time, until that write has been replicated (writes.c).
- *  F4 A client has one window, which is bounded in commands and bytes. No window begins, and no proxy
- *     replies, on a congested link.
+ *  F4 A client has one window, which is bounded in commands and bytes. A proxy with many bytes of replies
+ *     pauses until its client has taken them. No window begins, and no proxy replies, on a congested link.
  *  F5 The records of other clients pass a large request or reply. The later ones of its own window are sent
  *     as large too, so they do not.
+ *  F6 After a reset of its link, a proxy starts no command before the entry node has answered it again.
  *
  * Tests: test/blackbox/placement/forwarding_test.py. */
 #ifndef WEFT_CLUSTER_FORWARD_FORWARD_H

@@ -9,13 +9,14 @@
 #include "session/relay.h"
 #include "shard/home_access.h"
 
-#define FORWARD_BUCKETS    4096
-#define FORWARD_USERS      16
-#define FORWARD_RECORD_MAX (1U << 31)  /* bytes */
-#define FORWARD_LARGE_MIN  (384 << 10) /* bytes of a large request or reply */
-#define FORWARD_SOON_US    1000        /* until the next look at a congested link or a locked cache */
-#define FORWARD_LATER_US   20000       /* ... at a partition without a holder */
-#define FORWARD_ANSWER_US  500000      /* plus four round trips: others do not wait for a node any longer */
+#define FORWARD_BUCKETS     4096
+#define FORWARD_USERS       16
+#define FORWARD_RECORD_MAX  (1U << 31)  /* bytes */
+#define FORWARD_LARGE_MIN   (384 << 10) /* bytes of a large request or reply */
+#define FORWARD_REPLY_BYTES (1 << 20)   /* of one request's replies, until the entry node asks for more */
+#define FORWARD_SOON_US     1000        /* until the next look at a congested link or a locked cache */
+#define FORWARD_LATER_US    20000       /* ... at a partition without a holder */
+#define FORWARD_ANSWER_US   500000      /* plus four round trips: others do not wait for a node any longer */
 
 /* ---- records of a batch (cluster/transit.h). Numbers without a width are varints ----
  *
@@ -60,6 +61,7 @@ enum request_kind {
     REQUEST_REDIRECTED,
     REQUEST_RETURNED,
     REQUEST_DEPARTED, /* the client has closed its side (shard/clients/departure.c); since PROTOCOL_0_5 */
+    REQUEST_CONTINUE, /* the answer to REPLY_PAUSED */
 };
 
 enum request_flag {
@@ -85,6 +87,7 @@ enum reply_state {
     REPLY_SYNC,
     REPLY_PUBLISHED,
     REPLY_POSITIONS, /* from PROTOCOL_0_5 on; precedes REPLY_BLOCKED or REPLY_AGAIN */
+    REPLY_PAUSED,    /* likewise. As REPLY_MORE, and the next replies wait for REQUEST_CONTINUE */
 };
 
 static inline bool reply_is_last(enum reply_state state)
@@ -171,6 +174,7 @@ struct forward_window {
     uint8_t watch_node;
     uint8_t home_node; /* to which its commands on home keys go; 0: it has none */
     uint64_t nodes, awaited;
+    uint64_t paused;    /* the nodes that wait for REQUEST_CONTINUE */
     uint64_t redirect;  /* the client ID in its one request, a REQUEST_REDIRECT; or 0 */
     int64_t sealed_us;  /* monotonic */
     int64_t expires_us; /* monotonic: from then on, nodes that have not answered count as 0. 0: never */
@@ -212,12 +216,15 @@ struct forward_proxy {
     struct forward_source source;
     bool is_listed, is_running; /* it can be found; it owes a last reply */
     bool is_interrupted, is_handed_back, is_stalled, has_said_blocked;
+    size_t reply_bytes; /* since the last REQUEST_CONTINUE */
+    bool is_paused;
     bool searches; /* its request is a REQUEST_SEARCH */
     uint8_t flags, hops;
     uint8_t offer;         /* enum proxy_offer */
     int64_t offer_ends_us; /* monotonic: it lapses then, or its acceptance does. 0: never */
     int64_t began_us;
-    struct forward_round doubt; /* its request was overdue, and waits for this round; or number 0 */
+    struct forward_round
+        doubt;                 /* after an overdue request or a reset, it waits for this round; or number 0 */
     uint64_t earlier_position; /* covers what its client has written here before; 0: it has not needed that */
     struct bitmap256 partitions; /* REQUEST_SPANS */
 };
@@ -262,7 +269,7 @@ struct forward_client {
     uint64_t id;                 /* by which holders know it; 0: none yet */
     struct forward_client *next; /* in its bucket, while it has a window */
     struct forward_window *window;
-    uint32_t window_limit; /* commands */
+    uint32_t window_limit; /* commands, while some holders cannot pause */
     struct acl_user *user; /* a reference, or NULL: the one whose rules it last sent */
     struct buffer rules;
     int64_t stuck_since_us, stuck_last_us;
@@ -337,6 +344,8 @@ struct forward_shard {
     struct bitmap256 unserved; /* partitions whose tracked keys it has invalidated */
     uint64_t own_link;         /* stands for a link to this shard itself */
     uint32_t link_changes, takers;
+    uint64_t links[ORIGIN_NODES];               /* transit.links, as of `link_changes` */
+    uint64_t reset_nodes;                       /* whose links have closed since the last sweep */
     int64_t expiry_us;                          /* monotonic: no window expires before */
     int64_t sweep_us, retry_us, stop_us;        /* monotonic */
     struct session *retrying;                   /* they are woken at retry_us */
@@ -386,9 +395,17 @@ static inline size_t forward_bucket(uint64_t id)
     return id % FORWARD_BUCKETS;
 }
 
-static inline uint64_t forward_link(const struct forward_shard *own, unsigned node) /* 0: there is none */
+/* The way to a node is named by the ID of its session (cluster/transit.h). 0: there is none, or a reset has
+ * suspended it, so that nothing new is to begin there. */
+static inline uint64_t forward_link(const struct forward_shard *own, unsigned node)
 {
-    return node == own->self ? own->own_link : atomic_load(&own->transit->links[node]);
+    return node == own->self ? own->own_link : atomic_load(&own->transit->open_sessions[node]);
+}
+
+/* The same ID, for as long as what is under way can go on. */
+static inline uint64_t forward_session(const struct forward_shard *own, unsigned node)
+{
+    return node == own->self ? own->own_link : atomic_load(&own->transit->sessions[node]);
 }
 
 /* There is a link to this other node. */
@@ -641,6 +658,7 @@ void window_check_links(struct forward_shard *own, struct forward_client *client
 void window_expire(struct forward_shard *own, struct forward_client *client); /* at `expires_us` */
 void window_tell(struct forward_shard *own, const struct forward_client *client, enum request_kind kind);
 void window_tell_departure(struct session *session); /* relay_calls.depart */
+void window_drain(struct session *session);          /* relay_calls.drain */
 bool window_resume(struct session *session);
 void window_cancel(struct forward_shard *own, struct forward_client *client);
 
@@ -650,6 +668,9 @@ bool splice_take_line(struct slice *bytes, int64_t *number);
 /* Removes the first value from *bytes, and returns it. Empty: there is no whole one, and nothing is left. */
 struct slice splice_take_value(struct slice *bytes);
 void splice_replies(struct forward_shard *own, struct forward_client *client); /* all streams have ended */
+/* Before that: fills the first holes, if their replies have come. False: it has not, and `*lacking` are the
+ * nodes whose next reply is missing. */
+bool splice_early(struct forward_shard *own, struct forward_client *client, uint64_t *lacking);
 
 /* ---- writes.c ---- */
 void writes_note(const struct forward_shard *own, struct forward_client *client,

@@ -94,7 +94,7 @@ static uint64_t find_unacknowledged(struct forward_shard *own, uint64_t position
             nodes |= forward_bit(node);
     if (!nodes) return 0;
     atomic_fetch_or(&own->cluster->ack_waiters, UINT64_C(1) << own->lane);
-    own->wakes_cluster = true;
+    cluster_ask(own->cluster, shard_io(own->shard));
     return nodes;
 }
 

@@ -136,12 +136,27 @@ static enum reply_state next_state(struct forward_shard *own, struct forward_cli
     return client->proxy.is_handed_back ? REPLY_AGAIN : REPLY_DONE;
 }
 
+/* F4. Its session then goes on until it has as much output as any client that does not read. */
+static bool has_to_pause(const struct forward_shard *own, const struct forward_proxy *proxy)
+{
+    return proxy->reply_bytes >= FORWARD_REPLY_BYTES && !proxy->is_interrupted &&
+           forward_speaks(own, proxy->source.node, PROTOCOL_0_5);
+}
+
+static void end_pause(const struct forward_shard *own, struct forward_client *client)
+{
+    if (!client->proxy.is_paused) return;
+    client->proxy.is_paused = false;
+    client->proxy.reply_bytes = 0;
+    shard_want_output(own->shard, client->session);
+}
+
 void proxy_deliver(struct session *session)
 {
     struct forward_shard *own = forward_state(session->shard);
     struct forward_client *client = forward_client_of(session);
     struct forward_proxy *proxy = &client->proxy;
-    if (!proxy->is_running) return;
+    if (!proxy->is_running || proxy->is_paused) return;
     proxy->source.is_large |= reply_size(&session->out) >= FORWARD_LARGE_MIN;
     proxy->is_stalled = batch_is_congested(own, proxy->source.node, proxy->source.is_large);
     if (proxy->is_stalled) {
@@ -153,7 +168,10 @@ void proxy_deliver(struct session *session)
         clients_close(own->shard, session);
         return;
     }
-    const enum reply_state state = next_state(own, client);
+    enum reply_state state = next_state(own, client);
+    proxy->reply_bytes += reply_size(&session->out);
+    proxy->is_paused = state == REPLY_MORE && reply_len(&session->out) && has_to_pause(own, proxy);
+    if (proxy->is_paused) state = REPLY_PAUSED;
     if (state != REPLY_MORE || reply_len(&session->out)) send_reply(own, client, state);
     if (session->block == SESSION_WAITS_OUTPUT) shard_wake(own->shard, session);
     if (session->flags & SESSION_CLOSE_AFTER_REPLY) clients_close(own->shard, session);
@@ -234,11 +252,11 @@ static void begin_request(const struct forward_shard *own, struct forward_client
                                            .hops = request->hops,
                                            .began_us = shard_monotonic_us(own->shard),
                                            .partitions = request->partitions};
-    if (own->is_batch_overdue && !MUTANT(overdue_request_runs)) client->proxy.doubt = syncs_begin(own);
+    if ((own->is_batch_overdue || !forward_link(own, source->node)) && !MUTANT(overdue_request_runs))
+        client->proxy.doubt = syncs_begin(own);
     client->relay.timeout_us = request->timeout_us;
     client->relay.is_restarted = true;
-    client->relay.is_silent =
-        forward_can_ask(own, source->node) ? &own->transit->is_silent[source->node] : NULL;
+    client->relay.is_silent = source->node != own->self ? &own->transit->is_silent[source->node] : NULL;
     if (client->write_count || client->session->told) memset(client->writers, 0, sizeof client->writers);
     client->write_count = client->dots.count = 0; /* the entry node keeps them */
     buffer_clear(&client->relay.dots);
@@ -289,6 +307,7 @@ static void interrupt(struct forward_shard *own, struct forward_client *client)
 {
     if (client->session->awaited_nodes) return;
     client->proxy.is_interrupted = true;
+    end_pause(own, client);
     positions_restart_wait(own, client->session);
 }
 
@@ -305,7 +324,7 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     }
     if (!own->proxies) own->proxies = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
     struct forward_client *client = own->proxies ? *find(own, source) : NULL;
-    reader_require(reader, kind <= REQUEST_ACCEPT || kind == REQUEST_DEPARTED);
+    reader_require(reader, kind <= REQUEST_ACCEPT || kind == REQUEST_DEPARTED || kind == REQUEST_CONTINUE);
     if (kind == REQUEST_ACCEPT) offers_take_acceptance(own, source->node, client);
     if (reader->failed || (!client && kind != REQUEST_RUN && kind != REQUEST_SEARCH)) return;
     switch (kind) {
@@ -313,6 +332,7 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     case REQUEST_SEARCH: run(own, source, client, kind == REQUEST_SEARCH, reader); break;
     case REQUEST_CANCEL: dismiss(own, client); break;
     case REQUEST_INTERRUPT: interrupt(own, client); break;
+    case REQUEST_CONTINUE: end_pause(own, client); break;
     case REQUEST_DEPARTED: clients_note_departure(own->shard, client->session); break;
     case REQUEST_UNBLOCK:
     case REQUEST_UNBLOCK_ERROR:
@@ -334,7 +354,8 @@ void proxy_check(struct forward_shard *own, struct forward_client *client)
     const bool is_misplaced =
         source->node != own->self && transit_taker(own->transit, source->node, source->lane) != own->lane;
     const bool has_to_go = is_misplaced || atomic_load(&shard_node(own->shard)->stop);
-    if (source->link != forward_link(own, source->node) || (has_to_go && !client->proxy.is_running))
+    if (own->reset_nodes & forward_bit(source->node)) client->proxy.doubt = syncs_begin(own);
+    if (source->link != forward_session(own, source->node) || (has_to_go && !client->proxy.is_running))
         dismiss(own, client);
     else if (has_to_go)
         interrupt(own, client);

@@ -5,7 +5,7 @@
  *        REQUEST_REDIRECTED, an invalidation ──────▶ the target's queue
  *        tracking-redir-broken ◀──────────────────── REQUEST_RETURNED, if the target has gone
  *
- * A redirection lasts as long as the link that it was made over. Invalidations may be lost with that link,
+ * A redirection lasts as long as its session (cluster/transit.h). Invalidations may be lost with that,
  * so the target is closed, which voids a client's cache as it does with Redis. For the same reason none
  * reaches a client that has the same ID after a restart.
  *
@@ -45,7 +45,7 @@ enum reply_state redirected_tracking_ask(struct forward_shard *own, const struct
 bool redirected_tracking_send(struct shard *shard, const struct tracking_message *message)
 {
     struct forward_shard *own = forward_state(shard);
-    const struct forward_source to = {message->node, own->lane, forward_link(own, message->node),
+    const struct forward_source to = {message->node, own->lane, forward_session(own, message->node),
                                       message->target, false};
     DCHECK(message->node != own->self);
     if (!to.link || (message->link && message->link != to.link)) return false;
@@ -95,6 +95,6 @@ void redirected_tracking_take(struct forward_shard *own, const struct forward_so
 
 void redirected_tracking_check(struct forward_shard *own, struct session *session)
 {
-    if (tracking_has_lost_tracker(own->shard, session, own->transit->links))
+    if (tracking_has_lost_tracker(own->shard, session, own->transit->sessions))
         listeners_dismiss(own, session, LISTENERS_UNLINKED);
 }

@@ -438,7 +438,7 @@ bool route_runs_here(struct session_relay *relay, const struct command *command,
     struct forward_client *client = OWNER_OF(relay, struct forward_client, relay);
     uint8_t *writer = &client->writers[partition];
     if (command->route != COMMAND_ROUTE_KEY || client->window || client->watch.node ||
-        client->has_reported_orphans)
+        client->has_reported_orphans || client->proxy.doubt.number)
         return false;
     if (*writer != client->self) {
         if (*writer) return false;
@@ -487,7 +487,7 @@ enum service_forward route_command(struct shard *shard, struct session *session,
     struct forward_client *client = forward_attach(own, session);
     session->out.resp = session->resp;
     if (!client) return reject(own, session, &call, "OOM There is no memory to route the command");
-    /* The client of an overdue request may have left. Its node reports that before it answers a round. */
+    /* Its client may have left, or have got an error. Its node reports that before it answers a round. */
     if (UNLIKELY(client->proxy.doubt.number != 0) && uses_keys &&
         !syncs_has_answered(own, client->proxy.source.node, client->proxy.doubt))
         return lack_holder(own, client, &call, "gets no answer from the client's node");

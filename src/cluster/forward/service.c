@@ -39,6 +39,8 @@ static void check_window(struct forward_shard *own, struct forward_client *clien
         window->is_interrupted = true;
         window_tell(own, client, REQUEST_INTERRUPT);
     }
+    if (window->paused && session->flags & (SESSION_MOVING | SESSION_DISMISSED | SESSION_MUTE))
+        window_drain(client->session);
     /* Either node may be holding a batch, and only this one sees the delay of both. */
     if (causes_apply(own) && window->home_node && window->awaited && !window->is_parked &&
         shard_monotonic_us(own->shard) > window->sealed_us + OVERDUE_US)
@@ -82,6 +84,7 @@ static void sweep(struct forward_shard *own, bool has_new_map)
         else if (!is_needed(own, client))
             forward_detach(session);
     }
+    own->reset_nodes = 0;
 }
 
 static void retry(struct forward_shard *own)
@@ -165,6 +168,18 @@ static void begin(struct shard *shard)
     tracked_reads_follow_map(own);
 }
 
+static void follow_links(struct forward_shard *own, uint32_t link_changes)
+{
+    own->link_changes = link_changes;
+    for (unsigned node = 1; node < ORIGIN_NODES; node++) {
+        const uint64_t link = atomic_load(&own->transit->links[node]);
+        if (own->is_engaged && own->links[node] && own->links[node] != link)
+            own->reset_nodes |= forward_bit(node);
+        own->links[node] = link;
+    }
+    own->sweeps |= own->is_engaged;
+}
+
 /* Replies that came before their link closed still count, so the links are looked at around the inbox. */
 static void before_commands(struct shard *shard)
 {
@@ -172,10 +187,10 @@ static void before_commands(struct shard *shard)
     const uint32_t link_changes = atomic_load(&own->transit->link_changes);
     const uint32_t takers = atomic_load(&own->transit->takers);
     batch_receive_all(own, &own->transit->shards[own->lane].inbox);
+    if (UNLIKELY(link_changes != own->link_changes)) follow_links(own, link_changes);
     if (LIKELY(!own->is_engaged)) return;
-    own->sweeps |= own->has_new_map || own->has_new_home || link_changes != own->link_changes ||
-                   takers != own->takers || own->stop_us || shard_monotonic_us(shard) >= own->expiry_us;
-    own->link_changes = link_changes;
+    own->sweeps |= own->has_new_map || own->has_new_home || takers != own->takers || own->stop_us ||
+                   shard_monotonic_us(shard) >= own->expiry_us;
     own->takers = takers;
     if (own->sweeps) sweep(own, own->has_new_map);
     if (own->has_new_map || own->has_new_home || shard_monotonic_us(shard) >= own->retry_us) retry(own);

@@ -42,7 +42,7 @@ struct slice splice_take_value(struct slice *bytes)
 static struct slice next_reply(struct forward_stream *stream)
 {
     const size_t len = reply_len(&stream->bytes);
-    DCHECK(stream->state >= REPLY_DONE && stream->read_at <= len);
+    DCHECK(stream->read_at <= len);
     if (stream->read_at == len) return SLICE("");
     struct slice rest = {stream->bytes.begin + stream->read_at, len - stream->read_at};
     const struct slice value = splice_take_value(&rest);
@@ -253,14 +253,26 @@ static void fill(struct splice *splice, const struct forward_hole *hole)
     }
 }
 
-void splice_replies(struct forward_shard *own, struct forward_client *client)
+static struct forward_hole *first_hole(const struct forward_window *window)
+{
+    return (struct forward_hole *)(void *)window->holes.begin;
+}
+
+static struct forward_hole *end_of_holes(const struct forward_window *window)
+{
+    return (struct forward_hole *)(void *)window->holes.at;
+}
+
+/* Fills the holes before `stop`. Returns how much of `key_nodes` they have used. */
+static size_t fill_until(struct forward_shard *own, struct forward_client *client,
+                         const struct forward_hole *stop)
 {
     struct session *session = client->session;
-    const struct forward_hole *hole = (const struct forward_hole *)(void *)client->window->holes.begin;
-    const struct forward_hole *end = (const struct forward_hole *)(void *)client->window->holes.at;
+    const struct forward_hole *hole = first_hole(client->window);
+    const struct forward_hole *end = end_of_holes(client->window);
     struct reply *local = &own->scratch; /* the replies that stand behind the first hole */
     struct splice splice;
-    if (session->flags & (SESSION_CLOSING | SESSION_MUTE) || session->out.failed) return;
+    if (session->flags & (SESSION_CLOSING | SESSION_MUTE) || session->out.failed) return 0;
     splice.own = own;
     splice.session = session;
     splice.window = client->window;
@@ -274,7 +286,7 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
     session->out.failed = local->failed;
     session->out.limit = 0;
     reply_truncate(&session->out, start);
-    for (; hole < end && !local->failed && !(session->flags & SESSION_CLOSING); hole++) {
+    for (; hole < stop && !local->failed && !(session->flags & SESSION_CLOSING); hole++) {
         const size_t next = hole + 1 < end ? hole[1].offset : len;
         DCHECK(hole->offset <= next && next <= len);
         fill(&splice, hole);
@@ -285,5 +297,60 @@ void splice_replies(struct forward_shard *own, struct forward_client *client)
         if (hole->kind == HOLE_MGET) splice.key_at += hole->number;
         if (next > hole->offset) reply_append(&session->out, local, hole->offset, next);
     }
+    client->relay.held_at = reply_len(&session->out);
+    if (stop < end && !local->failed) reply_append(&session->out, local, stop->offset, len);
     if (reply_len(local) > SCRATCH_KEPT || local->refs.count) reply_free(local);
+    return splice.key_at;
+}
+
+void splice_replies(struct forward_shard *own, struct forward_client *client)
+{
+    fill_until(own, client, end_of_holes(client->window));
+}
+
+/* ---- before the last reply ---- */
+
+/* The first hole whose replies have not all come, or else the last one. */
+static struct forward_hole *find_unanswered(const struct forward_window *window, uint64_t *lacking)
+{
+    struct slice rests[ORIGIN_NODES];
+    for (uint64_t left = window->nodes; left; left &= left - 1) {
+        const struct reply *bytes = &window->streams[forward_first(left)]->bytes;
+        rests[forward_first(left)] = (struct slice){bytes->begin, reply_len(bytes)};
+    }
+    for (struct forward_hole *hole = first_hole(window);; hole++) {
+        for (uint32_t i = 0; hole->kind == HOLE_EXEC && i < hole->number; i++)
+            splice_take_value(&rests[forward_first(hole->nodes)]);
+        for (uint64_t left = hole->nodes; left; left &= left - 1)
+            if (!splice_take_value(&rests[forward_first(left)]).len) *lacking |= left & -left;
+        if (*lacking || hole + 1 == end_of_holes(window)) return hole;
+    }
+}
+
+static void drop_front(char *begin, char **at, size_t len)
+{
+    if (!len) return;
+    memmove(begin, begin + len, (size_t)(*at - begin) - len);
+    *at -= len;
+}
+
+bool splice_early(struct forward_shard *own, struct forward_client *client, uint64_t *lacking)
+{
+    struct forward_window *window = client->window;
+    const struct forward_hole *stop = find_unanswered(window, lacking);
+    const size_t offset = stop->offset;
+    if (stop == first_hole(window) || client->session->out.failed) return false;
+    for (struct forward_hole *hole = first_hole(window); hole < end_of_holes(window); hole++)
+        hole->fetch.number = 0; /* the grants come with the last reply */
+    drop_front(window->key_nodes.begin, &window->key_nodes.at, fill_until(own, client, stop));
+    drop_front(window->holes.begin, &window->holes.at, (size_t)(stop - first_hole(window)) * sizeof *stop);
+    for (struct forward_hole *hole = first_hole(window); hole < end_of_holes(window); hole++)
+        hole->offset -= offset;
+    for (uint64_t left = window->nodes; left; left &= left - 1) {
+        struct forward_stream *stream = window->streams[forward_first(left)];
+        drop_front(stream->bytes.begin, &stream->bytes.at, stream->read_at);
+        client->relay.reply_bytes -= stream->read_at;
+        stream->read_at = 0;
+    }
+    return true;
 }

@@ -25,9 +25,15 @@ static void flush_cache(const struct forward_shard *own, struct forward_client *
 void tracked_reads_check(const struct forward_shard *own, struct forward_client *client)
 {
     if (MUTANT(tracking_ignores_link_loss)) return;
-    for (unsigned node = 0; client->tracked_links && node < ORIGIN_NODES; node++)
-        if (client->tracked_links[node] && client->tracked_links[node] != forward_link(own, node))
+    for (unsigned node = 0; client->tracked_links && node < ORIGIN_NODES; node++) {
+        const uint64_t link = client->tracked_links[node];
+        const bool has_ended = link != forward_session(own, node);
+        if (!link || !(has_ended || own->reset_nodes & forward_bit(node))) continue;
+        if (has_ended || !client->window)
             flush_cache(own, client);
+        else /* replies are still to come in that session */
+            tracking_invalidate(own->shard, client->session->tracking.reader, NULL);
+    }
 }
 
 void tracked_reads_note(const struct forward_shard *own, struct forward_client *client,
@@ -85,7 +91,7 @@ void tracked_reads_adopt(const struct forward_shard *own, struct session *proxy,
 void tracked_reads_invalidate(struct shard *shard, unsigned node, uint64_t client_id, const struct slice *key)
 {
     struct forward_shard *own = forward_state(shard);
-    const struct forward_source to = {node, own->lane, forward_link(own, node), client_id, false};
+    const struct forward_source to = {node, own->lane, forward_session(own, node), client_id, false};
     if (!to.link) return;
     struct buffer *out =
         batch_add(own, LINK_REQUESTS, &to, key ? REQUEST_INVALIDATE : REQUEST_INVALIDATE_ALL);

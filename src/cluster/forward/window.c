@@ -5,9 +5,8 @@
 
 #include "base/mutant.h"
 
-#define WINDOW_COMMANDS    1024
-#define WINDOW_BYTES       (256 << 10) /* of commands; the last one may go beyond */
-#define WINDOW_REPLY_BYTES (1 << 20)   /* aimed at, by the size of earlier replies */
+#define WINDOW_COMMANDS 1024
+#define WINDOW_BYTES    (256 << 10) /* of commands; the last one may go beyond */
 
 static size_t hole_count(const struct forward_window *window)
 {
@@ -135,7 +134,9 @@ enum service_forward window_add(struct forward_client *client, struct forward_ho
 bool window_is_full(const struct forward_client *client)
 {
     const struct forward_window *window = client->window;
-    return window->is_sealed || window->is_closed || hole_count(window) >= client->window_limit ||
+    const bool may_pause = !shard_context(client->session->shard)->has_old_members;
+    return window->is_sealed || window->is_closed ||
+           hole_count(window) >= (may_pause ? WINDOW_COMMANDS : client->window_limit) ||
            client->relay.request_bytes >= WINDOW_BYTES;
 }
 
@@ -170,12 +171,12 @@ static void end_if_abandoned(const struct forward_client *client)
         if (client->window->streams[forward_first(left)]->state == REPLY_LOST) session_end(client->session);
 }
 
-/* A window's replies are buffered until the last has come. So a connection begins with a small one, and the
- * first that is full shows how many commands fit. */
+/* A holder before PROTOCOL_0_5 sends all replies of a window at once. So a connection then begins with a
+ * small one, and the first that is full shows how many commands fit. */
 static void adapt_limit(struct forward_client *client)
 {
     const uint64_t fitting =
-        hole_count(client->window) * WINDOW_REPLY_BYTES / (client->relay.reply_bytes + 1);
+        hole_count(client->window) * FORWARD_REPLY_BYTES / (client->relay.reply_bytes + 1);
     const bool was_full = hole_count(client->window) >= client->window_limit;
     const uint64_t limit = was_full ? WINDOW_COMMANDS : client->window_limit;
     client->window_limit = (uint32_t)(fitting < limit ? fitting + 1 : limit);
@@ -289,7 +290,7 @@ static enum reply_state send_request(struct forward_shard *own, struct forward_c
     const struct slice rules = forward_rules(client);
     const bool fits = !stream->bytes.failed && !stream->hot.failed && rules.ptr &&
                       reply_len(&stream->bytes) < FORWARD_RECORD_MAX;
-    const bool is_linked = stream->link && stream->link == forward_link(own, node);
+    const bool is_linked = stream->link && stream->link == forward_session(own, node);
     const bool searches = client->window->searches;
     if (!fits || !is_linked) return REPLY_REFUSED;
     if (client->window->redirect) return redirected_tracking_ask(own, &to, client->window->redirect);
@@ -359,14 +360,40 @@ static void end_stream(struct forward_shard *own, struct forward_client *client,
     DCHECK(client->window->streams[node]->state == REPLY_MORE && reply_is_last(state));
     client->window->streams[node]->state = state;
     client->window->awaited &= ~forward_bit(node);
+    client->window->paused &= ~forward_bit(node);
+    if (client->window->paused) shard_want_output(own->shard, client->session); /* for window_drain() */
     if (!client->window->awaited) finish(own, client);
+}
+
+/* F4. A paused holder goes on when the client has taken the replies before the one that it owes. */
+void window_drain(struct session *session)
+{
+    struct forward_shard *own = forward_state(session->shard);
+    struct forward_client *client = forward_client_of(session);
+    struct forward_window *window = client->window;
+    uint64_t lacking = 0;
+    if (LIKELY(!window->paused) || session->flags & SESSION_CLOSING) return;
+    const bool takes_all = window->is_parked || session->flags & (SESSION_PROXY | SESSION_MOVING |
+                                                                  SESSION_DISMISSED | SESSION_MUTE);
+    if (!takes_all && splice_early(own, client, &lacking)) {
+        shard_want_output(own->shard, session);
+        return;
+    }
+    /* If the next reply will never come, the rest is spliced at the end. */
+    const uint64_t nodes =
+        lacking && !(lacking & ~window->awaited) ? window->paused & lacking : window->paused;
+    window->paused &= ~nodes;
+    for (uint64_t left = nodes; left; left &= left - 1) {
+        const struct forward_source to = address_of(own, client, forward_first(left));
+        batch_add(own, LINK_REQUESTS, &to, REQUEST_CONTINUE);
+    }
 }
 
 void window_check_links(struct forward_shard *own, struct forward_client *client)
 {
     if (MUTANT(forward_misses_lost_link)) return;
     for (uint64_t left = client->window->awaited; left; left &= left - 1)
-        if (client->window->streams[forward_first(left)]->link != forward_link(own, forward_first(left)))
+        if (client->window->streams[forward_first(left)]->link != forward_session(own, forward_first(left)))
             end_stream(own, client, forward_first(left), REPLY_LOST); /* only the last can free the window */
 }
 
@@ -466,7 +493,7 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     const bool needs_offer = state == REPLY_WAITS || state == REPLY_OFFER;
     const struct slice bytes = read_string(reader);
     const int64_t timeout_us = needs_offer ? batch_read_timeout(own, reader) : 0;
-    reader_require(reader, state <= REPLY_OFFER);
+    reader_require(reader, state <= REPLY_OFFER || state == REPLY_PAUSED);
     if (reply_is_last(state)) take_summary(own, client, source->node, reader);
     if (state == REPLY_OFFER && !reader->failed && (!client || client->session->flags & SESSION_CLOSING))
         offers_answer_for_nobody(own, source);
@@ -476,5 +503,7 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     if (timeout_us) client->relay.timeout_us = timeout_us;
     if ((state == REPLY_BLOCKED || needs_offer) && client->window->is_parked)
         note_blocked(own, client, state);
+    if (state == REPLY_PAUSED) client->window->paused |= forward_bit(source->node);
+    if (state == REPLY_PAUSED && client->window->is_parked) window_drain(client->session);
     if (reply_is_last(state)) end_stream(own, client, source->node, state);
 }

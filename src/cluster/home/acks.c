@@ -62,6 +62,7 @@ void acks_add_facts(struct cluster_thread *t, struct lease_facts *facts)
     DCHECK(!disk->held.term ||
            (disk->held.group == newest->group && !home_mark_is_before(newest, &disk->held)));
     DCHECK(disk->synced.serial <= pair.newest.serial);
+    facts->acks_after_sync = syncs && awaits_sync;
     facts->held = index_in(newest, &disk->held);
     facts->stored = syncs ? index_in(newest, &disk->synced.mark) : newest->index;
 }

@@ -201,6 +201,7 @@ static bool is_file_still_true(const struct cluster_thread *t)
 bool disk_lets_speak(const struct cluster_thread *t)
 {
     const struct home_thread *own = t->home;
+    if (own->disk.owes_test) return false;
     if (own->disk.state == DISK_UNUSABLE || (!own->disk.path && !own->status->record.group)) return true;
     return own->disk.state == DISK_CURRENT && !has_news(t);
 }
@@ -215,6 +216,7 @@ static void update_file(struct cluster_thread *t)
         disk->state = DISK_UNUSABLE;
         return;
     }
+    if (!io_loop_may_block(t->io)) return;
     const bool is_still_true = is_file_still_true(t);
     struct home_claim claim = disk->claim;
     claim.record = own->status->record;
@@ -245,6 +247,8 @@ void disk_test(struct cluster_thread *t)
     }
     if (t->now_us < disk->test_us || !acks_wait_for_sync(t) || atomic_load(&t->shared->vitals.cannot_write))
         return;
+    disk->owes_test = !io_loop_may_block(t->io);
+    if (disk->owes_test) return;
     disk->test_us = t->now_us + TEST_US;
     update_file(t);
 }

@@ -59,6 +59,7 @@ struct home_stream {
     uint64_t first_newest;    /* the ring's newest index when the request was answered */
     uint64_t sent_committed, sent_everywhere;
     int64_t sent_us;
+    int64_t commit_seen_us; /* since when a commit has been untold; or 0 */
     uint64_t sent_bytes, credit_bytes;
     uint64_t copy;
     bool is_patch;
@@ -129,6 +130,7 @@ struct home_disk {
     int error;        /* -errno of the last attempt */
     int64_t retry_us;
     int64_t test_us;       /* when disk_test() is next due */
+    bool owes_test;        /* it is due, and waits for the loop's own thread */
     struct buffer entries; /* that the file had, until the lease begins */
     struct home_logged pending, synced;
     struct home_mark held; /* acknowledged */
@@ -164,6 +166,7 @@ struct home_thread {
     uint32_t closings, breaks, told_round;
     struct home_letters outbox; /* for shard 0, behind a HOME_COPY_FILE */
     bool wakes_shard;
+    bool is_at_rest;         /* the last step has left nothing to wait for, and no message has come since */
     bool has_joined;         /* this process has made or taken entries */
     uint64_t last_home_term; /* the newest that has served */
     uint64_t hand_over_term; /* whose home is owed a MESSAGE_HAND_OVER; 0: none */
@@ -177,6 +180,7 @@ struct home_thread {
     struct home_health health;
     struct home_commits commits;
     struct home_replica_progress replica;
+    uint64_t role[8]; /* as of the last step: see note_role() */
 };
 
 static inline void home_letters_add(struct home_letters *letters, struct home_letter *letter)
@@ -282,6 +286,7 @@ void events_step(struct cluster_thread *t); /* before the ring is trimmed */
 
 /* ---- streams.c: the home's side ---- */
 void streams_step(struct cluster_thread *t);
+int64_t streams_due_us(const struct cluster_thread *t);
 void streams_take_part(struct cluster_thread *t, struct home_letter *letter); /* takes the reference */
 void streams_take_message(struct cluster_link *link, enum home_message kind, uint64_t request,
                           struct reader *reader);

@@ -45,6 +45,7 @@ static void note_new_home(struct cluster_thread *t, uint64_t term)
     if (link &&
         ((link->quiet_ticks > QUIET_TICKS && !link->is_paused) || own->status->stalled & node_id_bit(old)))
         link_fail(link, CAUSE_TIMEOUT);
+    if (old && old != home_of_term(term)) transit_give_up(t, old);
     if (own->status->may_lack_entries) report_loss(t);
     if (old) atomic_fetch_add(&t->shared->home.changes, 1);
     own->last_home_term = term;

@@ -12,6 +12,7 @@
 
 #define MESSAGE_BYTES (256U << 10) /* of entries; the last one may go beyond */
 #define NEWS_US       100000       /* between messages that are not urgent */
+#define COMMIT_US     1000         /* a commit waits so long for entries to travel with */
 
 static void drop_part(struct cluster_thread *t, struct home_letter *part)
 {
@@ -113,6 +114,8 @@ static void step_stream(struct cluster_thread *t, unsigned node)
         begin_copy(t, node, "which has fallen too far behind");
     else if (leads && stream->state == STREAM_ASKED)
         answer_request(t, node);
+    if (stream->sent_committed < own->status->committed && !stream->commit_seen_us)
+        stream->commit_seen_us = t->now_us;
 }
 
 uint64_t streams_need(const struct cluster_thread *t, uint64_t bytes)
@@ -249,6 +252,7 @@ static void send_entries(struct cluster_link *link, struct home_stream *stream)
     const size_t begun = home_message_begin(link, MESSAGE_ENTRIES, stream->request);
     DCHECK(!stream->copy && stream->sent_index <= own->ring.newest.index);
     stream->sent_us = link->thread->now_us;
+    stream->commit_seen_us = 0;
     write_varint(&link->out, stream->sent_everywhere = own->everywhere);
     write_varint(&link->out, stream->sent_committed = own->status->committed);
     write_varint(&link->out, stream->first_newest);
@@ -260,7 +264,30 @@ static void send_entries(struct cluster_link *link, struct home_stream *stream)
     end_message(link, stream, begun);
 }
 
-/* Entries, news of those that all members have, or of a commit for a follower that cannot tell by itself. */
+/* When a follower that cannot tell by itself has to hear of the last commit, which subscribers await. */
+static int64_t commit_due_us(const struct cluster_thread *t, unsigned node)
+{
+    const struct home_thread *own = t->home;
+    const struct home_stream *stream = &own->streams[node];
+    if (stream->state != STREAM_FLOWS || stream->sent_committed >= own->status->committed ||
+        (own->status->peers[node].may_vote && events_pair_commits(t, t->shared->node, node)))
+        return INT64_MAX;
+    const bool has_events =
+        own->ring.last_message > stream->sent_committed || atomic_load(&t->shared->home.wants_events);
+    return has_events ? 0 : stream->commit_seen_us + COMMIT_US;
+}
+
+int64_t streams_due_us(const struct cluster_thread *t)
+{
+    int64_t due_us = INT64_MAX;
+    for (uint64_t left = t->home->streaming; left; left &= left - 1) {
+        const int64_t next_us = commit_due_us(t, (unsigned)__builtin_ctzll(left));
+        if (next_us > t->now_us && next_us < due_us) due_us = next_us; /* else its link is busy */
+    }
+    return due_us;
+}
+
+/* Entries, news of those that all members have, or of a commit. */
 static bool has_news(const struct cluster_link *link, const struct home_stream *stream)
 {
     const struct home_thread *own = link->thread->home;
@@ -270,8 +297,7 @@ static bool has_news(const struct cluster_link *link, const struct home_stream *
     const bool has_commit = stream->sent_committed < own->status->committed;
     if (link->thread->now_us >= stream->sent_us + NEWS_US)
         return has_commit || stream->sent_everywhere < own->everywhere;
-    return has_commit && !(own->status->peers[node].may_vote &&
-                           events_pair_commits(link->thread, link->thread->shared->node, node));
+    return link->thread->now_us >= commit_due_us(link->thread, node);
 }
 
 void streams_fill(struct cluster_link *link)

@@ -136,6 +136,7 @@ static struct lease_facts facts_of(struct cluster_thread *t)
     /* Seeds that all lead back to this node cannot show that there is no home yet. */
     if (t->needs_other_seed && !status->has_other_seed) facts.has_all_seeds = false;
     acks_add_facts(t, &facts);
+    t->home->disk.owes_test = false;
     if (facts.held == log.index) disk_test(t); /* a disk that owes a sync may hang */
     health_add_facts(t, &facts);
     return facts;
@@ -258,11 +259,37 @@ static void trim_ring(struct cluster_thread *t)
                    limit / 4);
 }
 
+/* Other protocols act on the node's role, but need no step for each entry. */
+static void note_role(struct cluster_thread *t)
+{
+    struct home_thread *own = t->home;
+    const struct lease_status *status = own->status;
+    const uint64_t role[ARRAY_LEN(own->role)] = {status->role,
+                                                 status->term,
+                                                 status->serving_term,
+                                                 status->may_vote,
+                                                 status->is_current,
+                                                 own->source.state,
+                                                 own->ring.newest.voters,
+                                                 atomic_load(&t->shared->home.is_stopping)};
+    if (!memcmp(role, own->role, sizeof role)) return;
+    memcpy(own->role, role, sizeof role);
+    t->needs_steps = true;
+}
+
+/* Forwarded reads cause short iterations too, and change nothing here. */
+static bool has_nothing_due(const struct cluster_thread *t)
+{
+    const struct home_shared *home = &t->shared->home;
+    return t->is_short && t->home->is_at_rest && t->now_us < t->home->status->due_us &&
+           inbox_is_empty(&home->to_thread) && !atomic_load(&home->unflushed_bytes);
+}
+
 static void home_step(struct cluster_thread *t)
 {
     struct home_shared *home = &t->shared->home;
     struct home_thread *own = t->home;
-    if (!follow_shards(t)) return;
+    if (has_nothing_due(t) || !follow_shards(t)) return;
     struct lease_facts facts = facts_of(t);
     facts.hands_over = atomic_load(&home->hands_over) && atomic_exchange(&home->hands_over, false);
     if (facts.hands_over && !home_is_leading(own->status)) own->hand_over_term = own->status->serving_term;
@@ -280,6 +307,10 @@ static void home_step(struct cluster_thread *t)
     outbox_step(t);
     trim_ring(t);
     home_publish_status(t);
+    note_role(t);
+    own->is_at_rest = facts.held == facts.log.index && !own->outbox.first &&
+                      !atomic_load(&home->is_congested) && own->replica.state == REPLICA_IS_WHOLE &&
+                      !own->disk.owes_test;
     uint64_t shards = own->wakes_shard;
     if (own->told_round != atomic_load_explicit(&home->commit_round, memory_order_relaxed))
         shards |= atomic_exchange(&home->reply_waiters, 0);
@@ -292,7 +323,9 @@ static int64_t home_due_us(const struct cluster_thread *t)
 {
     const struct home_thread *own = t->home;
     if (!own->lease) return INT64_MAX;
-    return outbox_has_room(t) ? own->status->due_us : t->now_us + RETRY_US;
+    const int64_t due_us = outbox_has_room(t) ? own->status->due_us : t->now_us + RETRY_US;
+    const int64_t commit_us = streams_due_us(t);
+    return commit_us < due_us ? commit_us : due_us;
 }
 
 /* ---- links ---- */
@@ -319,6 +352,7 @@ static void home_take_lease(struct cluster_link *link, struct reader *reader)
 {
     struct cluster_thread *t = link->thread;
     const struct slice message = read_rest(reader);
+    t->home->is_at_rest = false;
     if (!follow_shards(t) || home_link_to(t, link->log->node) != link->id) return;
     const struct lease_facts facts = facts_of(t);
     reader_require(reader, lease_receive(t->home->lease, &facts, link->log->origin, message));
@@ -338,6 +372,7 @@ static void home_take_message(struct cluster_link *link, struct reader *reader)
     const enum home_message kind = read_byte(reader);
     const uint64_t request = read_varint(reader);
     reader_require(reader, kind <= MESSAGE_PATCH_BEGIN);
+    link->thread->home->is_at_rest = false;
     /* A late request of the node's previous process must not replace the stream to its current one. */
     bool is_late = !transit_uses(link);
     if (MUTANT(home_hears_old_process)) is_late = false;
@@ -354,6 +389,7 @@ static void home_take_message(struct cluster_link *link, struct reader *reader)
 const struct cluster_protocol home_protocol = {
     PROTOCOL_STATE(home),
     .messages = {{LINK_LEASE, .read = home_take_lease}, {LINK_HOME, .read = home_take_message}},
+    .carries_requests = true,
     .start = home_create,
     .destroy = home_destroy,
     .tick = health_tick,

@@ -177,5 +177,5 @@ static void home_view_take(struct cluster_link *link, struct reader *reader)
     if (is_news && !t->stop_us) t->host.wake_shards(t->host.context, UINT64_MAX);
 }
 
-const struct cluster_protocol home_view_protocol = {.messages = {{LINK_PATTERNS, .read = home_view_take}},
-                                                    .fill = home_view_fill};
+const struct cluster_protocol home_view_protocol = {
+    .messages = {{LINK_PATTERNS, .read = home_view_take}}, .carries_requests = true, .fill = home_view_fill};

@@ -35,6 +35,7 @@
 #define QUIET_TICKS   (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
 #define KEPT_BYTES    (256U << 10)                /* of an output buffer between two sends */
 #define IN_FLIGHT_MAX (8U << 20)
+#define BULK_BYTES    (32 << 10) /* in one send or receive: such traffic is worth a thread of its own */
 
 void link_end_span(struct cluster_link *link, const char *failure)
 {
@@ -78,6 +79,7 @@ struct cluster_link *link_dial(struct cluster_thread *t, const struct membership
     link->address = *effect->address;
     link->conn = tls_slot_connect(t->host.tls_out, t->io, host, port, link, &error);
     if (!link->conn) link_fail(link, CAUSE_NETWORK);
+    if (error == -ECONNREFUSED && link->own.wanted) transit_give_up(t, link->own.wanted);
     if (!link->id || !spans_are_on(t->host.spans)) return link;
     link->span = span_begin(t->host.spans, SPAN_CLIENT, SLICE("peer.connect"), t->now_us, 256);
     if (link->span)
@@ -137,7 +139,7 @@ struct cluster_link *link_find(const struct cluster_thread *t, uint64_t id)
 void link_fail(struct cluster_link *link, enum membership_cause cause)
 {
     if (!link->has_failed) link->failure = cause;
-    link->has_failed = true;
+    link->has_failed = link->thread->needs_steps = true;
 }
 
 void link_close(struct cluster_link *link)
@@ -161,7 +163,7 @@ static void end_send(struct cluster_link *link)
     if ((size_t)(link->sending.end - link->sending.begin) > KEPT_BYTES) buffer_free(&link->sending);
     buffer_clear(&link->sending);
     link->sending_count = link->rest_count = 0;
-    link->is_sending = false;
+    link->is_sending = link->is_send_lazy = false;
 }
 
 static void destroy(struct cluster_link *link)
@@ -194,6 +196,21 @@ bool link_compresses(const struct cluster_link *link)
            (wanted == CONFIG_COMPRESSION_AUTO ? link->trip_us >= FAR_US : wanted == CONFIG_COMPRESSION_YES);
 }
 
+/* Is it a short send of the usual traffic, whose end no protocol waits for? */
+static bool is_routine(const struct cluster_link *link, size_t bytes)
+{
+    struct message_head head;
+    if (bytes >= BULK_BYTES || bytes != buffer_len(&link->sending) || link->queues.bytes ||
+        link->rest_count || link->thread->stop_us)
+        return false;
+    for (size_t at = 0; at < bytes; at += sizeof head + head.len) {
+        memcpy(&head, link->sending.begin + at, sizeof head);
+        if (!link_message_carries_requests(head.kind) && head.kind != LINK_FRAME && head.kind != LINK_ACK)
+            return false;
+    }
+    return true;
+}
+
 static void send_slices(struct cluster_link *link, const struct io_slice *slices, int count)
 {
     size_t bytes = 0;
@@ -204,7 +221,8 @@ static void send_slices(struct cluster_link *link, const struct io_slice *slices
     for (int i = 0; i < count; i++) bytes += slices[i].len;
     atomic_fetch_add_explicit(&link->thread->shared->sent_bytes, bytes, memory_order_relaxed);
     pace_begin_send(&link->pace, link->thread->now_us, bytes);
-    io_send(link->conn, slices, count);
+    link->is_send_lazy = slices[0].ptr == link->sending.begin && is_routine(link, bytes);
+    (link->is_send_lazy ? io_send_lazy : io_send)(link->conn, slices, count);
 }
 
 static void send_block(struct cluster_link *link)
@@ -270,9 +288,12 @@ static int take_pieces(struct cluster_link *link, struct io_slice *slices)
 static void send_more(struct cluster_link *link)
 {
     struct io_slice slices[IO_SEND_SLICES_MAX];
+    if (link->is_send_lazy) io_wake(link->thread->io); /* there may be more to send behind it now */
+    link->is_send_lazy = false;
     if (link->is_sending || link->has_failed || link->state == LINK_CONNECTING) return;
-    if (link->state == LINK_OPEN)
-        for (size_t i = 0; link->thread->fills[i]; i++) link->thread->fills[i](link);
+    const struct protocol_hooks *hooks =
+        link->thread->is_short ? &link->thread->short_hooks : &link->thread->all_hooks;
+    for (size_t i = 0; i < hooks->fill_count && link->state == LINK_OPEN; i++) hooks->fills[i](link);
     if (link->is_crowded != link->told_crowded) tell_crowded(link);
     if (link->out.failed) link_fail(link, CAUSE_NETWORK);
     if (link->has_failed || (!buffer_len(&link->out) && !link->sending_count && !link->queues.bytes)) return;
@@ -487,6 +508,7 @@ static void take_message(struct cluster_link *link, uint8_t *message)
 {
     struct message_head head;
     memcpy(&head, message, sizeof head);
+    link->thread->needs_steps |= !link_message_carries_requests(head.kind);
     if (link->state == LINK_OPEN) {
         peer_receive(link, message, sizeof head + head.len);
         return;
@@ -508,6 +530,7 @@ void link_receive(struct cluster_link *link, struct slice data)
     if (link->conn)
         atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
     link_read_input(link, data);
+    link->thread->needs_steps |= link->state != LINK_OPEN || link_reader_frame_bytes(&link->reader);
 }
 
 void link_read_input(struct cluster_link *link, struct slice data)
@@ -558,6 +581,7 @@ void link_set_crowded(struct cluster_link *link, bool is_crowded)
 
 static void connected(struct cluster_link *link, int error)
 {
+    if (error == ECONNREFUSED && link->own.wanted) transit_give_up(link->thread, link->own.wanted);
     if (error) {
         link_end_span(link, strerror(error));
         link_fail(link, CAUSE_NETWORK);
@@ -575,7 +599,8 @@ static void limit_unsent(struct cluster_link *link)
 
 static void follow_pace(struct cluster_link *link)
 {
-    const unsigned halvings = pace_end_send(&link->pace, link->thread->now_us, link->queues.halvings);
+    const int64_t ended_us = link->is_send_lazy ? link->pace.send_began_us : link->thread->now_us;
+    const unsigned halvings = pace_end_send(&link->pace, ended_us, link->queues.halvings);
     if (halvings == link->queues.halvings || link->state != LINK_OPEN || link->has_failed) return;
     link->queues.halvings = halvings;
     limit_unsent(link);
@@ -585,6 +610,8 @@ void link_complete(const struct io_completion *completion)
 {
     struct cluster_link *link = completion->user;
     if (completion->result == -EPROTO) check_tls(link, SLICE(""));
+    if (completion->result >= BULK_BYTES) io_loop_reserve(link->thread->io);
+    link->thread->needs_steps |= completion->op == IO_SENT ? !link->is_send_lazy : completion->op != IO_RECV;
     switch ((enum io_op)completion->op) {
     case IO_CONNECT:
         if (takes_input(link)) connected(link, (int)-completion->result);
@@ -609,5 +636,7 @@ void link_complete(const struct io_completion *completion)
     }
 }
 
-const struct cluster_protocol link_protocol = {
-    .messages = {{LINK_HOLD, .read = take_hold}}, .step = link_step_all, .link_opened = limit_unsent};
+const struct cluster_protocol link_protocol = {.messages = {{LINK_HOLD, .read = take_hold}},
+                                               .carries_requests = true,
+                                               .step = link_step_all,
+                                               .link_opened = limit_unsent};

@@ -73,7 +73,16 @@ enum link_message {
     LINK_LOAD_KEYS,
     LINK_ADMISSION, /* admission.h */
     LINK_DEPARTURE, /* departure/departure.h */
+    LINK_RESUME,    /* resume.h */
+    LINK_RECEIVED,
 };
+
+/* A short iteration (protocols.h) is enough for these. */
+static inline bool link_message_carries_requests(uint8_t kind)
+{
+    return kind == LINK_REQUESTS || kind == LINK_REPLIES || kind == LINK_RECEIVED || kind == LINK_HOME ||
+           kind == LINK_LEASE;
+}
 
 /* Checksums are CRC32C. The head has its own, so that nobody waits for a length that was never sent. */
 struct message_head {

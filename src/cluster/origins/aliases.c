@@ -79,5 +79,7 @@ static void free_names(struct cluster_link *link)
     link->names = (struct stream_names){0};
 }
 
-const struct cluster_protocol aliases_protocol = {
-    .messages = {{LINK_ORIGINS, .read = take_changed}}, .link_closed = free_names, .fill = aliases_tell};
+const struct cluster_protocol aliases_protocol = {.messages = {{LINK_ORIGINS, .read = take_changed}},
+                                                  .carries_requests = true,
+                                                  .link_closed = free_names,
+                                                  .fill = aliases_tell};

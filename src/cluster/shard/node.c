@@ -238,7 +238,8 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
         snprintf(error, error_len, "replicaof directive not allowed in cluster mode");
         return false;
     }
-    struct io *io = node->host.io_create(node->host.context, &code);
+    struct io *io = (node->host.shared_io_create ? node->host.shared_io_create
+                                                 : node->host.io_create)(node->host.context, &code);
     if (!io) {
         snprintf(error, error_len, "no descriptors for the cluster");
         return false;

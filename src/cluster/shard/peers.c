@@ -425,7 +425,7 @@ static void end(struct shard *shard)
     own->lane->wakes |= counts_take_news(cluster->subscribers);
     if (LIKELY(!own->lane->wakes)) return;
     own->lane->wakes = false;
-    cluster_wake(cluster);
+    cluster_ask(cluster, shard_io(shard));
 }
 
 static int64_t due_us(const struct shard *shard)

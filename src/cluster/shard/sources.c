@@ -2,8 +2,8 @@
  *
  *     LINK_SOURCES   enum source_kind u8 | source record ...
  *
- * Every member keeps all of them, whatever the replication factor. A new link gets everything, and then each
- * entry that is new on this node, so entries also reach members that have no direct link to their writer.
+ * Every member keeps all of them, whatever the replication factor. A new session gets everything, and then
+ * each entry that is new on this node, so entries also reach members without a direct link to their writer.
  *
  * They travel with forwarded commands (transit.h), and a change is sent by the command that makes it. The
  * receiver holds later commands back until shard 0 has merged it, so a forwarded FCALL finds its library.
@@ -57,7 +57,7 @@ static bool send_to(struct shard *shard, unsigned node)
 {
     struct transit *transit = &shard_node(shard)->cluster->transit;
     struct transit_source_peer *peer = &transit->sources.peers[node];
-    const uint64_t link = atomic_load(&transit->links[node]);
+    const uint64_t link = atomic_load(&transit->sessions[node]);
     if (peer->link != link) *peer = (struct transit_source_peer){.link = link};
     for (unsigned kind = 0; kind < SOURCE_KINDS; kind++)
         if (!peers_send_sources(shard, &(struct sources_route){node, link, LINK_SOURCES, (uint8_t)kind},
@@ -113,7 +113,7 @@ static void merge_all(struct shard *shard)
     for (struct letter *letter = inbox_take(&transit->sources.inbox), *next; letter; letter = next) {
         struct transit_batch *batch = OWNER_OF(letter, struct transit_batch, letter);
         next = letter->next;
-        /* The next link brings everything again. */
+        /* The next session brings everything again. */
         if (!merge_message(shard, batch)) atomic_fetch_or(&transit->broken, UINT64_C(1) << batch->node);
         atomic_fetch_sub(&transit->sources.unmerged_bytes, (int64_t)batch->len);
         transit_batch_free(batch);

@@ -102,5 +102,6 @@ static void tick(struct cluster_thread *t)
     }
 }
 
-const struct cluster_protocol fences_protocol = {
-    PROTOCOL_STATE(fences), .messages = {{LINK_FENCE, .read = take_fence}}, .tick = tick, .fill = fill};
+const struct cluster_protocol fences_protocol = {PROTOCOL_STATE(fences),
+                                                 .messages = {{LINK_FENCE, .read = take_fence}},
+                                                 .carries_requests = true, .tick = tick, .fill = fill};

@@ -96,6 +96,10 @@ void publish_changes(struct cluster_thread *t, bool is_urgent)
     }
     bool is_owed = newest <= position && newest > t->own->received; /* clients wait for that position */
     if (t->publish->operations.first || is_owed || has_unlisted_past(t)) {
+        /* After a single write, a poll would cost more than being woken for the next one. */
+        const int64_t next_us = t->now_us + 2 * t->interval_us;
+        if (t->now_us < t->cut_us + 2 * t->interval_us && t->polls_until_us < next_us)
+            t->polls_until_us = next_us;
         t->cut_us = t->now_us;
         make_frame(t, position, has_lost_entry(t));
     }

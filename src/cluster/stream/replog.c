@@ -113,7 +113,6 @@ bool replog_append(struct cluster_thread *t, struct replog *log, struct frame *f
     t->traffic.entries += frame->entry_count;
     t->traffic.bytes += frame->len;
     t->log_bytes += frame_bytes(frame);
-    t->active_us = t->now_us;
     if (log == t->own) {
         log->applied++;
         return true;

@@ -1,6 +1,8 @@
 /* See wal_sync.h. */
 #include "cluster/internal.h"
 
+#define POLLING_US 50000
+
 struct wal_sync {
     enum { WAL_SYNC_IDLE, WAL_SYNC_COMMITTING, WAL_SYNC_SYNCING } stage;
     uint32_t iterations[LOG_LANES_MAX]; /* COMMITTING: of each shard, when that stage began */
@@ -40,7 +42,7 @@ static void wal_sync_take_answer(struct cluster_link *link, struct reader *reade
 static void wal_sync_take_question(struct cluster_link *link, struct reader *reader)
 {
     if (link->sync.question == WAL_SYNC_NOT_ASKED) link->sync.question = WAL_SYNC_ASKED;
-    link->thread->active_us = link->thread->now_us; /* the next steps are found by polling */
+    link->thread->polls_until_us = link->thread->now_us + POLLING_US; /* for the next steps */
 }
 
 /* Includes the link's question in the next sync, unless the answer would only repeat the last one. */

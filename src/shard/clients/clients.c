@@ -656,8 +656,10 @@ static void send_output(struct shard *shard, struct session *s)
     if (s->flags & SESSION_MUTE) reply_clear(&s->out);
     if (UNLIKELY(s->sending && s->out.refs.count)) note_waiting_messages(shard);
     if (!judge_output(shard, s)) return;
-    if (UNLIKELY(s->flags & SESSION_OWED) && (s->sending || !s->relay->held_at || s->flags & SESSION_PROXY))
+    if (UNLIKELY(s->flags & SESSION_OWED) && (s->sending || !s->relay->held_at || s->flags & SESSION_PROXY)) {
+        if (!s->sending) s->relay->calls->drain(s);
         return;
+    }
     if (UNLIKELY(s->way.open || s->way.held_us)) way_released(shard, s);
     if (UNLIKELY(s->flags & SESSION_PROXY)) {
         s->relay->calls->deliver(s);
@@ -752,7 +754,7 @@ void clients_sent(struct shard *shard, struct session *s, int64_t result)
     if (s->block == SESSION_WAITS_OUTPUT && !session_has_to_read(s, shard->unread_max) &&
         !MUTANT(reader_not_served))
         shard_wake(shard, s);
-    if (reply_len(&s->out) || s->flags & (SESSION_CLOSE_AFTER_REPLY | SESSION_PEER_END))
+    if (reply_len(&s->out) || s->flags & (SESSION_CLOSE_AFTER_REPLY | SESSION_PEER_END | SESSION_OWED))
         shard_want_output(shard, s);
     if (s->flags & SESSION_MOVING) clients_detach_if_quiet(shard, s);
 }

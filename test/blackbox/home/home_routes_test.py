@@ -97,8 +97,8 @@ def a_pop_whose_reply_is_lost_is_not_repeated(t):
         cluster.call(home, 'XADD', 'h:read', 1, 'f', 'a')
         cluster.network.cut(home, entry)
         cluster.network.close_cut_links()
+        equal([words for c, words in zip(poppers, POPS) if not is_disconnected(c)], [])  # when their node gives up
         cluster.network.heal()
-        equal([words for c, words in zip(poppers, POPS) if not is_disconnected(c)], [])
         equal(resp.plain(reader.read()), [[b'h:read', [[b'1-0', [b'f', b'a']]]]])
         check_each_took_one(cluster, entry)
         true(number(cluster, entry, 'home_repeated_waits') >= 1, 'the read was repeated')

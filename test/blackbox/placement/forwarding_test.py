@@ -66,6 +66,35 @@ def pipelines_are_answered_like_on_one_server(t):
 
 
 @suite.test
+def a_first_pipeline_needs_no_reply_to_get_to_its_holder(t):
+    with placed(t, 2, 1) as cluster:
+        key, c = key_on(cluster, 2), cluster.nodes[1].conn()
+        cluster.network.cut(2, 1, both=False)
+        c.send([('INCR', key)] * 1000)
+        wait_until(lambda: cluster.nodes[2].conn()('GET', key) == b'1000', 4, 'all commands have run')
+        cluster.network.heal()
+        equal([plain(c.read()) for _ in range(1000)], list(range(1, 1001)))
+
+
+@suite.test
+def holders_pause_for_a_client_that_does_not_read(t):
+    """Replies that its node holds count towards that limit, and these are 25 times as much."""
+    with placed(t, 3, 1, '--client-query-buffer-limit', '8mb', '--cluster-hot-replicas-percent', 0) as cluster:
+        keys = [key_on(cluster, node) for node in (1, 2, 3)]
+        c, alone, rng = cluster.nodes[1].conn(), t.server.conn(), random.Random(1)
+        for conn in c, alone:
+            conn.pipeline([('SET', key, key.ljust(300000)) for key in keys])
+        batch = [words for _ in range(700) for key in [rng.choice(keys)] for words in rng.choice([
+            [('GET', key)], [('MGET', *rng.sample(keys, 2))], [('INCR', key + 'n')],
+            [('MULTI',), ('GET', key), ('INCR', key + 'n'), ('EXEC',)]])] + [('SET', keys[1] + 'end', 1)]
+        c.send(batch)
+        wait_until(lambda: number(cluster, 1, 'forwarded_commands') > 100, 60, 'they are forwarded')
+        equal(cluster.nodes[2].conn()('EXISTS', keys[1] + 'end'), 0)
+        for words in batch:
+            true(c.read() == alone.call(*words), repr(words))
+
+
+@suite.test
 def a_client_reads_its_writes_on_a_common_holder(t):
     with placed(t, 4, 2) as cluster:
         c = cluster.nodes[1].conn()

@@ -132,6 +132,8 @@ static void advance(struct lease *lease, const struct lease_facts *facts)
     uint64_t new_links = facts->linked & ~lease->facts.linked;
     bool has_new_log = memcmp(&facts->log, &lease->facts.log, sizeof facts->log) != 0;
     if (has_new_log && !facts->log.group) lease_lose_log(lease);
+    if (facts->acks_after_sync && facts->log.term == lease->facts.log.term && facts->held < facts->log.index)
+        has_new_log = false;
     has_new_log |= facts->held != lease->facts.held;
     lease->facts = *facts;
     lease->facts.linked &= ~bit_of(lease->origin);

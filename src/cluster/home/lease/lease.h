@@ -81,7 +81,8 @@ struct lease_facts {
     bool wants_home;        /* this node is configured with home keys */
     bool is_witness;        /* it should not stay the home */
     bool is_stopping;
-    bool hands_over; /* an operator has asked for another home. True for one step */
+    bool acks_after_sync; /* `held` follows soon, so one more entry in the log is worth no message */
+    bool hands_over;      /* an operator has asked for another home. True for one step */
 };
 
 enum lease_role {

@@ -326,6 +326,7 @@ void home_apply_some(struct home_shard *own)
     take_letters(own);
     own->due_us = INT64_MAX;
     if (LIKELY(is_loaded && !own->first && !own->has_copies)) return;
+    if (own->first) io_loop_offer(shard_io(shard), shard_node(shard)->cluster->io); /* for the next entries */
     own->due_us = shard_monotonic_us(shard) + LATER_US;
     if (!is_loaded &&
         (!atomic_load(&shard_node(shard)->cluster->is_loaded) || shard_has_mode(shard, SHARD_LOADING)))

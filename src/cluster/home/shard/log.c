@@ -138,7 +138,7 @@ static uint64_t add_operation(struct home_shard *own, struct home_operation *ope
     const uint64_t index = atomic_load(&own->store->newest_index);
     io_mutex_unlock(&own->store->lock);
     empty(&operation->images.bytes);
-    own->wakes_cluster |= is_full; /* it looks at `unflushed_bytes` */
+    own->has_log_news |= is_full; /* it looks at `unflushed_bytes` */
     return index;
 }
 
@@ -250,7 +250,7 @@ void home_log_flush(struct home_shard *own)
 
     home_images_deliver(own->store, &images);
     buffer_free(&images);
-    own->wakes_cluster = true;
+    own->has_log_news = true;
     if (is_broken) {
         home_letters_release(first);
         home_break(own);

@@ -60,7 +60,7 @@ void home_report_logged(struct home_shard *own)
     }
     io_mutex_unlock(&shared->logged_lock);
     /* Otherwise the WAL wakes it. */
-    own->wakes_cluster |=
+    own->has_log_news |=
         atomic_load(&shared->is_stopping) ||
         (atomic_load(&shared->syncing) == HOME_SYNCS_ALWAYS && persist_is_durable(own->shard, logged.epoch));
 }

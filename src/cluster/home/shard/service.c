@@ -307,9 +307,10 @@ static void end(struct shard *shard)
     struct node *node = shard_node(shard);
     if (shard_index(shard) == 0) home_report_stop(own);
     if (own->logged.serial) home_report_logged(own);
-    if (own->wakes_cluster) cluster_wake(node->cluster);
+    if (UNLIKELY(own->wakes_cluster)) cluster_ask(node->cluster, shard_io(shard));
+    if (own->has_log_news) io_loop_ask(shard_io(shard), node->cluster->io);
     if (UNLIKELY(own->wakes_shards)) node_knock(node, UINT64_MAX >> (64 - shard_count_serving(shard)));
-    own->wakes_cluster = own->wakes_shards = false;
+    own->wakes_cluster = own->wakes_shards = own->has_log_news = false;
 }
 
 static int64_t due_us(const struct shard *shard)

@@ -48,6 +48,7 @@ struct home_shard {
     bool holds_replies;
     uint32_t commit_round;
     bool wakes_cluster, wakes_shards;
+    bool has_log_news;         /* a short iteration of the cluster's loop is enough for it */
     struct home_logged logged; /* in this iteration, without its epoch */
     int64_t stop_us, handover_ends_us;
     /* shard 0 */
