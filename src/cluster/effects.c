@@ -294,6 +294,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.lacks_data = (t->wholeness.awaited && !t->spread.is_partial) || admission_is_stray(t);
     event.lacks_data |= !identity_has_reached(t, FOUNDING_MEMBER);
     event.needed_links = t->spread.is_partial ? 0 : t->wholeness.awaited_if_unlinked;
+    event.urgent_links = transit_suspended_nodes(t);
     event.writers = roster_writers(t);
     const struct membership_effects effects = membership_step(t->membership, &event);
     for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);

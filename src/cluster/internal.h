@@ -86,6 +86,7 @@ struct link_greeting {
     struct barrier_greeting load;
     struct admission_greeting admission;
     struct identity_greeting identity;
+    uint64_t lost_link; /* transit.h */
 } __attribute__((packed));
 
 /* How much of a greeting a link of this protocol uses and proves. */

@@ -29,6 +29,7 @@ struct transit_batch {
     uint8_t *message; /* malloc'ed: a whole message, with its head */
     size_t len;
     bool is_large;
+    bool is_copy; /* of a request, for a shard that is not its taker */
     /* By the sender's monotonic clock. If it was sent earlier, a silence of the link has held it up. */
     int64_t overdue_before_ms;
 };
@@ -135,6 +136,10 @@ bool transit_uses(const struct cluster_link *link); /* of the links to its node 
 uint64_t transit_count_batch(struct cluster_link *link, bool is_large, size_t len);
 void transit_note_use(struct cluster_thread *t); /* from now on, all shards are told of links that change */
 void transit_give_up(struct cluster_thread *t, unsigned node); /* its session, if that is suspended */
+uint64_t transit_suspended_nodes(const struct cluster_thread *t);
+/* A node may not notice a reset. So a greeting names the last link that its sender has lost. */
+void transit_greet(struct cluster_link *link);
+void transit_close_lost_link(const struct cluster_link *link); /* once that greeting is proved */
 size_t transit_kept_bytes(const struct cluster_thread *t);
 
 #endif

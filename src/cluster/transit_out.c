@@ -12,14 +12,16 @@
 #include "cluster/resume.h"
 
 #define SUSPENSION_US 5000000
-#define KEPT_MAX      (16U << 20) /* bytes for each peer; at most a quarter of the backlog */
-#define ACK_BATCHES   32          /* are worth an acknowledgement beside other output */
-#define ACK_BYTES     (64U << 10) /* ... or one of its own, as is a tick */
+#define CONNECT_TICKS (700 / MEMBERSHIP_TICK_MS) /* then it dials anew, as TCP would wait for seconds */
+#define KEPT_MAX      (16U << 20)                /* bytes for each peer; at most a quarter of the backlog */
+#define ACK_BATCHES   32                         /* are worth an acknowledgement beside other output */
+#define ACK_BYTES     (64U << 10)                /* ... or one of its own, as is a tick */
 
 struct transit_peer {
     struct batch_queue queues[RESUME_CHANNELS]; /* to be sent */
     struct resume resume;                       /* its token is 0 with a peer before PROTOCOL_0_5 */
     uint64_t origin;
+    uint64_t lost_link;   /* the token of the last one */
     int64_t suspended_us; /* monotonic; 0: the session is open, or there is none */
     bool awaits_position; /* the peer's LINK_RESUME on the chosen link */
     size_t unacked_batches, unacked_bytes;
@@ -27,13 +29,23 @@ struct transit_peer {
 
 struct transit_peers {
     struct transit_peer of[ORIGIN_NODES];
-    bool is_used; /* shards may have something under way */
+    uint64_t suspended; /* node IDs */
+    bool is_used;       /* shards may have something under way */
 };
 
 bool transit_uses(const struct cluster_link *link)
 {
     return link->state == LINK_OPEN &&
            atomic_load(&link->thread->shared->transit.links[link->log->node]) == link->id;
+}
+
+/* The same at both ends, and not 0. */
+static uint64_t token_of(const struct cluster_link *link)
+{
+    uint64_t own, theirs;
+    memcpy(&own, link->own.nonce, sizeof own);
+    memcpy(&theirs, link->theirs.nonce, sizeof theirs);
+    return (own ^ theirs) | 1;
 }
 
 static bool belongs_to_session(const struct transit_batch *batch)
@@ -87,6 +99,8 @@ static void announce(struct cluster_thread *t, unsigned node)
     struct transit_peer *peer = &t->transit_peers->of[node];
     for (unsigned channel = 0; channel < RESUME_CHANNELS; channel++)
         enqueue_all(t, take_queue(peer, channel));
+    t->transit_peers->suspended &= ~node_id_bit(node);
+    if (peer->suspended_us) t->transit_peers->suspended |= node_id_bit(node);
     const uint64_t open = peer->suspended_us ? 0 : atomic_load(&transit->sessions[node]);
     if (open) atomic_fetch_add(&transit->sources.new_links, 1); /* shard 0 sends libraries and scripts */
     atomic_store(&transit->is_silent[node], false);
@@ -102,12 +116,7 @@ static void replace_session(struct cluster_thread *t, unsigned node, const struc
     resume_end(&peer->resume);
     peer->suspended_us = 0;
     peer->unacked_batches = peer->unacked_bytes = 0;
-    if (link && link->protocol >= PROTOCOL_0_5) {
-        uint64_t own, theirs;
-        memcpy(&own, link->own.nonce, sizeof own);
-        memcpy(&theirs, link->theirs.nonce, sizeof theirs);
-        peer->resume.own.token = (own ^ theirs) | 1;
-    }
+    if (link && link->protocol >= PROTOCOL_0_5) peer->resume.own.token = token_of(link);
     atomic_store(&t->shared->transit.sessions[node], link ? link->id : 0);
     announce(t, node);
 }
@@ -210,12 +219,34 @@ static void drop_link(struct cluster_link *link)
         if (other != link && other->state == LINK_OPEN && !other->tunnel.id && other->log->node == node)
             link_fail(other, CAUSE_NETWORK);
     atomic_store(&t->shared->transit.links[node], 0);
+    if (!peer->awaits_position) peer->lost_link = token_of(link); /* else the peer may have refused it */
     if (!link->was_reset || !peer->resume.own.token || t->stop_us) {
         replace_session(t, node, NULL);
         return;
     }
     if (!peer->suspended_us) peer->suspended_us = t->now_us;
     announce(t, node);
+}
+
+uint64_t transit_suspended_nodes(const struct cluster_thread *t)
+{
+    return t->transit_peers ? t->transit_peers->suspended : 0;
+}
+
+void transit_greet(struct cluster_link *link)
+{
+    if (link->is_dialled && !link->tunnel.id)
+        link->own.lost_link = link->thread->transit_peers->of[link->own.wanted].lost_link;
+}
+
+void transit_close_lost_link(const struct cluster_link *link)
+{
+    struct cluster_thread *t = link->thread;
+    const unsigned node = origin_node(link->theirs.origin);
+    const struct cluster_link *old = link_find(t, atomic_load(&t->shared->transit.links[node]));
+    if (old && token_of(old) == link->theirs.lost_link)
+        cluster_tell(t,
+                     (struct membership_event){.kind = ON_CLOSED, .link = old->id, .cause = CAUSE_NETWORK});
 }
 
 uint64_t transit_count_batch(struct cluster_link *link, bool is_large, size_t len)
@@ -286,6 +317,9 @@ static void fill(struct cluster_link *link)
 static void check_suspension(struct cluster_thread *t, unsigned node)
 {
     const struct transit_peer *peer = &t->transit_peers->of[node];
+    for (struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_CONNECTING && link->own.wanted == node && link->quiet_ticks > CONNECT_TICKS)
+            link_fail(link, CAUSE_NETWORK);
     if (t->origins[node] != peer->origin) transit_give_up(t, node);
     if (!peer->suspended_us || t->now_us < peer->suspended_us + SUSPENSION_US) return;
     if (t->transit_peers->is_used)
@@ -300,15 +334,14 @@ static void tick(struct cluster_thread *t)
 {
     struct transit *transit = &t->shared->transit;
     const bool was_paused = transit_was_paused(transit, t->now_us);
-    for (struct cluster_link *link = t->links; link; link = link->next) {
-        if (was_paused && link->state == LINK_OPEN) link_fail(link, CAUSE_NETWORK);
-        struct transit_peer *peer = transit_uses(link) ? &t->transit_peers->of[link->log->node] : NULL;
-        if (peer && peer->unacked_batches) peer->unacked_bytes += ACK_BYTES;
-    }
+    for (struct cluster_link *link = t->links; was_paused && link; link = link->next)
+        if (link->state == LINK_OPEN) link_fail(link, CAUSE_NETWORK);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         if (!atomic_load(&transit->sessions[node])) continue;
         if (was_paused) end_session(t, node);
-        if (t->transit_peers->of[node].suspended_us) check_suspension(t, node);
+        struct transit_peer *peer = &t->transit_peers->of[node];
+        if (peer->unacked_batches) peer->unacked_bytes += ACK_BYTES;
+        if (peer->suspended_us) check_suspension(t, node);
     }
     atomic_store(&transit->ticked_us, t->now_us);
 }

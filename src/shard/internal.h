@@ -74,6 +74,7 @@ struct shard_hooked {
 #define SESSION_ID_CHAINS 2039 /* a prime, since a shard may get every n-th ID */
 
 #define SERVICE_SLOTS 128
+#define UNREAD_MAX    (1u << 20) /* bytes of a client's output, unless it has a limit */
 
 struct shard {
     struct node *node;
@@ -229,6 +230,13 @@ struct shard {
     int64_t pubsub_peak_bytes;         /* of node->listening_bytes, less what was freed since */
     struct shard_stats stats;
 };
+
+/* A proxy waits early even with a limit: its client's node decides whether that is met. */
+static inline bool shard_waits_for_reader(const struct shard *shard, const struct session *session)
+{
+    return session_has_to_read(session, UNREAD_MAX + REPLY_FREE_BYTES) &&
+           (session->flags & SESSION_PROXY || session_has_to_read(session, shard->unread_max));
+}
 
 /* ---- shard.c ---- */
 struct session *shard_take_list(struct session **list); /* empties it: the oldest first, by wait_next */

@@ -17,7 +17,6 @@
 #define CRON_IDLE      STATS_RATE_SAMPLES
 #define BATCH_USUAL    64
 #define INTAKE_LEAST   4
-#define UNREAD_MAX     (1u << 20)
 #define DAY_MS         INT64_C(86400000)
 #define EXPIRE_LOOK_US 1000
 

@@ -39,6 +39,8 @@ class Network:
         self.rates = {}
         self.bytes = {}  # (from, to): passed
         self._connections = {}  # by the socket that was accepted: (from, to)
+        self._unaware = {}  # likewise: the node whose end stays open
+        self._left_open = []
         self._targets = links
         self._listeners = {}
         for node in links:
@@ -78,6 +80,13 @@ class Network:
         while any(client in self._connections for client in ended):
             time.sleep(0.002)
 
+    def reset_one_end(self, node, other):
+        """As a firewall that has forgotten their link: only `node` sees it end, and the other hears nothing more."""
+        ended = [client for client, ends in list(self._connections.items()) if set(ends) == {node, other}]
+        self._unaware.update(dict.fromkeys(ended, other))
+        while any(client in self._connections for client in ended):
+            time.sleep(0.002)
+
     def heal(self):
         self.cuts = set()
 
@@ -90,6 +99,8 @@ class Network:
 
     def close(self):
         self._running = False
+        for s in self._left_open:
+            s.close()
         for listener in self._listeners.values():
             with contextlib.suppress(OSError):
                 listener.shutdown(socket.SHUT_RDWR)  # ends accept(), which would keep the port
@@ -120,10 +131,12 @@ class Network:
         except OSError:
             pass
         finally:
-            self._connections.pop(client, None)
-            client.close()
-            if server:
-                server.close()
+            ends = self._connections.pop(client, (0, 0))
+            for end, s in zip(ends, (client, server)):
+                if end == self._unaware.get(client):
+                    self._left_open.append(s)
+                elif s:
+                    s.close()
 
     def _pass(self, client, server, source, node, head):
         for s in (client, server):
@@ -131,7 +144,7 @@ class Network:
             s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         there, back = _Way(client, server, (source, node)), _Way(server, client, (node, source))
         there.waiting.append((time.monotonic() + self.delay_s, head))
-        while self._running:
+        while self._running and client not in self._unaware:
             wait = min(self._send_due(there), self._send_due(back))
             now = time.monotonic()
             wait = min([wait] + [way.reads_at - now for way in (there, back) if way.reads_at > now])

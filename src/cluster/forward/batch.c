@@ -114,12 +114,35 @@ void batch_send_all(struct forward_shard *own)
 /* After CONFIG SET shards, requests may have been left with another shard than the one that takes them. */
 static bool pass_on(const struct forward_shard *own, struct transit_batch *batch)
 {
-    if (batch->node == own->self || transit_batch_kind(batch) != LINK_REQUESTS) return false;
+    if (batch->node == own->self || transit_batch_kind(batch) != LINK_REQUESTS || batch->is_copy)
+        return false;
     const unsigned taker = transit_taker(own->transit, batch->node, transit_batch_lane(batch));
     if (taker == own->lane) return false;
     inbox_push(&own->transit->shards[taker].inbox, &batch->letter);
     if (taker < shard_count_serving(own->shard)) node_knock_at(shard_node(own->shard), (uint16_t)taker);
     return true;
+}
+
+void batch_copy_to_other_shards(struct forward_shard *own, const struct forward_source *source,
+                                enum request_kind kind)
+{
+    if (own->is_batch_copy || source->node == own->self) return;
+    for (unsigned lane = 0; lane < shard_count_running(own->shard); lane++) {
+        struct buffer message;
+        if (lane == own->lane) continue;
+        begin_message(&message, &(struct forward_outbox){.kind = LINK_REQUESTS, .to = *source});
+        write_varint(&message, source->id);
+        write_byte(&message, kind);
+        link_message_end(&message, 0);
+        struct transit_batch *batch = transit_batch_create(source->node, source->link, &message);
+        if (!batch) {
+            break_link(own, source->node);
+            return;
+        }
+        batch->is_copy = true;
+        inbox_push(&own->transit->shards[lane].inbox, &batch->letter);
+        if (lane < shard_count_serving(own->shard)) node_knock_at(shard_node(own->shard), (uint16_t)lane);
+    }
 }
 
 /* The link is looked at last, because the cluster thread closes it before it marks the end of a pause. */
@@ -168,6 +191,7 @@ static void take_batch(struct forward_shard *own, const struct transit_batch *ba
     if (batch->node == own->self && source.lane != own->lane) return; /* of a shard that has ended */
     if (batch->link == own->void_links[batch->node]) return;
     own->is_batch_overdue = false;
+    own->is_batch_copy = batch->is_copy;
     while (reader_has_more(&reader)) {
         source.id = read_varint(&reader);
         take_record(own, batch, &source, &reader);

@@ -338,6 +338,7 @@ struct forward_shard {
     struct forward_poll poll;
     bool holds_replies;    /* of clients that have changed scripts, functions or subscriptions */
     bool is_batch_overdue; /* the one being read: see transit_batch.overdue_before_ms */
+    bool is_batch_copy;
     bool wakes_cluster, sweeps, has_new_map, has_stalled;
     uint64_t map_version;
     uint64_t acl_stamp;        /* to notice that the users have changed */
@@ -463,6 +464,9 @@ bool batch_is_congested(const struct forward_shard *own, unsigned node, bool for
 void batch_send_all(struct forward_shard *own);
 void batch_receive_all(struct forward_shard *own, struct inbox *inbox); /* and those that were held */
 void batch_drop_held(struct forward_shard *own);                        /* the shard ends */
+/* A request without fields. After CONFIG SET shards, its proxy may be on another shard than its taker. */
+void batch_copy_to_other_shards(struct forward_shard *own, const struct forward_source *source,
+                                enum request_kind kind);
 void batch_write_partitions(struct buffer *out, const struct bitmap256 *partitions);
 struct bitmap256 batch_read_partitions(struct reader *reader);
 void batch_write_timeout(const struct forward_shard *own, struct buffer *out, int64_t timeout_us);

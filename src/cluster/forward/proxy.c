@@ -139,8 +139,7 @@ static enum reply_state next_state(struct forward_shard *own, struct forward_cli
 /* F4. Its session then goes on until it has as much output as any client that does not read. */
 static bool has_to_pause(const struct forward_shard *own, const struct forward_proxy *proxy)
 {
-    return proxy->reply_bytes >= FORWARD_REPLY_BYTES && !proxy->is_interrupted &&
-           forward_speaks(own, proxy->source.node, PROTOCOL_0_5);
+    return proxy->reply_bytes >= FORWARD_REPLY_BYTES && forward_speaks(own, proxy->source.node, PROTOCOL_0_5);
 }
 
 static void end_pause(const struct forward_shard *own, struct forward_client *client)
@@ -307,7 +306,6 @@ static void interrupt(struct forward_shard *own, struct forward_client *client)
 {
     if (client->session->awaited_nodes) return;
     client->proxy.is_interrupted = true;
-    end_pause(own, client);
     positions_restart_wait(own, client->session);
 }
 
@@ -325,6 +323,7 @@ void proxy_take_request(struct forward_shard *own, const struct forward_source *
     if (!own->proxies) own->proxies = calloc(FORWARD_BUCKETS, sizeof(struct forward_client *));
     struct forward_client *client = own->proxies ? *find(own, source) : NULL;
     reader_require(reader, kind <= REQUEST_ACCEPT || kind == REQUEST_DEPARTED || kind == REQUEST_CONTINUE);
+    if (kind == REQUEST_CONTINUE && !client) batch_copy_to_other_shards(own, source, kind);
     if (kind == REQUEST_ACCEPT) offers_take_acceptance(own, source->node, client);
     if (reader->failed || (!client && kind != REQUEST_RUN && kind != REQUEST_SEARCH)) return;
     switch (kind) {

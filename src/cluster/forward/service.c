@@ -39,8 +39,7 @@ static void check_window(struct forward_shard *own, struct forward_client *clien
         window->is_interrupted = true;
         window_tell(own, client, REQUEST_INTERRUPT);
     }
-    if (window->paused && session->flags & (SESSION_MOVING | SESSION_DISMISSED | SESSION_MUTE))
-        window_drain(client->session);
+    if (window->paused && session->flags & SESSION_MUTE) window_drain(client->session);
     /* Either node may be holding a batch, and only this one sees the delay of both. */
     if (causes_apply(own) && window->home_node && window->awaited && !window->is_parked &&
         shard_monotonic_us(own->shard) > window->sealed_us + OVERDUE_US)
@@ -252,7 +251,8 @@ static int64_t due_us(const struct shard *shard)
     const int64_t poll_us = own->poll.is_due ? own->poll.next_us : INT64_MAX;
     if (LIKELY(!own->is_engaged)) return poll_us;
     if (own->sweeps || !inbox_is_empty(&own->transit->shards[own->lane].inbox)) return SERVICE_AT_ONCE;
-    const bool polls = own->stop_us || (own->window_count && own->lane >= shard_count_serving(shard));
+    const bool polls =
+        own->stop_us || ((own->window_count || own->proxy_count) && own->lane >= shard_count_serving(shard));
     if (polls) return shard_monotonic_us(shard) + FORWARD_SOON_US;
     const int64_t next_us = own->retry_us < own->expiry_us ? own->retry_us : own->expiry_us;
     return next_us < poll_us ? next_us : poll_us;

@@ -86,6 +86,15 @@ static void destroy(struct forward_shard *own, struct forward_client *client)
     client->session->flags &= ~(uint32_t)(SESSION_OWED | SESSION_PARKED);
 }
 
+static void continue_nodes(struct forward_shard *own, const struct forward_client *client, uint64_t nodes)
+{
+    client->window->paused &= ~nodes;
+    for (; nodes; nodes &= nodes - 1) {
+        const struct forward_source to = address_of(own, client, forward_first(nodes));
+        batch_add(own, LINK_REQUESTS, &to, REQUEST_CONTINUE);
+    }
+}
+
 void window_cancel(struct forward_shard *own, struct forward_client *client)
 {
     struct forward_client **at = &own->unsealed;
@@ -99,6 +108,7 @@ void window_cancel(struct forward_shard *own, struct forward_client *client)
         batch_add(own, LINK_REQUESTS, &watch, REQUEST_CANCEL); /* its EXEC may not have been sent */
     }
     window_tell(own, client, REQUEST_CANCEL);
+    continue_nodes(own, client, client->window->paused); /* a cancellation can miss its proxy */
     destroy(own, client);
 }
 
@@ -380,13 +390,8 @@ void window_drain(struct session *session)
         return;
     }
     /* If the next reply will never come, the rest is spliced at the end. */
-    const uint64_t nodes =
-        lacking && !(lacking & ~window->awaited) ? window->paused & lacking : window->paused;
-    window->paused &= ~nodes;
-    for (uint64_t left = nodes; left; left &= left - 1) {
-        const struct forward_source to = address_of(own, client, forward_first(left));
-        batch_add(own, LINK_REQUESTS, &to, REQUEST_CONTINUE);
-    }
+    continue_nodes(own, client,
+                   lacking && !(lacking & ~window->awaited) ? window->paused & lacking : window->paused);
 }
 
 void window_check_links(struct forward_shard *own, struct forward_client *client)
@@ -424,6 +429,7 @@ static void add_bytes(const struct forward_shard *own, struct forward_client *cl
 {
     struct reply *replies = &client->window->streams[node]->bytes;
     if (client->session->flags & SESSION_CLOSING) return;
+    if (client->session->flags & SESSION_MUTE && !client->window->is_parked) return; /* nobody reads them */
     reply_raw(replies, bytes.ptr, bytes.len);
     client->relay.reply_bytes += bytes.len;
     if (replies->failed ||
@@ -497,6 +503,10 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     if (reply_is_last(state)) take_summary(own, client, source->node, reader);
     if (state == REPLY_OFFER && !reader->failed && (!client || client->session->flags & SESSION_CLOSING))
         offers_answer_for_nobody(own, source);
+    if (state == REPLY_PAUSED && !client) {
+        const struct forward_source to = {source->node, own->lane, source->link, source->id, false};
+        batch_add(own, LINK_REQUESTS, &to, REQUEST_CONTINUE);
+    }
     if (!client || reader->failed) return;
     client->window->is_overdue |= own->is_batch_overdue;
     add_bytes(own, client, source->node, bytes);
@@ -504,6 +514,7 @@ void window_take_reply(struct forward_shard *own, const struct forward_source *s
     if ((state == REPLY_BLOCKED || needs_offer) && client->window->is_parked)
         note_blocked(own, client, state);
     if (state == REPLY_PAUSED) client->window->paused |= forward_bit(source->node);
-    if (state == REPLY_PAUSED && client->window->is_parked) window_drain(client->session);
+    if (state == REPLY_PAUSED && (client->window->is_parked || client->session->flags & SESSION_MUTE))
+        window_drain(client->session);
     if (reply_is_last(state)) end_stream(own, client, source->node, state);
 }

@@ -352,6 +352,7 @@ static void greet(struct cluster_link *link)
     identity_greet(link);
     barrier_greet(link);
     admission_greet(link);
+    transit_greet(link);
     size_t begun = link_message_begin(&link->out, link->is_dialled ? LINK_HELLO : LINK_CHALLENGE);
     buffer_append(&link->out, &link->own,
                   link->is_dialled ? sizeof link->own : link_greeting_bytes(link->protocol));
@@ -437,6 +438,7 @@ void link_introduce(struct cluster_link *link)
     struct member_address address = {0};
     const struct link_greeting *theirs = &link->theirs;
     link_end_span(link, NULL);
+    transit_close_lost_link(link);
     memcpy(address.host, theirs->your_host, sizeof theirs->your_host);
     cluster_tell(link->thread, (struct membership_event){
                                    .kind = ON_HELLO,

@@ -95,11 +95,11 @@ struct membership {
     char observed_host[MEMBER_ADDRESS_HOST_MAX];
     uint64_t generation, saved; /* grows with each change of the table or the state */
     uint64_t link_serial;
-    uint64_t reused;       /* of ON_REUSE */
-    unsigned lost_claims;  /* how often in a row another origin has overwritten its entry */
-    uint64_t needed_links; /* this and `lacks_data` are those of the present event */
-    uint64_t writers;      /* the same */
-    uint64_t was_presumed; /* at the last report */
+    uint64_t reused;                     /* of ON_REUSE */
+    unsigned lost_claims;                /* how often in a row another origin has overwritten its entry */
+    uint64_t needed_links, urgent_links; /* these and `lacks_data` are those of the present event */
+    uint64_t writers;                    /* the same */
+    uint64_t was_presumed;               /* at the last report */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
     struct repair repair;
     unsigned repair_turn, anti_entropy_turn, keys_turn; /* the index of the link that was chosen last */

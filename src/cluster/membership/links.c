@@ -243,6 +243,8 @@ static void dial_if_due(struct membership *m, unsigned index)
 {
     struct target *target = &m->targets[index];
     int64_t pause_ms = is_forgotten(m, index) ? FORGOTTEN_DIAL_MS : target->backoff_ms;
+    if (index < FIRST_SEED && m->urgent_links & node_bit(index))
+        pause_ms = target->backoff_ms = BACKOFF_MIN_MS;
     if (is_reached(m, target)) {
         target->reached_ms = m->now_ms;
         target->backoff_ms = BACKOFF_MIN_MS;

@@ -432,6 +432,7 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     m->effect_count = 0;
     m->lacks_data = event->lacks_data;
     m->needed_links = event->needed_links;
+    m->urgent_links = event->urgent_links;
     m->writers = event->writers;
     handle(m, event);
     if (m->status.state != MEMBERSHIP_LOADING) {

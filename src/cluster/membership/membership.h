@@ -170,7 +170,8 @@ struct membership_event {
      * these. */
     bool lacks_data;
     uint64_t needed_links;
-    uint64_t writers; /* of every event: the node IDs of the origins that the data may contain */
+    uint64_t urgent_links; /* of every event: node IDs that are dialled without a back-off */
+    uint64_t writers;      /* of every event: the node IDs of the origins that the data may contain */
     enum membership_state state;
     enum membership_cause cause;
     struct membership_hello hello;

@@ -751,8 +751,7 @@ void clients_sent(struct shard *shard, struct session *s, int64_t result)
     if (UNLIKELY(s->way.open != NULL)) way_sent(shard, s);
     client_eviction_weigh(shard, s);
     if (result < 0) mute(shard, s);
-    if (s->block == SESSION_WAITS_OUTPUT && !session_has_to_read(s, shard->unread_max) &&
-        !MUTANT(reader_not_served))
+    if (s->block == SESSION_WAITS_OUTPUT && !shard_waits_for_reader(shard, s) && !MUTANT(reader_not_served))
         shard_wake(shard, s);
     if (reply_len(&s->out) || s->flags & (SESSION_CLOSE_AFTER_REPLY | SESSION_PEER_END | SESSION_OWED))
         shard_want_output(shard, s);

@@ -28,7 +28,7 @@
     X(keeps_expired, shard->modes & (SHARD_MIRRORS | SHARD_LOADING))                                         \
     X(is_gated,      shard->key_gates)                                                                       \
     OR_ELSE                                                                                                  \
-    X(has_to_read,   session_has_to_read(session, shard->unread_max))                                        \
+    X(has_to_read,   shard_waits_for_reader(shard, session))                                                 \
     OR_ELSE                                                                                                  \
     X(lacks_memory,  shard->config.maxmemory_bytes &&                                                        \
                      (shard->memory_is_full | shard->memory_is_behind || !memory_has_room(shard)))

@@ -4,7 +4,7 @@
  * until the queue may be written (C2 of tracking.h).
  *
  * Bounds: a queue that would exceed QUEUE_MAX becomes one flush invalidation. It is not written while the
- * client has more than UNREAD_MAX to read, so one that does not read takes a bounded amount of memory. */
+ * client has more than OUTPUT_MAX to read, so one that does not read takes a bounded amount of memory. */
 #include "shard/tracking/internal.h"
 
 #include <stdlib.h>
@@ -14,7 +14,7 @@
 #include "session/waiter.h"
 
 #define QUEUE_MAX  (4U << 20)
-#define UNREAD_MAX (16U << 20)
+#define OUTPUT_MAX (16U << 20)
 
 /* In a queue, each is followed by its bytes. */
 struct item_head {
@@ -343,7 +343,7 @@ static bool has_to_wait(struct shard *shard, const struct session *session)
     if (session->flags & SESSION_PARKED && session->in_multi) return true; /* C2; an EXEC never blocks */
     if (MUTANT(tracking_overtakes_exec)) return session->detaching;
     if (session->multi.running || eval_is_under_way(shard, session)) return true;
-    return session->detaching || session_output_bytes(session) > UNREAD_MAX;
+    return session->detaching || session_output_bytes(session) > OUTPUT_MAX;
 }
 
 void tracking_deliver(struct shard *shard, struct session *session)

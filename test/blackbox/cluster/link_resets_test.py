@@ -57,6 +57,17 @@ def lost_requests_and_replies_are_sent_again_and_nothing_runs_twice(t):
 
 
 @suite.test
+def a_reset_that_only_one_end_sees_loses_nothing(t):
+    with placed(t, 3, 1) as cluster:
+        key = key_on(cluster, 2)
+        for count, ends in enumerate([(1, 2), (1, 2), (2, 1), (2, 1)], 1):
+            c = send_unheard(cluster, 1, 2, [('INCR', key)])
+            cluster.network.reset_one_end(*ends)
+            cluster.heal()
+            equal(c.read(), (':', count))
+
+
+@suite.test
 def a_job_that_the_home_has_popped_reaches_its_worker(t):
     with Cluster(t, 3, [*QUICK, '--topology', 'consistent']) as cluster:
         home = cluster.settle()

@@ -78,8 +78,10 @@ def a_first_pipeline_needs_no_reply_to_get_to_its_holder(t):
 
 @suite.test
 def holders_pause_for_a_client_that_does_not_read(t):
-    """Replies that its node holds count towards that limit, and these are 25 times as much."""
+    """Replies that a node holds count towards these limits, and are 25 times as much."""
     with placed(t, 3, 1, '--client-query-buffer-limit', '8mb', '--cluster-hot-replicas-percent', 0) as cluster:
+        for node in 2, 3:
+            cluster.call(node, 'CONFIG', 'SET', 'client-output-buffer-limit', 'normal 8mb 0 0')
         keys = [key_on(cluster, node) for node in (1, 2, 3)]
         c, alone, rng = cluster.nodes[1].conn(), t.server.conn(), random.Random(1)
         for conn in c, alone:
@@ -90,8 +92,13 @@ def holders_pause_for_a_client_that_does_not_read(t):
         c.send(batch)
         wait_until(lambda: number(cluster, 1, 'forwarded_commands') > 100, 60, 'they are forwarded')
         equal(cluster.nodes[2].conn()('EXISTS', keys[1] + 'end'), 0)
-        for words in batch:
+        for index, words in enumerate(batch):
             true(c.read() == alone.call(*words), repr(words))
+            if index == 20:  # requests now go to other shards than those of the paused proxies
+                admins = [cluster.nodes[node].conn() for node in (2, 3)]
+                for admin, shards in zip(admins, (3, 1)):
+                    admin.send([('CONFIG', 'SET', 'shards', shards)])
+        equal([admin.read() for admin in admins], [OK, OK])
 
 
 @suite.test

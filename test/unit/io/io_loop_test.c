@@ -34,7 +34,8 @@ static int64_t iterate(void *context, int64_t until_us)
     struct fixture *f = context;
     struct io_completion out[4];
     const bool is_test = pthread_equal(pthread_self(), f->test_thread);
-    CHECK(++f->depth == 1);
+    CHECK(!f->depth);
+    f->depth++;
     const int count = io_wait(f->io, until_us, out, ARRAY_LEN(out));
     for (int i = 0; i < count; i++) {
         CHECK(out[i].op == IO_RECV && out[i].result > 0);
