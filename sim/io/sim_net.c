@@ -221,7 +221,9 @@ void sim_net_fail(struct sim_socket *s, int error)
 bool sim_net_intercepts(struct sim_socket *s, const struct sim_event *event)
 {
     struct sim_link *link = s->link;
-    if (link->silent || s->dead) {
+    /* What was delayed is in the network, and arrives even if its sender has vanished since. */
+    const bool was_delayed = link->sim->now_us == s->held_until_us;
+    if ((link->silent && !was_delayed) || s->dead) {
         free(event->data);
         sim_net_event_over(link);
         return true;

@@ -304,7 +304,7 @@ void sim_net_silence(struct sim_link *link)
 {
     link->silent = true;
     for (int i = 0; i < 2; i++) {
-        sim_net_drop_held(&link->ends[i]);
+        if (link->sim->now_us >= link->ends[i].held_until_us) sim_net_drop_held(&link->ends[i]);
         sim_net_watch_keepalive(&link->ends[i]);
     }
 }

@@ -55,10 +55,11 @@ struct replog {
     int64_t report_us;
     bool is_report_relayed;
     uint64_t checked_round, counted_round, counted_roster;
-    int64_t named_us; /* no later frame is its own, or has it among its causes */
-    bool has_ended;   /* as of the last tick; see origins/retire.c */
-    bool is_unlisted; /* this node's reports leave it out */
-    bool was_linked;  /* with this process */
+    int64_t named_us;     /* no later frame is its own, or has it among its causes */
+    bool has_ended;       /* as of the last tick; see origins/retire.c */
+    bool is_unlisted;     /* this node's reports leave it out */
+    bool was_linked;      /* with this process */
+    bool is_stated_ended; /* the last roster that this node has stated had another origin in its place */
     struct fence fence;
     struct origin_messages messages;
     struct subscriber_copy subscribers;
@@ -416,6 +417,9 @@ void roster_begin_round(struct cluster_thread *t);
 uint64_t roster_writers(struct cluster_thread *t); /* the IDs of the nodes whose dots the data may contain */
 /* Do all members state the present roster, and have this node's partitions all that they have reported? */
 bool roster_is_settled(const struct cluster_thread *t);
+/* Has this node reported that no more changes of this ended origin will come? In a partial cluster it must keep
+ * to that: a relay's report need not name what it passes on. Changes that a holder has come by a repair. */
+bool roster_bars_relay(const struct cluster_thread *t, const struct replog *log);
 /* The partitions that have something to compact or to expire, so that they need every report. */
 struct bitmap256 publish_unsettled(const struct cluster_thread *t);
 uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or heard through a relay */

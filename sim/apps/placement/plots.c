@@ -254,7 +254,8 @@ static int find_unused_key(const struct process *holder, int shard)
 {
     for (int number = 0;; number++) {
         char key[20];
-        const unsigned p = PARTITION_OF_SLOT(key_slot(key, (size_t)snprintf(key, sizeof key, "late:%d", number)));
+        const unsigned p =
+            PARTITION_OF_SLOT(key_slot(key, (size_t)snprintf(key, sizeof key, "late:%d", number)));
         if (bitmap_has(&process_map(holder)->served, p) && node_keeper((uint16_t)p, 2) == shard &&
             !cluster_inspect(holder->node->cluster).report->parts[p].seen.len)
             return number;
@@ -282,7 +283,8 @@ static int stall_other_shard(struct app *app)
 static void expect_two(struct app *app, const struct answer *answer)
 {
     if (!answer || answer->numbers[0] != 2)
-        run_fail(app->process->run, ORACLE_OWN_WRITES, NULL, "the second INCR of a connection does not return 2");
+        run_fail(app->process->run, ORACLE_OWN_WRITES, NULL,
+                 "the second INCR of a connection does not return 2");
 }
 
 /* While a slow shard delays a report, a client writes to an empty partition, and its next holder skips that
@@ -403,6 +405,29 @@ static void half_open_link(struct run *run)
     }
 }
 
+/* An increment of a node that has died reaches only a node that has since given the partition up. That one
+ * relays it to a holder, which has deleted the counter, and has compacted without waiting for the relay. */
+static void outsider_relays_late(struct run *run)
+{
+    struct process *deleter = ranked(run, 0);
+    struct process *writer = ranked(run, 1);
+    struct process *relay = ranked(run, 2);
+    rest_await(run, true);
+    separate(deleter, writer, 500);
+    clients_write(writer, 0); /* the deleter begins to follow the writer through the relay */
+    run_wait(run, 300);
+    nemesis_prolong(run, &condition_of(writer)->slow_until_us[relay->index], 4000, true);
+    io_sim_delay(writer->world, relay->world, 4000000);
+    clients_delete(deleter, 0);
+    clients_write(writer, 0);
+    run_wait(run, 200);
+    nemesis_crash(writer, IO_SIM_POWER_LOSS, true, 0);
+    sites_wipe(writer);
+    nemesis_command(relay, "CLUSTER DRAIN");
+    await(relay, HOLDING_NONE);
+    run_wait(run, 4000);
+}
+
 static const struct {
     const char *name, *settings;
     void (*play)(struct run *run); /* from a cluster at rest that has data, until the faults are healed */
@@ -423,6 +448,7 @@ static const struct {
     {"no_snapshot_yet", "nodes=3 factor=2 log=saves", no_snapshot_yet},
     {"last_copy_returns", "nodes=3 factor=2 log=always", last_copy_returns},
     {"leaver_returns", "nodes=3 factor=0 log=none", leaver_returns},
+    {"outsider_relays_late", "nodes=3 factor=3 log=always", outsider_relays_late},
     {"half_open_link", "nodes=3 factor=1 log=always", half_open_link},
 };
 

@@ -350,6 +350,8 @@ static void take_frame(struct cluster_link *link, uint8_t *message, size_t len)
     is_malformed |= log == t->own;
     bool is_news = log && !is_malformed && frame->position > log->received && !t->stop_us &&
                    (frame->after <= log->received || frame->after <= log->complete || !is_detour(link, log));
+    if (is_news && log != link->log && !MUTANT(outsider_relays_late_write))
+        is_news = !roster_bars_relay(t, log);
     if (is_news && is_part) {
         const struct bitmap256 lacking = bitmap_and(frame_left_out(frame), t->spread.takes);
         atomic_store(&frame->is_damaged, !bitmap_is_empty(&lacking));

@@ -56,6 +56,8 @@ void roster_begin_round(struct cluster_thread *t)
         roster->last = roster->stated;
         atomic_store(&node->caught_up_with, 0);
     }
+    for (struct replog *log = t->all_logs; log && roster->stated != CRDT_NO_ROSTER; log = log->next)
+        log->is_stated_ended = has_ended(t, log);
     if (!is_disputed(t))
         roster->disputed_rounds = 0;
     else if (roster->disputed_rounds < DISPUTED_ROUNDS_MAX)
@@ -81,6 +83,11 @@ uint64_t roster_writers(struct cluster_thread *t)
             roster->writers |= node_id_bit(origin_node(entry.id));
     roster->writers_version = version;
     return roster->writers;
+}
+
+bool roster_bars_relay(const struct cluster_thread *t, const struct replog *log)
+{
+    return t->spread.is_partial && has_ended(t, log) && log->is_stated_ended;
 }
 
 bool roster_is_settled(const struct cluster_thread *t)
