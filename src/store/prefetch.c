@@ -2,6 +2,7 @@
  * that points to:
  *
  *     item ─┬─▶ directory ─▶ bucket ─▶ element
+ *           ├─▶ the rest of a packed collection
  *           └─▶ list node, for each level ─▶ chunk ─▶ its end */
 #include "store/prefetch.h"
 
@@ -10,6 +11,8 @@
 
 #define ELEMENT_BYTES   96U
 #define LIST_LEVELS_MAX 4
+#define FETCHED_BYTES   64U /* of a value area, with its key */
+#define PACKED_BYTES    1024U
 
 enum stage { STAGE_DONE, STAGE_DIRECTORY, STAGE_BUCKET, STAGE_LIST };
 
@@ -60,7 +63,6 @@ static void fetch_bucket(struct value_lookup *lookup, uint64_t segment_offset)
 
 static void enter_table(const struct store_env *env, struct value_lookup *lookup, uint64_t table)
 {
-    if (!table) return;
     const unsigned depth = peek_word(range_of(lookup), table + offsetof(struct table, depth)) & 31;
     lookup->hash = hash_bytes(lookup->element.ptr, lookup->element.len, env->hash_seed);
     if (!depth) {
@@ -70,6 +72,18 @@ static void enter_table(const struct store_env *env, struct value_lookup *lookup
     const uint64_t directory =
         peek_offset((slab_handle)peek_word(range_of(lookup), table + offsetof(struct table, directory)));
     fetch(lookup, directory + (lookup->hash >> (64 - depth)) * sizeof(struct table_segment), STAGE_DIRECTORY);
+}
+
+/* A search reads one length after the other, so its cache misses would not overlap. */
+static void fetch_packed(struct value_lookup *lookup, uint64_t area, uint32_t bytes)
+{
+    const uint8_t *const first = range_of(lookup).base + area;
+    const uint8_t *const end = first + (bytes < PACKED_BYTES ? bytes : PACKED_BYTES);
+    for (const uint8_t *at = first + FETCHED_BYTES; at < end; at += 128) {
+        __builtin_prefetch(at);
+        __builtin_prefetch(at + 64);
+        TABLE_KEEP_PREFETCH();
+    }
 }
 
 static void enter_list(struct value_lookup *lookup, uint64_t area)
@@ -104,13 +118,18 @@ static void begin(const struct store_env *env, struct value_lookup *lookup)
     const struct item head = {.header = (uint32_t)peek_word(range, item)};
     if (head.header & ITEM_LONG) return;
     const uint64_t area = item + sizeof head + item_key_offset(head.header) + item_key_len(&head);
+    uint64_t table;
     switch (item_type(&head)) {
-    case ITEM_HASH: enter_table(env, lookup, hash_peek_table(range, area)); break;
-    case ITEM_SET: enter_table(env, lookup, set_peek_table(range, area)); break;
-    case ITEM_ZSET: enter_table(env, lookup, zset_peek_table(range, area)); break;
-    case ITEM_LIST: enter_list(lookup, area); break;
-    default: break; /* prefetching is optional */
+    case ITEM_HASH: table = hash_peek_table(range, area); break;
+    case ITEM_SET: table = set_peek_table(range, area); break;
+    case ITEM_ZSET: table = zset_peek_table(range, area); break;
+    case ITEM_LIST: enter_list(lookup, area); return;
+    default: return; /* prefetching is optional */
     }
+    if (table)
+        enter_table(env, lookup, table);
+    else
+        fetch_packed(lookup, area, item_value_len(&head));
 }
 
 static void advance(struct value_lookup *lookup)

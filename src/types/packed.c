@@ -27,6 +27,14 @@ static inline uint64_t edges_of(const void *bytes, size_t len)
     return first * 3 + last;
 }
 
+static inline const uint8_t *skip_entry(const uint8_t *at)
+{
+    if (LIKELY(*at < 0x80)) return at + 1 + *at;
+    uint32_t len;
+    at = varint_read32(at, &len);
+    return at + len;
+}
+
 uint32_t packed_find(const struct value *value, uint32_t start, uint32_t stride, struct slice needle)
 {
     const uint8_t *bytes = value->bytes;
@@ -36,19 +44,19 @@ uint32_t packed_find(const struct value *value, uint32_t start, uint32_t stride,
     if (stride == 1 && needle.len < 0x80)
         while (at < end && bytes[at] == needle.len && edges_of(bytes + at + 1, needle.len) != edges)
             at += 1 + (uint32_t)needle.len;
-    while (at < end) {
+    const uint8_t *next = bytes + at;
+    while (next < bytes + end) {
         uint32_t len;
-        const uint8_t *entry = varint_read32(bytes + at, &len);
+        const uint8_t *entry = varint_read32(next, &len);
         if (len == needle.len && UNLIKELY(edges_of(entry, needle.len) == edges) &&
             memcmp(entry, needle.ptr, len) == 0)
-            return at;
-        at = (uint32_t)(entry - bytes) + len;
-        for (uint32_t i = 1; i < stride; i++) {
-            entry = varint_read32(bytes + at, &len);
-            at = (uint32_t)(entry - bytes) + len;
-        }
+            return (uint32_t)(next - bytes);
+        next = entry + len;
+        if (stride == 1) continue;
+        next = skip_entry(next);
+        for (uint32_t i = 2; i < stride; i++) next = skip_entry(next);
     }
-    DCHECK(at == end);
+    DCHECK(next == bytes + end);
     return PACKED_NONE;
 }
 

@@ -30,12 +30,13 @@
 #include "cluster/link/refusal.h"
 #include "io/unsent.h"
 
-#define FAR_US        5000                        /* a round trip from which `auto` compresses */
-#define SILENCE_US    500000                      /* longer than TCP needs to repeat a lost packet */
-#define QUIET_TICKS   (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
-#define KEPT_BYTES    (256U << 10)                /* of an output buffer between two sends */
-#define IN_FLIGHT_MAX (8U << 20)
-#define BULK_BYTES    (32 << 10) /* in one send or receive: such traffic is worth a thread of its own */
+#define FAR_US         5000                        /* a round trip from which `auto` compresses */
+#define SILENCE_US     500000                      /* longer than TCP needs to repeat a lost packet */
+#define QUIET_TICKS    (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
+#define KEPT_BYTES     (256U << 10)                /* of an output buffer between two sends */
+#define IN_FLIGHT_MAX  (8U << 20)
+#define BULK_BYTES     (32 << 10) /* in one send or receive: such traffic is worth a thread of its own */
+#define COMPRESSED_MIN 48         /* a shorter send, such as an acknowledgement, would only grow */
 
 void link_end_span(struct cluster_link *link, const char *failure)
 {
@@ -302,7 +303,7 @@ static void send_more(struct cluster_link *link)
     const int count = needs_pieces(link) ? take_pieces(link, slices) : take_whole(link, slices);
     if (!count) return;
     link->is_sending = true;
-    if (!link_compresses(link)) {
+    if (!link_compresses(link) || (count == 1 && slices[0].len < COMPRESSED_MIN)) {
         send_slices(link, slices, count);
         return;
     }
