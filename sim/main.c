@@ -46,6 +46,7 @@ static const char usage[] =
     "  --mixed              draw all features and faults independently\n"
     "  --spread             a preset for placement: a replication factor, and members that come and go\n"
     "  --home               a preset for home keys\n"
+    "  --sites              a preset for sites, with a delay and a limited rate between them\n"
     "  --caching            a preset for client-side caching, on one node or three\n"
     "  --memory             a preset with many keys, which checks the peak memory of each node\n"
     "  --lifecycle          a preset for what operators do to a whole cluster, in every topology\n"
@@ -144,6 +145,7 @@ enum option_key {
     OPTION_SPREAD,
     OPTION_FULL,
     OPTION_COST,
+    OPTION_SITES,
     OPTION_CACHING,
     OPTION_MEMORY,
     OPTION_LIFECYCLE,
@@ -193,6 +195,7 @@ static const struct option long_options[] = {{"seed", 1, 0, OPTION_SEED},
                                              {"spread", 0, 0, OPTION_SPREAD},
                                              {"full", 0, 0, OPTION_FULL},
                                              {"cost", 0, 0, OPTION_COST},
+                                             {"sites", 0, 0, OPTION_SITES},
                                              {"caching", 0, 0, OPTION_CACHING},
                                              {"memory", 0, 0, OPTION_MEMORY},
                                              {"lifecycle", 0, 0, OPTION_LIFECYCLE},
@@ -356,6 +359,7 @@ static void take_option(struct hunt_options *hunt, int key)
     case OPTION_MIXED: plan->preset = preset_find("mixed"); break;
     case OPTION_PLAIN: plan->preset = preset_find("plain"); break;
     case OPTION_SPREAD: plan->preset = preset_find("spread"); break;
+    case OPTION_SITES: plan->preset = preset_find("sites"); break;
     case OPTION_CACHING: plan->preset = preset_find("caching"); break;
     case OPTION_MEMORY: plan->preset = preset_find("memory"); break;
     case OPTION_LIFECYCLE: plan->preset = preset_find("lifecycle"); break;

@@ -69,6 +69,7 @@ struct sim_node {
     struct list link;
     char name[SIM_NAME_MAX];
     int number, io_count;
+    int site; /* 0: it is near all others */
     struct prng entropy, disk;
     struct list entries; /* what programs see */
     uint32_t rates[IO_SIM_FAULT_COUNT];
@@ -98,6 +99,10 @@ struct sim_ways {
     struct sim_bottleneck {
         int64_t bytes_per_s, free_at_us; /* 0: there is none; it has sent what it has got by then */
     } bottlenecks[IO_SIM_NODES_MAX][IO_SIM_NODES_MAX];
+    struct sim_line {
+        struct sim_bottleneck rate;
+        int64_t delay_us;
+    } lines[IO_SIM_SITES_MAX + 1][IO_SIM_SITES_MAX + 1]; /* between sites */
     int blocked;        /* how many are cut or clogged; 0: nobody need look */
     struct prng random; /* when what was held arrives */
 };

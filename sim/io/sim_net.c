@@ -75,11 +75,31 @@ void io_sim_throttle(struct io_world *from, struct io_world *to, int64_t bytes_p
     ways->bottlenecks[sim_node_of(from)->number][sim_node_of(to)->number].bytes_per_s = bytes_per_s;
 }
 
+void io_sim_place(struct io_world *node, int site)
+{
+    CHECK(site <= IO_SIM_SITES_MAX);
+    sim_node_of(node)->site = site;
+}
+
+void io_sim_line(struct io_world *world, int from_site, int to_site, int64_t delay_us, int64_t bytes_per_s)
+{
+    CHECK(from_site && to_site && from_site != to_site);
+    sim_of_world(world)->ways.lines[from_site][to_site] = (struct sim_line){{bytes_per_s, 0}, delay_us};
+}
+
+/* For what it sends. Within a site that has no delay and no limit. */
+static struct sim_line *line_of(struct sim_socket *s)
+{
+    const struct sim_node *to = sim_other(s)->node;
+    return &s->link->sim->ways.lines[s->node ? s->node->site : 0][to ? to->site : 0];
+}
+
 /* NULL: what it sends is not throttled. */
 static struct sim_bottleneck *bottleneck_of(struct sim_socket *s)
 {
     if (!s->node || !sim_other(s)->node) return NULL;
     struct sim_bottleneck *way = &s->link->sim->ways.bottlenecks[s->node->number][sim_other(s)->node->number];
+    if (!way->bytes_per_s) way = &line_of(s)->rate;
     return way->bytes_per_s ? way : NULL;
 }
 
@@ -170,7 +190,7 @@ static struct fate segment_fate(struct sim_socket *s, size_t len)
     fate.pause = chance(&sim->network, 16);
     fate.arrival_us = sim->now_us + sim_net_delay_us(sim, s->node == sim_other(s)->node);
     if (s->node->faulty) segment_faults(s, &fate);
-    fate.arrival_us += bottleneck_delay_us(s, fate.len);
+    fate.arrival_us += bottleneck_delay_us(s, fate.len) + line_of(s)->delay_us;
     if (fate.arrival_us < s->last_arrival_us) fate.arrival_us = s->last_arrival_us;
     return fate;
 }
@@ -473,6 +493,7 @@ void sim_net_socket_close(struct sim_socket *s)
     if (sim_other(s)->open && !s->dead && !link->silent) {
         bool lost = s->head < s->tail || s->drops_unsent;
         int64_t arrival_us = sim->now_us + sim_net_delay_us(sim, s->node == sim_other(s)->node);
+        arrival_us += line_of(s)->delay_us;
         if (arrival_us < s->last_arrival_us) arrival_us = s->last_arrival_us;
         sim_net_schedule(sim_other(s), arrival_us - sim->now_us, lost ? sim_net_on_reset : sim_net_on_end,
                          NULL, 0);

@@ -44,7 +44,8 @@ void run_fail(struct run *run, enum oracle oracle, const struct trace_place *pla
     if (place) finding->op = place->op;
     FORMAT_ARGS(finding->complaint, sizeof finding->complaint, format);
     TRACE(run->trace, verdict, finding->at_us, oracle_names[oracle], false, 0, finding->complaint, place);
-    for (int i = 0; run->options.follow && run->peers && i < run->plan.nodes; i++) story_members(&run->processes[i]);
+    for (int i = 0; run->options.follow && run->peers && i < run->plan.nodes; i++)
+        story_members(&run->processes[i]);
 }
 
 /* ---- begin and end ---- */
@@ -59,16 +60,17 @@ static int64_t prompt_us(const struct plan *plan)
             i != IO_SIM_NET_SHORT_WRITE)
             return 0;
     const uint32_t *rate = plan->process_rate;
-    if (rate[FAULT_CLIENT_PAUSE] &&
-        (rate[FAULT_CLOCK_STEP] || rate[FAULT_PAUSE] || rate[FAULT_PAUSE_LONG] || rate[FAULT_SLOW_CORE] ||
-         rate[FAULT_RESHARD]))
+    if (rate[FAULT_CLIENT_PAUSE] && (rate[FAULT_CLOCK_STEP] || rate[FAULT_PAUSE] || rate[FAULT_PAUSE_LONG] ||
+                                     rate[FAULT_SLOW_CORE] || rate[FAULT_RESHARD]))
         return 0; /* when does it begin? An operator waits for what he has said before */
     int64_t commands = plan->clients * plan_burst(plan);
-    if (plan->workload.families & (FAMILY_SCRIPT | FAMILY_BANK | FAMILY_JOBS)) commands *= 3; /* what scripts call */
+    if (plan->workload.families & (FAMILY_SCRIPT | FAMILY_BANK | FAMILY_JOBS))
+        commands *= 3;   /* what scripts call */
     int64_t stop_us = 0; /* per command, if it comes to each point */
     for (int i = 0; i < PLAN_POINTS && rate[FAULT_PREEMPT]; i++)
         stop_us += (int64_t)plan->preempt[i] * plan->preempt_us / 2000;
-    if (plan->is_cluster) stop_us *= 80; /* its few clients have commands that come to each of 256 partitions */
+    if (plan->is_cluster)
+        stop_us *= 80; /* its few clients have commands that come to each of 256 partitions */
     return SECOND_US / 2 +
            3 * commands *
                (plan->command_cost_ns / 1000 + plan->turn_cost_us + 6 * plan->look_cost_us + stop_us);
@@ -94,6 +96,14 @@ static void tape_limits(struct run *run)
     if (run->plan.list_entries_max) tape_limit(run, "list-max-listpack-size", run->plan.list_entries_max);
 }
 
+static void lay_lines(struct io_world *world, const struct settings *s)
+{
+    for (int from = 1; from <= s->sites; from++)
+        for (int to = 1; to <= s->sites; to++)
+            if (from != to)
+                io_sim_line(world, from, to, s->line_ms * INT64_C(1000), s->line_kb * INT64_C(1000));
+}
+
 static void begin(struct run *run)
 {
     plan_draw(&run->plan, &run->options.plan);
@@ -104,6 +114,7 @@ static void begin(struct run *run)
     run->arena = calloc(1, sizeof *run->arena);
     CHECK(run->arena);
     run->world = io_sim_world_create(plan->seed);
+    lay_lines(run->world, &plan->settings);
     run->start_us = run_now_us(run);
     run->prompt_us = prompt_us(plan);
     prng_seed(&run->schedule, plan->schedule_seed);
@@ -120,7 +131,9 @@ static void begin(struct run *run)
         struct process *process = &run->processes[i];
         char name[32];
         snprintf(name, sizeof name, "node-%d", i);
-        *process = (struct process){.run = run, .index = i, .id = i + 1, .world = io_sim_node(run->world, name)};
+        *process =
+            (struct process){.run = run, .index = i, .id = i + 1, .world = io_sim_node(run->world, name)};
+        if (plan->settings.sites) io_sim_place(process->world, 1 + process->id % plan->settings.sites);
         struct model_options options = {.may_evict = strcmp(plan->policy_name, "noeviction") != 0,
                                         .evicts_volatile = strncmp(plan->policy_name, "volatile", 8) == 0,
                                         .set_ints_max = (size_t)plan->set_ints_max,
@@ -138,7 +151,8 @@ static void begin(struct run *run)
 static void start_for_apps(struct run *run)
 {
     static const struct object_store_config store = {.bucket = "bucket", .access_key = "KEY", .port = 9000};
-    if (run->plan.settings.archive) run->store = object_store_create(io_sim_node(run->world, "store"), &store);
+    if (run->plan.settings.archive)
+        run->store = object_store_create(io_sim_node(run->world, "store"), &store);
     FOR_PROCESSES(process, run) {
         process->next_shards = run->plan.shards[process->index];
         if (process->id > run->plan.settings.nodes) process->restart_at_us = PROCESS_GONE;
@@ -526,13 +540,15 @@ static void stop(struct run *run)
 
 /* Lets time pass until the oracle finds nothing left to wait for. Faults that keep a node from its bucket all
  * that time end, and it gets as long again. */
-static void await_peers(struct run *run, bool (*are_done)(struct run *run, char *what, size_t size), const char *when)
+static void await_peers(struct run *run, bool (*are_done)(struct run *run, char *what, size_t size),
+                        const char *when)
 {
     char what[1200] = "";
     int64_t end = run_now_us(run) + HEAL_US;
     bool done = false, may_calm = !run->healing;
     while (goes_on(run) && !done && run_now_us(run) < end) {
-        for (int64_t next = run_now_us(run) + LOOK_US; goes_on(run) && run_now_us(run) < next;) schedule_step(run, next);
+        for (int64_t next = run_now_us(run) + LOOK_US; goes_on(run) && run_now_us(run) < next;)
+            schedule_step(run, next);
         done = are_done(run, what, sizeof what);
         if (done || !may_calm || run_now_us(run) < end || !peers_await_bucket(run)) continue;
         io_sim_faults_freeze(run->world);
@@ -540,7 +556,8 @@ static void await_peers(struct run *run, bool (*are_done)(struct run *run, char 
         end += HEAL_US;
     }
     if (!done)
-        run_fail(run, ORACLE_PEERS, NULL, "%s: %s after %lld s", when, what, (long long)(HEAL_US / SECOND_US));
+        run_fail(run, ORACLE_PEERS, NULL, "%s: %s after %lld s", when, what,
+                 (long long)(HEAL_US / SECOND_US));
 }
 
 /* Before the clients come all nodes are one cluster. */
@@ -572,7 +589,8 @@ static void check_compaction(struct run *run)
     char what[300];
     if (peers_have_compacted(run, what, sizeof what)) return;
     rest(run, 2 * SECOND_US);
-    if (goes_on(run) && !peers_have_compacted(run, what, sizeof what)) run_fail(run, ORACLE_PEERS, NULL, "%s", what);
+    if (goes_on(run) && !peers_have_compacted(run, what, sizeof what))
+        run_fail(run, ORACLE_PEERS, NULL, "%s", what);
 }
 
 /* What is left of one writer's oracles when there are many. */

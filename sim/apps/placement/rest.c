@@ -49,10 +49,10 @@ static struct process *first_of(struct run *run, uint64_t nodes)
 
 static int count_zones(const struct run *run, uint64_t nodes)
 {
+    const struct settings *s = &run->plan.settings;
+    const int count = s->zones || !s->site_names ? s->zones : s->sites;
     uint64_t zones = 0;
-    for (; nodes; nodes &= nodes - 1)
-        zones |=
-            UINT64_C(1) << (run->plan.settings.zones ? __builtin_ctzll(nodes) % run->plan.settings.zones : 0);
+    for (; nodes; nodes &= nodes - 1) zones |= UINT64_C(1) << (count ? __builtin_ctzll(nodes) % count : 0);
     return __builtin_popcountll(zones);
 }
 
