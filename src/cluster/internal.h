@@ -166,7 +166,8 @@ struct cluster_link {
     uint64_t told_barrier;                /* ... of barrier/thread.c */
     uint64_t asked, ack_wanted, ack_sent; /* positions */
     int64_t acked_us, opened_us;
-    uint64_t question, fresh_round; /* LINK_ASK_ROUND, and its answer or 0 */
+    int64_t echo_sent_us, echoed_us; /* repair/echo.c; the first is 0 if none is under way */
+    uint64_t question, fresh_round;  /* LINK_ASK_ROUND, and its answer or 0 */
     bool was_catching_up;
     uint32_t told_patterns; /* the version of home/view.h */
     struct wal_sync_link sync;

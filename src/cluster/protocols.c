@@ -22,6 +22,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &replog_protocol,
     &causal_protocol,
     &repair_protocol,
+    &echo_protocol,
     &aliases_protocol, /* the first to fill a link: other messages use the aliases */
     &fences_protocol,  /* before all that may carry a pub/sub message */
     &home_view_protocol,

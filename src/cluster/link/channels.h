@@ -87,6 +87,7 @@ static inline enum link_channel link_channel_of(uint8_t kind)
         [LINK_SUBSCRIBERS] = CHANNEL_STREAM,
         [LINK_PARCEL] = CHANNEL_STREAM,
         [LINK_REPAIRED] = CHANNEL_STREAM,
+        [LINK_ECHO] = CHANNEL_STREAM,
         [LINK_ASK_ROUND] = CHANNEL_STREAM,
         [LINK_ROUND] = CHANNEL_STREAM,
         [LINK_TAKEN] = CHANNEL_STREAM,

@@ -75,6 +75,7 @@ enum link_message {
     LINK_DEPARTURE, /* departure/departure.h */
     LINK_RESUME,    /* resume.h */
     LINK_RECEIVED,
+    LINK_ECHO, /* repair/echo.c */
 };
 
 /* A short iteration (protocols.h) is enough for these. */

@@ -7,12 +7,15 @@
 #include "crdt/lattice/dot.h"
 
 #define PARCEL_CONGESTED_BYTES (1 << 20)
+#define PARCEL_ECHO_GAP_US     5000000 /* from the return of an echo to the next (echo.c) */
+#define PARCEL_SILENT_ECHOES   5       /* without a parcel; then an exchange is given up */
 
 /* The part of a link that shards may use. It outlives the link while they refer to it. */
 struct parcel_route {
     _Atomic uint32_t references;
     _Atomic bool is_closed;
     _Atomic int64_t unsent_bytes; /* of parcels */
+    _Atomic uint32_t echoes;      /* that have returned */
     uint64_t link;
     unsigned node;
     uint16_t aliases[ORIGINS_MAX]; /* the peer's to ours. Each is written once, before a parcel counts it */

@@ -3,8 +3,6 @@
 
 #include "base/mutant.h"
 
-#define SILENCE_US 20000000 /* of the other end, while this one waits */
-
 bool exchange_is_congested(const struct cluster_exchange *exchange)
 {
     return atomic_load(&exchange->first->route->unsent_bytes) + (int64_t)buffer_len(&exchange->out) >
@@ -65,7 +63,6 @@ struct cluster_exchange *exchange_create(struct peers_shard *own, unsigned p)
     struct cluster_exchange *exchange = part->tree ? calloc(1, sizeof *exchange) : NULL;
     if (!exchange) return NULL;
     exchange->cluster = own->cluster;
-    exchange->heard_us = shard_monotonic_us(own->shard);
     shared_add(&own->cluster->exchanging, p);
     return exchange;
 }
@@ -76,16 +73,22 @@ static bool belongs_to(const struct cluster_exchange *exchange, const struct par
            exchange->first->exchange == parcel->exchange;
 }
 
-bool exchange_is_abandoned(const struct peers_shard *own, const struct cluster_exchange *exchange)
+void exchange_note_progress(struct cluster_exchange *exchange)
 {
-    return atomic_load(&exchange->first->route->is_closed) ||
+    exchange->echoes = atomic_load(&exchange->first->route->echoes);
+}
+
+bool exchange_is_abandoned(const struct cluster_exchange *exchange)
+{
+    const struct parcel_route *route = exchange->first->route;
+    return atomic_load(&route->is_closed) ||
            (exchange->status == REPAIR_WAITING &&
-            shard_monotonic_us(own->shard) > exchange->heard_us + SILENCE_US);
+            atomic_load(&route->echoes) - exchange->echoes >= PARCEL_SILENT_ECHOES);
 }
 
 /* ---- sources ---- */
 
-static void queue_input(struct peers_shard *own, struct cluster_exchange *exchange, struct parcel *parcel)
+static void queue_input(struct cluster_exchange *exchange, struct parcel *parcel)
 {
     parcel->letter.next = NULL;
     if (exchange->input)
@@ -93,7 +96,7 @@ static void queue_input(struct peers_shard *own, struct cluster_exchange *exchan
     else
         exchange->input = &parcel->letter;
     exchange->input_last = &parcel->letter;
-    exchange->heard_us = shard_monotonic_us(own->shard);
+    exchange_note_progress(exchange);
 }
 
 /* A receiver has one exchange for a partition at a time, so a new one ends the last. */
@@ -116,7 +119,7 @@ static void open_source(struct peers_shard *own, struct cluster_partition *part,
     exchange->is_optional = parcel->is_optional;
     exchange->next = part->sources;
     part->sources = exchange;
-    queue_input(own, exchange, parcel);
+    queue_input(exchange, parcel);
 }
 
 static void feed_source(struct cluster_exchange *exchange)
@@ -138,7 +141,7 @@ static enum peers_progress run_source(struct peers_shard *own, struct cluster_ex
 {
     for (unsigned done = 1; exchange->status < REPAIR_DONE; done++) {
         if (exchange_is_congested(exchange)) {
-            exchange->heard_us = shard_monotonic_us(own->shard);
+            exchange_note_progress(exchange);
             return PEERS_LATER;
         }
         const bool has_input = exchange->input != NULL;
@@ -147,7 +150,7 @@ static enum peers_progress run_source(struct peers_shard *own, struct cluster_ex
         else
             exchange->status = repair_source_step(exchange->source, STEP_WORK, &exchange->out);
         if (!has_input && exchange->status != REPAIR_WORKING) break;
-        if (!has_input) exchange->heard_us = shard_monotonic_us(own->shard);
+        if (!has_input) exchange_note_progress(exchange);
         if ((!has_input || done % 64 == 0) && peers_slice_is_over(own, STEP_WORK, until_us))
             return PEERS_MORE;
     }
@@ -171,7 +174,7 @@ static enum peers_progress run_sources(struct peers_shard *own, struct cluster_p
 {
     enum peers_progress progress = PEERS_IDLE;
     for (struct cluster_exchange **at = &part->sources, *exchange; (exchange = *at);) {
-        if (exchange->status < REPAIR_DONE && exchange_is_abandoned(own, exchange))
+        if (exchange->status < REPAIR_DONE && exchange_is_abandoned(exchange))
             exchange->status = REPAIR_FAILED;
         if (exchange->status < REPAIR_DONE && exchange->is_optional && crdt_has_removed_value(part->crdt) &&
             !MUTANT(compares_removed_value))
@@ -206,7 +209,7 @@ void peers_take_parcel(struct peers_shard *own, struct parcel *parcel)
     case PARCEL_OPEN: open_source(own, part, parcel); return;
     case PARCEL_REQUEST:
         if (!source) break;
-        queue_input(own, source, parcel);
+        queue_input(source, parcel);
         return;
     case PARCEL_CANCEL:
         if (source) source->status = REPAIR_DONE;

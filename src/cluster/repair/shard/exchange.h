@@ -17,7 +17,8 @@ struct cluster_exchange {
     struct repair_receiver *receiver;
     enum repair_status status;
     struct buffer out;
-    int64_t heard_us, holds_since_us;
+    uint32_t echoes; /* of its route, when it last made progress */
+    int64_t holds_since_us;
     /* a source's parcels that wait while the link is congested */
     struct letter *input, *input_last;
     size_t input_at;
@@ -37,7 +38,8 @@ struct cluster_exchange {
 struct cluster_exchange *exchange_create(struct peers_shard *own, unsigned p); /* NULL: no memory */
 void exchange_destroy(struct cluster_exchange *exchange);
 bool exchange_is_congested(const struct cluster_exchange *exchange);
-bool exchange_is_abandoned(const struct peers_shard *own, const struct cluster_exchange *exchange);
+void exchange_note_progress(struct cluster_exchange *exchange);
+bool exchange_is_abandoned(const struct cluster_exchange *exchange);
 void exchange_post(struct peers_shard *own, struct parcel *parcel); /* to the cluster thread */
 /* False: no memory. If a CANCEL or an ABORT is lost, the other end times out. */
 bool exchange_answer(struct peers_shard *own, const struct parcel *to, enum parcel_kind kind,

@@ -51,7 +51,7 @@ static bool refresh(struct peers_shard *own, struct cluster_exchange *exchange, 
     exchange->status = REPAIR_WORKING;
     exchange->number = parcel->exchange;
     exchange->is_reported = false;
-    exchange->heard_us = shard_monotonic_us(own->shard);
+    exchange_note_progress(exchange);
     return true;
 }
 
@@ -93,6 +93,7 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
     (exchange->stays_open ? repair_receiver_stay_open : repair_receiver_stop_before_join)(exchange->receiver);
     exchange->number = parcel->exchange;
     exchange->first = parcel;
+    exchange_note_progress(exchange);
     exchange->large_removals = crdt_large_removals(part->crdt);
     part->receiver = exchange;
 }
@@ -103,7 +104,7 @@ void peers_receiver_feed(struct peers_shard *own, struct cluster_partition *part
     const struct repair_aliases aliases = {&own->cluster->crdt.origins, parcel->route->aliases,
                                            parcel->last_alias};
     struct slice message;
-    exchange->heard_us = shard_monotonic_us(own->shard);
+    exchange_note_progress(exchange);
     for (struct slice rest = {parcel->bytes, parcel->len}; rest.len && exchange->status < REPAIR_DONE;) {
         exchange->status =
             repair_take_message(&rest, &message)
@@ -119,7 +120,7 @@ static enum peers_progress step_receiver(struct peers_shard *own, struct cluster
         if (exchange_is_congested(exchange)) return PEERS_LATER;
         exchange->status = repair_receiver_step(exchange->receiver, STEP_WORK, &exchange->out);
         if (exchange->status != REPAIR_WORKING) break;
-        exchange->heard_us = shard_monotonic_us(own->shard);
+        exchange_note_progress(exchange);
         if (peers_slice_is_over(own, STEP_WORK, until_us)) return PEERS_MORE;
     }
     return PEERS_IDLE;
@@ -257,8 +258,7 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
     struct cluster_exchange *exchange = part->receiver;
-    if (exchange->status < REPAIR_DONE &&
-        (is_cancelled(own, exchange) || exchange_is_abandoned(own, exchange))) {
+    if (exchange->status < REPAIR_DONE && (is_cancelled(own, exchange) || exchange_is_abandoned(exchange))) {
         peers_repair_give_up(own, p, "the source does not answer");
         return PEERS_IDLE;
     }
