@@ -20,6 +20,7 @@
 #define LINK_NONCE_BYTES 16
 #define SLOW_POLL_US     10000
 #define REPORT_FRESH_US  3000000    /* an origin whose last report is older is out of reach */
+#define LONG_TRIP_US     5000       /* more than a round trip within a region takes */
 #define LINK_OUT_MAX     (4U << 20) /* unsent bytes: above it, messages that are repeated are skipped */
 
 /* ---- replication logs ---- */
@@ -180,6 +181,11 @@ struct cluster_link {
     uint64_t peer_linked; /* the node IDs to which the peer has a direct link */
 };
 
+static inline bool link_is_long(const struct cluster_link *link)
+{
+    return link->trip_us >= LONG_TRIP_US;
+}
+
 /* The `fill` hooks run before each send, also while a channel still has pieces to send. A hook adds to a
  * channel other than CHANNEL_CONTROL only if it has room, or else bounds what it has under way by itself. */
 static inline bool link_has_room(const struct cluster_link *link, enum link_channel channel)
@@ -221,6 +227,7 @@ struct repair_pass {
     bool is_anti_entropy, has_failed, has_progress, has_stalled;
     bool has_caches;                /* anti-entropy includes partitions in which keys were evicted */
     uint64_t received_before;       /* bytes, on all links */
+    uint64_t stream_bytes_before;   /* of `link` */
     uint64_t round;                 /* it ends when a report of this round has been counted; 0: the next */
     struct bitmap256 todo, running; /* `todo` is for anti-entropy */
     struct bitmap256 tried;         /* for the report under check */

@@ -30,7 +30,6 @@
 #include "cluster/link/refusal.h"
 #include "io/unsent.h"
 
-#define FAR_US         5000                        /* a round trip from which `auto` compresses */
 #define SILENCE_US     500000                      /* longer than TCP needs to repeat a lost packet */
 #define QUIET_TICKS    (3000 / MEMBERSHIP_TICK_MS) /* three heartbeats */
 #define KEPT_BYTES     (256U << 10)                /* of an output buffer between two sends */
@@ -194,7 +193,7 @@ bool link_compresses(const struct cluster_link *link)
 {
     enum config_compression wanted = link->thread->compression;
     return link->state == LINK_OPEN && !link->tunnel.id &&
-           (wanted == CONFIG_COMPRESSION_AUTO ? link->trip_us >= FAR_US : wanted == CONFIG_COMPRESSION_YES);
+           (wanted == CONFIG_COMPRESSION_AUTO ? link_is_long(link) : wanted == CONFIG_COMPRESSION_YES);
 }
 
 /* Is it a short send of the usual traffic, whose end no protocol waits for? */

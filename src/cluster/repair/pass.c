@@ -10,7 +10,8 @@
 
 #include "crdt/lattice/vector.h"
 
-#define EXCHANGES_MAX     16 /* at a time; only one while much is staged */
+#define EXCHANGES_LEAST   16 /* at a time, unless much is staged */
+#define WINDOW_BYTES_MAX  (32 << 20)
 #define IDLE_ROUNDS       3
 #define CACHE_KEYS_MOST   2000 /* in one turn, */
 #define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
@@ -74,6 +75,7 @@ void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link,
     *pass = (struct repair_pass){.link = link,
                                  .is_anti_entropy = effect->is_anti_entropy,
                                  .received_before = atomic_load(&t->shared->received_bytes),
+                                 .stream_bytes_before = link->reader.bytes[CHANNEL_STREAM],
                                  .began_us = t->now_us,
                                  .refreshed_us = t->now_us};
     if (!pass->is_anti_entropy || !link->log->report) return;
@@ -220,6 +222,8 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
         parcel_create(pass->link->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START, (uint16_t)p,
                       ++t->exchanges, SLICE(""));
     if (!parcel) return false;
+    parcel->yields_to_clients = pass->is_anti_entropy && link_is_long(pass->link);
+    parcel->yields_to_frames = parcel->yields_to_clients && !bitmap_has(&pass->wanted, p);
     bitmap_add(&pass->tried, p);
     bitmap_add(&pass->running, p);
     bitmap_drop(&pass->parked, p);
@@ -227,16 +231,30 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
     return true;
 }
 
+/* How many exchanges may run. Each takes several round trips, so on a long line they are limited by the bytes
+ * that they will bring, as judged by those that have ended. */
+static unsigned find_window(const struct cluster_thread *t)
+{
+    const struct repair_pass *pass = &t->repair;
+    const int64_t room = atomic_load(&t->shared->backlog_limit) / 4;
+    const unsigned ended = pass->exchanges + bitmap_count(&pass->staged);
+    if (atomic_load(&t->shared->staged_bytes) > room) return 1;
+    if (!link_is_long(pass->link) || ended < EXCHANGES_LEAST / 2) return EXCHANGES_LEAST;
+    const uint64_t bytes_each =
+        1 + (pass->link->reader.bytes[CHANNEL_STREAM] - pass->stream_bytes_before) / ended;
+    const uint64_t fitting = (uint64_t)(room < WINDOW_BYTES_MAX ? room : WINDOW_BYTES_MAX) / bytes_each;
+    return fitting > EXCHANGES_LEAST ? (unsigned)fitting : EXCHANGES_LEAST;
+}
+
 /* A refresh brings little, so it does not wait for its turn. */
 static void start_exchanges(struct cluster_thread *t, struct bitmap256 wanted)
 {
     struct repair_pass *pass = &t->repair;
-    const bool is_full = atomic_load(&t->shared->staged_bytes) > atomic_load(&t->shared->backlog_limit) / 4;
+    const unsigned window = find_window(t);
     for (int p; (p = bitmap_next(&pass->parked, 0)) >= 0;)
         if (!start_exchange(t, (unsigned)p)) return;
     wanted = bitmap_without(wanted, bitmap_or(pass->tried, bitmap_or(pass->running, pass->staged)));
-    for (int p = bitmap_next(&wanted, 0);
-         p >= 0 && bitmap_count(&pass->running) < (is_full ? 1 : EXCHANGES_MAX);
+    for (int p = bitmap_next(&wanted, 0); p >= 0 && bitmap_count(&pass->running) < window;
          p = bitmap_next(&wanted, (unsigned)p + 1))
         if (!start_exchange(t, (unsigned)p)) return;
 }

@@ -254,6 +254,14 @@ static void run_staged(struct peers_shard *own, unsigned p)
     }
 }
 
+static bool is_in_the_way(const struct cluster_partition *part)
+{
+    const struct parcel *first = part->receiver->first;
+    return part->receiver->status < REPAIR_STAGED &&
+           ((first->yields_to_frames && part->queues) ||
+            (first->yields_to_clients && peers_repair_holds_writes(part)));
+}
+
 static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t until_us)
 {
     struct cluster_partition *part = &own->cluster->partitions[p];
@@ -275,6 +283,10 @@ static enum peers_progress compare(struct peers_shard *own, unsigned p, int64_t 
     }
     const enum peers_progress progress = step_receiver(own, exchange, until_us);
     exchange_flush(own, exchange);
+    if (is_in_the_way(part)) {
+        peers_receiver_skip(own, part);
+        return PEERS_IDLE;
+    }
     if (!peers_repair_holds_writes(part))
         exchange->holds_since_us = 0;
     else if (!exchange->holds_since_us)
