@@ -11,7 +11,7 @@
 #include "shard/pubsub/counts.h"
 
 #define SPARES_US    50000   /* so long after the last frame, the lanes keep their spare memory */
-#define LEAVE_US     2000000 /* a node that stops waits so long for its peers */
+#define LEAVE_US     2000000 /* a node that stops waits so long for peers that make no progress */
 #define SECRET_LEAST 16
 #define BACKLOG_MIN  (1 << 20)
 
@@ -60,12 +60,25 @@ static void step(struct cluster_thread *t)
 static void begin_stop(struct cluster_thread *t)
 {
     const unsigned only_here = departure_read_facts(t->shared).sole;
-    t->stop_us = t->now_us;
+    t->stop_us = t->stop_progress_us = t->now_us;
     if (only_here && t->spread.is_partial && !atomic_load(&t->shared->is_stored))
         cluster_say(t, CONFIG_LOG_WARNING,
                     "This node stops without persistence, and no other node in reach serves %u of its "
                     "partitions, so their keys may be lost. To keep them, run CLUSTER DRAIN before a stop",
                     only_here);
+}
+
+/* Acknowledgements count, and so does a frame that is leaving in pieces. */
+static void note_stop_progress(struct cluster_thread *t)
+{
+    uint64_t progress = 0;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && t->own->acked[link->log->node] < t->own->received)
+            progress += t->own->acked[link->log->node] - link->queues.channels[CHANNEL_STREAM].bytes;
+    const int64_t allowed_us = atomic_load(&t->shared->stop_timeout_s) * 1000000 - LEAVE_US;
+    if (progress && progress != t->stop_progress && t->now_us - t->stop_us < allowed_us)
+        t->stop_progress_us = t->now_us;
+    t->stop_progress = progress;
 }
 
 /* Its peers have all its changes, or are too slow. A node that keeps no data, or is drained, ceases to be a
@@ -74,7 +87,8 @@ static bool has_left(struct cluster_thread *t)
 {
     bool is_acked = !t->cutting;
     bool is_sent = true;
-    const bool is_late = t->now_us > t->stop_us + LEAVE_US;
+    note_stop_progress(t);
+    const bool is_late = t->now_us > t->stop_progress_us + LEAVE_US;
     for (const struct cluster_link *link = t->links; link; link = link->next) {
         if (link->state != LINK_OPEN || t->origins[link->log->node] != link->log->origin) continue;
         if (t->own->acked[link->log->node] >= t->own->received) continue;
@@ -88,7 +102,8 @@ static bool has_left(struct cluster_thread *t)
                 atomic_load(&t->shared->is_stored) ? "are replicated after the next start" : "are lost");
     }
     if (is_late) return true;
-    if ((!is_acked || departure_is_undecided(t)) && t->now_us < t->stop_us + LEAVE_US / 2) return false;
+    if ((!is_acked || departure_is_undecided(t)) && t->now_us < t->stop_progress_us + LEAVE_US / 2)
+        return false;
     const bool stays = atomic_load(&t->shared->is_stored) || atomic_load(&t->shared->home.is_witness);
     /* Without a handover, its last writes are safe only if the peers have confirmed them. */
     const bool has_handed_over = t->status->drains || is_acked;

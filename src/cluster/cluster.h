@@ -208,6 +208,7 @@ struct cluster {
     struct arrivals arrivals;
     _Atomic int64_t backlog_limit;     /* bytes */
     _Atomic int64_t replica_max_lag_s; /* min-replicas-max-lag */
+    _Atomic int64_t stop_timeout_s;    /* shutdown-timeout; 0 after SHUTDOWN NOW */
     _Atomic bool evicts;               /* this node's policy may evict keys */
     _Atomic bool is_logged;            /* it has a WAL */
     _Atomic bool is_stored;            /* its data outlives the process */

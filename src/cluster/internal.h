@@ -247,6 +247,8 @@ struct cluster_thread {
     int64_t steps_due_us;               /* of the next iteration that is not short (protocols.h) */
     bool needs_steps, is_short;         /* the next must not be short; this one is */
     int64_t started_us, stop_us;
+    int64_t stop_progress_us; /* when `stop_progress` last changed: the peers are getting its last writes */
+    uint64_t stop_progress;
     bool is_over;
     /* settings */
     uint16_t databases;

@@ -145,6 +145,7 @@ void peers_configure(const struct node *node, const struct config *config)
     char path[LOG_PATH_MAX];
     atomic_store(&cluster->backlog_limit, backlog_limit(config));
     atomic_store(&cluster->replica_max_lag_s, config->min_replicas_max_lag_s);
+    atomic_store(&cluster->stop_timeout_s, config->shutdown_timeout_s);
     atomic_store(&cluster->vitals.busy_limit_ms, config->cluster_busy_limit_ms);
     atomic_store(&cluster->evicts,
                  config->maxmemory_bytes && config->maxmemory_policy != CONFIG_POLICY_NOEVICTION);
@@ -262,6 +263,7 @@ bool peers_open(struct node *node, const struct config *config, char *error, siz
 void peers_stop(struct node *node)
 {
     if (!node->cluster) return;
+    if (atomic_load(&node->stops_now)) atomic_store(&node->cluster->stop_timeout_s, 0);
     atomic_store(&node->cluster->stop, true);
     cluster_wake(node->cluster);
     node->host.cluster_join(node->host.context, node->cluster);
