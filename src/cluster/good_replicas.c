@@ -9,24 +9,6 @@
 
 #define SECOND_US 1000000
 
-/* At the home, for each follower: an entry that it is expected to acknowledge, and since when. */
-struct good_replicas_state {
-    uint64_t awaited_index[ORIGIN_NODES];
-    int64_t awaited_since_us[ORIGIN_NODES];
-};
-
-static int64_t track_home_lag_us(struct cluster_thread *t, unsigned node)
-{
-    struct good_replicas_state *own = t->good_replicas;
-    const struct home_shared *home = &t->shared->home;
-    const bool leads = atomic_load(&home->leading_term) != 0;
-    if (!leads || atomic_load(&home->indexes[node]) >= own->awaited_index[node]) {
-        own->awaited_index[node] = leads ? atomic_load(&home->index) : 0;
-        own->awaited_since_us[node] = t->now_us;
-    }
-    return t->now_us - own->awaited_since_us[node];
-}
-
 /* In whole seconds, as in Redis. Heartbeats come once a second, so a limit of 1 still works. */
 static bool is_within_limit(const struct cluster_thread *t, int64_t lag_us)
 {
@@ -44,17 +26,15 @@ static uint64_t find_heard(const struct cluster_thread *t)
     return heard & t->status->linked;
 }
 
-static uint64_t find_good(struct cluster_thread *t)
+static uint64_t find_good(const struct cluster_thread *t)
 {
     const uint64_t heard = find_heard(t);
     uint64_t good = 0;
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         const struct cluster_member *member = &t->shared->nodes[node];
-        const int64_t home_lag_us = track_home_lag_us(t, node);
         if (node == t->shared->node || atomic_load(&member->state) != CLUSTER_MEMBER_SERVES) continue;
         if (!(heard & node_id_bit(node)) && !atomic_load(&member->is_relayed)) continue;
-        if (is_within_limit(t, (int64_t)atomic_load(&member->behind_us)) && is_within_limit(t, home_lag_us))
-            good |= node_id_bit(node);
+        if (is_within_limit(t, (int64_t)atomic_load(&member->behind_us))) good |= node_id_bit(node);
     }
     return good;
 }
@@ -88,5 +68,4 @@ static void count_good_replicas(struct cluster_thread *t)
     if (count != atomic_load(&t->shared->good_replicas)) atomic_store(&t->shared->good_replicas, count);
 }
 
-const struct cluster_protocol good_replicas_protocol = {PROTOCOL_STATE(good_replicas),
-                                                        .tick = count_good_replicas};
+const struct cluster_protocol good_replicas_protocol = {.tick = count_good_replicas};

@@ -310,7 +310,6 @@ struct cluster_thread {
     struct home_thread *home;
     struct hot_state *hot;
     struct lag_state *lag;
-    struct good_replicas_state *good_replicas;
     struct missed_state *missed;
     struct newcomer *newcomer;
     struct publish_state *publish;

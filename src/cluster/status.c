@@ -1,6 +1,7 @@
 /* What other threads see of the cluster thread's state: for INFO, WAIT and session tokens. */
 #include "cluster/internal.h"
 
+#include "cluster/home/lag.h"
 #include "shard/pubsub/counts.h"
 
 #define FINAL_AFTER_US 1500000 /* peers' reports of then have all that an origin had sent before it ended */
@@ -75,11 +76,38 @@ void status_publish_table(struct cluster_thread *t)
 struct lag_state {
     uint64_t entries_acked[ORIGIN_NODES];
     int64_t behind_since_us[ORIGIN_NODES];
+    /* At the home, as of the last tick: */
+    struct home_lag home;
+    uint64_t term, indexes[ORIGIN_NODES];
+    uint64_t home_entries[ORIGIN_NODES]; /* that a follower lacks */
+    int64_t home_us[ORIGIN_NODES];
 };
 
 void status_reset_lag(struct cluster_thread *t, unsigned node)
 {
-    t->lag->entries_acked[node] = 0;
+    t->lag->entries_acked[node] = t->lag->indexes[node] = 0;
+}
+
+/* A follower without a link shows no index, and keeps its last one. */
+static void measure_home_lag(struct cluster_thread *t)
+{
+    struct lag_state *own = t->lag;
+    const struct home_shared *home = &t->shared->home;
+    const uint64_t term = atomic_load(&home->leading_term);
+    const uint64_t newest = term ? atomic_load(&home->index) : 0;
+    const uint64_t followers = t->status->nodes & ~node_id_bit(t->shared->node);
+    uint64_t everywhere = newest;
+    if (term != own->term) own->home = (struct home_lag){0};
+    for (uint64_t nodes = followers; nodes; nodes &= nodes - 1) {
+        const unsigned node = (unsigned)__builtin_ctzll(nodes);
+        const uint64_t index = atomic_load(&home->indexes[node]);
+        if (index || term != own->term) own->indexes[node] = index;
+        if (own->indexes[node] < everywhere) everywhere = own->indexes[node];
+        own->home_us[node] = home_lag_us(&own->home, own->indexes[node], t->now_us);
+        own->home_entries[node] = own->home_us[node] ? newest - own->indexes[node] : 0;
+    }
+    own->term = term;
+    home_lag_sample(&own->home, newest, everywhere, t->now_us);
 }
 
 /* If the frames that it lacks are no longer in the log, the figures go on from what was last known. */
@@ -96,12 +124,13 @@ static void publish_lag(struct cluster_thread *t, unsigned node)
         t->lag->behind_since_us[node] = next ? next->made_us : 0;
     }
     if (is_behind && !t->lag->behind_since_us[node]) t->lag->behind_since_us[node] = t->now_us;
-    const uint64_t changes = own->entries - t->lag->entries_acked[node];
+    const uint64_t changes = own->entries - t->lag->entries_acked[node] + t->lag->home_entries[node];
+    const int64_t stream_us = is_behind ? t->now_us - t->lag->behind_since_us[node] : 0;
+    const int64_t home_us = t->lag->home_us[node];
     atomic_store_explicit(&member->behind_frames, next ? own->count - index : is_behind,
                           memory_order_relaxed);
     atomic_store_explicit(&member->behind_changes, changes ? changes : is_behind, memory_order_relaxed);
-    atomic_store_explicit(&member->behind_us,
-                          is_behind ? (uint64_t)(t->now_us - t->lag->behind_since_us[node]) : 0,
+    atomic_store_explicit(&member->behind_us, (uint64_t)(stream_us > home_us ? stream_us : home_us),
                           memory_order_relaxed);
 }
 
@@ -219,4 +248,5 @@ static void status_publish_rest(struct cluster_thread *t)
 
 const struct cluster_protocol status_protocol = {.tick = status_publish_rest};
 
-const struct cluster_protocol lag_protocol = {PROTOCOL_STATE(lag), .step = status_publish_lag};
+const struct cluster_protocol lag_protocol = {PROTOCOL_STATE(lag), .tick = measure_home_lag,
+                                              .step = status_publish_lag};
