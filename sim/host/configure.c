@@ -100,6 +100,7 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (s->backups == BACKUPS_SAVE_RDB) add(options, "--save-rdb yes");
     if (s->users) add(options, "--cluster-shared-settings yes --user configured on >p0");
     if (s->edits) add(options, "%s", edits_mount_files(process));
+    if (s->priorities) add(options, "--replica-priority %d", (process->id - 1) % 3);
     if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
     if (s->sites && s->site_names && !s->zones) add(options, "--cluster-zone z%d", process->id % s->sites);
     if (s->home && (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))

@@ -4,12 +4,13 @@
 #include "base/mutant.h"
 #include "cluster/origins/reuse.h"
 
-#define WAKE_TICKS    5 /* an idle shard is woken, so that it shows that it runs */
-#define STALL_TICKS   (2000 / MEMBERSHIP_TICK_MS)
-#define HUNG_TICKS    (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
-#define BLOCKED_TICKS (6000 / MEMBERSHIP_TICK_MS)
-#define WORKING_US    1000 /* of CPU time: a blocked shard that has used so much is running a long command */
-#define BEHIND_US     500000 /* a report that takes longer to satisfy is not just ahead of its frames */
+#define WAKE_TICKS       5 /* an idle shard is woken, so that it shows that it runs */
+#define STALL_TICKS      (2000 / MEMBERSHIP_TICK_MS)
+#define HUNG_TICKS       (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
+#define BLOCKED_TICKS    (6000 / MEMBERSHIP_TICK_MS)
+#define WORKING_US       1000 /* of CPU time: a blocked shard that has used so much is running a long command */
+#define DEFAULT_PRIORITY 100
+#define BEHIND_US        500000 /* a report that takes longer to satisfy is not just ahead of its frames */
 
 struct condition_state {
     /* Peers or cluster clients choose nodes by their condition, or have done so. It stays set, because a
@@ -23,6 +24,7 @@ struct condition_state {
     int64_t link_changed_us[ORIGIN_NODES];
     uint32_t stalled_ticks[ORIGIN_NODES]; /* of peers */
     uint8_t flags[ORIGIN_NODES];          /* of peers */
+    uint32_t priorities[ORIGIN_NODES];
 };
 
 /* ---- this node ---- */
@@ -124,6 +126,11 @@ bool condition_has_failed(const struct cluster_thread *t, unsigned node)
            !condition_has_flag(t, node, CONDITION_IS_WORKING);
 }
 
+const uint32_t *condition_priorities(const struct cluster_thread *t)
+{
+    return t->condition->priorities;
+}
+
 static bool trails(const struct cluster_thread *t, unsigned node)
 {
     const int64_t counted_us = t->checks[node].counted_began_us;
@@ -197,6 +204,8 @@ static void find_hung_peers(struct cluster_thread *t)
 static void tick(struct cluster_thread *t)
 {
     if (t->stop_us) return;
+    const uint32_t priority = atomic_load(&t->shared->vitals.replica_priority);
+    t->condition->priorities[t->shared->node] = priority ? priority : UINT32_MAX;
     watch_shards(t);
     judge(t);
     find_hung_peers(t);
@@ -218,17 +227,19 @@ static void fill(struct cluster_link *link)
     struct condition_notice *told = &link->told_condition;
     const struct condition_notice now = {.trails = t->conditions.trails[t->shared->node],
                                          .linked = t->status->linked,
+                                         .priority = t->condition->priorities[t->shared->node],
                                          .condition = t->conditions.of[t->shared->node],
                                          .flags = own_flags(t->shared),
                                          .exists = true};
     if (told->exists && told->condition == now.condition && told->trails == now.trails &&
-        told->linked == now.linked && told->flags == now.flags)
+        told->linked == now.linked && told->flags == now.flags && told->priority == now.priority)
         return;
     const size_t begun = link_message_begin(&link->out, LINK_CONDITION);
     write_byte(&link->out, now.condition);
     write_word(&link->out, now.trails);
     write_word(&link->out, now.linked);
     if (link->protocol >= PROTOCOL_0_5) write_byte(&link->out, now.flags);
+    if (link->protocol >= PROTOCOL_0_5) write_varint(&link->out, now.priority);
     link_message_end(&link->out, begun);
     *told = now;
 }
@@ -244,6 +255,7 @@ static void follow_newest_link(struct cluster_thread *t, unsigned node, const st
             newest = link;
     if (!newest || node == t->shared->node) return;
     t->condition->flags[node] = newest->peer_condition.flags;
+    t->condition->priorities[node] = newest->peer_condition.priority;
     set(t, node, newest->peer_condition.condition, newest->peer_condition.trails);
 }
 
@@ -253,12 +265,13 @@ static void take(struct cluster_link *link, struct reader *reader)
     const uint64_t trailed = read_word(reader);
     link->peer_linked = read_word(reader);
     const uint8_t flags = link->protocol >= PROTOCOL_0_5 ? read_byte(reader) : 0;
-    reader_require(reader, condition < CONDITION_COUNT);
+    const uint64_t priority = link->protocol >= PROTOCOL_0_5 ? read_varint(reader) : DEFAULT_PRIORITY;
+    reader_require(reader, condition < CONDITION_COUNT && priority <= UINT32_MAX);
     if (reader->failed) return;
     /* Such a peer forwards its clients' commands even with the factor `all`. */
     link->thread->condition->may_be_chosen |= condition == CONDITION_CANNOT_WRITE;
-    link->peer_condition =
-        (struct condition_notice){.trails = trailed, .condition = (uint8_t)condition, .flags = flags};
+    link->peer_condition = (struct condition_notice){
+        .trails = trailed, .priority = (uint32_t)priority, .condition = (uint8_t)condition, .flags = flags};
     follow_newest_link(link->thread, link->log->node, NULL);
 }
 
@@ -274,6 +287,7 @@ static void note_link_change(struct cluster_link *link, const struct cluster_lin
 static void link_opened(struct cluster_link *link)
 {
     link->peer_condition.trails = UINT64_MAX;
+    link->peer_condition.priority = DEFAULT_PRIORITY;
     note_link_change(link, NULL);
 }
 

@@ -1,7 +1,7 @@
 /* How well each member can serve. A node judges itself, and tells its peers whenever that changes:
  *
  *     LINK_CONDITION   enum node_condition u8 | the nodes that it trails u64 | its direct links u64 |
- *                      from protocol 12 on: enum condition_flag u8
+ *                      from protocol 12 on: enum condition_flag u8 | priority
  *
  * A node *trails* a member until it has all that a recent report of that member names. Placement chooses
  * holders by these facts (placement/rules/choice.h), and the home resigns by them.
@@ -28,11 +28,13 @@ struct vitals {
     _Atomic bool has_failed_wal; /* `cannot_write`, and not just because of a snapshot */
     _Atomic uint16_t shard_count;
     _Atomic int64_t busy_limit_ms;
+    _Atomic uint32_t replica_priority;
 };
 
 /* What a link has last been told. */
 struct condition_notice {
     uint64_t trails, linked;
+    uint32_t priority;
     uint8_t condition, flags;
     bool exists;
 };
@@ -43,5 +45,7 @@ struct cluster_thread;
 enum node_condition condition_of_machine(const struct cluster_thread *t); /* FIT, CANNOT_WRITE or STALLED */
 bool condition_has_flag(const struct cluster_thread *t, unsigned node, enum condition_flag flag);
 bool condition_has_failed(const struct cluster_thread *t, unsigned node); /* it hangs, or cannot write */
+/* By node ID: replica-priority, with 0 as the highest number. A peer of 0.4.0 counts as the default. */
+const uint32_t *condition_priorities(const struct cluster_thread *t);
 
 #endif

@@ -128,6 +128,7 @@ static struct lease_facts facts_of(struct cluster_thread *t)
                                 .linked = status->linked & ~self,
                                 .log = log,
                                 .writer_term = t->home->writer_term,
+                                .priorities = condition_priorities(t),
                                 .has_all_seeds = status->has_all_seeds && status->state == MEMBERSHIP_SERVING,
                                 .wants_home = is_detached || atomic_load(&home->wants_home),
                                 .is_witness =

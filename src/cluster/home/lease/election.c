@@ -107,18 +107,19 @@ static enum outcome outcome_with(const struct lease *lease, uint64_t peers)
 }
 
 /* Among equal logs, the node with the highest rank campaigns first. */
-static unsigned rank_of(const struct lease *lease, uint64_t node, bool is_witness, uint64_t successors)
+static uint64_t rank_of(const struct lease *lease, uint64_t node, bool is_witness, uint64_t successors)
 {
     bool is_successor = successors & bit_of(node);
     bool is_voter = lease->facts.log.voters & ~lease->facts.forgotten & bit_of(node);
-    return (4U * is_successor + 2U * is_voter + !is_witness + 1) * ORIGIN_NODES - (unsigned)node;
+    const uint64_t merit = 4U * is_successor + 2U * is_voter + !is_witness + 1;
+    return ((merit << 32) - priority_of(lease, node)) * ORIGIN_NODES - node;
 }
 
 static bool hears_better_candidate(const struct lease *lease)
 {
     uint64_t successors = bit_of(lease->successor);
     FOR_EACH_NODE(node, lease->heard) successors |= bit_of(lease->peers[node].said.state.successor);
-    unsigned own = rank_of(lease, lease->origin % ORIGIN_NODES, lease->facts.is_witness, successors);
+    uint64_t own = rank_of(lease, lease->origin % ORIGIN_NODES, lease->facts.is_witness, successors);
     if (lease->facts.health != LEASE_SOUND) own = 0;
     FOR_EACH_NODE(node, lease->heard) {
         const struct peer *peer = &lease->peers[node];

@@ -19,8 +19,9 @@ void lease_become_home(struct lease *lease, bool may_lack_entries)
     lease_set_standing(lease, STANDING_CURRENT);
     lease->disk_use = DISK_DONE;
     lease->role_ends_us = lease->now_us + CAMPAIGN_US;
-    lease->campaign = 0;
+    lease->campaign = lease->checkpoint = 0;
     lease->could_win = false;
+    FOR_EACH_NODE(node, UINT64_MAX) lease->peers[node].behind_us = lease->now_us;
 }
 
 static bool is_in_term(const struct lease *lease, const struct home_mark *log)
@@ -117,6 +118,29 @@ static void change_voters(struct lease *lease, uint64_t current)
     }
 }
 
+static void watch_followers(struct lease *lease, uint64_t current)
+{
+    const bool is_due = lease->now_us >= lease->checkpoint_us + CHECKPOINT_US;
+    FOR_EACH_NODE(node, lease->facts.members) {
+        if (!(current & bit_of(node)) || (is_due && lease->status.peers[node].log.index < lease->checkpoint))
+            lease->peers[node].behind_us = lease->now_us;
+    }
+    if (!is_due) return;
+    lease->checkpoint = lease->facts.log.index;
+    lease->checkpoint_us = lease->now_us;
+}
+
+/* Among those of `nodes` that have kept up for a while. A handover to any other could fail, or flap. */
+static uint32_t find_best_priority(const struct lease *lease, uint64_t nodes)
+{
+    uint32_t best = UINT32_MAX;
+    FOR_EACH_NODE(node, nodes) {
+        if (priority_of(lease, node) < best && lease->now_us >= lease->peers[node].behind_us + STEADY_US)
+            best = priority_of(lease, node);
+    }
+    return best;
+}
+
 /* Witnesses only if there is no other, and `takes_witness`. */
 static uint64_t possible_successors(const struct lease *lease, uint64_t current, bool takes_witness)
 {
@@ -125,6 +149,10 @@ static uint64_t possible_successors(const struct lease *lease, uint64_t current,
         const struct peer *peer = &lease->peers[node];
         if (!says(peer, NODE_IS_STOPPING))
             *(says(peer, NODE_IS_WITNESS) ? &witnesses : &others) |= bit_of(node);
+    }
+    const uint32_t best = find_best_priority(lease, others);
+    FOR_EACH_NODE(node, others) {
+        if (priority_of(lease, node) > best) others &= ~bit_of(node);
     }
     return others || !takes_witness ? others : witnesses;
 }
@@ -135,7 +163,9 @@ static bool should_resign(const struct lease *lease, uint64_t current)
     if (facts->is_stopping || facts->hands_over) return possible_successors(lease, current, true);
     if (lease->now_us < lease->handover_after_us) return false;
     if (facts->forgotten & bit_of(lease->origin)) return possible_successors(lease, current, true);
-    return facts->is_witness && possible_successors(lease, current, false);
+    const uint64_t successors = possible_successors(lease, current, false);
+    if (facts->is_witness) return successors;
+    return find_best_priority(lease, successors) < priority_of(lease, lease->origin);
 }
 
 /* Disks with the same data fill up together. If the election failed for that reason, nobody would answer
@@ -203,6 +233,7 @@ void lease_lead(struct lease *lease)
     }
     if (lease->facts.health != LEASE_CANNOT_WRITE) lease->could_write_us = lease->now_us;
     uint64_t current = update_peers(lease);
+    watch_followers(lease, current);
     int64_t granted_us = granted_until_us(lease, is_in_term(lease, log) ? log->voters : status->voters);
     if (granted_us > status->serves_until_us) status->serves_until_us = granted_us;
     if (lease->now_us >= (status->serves_until_us ? status->serves_until_us : lease->role_ends_us) ||

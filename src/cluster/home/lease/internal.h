@@ -15,6 +15,8 @@ enum lease_timeout_us {
     BROADCAST_US = 1000000,       /* a follower tells all nodes how far it is */
     HANDOVER_US = 1000000,        /* then a resigning home steps down without a successor */
     HANDOVER_RETRY_US = 10000000, /* ... and does not try again of its own accord for this long */
+    CHECKPOINT_US = 1000000,      /* a follower keeps up if it has what the home had so long ago */
+    STEADY_US = 5000000,          /* ... for this long, before its priority counts */
 };
 
 _Static_assert(SERVE_US / 95 * 105 < LEASE_US, "invariant 1");
@@ -72,6 +74,7 @@ struct peer {
     bool is_doubted;
     bool is_noted; /* the record has been stored since this process became current */
     int64_t heard_us;
+    int64_t behind_us; /* at the home: when it last did not keep up */
     int64_t echoed_us; /* `said` was written after this time of this node's clock */
 };
 
@@ -124,10 +127,17 @@ struct lease {
     int64_t role_ends_us; /* of a campaign, a home without a first lease, or a handover */
     unsigned successor;
     int64_t successor_ends_us, handover_after_us;
+    uint64_t checkpoint; /* the index of its log at `checkpoint_us` */
+    int64_t checkpoint_us;
     int64_t could_write_us; /* its last step as the home without LEASE_CANNOT_WRITE */
 
     struct peer peers[ORIGIN_NODES];
 };
+
+static inline uint32_t priority_of(const struct lease *lease, uint64_t node)
+{
+    return lease->facts.priorities ? lease->facts.priorities[node % ORIGIN_NODES] : 0;
+}
 
 #define FOR_EACH_NODE(node, set)                                                                             \
     for (uint64_t rest_ = (set), node; rest_ && ((node) = (unsigned)__builtin_ctzll(rest_), true);           \

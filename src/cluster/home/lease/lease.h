@@ -75,6 +75,7 @@ struct lease_facts {
     uint64_t held;        /* the index that it acknowledges; 0: no entry of the log's term */
     uint64_t stored;      /* the index that a restart would find, likewise. It is only passed on */
     uint64_t writer_term; /* in which shards of this node may still add entries; 0: none */
+    const uint32_t *priorities; /* by node ID; the lowest should be the home. NULL: all are equal */
     enum lease_health health;
     bool cannot_store_vote; /* with LEASE_CANNOT_WRITE: it would have to be silent in any other term */
     bool has_all_seeds;     /* every seed is this node or is linked */
