@@ -102,6 +102,7 @@ static void add_for_apps(struct options *options, const struct process *process)
     if (s->edits) add(options, "%s", edits_mount_files(process));
     if (s->priorities) add(options, "--replica-priority %d", (process->id - 1) % 3);
     if (s->zones) add(options, "--cluster-zone z%d", process->id % s->zones);
+    if (s->sites && !s->site_names) add(options, "--cluster-site s%d", process->id % s->sites);
     if (s->sites && s->site_names && !s->zones) add(options, "--cluster-zone z%d", process->id % s->sites);
     if (s->home && (!s->patterns || (s->patterns == PATTERNS_BY_COMMAND && home_is_newcomer(process))))
         add(options, "--cluster-home-keys %s", s->home == HOME_ALL ? "*" : "h:*");

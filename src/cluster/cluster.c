@@ -264,6 +264,8 @@ static const char *check_config(struct cluster_thread *t, const struct config *c
         return "cluster-name may have at most 63 letters, digits, dots, hyphens and underscores";
     if (!member_zone_is_valid(config_text_slice(&config->cluster_zone)))
         return "cluster-zone must have at most 63 ASCII characters, and no space, comma or equals sign";
+    if (!member_zone_is_valid(config_text_slice(&config->cluster_site)))
+        return "cluster-site must have at most 63 ASCII characters, and no space, comma or equals sign";
     if (config->cluster_replication_factor && t->shared->is_causal)
         return "consistency causal needs cluster-replication-factor all";
     if (config->cluster_witness && t->shared->is_causal)
@@ -321,6 +323,7 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
                                          .seeds = seeds,
                                          .factor = (uint8_t)config->cluster_replication_factor};
     if (config->cluster_zone.len) memcpy(options.zone, config->cluster_zone.ptr, config->cluster_zone.len);
+    if (config->cluster_site.len) memcpy(options.site, config->cluster_site.ptr, config->cluster_site.len);
     options.factor_author = config_author_of(config, "cluster-replication-factor");
     options.endpoint = own_endpoint(config);
     options.protocol = PROTOCOL_NEWEST;

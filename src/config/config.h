@@ -225,7 +225,8 @@ struct config {
     int64_t sentinel_port, sentinel_replica_port, sentinel_maxclients;
     struct config_text cluster_secret_previous, import_share;
     struct config_text cluster_name;
-    struct config_text cluster_seeds, cluster_secret, cluster_announce_ip, cluster_zone, availability_zone;
+    struct config_text cluster_seeds, cluster_secret, cluster_announce_ip, cluster_zone, cluster_site,
+        availability_zone;
     struct config_text cluster_home_keys, sentinel_master_name;
     struct config_text dbfilename, import_file, export_file; /* what is loaded at the start, and written */
     enum config_log loglevel;

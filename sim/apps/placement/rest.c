@@ -56,15 +56,28 @@ static int count_zones(const struct run *run, uint64_t nodes)
     return __builtin_popcountll(zones);
 }
 
-static bool is_assigned_well(const struct run *run, const struct placement_map *map, uint64_t assigned)
+static bool is_spread_well(const struct run *run, const struct placement_map *map, uint64_t eligible,
+                           uint64_t assigned)
 {
-    const uint64_t holders = map->members & ~map->witnesses;
-    const uint64_t eligible = holders & ~map->draining ? holders & ~map->draining : holders;
     const int nodes = __builtin_popcountll(eligible);
     const int zones = count_zones(run, eligible);
     const int copies = map->factor && (int)map->factor < nodes ? (int)map->factor : nodes;
     return !(assigned & ~eligible) && __builtin_popcountll(assigned) == copies &&
            count_zones(run, assigned) == (zones < copies ? zones : copies);
+}
+
+static bool is_assigned_well(const struct run *run, const struct placement_map *map, uint64_t assigned)
+{
+    const struct settings *s = &run->plan.settings;
+    const uint64_t holders = map->members & ~map->witnesses;
+    const uint64_t eligible = holders & ~map->draining ? holders & ~map->draining : holders;
+    const int sites = s->sites && !s->site_names ? s->sites : 1;
+    for (int site = 0; site < sites; site++) {
+        uint64_t nodes = 0;
+        for (int id = site; id < ORIGIN_NODES; id += sites) nodes |= UINT64_C(1) << id;
+        if (!is_spread_well(run, map, eligible & nodes, assigned & nodes)) return false;
+    }
+    return true;
 }
 
 static bool is_placed(struct process *m, uint64_t living, struct unrest *why)

@@ -60,9 +60,14 @@ static void load(struct membership *m, const struct membership_event *event)
     enter(m, event->waits_for_data ? MEMBERSHIP_WAITING : MEMBERSHIP_SEEKING);
 }
 
+static bool lacks_site(const struct membership *m)
+{
+    return !m->options.site[0] && !m->options.is_witness && member_table_has_sites(&m->status.table);
+}
+
 static bool lacks_data(const struct membership *m)
 {
-    return m->lacks_data || m->needed_links & ~m->status.linked;
+    return lacks_site(m) || m->lacks_data || m->needed_links & ~m->status.linked;
 }
 
 static void advance_start(struct membership *m)
@@ -154,6 +159,7 @@ static void claim_entry(struct membership *m)
                                .is_reusing = m->reused != 0,
                                .reused = m->reused ? m->reused : known->reused};
     memcpy(own.zone, m->options.zone, sizeof own.zone);
+    memcpy(own.site, m->options.site, sizeof own.site);
     if (m->status.drains) own.flags |= MEMBER_IS_DRAINING;
     if (m->options.is_witness) own.flags |= MEMBER_IS_WITNESS;
     if (!own.address.host[0]) memcpy(own.address.host, m->observed_host, sizeof own.address.host);
@@ -303,6 +309,7 @@ static void update_status(struct membership *m)
         report(m, CAUSE_WAITS_FOR_DATA, 0, NULL);
     if (status->state != MEMBERSHIP_SERVING && links_have_old_member(m))
         report(m, CAUSE_WAITS_FOR_UPGRADE, 0, NULL);
+    if (status->state != MEMBERSHIP_SERVING && lacks_site(m)) report(m, CAUSE_NEEDS_SITE, 0, NULL);
     if (status->state != MEMBERSHIP_SERVING && m->restorers && m->now_ms >= m->start_ends_ms)
         report(m, CAUSE_WAITS_FOR_RESTORER, (unsigned)__builtin_ctzll(m->restorers), NULL);
 }

@@ -95,6 +95,7 @@ enum membership_cause {
     CAUSE_WAITS_FOR_DATA,
     CAUSE_WAITS_FOR_RESTORER,
     CAUSE_WAITS_FOR_UPGRADE,
+    CAUSE_NEEDS_SITE,
     CAUSE_SILENT_MEMBER,
     CAUSE_PRESUMED_MEMBER,
     CAUSE_TLS, /* the caller finds it, and reports it */
@@ -112,7 +113,7 @@ struct membership_options {
     unsigned seed_count;
     uint8_t factor; /* as configured; 0: all */
     enum config_author factor_author;
-    char zone[MEMBER_ZONE_MAX];
+    char zone[MEMBER_ZONE_MAX], site[MEMBER_ZONE_MAX];
     struct member_endpoint endpoint;
     uint16_t protocol, newest_rule; /* PROTOCOL_NEWEST and PROTOCOL_NEWEST_RULE, except in tests */
     uint32_t release;

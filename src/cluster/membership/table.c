@@ -12,7 +12,7 @@
 #define HAS_ENDPOINT  32
 #define HAS_CONSOLE   64
 
-enum { FORMAT_PLAIN = 1, FORMAT_WITH_FACTOR, FORMAT_WITH_VERSIONS };
+enum { FORMAT_PLAIN = 1, FORMAT_WITH_FACTOR, FORMAT_WITH_VERSIONS, FORMAT_WITH_SITES };
 
 static bool is_word(const char *text, size_t len)
 {
@@ -55,7 +55,8 @@ int member_entry_compare(const struct member_entry *a, const struct member_entry
     if (!order) order = a->protocol - b->protocol;
     if (!order) order = (a->release > b->release) - (a->release < b->release);
     if (!order) order = (a->reused > b->reused) - (a->reused < b->reused);
-    return order ? order : a->is_reusing - b->is_reusing;
+    if (!order) order = a->is_reusing - b->is_reusing;
+    return order ? order : strcmp(a->site, b->site);
 }
 
 static uint8_t *put(uint8_t *at, const void *bytes, size_t len)
@@ -72,7 +73,15 @@ static uint8_t *put_endpoint(uint8_t *at, const struct member_endpoint *endpoint
 
 size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX])
 {
+    return member_table_encode_for(table, PROTOCOL_NEWEST, out);
+}
+
+size_t member_table_encode_for(const struct member_table *table, unsigned protocol,
+                               uint8_t out[MEMBER_TABLE_BYTES_MAX])
+{
     out[0] = FORMAT_WITH_VERSIONS;
+    for (unsigned node = 1; node < ORIGIN_NODES && protocol >= PROTOCOL_0_5; node++)
+        if (table->entries[node].site[0]) out[0] = FORMAT_WITH_SITES;
     uint8_t *at = put(out + 1, &table->cluster_id, sizeof table->cluster_id);
     at = put(varint_put(at, table->factor_version), &table->factor, 1);
     at = varint_put(at, table->rules);
@@ -100,6 +109,8 @@ size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_
         at = varint_put(varint_put(at, entry->protocol), entry->release);
         *at++ = entry->reused ? 1 + entry->is_reusing : 0;
         if (entry->reused) at = put(at, &entry->reused, sizeof entry->reused);
+        const size_t site_len = strlen(entry->site);
+        if (out[0] == FORMAT_WITH_SITES) at = put(varint_put(at, site_len), entry->site, site_len);
     }
     uint32_t checksum = crc32c(0, out, (size_t)(at - out));
     return (size_t)(put(at, &checksum, sizeof checksum) - out);
@@ -119,13 +130,19 @@ static uint8_t read_factor(struct reader *reader)
     return factor;
 }
 
+/* `name` is all zeros. */
+static void read_zone_name(struct reader *reader, char name[MEMBER_ZONE_MAX])
+{
+    const struct slice text = read_string(reader);
+    reader_require(reader, member_zone_is_valid(text));
+    if (!reader->failed && text.len) memcpy(name, text.ptr, text.len);
+}
+
 static void read_placement(struct reader *reader, struct member_entry *entry)
 {
     entry->flags &= (uint8_t)~HAS_PLACEMENT;
     entry->factor = read_factor(reader);
-    const struct slice zone = read_string(reader);
-    reader_require(reader, member_zone_is_valid(zone));
-    if (!reader->failed && zone.len) memcpy(entry->zone, zone.ptr, zone.len);
+    read_zone_name(reader, entry->zone);
 }
 
 /* `host` is all zeros. */
@@ -170,7 +187,7 @@ static void read_entry(struct reader *reader, uint8_t format, struct member_entr
     if (entry->flags & HAS_PLACEMENT) read_placement(reader, entry);
     if (entry->flags & HAS_ENDPOINT) read_endpoint(reader, entry);
     if (entry->flags & HAS_CONSOLE) read_console(reader, entry);
-    if (format == FORMAT_WITH_VERSIONS) {
+    if (format >= FORMAT_WITH_VERSIONS) {
         entry->protocol = (uint16_t)read_at_most(reader, UINT16_MAX);
         entry->release = (uint32_t)read_at_most(reader, UINT32_MAX);
         const uint64_t reuse = read_at_most(reader, 2);
@@ -178,6 +195,7 @@ static void read_entry(struct reader *reader, uint8_t format, struct member_entr
         entry->reused = reuse ? read_word(reader) : 0;
         reader_require(reader, !reuse || origin_node(entry->reused) == origin_node(entry->origin));
     }
+    if (format >= FORMAT_WITH_SITES) read_zone_name(reader, entry->site);
     reader_require(reader, !(entry->flags & ~ALL_FLAGS));
     reader_require(reader, entry->version > 0 && entry->version <= INT64_MAX);
 }
@@ -222,8 +240,8 @@ enum member_join member_table_join(struct member_table *table, struct slice enco
     uint64_t cluster_id = read_word(&reader);
     const uint64_t factor_version = format != FORMAT_PLAIN ? read_at_most(&reader, INT64_MAX) : 0;
     const uint8_t factor = format != FORMAT_PLAIN ? read_factor(&reader) : 0;
-    const uint16_t rules = format == FORMAT_WITH_VERSIONS ? (uint16_t)read_at_most(&reader, UINT16_MAX) : 0;
-    reader_require(&reader, format >= FORMAT_PLAIN && format <= FORMAT_WITH_VERSIONS);
+    const uint16_t rules = format >= FORMAT_WITH_VERSIONS ? (uint16_t)read_at_most(&reader, UINT16_MAX) : 0;
+    reader_require(&reader, format >= FORMAT_PLAIN && format <= FORMAT_WITH_SITES);
     reader_require(&reader, factor_version || (format != FORMAT_WITH_FACTOR && !factor));
     if (!are_entries_valid(reader, format)) return MEMBER_TABLE_INVALID;
 
@@ -264,6 +282,19 @@ unsigned member_table_protocol(const struct member_table *table)
         if (!least || protocol < least) least = protocol;
     }
     return least ? least : rules;
+}
+
+bool member_table_has_sites(const struct member_table *table)
+{
+    bool has_sites = false;
+    for (uint64_t left = member_table_nodes(table); left; left &= left - 1) {
+        const struct member_entry *entry = &table->entries[__builtin_ctzll(left)];
+        if (entry->flags & MEMBER_IS_WITNESS) continue;
+        const bool has_served = entry->version >= MEMBER_VERSION_NOTES || entry->flags & MEMBER_IS_SERVING;
+        if (!entry->site[0] && has_served) return false;
+        has_sites |= entry->site[0] != 0;
+    }
+    return has_sites;
 }
 
 unsigned member_table_free_id(const struct member_table *table, uint64_t random)

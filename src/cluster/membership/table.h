@@ -7,9 +7,11 @@
  *             entries, by ascending node ID | CRC32C u32 of all that
  *     entry   origin u64 | replaces u64 | version | flags u8 | port | client port | host length | host |
  *             [ factor u8 | zone length | zone ] | [ TLS port | host name length | host name ] |
- *             [ console port | console has TLS u8 ] | [ protocol | release | reuse u8 | [ origin u64 ] ]
+ *             [ console port | console has TLS u8 ] | [ protocol | release | reuse u8 | [ origin u64 ] ] |
+ *             [ site length | site ]
  *
- * Format 3 is written, and has the factor, the rules and the last part of each entry. Files of earlier
+ * Format 3 has the factor, the rules and each entry's protocol. Format 4 adds the sites, and is written only
+ * if there is one, and not for peers of 0.4.0. Files of earlier
  * releases may have format 2, with the factor, or format 1. `reuse` is 0 without a reused origin, 2 if this
  * process reuses it, and 1 if an earlier one did. An entry has its other optional parts if flags 8, 32 and 64
  * are set. Numbers without a width are varints. Pure. Tests: test/unit/cluster/membership_table_test.c. */
@@ -22,7 +24,7 @@
 
 #define MEMBER_ADDRESS_HOST_MAX 256 /* with the NUL */
 #define MEMBER_ZONE_MAX         64  /* with the NUL */
-#define MEMBER_TABLE_BYTES_MAX  (36 + ORIGIN_NODES * (69 + 2 * MEMBER_ADDRESS_HOST_MAX + MEMBER_ZONE_MAX))
+#define MEMBER_TABLE_BYTES_MAX  (36 + ORIGIN_NODES * (69 + 2 * MEMBER_ADDRESS_HOST_MAX + 2 * MEMBER_ZONE_MAX))
 /* A process of release 0.3.0 or later raises its entry's version to this when it serves. So the next one can
  * tell, in any format of the table, whether its predecessor's CONFIG REWRITE would have left a note. */
 #define MEMBER_VERSION_NOTES (UINT64_C(1) << 20)
@@ -58,10 +60,11 @@ struct member_entry {
     char zone[MEMBER_ZONE_MAX];
     struct member_endpoint endpoint;
     /* Both are 0 if the entry has come in an older format; the same entry with them is the greater one. */
-    uint16_t protocol; /* the newest that the process speaks */
-    uint32_t release;  /* release_number() */
-    bool is_reusing;   /* this process, and not only an earlier one */
-    uint64_t reused;   /* the origin that the node has last reused (origins/reuse.h), or 0 */
+    uint16_t protocol;          /* the newest that the process speaks */
+    uint32_t release;           /* release_number() */
+    bool is_reusing;            /* this process, and not only an earlier one */
+    uint64_t reused;            /* the origin that the node has last reused (origins/reuse.h), or 0 */
+    char site[MEMBER_ZONE_MAX]; /* empty also if the entry has come in an older format */
 };
 
 /* All zeros is an empty table. */
@@ -94,10 +97,15 @@ static inline unsigned member_table_rules(const struct member_table *table)
 /* The newest protocol that all members are known to speak. */
 unsigned member_table_protocol(const struct member_table *table);
 size_t member_table_encode(const struct member_table *table, uint8_t out[MEMBER_TABLE_BYTES_MAX]);
+size_t member_table_encode_for(const struct member_table *table, unsigned protocol,
+                               uint8_t out[MEMBER_TABLE_BYTES_MAX]);
 /* Joins an encoded table. If any part of it is invalid, nothing changes. */
 enum member_join member_table_join(struct member_table *table, struct slice encoded);
 /* A bit for each node that has an entry and is not forgotten. */
 uint64_t member_table_nodes(const struct member_table *table);
+/* Sites count once no member lacks one, apart from witnesses and from nodes that have never served. So they can
+ * be named node by node, and a new node without one moves nothing. */
+bool member_table_has_sites(const struct member_table *table);
 /* An ID that was never used, or else a forgotten one. 0: all are taken. */
 unsigned member_table_free_id(const struct member_table *table, uint64_t random);
 

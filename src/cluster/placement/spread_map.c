@@ -124,11 +124,13 @@ static unsigned finish_draft(struct cluster_thread *t)
     struct spread *spread = &t->spread;
     struct placement_map *draft = &spread->draft;
     const unsigned self = t->shared->node;
-    const uint64_t neighbours = ranking_neighbours(&spread->ranking, self, draft->members);
+    const uint64_t neighbours = ranking_site_of(&spread->ranking, self, draft->members);
     struct contenders contenders;
     unsigned unserved = 0;
     draft->factor = t->status->table.factor;
     draft->is_partial = spread->is_partial;
+    draft->has_sites = spread->ranking.has_sites;
+    draft->own_site = neighbours;
     draft->absent = spread->absent;
     draft->served = spread->serves;
     for (uint64_t nodes = draft->members; nodes; nodes &= nodes - 1) {
@@ -177,6 +179,10 @@ void spread_map_publish(struct cluster_thread *t, const struct spread_counts *co
     const bool has_changed =
         memcmp((const char *)spread->map + COMPARED_AT, (const char *)&spread->draft + COMPARED_AT,
                sizeof spread->draft - COMPARED_AT) != 0;
+    if (spread->draft.has_sites != spread->map->has_sites)
+        cluster_say(t, CONFIG_LOG_NOTICE,
+                    spread->draft.has_sites ? "All members have a cluster-site, so each site holds every key"
+                                            : "A member has no cluster-site, so sites no longer count");
     if (has_changed && !replace_map(t)) spread->is_due = true;
     say_changes(t, counts, unserved);
     if (spread->has_started || spread->is_partial)

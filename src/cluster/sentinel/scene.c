@@ -18,7 +18,8 @@ static void look_at_cluster(const struct shard *shard, struct scene *scene)
     scene->reachable |= map->linked;
     scene->up = find_serving(cluster, scene->named & scene->reachable);
     const uint64_t fit = scene->up & ~map->unfit ? scene->up & ~map->unfit : scene->up;
-    if (fit) scene->master = (unsigned)__builtin_ctzll(fit);
+    const uint64_t near = topology_prefers_own_site(shard) ? fit & map->own_site : 0;
+    if (fit) scene->master = (unsigned)__builtin_ctzll(near ? near : fit);
     if (atomic_load(&cluster->home.is_used)) {
         scene->term = atomic_load(&cluster->home.serving_term);
         scene->master = home_of_term(scene->term);

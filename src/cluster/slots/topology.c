@@ -5,12 +5,17 @@
 
 /* ---- primaries ---- */
 
+bool topology_prefers_own_site(const struct shard *shard)
+{
+    return shard_config(shard)->cluster_prefer_own_zone || peers_state(shard)->map->has_sites;
+}
+
 unsigned topology_primary(const struct shard *shard, unsigned partition)
 {
     const struct cluster *cluster = shard_node(shard)->cluster;
     if (!cluster) return TOPOLOGY_LONE_NODE;
     const struct placement_partition *place = &peers_state(shard)->map->partitions[partition];
-    return shard_config(shard)->cluster_prefer_own_zone ? place->first : place->best;
+    return topology_prefers_own_site(shard) ? place->first : place->best;
 }
 
 void topology_take(const struct shard *shard, struct topology *topology)

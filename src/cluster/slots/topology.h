@@ -52,5 +52,7 @@ static inline bool topology_is_shown(struct command_context *ctx)
     if (!ctx->config->cluster_enabled) cmd_cluster_refused(ctx);
     return ctx->config->cluster_enabled;
 }
+/* On a member: are clients sent to the nodes of `own_site` in its map? */
+bool topology_prefers_own_site(const struct shard *shard);
 
 #endif

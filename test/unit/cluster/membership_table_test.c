@@ -33,6 +33,7 @@ static struct member_table draw_table(struct prng *prng)
         memset(entry->endpoint.hostname, 'n', prng_below(prng, 2));
         entry->factor = (uint8_t)prng_below(prng, 2);
         memset(entry->zone, 'z', prng_below(prng, 2));
+        memset(entry->site, 's', prng_below(prng, 2));
         entry->protocol = (uint16_t)prng_below(prng, 2);
         entry->release = (uint32_t)prng_below(prng, 2);
         entry->reused = prng_below(prng, 2) ? prng_below(prng, 2) * ORIGIN_NODES + node : 0;
@@ -55,7 +56,7 @@ static bool are_equal(const struct member_table *a, const struct member_table *b
             x->flags != y->flags || memcmp(&x->address, &y->address, sizeof x->address) ||
             memcmp(&x->endpoint, &y->endpoint, sizeof x->endpoint) || x->factor != y->factor ||
             strcmp(x->zone, y->zone) != 0 || x->protocol != y->protocol || x->release != y->release ||
-            x->reused != y->reused || x->is_reusing != y->is_reusing)
+            strcmp(x->site, y->site) != 0 || x->reused != y->reused || x->is_reusing != y->is_reusing)
             return false;
     }
     return a->cluster_id == b->cluster_id && a->factor_version == b->factor_version &&
@@ -110,7 +111,7 @@ static void the_first_format_is_read(void **state)
 {
     struct member_table expected = {.cluster_id = 9}, table = {0};
     expected.entries[2] = (struct member_entry){
-        5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}, 0, 0, false, 0};
+        5, 0x42, 0x82, MEMBER_IS_SERVING, {16379, 6379, "::1"}, 0, "", {0}, 0, 0, false, 0, ""};
     memcpy(bytes, sample, SAMPLE_LEN);
     assert_int_equal(join_bytes(&table, seal(SAMPLE_LEN)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
@@ -126,7 +127,7 @@ static void the_format_with_a_factor_and_a_zone_is_read(void **state)
     struct member_table expected = {.cluster_id = 9, .factor_version = 4, .factor = 3};
     struct member_table table = {0};
     expected.entries[2] =
-        (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}, 0, 0, false, 0};
+        (struct member_entry){5, 0x42, 0, MEMBER_IS_DRAINING, {1, 2, ""}, 2, "west", {0}, 0, 0, false, 0, ""};
     memcpy(bytes, placed, sizeof placed - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof placed - 1)), MEMBER_TABLE_CHANGED);
     assert_true(are_equal(&table, &expected));
@@ -144,8 +145,8 @@ static void the_encoding_of_versions_is_fixed(void **state)
                                     "\x02\x82\0\0\0\0\0\0\0"; /* it reuses this origin */
     struct member_table expected = {.cluster_id = 9, .rules = 10};
     struct member_table table = {0};
-    expected.entries[2] =
-        (struct member_entry){5, 0x42, 0, 0, {1, 2, ""}, 0, "", {0}, 11, release_number(0, 3, 1), true, 0x82};
+    expected.entries[2] = (struct member_entry){
+        5, 0x42, 0, 0, {1, 2, ""}, 0, "", {0}, 11, release_number(0, 3, 1), true, 0x82, ""};
     assert_int_equal(member_table_encode(&expected, bytes), sizeof versioned - 1 + 4);
     assert_memory_equal(bytes, versioned, sizeof versioned - 1);
     assert_int_equal(join_bytes(&table, seal(sizeof versioned - 1)), MEMBER_TABLE_CHANGED);
@@ -203,13 +204,38 @@ static void invalid_tables_change_nothing(void **state)
     assert_refused(seal(33 + 256));
 }
 
+static void sites_count_once_all_that_have_served_have_one(void **state)
+{
+    struct member_table table = {0};
+    struct member_table old = {0};
+    for (unsigned node = 1; node <= 2; node++)
+        table.entries[node] = (struct member_entry){.version = MEMBER_VERSION_NOTES, .origin = node};
+    assert_false(member_table_has_sites(&table));
+    table.entries[1].site[0] = 'a';
+    assert_false(member_table_has_sites(&table));
+    table.entries[2].site[0] = 'b';
+    table.entries[3] = (struct member_entry){.version = 1, .origin = 3};
+    table.entries[4] =
+        (struct member_entry){.version = MEMBER_VERSION_NOTES, .origin = 4, .flags = MEMBER_IS_WITNESS};
+    assert_true(member_table_has_sites(&table));
+
+    /* A peer of 0.4.0 gets a format that it knows, and what it passes on erases no site. */
+    assert_int_equal(join_bytes(&old, member_table_encode_for(&table, PROTOCOL_0_4, bytes)),
+                     MEMBER_TABLE_CHANGED);
+    assert_int_equal(bytes[0], 3);
+    assert_int_equal(join_bytes(&table, member_table_encode(&old, bytes)), MEMBER_TABLE_UNCHANGED);
+    assert_int_equal(join_bytes(&old, member_table_encode(&table, bytes)), MEMBER_TABLE_CHANGED);
+    assert_true(are_equal(&old, &table));
+}
+
 static void the_largest_table_fits(void **state)
 {
     struct member_table table = {.cluster_id = UINT64_MAX, .factor_version = INT64_MAX}, empty = {0};
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         table.entries[node] = (struct member_entry){
-            INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}, 0, 0, false, 0};
+            INT64_MAX, node, 1, 0, {UINT16_MAX, UINT16_MAX, ""}, 63, "", {0}, 0, 0, false, 0, ""};
         memset(table.entries[node].zone, 'z', MEMBER_ZONE_MAX - 1);
+        memset(table.entries[node].site, 's', MEMBER_ZONE_MAX - 1);
         memset(table.entries[node].address.host, 'h', MEMBER_ADDRESS_HOST_MAX - 1);
         table.entries[node].endpoint = (struct member_endpoint){UINT16_MAX, UINT16_MAX, 1, ""};
         table.entries[node].protocol = UINT16_MAX;
@@ -244,6 +270,7 @@ int main(void)
         cmocka_unit_test(an_entry_from_an_older_file_does_not_erase_its_version),
         cmocka_unit_test(the_format_with_a_factor_and_a_zone_is_read),
         cmocka_unit_test(invalid_tables_change_nothing),
+        cmocka_unit_test(sites_count_once_all_that_have_served_have_one),
         cmocka_unit_test(the_largest_table_fits),
         cmocka_unit_test(unused_ids_are_chosen_before_forgotten_ones),
     };

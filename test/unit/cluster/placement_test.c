@@ -86,6 +86,26 @@ static void copies_spread_evenly_over_zones(void **state)
     assert_int_equal(ranking_holders(&ranking, 0, nodes, 0), nodes);
 }
 
+static void the_factor_counts_in_each_site(void **state)
+{
+    static struct member_table table;
+    const uint64_t sites[] = {NODE(1) | NODE(3) | NODE(5) | NODE(7), NODE(2) | NODE(4) | NODE(6) | NODE(8)};
+    for (unsigned node = 1; node <= 9; node++) {
+        table.entries[node].version = 1;
+        table.entries[node].zone[0] = node <= 4 ? 'x' : 'y';
+        if (node < 9) table.entries[node].site[0] = node % 2 ? 'a' : 'b';
+    }
+    ranking_follow(&ranking, &table);
+    for (unsigned p = 0; p < PARTITION_COUNT; p++) {
+        const uint64_t holders = ranking_holders(&ranking, p, member_table_nodes(&table), 2);
+        assert_int_equal(__builtin_popcountll(holders), 4);
+        for (size_t i = 0; i < ARRAY_LEN(sites); i++) {
+            assert_int_equal(__builtin_popcountll(ranking_neighbours(&ranking, 1, holders & sites[i])), 1);
+            assert_int_equal(ranking_holders(&ranking, p, sites[i], 2), holders & sites[i]);
+        }
+    }
+}
+
 /* ---- one partition ---- */
 
 /* Nodes 1 and 2 are linked, and 1 serves it. */
@@ -225,6 +245,7 @@ int main(void)
         cmocka_unit_test(six_nodes_with_two_copies_hold_about_a_third_each),
         cmocka_unit_test(only_a_new_nodes_share_moves),
         cmocka_unit_test(copies_spread_evenly_over_zones),
+        cmocka_unit_test(the_factor_counts_in_each_site),
         cmocka_unit_test(a_node_serves_once_it_has_copied_a_holder),
         cmocka_unit_test(a_node_that_reaches_no_holder_serves_what_it_has),
         cmocka_unit_test(a_node_drops_only_what_all_new_holders_have_confirmed),

@@ -25,9 +25,9 @@ struct placement_partition {
     uint64_t relayed;  /* those that run commands on it, and are heard only through another member */
     uint64_t gaining;  /* those that are still copying it */
     /* Each is one of the candidates in `serving` (choice.h), or 0 if there is none. */
-    uint8_t first;   /* the best, from this node's zone if possible */
+    uint8_t first;   /* the best, from this node's site if possible (ranking_site_of) */
     uint8_t nearest; /* this node, unless it does not serve or should forward; then like `first` */
-    uint8_t best;    /* like `first`, but from any zone, so that all nodes choose alike */
+    uint8_t best;    /* like `first`, but from any site, so that all nodes choose alike */
 };
 
 struct placement_map {
@@ -36,8 +36,10 @@ struct placement_map {
     /* The rest is compared bytewise. */
     unsigned factor; /* 0: all */
     bool is_partial; /* some member lacks some partition, or is meant to. If not, `served` is all of them */
-    bool diverts;    /* `local` is less than `served` */
+    bool has_sites;
+    bool diverts;                       /* `local` is less than `served` */
     uint64_t members, linked, draining; /* `linked` includes this node */
+    uint64_t own_site;                  /* ranking_site_of() */
     uint64_t witnesses;                 /* members that are assigned nothing */
     uint64_t absent;                    /* members that have been out of reach for longer than the grace */
     uint64_t unfit;                     /* members that cannot write or have stalled */

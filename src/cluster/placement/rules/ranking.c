@@ -18,8 +18,18 @@ static void score(struct ranking *ranking, unsigned node)
     ranking->scored |= UINT64_C(1) << node;
 }
 
+static uint64_t find_site(const struct member_table *table, unsigned node)
+{
+    const char *site = table->entries[node].site;
+    uint64_t nodes = 0;
+    for (unsigned other = 1; other < ORIGIN_NODES && site[0]; other++)
+        if (!strcmp(table->entries[other].site, site)) nodes |= UINT64_C(1) << other;
+    return nodes;
+}
+
 void ranking_follow(struct ranking *ranking, const struct member_table *table)
 {
+    ranking->has_sites = member_table_has_sites(table);
     for (unsigned node = 1; node < ORIGIN_NODES; node++) {
         if (!table->entries[node].version) continue;
         if (!(ranking->scored >> node & 1)) score(ranking, node);
@@ -28,6 +38,7 @@ void ranking_follow(struct ranking *ranking, const struct member_table *table)
                strcmp(table->entries[first].zone, table->entries[node].zone) != 0)
             first++;
         ranking->zones[node] = (uint8_t)first;
+        ranking->sites[node] = ranking->has_sites ? find_site(table, node) : 0;
     }
 }
 
@@ -60,16 +71,35 @@ uint64_t ranking_neighbours(const struct ranking *ranking, unsigned node, uint64
     return neighbours;
 }
 
-uint64_t ranking_holders(const struct ranking *ranking, unsigned partition, uint64_t nodes, unsigned factor)
+uint64_t ranking_site_of(const struct ranking *ranking, unsigned node, uint64_t nodes)
+{
+    return ranking->has_sites ? ranking->sites[node] & nodes : ranking_neighbours(ranking, node, nodes);
+}
+
+static uint64_t choose_holders(const struct ranking *ranking, unsigned partition, uint64_t nodes,
+                               unsigned factor)
 {
     uint64_t holders = 0;
     uint64_t candidates = 0; /* in the zones that have no holder of this round yet */
-    if (!factor || factor >= (unsigned)__builtin_popcountll(nodes)) return nodes;
+    if (factor >= (unsigned)__builtin_popcountll(nodes)) return nodes;
     for (; factor; factor--) {
         if (!candidates) candidates = nodes & ~holders;
         const unsigned best = ranking_best(ranking, partition, candidates);
         holders |= UINT64_C(1) << best;
         candidates &= ~ranking_neighbours(ranking, best, candidates);
+    }
+    return holders;
+}
+
+uint64_t ranking_holders(const struct ranking *ranking, unsigned partition, uint64_t nodes, unsigned factor)
+{
+    uint64_t holders = 0;
+    if (!factor) return nodes;
+    if (!ranking->has_sites) return choose_holders(ranking, partition, nodes, factor);
+    while (nodes) {
+        const uint64_t site = ranking->sites[__builtin_ctzll(nodes)] & nodes;
+        holders |= choose_holders(ranking, partition, site, factor);
+        nodes &= ~site & (nodes - 1);
     }
     return holders;
 }
