@@ -109,15 +109,17 @@ enum node_condition condition_of_machine(const struct cluster_thread *t)
     return atomic_load(&t->shared->vitals.cannot_write) ? CONDITION_CANNOT_WRITE : CONDITION_FIT;
 }
 
-static uint8_t own_flags(const struct cluster *cluster)
+static uint8_t own_flags(const struct cluster_thread *t)
 {
-    return (atomic_load(&cluster->is_working) ? CONDITION_IS_WORKING : 0) |
+    const struct cluster *cluster = t->shared;
+    return (t->spread.spares.declined ? CONDITION_DECLINES_SPARES : 0) |
+           (atomic_load(&cluster->is_working) ? CONDITION_IS_WORKING : 0) |
            (atomic_load(&cluster->home.store->stuck_index) ? CONDITION_CANNOT_COMMIT : 0);
 }
 
 bool condition_has_flag(const struct cluster_thread *t, unsigned node, enum condition_flag flag)
 {
-    return (node == t->shared->node ? own_flags(t->shared) : t->condition->flags[node]) & flag;
+    return (node == t->shared->node ? own_flags(t) : t->condition->flags[node]) & flag;
 }
 
 bool condition_has_failed(const struct cluster_thread *t, unsigned node)
@@ -229,7 +231,7 @@ static void fill(struct cluster_link *link)
                                          .linked = t->status->linked,
                                          .priority = t->condition->priorities[t->shared->node],
                                          .condition = t->conditions.of[t->shared->node],
-                                         .flags = own_flags(t->shared),
+                                         .flags = own_flags(t),
                                          .exists = true};
     if (told->exists && told->condition == now.condition && told->trails == now.trails &&
         told->linked == now.linked && told->flags == now.flags && told->priority == now.priority)

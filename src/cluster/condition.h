@@ -19,7 +19,8 @@ enum condition_flag {
     /* It has stalled, but uses CPU time and is within cluster-busy-limit-ms. Other holders take its commands
      * all the same. But it stays the home, since a failover would undo its work. */
     CONDITION_IS_WORKING = 1,
-    CONDITION_CANNOT_COMMIT = 2, /* it is the home (home/commits.c) */
+    CONDITION_CANNOT_COMMIT = 2,   /* it is the home (home/commits.c) */
+    CONDITION_DECLINES_SPARES = 4, /* placement/spares.c */
 };
 
 /* From shard 0 (shard/vitals.c). */

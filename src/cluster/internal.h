@@ -456,7 +456,7 @@ void causal_end_detours(struct cluster_thread *t);  /* those that have had their
 /* ---- eviction/sharing.c ---- */
 bool eviction_is_shared(const struct cluster_link *link);
 
-/* ---- placement/spread.c, placement/spread_map.c, placement/handover.c ---- */
+/* ---- placement/spread.c, placement/spread_map.c, placement/spares.c, placement/handover.c ---- */
 struct spread_counts {
     unsigned assigned, held, moving; /* partitions */
     unsigned awaited;                /* assigned and not served yet */
@@ -468,6 +468,10 @@ void spread_decide(struct cluster_thread *t); /* at once */
 void spread_take_report(struct cluster_thread *t, struct replog *log);
 void spread_map_publish(struct cluster_thread *t, const struct spread_counts *counts); /* the draft */
 uint64_t spread_map_oldest(const struct cluster_thread *t); /* the oldest version that a shard may use */
+void spares_begin_step(struct cluster_thread *t);
+/* Those of `assigned` that would hold a spare copy, and have no room for it. Call it once in a step. */
+uint64_t spares_find_declined(struct cluster_thread *t, const struct spread_view *view, unsigned p,
+                              uint64_t assigned);
 void handover_count_report(struct cluster_thread *t, struct replog *log, const struct report_check *check);
 void handover_step(struct cluster_thread *t);
 void handover_take(struct cluster_link *link, struct reader *reader);

@@ -212,6 +212,7 @@ static bool step_partition(struct cluster_thread *t, const struct spread_view *v
     struct placement_partition *place = &spread->draft.partitions[p];
     const uint64_t self = node_id_bit(t->shared->node);
     place->assigned = ranking_holders(&spread->ranking, p, view->eligible, t->status->table.factor);
+    place->assigned &= ~spares_find_declined(t, view, p, place->assigned);
     if (bitmap_has(&view->also_held, p)) place->assigned |= self;
     struct holding_facts facts = {.is_assigned = place->assigned & self,
                                   .has_started = t->status->state == MEMBERSHIP_SERVING,
@@ -309,6 +310,7 @@ void spread_decide(struct cluster_thread *t)
     spread->has_started = t->status->state == MEMBERSHIP_SERVING;
     ranking_follow(&spread->ranking, &t->status->table);
     memset(&spread->draft, 0, sizeof spread->draft);
+    spares_begin_step(t);
     wholeness_begin_step(t, &view);
     if (spread->is_partial ? step_partial(t, &view, &counts) : step_whole(t, &view, &counts)) {
         atomic_fetch_add(&t->shared->members_round, 1);

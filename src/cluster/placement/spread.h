@@ -74,6 +74,16 @@ struct spread_peer {
     int64_t joined_ms;
 };
 
+/* See spares.c. */
+struct spares {
+    struct bitmap256 taken;
+    uint64_t absent; /* as of the last step, like `limit_bytes` */
+    int64_t limit_bytes;
+    int64_t room; /* for so many more */
+    unsigned declined;
+    bool has_shed; /* it takes none before those two change, or it would copy and drop them in turn */
+};
+
 struct spread {
     bool is_partial, has_started;
     bool wants_origin; /* a partition cannot get back the writes that this node has dropped with it */
@@ -89,6 +99,7 @@ struct spread {
     struct placement_map *map; /* the newest; a reference */
     struct placement_map draft;
     struct ranking ranking;
+    struct spares spares;
     struct spread_partition partitions[PARTITION_COUNT];
 };
 
