@@ -112,7 +112,8 @@ enum node_condition condition_of_machine(const struct cluster_thread *t)
 static uint8_t own_flags(const struct cluster_thread *t)
 {
     const struct cluster *cluster = t->shared;
-    return (t->spread.spares.declined ? CONDITION_DECLINES_SPARES : 0) |
+    return (t->stop_us ? CONDITION_IS_STOPPING : 0) |
+           (t->spread.spares.declined ? CONDITION_DECLINES_SPARES : 0) |
            (atomic_load(&cluster->is_working) ? CONDITION_IS_WORKING : 0) |
            (atomic_load(&cluster->home.store->stuck_index) ? CONDITION_CANNOT_COMMIT : 0);
 }
@@ -185,6 +186,8 @@ static void judge(struct cluster_thread *t)
         const unsigned node = (unsigned)__builtin_ctzll(nodes);
         if (!trails(t, node)) continue;
         trailed |= node_id_bit(node);
+        if (t->distances.far & node_id_bit(node))
+            continue; /* or its site would send commands over the line */
         if (condition == CONDITION_FIT && is_catching_up_with(t, node)) condition = CONDITION_CATCHING_UP;
     }
     log_change(t, condition);

@@ -21,6 +21,7 @@ enum condition_flag {
     CONDITION_IS_WORKING = 1,
     CONDITION_CANNOT_COMMIT = 2,   /* it is the home (home/commits.c) */
     CONDITION_DECLINES_SPARES = 4, /* placement/spares.c */
+    CONDITION_IS_STOPPING = 8,     /* so it takes and relays no more frames */
 };
 
 /* From shard 0 (shard/vitals.c). */

@@ -296,6 +296,8 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.needed_links = t->spread.is_partial ? 0 : t->wholeness.awaited_if_unlinked;
     event.urgent_links = transit_suspended_nodes(t);
     event.writers = roster_writers(t);
+    event.far = t->distances.far;
+    event.relays = t->distances.relays;
     const struct membership_effects effects = membership_step(t->membership, &event);
     for (unsigned i = 0; i < effects.count; i++) act(t, &effects.list[i]);
 }

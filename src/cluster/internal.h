@@ -6,6 +6,7 @@
 #include "base/mutant.h"
 #include "cluster/barrier/rule.h"
 #include "cluster/cluster.h"
+#include "cluster/distance.h"
 #include "cluster/link/admission.h"
 #include "cluster/link/channels.h"
 #include "cluster/link/pace.h"
@@ -294,6 +295,7 @@ struct cluster_thread {
     struct spread spread;
     struct wholeness_state wholeness;
     struct conditions conditions;
+    struct distances distances;
     /* The protocols' private state (protocols.h). */
     struct admission_state *admission;
     struct adoption_turn *adoption;

@@ -6,6 +6,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &adoption_protocol,
     &newcomer_protocol, /* starts with the seeds of adoption */
     &split_protocol,
+    &distance_protocol,
     &membership_protocol,
     &admission_protocol,
     &status_protocol,

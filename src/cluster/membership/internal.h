@@ -18,6 +18,7 @@ enum timeout_ms {
     MEET_MS = 5000,           /* so long MEET tries again */
     REROUTE_MS = 1000,        /* without progress, before another relay is tried */
     STALL_MS = 3000,          /* without progress, before a repair */
+    RELAY_RETRY_MS = 10000,   /* ... if it was the preferred one */
     RELAY_IDLE_MS = 60000,    /* then the route of an origin that has ended is dropped */
     REPAIR_GAP_MS = 100,      /* between repairs from one peer */
     REPAIR_RETRY_MS = 2000,   /* ... if the first has failed */
@@ -64,6 +65,7 @@ struct link {
     uint64_t origin;
     uint64_t gossiped; /* the generation that was sent last */
     int64_t heard_ms, gossiped_ms, repair_after_ms;
+    int64_t relay_after_ms; /* a preferred relay of its origin has stalled, and is not used before then */
     bool wants_repair, wants_keys;
 };
 
@@ -99,6 +101,7 @@ struct membership {
     unsigned lost_claims;                /* how often in a row another origin has overwritten its entry */
     uint64_t needed_links, urgent_links; /* these and `lacks_data` are those of the present event */
     uint64_t writers;                    /* the same */
+    uint64_t far;                        /* the same */
     uint64_t was_presumed;               /* at the last report */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
     struct repair repair;
@@ -163,6 +166,7 @@ void routes_lack(struct membership *m, struct link *link, uint64_t origin, uint6
 void routes_cannot_resume(struct membership *m, struct link *link, uint64_t origin);
 void routes_finish_repair(struct membership *m);
 void routes_fail_repair(struct membership *m);
+void routes_prefer_relays(struct membership *m, const uint8_t *relays);
 void routes_advance(struct membership *m);
 
 #endif

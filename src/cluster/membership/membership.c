@@ -415,7 +415,7 @@ static void check_invariants(struct membership *m)
         CHECK(link->phase != LINK_GREETING || !link->target || m->targets[link->target].is_dialling);
         if (link->phase != LINK_OPEN) continue;
         CHECK(link->origin != status->origin && links_find_open(m, link->origin) == link);
-        CHECK(membership_route(m, link->origin) == link->id);
+        CHECK(membership_route(m, link->origin));
         if (!link->is_tunnel) linked |= node_bit(origin_node(link->origin));
     }
     for (const struct route *route = m->routes; route < m->routes + m->route_count; route++) {
@@ -441,12 +441,14 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     m->needed_links = event->needed_links;
     m->urgent_links = event->urgent_links;
     m->writers = event->writers;
+    m->far = event->far;
     handle(m, event);
     if (m->status.state != MEMBERSHIP_LOADING) {
         links_expire(m);
         propose_factor(m, event->kind == ON_LOADED);
         advance_start(m);
         require_oldest_protocol(m);
+        routes_prefer_relays(m, event->relays);
         routes_advance(m);
         if (!m->has_left) claim_entry(m);
         links_dial(m);

@@ -29,7 +29,7 @@
  * still dialled, and a direct link is better.
  *
  * A route says from which link the changes of one origin come. It is the link to that origin while one is
- * open. Otherwise it is a peer that has shown to have more of them, so one rule covers a broken link, a chain
+ * open, unless the caller prefers a relay. Otherwise it is a peer that has shown to have more of them, so one rule covers a broken link, a chain
  * of relays, and an origin that has ended. A relay that stalls is replaced by another such peer.
  *
  *     none ── a link opens, LACKS ──▶ FOLLOWING ── CANNOT_RESUME, a long stall ──▶ NEEDS_REPAIR
@@ -42,7 +42,7 @@
  *
  * Invariants, checked after each step:
  *  1. At most one link is open to an origin, and none to this node's own.
- *  2. Every route has an open link, and an origin with an open link is routed over it.
+ *  2. Every route has an open link, and an origin with an open link has a route.
  *  3. At most one repair runs, over an open link.
  *  4. Compaction leaves out a member only after the side table has outgrown the backlog size.
  *  5. This node raises the table's `rules` only to a protocol that all members speak, or that its data needs
@@ -173,6 +173,9 @@ struct membership_event {
     uint64_t needed_links;
     uint64_t urgent_links; /* of every event: node IDs that are dialled without a back-off */
     uint64_t writers;      /* of every event: the node IDs of the origins that the data may contain */
+    /* Of every event (cluster/distance.h): node IDs in other sites; by node ID, the preferred relay. */
+    uint64_t far;
+    const uint8_t *relays; /* may be NULL */
     enum membership_state state;
     enum membership_cause cause;
     struct membership_hello hello;

@@ -69,7 +69,7 @@ void routes_lack(struct membership *m, struct link *link, uint64_t origin, uint6
     unsigned index = find_route(m, origin);
     if (origin == m->status.origin) return;
     if (index == m->route_count) {
-        if (count_relays(m) == RELAYS_MAX) {
+        if (count_relays(m) >= RELAYS_MAX) {
             link->wants_repair = true;
             return;
         }
@@ -84,7 +84,26 @@ void routes_lack(struct membership *m, struct link *link, uint64_t origin, uint6
         link->wants_repair = true;
     } else if (is_relayed(route) && route->link != link && has_passed(m, route->stalled_ms, REROUTE_MS) &&
                has_passed(m, route->routed_ms, REROUTE_MS)) {
-        follow(m, route, link);
+        struct link *direct = links_find_open(m, origin);
+        if (direct) direct->relay_after_ms = m->now_ms + RELAY_RETRY_MS;
+        follow(m, route, direct ? direct : link);
+    }
+}
+
+void routes_prefer_relays(struct membership *m, const uint8_t *relays)
+{
+    const struct member_entry *entries = m->status.table.entries;
+    for (struct link *link = m->links; link < m->links + m->link_end; link++) {
+        if (link->phase != LINK_OPEN) continue;
+        const unsigned node = origin_node(link->origin);
+        const bool has_relay = relays && relays[node] && entries[node].origin == link->origin &&
+                               m->now_ms >= link->relay_after_ms;
+        struct link *relay = has_relay ? links_find_open(m, entries[relays[node]].origin) : NULL;
+        const unsigned index = find_route(m, link->origin);
+        struct route *route = index < m->route_count ? &m->routes[index] : add_route(m, link->origin);
+        if (route->link == (relay ? relay : link)) continue;
+        route->stalled_ms = 0;
+        follow(m, route, relay ? relay : link);
     }
 }
 
@@ -162,13 +181,16 @@ static bool is_unsynced(const struct link *link)
 }
 
 /* Begins a repair from the next suitable link after `*turn`. False: there is none. */
-static bool begin_repair(struct membership *m, unsigned *turn, bool (*suits)(const struct link *))
+static bool begin_repair_among(struct membership *m, uint64_t nodes, unsigned *turn,
+                               bool (*suits)(const struct link *))
 {
     for (unsigned i = 1; i <= m->link_end; i++) {
         unsigned index = (*turn + i) % m->link_end;
         struct link *link = &m->links[index];
         if (link->phase != LINK_OPEN || link->peer_state == MEMBERSHIP_LOADING) continue;
-        if (m->now_ms < link->repair_after_ms || !suits(link)) continue;
+        if (m->now_ms < link->repair_after_ms || !suits(link) ||
+            !(nodes & node_bit(origin_node(link->origin))))
+            continue;
         *turn = index;
         m->repair = (struct repair){link, m->now_ms, is_serving(link), turn == &m->anti_entropy_turn};
         struct membership_effect *effect = emit(m, DO_REPAIR, link);
@@ -179,6 +201,14 @@ static bool begin_repair(struct membership *m, unsigned *turn, bool (*suits)(con
         return true;
     }
     return false;
+}
+
+/* Anti-entropy has to reach every peer. Any other repair prefers this node's site. */
+static bool begin_repair(struct membership *m, unsigned *turn, bool (*suits)(const struct link *))
+{
+    const bool prefers_near = m->far && turn == &m->repair_turn;
+    return (prefers_near && begin_repair_among(m, ~m->far, turn, suits)) ||
+           begin_repair_among(m, UINT64_MAX, turn, suits);
 }
 
 void routes_advance(struct membership *m)

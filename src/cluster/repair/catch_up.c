@@ -7,9 +7,10 @@
 
 #include "base/mutant.h"
 
-#define PATIENCE_US       500000  /* plus four round trips */
-#define START_PATIENCE_US 30000   /* while the node does not serve yet */
-#define UNLISTED_US       5000000 /* for a peer to acknowledge the last frames of an origin that has ended */
+#define PATIENCE_US       500000   /* plus four round trips */
+#define RELAY_PATIENCE_US 10000000 /* its relay repairs from it, and this node then from the relay */
+#define START_PATIENCE_US 30000    /* while the node does not serve yet */
+#define UNLISTED_US       5000000  /* for a peer to acknowledge the last frames of an origin that has ended */
 #define LAG_US            1000000
 
 static uint64_t furthest(const struct replog *log)
@@ -316,7 +317,8 @@ static void catch_up_step(struct cluster_thread *t)
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link)
 {
     const struct report_check *check = &t->checks[link->log->node];
-    const int64_t patience_us = t->status->state == MEMBERSHIP_SERVING ? PATIENCE_US : START_PATIENCE_US;
+    int64_t patience_us = t->status->state == MEMBERSHIP_SERVING ? PATIENCE_US : START_PATIENCE_US;
+    if (t->distances.relays[link->log->node] && t->repair.link != link) patience_us = RELAY_PATIENCE_US;
     return check->report && check->report->alias == link->log->alias &&
            t->now_us >= check->progress_us + patience_us + 4 * link->trip_us;
 }

@@ -26,7 +26,7 @@ struct placement_partition {
     uint64_t gaining;  /* those that are still copying it */
     /* Each is one of the candidates in `serving` (choice.h), or 0 if there is none. */
     uint8_t first;   /* the best, from this node's site if possible (ranking_site_of) */
-    uint8_t nearest; /* this node, unless it does not serve or should forward; then like `first` */
+    uint8_t nearest; /* this node, unless it does not serve or should forward; then by distance.h */
     uint8_t best;    /* like `first`, but from any site, so that all nodes choose alike */
 };
 

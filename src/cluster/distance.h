@@ -1,0 +1,25 @@
+/* How far away each member is, for every choice of a holder, a source or a relay.
+ *
+ * The order is: this node's zone, then other zones of its site, then other sites, and within the last two the
+ * round trip in coarse steps. Without cluster-site, another zone counts as another site if its link is long.
+ *
+ * With full copies, one node of a site follows each far member, and the others follow that node. So a write
+ * crosses the line once. It is the highest in a hashed order among those that have a link to the member. Nodes
+ * may disagree, which costs duplicates; as each follows only a higher one, there is no cycle.
+ *
+ * Tests: test/blackbox/cluster/sites_test.py, weft-sim --sites. */
+#ifndef WEFT_CLUSTER_DISTANCE_H
+#define WEFT_CLUSTER_DISTANCE_H
+
+#include "crdt/lattice/dot.h"
+
+/* As of the last tick. Sets of nodes have a bit for each node ID. */
+struct distances {
+    uint64_t far;                 /* in other sites */
+    uint8_t of[ORIGIN_NODES];     /* lower is nearer */
+    uint8_t relays[ORIGIN_NODES]; /* the node through which this one should follow it; 0: none */
+};
+
+uint64_t distances_find_nearest(const struct distances *distances, uint64_t nodes);
+
+#endif
