@@ -165,6 +165,16 @@ static void resume_session(struct cluster_thread *t, unsigned node)
     announce(t, node);
 }
 
+/* When two nodes dial each other, one may open a link that the other never does. Nothing is sent before the
+ * peer's position has come, so the commands of such a session can go into the next. */
+static bool is_unused(const struct resume *resume)
+{
+    uint64_t batches = 0;
+    for (unsigned channel = 0; channel < RESUME_CHANNELS; channel++)
+        batches += resume->sent[channel] + resume->own.received[channel];
+    return !batches;
+}
+
 static void take_position(struct cluster_link *link, struct reader *reader)
 {
     struct transit_peer *peer = &link->thread->transit_peers->of[link->log->node];
@@ -180,7 +190,12 @@ static void take_position(struct cluster_link *link, struct reader *reader)
     peer->awaits_position = false;
     if (reader->failed || !peer->suspended_us) return;
     if (!resume_fits(&peer->resume.own, &theirs)) {
-        replace_session(link->thread, link->log->node, link);
+        if (is_unused(&peer->resume)) {
+            peer->resume.own.token = token_of(link);
+            resume_session(link->thread, link->log->node);
+        } else {
+            replace_session(link->thread, link->log->node, link);
+        }
         return;
     }
     if (!MUTANT(resumed_request_runs_twice))
@@ -303,7 +318,7 @@ static void send_queue(struct cluster_link *link, struct transit_peer *peer, uns
 static void fill(struct cluster_link *link)
 {
     struct transit_peer *peer = &link->thread->transit_peers->of[link->log->node];
-    if (!transit_uses(link) || peer->suspended_us) return;
+    if (!transit_uses(link) || peer->suspended_us || peer->awaits_position) return;
     if (link_has_room(link, CHANNEL_COMMANDS)) {
         send_queue(link, peer, false);
         if (link_has_room(link, CHANNEL_LARGE)) send_queue(link, peer, true);
