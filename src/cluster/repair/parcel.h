@@ -44,7 +44,7 @@ struct parcel {
     enum parcel_kind kind;
     uint16_t partition;
     bool is_optional; /* PARCEL_OPEN: it is for anti-entropy. PARCEL_ABORT: the source only declines that */
-    /* PARCEL_COMPARE: the exchange ends rather than keep these waiting for the partition. */
+    /* PARCEL_START, PARCEL_COMPARE: the exchange avoids keeping these waiting for a round trip. */
     bool yields_to_clients, yields_to_frames;
     size_t len;
     char bytes[];

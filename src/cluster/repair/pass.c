@@ -222,7 +222,7 @@ static bool start_exchange(struct cluster_thread *t, unsigned p)
         parcel_create(pass->link->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START, (uint16_t)p,
                       ++t->exchanges, SLICE(""));
     if (!parcel) return false;
-    parcel->yields_to_clients = pass->is_anti_entropy && link_is_long(pass->link);
+    parcel->yields_to_clients = link_is_long(pass->link);
     parcel->yields_to_frames = parcel->yields_to_clients && !bitmap_has(&pass->wanted, p);
     bitmap_add(&pass->tried, p);
     bitmap_add(&pass->running, p);

@@ -88,8 +88,10 @@ void peers_receiver_open(struct peers_shard *own, struct cluster_partition *part
         send_result(own, parcel, PARCEL_FAILED, "there is no memory");
         return;
     }
-    exchange->stays_open = own->cluster->is_causal && parcel->kind == PARCEL_START &&
-                           !(atomic_load(&own->cluster->causal.joins) & CAUSAL_MAY_JOIN);
+    /* An exchange that stays open holds no writes on account of eviction (R3). */
+    const bool awaits_causes =
+        own->cluster->is_causal && !(atomic_load(&own->cluster->causal.joins) & CAUSAL_MAY_JOIN);
+    exchange->stays_open = parcel->kind == PARCEL_START && (awaits_causes || parcel->yields_to_clients);
     (exchange->stays_open ? repair_receiver_stay_open : repair_receiver_stop_before_join)(exchange->receiver);
     exchange->number = parcel->exchange;
     exchange->first = parcel;
@@ -257,7 +259,7 @@ static void run_staged(struct peers_shard *own, unsigned p)
 static bool is_in_the_way(const struct cluster_partition *part)
 {
     const struct parcel *first = part->receiver->first;
-    return part->receiver->status < REPAIR_STAGED &&
+    return first->kind == PARCEL_COMPARE && part->receiver->status < REPAIR_STAGED &&
            ((first->yields_to_frames && part->queues) ||
             (first->yields_to_clients && peers_repair_holds_writes(part)));
 }
