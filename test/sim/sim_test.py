@@ -35,6 +35,7 @@ KINDS = [
     ('--mixed', 10, 1000), ('--mixed --twice', 1, 20), ('--mixed --full', 1, 20),
     ('--spread', 5, 300), ('--spread --twice', 1, 5), ('--spread --full', 1, 10),
     ('--home', 8, 500), ('--home --twice', 1, 5), ('--home --full', 1, 10),
+    ('--sites', 8, 500), ('--sites --twice', 1, 5),
     ('--caching --nodes 1', 15, 1000), ('--caching --nodes 3', 8, 500), ('--caching --twice', 1, 10),
     ('--memory --set backups=no', 1, 40),
     ('--lifecycle', 6, 300), ('--lifecycle --set loads=2 --set repeats=none --twice', 1, 5),

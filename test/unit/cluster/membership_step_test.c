@@ -202,7 +202,7 @@ static void gossip_entry(uint64_t link, struct member_entry entry)
 static void a_new_entry_ends_the_back_off(void **state)
 {
     uint64_t link = greet(0x202, 1);
-    gossip_entry(link, (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}, 0, "", {0}, 0, 0, false, 0});
+    gossip_entry(link, (struct member_entry){1, 0x303, 0, 0, {3, 0, "old"}, 0, "", {0}, 0, 0, false, 0, ""});
     for (int dials = 0; dials < 6; dials++) {
         STEP(.kind = ON_CLOSED, .link = only(DO_DIAL)->link);
         while (dials < 5 && !count(DO_DIAL)) {
@@ -211,7 +211,8 @@ static void a_new_entry_ends_the_back_off(void **state)
         }
     }
     now_ms += MEMBERSHIP_TICK_MS;
-    gossip_entry(link, (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}, 0, "", {0}, 0, 0, false, 0});
+    gossip_entry(link,
+                 (struct member_entry){2, 0x403, 0x303, 0, {3, 0, "new"}, 0, "", {0}, 0, 0, false, 0, ""});
     assert_string_equal(only(DO_DIAL)->address->host, "new");
 }
 
@@ -233,7 +234,8 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
                                              0,
                                              0,
                                              false,
-                                             0});
+                                             0,
+                                             ""});
     assert_int_equal(only(DO_REPORT)->cause, CAUSE_DUPLICATE_ID);
     assert_int_equal(count(DO_RENUMBER), 0);
     now_ms += 1000;
@@ -248,7 +250,8 @@ static void of_two_automatic_ids_only_the_lower_origin_yields(void **state)
                                              0,
                                              0,
                                              false,
-                                             0});
+                                             0,
+                                             ""});
     assert_in_range(only(DO_RENUMBER)->node, 2, 63);
 }
 
