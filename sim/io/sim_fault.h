@@ -242,7 +242,8 @@ void io_sim_delay(struct io_world *from, struct io_world *to, int64_t for_us);
 /* Connections to listeners on this port are peer links from now on: NET_CORRUPT may strike them. */
 void io_sim_net_peer_port(struct io_world *world, uint16_t port);
 void io_sim_net_distance(struct io_world *world, int64_t us); /* added to each delay between two nodes */
-/* Sites are numbered from 1. All connections from one site to another share a line; a rate of 0 is no limit. */
+/* Sites are numbered from 1. All connections from one site to another share a line; a rate of 0 is no
+ * limit. */
 #define IO_SIM_SITES_MAX 3
 void io_sim_place(struct io_world *node, int site);
 void io_sim_line(struct io_world *world, int from_site, int to_site, int64_t delay_us, int64_t bytes_per_s);

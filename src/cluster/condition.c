@@ -4,13 +4,14 @@
 #include "base/mutant.h"
 #include "cluster/origins/reuse.h"
 
-#define WAKE_TICKS       5 /* an idle shard is woken, so that it shows that it runs */
-#define STALL_TICKS      (2000 / MEMBERSHIP_TICK_MS)
-#define HUNG_TICKS       (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
-#define BLOCKED_TICKS    (6000 / MEMBERSHIP_TICK_MS)
-#define WORKING_US       1000 /* of CPU time: a blocked shard that has used so much is running a long command */
-#define DEFAULT_PRIORITY 100
-#define BEHIND_US        500000 /* a report that takes longer to satisfy is not just ahead of its frames */
+#define WAKE_TICKS    5 /* an idle shard is woken, so that it shows that it runs */
+#define STALL_TICKS   (2000 / MEMBERSHIP_TICK_MS)
+#define HUNG_TICKS    (3000 / MEMBERSHIP_TICK_MS) /* after a stall: together as long as a silent link lasts */
+#define BLOCKED_TICKS (6000 / MEMBERSHIP_TICK_MS)
+#define WORKING_US    1000 /* of CPU time: a blocked shard that has used so much is running a long command */
+#define BEHIND_US     500000 /* a report that takes longer to satisfy is not just ahead of its frames */
+
+#define DEFAULT_PRIORITY 100 /* of replica-priority */
 
 struct condition_state {
     /* Peers or cluster clients choose nodes by their condition, or have done so. It stays set, because a

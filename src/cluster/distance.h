@@ -4,8 +4,8 @@
  * round trip in coarse steps. Without cluster-site, another zone counts as another site if its link is long.
  *
  * With full copies, one node of a site follows each far member, and the others follow that node. So a write
- * crosses the line once. It is the highest in a hashed order among those that have a link to the member. Nodes
- * may disagree, which costs duplicates; as each follows only a higher one, there is no cycle.
+ * crosses the line once. It is the highest in a hashed order among those that have a link to the member.
+ * Nodes may disagree, which costs duplicates; as each follows only a higher one, there is no cycle.
  *
  * Tests: test/blackbox/cluster/sites_test.py, weft-sim --sites. */
 #ifndef WEFT_CLUSTER_DISTANCE_H

@@ -428,8 +428,9 @@ void roster_begin_round(struct cluster_thread *t);
 uint64_t roster_writers(struct cluster_thread *t); /* the IDs of the nodes whose dots the data may contain */
 /* Do all members state the present roster, and have this node's partitions all that they have reported? */
 bool roster_is_settled(const struct cluster_thread *t);
-/* Has this node reported that no more changes of this ended origin will come? In a partial cluster it must keep
- * to that: a relay's report need not name what it passes on. Changes that a holder has come by a repair. */
+/* Has this node reported that no more changes of this ended origin will come? In a partial cluster it must
+ * keep to that: a relay's report need not name what it passes on. Changes that a holder has come by a
+ * repair. */
 bool roster_bars_relay(const struct cluster_thread *t, const struct replog *log);
 /* The partitions that have something to compact or to expire, so that they need every report. */
 struct bitmap256 publish_unsettled(const struct cluster_thread *t);

@@ -47,6 +47,19 @@ static struct process *first_of(struct run *run, uint64_t nodes)
     return process_at(run, __builtin_ctzll(nodes));
 }
 
+/* Of those that cluster-site names. */
+static int count_sites(const struct run *run)
+{
+    return run->plan.settings.sites && !run->plan.settings.site_names ? run->plan.settings.sites : 1;
+}
+
+static uint64_t nodes_of_site(const struct run *run, int site)
+{
+    uint64_t nodes = 0;
+    for (int id = site; id < (int)ORIGIN_NODES; id += count_sites(run)) nodes |= UINT64_C(1) << id;
+    return nodes;
+}
+
 static int count_zones(const struct run *run, uint64_t nodes)
 {
     const struct settings *s = &run->plan.settings;
@@ -68,13 +81,10 @@ static bool is_spread_well(const struct run *run, const struct placement_map *ma
 
 static bool is_assigned_well(const struct run *run, const struct placement_map *map, uint64_t assigned)
 {
-    const struct settings *s = &run->plan.settings;
     const uint64_t holders = map->members & ~map->witnesses;
     const uint64_t eligible = holders & ~map->draining ? holders & ~map->draining : holders;
-    const int sites = s->sites && !s->site_names ? s->sites : 1;
-    for (int site = 0; site < sites; site++) {
-        uint64_t nodes = 0;
-        for (int id = site; id < ORIGIN_NODES; id += sites) nodes |= UINT64_C(1) << id;
+    for (int site = 0; site < count_sites(run); site++) {
+        const uint64_t nodes = nodes_of_site(run, site);
         if (!is_spread_well(run, map, eligible & nodes, assigned & nodes)) return false;
     }
     return true;
@@ -354,7 +364,13 @@ void rest_check(struct run *run)
         }
         run_wait(run, 1000);
     }
-    if (run->plan.settings.slots) check_key_count(run, living_nodes(run));
+    /* A cluster client asks the nodes of one site, unless those hold nothing. */
+    for (int site = 0; site < count_sites(run) && run->plan.settings.slots; site++) {
+        const uint64_t nodes = living_nodes(run) & nodes_of_site(run, site);
+        const struct placement_map *map = nodes ? process_map(first_of(run, nodes)) : NULL;
+        if (map && (count_sites(run) == 1 || nodes & map->partitions[0].assigned))
+            check_key_count(run, nodes);
+    }
     FOR_RUNNING(m, run) {
         if (!run->plan.settings.slots) check_key_count(run, process_bit(m));
     }

@@ -1,7 +1,7 @@
 /* At the home: for how long each follower has lacked an entry of the log.
  *
- * Entries carry no time, so the home samples its newest index. When the samples fill their array, every second
- * one goes. An entry counts as old as the first sample that includes it, so a lag is never overstated.
+ * Entries carry no time, so the home samples its newest index. When the samples fill their array, every
+ * second one goes. An entry counts as old as the first sample that includes it, so a lag is never overstated.
  *
  * Pure. Tests: test/unit/cluster/home_lag_test.c. */
 #ifndef WEFT_CLUSTER_HOME_LAG_H

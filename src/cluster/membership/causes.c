@@ -34,8 +34,8 @@ static const char *const texts[CAUSE_COUNT] = {
     [CAUSE_WAITS_FOR_DATA] =
         ("No node with data is found, though one was writing the archive. If it is gone for "
          "good, start this node again: it restores the archive then"),
-    [CAUSE_NEEDS_SITE] = "The other members have a cluster-site, so this node does not serve without one. "
-                         "Set it, and restart the node",
+    [CAUSE_NEEDS_SITE] = ("The other members have a cluster-site, so this node does not serve without one. "
+                          "Set it, and restart the node"),
     [CAUSE_SILENT_MEMBER] =
         ("It confirms no changes, and their metadata has outgrown cluster-backlog-size, so "
          "compaction goes on without it. Bring it back, or use CLUSTER FORGET"),

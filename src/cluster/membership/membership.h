@@ -29,8 +29,9 @@
  * still dialled, and a direct link is better.
  *
  * A route says from which link the changes of one origin come. It is the link to that origin while one is
- * open, unless the caller prefers a relay. Otherwise it is a peer that has shown to have more of them, so one rule covers a broken link, a chain
- * of relays, and an origin that has ended. A relay that stalls is replaced by another such peer.
+ * open, unless the caller prefers a relay. Otherwise it is a peer that has shown to have more of them, so one
+ * rule covers a broken link, a chain of relays, and an origin that has ended. A relay that stalls is replaced
+ * by another such peer.
  *
  *     none ── a link opens, LACKS ──▶ FOLLOWING ── CANNOT_RESUME, a long stall ──▶ NEEDS_REPAIR
  *                                         ▲───────────────── REPAIR_DONE ───────────────┘

@@ -103,8 +103,8 @@ size_t member_table_encode_for(const struct member_table *table, unsigned protoc
 enum member_join member_table_join(struct member_table *table, struct slice encoded);
 /* A bit for each node that has an entry and is not forgotten. */
 uint64_t member_table_nodes(const struct member_table *table);
-/* Sites count once no member lacks one, apart from witnesses and from nodes that have never served. So they can
- * be named node by node, and a new node without one moves nothing. */
+/* Sites count once no member lacks one, apart from witnesses and from nodes that have never served. So they
+ * can be named node by node, and a new node without one moves nothing. */
 bool member_table_has_sites(const struct member_table *table);
 /* An ID that was never used, or else a forgotten one. 0: all are taken. */
 unsigned member_table_free_id(const struct member_table *table, uint64_t random);

@@ -1,8 +1,9 @@
 /* Spare copies: those that a node is assigned only because a regular holder is absent.
  *
- * A split can make every partition of the other side a spare. So a node that cannot evict takes spares only while
- * they fit, and gives them up when clients need the room. It tells its peers (CONDITION_DECLINES_SPARES), which
- * then do not wait for it in a handover. Tests: test/blackbox/cluster/sites_test.py. */
+ * A split can make every partition of the other side a spare. So a node that cannot evict takes spares only
+ * while they fit, and gives them up when clients need the room. It tells its peers
+ * (CONDITION_DECLINES_SPARES), which then do not wait for it in a handover. Tests:
+ * test/blackbox/cluster/sites_test.py. */
 #include "cluster/internal.h"
 
 #define FIT_PERCENT  80 /* of maxmemory */

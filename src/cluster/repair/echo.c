@@ -2,10 +2,10 @@
  *
  *     LINK_ECHO   is the answer u8
  *
- * On a slow line a parcel can take any time, behind frames or other parcels, or by its own size. An echo queues
- * behind all of that in both directions. So an exchange counts echoes instead of seconds, and its other end has
- * been silent only if several have returned (parcel.h). Seconds count where no echo can return: with a peer of
- * 0.4.0, and while either end holds the channel.
+ * On a slow line a parcel can take any time, behind frames or other parcels, or by its own size. An echo
+ * queues behind all of that in both directions. So an exchange counts echoes instead of seconds, and its
+ * other end has been silent only if several have returned (parcel.h). Seconds count where no echo can return:
+ * with a peer of 0.4.0, and while either end holds the channel.
  *
  * Tests: test/blackbox/cluster/sites_test.py. */
 #include "cluster/internal.h"

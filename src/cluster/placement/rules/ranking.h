@@ -29,7 +29,8 @@ void ranking_follow(struct ranking *ranking, const struct member_table *table);
 
 /* The best of `nodes`, or 0 if there is none. */
 unsigned ranking_best(const struct ranking *ranking, unsigned partition, uint64_t nodes);
-/* The best `factor` of `nodes` in each site, or all for 0. No zone gets a further holder while another has fewer. */
+/* The best `factor` of `nodes` in each site, or all for 0. No zone gets a further holder while another has
+ * fewer. */
 uint64_t ranking_holders(const struct ranking *ranking, unsigned partition, uint64_t nodes, unsigned factor);
 /* The partitions for which `node` is the best of `nodes`, and so a holder whatever the factor and zones are.
  * This one needs no table. */
