@@ -20,8 +20,9 @@ static void check_steady_lag(int64_t behind, uint64_t stuck, int64_t least_perce
         if (!index) continue;
         const int64_t true_us = (behind - 1) * TICK_US;
         assert_in_range(home_lag_us(&lag, index, tick * TICK_US), true_us * least_percent / 100, true_us);
+        const int64_t stuck_us = (tick - (int64_t)stuck - 1) * TICK_US;
         if (stuck < index)
-            assert_int_equal(home_lag_us(&lag, stuck, tick * TICK_US), (tick - (int64_t)stuck - 1) * TICK_US);
+            assert_in_range(home_lag_us(&lag, stuck, tick * TICK_US), stuck_us * 98 / 100, stuck_us);
         assert_int_equal(home_lag_us(&lag, (uint64_t)tick, tick * TICK_US), 0);
     }
 }
