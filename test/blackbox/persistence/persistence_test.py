@@ -287,7 +287,8 @@ def a_torn_tail_is_cut_and_damage_is_not(t):
         c('SET', 'k%d' % i, 'v' * 100)
     kill(s)
     last = files(s, 'log')[-1]
-    size = os.path.getsize(last)
+    with open(last, 'rb') as f:
+        size = len(f.read().rstrip(b'\0'))  # zeros are written ahead of its end
     os.truncate(last, size - 30)          # the last block: it was never synced, for all the file says
     c = again(s)
     equal(c('DBSIZE'), 99)
