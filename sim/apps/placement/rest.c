@@ -56,7 +56,8 @@ static int count_sites(const struct run *run)
 static uint64_t nodes_of_site(const struct run *run, int site)
 {
     uint64_t nodes = 0;
-    for (int id = site; id < (int)ORIGIN_NODES; id += count_sites(run)) nodes |= UINT64_C(1) << id;
+    for (int id = 0; id < (int)ORIGIN_NODES; id++)
+        if (id % count_sites(run) == site) nodes |= UINT64_C(1) << id;
     return nodes;
 }
 
