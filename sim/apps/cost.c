@@ -235,10 +235,16 @@ static void watch_expiry(struct run *run)
     for (int i = 0; i < CALM_SECONDS; i++) watch_second(run, "in which 50 fields expire");
 }
 
+/* Nor is one about to begin, for a report that names more of the key than the node has. */
 static bool has_no_repair(const struct run *run)
 {
+    const char *key = cost_of(run)->key;
+    const unsigned p = partition_of_key((struct slice){key, strlen(key)});
     FOR_RUNNING(process, run) {
-        if (process->node->cluster && atomic_load(&process->node->cluster->partitions_lacking)) return false;
+        const struct cluster *cluster = process->node->cluster;
+        if (cluster && atomic_load(&cluster->partitions_lacking)) return false;
+        for (unsigned node = 1; cluster && node < ORIGIN_NODES; node++)
+            if (shared_has(&cluster->checks[node].todo, p)) return false;
     }
     return true;
 }
