@@ -170,12 +170,17 @@ def a_split_makes_no_spare_copies_that_do_not_fit(t):
         for part in range(30):
             write_noise(cluster, 1, '%d:' % part, 100, 10000)
         cluster.settle(copies=2)
+        regular = number(cluster, 1, 'partitions_held')
         split(cluster, (1, 2), (3, 4))
         wait_until(lambda: all(b'has no room for the partitions' in s.log() for s in cluster.nodes.values())
                    and not any(number(cluster, node, 'partitions_moving') for node in cluster.nodes),
                    60, 'all have taken what fits')
+        true(number(cluster, 1, 'partitions_held') > regular, 'it has taken some')
         for node in cluster.nodes:
             write_noise(cluster, node, 'new', 100, 10)
+        cluster.call(1, 'CONFIG', 'SET', 'maxmemory', int(int(cluster.nodes[1].info()['used_memory']) / 0.93))
+        wait_for(lambda: number(cluster, 1, 'partitions_held'), lambda held: held == regular, 'it has given them up')
+        cluster.call(1, 'CONFIG', 'SET', 'maxmemory', '24mb')
         cluster.heal()
         cluster.settle(copies=2)
         equal(cluster.call(3, 'DBSIZE'), 3100)
