@@ -330,6 +330,8 @@ static const char *begin_membership(struct cluster_thread *t, const struct confi
     options.newest_rule = PROTOCOL_NEWEST_RULE;
     options.release = own_release();
     options.is_witness = config->cluster_witness;
+    /* A witness that has served alone has no data, so its empty table must not beat another's factor. */
+    if (options.is_witness) options.cluster_id |= UINT64_C(1) << 62;
     atomic_store(&t->shared->home.is_witness, config->cluster_witness);
     bool are_valid = !seeds || seeds_parse(config->cluster_seeds.ptr, seeds, &options.seed_count);
     const bool is_alone = seeds && t->needs_other_seed && seeds_are_own(config, seeds, options.seed_count);
