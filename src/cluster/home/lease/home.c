@@ -150,7 +150,10 @@ static uint64_t possible_successors(const struct lease *lease, uint64_t current,
         if (!says(peer, NODE_IS_STOPPING))
             *(says(peer, NODE_IS_WITNESS) ? &witnesses : &others) |= bit_of(node);
     }
-    const uint32_t best = find_best_priority(lease, others);
+    uint32_t best = find_best_priority(lease, others);
+    FOR_EACH_NODE(node, others) { /* replica-priority 0 is worse even than a node that is not steady yet */
+        if (best == UINT32_MAX && priority_of(lease, node) < best) best = UINT32_MAX - 1;
+    }
     FOR_EACH_NODE(node, others) {
         if (priority_of(lease, node) > best) others &= ~bit_of(node);
     }
