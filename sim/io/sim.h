@@ -102,6 +102,7 @@ struct sim_ways {
     struct sim_line {
         struct sim_bottleneck rate;
         int64_t delay_us;
+        uint64_t bytes;
     } lines[IO_SIM_SITES_MAX + 1][IO_SIM_SITES_MAX + 1]; /* between sites */
     int blocked;        /* how many are cut or clogged; 0: nobody need look */
     struct prng random; /* when what was held arrives */

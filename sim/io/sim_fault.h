@@ -247,6 +247,7 @@ void io_sim_net_distance(struct io_world *world, int64_t us); /* added to each d
 #define IO_SIM_SITES_MAX 3
 void io_sim_place(struct io_world *node, int site);
 void io_sim_line(struct io_world *world, int from_site, int to_site, int64_t delay_us, int64_t bytes_per_s);
+uint64_t io_sim_line_bytes(struct io_world *world, int from_site, int to_site); /* so far */
 /* One way, for all its connections together. 0: no limit. */
 void io_sim_throttle(struct io_world *from, struct io_world *to, int64_t bytes_per_s);
 

@@ -84,7 +84,13 @@ void io_sim_place(struct io_world *node, int site)
 void io_sim_line(struct io_world *world, int from_site, int to_site, int64_t delay_us, int64_t bytes_per_s)
 {
     CHECK(from_site && to_site && from_site != to_site);
-    sim_of_world(world)->ways.lines[from_site][to_site] = (struct sim_line){{bytes_per_s, 0}, delay_us};
+    struct sim_line *line = &sim_of_world(world)->ways.lines[from_site][to_site];
+    *line = (struct sim_line){{bytes_per_s, 0}, delay_us, line->bytes};
+}
+
+uint64_t io_sim_line_bytes(struct io_world *world, int from_site, int to_site)
+{
+    return sim_of_world(world)->ways.lines[from_site][to_site].bytes;
 }
 
 /* For what it sends. Within a site that has no delay and no limit. */
@@ -191,6 +197,7 @@ static struct fate segment_fate(struct sim_socket *s, size_t len)
     fate.arrival_us = sim->now_us + sim_net_delay_us(sim, s->node == sim_other(s)->node);
     if (s->node->faulty) segment_faults(s, &fate);
     fate.arrival_us += bottleneck_delay_us(s, fate.len) + line_of(s)->delay_us;
+    line_of(s)->bytes += fate.len;
     if (fate.arrival_us < s->last_arrival_us) fate.arrival_us = s->last_arrival_us;
     return fate;
 }

@@ -96,12 +96,13 @@ static void tape_limits(struct run *run)
     if (run->plan.list_entries_max) tape_limit(run, "list-max-listpack-size", run->plan.list_entries_max);
 }
 
-static void lay_lines(struct io_world *world, const struct settings *s)
+void run_lay_lines(struct run *run, int delay_ms, int kb_per_s)
 {
+    const struct settings *s = &run->plan.settings;
     for (int from = 1; from <= s->sites; from++)
         for (int to = 1; to <= s->sites; to++)
             if (from != to)
-                io_sim_line(world, from, to, s->line_ms * INT64_C(1000), s->line_kb * INT64_C(1000));
+                io_sim_line(run->world, from, to, delay_ms * INT64_C(1000), kb_per_s * INT64_C(1000));
 }
 
 static void begin(struct run *run)
@@ -114,7 +115,7 @@ static void begin(struct run *run)
     run->arena = calloc(1, sizeof *run->arena);
     CHECK(run->arena);
     run->world = io_sim_world_create(plan->seed);
-    lay_lines(run->world, &plan->settings);
+    run_lay_lines(run, plan->settings.line_ms, plan->settings.line_kb);
     run->start_us = run_now_us(run);
     run->prompt_us = prompt_us(plan);
     prng_seed(&run->schedule, plan->schedule_seed);

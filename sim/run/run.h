@@ -566,6 +566,7 @@ static inline bool run_exempts(struct run *run, enum exemption exemption, bool a
 
 /* ---- rounds.c ----
  * These let time pass, and do not return after a finding. */
+void run_lay_lines(struct run *run, int delay_ms, int kb_per_s); /* between all sites; a rate of 0 is no limit */
 void run_wait(struct run *run, int ms);
 /* Asks after each step of a thread. False: the time is over. */
 bool run_await(struct run *run, int most_ms, bool (*is_met)(const void *context), const void *context);

@@ -138,6 +138,7 @@ struct cluster_member {
     _Atomic bool console_has_tls;
     _Atomic uint64_t sentinel_ports; /* sentinel_ports_pack() */
     _Atomic uint64_t host[MEMBER_ADDRESS_HOST_MAX / 8], hostname[MEMBER_ADDRESS_HOST_MAX / 8];
+    _Atomic uint64_t site[MEMBER_ZONE_MAX / 8];
     _Atomic uint64_t origin,
         version;                    /* of its entry in the member table; `origin` is 0 once it is forgotten */
     _Atomic uint64_t final_version; /* all that peers have of origins that had ended by then is here */
@@ -149,6 +150,15 @@ struct cluster_member {
     _Atomic uint32_t release;             /* release_number(); 0: unknown */
     _Atomic uint64_t behind_frames, behind_changes, behind_us; /* what it has not acknowledged */
     _Atomic int64_t trip_us, skew_ms;
+};
+
+/* A site, as this node sees it (site_status.c). It is numbered like its lowest member, which has its name. */
+struct cluster_site {
+    _Atomic uint32_t nodes, reachable; /* 0: there is no such site; this node counts as reachable */
+    _Atomic uint64_t behind_us, behind_changes, trip_us;
+    _Atomic uint64_t sent_bytes, received_bytes;
+    _Atomic uint32_t sole_partitions; /* that no other site serves */
+    _Atomic bool is_needed_by_home;   /* the voters in other sites are no majority */
 };
 
 #define CLUSTER_ORIGINS_KEPT 512 /* from here on, starts reuse origins (origins/reuse.h) */
@@ -207,6 +217,7 @@ struct cluster {
     _Atomic uint64_t sync_waiters;                  /* ... in WAITAOF */
     struct arrivals arrivals;
     _Atomic int64_t backlog_limit;     /* bytes */
+    _Atomic bool counts_other_sites; /* cluster-count-replicas */
     _Atomic int64_t replica_max_lag_s; /* min-replicas-max-lag */
     _Atomic int64_t stop_timeout_s;    /* shutdown-timeout; 0 after SHUTDOWN NOW */
     _Atomic bool evicts;               /* this node's policy may evict keys */
@@ -231,6 +242,9 @@ struct cluster {
     _Atomic int64_t zero_us;               /* the cluster's time minus the monotonic clock */
     _Atomic bool serves;
     _Atomic unsigned rules;         /* member_table_rules() */
+    struct cluster_site sites[ORIGIN_NODES];
+    _Atomic uint64_t other_sites; /* the node IDs there */
+    _Atomic uint64_t unreplicated_us, unreplicated_changes; /* this node's writes that no other site has */
     _Atomic unsigned good_replicas; /* the members that count for min-replicas-to-write */
     _Atomic bool is_eager;          /* wake the thread when a frame has been applied */
     _Atomic uint64_t hung;          /* node IDs: they are linked, but have run no commands for five seconds */
@@ -379,6 +393,14 @@ static inline void cluster_expose(struct cluster *cluster, uint16_t alias, uint6
 
 void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX]);
 void cluster_member_hostname(const struct cluster_member *member, char hostname[MEMBER_ADDRESS_HOST_MAX]);
+void cluster_member_site(const struct cluster_member *member, char site[MEMBER_ZONE_MAX]);
+
+/* The node IDs that count for WAIT and min-replicas-to-write. */
+static inline uint64_t cluster_counted_nodes(const struct cluster *cluster)
+{
+    return atomic_load(&cluster->counts_other_sites) ? atomic_load(&cluster->other_sites) : UINT64_MAX;
+}
+
 /* The ports that a node announces to clients. The first is its TLS port if it has no other. */
 uint16_t cluster_client_port(const struct config *config);
 uint16_t cluster_tls_port(const struct config *config); /* 0: it has none */

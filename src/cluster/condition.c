@@ -114,6 +114,7 @@ static uint8_t own_flags(const struct cluster_thread *t)
 {
     const struct cluster *cluster = t->shared;
     return (t->stop_us ? CONDITION_IS_STOPPING : 0) |
+           (distances_repairs_from_afar(t) ? CONDITION_REPAIRS_FROM_AFAR : 0) |
            (t->spread.spares.declined ? CONDITION_DECLINES_SPARES : 0) |
            (atomic_load(&cluster->is_working) ? CONDITION_IS_WORKING : 0) |
            (atomic_load(&cluster->home.store->stuck_index) ? CONDITION_CANNOT_COMMIT : 0);

@@ -19,9 +19,10 @@ enum condition_flag {
     /* It has stalled, but uses CPU time and is within cluster-busy-limit-ms. Other holders take its commands
      * all the same. But it stays the home, since a failover would undo its work. */
     CONDITION_IS_WORKING = 1,
-    CONDITION_CANNOT_COMMIT = 2,   /* it is the home (home/commits.c) */
-    CONDITION_DECLINES_SPARES = 4, /* placement/spares.c */
-    CONDITION_IS_STOPPING = 8,     /* so it takes and relays no more frames */
+    CONDITION_CANNOT_COMMIT = 2,      /* it is the home (home/commits.c) */
+    CONDITION_DECLINES_SPARES = 4,    /* placement/spares.c */
+    CONDITION_IS_STOPPING = 8,        /* so it takes and relays no more frames */
+    CONDITION_REPAIRS_FROM_AFAR = 16, /* distance.h */
 };
 
 /* From shard 0 (shard/vitals.c). */

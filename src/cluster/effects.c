@@ -272,7 +272,7 @@ static void act(struct cluster_thread *t, const struct membership_effect *effect
         if (!admission_is_stray(t)) link_admit(t, effect);
         return;
     case DO_TUNNEL: link_begin_tunnel(t, effect); return;
-    case DO_CANCEL_REPAIR: repair_pass_cancel(t); return;
+    case DO_CANCEL_REPAIR: repair_pass_interrupt(t, effect->is_link_lost); return;
     case DO_SERVE:
         if (!t->shared->is_causal) cluster_serve(t, true); /* a causal node has more to wait for */
         return;
@@ -296,6 +296,7 @@ void cluster_tell(struct cluster_thread *t, struct membership_event event)
     event.needed_links = t->spread.is_partial ? 0 : t->wholeness.awaited_if_unlinked;
     event.urgent_links = transit_suspended_nodes(t);
     event.writers = roster_writers(t);
+    event.awaited_source = t->repair.route && !t->repair.link ? t->repair.route->node : 0;
     event.far = t->distances.far;
     event.relays = t->distances.relays;
     const struct membership_effects effects = membership_step(t->membership, &event);

@@ -61,7 +61,7 @@ static unsigned count_fewest_holders(const struct placement_map *map, uint64_t g
 static void count_good_replicas(struct cluster_thread *t)
 {
     const struct placement_map *map = t->spread.map;
-    const uint64_t good = find_good(t);
+    const uint64_t good = find_good(t) & cluster_counted_nodes(t->shared);
     const bool goes_by_holders = map->is_partial && !are_all_keys_at_home(t->shared);
     const unsigned count =
         goes_by_holders ? count_fewest_holders(map, good) : (unsigned)__builtin_popcountll(good);

@@ -22,6 +22,7 @@
 #define SLOW_POLL_US     10000
 #define REPORT_FRESH_US  3000000    /* an origin whose last report is older is out of reach */
 #define LONG_TRIP_US     5000       /* more than a round trip within a region takes */
+#define TRANSFER_PAUSE_US 30000000 /* so long an interrupted transfer waits for the next link */
 #define LINK_OUT_MAX     (4U << 20) /* unsent bytes: above it, messages that are repeated are skipped */
 
 /* ---- replication logs ---- */
@@ -182,6 +183,15 @@ struct cluster_link {
     uint64_t peer_linked; /* the node IDs to which the peer has a direct link */
 };
 
+/* The same at both ends, and not 0. */
+static inline uint64_t link_token(const struct cluster_link *link)
+{
+    uint64_t own, theirs;
+    memcpy(&own, link->own.nonce, sizeof own);
+    memcpy(&theirs, link->theirs.nonce, sizeof theirs);
+    return (own ^ theirs) | 1;
+}
+
 static inline bool link_is_long(const struct cluster_link *link)
 {
     return link->trip_us >= LONG_TRIP_US;
@@ -224,8 +234,10 @@ struct report_check {
 
 /* A repair from one peer: an exchange for each partition that needs it. */
 struct repair_pass {
-    struct cluster_link *link; /* NULL: there is none */
+    struct parcel_route *route; /* a reference; NULL: there is no repair */
+    struct cluster_link *link; /* NULL also while it waits for its source to reconnect */
     bool is_anti_entropy, has_failed, has_progress, has_stalled;
+    enum distance_turn turn;
     bool has_caches;                /* anti-entropy includes partitions in which keys were evicted */
     uint64_t received_before;       /* bytes, on all links */
     uint64_t stream_bytes_before;   /* of `link` */
@@ -271,6 +283,7 @@ struct cluster_thread {
     uint64_t reused[ORIGIN_NODES];  /* ... and the ended origins that they reuse */
     int64_t linked_us[ORIGIN_NODES], heard_us[ORIGIN_NODES]; /* when that was last so */
     int64_t duplicate_id_us;                                 /* when it was last reported; 0: never */
+    uint64_t sent_bytes[ORIGIN_NODES], received_bytes[ORIGIN_NODES]; /* on open links */
     uint64_t logged_links;                                   /* node IDs */
     /* frames */
     struct replog *logs[ORIGINS_MAX], *all_logs, *own;
@@ -314,10 +327,12 @@ struct cluster_thread {
     struct lag_state *lag;
     struct missed_state *missed;
     struct newcomer *newcomer;
+    struct partials *partials;
     struct publish_state *publish;
     struct ranks_state *ranks;
     struct retire_state *retire;
     struct reuse_state *reuse;
+    struct routes *routes;
     struct split_state *split;
     struct staleness_state *staleness;
     struct tls_watch *tls_watch;
@@ -378,6 +393,9 @@ void link_set_crowded(struct cluster_link *link, bool is_crowded); /* back-press
 bool link_compresses(const struct cluster_link *link);
 size_t link_memory_bytes(const struct cluster_link *link);
 void link_end_span(struct cluster_link *link, const char *failure);
+
+/* ---- link/partial.c ---- */
+size_t partials_memory_bytes(const struct cluster_thread *t);
 
 /* ---- link/peer.c, stream/follow.c: the messages of an open link ---- */
 void peer_open(struct cluster_link *link, uint64_t origin);
@@ -440,10 +458,18 @@ uint64_t publish_heard_nodes(const struct cluster_thread *t); /* linked, or hear
 void catch_up_take_report(struct cluster_link *link, struct replog *log, struct vector_report *report);
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link);
 
+/* ---- repair/route.c ---- */
+struct parcel_route *route_open(struct cluster_link *link); /* NULL: no memory */
+void route_detach(struct cluster_link *link);
+void route_send(struct cluster_thread *t, struct parcel *parcel); /* takes it */
+size_t routes_kept_bytes(const struct cluster_thread *t);
+
 /* ---- repair/pass.c ---- */
 void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link,
                        const struct membership_effect *effect);
 void repair_pass_cancel(struct cluster_thread *t);
+void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel); /* to its partition */
+void repair_pass_interrupt(struct cluster_thread *t, bool may_resume); /* with the next link to its source */
 void repair_pass_restart(struct cluster_thread *t); /* for the peer's newest report; what is staged stays */
 void repair_pass_fail(struct cluster_thread *t);    /* it is tried again later, perhaps with another peer */
 

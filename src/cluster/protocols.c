@@ -3,6 +3,7 @@
 
 const struct cluster_protocol *const cluster_protocols[] = {
     &clock_protocol,
+    &partial_protocol, /* the first to write to a new link */
     &adoption_protocol,
     &newcomer_protocol, /* starts with the seeds of adoption */
     &split_protocol,
@@ -22,6 +23,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &retire_protocol,
     &replog_protocol,
     &causal_protocol,
+    &route_protocol,
     &repair_protocol,
     &echo_protocol,
     &aliases_protocol, /* the first to fill a link: other messages use the aliases */
@@ -47,6 +49,7 @@ const struct cluster_protocol *const cluster_protocols[] = {
     &tunnel_protocol,
     &link_protocol, /* sends what the steps above have queued */
     &lag_protocol,
+    &site_status_protocol,
     &good_replicas_protocol,
     &trouble_protocol, /* counts the complaints of all ticks */
     NULL,

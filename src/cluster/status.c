@@ -6,31 +6,38 @@
 
 #define FINAL_AFTER_US 1500000 /* peers' reports of then have all that an origin had sent before it ended */
 
-static void load_host(const _Atomic uint64_t *shared, char host[MEMBER_ADDRESS_HOST_MAX])
+/* `size` is a multiple of 8. */
+static void load_text(const _Atomic uint64_t *shared, char *text, size_t size)
 {
-    uint64_t words[MEMBER_ADDRESS_HOST_MAX / 8];
-    for (size_t i = 0; i < ARRAY_LEN(words); i++)
-        words[i] = atomic_load_explicit(&shared[i], memory_order_relaxed);
-    memcpy(host, words, sizeof words);
-    host[MEMBER_ADDRESS_HOST_MAX - 1] = 0;
+    for (size_t i = 0; i < size / 8; i++) {
+        const uint64_t word = atomic_load_explicit(&shared[i], memory_order_relaxed);
+        memcpy(text + 8 * i, &word, 8);
+    }
+    text[size - 1] = 0;
 }
 
-static void store_host(_Atomic uint64_t *shared, const char host[MEMBER_ADDRESS_HOST_MAX])
+static void store_text(_Atomic uint64_t *shared, const char *text, size_t size)
 {
-    uint64_t words[MEMBER_ADDRESS_HOST_MAX / 8];
-    memcpy(words, host, sizeof words);
-    for (size_t i = 0; i < ARRAY_LEN(words); i++)
-        atomic_store_explicit(&shared[i], words[i], memory_order_relaxed);
+    for (size_t i = 0; i < size / 8; i++) {
+        uint64_t word;
+        memcpy(&word, text + 8 * i, 8);
+        atomic_store_explicit(&shared[i], word, memory_order_relaxed);
+    }
 }
 
 void cluster_member_host(const struct cluster_member *member, char host[MEMBER_ADDRESS_HOST_MAX])
 {
-    load_host(member->host, host);
+    load_text(member->host, host, sizeof member->host);
 }
 
 void cluster_member_hostname(const struct cluster_member *member, char hostname[MEMBER_ADDRESS_HOST_MAX])
 {
-    load_host(member->hostname, hostname);
+    load_text(member->hostname, hostname, sizeof member->hostname);
+}
+
+void cluster_member_site(const struct cluster_member *member, char site[MEMBER_ZONE_MAX])
+{
+    load_text(member->site, site, sizeof member->site);
 }
 
 uint64_t cluster_memory_bytes(const struct cluster *cluster)
@@ -53,8 +60,9 @@ void status_publish_table(struct cluster_thread *t)
                            "Node %u is no longer a member: CLUSTER FORGET has removed it, or it has stopped "
                            "after a drain or without keeping data",
                            node);
-        store_host(member->host, entry->address.host);
-        store_host(member->hostname, entry->endpoint.hostname);
+        store_text(member->host, entry->address.host, sizeof member->host);
+        store_text(member->hostname, entry->endpoint.hostname, sizeof member->hostname);
+        store_text(member->site, entry->site, sizeof member->site);
         atomic_store(&member->tls_port, entry->endpoint.tls_port);
         atomic_store(&member->console_port, entry->endpoint.console_port);
         atomic_store(&member->console_has_tls, entry->endpoint.console_has_tls);
@@ -219,7 +227,8 @@ static void publish_memory(struct cluster_thread *t)
     for (const struct cluster_link *link = t->links; link; link = link->next)
         links += link_memory_bytes(link);
     atomic_store(&cluster->tree_bytes, trees);
-    atomic_store(&cluster->link_bytes, links + transit_kept_bytes(t));
+    atomic_store(&cluster->link_bytes,
+                 links + transit_kept_bytes(t) + partials_memory_bytes(t) + routes_kept_bytes(t));
     atomic_store(&cluster->side_bytes, bytes);
     atomic_store(&cluster->side_records, records);
     atomic_store(&cluster->crdt.is_short_of_room, bytes > (uint64_t)atomic_load(&cluster->backlog_limit) / 2);
@@ -236,7 +245,7 @@ static void status_publish_rest(struct cluster_thread *t)
     for (const struct cluster_link *link = t->links; link; link = link->next) {
         if (link->state != LINK_OPEN) continue;
         atomic_store(&cluster->nodes[link->log->node].is_compressed, link_compresses(link));
-        atomic_store(&cluster->nodes[link->log->node].trip_us, link->trip_us);
+        if (link->has_reading) atomic_store(&cluster->nodes[link->log->node].trip_us, link->trip_us);
     }
     publish_horizon(t);
     publish_final_versions(t);

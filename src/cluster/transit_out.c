@@ -39,15 +39,6 @@ bool transit_uses(const struct cluster_link *link)
            atomic_load(&link->thread->shared->transit.links[link->log->node]) == link->id;
 }
 
-/* The same at both ends, and not 0. */
-static uint64_t token_of(const struct cluster_link *link)
-{
-    uint64_t own, theirs;
-    memcpy(&own, link->own.nonce, sizeof own);
-    memcpy(&theirs, link->theirs.nonce, sizeof theirs);
-    return (own ^ theirs) | 1;
-}
-
 static bool belongs_to_session(const struct transit_batch *batch)
 {
     const enum link_message kind = transit_batch_kind(batch);
@@ -116,7 +107,7 @@ static void replace_session(struct cluster_thread *t, unsigned node, const struc
     resume_end(&peer->resume);
     peer->suspended_us = 0;
     peer->unacked_batches = peer->unacked_bytes = 0;
-    if (link && link->protocol >= PROTOCOL_0_5) peer->resume.own.token = token_of(link);
+    if (link && link->protocol >= PROTOCOL_0_5) peer->resume.own.token = link_token(link);
     atomic_store(&t->shared->transit.sessions[node], link ? link->id : 0);
     announce(t, node);
 }
@@ -191,7 +182,7 @@ static void take_position(struct cluster_link *link, struct reader *reader)
     if (reader->failed || !peer->suspended_us) return;
     if (!resume_fits(&peer->resume.own, &theirs)) {
         if (is_unused(&peer->resume)) {
-            peer->resume.own.token = token_of(link);
+            peer->resume.own.token = link_token(link);
             resume_session(link->thread, link->log->node);
         } else {
             replace_session(link->thread, link->log->node, link);
@@ -234,7 +225,7 @@ static void drop_link(struct cluster_link *link)
         if (other != link && other->state == LINK_OPEN && !other->tunnel.id && other->log->node == node)
             link_fail(other, CAUSE_NETWORK);
     atomic_store(&t->shared->transit.links[node], 0);
-    if (!peer->awaits_position) peer->lost_link = token_of(link); /* else the peer may have refused it */
+    if (!peer->awaits_position) peer->lost_link = link_token(link); /* else the peer may have refused it */
     if (!link->was_reset || !peer->resume.own.token || t->stop_us) {
         replace_session(t, node, NULL);
         return;
@@ -259,7 +250,7 @@ void transit_close_lost_link(const struct cluster_link *link)
     struct cluster_thread *t = link->thread;
     const unsigned node = origin_node(link->theirs.origin);
     const struct cluster_link *old = link_find(t, atomic_load(&t->shared->transit.links[node]));
-    if (old && token_of(old) == link->theirs.lost_link)
+    if (old && link_token(old) == link->theirs.lost_link)
         cluster_tell(t,
                      (struct membership_event){.kind = ON_CLOSED, .link = old->id, .cause = CAUSE_NETWORK});
 }

@@ -59,6 +59,7 @@ static inline bool config_policy_evicts_any_key(int policy)
 }
 enum config_join { CONFIG_JOIN_MERGE, CONFIG_JOIN_DISCARD };
 enum config_endpoint { CONFIG_ENDPOINT_IP, CONFIG_ENDPOINT_HOSTNAME, CONFIG_ENDPOINT_UNKNOWN_ENDPOINT };
+enum config_counted { CONFIG_COUNTED_ALL, CONFIG_COUNTED_OTHER_SITES };
 enum config_compression { CONFIG_COMPRESSION_NO, CONFIG_COMPRESSION_YES, CONFIG_COMPRESSION_AUTO };
 enum config_eviction { CONFIG_EVICTION_AUTO, CONFIG_EVICTION_SHARED, CONFIG_EVICTION_INDEPENDENT };
 enum config_topology {
@@ -218,6 +219,7 @@ struct config {
     enum config_endpoint cluster_preferred_endpoint_type;
     enum config_join cluster_join;
     enum config_compression cluster_compression;
+    enum config_counted cluster_count_replicas;
     enum config_eviction cluster_eviction;
     enum config_topology topology;
     enum config_consistency consistency;
@@ -471,5 +473,11 @@ bool config_is_sensitive(struct slice name);
  * behind. `users`: the lines `user` of now. `force`: every directive, default or not. NULL: no memory. */
 char *config_rewrite(const struct config *config, struct slice users, struct slice old_text, bool force,
                      size_t *len);
+
+static inline const struct config_text *config_availability_zone(const struct config *config)
+{
+    const bool takes_default = !config->availability_zone.len && config->cluster_site.len;
+    return takes_default ? &config->cluster_zone : &config->availability_zone;
+}
 
 #endif

@@ -165,7 +165,7 @@ void cmd_hello(struct command_context *ctx)
     struct reply *r = ctx->reply;
     const struct slice zone = session_is_at_open_sentinel(s, ctx->config)
                                   ? SLICE("")
-                                  : config_text_slice(&ctx->config->availability_zone);
+                                  : config_text_slice(config_availability_zone(ctx->config));
     reply_map(r, zone.len ? 8 : 7);
     reply_bulk_text(r, "server");
     reply_bulk_text(r, "redis");

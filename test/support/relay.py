@@ -5,6 +5,7 @@
     net.cut(1, 2)                # both ways: nothing passes, and connections seem to live
     net.heal()
     net.delay_s = 0.05           # each way
+    net.delays[1, 2] = 0.08      # ... or of one way
     net.rates[1, 2] = 1e6        # bytes a second
     net.damage = 0.01            # of what passes is changed
 
@@ -36,7 +37,7 @@ class Network:
         self.delay_s = self.damage = 0
         self._random = random.Random(1)
         self.cuts = set()
-        self.rates = {}
+        self.rates, self.delays = {}, {}
         self.bytes = {}  # (from, to): passed
         self._connections = {}  # by the socket that was accepted: (from, to)
         self._unaware = {}  # likewise: the node whose end stays open
@@ -65,6 +66,10 @@ class Network:
 
     def cut(self, a, b, both=True):
         self.cuts |= {(a, b), (b, a)} if both else {(a, b)}
+
+    def delay_between(self, sites, seconds):
+        """`sites` has the site of each node. Links within one keep `delay_s`."""
+        self.delays = {(a, b): seconds for a in sites for b in sites if sites[a] != sites[b]}
 
     def isolate(self, node):
         for other in self._listeners:
@@ -143,7 +148,7 @@ class Network:
             s.setblocking(True)
             s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         there, back = _Way(client, server, (source, node)), _Way(server, client, (node, source))
-        there.waiting.append((time.monotonic() + self.delay_s, head))
+        there.waiting.append((self._due(there), head))
         while self._running and client not in self._unaware:
             wait = min(self._send_due(there), self._send_due(back))
             now = time.monotonic()
@@ -156,7 +161,10 @@ class Network:
                     if not data:
                         return
                     way.reads_at = time.monotonic() + len(data) / self.rates.get(way.name, float('inf'))
-                    way.waiting.append((time.monotonic() + self.delay_s, self._hurt(data)))
+                    way.waiting.append((self._due(way), self._hurt(data)))
+
+    def _due(self, way):
+        return time.monotonic() + self.delays.get(way.name, self.delay_s)
 
     def _send_due(self, way):
         """What has arrived; returns how long the next may wait."""

@@ -23,7 +23,7 @@ static void enter(struct cluster_thread *t, enum causal_state state)
 
 static bool is_repairing(const struct cluster_thread *t)
 {
-    return t->repair.link && !t->repair.is_anti_entropy;
+    return t->repair.route && !t->repair.is_anti_entropy;
 }
 
 static bool has_waited_enough(struct cluster_thread *t)
@@ -182,7 +182,8 @@ static void forget_target(struct causal_order *order)
 static struct vector_report *find_base(const struct cluster_thread *t)
 {
     const struct repair_pass *pass = &t->repair;
-    if (bitmap_is_empty(&pass->staged) || !bitmap_is_empty(&pass->running) || !bitmap_is_empty(&pass->parked))
+    if (!pass->link || bitmap_is_empty(&pass->staged) || !bitmap_is_empty(&pass->running) ||
+        !bitmap_is_empty(&pass->parked))
         return NULL;
     const unsigned node = pass->link->log->node;
     struct vector_report *report = t->checks[node].report;

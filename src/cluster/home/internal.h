@@ -18,6 +18,8 @@ enum home_message {
     MESSAGE_HAND_OVER, /* a term in place of the request: its home should choose a successor */
     MESSAGE_DIVERGED,  /* mark: the home lacks the request's entry. This is its last one that may be shared */
     MESSAGE_PATCH_BEGIN, /* the parts and the end of a copy follow */
+    MESSAGE_RESUME,      /* bytes that the follower has received of a copy: send the rest over this link */
+    MESSAGE_CANNOT_RESUME,
 };
 
 /* The newest entries, without a gap. */
@@ -61,9 +63,13 @@ struct home_stream {
     int64_t sent_us;
     int64_t commit_seen_us; /* since when a commit has been untold; or 0 */
     uint64_t sent_bytes, credit_bytes;
-    uint64_t copy;
+    uint64_t copy, counted_copy; /* the second is the last one in `copies_made` */
     bool is_patch;
     struct home_letters parts;
+    /* Of a copy, for the next link: the parts that were sent from that byte on, and are not credited. */
+    struct home_letters kept;
+    uint64_t kept_from_bytes;
+    int64_t unlinked_us; /* since when it waits for that link; or 0 */
 };
 
 /* The keys that a follower's uncommitted entries have changed. */
@@ -96,6 +102,7 @@ struct home_source {
     uint64_t request;
     struct home_mark from; /* if `has_diverged`: a patch begins there, or it is zero for a copy */
     bool has_diverged;
+    bool owes_resume; /* a copy goes on over a new link */
     struct home_undo undo;
     uint64_t committed; /* as the home has last said */
     uint64_t received_bytes, credit_bytes;

@@ -5,7 +5,7 @@
  *      ▲                  │      └── PATCH_BEGIN ─────────────────────▶ STAGES_PATCH ┘
  *      └──── DIVERGED ────┘
  *
- * A new home or link begins a new request, and drops what was staged. */
+ * A new home or link begins a new request, and drops what was staged. Only a copy goes on over a new link. */
 #include "cluster/home/internal.h"
 
 #define CREDIT_BYTES (HOME_WINDOW_BYTES / 8) /* is worth a message */
@@ -38,7 +38,9 @@ void source_step(struct cluster_thread *t)
     const uint64_t term = followed_term(t);
     const uint64_t link = term ? home_link_to(t, home_of_term(term)) : 0;
     if (source->term == term && source->link == link) return;
-    drop_request(t);
+    source->owes_resume =
+        source->term == term && (source->state == SOURCE_FILLS || source->state == SOURCE_STAGES_COPY);
+    if (!source->owes_resume) drop_request(t);
     source->term = term;
     source->link = link;
 }
@@ -55,16 +57,28 @@ static void ask(struct cluster_link *link)
     source->state = SOURCE_FOLLOWS;
 }
 
+static void send_received(struct cluster_link *link, enum home_message kind)
+{
+    struct home_source *source = &link->thread->home->source;
+    const size_t begun = home_message_begin(link, kind, source->request);
+    write_varint(&link->out, source->received_bytes);
+    link_message_end(&link->out, begun);
+}
+
 void source_fill(struct cluster_link *link)
 {
     struct cluster_thread *t = link->thread;
     struct home_source *source = &t->home->source;
     if (source->link != link->id) return;
+    if (source->owes_resume && link->protocol < PROTOCOL_0_5) {
+        drop_request(t);
+        source_step(t);
+    }
+    if (source->owes_resume) send_received(link, MESSAGE_RESUME);
+    source->owes_resume = false;
     if (source->state == SOURCE_ASKS && t->now_us >= t->home->asks_after_us) ask(link);
     if (source->received_bytes < source->credit_bytes + CREDIT_BYTES || !outbox_has_room(t)) return;
-    const size_t begun = home_message_begin(link, MESSAGE_CREDIT, source->request);
-    write_varint(&link->out, source->received_bytes);
-    link_message_end(&link->out, begun);
+    send_received(link, MESSAGE_CREDIT);
     source->credit_bytes = source->received_bytes;
 }
 
@@ -186,6 +200,7 @@ static bool end_copy(struct cluster_link *link, struct reader *reader)
     if (last_message < own->ring.last_message) own->ring.last_message = last_message;
     own->everywhere = 0;
     undo_free(&source->undo);
+    send_received(link, MESSAGE_CREDIT); /* the home lets go of the parts */
     source->has_diverged = false;
     source->state = SOURCE_FOLLOWS;
     return true;
@@ -209,6 +224,8 @@ void source_take_message(struct cluster_link *link, enum home_message kind, uint
         works = take_entries(link, reader);
     else if (kind == MESSAGE_DIVERGED)
         take_divergence(t, reader);
+    else if (kind == MESSAGE_CANNOT_RESUME)
+        drop_request(t);
     else if (kind == MESSAGE_COPY_PART)
         works = take_part(t, reader);
     else if (kind == MESSAGE_COPY_END)

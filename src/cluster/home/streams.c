@@ -7,8 +7,10 @@
  *                                                  ▲──────────── the ring has dropped its next entry ───┘
  *
  * In PATCHES it sends the records of the ring's entries, up to the state at which shard 0 has begun the
- * patch. */
+ * patch. A copy that loses its link waits TRANSFER_PAUSE_US for a MESSAGE_RESUME. */
 #include "cluster/home/internal.h"
+
+#include "base/mark.h"
 
 #define MESSAGE_BYTES (256U << 10) /* of entries; the last one may go beyond */
 #define NEWS_US       100000       /* between messages that are not urgent */
@@ -26,6 +28,8 @@ static void end_copy(struct cluster_thread *t, unsigned node)
     struct home_stream *stream = &t->home->streams[node];
     if (stream->copy) home_order(t, HOME_CANCEL_COPY, (struct home_letter){.node = node});
     while (stream->parts.first) drop_part(t, home_letters_take(&stream->parts));
+    home_letters_release(stream->kept.first);
+    stream->kept = (struct home_letters){0};
     if (stream->keys) home_letter_release(stream->keys);
     stream->keys = NULL;
     stream->copy = 0;
@@ -42,6 +46,7 @@ void streams_free(struct home_thread *own)
 {
     for (struct home_stream *stream = own->streams; stream < own->streams + ORIGIN_NODES; stream++) {
         home_letters_release(stream->parts.first);
+        home_letters_release(stream->kept.first);
         if (stream->keys) home_letter_release(stream->keys);
     }
 }
@@ -103,12 +108,25 @@ static bool has_fallen_behind(const struct home_thread *own, const struct home_s
     return sends_from_ring(stream) && stream->sent_index < own->ring.base.index;
 }
 
+static bool may_resume(const struct cluster_thread *t, const struct home_stream *stream)
+{
+    return (stream->kept.first || (stream->state == STREAM_COPIES && !stream->is_patch)) &&
+           home_leads(t->home, stream->term) && !has_fallen_behind(t->home, stream);
+}
+
+static bool awaits_link(const struct cluster_thread *t, struct home_stream *stream)
+{
+    if (!stream->unlinked_us) stream->unlinked_us = t->now_us;
+    return may_resume(t, stream) && t->now_us < stream->unlinked_us + TRANSFER_PAUSE_US;
+}
+
 static void step_stream(struct cluster_thread *t, unsigned node)
 {
     struct home_thread *own = t->home;
     struct home_stream *stream = &own->streams[node];
     const bool leads = home_leads(own, stream->term);
-    if (stream->link != home_link_to(t, node) || (!leads && stream->state != STREAM_ASKED))
+    if ((stream->link != home_link_to(t, node) && !awaits_link(t, stream)) ||
+        (!leads && stream->state != STREAM_ASKED))
         end_stream(t, node);
     else if (has_fallen_behind(own, stream))
         begin_copy(t, node, "which has fallen too far behind");
@@ -156,6 +174,7 @@ void streams_take_part(struct cluster_thread *t, struct home_letter *letter)
             letter->node);
         link_fail(link, CAUSE_NETWORK); /* it asks again */
     }
+    if (letter->copy == stream->copy) end_stream(t, letter->node);
     drop_part(t, letter);
 }
 
@@ -174,6 +193,40 @@ static struct home_letter *read_keys(struct cluster_link *link, struct reader *r
     return letter;
 }
 
+/* The follower has received so many bytes, which end with a message. */
+static void forget_parts(struct home_stream *stream, uint64_t bytes)
+{
+    while (stream->kept.first && stream->kept_from_bytes < bytes) {
+        struct home_letter *part = home_letters_take(&stream->kept);
+        stream->kept_from_bytes += sizeof(struct message_head) + 1 + varint_size(stream->request) + part->len;
+        home_letter_release(part);
+    }
+}
+
+static void resume_copy(struct cluster_link *link, struct home_stream *stream, uint64_t request,
+                        uint64_t bytes)
+{
+    struct cluster_thread *t = link->thread;
+    if (stream->request == request) forget_parts(stream, bytes);
+    if (stream->request != request || !may_resume(t, stream) || stream->kept_from_bytes != bytes) {
+        end_stream(t, link->log->node);
+        link_message_end(&link->out, home_message_begin(link, MESSAGE_CANNOT_RESUME, request));
+        return;
+    }
+    MARK("home.copy_resumed");
+    for (struct letter *letter = stream->kept.first; letter; letter = letter->next) {
+        atomic_fetch_add(&t->shared->home.part_bytes[link->log->node], (int64_t)home_letter_of(letter)->len);
+        stream->copy = home_letter_of(letter)->copy;
+    }
+    while (stream->parts.first) home_letters_add(&stream->kept, home_letters_take(&stream->parts));
+    stream->parts = stream->kept;
+    stream->kept = (struct home_letters){0};
+    stream->state = STREAM_COPIES;
+    stream->sent_bytes = stream->credit_bytes = bytes;
+    stream->link = link->id;
+    stream->unlinked_us = 0;
+}
+
 void streams_take_message(struct cluster_link *link, enum home_message kind, uint64_t request,
                           struct reader *reader)
 {
@@ -182,7 +235,13 @@ void streams_take_message(struct cluster_link *link, enum home_message kind, uin
     struct home_stream *stream = &own->streams[node];
     if (kind == MESSAGE_CREDIT) {
         const uint64_t bytes = read_varint(reader);
-        if (stream->link == link->id && stream->request == request) stream->credit_bytes = bytes;
+        if (stream->link != link->id || stream->request != request) return;
+        stream->credit_bytes = bytes;
+        forget_parts(stream, bytes);
+        return;
+    }
+    if (kind == MESSAGE_RESUME) {
+        resume_copy(link, stream, request, read_varint(reader));
         return;
     }
     const uint64_t term = read_word(reader);
@@ -224,9 +283,15 @@ static void send_part(struct cluster_link *link, struct home_stream *stream)
         stream->state = STREAM_FLOWS;
         stream->sent_index = part->mark.index;
         stream->copy = 0;
-        atomic_fetch_add(&t->shared->home.copies_made, !stream->is_patch);
+        atomic_fetch_add(&t->shared->home.copies_made,
+                         !stream->is_patch && stream->counted_copy != part->copy);
+        stream->counted_copy = part->copy;
     }
-    drop_part(t, part);
+    atomic_fetch_sub(&t->shared->home.part_bytes[part->node], (int64_t)part->len);
+    if (stream->is_patch || link->protocol < PROTOCOL_0_5)
+        home_letter_release(part);
+    else
+        home_letters_add(&stream->kept, part);
     if (!is_last && !stream->parts.first && !t->stop_us) t->host.wake_shards(t->host.context, 1);
 }
 
@@ -317,6 +382,7 @@ void streams_fill(struct cluster_link *link)
         const enum home_message kind = stream->is_patch ? MESSAGE_PATCH_BEGIN : MESSAGE_COPY_BEGIN;
         end_message(link, stream, home_message_begin(link, kind, stream->request));
         stream->state = stream->is_patch ? STREAM_PATCHES : STREAM_COPIES;
+        stream->kept_from_bytes = stream->sent_bytes;
     }
     if (!link_has_room(link, CHANNEL_HOME)) return;
     /* Little at a time, so that the lease's messages do not wait behind much. */

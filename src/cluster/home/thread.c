@@ -372,7 +372,7 @@ static void home_take_message(struct cluster_link *link, struct reader *reader)
 {
     const enum home_message kind = read_byte(reader);
     const uint64_t request = read_varint(reader);
-    reader_require(reader, kind <= MESSAGE_PATCH_BEGIN);
+    reader_require(reader, kind <= MESSAGE_CANNOT_RESUME);
     link->thread->home->is_at_rest = false;
     /* A late request of the node's previous process must not replace the stream to its current one. */
     bool is_late = !transit_uses(link);
@@ -381,7 +381,7 @@ static void home_take_message(struct cluster_link *link, struct reader *reader)
         read_rest(reader);
     else if (kind == MESSAGE_HAND_OVER)
         take_hand_over(link->thread, request);
-    else if (kind <= MESSAGE_CREDIT)
+    else if (kind <= MESSAGE_CREDIT || kind == MESSAGE_RESUME)
         streams_take_message(link, kind, request, reader);
     else
         source_take_message(link, kind, request, reader);

@@ -101,6 +101,13 @@ static inline enum link_message link_piece_kind(enum link_channel channel)
     return LINK_HOME_PIECE + (channel - CHANNEL_HOME);
 }
 
+/* The first `have` bytes of a message, which an earlier link has brought (partial.c). */
+struct link_partial {
+    struct message_head head;
+    size_t have;      /* with the head; 0: there is none */
+    uint8_t *message; /* only at the receiver */
+};
+
 /* ---- sending: queues.c ---- */
 
 struct frame;
@@ -112,7 +119,8 @@ struct link_queues {
     struct link_queue {
         struct link_run *first, *last;
         size_t bytes;
-        struct message_head head; /* of the piece that is being sent */
+        struct message_head head;    /* of the piece that is being sent */
+        struct link_partial partial; /* that the receiver has */
     } channels[CHANNEL_COUNT];
     struct link_run *sent; /* their last bytes are being sent */
     unsigned halvings;     /* of the size of a piece (pace.h) */
@@ -149,6 +157,7 @@ struct link_reader {
     struct link_input outer, inner;            /* inner: out of compressed blocks */
     struct link_input channels[CHANNEL_COUNT]; /* out of pieces */
     uint64_t bytes[CHANNEL_COUNT];             /* of the pieces and whole messages that have begun */
+    struct link_partial *partials;             /* by channel; a LINK_REST takes one. May be NULL */
     struct squeeze_reader decompressor;
     struct slice plain; /* the rest of the last block */
 };

@@ -220,6 +220,7 @@ static void send_slices(struct cluster_link *link, const struct io_slice *slices
     }
     for (int i = 0; i < count; i++) bytes += slices[i].len;
     atomic_fetch_add_explicit(&link->thread->shared->sent_bytes, bytes, memory_order_relaxed);
+    if (link->log) link->thread->sent_bytes[link->log->node] += bytes;
     pace_begin_send(&link->pace, link->thread->now_us, bytes);
     link->is_send_lazy = slices[0].ptr == link->sending.begin && is_routine(link, bytes);
     (link->is_send_lazy ? io_send_lazy : io_send)(link->conn, slices, count);
@@ -531,6 +532,7 @@ void link_receive(struct cluster_link *link, struct slice data)
     link->received_us = link->thread->now_us;
     if (link->conn)
         atomic_fetch_add_explicit(&link->thread->shared->received_bytes, data.len, memory_order_relaxed);
+    if (link->conn && link->log) link->thread->received_bytes[link->log->node] += data.len;
     link_read_input(link, data);
     link->thread->needs_steps |= link->state != LINK_OPEN || link_reader_frame_bytes(&link->reader);
 }

@@ -75,7 +75,11 @@ enum link_message {
     LINK_DEPARTURE, /* departure/departure.h */
     LINK_RESUME,    /* resume.h */
     LINK_RECEIVED,
-    LINK_ECHO, /* repair/echo.c */
+    LINK_ECHO,    /* repair/echo.c */
+    LINK_PARTIAL, /* partial.c */
+    LINK_REST,
+    LINK_PARCELS_RESUME, /* repair/route.c */
+    LINK_PARCELS_RECEIVED,
 };
 
 /* A short iteration (protocols.h) is enough for these. */

@@ -5,7 +5,7 @@ void peer_open(struct cluster_link *link, uint64_t origin)
 {
     struct cluster_thread *t = link->thread;
     link->log = replog_of_origin(t, origin);
-    link->route = link->log ? parcel_route_create(link->id, origin_node(origin)) : NULL;
+    link->route = link->log ? route_open(link) : NULL;
     if (!link->route) {
         link_fail(link, CAUSE_NETWORK);
         return;
@@ -22,10 +22,7 @@ void peer_close(struct cluster_link *link)
         return;
     }
     PROTOCOLS_CALL(link_closed, link);
-    if (link->route) atomic_store(&link->route->is_closed, true);
-    if (link->route) cluster_visit(link->thread, bitmap_all()); /* its exchanges end */
-    parcel_route_release(link->route);
-    link->route = NULL;
+    if (link->route) route_detach(link);
 }
 
 size_t peer_message_begin(struct cluster_link *link, enum link_message kind)

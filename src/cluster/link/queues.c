@@ -77,10 +77,29 @@ static struct link_run *append(struct link_queues *queues, enum link_channel cha
     return run;
 }
 
+static bool is_partial(const struct link_queues *queues, enum link_channel channel, const void *message)
+{
+    const struct link_partial *partial = &queues->channels[channel].partial;
+    return partial->have && !memcmp(&partial->head, message, sizeof partial->head);
+}
+
+/* If the receiver has the beginning of `bytes`, queues a LINK_REST in its place. False: no memory. */
+static bool skip_partial(struct link_queues *queues, enum link_channel channel, struct slice *bytes)
+{
+    struct link_partial *partial = &queues->channels[channel].partial;
+    if (!is_partial(queues, channel, bytes->ptr)) return true;
+    const size_t rest = sizeof partial->head + partial->head.len - partial->have;
+    const struct message_head head = link_piece_head(LINK_REST, (uint32_t)rest);
+    *bytes = (struct slice){bytes->ptr + partial->have, bytes->len - partial->have};
+    partial->have = 0;
+    return append(queues, channel, (struct slice){(const char *)&head, sizeof head}, true) != NULL;
+}
+
 bool link_queues_add_frame(struct link_queues *queues, struct frame *frame)
 {
-    const struct slice bytes = {(const char *)frame->message, frame->len};
-    struct link_run *run = append(queues, CHANNEL_STREAM, bytes, false);
+    struct slice bytes = {(const char *)frame->message, frame->len};
+    struct link_run *run =
+        skip_partial(queues, CHANNEL_STREAM, &bytes) ? append(queues, CHANNEL_STREAM, bytes, false) : NULL;
     if (run)
         run->frame = frame;
     else
@@ -88,14 +107,15 @@ bool link_queues_add_frame(struct link_queues *queues, struct frame *frame)
     return run != NULL;
 }
 
-/* The leading messages that have one channel. */
-static struct slice first_run(struct slice messages, enum link_channel *channel)
+/* The leading messages that have one channel. Only the first of them can be partial. */
+static struct slice first_run(const struct link_queues *queues, struct slice messages,
+                              enum link_channel *channel)
 {
     struct message_head head;
     size_t len = 0;
     for (; len < messages.len; len += sizeof head + head.len) {
         memcpy(&head, messages.ptr + len, sizeof head);
-        if (len && link_channel_of(head.kind) != *channel) break;
+        if (len && (link_channel_of(head.kind) != *channel || is_partial(queues, *channel, &head))) break;
         *channel = link_channel_of(head.kind);
     }
     CHECK(len <= messages.len);
@@ -127,10 +147,12 @@ bool link_queues_add(struct link_queues *queues, struct buffer *messages, struct
     bool has_memory = true;
     for (struct slice rest = buffer_contents(messages); rest.len && has_memory;) {
         enum link_channel channel = CHANNEL_CONTROL;
-        const struct slice run = first_run(rest, &channel);
+        struct slice run = first_run(queues, rest, &channel);
         rest = (struct slice){rest.ptr + run.len, rest.len - run.len};
         if (channel == CHANNEL_CONTROL)
             buffer_append(control, run.ptr, run.len);
+        else if (!skip_partial(queues, channel, &run))
+            has_memory = false;
         else if (run.len <= COPIED_MAX)
             has_memory = append(queues, channel, run, true) != NULL;
         else

@@ -67,6 +67,15 @@ static enum link_channel channel_of_piece(uint8_t kind)
     return is_piece ? CHANNEL_HOME + (kind - LINK_HOME_PIECE) : CHANNEL_CONTROL;
 }
 
+/* After the head of a LINK_REST. False: the beginning is no longer there. */
+static bool continue_partial(struct link_partial *partial, struct link_input *in)
+{
+    if (!partial->have || partial->have + in->head.len != HEAD_BYTES + partial->head.len) return false;
+    *in = (struct link_input){partial->head, partial->have, partial->message};
+    *partial = (struct link_partial){0};
+    return true;
+}
+
 /* Pieces and blocks count as CHANNEL_CONTROL, so neither can be inside a piece. */
 static enum link_read read_channel(struct link_reader *reader, enum link_channel channel, struct slice *data,
                                    uint8_t **message)
@@ -75,8 +84,10 @@ static enum link_read read_channel(struct link_reader *reader, enum link_channel
     if (!in->message) {
         if (!read_head(in, data)) return LINK_READ_ALL;
         if (!link_message_head_is_sound(&in->head)) return LINK_READ_DAMAGED;
-        if (link_channel_of(in->head.kind) != channel) return LINK_READ_MALFORMED;
-        if (!begin_body(in)) return LINK_READ_TOO_LONG;
+        const bool is_rest = in->head.kind == LINK_REST && reader->partials;
+        if (!is_rest && link_channel_of(in->head.kind) != channel) return LINK_READ_MALFORMED;
+        if (!(is_rest ? continue_partial(&reader->partials[channel], in) : begin_body(in)))
+            return LINK_READ_TOO_LONG;
     }
     return read_body(in, data, message);
 }

@@ -101,6 +101,8 @@ struct membership {
     unsigned lost_claims;                /* how often in a row another origin has overwritten its entry */
     uint64_t needed_links, urgent_links; /* these and `lacks_data` are those of the present event */
     uint64_t writers;                    /* the same */
+    const uint8_t *relays;               /* the same */
+    unsigned awaited_source;             /* the same */
     uint64_t far;                        /* the same */
     uint64_t was_presumed;               /* at the last report */
     bool has_repaired, has_left, is_over_backlog, lacks_data;
@@ -166,7 +168,7 @@ void routes_lack(struct membership *m, struct link *link, uint64_t origin, uint6
 void routes_cannot_resume(struct membership *m, struct link *link, uint64_t origin);
 void routes_finish_repair(struct membership *m);
 void routes_fail_repair(struct membership *m);
-void routes_prefer_relays(struct membership *m, const uint8_t *relays);
+void routes_prefer_relays(struct membership *m);
 void routes_advance(struct membership *m);
 
 #endif

@@ -442,13 +442,15 @@ struct membership_effects membership_step(struct membership *m, const struct mem
     m->urgent_links = event->urgent_links;
     m->writers = event->writers;
     m->far = event->far;
+    m->relays = event->relays;
+    m->awaited_source = event->awaited_source;
     handle(m, event);
     if (m->status.state != MEMBERSHIP_LOADING) {
         links_expire(m);
         propose_factor(m, event->kind == ON_LOADED);
         advance_start(m);
         require_oldest_protocol(m);
-        routes_prefer_relays(m, event->relays);
+        routes_prefer_relays(m);
         routes_advance(m);
         if (!m->has_left) claim_entry(m);
         links_dial(m);

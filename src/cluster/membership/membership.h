@@ -172,8 +172,9 @@ struct membership_event {
      * these. */
     bool lacks_data;
     uint64_t needed_links;
-    uint64_t urgent_links; /* of every event: node IDs that are dialled without a back-off */
-    uint64_t writers;      /* of every event: the node IDs of the origins that the data may contain */
+    uint64_t urgent_links;   /* of every event: node IDs that are dialled without a back-off */
+    unsigned awaited_source; /* of every event: the node ID whose repair goes on with its next link, or 0 */
+    uint64_t writers;        /* of every event: the node IDs of the origins that the data may contain */
     /* Of every event (cluster/distance.h): node IDs in other sites; by node ID, the preferred relay. */
     uint64_t far;
     const uint8_t *relays; /* may be NULL */
@@ -207,6 +208,7 @@ struct membership_effect {
     enum membership_cause cause;
     unsigned node;
     bool is_anti_entropy;
+    bool is_link_lost;       /* DO_CANCEL_REPAIR: the link is closed next */
     bool is_for_wanted_keys; /* anti-entropy of only the partitions of ON_WANTS_KEYS */
     uint64_t link, origin;
     struct membership_hello hello;

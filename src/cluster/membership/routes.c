@@ -36,23 +36,38 @@ static struct route *add_route(struct membership *m, uint64_t origin)
     return &m->routes[m->route_count++];
 }
 
+/* Follows the link's origin over it, or through the preferred relay. */
 void routes_add_link(struct membership *m, struct link *link)
 {
-    unsigned index = find_route(m, link->origin);
+    const struct member_entry *entries = m->status.table.entries;
+    const unsigned node = origin_node(link->origin);
+    const bool has_relay = m->relays && m->relays[node] && entries[node].origin == link->origin &&
+                           m->now_ms >= link->relay_after_ms;
+    struct link *relay = has_relay ? links_find_open(m, entries[m->relays[node]].origin) : NULL;
+    const unsigned index = find_route(m, link->origin);
     struct route *route = index < m->route_count ? &m->routes[index] : add_route(m, link->origin);
+    if (route->link == (relay ? relay : link)) return;
     route->stalled_ms = 0;
-    follow(m, route, link);
+    follow(m, route, relay ? relay : link);
 }
 
-static void cancel_repair(struct membership *m)
+void routes_prefer_relays(struct membership *m)
 {
-    emit(m, DO_CANCEL_REPAIR, m->repair.link);
+    for (struct link *link = m->links; link < m->links + m->link_end; link++)
+        if (link->phase == LINK_OPEN) routes_add_link(m, link);
+}
+
+static void cancel_repair(struct membership *m, bool is_link_lost)
+{
+    emit(m, DO_CANCEL_REPAIR, m->repair.link)->is_link_lost = is_link_lost;
+    if (is_link_lost)
+        m->awaited_source = origin_node(m->repair.link->origin); /* until the caller has decided */
     routes_fail_repair(m);
 }
 
 void routes_remove_link(struct membership *m, struct link *link)
 {
-    if (m->repair.link == link) cancel_repair(m);
+    if (m->repair.link == link) cancel_repair(m, true);
     for (unsigned i = m->route_count; i-- > 0;)
         if (m->routes[i].link == link) m->routes[i] = m->routes[--m->route_count];
 }
@@ -87,23 +102,6 @@ void routes_lack(struct membership *m, struct link *link, uint64_t origin, uint6
         struct link *direct = links_find_open(m, origin);
         if (direct) direct->relay_after_ms = m->now_ms + RELAY_RETRY_MS;
         follow(m, route, direct ? direct : link);
-    }
-}
-
-void routes_prefer_relays(struct membership *m, const uint8_t *relays)
-{
-    const struct member_entry *entries = m->status.table.entries;
-    for (struct link *link = m->links; link < m->links + m->link_end; link++) {
-        if (link->phase != LINK_OPEN) continue;
-        const unsigned node = origin_node(link->origin);
-        const bool has_relay = relays && relays[node] && entries[node].origin == link->origin &&
-                               m->now_ms >= link->relay_after_ms;
-        struct link *relay = has_relay ? links_find_open(m, entries[relays[node]].origin) : NULL;
-        const unsigned index = find_route(m, link->origin);
-        struct route *route = index < m->route_count ? &m->routes[index] : add_route(m, link->origin);
-        if (route->link == (relay ? relay : link)) continue;
-        route->stalled_ms = 0;
-        follow(m, route, relay ? relay : link);
     }
 }
 
@@ -214,9 +212,11 @@ static bool begin_repair(struct membership *m, unsigned *turn, bool (*suits)(con
 void routes_advance(struct membership *m)
 {
     drop_idle_relays(m);
-    if (m->repair.link && has_passed(m, m->repair.progress_ms, REPAIR_STALL_MS)) cancel_repair(m);
+    if (m->repair.link && has_passed(m, m->repair.progress_ms, REPAIR_STALL_MS)) cancel_repair(m, false);
     if (m->repair.link) return;
-    if (m->status.state == MEMBERSHIP_SERVING) {
+    if (m->awaited_source) {
+        begin_repair_among(m, node_bit(m->awaited_source), &m->repair_turn, is_any);
+    } else if (m->status.state == MEMBERSHIP_SERVING) {
         /* Anti-entropy comes first, so that a peer that asks again and again cannot crowd out the others. */
         if (m->now_ms < m->anti_entropy_ms || !begin_repair(m, &m->anti_entropy_turn, is_any))
             if (!begin_repair(m, &m->repair_turn, is_wanted)) begin_repair(m, &m->keys_turn, has_wanted_keys);

@@ -38,7 +38,8 @@ static void take_alias(struct cluster_link *link, struct reader *reader, uint32_
     const uint64_t origin = read_word(reader);
     reader_require(reader, origin_node(origin) && alias && alias < ORIGINS_MAX);
     if (reader->failed) return;
-    if (link->route->aliases[alias]) {
+    const uint16_t known = link->route->aliases[alias]; /* perhaps from an earlier link */
+    if (known && alias < names->count && names->of[alias].origin) {
         reader_require(reader, is_kept && names->of[alias].origin == origin);
         return;
     }
@@ -51,7 +52,8 @@ static void take_alias(struct cluster_link *link, struct reader *reader, uint32_
         return;
     }
     names->of[alias] = (struct stream_name){origin, own};
-    if (own) link->route->aliases[alias] = own;
+    reader_require(reader, !known || own == known);
+    if (own && !known) link->route->aliases[alias] = own;
     if (alias > link->last_alias) link->last_alias = alias;
 }
 

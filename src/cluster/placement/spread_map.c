@@ -96,7 +96,8 @@ static void choose_holders(struct cluster_thread *t, unsigned p, uint64_t neighb
         spread->may_divert && (spread->is_partial || t->conditions.of[self] == CONDITION_CANNOT_WRITE);
     const bool stays =
         spread->is_partial ? !may_leave && place->serving & node_id_bit(self) : !may_leave || !near;
-    const uint64_t nearest = distances_find_nearest(&t->distances, narrow(spread, p, near, 0));
+    uint64_t nearest = narrow(spread, p, near, 0);
+    if (!MUTANT(forwards_to_far_holder)) nearest = distances_find_nearest(&t->distances, nearest);
     place->nearest = near & node_id_bit(self) || stays ? (uint8_t)self
                                                        : (uint8_t)ranking_best(&spread->ranking, p, nearest);
     if (place->nearest == self) bitmap_add(&spread->draft.local, p);

@@ -7,10 +7,9 @@
 
 #include "base/mutant.h"
 
-#define PATIENCE_US       500000   /* plus four round trips */
-#define RELAY_PATIENCE_US 10000000 /* its relay repairs from it, and this node then from the relay */
-#define START_PATIENCE_US 30000    /* while the node does not serve yet */
-#define UNLISTED_US       5000000  /* for a peer to acknowledge the last frames of an origin that has ended */
+#define PATIENCE_US       500000  /* plus four round trips */
+#define START_PATIENCE_US 30000   /* while the node does not serve yet */
+#define UNLISTED_US       5000000 /* for a peer to acknowledge the last frames of an origin that has ended */
 #define LAG_US            1000000
 
 static uint64_t furthest(const struct replog *log)
@@ -20,12 +19,18 @@ static uint64_t furthest(const struct replog *log)
 
 static void tell_lack(struct cluster_link *link, const struct replog *log, int64_t lag_us)
 {
+    const struct cluster_thread *t = link->thread;
     const uint64_t round = log->report ? log->report->round : 0;
-    cluster_tell(link->thread, (struct membership_event){.kind = ON_LACKS,
-                                                         .link = link->id,
-                                                         .origin = log->origin,
-                                                         .position = furthest(log) + round,
-                                                         .lag_ms = lag_us / 1000});
+    /* The membership takes a position that stands still for a stall. On a far link only the check can tell. */
+    const bool advances =
+        lag_us && t->distances.far & node_id_bit(log->node) && !catch_up_is_stalled(t, link);
+    if (!lag_us && distances_expect_link(link, log)) return;
+    cluster_tell(link->thread,
+                 (struct membership_event){.kind = ON_LACKS,
+                                           .link = link->id,
+                                           .origin = log->origin,
+                                           .position = advances ? (uint64_t)t->now_us : furthest(log) + round,
+                                           .lag_ms = lag_us / 1000});
 }
 
 static bool has_link(const struct cluster_thread *t, const struct replog *log)
@@ -162,7 +167,7 @@ static void begin_check(struct cluster_thread *t, struct replog *log)
     check->report = vectors_retain(log->report);
     check->began_us = check->progress_us = t->now_us;
     log->checked_round = log->report->round;
-    if (t->repair.link && t->repair.link->log == log && !t->repair.is_anti_entropy)
+    if (t->repair.route && t->repair.route->origin == log->origin && !t->repair.is_anti_entropy)
         t->repair.tried = (struct bitmap256){0};
     shared->report = check->report;
     atomic_store(&shared->is_abandoned, false);
@@ -281,13 +286,32 @@ static bool is_mid_frame(const struct cluster_thread *t, const struct vector_rep
     return false;
 }
 
+/* A far origin that has a link sends the frames that the report names, or else a gap. However long that takes,
+ * a repair would only share the line with them. */
+static bool awaits_far_frames(const struct cluster_thread *t, const struct vector_report *report)
+{
+    uint16_t alias;
+    uint64_t position;
+    const struct slice positions = t->distances.far ? report->positions : SLICE("");
+    for (struct reader reader = reader_of(positions); positions_next(&reader, &alias, &position);) {
+        const struct replog *log = t->logs[alias];
+        if (!log || furthest(log) >= position || !(t->distances.far & node_id_bit(log->node))) continue;
+        for (const struct cluster_link *link = t->links; link; link = link->next)
+            if (link->state == LINK_OPEN && !link->is_crowded &&
+                (link->log == log || distances_expect_link(link, log)))
+                return true;
+    }
+    return false;
+}
+
 static void watch_check(struct cluster_thread *t, unsigned node)
 {
     struct report_check *check = &t->checks[node];
     const struct replog *sender = t->logs[check->report->alias];
     const struct replog *source = t->repair.link ? t->repair.link->log : NULL;
     const uint64_t progress = measure_progress(t, node);
-    if (progress != check->progress || is_mid_frame(t, check->report)) check->progress_us = t->now_us;
+    if (progress != check->progress || is_mid_frame(t, check->report) || awaits_far_frames(t, check->report))
+        check->progress_us = t->now_us;
     check->progress = progress;
     note_verified(t, node);
     /* An origin that has ended may have named changes that died with it. */
@@ -317,10 +341,11 @@ static void catch_up_step(struct cluster_thread *t)
 bool catch_up_is_stalled(const struct cluster_thread *t, const struct cluster_link *link)
 {
     const struct report_check *check = &t->checks[link->log->node];
-    int64_t patience_us = t->status->state == MEMBERSHIP_SERVING ? PATIENCE_US : START_PATIENCE_US;
-    if (t->distances.relays[link->log->node] && t->repair.link != link) patience_us = RELAY_PATIENCE_US;
+    const int64_t patience_us = t->status->state == MEMBERSHIP_SERVING ? PATIENCE_US : START_PATIENCE_US;
+    const int64_t since_us =
+        t->repair.link == link ? check->progress_us : distances_wait_until_us(link, check->progress_us);
     return check->report && check->report->alias == link->log->alias &&
-           t->now_us >= check->progress_us + patience_us + 4 * link->trip_us;
+           t->now_us >= since_us + patience_us + 4 * link->trip_us;
 }
 
 static void catch_up_tick(struct cluster_thread *t)

@@ -7,7 +7,7 @@
  * other end has been silent only if several have returned (parcel.h). Seconds count where no echo can return:
  * with a peer of 0.4.0, and while either end holds the channel.
  *
- * Tests: test/blackbox/cluster/sites_test.py. */
+ * Tests: test/blackbox/cluster/slow_transfers_test.py. */
 #include "cluster/internal.h"
 
 static void send_echo(struct cluster_link *link, bool is_answer)
@@ -41,7 +41,8 @@ static void tick_link(struct cluster_link *link)
     struct cluster_thread *t = link->thread;
     const bool is_source = t->repair.link == link;
     const bool is_needed = is_source || atomic_load(&link->route->references) > 1;
-    const bool can_return = link->protocol >= PROTOCOL_0_5 && !link->is_held && !link->is_crowded;
+    const bool can_return = link->protocol >= PROTOCOL_0_5 && !link->is_held && !link->is_crowded &&
+                            !MUTANT(repair_gives_up_by_time);
     const bool is_under_way = can_return && link->echo_sent_us;
     if (is_under_way && is_source)
         t->repair.has_progress |= t->now_us > link->echo_sent_us + PARCEL_ECHO_GAP_US;

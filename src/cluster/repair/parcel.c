@@ -3,12 +3,12 @@
 
 #include <stdlib.h>
 
-struct parcel_route *parcel_route_create(uint64_t link, unsigned node)
+struct parcel_route *parcel_route_create(uint64_t origin, unsigned node)
 {
     struct parcel_route *route = calloc(1, sizeof *route);
     if (!route) return NULL;
     atomic_init(&route->references, 1);
-    route->link = link;
+    route->origin = origin;
     route->node = node;
     return route;
 }

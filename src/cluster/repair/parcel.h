@@ -10,14 +10,23 @@
 #define PARCEL_ECHO_GAP_US     5000000 /* from the return of an echo to the next (echo.c) */
 #define PARCEL_SILENT_ECHOES   5       /* without a parcel; then an exchange is given up */
 
-/* The part of a link that shards may use. It outlives the link while they refer to it. */
+/* The way of parcels to one process, over one link after another (route.c). */
 struct parcel_route {
     _Atomic uint32_t references;
     _Atomic bool is_closed;
     _Atomic int64_t unsent_bytes; /* of parcels */
     _Atomic uint32_t echoes;      /* that have returned */
-    uint64_t link;
     unsigned node;
+    /* The cluster thread's own. */
+    struct parcel_route *next;
+    uint64_t origin;
+    uint64_t link; /* 0: it waits for one, until `waits_until_us` */
+    int64_t waits_until_us;
+    uint64_t token;               /* names it at both ends; 0: it ends with its link */
+    bool is_flowing;              /* otherwise all of `kept` counts as unsent */
+    uint64_t received, forgotten; /* parcels; the second are those sent before `kept` */
+    struct letter *kept, *kept_last;
+    size_t kept_bytes, unacked_bytes;
     uint16_t aliases[ORIGINS_MAX]; /* the peer's to ours. Each is written once, before a parcel counts it */
 };
 
@@ -51,7 +60,7 @@ struct parcel {
 };
 
 /* NULL: no memory. */
-struct parcel_route *parcel_route_create(uint64_t link, unsigned node);
+struct parcel_route *parcel_route_create(uint64_t origin, unsigned node);
 struct parcel_route *parcel_route_retain(struct parcel_route *route);
 void parcel_route_release(struct parcel_route *route); /* may be NULL */
 

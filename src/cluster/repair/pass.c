@@ -17,7 +17,6 @@
 #define CACHE_KEYS_LEAST  8    /* counting so many more for each partition, which its peer may have */
 #define CACHE_US_PER_BYTE 50   /* 20 KB a second from each peer */
 #define WANTED_TRIES      8
-#define KIND_IS_OPTIONAL  0x80U
 #define REFRESH_US        5000000 /* of staged exchanges, well before their sources give up */
 
 /* Anti-entropy where keys were evicted, by peer: the next partition, and when it is due. */
@@ -72,12 +71,20 @@ void repair_pass_begin(struct cluster_thread *t, struct cluster_link *link,
 {
     struct repair_pass *pass = &t->repair;
     CHECK(!pass->link);
-    *pass = (struct repair_pass){.link = link,
+    if (pass->route == link->route) {
+        pass->link = link;
+        pass->stream_bytes_before += link->reader.bytes[CHANNEL_STREAM];
+        return;
+    }
+    if (pass->route) repair_pass_cancel(t);
+    *pass = (struct repair_pass){.route = parcel_route_retain(link->route),
+                                 .link = link,
                                  .is_anti_entropy = effect->is_anti_entropy,
                                  .received_before = atomic_load(&t->shared->received_bytes),
                                  .stream_bytes_before = link->reader.bytes[CHANNEL_STREAM],
                                  .began_us = t->now_us,
                                  .refreshed_us = t->now_us};
+    pass->turn = distances_take_turn(t, true);
     if (!pass->is_anti_entropy || !link->log->report) return;
     pass->wanted = bitmap_and(shared_take(&t->shared->eviction.wanted[link->log->node]), t->spread.serves);
     pass->todo = pass->wanted = bitmap_without(pass->wanted, link->log->spread.unserved);
@@ -90,7 +97,7 @@ static void want_again(struct cluster_thread *t)
     for (int p = bitmap_next(&pass->wanted, 0); p >= 0; p = bitmap_next(&pass->wanted, (unsigned)p + 1)) {
         uint8_t *failures = &t->cache_turns->failures[p];
         *failures = (*failures + 1) % WANTED_TRIES;
-        if (*failures) shared_add(&t->shared->eviction.wanted[pass->link->log->node], (unsigned)p);
+        if (*failures) shared_add(&t->shared->eviction.wanted[pass->route->node], (unsigned)p);
     }
 }
 
@@ -100,7 +107,40 @@ void repair_pass_cancel(struct cluster_thread *t)
     atomic_store(&t->shared->first_exchange, t->exchanges + 1);
     atomic_store(&t->shared->partitions_lacking, 0);
     cluster_visit(t, bitmap_or(t->repair.running, bitmap_or(t->repair.staged, t->repair.parked)));
+    parcel_route_release(t->repair.route);
     t->repair = (struct repair_pass){0};
+}
+
+void repair_pass_interrupt(struct cluster_thread *t, bool may_resume)
+{
+    struct repair_pass *pass = &t->repair;
+    if (!may_resume || !pass->link || pass->is_anti_entropy || bitmap_is_empty(&pass->tried) ||
+        MUTANT(repair_starts_over)) {
+        repair_pass_cancel(t);
+        return;
+    }
+    pass->stream_bytes_before -= pass->link->reader.bytes[CHANNEL_STREAM];
+    pass->link = NULL;
+}
+
+/* Its exchanges hold up other nodes' frames. So if those are needed, it waits only for a short reset. */
+static bool may_await_source(const struct cluster_thread *t)
+{
+    const struct parcel_route *route = t->repair.route;
+    if (route->link || transit_suspended_nodes(t) & node_id_bit(route->node)) return true;
+    for (const struct cluster_link *link = t->links; link; link = link->next)
+        if (link->state == LINK_OPEN && catch_up_is_stalled(t, link)) return false;
+    return true;
+}
+
+static void repair_pass_tick(struct cluster_thread *t)
+{
+    const struct repair_pass *pass = &t->repair;
+    if (!pass->route) return;
+    if (pass->link && pass->link->route != pass->route)
+        repair_pass_fail(t);
+    else if (!pass->link && (atomic_load(&pass->route->is_closed) || !may_await_source(t)))
+        repair_pass_cancel(t);
 }
 
 static void park(struct cluster_thread *t)
@@ -122,12 +162,12 @@ void repair_pass_restart(struct cluster_thread *t)
 
 void repair_pass_fail(struct cluster_thread *t)
 {
-    const uint64_t link = t->repair.link->id;
+    const struct cluster_link *link = t->repair.link;
     repair_pass_cancel(t);
-    cluster_tell(t, (struct membership_event){.kind = ON_REPAIR_FAILED, .link = link});
+    if (link) cluster_tell(t, (struct membership_event){.kind = ON_REPAIR_FAILED, .link = link->id});
 }
 
-static void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
+void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
 {
     struct bitmap256 partition = {0};
     bitmap_add(&partition, parcel->partition);
@@ -140,36 +180,6 @@ static void repair_pass_deliver(struct cluster_thread *t, struct parcel *parcel)
 
 /* ---- messages ---- */
 
-static void send_parcel(struct cluster_link *link, const struct parcel *parcel)
-{
-    size_t begun = peer_message_begin(link, LINK_PARCEL);
-    write_byte(&link->out, parcel->kind | (parcel->is_optional ? KIND_IS_OPTIONAL : 0));
-    write_byte(&link->out, parcel->partition);
-    write_varint(&link->out, parcel->exchange);
-    buffer_append(&link->out, parcel->bytes, parcel->len);
-    link_message_end(&link->out, begun);
-    link->out_parcel_bytes += (int64_t)parcel->len;
-}
-
-static void receive_parcel(struct cluster_link *link, struct reader *reader)
-{
-    const uint8_t first = read_byte(reader);
-    const enum parcel_kind kind = first & ~KIND_IS_OPTIONAL;
-    const uint16_t partition = read_byte(reader);
-    const uint64_t exchange = read_varint(reader);
-    const struct slice bytes = read_rest(reader);
-    reader_require(reader, kind <= PARCEL_ABORT);
-    if (reader->failed || link->thread->stop_us) return;
-    struct parcel *parcel = parcel_create(link->route, kind, partition, exchange, bytes);
-    if (!parcel) {
-        link_fail(link, CAUSE_NETWORK);
-        return;
-    }
-    parcel->last_alias = link->last_alias;
-    parcel->is_optional = first & KIND_IS_OPTIONAL;
-    repair_pass_deliver(link->thread, parcel);
-}
-
 static void receive_repaired(struct cluster_link *link, struct reader *reader)
 {
     atomic_fetch_add(&link->thread->shared->repairs_given, 1);
@@ -180,7 +190,7 @@ static void receive_repaired(struct cluster_link *link, struct reader *reader)
 static void end_exchange(struct cluster_thread *t, const struct parcel *parcel)
 {
     struct repair_pass *pass = &t->repair;
-    if (!pass->link || parcel->exchange < atomic_load(&t->shared->first_exchange)) return;
+    if (!pass->route || parcel->exchange < atomic_load(&t->shared->first_exchange)) return;
     bitmap_drop(&pass->running, parcel->partition);
     bitmap_drop(&pass->staged, parcel->partition);
     bitmap_drop(&pass->parked, parcel->partition);
@@ -202,12 +212,12 @@ static void take_parcels(struct cluster_thread *t)
     if (inbox_is_empty(&t->shared->parcels)) return;
     for (struct letter *letter = inbox_take(&t->shared->parcels), *next; letter; letter = next) {
         struct parcel *parcel = OWNER_OF(letter, struct parcel, letter);
-        struct cluster_link *link = link_find(t, parcel->route->link);
         next = letter->next;
-        if (parcel->kind > PARCEL_ABORT)
-            end_exchange(t, parcel);
-        else if (link)
-            send_parcel(link, parcel);
+        if (parcel->kind <= PARCEL_ABORT) {
+            route_send(t, parcel);
+            continue;
+        }
+        end_exchange(t, parcel);
         parcel_free(parcel);
     }
 }
@@ -218,9 +228,8 @@ static void take_parcels(struct cluster_thread *t)
 static bool start_exchange(struct cluster_thread *t, unsigned p)
 {
     struct repair_pass *pass = &t->repair;
-    struct parcel *parcel =
-        parcel_create(pass->link->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START, (uint16_t)p,
-                      ++t->exchanges, SLICE(""));
+    struct parcel *parcel = parcel_create(pass->route, pass->is_anti_entropy ? PARCEL_COMPARE : PARCEL_START,
+                                          (uint16_t)p, ++t->exchanges, SLICE(""));
     if (!parcel) return false;
     parcel->yields_to_clients = link_is_long(pass->link);
     parcel->yields_to_frames = parcel->yields_to_clients && !bitmap_has(&pass->wanted, p);
@@ -328,6 +337,9 @@ static void repair_pass_step(struct cluster_thread *t)
 {
     take_parcels(t);
     if (!t->repair.link || t->repair.link->state != LINK_OPEN || t->stop_us) return;
+    if (t->repair.turn == TURN_IS_OPEN) t->repair.turn = distances_take_turn(t, false);
+    if (t->repair.turn == TURN_IS_TAKEN) repair_pass_fail(t);
+    if (!t->repair.link || t->repair.turn != TURN_IS_OWN || !t->repair.route->is_flowing) return;
     if (t->repair.is_anti_entropy ? compare(t) : catch_up(t)) finish(t);
 }
 
@@ -336,7 +348,12 @@ static int64_t due_us(const struct cluster_thread *t)
     return cluster_poll_if(t, t->repair.link);
 }
 
+static void destroy(struct cluster_thread *t)
+{
+    parcel_route_release(t->repair.route);
+}
+
 const struct cluster_protocol repair_protocol = {
-    PROTOCOL_STATE(cache_turns),
-    .messages = {{LINK_PARCEL, .read = receive_parcel}, {LINK_REPAIRED, .read = receive_repaired}},
-    .step = repair_pass_step, .due_us = due_us};
+    PROTOCOL_STATE(cache_turns), .messages = {{LINK_REPAIRED, .read = receive_repaired}},
+    .destroy = destroy,          .tick = repair_pass_tick,
+    .step = repair_pass_step,    .due_us = due_us};

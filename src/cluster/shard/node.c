@@ -145,6 +145,7 @@ void peers_configure(const struct node *node, const struct config *config)
     char path[LOG_PATH_MAX];
     atomic_store(&cluster->backlog_limit, backlog_limit(config));
     atomic_store(&cluster->replica_max_lag_s, config->min_replicas_max_lag_s);
+    atomic_store(&cluster->counts_other_sites, config->cluster_count_replicas == CONFIG_COUNTED_OTHER_SITES);
     atomic_store(&cluster->stop_timeout_s, config->shutdown_timeout_s);
     atomic_store(&cluster->vitals.replica_priority, (uint32_t)config->replica_priority);
     atomic_store(&cluster->vitals.busy_limit_ms, config->cluster_busy_limit_ms);

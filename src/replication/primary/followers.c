@@ -172,11 +172,17 @@ uint64_t followers_offset(const struct node *node)
     return all ? feed_order_offset(&all->order) : 0;
 }
 
+/* Nothing tells in which site a replica is. */
+static bool are_counted(const struct node *node, const struct config *config)
+{
+    return !node->cluster || config->cluster_count_replicas == CONFIG_COUNTED_ALL;
+}
+
 int64_t followers_count_good(const struct node *node, const struct config *config, int64_t now_monotonic_us)
 {
     const struct followers *all = followers_of(node);
     int64_t count = 0;
-    for (int i = 0; all && i < FOLLOWERS_MAX; i++) {
+    for (int i = 0; all && are_counted(node, config) && i < FOLLOWERS_MAX; i++) {
         int64_t lag_s = (now_monotonic_us - atomic_load(&all->of[i].heard_us)) / 1000000;
         count += follower_is(&all->of[i], FOLLOWER_ONLINE) && atomic_load(&all->of[i].counts) &&
                  lag_s <= config->min_replicas_max_lag_s;
@@ -192,6 +198,7 @@ static int64_t count_copies(const struct node *node, const struct session *sessi
     const struct followers *all = followers_of(node);
     int64_t count = 0;
     if (!all || atomic_load(&all->order.loss) != FEED_WHOLE) return 0; /* what is lost has no offset */
+    if (!are_counted(node, shard_config(session->shard))) return 0;
     for (const struct follower *f = all->of; f < all->of + FOLLOWERS_MAX; f++)
         count += atomic_load(wants->counts_wals ? &f->synced : &f->confirmed) >= (int64_t)wants->offset;
     return count;

@@ -74,6 +74,7 @@ int64_t peers_count_copies(const struct node *node, const struct session *sessio
     if (session->awaited_nodes) return __builtin_popcountll(nodes & session->awaited_nodes);
     if (session->home_written && !wants->counts_wals)
         nodes = home_nodes_with(session->shard, session->home_written) & (session->told ? nodes : members);
+    nodes &= cluster_counted_nodes(cluster);
     const bool has_only_home_keys = session->home_written && bitmap_is_empty(&session->written);
     return map->is_partial && !has_only_home_keys ? count_holders(map, session, nodes)
                                                   : __builtin_popcountll(nodes);
