@@ -51,13 +51,13 @@ KEYS = set('section title shown needs id type each unit value when prometheus da
 EACH = {'node': ('', ''), 'instance': ('role, redis_version, …', ''), 'master': ('master_host, master_port', ''),
         'shard': ('shard', 'shard'), 'database': ('db', 'redis_db'), 'command': ('cmd', 'command'),
         'timed': ('cmd', 'command'), 'percentile': ('cmd, quantile', 'command'), 'error': ('err', 'error'),
-        'peer': ('peer', 'peer'), 'follower': ('slave_ip, slave_port, slave_state', 'slave_ip')}
+        'peer': ('peer', 'peer'), 'site': ('site', 'site'), 'follower': ('slave_ip, slave_port, slave_state', 'slave_ip')}
 SHORT = {'node': 's->node->', 'config': 's->config->', 'total': 's->report->total.', 'most': 's->report->most.',
          'replica': 's->replica.', 'memory': 's->memory.', 'saves': 's->saves.', 'archive': 's->archive.',
          'cluster': 's->node->cluster->', 'peers': 's->peers.', 'counts': 's->node->telemetry->counts.',
          'shard': 's->report->shards[i].', 'database': 's->report->databases[i].',
          'command': 's->report->commands[i].', 'peer': 's->node->cluster->nodes[i].',
-         'follower': 's->followers.of[i].'}
+         'site': 's->node->cluster->sites[i].', 'follower': 's->followers.of[i].'}
 SECONDS = {'s': '1', 'ms': '1e-3', 'us': '1e-6'}
 FORMATS = {'': 'INFO_NUMBER(out, "{0}", {1});',
            'human': 'INFO_NUMBER(out, "{0}", {1}), info_human(out, "{0}_human", {1});',

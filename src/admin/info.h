@@ -29,7 +29,7 @@ void info_human(struct buffer *out, const char *field, uint64_t bytes); /* "1.50
 
 /* ---- info_lines.c: lines with several figures ---- */
 info_writer info_compiler, info_supervisor, info_listeners, info_threads, info_followers, info_commands,
-    info_errors, info_percentiles, info_peers, info_identity, info_home, info_databases, info_sizes,
-    info_shards, info_modules;
+    info_errors, info_percentiles, info_peers, info_sites, info_identity, info_home, info_databases,
+    info_sizes, info_shards, info_modules;
 
 #endif

@@ -111,6 +111,26 @@ void info_peers(const struct snapshot *s, struct buffer *out)
         if (cluster_trouble(s->node->cluster, i, trouble)) info_line(out, "trouble%d:%s", i, trouble);
 }
 
+void info_sites(const struct snapshot *s, struct buffer *out)
+{
+    const struct cluster *cluster = s->node->cluster;
+    char name[MEMBER_ZONE_MAX];
+    for (unsigned node = 1, count = 0; node < ORIGIN_NODES; node++) {
+        const struct cluster_site *site = &cluster->sites[node];
+        const unsigned nodes = atomic_load(&site->nodes);
+        if (!nodes) continue;
+        cluster_member_site(&cluster->nodes[node], name);
+        info_line(out,
+                  "site%u:name=%s,nodes=%u,reachable=%u,lag_ms=%" PRIu64 ",lag_changes=%" PRIu64
+                  ",round_trip_us=%" PRIu64 ",sent_bytes=%" PRIu64 ",received_bytes=%" PRIu64
+                  ",sole_partitions=%u,needed_by_home=%s",
+                  count++, name, nodes, atomic_load(&site->reachable), atomic_load(&site->behind_us) / 1000,
+                  atomic_load(&site->behind_changes), atomic_load(&site->trip_us),
+                  atomic_load(&site->sent_bytes), atomic_load(&site->received_bytes),
+                  atomic_load(&site->sole_partitions), atomic_load(&site->is_needed_by_home) ? "yes" : "no");
+    }
+}
+
 static void cluster_id(struct buffer *out, const char *name, bool exists, uint64_t id)
 {
     if (exists)

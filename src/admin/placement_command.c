@@ -47,10 +47,12 @@ static void reply_node(struct reply *reply, const struct cluster *cluster, const
 {
     const struct cluster_member *member = &cluster->nodes[node];
     char host[MEMBER_ADDRESS_HOST_MAX];
+    char site[MEMBER_ZONE_MAX];
     char letters[PARTITION_COUNT];
     cluster_member_host(member, host);
+    cluster_member_site(member, site);
     for (unsigned p = 0; p < PARTITION_COUNT; p++) letters[p] = letter_of(&map->partitions[p], node);
-    reply_map(reply, 10);
+    reply_map(reply, 11);
     row_integer(reply, "id", node);
     reply_pair(reply, "zone", map->zones[node]);
     reply_pair(reply, "host", host);
@@ -61,6 +63,7 @@ static void reply_node(struct reply *reply, const struct cluster *cluster, const
     row_integer(reply, "home", home_of_term(atomic_load(&cluster->home.serving_term)) == node);
     row_integer(reply, "witness", map->witnesses >> node & 1);
     row_integer(reply, "tls_port", atomic_load(&member->tls_port));
+    reply_pair(reply, "site", site);
 }
 
 void cmd_cluster_placement(struct command_context *ctx)

@@ -35,7 +35,8 @@ static uint32_t index_end(const struct snapshot *s, enum metric_each each)
     case METRIC_EACH_TIMED: return command_count();
     case METRIC_EACH_PERCENTILE: return command_count() * METRIC_PERCENTILES_MAX;
     case METRIC_EACH_ERROR: return s->report->errors.kinds;
-    case METRIC_EACH_PEER: return ORIGIN_NODES;
+    case METRIC_EACH_PEER:
+    case METRIC_EACH_SITE: return ORIGIN_NODES;
     case METRIC_EACH_FOLLOWER: return s->followers.count;
     default: return 1;
     }
@@ -52,6 +53,7 @@ static bool has_series(const struct snapshot *s, enum metric_each each, uint32_t
         return s->is_timed[i / METRIC_PERCENTILES_MAX] &&
                (int)(i % METRIC_PERCENTILES_MAX) < s->config->latency_percentile_count;
     case METRIC_EACH_PEER: return snapshot_has_peer(s, (uint16_t)i);
+    case METRIC_EACH_SITE: return s->node->cluster && atomic_load(&s->node->cluster->sites[i].nodes);
     default: return true;
     }
 }
@@ -84,6 +86,13 @@ static void label_instance(const struct snapshot *s, struct metric_series *serie
     label(series, "run_id", NULL, "%s", s->node->run_id);
 }
 
+static void label_site(const struct snapshot *s, struct metric_series *series)
+{
+    char name[MEMBER_ZONE_MAX];
+    cluster_member_site(&s->node->cluster->nodes[series->index], name);
+    label(series, "site", NULL, "%s", name);
+}
+
 static void write_labels(const struct snapshot *s, enum metric_each each, struct metric_series *series)
 {
     uint32_t i = series->index;
@@ -105,6 +114,7 @@ static void write_labels(const struct snapshot *s, enum metric_each each, struct
         break;
     case METRIC_EACH_ERROR: label(series, "err", "error", "%s", s->report->errors.items[i].code); break;
     case METRIC_EACH_PEER: label(series, "peer", NULL, "%u", i); break;
+    case METRIC_EACH_SITE: label_site(s, series); break;
     case METRIC_EACH_FOLLOWER:
         label(series, "slave_ip", NULL, "%s", s->followers.of[i].host);
         label(series, "slave_port", NULL, "%u", s->followers.of[i].port);
@@ -117,9 +127,10 @@ static void write_labels(const struct snapshot *s, enum metric_each each, struct
  * receiver would refuse the second such series, or all. */
 static bool repeats(const struct snapshot *s, enum metric_each each, const struct metric_series *series)
 {
-    if (each != METRIC_EACH_ERROR && each != METRIC_EACH_FOLLOWER) return false;
+    if (each != METRIC_EACH_ERROR && each != METRIC_EACH_FOLLOWER && each != METRIC_EACH_SITE) return false;
     struct metric_series earlier;
     for (earlier.index = 0; earlier.index < series->index; earlier.index++) {
+        if (!has_series(s, each, earlier.index)) continue;
         write_labels(s, each, &earlier);
         int same = 0;
         while (same < series->label_count && !strcmp(earlier.labels[same].value, series->labels[same].value))

@@ -38,6 +38,7 @@ enum metric_each {
     METRIC_EACH_PERCENTILE, /* of their times */
     METRIC_EACH_ERROR,
     METRIC_EACH_PEER,
+    METRIC_EACH_SITE,
     METRIC_EACH_FOLLOWER,
 };
 

@@ -111,6 +111,7 @@ static void take_peers(struct snapshot *s, const struct cluster *cluster)
                                           [MEMBERSHIP_FAR_BEHIND] = "far-behind"};
     struct snapshot_peers *peers = &s->peers;
     peers->health = healths[atomic_load(&cluster->health)];
+    peers->unreplicated_ms = atomic_load(&cluster->unreplicated_us) / 1000;
     peers->subscriber_bytes = counts_bytes(cluster->subscribers);
     peers->skew_ms = (uint64_t)llabs(atomic_load(&cluster->nodes[cluster->node].skew_ms));
     for (uint16_t node = 1; node < ORIGIN_NODES; node++) {

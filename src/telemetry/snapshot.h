@@ -50,6 +50,7 @@ struct snapshot {
         uint64_t lag_ms, skew_ms; /* the worst */
         uint64_t unsettled_keys, conflicts[CRDT_CONFLICT_KINDS], all_conflicts;
         int64_t horizon_age_ms;
+        uint64_t unreplicated_ms;
     } peers;
     struct archive_report archive; /* if there is node->archive */
     int64_t archive_lag_us;

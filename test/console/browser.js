@@ -617,6 +617,20 @@ const PARTS = {
         assert.equal(await page.locator('[aria-label=Partitions]').count(), 1);
     },
 
+    async sites() { // nodes 1 and 2 are in eu, and node 3 in a site with markup
+        await visit('nodes');
+        await shows(/eu\s+1(, home)?\s+2(, home)?\s+Its loss costs\s+the majority for home keys/, '.sites > .site');
+        await shows(/round trip \d.*, lag \d[^]*\d.*B sent, \d.*B received[^]*no data known here/, '.sites .far');
+        assert.equal(await page.locator('.far .site b').innerText(), given.site);
+        assert.equal(await page.locator('main img').count(), 0);
+        await audit('cluster-sites');
+        process.kill(given.third, 'SIGKILL');
+        await shows(/cut off[^]*3, (unreachable|dead)/, '.sites .far');
+        cli('SET lonely 1');
+        await shows(/this node's last \d.* of writes, 256 partitions/, '.sites > .site');
+        await audit('cluster-site-lost');
+    },
+
     async encrypted() {
         const { protocol, subjectName } = await (await page.goto(given.url)).securityDetails();
         assert.deepEqual([protocol, subjectName], ['TLS 1.3', 'server']);

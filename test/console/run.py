@@ -157,6 +157,16 @@ def overview_of_a_cluster(t):
     browse('standaloneOverview', web.start(t))
 
 
+@suite.test
+def sites(t):
+    names = 'eu', 'eu', '<img>&amp;'
+    with homed(t, 3, http=True, each=lambda node: ['--cluster-site', names[node - 1]]) as cluster:
+        try:
+            browse('sites', cluster.nodes[1], site=names[2], third=cluster.nodes[3].pid)
+        finally:
+            cluster.nodes[3].kill()
+
+
 def three_nodes(t):
     with Cluster(t, 3, http=True) as cluster, shop(cluster.nodes[2]):
         browse('views types cluster', cluster.nodes[1], other=cluster.nodes[2].port, third=cluster.nodes[3].pid,

@@ -228,7 +228,8 @@ SLOW = [
     waiting('repeats', 90, 'test/blackbox/cluster/repeats_test.py --server {server} --shards 2', parts=2),
     waiting('link-resets', 25, 'test/blackbox/cluster/link_resets_test.py --server {server} --shards 2'),
     waiting('slow-links', 45, 'test/blackbox/cluster/slow_links_test.py --server {server} --shards 2'),
-    waiting('sites', 80, 'test/blackbox/cluster/sites_test.py --server {server} --shards 2'),
+    waiting('slow-transfers', 70, 'test/blackbox/cluster/slow_transfers_test.py --server {server} --shards 2'),
+    waiting('sites', 60, 'test/blackbox/cluster/sites_test.py --server {server} --admin {admin} --shards 2'),
     waiting('subscribers', 20, 'test/blackbox/cluster/subscribers_test.py --server {server} --shards 2'),
     waiting('tls-links', 50, 'test/blackbox/cluster/tls_links_test.py --server {server} --shards 2', parts=2),
     # commands

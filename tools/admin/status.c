@@ -29,6 +29,55 @@ static void add_findings(const struct member *member, json_t *row)
     }
 }
 
+static json_t *find_site(const char *name)
+{
+    json_t *sites = json_object_get(run_result(), "sites");
+    EACH(site, sites)
+        if (has(site, "name", name)) return site;
+    json_t *site = keep(json_object());
+    put_text(site, "name", name);
+    json_array_append(sites, site);
+    return site;
+}
+
+static void raise_number(json_t *map, const char *name, int64_t number)
+{
+    put_number(map, name, number > number_at(map, name) ? number : number_at(map, name));
+}
+
+/* Each figure of a site is the worst that a member reports, but traffic is the sum of its own members'. */
+static void add_site_figures(const json_t *info)
+{
+    for (int i = 0; *text_at(info, format("site%d", i)); i++) {
+        const json_t *line = map_of_text(text_at(info, format("site%d", i)), ",", '=');
+        json_t *site = find_site(text_at(line, "name"));
+        const bool is_own = has(line, "name", text_at(info, "cluster_site"));
+        raise_number(site, "nodes", number_at(line, "nodes"));
+        raise_number(site, "lag_ms", number_at(line, "lag_ms"));
+        raise_number(site, "sole_partitions", number_at(line, "sole_partitions"));
+        raise_number(site, "needed_by_home", has(line, "needed_by_home", "yes"));
+        raise_number(site, "unreplicated_ms", is_own ? number_at(info, "cluster_unreplicated_ms") : 0);
+        if (is_own || has(info, "cluster_site", "")) continue;
+        json_t *own = find_site(text_at(info, "cluster_site"));
+        put_number(own, "sent_bytes", number_at(own, "sent_bytes") + number_at(line, "sent_bytes"));
+    }
+}
+
+static void print_sites(json_t *sites)
+{
+    EACH(site, sites) {
+        const char *cost = "";
+        if (number_at(site, "unreplicated_ms"))
+            cost = format("its last %ld ms of writes", number_at(site, "unreplicated_ms"));
+        if (number_at(site, "sole_partitions"))
+            cost = join(cost, format("%ld partitions", number_at(site, "sole_partitions")));
+        if (number_at(site, "needed_by_home")) cost = join(cost, "the majority for home keys");
+        say("Site %s: nodes %ld, lag %ld ms, %s sent to other sites. Its loss would cost %s.",
+            text_at(site, "name"), number_at(site, "nodes"), number_at(site, "lag_ms"),
+            format_bytes(number_at(site, "sent_bytes")), *cost ? cost : "no data");
+    }
+}
+
 static json_t *examine(const struct member *member)
 {
     json_t *row = keep(json_object());
@@ -50,6 +99,8 @@ static json_t *examine(const struct member *member)
     put_number(row, "used_memory", number_at(info, "used_memory"));
     put_number(row, "maxmemory", number_at(info, "maxmemory"));
     put_number(row, "clients", number_at(info, "connected_clients"));
+    put_text(row, "site", text_at(info, "cluster_site"));
+    add_site_figures(info);
     add_findings(member, row);
     return row;
 }
@@ -108,9 +159,11 @@ void admin_status(void)
     cluster_connect(&cluster);
     json_object_set(run_result(), "members", rows);
     json_object_set(run_result(), "problems", problems);
+    json_object_set_new(run_result(), "sites", json_array());
     examine_cluster(&cluster);
     EACH_MEMBER(member, &cluster) json_array_append(rows, examine(member));
     print_members(rows);
+    print_sites(json_object_get(run_result(), "sites"));
     EACH(problem, problems) say("Problem: %s", text_of(problem));
     if (json_array_size(problems)) run_end(EXIT_FAILURE);
     say("No problems found.");

@@ -14,6 +14,7 @@ const CELLS = { // by the letters of CLUSTER PLACEMENT
 const SERVED = 'SH', ASSIGNED = 'SCA';
 const TONES = { serving: 'good', joining: 'notice', draining: 'notice', relayed: 'warning' };
 
+export const stateTone = (node) => TONES[node.state] ?? 'critical';
 const isLinked = (node) => ['serving', 'joining', 'draining'].includes(node.state);
 const having = (node, letters) => [...node.partitions].filter((letter) => letters.includes(letter)).length;
 
@@ -22,7 +23,7 @@ const holders = (nodes, letters) => Array.from({ length: PARTITIONS },
     (_, partition) => nodes.filter((node) => letters.includes(node.partitions[partition])).length);
 
 let asked = null;
-function members() {
+export function members() {
     asked ??= call('CLUSTER', 'PLACEMENT').finally(() => { asked = null; });
     return asked;
 }
@@ -78,7 +79,7 @@ export async function map() {
         ['Zone', (node) => readable(node.zone) || '–', 'tight'],
         ['Node', (node) => h('b', node.id)],
         ...(nodes.some(role) ? [['Role', role, 'tight']] : []),
-        ['State', (node) => badge(node.state, TONES[node.state] ?? 'critical'), 'tight'],
+        ['State', (node) => badge(node.state, stateTone(node)), 'tight'],
         [`Partitions 0 to ${PARTITIONS - 1}`, strip, 'rest'],
         ['Serves', (node) => having(node, SERVED), 'number'],
         ['Moves', progress, 'tight'],

@@ -4,6 +4,7 @@ import { Recording, lines } from './chart.js';
 import { ask, badge, button, empty, facts, h, note, table, tiles } from './dom.js';
 import { keyCounter, map, totals } from './placement.js';
 import { infoRows } from './resp.js';
+import { picture } from './sites.js';
 import { count, counted, micros, millis, readable, seconds, size, whole } from './text.js';
 
 const address = (host, port) => `${host.includes(':') ? `[${host}]` : host}:${port}`;
@@ -70,13 +71,14 @@ async function replication() {
 
 export default async function (page) {
     const replicas = page.card('Primary and replicas', replication);
-    if (!(await info()).cluster_node_id) {
+    const { cluster_node_id: id, site0: site } = await info();
+    if (!id) {
         return [h('section.card', empty('This node is not part of a cluster. To set up active-active replication, use ',
             h('a', { href: '#/config?find=cluster-' }, 'cluster-node-id, cluster-seeds and cluster-secret'), '.')), replicas];
     }
     const recording = new Recording(page, ['cluster_lag_ms', 'cluster_backlog_bytes', 'cluster_unsettled_bytes']);
     const keys = keyCounter();
-    return [page.part(() => totals(keys)), page.card('Partitions', map),
+    return [page.part(() => totals(keys)), site && page.card('Sites', picture), page.card('Partitions', map),
         page.part(summary), page.card('Peers', peers, { tools: button('Add a node', meet, '.small') }),
         lines(page, recording, 'Maximum lag', millis, { lag: (row) => row.cluster_lag_ms }),
         lines(page, recording, 'Backlog for peers', size, { changes: (row) => row.cluster_backlog_bytes, metadata: (row) => row.cluster_unsettled_bytes }),

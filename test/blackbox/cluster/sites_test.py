@@ -1,36 +1,20 @@
 #!/usr/bin/python3
-"""Sites, and slow lines between them (src/cluster/distance.h)."""
+"""Sites (src/cluster/distance.h)."""
 import itertools
 import os
-import random
+import re
 import sys
-import time
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), '..', '..', 'support'))
+from admin import Admin, Suite  # noqa: E402
 from cluster import QUICK, Cluster, number  # noqa: E402
-from harness import Suite, equal, true, wait_for, wait_until  # noqa: E402
+from harness import equal, true, wait_for, wait_until  # noqa: E402
 from homes import homed, others, wait_home  # noqa: E402
 from placement import KEYS, fill, local_keys  # noqa: E402
-from queries import OK  # noqa: E402
+from sites import named, site_line, split, write_noise  # noqa: E402
+import web  # noqa: E402
 
 suite = Suite('sites')
-NOISE = random.Random(1)
-
-
-def named(directive, letters):
-    """Node N gets the Nth letter."""
-    return lambda node: [directive, letters[node - 1]]
-
-
-def write_noise(cluster, node, prefix, count, size=1000):
-    with cluster.nodes[node].conn() as c:
-        equal(set(c.pipeline([('SET', '%s%d' % (prefix, i), NOISE.randbytes(size)) for i in range(count)])), {OK})
-
-
-def split(cluster, first, second):
-    for a, b in itertools.product(first, second):
-        cluster.network.cut(a, b)
-    cluster.network.close_cut_links()
 
 
 def wait_absent(cluster, *nodes):
@@ -108,30 +92,6 @@ def a_write_crosses_the_line_once_whichever_node_is_lost(t):
 
 
 @suite.test
-def a_value_that_needs_half_a_minute_is_copied_once(t):
-    size = 3200000
-    with Cluster(t, 2, [*QUICK, '--cluster-backlog-size', '1mb'], first=1) as cluster:
-        write_noise(cluster, 1, 'large', 1, size)
-        wait_until(lambda: number(cluster, 1, 'backlog_bytes') < size, 60, 'only a repair can bring it')
-        cluster.network.rates = {(1, 2): 100000}
-        cluster.add(2, start=False).launch()
-        wait_until(lambda: b'Serving as node 2' in cluster.nodes[2].log(), 120, 'it has the copy', 0.2)
-        equal(cluster.call(2, 'STRLEN', 'large0'), size)
-        true(cluster.network.bytes[1, 2] < 1.2 * size, 'the value has crossed once')
-
-
-@suite.test
-def a_stop_waits_for_a_peer_that_makes_progress(t):
-    with Cluster(t, 2, [*QUICK, '--save', '', '--shutdown-timeout', 60]) as cluster:
-        cluster.network.rates = {(1, 2): 500000}
-        for part in range(50):
-            write_noise(cluster, 1, '%d:' % part, 50)
-            time.sleep(0.005)
-        cluster.nodes.pop(1).stop()
-        equal(local_keys(cluster, 2), 2500)
-
-
-@suite.test
 def the_lag_of_a_follower_includes_home_keys(t):
     with homed(t, 3) as cluster:
         home = wait_home(cluster)
@@ -184,6 +144,92 @@ def a_split_makes_no_spare_copies_that_do_not_fit(t):
         cluster.heal()
         cluster.settle(copies=2)
         equal(cluster.call(3, 'DBSIZE'), 3100)
+
+
+@suite.test
+def wait_and_min_replicas_can_ask_for_another_site(t):
+    args = [*QUICK, '--cluster-count-replicas', 'other-sites', '--min-replicas-max-lag', 1]
+    with Cluster(t, 3, args, each=named('--cluster-site', 'aab')) as cluster, cluster.nodes[1].conn() as c:
+        replica = t.start(args=['--replicaof', '127.0.0.1', cluster.nodes[1].port])
+        c('CONFIG', 'SET', 'repl-diskless-sync-delay', 0)
+        wait_until(lambda: replica.info()['master_link_status'] == 'up', 60, 'the replica follows')
+        c('SET', 'key', 1)
+        equal(c('WAIT', 1, 60000), 1)
+        split(cluster, (1, 2), (3,))
+        c('SET', 'key', 2)
+        equal(c('WAIT', 1, 300), 0)
+        c('CONFIG', 'SET', 'min-replicas-to-write', 1)
+        wait_until(lambda: b'NOREPLICAS' in c.call('SET', 'key', 3)[1], 60, 'writes are refused')
+        c('CONFIG', 'SET', 'cluster-count-replicas', 'all')
+        equal(c('WAIT', 2, 60000), 2)
+        c('CONFIG', 'SET', 'cluster-count-replicas', 'other-sites')
+        cluster.heal()
+        equal(c('WAIT', 1, 60000), 1)
+        wait_until(lambda: c.call('SET', 'key', 4)[1] == b'OK', 60, 'writes are taken')
+
+
+@suite.test
+def the_operator_sees_what_the_loss_of_a_site_costs(t):
+    def each(node):
+        return ['--cluster-site', ('eu', 'eu', 'u"s')[node - 1], '--cluster-zone', 'z%d' % node]
+    with homed(t, 3, '--cluster-replication-factor', 1, each=each, http=True) as cluster:
+        cluster.settle(copies=2)
+        equal(cluster.nodes[2].info()['availability_zone'], 'z2')
+        equal([row[-1] for row in cluster.call(1, 'CLUSTER', 'PLACEMENT')], [b'eu', b'eu', b'u"s'])
+        wait_for(lambda: [[site_line(cluster, 1, name)[x] for x in ('reachable', 'sole_partitions', 'needed_by_home')]
+                          for name in ('eu', 'u"s')],
+                 lambda sites: sites == [['2', '0', 'yes'], ['1', '0', 'no']], 'the sites')
+
+        def traffic(field, name, *nodes):
+            return sum(int(site_line(cluster, node, name)[field]) for node in nodes)
+        write_noise(cluster, 1, 'key', 1000)
+        wait_for(lambda: [traffic('sent_bytes', 'u"s', 1, 2), traffic('received_bytes', 'eu', 3)],
+                 lambda counts: all(1e6 < x < 2e6 for x in counts), 'the traffic between the sites')
+        split(cluster, (1, 2), (3,))
+        write_noise(cluster, 3, 'lonely', 5)
+        wait_until(lambda: number(cluster, 3, 'unreplicated_ms') > 500 and
+                   site_line(cluster, 3, 'eu')['reachable'] == '0', 60, 'site eu lacks the writes')
+        equal(number(cluster, 3, 'unreplicated_changes'), 5)
+        wait_for(lambda: site_line(cluster, 3, 'u"s')['sole_partitions'], lambda count: count == '256', 'its own')
+        wait_until(lambda: b'weft_site_reachable_nodes{site="u_s"} 0' in web.ask(cluster.nodes[1], '/metrics').body,
+                   60, 'the metric')
+        said = Admin(t, '-p', cluster.nodes[1].port).run('status')[1].decode()
+        true(re.search(r'Site eu: nodes 2, .* (\d{3,}\.\d KiB|1\.\d MiB) sent .*the majority for home keys', said), said)
+        true(re.search(r'Site u"s: nodes 1, .* its last \d+ ms of writes, 256 partitions\.', said), said)
+        cluster.heal()
+        wait_until(lambda: not number(cluster, 3, 'unreplicated_ms'), 60, 'site eu has the writes')
+
+
+@suite.test
+def a_healed_site_goes_on_serving_by_itself(t):
+    args = [*QUICK, '--cluster-replication-factor', 1]
+    with Cluster(t, 4, args, each=named('--cluster-site', 'aabb')) as cluster:
+        cluster.settle(copies=2)
+        split(cluster, (1, 2), (3, 4))
+        write_noise(cluster, 1, 'missed', 2000)
+        forwards = [number(cluster, node, 'forwards_served') for node in (1, 2)]
+        cluster.network.rates = {way: 100000 for way in itertools.product((1, 2), (3, 4))}
+        cluster.heal(settles=False)
+
+        def write_and_count():
+            write_noise(cluster, 4, 'own', 20, 10)
+            return local_keys(cluster, 3) + local_keys(cluster, 4)
+        wait_for(write_and_count, lambda keys: keys == 2020, 'the keys of site b')
+        equal([number(cluster, node, 'forwards_served') for node in (1, 2)], forwards)
+
+
+@suite.test
+def a_witness_that_has_served_alone_does_not_decide_the_factor(t):
+    with Cluster(t, 2, [*QUICK, '--save', ''], first=1) as cluster:
+        cluster.nodes[1].kill()
+        cluster.network.isolate(1)
+        witness = cluster.add(2, '--cluster-witness', 'yes', start=False)
+        witness.launch()
+        wait_until(lambda: b'Serving as node 2' in witness.log(), 60, 'the witness serves alone')
+        cluster.nodes[1].args += ['--cluster-replication-factor', '1']
+        cluster.nodes[1].start()
+        cluster.heal()
+        equal([number(cluster, node, 'replication_factor') for node in (1, 2)], [1, 1])
 
 
 if __name__ == '__main__':

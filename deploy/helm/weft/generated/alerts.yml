@@ -234,6 +234,22 @@ groups:
         annotations:
           summary: "A peer is connected but more than 10 seconds behind."
           runbook: "docs/operate/runbook.md#weftpeerlags"
+      - alert: WeftSiteUnreachable
+        expr: "weft_site_reachable_nodes == 0"
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of another site can be reached."
+          runbook: "docs/operate/runbook.md#weftsiteunreachable"
+      - alert: WeftWritesInOneSite
+        expr: "weft_cluster_unreplicated_seconds > 60"
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes older than a minute would be lost with this node's site."
+          runbook: "docs/operate/runbook.md#weftwritesinonesite"
       - alert: WeftDivergence
         expr: "increase(weft_cluster_differing_keys_total[1h]) > 0"
         for: 0m
