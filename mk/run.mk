@@ -5,8 +5,8 @@
 #: run                 build the server and run it; pass options as in ARGS='--port 7000'
 run: deps-run build/weft-server
 	build/weft-server $(ARGS)
-#: cluster             run three nodes with TOPOLOGY=active-active on a network that you can break (README.md)
-cluster: deps-run build/weft-server ; @$(PY) tools/cluster.py $(TOPOLOGY:%=--topology %) $(ARGS)
+#: cluster             run three nodes with TOPOLOGY=active-active, or SITES=2, on a network that you can break (README.md)
+cluster: deps-run build/weft-server ; @$(PY) tools/cluster.py $(TOPOLOGY:%=--topology %) $(SITES:%=--sites %) $(ARGS)
 
 # `make`, `make all`, `make run` and `make cluster` use one job per CPU, unless you choose a number with -j.
 #

@@ -1,10 +1,11 @@
 #!/usr/bin/python3
 """Runs a local cluster whose network you can partition and delay: `make cluster`.
 
-    tools/cluster.py [--topology active-active] [--nodes 3] [--port 7001] [weft-server ARGUMENT ...]
+    tools/cluster.py [--topology active-active] [--nodes 3] [--sites 2] [--port 7001] [weft-server ARGUMENT ...]
 
 Node N serves clients at 127.0.0.1:PORT+N-1. Commands are read from standard input; type `help` to list them. At the
 end of input the nodes stop, and their temporary data and logs are deleted. See README.md for a walkthrough.
+With --sites, the sites a, b and c have two nodes each by default, and are 40 ms apart in each direction.
 """
 import argparse
 import os
@@ -24,8 +25,9 @@ import topologies  # noqa: E402
 
 HELP = """  cut 3          isolate node 3 from all other nodes
   cut 1 2        cut the link between nodes 1 and 2
+  cut b          cut site b off from the other sites
   heal           restore all links
-  delay 50       delay traffic between nodes by 50 ms each way; 0 removes the delay
+  delay 50       delay traffic between nodes, or between sites, by 50 ms each way; 0 removes the delay
   kill 2         kill node 2 (kill -9)
   start 2        start node 2 again
   status         show each node's state and its view of its peers
@@ -33,8 +35,9 @@ HELP = """  cut 3          isolate node 3 from all other nodes
 
 
 class Nodes:
-    def __init__(self, topology, count, port, args):
+    def __init__(self, topology, count, sites, port, args):
         self.topology = topology
+        self.sites = {node: 'abc'[(node - 1) * sites // count] for node in range(1, count + 1) if sites}
         self.dir, self.port, self.args = tempfile.mkdtemp(prefix='weft-cluster-'), port, args
         self.processes, self.links = {}, {}
         for node in range(1, count + 1):
@@ -43,6 +46,7 @@ class Nodes:
                 self.links[node] = s.getsockname()[1]
             os.mkdir(os.path.join(self.dir, str(node)))
         self.network = Network(self.links)
+        self.delay(40 if sites else 0)
         for node in self.links:
             self.start(node)
 
@@ -54,12 +58,24 @@ class Nodes:
         member = ['--cluster-node-id', node, '--cluster-port', self.links[node], '--cluster-seeds', seeds,
                   '--cluster-announce-bus-port', self.network.port(node), '--cluster-secret', 'known to all three',
                   # A single node would wait for CLUSTER CREATE.
-                  *(['--cluster-name', 'demo'] if len(self.links) > 1 else []), '--cluster-start-wait-ms', 1000]
+                  *(['--cluster-name', 'demo'] if len(self.links) > 1 else []), '--cluster-start-wait-ms', 1000,
+                  *(['--cluster-site', self.sites[node]] if self.sites else [])]
         words = ['--topology', self.topology, '--port', self.port + node - 1, '--dir', folder,
                  *(member if self.topology != 'single' else []), '--enable-debug-command', 'local', *self.args]
         with open(os.path.join(folder, 'log'), 'ab') as log:
             self.processes[node] = subprocess.Popen([os.path.join(ROOT, 'build', 'weft-server'), *map(str, words)],
                                                     stdout=log, stderr=log, start_new_session=True)
+
+    def delay(self, ms):
+        if self.sites:
+            self.network.delay_between(self.sites, ms / 1000)
+        else:
+            self.network.delay_s = ms / 1000
+
+    def cut_site(self, site):
+        for a, b in self.network.delays:
+            if self.sites[a] == site:
+                self.network.cut(a, b)
 
     def kill(self, node):
         self.processes[node].kill()
@@ -87,7 +103,8 @@ class Nodes:
 
     def status(self):
         for node in self.links:
-            print('  node %d   redis-cli -p %d   %s' % (node, self.port + node - 1, self.state(node)))
+            site = '   site ' + self.sites[node] if self.sites else ''
+            print('  node %d%s   redis-cli -p %d   %s' % (node, site, self.port + node - 1, self.state(node)))
 
     def stop(self):
         for process in self.processes.values():
@@ -99,6 +116,9 @@ class Nodes:
 
 def obey(nodes, words):
     """False: it is the end."""
+    if len(words) == 2 and words[0] == 'cut' and words[1] in nodes.sites.values():
+        nodes.cut_site(words[1])
+        return True
     name, numbers = words[0], [int(w) for w in words[1:]]
     if name in ('quit', 'exit'):
         return False
@@ -107,7 +127,7 @@ def obey(nodes, words):
     elif name == 'heal' and not numbers:
         nodes.network.heal()
     elif name == 'delay' and len(numbers) == 1:
-        nodes.network.delay_s = numbers[0] / 1000
+        nodes.delay(numbers[0])
     elif name == 'cut' and len(numbers) == 2 and all(n in nodes.links for n in numbers):
         nodes.network.cut(*numbers)
     elif len(numbers) == 1 and numbers[0] in nodes.links and name in ('cut', 'kill', 'start'):
@@ -121,14 +141,17 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('--topology', default='active-active', choices=topologies.NAMES)
     parser.add_argument('--nodes', type=int, choices=range(1, 10), help='default: 3, or 1 with the topology single')
+    parser.add_argument('--sites', type=int, default=0, choices=(2, 3))
     parser.add_argument('--port', type=int, default=7001)
     options, args = parser.parse_known_args()
-    count = options.nodes or (1 if options.topology == 'single' else 3)
+    count = options.nodes or 2 * options.sites or (1 if options.topology == 'single' else 3)
     if options.topology == 'single' and count > 1:
         parser.error('the topology single has one node')
     if options.topology == 'consistent' and count == 1:
         parser.error('the topology consistent needs more than one node')
-    nodes = Nodes(options.topology, count, options.port, args)
+    if options.sites > count:
+        parser.error('each site needs a node')
+    nodes = Nodes(options.topology, count, options.sites, options.port, args)
     try:
         for _ in range(100):
             time.sleep(0.1)

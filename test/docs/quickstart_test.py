@@ -268,6 +268,43 @@ def replication_set_it_up(t, reader, start):
     wait_until(lambda: reader.ask(ports[2], 'GET', 'greeting') == b'hello', 10, 'the key replicates')
 
 
+@follows('docs/operate/sites.md', 'make cluster')
+def two_sites_on_one_machine(t, reader, start):
+    first = servers.free_port(4)
+    reader.clone()
+    reader.env['ARGS'] = '--port %d' % first
+    ports = range(first, first + 4)
+    cluster = reader.start(*start.commands, lambda: is_linked(reader, ports))
+    wait_until(lambda: '> ' in cluster.output(), 30, 'the prompt')
+    equal([reader.info(x)['cluster_site'] for x in ports], list('aabb'))
+    true(int(re.search(r'round_trip_us=(\d+)', reader.info(first)['site1'])[1]) >= 80000, 'the delay')
+    print(manual.inline(start.page, 'cut b'), file=cluster.stdin, flush=True)
+    wait_until(lambda: 'reachable=0' in reader.info(first)['site1'], 30, 'site b is cut off')
+    equal([reader.ask(x, 'INCR', 'visits') for x in ports[::2]], [1, 1])
+    print('heal', file=cluster.stdin, flush=True)
+    wait_until(lambda: all(reader.ask(x, 'GET', 'visits') == b'2' for x in ports), 30, 'they converge')
+
+
+@follows('docs/operate/sites.md', 'weft-server', 'weft-admin')
+def two_regions(t, reader, start, check):
+    command, = start.commands
+    seeds = re.findall(r'[\w.-]+:16379', command)
+    ports, links = ([servers.free_port() for _ in seeds] for _ in range(2))
+    reader.env['SECRET'] = 'sixteen or more characters'
+    for node, (port, link, seed) in enumerate(zip(ports, links, seeds), 1):
+        os.mkdir(reader.path(str(node)))
+        reader.env.update(WEFT_PORT=str(port), WEFT_DIR=str(node))
+        reader.names = {**{seed: '127.0.0.1:%d' % x for seed, x in zip(seeds, links)},
+                        '16379': link, '-id 1': '-id %d' % node, '-site eu': '-site ' + seed[:2]}
+        reader.start(command, lambda: listens(port))
+    settle({x: types.SimpleNamespace(conn=functools.partial(resp.Conn, x)) for x in ports}, copies=4)
+    reader.names = {'-h eu-1': '-p %d' % ports[0]}
+    status, = check.commands
+    reader.typed.add(status)
+    wait_until(lambda: len(re.findall('Site (?:eu|us): nodes 2,.* would cost no data', reader.run(status + ' || true')))
+               == 2, 30, 'either site can be lost', 0.2)
+
+
 @follows('docs/start/production.md', 'printf', 'cluster-node-id', 'export', 'redis-cli --tls')
 def production(t, reader, secrets, configuration, check, backup):
     # Each machine is a loopback address here, with a directory of its own.
