@@ -283,8 +283,9 @@ static bool needs_late_keys(const struct repair_receiver *receiver, struct slice
                             bool source_has_joined)
 {
     if (dirty_bytes(&receiver->dirty) == 0 && bitmap_is_empty(&receiver->dirty.lost_dbs)) return false;
-    return source_has_joined || message_summary_has_evictions(summary) ||
-           may_have_evictions(receiver->tree->crdt);
+    if (source_has_joined) return true;
+    if (receiver->stays_open && bitmap_is_empty(&receiver->dirty.lost_dbs)) return false;
+    return message_summary_has_evictions(summary) || may_have_evictions(receiver->tree->crdt);
 }
 
 static void fetch_emptied(void *context, uint8_t db, struct slice name)
@@ -670,7 +671,6 @@ struct slice repair_receiver_source_seen(const struct repair_receiver *receiver)
 bool repair_receiver_can_join(const struct repair_receiver *receiver)
 {
     CHECK(receiver->state == RECEIVER_STAGED);
-    if (receiver->stays_open && bitmap_is_empty(&receiver->dirty.lost_dbs)) return true;
     return !needs_late_keys(receiver, buffer_contents(&receiver->local), false);
 }
 

@@ -288,6 +288,29 @@ static void test_a_late_write_to_a_key_that_the_source_has_evicted(void **state)
     assert_int_equal(word_number(answer.words[0]), 2);
 }
 
+/* The same two cases without a hold: what is in doubt counts as evicted, and is removed nowhere. */
+static void test_an_open_exchange_holds_no_writes_for_evictions(void **state)
+{
+    begin_equal(10, 3, REPAIR_DIRTY_BYTES);
+    run(SOURCE, "HSET h old 1");
+    link_repair(THIRD, SOURCE);
+    assert_true(evict(SOURCE, 0, "h"));
+    link_open(RECEIVER, SOURCE);
+    repair_receiver_stay_open(wire.receiver);
+    run_until_finish();
+    run(RECEIVER, "HSET h new 1");
+    assert_true(evict(RECEIVER, 0, "f0"));
+    for (; link_is_busy(); link_turn()) assert_int_not_equal(hold(), REPAIR_HOLD_WRITES);
+    assert_int_equal(wire.receiver_status, REPAIR_STAGED);
+    wire.receiver_status = repair_receiver_resume(wire.receiver, &wire.to_source.bytes);
+    assert_false(finish());
+    deliver(THIRD, RECEIVER, UINT32_MAX);
+    link_repair(THIRD, RECEIVER);
+    run(THIRD, "HLEN h");
+    assert_int_equal(word_number(answer.words[0]), 2);
+    assert_true(exists(THIRD, "f0"));
+}
+
 /* The key is empty on both sides, so their digests are equal. */
 static void test_an_emptied_key_that_the_source_has_refilled_and_evicted(void **state)
 {
@@ -362,6 +385,7 @@ int main(void)
         link_test(test_a_late_eviction_is_no_removal),
         link_test(test_more_late_evictions_than_the_dirty_set_holds),
         link_test(test_a_late_write_to_a_key_that_the_source_has_evicted),
+        link_test(test_an_open_exchange_holds_no_writes_for_evictions),
         link_test(test_an_emptied_key_that_the_source_has_refilled_and_evicted),
         link_test(test_a_write_during_the_hold_fails_it),
     };

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """What a line between two sites costs. A relay delays it by 160 ms for a round trip, and limits it to 100 Mbit/s.
 
-    bench/sites.py [--server PATH] [--rounds 3] [--scale 1] [crossing] [copy] [repair]
+    bench/wan.py [--server PATH] [--rounds 3] [--scale 1] [crossing] [copy] [repair]
 
 crossing  bytes on the line for each byte of data, to a site of three nodes: by the stream, and by a repair
 copy      the time until a new node has its first copy of 20 MB, beside a Redis replica
@@ -49,7 +49,7 @@ def lay_line(network: Network, sites: str) -> None:
 @contextlib.contextmanager
 def in_sites(binary: str, sites: str, *args: str, first: int = 0) -> Iterator[Any]:
     def start(start: bool = True, **how: Any) -> Any:
-        server = Server(shards=1, **how)
+        server = Server(shards=1, start=False, **how)
         stack.callback(server.kill)
         return server.start() if start else server
 
@@ -89,7 +89,8 @@ def crossing(binary: str, scale: int) -> dict[str, float]:
 
 
 def copy_to_replica(keys: int) -> float:
-    args = ['--save', '', '--repl-diskless-sync-delay', '0']
+    # The relay would drop the end of a second connection for the snapshot, which also costs Redis round trips.
+    args = ['--save', '', '--repl-diskless-sync-delay', '0', '--repl-rdb-channel', 'no']
     with Server(find_reference(), args=args) as primary:
         fill(Cluster.of(primary), 'key', keys)
         line = PlainLine({1: primary.port})
